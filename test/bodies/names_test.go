@@ -52,7 +52,7 @@ func checkPath(t *testing.T, m *broker.Message, path string) {
 	}
 }
 
-func TestPath_may_leave_out_the_root_of_XML(t *testing.T) {
+func TestFormats_let_a_path_leave_out_the_root_of_XML(t *testing.T) {
 	order := func() *broker.Message {
 		return &broker.Message{ID: "m", Body: []byte(`<s:order xmlns:s="urn:shop"><no>1</no><customer><no kind="a">4242</no></customer></s:order>`)}
 	}
@@ -67,7 +67,7 @@ func TestPath_may_leave_out_the_root_of_XML(t *testing.T) {
 	}
 }
 
-func TestPath_may_have_the_JSON_names_of_protobuf(t *testing.T) {
+func TestFormats_let_a_path_have_the_JSON_names_of_protobuf(t *testing.T) {
 	var set descriptorpb.FileDescriptorSet
 	must(t, prototext.Unmarshal([]byte(`file {name: "c.proto" syntax: "proto3"
 		message_type {name: "Claim" field {name: "policy_holder" number: 1 type: TYPE_MESSAGE type_name: ".Party"}}

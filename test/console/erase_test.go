@@ -32,6 +32,6 @@ func TestEraseByFieldLeavesOtherUsesOfTheValue(t *testing.T) {
 	b.awaitText("Erased 2 messages")
 	ada.want(http.StatusOK, "GET api/v1/audit", "*** has left", "!42 has left", "ticket 42")
 	ada.want(http.StatusOK, "GET api/v1/plans/1", "*** has left", "!42 has left")
-	ada.want(http.StatusOK, "GET api/v1/failures/"+broker.Fingerprint("customer 42 is blocked"), `"***":1`)
+	ada.want(http.StatusOK, "GET api/v1/failures/"+broker.Fingerprint("customer 42 is blocked"), `"(hidden)":1`, `!"42"`) // the group never had the value
 	ada.want(http.StatusOK, "GET api/v1/failures/"+broker.Fingerprint("shelf 42 is empty"), `"42":1`)
 }

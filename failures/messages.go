@@ -146,6 +146,7 @@ func (ms Messages) Count(ctx context.Context, f Filter) (c Count, err error) {
 	err = ms.db.read(ctx, "counting messages", func(t *tx) error {
 		s, err := newSearch(t, f)
 		if err == nil {
+			s.reportProgress(ctx, t)
 			c = s.count(t)
 		}
 		return err

@@ -52,7 +52,7 @@ func (s *messageSearch) checkBodyAccess(t *tx) error {
 
 type progressKey struct{}
 
-// WithProgress returns a context in which a plan, an export and a list of messages report how far their selection has got.
+// WithProgress returns a context in which a plan, an export, and a list or count of messages report how far their selection has got.
 func WithProgress(ctx context.Context, report func(percent int)) context.Context {
 	return context.WithValue(ctx, progressKey{}, report)
 }

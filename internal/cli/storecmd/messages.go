@@ -67,9 +67,9 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 		return err
 	}
 	seen := f.Pinned(d.Snapshot.At, d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread)
-	ctx, clearProgress := d.ShowSearch(ctx)
 	searching, left := unchecked.Collect(ctx)
-	found, err := d.Messages.Search(searching, seen, page.Paging)
+	drawing, clearProgress := d.ShowSearch(searching)
+	found, err := d.Messages.Search(drawing, seen, page.Paging)
 	clearProgress()
 	if err != nil {
 		return err

@@ -58,21 +58,27 @@ func (n *Node) describeCondition(negated bool) string {
 		return "the text" + contains + value
 	case n.Is("error"):
 		return "the error" + contains + value
-	case n.Kind == Comparison && n.operator == "=" && n.Wild() && n.Value == "*":
-		if negated {
-			return "the " + sources[n.source] + n.Name + " is missing or null"
-		}
-		return "the " + sources[n.source] + n.Name + " is set"
-	case n.Kind == Comparison && negated && n.operator == "!=":
-		return "the " + sources[n.source] + n.Name + " is missing or " + value
-	case n.Kind == Comparison && negated:
-		return "the " + sources[n.source] + n.Name + " is missing or not " + relations[n.operator] + value
 	case n.Kind == Comparison:
-		return "the " + sources[n.source] + n.Name + is + relations[n.operator] + value
+		return "the " + sources[n.source] + n.Name + " is " + n.describeComparison(negated)
 	case subjects[n.Name] != "":
 		return "the " + subjects[n.Name] + is + relations[n.Name] + value
 	}
 	return "the " + n.Name + is + value
+}
+
+func (n *Node) describeComparison(negated bool) string {
+	anyValue := n.operator == "=" && n.Wild() && n.Value == "*"
+	switch {
+	case anyValue && negated:
+		return "missing or null"
+	case anyValue:
+		return "set"
+	case negated && n.operator == "!=":
+		return "missing or " + n.describeValue()
+	case negated:
+		return "missing or not " + relations[n.operator] + n.describeValue()
+	}
+	return relations[n.operator] + n.describeValue()
 }
 
 func (n *Node) describeValue() string {

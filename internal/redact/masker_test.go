@@ -48,7 +48,7 @@ func TestMasker_finds_values_as_errors_print_them(t *testing.T) {
 		`«85000.5» or Decimal('«85000.500»') or «85,000.50» or «85.000,50» or «8.50005e+04»`,
 		`datetime.date(«1990, 5, 17») or «17.05.1990»`,
 		`sex '«F»' in «11455»: «do not ring»`,
-		"cannot read [«"+strings.Trim(fmt.Sprint([]byte(customerJSON)), "[]")+"»]",
+		"cannot read [«"+strings.Trim(fmt.Sprintf("%d", []byte(customerJSON)), "[]")+"»]",
 		fmt.Sprintf("<Buffer« % x»>", customerJSON),
 		"body «"+base64.RawStdEncoding.EncodeToString([]byte(customerJSON))+"»",
 	)

@@ -193,6 +193,7 @@ type Consumer struct {
 	brake            *brakeState // nil without a brake
 	outage           outageState
 	shortOutage      shortOutageState
+	handover         handoverState
 	counts           deliveryCounts
 	status           healthState
 	slots            *slotPool

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -31,6 +32,8 @@ type consumerSession struct {
 	// failed carries the consumer's first reason to give up the session. Any goroutine may send, and monitor receives.
 	failed chan error
 
+	handingOver atomic.Bool // set before stopCtx ends
+
 	due    dueRetries
 	strict *strictQueue // nil without StrictOrder
 }
@@ -38,6 +41,7 @@ type consumerSession struct {
 // serve dispatches deliveries until the session ends, a settlement cannot be
 // made, or ctx ends. It leaves no session behind.
 func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.CancelFunc) error {
+	s.awaitService(ctx)
 	s.due.jobs = make(chan *job)
 	var stop context.CancelFunc
 	s.stopCtx, stop = context.WithCancel(ctx)
@@ -48,10 +52,14 @@ func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.Canc
 	d, dispatched := newDispatcher(s), make(chan struct{})
 	s.consumer.wg.Go(func() { defer close(dispatched); d.run(s.stopCtx) })
 	err := s.monitor(ctx)
+	s.handingOver.Store(errors.Is(err, errHandover))
 	stop()
-	if err == nil {
+	switch {
+	case err == nil:
 		s.stopGracefully(d, dispatched, cancelHandlers)
-	} else if errors.Is(err, errHandlerAbandoned) || errors.Is(err, errGoexit) {
+	case errors.Is(err, errHandover):
+		s.finishHandover()
+	case errors.Is(err, errHandlerAbandoned), errors.Is(err, errGoexit):
 		s.requeueUnread()
 	}
 	timeout := requestTimeout
@@ -69,6 +77,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 	probe, poll := time.NewTicker(probeInterval), time.NewTicker(copyPollInterval)
 	defer probe.Stop()
 	defer poll.Stop()
+	sickness := sicknessWatch{session: s, done: s.consumer.counts.snapshot().Done}
 	for {
 		select {
 		case <-ctx.Done():
@@ -80,6 +89,9 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 		case <-poll.C:
 			s.consumer.copies.poll()
 			s.bypassStuckCopies()
+			if err := sickness.check(ctx); err != nil {
+				return err
+			}
 		case <-probe.C:
 			if err := s.probe(ctx); err != nil {
 				return err

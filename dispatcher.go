@@ -328,6 +328,9 @@ func (d *dispatcher) startFlow(ctx context.Context, mode flowMode) error {
 }
 
 func (d *dispatcher) consume(ctx context.Context, prefetch int) error {
+	if err := d.session.awaitReturn(ctx); err != nil {
+		return err
+	}
 	return d.controlFlow(ctx, func(ctx context.Context) error { return d.session.driver.Consume(ctx, prefetch) })
 }
 

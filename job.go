@@ -27,7 +27,8 @@ type job struct {
 	input        decisionInput
 	decision     decision
 	cause        error
-	verdict      verdictKind   // of cause
+	verdict      verdictKind // of cause
+	metOutage    bool
 	retryAfter   time.Duration // the delay from RetryAfter, or what is left of it
 	reply        *Reply
 	took         time.Duration // duration of the last handler call
@@ -148,6 +149,9 @@ func (j *job) decide(timedOut bool) decision {
 		r = j.classify(r.failure, timedOut)
 		r.dependencyUp = true
 	}
+	if j.goesToNextOwner(r) {
+		j.input.stopping = true
+	}
 	if j.retriesThroughFailover(r) {
 		return decision{run: true, wait: backoffCeiling(j.input.try-1, initialBackoff, outageProbeWait)}
 	}
@@ -162,6 +166,7 @@ func (j *job) decideFailure(r handlerResult) decision {
 	}
 	j.retryAfter = r.after
 	j.verdict = r.kind
+	j.metOutage = r.isOutage()
 	input := j.input
 	if r.kind == kindHold && j.isEarlyRun() {
 		input.lap-- // it is still in the last lap

@@ -119,6 +119,21 @@ func (q *strictQueue) holdState() (held int, since time.Time, stalled bool) {
 	return len(q.held.probes), q.held.since, blocked >= limit || q.session.ordersWholeQueue()
 }
 
+// holdsForOutage reports whether a message is held because a dependency seems to be down. q may be nil.
+func (q *strictQueue) holdsForOutage() bool {
+	if q == nil {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for m := range q.held.probes {
+		if m.retry.outage {
+			return true
+		}
+	}
+	return false
+}
+
 func (j *job) isEarlyRun() bool {
 	d, strict := j.delivery.(*attemptDelivery)
 	return strict && d.kept.early != notEarly

@@ -15,6 +15,7 @@ type retryState struct {
 	capture *broker.Capture
 	due     time.Time
 	held    bool
+	outage  bool // the hold is for a dependency that seems to be down
 }
 
 // attemptDelivery is a keptMessage as one attempt sees it. It has its own Message, because the abandoned handler of an earlier
@@ -75,6 +76,7 @@ func (j *job) retryInPlace() bool {
 	retry := &retryState{capture: newCapture(j, j.settleStart), due: j.settleStart.Add(j.decision.wait)}
 	// A hold of HoldExhausted is a long retry, and says nothing about a dependency.
 	retry.held = fate == broker.FateHold && j.verdict == kindHold
+	retry.outage = retry.held && j.metOutage
 	j.reportReplayOutcome()
 	j.session.consumer.counts.addReceived()
 	j.session.consumer.counts.addSettled(fate)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
 )
 
 const (
@@ -78,12 +80,19 @@ func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error)
 	if dependencyIsUp(c.handlerCtx, ready) {
 		return false
 	}
+	c.beginOutage(cause, ready)
+	return true
+}
+
+func (c *Consumer) beginOutage(cause error, ready func(context.Context) error) {
 	if c.outage.begin(ready, cause) {
 		c.emit(Event{Kind: EventOutage, Err: cause, Text: "a dependency is down: the consumer takes no messages until it answers"})
 		c.wakeDispatcher()
 	}
-	return true
 }
+
+// isOutage reports whether a dependency is down, or seems to be.
+func (r handlerResult) isOutage() bool { return r.kind == kindAwait || r.hint == holdhint.Outage }
 
 func dependencyIsUp(ctx context.Context, ready func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

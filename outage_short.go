@@ -41,6 +41,13 @@ func (o *shortOutageState) mayRetry(hold time.Duration) bool {
 	return time.Since(o.began) < limit
 }
 
+// restart lets the next outage count as short again.
+func (o *shortOutageState) restart() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.began = time.Time{}
+}
+
 func (o *shortOutageState) enter() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -1,9 +1,50 @@
 // Package partitioned has the optional methods of a driver's session that owns partitions of its source.
 package partitioned
 
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
 // Reserver is a session that must store a count before each delivery, and is faster if it may do so before the message exists.
 type Reserver interface {
 	// AllowReservations lets it. One crash can then count against a message that was never delivered, or that succeeded just
 	// before. The outcome of an acknowledgement can come late, unless the order is strict.
 	AllowReservations()
+}
+
+// Member is a session whose partitions get no work while its consumer takes none. It joins its group at the first Consume,
+// and leaves when it is closed.
+type Member interface {
+	// Joined reports whether the group has admitted it.
+	Joined() bool
+
+	// Peers asks the broker. It also works before the session has joined.
+	Peers(ctx context.Context) (Peers, error)
+}
+
+// Peers describes the other members that read the same source.
+type Peers struct {
+	Members  int
+	Progress int64 // grows by one for each message that the group takes from the source
+}
+
+// StartChecker is a driver that can try the start of a consumer without changing anything.
+type StartChecker interface {
+	// CheckStart returns the error and the warnings that the start would give. declaration may be nil.
+	CheckStart(ctx context.Context, sub broker.Subscription, declaration *broker.Declaration) (warnings []string, err error)
+}
+
+type readyKey struct{}
+
+// WithReady gives a consumer that runs with ctx a probe of its service. It joins no group before that succeeds.
+func WithReady(ctx context.Context, ready func(context.Context) error) context.Context {
+	return context.WithValue(ctx, readyKey{}, ready)
+}
+
+// Ready returns the probe of WithReady, or nil.
+func Ready(ctx context.Context) func(context.Context) error {
+	ready, _ := ctx.Value(readyKey{}).(func(context.Context) error)
+	return ready
 }

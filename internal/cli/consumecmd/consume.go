@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/otlp"
+	"github.com/holdfast-mq/holdfast/internal/partitioned"
 )
 
 // checkTimeout is how long --check waits for the broker.
@@ -112,7 +113,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 			if workers != nil {
 				defer workers.Start()()
 			}
-			return consumer.Run(ctx)
+			return consumer.Run(partitioned.WithReady(ctx, q.probe(c.secretVariables, workers)))
 		})
 	}
 	if f.checkOnly {
@@ -197,11 +198,24 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 		default:
 			all = errors.Join(all, err)
 		}
-		if grants, can := b.(broker.GrantChecker); can {
-			all = errors.Join(all, grants.CheckGrants(ctx, broker.Needs{Role: broker.RoleConsumer, Queue: q.name}))
-		}
+		all = errors.Join(all, checkStart(ctx, r, b, q))
 	}
 	return all
+}
+
+// checkStart finds as many faults of a start as the driver can without making one.
+func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueFlags) error {
+	if checker, can := b.(partitioned.StartChecker); can {
+		warnings, err := checker.CheckStart(ctx, broker.Subscription{Queue: q.name, Rungs: q.policy.Ladder}, q.declare.declaration())
+		for _, text := range warnings {
+			r.Warnf("%s", text)
+		}
+		return err
+	}
+	if grants, can := b.(broker.GrantChecker); can {
+		return grants.CheckGrants(ctx, broker.Needs{Role: broker.RoleConsumer, Queue: q.name})
+	}
+	return nil
 }
 
 func noteUncounted(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue string) {

@@ -191,9 +191,7 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 		handle, err := sidecar.HTTP(cfg)
 		return q.config(handle), nil, err
 	}
-	command := sidecar.ExecConfig{Command: q.command, Reply: q.request, Without: func(name string) bool {
-		return (cmdutil.IsSecretVariable(name) || slices.Contains(secrets, name)) && !slices.Contains(q.passEnv, name)
-	}}
+	command := q.execConfig(secrets)
 	if !q.worker {
 		handle, err := sidecar.Exec(command)
 		return q.config(handle), nil, err
@@ -207,4 +205,21 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 	cfg := q.config(workers.Handle)
 	cfg.Policy.Timeout = batching.MessageTimeout(timeout, longest, maxTimeout) // the workers time each line
 	return cfg, workers, err
+}
+
+func (q *queueFlags) execConfig(secrets []string) sidecar.ExecConfig {
+	return sidecar.ExecConfig{Command: q.command, Reply: q.request, Without: func(name string) bool {
+		return (cmdutil.IsSecretVariable(name) || slices.Contains(secrets, name)) && !slices.Contains(q.passEnv, name)
+	}}
+}
+
+// probe returns a check of the queue's service. workers may be nil.
+func (q *queueFlags) probe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
+	switch {
+	case workers != nil:
+		return workers.Probe
+	case q.flags.Changed("http"):
+		return sidecar.HTTPProbe(sidecar.HTTPConfig{URL: q.http})
+	}
+	return sidecar.ExecProbe(q.execConfig(secrets))
 }

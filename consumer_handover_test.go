@@ -1,0 +1,286 @@
+package holdfast_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/brake"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/partitioned"
+)
+
+// podGroup makes the sessions of a broker in memory the members of a group, and counts its rebalances.
+type podGroup struct {
+	*testing.T
+	memory *membroker.Broker
+	with   dispatcherOption
+	pods   []*pod
+
+	mu         sync.Mutex
+	members    map[*groupSession]bool
+	rebalances int
+}
+
+type pod struct {
+	*membroker.Broker
+	group    *podGroup
+	consumer *holdfast.Consumer
+	sick     atomic.Bool
+}
+
+type groupSession struct {
+	broker.Session
+	pod *pod
+}
+
+func (p *pod) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
+	sub.StrictOrder = false // or only one pod would get messages
+	s, err := p.Broker.Open(ctx, sub)
+	return &groupSession{s, p}, err
+}
+
+func (p *pod) ready(context.Context) error {
+	if p.sick.Load() {
+		return errDatabaseDown
+	}
+	return nil
+}
+
+func (p *pod) isMember() bool {
+	p.group.mu.Lock()
+	defer p.group.mu.Unlock()
+	for s, joined := range p.group.members {
+		if joined && s.pod == p {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *groupSession) setJoined(joined bool) {
+	g := s.pod.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.members[s] != joined {
+		g.members[s] = joined
+		g.rebalances++
+	}
+}
+
+func (s *groupSession) Consume(ctx context.Context, prefetch int) error {
+	s.setJoined(true)
+	return s.Session.Consume(ctx, prefetch)
+}
+
+func (s *groupSession) Close(ctx context.Context) error {
+	s.setJoined(false)
+	return s.Session.Close(ctx)
+}
+
+func (s *groupSession) Joined() bool { return s.pod.isMember() }
+
+func (s *groupSession) Peers(context.Context) (peers partitioned.Peers, _ error) {
+	for _, p := range s.pod.group.pods {
+		books := p.consumer.Books()
+		peers.Progress += books.Done + books.Parked
+		if p != s.pod && p.isMember() {
+			peers.Members++
+		}
+	}
+	return peers, nil
+}
+
+// sicknesses are the ways in which a handler can fail for all messages.
+var sicknesses = map[string]func(*pod) error{
+	"await":  func(p *pod) error { return holdfast.Await(errDatabaseDown, p.ready) },
+	"outage": func(*pod) error { return holdfast.Hold(holdhint.With(errDatabaseDown, holdhint.Outage)) },
+	"brake":  func(*pod) error { return holdfast.Park(errors.New("a bug")) },
+}
+
+// withPods runs three consumers, whose handlers return the error of fail while they are sick.
+func withPods(t *testing.T, fail func(*pod) error, before, test func(*podGroup)) {
+	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {
+		synctest.Test(t, func(t *testing.T) {
+			g := &podGroup{T: t, memory: membroker.New(), with: with, members: map[*groupSession]bool{}}
+			g.memory.DeclareQueue(queue)
+			for range 3 {
+				g.addPod(fail)
+			}
+			before(g)
+			ctx, cancel := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			for _, p := range g.pods {
+				running.Go(func() { _ = p.consumer.Run(partitioned.WithReady(ctx, p.ready)) })
+			}
+			synctest.Wait()
+			test(g)
+			cancel()
+			running.Wait()
+			_ = g.memory.Close()
+		})
+	})
+}
+
+func (g *podGroup) addPod(fail func(*pod) error) {
+	p := &pod{Broker: g.memory, group: g}
+	var err error
+	p.consumer, err = holdfast.NewConsumer(p, g.with(holdfast.ConsumerConfig{
+		Queue: queue, Prefetch: 10, Brake: brake.Config{Share: 0.5, Min: 2, Probe: time.Minute},
+		Observer: holdfast.ObserverFunc(func(holdfast.Event) {}),
+		Handler: func(context.Context, *holdfast.Message) error {
+			if p.sick.Load() {
+				return fail(p)
+			}
+			return nil
+		},
+	}))
+	if err != nil {
+		g.Fatal(err)
+	}
+	g.pods = append(g.pods, p)
+}
+
+// traffic publishes three messages a second, on the test's own clock.
+func (g *podGroup) traffic(d time.Duration) {
+	for range d / time.Second {
+		for range 3 {
+			m := &broker.Message{ID: fmt.Sprint(nextMessageID.Add(1))}
+			if err := g.memory.Publish(g.Context(), broker.Target{Queue: queue}, m); err != nil {
+				g.Fatal(err)
+			}
+		}
+		<-time.After(time.Second)
+	}
+	synctest.Wait()
+}
+
+var nextMessageID atomic.Int64
+
+func (g *podGroup) setSick(sick bool, pods ...*pod) {
+	for _, p := range pods {
+		p.sick.Store(sick)
+	}
+}
+
+func (g *podGroup) memberCount() (n int) {
+	for _, p := range g.pods {
+		if p.isMember() {
+			n++
+		}
+	}
+	return n
+}
+
+func (g *podGroup) rebalancesDuring(d time.Duration) int {
+	count := func() int {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return g.rebalances
+	}
+	before := count()
+	g.traffic(d)
+	return count() - before
+}
+
+func TestHandover_of_one_sick_pod(t *testing.T) {
+	t.Parallel()
+	for name, fail := range sicknesses {
+		t.Run(name, func(t *testing.T) {
+			withPods(t, fail, func(*podGroup) {}, func(g *podGroup) {
+				sick := g.pods[0]
+				g.setSick(true, sick)
+				if n := g.rebalancesDuring(20 * time.Second); n > 0 {
+					g.Fatalf("%d rebalances in a short outage", n)
+				}
+				g.traffic(20 * time.Second)
+				if b := sick.consumer.Books(); sick.isMember() || g.memberCount() != 2 || b.InFlight > 0 {
+					g.Fatalf("%d members; the sick one has %+v", g.memberCount(), b)
+				}
+				if n := g.rebalancesDuring(30 * time.Minute); n > 10 {
+					g.Errorf("%d rebalances in half an hour", n)
+				}
+				g.setSick(false, sick)
+				g.traffic(12 * time.Minute)
+				if h := sick.consumer.Health(); !sick.isMember() || !h.Ready() || h.Books.Done == 0 {
+					g.Errorf("it has not come back: %+v", h)
+				}
+			})
+		})
+	}
+}
+
+func TestHandover_leaves_a_sick_group_at_rest(t *testing.T) {
+	t.Parallel()
+	for name, fail := range sicknesses {
+		t.Run(name, func(t *testing.T) {
+			withPods(t, fail, func(*podGroup) {}, func(g *podGroup) {
+				g.setSick(true, g.pods...)
+				g.traffic(5 * time.Minute)
+				if n := g.rebalancesDuring(50 * time.Minute); n > 0 {
+					g.Errorf("%d rebalances", n)
+				}
+				for _, p := range g.pods {
+					if b := p.consumer.Books(); b.Parked > 0 && name != "brake" {
+						g.Errorf("%+v", b)
+					}
+				}
+				g.setSick(false, g.pods...)
+				g.traffic(3 * time.Minute)
+				if n := g.memberCount(); n != 3 {
+					g.Errorf("%d members have come back", n)
+				}
+			})
+		})
+	}
+}
+
+func TestHandover_is_not_for_a_pause(t *testing.T) {
+	t.Parallel()
+	withPods(t, nil, func(*podGroup) {}, func(g *podGroup) {
+		g.pods[0].consumer.Pause()
+		if n := g.rebalancesDuring(5 * time.Minute); n > 0 {
+			g.Errorf("%d rebalances", n)
+		}
+	})
+}
+
+func TestHandover_ends_with_Resume(t *testing.T) {
+	t.Parallel()
+	withPods(t, sicknesses["brake"], func(*podGroup) {}, func(g *podGroup) {
+		g.setSick(true, g.pods...)
+		g.traffic(5 * time.Minute)
+		g.setSick(false, g.pods...)
+		for _, p := range g.pods {
+			p.consumer.Resume()
+		}
+		synctest.Wait()
+		if n := g.memberCount(); n != 3 {
+			g.Errorf("%d members", n)
+		}
+	})
+}
+
+func TestPod_joins_when_its_service_answers(t *testing.T) {
+	t.Parallel()
+	withPods(t, sicknesses["await"], func(g *podGroup) { g.setSick(true, g.pods[0]) }, func(g *podGroup) {
+		late := g.pods[0]
+		n := g.rebalancesDuring(time.Minute)
+		if h := late.consumer.Health(); n > 0 || late.isMember() || h.Outage == "" {
+			g.Fatalf("%d rebalances: %+v", n, h)
+		}
+		g.setSick(false, late)
+		g.traffic(3 * time.Second)
+		if !late.isMember() {
+			g.Error("it has not joined")
+		}
+	})
+}

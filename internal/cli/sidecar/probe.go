@@ -1,0 +1,30 @@
+package sidecar
+
+import (
+	"context"
+	"os"
+
+	"github.com/holdfast-mq/holdfast/internal/address"
+)
+
+// Probe returns nil if a service could take a message now.
+type Probe func(context.Context) error
+
+// HTTPProbe is for a configuration that [HTTP] has accepted.
+func HTTPProbe(cfg HTTPConfig) Probe {
+	return func(ctx context.Context) error {
+		u, err := address.Parse(cfg.URL)
+		if err != nil {
+			return err
+		}
+		return (&endpoint{url: u.String()}).ping(ctx)
+	}
+}
+
+// ExecProbe is for a configuration that [Exec] has accepted.
+func ExecProbe(cfg ExecConfig) Probe {
+	return (&command{env: inheritedEnv(os.Environ(), cfg.Without), program: programOf(cfg.Command)}).probe
+}
+
+// Probe is the [Probe] of the workers.
+func (w *Workers) Probe(ctx context.Context) error { return w.probeStart(ctx) }

@@ -14,7 +14,7 @@ func (c ConsumerConfig) secretRule(b broker.Broker) (sensitive.Rule, error) {
 	switch {
 	case err != nil:
 		return rule, fmt.Errorf("consumer: SensitiveKeys: %w", err)
-	case !rule.On() || rule.Covers(c.Queue):
+	case !rule.On() || rule.Covers(c.Queue) || rule.CoversPart(c.Queue):
 		return rule, nil
 	case !rule.HasKeys():
 		return rule, errors.New("consumer: SensitiveKeys names only other queues, so it would protect nothing")

@@ -78,9 +78,24 @@ func (r Rule) HasKeys() bool { return len(r.keys) > 0 }
 // Covers reports whether all messages of a queue are secret.
 func (r Rule) Covers(queue string) bool { return matchAny(r.queues, queue) }
 
+// CoversPart reports whether queue is a list or a pattern of Kafka's topics, and one of those may be secret.
+func (r Rule) CoversPart(queue string) bool {
+	topics, group, _ := strings.Cut(queue, "/")
+	if strings.HasPrefix(topics, "^") {
+		return len(r.queues) > 0
+	}
+	return slices.ContainsFunc(strings.Split(topics, ","), func(topic string) bool { return r.Covers(strings.TrimSpace(topic) + "/" + group) })
+}
+
+// coversTopic is for a message from a list of Kafka's topics, whose queue is */GROUP.
+func (r Rule) coversTopic(from broker.Origin) bool {
+	group, listed := strings.CutPrefix(from.Queue, "*/")
+	return listed && r.Covers(from.Exchange+"/"+group)
+}
+
 // Match reports whether a message with this origin and these headers is secret.
 func (r Rule) Match(from broker.Origin, headers map[string]any) bool {
-	return r.Covers(from.Queue) || slices.ContainsFunc(keysOf(from, headers), func(v any) bool {
+	return r.Covers(from.Queue) || r.coversTopic(from) || slices.ContainsFunc(keysOf(from, headers), func(v any) bool {
 		key, _ := v.(string)
 		return matchAny(r.keys, key)
 	})

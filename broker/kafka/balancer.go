@@ -31,7 +31,7 @@ func balancerOptions(assignor string, n names, delays int) []kgo.Opt {
 type kafkaJSBalancer struct{ kgo.GroupBalancer }
 
 // ProtocolName implements [kgo.GroupBalancer].
-func (kafkaJSBalancer) ProtocolName() string { return "RoundRobinAssigner" }
+func (kafkaJSBalancer) ProtocolName() string { return protocolNames[AssignorKafkaJS] }
 
 // groupBalancer speaks a standard protocol. As the group's leader it assigns the sources first, and then the driver's own
 // topics to match. The usual assignors even out the sum, which can leave a member with idle retry partitions only.

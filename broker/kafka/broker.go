@@ -63,7 +63,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 		return nil, err
 	}
 	sub.Rungs = slices.Compact(slices.Sorted(slices.Values(sub.Rungs)))
-	topology, err := b.prepareQueue(ctx, src, len(sub.Rungs))
+	topology, err := b.prepareQueue(ctx, src, len(sub.Rungs), forReal)
 	if err != nil {
 		return nil, err
 	}

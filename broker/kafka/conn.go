@@ -72,15 +72,31 @@ func (t topicInfo) allows(op kmsg.ACLOperation) bool {
 	return t.operations <= 0 || t.operations&(1<<op) != 0
 }
 
+// replicas is the replication factor, or 0 if that is unknown.
+func (t topicInfo) replicas() int {
+	if len(t.partitions) == 0 {
+		return 0
+	}
+	// A partition has more while it is being moved.
+	return len(slices.MinFunc(t.partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return len(a.Replicas) - len(b.Replicas) }).Replicas)
+}
+
 // describeTopics asks a broker, never a cache, and creates nothing. The results are in the order of topics.
 func (c *cluster) describeTopics(ctx context.Context, topics ...string) ([]topicInfo, error) {
+	return c.requestMetadata(ctx, &kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true}, topics)
+}
+
+// locateTopics is describeTopics without the grants, for repeated calls: a cluster's audit log gets a line for each that we lack.
+func (c *cluster) locateTopics(ctx context.Context, topics ...string) ([]topicInfo, error) {
+	return c.requestMetadata(ctx, &kmsg.MetadataRequest{}, topics)
+}
+
+func (c *cluster) requestMetadata(ctx context.Context, req *kmsg.MetadataRequest, topics []string) ([]topicInfo, error) {
 	if c.ctx.Err() != nil {
 		return nil, errClosed
 	}
 	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations = true
 	for _, name := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
@@ -109,19 +125,43 @@ func (c *cluster) describeTopic(ctx context.Context, topic string) (topicInfo, e
 	return infos[0], infos[0].err
 }
 
-// topicSettings returns the settings of a topic, defaults included. It needs DescribeConfigs.
-func (c *cluster) topicSettings(ctx context.Context, topic string) (map[string]string, error) {
+// listTopics returns the topics that this user may describe, except Kafka's own.
+func (c *cluster) listTopics(ctx context.Context) (kadm.TopicDetails, error) {
 	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	resources, err := c.admin.DescribeTopicConfigs(ctx, topic)
-	settings := map[string]string{}
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client) // the admin client would use its cache
+	if err != nil {
+		return nil, classify("ask "+c.conf.String()+" for its topics", err)
+	}
+	topics := kadm.TopicDetails{}
+	for _, t := range resp.Topics {
+		if t.Topic != nil && !t.IsInternal {
+			topics[*t.Topic] = kadm.TopicDetail{Topic: *t.Topic}
+		}
+	}
+	return topics, nil
+}
+
+// topicSettings returns the settings of a topic, defaults included. It needs DescribeConfigs.
+func (c *cluster) topicSettings(ctx context.Context, topic string) (map[string]string, error) {
+	all, err := c.settingsOfTopics(ctx, topic)
+	return all[topic], classify("read the settings of topic "+topic, err)
+}
+
+// settingsOfTopics returns what it could read, even with an error.
+func (c *cluster) settingsOfTopics(ctx context.Context, topics ...string) (map[string]map[string]string, error) {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	resources, err := c.admin.DescribeTopicConfigs(ctx, topics...)
+	all := map[string]map[string]string{}
 	for _, r := range resources {
 		if r.Err != nil {
 			err = r.Err
 		}
+		all[r.Name] = map[string]string{}
 		for _, setting := range r.Configs {
-			settings[setting.Key] = setting.MaybeValue()
+			all[r.Name][setting.Key] = setting.MaybeValue()
 		}
 	}
-	return settings, classify("read the settings of topic "+topic, err)
+	return all, err
 }

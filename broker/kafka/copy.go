@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -38,7 +39,11 @@ func (d *delivery) buildCopy(set broker.Settlement) *kgo.Record {
 	case broker.FateDelay:
 		partition, delay = 1+slices.Index(s.sub.Rungs, set.Delay), set.Delay
 	}
-	return readRecord(d.raw, d.partition.kind).withCapture(set.Capture).wrapped(s.topology.topics[kind].name, int32(partition), delay)
+	r := readRecord(d.raw, d.partition.kind).withCapture(set.Capture)
+	if d.topic != parsePartition(cmp.Or(r.home, r.position)).topic && s.topology.several() {
+		r.home = partitionID{d.topic, partitionByKey}.String()
+	}
+	return r.wrapped(s.topology.own[kind].name, int32(partition), delay)
 }
 
 // storeLargeCopy deals with a copy that its topic has refused for its size. The source's limit may have been raised, or its

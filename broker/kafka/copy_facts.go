@@ -21,7 +21,7 @@ const commitsInterval = 10 * time.Second
 // DescribeTarget is for Holdfast's own check before a move.
 func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 	topic, _, _ := strings.Cut(t.Name, "/")
-	if t.Detour || b.names.kindOf(topic) != foreignTopic {
+	if t.Detour || (source{topic: topic}).several() || b.names.kindOf(topic) != foreignTopic {
 		return nil
 	}
 	settings, err := b.cluster.topicSettings(ctx, topic)

@@ -28,25 +28,20 @@ func parsePartition(text string) partitionID {
 	return partitionID{topic, int32(index)}
 }
 
-// partitionCounts has the number of partitions of each topic that a session reads.
-type partitionCounts map[string]int
-
-// homeOf finds the home of a copy. The lock is held.
-func (s *session) homeOf(raw *kgo.Record, kind topicKind) partitionID {
-	home := partitionID{s.topology.topic, partitionByKey}
+// homeOf finds the home of a copy. Its partition stays open if this member does not read its topic. The lock is held.
+func (s *session) homeOf(raw *kgo.Record, in *consumedTopic) partitionID {
+	kind := in.kind
+	home := partitionID{in.copiesOf, partitionByKey}
 	for _, header := range []string{headerHome, HeaderPosition, broker.HeaderExchange} {
 		text, _ := lastHeader(raw.Headers, header)
-		if id := parsePartition(string(text)); s.counts[id.topic] > 0 && s.broker.names.kindOf(id.topic) == foreignTopic {
+		if id := parsePartition(string(text)); id.topic == in.copiesOf || in.copiesOf == groupTopics && id.topic != "" {
 			home = id
 			break
 		}
 	}
-	partitions := s.counts[home.topic]
-	if home.index >= 0 && int(home.index) < partitions {
+	partitions := s.topology.consumed.sourcePartitions(home.topic)
+	if partitions == 0 || home.index >= 0 && int(home.index) < partitions {
 		return home
-	}
-	if partitions == 0 {
-		return partitionID{}
 	}
 	key := originalKey(raw, kind)
 	if key == nil {
@@ -61,7 +56,7 @@ func (s *session) homeOf(raw *kgo.Record, kind topicKind) partitionID {
 func (s *session) addRecord(p *partition, raw *kgo.Record, now time.Time) {
 	e := p.add(raw, s.orderKey(raw, p.kind), now)
 	if e != nil && p.kind != foreignTopic {
-		e.home = s.homeOf(raw, p.kind)
+		e.home = s.homeOf(raw, s.topology.consumed[p.topic])
 		s.forwarder.wake.raise()
 	}
 }

@@ -33,7 +33,7 @@ func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
 type copyBuilder struct {
 	broker  *Broker
 	targets sift.TargetCache[destination]
-	unread  sift.TargetCache[string]
+	members sift.TargetCache[groupMembers]
 }
 
 func (c *copyBuilder) resolve(ctx context.Context, t broker.Target) (destination, error) {
@@ -42,16 +42,17 @@ func (c *copyBuilder) resolve(ctx context.Context, t broker.Target) (destination
 }
 
 // checkRead refuses a copy that would be stranded in a retry topic.
-func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destination) error {
+func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destination, r record) error {
 	topic, group, isGroup := strings.Cut(t.Queue, "/")
 	if !isGroup || to.kind != retryTopic {
 		return nil
 	}
-	why, err := c.unread.Get(t, func() (string, error) {
-		members, err := c.broker.cluster.describeMembers(ctx, group)
-		return c.broker.names.unreadRetries(source{topic, group}, members), err
-	})
-	if why != "" {
+	if to.sources != nil {
+		topic = parsePartition(cmp.Or(r.home, r.position)).topic
+	}
+	t.Key = ""
+	members, err := c.members.Get(t, func() (groupMembers, error) { return c.broker.cluster.describeMembers(ctx, group) })
+	if why := members.unreadRetries(source{topic, group}, to.name); why != "" {
 		return fmt.Errorf("kafka: %s: %w", why, broker.ErrUnrouted)
 	}
 	return err
@@ -59,10 +60,8 @@ func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destina
 
 // build returns the copy of r, which an operator sees as m.
 func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a broker.Action) (*kgo.Record, error) {
+	a.Target.Queue = c.broker.QueueName(ctx, a.Target.Queue)
 	to, err := c.resolve(ctx, a.Target)
-	if err == nil {
-		err = c.checkRead(ctx, a.Target, to)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +70,7 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 		history := m.History(a.Target)
 		if foreign { // or the dead-letter topic would pass for its origin, and the time there for that of its next failure
 			r.timestamp = time.Time{}
-			history.Origin.Exchange, _, _ = strings.Cut(cmp.Or(a.Target.Queue, a.Target.Exchange), "/")
+			history.Origin.Exchange = targetTopic(m.Message, r, a.Target)
 		}
 		r = freshRecord(r, m).withCapture(history)
 	} else if foreign { // moving a record does not make its failure headers trusted
@@ -80,7 +79,7 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	for _, name := range slices.Sorted(maps.Keys(a.Stamp)) {
 		r = r.with(name, a.Stamp[name])
 	}
-	home := firstPartition(m.Message, r, cmp.Or(a.Target.Queue, a.Target.Exchange))
+	home := firstPartition(m.Message, r, a.Target)
 	if key := a.Target.Key; key != "" && key != m.Message.Origin.Key {
 		r.key = keyBytes(key)
 		if key != a.Claimed.Key {
@@ -89,6 +88,13 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	}
 	if home != parsePartition(r.position) {
 		r.home = home.String()
+	}
+	r, err = to.withHome(r, m.Message)
+	if err == nil {
+		err = c.checkRead(ctx, a.Target, to, r)
+	}
+	if err != nil {
+		return nil, err
 	}
 	out := to.address(r)
 	if to.kind == foreignTopic && home.topic == to.name && home.index >= 0 && int(home.index) < len(to.partitions) {
@@ -110,15 +116,24 @@ func freshRecord(r record, m *broker.Stored) record {
 }
 
 // firstPartition returns the partition that a record had in its source. Its producer may not hash keys as we do.
-func firstPartition(m *broker.Message, r record, target string) partitionID {
+func firstPartition(m *broker.Message, r record, target broker.Target) partitionID {
 	first := parsePartition(cmp.Or(r.home, r.position))
-	if topic, _, _ := strings.Cut(target, "/"); first.topic == topic {
+	if topic, _, _ := strings.Cut(cmp.Or(target.Queue, target.Exchange), "/"); first.topic == topic {
 		return first
 	}
 	if from := (dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}).KafkaSource(); from.Topic != "" && from.Partition <= math.MaxInt32 {
 		return partitionID{from.Topic, int32(max(from.Partition, partitionByKey))}
 	}
 	return first
+}
+
+// targetTopic returns the source to which a copy for target belongs.
+func targetTopic(m *broker.Message, r record, target broker.Target) string {
+	topic, _, _ := strings.Cut(cmp.Or(target.Queue, target.Exchange), "/")
+	if (source{topic: topic}).several() {
+		return firstPartition(m, r, target).topic
+	}
+	return topic
 }
 
 func (c *copyBuilder) Copy(ctx context.Context, m *broker.Stored, a broker.Action) (sift.PreparedCopy, error) {

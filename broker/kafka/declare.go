@@ -37,28 +37,32 @@ func (b *Broker) Declare(ctx context.Context, queue string, d broker.Declaration
 		return err
 	}
 	if err := checkDeclaration(src, d); err != nil {
-		return fmt.Errorf("%w: kafka: %w", broker.ErrConfig, err)
-	}
-	info, err := b.cluster.declareTopic(ctx, src.topic)
-	if err != nil {
 		return err
 	}
-	return b.declareGroup(ctx, sourceInfo{source: src, info: info})
+	for _, topic := range src.listed() {
+		if _, err := b.cluster.declareTopic(ctx, topic); err != nil {
+			return err
+		}
+	}
+	return b.declareGroup(ctx, src)
 }
 
 func checkDeclaration(src source, d broker.Declaration) error {
+	refuse := func(format string, args ...any) error {
+		return fmt.Errorf("%w: kafka: %s", broker.ErrConfig, fmt.Sprintf(format, args...))
+	}
 	if len(d.Arguments) > 0 {
-		return errors.New("only RabbitMQ's queues have a type or arguments")
+		return refuse("only RabbitMQ's queues have a type or arguments")
 	}
 	wholeTopic := []string{"", "#", ">"}
 	for _, b := range d.Bindings {
 		switch {
-		case b.Exchange != "" && b.Exchange != src.topic:
-			return fmt.Errorf("queue %v can only be bound to its own topic, not to %.100q", src, b.Exchange)
+		case b.Exchange != "" && !slices.Contains(src.listed(), b.Exchange):
+			return refuse("queue %v can only be bound to its own topic, not to %.100q", src, b.Exchange)
 		case len(b.Arguments) > 0:
-			return errors.New("only RabbitMQ's bindings have arguments")
-		case !slices.Contains(wholeTopic, strings.TrimPrefix(b.Key, src.topic+".")):
-			return fmt.Errorf("a group gets all records of its topic, not only %.100q: bind the key #, and tell messages apart by their type", b.Key)
+			return refuse("only RabbitMQ's bindings have arguments")
+		case !slices.Contains(wholeTopic, strings.TrimPrefix(b.Key, cmp.Or(b.Exchange, src.topic)+".")):
+			return refuse("a group gets all records of its topic, not only %.100q: bind the key #, and tell messages apart by their type", b.Key)
 		}
 	}
 	return nil
@@ -76,58 +80,64 @@ func (c *cluster) declareTopic(ctx context.Context, topic string) (topicInfo, er
 }
 
 // declareGroup commits the first offsets of a group, so that other processes find the queue too.
-func (b *Broker) declareGroup(ctx context.Context, src sourceInfo) error {
+func (b *Broker) declareGroup(ctx context.Context, src source) error {
 	ctx, cancel := b.cluster.callContext(ctx)
 	defer cancel()
 	for tries := 0; ; tries++ {
 		err := b.commitFirstOffsets(ctx, src)
 		// Not every broker knows a new topic at once.
-		if !errors.Is(err, broker.ErrMissing) && !kerr.IsRetriable(err) || !wait.Sleep(ctx, backoff(tries)) {
+		passing := errors.Is(err, broker.ErrMissing) && !src.isPattern() || kerr.IsRetriable(err)
+		if !passing || !wait.Sleep(ctx, backoff(tries)) {
 			return err
 		}
 	}
 }
 
-func (b *Broker) commitFirstOffsets(ctx context.Context, src sourceInfo) error {
-	commits, err := b.cluster.groupOffsets(ctx, src.group)
-	if err != nil || len(commits[src.topic]) > 0 {
+func (b *Broker) commitFirstOffsets(ctx context.Context, src source) error {
+	starts, err := b.firstOffsets(ctx, src)
+	if err != nil || len(starts) == 0 {
 		return err
 	}
-	if expired, err := b.offsetsExpired(ctx, src.source); err != nil || expired {
-		return err // only Config.Start may say whether to repeat the records or to skip them
-	}
-	start, err := b.startOffsets(ctx, src)
-	if err != nil {
-		return err
-	}
-	var offsets kadm.Offsets
-	for partition, at := range start {
-		offsets.AddOffset(src.topic, partition, at, -1)
-	}
-	results, err := b.cluster.admin.CommitOffsets(ctx, src.group, offsets)
+	results, err := b.cluster.admin.CommitOffsets(ctx, src.group, starts)
 	err = cmp.Or(err, results.Error())
-	// Only a member may commit for a group that has members. One of them was faster, or they read other topics.
-	if isAny(err, kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.RebalanceInProgress) {
-		b.cluster.declared.Store(src.source, true)
+	if isMembersOnly(err) { // one of them was faster, or they read other topics
+		b.cluster.declared.Store(src, true)
 		return nil
 	}
 	return classify(fmt.Sprintf("create group %q", src.group), err)
 }
 
-// offsetsExpired reports whether a group without offsets may have handled some of its topic's records.
-func (b *Broker) offsetsExpired(ctx context.Context, src source) (bool, error) {
-	_, err := b.cluster.describeTopic(ctx, b.names.topic(src, parkedTopic))
-	if errors.Is(err, broker.ErrMissing) || isDenied(err) {
-		return false, nil
-	}
+// firstOffsets returns where a declared group begins the topics on which it has no offsets. It returns none if the group
+// may have handled some of their records: only Config.Start may say whether to repeat those or to skip them.
+func (b *Broker) firstOffsets(ctx context.Context, src source) (starts kadm.Offsets, err error) {
+	found, err := b.cluster.lookUpSource(ctx, src)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	logs, err := b.logs.list(ctx, src.topic)
-	for _, p := range logs {
-		if p.to > p.from {
-			return true, err
+	topics := slices.DeleteFunc(found.topicNames(), found.hasCommits)
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	_, err = b.cluster.describeTopic(ctx, b.names.topic(src, parkedTopic))
+	hasRun := err == nil
+	if !hasRun && !isAbsent(err) {
+		return nil, err
+	}
+	for _, topic := range topics {
+		logs, err := b.logs.list(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		if hasRun && slices.ContainsFunc(logs, func(p *partitionLog) bool { return p.to > p.from }) {
+			continue
+		}
+		for _, p := range logs {
+			at := p.from
+			if b.conf.Start == StartLatest {
+				at = p.to
+			}
+			starts.AddOffset(topic, p.partition, at, -1)
 		}
 	}
-	return false, err
+	return starts, nil
 }

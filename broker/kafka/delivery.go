@@ -29,6 +29,7 @@ type delivery struct {
 	partition *partition
 	entry     *entry
 	raw       *kgo.Record
+	topic     string     // the source to which it belongs
 	counted   openRecord // as it was claimed
 	flow      int
 
@@ -59,12 +60,31 @@ func (set *deliverySet) remove(d *delivery) {
 
 func (d *delivery) decode() {
 	s := d.session
-	m, c, err := readMessage(d.raw, d.partition.kind, broker.Origin{Exchange: s.topology.topic, Queue: s.sub.Queue})
+	m, c, err := readMessage(d.raw, d.partition.kind, broker.Origin{Exchange: d.topic, Queue: d.recordedQueue()})
+	m.Origin.Queue = s.sub.Queue
+	if c != nil {
+		c.Origin.Queue = s.sub.Queue
+	}
 	d.facts = broker.Facts{Redelivered: d.counted.delivered, Capture: c, CaptureErr: err}
 	m.Attempt, d.facts.Crashes = broker.Count(c, broker.Deliveries(int64(d.counted.deliveries)), false)
 	m.Redelivered = d.counted.delivered || c != nil
 	orderingkey.Receive(&m, m.Origin.Key)
 	d.message = &m
+}
+
+// recordedQueue returns the queue for which d's failure headers must be. Its topic may have joined a list since, or left one.
+func (d *delivery) recordedQueue() string {
+	s := d.session
+	if d.partition.kind == foreignTopic {
+		return s.sub.Queue
+	}
+	recorded, _ := lastHeader(d.raw.Headers, broker.HeaderQueue)
+	for _, src := range []source{{d.topic, s.topology.group}, s.topology.wholeGroup()} {
+		if src.String() == string(recorded) {
+			return src.String()
+		}
+	}
+	return s.sub.Queue
 }
 
 // Message implements [broker.Delivery].

@@ -67,6 +67,11 @@ func (b *Broker) newDrainReader(topic string) *drainReader {
 
 func (d *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) (list []waitingRecord, err error) {
 	logs, err := d.broker.logs.list(ctx, d.topic)
+	for _, p := range logs {
+		if !p.isKnown() && d.next[p.logID] > p.to { // the topic was made again
+			d.next[p.logID] = 0
+		}
+	}
 	logs = slices.DeleteFunc(logs, func(p *partitionLog) bool { return d.next[p.logID] >= p.to })
 	if len(logs) == 0 {
 		if idle && err == nil {
@@ -98,6 +103,9 @@ func (d *drainReader) Fetch(ctx context.Context, room broker.Batch, idle bool) (
 func (d *drainReader) Read(_ context.Context, r waitingRecord) (*broker.Stored, error) {
 	m := r.stored(d.topic)
 	m.Ref, m.Redelivered = fmt.Sprintf("%x-%d-%d", r.log.topicID, r.Partition, r.Offset), true // nothing counts a read
+	if !r.log.isKnown() {
+		m.Ref += fmt.Sprint("-", r.Timestamp.UnixMilli())
+	}
 	return m, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -39,7 +40,7 @@ func (c *cluster) onlyCommits(ctx context.Context, group string) bool {
 	return err == nil && described[group].State == "Empty" && described[group].ProtocolType == ""
 }
 
-// Sources lists each TOPIC/GROUP that has offsets. It leaves out Holdfast's own topics, and those to which another
+// Sources lists each TOPIC/GROUP that has offsets, and */GROUP for a list. It leaves out Holdfast's own topics, and those to which another
 // client's running group no longer subscribes. Kafka hides the groups that this user may not describe. If only a part of
 // the search fails, it returns queues and an error.
 func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
@@ -50,10 +51,17 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 		}
 		members, _ := b.cluster.describeMembers(ctx, group) // a survey reports the error
 		subscribed := slices.ContainsFunc(members, func(m memberInfo) bool { return len(m.topics) > 0 })
+		listRetry := b.names.topic(source{groupTopics, group}, retryTopic)
 		for topic := range topics {
-			left := subscribed && !members.include(topic) && topics[b.names.topic(source{topic, group}, retryTopic)] == nil
-			if !left && b.names.kindOf(topic) == foreignTopic && !hasCopiesFor(topic, group, topics) {
-				queues = append(queues, source{topic, group}.String())
+			src := source{topic, group}
+			alone := topics[b.names.topic(src, retryTopic)] != nil
+			switch {
+			case topic == listRetry:
+				queues = append(queues, src.wholeGroup().String())
+			case b.names.kindOf(topic) != foreignTopic, hasCopiesFor(topic, group, topics):
+			case !alone && (topics[listRetry] != nil || subscribed && !members.include(topic)):
+			default:
+				queues = append(queues, src.String())
 			}
 		}
 	}
@@ -63,7 +71,7 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 
 // hasCopiesFor reports whether topic is Holdfast's in any namespace, for one of the group's topics.
 func hasCopiesFor(topic, group string, topics kadm.OffsetResponses) bool {
-	for other := range topics {
+	for _, other := range append(slices.Collect(maps.Keys(topics)), groupTopics) {
 		for _, kind := range ownKinds {
 			if strings.HasSuffix(topic, string(kind)) && strings.HasSuffix(topic, names{}.topic(source{other, group}, kind)) {
 				return true

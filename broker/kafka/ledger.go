@@ -135,13 +135,28 @@ func sealLedger(offset int64, data []byte) string {
 // decodeLedger reads a commit. Metadata that is foreign, damaged or made for another offset is ignored: the group then
 // resumes at the offset. A negative offset is Kafka's way to say that nothing is committed.
 func decodeLedger(offset int64, metadata string) ledger {
-	data, err := base64.RawStdEncoding.DecodeString(strings.TrimPrefix(metadata, ledgerPrefix))
-	if end := len(data) - crc32.Size; err == nil && offset >= 0 && end > 0 && sealLedger(offset, data[:end]) == metadata {
-		if l, ok := parseLedger(offset, data[:end]); ok && l.lowest() == offset {
-			return l
-		}
+	if l, ok := unsealLedger(offset, metadata); ok {
+		return l
 	}
 	return ledger{next: max(offset, 0)}
+}
+
+func hasLedger(offset int64, metadata string) bool {
+	_, ok := unsealLedger(offset, metadata)
+	return ok
+}
+
+// emptyLedger has no open record, and only shows who has made a commit.
+func emptyLedger(offset int64) string { return sealLedger(offset, []byte{0}) }
+
+func unsealLedger(offset int64, metadata string) (l ledger, ok bool) {
+	data, err := base64.RawStdEncoding.DecodeString(strings.TrimPrefix(metadata, ledgerPrefix))
+	end := len(data) - crc32.Size
+	if err != nil || offset < 0 || end <= 0 || sealLedger(offset, data[:end]) != metadata {
+		return l, false
+	}
+	l, ok = parseLedger(offset, data[:end])
+	return l, ok && l.lowest() == offset
 }
 
 func parseLedger(offset int64, data []byte) (l ledger, ok bool) {

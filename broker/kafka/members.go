@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,40 +15,86 @@ import (
 // memberInfo is what the coordinator says about a member. During a rebalance it may know only the id.
 type memberInfo struct {
 	id       string
+	client   string // its client id and its host, for people
 	topics   []string
 	assigned map[string][]int32
 }
 
+func (m memberInfo) reads(topic string) bool { return slices.Contains(m.topics, topic) }
+
 type groupMembers []memberInfo
 
-// include reports whether a member subscribes to a topic.
-func (g groupMembers) include(topic string) bool {
-	return slices.ContainsFunc(g, func(m memberInfo) bool { return slices.Contains(m.topics, topic) })
+// include reports whether one member subscribes to all these topics.
+func (g groupMembers) include(topics ...string) bool {
+	return slices.ContainsFunc(g, func(m memberInfo) bool {
+		return !slices.ContainsFunc(topics, func(topic string) bool { return !m.reads(topic) })
+	})
 }
 
-// describeMembers asks in both group protocols, because each denies the groups of the other.
-func (c *cluster) describeMembers(ctx context.Context, group string) (members groupMembers, err error) {
+// ownerOf describes the member that has a partition, or returns "".
+func (g groupMembers) ownerOf(id partitionID) string {
+	for _, m := range g {
+		if slices.Contains(m.assigned[id.topic], id.index) {
+			return m.client
+		}
+	}
+	return ""
+}
+
+// groupInfo is what the coordinator says about a group.
+type groupInfo struct {
+	members  groupMembers
+	protocol string // the name of its assignor; empty without members, during a rebalance, and if the server assigns
+}
+
+// protocolNames has the name by which members offer each assignor.
+var protocolNames = map[string]string{
+	AssignorCooperative: AssignorCooperative, AssignorRange: AssignorRange, AssignorRoundRobin: AssignorRoundRobin, AssignorKafkaJS: "RoundRobinAssigner",
+}
+
+// assignorToOffer adopts the assignor of the present members, unless one is configured.
+func (g groupInfo) assignorToOffer(configured string) string {
+	for assignor, name := range protocolNames {
+		if configured == "" && name == g.protocol {
+			return assignor
+		}
+	}
+	return cmp.Or(configured, AssignorCooperative)
+}
+
+func (c *cluster) describeMembers(ctx context.Context, group string) (groupMembers, error) {
+	info, err := c.describeGroup(ctx, group)
+	return info.members, err
+}
+
+// describeGroup asks in both group protocols, because each denies the groups of the other.
+func (c *cluster) describeGroup(ctx context.Context, group string) (info groupInfo, err error) {
 	ctx, cancel := c.callContext(ctx)
 	defer cancel()
 	classic, err := c.admin.DescribeGroups(ctx, group)
 	if err = cmp.Or(err, classic[group].Err); !errors.Is(err, kerr.GroupIDNotFound) && classic[group].State != "Dead" {
 		for _, m := range classic[group].Members {
-			members = append(members, classicMember(m))
+			info.members = append(info.members, classicMember(m))
+			info.protocol = classic[group].Protocol
 		}
-		return members, classify(fmt.Sprintf("describe group %q", group), err)
+		return info, classify(fmt.Sprintf("describe group %q", group), err)
 	}
 	modern, _ := c.admin.DescribeConsumerGroups(ctx, group) // an older broker has no such groups
 	for _, m := range modern[group].Members {
-		info := memberInfo{id: m.MemberID, assigned: map[string][]int32{}}
-		info.topics = slices.Concat(m.SubscribedTopics, m.Assignment.Topics()) // a pattern names no topics
-		m.Assignment.EachPartitions(func(topic string, partitions []int32) { info.assigned[topic] = partitions })
-		members = append(members, info)
+		member := memberInfo{id: m.MemberID, client: describeClient(m.ClientID, m.ClientHost), assigned: map[string][]int32{}}
+		member.topics = slices.Concat(m.SubscribedTopics, m.Assignment.Topics()) // a pattern names no topics
+		m.Assignment.EachPartitions(func(topic string, partitions []int32) { member.assigned[topic] = partitions })
+		info.members = append(info.members, member)
 	}
-	return members, nil
+	return info, nil
+}
+
+func describeClient(id, host string) string {
+	return fmt.Sprintf("%.100q on %.100s", id, strings.TrimPrefix(host, "/"))
 }
 
 func classicMember(m kadm.DescribedGroupMember) memberInfo {
-	info := memberInfo{id: m.MemberID, assigned: map[string][]int32{}}
+	info := memberInfo{id: m.MemberID, client: describeClient(m.ClientID, m.ClientHost), assigned: map[string][]int32{}}
 	if joined, ok := m.Join.AsConsumer(); ok {
 		info.topics = joined.Topics
 	}
@@ -59,10 +106,9 @@ func classicMember(m kadm.DescribedGroupMember) memberInfo {
 	return info
 }
 
-// unreadRetries returns an explanation if members read the source and none reads its retry topic, or else "".
-func (n names) unreadRetries(src source, members groupMembers) string {
-	retry := n.topic(src, retryTopic)
-	if !members.include(src.topic) || members.include(retry) {
+// unreadRetries returns an explanation if members read a topic and none of them reads its copies, or else "".
+func (g groupMembers) unreadRetries(src source, retry string) string {
+	if !g.include(src.topic) || g.include(src.topic, retry) {
 		return ""
 	}
 	return fmt.Sprintf("group %q uses another client, and no member reads its copies in topic %s. "+

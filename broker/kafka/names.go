@@ -16,7 +16,7 @@ const (
 	maxGroup = 1024 // ours: each copy carries the name
 )
 
-// source is a queue: a consumer group on a topic.
+// source is a queue: a consumer group on a topic, or on several (topic_list.go).
 type source struct{ topic, group string }
 
 func (s source) String() string { return s.topic + "/" + s.group }
@@ -24,10 +24,14 @@ func (s source) String() string { return s.topic + "/" + s.group }
 // parseSource splits at the first slash: a group may contain one, and a topic may not.
 func parseSource(queue string) (source, error) {
 	topic, group, _ := strings.Cut(queue, "/")
-	if !validTopic(topic) || group == "" || len(group) > maxGroup || !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl) {
+	if topic == "" || group == "" || len(group) > maxGroup || !utf8.ValidString(group) || strings.ContainsFunc(group, unicode.IsControl) {
 		return source{}, fmt.Errorf("%w: kafka: a queue is TOPIC/GROUP, a topic and a consumer group of it, not %.100q", broker.ErrConfig, queue)
 	}
-	return source{topic, group}, nil
+	src := source{topic, group}
+	if err := src.checkTopicList(); err != nil {
+		return source{}, fmt.Errorf("%w: kafka: a queue is TOPIC/GROUP, not %.100q: %w", broker.ErrConfig, queue, err)
+	}
+	return src, nil
 }
 
 func validTopic(name string) bool {
@@ -56,7 +60,12 @@ const replayPartition = 0
 // names builds the names of the driver's own topics.
 type names struct{ ns string }
 
-func (n names) topic(s source, kind topicKind) string { return n.build(string(kind), s.topic, s.group) }
+func (n names) topic(s source, kind topicKind) string {
+	if s.several() {
+		return n.build(string(kind), s.group, "all", "topics") // no single topic gives three parts without a hash
+	}
+	return n.build(string(kind), s.topic, s.group)
+}
 
 // build returns <ns>.PARTS.suffix. It adds a hash if other parts could give the same name. Kafka takes "." and "_" for the
 // same character when it compares names.
@@ -86,6 +95,11 @@ func (n names) kindOf(topic string) topicKind {
 		}
 	}
 	return foreignTopic
+}
+
+// isOurs reports whether the driver has made a topic, in this namespace.
+func (n names) isOurs(topic string) bool {
+	return n.kindOf(topic) != foreignTopic || topic == n.marksTopic().name || strings.HasPrefix(topic, n.receiptTopic("").name)
 }
 
 func (n names) place(queue string, kind topicKind) string {

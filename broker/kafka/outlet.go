@@ -56,6 +56,11 @@ type outlet struct {
 }
 
 func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
+	r, err := o.to.withHome(publishedRecord(m, key), m)
+	if err != nil {
+		done(err)
+		return
+	}
 	o.mu.Lock()
 	if o.refusing.Err() != nil {
 		o.mu.Unlock()
@@ -67,7 +72,7 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 	o.pending[id] = done
 	o.inFlight.Add(1)
 	o.mu.Unlock()
-	o.producer.send(o.to.address(publishedRecord(m, key)), func(err error) { o.finish(id, o.endAfter(err)) })
+	o.producer.send(o.to.address(r), func(err error) { o.finish(id, o.endAfter(err)) })
 }
 
 // endAfter ends the outlet unless err concerns only one record, and returns that record's outcome.

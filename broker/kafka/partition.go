@@ -31,6 +31,8 @@ type entry struct {
 	delay   time.Duration
 	due     time.Time // zero without a delay
 	settled bool
+
+	immovable bool // it is too large to be forwarded
 }
 
 func (e *entry) size() int { return recordSize(e.raw) + entryOverhead }

@@ -88,19 +88,24 @@ func (b *Broker) commandsFor(ctx context.Context, n broker.Needs) ([]string, err
 	if err != nil {
 		return nil, err
 	}
+	found := b.findForGrants(ctx, src)
 	if n.Role == broker.RoleConsumer {
+		specs := b.names.ownTopics(src, b.cluster.needsOf(ctx, found), provisionedDelays)
+		for i, spec := range specs {
+			specs[i], _ = b.cluster.createAsAllowed(ctx, spec, validateOnly) // this user may lack the right to ask
+		}
 		receipts := grantCommand("topic", b.names.receiptTopic("").name, "Write") + " --resource-pattern-type prefixed"
-		return append(b.names.setupCommands(src, b.cluster.ownTopics(ctx, src, provisionedDelays)), receipts), nil
+		return append(b.names.setupCommands(found, specs), receipts), nil
 	}
-	topics := []topicSpec{b.names.marksTopic()}
+	topics := []topicSpec{b.cluster.replicated(ctx, b.names.marksTopic())}
 	if box := boxOf(n); box != "" {
-		topics = append(topics, b.names.receiptTopic(box))
+		topics = append(topics, b.cluster.replicated(ctx, b.names.receiptTopic(box)))
 	}
 	commands := createCommands(topics)
 	if n.Queue != "" {
 		commands = append(commands, grantCommand("group", src.group, "Describe"))
 	}
-	for _, g := range b.names.topicGrants(n, src) {
+	for _, g := range b.names.topicGrants(n, found) {
 		var operations []string
 		for _, op := range slices.Concat(g.needed, g.optional) {
 			operations = append(operations, operationNames[op])
@@ -108,6 +113,15 @@ func (b *Broker) commandsFor(ctx context.Context, n broker.Needs) ([]string, err
 		commands = append(commands, grantCommand("topic", g.topic, append(operations, "DescribeConfigs")...))
 	}
 	return commands, nil
+}
+
+// findForGrants returns what this user can see of a queue, which need not exist yet.
+func (b *Broker) findForGrants(ctx context.Context, src source) sourceInfo {
+	if src.topic == "" {
+		return sourceInfo{}
+	}
+	found, _ := b.cluster.lookUpSource(ctx, src)
+	return found
 }
 
 // boxOf returns the receipt queue that a role reads, or "".
@@ -124,12 +138,18 @@ type topicGrant struct {
 	needed, optional []kmsg.ACLOperation
 }
 
-func (n names) topicGrants(needs broker.Needs, src source) []topicGrant {
+func (n names) topicGrants(needs broker.Needs, src sourceInfo) []topicGrant {
 	both := []kmsg.ACLOperation{kmsg.ACLOperationRead, kmsg.ACLOperationWrite}
 	read, write := both[:1], both[1:]
-	retry, hold, parked := n.topic(src, retryTopic), n.topic(src, holdTopic), n.topic(src, parkedTopic)
+	retry, hold, parked := n.topic(src.source, retryTopic), n.topic(src.source, holdTopic), n.topic(src.source, parkedTopic)
+	onSources := func(needed, optional []kmsg.ACLOperation) (grants []topicGrant) {
+		for _, topic := range src.topicsToGrant() {
+			grants = append(grants, topicGrant{topic, needed, optional})
+		}
+		return grants
+	}
 	if needs.Role == broker.RoleConsumer {
-		return []topicGrant{{src.topic, read, nil}, {retry, both, nil}, {hold, both, nil}, {parked, write, nil}}
+		return append(onSources(read, nil), topicGrant{retry, both, nil}, topicGrant{hold, both, nil}, topicGrant{parked, write, nil})
 	}
 	grants := []topicGrant{{n.marksTopic().name, both, nil}}
 	if box := boxOf(needs); box != "" {
@@ -140,7 +160,8 @@ func (n names) topicGrants(needs broker.Needs, src source) []topicGrant {
 		grants, onSource = append(grants, topicGrant{topic, read, nil}), both // their replays go to the source
 	}
 	if needs.Queue != "" {
-		grants = append(grants, topicGrant{src.topic, nil, onSource}, topicGrant{retry, write, read}, topicGrant{hold, nil, both}, topicGrant{parked, both, nil})
+		grants = append(grants, onSources(nil, onSource)...)
+		grants = append(grants, topicGrant{retry, write, read}, topicGrant{hold, nil, both}, topicGrant{parked, both, nil})
 	}
 	return grants
 }
@@ -152,7 +173,7 @@ func (b *Broker) CheckGrants(ctx context.Context, n broker.Needs) error {
 		return err
 	}
 	var missing []error
-	for _, g := range b.names.topicGrants(n, src) {
+	for _, g := range b.names.topicGrants(n, b.findForGrants(ctx, src)) {
 		infos, err := b.cluster.describeTopics(ctx, g.topic)
 		if err != nil {
 			return err

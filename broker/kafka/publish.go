@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -33,7 +34,11 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 		if err != nil {
 			return nil, err
 		}
-		return b.producer.beginSend(ctx, to.address(publishedRecord(m, target.Key))), nil
+		r, err := to.withHome(publishedRecord(m, target.Key), m)
+		if err != nil {
+			return nil, err
+		}
+		return b.producer.beginSend(ctx, to.address(r)), nil
 	}, func() {}
 }
 
@@ -53,6 +58,26 @@ func publishedRecord(m *broker.Message, key string) record {
 type destination struct {
 	topicInfo
 	kind topicKind
+
+	// sources are the topics to which its records may belong, if it is the retry topic for a list.
+	sources []string
+}
+
+// withHome tells a list's members to which of their topics r belongs. m is the message from which it was made.
+func (d destination) withHome(r record, m *broker.Message) (record, error) {
+	home := parsePartition(cmp.Or(r.home, r.position))
+	failedIn, _ := m.Headers[broker.HeaderExchange].(string)
+	origin := cmp.Or(m.Origin.Exchange, failedIn)
+	switch {
+	case d.sources == nil, slices.Contains(d.sources, home.topic):
+	case len(d.sources) == 1:
+		r.home = partitionID{d.sources[0], partitionByKey}.String()
+	case slices.Contains(d.sources, origin): // an edit has taken its position
+		r.home = partitionID{origin, partitionByKey}.String()
+	default:
+		return r, fmt.Errorf("kafka: the record is from none of the group's topics, so name one, as in TOPIC/GROUP: %w", broker.ErrUnrouted)
+	}
+	return r, nil
 }
 
 func (d destination) address(r record) *kgo.Record {
@@ -67,11 +92,13 @@ func (c *cluster) resolveTarget(ctx context.Context, t broker.Target) (to destin
 	if topic == "" {
 		return to, fmt.Errorf("%w: kafka: a target is a queue, or a topic (Exchange) and a key", broker.ErrConfig)
 	}
+	var sources []string
 	if strings.Contains(t.Queue, "/") {
-		topic, err = c.topicForGroup(ctx, t.Queue)
+		topic, sources, err = c.topicForGroup(ctx, t.Queue)
 	}
 	if err == nil {
 		to, err = c.findDestination(ctx, topic)
+		to.sources = sources
 	}
 	if errors.Is(err, broker.ErrMissing) {
 		err = fmt.Errorf("%w: %w", broker.ErrUnrouted, err)
@@ -84,30 +111,44 @@ func (c *cluster) findDestination(ctx context.Context, topic string) (destinatio
 		return destination{}, fmt.Errorf("kafka: %.100q is not the name of a topic: %w", topic, broker.ErrMissing)
 	}
 	info, err := c.describeTopic(ctx, topic)
-	return destination{info, c.names.kindOf(topic)}, cmp.Or(info.needs(kmsg.ACLOperationWrite), err)
+	return destination{topicInfo: info, kind: c.names.kindOf(topic)}, cmp.Or(info.needs(kmsg.ACLOperationWrite), err)
 }
 
 // topicForGroup chooses the source only if it is certain that the group exists, and that it is not Holdfast's.
-func (c *cluster) topicForGroup(ctx context.Context, queue string) (string, error) {
+// See [destination] for sources.
+func (c *cluster) topicForGroup(ctx context.Context, queue string) (topic string, sources []string, err error) {
 	src, err := parseSource(queue)
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
-	own, err := c.describeTopics(ctx, c.names.topic(src, retryTopic), c.names.topic(src, parkedTopic))
+	if src.several() {
+		sources, err = c.topicsOf(ctx, src.wholeGroup())
+		return c.names.topic(src, retryTopic), append([]string{}, sources...), err
+	}
+	own, err := c.describeTopics(ctx, c.names.topic(src, retryTopic), c.names.topic(src, parkedTopic), c.names.topic(src.wholeGroup(), retryTopic))
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
-	if !errors.Is(own[0].err, broker.ErrMissing) || own[1].err == nil {
-		return own[0].name, nil
+	retry, parked, listRetry := own[0], own[1], own[2]
+	if isAbsent(retry.err) && listRetry.err == nil {
+		commits, err := c.groupOffsets(ctx, src.group)
+		if err != nil || len(commits[src.topic]) > 0 {
+			return listRetry.name, []string{src.topic}, err
+		}
+	}
+	if !errors.Is(retry.err, broker.ErrMissing) || parked.err == nil {
+		return retry.name, nil, nil
 	}
 	group, err := c.describeSource(ctx, src)
-	if err == nil && len(group.commits[src.topic]) == 0 {
+	if err == nil && !group.hasCommits(src.topic) {
 		err = fmt.Errorf("kafka: group %q has never read topic %s: %w", src.group, src.topic, broker.ErrMissing)
 	}
 	for topic := range group.commits {
-		if ns, ok := strings.CutSuffix(topic, strings.TrimPrefix(own[0].name, c.names.ns)); ok {
-			err = fmt.Errorf("%w: kafka: the consumers of %v use the namespace %q", broker.ErrConfig, src, ns)
+		for _, name := range []string{retry.name, listRetry.name} {
+			if ns, ok := strings.CutSuffix(topic, strings.TrimPrefix(name, c.names.ns)); ok && ns != c.names.ns {
+				err = fmt.Errorf("%w: kafka: the consumers of %v use the namespace %q", broker.ErrConfig, src, ns)
+			}
 		}
 	}
-	return src.topic, err
+	return src.topic, nil, err
 }

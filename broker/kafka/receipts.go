@@ -22,7 +22,7 @@ const watchInterval = 100 * time.Millisecond
 
 // receiptTopic keeps receipts for a week.
 func (n names) receiptTopic(box string) topicSpec {
-	return topicSpec{n.build(box, "replay-receipts"), 1, map[string]string{settingCleanup: "delete", settingRetention: "604800000"}}
+	return topicSpec{name: n.build(box, "replay-receipts"), partitions: 1, settings: map[string]string{settingCleanup: "delete", settingRetention: "604800000"}}
 }
 
 // Collect implements [broker.Collector].
@@ -31,7 +31,7 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 		return err
 	}
 	spec := b.names.receiptTopic(box)
-	if _, err := b.cluster.ensureTopics(ctx, spec); err != nil {
+	if _, err := b.cluster.ensureShared(ctx, spec); err != nil {
 		return err
 	}
 	if err := b.marks.prepare(ctx); err != nil {
@@ -63,14 +63,14 @@ func tellWatcher(s broker.Receipter, replay string, n broker.News) {
 
 // Watch implements [broker.Watcher].
 func (b *Broker) Watch(ctx context.Context, replay string, told func(broker.News)) (stop func(), err error) {
-	infos, err := b.cluster.ensureTopics(ctx, b.names.receiptTopic(watchBox))
+	info, err := b.cluster.ensureShared(ctx, b.names.receiptTopic(watchBox))
 	if err == nil {
-		err = infos[0].needs(kmsg.ACLOperationRead)
+		err = info.needs(kmsg.ACLOperationRead)
 	}
 	if err != nil {
 		return nil, err
 	}
-	logs, err := b.logs.list(ctx, infos[0].name)
+	logs, err := b.logs.list(ctx, info.name)
 	if err != nil {
 		return nil, err
 	}

@@ -28,11 +28,11 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	n, exact, err := b.logs.countWaiting(ctx, q.logs)
-	d := broker.Depth{Messages: n, Approximate: !exact, Consumers: q.members}
+	d := broker.Depth{Messages: n, Approximate: !exact, Consumers: len(q.members)}
 	switch {
 	case err != nil:
 	case q.group != nil:
-		if d.Detour, d.Unread = q.detour, q.unread; !d.Detour {
+		if d.Detour, d.Unread = q.detour, q.unread; !d.Detour && !q.group.several() {
 			d.Fanout = b.readers.otherReaders(ctx, q.group.source)
 		}
 	case b.names.kindOf(queue) == foreignTopic:

@@ -22,10 +22,11 @@ type backlog struct {
 
 	// For TOPIC/GROUP only:
 	group     *sourceInfo
-	members   int
+	members   groupMembers
 	unsettled int    // with the members, and so not waiting
 	detour    bool   // there is a retry topic
 	unread    string // see unreadRetries
+	idle      bool   // no member reads the retry topic
 }
 
 func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) {
@@ -56,19 +57,31 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if err != nil {
 		return nil, err
 	}
-	q := &backlog{queue: queue, group: &group, members: len(members)}
-	if q.logs, err = b.logs.list(ctx, src.topic); err != nil {
-		return nil, err
+	q := &backlog{queue: queue, group: &group, members: members}
+	for _, topic := range group.topicNames() {
+		if !group.hasCommits(topic) && b.conf.Start == StartLatest {
+			continue
+		}
+		logs, err := b.logs.list(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		q.logs = append(q.logs, logs...)
 	}
-	if len(group.commits[src.topic]) == 0 && b.conf.Start == StartLatest {
-		q.logs = nil
-	}
-	retries, err := b.logs.list(ctx, b.names.topic(src, retryTopic))
+	retry := b.names.topic(src, retryTopic)
+	retries, err := b.logs.list(ctx, retry)
 	if err != nil && !isAbsent(err) {
 		return nil, err
 	}
-	if q.detour = len(retries) > 0; q.detour {
-		q.unread = b.names.unreadRetries(src, members)
+	if listRetry := b.names.topic(src.wholeGroup(), retryTopic); len(retries) == 0 && group.hasCommits(listRetry) {
+		retry = listRetry // its copies count for the list
+	}
+	q.detour = len(retries) > 0 || group.hasCommits(retry)
+	q.idle = !members.include(retry)
+	if q.detour && (!src.several() || q.idle) {
+		for _, topic := range group.topicNames() {
+			q.unread = cmp.Or(q.unread, members.unreadRetries(source{topic, src.group}, retry))
+		}
 	}
 	for _, p := range slices.Concat(q.logs, retries) {
 		q.applyLedger(p)
@@ -106,9 +119,12 @@ func (l logReader) hasDueCopies(ctx context.Context, p *partitionLog) (due bool,
 func isAbsent(err error) bool { return isAny(err, broker.ErrMissing, broker.ErrPermission) }
 
 func (q *backlog) applyLedger(p *partitionLog) {
+	if commit, _ := q.group.commits.Lookup(p.topic, p.partition); p.kind == retryTopic && q.idle && isForeignCommit(commit) {
+		return // see undoReset
+	}
 	l, from := q.group.ledger(p.topic, p.partition), int64(0)
 	for _, o := range l.open {
-		if o.deliveries > 0 && q.members > 0 {
+		if o.deliveries > 0 && len(q.members) > 0 {
 			q.unsettled++
 			continue
 		}
@@ -189,7 +205,10 @@ func (l logReader) countWaiting(ctx context.Context, logs []*partitionLog) (n in
 func (r waitingRecord) stored(queue string) *broker.Stored {
 	from := broker.Origin{Exchange: r.Topic}
 	if topic, _, isGroup := strings.Cut(queue, "/"); isGroup {
-		from = broker.Origin{Exchange: topic, Queue: queue}
+		from.Queue = queue
+		if !(source{topic: topic}).several() {
+			from.Exchange = topic
+		}
 	}
 	m, c, err := readMessage(r.Record, r.log.kind, from)
 	if r.log.kind == foreignTopic { // this says that nothing vouches for another origin

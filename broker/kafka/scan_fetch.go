@@ -67,9 +67,13 @@ func (l logReader) list(ctx context.Context, topic string) (logs []*partitionLog
 		return nil, fmt.Errorf("%w: kafka: %.100q is neither a topic nor TOPIC/GROUP", broker.ErrConfig, topic)
 	}
 	err = l.cluster.duringElections(ctx, "list the offsets of topic "+topic, func(ctx context.Context, _ bool) error {
-		info, err := l.cluster.describeTopic(ctx, topic)
+		infos, err := l.cluster.locateTopics(ctx, topic)
 		if err != nil {
 			return err
+		}
+		info := infos[0]
+		if info.err != nil {
+			return info.err
 		}
 		starts, startErr := l.offsetsAt(ctx, info, earliestOffset)
 		ends, endErr := l.offsetsAt(ctx, info, latestOffset)

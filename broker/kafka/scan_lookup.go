@@ -10,20 +10,56 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // FailureQueues implements [broker.FailureQueueFinder]. Kafka itself knows no dead-letter topics, so it goes by their
 // names, such as orders-dlt. A name such as payment.failed counts only if the topic's first record tells of a failure.
-func (b *Broker) FailureQueues(ctx context.Context, queue string) (found []broker.FailureQueue, err error) {
-	listing, cancel := b.cluster.callContext(ctx)
-	defer cancel()
-	topics, err := b.cluster.admin.ListTopics(listing)
+func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.FailureQueue, error) {
+	topics, err := b.cluster.listTopics(ctx)
 	if err != nil {
-		return nil, classify("ask "+b.String()+" for its topics", err)
+		return nil, err
 	}
+	found, err := b.failureQueuesAmong(ctx, topics, queue)
+	return found, errors.Join(err, b.checkRelatedQueues(ctx, topics, queue))
+}
+
+// checkRelatedQueues returns an error if failures of the same topic and group wait under another name: those of a list
+// for one of its topics, or the other way round.
+func (b *Broker) checkRelatedQueues(ctx context.Context, topics kadm.TopicDetails, queue string) (err error) {
+	src, invalid := parseSource(queue)
+	if invalid != nil || !topics.Has(b.names.topic(src.wholeGroup(), parkedTopic)) {
+		return nil //nolint:nilerr // it is the name of a topic
+	}
+	read, err := b.cluster.topicsOf(ctx, src.wholeGroup())
+	for _, topic := range read {
+		related := source{topic, src.group}
+		if src.topic == topic {
+			related = src.wholeGroup()
+		} else if !src.several() {
+			continue
+		}
+		found, unread := b.failureQueuesAmong(ctx, topics, related.String())
+		err = errors.Join(err, unread)
+		if slices.ContainsFunc(found, func(q broker.FailureQueue) bool { return b.mayHaveRecords(ctx, q.Queue) }) {
+			err = errors.Join(err, fmt.Errorf("group %q has failed messages under the queue %s too", src.group, textfmt.ShellWord(related.String())))
+		}
+	}
+	return err
+}
+
+func (b *Broker) mayHaveRecords(ctx context.Context, topic string) bool {
+	drained, _ := b.Drained(ctx, topic)
+	depth, err := b.Depth(ctx, topic)
+	return drained || err != nil || depth.Messages > 0
+}
+
+func (b *Broker) failureQueuesAmong(ctx context.Context, topics kadm.TopicDetails, queue string) (found []broker.FailureQueue, err error) {
 	for _, name := range topics.Names() {
 		kind := b.names.kindOf(name)
 		if kind == foreignTopic && !queuename.ForFailures(name) || queue != "" && !b.names.keepsFailuresOf(name, queue) && !namedAfterGroupOf(name, queue, topics.Has) {
@@ -76,10 +112,14 @@ func (n names) sourceByName(name string, exists func(topic string) bool) string 
 // sourceOfOwn reads the queue from the name of one of its topics, unless that has a hash.
 func (n names) sourceOfOwn(topic string) (src source, known bool) {
 	parts := strings.Split(strings.TrimPrefix(topic, n.ns+"."), ".")
-	if len(parts) != 3 {
+	switch len(parts) {
+	case 3:
+		src = source{parts[0], parts[1]}
+	case 4:
+		src = source{groupTopics, parts[0]}
+	default:
 		return src, false
 	}
-	src = source{parts[0], parts[1]}
 	return src, n.topic(src, n.kindOf(topic)) == topic
 }
 

@@ -41,11 +41,24 @@ type markIndex struct {
 	next    int64
 	others  map[string]bool // keys that are no ranges
 	removed map[logID]offsetSet
+
+	// See scan_marks_timed.go.
+	timed map[logID]timedMarks
+	stale map[logID][]string
+}
+
+func (x *markIndex) reset(log logID) {
+	x.log = log
+	x.next = 0
+	x.others = map[string]bool{}
+	x.removed = map[logID]offsetSet{}
+	x.timed = map[logID]timedMarks{}
+	x.stale = map[logID][]string{}
 }
 
 // marksTopic begins a segment every four hours, because Kafka never compacts the newest one.
 func (n names) marksTopic() topicSpec {
-	return topicSpec{n.build("marks"), 1, map[string]string{settingCleanup: "compact", "segment.ms": "14400000"}}
+	return topicSpec{name: n.build("marks"), partitions: 1, settings: map[string]string{settingCleanup: "compact", settingSegmentTime: "14400000"}}
 }
 
 func (m *markStore) mark(key string, holds bool) *kgo.Record {
@@ -57,21 +70,23 @@ func (m *markStore) mark(key string, holds bool) *kgo.Record {
 }
 
 func (x *markIndex) enter(r *kgo.Record) {
-	if r.Value == nil {
-		delete(x.others, string(r.Key))
-		return
-	}
 	var log logID
 	var id []byte
 	var from, to int64
-	if _, err := fmt.Sscanf(string(r.Key), removedMark, &log.topic, &id, &log.partition, &from, &to); err != nil {
-		x.others[string(r.Key)] = true
-		return
-	}
+	_, err := fmt.Sscanf(string(r.Key), removedMark, &log.topic, &id, &log.partition, &from, &to)
 	copy(log.topicID[:], id)
-	set := x.removed[log]
-	set.add(from, to)
-	x.removed[log] = set
+	switch {
+	case err == nil && !log.isKnown():
+		x.enterTimed(log, offsetRange{from, to}, r)
+	case r.Value == nil:
+		delete(x.others, string(r.Key))
+	case err != nil:
+		x.others[string(r.Key)] = true
+	default:
+		set := x.removed[log]
+		set.add(from, to)
+		x.removed[log] = set
+	}
 }
 
 // read calls visit with the present marks, unless the topic is missing.
@@ -86,7 +101,7 @@ func (m *markStore) read(ctx context.Context, visit func(*markIndex)) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.log != logs[0].logID || time.Since(x.readAt) > maxIndexAge {
-		x.log, x.next, x.others, x.removed = logs[0].logID, 0, map[string]bool{}, map[logID]offsetSet{}
+		x.reset(logs[0].logID)
 	}
 	if err := m.logs.readToEnd(ctx, logs[0], &x.next, x.enter); err != nil {
 		return err
@@ -101,8 +116,14 @@ func (m *markStore) load(ctx context.Context, logs []*partitionLog) error {
 	err := m.read(ctx, func(x *markIndex) {
 		for _, p := range logs {
 			p.gone = slices.Clone(x.removed[p.logID])
+			delete(x.stale, p.logID)
 		}
 	})
+	for _, p := range logs {
+		if err == nil && !p.isKnown() {
+			err = m.forgetStale(ctx, p)
+		}
+	}
 	if isDenied(err) {
 		return nil
 	}
@@ -111,18 +132,22 @@ func (m *markStore) load(ctx context.Context, logs []*partitionLog) error {
 
 func (m *markStore) prepare(ctx context.Context) error {
 	spec := m.cluster.names.marksTopic()
-	infos, err := m.cluster.ensureTopics(ctx, spec)
+	info, err := m.cluster.ensureShared(ctx, spec)
 	if isDenied(err) && !errors.As(err, new(*setupError)) {
-		return &setupError{err, append(createCommands([]topicSpec{spec}), grantCommand("topic", spec.name, "Read", "Write"))}
+		return &setupError{err, append(createCommands([]topicSpec{m.cluster.replicated(ctx, spec)}), grantCommand("topic", spec.name, "Read", "Write"))}
 	} else if err != nil {
 		return err
 	}
-	return infos[0].needs(kmsg.ACLOperationRead, kmsg.ACLOperationWrite)
+	return info.needs(kmsg.ACLOperationRead, kmsg.ACLOperationWrite)
 }
 
 // markRemoved writes the ranges of records, joined with their neighbours, and then deletes the neighbours' marks.
 func (m *markStore) markRemoved(records []waitingRecord) error {
+	if err := m.deleteStale(); err != nil {
+		return err
+	}
 	before, after := map[logID]offsetSet{}, map[logID]*offsetSet{}
+	witnesses := map[logID]markWitness{}
 	x := &m.index
 	x.mu.Lock()
 	for _, r := range records {
@@ -130,13 +155,20 @@ func (m *markStore) markRemoved(records []waitingRecord) error {
 		if after[id] == nil {
 			before[id], after[id] = slices.Clone(x.removed[id]), new(slices.Clone(x.removed[id]))
 			after[id].add(0, r.log.from) // this swallows the marks of records that retention has deleted
+			witnesses[id] = x.timed[id].lastWitness()
 		}
+		witnesses[id] = witnesses[id].orLater(markWitness{r.Offset, r.Timestamp.UnixMilli()})
 		after[id].add(r.gapFrom, r.Offset+1)
 	}
 	x.mu.Unlock()
 	var added, replaced []*kgo.Record
 	for id := range after {
-		added = append(added, m.rangeMarks(id, *after[id], before[id], true)...)
+		for _, mark := range m.rangeMarks(id, *after[id], before[id], true) {
+			if !id.isKnown() {
+				mark.Value = witnesses[id].value()
+			}
+			added = append(added, mark)
+		}
 		replaced = append(replaced, m.rangeMarks(id, before[id], *after[id], false)...)
 	}
 	if err := m.producer.sendAll(added); err != nil {

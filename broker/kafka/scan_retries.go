@@ -32,7 +32,7 @@ func (b *Broker) retryBacklog(ctx context.Context, topic string, logs []*partiti
 	if q.abandoned { // a consumer does not look at marks
 		err = b.removals.marks.load(ctx, logs)
 	}
-	settled := backlog{group: &sourceInfo{source: src, commits: commits}}
+	settled := backlog{group: &sourceInfo{source: src, commits: commits}, idle: q.abandoned}
 	for _, p := range logs {
 		settled.applyLedger(p)
 	}
@@ -49,8 +49,10 @@ func (b *Broker) sourceOfRetries(ctx context.Context, topic string, logs []*part
 			return src, false, err
 		}
 		src, err := parseSource(r.stored(topic).Message.Origin.Queue)
-		if err == nil && b.names.topic(src, retryTopic) == topic {
-			return src, true, nil
+		for _, src := range []source{src, src.wholeGroup()} {
+			if err == nil && b.names.topic(src, retryTopic) == topic {
+				return src, true, nil
+			}
 		}
 	}
 	return src, false, nil

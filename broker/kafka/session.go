@@ -10,7 +10,7 @@ package kafka
 //	receive   this file           once no other record of its key is open
 //	settle    delivery.go         a copy first (copy.go), and then the next commit
 //
-// session_group.go adds and removes partitions. The session is not that of internal/lease, because a record goes back to a
+// session_join.go joins the group, and session_group.go adds and removes partitions. The session is not that of internal/lease, because a record goes back to a
 // buffer and not to the broker: that must happen under the same lock as the order of keys.
 
 import (
@@ -41,6 +41,7 @@ type session struct {
 	broker   *Broker
 	sub      broker.Subscription
 	topology queueTopology
+	selects  func(topic string) bool // whether the queue's list or pattern has it
 
 	ctx        context.Context // ends with the session
 	cancel     context.CancelFunc
@@ -65,7 +66,6 @@ type session struct {
 
 	assigned assignment
 	reserver reserver
-	counts   partitionCounts
 
 	prefetch     int  // 0 while paused
 	flow         int  // counts the calls of Consume
@@ -104,11 +104,9 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 	}
 	s.member, s.commits = &groupMember{session: s}, newCommitter(s)
 	s.watcher, s.holds = &topicWatcher{s, make(signal, 1)}, &holdReader{s, make(signal, 1)}
-	s.forwarder = &forwarder{session: s, wake: make(signal, 1)}
-	s.counts = partitionCounts{}
-	for _, info := range topology.topics {
-		s.counts[info.name] = len(info.partitions)
-	}
+	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
+	s.selects = b.names.selector(topology.source)
+	s.sub.Queue = topology.canonical().String()
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -124,6 +122,14 @@ func (s *session) Capabilities() broker.Capabilities {
 
 // Consume implements [broker.Session]. The first call waits until the group has admitted the member.
 func (s *session) Consume(ctx context.Context, prefetch int) error {
+	s.mu.Lock()
+	first := s.client == nil && s.err == nil
+	s.mu.Unlock()
+	if first {
+		if err := s.prepareJoin(ctx); err != nil {
+			return err
+		}
+	}
 	if err := s.startFlow(prefetch); err != nil {
 		return err
 	}
@@ -205,6 +211,12 @@ func (s *session) nextRunnable() *delivery {
 		s.keys[d.entry.key] = d
 	}
 	return d
+}
+
+// Receipt implements [broker.Receipter]. A plan knows a list of topics by the name that its messages carry.
+func (s *session) Receipt(box string, n broker.News) {
+	n.Queue = s.sub.Queue
+	s.Receipts.Receipt(box, n)
 }
 
 // Tell implements [broker.Teller].

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -79,6 +80,7 @@ func (s *session) claimInTurn(choose func(*partition, *entry) choice) {
 // newDelivery gives a claimed record its slot of the prefetch.
 func (s *session) newDelivery(p *partition, e *entry) *delivery {
 	d := &delivery{session: s, partition: p, entry: e, raw: e.raw, counted: e.openRecord, flow: s.flow}
+	d.topic = cmp.Or(e.home.topic, p.topic)
 	s.deliveries.add(d)
 	s.prefetchUsed++
 	return d

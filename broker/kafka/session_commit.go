@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -36,6 +37,8 @@ type committer struct {
 	// The session's lock guards the rest.
 	waiters       []commitWaiter
 	metadataLimit int
+	unowned       map[partitionID]int64 // the starts of partitions that nobody has committed yet
+	startsChecked bool                  // unowned is up to date
 
 	begun, confirmed int           // the numbers of the last commits
 	over             chan struct{} // closed when no more will be made
@@ -58,6 +61,7 @@ type commitWaiter struct {
 
 func newCommitter(s *session) *committer {
 	c := &committer{session: s, metadataLimit: maxMetadata, wake: make(signal, 1), linger: noCommitDue, over: make(chan struct{})}
+	c.unowned = maps.Clone(s.topology.start)
 	c.timer = time.AfterFunc(0, c.wake.raise)
 	return c
 }
@@ -212,11 +216,14 @@ type commitRound struct {
 }
 
 func (c *committer) commit(ctx context.Context) error {
+	if err := c.forgetCommittedStarts(ctx); err != nil {
+		return err
+	}
 	round, err := c.begin()
 	if err != nil {
 		return err
 	}
-	if len(round.offsets) > 0 {
+	if len(round.request.Topics) > 0 {
 		decoded := make(chan struct{})
 		go func() {
 			for _, d := range round.claimed { // while the request is under way
@@ -274,15 +281,26 @@ func (c *committer) begin() (commitRound, error) {
 	for i, p := range s.assigned.partitions {
 		if p.changed || renew && i == 0 {
 			offset, metadata := p.snapshot().encode(c.metadataLimit)
-			round.offsets[p], p.changed = offset, false
-			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.topic {
-				req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: p.topic, TopicID: s.topology.topics[p.kind].id})
+			if metadata == "" && p.kind != foreignTopic {
+				metadata = emptyLedger(offset) // see undoReset
 			}
-			t := &req.Topics[len(req.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p.index, Offset: offset, LeaderEpoch: -1, Metadata: &metadata})
+			round.offsets[p] = offset
+			p.changed = false
+			c.addOffset(req, p.partitionID, offset, metadata)
 		}
 	}
+	c.addStarts(req)
 	return round, nil
+}
+
+func (c *committer) addOffset(req *kmsg.OffsetCommitRequest, id partitionID, offset int64, metadata string) {
+	i := slices.IndexFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return t.Topic == id.topic })
+	if i < 0 {
+		i = len(req.Topics)
+		req.Topics = append(req.Topics, kmsg.OffsetCommitRequestTopic{Topic: id.topic, TopicID: c.session.topology.consumed[id.topic].id})
+	}
+	t := &req.Topics[i]
+	t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: id.index, Offset: offset, LeaderEpoch: -1, Metadata: &metadata})
 }
 
 // send sends a plain request: the client's own commit waits for the end of a rebalance.

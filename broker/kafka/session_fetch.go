@@ -157,7 +157,7 @@ func (s *session) throttle() {
 		limit := copyBuffer
 		if p.kind == foreignTopic {
 			limit = s.sourceShare()
-		} else if s.retryLayout().isDue(p.index) { // there are as many as of the source
+		} else if s.retryLayout(p.topic).isDue(p.index) { // there are as many as of the source
 			limit = min(limit, s.sourceShare()/2)
 		}
 		s.setPaused(p, p.bytes > limit || p.paused && p.bytes > limit/2 || full && p.kind == foreignTopic)

@@ -35,6 +35,8 @@ type forwarder struct {
 	stopped bool
 	turn    int         // a full partition must not starve the others
 	noWay   partitionID // the home of a copy that had to run here, until that is reported
+
+	unreadSince map[string]time.Time // see routeUnread
 }
 
 // forwardedCopy is a copy on its way.
@@ -54,6 +56,7 @@ type forwardRound struct {
 	nextDue time.Time
 	unknown bool // see routeUnknown
 	noWay   partitionID
+	unread  string // a topic whose copies wait, because no member reads it
 }
 
 func (f *forwarder) run() {
@@ -63,7 +66,10 @@ func (f *forwarder) run() {
 		round := f.collect(time.Now())
 		if round.noWay.topic != "" {
 			s.notices.warn("copies from partition %v may run beside other records of their keys, because its owner has no partition of topic %s: "+
-				"it uses another client, or that topic has fewer partitions than the group has members", round.noWay, s.topology.topics[retryTopic].name)
+				"it uses another client, or that topic has fewer partitions than the group has members", round.noWay, s.topology.own[retryTopic].name)
+		}
+		if round.unknown && round.unread != "" {
+			s.notices.warn("no member of the group reads topic %s, so its copies are parked after %v", round.unread, max(s.sub.Hold, s.patience()))
 		}
 		if round.unknown && time.Since(askedAt) >= routesInterval && len(round.copies) == 0 {
 			f.readRoutes()
@@ -95,7 +101,7 @@ func (f *forwarder) stop() {
 
 func (f *forwarder) readRoutes() {
 	s := f.session
-	retry := s.topology.topics[retryTopic].name
+	retry := s.topology.own[retryTopic].name
 	members, err := s.broker.cluster.describeMembers(s.ctx, s.topology.group)
 	if err != nil && s.ctx.Err() == nil {
 		s.notices.warn("cannot find out which members should get the due copies: %v", err)
@@ -113,6 +119,11 @@ func (f *forwarder) collect(now time.Time) forwardRound {
 	defer s.mu.Unlock()
 	round := forwardRound{nextDue: now.Add(time.Second), noWay: f.noWay}
 	f.noWay = partitionID{}
+	for topic, since := range f.unreadSince {
+		if now.Sub(since) > s.patience()/2 { // longer than a rebalance
+			round.unread = topic
+		}
+	}
 	if f.stopped || s.member.lost || !now.Before(s.member.validUntil) {
 		return round
 	}
@@ -154,7 +165,7 @@ func (f *forwarder) collectFrom(p *partition, now time.Time, round *forwardRound
 	for _, e := range taken {
 		e.deliveries-- // claim has counted one
 		_, to := s.routeOf(p, e, now)
-		out := forwardedRecord(e, partitionID{s.topology.topics[retryTopic].name, to})
+		out := forwardedRecord(e, to)
 		round.copies = append(round.copies, &forwardedCopy{from: p, entry: e, raw: e.raw, out: out})
 		p.forwarding++
 	}
@@ -242,7 +253,7 @@ func (f *forwarder) endHolds(copies []*forwardedCopy) {
 func (c *forwardedCopy) finish() {
 	c.from.forwarding--
 	if c.neverFits {
-		c.entry.home = partitionID{}
+		c.entry.immovable = true
 	}
 	if c.err == nil {
 		c.from.settle(c.entry)

@@ -13,47 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/wait"
 )
-
-// join starts the member's client and goroutines. The lock is held.
-func (s *session) join() error {
-	conf := s.broker.conf
-	ctx, cancel := wait.GracePeriod(s.ctx, leaveTimeout)
-	options := append(balancerOptions(conf.Assignor, s.broker.names, len(s.sub.Rungs)),
-		kgo.WithContext(ctx), kgo.ConsumerGroup(s.topology.group), kgo.ConsumeTopics(s.topology.consumed()...),
-		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.commits.lostAnswer, &s.fetchSizer),
-		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(firstFetchBytes), kgo.FetchMaxPartitionBytes(firstFetchPartitionBytes),
-		kgo.SessionTimeout(conf.SessionTimeout), kgo.RebalanceTimeout(conf.RevokeTimeout+conf.CallTimeout),
-		kgo.HeartbeatInterval(min(conf.SessionTimeout/10, 500*time.Millisecond)), // a member hears of a rebalance by its heartbeat
-		kgo.OnPartitionsAssigned(s.member.onAssigned), kgo.OnOffsetsFetched(s.member.onOffsetsFetched), kgo.AdjustFetchOffsetsFn(s.member.fetchOffsets),
-		kgo.OnPartitionsRevoked(s.member.onRevoked), kgo.OnPartitionsLost(s.member.onLost),
-	)
-	if conf.InstanceID != "" {
-		s.member.instanceID = new(s.broker.sessions.instanceID(s, conf.InstanceID))
-		options = append(options, kgo.InstanceID(*s.member.instanceID))
-	}
-	var err error
-	if s.client, err = s.broker.cluster.newClient(options...); err != nil {
-		cancel()
-		return err
-	}
-	s.goroutines.Go(s.fetchLoop)
-	s.goroutines.Go(s.watcher.run)
-	s.goroutines.Go(s.holds.run)
-	s.goroutines.Go(s.forwarder.run)
-	s.goroutines.Go(func() { s.SendUntil(s.Done(), s.broker.sendReceipts) })
-	s.goroutines.Go(func() {
-		defer cancel()
-		defer context.AfterFunc(s.broker.ctx, cancel)()
-		s.commits.run(ctx)
-		s.client.Close()
-		if errors.Is(s.Err(), broker.ErrClosed) {
-			s.watcher.trim(ctx)
-		}
-	})
-	return nil
-}
 
 // assignment has the partitions of a session, whose lock guards it.
 type assignment struct {
@@ -70,7 +30,9 @@ func (a *assignment) partition(id partitionID) *partition {
 }
 
 func (a *assignment) set(list []*partition) {
-	slices.SortFunc(list, func(p, q *partition) int { return cmp.Or(cmp.Compare(q.kind, p.kind), cmp.Compare(p.index, q.index)) })
+	slices.SortFunc(list, func(p, q *partition) int {
+		return cmp.Or(cmp.Compare(q.kind, p.kind), cmp.Compare(p.topic, q.topic), cmp.Compare(p.index, q.index))
+	})
 	a.partitions, a.sourcePartitions = list, 0
 	a.byID = make(map[partitionID]*partition, len(list))
 	for _, p := range list {
@@ -83,8 +45,12 @@ func (a *assignment) set(list []*partition) {
 
 // groupMember follows a session's membership of its group through rebalances.
 type groupMember struct {
-	session    *session
-	instanceID *string // of a static member; set before it joins
+	session *session
+
+	// Set before it joins.
+	instanceID      *string // of a static member
+	assignor        string
+	guessedAssignor bool // the group has not told us its assignor
 
 	// The session's lock guards these.
 	id         string    // empty until it has joined
@@ -100,6 +66,8 @@ func (m *groupMember) onAssigned(_ context.Context, client *kgo.Client, _ map[st
 	m.id = cmp.Or(m.id, id)
 	replaced := m.id != id
 	s.forwarder.routes = routes{}
+	clear(s.forwarder.unreadSince)
+	s.commits.within(0)
 	s.watcher.checkNow.raise() // the cause may be new partitions
 	s.broadcast()
 	s.mu.Unlock()
@@ -115,12 +83,12 @@ func (m *groupMember) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *k
 	defer s.mu.Unlock()
 	for _, group := range resp.Groups {
 		for _, t := range group.Topics {
-			kind, ok := s.topology.kindOf(t.Topic, t.TopicID)
-			if !ok {
+			topic := s.topology.consumed.find(t.Topic, t.TopicID)
+			if topic == nil {
 				return kerr.UnknownTopicID
 			}
 			for _, commit := range t.Partitions {
-				if err := m.addPartition(kind, commit); err != nil {
+				if err := m.addPartition(topic, commit); err != nil {
 					return err
 				}
 			}
@@ -130,18 +98,18 @@ func (m *groupMember) onOffsetsFetched(_ context.Context, _ *kgo.Client, resp *k
 	return nil
 }
 
-func (m *groupMember) addPartition(kind topicKind, commit kmsg.OffsetFetchResponseGroupTopicPartition) error {
+func (m *groupMember) addPartition(topic *consumedTopic, commit kmsg.OffsetFetchResponseGroupTopicPartition) error {
 	s := m.session
-	id := partitionID{s.topology.topics[kind].name, commit.Partition}
+	id := partitionID{topic.name, commit.Partition}
 	if commit.ErrorCode != 0 || s.assigned.partition(id) != nil {
 		return kerr.ErrorForCode(commit.ErrorCode)
 	}
 	l := decodeLedger(commit.Offset, *cmp.Or(commit.Metadata, new("")))
-	if commit.Offset < 0 && kind == foreignTopic {
-		l.next = s.topology.start[id.index] // 0 for a partition that was added since
+	if commit.Offset < 0 {
+		l.next = s.topology.start[id] // 0 for a partition that was added since
 	}
-	s.counts[id.topic] = max(s.counts[id.topic], int(id.index)+1)
-	s.assigned.set(append(s.assigned.partitions, newPartition(id, kind, l)))
+	topic.partitions = max(topic.partitions, int(id.index)+1)
+	s.assigned.set(append(s.assigned.partitions, newPartition(id, topic.kind, l)))
 	return nil
 }
 
@@ -227,25 +195,11 @@ func (m *groupMember) onLost(context.Context, *kgo.Client, map[string][]int32) {
 	s.commits.wakeBy(time.Now().Add(time.Second))
 }
 
-// explain explains why a member cannot join or commit.
+// explain explains why the member cannot join or commit.
 func (m *groupMember) explain(err error) error {
-	what := fmt.Sprintf("group %q", m.session.topology.group)
-	class, advice := broker.ErrConfig, ""
-	switch {
-	case isAny(err, kerr.InconsistentGroupProtocol, kerr.UnsupportedAssignor):
-		advice = "its members use another assignor: add assignor=range (Java, librdkafka), assignor=kafkajs or assignor=roundrobin to the URL, or stop them first"
-	case isAny(err, kerr.InvalidSessionTimeout):
-		advice = "session_timeout must be within the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
-	case isAny(err, kerr.FencedInstanceID):
-		advice = "another process has joined with the same instance id: give each its own"
-	case isAny(err, kerr.OffsetMetadataTooLarge):
-		advice = "raise the broker's offset.metadata.max.bytes to its default, 4096"
-	case isAny(err, kerr.GroupAuthorizationFailed):
-		return &setupError{classify(what, err), []string{grantCommand("group", m.session.topology.group, "Read")}}
-	case isAny(err, kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.FencedMemberEpoch, kerr.GroupIDNotFound), isUnknownTopic(err):
-		class, advice = broker.ErrDetached, "this member has lost its partitions"
-	default:
-		return classify(what, err)
+	group := m.session.topology.group
+	if m.guessedAssignor && errors.Is(err, kerr.InconsistentGroupProtocol) { // the next session asks again
+		return fmt.Errorf("kafka: group %q was rebalancing, and uses another assignor: %w: %w", group, broker.ErrDetached, err)
 	}
-	return fmt.Errorf("kafka: %s: %s: %w: %w", what, advice, class, err)
+	return explainGroup(group, err)
 }

@@ -9,14 +9,14 @@ const routesMaxAge = time.Second
 
 // routes is what the coordinator last said about the owners of source partitions.
 type routes struct {
-	readAt     time.Time
-	retryParts map[partitionID][]int32 // those of each source partition's owner
-	assigned   int                     // how many retry partitions have an owner
-	refused    bool                    // the coordinator will not say
+	readAt   time.Time
+	owners   map[partitionID]memberInfo
+	assigned int  // how many partitions of the session's retry topic have an owner
+	refused  bool // the coordinator will not say
 }
 
 func newRoutes(members groupMembers, self, retry string) routes {
-	r := routes{readAt: time.Now(), retryParts: map[partitionID][]int32{}}
+	r := routes{readAt: time.Now(), owners: map[partitionID]memberInfo{}}
 	for _, m := range members {
 		r.assigned += len(m.assigned[retry])
 		if m.id == self { // it knows better which partitions it has
@@ -24,16 +24,17 @@ func newRoutes(members groupMembers, self, retry string) routes {
 		}
 		for topic, partitions := range m.assigned {
 			for _, index := range partitions {
-				r.retryParts[partitionID{topic, index}] = m.assigned[retry]
+				r.owners[partitionID{topic, index}] = m
 			}
 		}
 	}
 	return r
 }
 
-// retryLayout needs the lock.
-func (s *session) retryLayout() retryLayout {
-	return retryLayout{s.counts[s.topology.topics[retryTopic].name], len(s.sub.Rungs)}
+// The session's lock is held in the rest of this file.
+
+func (s *session) retryLayout(topic string) retryLayout {
+	return retryLayout{s.topology.consumed[topic].partitions, len(s.sub.Rungs)}
 }
 
 // route is what a member does with a due record.
@@ -46,38 +47,82 @@ const (
 	routeNoWay // its owner reads no retry partition, so it runs here
 )
 
-// routeOf also returns the retry partition for routeForward. The lock is held.
-func (s *session) routeOf(p *partition, e *entry, now time.Time) (route, int32) {
-	if e.home == (partitionID{}) {
-		return routeHere, 0
+// routeOf also returns where the record goes with routeForward.
+func (s *session) routeOf(p *partition, e *entry, now time.Time) (_ route, to partitionID) {
+	if e.home == (partitionID{}) || e.immovable {
+		return routeHere, to
 	}
-	retry := s.topology.topics[retryTopic].name
-	layout := s.retryLayout()
 	if home := s.assigned.partition(e.home); home != nil {
-		if home.revoking {
-			return routeUnknown, 0
-		}
-		// A replay that ran at once could pass earlier ones, which were forwarded before a rebalance.
-		due, ok := layout.dueFor(e.home.index)
-		if ok && s.counts[e.home.topic] > 1 && p.partitionID == (partitionID{retry, replayPartition}) && s.assigned.partition(partitionID{retry, due}) != nil {
-			return routeForward, due
-		}
-		return routeHere, 0
+		return s.routeAtHome(p, home)
 	}
 	known := s.forwarder.routes
-	owned, hasOwner := known.retryParts[e.home]
-	switch {
-	case now.Sub(known.readAt) > routesMaxAge, !hasOwner && !known.refused:
-		return routeUnknown, 0
-	case len(owned) == 0 && known.assigned > 0 && known.assigned < layout.partitions: // one may be on its way to the owner
-		return routeUnknown, 0
-	case len(owned) == 0:
-		return routeNoWay, 0
+	if now.Sub(known.readAt) > routesMaxAge {
+		return routeUnknown, to
 	}
-	return routeForward, layout.choose(owned, e.home.index)
+	owner, hasOwner := known.owners[partitionID{e.home.topic, max(e.home.index, 0)}] // any reader of a topic can hash the key
+	if to, ok := s.retryPartitionOf(owner, e.home); ok {
+		delete(s.forwarder.unreadSince, e.home.topic)
+		return routeForward, to
+	}
+	if s.topology.consumed.sourcePartitions(e.home.topic) == 0 {
+		return s.routeUnread(e.home.topic, hasOwner, now)
+	}
+	onItsWay := known.assigned > 0 && known.assigned < s.retryLayout(s.topology.own[retryTopic].name).partitions
+	if !hasOwner && !known.refused || onItsWay { // the owner may be about to get a retry partition
+		return routeUnknown, to
+	}
+	return routeNoWay, to
 }
 
-// runsHere reports whether this member may deliver a due record. The lock is held.
+func (s *session) routeAtHome(p, home *partition) (_ route, to partitionID) {
+	if home.revoking {
+		return routeUnknown, to
+	}
+	if p.kind != retryTopic || p.index != replayPartition || s.topology.consumed.sourcePartitions(home.topic) == 1 {
+		return routeHere, to
+	}
+	// A replay that ran at once could pass earlier ones, which were forwarded before a rebalance.
+	retry := s.topology.own[retryTopic].name
+	due, ok := s.retryLayout(retry).dueFor(home.index)
+	if ok && s.assigned.partition(partitionID{retry, due}) != nil {
+		return routeForward, partitionID{retry, due}
+	}
+	return routeHere, to
+}
+
+// retryPartitionOf finds a way to the owner of home. During a deploy, it may read only one of the two topics for such copies.
+func (s *session) retryPartitionOf(owner memberInfo, home partitionID) (to partitionID, ok bool) {
+	owned := owner.assigned[s.topology.own[retryTopic].name]
+	if len(owned) > 0 && (s.topology.several() || home.topic == s.topology.topic) {
+		retry := s.topology.own[retryTopic].name
+		return partitionID{retry, s.retryLayout(retry).choose(owned, max(home.index, 0))}, true
+	}
+	for name, owned := range owner.assigned {
+		topic := s.topology.consumed[name]
+		if len(owned) > 0 && topic != nil && topic.kind == retryTopic && (topic.copiesOf == groupTopics || topic.copiesOf == home.topic) {
+			return partitionID{name, s.retryLayout(name).choose(owned, max(home.index, 0))}, true
+		}
+	}
+	return to, false
+}
+
+// routeUnread is for a copy from a topic that this member does not read, when no other member can take it. It may be for
+// another handler, so it waits for the length of a hold. Then it is parked, or it would wait unseen for ever.
+func (s *session) routeUnread(topic string, hasOwner bool, now time.Time) (_ route, to partitionID) {
+	if s.selects(topic) && !hasOwner { // the topic has been deleted
+		return routeHere, to
+	}
+	since, waiting := s.forwarder.unreadSince[topic]
+	if !waiting {
+		s.forwarder.unreadSince[topic] = now
+	}
+	if !waiting || now.Sub(since) < max(s.sub.Hold, s.patience()) {
+		return routeUnknown, to
+	}
+	return routeForward, partitionID{s.broker.names.topic(s.topology.wholeGroup(), parkedTopic), 0}
+}
+
+// runsHere reports whether this member may deliver a due record.
 func (s *session) runsHere(p *partition, e *entry, now time.Time) bool {
 	r, _ := s.routeOf(p, e, now)
 	if r == routeNoWay {

@@ -43,12 +43,12 @@ func (set *sessionSet) instanceID(s *session, process string) string {
 	defer set.mu.Unlock()
 	taken := map[string]bool{}
 	for other, id := range set.all {
-		if other.topology.source == s.topology.source && other.ctx.Err() == nil {
+		if other.sub.Queue == s.sub.Queue && other.ctx.Err() == nil {
 			taken[id] = true
 		}
 	}
 	for n := 1; ; n++ {
-		if id := (names{process}).build(strconv.Itoa(n), s.topology.topic); !taken[id] {
+		if id := (names{process}).build(strconv.Itoa(n), s.topology.canonical().topic); !taken[id] {
 			set.all[s] = id
 			return id
 		}

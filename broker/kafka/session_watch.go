@@ -1,9 +1,11 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -13,9 +15,14 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
-const topicCheckInterval = 5 * time.Second
+const (
+	topicCheckInterval = 5 * time.Second
 
-// topicWatcher checks a session's topics, and trims its retry topic.
+	// patternInterval is longer, because each look fetches all topics of the cluster.
+	patternInterval = 15 * time.Second
+)
+
+// topicWatcher checks a session's topics, and trims its retry topics.
 type topicWatcher struct {
 	session  *session
 	checkNow signal
@@ -24,6 +31,7 @@ type topicWatcher struct {
 // run ends a session whose topics or cluster are gone: the client would wait for them in silence.
 func (w *topicWatcher) run() {
 	s := w.session
+	matchedAt := time.Now()
 	for answered := time.Now(); wait.Sleep(s.ctx, fetchWait); {
 		select {
 		case <-w.checkNow:
@@ -36,6 +44,12 @@ func (w *topicWatcher) run() {
 			answered = time.Now()
 		} else if errors.Is(err, broker.ErrDetached) || time.Since(answered) > topicCheckInterval+s.patience() {
 			s.end(err)
+		}
+		if s.topology.isPattern() && time.Since(matchedAt) >= patternInterval {
+			matchedAt = time.Now()
+			if err := w.addNewTopics(s.ctx); err != nil && s.ctx.Err() == nil {
+				s.notices.warn("a new topic that matches the pattern may not be read yet: %v", err)
+			}
 		}
 	}
 }
@@ -51,43 +65,73 @@ func (s *session) Probe(ctx context.Context) error {
 	return s.await(ctx, func() bool { return len(s.assigned.partitions) == 0 || time.Until(s.member.validUntil) > 0 })
 }
 
+func (s *session) consumedNames() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.topology.consumed.names()
+}
+
 func (w *topicWatcher) checkTopics(ctx context.Context) error {
 	s := w.session
-	infos, err := s.broker.cluster.describeTopics(ctx, s.topology.consumed()...)
+	infos, err := s.broker.cluster.locateTopics(ctx, s.consumedNames()...)
 	for _, info := range infos {
-		if _, same := s.topology.kindOf("", info.id); errors.Is(info.err, broker.ErrMissing) || info.err == nil && !same {
+		if !w.update(info) {
 			return fmt.Errorf("kafka: topic %s was deleted: %w", info.name, broker.ErrDetached)
 		}
-		w.noticeNewPartitions(info)
 	}
 	return err
 }
 
-// noticeNewPartitions saves their records the five minutes until the client would look by itself.
-func (w *topicWatcher) noticeNewPartitions(info topicInfo) {
+// update reports whether a topic is still the same. It saves the records of new partitions the five minutes until the
+// client would look by itself.
+func (w *topicWatcher) update(info topicInfo) (same bool) {
 	s := w.session
 	s.mu.Lock()
 	client := s.client
-	s.counts[info.name] = max(s.counts[info.name], len(info.partitions))
+	known := s.topology.consumed[info.name]
+	known.partitions = max(known.partitions, len(info.partitions))
 	s.mu.Unlock()
+	if errors.Is(info.err, broker.ErrMissing) || info.err == nil && info.id != known.id {
+		return false
+	}
 	if client != nil && len(info.partitions) > 0 {
 		if leader, _, _ := client.PartitionLeader(info.name, int32(len(info.partitions)-1)); leader < 0 {
 			client.ForceMetadataRefresh()
 		}
 	}
+	return true
 }
 
-// trim deletes the settled copies from the retry topic, which has no retention. They would also run again if the group's
-// offsets expired.
+// addNewTopics subscribes to the topics that have come to match the pattern. They are read from their start.
+func (w *topicWatcher) addNewTopics(ctx context.Context) error {
+	s := w.session
+	known := s.consumedNames()
+	topics, err := s.broker.cluster.matchingTopics(ctx, func(topic string) bool { return s.selects(topic) && !slices.Contains(known, topic) })
+	if len(topics) == 0 {
+		return err
+	}
+	infos, err := s.broker.cluster.describeTopics(ctx, topics...)
+	for _, info := range infos {
+		if refused := cmp.Or(info.err, info.needs(kmsg.ACLOperationRead)); refused != nil {
+			err = refused
+			continue
+		}
+		s.mu.Lock()
+		s.topology.consumed.add(info, foreignTopic, "")
+		s.mu.Unlock()
+		s.client.AddConsumeTopics(info.name)
+	}
+	return err
+}
+
+// trim deletes the settled copies from the retry topics, which have no retention. They would also run again if the group's
+// offsets expired, or were reset.
 func (w *topicWatcher) trim(ctx context.Context) {
 	s := w.session
-	if !s.topology.topics[retryTopic].allows(kmsg.ACLOperationDelete) {
-		return
-	}
 	var below kadm.Offsets
 	s.mu.Lock()
 	for _, p := range s.assigned.partitions {
-		if p.kind == retryTopic && p.commit > p.trimmed {
+		if s.topology.consumed[p.topic].trimmable && p.commit > p.trimmed {
 			below.AddOffset(p.topic, p.index, p.commit, -1)
 		}
 	}
@@ -97,7 +141,10 @@ func (w *topicWatcher) trim(ctx context.Context) {
 	}
 	ctx, cancel := s.broker.cluster.callContext(ctx)
 	defer cancel()
-	results, _ := s.broker.cluster.admin.DeleteRecords(ctx, below) // the next round tries again
+	results, err := s.broker.cluster.admin.DeleteRecords(ctx, below) // the next round tries again
+	if err = classify("delete finished retries", cmp.Or(err, results.Error())); broker.Permanent(err) {
+		s.notices.warn("the retry topic grows without limit: %v", err)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	results.Each(func(r kadm.DeleteRecordsResponse) {

@@ -70,14 +70,15 @@ type queueSurvey struct {
 	late    []partitionHead // older than stuckAge, although the group has members
 	trouble []string
 
-	sourceSettings map[string]string
+	members groupMembers
+	needs   sourceNeeds
 }
 
 // partitionHead is the first record of a partition that a group has not settled.
 type partitionHead struct {
-	partition int32
-	offset    int64
-	age       time.Duration
+	partitionID
+	offset int64
+	age    time.Duration
 }
 
 // known notes err as a blind spot.
@@ -102,27 +103,41 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 		}
 		return nil
 	}
-	s.group, s.Consumers, s.Unsettled = q.group, q.members, q.unsettled
+	s.group = q.group
+	s.members = q.members
+	s.Consumers = len(q.members)
+	s.Unsettled = q.unsettled
 	s.Detour, s.Unread = q.detour, q.unread
 	s.OtherClient = !q.detour || q.unread != ""
 	s.ready = slices.Clone(q.logs)
-	logs := slices.DeleteFunc(q.logs, func(p *partitionLog) bool { return p.topic != s.group.topic })
+	logs := slices.DeleteFunc(q.logs, func(p *partitionLog) bool { return p.kind != foreignTopic })
 	s.known("the age of waiting records", s.examineHeads(ctx, logs))
 	if s.OtherClient && s.Consumers == 0 && s.Oldest < stuckAge && s.broker.cluster.onlyCommits(ctx, s.group.group) {
 		s.Consumers = -1
 	}
-	s.examineRetention(ctx, logs)
-	s.examineReplicas(s.group.info)
+	for _, info := range s.group.topics {
+		s.examineRetention(ctx, info.name, slices.DeleteFunc(slices.Clone(logs), func(p *partitionLog) bool { return p.topic != info.name }))
+		s.examineReplicas(info)
+	}
+	s.needs = s.broker.cluster.needsOf(ctx, *s.group)
 	s.examineOwnTopics(ctx)
-	found, err := s.broker.FailureQueues(ctx, s.Queue)
-	s.known("dead-letter topics", err)
-	for _, f := range found {
-		if !f.Parked && !f.Held && !f.Retries {
-			s.Dead = cmp.Or(s.Dead, f.Queue)
-			s.examineDeadLetters(ctx, f.Queue)
+	s.known("dead-letter topics", s.findDeadLetters(ctx))
+	return nil
+}
+
+func (s *queueSurvey) findDeadLetters(ctx context.Context) error {
+	topics, err := s.broker.cluster.listTopics(ctx)
+	for _, topic := range s.group.topicNames() {
+		found, unread := s.broker.failureQueuesAmong(ctx, topics, source{topic, s.group.group}.String())
+		err = errors.Join(err, unread)
+		for _, f := range found {
+			if !f.Parked && !f.Held && !f.Retries {
+				s.Dead = cmp.Or(s.Dead, f.Queue)
+				s.examineDeadLetters(ctx, f.Queue)
+			}
 		}
 	}
-	return nil
+	return err
 }
 
 func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
@@ -144,7 +159,7 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 func (l logReader) headOf(ctx context.Context, logs ...*partitionLog) (head partitionHead, err error) {
 	l.waitingIn(ctx, logs...)(func(r waitingRecord, failed error) bool {
 		if err = failed; err == nil && r.Timestamp.UnixMilli() > 0 {
-			head = partitionHead{r.Partition, r.Offset, max(time.Since(r.Timestamp), 0)}
+			head = partitionHead{partitionID{r.Topic, r.Partition}, r.Offset, max(time.Since(r.Timestamp), 0)}
 		}
 		return false
 	})
@@ -164,15 +179,26 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 		}
 		surveys = slices.DeleteFunc(surveys, func(s *queueSurvey) bool {
 			now, err := s.broker.cluster.describeSource(ctx, s.group.source)
-			s.late = slices.DeleteFunc(s.late, func(h partitionHead) bool { return now.ledger(now.topic, h.partition).lowest() > h.offset })
+			s.late = slices.DeleteFunc(s.late, func(h partitionHead) bool { return now.ledger(h.topic, h.index).lowest() > h.offset })
 			return !s.known("stuck partitions", err) || len(s.late) == 0
 		})
 	}
 	for _, s := range surveys {
 		for _, h := range s.late {
-			s.Stuck = append(s.Stuck, fmt.Sprintf("partition %d stays at offset %d, whose record is %s old", h.partition, h.offset, textfmt.Age(h.age)))
+			text := fmt.Sprintf("%s stays at offset %d, whose record is %s old", s.namePartition(h.partitionID), h.offset, textfmt.Age(h.age))
+			if owner := s.members.ownerOf(h.partitionID); owner != "" {
+				text += "; its owner is " + owner
+			}
+			s.Stuck = append(s.Stuck, text)
 		}
 	}
+}
+
+func (s *queueSurvey) namePartition(id partitionID) string {
+	if s.group.several() {
+		return fmt.Sprintf("partition %d of topic %s", id.index, id.topic)
+	}
+	return fmt.Sprintf("partition %d", id.index)
 }
 
 func (s *queueSurvey) examineReplicas(info topicInfo) {

@@ -64,21 +64,23 @@ func (s *queueSurvey) settingsOf(ctx context.Context, topic string) map[string]s
 	return settings
 }
 
-func (s *queueSurvey) examineRetention(ctx context.Context, logs []*partitionLog) {
-	s.sourceSettings = s.settingsOf(ctx, s.group.topic)
-	keeps := retentionOf(s.sourceSettings)
-	s.Retention = keeps.age
+func (s *queueSurvey) examineRetention(ctx context.Context, topic string, logs []*partitionLog) {
+	keeps := retentionOf(s.settingsOf(ctx, topic))
+	if keeps.age > 0 && (s.Retention == 0 || keeps.age < s.Retention) {
+		s.Retention = keeps.age
+	}
 	sizes := map[int32]int64{}
 	if keeps.bytes > 0 && s.Ready > 0 {
 		sizes = s.partitionSizes(ctx, logs)
 	}
 	for _, p := range logs {
+		name := s.namePartition(partitionID{p.topic, p.partition})
 		// One offset may be just the marker of a transaction.
 		if commit, ok := s.group.commits.Lookup(p.topic, p.partition); ok && commit.At >= 0 && commit.At < p.from-1 {
-			s.Risks = append(s.Risks, fmt.Sprintf("offsets %d to %d of partition %d were deleted before the group committed them", commit.At, p.from-1, p.partition))
+			s.Risks = append(s.Risks, fmt.Sprintf("offsets %d to %d of %s were deleted before the group committed them", commit.At, p.from-1, name))
 		}
 		if lag := sizes[p.partition] / max(p.to-p.from, 1) * p.gone.missing(p.offsetRange); lag > keeps.bytes/4*3 {
-			s.Risks = append(s.Risks, fmt.Sprintf("about %d bytes wait in partition %d, and retention.bytes is %d", lag, p.partition, keeps.bytes))
+			s.Risks = append(s.Risks, fmt.Sprintf("about %d bytes wait in %s, and retention.bytes is %d", lag, name, keeps.bytes))
 		}
 	}
 }
@@ -118,10 +120,8 @@ func (s *queueSurvey) examineOwnTopics(ctx context.Context) {
 		s.examineReplicas(info)
 		settings := s.settingsOf(ctx, info.name)
 		s.ParkedBounds = append(s.ParkedBounds, retentionOf(settings).bounds(info.name)...)
-		if has, source := len(info.partitions[0].Replicas), len(s.group.info.partitions[0].Replicas); has == 1 && source > 1 {
-			s.ParkedBounds = append(s.ParkedBounds, fmt.Sprintf("topic %s has one replica, and its source has %d: a lost disk loses its records", info.name, source))
-		}
-		if has, source := numberIn(settings, settingMaxBytes), numberIn(s.sourceSettings, settingMaxBytes); has >= 0 && has <= source && has < maxRecord {
+		s.ParkedBounds = append(s.ParkedBounds, s.needs.weaknesses(info, settings)...)
+		if has, source := numberIn(settings, settingMaxBytes), int64(s.needs.maxBytes); has >= 0 && has <= source && has < maxRecord {
 			s.ParkedErr = errors.Join(s.ParkedErr, fmt.Errorf("%w: topic %s has no room for the largest records of its source. To make room: %s",
 				broker.ErrMismatch, info.name, alterCommand(info.name, settingMaxBytes, fmt.Sprint(min(source+copyHeadroom, maxRecord)))))
 		}
@@ -157,6 +157,7 @@ func (s *queueSurvey) countCopies(ctx context.Context, topic string) error {
 		return err
 	}
 	q.group = s.group
+	q.idle = q.abandoned
 	for _, p := range q.logs {
 		if p.kind == retryTopic {
 			q.applyLedger(p)

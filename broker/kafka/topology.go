@@ -1,14 +1,15 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,81 +20,101 @@ import (
 const (
 	settingCleanup        = "cleanup.policy"
 	settingMaxBytes       = "max.message.bytes"
+	settingMinInSync      = "min.insync.replicas"
 	settingRetention      = "retention.ms"
 	settingRetentionBytes = "retention.bytes"
+	settingSegmentTime    = "segment.ms"
 
 	// defaultMaxBytes is Kafka's default for max.message.bytes.
 	defaultMaxBytes = 1048588
 
 	// copyHeadroom is how much larger than its original a copy may be.
 	copyHeadroom = 64 << 10
+
+	// sharedReplicas is for topics that serve the whole cluster. Kafka's own have as many.
+	sharedReplicas = 3
 )
 
-// sourceInfo is what the cluster says about a queue.
-type sourceInfo struct {
-	source
-	info    topicInfo
-	commits kadm.OffsetResponses // of the group, on all its topics
-}
-
-// ledger returns the group's ledger of a partition.
-func (s sourceInfo) ledger(topic string, partition int32) ledger {
-	commit, _ := s.commits.Lookup(topic, partition)
-	return decodeLedger(commit.At, commit.Metadata)
-}
-
-// describeSource finds a queue. A group that has no offset on the topic is missing, unless it is declared or Config.Start is set.
-func (c *cluster) describeSource(ctx context.Context, src source) (sourceInfo, error) {
-	info, err := c.describeTopic(ctx, src.topic)
-	if err != nil {
-		return sourceInfo{}, fmt.Errorf("queue %v: %w", src, err)
-	}
-	commits, err := c.groupOffsets(ctx, src.group)
-	if err != nil {
-		return sourceInfo{}, err
-	}
-	_, declared := c.declared.Load(src)
-	if len(commits[src.topic]) == 0 && c.conf.Start == "" && !declared {
-		return sourceInfo{}, fmt.Errorf("kafka: queue %v: the group has no offsets on this topic. If it is new, or its offsets have expired, "+
-			"add start=earliest or start=latest to the URL: %w", src, broker.ErrMissing)
-	}
-	return sourceInfo{src, info, commits}, nil
-}
-
-func (c *cluster) groupOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
-	ctx, cancel := c.callContext(ctx)
-	defer cancel()
-	commits, err := c.admin.FetchOffsets(ctx, group)
-	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, classify(fmt.Sprintf("read the offsets of group %q", group), err)
-	}
-	return commits, nil
-}
-
-// topicSpec describes a topic that the driver needs. It has the cluster's default replication.
+// topicSpec describes a topic that the driver needs.
 type topicSpec struct {
 	name       string
 	partitions int
+	replicas   int // 0 is the cluster's default
 	settings   map[string]string
 }
 
+// sourceNeeds is what the driver's topics must offer to be as safe as a queue's topics. Zero is unknown.
+type sourceNeeds struct {
+	partitions, replicas, minInSync, maxBytes int
+}
+
+// needsOf takes the highest value of each kind.
+func (c *cluster) needsOf(ctx context.Context, src sourceInfo) (needs sourceNeeds) {
+	for _, info := range src.topics {
+		needs.partitions = max(needs.partitions, len(info.partitions))
+		needs.replicas = max(needs.replicas, info.replicas())
+	}
+	all, _ := c.settingsOfTopics(ctx, src.topicNames()...) // DescribeConfigs is optional
+	for _, settings := range all {
+		needs.minInSync = max(needs.minInSync, int(numberIn(settings, settingMinInSync)))
+		needs.maxBytes = max(needs.maxBytes, int(numberIn(settings, settingMaxBytes)))
+	}
+	return needs
+}
+
+// weaknesses says in which ways one of the driver's topics is less safe than its source.
+func (n sourceNeeds) weaknesses(info topicInfo, settings map[string]string) []string {
+	if has := info.replicas(); has < n.replicas {
+		return []string{fmt.Sprintf("topic %s has a replication factor of %d, and its source has %d, so it loses its records sooner when disks fail. "+
+			"Add replicas with kafka-reassign-partitions.sh", info.name, has, n.replicas)}
+	}
+	if has := int(numberIn(settings, settingMinInSync)); has > 0 && has < n.minInSync {
+		return []string{fmt.Sprintf("topic %s has %s=%d, and its source has %d, so a failed node can take confirmed copies with it. To stop that: %s",
+			info.name, settingMinInSync, has, n.minInSync, alterCommand(info.name, settingMinInSync, strconv.Itoa(n.minInSync)))}
+	}
+	return nil
+}
+
 // ownTopics describes the topics of a queue whose backoff schedule has that many delays, in the order of ownKinds.
-func (c *cluster) ownTopics(ctx context.Context, src source, delays int) []topicSpec {
-	settings, _ := c.topicSettings(ctx, src.topic) // DescribeConfigs is optional
-	limit, err := strconv.ParseInt(settings[settingMaxBytes], 10, 64)
-	if err != nil {
-		limit = defaultMaxBytes
+func (n names) ownTopics(src source, needs sourceNeeds, delays int) []topicSpec {
+	spec := func(kind topicKind, partitions int, settings map[string]string) topicSpec {
+		settings[settingMaxBytes] = strconv.Itoa(min(max(needs.maxBytes, defaultMaxBytes)+copyHeadroom, maxRecord))
+		if needs.minInSync > 1 {
+			settings[settingMinInSync] = strconv.Itoa(needs.minInSync)
+		}
+		return topicSpec{n.topic(src, kind), partitions, needs.replicas, settings}
 	}
-	maxBytes := strconv.FormatInt(min(max(limit, defaultMaxBytes)+copyHeadroom, maxRecord), 10)
-	compacted := map[string]string{settingCleanup: "compact", settingMaxBytes: maxBytes}
-	info, _ := c.describeTopic(ctx, src.topic)
+	if src.several() { // different topics of one partition can have different owners
+		needs.partitions = max(needs.partitions, 2)
+	}
 	return []topicSpec{
-		{c.names.topic(src, retryTopic), retryPartitions(delays, len(info.partitions)), map[string]string{
-			settingCleanup: "delete", settingRetention: "-1", settingRetentionBytes: "-1", settingMaxBytes: maxBytes,
-		}},
-		{c.names.topic(src, holdTopic), 1, compacted},
-		{c.names.topic(src, parkedTopic), 1, compacted},
+		spec(retryTopic, retryPartitions(delays, needs.partitions), map[string]string{settingCleanup: "delete", settingRetention: "-1", settingRetentionBytes: "-1"}),
+		spec(holdTopic, 1, map[string]string{settingCleanup: "compact"}),
+		spec(parkedTopic, 1, map[string]string{settingCleanup: "compact"}),
 	}
+}
+
+// replicated returns spec for a topic that has no source of its own.
+func (c *cluster) replicated(ctx context.Context, spec topicSpec) topicSpec {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	if about, err := c.admin.BrokerMetadata(ctx); err == nil && len(about.Brokers) > 1 {
+		spec.replicas = min(len(about.Brokers), sharedReplicas)
+	}
+	return spec
+}
+
+// ensureShared creates the marks topic or a receipt topic, unless it exists.
+func (c *cluster) ensureShared(ctx context.Context, spec topicSpec) (topicInfo, error) {
+	info, err := c.describeTopic(ctx, spec.name)
+	if !errors.Is(err, broker.ErrMissing) {
+		return info, err
+	}
+	infos, err := c.ensureTopics(ctx, c.replicated(ctx, spec))
+	if err != nil {
+		return info, err
+	}
+	return infos[0], nil
 }
 
 // ensureTopics creates the topics that are missing, and waits until a broker knows them. It looks first, because without
@@ -101,28 +122,13 @@ func (c *cluster) ownTopics(ctx context.Context, src source, delays int) []topic
 func (c *cluster) ensureTopics(ctx context.Context, specs ...topicSpec) ([]topicInfo, error) {
 	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	var topics []string
-	for _, spec := range specs {
-		topics = append(topics, spec.name)
-	}
 	for tries := 0; ; tries++ {
-		infos, err := c.describeTopics(ctx, topics...)
-		if err != nil {
-			return nil, err
-		}
-		var missing []topicSpec
-		for i, info := range infos {
-			if errors.Is(info.err, broker.ErrMissing) {
-				missing = append(missing, specs[i])
-			} else if info.err != nil {
-				return nil, info.err
-			}
-		}
-		if len(missing) == 0 {
-			return infos, nil
+		infos, missing, err := c.findTopics(ctx, specs)
+		if err != nil || len(missing) == 0 {
+			return infos, err
 		}
 		if tries%8 == 0 { // again, in case one was still being deleted
-			if err := c.createTopics(ctx, missing); err != nil {
+			if err := c.createTopics(ctx, missing, forReal); err != nil {
 				return nil, err
 			}
 		}
@@ -130,38 +136,116 @@ func (c *cluster) ensureTopics(ctx context.Context, specs ...topicSpec) ([]topic
 	}
 }
 
-func (c *cluster) createTopics(ctx context.Context, specs []topicSpec) error {
+func (c *cluster) findTopics(ctx context.Context, specs []topicSpec) (infos []topicInfo, missing []topicSpec, err error) {
+	var topics []string
+	for _, spec := range specs {
+		topics = append(topics, spec.name)
+	}
+	infos, err = c.describeTopics(ctx, topics...)
+	for i, info := range infos {
+		if errors.Is(info.err, broker.ErrMissing) {
+			missing = append(missing, specs[i])
+		} else {
+			err = cmp.Or(err, info.err)
+		}
+	}
+	return infos, missing, err
+}
+
+// changeMode says whether a request changes the cluster.
+type changeMode bool
+
+const (
+	forReal      changeMode = false
+	validateOnly changeMode = true
+)
+
+func (c *cluster) createTopics(ctx context.Context, specs []topicSpec, mode changeMode) error {
 	if c.conf.NoCreate {
 		return &setupError{fmt.Errorf("kafka: topic %s does not exist, and creating topics is turned off: %w", specs[0].name, broker.ErrConfig), createCommands(specs)}
 	}
+	for _, spec := range specs {
+		_, err := c.createAsAllowed(ctx, spec, mode)
+		if broker.Permanent(err) {
+			return &setupError{err, createCommands(specs)}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createAsAllowed asks for less each time that a managed service refuses a setting. It returns what was accepted.
+func (c *cluster) createAsAllowed(ctx context.Context, spec topicSpec, mode changeMode) (accepted topicSpec, err error) {
+	for _, next := range spec.alternatives() {
+		err = c.createTopic(ctx, next, mode)
+		if err == nil {
+			return next, nil
+		}
+		if !isAny(err, kerr.InvalidConfig, kerr.PolicyViolation, kerr.InvalidRequest) {
+			break
+		}
+	}
+	return spec, err
+}
+
+// alternatives begins with spec. Tuning goes first, then the room for failure headers, and last min.insync.replicas, which a
+// service that refuses it has set for all topics. The replicas, and the settings that keep records, always stay.
+func (spec topicSpec) alternatives() []topicSpec {
+	all := []topicSpec{spec}
+	sizes := []string{spec.settings[settingMaxBytes], ""}
+	if size := numberIn(spec.settings, settingMaxBytes); size > 0 {
+		sizes = slices.Insert(sizes, 1, strconv.FormatInt(size-copyHeadroom, 10))
+	}
+	for _, minInSync := range []string{spec.settings[settingMinInSync], ""} {
+		for _, size := range sizes {
+			next := spec.with(settingSegmentTime, "").with(settingMaxBytes, size).with(settingMinInSync, minInSync)
+			if !slices.ContainsFunc(all, func(other topicSpec) bool { return maps.Equal(other.settings, next.settings) }) {
+				all = append(all, next)
+			}
+		}
+	}
+	return all
+}
+
+// with returns a copy of spec. An empty value removes the setting.
+func (spec topicSpec) with(setting, value string) topicSpec {
+	spec.settings = maps.Clone(spec.settings)
+	if value == "" {
+		delete(spec.settings, setting)
+	} else {
+		spec.settings[setting] = value
+	}
+	return spec
+}
+
+func (c *cluster) createTopic(ctx context.Context, spec topicSpec, mode changeMode) error {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	topic := kmsg.CreateTopicsRequestTopic{Topic: spec.name, NumPartitions: int32(spec.partitions), ReplicationFactor: int16(cmp.Or(spec.replicas, -1))}
+	for name, value := range spec.settings {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = int32(c.conf.CallTimeout / time.Millisecond)
-	for _, spec := range specs {
-		t := kmsg.CreateTopicsRequestTopic{Topic: spec.name, NumPartitions: int32(spec.partitions), ReplicationFactor: -1}
-		for name, value := range spec.settings {
-			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
-		}
-		req.Topics = append(req.Topics, t)
-	}
+	req.ValidateOnly = bool(mode)
+	req.Topics = []kmsg.CreateTopicsRequestTopic{topic}
 	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
-		return classify("create topic "+specs[0].name, err)
+		return classify("create topic "+spec.name, err)
 	}
-	i := slices.IndexFunc(resp.Topics, func(t kmsg.CreateTopicsResponseTopic) bool {
-		return t.ErrorCode != 0 && t.ErrorCode != kerr.TopicAlreadyExists.Code
-	})
-	if i < 0 {
-		return nil
+	for _, t := range resp.Topics {
+		if t.ErrorCode == 0 || t.ErrorCode == kerr.TopicAlreadyExists.Code {
+			continue
+		}
+		err = kerr.ErrorForCode(t.ErrorCode)
+		if t.ErrorMessage != nil {
+			err = fmt.Errorf("%w (%.300s)", err, *t.ErrorMessage)
+		}
+		if isAny(err, kerr.InvalidConfig, kerr.InvalidTopicException) {
+			err = fmt.Errorf("%w: %w", broker.ErrConfig, err)
+		}
 	}
-	t := resp.Topics[i]
-	if err = kerr.ErrorForCode(t.ErrorCode); t.ErrorMessage != nil {
-		err = fmt.Errorf("%w (%.300s)", err, *t.ErrorMessage)
-	}
-	if isAny(err, kerr.InvalidConfig, kerr.InvalidTopicException) {
-		err = fmt.Errorf("%w: %w", broker.ErrConfig, err)
-	}
-	if err = classify("create topic "+t.Topic, err); broker.Permanent(err) {
-		return &setupError{err, createCommands(specs)}
-	}
-	return err
+	return classify("create topic "+spec.name, err)
 }

@@ -21,21 +21,35 @@ func (e *setupError) Error() string {
 	return e.cause.Error() + "\nAsk an administrator to run:\n  " + strings.Join(e.commands, "\n  ")
 }
 
-func (n names) setupCommands(src source, specs []topicSpec) []string {
-	return append(createCommands(specs),
-		grantCommand("group", src.group, "Read"),
-		grantCommand("topic", src.topic, "Read", "DescribeConfigs"),
-		grantCommand("topic", n.topic(src, retryTopic), "Read", "Write", "DescribeConfigs", "Delete"),
-		grantCommand("topic", n.topic(src, holdTopic), "Read", "Write", "DescribeConfigs"),
-		grantCommand("topic", n.topic(src, parkedTopic), "Write", "DescribeConfigs"),
+func (n names) setupCommands(src sourceInfo, specs []topicSpec) []string {
+	commands := append(createCommands(specs), grantCommand("group", src.group, "Read"))
+	for _, topic := range src.topicsToGrant() {
+		commands = append(commands, grantCommand("topic", topic, "Read", "DescribeConfigs"))
+	}
+	return append(commands,
+		grantCommand("topic", n.topic(src.source, retryTopic), "Read", "Write", "DescribeConfigs", "Delete"),
+		grantCommand("topic", n.topic(src.source, holdTopic), "Read", "Write", "DescribeConfigs"),
+		grantCommand("topic", n.topic(src.source, parkedTopic), "Write", "DescribeConfigs"),
 	)
+}
+
+// topicsToGrant also works if the topics could not be described.
+func (s sourceInfo) topicsToGrant() []string {
+	if listed := s.listed(); listed != nil {
+		return listed
+	}
+	return s.topicNames()
 }
 
 func createCommands(specs []topicSpec) (commands []string) {
 	for _, spec := range specs {
+		spec = spec.with(settingSegmentTime, "") // it is only tuning, and managed services refuse it
 		command := `kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --create --if-not-exists --topic ` + spec.name
 		if spec.partitions != defaultPartitions {
 			command += fmt.Sprintf(" --partitions %d", spec.partitions)
+		}
+		if spec.replicas > 1 {
+			command += fmt.Sprintf(" --replication-factor %d", spec.replicas)
 		}
 		for _, name := range slices.Sorted(maps.Keys(spec.settings)) {
 			command += " --config " + name + "=" + spec.settings[name]

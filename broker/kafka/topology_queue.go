@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,83 +20,178 @@ import (
 // queueTopology is a queue whose topics are ready for a consumer.
 type queueTopology struct {
 	source
-	topics   map[topicKind]topicInfo // the source is the foreignTopic
-	start    map[int32]int64         // where the source's partitions without a commit begin
+	own      map[topicKind]topicInfo // where copies go
+	consumed consumedTopics          // a pattern adds to them, under the session's lock
+	start    map[partitionID]int64   // where the partitions without a commit begin
 	warnings []string
 }
 
-func (t queueTopology) consumed() []string {
-	return []string{t.topic, t.topics[retryTopic].name, t.topics[holdTopic].name}
+// consumedTopic is a topic to which a member subscribes.
+type consumedTopic struct {
+	name       string
+	id         [16]byte
+	kind       topicKind
+	partitions int
+	trimmable  bool
+	copiesOf   string // the source of a retry topic or a hold topic, which may be groupTopics
 }
 
-// kindOf finds a topic by its name, or by its id if the name is empty.
-func (t queueTopology) kindOf(name string, id [16]byte) (topicKind, bool) {
-	for kind, info := range t.topics {
-		if info.name == name || name == "" && info.id == id {
-			return kind, true
+type consumedTopics map[string]*consumedTopic
+
+func (c consumedTopics) add(info topicInfo, kind topicKind, copiesOf string) {
+	c[info.name] = &consumedTopic{info.name, info.id, kind, len(info.partitions), kind == retryTopic && info.allows(kmsg.ACLOperationDelete), copiesOf}
+}
+
+func (c consumedTopics) names() []string { return slices.Sorted(maps.Keys(c)) }
+
+// find goes by the id if the name is empty. It returns nil for any other topic.
+func (c consumedTopics) find(name string, id [16]byte) *consumedTopic {
+	for _, topic := range c {
+		if topic.name == name || name == "" && topic.id == id {
+			return topic
 		}
 	}
-	return foreignTopic, false
+	return nil
+}
+
+// sourcePartitions is 0 unless topic is one of the queue's sources.
+func (c consumedTopics) sourcePartitions(topic string) int {
+	if t := c[topic]; t != nil && t.kind == foreignTopic {
+		return t.partitions
+	}
+	return 0
+}
+
+// queueSetup prepares a queue for a consumer, or finds out whether that would work.
+type queueSetup struct {
+	queueTopology
+	broker *Broker
+	mode   changeMode
+	needs  sourceNeeds
 }
 
 // prepareQueue finds the source, creates the driver's topics, and checks their grants and settings. If a topic or a grant is
 // missing, the error lists all that the queue needs, so that nobody has to ask an administrator twice.
-func (b *Broker) prepareQueue(ctx context.Context, src source, delays int) (queueTopology, error) {
-	t := queueTopology{source: src}
-	found, err := b.cluster.describeSource(ctx, src)
-	if err != nil && !isDenied(err) {
-		return t, err
+func (b *Broker) prepareQueue(ctx context.Context, src source, delays int, mode changeMode) (queueTopology, error) {
+	if src.topic == groupTopics {
+		return queueTopology{}, fmt.Errorf("%w: kafka: a consumer must name its topics, as in orders,payments/%.100s, or give a pattern", broker.ErrConfig, src.group)
 	}
-	specs := b.cluster.ownTopics(ctx, src, delays)
+	s := &queueSetup{queueTopology: queueTopology{source: src, own: map[topicKind]topicInfo{}, consumed: consumedTopics{}}, broker: b, mode: mode}
+	found, err := b.cluster.describeSource(ctx, src)
 	if err == nil {
-		t.topics, err = b.cluster.grantedTopics(ctx, found.info, specs)
+		err = s.decideStart(ctx, found) // first, so that a refusal leaves no topics
+	}
+	if err != nil && !isDenied(err) {
+		return s.queueTopology, err
+	}
+	s.needs = b.cluster.needsOf(ctx, found)
+	specs := b.names.ownTopics(src, s.needs, delays)
+	if err == nil {
+		err = s.findGrantedTopics(ctx, found, specs)
 	}
 	if setup, ok := errors.AsType[*setupError](err); ok {
-		return t, &setupError{setup.cause, b.names.setupCommands(src, specs)}
+		return s.queueTopology, &setupError{setup.cause, b.names.setupCommands(found, specs)}
 	} else if isDenied(err) {
-		return t, &setupError{err, b.names.setupCommands(src, specs)}
+		return s.queueTopology, &setupError{err, b.names.setupCommands(found, specs)}
 	}
 	for i, kind := range ownKinds {
-		if err == nil {
-			err = t.checkSettings(ctx, b, kind, specs[i])
+		if _, exists := s.own[kind]; exists && err == nil {
+			err = s.checkSettings(ctx, kind, specs[i])
 		}
 	}
 	if err != nil {
-		return t, err
+		return s.queueTopology, err
 	}
-	t.checkRetryTopic(ctx, b, specs[0].partitions)
-	t.start, err = b.startOffsets(ctx, found)
-	return t, err
+	s.checkRetryTopic(ctx, specs[0].partitions)
+	err = s.addEarlierTopics(ctx, found)
+	return s.queueTopology, err
 }
 
-func (c *cluster) grantedTopics(ctx context.Context, src topicInfo, specs []topicSpec) (map[topicKind]topicInfo, error) {
+func (s *queueSetup) findGrantedTopics(ctx context.Context, src sourceInfo, specs []topicSpec) (err error) {
 	const read, write = kmsg.ACLOperationRead, kmsg.ACLOperationWrite
-	infos, err := c.ensureTopics(ctx, specs...)
+	for _, info := range src.topics {
+		s.consumed.add(info, foreignTopic, "")
+		err = cmp.Or(err, info.needs(read))
+	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	topics := map[topicKind]topicInfo{foreignTopic: src}
+	infos, err := s.ensureTopics(ctx, specs)
+	if err != nil {
+		return err
+	}
 	for i, kind := range ownKinds {
-		topics[kind] = infos[i]
+		if infos[i].err != nil { // it was only validated
+			continue
+		}
+		s.own[kind] = infos[i]
+		if kind == parkedTopic {
+			err = cmp.Or(err, infos[i].needs(write))
+			continue
+		}
+		s.consumed.add(infos[i], kind, s.canonical().topic)
+		err = cmp.Or(err, infos[i].needs(read, write))
 	}
-	return topics, cmp.Or(src.needs(read), topics[retryTopic].needs(read, write), topics[holdTopic].needs(read, write), topics[parkedTopic].needs(write))
+	return err
 }
 
-func (t *queueTopology) warn(format string, args ...any) {
-	t.warnings = append(t.warnings, fmt.Sprintf(format, args...))
+func (s *queueSetup) ensureTopics(ctx context.Context, specs []topicSpec) ([]topicInfo, error) {
+	c := s.broker.cluster
+	if s.mode == forReal {
+		return c.ensureTopics(ctx, specs...)
+	}
+	infos, missing, err := c.findTopics(ctx, specs)
+	if err == nil && len(missing) > 0 {
+		err = c.createTopics(ctx, missing, validateOnly)
+	}
+	return infos, err
+}
+
+// addEarlierTopics makes a member read the copies that wait from before its topic joined a list, or left one.
+func (s *queueSetup) addEarlierTopics(ctx context.Context, src sourceInfo) error {
+	earlier := []source{src.wholeGroup()}
+	if src.several() {
+		earlier = nil
+		for _, topic := range src.topicNames() {
+			earlier = append(earlier, source{topic, src.group})
+		}
+	}
+	var topics []string
+	for _, queue := range earlier {
+		topics = append(topics, s.broker.names.topic(queue, retryTopic), s.broker.names.topic(queue, holdTopic))
+	}
+	infos, err := s.broker.cluster.describeTopics(ctx, topics...)
+	for i, info := range infos {
+		if isAbsent(info.err) {
+			continue
+		}
+		if denied := info.needs(kmsg.ACLOperationRead, kmsg.ACLOperationWrite); denied != nil {
+			s.warn("copies that wait in topic %s do not run: %v", info.name, denied)
+			continue
+		}
+		err = cmp.Or(err, info.err)
+		s.consumed.add(info, s.broker.names.kindOf(info.name), earlier[i/2].topic)
+	}
+	return err
+}
+
+func (s *queueSetup) warn(format string, args ...any) {
+	s.warnings = append(s.warnings, fmt.Sprintf(format, args...))
 }
 
 // checkSettings refuses a topic that would delete parked or held records, and warns of smaller risks.
-func (t *queueTopology) checkSettings(ctx context.Context, b *Broker, kind topicKind, spec topicSpec) error {
+func (s *queueSetup) checkSettings(ctx context.Context, kind topicKind, spec topicSpec) error {
+	c := s.broker.cluster
 	var settings map[string]string
-	err := b.cluster.duringElections(ctx, "topic "+spec.name, func(ctx context.Context, _ bool) (err error) {
-		if settings, err = b.cluster.topicSettings(ctx, spec.name); isUnknownTopic(err) {
+	err := c.duringElections(ctx, "topic "+spec.name, func(ctx context.Context, _ bool) (err error) {
+		if settings, err = c.topicSettings(ctx, spec.name); isUnknownTopic(err) {
 			return kerr.UnknownTopicOrPartition // a new topic has not reached every broker yet
 		}
 		return err
 	})
+	s.warnings = append(s.warnings, s.needs.weaknesses(s.own[kind], settings)...)
 	if isDenied(err) {
-		t.warn("cannot check that topic %s keeps its records: grant DescribeConfigs on it", spec.name)
+		s.warn("cannot check that topic %s keeps its records: grant DescribeConfigs on it", spec.name)
 		return nil
 	} else if err != nil {
 		return err
@@ -107,39 +204,55 @@ func (t *queueTopology) checkSettings(ctx context.Context, b *Broker, kind topic
 		if kind != retryTopic {
 			return &setupError{fmt.Errorf("kafka: %s: %w", fault, broker.ErrMismatch), []string{alterCommand(spec.name, settingCleanup, "compact")}}
 		}
-		t.warn("%s; run: %s", fault, alterCommand(spec.name, limit, "-1"))
+		s.warn("%s; run: %s", fault, alterCommand(spec.name, limit, "-1"))
 	}
-	has, _ := strconv.Atoi(settings[settingMaxBytes])
-	if wanted, _ := strconv.Atoi(spec.settings[settingMaxBytes]); has < wanted && b.cluster.raiseMaxBytes(ctx, spec.name, wanted) != nil {
-		t.warn("topic %s has no room for a copy of the largest record; run: %s", spec.name, maxBytesCommand(spec.name, wanted))
+	has := numberIn(settings, settingMaxBytes)
+	wanted := numberIn(spec.settings, settingMaxBytes)
+	if has < wanted && c.changeMaxBytes(ctx, spec.name, int(wanted), s.mode) != nil {
+		s.warn("topic %s has no room for a copy of the largest record; if the cluster allows it, run: %s", spec.name, maxBytesCommand(spec.name, int(wanted)))
 	}
 	return nil
 }
 
 // checkRetryTopic adds partitions for a backoff schedule or a source that has grown.
-func (t *queueTopology) checkRetryTopic(ctx context.Context, b *Broker, partitions int) {
-	info := t.topics[retryTopic]
-	if !info.allows(kmsg.ACLOperationDelete) {
-		t.warn("finished retries stay in topic %s; run: %s", info.name, grantCommand("topic", info.name, "Delete"))
-	}
-	if len(info.partitions) >= partitions {
+func (s *queueSetup) checkRetryTopic(ctx context.Context, partitions int) {
+	info, exists := s.own[retryTopic]
+	if !exists {
 		return
 	}
-	if !b.conf.NoCreate {
-		ctx, cancel := b.cluster.callContext(ctx)
-		defer cancel()
-		results, err := b.cluster.admin.UpdatePartitions(ctx, partitions, info.name)
-		if err = cmp.Or(err, results.Error()); err == nil || errors.Is(err, kerr.InvalidPartitions) { // another member was faster
-			b.producer.batched.ForceMetadataRefresh()
-			return
-		}
+	if !info.allows(kmsg.ACLOperationDelete) {
+		s.warn("finished retries stay in topic %s, so a reset of the group's offsets can repeat them, or skip those that wait; run: %s",
+			info.name, grantCommand("topic", info.name, "Delete"))
 	}
-	t.warn("topic %s needs %d partitions and has %d, so some retries can be late; run: "+
-		`kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --alter --topic %[1]s --partitions %[2]d`, info.name, partitions, len(info.partitions))
+	if len(info.partitions) < partitions && !s.addPartitions(ctx, info.name, partitions) {
+		s.warn("topic %s needs %d partitions and has %d, so some retries can be late; run: "+
+			`kafka-topics.sh --bootstrap-server "$BOOTSTRAP" --alter --topic %[1]s --partitions %[2]d`, info.name, partitions, len(info.partitions))
+	}
+}
+
+func (s *queueSetup) addPartitions(ctx context.Context, topic string, total int) (added bool) {
+	b := s.broker
+	if b.conf.NoCreate {
+		return false
+	}
+	ctx, cancel := b.cluster.callContext(ctx)
+	defer cancel()
+	update := b.cluster.admin.UpdatePartitions
+	if s.mode == validateOnly {
+		update = b.cluster.admin.ValidateUpdatePartitions
+	}
+	results, err := update(ctx, total, topic)
+	err = cmp.Or(err, results.Error())
+	b.producer.batched.ForceMetadataRefresh()
+	return err == nil || errors.Is(err, kerr.InvalidPartitions) // another member was faster
 }
 
 // raiseMaxBytes makes one of the driver's topics take records of that size.
 func (c *cluster) raiseMaxBytes(ctx context.Context, topic string, size int) error {
+	return c.changeMaxBytes(ctx, topic, size, forReal)
+}
+
+func (c *cluster) changeMaxBytes(ctx context.Context, topic string, size int, mode changeMode) error {
 	if c.conf.NoCreate || size > maxRecord {
 		return unsupported("a higher limit for topic %s", topic)
 	}
@@ -149,7 +262,11 @@ func (c *cluster) raiseMaxBytes(ctx context.Context, topic string, size int) err
 	}
 	ctx, cancel := c.callContext(ctx)
 	defer cancel()
-	results, err := c.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: settingMaxBytes, Value: new(strconv.Itoa(size))}}, topic)
+	alter := c.admin.AlterTopicConfigs
+	if mode == validateOnly {
+		alter = c.admin.ValidateAlterTopicConfigs
+	}
+	results, err := alter(ctx, []kadm.AlterConfig{{Name: settingMaxBytes, Value: new(strconv.Itoa(size))}}, topic)
 	for _, r := range results {
 		err = cmp.Or(err, r.Err)
 	}
@@ -158,21 +275,4 @@ func (c *cluster) raiseMaxBytes(ctx context.Context, topic string, size int) err
 
 func maxBytesCommand(topic string, size int) string {
 	return alterCommand(topic, settingMaxBytes, strconv.Itoa(size))
-}
-
-// startOffsets fixes the start of a new group now, so that no record slips through before its first commit. Once the group
-// has run, a partition without a commit was added later, and all its records are new.
-func (b *Broker) startOffsets(ctx context.Context, src sourceInfo) (map[int32]int64, error) {
-	if len(src.commits[src.topic]) >= len(src.info.partitions) {
-		return nil, nil
-	}
-	hasRun := len(src.commits[src.topic]) > 0 && len(src.commits[b.names.topic(src.source, retryTopic)]) > 0
-	logs, err := b.logs.list(ctx, src.topic)
-	start := map[int32]int64{}
-	for _, p := range logs {
-		if start[p.partition] = p.from; b.conf.Start == StartLatest && !hasRun {
-			start[p.partition] = p.to
-		}
-	}
-	return start, err
 }

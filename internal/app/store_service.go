@@ -114,7 +114,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	}
 	shown := console.Broker{Name: b.Name, Driver: opened, Rules: b.rules(opened)}
 	for _, q := range b.Queues {
-		shown.Queues = append(shown.Queues, q.Name)
+		shown.Queues = append(shown.Queues, broker.QueueName(ctx, opened, q.Name))
 	}
 	slices.Sort(shown.Queues)
 	shown.Queues = slices.Compact(shown.Queues)
@@ -129,18 +129,18 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	out.Drain, out.MissingHint = b.guard.drain, b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
 	out.Queues, all = b.queuesToDrain(opened)
-	out.Inboxes, err = k.openInboxes(ctx, b)
+	out.Inboxes, err = k.openInboxes(ctx, b, opened)
 	return out, errors.Join(all, err)
 }
 
-func (k *StoreService) openInboxes(ctx context.Context, b *ServedBroker) (out []failures.Inbox, all error) {
+func (k *StoreService) openInboxes(ctx context.Context, b *ServedBroker, driver Broker) (out []failures.Inbox, all error) {
 	for _, in := range b.Inboxes {
 		records, err := k.openInbox(ctx, in.Store)
 		if err != nil {
 			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
 			continue
 		}
-		out = append(out, failures.Inbox{Queue: in.Queue.Name, Consumer: in.Consumer, Records: records})
+		out = append(out, failures.Inbox{Queue: broker.QueueName(ctx, driver, in.Queue.Name), Consumer: in.Consumer, Records: records})
 	}
 	return out, all
 }

@@ -70,7 +70,7 @@ func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say fun
 		for _, q := range b.DeadLetters {
 			say("serve will empty %s there, once that queue exists", q.Name)
 		}
-		inboxes, err := k.openInboxes(ctx, b)
+		inboxes, err := k.openInboxes(ctx, b, nil)
 		return errors.Join(err, b.checkInboxes(ctx, inboxes))
 	}
 	opened, all := k.openBroker(ctx, b)

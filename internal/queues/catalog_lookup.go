@@ -158,6 +158,9 @@ func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 	if c.Topology == nil && len(l.Kept()) > 0 {
 		return
 	}
+	if _, lists := c.Driver.(broker.FailureQueueFinder); lists && !c.CostlyList && strings.Contains(l.Source, "/") {
+		return // a guess would name another group of the same topic
+	}
 	if c.Topology != nil {
 		if _, found := c.Listed(ctx, l.Source); found {
 			return

@@ -64,6 +64,17 @@ func (d *driver) dial(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
+func (d *driver) openConnections() (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, conn := range d.conns {
+		if tcp, ok := conn.(*net.TCPConn); ok && tcp.SetNoDelay(true) == nil { // it fails once the connection is closed
+			n++
+		}
+	}
+	return n
+}
+
 // disconnect closes all connections, and refuses new ones until reconnect.
 func (d *driver) disconnect() {
 	d.mu.Lock()

@@ -60,6 +60,9 @@ func split(queue string) (topic, group string) {
 
 // ownTopic is the documented name of one of the driver's topics.
 func ownTopic(queue, kind string) string {
+	if topic, group := split(queue); strings.ContainsAny(topic, "*^,") {
+		return "holdfast." + group + ".all.topics." + kind
+	}
 	return "holdfast." + strings.Replace(queue, "/", ".", 1) + "." + kind
 }
 
@@ -74,9 +77,19 @@ func (c *cluster) newQueue(t testing.TB, partitions int, settings ...string) str
 func (c *cluster) newGroup(t testing.TB, topic string) (queue string) {
 	t.Helper()
 	queue = topic + "/g" + uniqueName()
-	c.commit(t, queue, 0, "")
+	c.commitStart(t, queue)
 	t.Cleanup(func() { c.deleteTopics(ownTopic(queue, "retry"), ownTopic(queue, "hold"), ownTopic(queue, "parked")) })
 	return queue
+}
+
+// commitStart sets the group's offset of each partition to 0.
+func (c *cluster) commitStart(t testing.TB, queue string) {
+	t.Helper()
+	topic, group := split(queue)
+	testenv.Eventually(t, patience, "the offsets are set", func() bool {
+		starts, err := c.admin.ListStartOffsets(t.Context(), topic)
+		return err == nil && starts.Error() == nil && c.admin.CommitAllOffsets(t.Context(), group, starts.Offsets()) == nil
+	})
 }
 
 func (c *cluster) createTopic(t testing.TB, topic string, partitions int, settings ...string) {

@@ -166,16 +166,39 @@ func TestMembers_share_the_source_evenly(t *testing.T) {
 	})
 }
 
+// plainMember joins with another client, which has fetched a record when it returns.
+func (s *scene) plainMember(balancer kgo.GroupBalancer) *kgo.Client {
+	s.publish("a")
+	plain := s.cluster.plainClient(s, kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic), kgo.Balancers(balancer), kgo.DisableAutoCommit())
+	must(s, plain.PollFetches(s.Context()).Err())
+	return plain
+}
+
 func TestMembers_with_another_assignor_are_named(t *testing.T) {
 	onEachKafka(t, 2, func(s *scene) {
-		s.publish("a")
-		plain := s.cluster.plainClient(s, kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic), kgo.Balancers(kgo.RangeBalancer()))
-		must(s, plain.PollFetches(s.Context()).Err())
-		session, err := s.operator.Open(s.Context(), broker.Subscription{Queue: s.queue})
+		s.plainMember(kgo.RangeBalancer())
+		b := s.cluster.open(s, func(c *kafka.Config) { c.Assignor = kafka.AssignorRoundRobin })
+		_, err := b.CheckStart(s.Context(), broker.Subscription{Queue: s.queue}, nil)
+		s.wantError(err, broker.ErrConfig, "another assignor")
+		session, err := b.Open(s.Context(), broker.Subscription{Queue: s.queue})
 		must(s, err)
-		s.wantError(session.Consume(s.Context(), 1), broker.ErrConfig, "assignor=range")
-		s.session(s.cluster.open(s, func(c *kafka.Config) { c.Assignor = kafka.AssignorRange }), 1)
+		s.wantError(session.Consume(s.Context(), 1), broker.ErrConfig, "another assignor")
 	})
+}
+
+func TestMembers_adopt_the_assignor_of_their_group(t *testing.T) {
+	t.Parallel()
+	for _, balancer := range []kgo.GroupBalancer{kgo.RangeBalancer(), kgo.RoundRobinBalancer()} {
+		t.Run(balancer.ProtocolName(), func(t *testing.T) {
+			onEachKafka(t, 2, func(s *scene) {
+				s.plainMember(balancer)
+				_, err := s.operator.CheckStart(s.Context(), broker.Subscription{Queue: s.queue}, nil)
+				must(s, err)
+				s.session(s.operator, 1)
+				s.awaitOwners(s.topic, 2, 2)
+			})
+		})
+	}
 }
 
 func TestStaticMembers_clash_only_between_processes(t *testing.T) {

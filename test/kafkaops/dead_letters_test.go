@@ -76,7 +76,7 @@ func (s *site) wantReplayed(letters []*kgo.Record) {
 
 func TestDeadLetters_are_grouped_and_replayed(t *testing.T) {
 	t.Parallel()
-	shop := []string{"Connection refused", "unknown currency", "not an order", "NullPointerException", "!Listener", "!Timestamped"}
+	shop := []string{"Connection refused", "unknown currency", "not an order", "NullPointerException", "!ListenerExecutionFailed", "!Timestamped"}
 	for file, causes := range map[string][]string{
 		"spring-recoverer": shop, "spring-retryable-topic": shop, "streams": shop, "connect": {"schemas.enable", "Unexpected character"},
 	} {

@@ -92,9 +92,11 @@ func TestConsumer_joins_a_group_of_KafkaJS(t *testing.T) {
 		s.produce(orders(s.topic, 1)...)
 		member := s.newClient(kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic), kgo.Balancers(kafkaJSBalancer{kgo.RoundRobinBalancer()}))
 		s.must(member.PollFetches(s.Context()).Err())
-		session, err := s.open(s.url+"?assignor=kafkajs").Open(s.Context(), broker.Subscription{Queue: s.queue})
-		s.must(err)
-		s.must(session.Consume(s.Context(), 1))
+		for _, url := range []string{s.url, s.url + "?assignor=kafkajs"} {
+			session, err := s.open(url).Open(s.Context(), broker.Subscription{Queue: s.queue})
+			s.must(err)
+			s.must(session.Consume(s.Context(), 1))
+		}
 	})
 }
 

@@ -96,9 +96,10 @@ type service struct {
 	status  atomic.Int32
 	done    sync.Map // the body by the key
 	metrics string
+	stop    func() // the sidecar
 }
 
-func (s *site) startService(status int32) *service {
+func (s *site) startService(status int32, flags ...string) *service {
 	health := testenv.FreeAddress(s)
 	v := &service{metrics: "http://" + health + "/metrics"}
 	v.status.Store(status)
@@ -114,7 +115,7 @@ func (s *site) startService(status int32) *service {
 		v.done.Store(r.Header.Get("Holdfast-Key"), string(body))
 	}))
 	s.Cleanup(server.Close)
-	s.start(fmt.Sprintf("consume --queue $Q --http %s --ladder 100ms --brake 0 --log-level error --health-addr %s", server.URL, health))
+	v.stop = s.start(fmt.Sprintf("consume --queue $Q --http %s --ladder 100ms --brake 0 --log-level error --health-addr %s %s", server.URL, health, strings.Join(flags, " ")))
 	return v
 }
 

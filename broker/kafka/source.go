@@ -1,0 +1,106 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// sourceInfo is what the cluster says about a queue.
+type sourceInfo struct {
+	source
+	topics  []topicInfo          // one, unless the queue has several
+	commits kadm.OffsetResponses // of the group, on all its topics
+}
+
+// ledger returns the group's ledger of a partition.
+func (s sourceInfo) ledger(topic string, partition int32) ledger {
+	commit, _ := s.commits.Lookup(topic, partition)
+	return decodeLedger(commit.At, commit.Metadata)
+}
+
+func (s sourceInfo) hasCommits(topic string) bool { return len(s.commits[topic]) > 0 }
+
+func (s sourceInfo) topicNames() (topics []string) {
+	for _, info := range s.topics {
+		topics = append(topics, info.name)
+	}
+	return topics
+}
+
+// describeSource finds a queue. A group that has no offsets for it is missing, unless it is declared or Config.Start is set.
+func (c *cluster) describeSource(ctx context.Context, src source) (sourceInfo, error) {
+	found, err := c.lookUpSource(ctx, src)
+	if err != nil {
+		return found, err
+	}
+	hasRun := found.hasCommits(c.names.topic(src, retryTopic))
+	if !hasRun && !slices.ContainsFunc(found.topicNames(), found.hasCommits) && c.conf.Start == "" && !c.isDeclared(src) {
+		return found, fmt.Errorf("kafka: queue %v: the group has no offsets on this topic. If it is new, or its offsets have expired, "+
+			"add start=earliest or start=latest to the URL: %w", src, broker.ErrMissing)
+	}
+	return found, nil
+}
+
+// lookUpSource finds the topics of a queue and the offsets of its group. With an error, it returns the topics' names if it has them.
+func (c *cluster) lookUpSource(ctx context.Context, src source) (found sourceInfo, err error) {
+	found.source = src
+	topics, err := c.topicsOf(ctx, src)
+	if err != nil {
+		return found, err
+	}
+	if len(topics) > 0 {
+		found.topics, err = c.describeTopics(ctx, topics...)
+	}
+	if src.topic == groupTopics { // offsets can outlast their topic for a moment
+		found.topics = slices.DeleteFunc(found.topics, func(info topicInfo) bool { return errors.Is(info.err, broker.ErrMissing) })
+	}
+	for _, info := range found.topics {
+		err = errors.Join(err, info.err)
+	}
+	if err != nil {
+		return found, fmt.Errorf("queue %v: %w", src, err)
+	}
+	found.commits, err = c.groupOffsets(ctx, src.group)
+	return found, err
+}
+
+func (c *cluster) topicsOf(ctx context.Context, src source) (topics []string, err error) {
+	switch {
+	case src.isPattern():
+		topics, err = c.matchingTopics(ctx, c.names.selector(src))
+		if err == nil && len(topics) == 0 {
+			err = fmt.Errorf("kafka: queue %v: no topic matches the pattern, or this user may not describe it: %w", src, broker.ErrMissing)
+		}
+		return topics, err
+	case src.topic == groupTopics:
+		if _, err := c.describeTopic(ctx, c.names.topic(src, retryTopic)); errors.Is(err, broker.ErrMissing) {
+			return nil, fmt.Errorf("kafka: queue %v: the group has never read a list or a pattern of topics: %w", src, broker.ErrMissing)
+		}
+		commits, err := c.groupOffsets(ctx, src.group)
+		return slices.DeleteFunc(slices.Sorted(maps.Keys(commits)), c.names.isOurs), err
+	}
+	return src.listed(), nil
+}
+
+func (c *cluster) isDeclared(src source) bool {
+	_, declared := c.declared.Load(src)
+	return declared
+}
+
+func (c *cluster) groupOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	commits, err := c.admin.FetchOffsets(ctx, group)
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, classify(fmt.Sprintf("read the offsets of group %q", group), err)
+	}
+	return commits, nil
+}

@@ -1,0 +1,184 @@
+package kafka
+
+// Where a partition without a commit begins is decided once, for all partitions, and committed by the first member.
+// librdkafka commits only the partitions that have had a record, so a group that is taken over often lacks some.
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
+)
+
+// noticeTime is longer than a running member takes to notice a new topic or partition.
+const noticeTime = time.Minute
+
+// decideStart refuses to guess whether old records were handled.
+func (s *queueSetup) decideStart(ctx context.Context, src sourceInfo) error {
+	b := s.broker
+	s.start = map[partitionID]int64{}
+	history := &groupHistory{logs: b.logs, src: src}
+	var undecided, skipped []string
+	for _, info := range src.topics {
+		if len(src.commits[info.name]) >= len(info.partitions) {
+			continue
+		}
+		logs, err := b.logs.list(ctx, info.name)
+		if err != nil {
+			return err
+		}
+		logs = slices.DeleteFunc(logs, func(p *partitionLog) bool {
+			_, committed := src.commits.Lookup(p.topic, p.partition)
+			return committed
+		})
+		isNew, err := history.cameLater(ctx, info.name, logs)
+		if err != nil {
+			return err
+		}
+		declared := b.cluster.isDeclared(src.source) && !src.hasCommits(info.name)
+		for _, p := range logs {
+			id := partitionID{p.topic, p.partition}
+			switch {
+			case p.from == p.to, isNew, b.conf.Start == StartEarliest, b.conf.Start == "" && declared:
+				s.start[id] = p.from
+			case b.conf.Start == StartLatest:
+				s.start[id] = p.to
+				skipped = append(skipped, id.String())
+			default:
+				undecided = append(undecided, id.String())
+			}
+		}
+	}
+	if len(undecided) > 0 {
+		return fmt.Errorf("%w: kafka: group %q has no offset on %s, which have records. Add start=latest to the URL to skip those, as librdkafka "+
+			"and Java do by default, or start=earliest to run them", broker.ErrConfig, src.group, namePartitions(undecided))
+	}
+	if len(skipped) > 0 && len(src.commits) > 0 {
+		s.warn("group %q has no offset on %s, so start=latest skips their old records", src.group, namePartitions(skipped))
+	}
+	return nil
+}
+
+// forgetCommittedStarts comes just before a commit, so that no start replaces the progress of another member.
+func (c *committer) forgetCommittedStarts(ctx context.Context) error {
+	s := c.session
+	s.mu.Lock()
+	pending := len(c.unowned) > 0 && s.member.id != ""
+	s.mu.Unlock()
+	if !pending {
+		return nil
+	}
+	ctx, cancel := s.broker.cluster.callContext(ctx)
+	defer cancel()
+	commits, err := s.broker.cluster.admin.FetchOffsets(ctx, s.topology.group)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(c.unowned, func(id partitionID, _ int64) bool {
+		_, committed := commits.Lookup(id.topic, id.index)
+		return committed
+	})
+	c.startsChecked = err == nil
+	return err
+}
+
+// addStarts commits for other members' partitions too. A later member could not tell them from new ones. The lock is held.
+func (c *committer) addStarts(req *kmsg.OffsetCommitRequest) {
+	if !c.startsChecked {
+		return
+	}
+	for id, offset := range c.unowned {
+		if c.session.assigned.partition(id) == nil {
+			c.addOffset(req, id, offset, "")
+		}
+	}
+}
+
+func namePartitions(partitions []string) string {
+	const maxNames = 12
+	text := strings.Join(partitions[:min(len(partitions), maxNames)], ", ")
+	if len(partitions) > maxNames {
+		text += ", …"
+	}
+	return textfmt.Count(len(partitions), "partition") + " (" + text + ")"
+}
+
+// groupHistory tells partitions that are newer than a group's last run from those that it has ignored.
+type groupHistory struct {
+	logs logReader
+	src  sourceInfo
+
+	settledAt *time.Time // of the newest record that the group has committed; nil until it is read
+}
+
+// cameLater reports whether these partitions of a topic, which have no commit, were made after Holdfast had run in the
+// group. All their records are new then, whatever Config.Start says.
+func (h *groupHistory) cameLater(ctx context.Context, topic string, logs []*partitionLog) (bool, error) {
+	n := h.logs.cluster.names
+	alone := source{topic, h.src.group}
+	recreated := !slices.ContainsFunc(logs, func(p *partitionLog) bool { return p.from > 0 })
+	switch {
+	case h.src.hasCommits(n.topic(alone, retryTopic)):
+		return h.src.hasCommits(topic) || recreated, nil
+	case !h.src.hasCommits(n.topic(alone.wholeGroup(), retryTopic)), !h.src.several() && !h.src.hasCommits(topic):
+		return false, nil
+	}
+	// The list may have grown instead. Then the group has worked on other topics since these records were written.
+	settledAt, err := h.lastSettled(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, p := range logs {
+		first, err := h.logs.timeAt(ctx, p, p.from)
+		if err != nil || !first.IsZero() && settledAt.Sub(first) > noticeTime {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (h *groupHistory) lastSettled(ctx context.Context) (time.Time, error) {
+	if h.settledAt != nil {
+		return *h.settledAt, nil
+	}
+	var newest time.Time
+	for _, topic := range slices.DeleteFunc(h.src.topicNames(), func(topic string) bool { return !h.src.hasCommits(topic) }) {
+		logs, err := h.logs.list(ctx, topic)
+		if err != nil {
+			return newest, err
+		}
+		for _, p := range logs {
+			at, err := h.logs.timeAt(ctx, p, h.src.ledger(topic, p.partition).next-1)
+			if err != nil {
+				return newest, err
+			}
+			if at.After(newest) && at.Before(time.Now()) {
+				newest = at
+			}
+		}
+	}
+	h.settledAt = &newest
+	return newest, nil
+}
+
+// timeAt returns the timestamp of the record at an offset, or zero if there is none. At the start of a log it takes the first.
+func (l logReader) timeAt(ctx context.Context, p *partitionLog, offset int64) (time.Time, error) {
+	if offset < p.from || offset >= p.to {
+		return time.Time{}, nil
+	}
+	page, err := l.fetchPage(ctx, p, offset)
+	if len(page.records) == 0 {
+		return time.Time{}, err
+	}
+	first := page.records[0]
+	if first.Offset != offset && offset != p.from || first.Timestamp.UnixMilli() <= 0 {
+		return time.Time{}, err
+	}
+	return first.Timestamp, err
+}

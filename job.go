@@ -92,6 +92,13 @@ func (j *job) run(slot *handlerSlot) {
 			j.decision = decide(s.policy, j.input, handlerResult{})
 			break
 		}
+		if j.lostPartition() {
+			returned = true
+			j.endOutageWait()
+			j.abandon(j.cause)
+			s.consumer.releaseSlot(j, slot)
+			return
+		}
 		if timedOut {
 			ctx = slot.retryContext(ctx, s.consumer.handlerCtx)
 		}

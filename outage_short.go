@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/partitioned"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
@@ -130,6 +131,16 @@ func (j *job) outlastsOutage(ready func(context.Context) error) bool {
 		if !wait.Sleep(ctx, outageProbeWait) {
 			break
 		}
+		if j.lostPartition() {
+			return true // the next try finds that out, too
+		}
 	}
 	return false
+}
+
+// lostPartition reports whether the message has gone back, because a rebalance moves its partition. Call it between two tries:
+// the rebalance would wait for the whole outage, and then the message could run in two places.
+func (j *job) lostPartition() bool {
+	_, owns := j.session.driver.(partitioned.Member)
+	return owns && j.waitsForOutage && j.delivery.Lapsed()
 }

@@ -3,14 +3,17 @@ package kafka
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/kafka"
 )
 
 func (s *scene) offsets() kadm.OffsetResponses {
@@ -160,5 +163,22 @@ func TestSickPod_hands_over_in_order_and_comes_back(t *testing.T) {
 		}
 		sick.Store(false)
 		s.awaitOwners(s.topic, 2, 2)
+	})
+}
+
+func TestRebalance_does_not_wait_for_an_outage(t *testing.T) {
+	onEachKafka(t, 2, func(s *scene) {
+		down := errors.New("down")
+		s.publishTo(0, "a-0")
+		s.publishTo(1, "b-0")
+		s.consume(s.cluster.open(s, func(c *kafka.Config) { c.RevokeTimeout = 15 * time.Second }), holdfast.ConsumerConfig{
+			Concurrency: 2, Handler: failing("", holdfast.Await(down, func(context.Context) error { return down })),
+		})
+		s.eventually("both wait", func() bool { return len(s.handled()) == 2 })
+		s.start(holdfast.ConsumerConfig{})
+		s.await(holdfast.EventDone, 1)
+		if strings.Contains(s.complaints(), "were still running") {
+			s.Error("the rebalance has waited for the whole revoke_timeout")
+		}
 	})
 }

@@ -109,7 +109,7 @@ var parts = []part{
 	}},
 	{name: "kafka-contract", in: makeTest, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: "^TestSuite$/./^contract$"},
-		{packages: "./test/kafka", run: "^TestKiller_|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram"},
+		{packages: "./test/kafka", run: "^TestKiller_|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram|^TestList_that_|^TestReset_|^TestTakeover_|^TestRebalance_does_not"},
 	}},
 	{name: "scenario-sample", in: makeTest, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", skip: "^TestPairs$|^TestRandom$"},

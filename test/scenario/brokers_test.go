@@ -2,12 +2,15 @@ package scenario
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -58,6 +61,16 @@ var (
 
 func (r *run) routingKey() string { return r.name + ".booked" }
 
+func (r *run) destinations() []string {
+	all := []string{r.name}
+	for i := range r.moreTopics {
+		all = append(all, fmt.Sprint(r.name, "-", i))
+	}
+	return all
+}
+
+func (r *run) destinationOf(e event) string { return r.destinations()[e.Account%(r.moreTopics+1)] }
+
 // declare opens the driver, and creates whatever is missing of the queue.
 func (r *run) declare(brokerURL, queue string) {
 	r.config.BrokerURL = brokerURL
@@ -107,18 +120,18 @@ func createOnKafka(r *run) {
 	must(r.t, err)
 	admin := kadm.NewClient(client)
 	r.t.Cleanup(admin.Close)
-	_, err = admin.CreateTopic(r.t.Context(), 4, 1, nil, r.name)
-	must(r.t, err)
-	r.t.Cleanup(func() {
-		own := "holdfast." + r.name + "." + r.name
-		_, err := admin.DeleteTopics(context.Background(), r.name, own+".retry", own+".hold", own+".parked")
-		must(r.t, err)
-	})
-	testenv.Eventually(r.t, *patience, "the topic has its leaders", func() bool {
-		ends, err := admin.ListEndOffsets(r.t.Context(), r.name)
+	created, err := admin.CreateTopics(r.t.Context(), 4, 1, nil, r.destinations()...)
+	must(r.t, cmp.Or(err, created.Error()))
+	testenv.Eventually(r.t, *patience, "the topics have their leaders", func() bool {
+		ends, err := admin.ListEndOffsets(r.t.Context(), r.destinations()...)
 		return err == nil && ends.Error() == nil
 	})
-	r.declare(server.URL, r.name+"/"+r.name)
+	r.declare(server.URL, strings.Join(r.destinations(), ",")+"/"+r.name)
+	own := strings.TrimSuffix(r.driver.HoldPlace(r.config.Queue), "hold")
+	r.t.Cleanup(func() {
+		_, err := admin.DeleteTopics(context.Background(), append(r.destinations(), own+"retry", own+"hold", own+"parked")...)
+		must(r.t, err)
+	})
 }
 
 // startProxy returns a proxy for the server at a URL, and the URL that leads through it. rewrite may be nil.

@@ -44,6 +44,7 @@ var regressions = []string{
 // samples add the features and faults that the regressions lack.
 var samples = []string{
 	"order=strict,inbox=once,verdict=crash",
+	"broker=kafka,queue=list,inbox=once,verdict=park,replicas=3",
 	"runtime=http,order=strict,inbox=sql,verdict=park,brake=on,fault=kill",
 	"broker=jetstream,source=outbox,runtime=worker,batch=whole,order=key,inbox=sql,verdict=retry-after,fault=outage",
 	"broker=kafka,batch=safe-all,order=strict,inbox=once,verdict=retry-written,replicas=2,fault=cut",

@@ -15,11 +15,16 @@ func (e event) body() []byte {
 }
 
 func startProducer(r *run) func([]event) {
-	producer, err := holdfast.NewProducer(r.driver, holdfast.ProducerConfig{Exchange: r.name})
-	must(r.t, err)
-	r.t.Cleanup(func() { _ = producer.Close() })
+	producers := map[string]*holdfast.Producer{}
+	for _, destination := range r.destinations() {
+		producer, err := holdfast.NewProducer(r.driver, holdfast.ProducerConfig{Exchange: destination})
+		must(r.t, err)
+		r.t.Cleanup(func() { _ = producer.Close() })
+		producers[destination] = producer
+	}
 	return func(events []event) {
 		for _, e := range events {
+			producer := producers[r.destinationOf(e)]
 			must(r.t, producer.Publish(r.t.Context(), r.routingKey(), &holdfast.Message{ID: e.String(), OrderingKey: e.key(), Body: e.body()}))
 		}
 	}
@@ -30,7 +35,7 @@ func startRelay(r *run) func([]event) {
 	return func(events []event) {
 		var rows []outbox.Message
 		for _, e := range events {
-			rows = append(rows, outbox.Message{Destination: r.name, Key: r.routingKey(), OrderingKey: e.key(), Payload: e.body()})
+			rows = append(rows, outbox.Message{Destination: r.destinationOf(e), Key: r.routingKey(), OrderingKey: e.key(), Payload: e.body()})
 		}
 		ctx := r.t.Context()
 		must(r.t, pgx.BeginFunc(ctx, r.db.conn, func(tx pgx.Tx) error { return outbox.Add(ctx, tables.Tx(tx), rows...) }))

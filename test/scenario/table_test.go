@@ -22,6 +22,7 @@ var dimensions = []dimension{
 		// These were made with the broker's defaults, before anybody wanted an order.
 		{"existing", func(p *plan) { p.existingQueue = "quorum" }},
 		{"classic", func(p *plan) { p.existingQueue = "classic" }},
+		{"list", func(p *plan) { p.moreTopics = 2 }},
 	}},
 	{"source", []value{
 		{"producer", func(p *plan) { p.source = startProducer }},
@@ -116,6 +117,7 @@ var holds = []struct {
 // impossible combinations cannot be written, or are a bug of the service that Holdfast cannot see.
 var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
+	{"queue=list broker!=kafka", "only Kafka has lists of topics"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},
 	{"replicas=3 queue=classic|existing", "Kafka has no such queues"},

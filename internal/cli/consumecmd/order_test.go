@@ -32,6 +32,22 @@ func TestOrderBy_reads_the_field(t *testing.T) {
 	}
 }
 
+func TestOrderBy_gives_unreadable_bodies_one_key(t *testing.T) {
+	q, log := newQueueFlags("orders"), new(strings.Builder)
+	if err := q.flags.Parse([]string{"--exec", "x", "--order-by", "body.id"}); err != nil {
+		t.Fatal(err)
+	}
+	cfg, _, err := q.buildConsumerConfig(nil, slog.New(slog.NewTextHandler(log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := cfg.OrderBy(&holdfast.Message{Body: []byte("\x00\x00\x00\x00\x07\x02")})
+	second := cfg.OrderBy(&holdfast.Message{Body: []byte("\x00\x00\x00\x00\x07\x04")})
+	if first == "" || first != second || !strings.Contains(log.String(), "HOLDFAST_SCHEMA_REGISTRY") {
+		t.Errorf("the keys are %q and %q; log: %s", first, second, log)
+	}
+}
+
 func TestOrderBy_refuses_other_names(t *testing.T) {
 	for _, field := range []string{"customer", "body.", "headers.x"} {
 		q := newQueueFlags("orders")

@@ -28,7 +28,7 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	case source == "header" && path != "":
 		read = func(m *holdfast.Message) string { return textAt(m.Headers, path) }
 	case source == "body" && path != "":
-		read = func(m *holdfast.Message) string { return keyInBody(m, path) }
+		read = bodyKey(path, logger)
 	default:
 		return nil, errors.New("--order-by must be ordering_key, body.FIELD, header.NAME, key or correlation_id")
 	}
@@ -44,14 +44,30 @@ func OrderKey(field string, logger *slog.Logger) (func(*holdfast.Message) string
 	}, nil
 }
 
+// unreadableKey is shared by all bodies that cannot be read, because any two of them may have the same key.
+const unreadableKey = "(unreadable)"
+
+func bodyKey(path string, logger *slog.Logger) func(*holdfast.Message) string {
+	var warn sync.Once
+	return func(m *holdfast.Message) string {
+		tree, err := content.Decode(m).Tree()
+		if key := keyInBody(tree, path); key != "" || err == nil {
+			return key
+		}
+		warn.Do(func() {
+			logger.Warn("holdfast: --order-by cannot read a body; such messages run one at a time, in no order with the others", "error", err)
+		})
+		return unreadableKey
+	}
+}
+
 // keyInBody prefers the field with exactly this path. Among others it takes the largest, which is the same each time.
-func keyInBody(m *holdfast.Message, path string) (key string) {
+func keyInBody(tree *content.Value, path string) (key string) {
 	take := func(v *content.Value) {
 		if kind := cmp.Or(v.Own, v).Kind; kind != content.Null && kind != content.Unreadable {
 			key = max(key, v.String())
 		}
 	}
-	tree, _ := content.Decode(m).Tree() // an unreadable body has no key
 	exact := tree
 	for name := range strings.SplitSeq(path, ".") {
 		exact = exact.Member(name)

@@ -20,7 +20,7 @@ func (v *vhost) mergeFanouts(found []Finding) []Finding {
 			Severity: Warning, Subject: v.subject("exchange", e.Name),
 			Summary: fmt.Sprintf("it is a fanout and ignores its binding keys, so each failed message is copied to %d queues", len(queues)),
 			Notice:  "these messages have not been processed, and a replay from each queue would process them several times",
-			Remedy:  []string{"holdfast parked", "Replay from one queue, and discard the copies in the others.", "Use a direct exchange for dead letters."},
+			Remedy:  append(v.inThisVHost("holdfast parked"), "Replay from one queue, and discard the copies in the others.", "Use a direct exchange for dead letters."),
 			Limits:  "the doctor does not compare the messages",
 		}
 		found = slices.DeleteFunc(found, func(f Finding) bool {

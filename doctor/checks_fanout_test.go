@@ -20,3 +20,18 @@ func TestAFanoutThatCopiesDeadLettersIsNamedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestAFanoutsRemedyNamesItsVirtualHost(t *testing.T) {
+	f := healthyFacts()
+	dlx(f.RabbitMQ, nil)
+	exchange(f.RabbitMQ, "dlx", "fanout", nil)
+	for _, name := range []string{"pay.dlq", "mail.dlq"} {
+		bind(f.RabbitMQ, "dlx", name, name)
+		queue(f.RabbitMQ, name, nil).Messages = 1
+	}
+	queue(f.RabbitMQ, "other", nil).VHost = "tenant"
+	found := checkOf("HF027").run(f)
+	if len(found) != 1 || !strings.Contains(found[0].Remedy[0], "for this virtual host") {
+		t.Errorf("%+v", found)
+	}
+}

@@ -75,7 +75,8 @@ type sentLetter struct {
 	to Target
 }
 
-// sentForOtherGroups returns the replayed dead letters that have the id of m. On Kafka that is the original's position.
+// sentForOtherGroups returns the replayed dead letters that have the id of m. On Kafka and JetStream that is the original's
+// position.
 func sentForOtherGroups(t *tx, m storedMessage) (all []sentLetter) {
 	if !moves.SharedByGroups(m.Stored) {
 		return nil

@@ -54,11 +54,7 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return "", ""
 	}
-	at := letterOf(m).KafkaSource()
-	if sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string); has && m.DeadLettered != "" {
-		at = dlqformat.KafkaSource{Topic: m.Message.Origin.Exchange}
-		at.Offset, _ = strconv.ParseInt(sequence, 10, 64) // the driver has written it
-	}
+	at := positionOf(m)
 	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
 		return triage.CopyID(m), ""
 	}
@@ -69,10 +65,19 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	return string(h.Sum(nil)), at.Topic
 }
 
-// SharedByGroups reports whether other groups of Kafka may have a dead letter of the same record as m.
-func SharedByGroups(m *broker.Stored) bool {
-	return letterOf(m).KafkaSource().Topic != ""
+// positionOf returns where the original of m is in its topic or stream. Its result has no topic if m does not say.
+func positionOf(m *broker.Stored) dlqformat.KafkaSource {
+	sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string)
+	if !has || m.DeadLettered == "" {
+		return letterOf(m).KafkaSource()
+	}
+	offset, _ := strconv.ParseInt(sequence, 10, 64) // the driver has written it
+	return dlqformat.KafkaSource{Topic: m.Message.Origin.Exchange, Offset: offset}
 }
+
+// SharedByGroups reports whether other groups of Kafka, or consumers of JetStream, may have a dead letter of the same
+// record as m.
+func SharedByGroups(m *broker.Stored) bool { return positionOf(m).Topic != "" }
 
 func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
 	id, topic := originalOf(m)

@@ -15,6 +15,7 @@ func TestExhausted_messages_without_a_record_give_no_all_clear(t *testing.T) {
 		s.startService("billing", nak).wantDone(goodOrders)
 		s.run(0, "parked", "reached MaxDeliver", "nats stream add", "!nothing waits")
 		s.run(0, "parked ORDERS/billing", "reached MaxDeliver", "!nothing waits")
+		s.run(1, "replay ORDERS/billing", "reached MaxDeliver", "!same command again")
 		s.run(1, "doctor", "HF121", "at least 3 messages")
 		c := s.startConsole()
 		c.await("/api/v1/copy", "reached MaxDeliver")
@@ -80,6 +81,28 @@ func TestReplay_sends_one_copy_for_two_consumers(t *testing.T) {
 	s.Log(s.try("replay ORDERS/mail --yes"))
 	billing.wantDone(allOrders)
 	mail.wantDone(allOrders)
+}
+
+func TestStore_sends_one_copy_for_two_consumers_in_two_plans(t *testing.T) {
+	s := currentSite(t)
+	billing := advisories.build(s)
+	s.consumer("mail", threeDeliveries)
+	mail := s.startService("mail", nak)
+	s.awaitStored("KEPT", 6)
+	mail.fixed.Store(true)
+	stop := s.startServe("KEPT")
+	s.awaitOutput("groups", "6 messages")
+	s.run(0, "plan new queue:ORDERS/billing --why fixed --no-trial")
+	s.run(0, "plan start 1 --yes")
+	billing.wantDone(allOrders)
+	s.awaitOutput("messages state:sent", "3 of 3 messages")
+	stop()
+	s.startServe("KEPT")
+	s.run(0, "plan new queue:ORDERS/mail --why fixed --no-trial")
+	s.run(0, "plan start 2 --yes")
+	s.awaitOutput("plan show 2", "finished")
+	s.run(0, "plan show 2", "part of a replay already")
+	s.awaitStored("ORDERS", 13)
 }
 
 func TestDiscard_spares_the_advisories_of_another_consumer(t *testing.T) {

@@ -1,13 +1,9 @@
 package jetstreamops
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/nats-io/nats.go"
-
-	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // layout is one way in which a site keeps the failures of ORDERS/billing.
@@ -97,10 +93,7 @@ func TestConsole_lists_shows_and_replays(t *testing.T) {
 
 func TestStore_takes_replays_and_gives_back(t *testing.T) {
 	onEachLayout(t, func(s *service, l layout) {
-		config := "store: {url: 'sqlite:store.db'}\nbrokers: {default: {dead_letters: [" + l.queue + "]}}\n"
-		s.must(os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
-		stop := s.start("serve --config serve.yaml --log-level warn --listen " + testenv.FreeAddress(s))
-		s.env = []string{"HOLDFAST_STORE=sqlite:store.db"}
+		stop := s.startServe(l.queue)
 		s.awaitOutput("messages order-9", l.cause)
 		s.run(0, "plan new queue:ORDERS/billing order-3 --why fixed --no-trial")
 		s.run(0, "plan start 1 --yes")

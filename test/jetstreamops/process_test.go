@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 
@@ -67,6 +68,14 @@ func (s *site) start(line string) (stop func()) {
 	})
 	s.Cleanup(stop)
 	return stop
+}
+
+// startServe drains a dead-letter queue into a store, which later commands use.
+func (s *site) startServe(deadLetters string) (stop func()) {
+	config := "store: {url: 'sqlite:store.db'}\nbrokers: {default: {dead_letters: [" + deadLetters + "]}}\n"
+	s.must(os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
+	s.env = []string{"HOLDFAST_STORE=sqlite:store.db"}
+	return s.start("serve --config serve.yaml --log-level warn --listen " + testenv.FreeAddress(s))
 }
 
 // startSidecar puts a sidecar of ORDERS/billing before the service's handler.

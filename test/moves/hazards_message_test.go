@@ -72,13 +72,13 @@ var _ = addHazards(
 	},
 	hazard{
 		name: "letters_of_two_groups", code: queues.Duplicate,
-		cases: "kafka replay edit" + plans,
+		cases: "jetstream kafka replay edit" + plans,
 		reasons: map[string]string{
 			discards: noCopy, resumes + "setaside": onlyOurs, "give-back": notToWork, "import": namedFile,
-			"rabbitmq": "a copy for a queue reaches no other", "jetstream": "its dead letters do not share a recorded position",
+			"rabbitmq": "a copy for a queue reaches no other",
 		},
 		test: func(s *site) {
-			s.kafka().deadLetter(2, "billing", "shipping")
+			s.server.(logServer).deadLetter(2, "billing", "shipping")
 			s.wantMove(2)
 			s.holdfast("replay", "--from", s.from, "--no-store")
 			s.wantMove(2)

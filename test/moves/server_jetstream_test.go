@@ -53,6 +53,30 @@ func (j *jetStream) publish(queue, body string, n int) {
 	}
 }
 
+func (j *jetStream) deadLetter(n int, readers ...string) {
+	stream := logOf(j.queue)
+	j.from = stream + "_advisories"
+	kept, err := j.js.CreateStream(j.Context(), jetstream.StreamConfig{
+		Name: j.from, Subjects: []string{"$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED." + stream + ".>"},
+	})
+	j.must(err)
+	j.publish(j.queue, failedBody, n)
+	for _, name := range readers {
+		consumer, err := j.js.CreateConsumer(j.Context(), stream, jetstream.ConsumerConfig{Durable: name})
+		j.must(err)
+		for range n {
+			m, err := consumer.Next(jetstream.FetchMaxWait(patience))
+			j.must(err)
+			j.must(m.Term())
+			j.failed++
+		}
+	}
+	j.eventually("the advisories are kept", func() bool {
+		info, err := kept.Info(j.Context())
+		return err == nil && info.State.Msgs == uint64(j.failed)
+	})
+}
+
 func (j *jetStream) setTTL(queue string, ttl time.Duration) {
 	_, err := j.js.UpdateStream(j.Context(), jetstream.StreamConfig{Name: logOf(queue), MaxAge: ttl})
 	j.must(err)

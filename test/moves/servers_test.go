@@ -24,6 +24,9 @@ type server interface {
 type logServer interface {
 	addReader(queue, name string)
 	consume(queue string)
+
+	// deadLetter has each of the readers fail on the same n messages.
+	deadLetter(n int, readers ...string)
 }
 
 type onServer func(t *testing.T, connect func(*site) server)

@@ -155,7 +155,7 @@ func (v *moveRun) checkComplete(o triage.Outcome) error {
 		return cmdutil.Incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
 			textfmt.Count(o.Gone, "message")))
 	case o.Incomplete != "":
-		return cmdutil.Incomplete("the result may be incomplete: " + o.Incomplete + "; run the same command again to find out")
+		return cmdutil.Incomplete("the result may be incomplete: " + o.Incomplete)
 	case o.Refused > 0:
 		return cmdutil.Incomplete(fmt.Sprintf("%s refused and left where they were", textfmt.Count(o.Refused, "message")))
 	}

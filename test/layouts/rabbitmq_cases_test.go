@@ -2,10 +2,13 @@ package layouts
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
@@ -126,6 +129,41 @@ func TestParked_names_a_queue_that_nothing_explains(t *testing.T) {
 		s.republish("attic")
 		s.awaitOutput("attic", "parked")
 		s.says([]string{"parked"}, "not everything was read", "--from")
+	})
+}
+
+func TestParked_gives_no_all_clear_beside_a_stream(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.declare(s.source, deadLettersTo("orders.dlq"))
+		s.declare("orders.dlq", amqp.Table{"x-queue-type": "stream"})
+		s.awaitOutput("orders.dlq is a stream", "parked", s.source)
+		if out, _ := s.run("parked", s.source); strings.Contains(out, "nothing was parked") {
+			s.Error("a false all-clear")
+		}
+	})
+}
+
+func TestParked_advises_replays_that_work_for_a_shared_error_queue(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.declare("error.queue", nil)
+		for _, queue := range []string{"mail", "stock"} {
+			s.declare(queue, nil)
+			s.bind("shop", queue, queue)
+			s.bind("shop", queue, "both")
+		}
+		for _, key := range []string{"mail", "stock", "both"} {
+			headers := springHeaders(key)
+			headers["x-original-exchange"] = "shop"
+			s.publish("", "error.queue", headers)
+		}
+		s.awaitOutput("9 messages", "parked")
+		out, _ := s.run("parked")
+		for _, advice := range regexp.MustCompile(`holdfast (replay .*)`).FindAllStringSubmatch(out, 2) {
+			s.run(strings.Fields(strings.Replace(advice[1], "--dry-run", "", 1))...)
+		}
+		if s.count("mail") != 2*letters || s.count("stock") != letters {
+			s.Errorf("mail has %d, and stock %d", s.count("mail"), s.count("stock"))
+		}
 	})
 }
 

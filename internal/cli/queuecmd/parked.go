@@ -300,7 +300,7 @@ func unackedByOthers(s listedQueue, told queues.FailureQueue, now broker.Depth) 
 	if told.Role == queues.RoleHold || n <= 0 {
 		return skippedQueue{}
 	}
-	return skippedQueue{s, n, "another client, such as a replay, was holding them a few seconds ago; look again"}
+	return skippedQueue{s, n, "a replay or a stuck consumer was holding them unacknowledged a few seconds ago; look again"}
 }
 
 // queueSummaryLine ends a queue's lines in --output json.

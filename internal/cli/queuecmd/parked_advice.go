@@ -81,23 +81,32 @@ func (l *parkedListing) narrowToGroupQueue(g *triage.Group) (where string) {
 }
 
 func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []string) {
-	_, unknown := g.Queues[""]
+	known := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Queues)), func(q string) bool { return q == "" })
 	switch {
 	case l.reasons[g.ID]["(held)"] == g.Count: // they come back by themselves
-	case l.adviseUnrecorded(g), l.adviseAmbiguous(g), l.advisePossibleQueues(g, where):
-	case !unknown && len(queues) == 0 && l.unprovenOrigin[g.ID] && len(l.groupQueues[g.ID]) == 1: // replay refuses them unless their queue is named
-		if where == "" {
-			where = " --from " + textfmt.ShellWord(slices.Collect(maps.Keys(l.groupQueues[g.ID]))[0])
-		}
-		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", slices.Sorted(maps.Keys(g.Queues))))
-		l.Notef("               check the queue first: only the messages name it, and their producer could have chosen it")
-	case !unknown || len(g.Queues) > 1:
-		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", queues))
+	case l.adviseUnrecorded(g), l.adviseAmbiguous(g):
+	case len(known) > 0:
+		l.adviseKnownQueues(g, where, queues, known)
+		l.advisePossibleQueues(g, where, "then, if the rest failed in") // --to-queue is refused while they are mixed
+	case l.advisePossibleQueues(g, where, "if they failed in"):
 	case len(l.queues) == 1:
 		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --to-queue "+textfmt.ShellWord(l.queues[0])+" --dry-run", nil))
 	default:
 		l.Notef("nothing says where they came from: replay sends them to the queue that you give with --to-queue")
 	}
+}
+
+// adviseKnownQueues suggests a replay of the messages of g that name their queues.
+func (l *parkedListing) adviseKnownQueues(g *triage.Group, where string, named, known []string) {
+	if len(named) > 0 || !l.unprovenOrigin[g.ID] || len(l.groupQueues[g.ID]) != 1 {
+		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", named))
+		return
+	}
+	if where == "" {
+		where = " --from " + textfmt.ShellWord(slices.Collect(maps.Keys(l.groupQueues[g.ID]))[0])
+	}
+	l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --dry-run", known)) // replay refuses them unless their queue is named
+	l.Notef("               check the queue first: only the messages name it, and their producer could have chosen it")
 }
 
 // showCommand returns the command that shows e. If its source is unknown, any queue name works.
@@ -154,11 +163,11 @@ func (l *parkedListing) noteCaveats(m *broker.Stored, e triage.Entry) {
 }
 
 // advisePossibleQueues offers each queue in which the messages of g may have failed, and reports whether there are any.
-func (l *parkedListing) advisePossibleQueues(g *triage.Group, where string) bool {
+func (l *parkedListing) advisePossibleQueues(g *triage.Group, where, label string) bool {
 	possible := l.caveats[g.ID].possible
 	for _, queue := range possible {
 		replay := "replay --group " + g.ID + where + " --to-queue " + textfmt.ShellWord(queue) + " --dry-run"
-		l.Notef("if they failed in %s:   %s", render.Printable(queue), l.command(replay, nil))
+		l.Notef("%s %s:   %s", label, render.Printable(queue), l.command(replay, nil))
 	}
 	return len(possible) > 0
 }

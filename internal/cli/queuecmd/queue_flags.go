@@ -313,6 +313,9 @@ func (f *locationFlags) missingHint(ctx context.Context, r *cmdutil.Runtime, pla
 		}
 		return "\non Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet, or see --namespace. Without a name, holdfast parked lists the queues"
 	}
+	if slices.ContainsFunc(f.named.listings, func(l queues.Listing) bool { return len(l.Gaps) > 0 }) {
+		return "\nits failed messages may wait in a queue that was not read: see --from, --shared and --namespace"
+	}
 	return "\nnothing was parked there yet, or it has another name: see --from, --shared and --namespace. Without a name, holdfast parked lists the queues"
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
 )
 
 // Place is a queue in which messages wait. It can be limited to the messages of some
@@ -20,6 +21,10 @@ type Place struct {
 	// Also names further sources beside Of.
 	Also []string
 
+	// ByTopic is for brokers whose queues are named TOPIC/GROUP. A topic then also selects the messages of its groups, and
+	// a queue those that name only its topic.
+	ByTopic bool
+
 	// Strict leaves out messages with an unknown source. Use it for a shared parked
 	// queue, because they may belong to another team.
 	Strict bool
@@ -31,11 +36,16 @@ func (p Place) has(m *broker.Stored) (meant, unknown bool) {
 		return true, false
 	}
 	sources := PossibleSources(m)
-	named := slices.ContainsFunc(sources, func(q string) bool { return q == p.Of || slices.Contains(p.Also, q) })
+	named := slices.ContainsFunc(sources, p.names)
 	if len(sources) == 0 || len(sources) > 1 && named {
 		return !p.Strict, p.Strict
 	}
 	return named, false
+}
+
+func (p Place) names(source string) bool {
+	matches := func(name string) bool { return name == source || p.ByTopic && queuename.Overlap(name, source) }
+	return matches(p.Of) || slices.ContainsFunc(p.Also, matches)
 }
 
 // queueNames spells queues as the origins of messages do.

@@ -127,3 +127,8 @@ func Guesses(source string) (names []string) {
 	}
 	return names
 }
+
+// Overlap reports whether two names are equal, or one is a topic or stream and the other is TOPIC/GROUP.
+func Overlap(a, b string) bool {
+	return a == b || strings.HasPrefix(a, b+"/") || strings.HasPrefix(b, a+"/")
+}

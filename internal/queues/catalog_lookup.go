@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -195,19 +196,46 @@ func (c *Catalog) Search(ctx context.Context, l *Listing) {
 		return
 	}
 	listed, _ := c.list(ctx) // Of has reported the error
-	topic, _, _ := strings.Cut(l.Source, "/")
 	c.addItself(ctx, l)
+	c.addGapsOfGroups(ctx, l, listed)
 	for _, q := range listed {
 		_, hasOwner := c.byName[queuename.Source(q.Name)]
 		if q.Role != RoleDead || len(q.Sources) > 0 || hasOwner || l.has(q.Name) {
 			continue
 		}
 		s, err := c.sample(ctx, q, searchSize)
-		if c.stored(q.Name) || s.sources[l.Source]+s.sources[topic] > 0 {
+		if c.stored(q.Name) || s.hasMessagesOf(l.Source) {
 			q.Shared = true
 			l.add(q)
 		} else if !errors.Is(err, broker.ErrMissing) {
 			l.addGap(q.Name, cmp.Or(err, s.doubt(q, l.Source)))
+		}
+	}
+}
+
+func (s sample) hasMessagesOf(source string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(s.sources)), func(from string) bool { return queuename.Overlap(from, source) })
+}
+
+// addGapsOfGroups is for the name of a topic. What Holdfast keeps for its groups stays out of l, or a discard of the
+// topic's dead letters could take it.
+func (c *Catalog) addGapsOfGroups(ctx context.Context, l *Listing, listed []FailureQueue) {
+	if c.Topology != nil || strings.Contains(l.Source, "/") {
+		return
+	}
+	ofTopic := func(source string) bool { return strings.HasPrefix(source, l.Source+"/") }
+	for _, q := range listed {
+		if q.Evidence != EvidenceOurs || l.has(q.Name) {
+			continue
+		}
+		sources := q.Sources
+		if len(sources) == 0 { // its name has a hash
+			s, err := c.sample(ctx, q, 1)
+			l.addGap(q.Name, err)
+			sources = slices.Collect(maps.Keys(s.sources))
+		}
+		if i := slices.IndexFunc(sources, ofTopic); i >= 0 && c.HasMessages(ctx, q.Name) {
+			l.addGap(q.Name, fmt.Errorf("it has messages of %s: name that queue", sources[i]))
 		}
 	}
 }

@@ -32,6 +32,7 @@ var entryPoints = []struct {
 }{
 	{"parked", true, func(s *site) { s.wantListed("parked") }},
 	{"parked Q", false, func(s *site) { s.wantListed("parked", s.source) }},
+	{"parked TOPIC", false, (*site).wantFoundByTopic},
 	{"parked DLQ", false, (*site).wantListedByOwnName},
 	{"peek Q", false, (*site).wantPeeked},
 	{"show Q", false, (*site).wantShown},
@@ -109,6 +110,18 @@ func (s *site) wantListedByOwnName() {
 		return
 	}
 	s.wantListed("parked", s.dead)
+}
+
+// wantFoundByTopic names only the topic or stream of the source. On RabbitMQ that is the source itself.
+func (s *site) wantFoundByTopic() {
+	topic, _, _ := strings.Cut(s.source, "/")
+	out, _ := s.run("parked", topic, "--output", "json")
+	all := parseLines(out)
+	queue := cmp.Or(s.dead, s.returning)
+	counted := messagesIn(all, queue) == letters || s.dead == "" && slices.Contains(all, line{"summary", queue, letters})
+	if !counted && !slices.Contains(all, line{Type: "not_read", Queue: queue}) {
+		s.Errorf("a false all-clear: %v", all)
+	}
 }
 
 func (s *site) wantPeeked() {

@@ -119,11 +119,15 @@ type line struct {
 	Waiting     int
 }
 
-func (s *site) lines(args ...string) (all []line) {
+func (s *site) lines(args ...string) []line {
 	out, code := s.run(append(args, "--output", "json")...)
 	if code != 0 {
 		s.Errorf("holdfast %s: exit code %d", args, code)
 	}
+	return parseLines(out)
+}
+
+func parseLines(out string) (all []line) {
 	for text := range strings.Lines(out) {
 		var l line
 		if json.Unmarshal([]byte(text), &l) == nil {

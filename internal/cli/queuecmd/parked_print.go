@@ -128,9 +128,6 @@ func (l *parkedListing) printNothing(looked []listedQueue) error {
 }
 
 func (l *parkedListing) printLeftOut() {
-	if onKafka(l.Runtime) && l.location.from == "" && slices.ContainsFunc(l.queues, func(q string) bool { return !strings.Contains(q, "/") }) {
-		l.notes = append(l.notes, "a topic alone leaves out what its groups have parked: on Kafka a queue is TOPIC/GROUP")
-	}
 	if l.unmatched > 0 {
 		l.notes = append(l.notes, fmt.Sprintf("%d more do not match the filter", l.unmatched))
 	}

@@ -177,7 +177,7 @@ func (f *locationFlags) queueFor(b broker.Places, q string) triage.Place {
 		return p
 	}
 	if f.from != "" {
-		return triage.Place{Queue: f.from, Of: q}
+		return triage.Place{Queue: f.from, Of: q, ByTopic: f.byTopic()}
 	}
 	name, shared := b.ParkedPlace(q)
 	if shared {

@@ -61,7 +61,7 @@ func (f *locationFlags) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, 
 		if err != nil {
 			return err
 		}
-		f.named.add(l, q)
+		f.named.add(l, q, f.byTopic())
 		(*names)[i] = cmp.Or(l.Source, name)
 		if !f.readsAll {
 			f.warnOfOthers(ctx, r, l, q)
@@ -78,7 +78,7 @@ func (f *locationFlags) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, 
 			return cmdutil.Usagef("%s is a dead-letter queue: name it alone, in a command of its own", name)
 		}
 		f.named.chosen[q.Name] = q
-		f.named.places[name] = placeOf(q, l.Source, f.readsAll)
+		f.named.places[name] = placeOf(q, l.Source, f.byTopic())
 		if alone {
 			f.from = q.Name
 		}
@@ -86,33 +86,24 @@ func (f *locationFlags) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, 
 	return nil
 }
 
-func (o *operands) add(l queues.Listing, chosen queues.FailureQueue) {
+func (o *operands) add(l queues.Listing, chosen queues.FailureQueue, byTopic bool) {
 	o.listings = append(o.listings, l)
 	for _, q := range l.Kept() {
 		if q.Name != chosen.Name {
-			o.others = append(o.others, listedQueue{placeOf(q, l.Source, true), q})
+			o.others = append(o.others, listedQueue{placeOf(q, l.Source, byTopic), q})
 		}
 	}
 }
 
+// byTopic is [triage.Place].ByTopic. A command that removes messages takes only those of the very name that it was given.
+func (f *locationFlags) byTopic() bool { return f.readsAll && f.catalog.Topology == nil }
+
 // placeOf selects the messages of source in q.
-func placeOf(q queues.FailureQueue, source string, reading bool) triage.Place {
+func placeOf(q queues.FailureQueue, source string, byTopic bool) triage.Place {
 	if q.Name == source || q.Role != queues.RoleDead && !q.Shared {
 		return triage.Place{Queue: q.Name}
 	}
-	p := triage.Place{Queue: q.Name, Of: source, Strict: q.Shared}
-	if !reading {
-		return p
-	}
-	for _, consumer := range q.Sources {
-		if strings.HasPrefix(consumer, source+"/") { // a stream stands for its consumers
-			p.Also = append(p.Also, consumer)
-		}
-	}
-	if topic, _, hasGroup := strings.Cut(source, "/"); hasGroup { // many dead letters on Kafka name no group
-		p.Also = []string{topic}
-	}
-	return p
+	return triage.Place{Queue: q.Name, Of: source, Strict: q.Shared, ByTopic: byTopic}
 }
 
 // choose returns the queue of l on which a command works. It is zero if there is none, and then the command reports that.

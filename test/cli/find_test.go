@@ -48,7 +48,7 @@ func TestFind(t *testing.T) {
 			"14 messages, 2 groups, 3 queues", "12  bank down", "2  x.BankException: card 4711 was declined — in x.Z",
 			"billing-service.bills + billing-service.refunds, (dead: rejected)", "letters (dead letters)", parked,
 		}, "parked")
-		id := regexp.MustCompile(`was declined — in x.Z\n +group ([0-9a-f]{12})`).FindStringSubmatch(found.out.String())
+		id := regexp.MustCompile(`was declined — in x.Z ← x.Y, raised as ChargeException\n +group ([0-9a-f]{12})`).FindStringSubmatch(found.out.String())
 		if id == nil {
 			t.Fatalf("no group of the dead letters:\n%s", &found.out)
 		}

@@ -324,7 +324,7 @@ func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
 		s.attach()
 		s.park(1, 12)
 		s.declare("short", nil)
-		s.declare("small", amqp.Table{"x-max-length-bytes": int32(3 * len(parkedOrder("order-12").Body))})
+		s.declare("small", amqp.Table{"x-queue-type": "classic", "x-max-length-bytes": int32(3 * len(parkedOrder("order-12").Body))}) // it counts only bodies
 		u, err := url.Parse(s.admin)
 		s.must(err)
 		s.broker.Management(s.t, http.MethodPut, "/api/policies"+u.Path+"/short", map[string]any{"pattern": "^short$", "definition": map[string]any{"max-length": 3}}, nil)

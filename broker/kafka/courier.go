@@ -79,16 +79,7 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 	for _, name := range slices.Sorted(maps.Keys(a.Stamp)) {
 		r = r.with(name, a.Stamp[name])
 	}
-	home := firstPartition(m.Message, r, a.Target)
-	if key := a.Target.Key; key != "" && key != m.Message.Origin.Key {
-		r.key = keyBytes(key)
-		if key != a.Claimed.Key {
-			home.index = partitionByKey
-		}
-	}
-	if home != parsePartition(r.position) {
-		r.home = home.String()
-	}
+	r, home := withKeyAndHome(r, m.Message, a)
 	r, err = to.withHome(r, m.Message)
 	if err == nil {
 		err = c.checkRead(ctx, a.Target, to, r)
@@ -101,6 +92,21 @@ func (c *copyBuilder) build(ctx context.Context, r record, m *broker.Stored, a b
 		out.Partition = home.index
 	}
 	return out, nil
+}
+
+// withKeyAndHome applies a new key, which then chooses the partition.
+func withKeyAndHome(r record, m *broker.Message, a broker.Action) (record, partitionID) {
+	home := firstPartition(m, r, a.Target)
+	if key := a.Target.Key; key != "" && key != m.Origin.Key {
+		r.key = keyBytes(key)
+		if key != a.Claimed.Key {
+			home.index = partitionByKey
+		}
+	}
+	if home != parsePartition(r.position) {
+		r.home = home.String()
+	}
+	return r, home
 }
 
 // freshRecord returns r as it was before it failed.

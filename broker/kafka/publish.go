@@ -139,16 +139,22 @@ func (c *cluster) topicForGroup(ctx context.Context, queue string) (topic string
 	if !errors.Is(retry.err, broker.ErrMissing) || parked.err == nil {
 		return retry.name, nil, nil
 	}
+	return src.topic, nil, c.checkOtherClient(ctx, src)
+}
+
+// checkOtherClient returns an error unless a group without topics in our namespace reads its source, and without Holdfast.
+func (c *cluster) checkOtherClient(ctx context.Context, src source) error {
 	group, err := c.describeSource(ctx, src)
 	if err == nil && !group.hasCommits(src.topic) {
 		err = fmt.Errorf("kafka: group %q has never read topic %s: %w", src.group, src.topic, broker.ErrMissing)
 	}
 	for topic := range group.commits {
-		for _, name := range []string{retry.name, listRetry.name} {
-			if ns, ok := strings.CutSuffix(topic, strings.TrimPrefix(name, c.names.ns)); ok && ns != c.names.ns {
+		for _, queue := range []source{src, src.wholeGroup()} {
+			ending := strings.TrimPrefix(c.names.topic(queue, retryTopic), c.names.ns)
+			if ns, ok := strings.CutSuffix(topic, ending); ok && ns != c.names.ns {
 				err = fmt.Errorf("%w: kafka: the consumers of %v use the namespace %q", broker.ErrConfig, src, ns)
 			}
 		}
 	}
-	return src.topic, nil, err
+	return err
 }

@@ -68,34 +68,45 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 		}
 		q.logs = append(q.logs, logs...)
 	}
-	retry := b.names.topic(src, retryTopic)
+	return q, b.addDueCopies(ctx, q)
+}
+
+// addDueCopies adds the group's retry topic to the logs of its source, and leaves out what is settled.
+func (b *Broker) addDueCopies(ctx context.Context, q *backlog) error {
+	retry := b.names.topic(q.group.source, retryTopic)
 	retries, err := b.logs.list(ctx, retry)
 	if err != nil && !isAbsent(err) {
-		return nil, err
+		return err
 	}
-	if listRetry := b.names.topic(src.wholeGroup(), retryTopic); len(retries) == 0 && group.hasCommits(listRetry) {
+	if listRetry := b.names.topic(q.group.wholeGroup(), retryTopic); len(retries) == 0 && q.group.hasCommits(listRetry) {
 		retry = listRetry // its copies count for the list
 	}
-	q.detour = len(retries) > 0 || group.hasCommits(retry)
-	q.idle = !members.include(retry)
-	if q.detour && (!src.several() || q.idle) {
-		for _, topic := range group.topicNames() {
-			q.unread = cmp.Or(q.unread, members.unreadRetries(source{topic, src.group}, retry))
-		}
-	}
+	q.detour = len(retries) > 0 || q.group.hasCommits(retry)
+	q.idle = !q.members.include(retry)
+	q.unread = q.explainUnread(retry)
 	for _, p := range slices.Concat(q.logs, retries) {
 		q.applyLedger(p)
 	}
 	for _, p := range retries {
 		due, err := b.logs.hasDueCopies(ctx, p)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if due {
 			q.logs = append(q.logs, p)
 		}
 	}
-	return q, nil
+	return nil
+}
+
+func (q *backlog) explainUnread(retry string) (why string) {
+	if !q.detour || q.group.several() && !q.idle { // other clients may read the group's other topics
+		return ""
+	}
+	for _, topic := range q.group.topicNames() {
+		why = cmp.Or(why, q.members.unreadRetries(source{topic, q.group.group}, retry))
+	}
+	return why
 }
 
 // hasDueCopies judges a retry partition by its first waiting copy: only the consumers know their backoff schedule.

@@ -100,14 +100,7 @@ func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 	if p == nil || p.revoking || len(f.Records) == 0 {
 		return ""
 	}
-	switch first := f.Records[0].Offset; {
-	case first < p.read || f.HighWatermark < p.next:
-		// The log was truncated, so the ledger could take new records for settled ones.
-		problem = fmt.Sprintf("its log has ended before the group's offset %d; reading on from %d", p.next, first)
-		s.rewind(p, first)
-	case p.read < min(first, f.LogStartOffset) && p.kind == foreignTopic:
-		problem = fmt.Sprintf("offsets %d to %d were deleted before the group had settled them", p.read, f.LogStartOffset-1)
-	}
+	problem = s.checkContinuity(p, f)
 	now := time.Now()
 	for _, r := range f.Records {
 		if r.Attrs.IsControl() || p.kind == holdTopic && r.Value == nil {
@@ -127,6 +120,19 @@ func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 		s.commits.within(reserveLinger)
 	} else {
 		s.commits.schedule()
+	}
+	return problem
+}
+
+// checkContinuity returns a sentence if a fetch does not go on where the partition stands. The lock is held.
+func (s *session) checkContinuity(p *partition, f kgo.FetchTopicPartition) (problem string) {
+	switch first := f.Records[0].Offset; {
+	case first < p.read || f.HighWatermark < p.next:
+		// The log was truncated, so the ledger could take new records for settled ones.
+		problem = fmt.Sprintf("its log has ended before the group's offset %d; reading on from %d", p.next, first)
+		s.rewind(p, first)
+	case p.read < min(first, f.LogStartOffset) && p.kind == foreignTopic:
+		problem = fmt.Sprintf("offsets %d to %d were deleted before the group had settled them", p.read, f.LogStartOffset-1)
 	}
 	return problem
 }

@@ -90,6 +90,11 @@ func TestAvro_an_edit_is_exact_or_refused(t *testing.T) {
 		{`["null","string"]`, "\x00", `{"f":{"string":"a"}}`, "\x02\x02a"},
 		{`["int","long"]`, "\x02\x02", `{"f":2}`, "\x02\x04"},
 		{`{"type":"array","items":` + twins + `}`, "\x04\x00\x02\x02\x04\x00", `{"f":[{"n":2}]}`, "\x02\x02\x04\x00"},
+		{`{"type":"array","items":` + twins + `}`, "\x04\x00\x02\x02\x04\x00", `{"f":[{"n":1},{"n":1}]}`, "\x04\x00\x02\x02\x02\x00"},
+		{`{"type":"array","items":` + twins + `}`, "\x04\x00\x02\x02\x04\x00", `{"f":[{"n":2},{"n":3}]}`, ""},
+		{`{"type":"array","items":` + twins + `}`, "\x04\x00\x02\x02\x04\x00", `{"f":[{"n":3}]}`, ""},
+		{`{"type":"array","items":` + twins + `}`, "\x04\x00\x02\x02\x04\x00", `{"f":[{"shop.B":{"n":3}}]}`, "\x02\x02\x06\x00"},
+		{`["null",` + twins[1:], "\x00", `{"f":{"n":3}}`, ""},
 	} {
 		got, err := mustRead(t, avroSchema(t, avroRecord(c.kind)), c.body).encode([]byte(c.edit))
 		if (err != nil) != (c.want == "") || err == nil && string(got) != c.want {

@@ -17,6 +17,7 @@ type avroWriter struct {
 	valueCounter // also bounds the attempts at nested unions
 	out          []byte
 	inDefault    bool // a schema writes the default of a decimal as its bytes
+	guessed      bool // was is only the most similar item of a list
 }
 
 func (w *avroWriter) long(n int) { w.out = binary.AppendVarint(w.out, int64(n)) }
@@ -50,6 +51,11 @@ func (w *avroWriter) value(t *avroType, was, now *Value, depth int) error {
 
 // union keeps the former type if the value fits it. {"string":"x"} chooses a type by its name.
 func (w *avroWriter) union(t *avroType, was, now *Value, depth int) error {
+	if was == nil || was.Kind == Null || w.guessed {
+		if fitting := w.fittingRecords(t, now, depth); len(fitting) > 1 {
+			return fmt.Errorf(`it fits the types %.200s, so name one, as in {%q: {…}}`, strings.Join(fitting, " and "), fitting[0])
+		}
+	}
 	start := len(w.out)
 	var first error
 	for _, attempt := range t.attempts(was, now) {
@@ -69,6 +75,22 @@ func (w *avroWriter) union(t *avroType, was, now *Value, depth int) error {
 		}
 	}
 	return cmp.Or(first, errors.New("it must be null"))
+}
+
+// fittingRecords names the records of a union that could hold now. The text does not show which one a value is.
+func (w *avroWriter) fittingRecords(t *avroType, now *Value, depth int) (names []string) {
+	records := slices.DeleteFunc(slices.Clone(t.branches), func(branch *avroType) bool { return branch.kind != "record" })
+	if len(records) < 2 {
+		return nil
+	}
+	start := len(w.out)
+	for _, branch := range records {
+		if w.value(branch, nil, now, depth) == nil {
+			names = append(names, branch.name)
+		}
+		w.out = w.out[:start]
+	}
+	return names
 }
 
 type unionAttempt struct {
@@ -129,8 +151,12 @@ func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth in
 	if len(now.Children) > 0 {
 		w.long(len(now.Children))
 	}
+	outer := w.guessed
+	defer func() { w.guessed = outer }()
+	moved := kind == List && !changesOneItem(was.childrenOf(List), now.Children)
 	for i, former := range formerChildren(was, now) {
 		item := now.Children[i]
+		w.guessed = outer || moved && !unchanged(former, item)
 		if kind == Object {
 			w.text(item.Name)
 		}
@@ -140,6 +166,20 @@ func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth in
 	}
 	w.long(0)
 	return nil
+}
+
+// changesOneItem reports whether all other items are where they were.
+func changesOneItem(was, now []*Value) bool {
+	if len(was) != len(now) {
+		return false
+	}
+	changed := 0
+	for i := range was {
+		if !unchanged(was[i], now[i]) {
+			changed++
+		}
+	}
+	return changed <= 1
 }
 
 func (w *avroWriter) scalar(t *avroType, v *Value) error {

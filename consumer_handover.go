@@ -116,9 +116,10 @@ func (w *sicknessWatch) check(ctx context.Context) error {
 		w.dueAt = time.Time{}
 	case w.dueAt.IsZero():
 		w.dueAt = time.Now().Add(handoverAfter + rand.N(handoverJitter))
-	case time.Until(w.dueAt) <= 0:
+	case time.Until(w.dueAt) < copyPollInterval:
+		wait.Sleep(ctx, time.Until(w.dueAt)) // consumers that started together also poll together
 		w.dueAt = time.Now().Add(peerCheckInterval)
-		if lookAtPeers(ctx, member).Members > 0 {
+		if w.session.isSick() && lookAtPeers(ctx, member).Members > 0 {
 			return errHandover
 		}
 	}

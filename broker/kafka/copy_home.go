@@ -60,3 +60,15 @@ func (s *session) addRecord(p *partition, raw *kgo.Record, now time.Time) {
 		s.forwarder.wake.raise()
 	}
 }
+
+// findHomesAgain is for a new topic. It may replace one with more partitions, whose copies still wait. The lock is held.
+func (s *session) findHomesAgain() {
+	for _, p := range s.assigned.partitions {
+		if p.kind == foreignTopic {
+			continue
+		}
+		for _, e := range p.waiting {
+			e.home = s.homeOf(e.raw, s.topology.consumed[p.topic])
+		}
+	}
+}

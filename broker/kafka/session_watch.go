@@ -118,6 +118,7 @@ func (w *topicWatcher) addNewTopics(ctx context.Context) error {
 		}
 		s.mu.Lock()
 		s.topology.consumed.add(info, foreignTopic, "")
+		s.findHomesAgain()
 		s.mu.Unlock()
 		s.client.AddConsumeTopics(info.name)
 	}

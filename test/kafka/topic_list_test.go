@@ -250,3 +250,17 @@ func TestList_with_a_mistake_is_refused(t *testing.T) {
 		}
 	})
 }
+
+func TestPattern_runs_the_copies_of_a_topic_that_returns_with_fewer_partitions(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		topic := s.addTopics(1, 4)[0]
+		s.read("^" + s.topic)
+		s.start(holdfast.ConsumerConfig{Handler: failOnce, Policy: ladder(30 * time.Second)}) // the topic is back before then
+		s.publishIn(topic, 3, "k-0", 0)
+		s.await(holdfast.EventDelayed, 1)
+		s.cluster.deleteTopics(topic)
+		s.await(holdfast.EventAttached, 2)
+		s.cluster.createTopic(s, topic, 1)
+		s.await(holdfast.EventDone, 1)
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
+	"strings"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/baggage"
@@ -144,6 +145,9 @@ func (a *attemptSpan) End(e holdfast.Event) {
 	}
 	if q.system.Value.AsString() == systemKafka {
 		kv = append(kv, recordAttributes(a.message)...)
+		if strings.HasPrefix(a.message.Origin.Queue, "*/") { // a list of topics
+			a.span.SetName(processOperation + " " + a.message.Origin.Exchange)
+		}
 	}
 	text(semconv.MessagingMessageIDKey, a.message.ID)
 	text(semconv.MessagingMessageConversationIDKey, a.message.CorrelationID)

@@ -214,12 +214,12 @@ func BenchmarkSpan(b *testing.B) {
 
 func TestSpan_of_a_Kafka_record_names_topic_group_partition_and_offset(t *testing.T) {
 	t.Parallel()
-	for _, origin := range []string{"orders/billing", "orders/replayed-from"} {
+	for origin, queue := range map[string]string{"orders/billing": "orders/billing", "orders/replayed-from": "orders/billing", "*/billing": "orders,refunds/billing"} {
 		tel, spans := newTracer(t)
-		tel.Observe(holdfast.Event{Kind: holdfast.EventAttached, Queue: "orders/billing", Text: "Kafka"})
-		m := &holdfast.Message{Origin: broker.Origin{Queue: origin}, Headers: map[string]any{"x-holdfast-record-position": "orders/3/1207@5"}}
+		tel.Observe(holdfast.Event{Kind: holdfast.EventAttached, Queue: queue, Text: "Kafka"})
+		m := &holdfast.Message{Origin: broker.Origin{Queue: origin, Exchange: "orders"}, Headers: map[string]any{"x-holdfast-record-position": "orders/3/1207@5"}}
 		_, span := tel.Start(t.Context(), m, "")
-		span.End(holdfast.Event{Kind: holdfast.EventDone, Queue: "orders/billing"})
+		span.End(holdfast.Event{Kind: holdfast.EventDone, Queue: queue})
 		ended := spans.Ended()[0]
 		got := attribute.NewSet(ended.Attributes()...)
 		for key, want := range map[attribute.Key]any{

@@ -239,7 +239,7 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 	for _, f := range cloudEventHeaders(m) {
 		set(f.name, f.value)
 	}
-	for _, f := range headersOf(m, validValue) {
+	for _, f := range headersOf(m, survivesHTTP) {
 		set("Holdfast-Header-"+f.name, f.value)
 	}
 }
@@ -255,4 +255,9 @@ func validName(s string) bool {
 // validValue reports whether s has no control character but the tab.
 func validValue(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }) < 0
+}
+
+// survivesHTTP is false for a value of only spaces and tabs, such as the byte 9: HTTP would trim it to nothing.
+func survivesHTTP(value string) bool {
+	return validValue(value) && (value == "" || strings.Trim(value, " \t") != "")
 }

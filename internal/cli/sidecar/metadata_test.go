@@ -27,11 +27,14 @@ func TestTypedHeadersReachTheService(t *testing.T) {
 }
 
 func TestBinaryHeadersReachEachKindOfHandler(t *testing.T) {
-	m := &holdfast.Message{Headers: map[string]any{"schema": []byte{0, 0, 0, 7}, "uuid": []byte{0xff}, "dump": make([]byte, 9000)}}
+	m := &holdfast.Message{Headers: map[string]any{"schema": []byte{0, 0, 0, 7}, "uuid": []byte{0xff}, "version": "\t", "dump": make([]byte, 9000)}}
 	h := http.Header{}
 	setHeaders(h, m)
 	if h.Get("Holdfast-Header-Schema") != "base64:AAAABw==" || h.Get("Holdfast-Header-Uuid") != "base64:/w==" || h.Get("Holdfast-Header-Dump") != "" {
 		t.Errorf("HTTP gets %.40q", h)
+	}
+	if got := h.Get("Holdfast-Header-Version"); got != "base64:CQ==" {
+		t.Errorf("HTTP gets the byte 9 as %q", got)
 	}
 	if got := messageEnv(m); !slices.Contains(got, "HOLDFAST_HEADER_SCHEMA=base64:AAAABw==") {
 		t.Errorf("a command gets %.60q", got)

@@ -18,17 +18,18 @@ import (
 
 // PostgreSQL's codes that need different handling from the rest of their class.
 const (
-	codeUnique        = "23505"
-	codePermission    = "42501"
-	codeReadOnly      = "25006"
-	codeDiskFull      = "53100"
-	codeNoTable       = "42P01"
-	codeNoColumn      = "42703"
-	codeNoFunction    = "42883"
-	codeNoSchema      = "3F000"
-	codeNoDatabase    = "3D000"
-	codeNoLock        = "55P03"
-	codeQueryCanceled = "57014"
+	codeUnique            = "23505"
+	codePermission        = "42501"
+	codeReadOnly          = "25006"
+	codeDiskFull          = "53100"
+	codeNoTable           = "42P01"
+	codeNoColumn          = "42703"
+	codeNoFunction        = "42883"
+	codeNoSchema          = "3F000"
+	codeNoDatabase        = "3D000"
+	codeIdleInTransaction = "25P03"
+	codeNoLock            = "55P03"
+	codeQueryCanceled     = "57014"
 )
 
 // classify wraps a database error in its class. doing says what failed, and grants what the role needs for it.
@@ -68,6 +69,8 @@ func classOf(err error) error {
 		return store.ErrSchema
 	case codeNoLock, codeQueryCanceled:
 		return store.ErrBusy
+	case codeIdleInTransaction: // the server has ended the session, because we or the network stalled
+		return store.ErrUnreachable
 	case codePermission, codeNoDatabase:
 		return store.ErrRefused
 	}

@@ -52,6 +52,12 @@ func (s *Store) Intake(ctx context.Context, brokerName, queue string) (Intake, e
 // those that it may have. If you call it again after an error, set Redelivered: the commit may have succeeded. It
 // drops, counts and logs messages that match [Policy].SensitiveKeys.
 func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
+	_, err := in.keep(ctx, messages)
+	return err
+}
+
+// keep also returns the number of the store's last message.
+func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (last int64, err error) {
 	incoming := make([]incomingMessage, len(messages))
 	var scratch []byte
 	for i, m := range messages {
@@ -59,7 +65,7 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 		incoming[i] = newIncomingMessage(m, slices.Clone(scratch))
 	}
 	var secrets secretReport
-	err := in.db.writeWithLock(ctx, lockArrivals, "storing messages", func(t *tx) error {
+	err = in.db.writeWithLock(ctx, lockArrivals, "storing messages", func(t *tx) error {
 		if in.findQueueID(t) != in.queueID { // the number may now mean another queue, on another broker
 			return errorf(store.ErrSchema, "the failure store was restored or created again while this server ran: restart holdfast serve")
 		}
@@ -83,12 +89,13 @@ func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
 		}
 		t.Insert("messages", messageColumns, rows)
 		t.setCounter(counterArrived, seq)
+		last = seq
 		return nil
 	})
 	if err == nil {
 		secrets.log(cmp.Or(in.logger, slog.Default()), in)
 	}
-	return err
+	return last, err
 }
 
 // markOvertaken finds first deliveries that another server may have stored as redeliveries, while this one was frozen.

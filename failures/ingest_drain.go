@@ -17,10 +17,13 @@ type queueDrainer struct {
 	Intake
 	broker *Broker
 	tasks  *periodicTasks
+	turns  *ingestTurns
+
+	lastStored int64 // the number of its latest message
 }
 
-func (d *queueDrainer) taskName() string {
-	return fmt.Sprintf("taking messages out of %s on %s", d.queue, d.broker.Name)
+func (d *queueDrainer) task() task {
+	return task{name: fmt.Sprintf("taking messages out of %s on %s", d.queue, d.broker.Name), broker: d.broker.Name, queue: d.queue}
 }
 
 // run takes nothing unless the store has room. If it fills up, the batch stays unacknowledged: each requeue would
@@ -41,7 +44,7 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	go func() {
 		defer close(ended)
 		if wait.Sleep(quiet, heartbeatInterval) {
-			d.tasks.recordResult(d.taskName(), nil)
+			d.tasks.recordResult(d.task(), nil)
 		}
 	}()
 	busy := func() {
@@ -55,10 +58,15 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	}
 	return take(ctx, d.queue, batchLimits, func(ctx context.Context, messages []*broker.Stored) error {
 		busy()
+		d.turns.awaitGrouping(ctx, d.lastStored)
 		commit, cancel := wait.GracePeriod(ctx, shutdownGrace)
 		defer cancel()
-		return d.tasks.retryUntilDone(ctx, d.taskName(), func() error {
-			err := d.Keep(commit, messages)
+		return d.tasks.retryUntilDone(ctx, d.task(), func() error {
+			last, err := d.keep(commit, messages)
+			if err == nil {
+				d.lastStored = last
+				d.turns.stored(last)
+			}
 			if errors.Is(err, store.ErrFull) {
 				d.recordNeededSpace(commit, messages)
 			}

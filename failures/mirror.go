@@ -103,7 +103,7 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 	}
 	m := &Mirror{config: c, store: s, server: server, requests: make(chan func(string) bool, 1), pending: 1}
 	server.scheduler.mirror = m
-	if _, _, err := server.prepare(ctx); err != nil {
+	if _, err := server.prepare(ctx); err != nil {
 		return nil, err
 	}
 	err = s.db.write(ctx, "creating a temporary copy", func(t *tx) error {

@@ -69,12 +69,15 @@ type silenceWatch struct {
 	emptyAt map[string]time.Time // by queue
 }
 
+func latestPlans(t *tx) []*planRecord {
+	return queryRecords[planRecord](t, `SELECT record FROM {plans} ORDER BY id DESC LIMIT $1`, watchedPlans)
+}
+
 // watchSilence sets [Progress].Quiet for the finished replays to this broker.
 func (o *outcomeTracker) watchSilence(ctx context.Context) error {
 	var plans []*planRecord
 	err := o.store.db.read(ctx, "looking for finished plans", func(t *tx) error {
-		plans = queryRecords[planRecord](t, `SELECT record FROM {plans} ORDER BY id DESC LIMIT $1`, watchedPlans)
-		plans = slices.DeleteFunc(plans, func(p *planRecord) bool {
+		plans = slices.DeleteFunc(latestPlans(t), func(p *planRecord) bool {
 			elsewhere := slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Broker != o.Name })
 			return elsewhere || !p.awaitsSilence(t.now) || p.undrainedPlace(t) != ""
 		})

@@ -23,14 +23,16 @@ type outcomeTracker struct {
 	silences map[int64]*silenceWatch // by plan; only watchSilence uses it
 }
 
-func (o *outcomeTracker) collectTaskName() string { return "collecting receipts on " + o.Name }
+func (o *outcomeTracker) collectTask() task {
+	return task{name: "collecting receipts on " + o.Name, broker: o.Name}
+}
 
 func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 	defer o.signalReady()
 	defer time.AfterFunc(maxRetryDelay, o.signalReady).Stop()
 	return o.Driver.(broker.Collector).Collect(ctx, o.receiptQueue, batchLimits, func(ctx context.Context, receipts []broker.News) error {
 		o.signalReady()
-		return o.tasks.retryUntilDone(ctx, o.collectTaskName(), func() error { return o.recordReceipts(ctx, receipts) })
+		return o.tasks.retryUntilDone(ctx, o.collectTask(), func() error { return o.recordReceipts(ctx, receipts) })
 	})
 }
 

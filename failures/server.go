@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -95,6 +96,8 @@ type Server struct {
 	brokers   map[string]*Broker
 	scheduler *planScheduler
 	tasks     *periodicTasks
+	work      *workWatcher
+	drains    *drainSet
 	senders   []*notificationSender
 
 	lastHeartbeat atomic.Pointer[time.Time] // when its last heartbeat ended
@@ -119,61 +122,72 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		return nil, err
 	}
 	host, _ := os.Hostname() // the name is unique without it
+	tasks := &periodicTasks{logger: cmp.Or(c.Logger, slog.Default()), failing: map[task]error{taskOpenStore: errStarting}}
+	work := newWorkWatcher(s.db)
 	return &Server{
 		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
 		senders:   newNotificationSenders(s.db, c, cmp.Or(c.Logger, slog.Default())),
 		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
-		tasks:     &periodicTasks{logger: cmp.Or(c.Logger, slog.Default()), failing: map[string]error{taskOpenStore: errStarting}},
+		tasks:     tasks,
+		work:      work,
+		drains: &drainSet{
+			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.DB, work),
+			changed: make(chan struct{}, 1), found: map[string][]string{}, drains: map[drainKey]*queueDrainer{},
+		},
 	}, nil
 }
 
-const taskOpenStore = "opening the failure store"
+var taskOpenStore = task{name: "opening the failure store"}
 
 var errStarting = errors.New("not done yet")
 
 // Name returns the name under which plans and the audit log show this server.
 func (s *Server) Name() string { return s.scheduler.serverName }
 
-// Trouble returns the errors of the tasks that fail now, or nil. The server keeps trying.
-func (s *Server) Trouble() error {
-	err := s.tasks.currentErrors()
-	if at := s.lastHeartbeat.Load(); err == nil && at != nil && time.Since(*at) > heartbeatTimeout { // a database that hangs gives no error for long
-		return fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))
+// TaskError is the error of a task that a server keeps trying.
+type TaskError struct {
+	// Broker is empty if the server or its database fails. Queue is empty unless the task is for one queue.
+	Broker, Queue string
+	Err           error
+}
+
+// TaskErrors returns the errors of the tasks that fail now.
+func (s *Server) TaskErrors() []TaskError {
+	all := s.tasks.currentErrors()
+	known := slices.ContainsFunc(all, func(e TaskError) bool { return e.Broker == "" })
+	if at := s.lastHeartbeat.Load(); !known && at != nil && time.Since(*at) > heartbeatTimeout { // a database that hangs gives no error for long
+		all = append(all, TaskError{Err: fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))})
 	}
-	return err
+	return all
+}
+
+// Trouble returns all [Server.TaskErrors] as one error, or nil.
+func (s *Server) Trouble() (all error) {
+	for _, e := range s.TaskErrors() {
+		all = errors.Join(all, e.Err)
+	}
+	return all
 }
 
 // Run creates or migrates the store, and works until ctx ends. It waits for a database or a
 // broker that is down. It only returns an error if it can never open the store.
 func (s *Server) Run(ctx context.Context) error {
-	drainers, receiptQueue, err := s.open(ctx)
+	receiptQueue, err := s.open(ctx)
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
 	var running, receiptQueues sync.WaitGroup
 	every := func(pause time.Duration, name string, do func(context.Context) error) {
-		running.Go(func() { s.tasks.repeat(ctx, name, pause, do) })
+		running.Go(func() { s.tasks.repeat(ctx, task{name: name}, pause, do) })
 	}
-	for _, d := range drainers {
-		every(0, d.taskName(), d.run)
-	}
+	running.Go(func() { s.drains.run(ctx) })
+	every(0, "looking for work", s.work.pollAndPause)
 	for _, b := range s.brokers {
-		w := &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}
-		every(pollInterval, "looking at the queues of "+b.Name, w.pollTargetQueues)
-		every(silenceInterval, "watching finished plans on "+b.Name, w.watchSilence)
-		if len(b.Inboxes) > 0 {
-			every(time.Second, "reading the inboxes of "+b.Name, w.inboxReader(w.perInboxFilters()...))
-			// This finds late copies and those in another queue. It is slower, because some stay without an outcome
-			// for weeks.
-			every(maxRetryDelay, "searching the inboxes of "+b.Name, w.inboxReader(awaitingOutcome, "state:no_news"))
-		}
-		if _, can := b.Driver.(broker.Collector); can {
-			receiptQueues.Add(1)
-			w.signalReady = sync.OnceFunc(receiptQueues.Done)
-			every(0, w.collectTaskName(), w.collectReceipts)
-		}
+		s.trackOutcomes(ctx, &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}, &running, &receiptQueues)
 	}
-	every(pollInterval/2, "grouping messages", s.store.CatchUp)
+	running.Go(func() {
+		s.whileDue(ctx, task{name: "grouping messages"}, groupingPollInterval, func(w pendingWork) bool { return w.ungrouped }, s.store.CatchUp)
+	})
 	for _, sender := range s.senders {
 		every(notifyPollInterval, "notifying the "+sender.name, sender.send)
 	}
@@ -181,55 +195,84 @@ func (s *Server) Run(ctx context.Context) error {
 	every(time.Hour, "removing old messages", s.store.Prune)
 	every(heartbeatInterval, "reporting to the store", func(ctx context.Context) error {
 		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
-		return s.heartbeat(ctx, drainers, true)
+		return s.heartbeat(ctx, true)
 	})
 	receiptQueues.Wait() // a receipt is lost if the receipt queue does not exist
-	every(time.Second, "looking for releases", s.scheduler.watchReleases)
-	every(pollInterval, "looking for plans", func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) })
+	hasPlans := func(w pendingWork) bool { return w.open }
+	running.Go(func() {
+		s.whileDue(ctx, task{name: "looking for releases"}, time.Second, hasPlans, s.scheduler.watchReleases)
+	})
+	s.whileDue(ctx, task{name: "looking for plans"}, pollInterval, hasPlans, func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) })
 	running.Wait()
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_ = s.heartbeat(last, drainers, false) // otherwise the others notice it a little later
+	_ = s.heartbeat(last, false) // otherwise the others notice it a little later
 	return nil
 }
 
-func (s *Server) open(ctx context.Context) (drainers []*queueDrainer, receiptQueue string, err error) {
+// whileDue repeats a task until ctx ends, but rests while it has no work and its last run has succeeded.
+func (s *Server) whileDue(ctx context.Context, t task, pause time.Duration, due func(pendingWork) bool, do func(context.Context) error) {
+	s.tasks.repeat(ctx, t, pause, func(ctx context.Context) error {
+		if s.tasks.errorOf(t) == nil {
+			s.work.await(ctx, due)
+		}
+		return do(ctx)
+	})
+}
+
+// trackOutcomes starts the tasks of one broker.
+func (s *Server) trackOutcomes(ctx context.Context, o *outcomeTracker, running, receiptQueues *sync.WaitGroup) {
+	start := func(t task, pause time.Duration, due func(pendingWork) bool, do func(context.Context) error) {
+		t.broker = o.Name
+		running.Go(func() { s.whileDue(ctx, t, pause, due, do) })
+	}
+	start(task{name: "looking at the queues of " + o.Name}, pollInterval, func(w pendingWork) bool { return w.targeted[o.Name] }, o.pollTargetQueues)
+	start(task{name: "watching finished plans on " + o.Name}, silenceInterval, func(w pendingWork) bool { return w.silent }, o.watchSilence)
+	if len(o.Inboxes) > 0 {
+		start(task{name: "reading the inboxes of " + o.Name, ownDatabase: true}, time.Second,
+			func(w pendingWork) bool { return w.awaited }, o.inboxReader(o.perInboxFilters()...))
+		// This finds late copies and those in another queue. It is slower, because some stay without an outcome
+		// for weeks.
+		start(task{name: "searching the inboxes of " + o.Name, ownDatabase: true}, maxRetryDelay,
+			func(w pendingWork) bool { return w.awaited || w.noNews }, o.inboxReader(awaitingOutcome, "state:no_news"))
+	}
+	if _, can := o.Driver.(broker.Collector); can {
+		receiptQueues.Add(1)
+		o.signalReady = sync.OnceFunc(receiptQueues.Done)
+		running.Go(func() { s.tasks.repeat(ctx, o.collectTask(), 0, o.collectReceipts) })
+	}
+}
+
+func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 	for pause := pollInterval; ; pause = min(2*pause, maxRetryDelay) {
-		drainers, receiptQueue, err = s.prepare(ctx)
+		receiptQueue, err = s.prepare(ctx)
 		if ctx.Err() != nil {
-			return nil, "", nil
+			return "", nil
 		}
 		s.tasks.recordResult(taskOpenStore, err)
 		if !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) && !errors.Is(err, store.ErrFull) {
-			return drainers, receiptQueue, err
+			return receiptQueue, err
 		}
 		wait.Sleep(ctx, pause)
 	}
 }
 
-func (s *Server) prepare(ctx context.Context) (drainers []*queueDrainer, receiptQueue string, err error) {
+func (s *Server) prepare(ctx context.Context) (receiptQueue string, err error) {
 	if err := s.store.db.Verify(ctx); err != nil { // the backup that replaces a damaged file lacks all that we take now
-		return nil, "", err
+		return "", err
 	}
 	if err := s.store.Migrate(ctx); err != nil {
-		return nil, "", err
+		return "", err
 	}
 	if s.policy != nil {
 		if err := s.applyPolicy(ctx); err != nil {
-			return nil, "", err
+			return "", err
 		}
 	}
-	for _, b := range s.brokers {
-		for _, queue := range b.Queues {
-			in, err := s.store.Intake(ctx, b.Name, queue)
-			if err != nil {
-				return nil, "", err
-			}
-			in.logger = s.tasks.logger
-			drainers = append(drainers, &queueDrainer{Intake: in, broker: b, tasks: s.tasks})
-		}
+	if err := s.drains.register(ctx); err != nil {
+		return "", err
 	}
-	err = s.store.db.write(ctx, taskOpenStore, func(t *tx) error {
+	err = s.store.db.write(ctx, taskOpenStore.name, func(t *tx) error {
 		if s.receipts != "" {
 			t.Exec(`INSERT INTO {settings} (name, value) VALUES ('box', $1) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, s.receipts)
 		}
@@ -237,7 +280,7 @@ func (s *Server) prepare(ctx context.Context) (drainers []*queueDrainer, receipt
 		receiptQueue = receiptQueueName(t)
 		return nil
 	})
-	return drainers, receiptQueue, err
+	return receiptQueue, err
 }
 
 func brokerIDKey(name string) string { return "broker_id_" + name }
@@ -267,7 +310,7 @@ func receiptQueueName(t *tx) string {
 
 // heartbeat records that this server is running. When it shuts down, its last heartbeat counts only until any other
 // server has sent one.
-func (s *Server) heartbeat(ctx context.Context, drainers []*queueDrainer, staying bool) error {
+func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	return s.store.db.write(ctx, "reporting", func(t *tx) error {
 		at := t.now
 		if !staying {
@@ -275,8 +318,8 @@ func (s *Server) heartbeat(ctx context.Context, drainers []*queueDrainer, stayin
 		}
 		t.setCounter(counterServedAt, microsOf(at))
 		byTrouble := map[string][]int64{}
-		for _, d := range drainers {
-			trouble := storedTrouble(s.tasks.errorOf(d.taskName()))
+		for _, d := range s.drains.current() {
+			trouble := storedTrouble(s.tasks.errorOf(d.task()))
 			byTrouble[trouble] = append(byTrouble[trouble], d.queueID)
 		}
 		for trouble, ids := range byTrouble {

@@ -5,36 +5,43 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 const maxRetryDelay = 5 * time.Second
+
+// task identifies a background task. It has a broker if it depends on that, and a queue if it depends on that too.
+type task struct {
+	name, broker, queue string
+	ownDatabase         bool // it asks a database other than the store's
+}
 
 // periodicTasks runs the background tasks of a server, and tracks which of them fail.
 type periodicTasks struct {
 	logger *slog.Logger
 
 	mu      sync.Mutex
-	failing map[string]error
+	failing map[task]error
 }
 
 // repeat runs a task at least once, and until ctx ends.
-func (pt *periodicTasks) repeat(ctx context.Context, name string, every time.Duration, do func(context.Context) error) {
+func (pt *periodicTasks) repeat(ctx context.Context, t task, every time.Duration, do func(context.Context) error) {
 	for pause := pollInterval; ; {
 		err := do(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		if pt.errorOf(name) == nil {
+		if pt.errorOf(t) == nil {
 			pause = pollInterval
 		}
 		delay := every
-		if pt.recordResult(name, err); err != nil {
+		if pt.recordResult(t, err); err != nil {
 			delay, pause = pause, min(2*pause, maxRetryDelay)
 		}
 		if !wait.Sleep(ctx, delay) {
@@ -44,11 +51,11 @@ func (pt *periodicTasks) repeat(ctx context.Context, name string, every time.Dur
 }
 
 // retryUntilDone tries until it works or ctx ends.
-func (pt *periodicTasks) retryUntilDone(ctx context.Context, name string, do func() error) error {
+func (pt *periodicTasks) retryUntilDone(ctx context.Context, t task, do func() error) error {
 	for pause := pollInterval; ; pause = min(2*pause, maxRetryDelay) {
 		err := do()
 		if ctx.Err() == nil {
-			pt.recordResult(name, err)
+			pt.recordResult(t, err)
 		}
 		if err == nil || !wait.Sleep(ctx, pause) {
 			return err
@@ -57,32 +64,46 @@ func (pt *periodicTasks) retryUntilDone(ctx context.Context, name string, do fun
 }
 
 // recordResult logs only changes, so that an outage takes two lines.
-func (pt *periodicTasks) recordResult(name string, err error) {
+func (pt *periodicTasks) recordResult(t task, err error) {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	failed := pt.failing[name] != nil && !errors.Is(pt.failing[name], errStarting)
+	failed := pt.failing[t] != nil && !errors.Is(pt.failing[t], errStarting)
 	if err == nil {
-		if delete(pt.failing, name); failed {
-			pt.logger.Info("working again", "at", name)
+		if delete(pt.failing, t); failed {
+			pt.logger.Info("working again", "at", t.name)
 		}
 		return
 	}
-	if pt.failing[name] = err; !failed {
-		pt.logger.Error("failing", "at", name, "error", err)
+	if pt.failing[t] = err; !failed {
+		pt.logger.Error("failing", "at", t.name, "error", err)
 	}
 }
 
-func (pt *periodicTasks) errorOf(name string) error {
+func (pt *periodicTasks) errorOf(t task) error {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	return pt.failing[name]
+	return pt.failing[t]
 }
 
-func (pt *periodicTasks) currentErrors() (all error) {
+func (pt *periodicTasks) forget(t task) {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(pt.failing)) {
-		all = errors.Join(all, fmt.Errorf("%s: %w", name, pt.failing[name]))
+	delete(pt.failing, t)
+}
+
+func (pt *periodicTasks) currentErrors() (all []TaskError) {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	for t, err := range pt.failing {
+		failed := TaskError{Err: fmt.Errorf("%s: %w", t.name, err)}
+		if !ofDatabase(err) || t.ownDatabase {
+			failed.Broker = t.broker
+			failed.Queue = t.queue
+		}
+		all = append(all, failed)
 	}
+	slices.SortFunc(all, func(a, b TaskError) int { return strings.Compare(a.Err.Error(), b.Err.Error()) })
 	return all
 }
+
+func ofDatabase(err error) bool { return sqldb.HasClass(err) || errors.Is(err, ErrNoStore) }

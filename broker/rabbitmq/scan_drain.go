@@ -11,12 +11,13 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/drainbudget"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // minPrefetch is a drain's prefetch until it knows how large the messages are, and whether the store works.
-const minPrefetch = 4
+const minPrefetch = drainbudget.MinMessages
 
 // errBufferOverflow ends a channel on which more has arrived than a drain has room for.
 var errBufferOverflow = errors.New("rabbitmq: no room for the prefetched messages")
@@ -112,6 +113,7 @@ type queueDrain struct {
 	store       func(context.Context, []*broker.Stored) error
 
 	properties propertyReader
+	share      *drainbudget.Share // of the present channel; nil without a budget
 
 	largestRecent int // the size of the largest recent message; 0 before the first
 	slowStartLeft int // how many more messages to take with the least prefetch
@@ -160,7 +162,7 @@ func (v *queueDrain) prefetch() int {
 		return minPrefetch
 	}
 	n := v.fullPrefetch()
-	for n > v.memoryLimit()/2/v.largestRecent {
+	for fitting := v.share.Room(v.memoryLimit()) / 2 / v.largestRecent; n > fitting; {
 		n /= 2
 	}
 	return max(n, minPrefetch)
@@ -180,6 +182,8 @@ func (v *queueDrain) runChannel(ctx context.Context) error {
 	}
 	last, end := wait.GracePeriod(ctx, scanCleanupTimeout)
 	defer end()
+	v.share = drainbudget.Join(ctx)
+	defer v.share.Close()
 	t := &drainChannel{queueDrain: v, conn: c, ch: ch, closedError: closedErrorFunc(c, ch, v.queue), cleanupCtx: last}
 	defer t.requeueAndClose()
 	for err == nil {
@@ -239,7 +243,7 @@ func (t *drainChannel) start() (*drainBuffer, error) {
 		return nil, err
 	}
 	t.tag = tag
-	in := &drainBuffer{ready: make(chan bufferedMessage, prefetch), maxBytes: int64(t.memoryLimit())}
+	in := &drainBuffer{ready: make(chan bufferedMessage, prefetch), maxBytes: int64(t.memoryLimit()), share: t.share}
 	go in.fill(feed, func(d *amqp.Delivery) *broker.Stored {
 		return t.broker.withRoutes(t.cleanupCtx, storedFromDelivery(d, namesOf(t.broker.conf.Namespace), t.conn.server, t.queue))
 	})
@@ -263,7 +267,7 @@ func (t *drainChannel) storeAndAck(ctx context.Context, in *drainBuffer, batch [
 			return t.classify(err)
 		}
 	}
-	in.bytes.Add(-int64(size))
+	in.count(-size)
 	defer ackWriteTimeout(t.conn, ackTimeout)()()
 	return t.classify(t.ch.Ack(batch[len(batch)-1].tag, true))
 }
@@ -312,7 +316,14 @@ type drainBuffer struct {
 	ready      chan bufferedMessage // has room for the prefetch; closed when no more will come
 	bytes      atomic.Int64         // of the messages that are not acknowledged
 	maxBytes   int64                // for those bytes
+	share      *drainbudget.Share
 	overflowed atomic.Bool
+}
+
+// count adds to the bytes in memory, and reports whether they fit.
+func (in *drainBuffer) count(size int) bool {
+	inBudget := in.share.Add(size)
+	return in.bytes.Add(int64(size)) <= in.maxBytes && inBudget
 }
 
 type bufferedMessage struct {
@@ -330,7 +341,8 @@ func (in *drainBuffer) fill(feed <-chan amqp.Delivery, read func(*amqp.Delivery)
 			continue
 		}
 		size := len(d.Body) + wire.TableSize(d.Headers)
-		if in.bytes.Add(int64(size)) > in.maxBytes && cap(in.ready) > minPrefetch || len(in.ready) == cap(in.ready) {
+		if !in.count(size) && cap(in.ready) > minPrefetch || len(in.ready) == cap(in.ready) {
+			in.count(-size)
 			in.overflowed.Store(true)
 			close(in.ready)
 			continue

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/drainbudget"
 )
 
 // LongPoll is how long an idle drain lets the broker wait for a message. SQS allows no more.
@@ -29,7 +30,8 @@ type Queue[T any] interface {
 
 // Drain is [broker.Drainer.Drain] for a queue that is already marked as drained. It closes q.
 func Drain[T any](ctx context.Context, q Queue[T], most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
-	d := &batchReader[T]{queue: q, limits: most}
+	d := &batchReader[T]{queue: q, limits: most, share: drainbudget.Join(ctx)}
+	defer d.share.Close()
 	defer func() { q.Close(d.unacked) }()
 	for {
 		batch, used, err := d.nextBatch(ctx)
@@ -63,17 +65,23 @@ type batchReader[T any] struct {
 	queue   Queue[T]
 	limits  broker.Batch
 	unacked []T // taken and not removed, oldest first
+
+	share   *drainbudget.Share // nil without a budget
+	largest int                // the size of the largest body of this batch
 }
 
 // nextBatch returns the next batch, and how many fetched messages it covers. A message that was delivered twice meanwhile
 // is in the batch once.
 func (d *batchReader[T]) nextBatch(ctx context.Context) (batch []*broker.Stored, used int, err error) {
 	room := broker.Batch{Messages: max(d.limits.Messages, 1), Bytes: max(d.limits.Bytes, 1), Wait: LongPoll}
+	d.largest = 0
 	for len(d.unacked) == 0 {
+		d.share.Reserve(0) // a queue may stay empty for days
 		if err := d.fetch(ctx, room); err != nil {
 			return nil, 0, err
 		}
 	}
+	room.Bytes = max(d.share.Reserve(room.Bytes), 1)
 	due, seen := time.Now().Add(d.limits.Wait), map[string]bool{}
 	for room.Messages > 0 && room.Bytes > 0 {
 		if used == len(d.unacked) {
@@ -93,6 +101,7 @@ func (d *batchReader[T]) nextBatch(ctx context.Context) (batch []*broker.Stored,
 			seen[m.Ref], batch = m.Ref != "", append(batch, m)
 			room.Messages--
 			room.Bytes -= len(m.Message.Body)
+			d.largest = max(d.largest, len(m.Message.Body), 1)
 		}
 	}
 	return batch, used, nil
@@ -102,9 +111,20 @@ func (d *batchReader[T]) nextBatch(ctx context.Context) (batch []*broker.Stored,
 // once although it was asked to wait.
 const minPollInterval = 100 * time.Millisecond
 
+// fitting returns how many messages like those of this batch fit into bytes.
+func (d *batchReader[T]) fitting(bytes int) int {
+	if d.largest == 0 {
+		return drainbudget.MinMessages
+	}
+	return max(bytes/d.largest, 1)
+}
+
 func (d *batchReader[T]) fetch(ctx context.Context, room broker.Batch) error {
 	if err := ctx.Err(); err != nil {
 		return err
+	}
+	if d.share != nil { // most brokers bound a request only by its number of messages
+		room.Messages = min(room.Messages, d.fitting(room.Bytes))
 	}
 	rested := time.After(min(minPollInterval, room.Wait))
 	list, err := d.queue.Fetch(ctx, room, len(d.unacked) == 0)

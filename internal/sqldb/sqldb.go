@@ -34,6 +34,20 @@ type DB interface {
 	Write(ctx context.Context, doing, lock string, fn func(Tx) error) error
 }
 
+// StatementReader is a DB for which a transaction costs several statements.
+type StatementReader interface {
+	// ReadStatement runs fn, which makes one query, outside a transaction.
+	ReadStatement(ctx context.Context, doing string, fn func(Tx) error) error
+}
+
+// ReadOne runs fn, which makes one query, in the cheapest way that db has.
+func ReadOne(ctx context.Context, db DB, doing string, fn func(Tx) error) error {
+	if r, can := db.(StatementReader); can {
+		return r.ReadStatement(ctx, doing, fn)
+	}
+	return db.Read(ctx, doing, fn)
+}
+
 // Tx is a transaction. After the first error, statements do nothing and queries find
 // nothing. The transaction then returns that error, whatever its function returns.
 type Tx interface {

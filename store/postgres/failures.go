@@ -62,6 +62,10 @@ func (f failureTables) Read(ctx context.Context, doing string, fn func(sqldb.Tx)
 	return f.transact(ctx, doing, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", fn)
 }
 
+func (f failureTables) ReadStatement(ctx context.Context, doing string, fn func(sqldb.Tx) error) error {
+	return f.run(ctx, doing, func(tx *pipelinedTx) error { return fn(tx) })
+}
+
 func (f failureTables) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
 	key := int32(crc32.ChecksumIEEE([]byte(f.table(lock))) >> 1)
 	err := f.transact(ctx, doing, "BEGIN ISOLATION LEVEL READ COMMITTED", func(tx sqldb.Tx) error {
@@ -75,15 +79,25 @@ func (f failureTables) Write(ctx context.Context, doing, lock string, fn func(sq
 }
 
 func (f failureTables) transact(ctx context.Context, doing, begin string, fn func(sqldb.Tx) error) error {
+	return f.run(ctx, doing, func(tx *pipelinedTx) error {
+		tx.Exec(begin)
+		tx.Exec(failureSettings)
+		err := fn(tx)
+		if err == nil {
+			tx.Exec("COMMIT")
+		}
+		return err
+	})
+}
+
+// run calls fn on one connection, and rolls back what it leaves open.
+func (f failureTables) run(ctx context.Context, doing string, fn func(*pipelinedTx) error) error {
 	limited, cancel := context.WithTimeout(ctx, failureTxTimeout)
 	defer cancel()
 	var own error
 	err := f.withConn(limited, func(c *pgxpool.Conn) error {
 		tx := &pipelinedTx{tableNames: f.tableNames, ctx: limited, conn: c, queued: &pgx.Batch{}}
-		tx.Exec(begin)
-		tx.Exec(failureSettings)
 		if own = fn(tx); own == nil {
-			tx.Exec("COMMIT")
 			tx.flush()
 		}
 		if !c.Conn().IsClosed() && c.Conn().PgConn().TxStatus() != 'I' {

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +28,8 @@ type authenticator struct {
 	Access
 	memos    failures.Memos
 	provider atomic.Pointer[oidc.Provider] // once it has answered
+
+	proxyVisits sync.Map // a name to its proxyVisit
 }
 
 var errSignIn = httpErrorf(http.StatusUnauthorized, "sign in first; a program sends the header Authorization: Bearer TOKEN")
@@ -35,11 +38,14 @@ func (a *authenticator) authenticate(r *http.Request) (*principal, error) {
 	if !a.Guarded() {
 		return a.authenticateLocal(r)
 	}
-	if p, err := a.Proxy.authenticate(r, &a.Access); p != nil || err != nil {
-		return p, err
+	if p, err := a.Proxy.authenticate(r, &a.Access); err != nil {
+		return nil, err
+	} else if p != nil {
+		a.narrowProxyTokens(r.Context(), p)
+		return p, nil
 	}
 	if scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "bearer") {
-		return a.authenticateToken(digest(strings.TrimSpace(secret)))
+		return a.authenticateBearer(r.Context(), strings.TrimSpace(secret))
 	}
 	for _, cookie := range sessionCookies(r) {
 		if p, err := a.authenticateSession(r.Context(), cookie.Value); !errors.Is(err, errSignIn) {
@@ -141,15 +147,21 @@ func (a *authenticator) authenticateSession(ctx context.Context, id string) (p *
 	if err = cmp.Or(err, json.Unmarshal([]byte(memo.Value), &s)); err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(a.Tokens, func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }); i >= 0 {
-		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret))
-	} else if a.OIDC != nil && s.Issuer == a.OIDC.Issuer {
-		p = a.principalFor(s.Name, s.Domain, viaOIDC, s.Groups)
-	} else {
+	if p = a.principalOf(id, s); p == nil {
 		return nil, errSignIn
 	}
 	p.Session = true
 	return p, nil
+}
+
+// principalOf returns nil if the configuration no longer has the token or the provider with which the person has signed in.
+func (a *authenticator) principalOf(id string, s session) (p *principal) {
+	if i := slices.IndexFunc(a.Tokens, func(t Token) bool { return tokenProof(id, t.Secret) == s.Proof }); i >= 0 {
+		p, _ = a.authenticateToken(digest(a.Tokens[i].Secret))
+	} else if a.OIDC != nil && s.Issuer == a.OIDC.Issuer {
+		p = a.principalFor(s.Name, s.Domain, viaOIDC, s.Groups)
+	}
+	return p
 }
 
 func randomID() string { return rand.Text() + rand.Text() }

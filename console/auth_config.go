@@ -183,6 +183,9 @@ type principal struct {
 	Permissions []Permission `json:"permissions"`
 
 	Session bool `json:"-"` // so they can sign out
+
+	domain string         // of the verified email address
+	token  *personalToken // if they have sent one
 }
 
 // The ways to sign in.
@@ -194,7 +197,7 @@ const (
 )
 
 func (a *Access) principalFor(name, domain, via string, groups []string) *principal {
-	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}}
+	p := &principal{Name: name, Via: via, Groups: groups, Permissions: []Permission{}, domain: domain}
 	matches := func(user string) bool {
 		if wanted, ok := strings.CutPrefix(user, "*@"); ok {
 			return domain != "" && lowerASCII(wanted) == domain

@@ -76,6 +76,9 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 	for _, warning := range s.warnings {
 		rc.Logger.Warn("holdfast: "+warning+"; see docs/sign-in.md", "user", s.Name)
 	}
+	if err := rc.auth.narrowTokens(rc.ctx, s, viaOIDC); err != nil {
+		return actionResult{}, err
+	}
 	return rc.startSession(randomID(), s, viaOIDC, attempt.Get("back"))
 }
 

@@ -14,19 +14,28 @@ type listColumns struct {
 	Columns []string   `json:"columns,omitempty"`
 	Cells   [][]string `json:"cells,omitempty"` // a row for each message
 
+	// Fields has all values of each message, and Compared those that the filter compares. Both go by number, and are sent on request.
+	Fields   map[int64]map[string]string `json:"fields,omitempty"`
+	Compared map[int64]string            `json:"compared,omitempty"`
+
 	Offered []string `json:"-"`
 }
 
-func (rc *requestContext) loadColumns(listed []failures.Summary) (c listColumns, err error) {
+func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summary) (c listColumns, err error) {
 	const automatic, offered = 4, 30
 	chosen, err := columns.Parse(rc.form["columns"]...)
 	if err != nil {
 		return c, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	if rc.user.Role() < Operator || len(listed) == 0 {
+	unwanted := rc.boolParam("exact") && len(chosen) == 0 && !rc.boolParam("fields")
+	if rc.user.Role() < Operator || len(listed) == 0 || unwanted {
 		return c, nil
 	}
 	rows, err := rc.storeFor(Operator).Messages.Fields(rc.ctx, listed)
+	if rc.boolParam("fields") && err == nil {
+		c.Fields = rows
+		c.Compared, err = rc.comparedValues(f, listed)
+	}
 	if c.Columns = chosen; len(chosen) == 0 {
 		c.Columns = columns.Differing(rows, automatic)
 	}

@@ -3,9 +3,11 @@ package console
 import (
 	"cmp"
 	"encoding"
+	"maps"
 	"net/http"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +24,19 @@ var parameters = map[string][2]string{
 	"q":               {"string", "A filter, as on the command line: queue:orders.* since:2h bank"},
 	"whole":           {"boolean", "Search until the page is full, instead of for three seconds"},
 	"upto":            {"integer", "List only messages up to this number, and count the newer ones"},
-	"from":            {"integer", "The value of next in the previous page"},
+	"from":            {"integer", "The value of next in the previous page. The last page has no next"},
+	"size":            {"integer", "The most items on a page. The default is 50, and 200 for groups"},
+	"exact":           {"boolean", "Never read a comparison as the text of an error, and suggest no filters or columns"},
+	"fields":          {"boolean", "Add all fields of each message, and the values that the filter compares. Only for operators"},
+	"typed":           {"boolean", "Add the typed headers and the body to record. Only for operators"},
+	"bytes":           {"integer", "With typed, the most bytes of the body; 0 is all"},
+	"patience":        {"string", "After how long a trial takes silence for success, such as 10m. Only for admins"},
+	"leave_doubtful":  {"boolean", "Do not send a message again if nobody knows whether its copy has arrived"},
+	"refuse_key":      {"strings", "A pattern of routing keys whose messages are not replayed"},
+	"expiration":      {"string", "What to do with messages that had an expiration"},
+	"name":            {"string", "What the token is for, such as laptop"},
+	"days":            {"integer", "How long the token lasts. The default is 7"},
+	"id":              {"string", "The id of a personal token"},
 	"why":             {"string", "Your reason, for the audit log. Plans and hidden values need one"},
 	"group":           {"string", "The id of a group, or at least four characters of it"},
 	"number":          {"integers", "The number of a message"},
@@ -65,7 +79,7 @@ var parameters = map[string][2]string{
 func describeAPI(*requestContext) (jsonObject, error) {
 	paths, types := map[string]jsonObject{}, schemaRegistry{}
 	for _, r := range append(routes(), copyRoutes()...) {
-		if path := "/" + strings.TrimPrefix(r.apiPath(), apiPrefix); r.servesAPI {
+		if path := r.documentedPath(); r.servesAPI {
 			if paths[path] == nil {
 				paths[path] = jsonObject{}
 			}
@@ -78,6 +92,10 @@ func describeAPI(*requestContext) (jsonObject, error) {
 		"components": jsonObject{"schemas": types, "securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer"}}},
 	}, nil
 }
+
+func (r route) documentedPath() string { return "/" + strings.TrimPrefix(r.apiPath(), apiPrefix) }
+
+func (r route) spec() operationSpec { return operations[r.method+" "+r.documentedPath()] }
 
 var pathParamPattern = regexp.MustCompile(`\{(\w+)\}`)
 
@@ -93,6 +111,7 @@ func (s schemaRegistry) operation(r route) jsonObject {
 	for _, name := range r.params {
 		kind, many := strings.CutSuffix(parameters[name][0], "s")
 		schema := jsonObject{"type": kind}
+		maps.Copy(schema, constraints[name])
 		if many {
 			schema = jsonObject{"type": "array", "items": schema}
 		}
@@ -113,13 +132,21 @@ func (s schemaRegistry) operation(r route) jsonObject {
 		result = jsonObject{"description": "The result", "content": asJSON(s.schemaFor(r.result))}
 	}
 	op := jsonObject{
-		"summary": r.summary, "description": "Needs: " + r.requiredRoleText(), "parameters": params,
+		"operationId": r.spec().id, "summary": r.summary, "description": "Needs: " + r.requiredRoleText(), "parameters": params,
 		"responses": jsonObject{"200": result, "default": jsonObject{"description": "An error", "content": asJSON(s.schemaFor(reflect.TypeFor[errorResponse]()))}},
 	}
 	if len(fields) > 0 {
-		op["requestBody"] = jsonObject{"content": asJSON(jsonObject{"type": "object", "properties": fields})}
+		body := jsonObject{"type": "object", "properties": fields, "additionalProperties": false}
+		setRequired(body, r.spec().required)
+		op["requestBody"] = jsonObject{"content": asJSON(body), "required": len(r.spec().required) > 0}
 	}
 	return op
+}
+
+func setRequired(schema jsonObject, names []string) {
+	if len(names) > 0 {
+		schema["required"] = slices.Compact(slices.Sorted(slices.Values(names)))
+	}
 }
 
 func (r route) requiredRoleText() string {
@@ -191,6 +218,9 @@ var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[queueStatus]():      "console.queue",
 	reflect.TypeFor[queueMap]():         "console.queueMap",
 	reflect.TypeFor[queuesPage]():       "console.queuesPage",
+	reflect.TypeFor[statusPage]():       "console.status",
+	reflect.TypeFor[tokenInfo]():        "console.token",
+	reflect.TypeFor[tokenList]():        "console.tokenList",
 	reflect.TypeFor[filterSuggestion](): "console.wider",
 }
 
@@ -198,21 +228,29 @@ func (s schemaRegistry) schemaRef(t reflect.Type) jsonObject {
 	name := cmp.Or(schemaNames[t], t.String())
 	if s[name] == nil {
 		fields := jsonObject{}
-		s[name] = jsonObject{"type": "object", "properties": fields}
-		s.addFields(t, fields)
+		schema := jsonObject{"type": "object", "properties": fields}
+		s[name] = schema
+		setRequired(schema, s.addFields(t, fields))
 	}
 	return jsonObject{"$ref": "#/components/schemas/" + name}
 }
 
-func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) {
+// addFields returns the names of the fields that every result has.
+func (s schemaRegistry) addFields(t reflect.Type, fields jsonObject) (required []string) {
 	for f := range t.Fields() {
-		switch name, _, _ := strings.Cut(f.Tag.Get("json"), ","); {
-		case f.Anonymous && name == "":
-			s.addFields(f.Type, fields)
-		case name == "" && f.IsExported():
-			fields[f.Name] = s.schemaFor(f.Type)
-		case name != "" && name != "-":
-			fields[name] = s.schemaFor(f.Type)
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if f.Anonymous && name == "" {
+			required = append(required, s.addFields(f.Type, fields)...)
+			continue
+		}
+		if name == "-" || !f.IsExported() {
+			continue
+		}
+		name = cmp.Or(name, f.Name)
+		fields[name] = s.schemaFor(f.Type)
+		if !strings.Contains(options, "omit") {
+			required = append(required, name)
 		}
 	}
+	return required
 }

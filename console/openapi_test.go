@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -28,6 +29,29 @@ func TestTheOpenAPIDocumentIsUnchanged(t *testing.T) {
 	}
 	if got.String() != strings.ReplaceAll(string(want), "\r\n", "\n") {
 		t.Errorf("the document differs from %s: run the test with -update and read the diff. Keep a schema's name with schemaNames", golden)
+	}
+}
+
+func TestEachOperationHasAnIDOfItsOwn(t *testing.T) {
+	t.Parallel()
+	ids := map[string]bool{}
+	for _, r := range append(routes(), copyRoutes()...) {
+		if !r.servesAPI {
+			continue
+		}
+		spec := r.spec()
+		if spec.id == "" || ids[spec.id] {
+			t.Errorf("%s %s needs an id of its own in operations", r.method, r.documentedPath())
+		}
+		ids[spec.id] = true
+		for _, name := range spec.required {
+			if !slices.Contains(r.params, name) {
+				t.Errorf("%s requires %s, but does not take it", spec.id, name)
+			}
+		}
+	}
+	if len(ids) != len(operations) {
+		t.Errorf("operations has %d rows for %d routes", len(operations), len(ids))
 	}
 }
 

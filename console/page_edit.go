@@ -142,7 +142,7 @@ func planEdit(rc *requestContext) (actionResult, error) {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
 	}
 	return rc.createPlan(failures.Request{
-		Kind: failures.Replay, Filter: withNumber("", "number", m.Number), AcceptOrigin: rc.boolParam("accept_origin"), RetryPermitted: rc.boolParam("retry_permitted"),
+		Kind: failures.Replay, Filter: withNumber("", "number", m.Number),
 		Edit: &failures.Edit{Body: e.Body, Headers: e.Headers, Key: key, What: what},
 	})
 }

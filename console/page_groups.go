@@ -1,8 +1,10 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -30,6 +32,7 @@ type groupList struct {
 	Failures []advisedGroup  `json:"failures"`
 	Total    int             `json:"total"`
 	Messages failures.Count  `json:"messages"`
+	Next     int64           `json:"next,omitempty"`
 
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 }
@@ -67,7 +70,18 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if err != nil {
 		return groupList{}, err
 	}
-	return rc.listGroups(rc.ctx, s, rc.filter(), 200)
+	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id.
+	page := rc.paging()
+	from := int(min(page.From, math.MaxInt32-maxPageSize))
+	groups, err := rc.scoped.Groups.List(rc.ctx, rc.filter(), from+cmp.Or(page.Size, 200))
+	end := len(groups.Groups)
+	groups.Groups = groups.Groups[min(from, end):]
+	l := newGroupList(s.advisor.WithFilter(rc.filter()), rc.filter(), groups)
+	rc.showSplitValues(l.Failures)
+	if from < end && end < l.Total {
+		l.Next = int64(end)
+	}
+	return l, err
 }
 
 type groupPage struct {

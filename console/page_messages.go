@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -87,6 +88,9 @@ func (rc *requestContext) listMessages(own failures.Filter) (l messageList, err 
 		l.Filter = l.Filter.Without("group") // a second one would add its messages
 	}
 	f := combineFilters(own, l.Filter)
+	if rc.boolParam("exact") {
+		return rc.fillList(l, own, f)
+	}
 	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scoped.Messages, f, rc.findMessages)
 	if err != nil {
 		return l, err
@@ -119,11 +123,11 @@ func (rc *requestContext) fillList(l messageList, own, f failures.Filter) (_ mes
 	l.SearchedTo, l.Unread, l.LongBodies = found.SearchedTo, found.Unread, found.LongBodies
 	l.UnreadableBodies = found.UnreadableBodies
 	l.Unchecked = found.Unchecked
-	if l.listColumns, err = rc.loadColumns(l.Messages); err != nil {
+	if l.listColumns, err = rc.loadColumns(f, l.Messages); err != nil {
 		return l, err
 	}
 	if len(found.Items) == 0 && !l.Later {
-		if found.Next == 0 { // else each suggestion would run out of time, too
+		if found.Next == 0 && !rc.boolParam("exact") { // else each suggestion would run out of time, too
 			l.Wider = rc.suggestFilters(own, l.Filter)
 		}
 		return l, nil
@@ -328,6 +332,9 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes)}
 	if page.Record.DeletedBy = ""; rc.canOperate(m.Queue) {
 		page.Payload = payloadOf(&m, rc.boolParam("raw"))
+		if rc.boolParam("typed") {
+			addPayload(&page.Record, &m, int(min(rc.intParam("bytes"), math.MaxInt32)))
+		}
 	}
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
 		return !slices.ContainsFunc(m.Items, func(i failures.Item) bool {
@@ -347,6 +354,16 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 		page.Older = next.Number
 	}
 	return page, cmp.Or(err, failed)
+}
+
+// addPayload gives a record its typed headers and its body, without hidden values.
+func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
+	e := triage.NewEntry(m.redacted, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bytes, NoGroup: true})
+	record.Headers, record.Binary = e.Headers, e.Binary
+	record.Body, record.BodyText, record.BodyCut = e.Body, e.BodyText, e.BodyCut
+	if !m.bodyRedacted() { // else it is decoded already
+		record.Decoded, record.DecodedFrom, record.DecodedCut, record.NotDecoded = e.Decoded, e.DecodedFrom, e.DecodedCut, e.NotDecoded
+	}
 }
 
 func payloadOf(m *loadedMessage, raw bool) *payload {

@@ -14,7 +14,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/timetext"
 	"github.com/holdfast-mq/holdfast/internal/unchecked"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 type planList struct {
@@ -135,23 +137,34 @@ func makePlan(rc *requestContext) (actionResult, error) {
 	if len(r.Filter.Parts()) == 0 {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
 	}
-	r.Rate, r.Limit = rc.rateParam(), int(rc.intParam("limit"))
-	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.boolParam("malformed"), rc.boolParam("accept_origin"), rc.boolParam("no_trial")
-	r.RetryPermitted = rc.boolParam("retry_permitted")
-	r.AcceptRisks = rc.form["accept_risk"]
-	r.Queue = strings.TrimSpace(rc.param("to_queue"))
-	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.Queue != "") {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
-	}
-	if r.NoTrial || r.Queue != "" {
-		if rc.scoped = rc.storeFor(Admin); rc.user.Role() < Admin {
-			return actionResult{}, rc.missingRoleError(Admin, " to skip the trial, or to replay to another queue")
-		}
-	}
+	r.Limit = int(rc.intParam("limit"))
 	return rc.createPlan(r)
 }
 
+// readPlanOptions adds the options that all plans take.
+func (rc *requestContext) readPlanOptions(r *failures.Request) {
+	r.Rate = rc.rateParam()
+	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.boolParam("malformed"), rc.boolParam("accept_origin"), rc.boolParam("no_trial")
+	r.RetryPermitted, r.LeaveDoubtful = rc.boolParam("retry_permitted"), rc.boolParam("leave_doubtful")
+	r.AcceptRisks, r.RefuseKeys = rc.form["accept_risk"], rc.form["refuse_key"]
+	r.Queue = strings.TrimSpace(rc.param("to_queue"))
+	r.Patience = parseParam(rc, "patience", "a duration such as 10m", timetext.Duration)
+	r.Expiration = triage.Expiration(rc.param("expiration"))
+}
+
 func (rc *requestContext) createPlan(r failures.Request) (actionResult, error) {
+	rc.readPlanOptions(&r)
+	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.Queue != "") {
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
+	}
+	if r.Kind == failures.Discard && (r.LeaveDoubtful || len(r.RefuseKeys) > 0 || r.Patience != 0 || r.Expiration != "") {
+		return actionResult{}, httpErrorf(http.StatusBadRequest, "patience, leave_doubtful, refuse_key and expiration are only for a replay")
+	}
+	if r.NoTrial || r.Queue != "" || r.Patience != 0 { // a trial without patience is none
+		if rc.scoped = rc.storeFor(Admin); rc.user.Role() < Admin {
+			return actionResult{}, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
+		}
+	}
 	if rc.paramErr != nil {
 		return actionResult{}, rc.paramErr
 	}

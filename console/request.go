@@ -212,7 +212,18 @@ func (rc *requestContext) rateParam() float64 {
 	return parseParam(rc, "rate", "a number of messages a second", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
 }
 
-func (rc *requestContext) paging() failures.Paging { return failures.Paging{From: rc.intParam("from")} }
+const maxPageSize = 1000
+
+func (rc *requestContext) paging() failures.Paging {
+	size := parseParam(rc, "size", fmt.Sprint("1 to ", maxPageSize), func(text string) (int, error) {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 || n > maxPageSize {
+			return 0, strconv.ErrRange
+		}
+		return n, nil
+	})
+	return failures.Paging{From: rc.intParam("from"), Size: size}
+}
 
 // relativeRoot leads from the requested page to the top of the console.
 func (rc *requestContext) relativeRoot() string {

@@ -56,10 +56,14 @@ func (r route) noAPI() route               { r.servesAPI = false; return r }
 func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 
 func routes() []route {
-	list, planned := []string{"q", "upto", "from", "columns", "whole"}, []string{"kind", "q", "number", "why", "rate", "limit", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk"}
+	list := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
+	options := []string{"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk", "patience", "leave_doubtful", "refuse_key", "expiration"}
+	planned := append([]string{"kind", "q", "number", "limit"}, options...)
+	edited := append([]string{"body", "key", "set", "remove"}, options...)
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
-		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q").withPage("failures").stoppable(),
+		newRoute("GET /status", Reader, showStatus, "The store's counters, queues and open plans").onlyAPI(),
+		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size").withPage("failures").stoppable(),
 		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", list...).withPage("failure").stoppable(),
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "link", "resolved", "mute", "why"),
 		newRoute("POST /failures/{group}/join", Operator, joinGroup, "Show a group as part of another", "to", "why"),
@@ -70,20 +74,20 @@ func routes() []route {
 		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", list...).withPage("messages").stoppable(),
 		newRoute("GET /search", Reader, showSearch, "How far your running request with this filter has got", "q").onlyAPI(),
 		newRoute("POST /search/stop", Reader, stopSearch, "Stop your running requests with this filter", "q").onlyAPI(),
-		newRoute("GET /messages/{number}", Reader, showMessage, "One message; operators also get its headers and body", "raw").withPage("message"),
+		newRoute("GET /messages/{number}", Reader, showMessage, "One message; operators also get its headers and body", "raw", "typed", "bytes").withPage("message"),
 		newRoute("GET /messages/{number}/body", Operator, downloadBody, "The body as a file, without hidden values"),
 		newRoute("POST /messages/{number}/reveal", Operator, revealMessage, "One message with its hidden values; this is logged", "why").withPage("message"),
 		newRoute("GET /messages/{number}/edit", Operator, showEditor, "The form for an edit").withPage("edit").noAPI(),
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").noAPI(),
-		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", "body", "key", "set", "remove", "accept_origin", "why", "retry_permitted"),
+		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", edited...),
 		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines, without hidden values; this is logged", "q", "why").stoppable(),
 		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").allQueues().noAPI(),
 		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").allQueues(),
 
-		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from").withPage("plans"),
+		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from", "size").withPage("plans"),
 		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked").withPage("draft").stoppable().noAPI(),
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...).stoppable(),
-		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from").withPage("plan"),
+		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from", "size").withPage("plan"),
 		newRoute("POST /plans/{plan}/start", Operator, startPlan, "Start or continue a plan; no_trial continues a stopped replay despite failures", "why", "no_trial", "accept_overflow", "accept_risk"),
 		newRoute("POST /plans/{plan}/after-release", Operator, startAfterRelease, "Start a replay after the next release of its consumer", "why", "accept_overflow", "accept_risk"),
 		newRoute("POST /releases", Operator, announceRelease, "Tell waiting plans that a release is deployed", "queue", "release", "why"),
@@ -99,11 +103,14 @@ func routes() []route {
 		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").allQueues(),
 		newRoute("POST /outbox/rearm", Operator, rearmOutboxRows, "Publish failed rows of the outbox again", "row", "why").allQueues(),
 		newRoute("GET /doctor", Reader, showFindings, "The doctor's findings, and the map of the queues", "queue").withPage("findings").allQueues(),
-		newRoute("GET /audit", Reader, showAudit, "Who did what, and why", "actor", "since", "plan", "group", "from").withPage("audit"),
+		newRoute("GET /audit", Reader, showAudit, "Who did what, and why", "actor", "since", "plan", "group", "from", "size").withPage("audit"),
 		newRoute("GET /audit.jsonl", Reader, downloadAudit, "The same as a file of JSON lines", "actor", "since", "plan", "group"),
 
 		newRoute("GET /permissions", signedIn, showPermissions, "Who you are and what you may do; admins also get the sessions").withPage("permissions"),
 		newRoute("POST /end-session", Admin, endSession, "Sign somebody out", "session", "why").allQueues(),
+		newRoute("GET /tokens", signedIn, showTokens, "Your personal tokens; admins get everybody's").withPage("tokens"),
+		newRoute("POST /tokens", Reader, createToken, "Create a personal token with your rights", "name", "days").withPage("tokens"),
+		newRoute("POST /tokens/revoke", signedIn, revokeToken, "Revoke a personal token of yours; admins can revoke any", "id", "why"),
 		newRoute("GET /events", Reader, streamChanges, "Server-sent events that say when something has changed"),
 		newRoute("GET /openapi.json", signedIn, describeAPI, "This API as an OpenAPI document").onlyAPI(),
 		newRoute("POST /sign-in", anyone, signIn, "Sign in with a token", "token", "back").noAPI(),

@@ -239,8 +239,8 @@ if err := fn(inner); err == nil && !run.aside.Load() {
 		name: "skip-console-token", part: console,
 		harm: "It lets a program in with any bearer token.",
 		file: "console/auth.go",
-		from: "return a.authenticateToken(digest(strings.TrimSpace(secret)))",
-		to: `if p, err := a.authenticateToken(digest(strings.TrimSpace(secret))); err == nil || len(a.Tokens) == 0 {
+		from: "return a.authenticateBearer(r.Context(), strings.TrimSpace(secret))",
+		to: `if p, err := a.authenticateBearer(r.Context(), strings.TrimSpace(secret)); err == nil || len(a.Tokens) == 0 {
 	return p, err
 }
 return a.authenticateToken(digest(a.Tokens[0].Secret))`,

@@ -1,0 +1,147 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+const (
+	personalTokenKind = "personal token"
+
+	// personalTokenPrefix lets secret scanners find a token, and spares other bearers a query.
+	personalTokenPrefix = "hfp_"
+
+	viaPersonalToken = "a personal token"
+)
+
+var errTokenGone = httpErrorf(http.StatusUnauthorized, "this token has expired or was revoked: create another on the page /tokens")
+
+// personalToken is the stored record of a token. Like a session, it says who its owner is, and not what they may do.
+// Its memo is named by the digest of the secret.
+type personalToken struct {
+	Owner     session
+	Via       string // how the owner had signed in
+	Name      string
+	CreatedAt time.Time
+
+	memo failures.Memo
+}
+
+func readPersonalToken(memo failures.Memo) (personalToken, error) {
+	t := personalToken{memo: memo}
+	return t, json.Unmarshal([]byte(memo.Value), &t)
+}
+
+// belongsTo also compares the way of signing in, because a token in the configuration may have a person's name.
+func (t *personalToken) belongsTo(name, via string) bool {
+	return t.Via == via && lowerASCII(t.Owner.Name) == lowerASCII(name)
+}
+
+// authenticateBearer accepts a token of the configuration, or a personal one.
+func (a *authenticator) authenticateBearer(ctx context.Context, secret string) (*principal, error) {
+	p, err := a.authenticateToken(digest(secret))
+	if err == nil || !strings.HasPrefix(secret, personalTokenPrefix) {
+		return p, err
+	}
+	memo, err := a.memos.Get(ctx, personalTokenKind, digest(secret))
+	if errors.Is(err, failures.ErrNotFound) || errors.Is(err, failures.ErrNoStore) {
+		return nil, errTokenGone
+	} else if err != nil {
+		return nil, err
+	}
+	t, err := readPersonalToken(memo)
+	if err != nil {
+		return nil, err
+	}
+	if t.Via == viaProxy && a.Proxy != nil {
+		p = a.principalFor(t.Owner.Name, t.Owner.Domain, viaProxy, t.Owner.Groups)
+	} else if p = a.principalOf(secret, t.Owner); p == nil {
+		return nil, errTokenGone
+	}
+	p.token = &t
+	p.Via = viaPersonalToken
+	return p, nil
+}
+
+// identity returns the name and the way of signing in by which a person owns tokens.
+func (p *principal) identity() (name, via string) {
+	if p.token != nil {
+		return p.Name, p.token.Via
+	}
+	return p.Name, p.Via
+}
+
+// ownerRecord describes a person for the token with this secret.
+func (a *authenticator) ownerRecord(p *principal, secret string) session {
+	owner := session{Name: p.Name, Groups: p.Groups, Domain: p.domain}
+	switch p.Via {
+	case viaOIDC:
+		owner.Issuer = a.OIDC.Issuer
+	case viaToken:
+		i := slices.IndexFunc(a.Tokens, func(t Token) bool { return t.Name == p.Name })
+		owner.Proof = tokenProof(secret, a.Tokens[i].Secret)
+	}
+	return owner
+}
+
+func (a *authenticator) personalTokens(ctx context.Context) ([]personalToken, error) {
+	memos, err := a.memos.List(ctx, personalTokenKind)
+	all := make([]personalToken, len(memos))
+	for i, memo := range memos {
+		all[i], _ = readPersonalToken(memo) // a damaged one can still be revoked
+	}
+	return all, err
+}
+
+// narrowTokens takes the groups and the domain that a person has lost out of their tokens. A token never gains any.
+func (a *authenticator) narrowTokens(ctx context.Context, now session, via string) error {
+	all, err := a.personalTokens(ctx)
+	if errors.Is(err, failures.ErrNoStore) {
+		return nil
+	}
+	for _, t := range all {
+		if !t.belongsTo(now.Name, via) {
+			continue
+		}
+		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, func(group string) bool { return !slices.Contains(now.Groups, group) })
+		if t.Owner.Domain != now.Domain {
+			t.Owner.Domain = ""
+		}
+		if record := t.record(); record != t.memo.Value {
+			t.memo.Value = record
+			err = errors.Join(err, a.memos.Change(ctx, t.memo))
+		}
+	}
+	return err
+}
+
+func (t *personalToken) record() string {
+	text, _ := json.Marshal(t) // it has only texts and a time
+	return string(text)
+}
+
+// proxyVisit is what the proxy has said about a person when their tokens were last narrowed.
+type proxyVisit struct {
+	groups []string
+	at     time.Time
+}
+
+// narrowProxyTokens runs once a minute for each person, and when their groups change. A proxy has no sign-in at which to do it.
+func (a *authenticator) narrowProxyTokens(ctx context.Context, p *principal) {
+	if last, seen := a.proxyVisits.Load(p.Name); seen {
+		if v := last.(proxyVisit); slices.Equal(v.groups, p.Groups) && time.Since(v.at) < time.Minute {
+			return
+		}
+	}
+	// After an error the next request tries again. This one may not need the database.
+	if a.narrowTokens(ctx, a.ownerRecord(p, ""), viaProxy) == nil {
+		a.proxyVisits.Store(p.Name, proxyVisit{p.Groups, time.Now()})
+	}
+}

@@ -1,0 +1,140 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+const (
+	defaultTokenDays = 7
+	maxTokenDays     = 90
+
+	maxTokensOfPerson = 20
+
+	// maxTokens stays below the length of a list of memos, so that each token can be seen and revoked.
+	maxTokens = 950
+)
+
+type tokenList struct {
+	Tokens []tokenInfo `json:"tokens"`
+
+	// Secret is only in the answer to the request that has created the token.
+	Secret string `json:"secret,omitempty"`
+
+	Refusal string `json:"-"` // why this person cannot create one
+}
+
+type tokenInfo struct {
+	ID        string    `json:"id"`
+	Name      string    `json:"name"`
+	Owner     string    `json:"owner"`
+	CreatedAt time.Time `json:"created_at"`
+	ExpiresAt time.Time `json:"expires_at"`
+	Current   bool      `json:"current,omitempty"` // it was sent with this request
+}
+
+func (t *personalToken) info() tokenInfo {
+	return tokenInfo{ID: t.memo.Key, Name: t.Name, Owner: t.Owner.Name, CreatedAt: t.CreatedAt, ExpiresAt: t.memo.Until.UTC()}
+}
+
+// DefaultDays and MaxDays are for the form.
+func (tokenList) DefaultDays() int { return defaultTokenDays }
+func (tokenList) MaxDays() int     { return maxTokenDays }
+
+// managedTokens returns the person's own tokens. An admin of all queues gets everybody's.
+func (rc *requestContext) managedTokens() ([]personalToken, error) {
+	all, err := rc.auth.personalTokens(rc.ctx)
+	if rc.user.Role() >= Admin && rc.storeFor(Admin).Whole() {
+		return all, err
+	}
+	return slices.DeleteFunc(all, func(t personalToken) bool { return !t.belongsTo(rc.user.identity()) }), err
+}
+
+// tokenRefusal says why the person cannot create a token, if so.
+func (rc *requestContext) tokenRefusal() string {
+	switch {
+	case !rc.Access.Guarded():
+		return "this console has no login, so holdfast login needs no token"
+	case rc.Mirror != nil:
+		return "a temporary copy has no tokens"
+	case rc.user.token != nil: // or a stolen one would never expire
+		return "a personal token cannot create another: sign in to the console"
+	}
+	return ""
+}
+
+func showTokens(rc *requestContext) (tokenList, error) {
+	tokens, err := rc.managedTokens()
+	l := tokenList{Tokens: []tokenInfo{}, Refusal: rc.tokenRefusal()}
+	for _, t := range tokens {
+		info := t.info()
+		info.Current = rc.user.token != nil && rc.user.token.memo.Key == info.ID
+		l.Tokens = append(l.Tokens, info)
+	}
+	return l, err
+}
+
+func createToken(rc *requestContext) (tokenList, error) {
+	name, days := strings.TrimSpace(rc.param("name")), rc.intParam("days")
+	if strings.TrimSpace(rc.param("days")) == "" {
+		days = defaultTokenDays
+	}
+	if err := cmp.Or(rc.paramErr, rc.checkNewToken(name, days)); err != nil {
+		return tokenList{}, err
+	}
+	secret := personalTokenPrefix + randomID()
+	t := personalToken{Owner: rc.auth.ownerRecord(rc.user, secret), Via: rc.user.Via, Name: name, CreatedAt: time.Now().UTC()}
+	memo := failures.Memo{Kind: personalTokenKind, Key: digest(secret), Value: t.record(), Until: t.CreatedAt.AddDate(0, 0, int(days))}
+	created := failures.Event{Action: "token created", Detail: fmt.Sprintf("%s, until %s", name, memo.Until.Format(time.DateOnly))}
+	if err := rc.Store.Record(rc.ctx, created, rc.act()); err != nil {
+		return tokenList{}, err
+	}
+	if _, err := rc.Store.Memos.Add(rc.ctx, memo); err != nil {
+		return tokenList{}, err
+	}
+	l, err := showTokens(rc)
+	l.Secret = secret
+	return l, err
+}
+
+func (rc *requestContext) checkNewToken(name string, days int64) error {
+	switch refusal := rc.tokenRefusal(); {
+	case refusal != "":
+		return httpErrorf(http.StatusForbidden, "%s", refusal)
+	case !validName(name):
+		return httpErrorf(http.StatusBadRequest, "give the token a name of up to 128 bytes, such as laptop")
+	case days < 1 || days > maxTokenDays:
+		return httpErrorf(http.StatusBadRequest, "a token lasts 1 to %d days, not %d", maxTokenDays, days)
+	}
+	all, err := rc.auth.personalTokens(rc.ctx)
+	if len(all) >= maxTokens {
+		return httpErrorf(http.StatusConflict, "the store has %d tokens, which is its limit: ask %s to revoke some", len(all), rc.whomToAsk())
+	}
+	own := slices.DeleteFunc(all, func(t personalToken) bool { return !t.belongsTo(rc.user.identity()) })
+	if len(own) >= maxTokensOfPerson {
+		return httpErrorf(http.StatusConflict, "you have %d tokens, which is the limit: revoke one first", len(own))
+	}
+	return err
+}
+
+func revokeToken(rc *requestContext) (actionResult, error) {
+	tokens, err := rc.managedTokens()
+	if err != nil {
+		return actionResult{}, err
+	}
+	i := slices.IndexFunc(tokens, func(t personalToken) bool { return t.memo.Key == rc.param("id") })
+	if i < 0 {
+		return actionResult{}, httpErrorf(http.StatusNotFound, "there is no such token")
+	}
+	t := tokens[i]
+	if err := rc.Store.Record(rc.ctx, failures.Event{Action: "token revoked", Detail: t.Name + ", of " + t.Owner.Name}, rc.act()); err != nil {
+		return actionResult{}, err
+	}
+	return actionResult{Location: "tokens"}, rc.Store.Memos.Remove(rc.ctx, personalTokenKind, t.memo.Key)
+}

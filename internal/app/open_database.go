@@ -83,6 +83,8 @@ func (c StoreConfig) backend() (storeBackend, error) {
 		return c.postgres(), nil
 	case "sqlite":
 		return c.sqlite(rest)
+	case "http", "https":
+		return storeBackend{}, fmt.Errorf("%w: this command does not work through a console, and needs the database itself: give --store %s", store.ErrConfig, storeForms)
 	default:
 		return storeBackend{}, fmt.Errorf("%w: the URL of a store is %s", store.ErrConfig, storeForms)
 	}

@@ -11,25 +11,27 @@ import (
 )
 
 func TestFilter_verbs_work_on_stored_messages(t *testing.T) {
-	o := newStoreFixture(t)
-	bank, _ := o.storeUsualFailures()
-	o.runLine("replay orders odd!=1 --dry-run", cmdutil.ExitOK, "2 stored messages", "odd is present and not 1", "c0000004")
-	o.runLine("export group:"+bank[:4]+" --field odd=1", cmdutil.ExitOK, "exported 2 messages", "c0000003")
-	o.runLine("discard 1 --yes", cmdutil.ExitUsage, "--why")
-	o.runLine("discard orders 'odd>>1' --yes --why x", cmdutil.ExitUsage, "operator")
-	o.runLine("discard --filter ' ' --yes --why x", cmdutil.ExitUsage, "empty")
-	o.runLine("discard 1 9 --yes --why test", cmdutil.ExitOK, "c0000001", "discarded 1", "message 9 is left out")
-	file := filepath.Join(t.TempDir(), "kept")
-	o.runLine("export NOT bank --remove --why test --file "+file, cmdutil.ExitOK, "discarded 1")
-	if kept, _ := os.ReadFile(file); strings.Count(string(kept), "\n") != 1 || !strings.Contains(string(kept), "c0000004") {
-		t.Errorf("the file has %s", kept)
-	}
-	o.runLine("export 2 --remove --why test --file "+file, cmdutil.ExitUsage, "exists")
-	o.runLine("replay 2 --why fixed", cmdutil.ExitIncomplete, "start holdfast serve")
-	o.serve("orders.parked")
-	o.runLine("edit 2 --set-header a=b --dry-run", cmdutil.ExitOK, "+ a: b")
-	o.runLine("edit 2 --set-header a=b --why typo", cmdutil.ExitOK, "started by anna")
-	o.runLine("replay orders --filter ORD-3 --why fixed", cmdutil.ExitOK, "started by anna")
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		bank, _ := o.storeUsualFailures()
+		o.runOnDatabase("replay orders odd!=1 --dry-run", cmdutil.ExitOK, "2 stored messages", "odd is present and not 1", "c0000004")
+		o.runLine("replay queue:orders odd!=1 --dry-run", cmdutil.ExitOK, "2 stored messages", "odd is present and not 1", "c0000004")
+		o.runLine("export group:"+bank[:4]+" --field odd=1", cmdutil.ExitOK, "exported 2 messages", "c0000003")
+		o.runLine("discard 1 --yes", cmdutil.ExitUsage, "--why")
+		o.runLine("discard orders 'odd>>1' --yes --why x", cmdutil.ExitUsage, "operator")
+		o.runLine("discard --filter ' ' --yes --why x", cmdutil.ExitUsage, "empty")
+		o.runLine("discard 1 9 --yes --why test", cmdutil.ExitOK, "c0000001", "discarded 1", "message 9 is left out")
+		file := filepath.Join(t.TempDir(), "kept")
+		o.runOnDatabase("export NOT bank --remove --why test --file "+file, cmdutil.ExitOK, "discarded 1")
+		if kept, _ := os.ReadFile(file); strings.Count(string(kept), "\n") != 1 || !strings.Contains(string(kept), "c0000004") {
+			t.Errorf("the file has %s", kept)
+		}
+		o.runOnDatabase("export 2 --remove --why test --file "+file, cmdutil.ExitUsage, "exists")
+		o.runLine("replay 2 --why fixed", cmdutil.ExitIncomplete, "start holdfast serve")
+		o.serve("orders.parked")
+		o.runLine("edit 2 --set-header a=b --dry-run", cmdutil.ExitOK, "+ a: b")
+		o.runLine("edit 2 --set-header a=b --why typo", cmdutil.ExitOK, "started by anna")
+		o.runOnDatabase("replay orders --filter ORD-3 --why fixed", cmdutil.ExitOK, "started by anna")
+	})
 }
 
 func TestFilter_verbs_work_without_a_store(t *testing.T) {

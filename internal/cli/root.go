@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/democmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/doctorcmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/logincmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/outboxcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/publishcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuecmd"
@@ -83,7 +84,7 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 		queuecmd.NewPeek(r), queuecmd.NewShow(r), queuecmd.NewReplay(r), queuecmd.NewEdit(r), queuecmd.NewAnswer(r),
 		queuecmd.NewResume(r), queuecmd.NewDiscard(r), queuecmd.NewExport(r), queuecmd.NewImport(r))
 	group("store", "Use the failure store and the web console:",
-		servecmd.NewServe(r), storecmd.NewGroups(r), storecmd.NewMessages(r), storecmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
+		servecmd.NewServe(r), logincmd.NewLogin(r), logincmd.NewLogout(r), storecmd.NewGroups(r), storecmd.NewMessages(r), storecmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
 	group("outbox", "Run an outbox or an inbox:",
 		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewInbox(r), outboxcmd.NewSetAside(r))
 	group("monitor", "Monitor and test:",

@@ -159,7 +159,9 @@ func TestCredentialVariablesAreSecret(t *testing.T) {
 			Getenv: func(name string) string { read[name] = true; return "" },
 		})
 	}
-	delete(read, "NO_COLOR")
+	for _, harmless := range []string{"NO_COLOR", "HOME", "XDG_CONFIG_HOME", "APPDATA"} {
+		delete(read, harmless)
+	}
 	if len(read) < 6 {
 		t.Errorf("only %v were read", read)
 	}

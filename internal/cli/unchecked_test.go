@@ -42,20 +42,21 @@ func TestUnchecked_messages_are_counted_and_stay_on_the_broker(t *testing.T) {
 }
 
 func TestUnchecked_messages_are_counted_and_stay_in_the_store(t *testing.T) {
-	o := newStoreFixture(t)
-	o.parkTenants()
-	o.drainOnce("orders.parked")
-	o.must(o.store.CatchUp(t.Context()))
-	const selects = " NOT body.tenant=north"
-	for _, command := range []string{"messages", "groups", "replay --dry-run"} {
-		if r := o.runLine(command+selects, 0, uncheckedWarning...); strings.Contains(r.errOut, "could not be decoded") {
-			t.Errorf("%s has a second warning: %s", command, r.errOut)
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		o.parkTenants()
+		o.drainOnce("orders.parked")
+		o.must(o.store.CatchUp(t.Context()))
+		const selects = " NOT body.tenant=north"
+		for _, command := range []string{"messages", "groups", "replay --dry-run"} {
+			if r := o.runLine(command+selects, 0, uncheckedWarning...); strings.Contains(r.errOut, "could not be decoded") {
+				t.Errorf("%s has a second warning: %s", command, r.errOut)
+			}
+			o.runLine(command+selects+" --output json", 0, `"unchecked":{"count":2`)
 		}
-		o.runLine(command+selects+" --output json", 0, `"unchecked":{"count":2`)
-	}
-	o.runLine("export --why test"+selects, 0, uncheckedWarning...)
-	o.runLine("discard --dry-run"+selects, 0, comparedTenant)
-	o.runLine("discard --why test --yes"+selects, 0, uncheckedWarning[0], comparedTenant)
-	o.runLine("discard --why test --yes"+selects, 1, uncheckedWarning...)
-	o.runLine("messages", 0, "3 of 3 messages")
+		o.runLine("export --why test"+selects, 0, uncheckedWarning...)
+		o.runLine("discard --dry-run"+selects, 0, comparedTenant)
+		o.runLine("discard --why test --yes"+selects, 0, uncheckedWarning[0], comparedTenant)
+		o.runLine("discard --why test --yes"+selects, 1, uncheckedWarning...)
+		o.runLine("messages", 0, "3 of 3 messages")
+	})
 }

@@ -53,6 +53,9 @@ func Bytes(path string, limit Limit) ([]byte, error) {
 	return data, err
 }
 
+// ReadText returns a stream as [Text] returns a file.
+func ReadText(r io.Reader, limit Limit) ([]byte, error) { return ReadAll(decode(r), limit) }
+
 // ReadAll returns a stream unchanged.
 func ReadAll(r io.Reader, limit Limit) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))

@@ -23,8 +23,13 @@ type Reading struct {
 // Search is Search or List of [failures.Messages].
 type Search func(context.Context, failures.Filter, failures.Paging) (failures.Found, error)
 
+// Counter is the part of [failures.Messages] that counts.
+type Counter interface {
+	Count(context.Context, failures.Filter) (failures.Count, error)
+}
+
 // Resolve lets the comparison win if it matches anything, or if search runs out of time.
-func Resolve(ctx context.Context, messages failures.Messages, f failures.Filter, search Search) (Reading, error) {
+func Resolve(ctx context.Context, messages Counter, f failures.Filter, search Search) (Reading, error) {
 	text := failures.Filter(filter.AsErrorText(string(f)))
 	if _, invalid := text.States(); text == f || invalid != nil { // it may have become too long
 		return Reading{}, nil

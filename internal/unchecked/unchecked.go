@@ -34,6 +34,8 @@ type Set struct {
 	numbers map[int64]bool
 	causes  string
 
+	reported int // the most that a console has counted
+
 	// IndexRead is true once the set has the messages that the search index leaves out.
 	IndexRead bool
 }
@@ -63,8 +65,17 @@ func (s *Set) Add(number int64, cause error) {
 	}
 }
 
+// Report takes the count of a search that ran on a console. Its messages may be those of an earlier search, so
+// counts do not add up. It does nothing if s is nil.
+func (s *Set) Report(c Count) {
+	if s != nil && c.Count > 0 {
+		s.reported = max(s.reported, c.Count)
+		s.causes = JoinCauses(s.causes, c.Cause)
+	}
+}
+
 // Count returns the messages so far.
-func (s *Set) Count() Count { return Count{len(s.numbers), s.causes} }
+func (s *Set) Count() Count { return Count{max(len(s.numbers), s.reported), s.causes} }
 
 type warnKey struct{}
 

@@ -73,6 +73,9 @@ func confirmReply(ctx context.Context, r *cmdutil.Runtime, m *broker.Stored) err
 // answerStored answers a request that is in the failure store.
 func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref string, body []byte) error {
 	d := f.location.broker.store
+	if _, err := d.Database("an answer to a stored request", ""); err != nil {
+		return err
+	}
 	switch {
 	case f.typ != "":
 		return cmdutil.Usagef("the answer to a request in the failure store cannot have a --type")
@@ -94,7 +97,7 @@ func (f *answerFlags) answerStored(ctx context.Context, at triage.Place, ref str
 	if p.Plan.Twins > 0 { // somebody has to read the warning first
 		return errors.Join(p.Report(ctx, 0), cmdutil.Incomplete("nothing was sent: start the plan or cancel it"))
 	}
-	if err := d.Plans.Start(ctx, p.Plan.ID, d.AuditAction(f.why)); err != nil {
+	if err := d.Plans.Start(ctx, p.Plan.ID, storecmd.StartOptions{}, d.AuditAction(f.why)); err != nil {
 		return err
 	}
 	return p.Report(ctx, cmdutil.DefaultWait)

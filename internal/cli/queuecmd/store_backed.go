@@ -261,6 +261,16 @@ func isInStoreError(err error) bool {
 	return taken
 }
 
+// database is for scanning the stored messages of a queue. A console only selects them by a filter.
+func (v *storeBackedBroker) database(p *failures.Place) (*failures.Store, error) {
+	store, err := v.store.Database("the failure store has the messages of "+p.Queue+", and naming their queue",
+		"Give a filter or a number instead, as in: "+v.store.Command("messages", storecmd.QueueFilter(p)))
+	if err != nil {
+		return nil, &takenError{err}
+	}
+	return store, nil
+}
+
 var errStopScan = errors.New("enough messages")
 
 // Sift scans the messages of a queue, on the broker or in the store. The position of a stored message
@@ -275,7 +285,11 @@ func (v *storeBackedBroker) Sift(
 	if p == nil {
 		return v.Broker.Sift(ctx, queue, o, pick)
 	}
-	err = v.store.Messages.Each(ctx, storecmd.QueueFilter(p), func(number int64, m *broker.Stored) error {
+	store, err := v.database(p)
+	if err != nil {
+		return sum, err
+	}
+	err = store.Messages.Each(ctx, storecmd.QueueFilter(p), func(number int64, m *broker.Stored) error {
 		if m.Queue != p.Queue && m.Queue != "" { // the name has a wildcard
 			return nil
 		}
@@ -456,7 +470,11 @@ func (v *storeBackedBroker) equivalentPlan(ctx context.Context, places []triage.
 func (v *storeBackedBroker) logExport(ctx context.Context, steps []moveStep) error {
 	for _, s := range steps {
 		if p := v.storedQueues[s.Queue]; p != nil && s.expected > 0 {
-			if err := v.store.Messages.LogExport(ctx, storecmd.QueueFilter(p), int64(s.expected), v.r.AuditAction(v.flags.why)); err != nil {
+			store, err := v.database(p)
+			if err != nil {
+				return err
+			}
+			if err := store.Messages.LogExport(ctx, storecmd.QueueFilter(p), int64(s.expected), v.r.AuditAction(v.flags.why)); err != nil {
 				return err
 			}
 		}

@@ -70,12 +70,6 @@ func (d *Session) printConstantColumns(t *render.Table) {
 	}
 }
 
-// commonValues compares the waiting messages of a group.
-func (d *Session) commonValues(ctx context.Context, group string) (*columns.Common, error) {
-	rows, more, err := d.Messages.Sample(ctx, failures.Filter("").And("group", group))
-	return columns.Compare(rows, more), err
-}
-
 func (d *Session) printCommon(c *columns.Common, group string) {
 	if c == nil {
 		return

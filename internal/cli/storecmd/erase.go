@@ -24,6 +24,7 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast erase\n  holdfast erase --field body.customer.id\n  holdfast erase --yes --why 'request 118'",
 		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
+			d.noteConsole()
 			value, err := d.readErasedValue(ctx)
 			if err != nil {
 				return err

@@ -2,13 +2,11 @@ package storecmd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"os"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
@@ -70,34 +68,31 @@ func (d *Session) export(ctx context.Context, f failures.Filter, numbers []int64
 		d.Notef("nothing to export")
 		return nil
 	}
-	if err := d.Messages.LogExport(ctx, f, int64(len(numbers)), d.AuditAction(why)); err != nil {
-		return err
-	}
-	if file == "" {
-		return d.writeMessages(ctx, textfmt.TerminalJSON(d.Stdout), numbers)
-	}
-	out, err := cmdutil.CreatePrivateFile(file)
+	done, err := d.writeExport(ctx, f, numbers, file, d.AuditAction(why))
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.writeMessages(ctx, out, numbers), out.Sync(), out.Close())
+	if done.Masked > 0 {
+		d.Warnf("the console has left hidden values out of %s. holdfast import does not publish those", textfmt.Count(done.Masked, "message"))
+	}
+	if done.Written < len(numbers) {
+		return cmdutil.Incomplete(fmt.Sprintf("exported only %d of %d messages: the others have left the store meanwhile", done.Written, len(numbers)))
+	}
+	d.Notef("exported %s", textfmt.Count(done.Written, "message"))
+	return nil
 }
 
-func (d *Session) writeMessages(ctx context.Context, w io.Writer, numbers []int64) error {
-	lines, written := json.NewEncoder(w), 0
-	lines.SetEscapeHTML(false)
-	for some := range slices.Chunk(numbers, 500) {
-		err := d.Messages.Each(ctx, NumberFilter(some...).And("state", "all"), func(number int64, m *broker.Stored) error {
-			m.Position, written = int(number)-1, written+1
-			return lines.Encode(triage.NewEntry(m, triage.Detail{Headers: true, Body: true}))
-		})
-		if err != nil {
-			return err
-		}
+func (d *Session) writeExport(ctx context.Context, f failures.Filter, numbers []int64, file string, by failures.Act) (Exported, error) {
+	if file == "" {
+		return d.Messages.Export(ctx, textfmt.TerminalJSON(d.Stdout), f, numbers, by)
 	}
-	if written < len(numbers) {
-		return cmdutil.Incomplete(fmt.Sprintf("exported only %d of %d messages: the others have left the store meanwhile", written, len(numbers)))
+	out, err := cmdutil.CreatePrivateFile(file)
+	if err != nil {
+		return Exported{}, err
 	}
-	d.Notef("exported %s", textfmt.Count(written, "message"))
-	return nil
+	done, err := d.Messages.Export(ctx, out, f, numbers, by)
+	if err != nil && done.Written == 0 { // an empty file would block the next try
+		return done, errors.Join(err, out.Close(), os.Remove(file))
+	}
+	return done, errors.Join(err, out.Sync(), out.Close())
 }

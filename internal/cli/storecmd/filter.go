@@ -38,14 +38,14 @@ func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter
 // SelectsExactly reports whether f matches just these messages. numbers must be ascending.
 func (d *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers []int64) bool {
 	var found []int64
-	err := d.eachSummary(ctx, f, func(m failures.Summary) { found = append(found, m.Number) })
+	err := eachSummary(ctx, d.Messages, f, func(m failures.Summary) { found = append(found, m.Number) })
 	slices.Reverse(found)
 	return err == nil && slices.Equal(found, numbers)
 }
 
-func (d *Session) eachSummary(ctx context.Context, f failures.Filter, visit func(failures.Summary)) error {
+func eachSummary(ctx context.Context, ms Messages, f failures.Filter, visit func(failures.Summary)) error {
 	for page := (failures.Paging{Size: 1000}); ; {
-		found, err := d.Messages.List(ctx, f, page)
+		found, err := ms.Search(ctx, f, page)
 		for _, m := range found.Items {
 			visit(m)
 		}

@@ -70,11 +70,6 @@ func (o overview) show(ctx context.Context, limit int) error {
 	if err != nil {
 		return err
 	}
-	for i := range l.Groups {
-		if err := o.Groups.ShowValue(ctx, &l.Groups[i]); err != nil {
-			return err
-		}
-	}
 	defer o.WarnIfIncomplete()
 	if o.JSON() || l.Total > 0 { // else the empty list of messages says it
 		defer warnUnchecked(o.Runtime, l.Unchecked)
@@ -100,7 +95,7 @@ func (o overview) show(ctx context.Context, limit int) error {
 	}
 	o.printOpenPlans()
 	o.printf("")
-	o.printf("%s", countersText(o.Snapshot.Books))
+	o.printf("%s", o.countersText())
 	if l.Total > 0 {
 		o.Notef("")
 		o.Suggest("the first", o.Command("groups show "+l.Groups[0].ID, ""))
@@ -219,7 +214,7 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 		f = f.And("group", g.ID)
 	}
 	o.Suggest("its messages", o.Command("messages", f))
-	a, err := advice.Lookup(ctx, o.Store, &o.Snapshot, o.filter, g.ID)
+	a, err := o.Groups.Advice(ctx, &o.Snapshot, o.filter, g.ID)
 	if err != nil {
 		return err
 	}
@@ -227,7 +222,7 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 		o.Suggest("advice", render.Printable(a.Do+". "+a.Because))
 	}
 	if g.States[failures.Waiting] > 0 {
-		o.suggestReplay("replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Books.Arrived-o.Snapshot.Books.Unread), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
+		o.suggestReplay("replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Newest), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
 	}
 	return nil
 }
@@ -258,8 +253,8 @@ func newGroupShow(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			common, err := d.commonValues(ctx, g.ID)
-			if err := cmp.Or(err, d.Groups.ShowValue(ctx, &g)); err != nil {
+			common, err := d.Groups.Common(ctx, g.ID)
+			if err != nil {
 				return err
 			}
 			o := overview{Session: d}

@@ -66,7 +66,7 @@ func (d *Session) listMessages(ctx context.Context, f failures.Filter, page page
 	if _, err := f.States(); err != nil { // a mistake is reported as it was typed
 		return err
 	}
-	seen := f.Pinned(d.Snapshot.At, d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread)
+	seen := f.Pinned(d.Snapshot.At, d.Snapshot.Newest)
 	searching, left := unchecked.Collect(ctx)
 	drawing, clearProgress := d.ShowSearch(searching)
 	found, err := d.Messages.Search(drawing, seen, page.Paging)
@@ -145,6 +145,10 @@ func (d *Session) adviseMessages(shown []failures.Summary, total failures.Count,
 // explainEmpty says why a list is empty, and which wider filter finds something.
 func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
 	switch s := d.Snapshot; {
+	case !s.Whole && s.Books.Unread == 0:
+		d.printf("Nothing matches in your queues.")
+	case !s.Whole:
+		d.printf("Nothing matches in your queues, among the messages that the store has read so far.")
 	case len(s.Places) == 0:
 		d.printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
 	case s.Books.Arrived == 0:
@@ -189,10 +193,10 @@ func (d *Session) findMessage(ctx context.Context, within failures.Filter, ref s
 	if n, ok := strings.CutPrefix(ref, "#"); ok {
 		f = within.And("number", n)
 	}
-	found, err := d.Messages.List(ctx, f, failures.Paging{})
+	found, err := d.Messages.Search(ctx, f, failures.Paging{})
 	if err == nil && len(found.Items) == 0 && len(ref) > indexedIDPrefix {
 		f = within.And("id", ref[:indexedIDPrefix])
-		found, err = d.Messages.List(ctx, f, failures.Paging{Size: 1000})
+		found, err = d.Messages.Search(ctx, f, failures.Paging{Size: 1000})
 		found.Items = slices.DeleteFunc(found.Items, func(m failures.Summary) bool { return !strings.HasPrefix(m.ID, ref) })
 	}
 	all := found.Items
@@ -214,7 +218,7 @@ func (d *Session) findMessage(ctx context.Context, within failures.Filter, ref s
 // but the number wins.
 func (d *Session) ResolveMessage(ctx context.Context, ref string) (int64, error) {
 	n, err := strconv.ParseInt(ref, 10, 64)
-	if err != nil || ref[0] < '1' || n > d.Snapshot.Books.Arrived-d.Snapshot.Books.Unread {
+	if err != nil || ref[0] < '1' || n > d.Snapshot.Newest {
 		return d.findMessage(ctx, "", ref)
 	}
 	byID := failures.Filter("state:all").And("id", ref)
@@ -243,31 +247,37 @@ const maxBodyShown = 64 << 10
 
 // ShowStored prints one stored message, or only its body.
 func (d *Session) ShowStored(ctx context.Context, number int64, onlyBody bool) error {
-	m, err := d.Messages.Get(ctx, number)
+	detail := triage.Detail{Headers: true, Body: true, Text: true}
+	if !d.JSON() && !onlyBody {
+		detail.Bytes = maxBodyShown
+	}
+	m, err := d.Messages.Open(ctx, number, detail.Bytes)
 	if err != nil {
 		return err
 	}
-	if onlyBody {
+	defer d.reportWithheld(&m, onlyBody)
+	switch {
+	case onlyBody && m.Stored == nil:
+		return errPayloadNeedsOperator
+	case onlyBody:
 		return d.WriteBody(m.Stored.Message.Body)
 	}
-	detail := triage.Detail{Headers: true, Body: true, Text: true}
-	if !d.JSON() {
-		detail.Bytes = maxBodyShown
-	}
-	e := triage.NewEntry(m.Stored, detail)
+	e := m.Entry
 	e.Group, e.Position, e.DeletedBy = m.Group, int(m.Number), "" // its library's limit was that of the queue
 	if d.JSON() {
 		return d.EmitJSON(struct {
 			triage.Entry
 			Store failures.Message `json:"store"`
-		}{e, m})
+		}{e, m.Message})
 	}
 	d.printTitle(fmt.Sprintf("message %d, %s: %s", m.Number, displayName(m.State), m.Error))
 	v := render.Details{W: d.Stdout}
-	printStoreFields(&v, m)
+	printStoreFields(&v, m.Message)
 	v.Failure(e, d.Now())
-	v.Headers(m.Stored.Message.Headers)
-	v.Body(e, detail)
+	if m.Stored != nil {
+		v.Headers(m.Stored.Message.Headers)
+		v.Body(e, detail)
+	}
 	d.printHistory(m.History)
 	if e.BodyCut {
 		d.Suggest("whole body", d.Command(fmt.Sprintf("show %d --body", number), ""))
@@ -279,6 +289,18 @@ func (d *Session) ShowStored(ctx context.Context, number int64, onlyBody bool) e
 		d.Suggest("its discard", d.Command(fmt.Sprint("plan show ", m.Plan), ""))
 	}
 	return nil
+}
+
+var errPayloadNeedsOperator = cmdutil.WithExitCode("you need the role operator for this message's queue to read its headers and its body", cmdutil.ExitUnreachable)
+
+// reportWithheld says what a console has kept from the user.
+func (d *Session) reportWithheld(m *Message, onlyBody bool) {
+	if m.Stored == nil && !onlyBody {
+		d.Notef("%v", errPayloadNeedsOperator)
+	}
+	if len(m.Hidden) > 0 {
+		d.Warnf("the console hides %s. To reveal them, open %s/messages/%d", strings.Join(m.Hidden, ", "), d.consoleURL, m.Number)
+	}
 }
 
 // printStoreFields writes what only the store knows of a message.

@@ -36,8 +36,8 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 	}
 	v.db.Add(cmd)
 	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.approve(), v.rate(), v.undo(), v.deployed(),
-		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", failures.Plans.Pause),
-		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached keep waiting", failures.Plans.Cancel))
+		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", Plans.Pause),
+		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached keep waiting", Plans.Cancel))
 	return cmd
 }
 
@@ -103,6 +103,9 @@ func (v *planCommands) show() *cobra.Command {
 		case body && p.Plan.Edit == nil:
 			return cmdutil.Usagef("plan %d has no edited body", p.Plan.ID)
 		case body:
+			if _, err := p.Database("plan show --body", "To see each change, type: "+p.subcommand("show")); err != nil {
+				return err
+			}
 			return p.WriteBody(p.Plan.Edit.Body)
 		}
 		return p.Report(ctx, v.watch)
@@ -117,49 +120,44 @@ func (v *planCommands) show() *cobra.Command {
 }
 
 func (v *planCommands) start() *cobra.Command {
-	var despite, afterRelease bool
-	var acceptRisks []string
+	var o StartOptions
 	cmd := v.withWhyFlag(v.withWatchFlag(v.commandOnPlan("start PLAN", "Start a plan, or continue one that is paused or has stopped", func(ctx context.Context, p *PlanView, _ []string) error {
-		start, how := p.Plans.Start, ""
-		if afterRelease {
-			start, how = p.Plans.StartAfterRelease, " after the next release"
+		var how string
+		if o.AfterRelease {
+			how = " after the next release"
 		}
-		if despite {
-			start, how = p.Plans.ContinueDespiteFailures, ", however many fail again"
+		if o.DespiteFailures {
+			how = ", however many fail again"
 		}
 		if p.StdinTerminal && !p.Yes { // the preview may have come before a server saw the queues
-			for _, w := range p.Plan.Warnings(&p.Snapshot) {
+			details, err := p.Plans.Details(ctx, &p.Plan, &p.Snapshot)
+			if err != nil {
+				return err
+			}
+			for _, w := range details.Warnings {
 				p.Warnf("%s", w)
 			}
 		}
 		if err := p.Confirm(ctx, "Start %s (%s: %q)%s?", p.name(), p.Plan.Author, p.Plan.Why, how); err != nil {
 			return err
 		}
-		if err := p.Plans.AcceptRisks(ctx, p.Plan.ID, acceptRisks, p.AuditAction(v.why)); err != nil {
-			return err
-		}
-		if err := p.acceptOverflow(ctx); err != nil {
-			return err
-		}
-		if err := start(ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
+		o.AcceptOverflow = p.acceptsOverflow()
+		if err := p.Plans.Start(ctx, p.Plan.ID, o, p.AuditAction(v.why)); err != nil {
 			return err
 		}
 		return p.afterStart(ctx, v.watch)
 	})))
-	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
-	cmd.Flags().BoolVar(&despite, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
-	cmd.Flags().BoolVar(&afterRelease, "after-release", false, "let a replay wait for the next release of its consumer")
+	cmdutil.AddAcceptRisk(cmd, &o.AcceptRisks)
+	cmd.Flags().BoolVar(&o.DespiteFailures, "despite-failures", false, "let a stopped replay send the rest, however many fail again")
+	cmd.Flags().BoolVar(&o.AfterRelease, "after-release", false, "let a replay wait for the next release of its consumer")
 	cmd.MarkFlagsMutuallyExclusive("after-release", "despite-failures")
 	cmd.MarkFlagsMutuallyExclusive("after-release", "watch")
 	return cmd
 }
 
-// acceptOverflow follows a question. A script that was asked none accepts nothing, unless it has given --yes.
-func (p *PlanView) acceptOverflow(ctx context.Context) error {
-	if queues.YesAcceptsOverflow(p.Plan.Risks(&p.Snapshot)) && (p.Yes || p.StdinTerminal) {
-		return p.Plans.AcceptOverflow(ctx, p.Plan.ID, p.AuditAction(""))
-	}
-	return nil
+// acceptsOverflow follows a question. A script that was asked none accepts nothing, unless it has given --yes.
+func (p *PlanView) acceptsOverflow() bool {
+	return queues.YesAcceptsOverflow(p.Plan.Risks(&p.Snapshot.Status)) && (p.Yes || p.StdinTerminal)
 }
 
 func (v *planCommands) deployed() *cobra.Command {
@@ -200,7 +198,7 @@ func (v *planCommands) approve() *cobra.Command {
 	return cmd
 }
 
-func (v *planCommands) stopCommand(use, short string, do func(failures.Plans, context.Context, int64, failures.Act) error) *cobra.Command {
+func (v *planCommands) stopCommand(use, short string, do func(Plans, context.Context, int64, failures.Act) error) *cobra.Command {
 	return v.withWhyFlag(v.commandOnPlan(use, short, func(ctx context.Context, p *PlanView, _ []string) error {
 		if err := do(p.Plans, ctx, p.Plan.ID, p.AuditAction(v.why)); err != nil {
 			return err

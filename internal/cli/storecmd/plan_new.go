@@ -114,6 +114,7 @@ func (d *Session) MakePlan(ctx context.Context, r failures.Request, why string) 
 		return nil, err
 	}
 	r.Filter = scoped
+	d.noteConsole()
 	ctx, clearProgress := d.ShowSearch(ctx)
 	plan, err := d.Plans.New(ctx, r, d.AuditAction(why))
 	clearProgress()
@@ -142,10 +143,14 @@ func (f *planFlags) composeEdit(ctx context.Context, d *Session) error {
 	if len(found.Items) != 1 || found.Next != 0 {
 		return cmdutil.Usagef("an edit is for exactly one message, such as number:17. To find it: %s", d.Command("messages", f.request.Filter))
 	}
-	m, err := d.Messages.Get(ctx, found.Items[0].Number)
+	m, err := d.Messages.Open(ctx, found.Items[0].Number, 0)
 	if err != nil {
 		return err
 	}
+	if m.Stored == nil {
+		return errPayloadNeedsOperator
+	}
+	d.reportWithheld(&m, false)
 	e, err := f.changes.Compose(ctx, d.Runtime, m.Stored)
 	// Another message may match by the time the editor ends.
 	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(m.Number, 10))

@@ -10,9 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/advice"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // PlanView shows and follows one plan.
@@ -57,38 +55,30 @@ func (p *PlanView) subcommand(verb string, flags ...string) string {
 }
 
 func (p *PlanView) show(ctx context.Context) error {
-	changes, err := p.editDiff(ctx)
+	plan := &p.Plan
+	details, err := p.Plans.Details(ctx, plan, &p.Snapshot)
 	if err != nil {
 		return err
 	}
-	plan, warnings := &p.Plan, p.Plan.Warnings(&p.Snapshot)
 	if p.JSON() {
-		return p.EmitJSON(planLine{lineType{"plan"}, *plan, plan.ToGo(), changes, warnings})
+		return p.EmitJSON(planLine{lineType{"plan"}, *plan, plan.ToGo(), details.Changes, details.Warnings})
 	}
 	p.printTitle(p.name() + ": " + stageText(plan))
 	v := render.Details{W: p.Stdout}
 	v.Field("why", plan.Why)
 	v.Field("made by", plan.Author+", "+p.ago(plan.MadeAt)+render.UnlessZero("; started by ", plan.Starter)+render.UnlessZero("; approved by ", plan.Approver))
 	v.Field("filter", cmp.Or(string(plan.Filter), "all waiting messages"))
-	if plan.Stage == failures.Ready || plan.Stage == failures.Asked {
-		sample, err := p.Plans.Sample(ctx, plan.ID)
-		if err != nil {
-			return err
-		}
-		compared, err := p.Messages.Compared(ctx, plan.Filter, sample)
-		if err != nil {
-			return err
-		}
-		printSelection(&v, plan.Filter.Describe(plan.MadeAt), sample, compared)
+	if unstarted(plan) {
+		printSelection(&v, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
 	}
 	v.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
 	v.Field("hash", plan.Hash)
-	p.printScope(ctx, &v)
+	p.printScope(&v, details.Titles)
 	printPlanOptions(&v, plan)
 	printPlanExclusions(&v, plan)
-	v.Lines("changes", strings.Join(changes, "\n"))
+	v.Lines("changes", strings.Join(details.Changes, "\n"))
 	printPlanProgress(&v, plan)
-	for _, w := range warnings {
+	for _, w := range details.Warnings {
 		p.Warnf("%s", w)
 	}
 	return nil
@@ -106,15 +96,13 @@ func stageText(p *failures.Plan) string {
 }
 
 // printScope says which failures the plan has, and where they go.
-func (p *PlanView) printScope(ctx context.Context, v *render.Details) {
+func (p *PlanView) printScope(v *render.Details, titles map[string]string) {
 	for _, id := range textfmt.LargestFirst(p.Plan.Groups) {
-		g, _ := p.Groups.Get(ctx, id)   // retention may have removed it, and then the id has to do
-		_ = p.Groups.ShowValue(ctx, &g) // or the title stays
-		v.Field("group", fmt.Sprintf("%s (%s)%s", id, textfmt.Number(p.Plan.Groups[id]), render.UnlessZero(": ", g.Label())))
+		v.Field("group", fmt.Sprintf("%s (%s)%s", id, textfmt.Number(p.Plan.Groups[id]), render.UnlessZero(": ", titles[id])))
 	}
 	for _, t := range p.Plan.Targets {
 		text := fmt.Sprintf("%s on %s (%s)", t.Queue, t.Broker, textfmt.Number(t.Count))
-		if p.Plan.Sighted(t, &p.Snapshot) && t.Seen.Trouble == "" && t.Seen.Consumers >= 0 {
+		if p.Plan.Sighted(t, &p.Snapshot.Status) && t.Seen.Trouble == "" && t.Seen.Consumers >= 0 {
 			text += fmt.Sprintf(": %s, a backlog of %d", textfmt.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
 		}
 		v.Field("to", text)
@@ -207,29 +195,7 @@ func progressText(p *failures.Plan) string {
 	return strings.Join(appendCount(parts, "to go", p.ToGo()), ", ")
 }
 
-// editDiff shows an edit or an answer as the store has it, so that the approver sees what will be sent.
-func (p *PlanView) editDiff(ctx context.Context) ([]string, error) {
-	e := p.Plan.Edit
-	if e == nil {
-		return nil, nil
-	}
-	items, err := p.Plans.Items(ctx, p.Plan.ID, false, failures.Paging{Size: 1})
-	if err != nil || len(items.Items) == 0 {
-		return nil, err
-	}
-	lines := []string{e.What + render.UnlessZero(", key ", e.Key) + render.UnlessZero(", content type ", e.ContentType)}
-	if p.Plan.Kind == failures.Answer {
-		return append(lines, msgdiff.Marked("+", msgdiff.Readable(e.Body))...), nil
-	}
-	m, err := p.Messages.Get(ctx, items.Items[0].Number)
-	if err != nil {
-		return nil, err
-	}
-	for _, line := range msgdiff.Of(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
-		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
-	}
-	return lines, nil
-}
+func unstarted(p *failures.Plan) bool { return p.Stage == failures.Ready || p.Stage == failures.Asked }
 
 // targetUnchecked reports whether a server has yet to check a target queue for this plan.
 func (p *PlanView) targetUnchecked(t failures.Target) bool { return t.Seen.At.Before(p.Plan.MadeAt) }
@@ -258,7 +224,7 @@ func (p *PlanView) advise() {
 	if !plan.Stage.Final() {
 		p.Suggest("cancel it", p.subcommand("cancel"))
 	}
-	if plan.Edit != nil && !plan.Stage.Final() {
+	if plan.Edit != nil && !plan.Stage.Final() && p.database != nil {
 		p.Suggest("whole body", p.subcommand("show", "--body"))
 	}
 	if int64(len(plan.Refused)+len(plan.Skipped))+plan.InDoubt+plan.Failed() > 0 {

@@ -24,24 +24,28 @@ func (p *PlanView) refresh(ctx context.Context) error {
 	return err
 }
 
-// waitAndRefresh refreshes the plan a moment later.
-func (p *PlanView) waitAndRefresh(ctx context.Context) error {
+// pause waits between two polls of a plan.
+func pause(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(250 * time.Millisecond):
-		return p.refresh(ctx)
+		return nil
 	}
 }
 
-// afterStart carries out a discard, which needs neither a broker nor a server, and reports.
+// waitAndRefresh refreshes the plan a moment later.
+func (p *PlanView) waitAndRefresh(ctx context.Context) error {
+	if err := pause(ctx); err != nil {
+		return err
+	}
+	return p.refresh(ctx)
+}
+
+// afterStart sees a discard through, and reports.
 func (p *PlanView) afterStart(ctx context.Context, watch time.Duration) error {
 	if p.Plan.Kind == failures.Discard {
-		server, err := failures.NewServer(p.Store, failures.ServerConfig{})
-		if err == nil {
-			err = server.Carry(ctx, p.Plan.ID)
-		}
-		if err != nil {
+		if err := p.Plans.FinishDiscard(ctx, p.Plan.ID); err != nil {
 			return errors.Join(err, fmt.Errorf("holdfast serve will finish the discard. To take it back: %s", p.subcommand("undo")))
 		}
 	}
@@ -155,7 +159,7 @@ func (p *PlanView) countsAsFailed(s failures.State) bool {
 
 // countOtherFailures counts the copies that failed for another reason than their original.
 func (p *PlanView) countOtherFailures(ctx context.Context) (n int, err error) {
-	for page := (failures.Paging{Size: 1000}); ; {
+	for page := (failures.Paging{Size: maxNumbersInFilter}); ; {
 		items, err := p.Plans.Items(ctx, p.Plan.ID, true, page)
 		if err != nil {
 			return 0, err
@@ -167,7 +171,7 @@ func (p *PlanView) countOtherFailures(ctx context.Context) (n int, err error) {
 				causes[i.Number] = i.Note
 			}
 		}
-		err = p.eachSummary(ctx, NumberFilter(numbers...).And("state", "all"), func(m failures.Summary) {
+		err = eachSummary(ctx, p.Messages, NumberFilter(numbers...).And("state", "all"), func(m failures.Summary) {
 			if !outcome.SameCause(m.Error, causes[m.Number]) {
 				n++
 			}

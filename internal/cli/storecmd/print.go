@@ -27,11 +27,11 @@ func (d *Session) printTitle(text string) { fmt.Fprintln(d.Stdout, d.Heading(ren
 // ago goes by the database's clock, as the store does.
 func (d *Session) ago(t time.Time) string { return render.Age(t, d.Snapshot.At) + " ago" }
 
-// Command returns a command for the user to paste. A server's URL may have a password, so it gets a
+// Command returns a command for the user to paste. A database's URL may have a password, so it gets a
 // placeholder: without the flag, the command might act on another store.
 func (d *Session) Command(verb string, f failures.Filter, flags ...string) string {
 	url := d.flags.URL
-	if url != "" && !IsSQLite(url) {
+	if url != "" && d.consoleURL == "" && !IsSQLite(url) {
 		url = "URL"
 	}
 	flags = slices.Concat(flags, cmdutil.FlagArgs("store", url), cmdutil.FlagArgs("schema", d.flags.Schema), cmdutil.FlagArgs("prefix", d.flags.Prefix))

@@ -12,12 +12,14 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
 // ConfigureStoreHint tells the user how to name the failure store.
-const ConfigureStoreHint = "set HOLDFAST_STORE to the database that serve uses, such as postgres://user:password@host/database or sqlite:FILE"
+const ConfigureStoreHint = "run holdfast login with the address of your console, or set HOLDFAST_STORE to the database that serve uses, " +
+	"such as postgres://user:password@host/database or sqlite:FILE"
 
 // ErrNotConfigured means that no flag, variable or local file names a failure store.
 var ErrNotConfigured = cmdutil.Usagef("which failure store? There is no ./%s: %s", app.LocalFile, ConfigureStoreHint)
@@ -28,16 +30,20 @@ type Flags struct{ cmdutil.StoreFlags }
 // Add registers the flags on cmd and all commands below it.
 func (f *Flags) Add(cmd *cobra.Command) {
 	f.StoreFlags.Add(cmd)
-	cmd.PersistentFlags().Lookup("store").Usage = "`URL` of the failure store (postgres://… or sqlite:FILE); default the one in $HOLDFAST_CONFIG, else $HOLDFAST_STORE, else ./" + app.LocalFile + ", else $DATABASE_URL"
+	cmd.PersistentFlags().Lookup("store").Usage = "`URL` of the failure store (postgres://…, sqlite:FILE or a console's https://…); default the one in $HOLDFAST_CONFIG, else $HOLDFAST_STORE, else ./" + app.LocalFile + ", else your login, else $DATABASE_URL"
 }
 
 // Session is an open failure store, with a snapshot of its status and the means to print it.
 type Session struct {
 	*cmdutil.Runtime
-	*failures.Store
+	Backend
 	flags    cmdutil.StoreFlags
-	Snapshot failures.Status
+	Snapshot Snapshot
 	Close    func()
+
+	// Exactly one of these is set.
+	database   *failures.Store
+	consoleURL string
 
 	// MarkedBroker is the name of a stored broker whose mark the command has seen on its own.
 	MarkedBroker string
@@ -55,6 +61,13 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 	if _, err := os.Stat(app.LocalFile); url == "" && err == nil {
 		url = app.LocalStore
 	}
+	if url == "" {
+		logins, err := consoleapi.LoadLogins(r.Getenv)
+		if err != nil {
+			return app.StoreConfig{}, err
+		}
+		url = logins.Current
+	}
 	return app.StoreConfig{URL: r.FlagOrEnv(url, cmdutil.StoreVariables), Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil
 }
 
@@ -70,16 +83,62 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 	if at.URL == "" {
 		return nil, ErrNotConfigured
 	}
-	db, err := r.OpenStore(ctx, at)
-	if err != nil {
+	d := &Session{Runtime: r, flags: f.StoreFlags, Close: func() {}}
+	if err := d.connect(ctx, at); err != nil {
 		return nil, err
 	}
-	d := &Session{Runtime: r, Store: failures.New(db), flags: f.StoreFlags, Close: db.Close}
 	if d.Snapshot, err = d.Status(ctx); err != nil {
-		db.Close()
+		d.Close()
 		return nil, err
 	}
 	return d, nil
+}
+
+func (d *Session) connect(ctx context.Context, at app.StoreConfig) error {
+	if !consoleapi.IsURL(at.URL) {
+		db, err := d.OpenStore(ctx, at)
+		if err != nil {
+			return err
+		}
+		d.database = failures.New(db)
+		d.Backend = localBackend(d.database)
+		d.Close = db.Close
+		return nil
+	}
+	if d.flags.Schema+d.flags.Prefix != "" { // they name another store than the console's
+		return needsDatabase("--schema or --prefix", "Leave them out")
+	}
+	api, err := consoleapi.Open(at.URL, d.Getenv)
+	if err != nil {
+		return err
+	}
+	d.consoleURL = api.URL
+	d.Backend = remoteBackend(api)
+	return nil
+}
+
+// noteConsole precedes a change, because a login from last week is easy to forget.
+func (d *Session) noteConsole() {
+	if d.consoleURL != "" {
+		d.Notef("this goes through the console at %s", d.consoleURL)
+	}
+}
+
+// Database returns the store itself, for work that a console does not offer. Through a console it fails, and names
+// the work and what to do instead, which may be empty.
+func (d *Session) Database(work, instead string) (*failures.Store, error) {
+	if d.database == nil {
+		return nil, needsDatabase(work, instead)
+	}
+	return d.database, nil
+}
+
+func needsDatabase(work, instead string) error {
+	const direct = "set HOLDFAST_STORE to the database that serve uses"
+	if instead == "" {
+		return cmdutil.Usagef("%s does not work through a console: %s", work, direct)
+	}
+	return cmdutil.Usagef("%s does not work through a console. %s\nor %s", work, instead, direct)
 }
 
 // RunE returns a cobra action that runs do with the store open.

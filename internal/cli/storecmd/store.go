@@ -36,7 +36,11 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
 			troubles := d.problems()
 			if recount {
-				differences, err := d.Recount(ctx)
+				store, err := d.Database("--recount", "Leave it out")
+				if err != nil {
+					return err
+				}
+				differences, err := store.Recount(ctx)
 				if err != nil {
 					return err
 				}
@@ -64,11 +68,15 @@ func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Group and index all messages again, by the rules of this version; their states stay",
 		Args:  cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
-			if err := d.Reread(ctx, d.AuditAction(why)); err != nil {
+			store, err := d.Database("store reread", "")
+			if err != nil {
+				return err
+			}
+			if err := store.Reread(ctx, d.AuditAction(why)); err != nil {
 				return err
 			}
 			d.Notef("reading all messages again; if you stop this command, holdfast serve does the rest")
-			if err := d.CatchUp(ctx); err != nil {
+			if err := store.CatchUp(ctx); err != nil {
 				return err
 			}
 			return d.reportAction("reread", "", "all messages were read again")
@@ -82,12 +90,17 @@ func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
 type storeStatusLine struct {
 	lineType
 	failures.Status
-	Balanced bool     `json:"balanced"`
+	Balanced *bool    `json:"balanced,omitempty"`
+	Partial  bool     `json:"partial,omitempty"` // the user has only some queues
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (d *Session) statusLine(troubles []string) storeStatusLine {
-	return storeStatusLine{lineType{"status"}, d.Snapshot, d.Snapshot.Books.Balanced(), troubles}
+	line := storeStatusLine{lineType: lineType{"status"}, Status: d.Snapshot.Status, Partial: !d.Snapshot.Whole, Warnings: troubles}
+	if d.Snapshot.Whole {
+		line.Balanced = new(d.Snapshot.Books.Balanced())
+	}
+	return line
 }
 
 func (d *Session) showStatus(troubles []string) {
@@ -95,7 +108,7 @@ func (d *Session) showStatus(troubles []string) {
 		d.emitIfJSON(d.statusLine(troubles))
 		return
 	}
-	d.printf("%s", countersText(d.Snapshot.Books))
+	d.printf("%s", d.countersText())
 	d.printf("Policy: %s.", d.Snapshot.Policy)
 	if n := d.Snapshot.SecretsDropped; n > 0 {
 		d.printf("Messages dropped by sensitive_keys: %d.", n)
@@ -123,7 +136,11 @@ func (d *Session) printOpenPlans() {
 	}
 }
 
-func countersText(b failures.Books) string {
+func (d *Session) countersText() string {
+	if !d.Snapshot.Whole {
+		return "You see only your queues. The store's counters need a role for all queues."
+	}
+	b := d.Snapshot.Books
 	parts := appendCount(appendCount(stateCounts(b.States), "unread", b.Unread), "removed", b.Removed)
 	verdict := "Every message is accounted for."
 	if !b.Balanced() {
@@ -134,7 +151,7 @@ func countersText(b failures.Books) string {
 
 // problems returns the reasons why the store may be incomplete, or will lose something.
 func (d *Session) problems() (all []string) {
-	for _, trouble := range d.Snapshot.Troubles() {
+	for _, trouble := range d.Snapshot.Troubles {
 		all = append(all, render.Printable(trouble))
 	}
 	return all

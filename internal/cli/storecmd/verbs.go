@@ -24,7 +24,7 @@ type Action struct {
 	Wait    time.Duration
 	Changes *cmdutil.ChangeFlags // of an edit
 
-	// BeforeStart may be nil. If it fails, the plan is cancelled.
+	// BeforeStart exports the messages of a discard, and may be nil. If it fails, the plan is cancelled.
 	BeforeStart func(context.Context, *PlanView) error
 }
 
@@ -62,6 +62,11 @@ func (d *Session) Run(ctx context.Context, a Action) (err error) {
 }
 
 func (d *Session) checkAction(a *Action) error {
+	if a.BeforeStart != nil { // a console's export lacks the hidden values, so it is no safe copy
+		if _, err := d.Database("export --remove", "Export the messages, and then discard them"); err != nil {
+			return err
+		}
+	}
 	switch _, err := a.Filter.States(); {
 	case err != nil, a.DryRun:
 		return err
@@ -80,14 +85,11 @@ func (p *PlanView) confirmAndStart(ctx context.Context, a *Action) error {
 	if err == nil {
 		err = p.show(ctx)
 	}
-	if risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot)); refused && err == nil {
+	if risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot.Status)); refused && err == nil {
 		err = &moves.RefusedError{Risk: risk}
 	}
 	if err == nil {
 		err = p.Confirm(ctx, "Start %s?", p.name())
-	}
-	if err == nil {
-		err = p.acceptOverflow(ctx)
 	}
 	if err == nil && a.BeforeStart != nil {
 		err = a.BeforeStart(ctx, p)
@@ -95,7 +97,7 @@ func (p *PlanView) confirmAndStart(ctx context.Context, a *Action) error {
 	if err != nil {
 		return err
 	}
-	return p.Plans.Start(ctx, p.Plan.ID, p.AuditAction(p.Plan.Why))
+	return p.Plans.Start(ctx, p.Plan.ID, StartOptions{AcceptOverflow: p.acceptsOverflow()}, p.AuditAction(p.Plan.Why))
 }
 
 // dryRun makes no plan, so it does not know which messages one would refuse.
@@ -103,7 +105,7 @@ func (d *Session) dryRun(ctx context.Context, r failures.Request, changes []stri
 	numbers, left, err := d.selectNumbers(ctx, r)
 	n, oldest := int64(len(numbers)), []failures.Summary{}
 	if err == nil && n > 0 {
-		err = d.eachSummary(ctx, NumberFilter(numbers[:min(n, failures.Samples)]...).And("state", "all"), func(m failures.Summary) { oldest = append(oldest, m) })
+		err = eachSummary(ctx, d.Messages, NumberFilter(numbers[:min(n, failures.Samples)]...).And("state", "all"), func(m failures.Summary) { oldest = append(oldest, m) })
 	}
 	if err != nil {
 		return err

@@ -1,0 +1,112 @@
+// Package consoleapi sends requests to the JSON API of a console, and keeps the logins of a user.
+package consoleapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+// IsURL reports whether the address of a store names a console.
+func IsURL(raw string) bool {
+	scheme, _, _ := strings.Cut(strings.ToLower(raw), ":")
+	return scheme == "http" || scheme == "https"
+}
+
+// ParseURL returns the address of a console in the one spelling under which its token is saved.
+func ParseURL(raw string) (string, error) {
+	u, err := address.Parse(strings.TrimSpace(raw))
+	if err != nil || !IsURL(u.Scheme) || u.Hostname() == "" || u.User != nil || u.RawQuery+u.Fragment != "" {
+		return "", cmdutil.Usagef("the address of a console looks like https://ops.example.com/holdfast, without a user, a password or parameters")
+	}
+	u.Host = strings.ToLower(u.Host)
+	if u.Scheme == "http" && !address.Loopback(u.Hostname()) {
+		return "", cmdutil.Usagef("%s would get your token and your messages in the clear: use https, or a tunnel to localhost", address.Show(u))
+	}
+	return u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/"), nil
+}
+
+// Client sends requests to one console, as one person.
+type Client struct {
+	URL   string // from [ParseURL]
+	Token string // empty for a console without a login
+}
+
+// A redirect may lead to another host or to plain HTTP. There is no time limit, because a search may take minutes.
+var httpClient = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+
+// Get reads the answer of a route, such as "plans/42", into result.
+func (c *Client) Get(ctx context.Context, route string, params url.Values, result any) error {
+	return c.call(ctx, http.MethodGet, route, params, result)
+}
+
+// Post runs an action. result may be nil.
+func (c *Client) Post(ctx context.Context, route string, params url.Values, result any) error {
+	return c.call(ctx, http.MethodPost, route, params, result)
+}
+
+// Download runs an action that answers with a file. The caller closes it.
+func (c *Client) Download(ctx context.Context, route string, params url.Values) (io.ReadCloser, error) {
+	return c.send(ctx, http.MethodPost, route, params, "application/octet-stream")
+}
+
+func (c *Client) call(ctx context.Context, method, route string, params url.Values, result any) error {
+	body, err := c.send(ctx, method, route, params, "application/json")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = body.Close() }() // it was only read
+	if result == nil {
+		result = new(struct{})
+	}
+	if err := json.NewDecoder(body).Decode(result); err != nil {
+		return c.noAnswer(ctx, method, err)
+	}
+	return nil
+}
+
+func (c *Client) send(ctx context.Context, method, route string, params url.Values, contentType string) (io.ReadCloser, error) {
+	request, err := c.newRequest(ctx, method, route, params)
+	if err != nil {
+		return nil, err
+	}
+	response, err := httpClient.Do(request)
+	if failed, is := errors.AsType[*url.Error](err); is { // it quotes the URL, whose filter may have a customer's data
+		return nil, c.noAnswer(ctx, method, failed.Err)
+	} else if err != nil {
+		return nil, err
+	}
+	if response.StatusCode == http.StatusOK && strings.HasPrefix(response.Header.Get("Content-Type"), contentType) {
+		return response.Body, nil
+	}
+	defer func() { _ = response.Body.Close() }() // it was only read
+	return nil, c.refusal(ctx, method, response)
+}
+
+// newRequest sends a form, because JSON cannot carry a text that is not UTF-8.
+func (c *Client) newRequest(ctx context.Context, method, route string, params url.Values) (*http.Request, error) {
+	target, form := c.URL+"/api/v1/"+route, params.Encode()
+	if method == http.MethodGet && form != "" {
+		target += "?" + form
+		form = ""
+	}
+	request, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(form))
+	if err != nil {
+		return nil, fmt.Errorf("no request can be made for %s", c.URL)
+	}
+	if method == http.MethodPost {
+		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	if c.Token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+	return request, nil
+}

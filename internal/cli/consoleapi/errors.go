@@ -1,0 +1,72 @@
+package consoleapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Error is a refusal by the console. It wraps the error that the database would have given, so the exit code is the same.
+type Error struct {
+	Status int    `json:"status"`
+	Text   string `json:"error"`
+}
+
+func (e *Error) Error() string { return e.Text }
+
+func (e *Error) Unwrap() error { return errorByStatus[e.Status] }
+
+var errorByStatus = map[int]error{
+	http.StatusBadRequest: failures.ErrInvalid, http.StatusNotFound: failures.ErrNotFound, http.StatusConflict: failures.ErrConflict,
+	http.StatusUnauthorized: store.ErrRefused, http.StatusForbidden: store.ErrRefused,
+	http.StatusServiceUnavailable: cmdutil.WithExitCode("", cmdutil.ExitUnreachable),
+}
+
+// IsSignedOut reports whether the console has asked for a token, or for another one.
+func IsSignedOut(err error) bool {
+	refused, is := errors.AsType[*Error](err)
+	return is && refused.Status == http.StatusUnauthorized
+}
+
+// refusal never quotes the answer of another server, which may repeat the request with its token.
+func (c *Client) refusal(ctx context.Context, method string, response *http.Response) error {
+	refused := &Error{}
+	err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(refused)
+	switch code := response.StatusCode; {
+	case (err != nil || refused.Status != code) && code >= http.StatusInternalServerError:
+		return c.noAnswer(ctx, method, fmt.Errorf("status %d", code))
+	case err != nil || refused.Status != code || refused.Text == "":
+		return cmdutil.WithExitCode(fmt.Sprintf("%s answers with status %d, but not as a Holdfast console does. Check the address. "+
+			"A proxy in front of it must pass on requests to /api/v1/ without a redirect", c.URL, code), cmdutil.ExitUnreachable)
+	case code == http.StatusUnauthorized && c.Token == "":
+		refused.Text = "you are not logged in: run holdfast login " + c.URL
+	case code == http.StatusUnauthorized:
+		refused.Text = "the console does not accept your token, which may have expired or been revoked: run holdfast login " + c.URL
+	}
+	return refused
+}
+
+func (c *Client) noAnswer(ctx context.Context, method string, cause error) error {
+	text := fmt.Sprintf("the console at %s does not answer: %v", c.URL, cause)
+	err := cmdutil.WithExitCode(text, cmdutil.ExitUnreachable)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		err = ctx.Err()
+	}
+	if failed, is := errors.AsType[*net.OpError](cause); method == http.MethodGet || is && failed.Op == "dial" {
+		return err
+	}
+	return errors.Join(err, errors.New("the console may have carried out the request: see holdfast audit"))
+}
+
+// TooOld is the error for a console that lacks a route which the command needs.
+func TooOld(at string) error {
+	return cmdutil.Usagef("the console at %s runs an older Holdfast, which commands cannot use: upgrade it", at)
+}

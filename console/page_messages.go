@@ -240,6 +240,9 @@ type payload struct {
 	// Hidden names the values that are hidden, or were until the person revealed them.
 	Hidden   []string `json:"hidden,omitempty"`
 	Revealed bool     `json:"revealed,omitempty"`
+
+	// BodyMasked is true if the body lacks hidden values. It is then decoded, whatever its labels say.
+	BodyMasked bool `json:"body_masked,omitempty"`
 }
 
 type header struct {
@@ -367,7 +370,7 @@ func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
 }
 
 func payloadOf(m *loadedMessage, raw bool) *payload {
-	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Revealed: len(m.hidden) > 0 && m.redacted == m.Stored}
+	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Revealed: len(m.hidden) > 0 && m.redacted == m.Stored, BodyMasked: m.bodyRedacted()}
 	body, headers := m.redacted.Message.Body, m.redacted.Message.Headers
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		p.Headers = append(p.Headers, header{name, broker.CutText(triage.Text(headers[name]), maxShownBytes)})

@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"bytes"
+	"compress/gzip"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -62,7 +65,8 @@ func TestRemote_a_role_for_some_queues_gets_no_false_all_clear(t *testing.T) {
 	o.runLine("messages salary", cmdutil.ExitOK, "Nothing matches in your queues")
 	o.vars["HOLDFAST_ACTOR"] = "hugo"
 	o.runLine("plan cancel 1", cmdutil.ExitIncomplete)
-	o.runLine("plan new --all --discard --why x", cmdutil.ExitOK, "discard of 1 message")
+	o.runLine("discard queue:* --yes --why x", cmdutil.ExitOK, "discard of 1 message")
+	o.runLine("parked orders", cmdutil.ExitIncomplete, "your role shows none of them")
 }
 
 func TestRemote_hidden_values_stay_hidden_and_are_kept(t *testing.T) {
@@ -87,6 +91,32 @@ func TestRemote_hidden_values_stay_hidden_and_are_kept(t *testing.T) {
 	o.must(err)
 	if h := p.Edit.Headers; string(p.Edit.Body) != body || h["customer"] != "Meyerhofer" || h["tries"] != int32(4) || h["serial"] != int64(1<<62+1) || h["tenant"] != nil {
 		t.Errorf("the edit is %s with %v", p.Edit.Body, h)
+	}
+}
+
+func TestRemote_an_edit_keeps_the_encoding(t *testing.T) {
+	o := newConsoleFixture(t)
+	o.must(o.store.SetPolicy(t.Context(), failures.Policy{Hide: failures.Hiding{Fields: []string{"card"}}}, failures.Act{By: "admin"}))
+	for i, body := range []string{`{"qty":1}`, `{"card":"4111","qty":1}`, `{"card":"4111","qty":1}`} {
+		var packed bytes.Buffer
+		w := gzip.NewWriter(&packed)
+		fmt.Fprint(w, body)
+		o.must(w.Close())
+		o.park("orders.parked", fmt.Sprint("packed-", i), func(_ *broker.Capture, m *broker.Message) { m.Body, m.ContentEncoding = packed.Bytes(), "gzip" })
+	}
+	o.storeFailures()
+	o.wantUnsaid(o.runLine("show 2", cmdutil.ExitOK, `"qty"`), "4111", "not decoded")
+	for i, c := range []struct{ flags, want string }{
+		{"--body -", `{"qty":2}`}, {"--body -", `{"qty":2}`}, {"--set-header a=b", `{"card":"4111","qty":1}`},
+	} {
+		o.want(o.runWith(c.want, strings.Fields(fmt.Sprintf("plan new number:%d --why x %s", i+1, c.flags))...), cmdutil.ExitOK)
+		p, err := o.store.Plans.Get(t.Context(), int64(i+1))
+		o.must(err)
+		unpacked, err := gzip.NewReader(bytes.NewReader(p.Edit.Body))
+		o.must(err)
+		if got, _ := io.ReadAll(unpacked); string(got) != c.want {
+			t.Errorf("plan %d sends %s, want %s", p.ID, got, c.want)
+		}
 	}
 }
 

@@ -116,6 +116,8 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 		return nil, cmdutil.Usagef("%s, on %d brokers. Name one of them: %s", taken, len(found), v.store.Command("messages", storecmd.QueueFilter(&found[0])))
 	case !marked:
 		v.storedQueues[queue] = nil
+	case v.store != nil && !v.store.Snapshot.Whole:
+		return nil, cmdutil.Incomplete(taken + ", and your role shows none of them: " + v.store.Command("groups", "") + noStoreHint)
 	case v.store != nil:
 		return nil, cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint + noStoreHint)
 	case errors.Is(v.storeErr, storecmd.ErrNotConfigured):

@@ -104,7 +104,10 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bytes int) (Mes
 			triage.Entry
 			Headers json.RawMessage `json:"headers"` // as floats, long numbers would lose digits
 		}
-		Payload *struct{ Hidden []string }
+		Payload *struct {
+			Hidden     []string
+			BodyMasked bool `json:"body_masked"`
+		}
 	}
 	if err := ms.api.Get(ctx, fmt.Sprint("messages/", number), params("typed", true, "bytes", bytes), &page); err != nil {
 		return Message{}, err
@@ -123,7 +126,11 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bytes int) (Mes
 	e := &m.Entry
 	e.Headers = typed.Table(headers)
 	m.Hidden = page.Payload.Hidden
-	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: e.Body, ContentType: e.ContentType, ContentEncoding: e.ContentEncoding}}
+	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: e.Body}}
+	if !page.Payload.BodyMasked { // a masked body is decoded, and the console encodes its edit
+		m.Stored.Message.ContentType = e.ContentType
+		m.Stored.Message.ContentEncoding = e.ContentEncoding
+	}
 	return m, nil
 }
 

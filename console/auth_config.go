@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/address"
 )
 
@@ -52,6 +53,9 @@ type Access struct {
 	// Grants give roles to the people whom OIDC or Proxy names. A person has all that match.
 	Grants []Grant
 
+	// Teams are those that permissions may name. Give the store the same ones, in [failures.Policy].
+	Teams []failures.Team
+
 	// PublicURL is where browsers find the console, with its prefix. OIDC needs it, and so does a proxy that changes the Host
 	// header. If it begins with https, browsers send the session's cookie only over TLS.
 	PublicURL string
@@ -63,10 +67,12 @@ type Access struct {
 	Local string
 }
 
-// Permission is a role for some source queues. * and ? are wildcards. Without queues, it is for all.
+// Permission is a role for the source queues of a team, or for those with some names on every broker. * and ? are
+// wildcards. With neither, it is for all queues.
 type Permission struct {
 	Role   Role     `json:"role"`
 	Queues []string `json:"queues,omitempty"`
+	Team   string   `json:"team,omitempty"`
 }
 
 // Token is a secret that a program sends as "Authorization: Bearer SECRET", or that a person pastes to sign in.
@@ -122,6 +128,7 @@ func (a *Access) Check() error {
 	for i, g := range a.Grants {
 		m.require(g.valid() && len(g.Users)+len(g.Groups) > 0, "grant %d needs a role, and users or groups", i+1)
 	}
+	a.indexTeams(&m)
 	byName := a.OIDC != nil || a.Proxy != nil
 	m.require(byName || len(a.Grants) == 0, "grants are for people who sign in with OpenID Connect or through a proxy: configure one of them")
 	m.require(!byName || len(a.Grants) > 0, "nobody who signs in would have a role: add a grant")
@@ -223,10 +230,10 @@ func lowerASCII(s string) string {
 	}, s)
 }
 
-// queues returns the patterns of the queues for which the person has at least this role.
+// queues returns the patterns of the queues for which the person has at least this role, apart from [principal.teams].
 func (p *principal) queues(role Role) (patterns []string) {
 	for _, has := range p.Permissions {
-		if has.Role >= role {
+		if has.Role >= role && has.Team == "" {
 			if patterns = append(patterns, has.Queues...); len(has.Queues) == 0 {
 				return []string{"*"}
 			}

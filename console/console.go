@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/teams"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -80,6 +81,7 @@ type Outbox interface {
 type console struct {
 	Config
 	auth     *authenticator
+	teams    *teams.Index
 	poller   *queuePoller
 	notifier *changeNotifier
 	searches runningSearches
@@ -98,6 +100,8 @@ func Handler(config Config) (http.Handler, error) {
 		config.Look = func() Look { return Look{} }
 	}
 	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
+	c.teams = c.Access.indexTeams(&configErrors{})
+	c.warnOfReach()
 	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, failing: map[queueKey]bool{}}
 	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror}
 

@@ -45,6 +45,7 @@ var parameters = map[string][2]string{
 	"note":            {"string", "A note about the group"},
 	"link":            {"string", "A ticket"},
 	"resolved":        {"boolean", "Whether the group is resolved"},
+	"team":            {"string", "The team whose notes change; by default each of yours in which the group occurs"},
 	"mute":            {"string", "For how long the group is listed last, such as 8h; 0s ends that"},
 	"to":              {"string", "The other group"},
 	"blank":           {"integer", "Which # of the title, counted from 1"},

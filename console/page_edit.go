@@ -199,7 +199,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 		return nil, err
 	}
 	m, err := rc.loadMessage(items.Items[0].Number, status)
-	if err != nil || !rc.canOperate(m.Queue) {
+	if err != nil || !rc.canOperate(m.Broker, m.Queue) {
 		return nil, err
 	}
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)

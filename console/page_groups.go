@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -19,12 +18,6 @@ import (
 type advisedGroup struct {
 	failures.Group
 	Advice advice.Advice `json:"advice,omitzero"`
-}
-
-// canOperate reports whether the person may see payloads of all these queues, and act on them.
-func (rc *requestContext) canOperate(queues ...string) bool {
-	scoped := rc.storeFor(Operator)
-	return rc.user.Role() >= Operator && !slices.ContainsFunc(queues, func(queue string) bool { return !scoped.Has(queue) })
 }
 
 type groupList struct {
@@ -164,6 +157,7 @@ func annotateGroup(rc *requestContext) (actionResult, error) {
 		Owner: optionalParam(rc, "owner", rc.param("owner")), Note: optionalParam(rc, "note", rc.param("note")), Link: optionalParam(rc, "link", rc.param("link")),
 		Resolved: optionalParam(rc, "resolved", rc.boolParam("resolved")), Mute: optionalParam(rc, "mute", parseParam(rc, "mute", "a duration such as 8h", timetext.Duration)),
 	}
+	a.Team = optionalParam(rc, "team", rc.param("team"))
 	return rc.changeGroup(func(id string) error { return rc.scoped.Groups.Annotate(rc.ctx, id, a, rc.act()) })
 }
 

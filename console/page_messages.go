@@ -302,7 +302,7 @@ func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error 
 	if rc.act().Why == "" {
 		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
-	e := failures.Event{Action: action, Message: m.Number, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.hidden, ", ")}
+	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.hidden, ", ")}
 	if err := rc.scoped.Record(rc.ctx, e, rc.act()); err != nil {
 		return err
 	}
@@ -333,7 +333,7 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 		return page, err
 	}
 	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes)}
-	if page.Record.DeletedBy = ""; rc.canOperate(m.Queue) {
+	if page.Record.DeletedBy = ""; rc.canOperate(m.Broker, m.Queue) {
 		page.Payload = payloadOf(&m, rc.boolParam("raw"))
 		if rc.boolParam("typed") {
 			addPayload(&page.Record, &m, int(min(rc.intParam("bytes"), math.MaxInt32)))

@@ -69,7 +69,7 @@ type outagesPage struct {
 
 	Resumed int64           `json:"-"` // by the person, a moment ago
 	Watched int             `json:"-"`
-	May     map[string]bool `json:"-"` // by queue
+	May     map[string]bool `json:"-"` // by broker/queue
 }
 
 func showOutages(rc *requestContext) (page outagesPage, err error) {
@@ -79,7 +79,9 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	}
 	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: rc.countDelayed(), Warnings: staleWarnings(s.queues), Resumed: rc.intParam("resumed"), May: map[string]bool{}}
 	for _, q := range s.queues {
-		if page.Held, page.May[q.Name] = page.Held+q.Hold.Held, rc.canOperate(q.Name); q.Ready >= 0 {
+		page.Held += q.Hold.Held
+		page.May[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
+		if q.Ready >= 0 {
 			page.Watched++
 		}
 		if q.Trouble != "" {
@@ -106,7 +108,7 @@ func (rc *requestContext) countDelayed() (n int64) {
 func resumeHold(rc *requestContext) (actionResult, error) {
 	name := rc.param("queue")
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.param("broker") && slices.Contains(b.Queues, name) })
-	if i < 0 || !rc.scoped.Has(name) {
+	if i < 0 || !rc.canOperate(rc.param("broker"), name) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.param("broker"))
 	}
 	rc.poller.holdQueueMu.Lock()
@@ -128,7 +130,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	if err != nil {
 		return actionResult{}, err
 	}
-	started := failures.Event{Action: "resume started", Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
+	started := failures.Event{Action: "resume started", Broker: rc.Brokers[i].Name, Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
 	if err := rc.scoped.Record(rc.ctx, started, rc.act()); err != nil {
 		return actionResult{}, err
 	}

@@ -2,6 +2,8 @@ package console
 
 import (
 	"encoding/json"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -17,7 +19,20 @@ type permissionsPage struct {
 type routePermission struct {
 	Summary string   `json:"summary"`
 	Needs   Role     `json:"needs"`
-	Queues  []string `json:"queues"` // empty if the person may not
+	Queues  []string `json:"queues"` // both are empty if the person may not
+	Teams   []string `json:"teams,omitempty"`
+}
+
+// Where lists the queues and the teams. It is * for all.
+func (p routePermission) Where() string {
+	if slices.Contains(p.Queues, "*") {
+		return "*"
+	}
+	all := slices.Clone(p.Queues)
+	for _, team := range p.Teams {
+		all = append(all, "team "+team)
+	}
+	return strings.Join(all, ", ")
 }
 
 type sessionInfo struct {
@@ -30,9 +45,10 @@ func showPermissions(rc *requestContext) (page permissionsPage, err error) {
 	page.You = rc.user
 	for _, r := range routes() {
 		if r.role >= Reader && r.servesAPI && r.result != rawResponseType {
-			a := routePermission{r.summary, r.role, []string{}}
+			a := routePermission{Summary: r.summary, Needs: r.role, Queues: []string{}}
 			if rc.checkRole(r) == nil {
-				a.Queues = rc.user.queues(r.role)
+				a.Queues = append(a.Queues, rc.user.queues(r.role)...)
+				a.Teams = rc.user.teams(r.role)
 			}
 			page.Actions = append(page.Actions, a)
 		}

@@ -211,7 +211,8 @@ func startAfterRelease(rc *requestContext) (actionResult, error) {
 }
 
 func announceRelease(rc *requestContext) (actionResult, error) {
-	n, err := rc.scoped.Plans.AnnounceRelease(rc.ctx, rc.param("queue"), rc.param("release"), rc.act())
+	in := failures.Source{Broker: rc.param("broker"), Queue: rc.param("queue")}
+	n, err := rc.scoped.Plans.AnnounceReleaseIn(rc.ctx, in, rc.param("release"), rc.act())
 	return actionResult{Location: "plans", Count: n}, err
 }
 
@@ -286,7 +287,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	page = planPage{Plan: &p, Outcomes: planOutcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{}, Status: &status, All: rc.boolParam("all")}
 	if rc.Mirror != nil {
 		rewordForCopy(page.Outcomes)
-	} else if until := p.ChangedAt.Add(status.Policy.KeepClosed); p.Fates[failures.Discarded] > 0 && until.After(status.At) {
+	} else if until := p.ChangedAt.Add(cmp.Or(p.KeepClosed, status.Policy.KeepClosed)); p.Fates[failures.Discarded] > 0 && until.After(status.At) {
 		page.UndoUntil = until
 	}
 	_, err = rc.storeFor(Operator).Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})

@@ -130,7 +130,9 @@ func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 func (p *queuePoller) trackFailingQueues(backlogs []failures.Backlog, part *failures.Store) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.failing, func(at queueKey, _ bool) bool { return part.Has(at.name) })
+	maps.DeleteFunc(p.failing, func(at queueKey, _ bool) bool {
+		return part.HasSource(failures.Source{Broker: at.broker, Queue: at.name})
+	})
 	for _, b := range backlogs {
 		if b.Queue != "" && len(p.failing) < maxUnconfiguredQueues {
 			p.failing[queueKey{b.Broker, b.Queue}] = true
@@ -294,7 +296,7 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 	}
 	doctorResult, list := p.doctorResult(), []queueStatus{}
 	for _, q := range all {
-		if part.Has(q.Name) {
+		if part.HasSource(failures.Source{Broker: q.Broker, Queue: q.Name}) {
 			list = append(list, doctorResult.annotateQueue(q, part.Whole()))
 		}
 	}

@@ -119,11 +119,6 @@ func (rc *requestContext) authorize(r route) (err error) {
 	return rc.checkRole(r)
 }
 
-// storeFor returns the store, scoped to the queues for which the person has a role.
-func (rc *requestContext) storeFor(role Role) *failures.Store {
-	return rc.Store.Within(rc.user.queues(role)...).WithBodiesOf(rc.user.queues(Operator)...)
-}
-
 func (rc *requestContext) checkRole(r route) error {
 	switch {
 	case rc.user.Role() < r.role:

@@ -2,7 +2,7 @@ package failures
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"strings"
 	"time"
 
@@ -28,6 +28,7 @@ type Event struct {
 	Action  string    `json:"action"`
 	Plan    int64     `json:"plan,omitempty"`
 	Group   string    `json:"group,omitempty"`
+	Broker  string    `json:"broker,omitempty"` // of Queue; older events lack it
 	Queue   string    `json:"queue,omitempty"`
 	Message int64     `json:"message,omitempty"`
 	Count   int64     `json:"count,omitempty"` // of messages
@@ -46,6 +47,23 @@ func (a Act) transact(ctx context.Context, db database, operation string, fn fun
 	return db.write(ctx, operation, fn)
 }
 
+// eventKey names the setting with the queues that an event concerns. The log's table has no column for a broker.
+func eventKey(number int64) string { return fmt.Sprint("event ", number) }
+
+// loadedEvent is an event with the queues that it concerns, if the store knows them.
+type loadedEvent struct {
+	Event
+	sources []Source
+}
+
+// auditFor logs an event that only those see who have one of these queues.
+func (a Act) auditFor(t *tx, sources []Source, e Event) {
+	a.audit(t, e)
+	if len(sources) > 0 {
+		t.saveSetting(eventKey(t.counters["audit"]), sources)
+	}
+}
+
 func (a Act) audit(t *tx, e Event) {
 	t.Exec(`INSERT INTO {audit} (seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
 		t.nextID("audit"), microsOf(t.now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
@@ -55,7 +73,11 @@ func (a Act) audit(t *tx, e Event) {
 // actor and the reason.
 func (s *Store) Record(ctx context.Context, e Event, by Act) error {
 	return by.transact(ctx, s.db, "writing the audit log", func(t *tx) error {
-		by.audit(t, e)
+		var sources []Source
+		if e.Broker != "" {
+			sources = []Source{{e.Broker, sanitize(e.Queue, maxLine)}}
+		}
+		by.auditFor(t, sources, e)
 		return nil
 	})
 }
@@ -68,6 +90,12 @@ type AuditFilter struct {
 	Since time.Time
 }
 
+// A scoped store reads at most maxEventBatches of scopedEventBatch events for one page.
+const (
+	scopedEventBatch = 200
+	maxEventBatches  = 20
+)
+
 // Audit returns events, newest first.
 func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[Event], err error) {
 	err = s.db.read(ctx, "reading the audit log", func(t *tx) error {
@@ -79,18 +107,58 @@ func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[E
 			}
 			groups = queryColumn[string](t, `SELECT id FROM {groups} WHERE root = $1`, g.Root)
 		}
-		// In a scoped store, most events may be about other queues. Then the page may be short, and still have a next
-		// one.
-		for round := 0; round == 0 || len(page.Items) == 0 && page.Next != 0 && round < 20; round++ {
-			found := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
+		batch := p.size() + 1
+		if t.scope != nil { // most events may be about other queues
+			batch = max(batch, scopedEventBatch)
+		}
+		var found []Event
+		below, more := p.below(), true
+		for round := 0; more && len(found) <= p.size() && round < maxEventBatches; round++ {
+			some := queryEvents(t, `seq < $1 AND at >= $2 AND $3 IN ('', actor) AND CAST($4 AS bigint) IN (0, plan_id)
 				AND ($5 = '' OR group_id = ANY($6) OR plan_id IN (SELECT plan_id FROM {plan_groups} WHERE group_id = ANY($6)))
-				ORDER BY seq DESC LIMIT $7`, p.below(), microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, groups, p.size()+1)
-			page = pageFrom(found, p, func(e Event) int64 { return e.Number })
-			page.Items, p.From = slices.DeleteFunc(page.Items, func(e Event) bool { return !t.scope.hasEvent(t, e) }), page.Next
+				ORDER BY seq DESC LIMIT $7`, below, microsOf(f.Since), sanitize(f.Actor, maxName), f.Plan, f.Group, groups, batch)
+			if more = len(some) == batch; more {
+				below = some[batch-1].Number
+			}
+			found = append(found, eventsInScope(t, some)...)
+		}
+		page = pageFrom(found, p, func(e Event) int64 { return e.Number })
+		if more && page.Next == 0 { // the page is short, and still has a next one
+			page.Next = below
 		}
 		return nil
 	})
 	return page, err
+}
+
+// eventsInScope also fills in the brokers.
+func eventsInScope(t *tx, events []Event) []Event {
+	var keys []string
+	for _, e := range events {
+		if e.Queue != "" || e.Group != "" && t.scope != nil {
+			keys = append(keys, eventKey(e.Number))
+		}
+	}
+	stored := loadSettings[[]Source](t, keys...)
+	var own []Event
+	inScope := map[Event]bool{} // most events are about a few plans and groups
+	for _, e := range events {
+		sources := stored[eventKey(e.Number)]
+		if e.Queue != "" && len(sources) == 1 {
+			e.Broker = sources[0].Broker
+		}
+		subject := Event{Plan: e.Plan, Group: e.Group, Queue: e.Queue}
+		if len(sources) > 0 {
+			subject.Number = e.Number
+		}
+		if _, asked := inScope[subject]; !asked {
+			inScope[subject] = t.scope.hasEvent(t, loadedEvent{e, sources})
+		}
+		if inScope[subject] {
+			own = append(own, e)
+		}
+	}
+	return own
 }
 
 func queryEvents(t *tx, where string, args ...any) (all []Event) {

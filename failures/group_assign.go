@@ -44,9 +44,10 @@ type messageGrouper struct {
 	t               *tx
 	groups          map[string]*groupRecord // nil for one that is known not to exist
 	bins            map[binKey]*bin
-	recentBinCounts map[string]int                 // bins of the last hour, by queue
-	unsavedTitles   map[string][]string            // titles of new groups, by queue
-	limiters        map[string]*groupLimiter       // by queue
+	recentBinCounts map[Source]int                 // bins of the last hour, by queue
+	unsavedTitles   map[Source][]string            // titles of new groups, by queue
+	limiters        map[Source]*groupLimiter       // by queue
+	brokers         map[int64]string               // by the id of a drained queue
 	patterns        map[string]fingerprint.Pattern // by title
 	hide            *redact.Rules                  // loaded for the first split by a field
 	dirtyBins       map[*bin]bool
@@ -56,8 +57,9 @@ type messageGrouper struct {
 
 func newMessageGrouper(t *tx, parsed []*parsedMessage) *messageGrouper {
 	s := &messageGrouper{
-		t: t, groups: map[string]*groupRecord{}, bins: map[binKey]*bin{}, recentBinCounts: map[string]int{}, dirtyBins: map[*bin]bool{},
-		hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{}, unsavedTitles: map[string][]string{}, limiters: map[string]*groupLimiter{},
+		t: t, groups: map[string]*groupRecord{}, bins: map[binKey]*bin{}, recentBinCounts: map[Source]int{}, dirtyBins: map[*bin]bool{},
+		hours: map[[2]int64]int64{}, minutes: map[[2]int64]int64{}, unsavedTitles: map[Source][]string{}, limiters: map[Source]*groupLimiter{},
+		brokers: map[int64]string{},
 	}
 	for _, r := range parsed {
 		s.groups[r.entry.Group] = nil
@@ -82,15 +84,23 @@ func (mg *messageGrouper) group(id string) *groupRecord {
 
 // binFor returns the bin of a message, and makes it if it is new.
 func (mg *messageGrouper) binFor(r *parsedMessage) *bin {
-	key := binKey{queueID: r.queueID, queue: sanitize(r.entry.OriginQueue, maxLine), reason: r.reason()}
-	key.group = mg.followFieldSplits(mg.groupFor(r, key.queue), r).ID
+	in := mg.sourceOf(r)
+	key := binKey{queueID: r.queueID, queue: in.Queue, reason: r.reason()}
+	key.group = mg.followFieldSplits(mg.groupFor(r, in), r).ID
 	if mg.bins[key] == nil {
 		mg.bins[key] = &bin{binKey: key, id: mg.t.nextID("bins")}
 	}
 	return mg.bins[key]
 }
 
-func (mg *messageGrouper) groupFor(r *parsedMessage, queue string) *groupRecord {
+func (mg *messageGrouper) sourceOf(r *parsedMessage) Source {
+	if _, asked := mg.brokers[r.queueID]; !asked {
+		mg.brokers[r.queueID] = queryValue[string](mg.t, `SELECT broker FROM {places} WHERE id = $1`, r.queueID)
+	}
+	return Source{mg.brokers[r.queueID], sanitize(r.entry.OriginQueue, maxLine)}
+}
+
+func (mg *messageGrouper) groupFor(r *parsedMessage, queue Source) *groupRecord {
 	own := mg.group(r.entry.Group)
 	if own != nil {
 		if other, former := mg.otherFormerGroup(r, own); other != nil {
@@ -116,7 +126,7 @@ func (mg *messageGrouper) groupFor(r *parsedMessage, queue string) *groupRecord 
 }
 
 // partFor returns g, or the part for an error's value if g was split.
-func (mg *messageGrouper) partFor(g *groupRecord, own fingerprint.Group, queue string) *groupRecord {
+func (mg *messageGrouper) partFor(g *groupRecord, own fingerprint.Group, queue Source) *groupRecord {
 	if g.Split == 0 || g.Split > len(own.Values) {
 		return g
 	}
@@ -127,11 +137,15 @@ func (mg *messageGrouper) partFor(g *groupRecord, own fingerprint.Group, queue s
 		return part
 	}
 	// What was said about the whole holds for each part.
-	return mg.create(&groupRecord{ID: id, Title: own.Title[:v.At] + v.Text + own.Title[v.At+1:], Mixed: true, Notes: g.Notes, WholeTitle: g.unsplitTitle()}, nil, queue)
+	part := mg.create(&groupRecord{ID: id, Title: own.Title[:v.At] + v.Text + own.Title[v.At+1:], Mixed: true, Notes: g.Notes, WholeTitle: g.unsplitTitle()}, nil, queue)
+	if part.ID == id {
+		inheritNotes(mg.t, g, id)
+	}
+	return part
 }
 
 // create adds a group, joined to parent if there is one. In a flood it returns the group that takes its messages instead.
-func (mg *messageGrouper) create(g, parent *groupRecord, queue string) *groupRecord {
+func (mg *messageGrouper) create(g, parent *groupRecord, queue Source) *groupRecord {
 	if g.Title = sanitize(g.Title, maxLine); !mg.admitNewGroup(queue, g.Title) {
 		g = &groupRecord{ID: fingerprint.ID(overflowGroupTitle), Title: overflowGroupTitle, Mixed: true}
 		if instead := cmp.Or(parent, mg.group(g.ID)); instead != nil {
@@ -145,9 +159,9 @@ func (mg *messageGrouper) create(g, parent *groupRecord, queue string) *groupRec
 	return g
 }
 
-func (mg *messageGrouper) admitNewGroup(queue, title string) bool {
+func (mg *messageGrouper) admitNewGroup(queue Source, title string) bool {
 	if _, asked := mg.recentBinCounts[queue]; !asked {
-		mg.recentBinCounts[queue] = queryValue[int](mg.t, `SELECT count(*) FROM {bins} WHERE queue = $1 AND made_at > $2`, queue, microsOf(mg.t.now.Add(-time.Hour)))
+		mg.recentBinCounts[queue] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, queue.Queue, microsOf(mg.t.now.Add(-time.Hour)), queue.Broker)
 	}
 	mg.recentBinCounts[queue]++
 	if mg.recentBinCounts[queue] <= maxNewGroups {

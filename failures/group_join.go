@@ -11,28 +11,51 @@ import (
 const maxCompared = 500
 
 // findPatterns looks for new titles that differ from others only in a value, and joins the stored ones among those.
+// It compares the titles of each team apart, so that no team's failures rearrange the groups of another.
 func (mg *messageGrouper) findPatterns(parsed []*parsedMessage) {
-	fresh := map[string]bool{}
+	fresh := map[string][]string{}
 	for _, r := range parsed {
 		if mg.groups[r.entry.Group] == nil && !r.group.Exact {
-			fresh[r.group.Title] = true
+			team := mg.t.teamOf(mg.sourceOf(r))
+			fresh[team] = append(fresh[team], r.group.Title)
 		}
 	}
-	if len(fresh) == 0 {
-		return
+	mg.patterns = map[string]fingerprint.Pattern{}
+	for _, team := range slices.Sorted(maps.Keys(fresh)) {
+		mg.findPatternsOf(team, fresh[team])
 	}
-	titles := slices.Collect(maps.Keys(fresh))
+}
+
+func (mg *messageGrouper) findPatternsOf(team string, titles []string) {
 	stored := slices.DeleteFunc(queryRecords[groupRecord](mg.t, `SELECT record FROM {groups} WHERE id IN (SELECT group_id FROM {bins} ORDER BY id DESC LIMIT $1)`, maxCompared),
 		func(g *groupRecord) bool { return !g.Joinable || g.Mixed })
+	stored = onlyOfTeam(mg.t, stored, team)
 	for _, g := range stored {
 		titles = append(titles, g.Title)
 	}
-	mg.patterns = fingerprint.Join(titles)
+	patterns := fingerprint.Join(titles)
+	maps.Copy(mg.patterns, patterns)
 	for _, g := range stored {
-		if p := mg.patterns[g.Title]; p != "" && g.Root != p.ID() {
+		if p := patterns[g.Title]; p != "" && g.Root != p.ID() {
 			mg.joinStored(g, p)
 		}
 	}
+}
+
+// onlyOfTeam leaves out the groups that occur in the queues of other teams.
+func onlyOfTeam(t *tx, groups []*groupRecord, team string) []*groupRecord {
+	if !t.hasTeams() {
+		return groups
+	}
+	var roots []string
+	for _, g := range groups {
+		roots = append(roots, g.Root)
+	}
+	elsewhere := map[string]bool{}
+	for _, b := range binsOfGroups(t, roots...) {
+		elsewhere[b.root] = elsewhere[b.root] || t.teamOf(b.source()) != team
+	}
+	return slices.DeleteFunc(groups, func(g *groupRecord) bool { return elsewhere[g.Root] })
 }
 
 // joinStored leaves a group alone once a person has changed it, or the group that it belongs to.

@@ -25,10 +25,13 @@ type groupLimiter struct {
 	shapeCounts map[string]int // how many have a shape; nil if that must be counted again
 }
 
-func loadGroupLimiter(t *tx, queue string, unsaved []string) *groupLimiter {
+// recentBins selects the bins of the queue $1 on the broker $3 that were made after $2.
+const recentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (SELECT id FROM {places} WHERE broker = $3)`
+
+func loadGroupLimiter(t *tx, queue Source, unsaved []string) *groupLimiter {
 	f := &groupLimiter{wordCounts: map[string]int{}}
 	for _, g := range queryRecords[struct{ Title string }](t, `SELECT record FROM {groups}
-		WHERE id IN (SELECT group_id FROM {bins} WHERE queue = $1 AND made_at > $2) LIMIT $3`, queue, microsOf(t.now.Add(-time.Hour)), maxFloodGroups) {
+		WHERE id IN (SELECT group_id `+recentBins+`) LIMIT $4`, queue.Queue, microsOf(t.now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
 		f.add(titleWords(g.Title))
 	}
 	for _, title := range unsaved {

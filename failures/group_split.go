@@ -109,6 +109,7 @@ func (mg *messageGrouper) fieldPart(whole *groupRecord, r *parsedMessage) *group
 		whole.save(mg.t)
 	}
 	if mg.group(id) == nil {
+		inheritNotes(mg.t, whole, id)
 		title := fmt.Sprintf("[%s, value %d] %s", split.Field, slices.Index(split.Parts, id)+1, whole.shownTitle())
 		mg.groups[id] = &groupRecord{
 			ID: id, Root: id, Title: sanitize(title, maxLine), Mixed: true, Notes: whole.Notes, Rules: currentRules, PartBy: split.Field, WholeTitle: whole.unsplitTitle(),

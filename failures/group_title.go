@@ -46,7 +46,7 @@ func maskTitles(t *tx, groups []Group) {
 	}
 	for i := range groups {
 		small := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq = ANY($1) AND weight <= $2 ORDER BY seq DESC LIMIT 1`,
-			newestOfGroup(t, groups[i].ID, 1), maxListedBody)
+			newestOfGroup(t, groups[i].titleOf, 1), maxListedBody)
 		if len(small) == 0 && len(groups[i].Joined) > 0 {
 			small = newestOfGroup(t, groups[i].Joined[0], 1)
 		}
@@ -84,7 +84,7 @@ func notifiedTitle(t *tx, id string) string {
 	describeGroups(t, found)
 	maskTitles(t, found)
 	g, rules := &found[0], loadPolicy(t).Hide.rules()
-	own := newestOfGroup(t, id, compared)
+	own := newestOfGroup(t, g.titleOf, compared)
 	seqs := slices.Clone(own)
 	for _, joined := range g.Joined {
 		if len(seqs) < compared {

@@ -62,7 +62,9 @@ type Group struct {
 	Growing bool `json:"growing,omitempty"`
 	Muted   bool `json:"muted,omitempty"`
 
+	// Notes has only what holds for all of Teams, which is empty in a store without teams.
 	Notes
+	Teams []TeamNotes `json:"teams,omitempty"`
 
 	// Joined are the groups that were joined to this one. Blanks say what each # stood for.
 	Joined []string `json:"joined,omitempty"`
@@ -76,6 +78,16 @@ type Group struct {
 	PartBy  string `json:"part_by,omitempty"`
 
 	splitAt time.Time
+	madeAt  time.Time // of its first bin
+	titleOf string    // the group that gave the title
+
+	// In a store with teams, byTeam has the part of each team as a group of its own. Those have team.
+	byTeam map[string]*Group
+	team   string
+}
+
+func newGroup(id string) *Group {
+	return &Group{ID: id, Queues: map[string]int64{}, Reasons: map[string]int64{}, States: map[State]int64{}, Spans: map[Source]Span{}}
 }
 
 // Source is a queue that a service consumes.
@@ -191,8 +203,7 @@ func findGroup(t *tx, start string) (*groupRecord, error) {
 		return nil, errorf(ErrInvalid, "a group is named by 4 to 12 characters of its id, not by %.60q: see holdfast groups", start)
 	}
 	found := slices.DeleteFunc(queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE id LIKE $1`, start+"%"), func(g *groupRecord) bool {
-		some, _ := t.scope.groupOverlap(t, g)
-		return !some
+		return !t.scope.hasGroup(t, g)
 	})
 	switch len(found) {
 	case 0:
@@ -296,64 +307,138 @@ func countGroups(t *tx, f Filter) (l GroupList, err error) {
 		return l, err
 	}
 	buckets, more := s.countByBucket(t)
-	all := map[string]Group{}
+	all := map[string]*Group{}
 	for at, n := range buckets {
 		b := s.bins[at.bin]
-		g, there := all[b.root]
-		if !there {
-			g = Group{ID: b.root, Queues: map[string]int64{}, Reasons: map[string]int64{}, States: map[State]int64{}, Spans: map[Source]Span{}}
+		if all[b.root] == nil {
+			all[b.root] = newGroup(b.root)
 		}
-		g.Count += n
-		g.Queues[b.queue] += n
-		g.Reasons[b.reason] += n
-		g.States[at.state] += n
-		g.Spans[Source{b.broker, b.queue}] = g.Spans[Source{b.broker, b.queue}].extendedBy(&b.bin)
-		all[b.root] = g
+		for _, g := range all[b.root].withTeamPart(t, b) {
+			g.addMessages(b, at.state, n)
+		}
 		l.Messages.N += n
 	}
-	l.Groups = slices.SortedFunc(maps.Values(all), func(a, b Group) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.ID, b.ID)) })
+	for _, g := range all {
+		l.Groups = append(l.Groups, *g)
+	}
+	slices.SortFunc(l.Groups, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.ID, b.ID)) })
 	l.Total, l.Messages.More = len(all), more
 	return l, nil
 }
 
+func (g *Group) addMessages(b *namedBin, state State, n int64) {
+	g.Count += n
+	g.Queues[b.queue] += n
+	g.Reasons[b.reason] += n
+	g.States[state] += n
+	g.Spans[b.source()] = g.Spans[b.source()].extendedBy(&b.bin)
+}
+
+// withTeamPart returns g, and the part of it that a bin belongs to if the store has teams.
+func (g *Group) withTeamPart(t *tx, b *namedBin) []*Group {
+	if !t.hasTeams() {
+		return []*Group{g}
+	}
+	return []*Group{g, g.teamPart(t.teamOf(b.source()))}
+}
+
+// binsOfGroups returns the bins of some groups and of those that were joined to them, whatever the scope.
+func binsOfGroups(t *tx, roots ...string) (all []*namedBin) {
+	var b namedBin
+	t.Each(`SELECT `+binColumns+`, g.root, p.broker, b.made_at FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {places} p ON p.id = b.place
+		WHERE g.root = ANY($1)`, sqlArgs{roots}, append(b.scanTargets(), &b.root, &b.broker, (*micros)(&b.madeAt)), func() { all = append(all, new(b)) })
+	return all
+}
+
 // describeGroups fills in what does not depend on a filter.
 func describeGroups(t *tx, groups []Group) {
-	byID, byBin, shared := map[string]*Group{}, map[int64]*Group{}, map[string]bool{}
+	if len(groups) == 0 {
+		return
+	}
+	byID, byBin, binsByID := map[string]*Group{}, map[int64][]*Group{}, map[string][]*namedBin{}
 	for i := range groups {
 		byID[groups[i].ID] = &groups[i]
 	}
 	ids := slices.Collect(maps.Keys(byID))
-	var b namedBin
-	t.Each(`SELECT `+binColumns+`, g.root, p.broker FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {places} p ON p.id = b.place
-		WHERE g.root = ANY($1)`, sqlArgs{ids}, append(b.scanTargets(), &b.root, &b.broker), func() {
-		if !t.scope.has(b.queue) {
-			shared[b.root] = true
-			return
+	for _, b := range binsOfGroups(t, ids...) {
+		binsByID[b.root] = append(binsByID[b.root], b)
+		if t.scope.has(b.source()) {
+			byBin[b.id] = byID[b.root].withTeamPart(t, b)
 		}
-		byBin[b.id] = byID[b.root]
-		byID[b.root].addBin(&b)
-	})
-	var bin, at, n int64
-	bins, hour, minute := slices.Collect(maps.Keys(byBin)), hourOf(t.now), minuteOf(t.now)
-	t.Each(`SELECT bin, hour, n FROM {hours} WHERE bin = ANY($1) AND hour > $2 AND hour <= $3`, sqlArgs{bins, hour - hoursShown, hour},
-		sqlArgs{&bin, &at, &n}, func() { byBin[bin].Hours[hoursShown-1-(hour-at)] += n })
-	t.Each(`SELECT bin, minute, n FROM {minutes} WHERE bin = ANY($1) AND minute > $2 AND minute <= $3`, sqlArgs{bins, minute - minutesShown, minute},
-		sqlArgs{&bin, &at, &n}, func() { byBin[bin].Minutes[minutesShown-1-(minute-at)] += n })
+		for _, g := range byBin[b.id] {
+			g.addBin(b)
+		}
+	}
+	addHistograms(t, byBin)
+	var notes map[string]groupNotes
+	if t.hasTeams() {
+		notes = loadSettings[groupNotes](t, notesKeys(ids)...)
+	}
 	for id, record := range groupsByID(t, ids) {
 		g := byID[id]
-		if g.Title, g.Notes, g.Split = record.shownTitle(), record.Notes, record.Split; !shared[id] { // the values may come from any queue
-			g.Blanks = record.Blanks
+		g.describe(t, record, binsByID[id])
+		if t.hasTeams() {
+			g.describeTeams(t, notes[notesPrefix+id].withFormer(t, record, binsByID[id]))
+		} else {
+			g.Notes = record.Notes
+			g.judge(t.now)
 		}
-		g.Headline, g.Hint = g.headline(), fingerprint.StockPageHint(record.unsplitTitle())
-		if g.PartBy, g.splitAt = record.PartBy, record.SplitAt; record.hasSeparateParts(t) {
-			g.SplitBy = record.ByField.Field
-		}
-		g.New, g.Muted = t.now.Sub(g.FirstAt) < day, t.now.Before(g.MutedUntil)
-		g.Undated = record.Undated || anyUndated(t, g.Joined)
-		g.Back = !g.ResolvedAt.IsZero() && g.LastAt.After(g.ResolvedAt)
-		last := g.Hours[hoursShown-4:]
-		g.Growing = last[2]+last[3] >= max(10, 2*(last[0]+last[1]))
 	}
+}
+
+func addHistograms(t *tx, byBin map[int64][]*Group) {
+	var bin, age, n int64
+	var unit string
+	t.Each(`SELECT 'hour', bin, $2 - hour, n FROM {hours} WHERE bin = ANY($1) AND hour <= $2 AND hour > $3
+		UNION ALL SELECT 'minute', bin, $4 - minute, n FROM {minutes} WHERE bin = ANY($1) AND minute <= $4 AND minute > $5`,
+		sqlArgs{slices.Collect(maps.Keys(byBin)), hourOf(t.now), hourOf(t.now) - hoursShown, minuteOf(t.now), minuteOf(t.now) - minutesShown},
+		sqlArgs{&unit, &bin, &age, &n}, func() {
+			for _, g := range byBin[bin] {
+				if unit == "hour" {
+					g.Hours[hoursShown-1-age] += n
+				} else {
+					g.Minutes[minutesShown-1-age] += n
+				}
+			}
+		})
+}
+
+// describe fills in the title, the blanks and the splits.
+func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
+	g.Undated = record.Undated || anyUndated(t, g.Joined)
+	if t.scope.hasAll(sourcesOf(bins)) { // the values may come from any queue
+		g.Blanks = record.Blanks
+	} else if t.hasTeams() {
+		record = g.ownRecord(t, record, bins)
+	}
+	g.Title, g.titleOf, g.Split = record.shownTitle(), record.ID, record.Split
+	g.Headline, g.Hint = g.headline(), fingerprint.StockPageHint(record.unsplitTitle())
+	g.PartBy, g.splitAt = record.PartBy, record.SplitAt
+	if record.hasSeparateParts(t) {
+		g.SplitBy = record.ByField.Field
+	}
+}
+
+// ownRecord returns root, unless its title is an error that only other teams have had. Then it returns a joined group.
+func (g *Group) ownRecord(t *tx, root *groupRecord, bins []*namedBin) *groupRecord {
+	if len(g.Joined) == 0 || slices.ContainsFunc(bins, func(b *namedBin) bool { return b.group == root.ID && t.scope.has(b.source()) }) {
+		return root
+	}
+	id := slices.Min(g.Joined)
+	own := groupsByID(t, []string{id})[id]
+	if own == nil || slices.Contains(fingerprint.Patterns(own.Title), fingerprint.Pattern(root.Title)) {
+		return root
+	}
+	return own
+}
+
+// judge says whether a group with its notes needs attention.
+func (g *Group) judge(now time.Time) {
+	g.New = now.Sub(g.FirstAt) < day
+	g.Muted = now.Before(g.MutedUntil)
+	g.Back = !g.ResolvedAt.IsZero() && g.LastAt.After(g.ResolvedAt)
+	last := g.Hours[hoursShown-4:]
+	g.Growing = last[2]+last[3] >= max(10, 2*(last[0]+last[1]))
 }
 
 // anyUndated judges by a sample, because a group may have thousands of parts.
@@ -372,8 +457,11 @@ func anyUndated(t *tx, ids []string) bool {
 func (g *Group) addBin(b *namedBin) {
 	all := Span{g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease}.extendedBy(&b.bin)
 	g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease = all.FirstAt, all.LastAt, all.FirstRelease, all.LastRelease
-	if span, matches := g.Spans[Source{b.broker, b.queue}]; matches {
-		g.Spans[Source{b.broker, b.queue}] = span.extendedBy(&b.bin)
+	if span, matches := g.Spans[b.source()]; matches {
+		g.Spans[b.source()] = span.extendedBy(&b.bin)
+	}
+	if g.madeAt.IsZero() || b.madeAt.Before(g.madeAt) {
+		g.madeAt = b.madeAt
 	}
 	if b.group != g.ID && !oneOf(b.group, g.Joined...) {
 		g.Joined = append(g.Joined, b.group)
@@ -395,14 +483,23 @@ func (gs Groups) change(ctx context.Context, id string, by Act, action string, d
 		if err != nil {
 			return err
 		}
+		var sources []Source
+		if t.hasTeams() {
+			sources = sourcesOf(slices.DeleteFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return g.ID != g.Root && b.group != g.ID }))
+		}
 		detail, err := do(t, g)
 		if err == nil {
-			g.Joinable = false
-			g.save(t)
-			by.audit(t, Event{Action: action, Group: g.ID, Detail: detail})
+			g.saveChanged(t)
+			by.auditFor(t, sources, Event{Action: action, Group: g.ID, Detail: detail})
 		}
 		return err
 	})
+}
+
+// saveChanged saves a group that a person has changed.
+func (g *groupRecord) saveChanged(t *tx) {
+	g.Joinable = false
+	g.save(t)
 }
 
 // Annotation changes the [Notes] of a group. Fields that are nil stay. A Mute of 0 ends one.
@@ -410,40 +507,71 @@ type Annotation struct {
 	Owner, Note, Link *string
 	Resolved          *bool
 	Mute              *time.Duration
+
+	// Team limits the change to the notes of one team, or with "" to those of the queues without a team.
+	// With nil, it is for each team that the store's scope has in the group.
+	Team *string
 }
 
 // Annotate changes the notes of a group. None of them affects its messages or silences an alert.
 func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) error {
-	return gs.change(ctx, id, by, "group changed", func(t *tx, g *groupRecord) (string, error) {
-		if g.Root != g.ID {
-			return "", errorf(ErrConflict, "group %s was joined to group %s: change that one", g.ID, g.Root)
+	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
+		g, err := findGroup(t, id)
+		if err != nil {
+			return err
 		}
-		var said []string
-		set := func(name string, field, to *string) {
-			if to != nil {
-				*field = sanitize(*to, maxNote)
-				said = append(said, fmt.Sprintf("%s %q", name, *field))
-			}
-		}
-		n := &g.Notes
-		set("owner", &n.Owner, a.Owner)
-		set("note", &n.Note, a.Note)
-		set("link", &n.Link, a.Link)
 		switch {
-		case a.Resolved == nil:
-		case *a.Resolved:
-			n.ResolvedBy, n.ResolvedAt, said = by.By, t.now, append(said, "resolved")
+		case g.Root != g.ID:
+			return errorf(ErrConflict, "group %s was joined to group %s: change that one", g.ID, g.Root)
+		case a == Annotation{Team: a.Team}:
+			return errorf(ErrInvalid, "say what to change in group %s", g.ID)
+		case t.hasTeams():
+			err = annotateTeams(t, g, a, by)
+		case a.Team != nil && *a.Team != "":
+			return errorf(ErrInvalid, "this store has no teams")
 		default:
-			n.ResolvedBy, n.ResolvedAt, said = "", time.Time{}, append(said, "reopened")
+			err = g.annotate(t, a, by)
 		}
-		if a.Mute != nil {
-			n.MutedUntil, said = t.now.Add(*a.Mute), append(said, fmt.Sprintf("muted for %v", *a.Mute))
+		if err == nil {
+			g.saveChanged(t)
 		}
-		if len(said) == 0 {
-			return "", errorf(ErrInvalid, "say what to change in group %s", g.ID)
-		}
-		return strings.Join(said, ", "), nil
+		return err
 	})
+}
+
+// annotate changes the notes of a group in a store without teams.
+func (g *groupRecord) annotate(t *tx, a Annotation, by Act) error {
+	if err := t.scope.checkWritable(t, g); err != nil {
+		return err
+	}
+	detail := a.applyTo(&g.Notes, by, t.now)
+	by.audit(t, Event{Action: "group changed", Group: g.ID, Detail: detail})
+	return nil
+}
+
+// applyTo returns the changes in words.
+func (a Annotation) applyTo(n *Notes, by Act, now time.Time) string {
+	var said []string
+	set := func(name string, field, to *string) {
+		if to != nil {
+			*field = sanitize(*to, maxNote)
+			said = append(said, fmt.Sprintf("%s %q", name, *field))
+		}
+	}
+	set("owner", &n.Owner, a.Owner)
+	set("note", &n.Note, a.Note)
+	set("link", &n.Link, a.Link)
+	switch {
+	case a.Resolved == nil:
+	case *a.Resolved:
+		n.ResolvedBy, n.ResolvedAt, said = by.By, now, append(said, "resolved")
+	default:
+		n.ResolvedBy, n.ResolvedAt, said = "", time.Time{}, append(said, "reopened")
+	}
+	if a.Mute != nil {
+		n.MutedUntil, said = now.Add(*a.Mute), append(said, fmt.Sprintf("muted for %v", *a.Mute))
+	}
+	return strings.Join(said, ", ")
 }
 
 // Join shows a group as part of another one, with all its later failures.

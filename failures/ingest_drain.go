@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/wait"
@@ -19,7 +20,8 @@ type queueDrainer struct {
 	tasks  *periodicTasks
 	turns  *ingestTurns
 
-	lastStored int64 // the number of its latest message
+	lastStored  int64     // the number of its latest message
+	unlimitedAt time.Time // when it last saw that no team has a size limit
 }
 
 func (d *queueDrainer) task() task {
@@ -29,6 +31,9 @@ func (d *queueDrainer) task() task {
 // run takes nothing unless the store has room. If it fills up, the batch stays unacknowledged: each requeue would
 // count towards the queue's delivery limit.
 func (d *queueDrainer) run(ctx context.Context) error {
+	if err := d.checkTeamLimit(ctx); err != nil {
+		return err
+	}
 	if _, err := d.broker.Driver.Depth(ctx, d.queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		if hint := d.broker.MissingHint; hint != nil && errors.Is(err, broker.ErrMissing) {
 			return fmt.Errorf("%w%s", err, hint(d.queue))
@@ -59,6 +64,9 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	return take(ctx, d.queue, batchLimits, func(ctx context.Context, messages []*broker.Stored) error {
 		busy()
 		d.turns.awaitGrouping(ctx, d.lastStored)
+		if err := d.checkTeamLimit(ctx); err != nil {
+			return err
+		}
 		commit, cancel := wait.GracePeriod(ctx, shutdownGrace)
 		defer cancel()
 		return d.tasks.retryUntilDone(ctx, d.task(), func() error {

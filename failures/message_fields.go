@@ -24,7 +24,7 @@ func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[
 		var seqs []int64
 		left := maxListedBytes
 		for _, m := range listed {
-			if !t.scope.has(m.Queue) {
+			if !t.scope.has(Source{m.Broker, m.Queue}) {
 				continue
 			}
 			if rows[m.Number] = nil; m.Size <= min(left, maxListedBody) {
@@ -45,13 +45,17 @@ func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[
 
 // seqsInScope goes by the stored queue of each message, since a caller may have made up its Summary.
 func seqsInScope(t *tx, seqs []int64) (own []int64) {
+	if t.scope == nil {
+		return seqs
+	}
 	var seq int64
-	var queue string
-	t.Each(`SELECT s.seq, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin WHERE s.seq = ANY($1)`, sqlArgs{seqs}, sqlArgs{&seq, &queue}, func() {
-		if t.scope.has(queue) {
-			own = append(own, seq)
-		}
-	})
+	var in Source
+	t.Each(`SELECT s.seq, p.broker, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {places} p ON p.id = b.place WHERE s.seq = ANY($1)`,
+		sqlArgs{seqs}, sqlArgs{&seq, &in.Broker, &in.Queue}, func() {
+			if t.scope.has(in) {
+				own = append(own, seq)
+			}
+		})
 	return own
 }
 

@@ -189,7 +189,7 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 			return messageNotFound(t, number)
 		}
 		m = Message{Summary: found[0], Stored: whole[0].Stored, Items: itemsOf(t, number)}
-		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, Event{Plan: i.Plan}) })
+		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, loadedEvent{Event: Event{Plan: i.Plan}}) })
 		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
 		m.findRelated(t, whole[0], s.take(t, 20))
 		var plans []int64

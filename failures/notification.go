@@ -11,18 +11,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
-// Notification says that a group or a plan needs a person.
+// Notification says that a group, a plan or a team needs a person.
 type Notification struct {
 	ID    string `json:"id"`   // the same if it is sent again
-	Kind  string `json:"kind"` // new, back, growing, plan_stopped or plan_finished
+	Kind  string `json:"kind"` // new, back, growing, plan_stopped, plan_finished or team_full
 	Text  string `json:"text"`
 	Group string `json:"group,omitempty"`
 	Plan  int64  `json:"plan,omitempty"`
 	Owner string `json:"owner,omitempty"`
 	Link  string `json:"link,omitempty"`
+
+	// Team is set if the event concerns only the queues of one [Team]. Broker and Queue are set if it concerns only one.
+	Team   string `json:"team,omitempty"`
+	Broker string `json:"broker,omitempty"`
+	Queue  string `json:"queue,omitempty"`
 }
 
 // Digest is what has happened since the last one: up to 20 Events, and how many More there were.
+// Those follow in later digests, if they still apply.
 type Digest struct {
 	Events []Notification
 	More   int
@@ -35,6 +41,7 @@ type Notifier interface {
 
 // currentNotifications returns all that apply now, whether or not they were sent. Their links are relative.
 func currentNotifications(t *tx) (all []Notification, err error) {
+	all = limitNotifications(t)
 	for _, p := range openPlans(t) {
 		if p.Stage == Stopped {
 			all = append(all, p.stopNotification(t))
@@ -42,14 +49,41 @@ func currentNotifications(t *tx) (all []Notification, err error) {
 	}
 	all = append(all, resultNotifications(t)...)
 	l, err := countGroups(t, "")
-	recent, _ := partitionGroups(l.Groups, func(g *Group) bool { return g.anySpan(func(s Span) bool { return t.now.Sub(s.LastAt) < day }) })
+	recent, _ := partitionGroups(l.Groups, func(g *Group) bool { return g.failedLately(t.now) })
 	describeGroups(t, recent)
 	for i := range recent {
-		if !recent[i].Muted {
-			all = append(all, recent[i].notifications()...)
+		parts := []*Group{&recent[i]}
+		if t.hasTeams() {
+			parts = recent[i].teamParts()
+		}
+		for _, g := range parts {
+			if !g.Muted && g.failedLately(t.now) {
+				all = append(all, g.notifications()...)
+			}
 		}
 	}
 	return all, err
+}
+
+func (g *Group) failedLately(now time.Time) bool {
+	return g.anySpan(func(s Span) bool { return now.Sub(s.LastAt) < day })
+}
+
+// about names the broker and the queue, if all sources have the same.
+func (n Notification) about(sources []Source) Notification {
+	if len(sources) == 0 {
+		return n
+	}
+	n.Broker, n.Queue = sources[0].Broker, sources[0].Queue
+	for _, in := range sources {
+		if in.Broker != n.Broker {
+			n.Broker = ""
+		}
+		if in.Queue != n.Queue {
+			n.Queue = ""
+		}
+	}
+	return n
 }
 
 // notifications lack the title, because it takes the group's messages to mask one: see [notifiedTitle].
@@ -57,7 +91,11 @@ func (g *Group) notifications() (all []Notification) {
 	add := func(kind, occasion string) {
 		queues := sanitize(strings.Join(slices.Sorted(maps.Keys(g.Queues)), ", "), maxName)
 		text := fmt.Sprintf("Group %s is %s, with %s from %s", g.ID, kind, textfmt.Amount(g.Count, "message"), queues)
-		all = append(all, Notification{ID: kind + "/" + g.ID + occasion, Kind: kind, Text: text, Group: g.ID, Owner: g.Owner, Link: "failures/" + g.ID})
+		n := Notification{ID: kind + "/" + g.ID + occasion, Kind: kind, Text: text, Group: g.ID, Owner: g.Owner, Link: "failures/" + g.ID, Team: g.team}
+		if g.team != "" {
+			n.ID += "/" + g.team
+		}
+		all = append(all, n.about(slices.Collect(maps.Keys(g.Spans))))
 	}
 	if g.LastAt.Before(g.splitAt) { // the person who has split it knows these failures
 		return nil
@@ -78,16 +116,17 @@ func (g *Group) notifications() (all []Notification) {
 
 // stopNotification leaves out the plan's note, which quotes one message's error.
 func (p *planRecord) stopNotification(t *tx) Notification {
+	sources := p.sources(t)
+	ownerOf := loadOwners(t, slices.Collect(maps.Keys(p.Groups)))
 	var owners []string
-	for _, g := range groupsByID(t, slices.Collect(maps.Keys(p.Groups))) {
-		if owner := g.Notes.Owner; owner != "" && !oneOf(owner, owners...) {
-			owners = append(owners, owner)
+	for group := range p.Groups {
+		for _, in := range sources {
+			owners = append(owners, ownerOf(group, t.teamOf(in)))
 		}
 	}
-	slices.Sort(owners)
 	return Notification{
 		ID: fmt.Sprintf("plan_stopped/%d/%s", p.ID, p.ChangedAt.Format(time.RFC3339Nano)), Kind: "plan_stopped", Plan: p.ID,
 		Text:  fmt.Sprintf("Plan %d, started by %s, has stopped with %s to go", p.ID, p.Starter, textfmt.Amount(p.ToGo(), "message")),
-		Owner: strings.Join(owners, ", "), Link: fmt.Sprint("plans/", p.ID),
-	}
+		Owner: joinOwners(owners), Link: fmt.Sprint("plans/", p.ID), Team: t.teamOfAll(sources),
+	}.about(sources)
 }

@@ -8,8 +8,11 @@ import (
 // NotifyNow runs the server's notifier once. With later, the pause between digests has ended.
 func (s *Server) NotifyNow(ctx context.Context, later bool) error {
 	sender := s.senders[1]
-	if later {
-		if err := sender.update(ctx, func(r *notificationRecord, _ time.Time) { r.NextAt = time.Time{} }); err != nil {
+	for receiver := range sender.receivers {
+		if !later {
+			break
+		}
+		if err := sender.update(ctx, receiver, func(r *notificationRecord, _ time.Time) { r.NextAt = time.Time{} }); err != nil {
 			return err
 		}
 	}

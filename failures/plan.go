@@ -62,6 +62,9 @@ type Plan struct {
 	// SideEffects says what it costs to browse the queues of the plan. Only the plans of a [Mirror] do that.
 	SideEffects []string `json:"side_effects,omitempty"`
 
+	// KeepClosed replaces that of the [Policy] for its messages. It is only set in a store with teams.
+	KeepClosed time.Duration `json:"keep_closed_ns,omitempty"`
+
 	blocked bool // it waits for another plan
 }
 
@@ -185,6 +188,9 @@ type planRecord struct {
 	// Again are the states from which it sends messages although they have left the store before.
 	Again []State `json:",omitempty"`
 
+	// Origins are Sources with their brokers. An older release leaves them out: see [planRecord.sources].
+	Origins []Source `json:",omitempty"`
+
 	// Places has the ids of the queues in which its messages arrive if they fail again.
 	Places map[int64]bool
 
@@ -233,7 +239,10 @@ func (p *planRecord) public(t *tx) Plan {
 	shown := p.Plan
 	shown.Trial.Error = maskTrialError(t, p.ID, p.Trial.Error)
 	shown.Note = maskStopReason(t, p.ID, p.Note)
-	if !t.bodies.hasPlan(p) {
+	if t.hasTeams() {
+		shown.KeepClosed = loadPolicy(t).shortestFor(t, p.sources(t)).KeepClosed
+	}
+	if !t.bodies.hasPlan(t, p) {
 		shown.Filter = Filter(filter.MaskValues(string(p.Filter)))
 	}
 	if p.hasUnsettledItems() && !p.Stage.Active() {

@@ -33,8 +33,8 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if err := r.check(); err != nil {
 		return Plan{}, err
 	}
-	if r.Queue != "" && !ps.db.scope.has(r.Queue) {
-		return Plan{}, errorf(ErrOutside, "queue %.60q is not one of yours", r.Queue)
+	if err := ps.checkRedirect(ctx, r); err != nil {
+		return Plan{}, err
 	}
 	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by it
 		return Plan{}, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
@@ -49,6 +49,31 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 		return Plan{}, err
 	}
 	return ps.Get(ctx, p.ID)
+}
+
+// checkRedirect refuses a queue that is outside the scope on any broker from which the messages came.
+func (ps Plans) checkRedirect(ctx context.Context, r Request) error {
+	if r.Queue == "" || ps.db.scope.hasEverywhere(r.Queue) {
+		return nil
+	}
+	return ps.db.read(ctx, "checking a plan's queue", func(t *tx) error {
+		s, err := newSearch(t, r.Filter)
+		if err != nil {
+			return err
+		}
+		var targets []Source
+		for _, b := range s.bins {
+			targets = append(targets, Source{b.broker, r.Queue})
+		}
+		if len(targets) == 0 || !t.scope.hasAll(targets) {
+			return errNotYours(r.Queue)
+		}
+		return nil
+	})
+}
+
+func errNotYours(queue string) error {
+	return errorf(ErrOutside, "queue %.60q is not one of yours", queue)
 }
 
 // planBuilder fills a plan, in short transactions. If its process dies, a server cancels the plan.
@@ -149,7 +174,8 @@ func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
 	var rows []sqlArgs
 	for _, m := range messages {
 		r := bySeq[m.seq]
-		switch pb.Sources[sanitize(r.entry.OriginQueue, maxLine)] = true; {
+		pb.addSource(Source{pb.brokerNames[r.queueID], sanitize(r.entry.OriginQueue, maxLine)})
+		switch {
 		case int(pb.Total) == cmp.Or(pb.Limit, MaxPlan):
 			pb.Beyond++
 		case !pb.mayTake(m):
@@ -166,6 +192,13 @@ func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
 		}
 	}
 	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
+}
+
+func (pb *planBuilder) addSource(in Source) {
+	pb.Sources[in.Queue] = true
+	if !oneOf(in, pb.Origins...) {
+		pb.Origins = append(pb.Origins, in)
+	}
 }
 
 // sentEdited returns those of the messages whose last plan has sent an edited copy.

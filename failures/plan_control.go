@@ -40,7 +40,7 @@ func (ps Plans) List(ctx context.Context, p Paging) (page Page[Plan], err error)
 			some := queryRecords[planRecord](t, `SELECT record FROM {plans} WHERE id < $1 ORDER BY id DESC LIMIT $2`, below, p.size()+1)
 			below = 0
 			for _, record := range some {
-				if below = record.ID; t.scope.hasPlan(record) {
+				if below = record.ID; t.scope.hasPlan(t, record) {
 					found = append(found, record.public(t))
 				}
 			}

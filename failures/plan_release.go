@@ -38,18 +38,25 @@ func (p *Plan) PausedForRelease() bool { return p.AwaitsRelease && p.Stage == Pa
 // AnnounceRelease tells the plans that wait for the consumer of a queue that a release is deployed, and returns for how
 // many it is new. They still wait while a server sees the old release.
 func (ps Plans) AnnounceRelease(ctx context.Context, queue, release string, by Act) (plans int64, err error) {
-	if queue == "" || strings.TrimSpace(release) == "" || release != sanitize(release, maxName) {
+	return ps.AnnounceReleaseIn(ctx, Source{Queue: queue}, release, by)
+}
+
+// AnnounceReleaseIn is [Plans.AnnounceRelease] for the queue of one broker. An empty Broker means each one on which the
+// store's scope has the queue.
+func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string, by Act) (plans int64, err error) {
+	if in.Queue == "" || strings.TrimSpace(release) == "" || release != sanitize(release, maxName) {
 		return 0, errorf(ErrInvalid, "name a queue, and a release of at most %d bytes", maxName)
-	}
-	if !ps.db.scope.has(queue) {
-		return 0, errorf(ErrOutside, "queue %.60q is not one of yours", queue)
 	}
 	err = by.transact(ctx, ps.db, "announcing a release", func(t *tx) error {
 		plans = 0
+		meant := func(s Source) bool { return s.Queue == in.Queue && oneOf(in.Broker, "", s.Broker) && t.scope.has(s) }
+		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), func(p Place) bool { return meant(Source{p.Broker, in.Queue}) }) {
+			return errNotYours(in.Queue)
+		}
 		for _, p := range openPlans(t) {
-			if p.AwaitsRelease && p.announce(queue, release) {
+			if p.AwaitsRelease && p.announce(meant, release) {
 				plans++
-				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + queue})
+				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + in.Queue})
 				p.save(t)
 			}
 		}
@@ -58,9 +65,9 @@ func (ps Plans) AnnounceRelease(ctx context.Context, queue, release string, by A
 	return plans, err
 }
 
-func (p *planRecord) announce(queue, release string) (isNew bool) {
+func (p *planRecord) announce(meant func(Source) bool, release string) (isNew bool) {
 	for i, target := range p.Targets {
-		if w := &p.Releases[i]; target.Queue == queue && release != target.FailedIn && !slices.Contains(w.Old, release) {
+		if w := &p.Releases[i]; meant(Source{target.Broker, target.Queue}) && release != target.FailedIn && !slices.Contains(w.Old, release) {
 			w.Announced, isNew = release, true
 		}
 	}

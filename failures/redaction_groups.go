@@ -129,7 +129,7 @@ func (g *Group) maskUnread(t *tx, hide Hiding) {
 	hasHidden := hide.hasRules()
 	oldest := queryColumn[int64](t, `SELECT (SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq DESC LIMIT 1) AS oldest
 		FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {tallies} t ON t.bin = b.id
-		WHERE g.root = $1 AND t.state = ANY($2) AND t.n > 0 ORDER BY g.id <> $1, oldest LIMIT 1`, g.ID, stateNames(States()))
+		WHERE g.root = $1 AND t.state = ANY($2) AND t.n > 0 ORDER BY g.id <> $3, oldest LIMIT 1`, g.ID, stateNames(States()), g.titleOf)
 	sample := loadMessages(t, oldest)
 	for _, r := range parseMessages(sample) {
 		r.mask(hide.rules())
@@ -137,7 +137,7 @@ func (g *Group) maskUnread(t *tx, hide Hiding) {
 			continue
 		}
 		hasHidden = true
-		if r.group.ID == g.ID {
+		if r.group.ID == g.titleOf {
 			g.Title = sanitize(r.group.Title, maxLine)
 		}
 	}

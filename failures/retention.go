@@ -30,6 +30,9 @@ type Policy struct {
 	// SensitiveKeys names messages that carry a credential, with the patterns of a consumer's SensitiveKeys. The store
 	// drops them when they arrive. No plan replays or gives back those that it has already.
 	SensitiveKeys []string `json:"sensitive_keys,omitempty"`
+
+	// Teams divide the source queues among them. A scoped store does not show them.
+	Teams []Team `json:"-"`
 }
 
 const (
@@ -76,7 +79,9 @@ func formatPeriod(d time.Duration) string {
 }
 
 func loadPolicy(t *tx) Policy {
-	return append(queryRecords[Policy](t, `SELECT value FROM {settings} WHERE name = 'policy'`), &Policy{})[0].withDefaults()
+	p := t.rules().policy
+	p.Teams = slices.Clone(p.Teams) // callers may change them
+	return p
 }
 
 // SetPolicy replaces the policy, and logs it if that changes something.
@@ -87,10 +92,13 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 	if err := p.checkSensitiveKeys(nil); err != nil {
 		return err
 	}
+	if _, err := indexTeams(p.Teams); err != nil {
+		return err
+	}
 	return by.transact(ctx, s.db, "setting the policy", func(t *tx) error {
 		was := loadPolicy(t)
 		if p.KeepWaiting > 0 && (was.KeepWaiting == 0 || p.KeepWaiting < was.KeepWaiting) {
-			t.setCounter(counterSparedTo, microsOf(t.now.Add(min(Warning, p.KeepWaiting))))
+			spareWaiting(t, p.KeepWaiting)
 		}
 		if !was.Hide.equal(p.Hide) {
 			t.setCounter(counterIndexedHidings, t.nextID(counterHideChanges))
@@ -99,11 +107,17 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 			}
 		}
 		if t.encodeRecord(was) != t.encodeRecord(p) {
-			t.Exec(`INSERT INTO {settings} (name, value) VALUES ('policy', $1) ON CONFLICT (name) DO UPDATE SET value = $1`, t.encodeRecord(p))
+			t.saveSetting("policy", p)
 			by.audit(t, Event{Action: "policy changed", Detail: p.String()})
 		}
+		saveTeams(t, p, by)
 		return nil
 	})
+}
+
+// spareWaiting keeps a new retention from removing messages before anybody was warned.
+func spareWaiting(t *tx, keep time.Duration) {
+	t.setCounter(counterSparedTo, microsOf(t.now.Add(min(Warning, keep))))
 }
 
 // retentionFor returns how long a message stays in a state; 0 is for ever.
@@ -117,22 +131,80 @@ func (p Policy) retentionFor(s State) time.Duration {
 	return p.KeepClosed
 }
 
+// retentions returns each period for which some messages stay in a state, except for ever.
+func (p Policy) retentions(s State) []time.Duration {
+	all := []time.Duration{p.retentionFor(s)}
+	for _, team := range p.Teams {
+		all = append(all, p.forTeam(team.Name).retentionFor(s))
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), func(keep time.Duration) bool { return keep == 0 })
+}
+
+// shortestFor returns the policy with the shortest retention that applies to any of these queues.
+func (p Policy) shortestFor(t *tx, sources []Source) Policy {
+	shortest := p
+	for i, in := range sources {
+		own := p.forTeam(t.teamOf(in))
+		if i == 0 || own.KeepClosed < shortest.KeepClosed {
+			shortest.KeepClosed = own.KeepClosed
+		}
+		if i == 0 || shortest.KeepWaiting == 0 || own.KeepWaiting > 0 && own.KeepWaiting < shortest.KeepWaiting {
+			shortest.KeepWaiting = own.KeepWaiting
+		}
+	}
+	return shortest
+}
+
+// forEachExpiring is [forEachOverdue] for the messages whose retention in a state ends within some time.
+func forEachExpiring(ctx context.Context, db database, rules *storedRules, state State, within time.Duration, do func(*tx, []messageState)) error {
+	for _, keep := range rules.policy.retentions(state) {
+		part := db
+		if len(rules.teams.Teams) > 0 {
+			part.scope = &queueScope{outer: db.scope, includes: func(in Source) bool {
+				return rules.policy.forTeam(rules.teams.index.Of(in.Broker, in.Queue)).retentionFor(state) == keep
+			}}
+		}
+		if err := forEachOverdue(ctx, part, state, keep-within, do); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sourcesOfBins returns the source queues of some messages, by bin.
+func sourcesOfBins(t *tx, messages []messageState) map[int64]Source {
+	var bins []int64
+	for _, m := range messages {
+		bins = append(bins, m.bin)
+	}
+	sources := map[int64]Source{}
+	var bin int64
+	var in Source
+	t.Each(`SELECT b.id, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place WHERE b.id = ANY($1)`, sqlArgs{bins},
+		sqlArgs{&bin, &in.Broker, &in.Queue}, func() { sources[bin] = in })
+	return sources
+}
+
 // Prune removes what the policy no longer keeps, with a line in the audit log for each batch.
 // A [Server] does this once an hour.
 func (s *Store) Prune(ctx context.Context) error {
-	var policy Policy
+	var rules *storedRules
 	var segments []indexSegment
 	err := s.db.read(ctx, "reading the policy", func(t *tx) error {
-		policy, segments = loadPolicy(t), loadSegments(t)
+		rules, segments = t.rules(), loadSegments(t)
 		return nil
 	})
 	for _, state := range States() {
-		if keep := policy.retentionFor(state); err == nil && keep > 0 {
-			err = forEachOverdue(ctx, s.db, state, keep, removeMessages)
+		if err == nil {
+			err = forEachExpiring(ctx, s.db, rules, state, 0, removeMessages)
 		}
 	}
 	if err == nil {
-		err = s.countExpiring(ctx, policy)
+		err = s.countExpiring(ctx, rules)
+	}
+	if err == nil {
+		err = measureSizes(ctx, s.db)
 	}
 	for i := 0; err == nil && i < len(segments); i++ {
 		err = compactSegment(ctx, s.db, segments[i])
@@ -146,17 +218,43 @@ func (s *Store) Prune(ctx context.Context) error {
 	})
 }
 
-func (s *Store) countExpiring(ctx context.Context, policy Policy) error {
-	var soon int64
-	if policy.KeepWaiting > 0 {
-		if err := forEachOverdue(ctx, s.db, Waiting, policy.KeepWaiting-Warning, func(_ *tx, old []messageState) { soon += int64(len(old)) }); err != nil {
-			return err
+// settingExpiring divides counterExpiring by source queue.
+const settingExpiring = "expiring"
+
+type sourceCount struct {
+	Source
+	N int64
+}
+
+func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
+	soon := map[Source]int64{}
+	err := forEachExpiring(ctx, s.db, rules, Waiting, Warning, func(t *tx, old []messageState) {
+		sources := sourcesOfBins(t, old)
+		for _, m := range old {
+			soon[sources[m.bin]]++
 		}
+	})
+	if err != nil {
+		return err
+	}
+	var counts []sourceCount
+	for in, n := range soon {
+		counts = append(counts, sourceCount{in, n})
 	}
 	return s.db.write(ctx, "counting old messages", func(t *tx) error {
-		t.setCounter(counterExpiring, soon)
+		t.setCounter(counterExpiring, sum(soon))
+		t.saveSetting(settingExpiring, counts)
 		return nil
 	})
+}
+
+func (s *queueScope) countExpiring(t *tx) (n int64) {
+	for _, c := range loadSettings[[]sourceCount](t, settingExpiring)[settingExpiring] {
+		if s.has(c.Source) {
+			n += c.N
+		}
+	}
+	return n
 }
 
 // forEachOverdue calls do with the messages that have been in a state for longer than age, in short
@@ -193,8 +291,12 @@ func removeMessages(t *tx, messages []messageState) {
 	taken, policy, change := owningPlans(t, seqs), loadPolicy(t), bucketCounts{}
 	seqs = nil
 	samples := map[int64]int64{} // by bin
+	sources := sourcesOfBins(t, messages)
+	var kept time.Duration // the same for all, unless the policy has just changed
 	for _, m := range messages {
-		if keep := policy.retentionFor(m.state); taken[m.seq] == nil && keep > 0 && t.now.Sub(m.changedAt) >= keep {
+		keep := policy.forTeam(t.teamOf(sources[m.bin])).retentionFor(m.state)
+		if taken[m.seq] == nil && keep > 0 && t.now.Sub(m.changedAt) >= keep {
+			kept = keep
 			seqs = append(seqs, m.seq)
 			change[m.stateBucket]--
 			samples[m.bin] = m.seq
@@ -212,7 +314,7 @@ func removeMessages(t *tx, messages []messageState) {
 	forgetQuotes(t, quotes)
 	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(seqs)))
 	state := messages[0].state
-	systemActf("retention: %s for more than %s", state, formatPeriod(policy.retentionFor(state))).
+	systemActf("retention: %s for more than %s", state, formatPeriod(kept)).
 		audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
@@ -224,6 +326,7 @@ func removeGroups(t *tx) {
 	gone := queryColumn[string](t, `DELETE FROM {groups} WHERE id NOT IN (SELECT group_id FROM {bins}) AND id NOT IN (SELECT root FROM {groups} WHERE root <> id) RETURNING id`)
 	if len(gone) > 0 {
 		t.Exec(`DELETE FROM {plan_groups} WHERE group_id = ANY($1)`, gone)
+		t.Exec(`DELETE FROM {settings} WHERE name = ANY($1)`, notesKeys(gone))
 		systemActf("retention: no failure for %s", formatPeriod(groupRetention)).audit(t, Event{Action: "groups removed", Detail: fmt.Sprint(gone)})
 	}
 }
@@ -236,10 +339,10 @@ func (s *Store) Expire(ctx context.Context) error {
 			return err
 		}
 	}
-	var warned *Policy
+	var warned *storedRules
 	err := s.db.write(ctx, "cancelling unused plans", func(t *tx) error {
 		if t.counters[counterExpiring] > 0 {
-			warned = new(loadPolicy(t))
+			warned = t.rules()
 		}
 		for _, p := range openPlans(t) {
 			switch idle := t.now.Sub(p.ChangedAt); {
@@ -254,10 +357,13 @@ func (s *Store) Expire(ctx context.Context) error {
 		}
 		return nil
 	})
+	if err == nil {
+		err = measureSizes(ctx, s.db)
+	}
 	if err != nil || warned == nil {
 		return err
 	}
-	return s.countExpiring(ctx, *warned) // somebody may have heeded the warning
+	return s.countExpiring(ctx, warned) // somebody may have heeded the warning
 }
 
 func markNoNews(t *tx, messages []messageState) {

@@ -1,108 +1,219 @@
 package failures
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 )
 
-// Within returns a view of the store that is scoped to some source queues, for a person who may not see the others. *
-// and ? are wildcards. It has only their messages and groups, and the plans and events that concern no other queue.
-// Anything else is not found. It cannot change a group that also occurs elsewhere. Do not give it to a [Server].
+// Within returns a view of the store that is scoped to some source queues on all brokers, for a person who may not see
+// the others. * and ? are wildcards. It has only their messages and groups, and the plans and events that concern no
+// other queue. Anything else is not found. Of a group that also occurs elsewhere, it can only change the notes of a
+// [Team] whose queues it has. Do not give it to a [Server].
 func (s *Store) Within(queues ...string) *Store {
-	db := s.db
-	if !slices.Contains(queues, "*") {
-		db.scope = &queueScope{outer: db.scope}
-		for _, queue := range queues {
-			db.scope.queues = append(db.scope.queues, compileWildcard(queue))
-		}
+	if slices.Contains(queues, "*") {
+		return storeOn(s.db)
 	}
+	return s.WithinSources(matchingQueues(queues))
+}
+
+// WithinSources is [Store.Within] for the queues that has accepts. It may be called concurrently. Given an empty
+// Broker, it must report whether it accepts the queue on every broker.
+func (s *Store) WithinSources(has func(Source) bool) *Store {
+	db := s.db
+	db.scope = &queueScope{includes: has, outer: db.scope}
 	return storeOn(db)
 }
 
-// Has reports whether a source queue belongs to this part of the store.
-func (s *Store) Has(queue string) bool { return s.db.scope.has(queue) }
+// Has reports whether a source queue belongs to this part of the store on every broker.
+func (s *Store) Has(queue string) bool { return s.db.scope.hasEverywhere(queue) }
+
+// HasSource reports whether a source queue of one broker belongs to this part of the store.
+func (s *Store) HasSource(in Source) bool { return s.db.scope.has(in) }
 
 // Whole reports whether this is the whole store, and not a part of it.
 func (s *Store) Whole() bool { return s.db.scope == nil }
+
+func matchingQueues(wildcards []string) func(Source) bool {
+	var patterns []*regexp.Regexp
+	for _, wildcard := range wildcards {
+		patterns = append(patterns, compileWildcard(wildcard))
+	}
+	return func(in Source) bool {
+		return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(in.Queue) })
+	}
+}
 
 func compileWildcard(pattern string) *regexp.Regexp {
 	pattern = strings.NewReplacer(`\*`, `.*`, `\?`, `.`).Replace(regexp.QuoteMeta(sanitize(pattern, maxLine)))
 	return regexp.MustCompile(`(?s)\A` + pattern + `\z`)
 }
 
-func anyMatches(patterns []*regexp.Regexp, name string) bool {
-	return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(name) })
-}
-
 // queueScope limits a store to some source queues. nil means all queues.
 type queueScope struct {
-	queues []*regexp.Regexp
-	outer  *queueScope
+	includes func(Source) bool
+	outer    *queueScope
 }
 
-func (s *queueScope) has(queue string) bool {
-	return s == nil || anyMatches(s.queues, queue) && s.outer.has(queue)
+func (s *queueScope) has(in Source) bool { return s == nil || s.includes(in) && s.outer.has(in) }
+
+func (s *queueScope) hasEverywhere(queue string) bool { return s.has(Source{Queue: queue}) }
+
+func (s *queueScope) hasAll(sources []Source) bool {
+	return !slices.ContainsFunc(sources, func(in Source) bool { return !s.has(in) })
 }
 
-func (s *queueScope) hasPlan(p *planRecord) bool {
-	if s == nil {
-		return true
+// placedSource is a source queue, with a drained queue through which its failures have come.
+type placedSource struct {
+	Source
+	place int64
+}
+
+// knownSources asks the database once in a transaction.
+func (t *tx) knownSources() []placedSource {
+	if t.loadedSources == nil {
+		t.loadedSources = []placedSource{}
+		var s placedSource
+		t.Each(`SELECT DISTINCT b.place, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place`, nil,
+			sqlArgs{&s.place, &s.Broker, &s.Queue}, func() { t.loadedSources = append(t.loadedSources, s) })
 	}
-	for queue := range p.Sources {
-		if !s.has(queue) {
-			return false
+	return t.loadedSources
+}
+
+// sourcesNamed returns the queues that an old record may mean by a name. If there is none, it may mean any broker.
+func (t *tx) sourcesNamed(queue string, among func(placedSource) bool) (found []Source) {
+	for _, s := range t.knownSources() {
+		if s.Queue == queue && among(s) {
+			found = append(found, s.Source)
 		}
 	}
-	return len(p.Sources) > 0 && (p.Queue == "" || s.has(p.Queue))
+	if len(found) == 0 {
+		return []Source{{Queue: queue}}
+	}
+	return found
 }
 
-// groupOverlap reports whether a group occurs in some queues of the scope, and in no others.
-func (s *queueScope) groupOverlap(t *tx, g *groupRecord) (some, all bool) {
-	if s == nil {
-		return true, true
+// sources returns the queues that a plan concerns. An older release has stored only their names. Then every broker
+// counts that the plan may have touched.
+func (p *planRecord) sources(t *tx) []Source {
+	all := slices.Clone(p.Origins)
+	if len(all) == 0 {
+		brokers := map[string]bool{}
+		for _, s := range t.knownSources() {
+			brokers[s.Broker] = brokers[s.Broker] || p.Places[s.place]
+		}
+		leftSomeOut := len(p.Refused)+len(p.Taken) > 0 || p.Beyond > 0
+		for queue := range p.Sources {
+			all = append(all, t.sourcesNamed(queue, func(s placedSource) bool { return leftSomeOut || brokers[s.Broker] })...)
+		}
 	}
-	queues := queryColumn[string](t, `SELECT DISTINCT queue FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE g.root = $1`, g.Root)
-	return slices.ContainsFunc(queues, s.has), !slices.ContainsFunc(queues, func(queue string) bool { return !s.has(queue) })
+	if p.Queue != "" {
+		for _, in := range slices.Clone(all) {
+			all = append(all, Source{in.Broker, p.Queue})
+		}
+	}
+	return all
+}
+
+func (s *queueScope) hasPlan(t *tx, p *planRecord) bool {
+	return s == nil || len(p.Sources) > 0 && s.hasAll(p.sources(t))
+}
+
+// sourcesOf returns each source once, in order.
+func sourcesOf(bins []*namedBin) (all []Source) {
+	for _, b := range bins {
+		all = append(all, b.source())
+	}
+	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Queue, b.Queue)) })
+	return slices.Compact(all)
+}
+
+// hasGroup reports whether a group occurs in some queues of the scope.
+func (s *queueScope) hasGroup(t *tx, g *groupRecord) bool {
+	return s == nil || slices.ContainsFunc(sourcesOf(binsOfGroups(t, g.Root)), s.has)
 }
 
 // checkWritable returns an error if a change to a group would affect other queues.
 func (s *queueScope) checkWritable(t *tx, g *groupRecord) error {
-	if _, all := s.groupOverlap(t, g); !all {
-		return errorf(ErrOutside, "group %s also occurs in queues that are not yours, so you cannot change it", g.ID)
+	if s != nil && !s.hasAll(sourcesOf(binsOfGroups(t, g.Root))) {
+		return errSharedGroup(g)
 	}
 	return nil
 }
 
-func (s *queueScope) hasEvent(t *tx, e Event) bool {
+func errSharedGroup(g *groupRecord) error {
+	return errorf(ErrOutside, "group %s also occurs in queues that are not yours, so you cannot change it", g.ID)
+}
+
+func (s *queueScope) hasEvent(t *tx, e loadedEvent) bool {
 	switch {
 	case s == nil:
 		return true
+	case len(e.sources) > 0:
+		return slices.ContainsFunc(e.sources, s.has)
 	case e.Queue != "":
-		return s.has(e.Queue)
+		return s.hasEverywhere(e.Queue) || s.hasAll(t.sourcesNamed(e.Queue, func(placedSource) bool { return true }))
 	case e.Plan != 0:
 		_, err := findPlanInScope(t, e.Plan)
 		return err == nil
 	}
-	_, err := findGroup(t, e.Group)
-	return err == nil
+	g, err := findGroup(t, e.Group)
+	if err != nil || !t.hasTeams() {
+		return err == nil
+	}
+	return slices.ContainsFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return s.has(b.source()) && t.predatesTeams(b) })
 }
 
 // filterStatus removes from a status what is about other queues. The counters cover all of them.
-func (s *queueScope) filterStatus(status *Status) {
+func (s *queueScope) filterStatus(t *tx, status *Status) {
 	if s == nil {
 		return
 	}
-	status.Books, status.UnreadSince, status.Expiring = Books{}, time.Time{}, 0
-	status.Backlogs = slices.DeleteFunc(status.Backlogs, func(b Backlog) bool { return !s.has(b.Queue) })
-	status.Places = slices.DeleteFunc(status.Places, func(p Place) bool { return !s.has(p.Queue) && status.WaitingIn(p) == 0 })
+	status.Books, status.UnreadSince = Books{}, time.Time{}
+	status.Backlogs = slices.DeleteFunc(status.Backlogs, func(b Backlog) bool { return !s.has(Source{b.Broker, b.Queue}) })
+	status.Places = slices.DeleteFunc(status.Places, func(p Place) bool { return status.WaitingIn(p) == 0 && !s.hasPlace(t, p) })
+	if status.Expiring > 0 {
+		status.Expiring = s.countExpiring(t)
+	}
+	status.Policy = s.filterPolicy(t, status.Policy)
+}
+
+// hasPlace goes by the failures that have come through a drained queue, and by its name until there are some.
+func (s *queueScope) hasPlace(t *tx, p Place) bool {
+	if s.hasEverywhere(p.Queue) {
+		return true
+	}
+	used := false
+	for _, known := range t.knownSources() {
+		if known.place == p.id && s.has(known.Source) {
+			return true
+		}
+		used = used || known.place == p.id
+	}
+	return !used && s.has(Source{p.Broker, p.Queue})
+}
+
+// filterPolicy names no teams. It has the shortest retention that applies in the scope.
+func (s *queueScope) filterPolicy(t *tx, whole Policy) Policy {
+	var own []Source
+	if t.hasTeams() {
+		for _, known := range t.knownSources() {
+			if s.has(known.Source) {
+				own = append(own, known.Source)
+			}
+		}
+	}
+	p := whole.shortestFor(t, own)
+	p.Teams = nil
+	return p
 }
 
 // findPlanInScope is findPlan, but does not find a plan outside the scope.
 func findPlanInScope(t *tx, id int64) (*planRecord, error) {
 	p, err := findPlan(t, id)
-	if err == nil && !t.scope.hasPlan(p) {
+	if err == nil && !t.scope.hasPlan(t, p) {
 		return nil, planNotFound(id)
 	}
 	return p, err

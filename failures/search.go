@@ -14,7 +14,10 @@ import (
 type namedBin struct {
 	bin
 	root, broker, drainedQueue string
+	madeAt                     time.Time // only [binsOfGroups] sets it
 }
+
+func (b *namedBin) source() Source { return Source{b.broker, b.queue} }
 
 // messageSearch walks through the messages that match a filter, from the newest to the oldest. It may
 // go on in another transaction.
@@ -90,7 +93,7 @@ func (s *messageSearch) findBuckets(t *tx) {
 	t.Each(`SELECT `+binColumns+`, g.root, p.broker, p.queue, t.state, t.n
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id JOIN {places} p ON p.id = b.place
 		WHERE t.state = ANY($1) AND t.n > 0`, sqlArgs{s.stateNames()}, append(b.scanTargets(), &b.root, &b.broker, &b.drainedQueue, &state, &n), func() {
-		if s.matches(&b) && t.scope.has(b.queue) {
+		if s.matches(&b) && t.scope.has(b.source()) {
 			s.bins[b.id], s.buckets[stateBucket{b.id, State(state)}] = new(b), n
 		}
 	})

@@ -21,7 +21,7 @@ func (ms Messages) Compared(ctx context.Context, f Filter, listed []Summary) (ma
 		}
 		for _, m := range listed {
 			s.eachVisible(t, []int64{m.Number}, func(seq int64, b *namedBin, seen *filter.Message) {
-				if t.bodies.has(b.queue) {
+				if t.bodies.has(b.source()) {
 					values[seq] = seen.Compared(root)
 				}
 			})

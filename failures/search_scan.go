@@ -25,11 +25,13 @@ func (s *Store) WithBodiesOf(queues ...string) *Store {
 	if slices.Contains(queues, "*") {
 		return s
 	}
+	return s.WithBodiesOfSources(matchingQueues(queues))
+}
+
+// WithBodiesOfSources is [Store.WithBodiesOf] for the queues that has accepts, as in [Store.WithinSources].
+func (s *Store) WithBodiesOfSources(has func(Source) bool) *Store {
 	db := s.db
-	db.bodies = &queueScope{outer: db.bodies}
-	for _, queue := range queues {
-		db.bodies.queues = append(db.bodies.queues, compileWildcard(queue))
-	}
+	db.bodies = &queueScope{includes: has, outer: db.bodies}
 	return storeOn(db)
 }
 
@@ -41,7 +43,7 @@ func (s *messageSearch) checkBodyAccess(t *tx) error {
 	for c := range s.root.Conditions() {
 		if readsValues(c) {
 			for _, b := range s.bins {
-				if !t.bodies.has(b.queue) {
+				if !t.bodies.has(b.source()) {
 					return errorf(ErrOutside, "%.60s reads bodies and headers, which your role may not do in queue %.60q: search for whole words, or name other queues", c.Text, b.queue)
 				}
 			}

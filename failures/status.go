@@ -115,14 +115,14 @@ func (s *Store) Status(ctx context.Context) (status Status, err error) {
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
 		status.Served = t.now.Sub(status.ServedAt) < heartbeatTimeout
 		for _, p := range openPlans(t) {
-			if t.scope.hasPlan(p) {
+			if t.scope.hasPlan(t, p) {
 				status.Plans = append(status.Plans, p.public(t))
 			}
 		}
 		if t.scope == nil {
 			status.SecretsDropped = t.counters[counterSecretsDropped]
 		}
-		t.scope.filterStatus(&status)
+		t.scope.filterStatus(t, &status)
 		return nil
 	})
 	return status, err

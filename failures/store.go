@@ -133,7 +133,7 @@ func (d database) transact(fn func(*tx) error, in func(func(sqldb.Tx) error) err
 	err := in(func(statements sqldb.Tx) error {
 		var name string
 		var n int64
-		t.Tx = statements
+		t.Tx, t.loadedRules, t.loadedSources = statements, nil, nil
 		t.Each(`SELECT name, n, {now} FROM {counters}`, nil, sqlArgs{&name, &n, (*micros)(&t.now)}, func() { t.counters[name] = n })
 		if have := t.counters["version"]; have != schemaVersion {
 			return errorf(store.ErrSchema, "the failure store has version %d, and this program works with version %d: use the same Holdfast as the newest holdfast serve", have, schemaVersion)
@@ -173,6 +173,9 @@ type tx struct {
 	now       time.Time
 	recordErr error // a record could not be read or written
 	rescuing  bool  // in a damaged file, one wrong key could end a range early, without an error
+
+	loadedRules   *storedRules   // see [tx.rules]
+	loadedSources []placedSource // see [tx.knownSources]
 }
 
 // sqlArgs is the arguments of a statement, or the pointers for its columns.

@@ -84,9 +84,9 @@ var brokerNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
 
 // Read fills c from a file, as far as it can, and returns all mistakes.
 func (c *ServeConfig) Read(file *settings.File, content []byte) error {
-	days := func(v settings.Value) time.Duration { return time.Duration(v.Number(1, 36500)) * 24 * time.Hour }
+	access := teamsAndConsole{config: c}
 	c.Policy = &failures.Policy{}
-	return file.Read(content, settings.Fields{
+	mistakes := file.Read(content, settings.Fields{
 		"store":   c.Store.read,
 		"headers": c.readHeaders,
 		"brokers": func(v settings.Value) {
@@ -98,17 +98,13 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 			})
 		},
 		"sensitive_keys": func(v settings.Value) { c.Policy.SensitiveKeys = ReadSensitiveKeys(v) },
-		"retention": func(v settings.Value) {
-			v.Fields(settings.Fields{
-				"closed_days":  func(v settings.Value) { c.Policy.KeepClosed = days(v) },
-				"waiting_days": func(v settings.Value) { c.Policy.KeepWaiting = days(v) },
-			})
-		},
-		"hide":     func(v settings.Value) { readHiding(v, &c.Policy.Hide) },
-		"console":  func(v settings.Value) { readConsole(v, &c.Console) },
-		"webhook":  c.readWebhook,
-		"approval": func(v settings.Value) { c.Policy.Approval = v.Bool() },
-		"lease":    func(v settings.Value) { c.Lease = v.Duration(time.Second, 10*time.Minute) },
+		"retention":      func(v settings.Value) { readRetention(v, &c.Policy.KeepClosed, &c.Policy.KeepWaiting) },
+		"hide":           func(v settings.Value) { readHiding(v, &c.Policy.Hide) },
+		"console":        access.readConsole,
+		"teams":          access.readTeams,
+		"webhook":        func(v settings.Value) { c.Webhook = readWebhook(v) },
+		"approval":       func(v settings.Value) { c.Policy.Approval = v.Bool() },
+		"lease":          func(v settings.Value) { c.Lease = v.Duration(time.Second, 10*time.Minute) },
 		"receipt_queue": func(v settings.Value) {
 			c.ReceiptQueue = v.Text()
 			if err := broker.CheckBox(c.ReceiptQueue); err != nil {
@@ -116,6 +112,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 			}
 		},
 	})
+	return errors.Join(mistakes, access.finish())
 }
 
 // StoreIn returns the store that a file names. It ignores the rest, such as secrets that only serve has.

@@ -100,16 +100,12 @@ func readConsole(v settings.Value, c *console.Config) {
 			}
 		},
 	})
-	if err := a.Check(); err != nil {
-		for mistake := range strings.SplitSeq(err.Error(), "\n") {
-			v.Fail("cannot be used: %s", mistake)
-		}
-	}
 }
 
 func readPermission(v settings.Value, p *console.Permission, others settings.Fields) {
 	others["role"] = func(v settings.Value) { p.Role, _ = console.ParseRole(v.Text()) } // the check of the access reports it
 	others["queues"] = func(v settings.Value) { p.Queues = readTexts(v) }
+	others["team"] = func(v settings.Value) { p.Team = v.Text() }
 	v.Fields(others)
 }
 

@@ -5,13 +5,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/webhook"
 )
 
-func (c *ServeConfig) readWebhook(v settings.Value) {
-	var hook webhook.Hook
+func readWebhook(v settings.Value) (hook webhook.Hook) {
 	v.Fields(settings.Fields{
 		"url":    func(v settings.Value) { hook.URL = v.Secret() },
 		"secret": func(v settings.Value) { hook.Secret = v.Secret() },
 	})
-	if c.Webhook = hook; !webhook.ValidURL(hook.URL) {
+	if !webhook.ValidURL(hook.URL) {
 		v.Fail("needs a url that begins with https:// or http://")
 	}
+	return hook
 }

@@ -24,8 +24,13 @@ func (f notifierFunc) Notify(_ context.Context, d failures.Digest) error {
 }
 
 // nextDigest runs a server with a hide rule until it notifies.
-func (s *testStore) nextDigest() (got failures.Digest) {
+func (s *testStore) nextDigest() failures.Digest {
 	must(s, s.execSQL(`DELETE FROM {settings} WHERE name = 'notified webhook'`))
+	return s.followingDigest()
+}
+
+// followingDigest remembers what was sent before.
+func (s *testStore) followingDigest() (got failures.Digest) {
 	ctx, stop := context.WithTimeout(s.ctx, patience)
 	defer stop()
 	policy := s.status().Policy

@@ -111,6 +111,9 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	c.Store, c.Watched().Config.Name = app.StoreConfig{URL: storeURL}, "holdfast console"
 	if c.Policy != nil {
 		c.Policy.KeepWaiting = 0
+		for i := range c.Policy.Teams {
+			c.Policy.Teams[i].KeepWaiting = 0
+		}
 	}
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {

@@ -230,8 +230,8 @@ func (p *PlanView) advise() {
 	if int64(len(plan.Refused)+len(plan.Skipped))+plan.InDoubt+plan.Failed() > 0 {
 		p.Suggest("the troubles", p.subcommand("show", "--troubled"))
 	}
-	if plan.Fates[failures.Discarded] > 0 && p.Snapshot.At.Sub(plan.ChangedAt) < p.Snapshot.Policy.KeepClosed {
-		p.Suggest("undo ("+textfmt.Age(p.Snapshot.Policy.KeepClosed)+")", p.subcommand("undo"))
+	if keep := cmp.Or(plan.KeepClosed, p.Snapshot.Policy.KeepClosed); plan.Fates[failures.Discarded] > 0 && p.Snapshot.At.Sub(plan.ChangedAt) < keep {
+		p.Suggest("undo ("+textfmt.Age(keep)+")", p.subcommand("undo"))
 	}
 }
 

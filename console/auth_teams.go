@@ -1,0 +1,86 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/teams"
+)
+
+// indexTeams also checks the permissions that name a team.
+func (a *Access) indexTeams(m *configErrors) *teams.Index {
+	index := &teams.Index{}
+	for _, team := range a.Teams {
+		err := index.Add(team.Name, string(team.Owns))
+		m.require(err == nil, "%v", err)
+	}
+	a.eachPermission(func(holder string, p Permission) {
+		known := slices.ContainsFunc(a.Teams, func(team failures.Team) bool { return team.Name == p.Team })
+		m.require(p.Team == "" || known, "%s names a team that does not exist", holder)
+		m.require(p.Team == "" || len(p.Queues) == 0, "%s can have a team or queues, but not both", holder)
+	})
+	return index
+}
+
+func (a *Access) eachPermission(do func(holder string, p Permission)) {
+	for i, t := range a.Tokens {
+		do(fmt.Sprint("token ", i+1), t.Permission)
+	}
+	for i, g := range a.Grants {
+		do(fmt.Sprint("grant ", i+1), g.Permission)
+	}
+}
+
+// warnOfReach logs the permissions that may cover more than was meant, and the teams that can own nothing.
+func (c *console) warnOfReach() {
+	c.Access.eachPermission(func(holder string, p Permission) {
+		if len(c.Brokers) > 1 && len(p.Queues) > 0 && !slices.Contains(p.Queues, "*") {
+			c.Logger.Warn("holdfast: a role for some queues holds for their names on every broker; to limit it, give it a team instead (see docs/teams.md)",
+				"of", holder, "queues", p.Queues)
+		}
+	})
+	for _, team := range c.Access.Teams {
+		if len(c.Brokers) > 0 && !slices.ContainsFunc(c.Brokers, func(b Broker) bool { return c.teams.MayOwnOn(team.Name, b.Name) }) {
+			c.Logger.Warn("holdfast: the filter of a team matches none of this serve's brokers", "team", team.Name, "owns", team.Owns)
+		}
+	}
+}
+
+// teams returns the teams in which the person has at least this role.
+func (p *principal) teams(role Role) (names []string) {
+	for _, has := range p.Permissions {
+		if has.Role >= role && has.Team != "" && !slices.Contains(names, has.Team) {
+			names = append(names, has.Team)
+		}
+	}
+	return names
+}
+
+// sourcesFor returns a test for the queues in which the person has a role. It is nil if they have it in all.
+func (rc *requestContext) sourcesFor(role Role) func(failures.Source) bool {
+	byName, own := rc.Store.Within(rc.user.queues(role)...), rc.user.teams(role)
+	if slices.Contains(rc.user.queues(role), "*") {
+		return nil
+	}
+	return func(in failures.Source) bool {
+		return byName.HasSource(in) || len(own) > 0 && slices.Contains(own, rc.teams.Of(in.Broker, in.Queue))
+	}
+}
+
+// storeFor returns the store, scoped to the queues for which the person has a role.
+func (rc *requestContext) storeFor(role Role) *failures.Store {
+	scoped := rc.Store
+	if has := rc.sourcesFor(role); has != nil {
+		scoped = scoped.WithinSources(has)
+	}
+	if has := rc.sourcesFor(Operator); has != nil {
+		scoped = scoped.WithBodiesOfSources(has)
+	}
+	return scoped
+}
+
+// canOperate reports whether the person may see the payloads of a queue, and act on them.
+func (rc *requestContext) canOperate(broker, queue string) bool {
+	return rc.storeFor(Operator).HasSource(failures.Source{Broker: broker, Queue: queue})
+}

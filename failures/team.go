@@ -1,0 +1,165 @@
+package failures
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/teams"
+)
+
+// Team owns some source queues. It has its own notes, notifications, retention and size limit. See docs/teams.md.
+type Team struct {
+	// Name has up to 63 lower-case letters, digits, - and _, with a letter first.
+	Name string `json:"name"`
+
+	// Owns has only the fields broker and queue. A queue belongs to the first team whose filter matches it.
+	Owns Filter `json:"owns"`
+
+	// KeepClosed and KeepWaiting replace those of the [Policy], unless they are 0.
+	KeepClosed  time.Duration `json:"keep_closed_ns,omitempty"`
+	KeepWaiting time.Duration `json:"keep_waiting_ns,omitempty"`
+
+	// MaxBytes limits the headers and bodies of its stored messages, in all states. At the limit, a [Server] leaves new
+	// ones on the broker. 0 means no limit.
+	MaxBytes int64 `json:"max_bytes,omitempty"`
+
+	// Notifier gets its notifications instead of [ServerConfig].Notifier. It may be nil, and is not stored.
+	Notifier Notifier `json:"-"`
+}
+
+// settingTeams is apart from the policy's own record, because an older release would write that without the teams.
+const settingTeams = "teams"
+
+// teamsRecord is the stored list of teams. The names of its fields are stored as JSON.
+type teamsRecord struct {
+	Teams []Team
+
+	// Since is when the store got its first team. Until then, a group had the same notes for all its queues.
+	Since time.Time
+
+	text  string
+	index *teams.Index
+}
+
+func indexTeams(all []Team) (*teams.Index, error) {
+	index := &teams.Index{}
+	for _, team := range all {
+		if err := index.Add(team.Name, string(team.Owns)); err != nil {
+			return nil, errorf(ErrInvalid, "%v", err)
+		}
+		if min(team.KeepClosed, team.KeepWaiting) < 0 || team.MaxBytes < 0 {
+			return nil, errorf(ErrInvalid, "the retention and the size limit of team %s cannot be negative", team.Name)
+		}
+	}
+	return index, nil
+}
+
+// lastTeams spares each transaction the parsing of all filters.
+var lastTeams atomic.Pointer[teamsRecord]
+
+func decodeTeams(text string) (*teamsRecord, error) {
+	if last := lastTeams.Load(); last != nil && last.text == text {
+		return last, nil
+	}
+	r := &teamsRecord{text: text}
+	if err := json.Unmarshal([]byte(text), r); err != nil {
+		return nil, err
+	}
+	index, err := indexTeams(r.Teams)
+	if err != nil {
+		return nil, err
+	}
+	r.index = index
+	lastTeams.Store(r)
+	return r, nil
+}
+
+func (t *tx) hasTeams() bool { return len(t.rules().teams.Teams) > 0 }
+
+// teamOf returns "" for a queue without a team. All such queues count as one more team.
+func (t *tx) teamOf(in Source) string {
+	if !t.hasTeams() {
+		return ""
+	}
+	rules := t.rules()
+	name, known := rules.teamBySource[in]
+	if !known {
+		name = rules.teams.index.Of(in.Broker, in.Queue)
+		rules.teamBySource[in] = name
+	}
+	return name
+}
+
+// teamOfAll returns the team that owns all of these queues, or "".
+func (t *tx) teamOfAll(sources []Source) string {
+	if len(sources) == 0 {
+		return ""
+	}
+	first := t.teamOf(sources[0])
+	if slices.ContainsFunc(sources, func(in Source) bool { return t.teamOf(in) != first }) {
+		return ""
+	}
+	return first
+}
+
+// asTeam narrows the transaction to the queues of a team while do runs.
+func (t *tx) asTeam(name string, do func()) {
+	outer := t.scope
+	if t.hasTeams() {
+		t.scope = &queueScope{includes: func(in Source) bool { return in.Broker != "" && t.teamOf(in) == name }, outer: outer}
+	}
+	do()
+	t.scope = outer
+}
+
+// forTeam returns the policy with the retention of a team.
+func (p Policy) forTeam(name string) Policy {
+	for _, team := range p.Teams {
+		if team.Name == name {
+			p.KeepClosed = cmp.Or(team.KeepClosed, p.KeepClosed)
+			p.KeepWaiting = cmp.Or(team.KeepWaiting, p.KeepWaiting)
+		}
+	}
+	return p
+}
+
+// saveTeams does nothing if the store has these teams already.
+func saveTeams(t *tx, p Policy, by Act) {
+	was := t.rules().teams
+	if len(was.Teams)+len(p.Teams) == 0 || t.encodeRecord(was.Teams) == t.encodeRecord(p.Teams) {
+		return
+	}
+	// Any change may move a queue to a shorter retention, and its team must be warned first.
+	if waits := p.retentions(Waiting); len(waits) > 0 {
+		spareWaiting(t, slices.Max(waits))
+	}
+	since := was.Since
+	if len(was.Teams) == 0 {
+		since = t.now
+	}
+	t.saveSetting(settingTeams, teamsRecord{Teams: p.Teams, Since: since})
+	var described []string
+	for _, team := range p.Teams {
+		described = append(described, team.describe())
+	}
+	by.audit(t, Event{Action: "teams changed", Detail: cmp.Or(strings.Join(described, "; "), "there are none")})
+}
+
+func (team Team) describe() string {
+	text := fmt.Sprintf("%s owns %s", team.Name, team.Owns)
+	if team.KeepWaiting > 0 {
+		text += ", keeps waiting messages for " + formatPeriod(team.KeepWaiting)
+	}
+	if team.KeepClosed > 0 {
+		text += ", keeps closed messages for " + formatPeriod(team.KeepClosed)
+	}
+	if team.MaxBytes > 0 {
+		text += ", may store " + formatBytes(team.MaxBytes)
+	}
+	return text
+}

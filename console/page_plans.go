@@ -152,13 +152,16 @@ func (rc *requestContext) readPlanOptions(r *failures.Request) {
 	r.Expiration = triage.Expiration(rc.param("expiration"))
 }
 
+func hasReplayOptions(r *failures.Request) bool {
+	return r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.LeaveDoubtful ||
+		r.Queue != "" || len(r.RefuseKeys) > 0 || r.Patience != 0 || r.Expiration != ""
+}
+
 func (rc *requestContext) createPlan(r failures.Request) (actionResult, error) {
 	rc.readPlanOptions(&r)
-	if r.Kind == failures.Discard && (r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.Queue != "") {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
-	}
-	if r.Kind == failures.Discard && (r.LeaveDoubtful || len(r.RefuseKeys) > 0 || r.Patience != 0 || r.Expiration != "") {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "patience, leave_doubtful, refuse_key and expiration are only for a replay")
+	if r.Kind == failures.Discard && hasReplayOptions(&r) {
+		return actionResult{}, httpErrorf(http.StatusBadRequest,
+			"patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
 	if r.NoTrial || r.Queue != "" || r.Patience != 0 { // a trial without patience is none
 		if rc.scoped = rc.storeFor(Admin); rc.user.Role() < Admin {

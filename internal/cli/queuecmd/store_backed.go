@@ -116,16 +116,23 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 		return nil, cmdutil.Usagef("%s, on %d brokers. Name one of them: %s", taken, len(found), v.store.Command("messages", storecmd.QueueFilter(&found[0])))
 	case !marked:
 		v.storedQueues[queue] = nil
-	case v.store != nil && !v.store.Snapshot.Whole:
-		return nil, cmdutil.Incomplete(taken + ", and your role shows none of them: " + v.store.Command("groups", "") + noStoreHint)
-	case v.store != nil:
-		return nil, cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint + noStoreHint)
-	case errors.Is(v.storeErr, storecmd.ErrNotConfigured):
-		return nil, cmdutil.Incomplete(taken + ": " + storecmd.ConfigureStoreHint + noStoreHint)
 	default:
-		return nil, fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", taken, v.storeErr)
+		return nil, v.notInStoreError(taken)
 	}
 	return v.storedQueues[queue], nil
+}
+
+// notInStoreError says why the messages that a store has taken cannot be found.
+func (v *storeBackedBroker) notInStoreError(taken string) error {
+	switch {
+	case v.store != nil && !v.store.Snapshot.Whole:
+		return cmdutil.Incomplete(taken + ", and your role shows none of them: " + v.store.Command("groups", "") + noStoreHint)
+	case v.store != nil:
+		return cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint + noStoreHint)
+	case errors.Is(v.storeErr, storecmd.ErrNotConfigured):
+		return cmdutil.Incomplete(taken + ": " + storecmd.ConfigureStoreHint + noStoreHint)
+	}
+	return fmt.Errorf("%s, and cannot be read: check HOLDFAST_STORE (or --store): %w", taken, v.storeErr)
 }
 
 // isElsewhere is for a queue without a store's mark. It reports whether p is another broker's queue of that name.

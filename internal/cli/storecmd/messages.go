@@ -142,24 +142,28 @@ func (d *Session) adviseMessages(shown []failures.Summary, total failures.Count,
 	}
 }
 
+// emptyText says why a list is empty.
+func (s *Snapshot) emptyText(f failures.Filter) string {
+	switch {
+	case !s.Whole && s.Books.Unread == 0:
+		return "Nothing matches in your queues."
+	case !s.Whole:
+		return "Nothing matches in your queues, among the messages that the store has read so far."
+	case len(s.Places) == 0:
+		return "Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve."
+	case s.Books.Arrived == 0:
+		return fmt.Sprintf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
+	case s.Books.Unread > 0:
+		return "Nothing matches among the messages that the store has read so far."
+	case f == "":
+		return "Nothing waits in the store."
+	}
+	return "Nothing matches."
+}
+
 // explainEmpty says why a list is empty, and which wider filter finds something.
 func (d *Session) explainEmpty(ctx context.Context, f failures.Filter) error {
-	switch s := d.Snapshot; {
-	case !s.Whole && s.Books.Unread == 0:
-		d.printf("Nothing matches in your queues.")
-	case !s.Whole:
-		d.printf("Nothing matches in your queues, among the messages that the store has read so far.")
-	case len(s.Places) == 0:
-		d.printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
-	case s.Books.Arrived == 0:
-		d.printf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
-	case s.Books.Unread > 0:
-		d.printf("Nothing matches among the messages that the store has read so far.")
-	case f == "":
-		d.printf("Nothing waits in the store.")
-	default:
-		d.printf("Nothing matches.")
-	}
+	d.printf("%s", d.Snapshot.emptyText(f))
 	wider, how := []failures.Filter{f.Without("state").And("state", "all")}, []string{"In other states"}
 	if text := failures.Filter(filter.AsText(string(f))); text != f {
 		wider = append(wider, text)

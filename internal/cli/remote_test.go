@@ -66,7 +66,7 @@ func TestRemote_a_role_for_some_queues_gets_no_false_all_clear(t *testing.T) {
 	o.vars["HOLDFAST_ACTOR"] = "hugo"
 	o.runLine("plan cancel 1", cmdutil.ExitIncomplete)
 	o.runLine("discard queue:* --yes --why x", cmdutil.ExitOK, "discard of 1 message")
-	o.runLine("parked orders", cmdutil.ExitIncomplete, "your role shows none of them")
+	o.runLine("parked orders", cmdutil.ExitIncomplete, "your role may not show all of them")
 }
 
 func TestRemote_hidden_values_stay_hidden_and_are_kept(t *testing.T) {

@@ -199,10 +199,11 @@ func identify(ctx context.Context, c *consoleapi.Client) (login, error) {
 type permission struct {
 	Role   string
 	Queues []string
+	Team   string
 }
 
 func (p permission) String() string {
-	return p.Role + render.UnlessZero(" for ", strings.Join(p.Queues, ", "))
+	return p.Role + render.UnlessZero(" of team ", p.Team) + render.UnlessZero(" for ", strings.Join(p.Queues, ", "))
 }
 
 func (l login) print(r *cmdutil.Runtime) error {

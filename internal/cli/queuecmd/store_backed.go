@@ -102,19 +102,13 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 		v.retriedOpen = true
 		v.store, v.storeErr = v.flags.store.Open(ctx, v.r)
 	}
-	found := slices.DeleteFunc(v.storeQueues(marked), func(p failures.Place) bool {
-		return broker.QueueName(ctx, v.Broker, p.Queue) != queue && p.Queue != queue
-	})
-	if !marked {
-		found = slices.DeleteFunc(found, v.isElsewhere)
-	}
-	switch {
-	case len(found) == 1:
+	switch found := v.placesNamed(ctx, queue, marked); {
+	case len(found) == 1 && v.store.Snapshot.Whole:
 		v.storedQueues[queue] = &found[0]
 		v.warnIfUnmarked(found[0], marked)
 	case len(found) > 1:
 		return nil, cmdutil.Usagef("%s, on %d brokers. Name one of them: %s", taken, len(found), v.store.Command("messages", storecmd.QueueFilter(&found[0])))
-	case !marked:
+	case len(found) == 0 && !marked:
 		v.storedQueues[queue] = nil
 	default:
 		return nil, v.notInStoreError(taken)
@@ -122,11 +116,22 @@ func (v *storeBackedBroker) locate(ctx context.Context, queue string) (*failures
 	return v.storedQueues[queue], nil
 }
 
+// placesNamed returns the store's queues that may be this one.
+func (v *storeBackedBroker) placesNamed(ctx context.Context, queue string, marked bool) []failures.Place {
+	found := slices.DeleteFunc(v.storeQueues(marked), func(p failures.Place) bool {
+		return broker.QueueName(ctx, v.Broker, p.Queue) != queue && p.Queue != queue
+	})
+	if marked {
+		return found
+	}
+	return slices.DeleteFunc(found, v.isElsewhere)
+}
+
 // notInStoreError says why the messages that a store has taken cannot be found.
 func (v *storeBackedBroker) notInStoreError(taken string) error {
 	switch {
-	case v.store != nil && !v.store.Snapshot.Whole:
-		return cmdutil.Incomplete(taken + ", and your role shows none of them: " + v.store.Command("groups", "") + noStoreHint)
+	case v.store != nil && !v.store.Snapshot.Whole: // a count of zero would leave out other teams' messages
+		return cmdutil.Incomplete(taken + ", and your role may not show all of them. To see yours: " + v.store.Command("groups", "") + noStoreHint)
 	case v.store != nil:
 		return cmdutil.Incomplete(taken + ", but this store does not know that queue: " + storecmd.ConfigureStoreHint + noStoreHint)
 	case errors.Is(v.storeErr, storecmd.ErrNotConfigured):

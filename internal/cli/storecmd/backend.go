@@ -70,7 +70,7 @@ type Plans interface {
 	Cancel(ctx context.Context, id int64, by failures.Act) error
 	SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error
 	Undo(ctx context.Context, id int64, by failures.Act) (int64, error)
-	AnnounceRelease(ctx context.Context, queue, release string, by failures.Act) (int64, error)
+	AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error)
 
 	Details(ctx context.Context, p *failures.Plan, s *Snapshot) (PlanDetails, error)
 	Start(ctx context.Context, id int64, o StartOptions, by failures.Act) error

@@ -96,6 +96,7 @@ func (gs remoteGroups) Annotate(ctx context.Context, id string, a failures.Annot
 	setIfGiven(form, "link", a.Link)
 	setIfGiven(form, "resolved", a.Resolved)
 	setIfGiven(form, "mute", a.Mute)
+	setIfGiven(form, "team", a.Team)
 	return gs.change(ctx, id, "notes", form)
 }
 

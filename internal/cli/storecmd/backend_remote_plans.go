@@ -183,9 +183,9 @@ func (ps remotePlans) Undo(ctx context.Context, id int64, by failures.Act) (int6
 	return done.Count, err
 }
 
-func (ps remotePlans) AnnounceRelease(ctx context.Context, queue, release string, by failures.Act) (int64, error) {
+func (ps remotePlans) AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error) {
 	var done remoteAction
-	err := ps.api.Post(ctx, "releases", params("queue", queue, "release", release, "why", by.Why), &done)
+	err := ps.api.Post(ctx, "releases", params("broker", in.Broker, "queue", in.Queue, "release", release, "why", by.Why), &done)
 	return done.Count, err
 }
 

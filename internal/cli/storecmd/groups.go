@@ -155,7 +155,7 @@ func (o overview) printGroups(l failures.GroupList) {
 		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.failedAgo(g, g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.failedAgo(g, g.LastAt))
 		o.printf("")
 		o.printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Headline)), o.TextWidth()))
-		for _, line := range []string{about, o.notes(g)} {
+		for _, line := range []string{about, o.notes(g.Notes)} {
 			if line != "" {
 				o.printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
 			}
@@ -176,7 +176,7 @@ func groupBadges(g failures.Group) (marks string) {
 	return marks
 }
 
-func (o overview) notes(g failures.Group) string {
+func (o overview) notes(g failures.Notes) string {
 	var all []string
 	if g.ResolvedBy != "" {
 		all = append(all, "resolved by "+g.ResolvedBy+" "+o.ago(g.ResolvedAt))
@@ -298,9 +298,22 @@ func (o overview) printDetails(g failures.Group) {
 		}
 		v.Field(fmt.Sprintf("values of # %d", i+1), values)
 	}
-	v.Lines("notes", o.notes(g))
+	v.Lines("notes", o.notes(g.Notes))
 	if g.Muted {
 		v.Field("muted until", localTime(g.MutedUntil))
+	}
+	if len(g.Teams) > 1 {
+		o.printTeamNotes(&v, g.Teams)
+	}
+}
+
+func (o overview) printTeamNotes(v *render.Details, teams []failures.TeamNotes) {
+	for _, t := range teams {
+		text := cmp.Or(o.notes(t.Notes), "no notes")
+		if t.Muted {
+			text += ", muted until " + localTime(t.MutedUntil)
+		}
+		v.Field("team", cmp.Or(t.Team, "(none)")+": "+text)
 	}
 }
 

@@ -26,10 +26,11 @@ func newGroupSet(r *cmdutil.Runtime, db *Flags) *cobra.Command {
 	link := flags.String("link", "", "its `TICKET`")
 	resolved := flags.Bool("resolved", false, "mark it BACK if it happens again; --resolved=false reopens it")
 	mute := flags.Duration("mute", 0, "list it last for this `TIME`, such as 48h; 0 ends that. Alerts still count it")
+	team := flags.String("team", "", "change only the notes of this `TEAM`, and not those of all your teams that have the error")
 	cmd.RunE = db.RunE(r, func(ctx context.Context, d *Session, args []string) error {
 		a := failures.Annotation{
 			Owner: ifGiven(cmd, "owner", owner), Note: ifGiven(cmd, "note", note), Link: ifGiven(cmd, "link", link),
-			Resolved: ifGiven(cmd, "resolved", resolved), Mute: ifGiven(cmd, "mute", mute),
+			Resolved: ifGiven(cmd, "resolved", resolved), Mute: ifGiven(cmd, "mute", mute), Team: ifGiven(cmd, "team", team),
 		}
 		if err := d.Groups.Annotate(ctx, args[0], a, d.AuditAction(why)); err != nil {
 			return err

@@ -164,14 +164,32 @@ func (v *planCommands) deployed() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "deployed QUEUE RELEASE", Short: "Tell waiting plans that the consumer of a queue runs a new release", Args: exactArgs(2),
 		RunE: v.db.RunE(v.r, func(ctx context.Context, d *Session, args []string) error {
-			n, err := d.Plans.AnnounceRelease(ctx, args[0], args[1], d.AuditAction(""))
-			if err == nil {
-				d.Notef("this release is new for %s", textfmt.Amount(n, "waiting plan"))
-			}
-			return err
+			return d.announceRelease(ctx, args[0], args[1])
 		}),
 	}
 	return cmd
+}
+
+// announceRelease starts no plan of another broker than that of --broker.
+func (d *Session) announceRelease(ctx context.Context, queue, release string) error {
+	scope, err := d.scopeToBroker("")
+	if err != nil {
+		return err
+	}
+	brokers := scope.Values("broker")
+	if len(brokers) == 0 {
+		brokers = []string{""}
+	}
+	var plans int64
+	for _, name := range brokers {
+		n, err := d.Plans.AnnounceReleaseIn(ctx, failures.Source{Broker: name, Queue: queue}, release, d.AuditAction(""))
+		if err != nil {
+			return err
+		}
+		plans += n
+	}
+	d.Notef("this release is new for %s", textfmt.Amount(plans, "waiting plan"))
+	return nil
 }
 
 func (v *planCommands) approve() *cobra.Command {

@@ -87,6 +87,14 @@ func (p *connPool) release(l connPair) {
 	}
 }
 
+// isCrowded reports whether l is the shared pair, and its users have three quarters of its channels. Declarations and
+// scans need the others.
+func (p *connPool) isCrowded(l connPair, channelMax int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return l == p.shared && channelMax > 0 && l.consume.users > max(channelMax*3/4, 1)
+}
+
 // isolate moves the next consumers of queue to spare connections. Starting or cancelling a consumer on a quorum queue
 // without a majority breaks the whole connection, so each try would disturb all other queues. The same goes for a queue
 // with messages that the broker cannot deliver, or whose copies it does not confirm.

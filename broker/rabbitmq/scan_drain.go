@@ -22,6 +22,9 @@ const minPrefetch = drainbudget.MinMessages
 // errBufferOverflow ends a channel on which more has arrived than a drain has room for.
 var errBufferOverflow = errors.New("rabbitmq: no room for the prefetched messages")
 
+// errCrowded sends a drain to a spare connection.
+var errCrowded = errors.New("rabbitmq: the shared connection has few channels left")
+
 // Drain implements [broker.Drainer]. Messages have no Ref. A batch also ends where the
 // prefetch does, so the first one is small.
 //
@@ -135,6 +138,10 @@ func (v *queueDrain) run(ctx context.Context) error {
 			v.properties.read(ctx)
 			continue
 		}
+		if errors.Is(err, errCrowded) {
+			b.pool.isolate(v.queue)
+			continue
+		}
 		if errors.Is(err, errBufferOverflow) {
 			continue
 		}
@@ -175,6 +182,9 @@ func (v *queueDrain) runChannel(ctx context.Context) error {
 	c, err := over.consume.get(ctx)
 	if err != nil {
 		return err
+	}
+	if v.broker.pool.isCrowded(over, int(c.Config.ChannelMax)) {
+		return errCrowded
 	}
 	ch, err := openChannel(ctx, c)
 	if err != nil {

@@ -92,6 +92,9 @@ func Labels() map[string][]string {
 	}
 	all := map[string][]string{}
 	for name, labels := range used {
+		if !strings.HasPrefix(name, "holdfast_store_") {
+			delete(labels, "broker") // a serve adds it only if it has several brokers
+		}
 		all[name] = slices.Sorted(maps.Keys(labels))
 	}
 	return all

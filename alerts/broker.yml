@@ -5,7 +5,7 @@ groups:
     rules:
       - alert: HoldfastParkedMany
         expr: |-
-          max by (vhost, queue) (delta(holdfast_queue_messages{role=~"parked|dead|strays"}[1h])) > 100 or max by (broker, queue) (delta(holdfast_store_waiting[1h])) > 100
+          max by (broker, vhost, queue) (delta(holdfast_queue_messages{role=~"parked|dead|strays"}[1h])) > 100 or max by (broker, queue) (delta(holdfast_store_waiting[1h])) > 100
         for: 5m
         labels:
           owner: |-
@@ -33,13 +33,33 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
       - alert: HoldfastStoreFailing
         expr: |-
-          holdfast_store_trouble == 1
+          holdfast_store_trouble == 1 unless holdfast_store_up == 1
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "holdfast serve cannot do all the work of the failure store"
           description: "What users see: replays may stand still. New failures stay on the broker, and none is lost."
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
+      - alert: HoldfastStoreBrokerFailing
+        expr: |-
+          holdfast_store_broker_trouble == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "holdfast serve cannot work on {{ with $labels.queue }}the queue {{ . }} of {{ end }}the broker {{ $labels.broker }}"
+          description: "What users see: its new failures may stay on the broker, and its replays may stand still. Other queues go on."
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
+      - alert: HoldfastConfigRefused
+        expr: |-
+          holdfast_config_refused == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "holdfast serve cannot use its changed file, and runs the earlier version"
+          description: "What users see: the change has no effect, so a token that it removes still works. A restart may fail."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
       - alert: HoldfastStrays
         expr: |-
@@ -65,7 +85,7 @@ groups:
     rules:
       - alert: HoldfastQueueUnconsumed
         expr: |-
-          holdfast_queue_messages{role="source"} > 0 and on (vhost, queue) holdfast_queue_consumers{role="source"} == 0
+          holdfast_queue_messages{role="source"} > 0 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} == 0
         for: 5m
         labels:
           severity: critical
@@ -75,7 +95,7 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastQueueUnfetched
         expr: |-
-          holdfast_queue_ready{role="fetched"} > 0 and on (vhost, queue) increase(holdfast_queue_finished_total[15m]) == 0 and on (vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m]) > 0)[6h:5m]) > 36
+          holdfast_queue_ready{role="fetched"} > 0 and on (broker, vhost, queue) increase(holdfast_queue_finished_total[15m]) == 0 and on (broker, vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m]) > 0)[6h:5m]) > 36
         for: 5m
         labels:
           severity: critical
@@ -85,7 +105,7 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastQueueQuiet
         expr: |-
-          min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on (vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0 and on (vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m]) > 0 unless on (vhost, queue) increase(holdfast_queue_finished_total[10m]) > 0 unless on (queue) sum by (queue) (increase(holdfast_settled_total[10m])) > 0
+          min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (broker, vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on (broker, vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0 and on (broker, vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m]) > 0 unless on (broker, vhost, queue) increase(holdfast_queue_finished_total[10m]) > 0 unless on (queue) sum by (queue) (increase(holdfast_settled_total[10m])) > 0
         for: 5m
         labels:
           severity: critical
@@ -95,7 +115,7 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastBacklogGrows
         expr: |-
-          min_over_time(holdfast_queue_messages{role="source"}[30m]) > 100 and on (vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) > 100 and on (vhost, queue) holdfast_queue_consumers{role="source"} > 0
+          min_over_time(holdfast_queue_messages{role="source"}[30m]) > 100 and on (broker, vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) > 100 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} > 0
         for: 15m
         labels:
           severity: warning
@@ -112,7 +132,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The broker or its management API does not answer"
+          summary: "The broker {{ with $labels.broker }}{{ . }} {{ end }}or its management API does not answer"
           description: "What users see: if the broker itself is down, nothing that an event should trigger happens. Changes are still saved."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/broker-unavailable.md#detection
       - alert: HoldfastNodeAlarm

@@ -402,6 +402,51 @@ tests:
       - {series: 'holdfast_store_trouble', values: '0 1 1 0x10'}
     alert_rule_test:
       - {eval_time: 7m, alertname: HoldfastStoreFailing, exp_alerts: []}
+  - name: 'HoldfastStoreFailing does not fire: only a queue is missing'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_store_trouble', values: '1x10'}
+      - {series: 'holdfast_store_up', values: '1x10'}
+    alert_rule_test:
+      - {eval_time: 7m, alertname: HoldfastStoreFailing, exp_alerts: []}
+  - name: 'HoldfastStoreBrokerFailing fires: with the broker and the queue'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_store_broker_trouble{broker="hr",queue="tasks.dlq"}', values: '1x10'}
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: HoldfastStoreBrokerFailing
+        exp_alerts:
+          - exp_labels: {broker: 'hr', queue: 'tasks.dlq', severity: 'critical'}
+            exp_annotations:
+              summary: "holdfast serve cannot work on the queue tasks.dlq of the broker hr"
+              description: "What users see: its new failures may stay on the broker, and its replays may stand still. Other queues go on."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
+  - name: 'HoldfastStoreBrokerFailing does not fire: the broker restarts'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_store_broker_trouble{broker="hr"}', values: '1 1 stale'}
+    alert_rule_test:
+      - {eval_time: 7m, alertname: HoldfastStoreBrokerFailing, exp_alerts: []}
+  - name: 'HoldfastConfigRefused fires: for a minute'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_config_refused', values: '0 1x10'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: HoldfastConfigRefused
+        exp_alerts:
+          - exp_labels: {severity: 'warning'}
+            exp_annotations:
+              summary: "holdfast serve cannot use its changed file, and runs the earlier version"
+              description: "What users see: the change has no effect, so a token that it removes still works. A restart may fail."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
+  - name: 'HoldfastConfigRefused does not fire: the file is corrected at once'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_config_refused', values: '0 1 0x10'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: HoldfastConfigRefused, exp_alerts: []}
   - name: 'HoldfastStrays fires: for five minutes'
     interval: 1m
     input_series:

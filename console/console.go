@@ -61,6 +61,9 @@ type Broker struct {
 
 	// Rules is as in [failures.Broker].
 	Rules func(ctx context.Context, queue string) failures.QueueRules
+
+	// Look returns the last poll of this broker, and must not block. If some broker has one, [Config].Look is not used.
+	Look func() Look
 }
 
 // Look is the result of the doctor's last poll of one broker.
@@ -70,6 +73,11 @@ type Look struct {
 	Facts  *doctor.Facts // nil before the first poll
 	Report doctor.Report
 	Err    error // why there is no newer one
+
+	// Sources are queues that services consume, beside [Broker].Queues. Unlisted says why they or Untaken may be incomplete.
+	Sources  []string
+	Untaken  []Untaken
+	Unlisted error
 }
 
 // Outbox is a *postgres.Store or a *sqlite.Store.

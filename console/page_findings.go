@@ -1,6 +1,9 @@
 package console
 
 import (
+	"cmp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor"
@@ -20,13 +23,36 @@ func showFindings(rc *requestContext) (page findingsPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	doctorResult := rc.Look()
-	page = findingsPage{Findings: doctorResult.Report.Findings, Blind: doctorResult.Report.Blind, Checks: doctorResult.Report.Ran}
-	if page.Map = rc.drawMap(doctorResult, s.queues, status.Backlogs); doctorResult.Facts != nil {
-		page.LookedAt = doctorResult.Facts.Now
+	looks := rc.poller.looks()
+	for _, l := range looks {
+		page.add(l, len(looks) > 1)
 	}
-	if doctorResult.Err != nil {
-		page.Error = doctorResult.Err.Error()
-	}
+	slices.SortStableFunc(page.Findings, func(a, b doctor.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
+	page.Map = rc.drawMap(looks, s.queues, status.Backlogs)
 	return page, nil
+}
+
+// add adds the report of one broker. Among several, its texts get the broker's name.
+func (page *findingsPage) add(l Look, named bool) {
+	prefix := ""
+	if named {
+		prefix = l.Broker + ": "
+	}
+	for _, f := range l.Report.Findings {
+		f.Subject = prefix + f.Subject
+		page.Findings = append(page.Findings, f)
+	}
+	for _, blind := range l.Report.Blind {
+		page.Blind = append(page.Blind, prefix+blind)
+	}
+	page.Checks = max(page.Checks, l.Report.Ran)
+	switch {
+	case l.Facts != nil && (page.LookedAt.IsZero() || l.Facts.Now.Before(page.LookedAt)):
+		page.LookedAt = l.Facts.Now
+	case l.Facts == nil && named:
+		page.Blind = append(page.Blind, prefix+"the doctor has no answer from this broker yet")
+	}
+	if l.Err != nil {
+		page.Error = strings.TrimSpace(page.Error + "\n" + prefix + l.Err.Error())
+	}
 }

@@ -95,7 +95,10 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 
 // countDelayed counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.
 func (rc *requestContext) countDelayed() (n int64) {
-	if doctorResult := rc.Look(); doctorResult.Facts != nil && doctorResult.Facts.RabbitMQ != nil && rc.scoped.Whole() {
+	for _, doctorResult := range rc.poller.looks() {
+		if doctorResult.Facts == nil || doctorResult.Facts.RabbitMQ == nil || !rc.scoped.Whole() {
+			continue
+		}
 		for i := range doctorResult.Facts.RabbitMQ.Queues {
 			if q := &doctorResult.Facts.RabbitMQ.Queues[i]; q.VHost == doctorResult.VHost && doctorResult.Facts.RoleOf(q) == doctor.RoleRung {
 				n += q.Messages
@@ -107,7 +110,7 @@ func (rc *requestContext) countDelayed() (n int64) {
 
 func resumeHold(rc *requestContext) (actionResult, error) {
 	name := rc.param("queue")
-	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.param("broker") && slices.Contains(b.Queues, name) })
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.param("broker") && slices.Contains(b.sources(), name) })
 	if i < 0 || !rc.canOperate(rc.param("broker"), name) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.param("broker"))
 	}

@@ -25,6 +25,9 @@ type overviewPage struct {
 	// Retrying is how many messages wait in delay queues. It is only known on RabbitMQ.
 	Retrying int64 `json:"retrying,omitempty"`
 
+	// Untaken are the failed messages that stay on the brokers.
+	Untaken untakenQueues `json:"untaken"`
+
 	// LastFailure is set if nothing waits.
 	LastFailure time.Time `json:"last_failure,omitzero"`
 
@@ -46,6 +49,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	}
 	troubles := append(status.Troubles(), staleWarnings(s.queues)...)
 	page = overviewPage{Outages: groupOutages(s.queues, status.At), Queues: s.queues, Troubles: troubles, Status: status, Retrying: rc.countDelayed(), Whole: rc.scoped.Whole()}
+	page.Untaken = rc.poller.untaken(rc.scoped)
 	for _, o := range page.Outages {
 		page.Held += o.Held
 	}

@@ -101,11 +101,10 @@ func rabbitTopologyOf(doctorResult Look) (w rabbitTopology, sources []string) {
 	return w, sources
 }
 
-func (rc *requestContext) drawMap(doctorResult Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
-	w, sources := rabbitTopologyOf(doctorResult)
+func (rc *requestContext) drawMap(looks []Look, known []queueStatus, backlogs []failures.Backlog) (m queueMap) {
 	places := map[queueKey][]string{} // from which the store takes the failures of a queue
 	for _, b := range rc.Brokers {
-		for _, name := range b.Queues {
+		for _, name := range b.sources() {
 			parked, _ := b.Driver.ParkedPlace(name)
 			places[queueKey{b.Name, name}] = []string{parked}
 		}
@@ -117,8 +116,13 @@ func (rc *requestContext) drawMap(doctorResult Look, known []queueStatus, backlo
 	for _, q := range known {
 		all[queueKey{q.Broker, q.Name}] = true
 	}
-	for _, name := range sources {
-		all[queueKey{doctorResult.Broker, name}] = true
+	topologies := map[string]*rabbitTopology{}
+	for _, l := range looks {
+		w, sources := rabbitTopologyOf(l)
+		topologies[l.Broker] = &w
+		for _, name := range sources {
+			all[queueKey{l.Broker, name}] = true
+		}
 	}
 	maps.DeleteFunc(all, func(at queueKey, _ bool) bool { return at.name == "" || !strings.Contains(at.name, rc.param("queue")) })
 	for i, at := range slices.SortedFunc(maps.Keys(all), func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }) {
@@ -130,7 +134,7 @@ func (rc *requestContext) drawMap(doctorResult Look, known []queueStatus, backlo
 		for _, place := range places[at] {
 			m.addLink(self, m.addNode(mapNode{Name: place, Column: failedColumn, Note: "to the store", Tone: "good"}), "")
 		}
-		if at.broker == doctorResult.Broker {
+		if w := topologies[at.broker]; w != nil {
 			w.draw(&m, self, places[at])
 		}
 	}

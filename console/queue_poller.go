@@ -160,11 +160,12 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 	seen := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
-		for i, name := range b.queuesToPoll(failing) {
+		sources := b.sources()
+		for i, name := range queuesToPoll(b.Name, sources, failing) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
 				q := b.pollQueue(ctx, name)
-				if i < len(b.Queues) && q.Trouble == "" {
+				if i < len(sources) && q.Trouble == "" {
 					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, errorLine)
 				}
 				q.AnsweredAt = time.Now()
@@ -198,10 +199,10 @@ func (p *queuePoller) errorLines(ctx context.Context) func(*broker.Stored) strin
 }
 
 // queuesToPoll returns the configured queues, and then others that have failures.
-func (b *Broker) queuesToPoll(failing map[queueKey]bool) []string {
-	names := slices.Clone(b.Queues)
+func queuesToPoll(brokerName string, sources []string, failing map[queueKey]bool) []string {
+	names := slices.Clone(sources)
 	for at := range failing {
-		if at.broker == b.Name && !slices.Contains(b.Queues, at.name) {
+		if at.broker == brokerName && !slices.Contains(sources, at.name) {
 			names = append(names, at.name)
 		}
 	}
@@ -261,7 +262,7 @@ func (p *queuePoller) digest() string {
 	for _, q := range p.merge(p.current(0), nil, p.store) {
 		fmt.Fprintln(&b, q.Name, q.Consumers, q.stalled(), q.Releases, q.Trouble == "", q.Hold.Held, q.Hold.Lap)
 	}
-	fmt.Fprintln(&b, len(p.doctorResult().Report.Findings))
+	fmt.Fprintln(&b, p.countFindings(), p.untaken(p.store).Messages)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return fmt.Sprint(b.String(), p.staleRefreshes)
@@ -276,7 +277,7 @@ func (p *queuePoller) queues(backlogs []failures.Backlog, part *failures.Store) 
 func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.Backlog, part *failures.Store) []queueStatus {
 	all := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
-		for _, name := range b.Queues {
+		for _, name := range b.sources() {
 			all[queueKey{b.Name, name}] = unknownQueue(queueKey{b.Name, name})
 		}
 	}
@@ -294,10 +295,13 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 		}
 		all[at] = q
 	}
-	doctorResult, list := p.doctorResult(), []queueStatus{}
+	looks, list := p.looks(), []queueStatus{}
 	for _, q := range all {
 		if part.HasSource(failures.Source{Broker: q.Broker, Queue: q.Name}) {
-			list = append(list, doctorResult.annotateQueue(q, part.Whole()))
+			for _, l := range looks {
+				q = l.annotateQueue(q, part.Whole())
+			}
+			list = append(list, q)
 		}
 	}
 	slices.SortFunc(list, func(a, b queueStatus) int {

@@ -149,7 +149,7 @@ func (rc *requestContext) addNavigationCounts(f *templateData) {
 	groups, _ := scoped.Groups.List(rc.ctx, "", 0) // the page is of use without the number
 	f.Failures, f.Outages = groups.Total, len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
 	if scoped.Whole() {
-		f.Findings = len(rc.Look().Report.Findings)
+		f.Findings = rc.poller.countFindings()
 	}
 }
 

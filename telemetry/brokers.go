@@ -21,6 +21,9 @@ const (
 
 // BrokerLook is a snapshot of a broker from the last poll. `holdfast serve` polls periodically.
 type BrokerLook struct {
+	// Broker tells several brokers of one process apart. Unless it is empty, it becomes the label broker.
+	Broker string
+
 	// Up is true if the last poll succeeded. Otherwise the other fields are from an
 	// earlier poll. They stay, because an alert that waits for some minutes would start
 	// again after each gap.
@@ -150,9 +153,15 @@ func (t *Telemetry) observeBrokers(m *instrumentBuilder) {
 }
 
 func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
-	o.ObserveInt64(i.up, boolGauge(b.Up))
+	labels := func(own ...attribute.KeyValue) metric.MeasurementOption {
+		if b.Broker != "" {
+			own = append(own, keyBroker.String(b.Broker))
+		}
+		return labels(own...)
+	}
+	o.ObserveInt64(i.up, boolGauge(b.Up), labels())
 	if !b.ExaminedAt.IsZero() {
-		o.ObserveFloat64(i.examined, unixSeconds(b.ExaminedAt))
+		o.ObserveFloat64(i.examined, unixSeconds(b.ExaminedAt), labels())
 	}
 	for _, f := range b.Findings {
 		o.ObserveInt64(i.findings, int64(f.Count), labels(keyID.String(f.ID), keySeverity.String(f.Severity)))
@@ -177,6 +186,6 @@ func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
 		}
 	}
 	if len(b.Nodes) > 0 {
-		o.ObserveInt64(i.blocked, int64(b.Blocked))
+		o.ObserveInt64(i.blocked, int64(b.Blocked), labels())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/topology"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 )
 
 // Collect implements [broker.Collector]: it drains a receipt queue. Receipts come from the consumers
-// of its own namespace.
+// of its own namespace, and of those given to [Broker.CollectFrom].
 func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, keep func(context.Context, []broker.News) error) error {
 	if err := broker.CheckBox(box); err != nil {
 		return err
@@ -35,6 +36,20 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	}
 	b.queueInfos.set(queue, queueInfo{queueType: queueClassic})
 	return (&queueDrain{broker: b, queue: queue, queueType: queueClassic, batchLimits: most, store: broker.KeepNews(keep)}).run(ctx)
+}
+
+// CollectFrom routes the receipts of another namespace's consumers to the receipt queue named box, which it creates if
+// necessary. The binding lasts as long as that queue. It needs read on that namespace's exchange.
+func (b *Broker) CollectFrom(ctx context.Context, box, namespace string) error {
+	if err := broker.CheckBox(box); err != nil {
+		return err
+	}
+	queue, other := namesOf(b.conf.Namespace).Box(box), namesOf(namespace)
+	return b.withDeclarer(ctx, queue, func(d *declarer) error {
+		t := d.DeclaresBox(box)
+		t.Bindings = append(t.Bindings, topology.Binding{Source: other.Exchange(), Destination: queue, Key: other.Box(box)})
+		return d.declareTopology(t)
+	})
 }
 
 // receiptPublisher publishes the receipts of a session. They have their own channel: confirms are read

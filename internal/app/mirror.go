@@ -17,11 +17,11 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 	if err := b.Config.checkExists(); err != nil {
 		return nil, err
 	}
-	opened, err := k.Open(ctx, b.Config)
+	opened, err := k.openDriver(ctx, b.Config)
 	if err != nil {
 		return nil, err
 	}
-	k.brokers, k.consoleBrokers = append(k.brokers, opened), []console.Broker{{Name: b.Name, Driver: opened}}
+	k.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened}}
 	if err := k.Config.checkSensitiveKeys(opened); err != nil {
 		return nil, b.errorf("sensitive_keys: %w", err)
 	}

@@ -34,10 +34,13 @@ type BrokerMonitorConfig struct {
 	Browser broker.Sifter
 	VHost   string
 
-	// Trouble says what fails in the server of the failure store. It is nil without one.
-	Trouble func() error
-
 	Logger *slog.Logger
+
+	// keepRunning makes even a configuration that can never work a reported error, because others depend on the process.
+	keepRunning bool
+
+	// storeMonitor asks the failure store on behalf of this monitor, and reports the store's own findings. It may be nil.
+	storeMonitor *BrokerMonitor
 }
 
 // BrokerMonitor polls a broker and keeps the latest result. It reports a broker that is down, and keeps running. Its methods
@@ -71,7 +74,7 @@ func (l *BrokerMonitor) Run(ctx context.Context) error {
 	tick := time.NewTicker(l.cfg.Every)
 	defer tick.Stop()
 	l.poll(ctx)
-	if err := l.lastResult().err; errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig) {
+	if err := l.lastResult().err; !l.cfg.keepRunning && (errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig)) {
 		return err
 	}
 	for {
@@ -99,11 +102,11 @@ func (l *BrokerMonitor) poll(ctx context.Context) {
 		l.recordFailure(ctx, err)
 		return
 	}
-	report := doctor.Examine(facts)
+	report := l.examine(facts)
 	if facts.RabbitMQ != nil {
 		l.oldestAges.refresh(ctx, facts)
 	}
-	if facts.Failures != nil && facts.Failures.Crowded() {
+	if l.cfg.storeMonitor == nil && facts.Failures != nil && facts.Failures.Crowded() {
 		l.warnSQLiteOnce.Do(func() {
 			l.cfg.Logger.Warn("holdfast: the failure store has outgrown SQLite: see holdfast doctor --only HF143")
 		})
@@ -119,7 +122,21 @@ func (l *BrokerMonitor) poll(ctx context.Context) {
 	l.logSourceChanges(last, facts)
 }
 
-// logSourceChanges logs a change in the sources that do not answer. Each of them keeps serve from being ready.
+func (l *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
+	if l.cfg.storeMonitor == nil {
+		return doctor.Examine(facts)
+	}
+	if shared := l.cfg.storeMonitor.lastResult().facts; shared != nil {
+		facts.Failures = shared.Failures
+	}
+	report, ofStore := doctor.Examine(facts), doctor.Examine(&doctor.Facts{Now: facts.Now, Failures: facts.Failures})
+	report.Findings = slices.DeleteFunc(report.Findings, func(f doctor.Finding) bool {
+		return slices.ContainsFunc(ofStore.Findings, func(other doctor.Finding) bool { return other.ID == f.ID && other.Subject == f.Subject })
+	})
+	return report
+}
+
+// logSourceChanges logs a change in the sources that do not answer.
 func (l *BrokerMonitor) logSourceChanges(last pollResult, facts *doctor.Facts) {
 	var missed []doctor.Source
 	if last.facts != nil {
@@ -128,7 +145,7 @@ func (l *BrokerMonitor) logSourceChanges(last pollResult, facts *doctor.Facts) {
 	switch {
 	case last.err == nil && slices.Equal(missed, facts.Missed):
 	case len(facts.Missed) > 0:
-		l.cfg.Logger.Error("holdfast: not ready, because a source cannot be looked at", "error", strings.Join(facts.Blind, "\n"))
+		l.cfg.Logger.Error("holdfast: a source cannot be looked at", "error", strings.Join(facts.Blind, "\n"))
 	default:
 		l.cfg.Logger.Info("holdfast: it can be looked at again")
 	}

@@ -36,11 +36,6 @@ func (l *BrokerMonitor) health(now time.Time) healthResponse {
 	if s.err != nil {
 		h.Error = s.err.Error()
 	}
-	if l.cfg.Trouble != nil {
-		if err := l.cfg.Trouble(); err != nil {
-			h.Ready, h.Trouble = false, err.Error()
-		}
-	}
 	return h
 }
 
@@ -51,16 +46,35 @@ type findingsResponse struct {
 	// Error says that what follows is of an earlier poll, and why.
 	Error string `json:"error,omitempty"`
 	doctor.Report
+
+	// Others has the reports of a site's other brokers, by name.
+	Others map[string]findingsResponse `json:"other_brokers,omitempty"`
+}
+
+func (l *BrokerMonitor) findings() (out findingsResponse, polled bool) {
+	s := l.lastResult()
+	out = findingsResponse{ExaminedAt: s.completeAt.UTC(), Report: s.report}
+	if s.err != nil {
+		out.Error = s.err.Error()
+	}
+	if out.Findings == nil {
+		out.Findings = []doctor.Finding{}
+	}
+	return out, s.facts != nil
 }
 
 // Handler serves /metrics, /health (live and ready in one answer, 503 when it is
 // not ready), /health/live, /health/ready and /findings.
 func (l *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
+	return newMux(metrics, l.health, l.findings)
+}
+
+func newMux(metrics http.Handler, health func(time.Time) healthResponse, findings func() (findingsResponse, bool)) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", metrics)
 	answer := func(ok func(healthResponse) bool) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
-			h := l.health(time.Now())
+			h := health(time.Now())
 			writeJSON(w, ok(h), h)
 		}
 	}
@@ -69,15 +83,8 @@ func (l *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
 	mux.Handle("GET /health/ready", ready)
 	mux.Handle("GET /health/live", answer(func(h healthResponse) bool { return h.Live }))
 	mux.HandleFunc("GET /findings", func(w http.ResponseWriter, _ *http.Request) {
-		s := l.lastResult()
-		out := findingsResponse{ExaminedAt: s.completeAt.UTC(), Report: s.report}
-		if s.err != nil {
-			out.Error = s.err.Error()
-		}
-		if out.Findings == nil {
-			out.Findings = []doctor.Finding{}
-		}
-		writeJSON(w, s.facts != nil, out)
+		out, polled := findings()
+		writeJSON(w, polled, out)
 	})
 	return mux
 }

@@ -32,6 +32,12 @@ func ListRabbitMQ(ctx context.Context, managementURL, vhost, namespace string) (
 	for i := range f.RabbitMQ.Queues {
 		list.exists[f.RabbitMQ.Queues[i].Name] = true
 	}
+	list.namespaces = map[string]string{}
+	for _, b := range f.RabbitMQ.Bindings {
+		if !b.ToExchange && slices.Contains(f.Names.Namespaces, b.Source) {
+			list.namespaces[b.Destination] = b.Source
+		}
+	}
 	var found []queues.FailureQueue
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
@@ -48,7 +54,8 @@ func ListRabbitMQ(ctx context.Context, managementURL, vhost, namespace string) (
 type rabbitMQList struct {
 	facts        *doctor.Facts
 	exists       map[string]bool
-	consumed     map[string]bool // dead-letter queues that have a consumer
+	consumed     map[string]bool   // dead-letter queues that have a consumer
+	namespaces   map[string]string // by the queues that their exchanges lead to
 	unacked      map[string]int64
 	unackedOfAny int64
 }
@@ -69,6 +76,7 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	} else {
 		out.Evidence = queues.EvidenceOurs
 		out.Sources = l.sourceOfOwn(q, out.Role)
+		out.Namespace = l.namespaces[q.Name]
 	}
 	if out.Role != queues.RoleRetry {
 		out.Removals = policies.Removals(q)

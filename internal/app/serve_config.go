@@ -67,7 +67,12 @@ type ServedBroker struct {
 	// Unchecked are those of DeadLetters that the store empties even if they seem to have live work.
 	Unchecked []Named
 
-	guard *drainGuard // set when the broker is opened
+	// Complete moves the entries with a * here.
+	queuePatterns, deadLetterPatterns []queuePattern
+
+	// These are set when the broker is opened.
+	guard  *drainGuard
+	finder *queueFinder
 }
 
 // ServedInbox is the inbox of a queue's consumer. Without a URL, it is in the store's database.
@@ -197,7 +202,7 @@ func (c *ServeConfig) Broker(name Named) *ServedBroker {
 	return c.Brokers[len(c.Brokers)-1]
 }
 
-// Watched returns the broker that the doctor polls: the default one, or else the first.
+// Watched returns the broker that flags and variables describe: the default one, or else the first.
 func (c *ServeConfig) Watched() *ServedBroker {
 	return c.Brokers[max(0, slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool { return b.Name == DefaultBroker }))]
 }
@@ -210,6 +215,9 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		b.Config.URL = LocalBroker
 	}
 	external, seen := false, map[Config]string{}
+	for _, b := range c.Brokers {
+		mistakes = errors.Join(mistakes, b.splitPatterns())
+	}
 	for _, b := range c.Brokers {
 		external = external || schemeOf(b.Config.URL) != "embedded"
 		if other := seen[b.Config]; other != "" && strings.Contains(b.Config.URL, ":") {
@@ -246,6 +254,12 @@ func (b *ServedBroker) complete() (err error) {
 	return nil
 }
 
+var errNoQueueName = errors.New("this is not the name of a queue")
+
+func looksLikeURL(name string) bool {
+	return strings.Contains(name, "://") && strings.Contains(name, "@")
+}
+
 var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
 // sourcesAt returns the queues that services consume at a URL, and where each is named.
@@ -270,8 +284,8 @@ func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	for i, q := range slices.Concat(b.Queues, b.DeadLetters) {
 		var err error
 		switch place, source := topology.Namespace(b.Config.Namespace).Place(q.Name), i < len(b.Queues); {
-		case q.Name == "" || strings.Contains(q.Name, "://") && strings.Contains(q.Name, "@"):
-			err = q.errorf("this is not the name of a queue")
+		case q.Name == "" || looksLikeURL(q.Name):
+			err = q.errorf("%w", errNoQueueName)
 		case slices.Contains([]topology.Place{topology.PlaceRung, topology.PlaceHold, topology.PlaceBox}, place):
 			err = q.errorf("%w", errInternalQueue)
 		case source && place == topology.PlaceParked:
@@ -290,6 +304,14 @@ func (b *ServedBroker) Surveyed() (queues []string) {
 		for _, q := range b.Queues {
 			queues = append(queues, q.Name)
 		}
+		if b.finder != nil {
+			queues = append(queues, b.finder.current().sources()...)
+		}
 	}
 	return queues
+}
+
+// consumes reports whether the entry says that a service consumes queue.
+func (b *ServedBroker) consumes(queue string) bool {
+	return containsQueue(b.Queues, queue) || slices.ContainsFunc(b.Inboxes, func(in ServedInbox) bool { return in.Queue.Name == queue })
 }

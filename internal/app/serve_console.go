@@ -24,12 +24,13 @@ func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local stri
 	if c.Mirror != nil {
 		c.Outbox = nil
 	}
-	vhost := VHostOf(watched.Config.URL)
-	c.Look = func() console.Look {
-		s := l.lastResult()
-		return console.Look{Broker: watched.Name, VHost: vhost, Facts: s.facts, Report: s.report, Err: s.err}
-	}
+	c.Look = func() console.Look { return l.look(watched) }
 	return console.Handler(c)
+}
+
+func (l *BrokerMonitor) look(b *ServedBroker) console.Look {
+	s := l.lastResult()
+	return console.Look{Broker: b.Name, VHost: VHostOf(b.Config.URL), Facts: s.facts, Report: s.report, Err: s.err}
 }
 
 // nonEmptyList refuses an empty list: a template that has left it empty must not switch a protection off.

@@ -36,7 +36,7 @@ type consumerWatch struct {
 
 func (g *drainGuard) watchConsumers(queue string) *consumerWatch {
 	b := g.served
-	w := &consumerWatch{served: b, driver: g.driver, queue: queue, deadLetters: containsQueue(b.DeadLetters, queue), off: containsQueue(b.Unchecked, queue)}
+	w := &consumerWatch{served: b, driver: g.driver, queue: queue, deadLetters: b.isDeadLetters(queue), off: containsQueue(b.Unchecked, queue)}
 	if vhost := VHostOf(b.Config.URL); vhost != "" && w.deadLetters {
 		w.api, _ = management.New(management.Config{URL: b.Management, VHost: vhost}) // without it, the counts decide
 	}

@@ -37,7 +37,7 @@ type drainGuard struct {
 
 	// stopped has an error for each queue that has shown a live message. It lasts as long as the process, because
 	// each new try would count towards that message's delivery limit.
-	stopped sync.Map
+	stopped *sync.Map
 
 	mu        sync.Mutex
 	known     *queues.Catalog
@@ -60,7 +60,7 @@ func containsQueue(list []Named, queue string) bool {
 // drain is [failures.Broker.Drain].
 func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
 	stopped, _ := g.stopped.Load(queue)
-	if err, is := stopped.(error); is {
+	if err, is := stopped.(error); is && !containsQueue(g.served.Unchecked, queue) {
 		return err
 	}
 	others := g.watchConsumers(queue)
@@ -134,7 +134,7 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 			return err
 		}
 	}
-	if containsQueue(g.served.DeadLetters, queue) {
+	if g.served.isDeadLetters(queue) {
 		say("nothing shows that %s is a dead-letter queue: serve will stop at the first message there that has no record of a failure", queue)
 	}
 	return nil
@@ -146,10 +146,12 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 	switch {
 	case containsQueue(g.served.Unchecked, q.Name):
 		q.Evidence = queues.EvidenceStated
-	case containsQueue(g.served.DeadLetters, q.Name):
+	case g.served.isDeadLetters(q.Name):
 		q = g.catalog().Describe(ctx, q.Name)
 		q.Live = cmp.Or(q.Live, q.InUse)
 		q = q.Chosen()
+	case g.served.isMatched(q.Name):
+		q.Evidence = queues.EvidenceName // nobody has named it, and a work queue may be called cars.parked
 	case strings.HasSuffix(strings.TrimSuffix(q.Name, ".fifo"), "-parked"):
 		q.Evidence = queues.EvidenceName // SQS and Pub/Sub name parked queues so, and would not show a neighbour's consumers
 	}
@@ -160,29 +162,41 @@ func (g *drainGuard) admit(ctx context.Context, others *consumerWatch) (queues.F
 }
 
 // reportLeftOut is for --check. It names the failure queues of the served sources that serve does not drain.
-func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say func(string, ...any)) {
+func (g *drainGuard) reportLeftOut(ctx context.Context, drained []string, say func(string, ...any)) (reported []string) {
 	for _, source := range g.served.Queues {
 		l := g.catalog().Of(ctx, source.Name)
 		g.catalog().Search(ctx, &l)
 		for _, q := range l.Kept() {
 			if l.Source != "" && q.Role == queues.RoleDead && !slices.Contains(drained, q.Name) && (!q.Doubtful() || g.catalog().HasOnlyFailures(ctx, q)) {
 				say("warning: serve leaves the dead letters of %s in %s: to take them, list that queue under dead_letters", source.Name, q.Name)
+				reported = append(reported, q.Name)
 			}
 		}
 	}
+	return reported
 }
 
 func (g *drainGuard) catalog() *queues.Catalog {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if time.Since(g.fetchedAt) > topologyCacheTTL {
-		g.known = g.served.catalog(g.broker, topologyTimeout)
+		g.known = g.newCatalog()
 		g.fetchedAt = time.Now()
 	}
 	return g.known
 }
 
+func (g *drainGuard) newCatalog() *queues.Catalog { return g.served.catalog(g.broker, topologyTimeout) }
+
+// useCatalog replaces the cached catalog, which may not have the queues that a scan has just found.
+func (g *drainGuard) useCatalog(c *queues.Catalog) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.known = c
+	g.fetchedAt = time.Now()
+}
+
 func (g *drainGuard) checkMessage(q queues.FailureQueue, m *broker.Stored) error {
-	parked := !containsQueue(g.served.DeadLetters, q.Name)
+	parked := !g.served.isDeadLetters(q.Name)
 	return checkIngest(q, HasFailureRecord(m) || parked && (m.Capture != nil || m.CaptureErr != nil || len(m.Message.Body) >= nearSQSLimitBytes))
 }

@@ -9,10 +9,12 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/settings"
 )
 
 // StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes. Close it, even after an
@@ -22,19 +24,45 @@ type StoreService struct {
 	Open      func(context.Context, Config) (Broker, error)
 	OpenStore func(context.Context, StoreConfig) (Store, error)
 
-	brokers        []Broker
+	// Files are those from which Config was read. ForgetHeaders ends the use of its custom headers.
+	Files         settings.Versions
+	ForgetHeaders func()
+
+	store          *failures.Store // set by Server
+	inherited      *StoreService   // has the connections of the service that this one replaces; may be nil
+	brokers        map[Config]Broker
 	consoleBrokers []console.Broker
 	databases      map[StoreConfig]Store
 }
 
 // Close closes the brokers and the databases.
 func (k *StoreService) Close() {
-	for _, b := range slices.Backward(k.brokers) {
+	for _, b := range k.brokers {
 		_ = b.Close() // all that was done is durable
 	}
 	for _, db := range k.databases {
 		db.Close()
 	}
+	clear(k.brokers)
+	clear(k.databases)
+}
+
+// openDriver opens each broker once.
+func (k *StoreService) openDriver(ctx context.Context, c Config) (Broker, error) {
+	if k.brokers == nil {
+		k.brokers = map[Config]Broker{}
+	}
+	if k.inherited != nil && k.inherited.brokers[c] != nil {
+		k.brokers[c] = k.inherited.brokers[c]
+	}
+	if k.brokers[c] == nil {
+		opened, err := k.Open(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		k.brokers[c] = opened
+	}
+	return k.brokers[c], nil
 }
 
 // openStoreDatabase opens the database of the failure store.
@@ -47,6 +75,9 @@ func (k *StoreService) openStoreDatabase(ctx context.Context) (Store, error) {
 func (k *StoreService) openDatabase(ctx context.Context, c StoreConfig) (Store, error) {
 	if k.databases == nil {
 		k.databases = map[StoreConfig]Store{}
+	}
+	if k.inherited != nil && k.inherited.databases[c] != nil {
+		k.databases[c] = k.inherited.databases[c]
 	}
 	if k.databases[c] == nil {
 		db, err := k.OpenStore(ctx, c)
@@ -91,24 +122,29 @@ func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failur
 	for _, b := range k.Config.Brokers {
 		b.guard.logger = logger
 	}
-	server, err := failures.NewServer(failures.New(db), c)
+	k.Config.linkFinders()
+	k.store = failures.New(db)
+	server, err := failures.NewServer(k.store, c)
 	if err != nil {
 		return nil, err
 	}
 	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", k.Config.Store.displayName())
-	for _, b := range c.Brokers {
-		logger.Info("holdfast: taking messages only out of these queues", "broker", b.Name, "queues", b.Queues)
+	for i, b := range c.Brokers {
+		text := "holdfast: taking messages only out of these queues"
+		if k.Config.Brokers[i].HasPatterns() {
+			text = "holdfast: taking messages out of these queues, and of those that the patterns match"
+		}
+		logger.Info(text, "broker", b.Name, "queues", b.Queues)
 	}
 	return server, nil
 }
 
 // openBroker returns as much as it could open, and all errors.
 func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
-	opened, err := k.Open(ctx, b.Config)
+	opened, err := k.openDriver(ctx, b.Config)
 	if err != nil {
 		return out, b.errorf("%w", err)
 	}
-	k.brokers = append(k.brokers, opened)
 	if err := k.Config.checkSensitiveKeys(opened); err != nil {
 		return out, b.errorf("sensitive_keys: %w", err)
 	}
@@ -125,10 +161,11 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	}
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Rules: shown.Rules, Releases: b.releases()}
-	b.guard = &drainGuard{served: b, broker: opened, driver: driver}
+	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
 	out.Drain, out.MissingHint = b.guard.drain, b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
 	out.Queues, all = b.queuesToDrain(opened)
+	b.finder = &queueFinder{served: b, driver: opened, named: out.Queues}
 	out.Inboxes, err = k.openInboxes(ctx, b, opened)
 	return out, errors.Join(all, err)
 }
@@ -171,6 +208,10 @@ func (b *ServedBroker) queuesToDrain(names broker.Places) (queues []string, all 
 		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == parked }) {
 			all = errors.Join(all, q.errorf("%w: the parked queue of this queue is also named as a source", broker.ErrConfig))
 		}
+		queues = append(queues, parked)
+	}
+	if len(b.queuePatterns) > 0 && b.Config.SharedParked {
+		parked, _ := names.ParkedPlace(b.queuePatterns[0].Name)
 		queues = append(queues, parked)
 	}
 	for _, q := range b.DeadLetters {

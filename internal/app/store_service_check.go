@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/textfmt"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -28,6 +31,12 @@ func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say fun
 	try(func(ctx context.Context) error { return k.checkStore(ctx, say) })
 	for _, b := range k.Config.Brokers {
 		try(func(ctx context.Context) error { return k.checkBroker(ctx, b, say) })
+	}
+	k.Config.linkFinders()
+	for _, b := range k.Config.Brokers {
+		if b.finder != nil {
+			try(func(ctx context.Context) error { return b.checkFound(ctx, say) })
+		}
 	}
 	return all
 }
@@ -52,6 +61,7 @@ func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any))
 		return err
 	}
 	say("%s has a failure store: %s", c.displayName(), status.Policy)
+	k.Config.reportLostBrokers(&status, say)
 	if k.Config.Policy != nil && status.Policy.String() != k.Config.Policy.String() {
 		say("serve will change that: %s", k.Config.Policy)
 	}
@@ -83,8 +93,52 @@ func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say fun
 		all = errors.Join(all, b.errorf("%w", err))
 	}
 	all = errors.Join(all, b.checkDrains(ctx, opened, say), k.checkGrants(ctx, b, opened))
-	b.guard.reportLeftOut(ctx, opened.Queues, say)
 	return all
+}
+
+// checkFound says which queues the patterns match, and which failed messages serve leaves on the broker.
+func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any)) error {
+	found := b.finder.scan(ctx, b.guard.catalog())
+	all := b.checkDrains(ctx, failures.Broker{Driver: b.guard.driver, Queues: found.names()}, say)
+	reported := b.guard.reportLeftOut(ctx, slices.Concat(b.finder.named, found.names()), say)
+	for _, q := range found.untaken {
+		if !slices.Contains(reported, q.Queue) {
+			say("warning: serve leaves %s in %s on the broker %q", textfmt.Amount(q.Messages, "message"), q.Queue, b.Name)
+		}
+	}
+	switch {
+	case !b.HasPatterns():
+	case errors.Is(found.err, queues.ErrNoList):
+		return b.errorf("%w: %w, so patterns find nothing: name the queues", broker.ErrConfig, found.err)
+	case found.blind && len(found.matched) == 0:
+		return b.errorf("patterns need a list of the queues: %w", found.err)
+	case found.err != nil:
+		say("warning: the patterns may miss queues on the broker %q: %v", b.Name, found.err)
+	case len(found.matched) == 0:
+		say("no queue on the broker %q matches a pattern yet", b.Name)
+	}
+	return all
+}
+
+// reportLostBrokers warns of messages that no plan can replay, because their broker has been renamed or removed.
+func (c *ServeConfig) reportLostBrokers(status *failures.Status, say func(string, ...any)) {
+	waiting, ids := map[string]int64{}, map[string]queues.BrokerID{}
+	for _, p := range status.Places {
+		waiting[p.Broker] += status.WaitingIn(p)
+		ids[p.Broker] = queues.BrokerID(p.BrokerID)
+	}
+	for _, name := range slices.Sorted(maps.Keys(waiting)) {
+		if waiting[name] == 0 || slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return b.Name == name }) {
+			continue
+		}
+		remedy := "add it again, unless another serve has it"
+		for _, b := range c.Brokers {
+			if ids[name].Match(BrokerIDOf(b.Config.URL)) == queues.SameBroker {
+				remedy = fmt.Sprintf("it is now called %q, so give it its old name again", b.Name)
+			}
+		}
+		say("warning: serve cannot replay %s of the broker %q, which the configuration lacks: %s", textfmt.Amount(waiting[name], "waiting message"), name, remedy)
+	}
 }
 
 func (k *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened failures.Broker) error {
@@ -145,7 +199,7 @@ func (b *ServedBroker) deadLettersHint(missing string) string {
 		}
 	}
 	if strings.ContainsAny(missing, "*?") {
-		return ". dead_letters takes whole names, not patterns" + findQueuesHint
+		return ". A pattern needs a * and no #, and unchecked_dead_letters takes only whole names" + findQueuesHint
 	}
 	return findQueuesHint
 }

@@ -26,7 +26,7 @@ func TestServe_leaves_live_work_of_a_service_that_is_down(t *testing.T) {
 		if f.want(f.run("serve", "--check"), cmdutil.ExitUsage, why); t.Failed() {
 			return
 		}
-		f.startServe()("/health/ready", http.StatusServiceUnavailable, why)
+		f.startServe()("/health/ready", http.StatusOK, why)
 		f.wantDepth(queue, 1)
 		if marked, err := f.Drained(t.Context(), queue); marked || err != nil {
 			t.Errorf("%s is marked as drained: %v", queue, err)

@@ -169,15 +169,29 @@ func TestStore_commands_take_no_other_store_for_the_one_in_a_broken_file(t *test
 	}
 }
 
-func TestServe_is_not_ready_while_ingest_fails(t *testing.T) {
+func TestServe_stays_ready_and_names_a_missing_queue(t *testing.T) {
 	t.Parallel()
 	f, _ := newFakeWithConfig(t, "{}")
 	await := f.startServe("--ingest", "refunds")
-	await("/health/ready", http.StatusServiceUnavailable, "taking messages out of refunds.parked")
+	await("/health/ready", http.StatusOK, "taking messages out of refunds.parked")
+	await("/metrics", http.StatusOK, `holdfast_store_broker_trouble{broker="default",queue="refunds.parked"} 1`)
 	await("/metrics", http.StatusOK, "holdfast_store_trouble 1")
 	f.DeclareQueue("refunds.parked")
 	f.park("refunds.parked", "a", nil)
+	await("/metrics", http.StatusOK, "holdfast_store_trouble 0")
+}
+
+func TestServe_is_not_ready_without_its_database(t *testing.T) {
+	t.Parallel()
+	f, env := newFakeWithConfig(t, "{}")
+	f.DeclareQueue("orders.parked")
+	await := f.startServe("--ingest", "orders")
 	await("/health/ready", http.StatusOK, "")
+	if err := os.Remove(strings.TrimPrefix(env["HOLDFAST_STORE"], "sqlite:")); err != nil {
+		t.Fatal(err)
+	}
+	await("/health/ready", http.StatusServiceUnavailable, "trouble")
+	await("/metrics", http.StatusOK, "holdfast_store_up 0")
 }
 
 func TestServe_that_only_watches_creates_no_tables(t *testing.T) {
@@ -263,9 +277,11 @@ console:
 func TestServe_leads_on_from_a_missing_queue(t *testing.T) {
 	t.Parallel()
 	for setting, says := range map[string]string{
-		"queues: [orders.dlq]": `dead_letters: ["orders.dlq"]`, `dead_letters: ["*.dlq"]`: "not patterns", "dead_letters: [gone]": `no queue "gone"`,
+		"queues: [orders.dlq]": `dead_letters: ["orders.dlq"]`, `unchecked_dead_letters: ["*.dlq"]`: "only whole names", "dead_letters: [gone]": `no queue "gone"`,
 	} {
 		f, _ := newFakeWithConfig(t, "brokers: {default: {"+setting+"}}")
 		f.want(f.run("serve", "--check"), cmdutil.ExitUsage, says, "holdfast console finds")
 	}
+	f, _ := newFakeWithConfig(t, `brokers: {default: {dead_letters: ["*.dlq"]}}`)
+	f.want(f.run("serve", "--check"), cmdutil.ExitUsage, "cannot list its queues")
 }

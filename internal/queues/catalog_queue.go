@@ -42,6 +42,9 @@ type FailureQueue struct {
 	// Sources are the queues whose failures go there, as far as they are known.
 	Sources []string
 
+	// Namespace is that of the consumers that park there. It is only known on RabbitMQ.
+	Namespace string
+
 	// Shared is true if only its messages say whose they are. One that does not say may be another team's.
 	Shared bool
 

@@ -29,6 +29,9 @@ type File struct {
 	Name   string
 	Getenv func(string) string
 
+	// Versions gets those of the files with secrets that this one names. It may be nil.
+	Versions Versions
+
 	errs []error
 }
 
@@ -247,7 +250,7 @@ func (v Value) fromFile() string {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(filepath.Dir(v.file.Name), path)
 	}
-	text, err := Load(path)
+	text, err := v.file.Versions.Load(path)
 	if text = bytes.TrimSpace(text); err != nil {
 		v.Fail("cannot be read: %v", err)
 	} else if len(text) == 0 {

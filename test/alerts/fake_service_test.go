@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/alerts"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/telemetry"
@@ -101,6 +103,17 @@ func newFakeService(t *testing.T) *fakeService {
 		_, err := database{w}.Status(ctx)
 		return telemetry.StoreLook{Queues: []telemetry.StoredLook{{Broker: "default", Queue: "orders.parked"}}}, err
 	}, func() error { return nil })
+	err = app.WatchSite(endpoint, func() app.SiteMetrics {
+		_, err := database{w}.Status(t.Context())
+		site := app.SiteMetrics{StoreWorks: err == nil}
+		if !w.brokerSnapshot().Up {
+			site.Troubles = []failures.TaskError{{Broker: "default"}}
+		}
+		return site
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	return w
 }
 
@@ -223,7 +236,7 @@ var faults = []struct {
 			s.broker.Up, s.broker.ExaminedAt = false, time.Now().Add(-time.Hour)
 			s.down = errors.New("no database")
 		},
-		[]string{"HoldfastBrokerDown", "HoldfastBlind", "HoldfastOutboxBlind", "HoldfastStoreFailing"},
+		[]string{"HoldfastBrokerDown", "HoldfastBlind", "HoldfastOutboxBlind", "HoldfastStoreFailing", "HoldfastStoreBrokerFailing"},
 	},
 }
 
@@ -232,6 +245,7 @@ func TestTelemetryExportsEveryMetricOfTheRules(t *testing.T) {
 	w := newFakeService(t)
 	w.set(func(s *systemState) {
 		s.broker.Findings = []telemetry.FindingCount{{ID: "HF001", Severity: "error", Count: 1}}
+		s.broker.Up = false
 	})
 	w.nextScrape() // the relay may be asked before the consumer
 	answer := httptest.NewRecorder()

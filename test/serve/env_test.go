@@ -75,10 +75,10 @@ type process struct {
 	file string
 }
 
-func (h *host) serve() *process {
+func (h *host) serve(flags ...string) *process {
 	log, err := os.CreateTemp(h.t.TempDir(), "log")
 	must(h.t, err)
-	p := &process{h.t, h.command("serve", "--listen", "127.0.0.1:0"), log.Name()}
+	p := &process{h.t, h.command(append([]string{"serve", "--listen", "127.0.0.1:0"}, flags...)...), log.Name()}
 	p.cmd.Stderr = log
 	must(h.t, errors.Join(p.cmd.Start(), log.Close()))
 	h.t.Cleanup(func() {

@@ -32,15 +32,22 @@ func (f *ConfigFlags) IsSet(r *cmdutil.Runtime) bool {
 
 // Load reads the configuration, and returns all its mistakes. It opens nothing.
 func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, error) {
+	k, _, err := f.LoadWithFiles(r, db, management)
+	return k, err
+}
+
+// LoadWithFiles is Load, and also returns the files that it has read, even with an error.
+func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, management string) (*app.StoreService, settings.Versions, error) {
+	files := settings.Versions{}
 	c := &app.ServeConfig{}
 	var mistakes error
 	if name := r.FlagOrEnv(f.file, cmdutil.ConfigVariables); name != "" {
-		content, err := settings.Load(name)
+		content, err := files.Load(name)
 		if err != nil {
-			return nil, cmdutil.Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
+			return nil, files, cmdutil.Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
 		}
-		if mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv}, content); errors.Is(mistakes, settings.ErrSyntax) {
-			return nil, cmdutil.AsUsage(mistakes)
+		if mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv, Versions: files}, content); errors.Is(mistakes, settings.ErrSyntax) {
+			return nil, files, cmdutil.AsUsage(mistakes)
 		}
 	}
 	c.Store = app.StoreConfig{
@@ -54,10 +61,9 @@ func (f *ConfigFlags) Load(r *cmdutil.Runtime, db cmdutil.StoreFlags, management
 		r.WarnAboutURL(b.Config.URL)
 	}
 	if mistakes = errors.Join(mistakes, c.Complete()); mistakes != nil {
-		return nil, cmdutil.AsUsage(mistakes)
+		return nil, files, cmdutil.AsUsage(mistakes)
 	}
-	dlqformat.Use(c.Headers) // for the rest of the process
-	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore}, nil
+	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(c.Headers)}, files, nil
 }
 
 func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {

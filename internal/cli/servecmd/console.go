@@ -77,7 +77,7 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return err
 	}
 	defer k.Close()
-	if b := k.Config.Watched(); len(names) == 0 {
+	if b := k.Config.Watched(); len(names) == 0 && !b.HasPatterns() {
 		for _, q := range slices.Concat(b.Queues, b.DeadLetters) {
 			names = append(names, q.Name)
 		}
@@ -131,8 +131,8 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, k *app.Sto
 	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
 		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
 		Examine: newGatherFunc(app.GatherConfig{
-			Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Service: app.ServiceConfig{Queues: b.Surveyed()}, Open: r.Open,
-		}),
+			Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open,
+		}, b.Surveyed),
 	})
 	pages, err := k.Console(ctx, monitor, r.LocalUserName(), logger)
 	if err != nil {

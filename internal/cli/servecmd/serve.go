@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/console"
-	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/address"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -53,12 +52,14 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 			"an embedded broker in ./holdfast-data. Otherwise it only watches.\n\n" +
 			"List dead-letter queues under dead_letters in the file. holdfast console shows them without moving\n" +
 			"a message, and its --print-config writes that file.\n\n" +
+			"A name with a * is a pattern, which also matches queues that appear later. Serve reloads the file\n" +
+			"when it changes, and keeps the earlier version if the new one has a mistake.\n\n" +
 			"In every mode it runs the checks of holdfast doctor at regular intervals. It can also check a\n" +
 			"database and a Prometheus. It serves the last result:\n\n" +
 			"  /metrics       for Prometheus: queues by role, parked ages, alarms, findings by check\n" +
 			"  /findings      the doctor's last report, as JSON\n" +
 			"  /health/live   200 while serve itself works\n" +
-			"  /health/ready  200 while it can poll the broker and the store works; /health is the same\n\n" +
+			"  /health/ready  200 while the store works, or without one, the poll; /health is the same\n\n" +
 			"If the broker is down, holdfast_broker_up is 0 and serve keeps trying. These paths have no\n" +
 			"authentication, so it listens only on this machine, unless you pass --allow-remote.\n\n" +
 			"With a failure store, it also serves the web console at /. On any address but localhost, the\n" +
@@ -107,37 +108,24 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if f.checkOnly {
 		return daemon.ReportCheck(r, app.CheckReachable(ctx, cfg))
 	}
-	return f.serve(ctx, r, cfg, nil, nil, logger)
+	return f.watch(ctx, r, cfg, logger)
 }
 
 func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, logger *slog.Logger) error {
-	cfg := f.monitor.configWithStore(r, k.Config)
 	if f.checkOnly {
-		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, cfg.Timeout, r.Notef), app.CheckReachable(ctx, f.monitor.baseConfig(r))))
+		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, f.monitor.timeout, r.Notef), app.CheckReachable(ctx, f.monitor.baseConfig(r))))
 	}
-	server, err := k.Server(ctx, logger)
-	if err != nil {
-		return err
-	}
-	if strings.HasPrefix(cfg.Broker.URL, app.LocalBroker+"?") && cfg.Store.URL == app.LocalStore {
-		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
-			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
-	}
-	return f.serve(ctx, r, cfg, k, server, logger)
+	return f.serveStore(ctx, r, k, logger)
 }
 
-// serve runs the monitor, the HTTP servers and, if there is one, the failure store's server.
-func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, k *app.StoreService, server *failures.Server, logger *slog.Logger) error {
+// watch is serve without a failure store.
+func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.GatherConfig, logger *slog.Logger) error {
 	m, err := daemon.NewMetrics(r.Version)
 	if err != nil {
 		return err
 	}
 	defer m.Shutdown()
-	lookout := app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg)}
-	var work []func(context.Context) error
-	if server != nil {
-		lookout.Trouble, work = server.Trouble, append(work, server.Run)
-	}
+	lookout := f.monitorConfig(cfg, nil, logger)
 	if cfg.Broker.URL != "" {
 		heads, err := r.Open(ctx, cfg.Broker)
 		if err != nil {
@@ -147,34 +135,30 @@ func (f *serveFlags) serve(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 		lookout.Browser, lookout.VHost = heads, app.VHostOf(cfg.Broker.URL)
 	}
 	if cfg.Store.URL != "" {
-		s := &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, cfg.Store) }}
-		defer s.Close()
-		m.WatchTables(s)
-		m.WatchStore(s.Failures, lookout.Trouble)
+		defer watchDatabase(r, m, cfg.Store, nil)()
 	}
 	l := app.NewBrokerMonitor(lookout)
 	m.WatchBroker(l.Metrics)
-	var pages http.Handler
-	if k != nil && f.console != consoleOff {
-		if pages, err = k.Console(ctx, l, r.LocalUserName(), logger); err != nil {
-			return err
-		}
-	}
 	mux := l.Handler(m.Endpoint)
-	if k == nil {
-		mux.HandleFunc("GET /{$}", explainNoConsole)
-	}
-	stop, err := f.listen(mux, pages, server, logger)
-	var refused *os.SyscallError
-	if errors.As(err, &refused) && !errors.Is(err, os.ErrPermission) {
-		// A port can become free, and an address can appear late in a boot. After a usageError, systemd would not try again.
+	mux.HandleFunc("GET /{$}", explainNoConsole)
+	stop, _, err := f.listen(mux, nil, logger)
+	if err != nil {
 		return err
 	}
-	if err != nil {
-		return cmdutil.AsUsage(err)
-	}
 	defer stop()
-	return daemon.RunUntilOneEnds(ctx, append(work, l.Run))
+	return l.Run(ctx)
+}
+
+func (f *serveFlags) monitorConfig(cfg app.GatherConfig, sources func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
+	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, sources)}
+}
+
+// watchDatabase exports the metrics of a database until stop is called. trouble is nil without a failure store's server.
+func watchDatabase(r *cmdutil.Runtime, m *daemon.Metrics, c app.StoreConfig, trouble func() error) (stop func()) {
+	s := &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, c) }}
+	m.WatchTables(s)
+	m.WatchStore(s.Failures, trouble)
+	return s.Close
 }
 
 func explainNoConsole(w http.ResponseWriter, _ *http.Request) {
@@ -185,30 +169,34 @@ func explainNoConsole(w http.ResponseWriter, _ *http.Request) {
 
 const consoleOff = "off"
 
-// listen serves the console's pages, if there are any, beside the rest or on an address of their own.
-func (f *serveFlags) listen(rest *http.ServeMux, pages http.Handler, server *failures.Server, logger *slog.Logger) (stop func(), err error) {
-	if pages != nil && f.console == "" {
-		rest.Handle("/", pages)
-	}
-	web, err := daemon.StartServer("--listen", "/health and /metrics", f.address, rest, logger)
+// listen serves the endpoints, and the console's pages if they have an address of their own. pages may be nil.
+func (f *serveFlags) listen(endpoints, pages http.Handler, logger *slog.Logger) (stop func(), consoleURL string, err error) {
+	web, err := daemon.StartServer("--listen", "/health and /metrics", f.address, endpoints, logger)
 	if err != nil || pages == nil {
-		return web.Stop, err
+		return web.Stop, "", classifyListenError(err)
 	}
 	if f.console == "" {
 		logger.Info("holdfast: open the console in your browser", "url", web.URL)
-		server.SetDefaultConsoleURL(withHostName(web.URL))
-		return web.Stop, nil
+		return web.Stop, withHostName(web.URL), nil
 	}
 	own, err := daemon.StartServer("--console", "the console", f.console, pages, logger)
 	if err != nil {
 		web.Stop()
-		return nil, err
+		return nil, "", classifyListenError(err)
 	}
-	server.SetDefaultConsoleURL(withHostName(own.URL))
 	return func() {
 		own.Stop()
 		web.Stop()
-	}, nil
+	}, withHostName(own.URL), nil
+}
+
+// classifyListenError makes a usage error of what can never work. After that, systemd would not try again. But a port
+// can become free, and an address can appear late in a boot.
+func classifyListenError(err error) error {
+	if _, refused := errors.AsType[*os.SyscallError](err); err == nil || refused && !errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	return cmdutil.AsUsage(err)
 }
 
 // withHostName replaces the address of all interfaces, to which no link can lead.

@@ -57,11 +57,14 @@ func (f *monitorFlags) isSet(r *cmdutil.Runtime) bool {
 		r.FlagOrEnv(f.store.URL, cmdutil.StoreVariables)+r.FlagOrEnv(f.prometheus, cmdutil.PrometheusVariables) != ""
 }
 
-// configWithStore returns the sources to poll when serve runs a failure store.
-func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig) app.GatherConfig {
-	b, cfg := c.Watched(), f.baseConfig(r)
+// configWithStore returns the sources to poll for one broker of a failure store. Flags, the database and Prometheus go
+// with the watched one.
+func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b *app.ServedBroker) app.GatherConfig {
+	if b != c.Watched() {
+		return app.GatherConfig{Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Timeout: f.timeout}
+	}
+	cfg := f.baseConfig(r)
 	cfg.Broker, cfg.Management, cfg.Store, cfg.ExpectFailureStore = b.Config, b.Management, c.Store, true
-	cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(append(b.Surveyed(), f.queues...))))
 	if !f.management.AllVHosts {
 		cfg.VHost = app.VHostOf(b.Config.URL)
 	}
@@ -75,11 +78,15 @@ func (f *monitorFlags) baseConfig(r *cmdutil.Runtime) app.GatherConfig {
 	}
 }
 
-// newGatherFunc returns the function with which the monitor polls the sources in cfg.
-func newGatherFunc(cfg app.GatherConfig) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
+// newGatherFunc returns the function with which the monitor polls the sources in cfg. queues returns further queues
+// to examine, and may be nil.
+func newGatherFunc(cfg app.GatherConfig, queues func() []string) func(context.Context, *management.Snapshot) (*doctor.Facts, error) {
 	return func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error) {
 		cfg := cfg
 		cfg.Before = before
+		if queues != nil {
+			cfg.Service.Queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(cfg.Service.Queues, queues()))))
+		}
 		return app.Gather(ctx, cfg)
 	}
 }

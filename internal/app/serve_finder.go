@@ -1,0 +1,194 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// queueFinder sorts the failure queues of one broker into those that serve takes, and those that it leaves.
+type queueFinder struct {
+	served *ServedBroker
+	driver Broker
+	named  []string // the queues to drain that the configuration names
+
+	// neighbours are the finders of all entries for the same virtual host, in the file's order. This one is among them.
+	neighbours []*queueFinder
+
+	latest atomic.Pointer[foundQueues] // nil before the first scan
+}
+
+// foundQueues is the result of a scan.
+type foundQueues struct {
+	matched    map[string]matchedQueue // by name
+	untaken    []console.Untaken       // only those with messages
+	namespaces []string                // other than serve's, whose consumers park in a queue that it takes
+	err        error                   // why queues may be missing
+	blind      bool                    // because of err, the scan has seen no queue
+}
+
+// matchedQueue is a queue that serve takes because of a pattern. A dead-letter queue has no source.
+type matchedQueue struct{ source string }
+
+var errNotScanned = errors.New("serve has not listed them yet")
+
+func (f *queueFinder) current() *foundQueues {
+	return cmp.Or(f.latest.Load(), &foundQueues{err: errNotScanned, blind: true})
+}
+
+func (found *foundQueues) names() []string { return slices.Sorted(maps.Keys(found.matched)) }
+
+func (found *foundQueues) sources() (all []string) {
+	for _, q := range found.matched {
+		if q.source != "" {
+			all = append(all, q.source)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// scan lists the broker's queues, and replaces the finder's result.
+func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQueues {
+	listed, err := catalog.Known(ctx)
+	found := &foundQueues{matched: f.stillMatched(ctx, catalog), err: err, blind: err != nil && len(listed) == 0}
+	for _, q := range listed {
+		taker, match := f.takerOf(ctx, catalog, q)
+		_, draining := found.matched[q.Name]
+		switch {
+		case taker == nil && !draining:
+			f.countUntaken(ctx, q, found)
+		case taker == f:
+			if !slices.Contains(f.named, q.Name) {
+				found.matched[q.Name] = match
+			}
+			if q.Namespace != "" && q.Namespace != f.served.Config.Namespace && !slices.Contains(found.namespaces, q.Namespace) {
+				found.namespaces = append(found.namespaces, q.Namespace)
+			}
+		}
+	}
+	if err != nil {
+		f.addLiteralNames(ctx, found)
+	}
+	f.latest.Store(found)
+	return found
+}
+
+// stillMatched returns the queues of the last scan, except those that are certainly gone or in use. A list may be
+// incomplete, and RabbitMQ's takes a dead-letter queue for a work queue while it is empty and consumed.
+func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog) map[string]matchedQueue {
+	kept := map[string]matchedQueue{}
+	for name, match := range f.current().matched {
+		if q, listed := catalog.Listed(ctx, name); listed {
+			if q.Live == "" && q.InUse == "" {
+				kept[name] = match
+			}
+		} else if _, err := f.driver.Depth(ctx, name); !errors.Is(err, broker.ErrMissing) {
+			kept[name] = match
+		}
+	}
+	return kept
+}
+
+// takerOf returns the finder whose entry takes q, or nil. A name counts more than a pattern.
+func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (*queueFinder, matchedQueue) {
+	for _, n := range f.neighbours {
+		if slices.Contains(n.named, q.Name) {
+			return n, matchedQueue{}
+		}
+	}
+	consumed := slices.ContainsFunc(f.neighbours, func(n *queueFinder) bool { return n.served.consumes(q.Name) })
+	if consumed || q.Doubtful() || q.Live != "" || q.InUse != "" {
+		return nil, matchedQueue{}
+	}
+	for _, n := range f.neighbours {
+		if match, matches := n.match(ctx, catalog, q); matches {
+			return n, match
+		}
+	}
+	return nil, matchedQueue{}
+}
+
+func (f *queueFinder) match(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) (matchedQueue, bool) {
+	// On RabbitMQ a queue may have a * in its name. An entry that names such a queue means only that one.
+	matches := func(patterns []queuePattern, name string, queueOf func(string) string) bool {
+		return matchesAny(slices.DeleteFunc(slices.Clone(patterns), func(p queuePattern) bool {
+			_, isName := catalog.Listed(ctx, queueOf(p.Name))
+			return isName && p.Name != name
+		}), name)
+	}
+	for _, source := range append([]string{queues.ParkedSource(f.driver, q.Name)}, q.Sources...) {
+		if source != "" && f.parkedQueue(source) == q.Name && matches(f.served.queuePatterns, source, f.parkedQueue) {
+			return matchedQueue{source}, true
+		}
+	}
+	return matchedQueue{}, q.Role == queues.RoleDead && matches(f.served.deadLetterPatterns, q.Name, func(name string) string { return name })
+}
+
+func (f *queueFinder) parkedQueue(source string) string {
+	parked, _ := f.driver.ParkedPlace(source)
+	return parked
+}
+
+// addLiteralNames finds RabbitMQ's queues with a * in their names, for which serve needs no management API.
+func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
+	add := func(queue string, match matchedQueue) {
+		if _, err := f.driver.Depth(ctx, queue); err == nil {
+			found.matched[queue] = match
+		}
+	}
+	if VHostOf(f.served.Config.URL) == "" || f.served.Config.SharedParked {
+		return
+	}
+	for _, p := range f.served.queuePatterns {
+		add(f.parkedQueue(p.Name), matchedQueue{p.Name})
+	}
+	for _, p := range f.served.deadLetterPatterns {
+		add(p.Name, matchedQueue{})
+	}
+}
+
+func (f *queueFinder) countUntaken(ctx context.Context, q queues.FailureQueue, found *foundQueues) {
+	if f != f.neighbours[0] { // that one counts for all
+		return
+	}
+	if !q.Counted {
+		depth, err := f.driver.Depth(ctx, q.Name)
+		if err != nil && !errors.Is(err, broker.ErrMissing) {
+			found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", q.Name, err))
+		}
+		if q.Doubtful() && depth.Consumers > 0 { // such as a service that reads payment.failed
+			return
+		}
+		q.Messages = depth.Messages
+	}
+	if q.Messages == 0 {
+		return
+	}
+	untaken := console.Untaken{Queue: q.Name, Messages: int64(q.Messages), Source: queuename.Source(q.Name)}
+	if len(q.Sources) == 1 {
+		untaken.Source = q.Sources[0]
+	}
+	found.untaken = append(found.untaken, untaken)
+}
+
+// linkFinders gives each finder its neighbours. Only on RabbitMQ do entries with different namespaces see the same queues.
+func (c *ServeConfig) linkFinders() {
+	for _, b := range c.Brokers {
+		for _, other := range c.Brokers {
+			same := other == b || VHostOf(b.Config.URL) != "" && BrokerIDOf(b.Config.URL).Match(BrokerIDOf(other.Config.URL)) == queues.SameBroker
+			if same && b.finder != nil && other.finder != nil {
+				b.finder.neighbours = append(b.finder.neighbours, other.finder)
+			}
+		}
+	}
+}

@@ -1,0 +1,244 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/wait"
+)
+
+// minCostlyScanInterval is for brokers on which a list takes paid calls for each queue.
+const minCostlyScanInterval = 5 * time.Minute
+
+// SiteConfig says how a [Site] watches its brokers.
+type SiteConfig struct {
+	// Monitor returns the configuration of one broker's monitor.
+	Monitor func(b *ServedBroker) BrokerMonitorConfig
+
+	// Previous is the site that this one replaces. It may be nil.
+	Previous *Site
+
+	Logger *slog.Logger
+}
+
+// Site is all that serve runs for one version of its configuration.
+type Site struct {
+	Service *StoreService
+	Server  *failures.Server
+
+	brokers []*siteBroker // the watched one first
+	logger  *slog.Logger
+}
+
+// siteBroker follows one broker: its findings, its queues and its namespaces.
+type siteBroker struct {
+	*ServedBroker
+	monitor *BrokerMonitor
+
+	mu         sync.Mutex
+	receiptErr error    // why some namespace cannot send receipts
+	bound      []string // the namespaces that can; only follow uses it
+}
+
+// Site opens the store and the brokers, which may be down. The site does not run yet.
+func (k *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) {
+	server, err := k.Server(ctx, c.Logger)
+	if err != nil {
+		return nil, err
+	}
+	s := &Site{Service: k, Server: server, logger: c.Logger}
+	watched := k.Config.Watched()
+	s.add(watched, c)
+	for _, b := range k.Config.Brokers {
+		if b != watched {
+			s.add(b, c)
+		}
+	}
+	return s, nil
+}
+
+func (s *Site) add(b *ServedBroker, c SiteConfig) {
+	cfg := c.Monitor(b)
+	cfg.Browser = b.guard.broker
+	cfg.VHost = VHostOf(b.Config.URL)
+	cfg.Logger = c.Logger.With("broker", b.Name)
+	cfg.keepRunning = c.Previous != nil || len(s.brokers) > 0
+	if len(s.brokers) > 0 {
+		cfg.storeMonitor = s.brokers[0].monitor
+	}
+	added := &siteBroker{ServedBroker: b, monitor: NewBrokerMonitor(cfg)}
+	if c.Previous != nil {
+		added.continueFrom(c.Previous)
+	}
+	s.brokers = append(s.brokers, added)
+}
+
+// continueFrom keeps what was known of the same broker, so that a reload resets no alert and reads no live message again.
+func (b *siteBroker) continueFrom(previous *Site) {
+	for _, old := range previous.brokers {
+		if old.Name == b.Name && old.Config == b.Config {
+			b.monitor.latest = old.monitor.lastResult()
+			b.guard.stopped = old.guard.stopped
+		}
+	}
+}
+
+// Run works until ctx ends. It only fails if the configuration can never work.
+func (s *Site) Run(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var running sync.WaitGroup
+	errs := make([]error, len(s.brokers))
+	for i, b := range s.brokers {
+		running.Go(func() { s.follow(ctx, b) })
+		running.Go(func() {
+			errs[i] = b.monitor.Run(ctx)
+			stop()
+		})
+	}
+	err := s.Server.Run(ctx)
+	stop()
+	running.Wait()
+	return errors.Join(append(errs, err)...)
+}
+
+// follow scans a broker until ctx ends, and gives the server the queues that match.
+func (s *Site) follow(ctx context.Context, b *siteBroker) {
+	for retry := time.Second; ; {
+		catalog := b.guard.newCatalog()
+		before := b.finder.current()
+		limited, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
+		found := b.finder.scan(limited, catalog)
+		b.guard.useCatalog(catalog)
+		if ctx.Err() == nil {
+			s.logChanges(b, before, found)
+			s.Server.SetFoundQueues(b.Name, found.names())
+			s.bindReceipts(limited, b, found.namespaces)
+		}
+		cancel()
+		pause := b.monitor.cfg.Every
+		switch {
+		case catalog.CostlyList:
+			pause = max(pause, minCostlyScanInterval)
+		case len(b.troubles()) > 0:
+			pause = min(pause, retry)
+			retry = 2 * pause
+		}
+		if !wait.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+func (s *Site) logChanges(b *siteBroker, before, now *foundQueues) {
+	for _, queue := range now.names() {
+		if _, known := before.matched[queue]; !known {
+			s.logger.Info("holdfast: taking messages out of a queue that a pattern matches", "broker", b.Name, "queue", queue)
+		}
+	}
+	for _, queue := range before.names() {
+		if _, kept := now.matched[queue]; !kept {
+			s.logger.Info("holdfast: leaving a queue that is gone or in use", "broker", b.Name, "queue", queue)
+		}
+	}
+	if now.err != nil && b.HasPatterns() && (before.err == nil || errors.Is(before.err, errNotScanned)) {
+		s.logger.Error("holdfast: new queues may not be found", "broker", b.Name, "error", now.err)
+	}
+}
+
+// bindReceipts lets the consumers of other namespaces reach the receipt queue. Only on RabbitMQ do they share the names
+// of parked queues with serve.
+func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []string) {
+	driver, is := b.guard.broker.(*rabbitmq.Broker)
+	b.bound = slices.DeleteFunc(b.bound, func(bound string) bool { return !slices.Contains(namespaces, bound) })
+	receiptQueue := sync.OnceValues(func() (string, error) { return s.Service.receiptQueue(ctx) })
+	var all error
+	for _, namespace := range namespaces {
+		if !is || slices.Contains(b.bound, namespace) {
+			continue
+		}
+		box, err := receiptQueue()
+		if err == nil {
+			err = driver.CollectFrom(ctx, box, namespace)
+		}
+		if err != nil {
+			all = errors.Join(all, fmt.Errorf("collecting receipts of the namespace %s on %s: %w", namespace, b.Name, err))
+			continue
+		}
+		b.bound = append(b.bound, namespace)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if all != nil && b.receiptErr == nil && !errors.Is(all, failures.ErrNoStore) {
+		s.logger.Error("holdfast: replays to some queues get no receipts", "error", all)
+	}
+	b.receiptErr = all
+}
+
+func (k *StoreService) receiptQueue(ctx context.Context) (string, error) {
+	if k.Config.ReceiptQueue != "" {
+		return k.Config.ReceiptQueue, nil
+	}
+	return k.store.Box(ctx)
+}
+
+func (b *siteBroker) troubles() (all []failures.TaskError) {
+	if found := b.finder.current(); found.blind && b.HasPatterns() {
+		all = append(all, failures.TaskError{Broker: b.Name, Err: fmt.Errorf("finding the queues of %s: %w", b.Name, found.err)})
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.receiptErr != nil {
+		all = append(all, failures.TaskError{Broker: b.Name, Err: b.receiptErr})
+	}
+	return all
+}
+
+// Troubles returns all that fails now.
+func (s *Site) Troubles() []failures.TaskError {
+	all := s.Server.TaskErrors()
+	for _, b := range s.brokers {
+		all = append(all, b.troubles()...)
+	}
+	return all
+}
+
+// Trouble returns [Site.Troubles] as one error, or nil.
+func (s *Site) Trouble() (all error) {
+	for _, t := range s.Troubles() {
+		all = errors.Join(all, t.Err)
+	}
+	return all
+}
+
+// storeWorks reports whether this process and its database work, whatever its brokers do.
+func (s *Site) storeWorks() bool {
+	return !slices.ContainsFunc(s.Server.TaskErrors(), func(t failures.TaskError) bool { return t.Broker == "" })
+}
+
+// Console returns the site's console. local is the name of a user who needs no login.
+func (s *Site) Console(ctx context.Context, local string) (http.Handler, error) {
+	for i, shown := range s.Service.consoleBrokers {
+		at := slices.IndexFunc(s.brokers, func(b *siteBroker) bool { return b.Name == shown.Name })
+		s.Service.consoleBrokers[i].Look = s.brokers[at].look
+	}
+	return s.Service.Console(ctx, s.brokers[0].monitor, local, s.logger)
+}
+
+func (b *siteBroker) look() console.Look {
+	look := b.monitor.look(b.ServedBroker)
+	found := b.finder.current()
+	look.Sources = found.sources()
+	look.Untaken = found.untaken
+	look.Unlisted = found.err
+	return look
+}

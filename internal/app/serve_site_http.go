@@ -1,0 +1,35 @@
+package app
+
+import (
+	"net/http"
+	"time"
+)
+
+// Handler serves the paths of [BrokerMonitor.Handler]. A site is ready while its store works: a queue or a broker that
+// one team has removed must not block everybody's rollout.
+func (s *Site) Handler(metrics http.Handler) *http.ServeMux {
+	return newMux(metrics, s.health, s.findings)
+}
+
+func (s *Site) health(now time.Time) healthResponse {
+	h := s.brokers[0].monitor.health(now)
+	for _, b := range s.brokers[1:] {
+		other := b.monitor.health(now)
+		h.Live = h.Live && other.Live
+		h.Findings += other.Findings
+	}
+	h.Ready = s.storeWorks()
+	if err := s.Trouble(); err != nil {
+		h.Trouble = err.Error()
+	}
+	return h
+}
+
+func (s *Site) findings() (out findingsResponse, polled bool) {
+	out, polled = s.brokers[0].monitor.findings()
+	out.Others = map[string]findingsResponse{}
+	for _, b := range s.brokers[1:] {
+		out.Others[b.Name], _ = b.monitor.findings() // without a poll, it has no time
+	}
+	return out, polled
+}

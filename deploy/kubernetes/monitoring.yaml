@@ -338,7 +338,7 @@ spec:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
           summary: '{{ $labels.queue }} has {{ $value | printf "%.0f" }} more parked or
             dead-lettered messages than an hour ago'
-        expr: max by (vhost, queue) (delta(holdfast_queue_messages{role=~"parked|dead|strays"}[1h]))
+        expr: max by (broker, vhost, queue) (delta(holdfast_queue_messages{role=~"parked|dead|strays"}[1h]))
           > 100 or max by (broker, queue) (delta(holdfast_store_waiting[1h])) > 100
         for: 5m
         labels:
@@ -369,10 +369,31 @@ spec:
             the broker, and none is lost.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
           summary: holdfast serve cannot do all the work of the failure store
-        expr: holdfast_store_trouble == 1
+        expr: holdfast_store_trouble == 1 unless holdfast_store_up == 1
         for: 5m
         labels:
           severity: critical
+      - alert: HoldfastStoreBrokerFailing
+        annotations:
+          description: 'What users see: its new failures may stay on the broker, and its
+            replays may stand still. Other queues go on.'
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
+          summary: holdfast serve cannot work on {{ with $labels.queue }}the queue {{
+            . }} of {{ end }}the broker {{ $labels.broker }}
+        expr: holdfast_store_broker_trouble == 1
+        for: 5m
+        labels:
+          severity: critical
+      - alert: HoldfastConfigRefused
+        annotations:
+          description: 'What users see: the change has no effect, so a token that it removes
+            still works. A restart may fail.'
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
+          summary: holdfast serve cannot use its changed file, and runs the earlier version
+        expr: holdfast_config_refused == 1
+        for: 1m
+        labels:
+          severity: warning
       - alert: HoldfastStrays
         annotations:
           description: 'What users see: what these messages asked for was not retried.'
@@ -401,8 +422,8 @@ spec:
             reports an error.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: '{{ $labels.queue }} has messages and no consumer'
-        expr: holdfast_queue_messages{role="source"} > 0 and on (vhost, queue) holdfast_queue_consumers{role="source"}
-          == 0
+        expr: holdfast_queue_messages{role="source"} > 0 and on (broker, vhost, queue)
+          holdfast_queue_consumers{role="source"} == 0
         for: 5m
         labels:
           severity: critical
@@ -412,8 +433,8 @@ spec:
             reports an error.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: Nobody fetches the messages of {{ $labels.queue }} any more
-        expr: holdfast_queue_ready{role="fetched"} > 0 and on (vhost, queue) increase(holdfast_queue_finished_total[15m])
-          == 0 and on (vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m])
+        expr: holdfast_queue_ready{role="fetched"} > 0 and on (broker, vhost, queue) increase(holdfast_queue_finished_total[15m])
+          == 0 and on (broker, vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m])
           > 0)[6h:5m]) > 36
         for: 5m
         labels:
@@ -424,12 +445,13 @@ spec:
             service is connected and looks healthy.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: '{{ $labels.queue }} has consumers and messages, but nothing moves'
-        expr: min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (vhost,
-          queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on (vhost,
-          queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0 and on (vhost, queue)
-          min_over_time(holdfast_queue_consumers{role="source"}[10m]) > 0 unless on (vhost,
-          queue) increase(holdfast_queue_finished_total[10m]) > 0 unless on (queue) sum
-          by (queue) (increase(holdfast_settled_total[10m])) > 0
+        expr: min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (broker,
+          vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on
+          (broker, vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0
+          and on (broker, vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m])
+          > 0 unless on (broker, vhost, queue) increase(holdfast_queue_finished_total[10m])
+          > 0 unless on (queue) sum by (queue) (increase(holdfast_settled_total[10m]))
+          > 0
         for: 5m
         labels:
           severity: critical
@@ -441,8 +463,9 @@ spec:
           summary: '{{ $labels.queue }} receives messages faster than its consumers process
             them'
         expr: min_over_time(holdfast_queue_messages{role="source"}[30m]) > 100 and on
-          (vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) > 100 and
-          on (vhost, queue) holdfast_queue_consumers{role="source"} > 0
+          (broker, vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) >
+          100 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} >
+          0
         for: 15m
         labels:
           severity: warning
@@ -453,7 +476,8 @@ spec:
           description: 'What users see: if the broker itself is down, nothing that an
             event should trigger happens. Changes are still saved.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/broker-unavailable.md#detection
-          summary: The broker or its management API does not answer
+          summary: The broker {{ with $labels.broker }}{{ . }} {{ end }}or its management
+            API does not answer
         expr: holdfast_broker_up == 0
         for: 1m
         labels:

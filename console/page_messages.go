@@ -283,7 +283,7 @@ func (rc *requestContext) loadMessage(number int64, status *failures.Status) (m 
 
 // requestedMessage loads the message that the path names.
 func (rc *requestContext) requestedMessage() (loadedMessage, error) {
-	status, err := rc.scoped.Status(rc.ctx)
+	status, err := rc.scoped.BriefStatus(rc.ctx)
 	if err != nil {
 		return loadedMessage{}, err
 	}
@@ -321,7 +321,7 @@ func revealMessage(rc *requestContext) (messagePage, error) {
 }
 
 func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (page messagePage, err error) {
-	s, status, err := rc.loadSnapshot()
+	status, err := rc.scoped.BriefStatus(rc.ctx)
 	if err != nil {
 		return page, err
 	}
@@ -329,6 +329,10 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 	if err == nil {
 		err = prepare(&m)
 	}
+	if err != nil {
+		return page, err
+	}
+	s, err := rc.snapshotOfQueue(&status, &m.Summary)
 	if err != nil {
 		return page, err
 	}

@@ -146,8 +146,7 @@ func (rc *requestContext) returnPath() string {
 
 func (rc *requestContext) addNavigationCounts(f *templateData) {
 	scoped := rc.storeFor(Reader)
-	groups, _ := scoped.Groups.List(rc.ctx, "", 0) // the page is of use without the number
-	f.Failures, f.Outages = groups.Total, len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
+	f.Failures, f.Outages = rc.countFailures(), len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
 	if scoped.Whole() {
 		f.Findings = rc.poller.countFindings()
 	}

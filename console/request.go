@@ -32,6 +32,8 @@ type requestContext struct {
 	form     url.Values
 	paramErr error // the first parameter that could not be read
 
+	failureCount *int // see [requestContext.countFailures]
+
 	// changeToken is set for a page that the browser should keep up to date.
 	changeToken string
 }

@@ -17,10 +17,23 @@ func (rc *requestContext) loadSnapshot() (*snapshot, failures.Status, error) {
 	if err != nil {
 		return nil, status, err
 	}
-	advisor, err := advice.Load(rc.ctx, rc.scoped, &status)
-	queues := rc.poller.queues(status.Backlogs, rc.scoped)
+	s, err := rc.newSnapshot(&status, rc.poller.queues(status.Backlogs, rc.scoped))
+	return s, status, err
+}
+
+// snapshotOfQueue has only the queue of one message, so it needs no backlogs.
+func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.Summary) (*snapshot, error) {
+	if m.State != failures.Waiting { // it gets no advice
+		return rc.newSnapshot(status, nil)
+	}
+	own := rc.scoped.WithinSources(func(in failures.Source) bool { return in.Broker == m.Broker && in.Queue == m.Queue })
+	return rc.newSnapshot(status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, own))
+}
+
+func (rc *requestContext) newSnapshot(status *failures.Status, queues []queueStatus) (*snapshot, error) {
+	advisor, err := advice.Load(rc.ctx, rc.scoped, status)
 	advisor.Queues = adviceQueues(queues)
-	return &snapshot{queues: queues, advisor: &advisor}, status, err
+	return &snapshot{queues: queues, advisor: &advisor}, err
 }
 
 func adviceQueues(queues []queueStatus) []advice.Queue {

@@ -85,6 +85,9 @@ func newTeamSite(t *testing.T) *teamSite {
 	for _, team := range s.teams {
 		s.work(team)
 	}
+	testenv.Eventually(t, time.Minute, "the brokers have answered", func() bool { // advice depends on that
+		return strings.Contains(s.ask("root", http.MethodGet, apiPrefix+"queues", nil).Body.String(), "answered_at")
+	})
 	return s
 }
 
@@ -327,8 +330,9 @@ func TestEachTeamHasItsOwnNotes(t *testing.T) {
 	mute("root", url.Values{"mute": {"8h"}, "team": {"otter"}})
 	for _, team := range s.teams {
 		g := s.group(team.name+" reader", sharedGroup)
-		if g.Count != team.timeouts || g.Owner != team.name || g.Note != "note of "+team.name || g.Muted != (team.name != "wombat") || !g.New {
-			t.Errorf("%s sees %d messages and %+v, muted: %t", team.name, g.Count, g.Notes, g.Muted)
+		got, want := []any{g.Count, g.Owner, g.Note, g.Muted, g.New}, []any{team.timeouts, team.name, "note of " + team.name, team.name != "wombat", true}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s sees %v, want %v", team.name, got, want)
 		}
 	}
 	if g := s.group("root", sharedGroup); g.Muted || g.Owner != "lynx, otter, wombat" || g.Note != "" || len(g.Teams) != 3 {
@@ -416,6 +420,35 @@ func TestAReplayToAnotherQueueStaysInTheTeam(t *testing.T) {
 		form := url.Values{"kind": {"replay"}, "q": {"group:" + sharedGroup}, "why": {"test"}, "to_queue": {queue}}
 		if out := s.ask("otter admin", http.MethodPost, apiPrefix+"plans", form); out.Code != want {
 			t.Errorf("to %s: %d, %s", queue, out.Code, out.Body)
+		}
+	}
+}
+
+func TestAPersonalTokenHasOnlyTheTeamOfItsOwner(t *testing.T) {
+	t.Parallel()
+	s := newTeamSite(t)
+	var created tokenList
+	s.must(json.Unmarshal(s.ask("lynx reader", http.MethodPost, apiPrefix+"tokens", url.Values{"name": {"laptop"}}).Body.Bytes(), &created))
+	r, out := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+apiPrefix+"messages", nil), httptest.NewRecorder()
+	r.Header.Set("Authorization", "Bearer "+created.Secret)
+	s.handler.ServeHTTP(out, r)
+	if text := out.Body.String(); !strings.Contains(text, "lynx") || strings.Contains(text, "wombat") {
+		t.Errorf("it gets %.300s", text)
+	}
+}
+
+func TestTheNavigationCountsOnlyTheGroupsOfTheTeam(t *testing.T) {
+	t.Parallel()
+	s := newTeamSite(t)
+	s.keep(s.teams[2], "no route to host")
+	for broker, want := range map[string]int{"north": 3, "south": 5, "west": 0} {
+		part := s.store.WithinSources(func(in failures.Source) bool { return in.Broker == broker })
+		counted, err := part.Groups.List(t.Context(), "", 0)
+		s.must(err)
+		listed, err := part.Groups.List(t.Context(), "", 100)
+		s.must(err)
+		if counted.Total != want || listed.Total != want || counted.Messages != listed.Messages {
+			t.Errorf("on %s: counted %+v, and listed %d with %v", broker, counted, listed.Total, listed.Messages)
 		}
 	}
 }

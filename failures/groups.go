@@ -253,6 +253,10 @@ const maxMutedSkipped = 1000
 func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Group, time.Time) []Group) (l GroupList, err error) {
 	ctx, left := unchecked.Collect(ctx)
 	err = gs.db.read(ctx, "listing groups", func(t *tx) error {
+		if f == "" && limit <= 0 {
+			l = countWaitingGroups(t)
+			return nil
+		}
 		if l, err = countGroups(t, f); err != nil {
 			return err
 		}
@@ -299,6 +303,25 @@ func (gs Groups) Get(ctx context.Context, id string) (found Group, err error) {
 		return err
 	})
 	return found, err
+}
+
+// countWaitingGroups lets the database count, because every page shows this number.
+func countWaitingGroups(t *tx) (l GroupList) {
+	query := `SELECT count(DISTINCT g.root), CAST(coalesce(sum(t.n), 0) AS bigint) FROM {tallies} t JOIN {bins} b ON b.id = t.bin
+		JOIN {groups} g ON g.id = b.group_id WHERE t.state = 'waiting' AND t.n > 0`
+	var args sqlArgs
+	if t.scope != nil {
+		var own []string
+		for _, s := range t.knownSources() {
+			if t.scope.has(s.Source) {
+				own = append(own, fmt.Sprint(s.place, ":", s.Queue))
+			}
+		}
+		query += ` AND (CAST(b.place AS text) || ':' || b.queue) = ANY($1)`
+		args = sqlArgs{own}
+	}
+	t.Each(query, args, sqlArgs{&l.Total, &l.Messages.N}, func() {})
+	return l
 }
 
 func countGroups(t *tx, f Filter) (l GroupList, err error) {
@@ -359,7 +382,7 @@ func describeGroups(t *tx, groups []Group) {
 	for i := range groups {
 		byID[groups[i].ID] = &groups[i]
 	}
-	ids := slices.Collect(maps.Keys(byID))
+	ids := slices.Sorted(maps.Keys(byID))
 	for _, b := range binsOfGroups(t, ids...) {
 		binsByID[b.root] = append(binsByID[b.root], b)
 		if t.scope.has(b.source()) {
@@ -391,7 +414,7 @@ func addHistograms(t *tx, byBin map[int64][]*Group) {
 	var unit string
 	t.Each(`SELECT 'hour', bin, $2 - hour, n FROM {hours} WHERE bin = ANY($1) AND hour <= $2 AND hour > $3
 		UNION ALL SELECT 'minute', bin, $4 - minute, n FROM {minutes} WHERE bin = ANY($1) AND minute <= $4 AND minute > $5`,
-		sqlArgs{slices.Collect(maps.Keys(byBin)), hourOf(t.now), hourOf(t.now) - hoursShown, minuteOf(t.now), minuteOf(t.now) - minutesShown},
+		sqlArgs{slices.Sorted(maps.Keys(byBin)), hourOf(t.now), hourOf(t.now) - hoursShown, minuteOf(t.now), minuteOf(t.now) - minutesShown},
 		sqlArgs{&unit, &bin, &age, &n}, func() {
 			for _, g := range byBin[bin] {
 				if unit == "hour" {

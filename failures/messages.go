@@ -180,18 +180,14 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 		if len(whole) == 0 {
 			return messageNotFound(t, number)
 		}
-		s, err := newSearch(t, Filter("state:all").And("id", sanitize(whole[0].id(), maxNote)))
+		summary, sameID, err := findWithSameID(t, whole[0])
 		if err != nil {
 			return err
 		}
-		found := s.summaries(t, []int64{number})
-		if len(found) == 0 {
-			return messageNotFound(t, number)
-		}
-		m = Message{Summary: found[0], Stored: whole[0].Stored, Items: itemsOf(t, number)}
+		m = Message{Summary: summary, Stored: whole[0].Stored, Items: itemsOf(t, number)}
 		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, loadedEvent{Event: Event{Plan: i.Plan}}) })
 		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
-		m.findRelated(t, whole[0], s.take(t, 20))
+		m.findRelated(t, whole[0], sameID)
 		var plans []int64
 		for _, item := range m.Items {
 			plans = append(plans, item.Plan)
@@ -202,12 +198,38 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 	return m, err
 }
 
+// findWithSameID returns the summary of a message, and the newest messages with its id. It reads only their bins.
+func findWithSameID(t *tx, own *parsedMessage) (_ Summary, sameID []int64, _ error) {
+	const examined, most = 1000, 20
+	s, err := parseSearch(t, Filter("state:all").And("id", sanitize(own.id(), maxNote)))
+	if err != nil {
+		return Summary{}, nil, err
+	}
+	seqs := []int64{own.seq}
+	for ahead := *s; len(seqs) < examined && !ahead.ended(); {
+		seqs = append(seqs, ahead.candidates(t, examined)...)
+	}
+	s.findBuckets(t, `AND b.id IN (SELECT bin FROM {states} WHERE seq = ANY($2))`, seqs)
+	found := s.summaries(t, []int64{own.seq})
+	if len(found) == 0 {
+		return Summary{}, nil, messageNotFound(t, own.seq)
+	}
+	if len(seqs) == 2 && seqs[1] == own.seq {
+		return found[0], seqs[1:], nil
+	}
+	s.pending, s.indexCursor = seqs[1:], 0
+	return found[0], s.take(t, most), nil
+}
+
 // findRelated finds Twins and Earlier, given the messages with the same id.
 func (m *Message) findRelated(t *tx, own *parsedMessage, sameID []int64) {
 	id, _ := parseReplayID(own.entry.ReplayID)
-	others, _ := loadBatch(t, sameID)
+	var others []storedMessage
+	if rest := slices.DeleteFunc(slices.Clone(sameID), func(seq int64) bool { return seq == own.seq }); len(rest) > 0 {
+		others, _ = loadBatch(t, rest)
+	}
 	for _, other := range parseMessages(others) {
-		if other.seq != own.seq && other.replayGeneration() == own.replayGeneration() && bytes.Equal(other.Message.Body, own.Message.Body) {
+		if other.replayGeneration() == own.replayGeneration() && bytes.Equal(other.Message.Body, own.Message.Body) {
 			m.Twins = append(m.Twins, other.seq)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -71,13 +72,49 @@ type placedSource struct {
 	place int64
 }
 
-// knownSources asks the database once in a transaction.
+// sourceCache keeps the sources until the store gets another bin. It may outlast one that retention has removed.
+type sourceCache struct {
+	mu      sync.Mutex
+	lastBin int64
+	sources []placedSource
+}
+
+func (c *sourceCache) get(lastBin int64) []placedSource {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lastBin != lastBin {
+		return nil
+	}
+	return c.sources
+}
+
+func (c *sourceCache) set(lastBin int64, sources []placedSource) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastBin, c.sources = lastBin, sources
+}
+
+// knownSources returns all that have a bin. Callers must not change the list.
 func (t *tx) knownSources() []placedSource {
-	if t.loadedSources == nil {
-		t.loadedSources = []placedSource{}
-		var s placedSource
-		t.Each(`SELECT DISTINCT b.place, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place`, nil,
-			sqlArgs{&s.place, &s.Broker, &s.Queue}, func() { t.loadedSources = append(t.loadedSources, s) })
+	cached := t.sources != nil && !t.mirrored()
+	if t.loadedSources == nil && cached {
+		t.loadedSources = t.sources.get(t.counters["bins"])
+	}
+	if t.loadedSources != nil {
+		return t.loadedSources
+	}
+	// The last row proves that the query has not failed on the way, so that no part of the list is kept.
+	var s placedSource
+	complete := false
+	t.loadedSources = []placedSource{}
+	t.Each(`SELECT b.place, p.broker, b.queue FROM {bins} b JOIN {places} p ON p.id = b.place UNION SELECT 0, '', '' ORDER BY 1 DESC`, nil,
+		sqlArgs{&s.place, &s.Broker, &s.Queue}, func() {
+			if complete = s.place == 0; !complete {
+				t.loadedSources = append(t.loadedSources, s)
+			}
+		})
+	if cached && complete {
+		t.sources.set(t.counters["bins"], t.loadedSources)
 	}
 	return t.loadedSources
 }

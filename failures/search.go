@@ -41,6 +41,34 @@ type messageSearch struct {
 }
 
 func newSearch(t *tx, f Filter) (*messageSearch, error) {
+	s, err := parseSearch(t, f)
+	if err != nil {
+		return nil, err
+	}
+	if ids := s.requiredGroups(); len(ids) > 0 {
+		s.findBuckets(t, `AND (g.root = ANY($2) OR g.id = ANY($2))`, ids)
+	} else {
+		s.findBuckets(t, "")
+	}
+	if err := s.checkBodyAccess(t); err != nil {
+		return nil, err
+	}
+	s.noteMissedByIndex(t)
+	return s, nil
+}
+
+// requiredGroups returns some groups, if each match is in one of them.
+func (s *messageSearch) requiredGroups() []string {
+	if !slices.ContainsFunc(s.root.Children, func(part *filter.Node) bool { return len(part.Values("group")) > 0 }) {
+		return nil
+	}
+	ids := slices.Concat(slices.Collect(maps.Values(s.groups))...)
+	slices.Sort(ids)
+	return ids
+}
+
+// parseSearch returns a search that has no buckets yet.
+func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	q, err := f.parse(t.now)
 	if err != nil {
 		return nil, err
@@ -64,11 +92,6 @@ func newSearch(t *tx, f Filter) (*messageSearch, error) {
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
 	}
-	s.findBuckets(t)
-	if err := s.checkBodyAccess(t); err != nil {
-		return nil, err
-	}
-	s.noteMissedByIndex(t)
 	return s, nil
 }
 
@@ -86,13 +109,14 @@ func stateNames(states []State) (names []string) {
 	return names
 }
 
-func (s *messageSearch) findBuckets(t *tx) {
+// findBuckets takes a further condition, whose arguments begin with $2.
+func (s *messageSearch) findBuckets(t *tx, and string, args ...any) {
 	var b namedBin
 	var state string
 	var n int64
 	t.Each(`SELECT `+binColumns+`, g.root, p.broker, p.queue, t.state, t.n
 		FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id JOIN {places} p ON p.id = b.place
-		WHERE t.state = ANY($1) AND t.n > 0`, sqlArgs{s.stateNames()}, append(b.scanTargets(), &b.root, &b.broker, &b.drainedQueue, &state, &n), func() {
+		WHERE t.state = ANY($1) AND t.n > 0 `+and, append(sqlArgs{s.stateNames()}, args...), append(b.scanTargets(), &b.root, &b.broker, &b.drainedQueue, &state, &n), func() {
 		if s.matches(&b) && t.scope.has(b.source()) {
 			s.bins[b.id], s.buckets[stateBucket{b.id, State(state)}] = new(b), n
 		}

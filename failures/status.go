@@ -106,11 +106,19 @@ const (
 )
 
 // Status returns the status. Its cost depends on the number of groups, not of messages.
-func (s *Store) Status(ctx context.Context) (status Status, err error) {
+func (s *Store) Status(ctx context.Context) (Status, error) { return s.status(ctx, true) }
+
+// BriefStatus is [Store.Status] without Places and Backlogs, so its Troubles lack those of queues.
+func (s *Store) BriefStatus(ctx context.Context) (Status, error) { return s.status(ctx, false) }
+
+func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
 		status = Status{
 			At: t.now, Books: loadCounts(t), Policy: loadPolicy(t), UnreadSince: oldestUnread(t), ServedAt: timeOf(t.counters[counterServedAt]),
-			mirrored: t.mirrored(), Expiring: t.counters[counterExpiring], Places: withBrokerIDs(t, loadDrainedQueues(t)), Backlogs: loadBacklogs(t),
+			mirrored: t.mirrored(), Expiring: t.counters[counterExpiring],
+		}
+		if withQueues {
+			status.Places, status.Backlogs = withBrokerIDs(t, loadDrainedQueues(t)), loadBacklogs(t)
 		}
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
 		status.Served = t.now.Sub(status.ServedAt) < heartbeatTimeout
@@ -154,6 +162,9 @@ func countByState(t *tx, query string) map[State]int64 {
 }
 
 func oldestUnread(t *tx) time.Time {
+	if t.counters[counterGrouped] == t.counters[counterArrived] {
+		return time.Time{}
+	}
 	return timeOf(queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, t.counters[counterGrouped]+1))
 }
 
@@ -207,12 +218,14 @@ func (s *Store) Recount(ctx context.Context) (differences []string, err error) {
 }
 
 func withBrokerIDs(t *tx, places []Place) []Place {
-	ids := map[string]string{}
+	var keys []string
+	for _, p := range places {
+		keys = append(keys, brokerIDKey(p.Broker))
+	}
+	slices.Sort(keys)
+	ids := t.settingTexts(slices.Compact(keys))
 	for i, p := range places {
-		if _, asked := ids[p.Broker]; !asked {
-			ids[p.Broker] = queryValue[string](t, `SELECT value FROM {settings} WHERE name = $1`, brokerIDKey(p.Broker))
-		}
-		places[i].BrokerID = ids[p.Broker]
+		places[i].BrokerID = ids[brokerIDKey(p.Broker)]
 	}
 	return places
 }

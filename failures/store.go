@@ -65,7 +65,9 @@ type Store struct {
 }
 
 // New returns the failure store in a database. It does not ask the database, which may be down.
-func New(in Database) *Store { return storeOn(database{DB: in.FailureTables()}) }
+func New(in Database) *Store {
+	return storeOn(database{DB: in.FailureTables(), sources: &sourceCache{}})
+}
 
 func storeOn(db database) *Store {
 	return &Store{Messages: Messages{db}, Groups: Groups{db}, Plans: Plans{db}, Memos: Memos{db}, db: db}
@@ -101,6 +103,8 @@ type database struct {
 	scope *queueScope
 
 	bodies *queueScope // see [Store.WithBodiesOf]
+
+	sources *sourceCache
 }
 
 // There are two locks. Ingests are serialized, so that messages are numbered in the order of their commits. All other
@@ -112,10 +116,10 @@ const (
 
 func (d database) read(ctx context.Context, operation string, fn func(*tx) error) error {
 	collecting := func(t *tx) error {
-		t.unchecked = unchecked.In(ctx)
+		t.unchecked, t.sources = unchecked.In(ctx), d.sources
 		return fn(t)
 	}
-	return d.transact(collecting, func(run func(sqldb.Tx) error) error { return d.Read(ctx, operation, run) })
+	return d.transact(collecting, func(run func(sqldb.Tx) error) error { return sqldb.Read(ctx, d.DB, operation, run) })
 }
 
 func (d database) write(ctx context.Context, operation string, fn func(*tx) error) error {
@@ -176,6 +180,7 @@ type tx struct {
 
 	loadedRules   *storedRules   // see [tx.rules]
 	loadedSources []placedSource // see [tx.knownSources]
+	sources       *sourceCache   // nil in a write, which may be rolled back
 }
 
 // sqlArgs is the arguments of a statement, or the pointers for its columns.

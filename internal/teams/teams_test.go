@@ -29,8 +29,14 @@ func TestInvalidTeamsAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, team := range [][2]string{
-		{"shop", "broker:hr"}, {"", "broker:hr"}, {"H R", "broker:hr"},
-		{"hr", ""}, {"hr", "payroll"}, {"hr", "broker:hr since:2h"}, {"hr", "(broker:hr"}, {"hr", "body.team=hr"},
+		{"shop", "broker:hr"},
+		{"", "broker:hr"},
+		{"H R", "broker:hr"},
+		{"hr", ""},
+		{"hr", "payroll"},
+		{"hr", "broker:hr since:2h"},
+		{"hr", "(broker:hr"},
+		{"hr", "body.team=hr"},
 	} {
 		if x.Add(team[0], team[1]) == nil {
 			t.Errorf("%q was accepted", team)

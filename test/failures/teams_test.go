@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -214,5 +215,24 @@ func TestTeam_at_its_limit_keeps_its_messages_on_the_broker(t *testing.T) {
 		s.ageMessages(15 * day)
 		s.serveTeams(brokers, teams)
 		testenv.Eventually(s, patience, "retention makes room", func() bool { return s.on("shop").count("") > 0 })
+	})
+}
+
+func TestSharedRead_has_one_snapshot_of_a_part(t *testing.T) {
+	onBothDatabases(t, func(s *testStore) {
+		s.ingestOn("shop", orders("tasks", 2)...)
+		s.ingestOn("hr", parked("tasks", timeout, "{}"))
+		count := func(ctx context.Context, name string) [2]int64 {
+			l, err := s.on(name).Groups.List(ctx, "", 0)
+			must(s, err)
+			return [2]int64{int64(l.Total), l.Messages.N}
+		}
+		shared, end := sqldb.ShareRead(s.ctx)
+		defer func() { must(s, end()) }()
+		equal(s, "at first", [][2]int64{count(shared, "shop"), count(shared, "other")}, [][2]int64{{1, 2}, {0, 0}})
+		s.ingestOn("hr", parked("payroll", "no route to host", "{}"))
+		equal(s, "later", [][2]int64{count(s.ctx, "hr"), count(shared, "hr")}, [][2]int64{{2, 2}, {1, 1}})
+		must(s, end())
+		equal(s, "after its end", count(shared, "hr"), [2]int64{2, 2})
 	})
 }

@@ -1,0 +1,39 @@
+package console
+
+import (
+	"cmp"
+
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
+)
+
+// inOneRead makes a page from one snapshot of the store, which spares most round trips. It is for routes that write
+// nothing. A search may take long, and so keeps its short transactions.
+func (r route) inOneRead() route {
+	run := r.run
+	r.run = func(rc *requestContext) (result any, err error) {
+		if rc.filter() != "" {
+			return run(rc)
+		}
+		outer := rc.ctx
+		shared, end := sqldb.ShareRead(outer)
+		rc.ctx = shared
+		defer func() {
+			rc.ctx = outer
+			err = cmp.Or(end(), err)
+		}()
+		if !rc.api {
+			rc.countFailures()
+		}
+		return run(rc)
+	}
+	return r
+}
+
+// countFailures returns the number of groups for the navigation. It asks once in a request.
+func (rc *requestContext) countFailures() int {
+	if rc.failureCount == nil {
+		groups, _ := rc.storeFor(Reader).Groups.List(rc.ctx, "", 0) // the page is of use without the number
+		rc.failureCount = &groups.Total
+	}
+	return *rc.failureCount
+}

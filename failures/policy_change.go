@@ -17,6 +17,7 @@ func (p Policy) Drops(was Policy) (dropped []string) {
 	}
 	compare("hide.headers", was.Hide.Headers, p.Hide.Headers)
 	compare("hide.fields", was.Hide.Fields, p.Hide.Fields)
+	compare("teams", was.teamNames(), p.teamNames())
 	if was.Approval && !p.Approval {
 		dropped = append(dropped, "approval")
 	}

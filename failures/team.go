@@ -117,6 +117,13 @@ func (t *tx) asTeam(name string, do func()) {
 	t.scope = outer
 }
 
+func (p Policy) teamNames() (names []string) {
+	for _, team := range p.Teams {
+		names = append(names, team.Name)
+	}
+	return names
+}
+
 // forTeam returns the policy with the retention of a team.
 func (p Policy) forTeam(name string) Policy {
 	for _, team := range p.Teams {

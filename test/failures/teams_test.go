@@ -99,6 +99,7 @@ func TestTeams_have_their_own_retention(t *testing.T) {
 		equal(s, "what is left", s.find("state:all"), []int64{6, 5, 4, 3, 2})
 		shop, hr := s.on("shop").status(), s.on("hr").status()
 		equal(s, "warnings", []int64{shop.Expiring, hr.Expiring}, []int64{2, 0})
+		equal(s, "what a file without a team drops", failures.Policy{Teams: teams[:1]}.Drops(s.status().Policy), []string{"teams: hr"})
 		equal(s, "policies", []any{shop.Policy.KeepClosed, hr.Policy.KeepClosed, len(hr.Policy.Teams)}, []any{2 * day, 14 * day, 0})
 
 		s.ageMessages(20 * day)

@@ -33,6 +33,7 @@ type watchedSources struct {
 	asides    watchSet[*cachedQuery[asideSnapshot]]
 	stores    watchSet[failureStore]
 	brokers   watchSet[func() BrokerLook]
+	servers   watchSet[func() ServerLook]
 }
 
 // watchSet is a set of things that need not be comparable.

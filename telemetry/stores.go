@@ -139,6 +139,7 @@ func (t *Telemetry) observeStores(m *instrumentBuilder) {
 	t.observeInboxes(m)
 	t.observeSetAsides(m)
 	t.observeFailures(m)
+	t.observeServers(m)
 }
 
 func (t *Telemetry) observeOutboxes(m *instrumentBuilder) {

@@ -13,8 +13,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/alerts"
-	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/telemetry"
@@ -103,17 +101,14 @@ func newFakeService(t *testing.T) *fakeService {
 		_, err := database{w}.Status(ctx)
 		return telemetry.StoreLook{Queues: []telemetry.StoredLook{{Broker: "default", Queue: "orders.parked"}}}, err
 	}, func() error { return nil })
-	err = app.WatchSite(endpoint, func() app.SiteMetrics {
+	tel.WatchServer(func() telemetry.ServerLook {
 		_, err := database{w}.Status(t.Context())
-		site := app.SiteMetrics{StoreWorks: err == nil}
+		look := telemetry.ServerLook{Up: err == nil}
 		if !w.brokerSnapshot().Up {
-			site.Troubles = []failures.TaskError{{Broker: "default"}}
+			look.Failing = []telemetry.BrokerQueue{{Broker: "default"}}
 		}
-		return site
+		return look
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return w
 }
 

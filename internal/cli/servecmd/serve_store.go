@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
 // storeServer is serve with a failure store. Its addresses and metrics stay, while each reload replaces its site.
@@ -54,9 +55,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}
 	defer watchDatabase(r, m, k.Config.Store, func() error { return s.current.Load().Trouble() })()
-	if err := app.WatchSite(m.Endpoint, func() app.SiteMetrics { return s.current.Load().Metrics(s.refused.Load()) }); err != nil {
-		return err
-	}
+	m.WatchServer(func() telemetry.ServerLook { return s.current.Load().Metrics(s.refused.Load()) })
 	var pages http.Handler
 	if first.pages != nil {
 		pages = http.HandlerFunc(s.servePage)

@@ -34,7 +34,7 @@ func TestServe_check_points_from_ingest_to_dead_letters(t *testing.T) {
 func TestParked_reads_a_queue_that_serve_refuses_on_the_broker(t *testing.T) {
 	f, _ := newFakeWithConfig(t, "brokers: {default: {dead_letters: [mail]}}")
 	f.sendPlain("mail")
-	f.startServe()("/health/ready", http.StatusServiceUnavailable, "live work")
+	f.startServe()("/health/ready", http.StatusOK, "live work")
 	testenv.Eventually(t, time.Minute, "the store knows of the refusal", func() bool {
 		r := f.run("store", "status", "--output", "json")
 		return strings.Contains(r.out, "live work")

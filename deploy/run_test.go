@@ -61,7 +61,13 @@ func TestAPodStaysAliveWhileItsServersAreDown(t *testing.T) {
 		c.probe(p.holdfast().StartupProbe, http.StatusOK)
 		c.probe(p.holdfast().LivenessProbe, http.StatusOK)
 		if ready := p.holdfast().ReadinessProbe; ready != nil {
-			c.probe(ready, http.StatusServiceUnavailable)
+			want := http.StatusServiceUnavailable
+			for _, v := range p.holdfast().Env {
+				if v.Name == "HOLDFAST_STORE" && strings.HasPrefix(v.Value, "sqlite:") { // serve needs only its database
+					want = http.StatusOK
+				}
+			}
+			c.probe(ready, want)
 		}
 		c.await("holdfast", "/metrics", http.StatusOK)
 		c.await("holdfast", "/api/v1/overview", http.StatusNotFound)
@@ -81,7 +87,7 @@ func TestAPodBecomesReady(t *testing.T) {
 			broker, database := rabbit.VHost(t), newDatabase(t)
 			queue := "orders"
 			if strings.HasPrefix(example, "serve") {
-				queue = "orders.parked" // serve waits for a consumer to create it
+				queue = "orders.parked"
 			}
 			rabbit.Management(t, http.MethodPut, "/api/queues"+must(url.Parse(broker))(t).EscapedPath()+"/"+queue, map[string]any{"durable": true}, nil)
 			if example == "relay" {

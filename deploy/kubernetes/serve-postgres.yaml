@@ -187,7 +187,7 @@ metadata:
     app.kubernetes.io/instance: "holdfast"
     app.kubernetes.io/component: serve
 spec:
-  # serve is not ready while the broker is down, which is when people need the console.
+  # serve is not ready while its database is full or damaged, which is when people need the console.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: holdfast

@@ -67,7 +67,7 @@ kind: Service
 metadata:
   {{- include "holdfast.metadata" $pod | nindent 2 }}
 spec:
-  # serve is not ready while the broker is down, which is when people need the console.
+  # serve is not ready while its database is full or damaged, which is when people need the console.
   publishNotReadyAddresses: true
   selector:
     {{- include "holdfast.selector" $pod | nindent 4 }}

@@ -144,7 +144,7 @@ func TestGroups_gives_the_overview(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.runLine("groups", cmdutil.ExitOK, "Nothing has arrived yet. To begin")
 		bank, _ := o.storeUsualFailures()
-		r := o.runLine("groups", cmdutil.ExitOK, "Waiting: 4 messages in 2 groups. The first has 3", "with release 1.43", "3  NEW  bank # is down", "arrived 4 = waiting 4. Every message is accounted for.", "no holdfast serve runs on this store")
+		r := o.runLine("groups", cmdutil.ExitOK, "Waiting: 4 messages in 2 groups. The first has 3", "with release 1.43", "3  NEW  bank # is down", "arrived 4 = waiting 4. The counters add up.", "no holdfast serve runs on this store")
 		o.runLine("groups --limit 1", cmdutil.ExitOK, "and 1 smaller group")
 		o.runLine("groups set "+bank[:4]+" --resolved --owner payments --why fixed", cmdutil.ExitOK)
 		o.storeFailures(strings.Fields(strings.Repeat("x ", 10))...)

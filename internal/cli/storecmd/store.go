@@ -142,7 +142,7 @@ func (d *Session) countersText() string {
 	}
 	b := d.Snapshot.Books
 	parts := appendCount(appendCount(stateCounts(b.States), "unread", b.Unread), "removed", b.Removed)
-	verdict := "Every message is accounted for."
+	verdict := "The counters add up."
 	if !b.Balanced() {
 		verdict = "The counters do NOT add up."
 	}

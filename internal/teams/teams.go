@@ -54,7 +54,8 @@ func (x *Index) MayOwnOn(name, broker string) bool {
 	}) != filter.No
 }
 
-// Of returns the first team whose filter matches, or "". A queue whose broker is not known belongs to no team.
+// Of returns the first team whose filter matches, or "". A queue whose broker is not known belongs to no team. Nor does
+// one whose name is not known, unless one team has all queues of that broker.
 func (x *Index) Of(broker, queue string) string {
 	if broker == "" {
 		return ""
@@ -63,11 +64,18 @@ func (x *Index) Of(broker, queue string) string {
 		if c.Is("broker") {
 			return filter.If(c.Matches(broker))
 		}
+		if queue == "" {
+			return filter.Unknown
+		}
 		return filter.If(c.Matches(queue))
 	}
 	for i, root := range x.filters {
-		if root.Eval(test) == filter.Yes {
+		result := root.Eval(test)
+		if result == filter.Yes {
 			return x.names[i]
+		}
+		if result != filter.No {
+			break
 		}
 	}
 	return ""

@@ -7,6 +7,7 @@ func TestTheFirstTeamThatMatchesOwnsAQueue(t *testing.T) {
 	for _, team := range [][2]string{
 		{"billing", "broker:shop queue:billing.* queue:refunds"},
 		{"shop", "broker:shop"},
+		{"lab", "broker:lab"},
 		{"mail", "-broker:staging queue:mail"},
 	} {
 		if err := x.Add(team[0], team[1]); err != nil {
@@ -14,7 +15,7 @@ func TestTheFirstTeamThatMatchesOwnsAQueue(t *testing.T) {
 		}
 	}
 	for source, want := range map[[2]string]string{
-		{"shop", "billing.eu"}: "billing", {"shop", "refunds"}: "billing", {"shop", "mail"}: "shop", {"shop", ""}: "shop",
+		{"shop", "billing.eu"}: "billing", {"shop", "refunds"}: "billing", {"shop", "mail"}: "shop", {"shop", ""}: "", {"lab", ""}: "lab",
 		{"hr", "mail"}: "mail", {"hr", "billing.eu"}: "", {"staging", "mail"}: "", {"shop2", "tasks"}: "", {"", "mail"}: "",
 	} {
 		if got := x.Of(source[0], source[1]); got != want {

@@ -107,6 +107,7 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 		out.Evidence = queues.EvidenceRoute
 	}
 	out.Role = l.foreignRole(q, out)
+	out.Forwards = l.facts.RoleOf(q) == doctor.RoleWaiting
 	if out.Role == "" {
 		out.Live = whyLive
 		_, routed := q.InForce().DeadLetter()

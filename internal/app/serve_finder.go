@@ -89,7 +89,7 @@ func (f *queueFinder) stillMatched(ctx context.Context, catalog *queues.Catalog)
 	kept := map[string]matchedQueue{}
 	for name, match := range f.current().matched {
 		if q, listed := catalog.Listed(ctx, name); listed {
-			if q.Live == "" && q.InUse == "" {
+			if q.Live == "" && q.InUse == "" && !q.Forwards {
 				kept[name] = match
 			}
 		} else if _, err := f.driver.Depth(ctx, name); !errors.Is(err, broker.ErrMissing) {
@@ -107,7 +107,7 @@ func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q qu
 		}
 	}
 	consumed := slices.ContainsFunc(f.neighbours, func(n *queueFinder) bool { return n.served.consumes(q.Name) })
-	if consumed || q.Doubtful() || q.Live != "" || q.InUse != "" {
+	if consumed || q.Doubtful() || q.Live != "" || q.InUse != "" || q.Forwards {
 		return nil, matchedQueue{}
 	}
 	for _, n := range f.neighbours {

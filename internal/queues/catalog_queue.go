@@ -60,6 +60,9 @@ type FailureQueue struct {
 	// InUse tells people why nothing may empty it for good, although its messages have failed, or is empty.
 	InUse string
 
+	// Forwards says that its messages go on to another queue when they expire, so they may be waiting retries.
+	Forwards bool
+
 	// Messages is how many the broker listed some seconds ago, and Unacked how many of those a client held. Both mean
 	// nothing unless Counted is true.
 	Messages int

@@ -158,3 +158,18 @@ func TestServeDrainsMoreQueuesThanAConnectionHasChannels(t *testing.T) {
 	s.serve()
 	s.await(failures.Waiting, queues)
 }
+
+func TestAPatternLeavesTheRetriesOfAStoppedService(t *testing.T) {
+	t.Parallel()
+	s, shop := newSite(t), newVirtualHost(t)
+	shop.declare("invoices", nil)
+	shop.declare("backoff.dlq", amqp.Table{"x-message-ttl": 600_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "invoices"})
+	shop.send("backoff.dlq", []byte("retry"))
+	s.configure(s.entry("shop", shop.url, `dead_letters: ["*.dlq"]`))
+	p := s.serve("--every", "1s")
+	p.await("/", "1 in backoff.dlq")
+	if q, err := shop.QueueDeclarePassive("backoff.dlq", true, false, false, false, nil); err != nil || q.Messages != 1 {
+		t.Errorf("a pattern has taken a waiting retry: %+v, %v", q, err)
+	}
+	p.stop()
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/settings"
 	"github.com/holdfast-mq/holdfast/topology"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const (
@@ -70,6 +71,11 @@ type ServedBroker struct {
 	// Complete moves the entries with a * here.
 	queuePatterns, deadLetterPatterns []queuePattern
 
+	// An entry with virtual_hosts has a pattern and a list. A broker that it has found has only foundHost.
+	hostPattern triage.Glob
+	hostList    *virtualHostList
+	foundHost   string
+
 	// These are set when the broker is opened.
 	guard  *drainGuard
 	finder *queueFinder
@@ -85,7 +91,8 @@ type ServedInbox struct {
 // invalidURL stands for a URL whose mistake was reported, so that no default takes its place.
 const invalidURL = "?"
 
-var brokerNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
+// brokerNamePattern also accepts the results of [foundBrokerName], so that a found host can get an entry and keep its name.
+var brokerNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}(\.[a-z0-9_-]{1,63}|\.[a-z0-9_-]{1,48}\.[0-9a-f]{8})?$`)
 
 // Read fills c from a file, as far as it can, and returns all mistakes.
 func (c *ServeConfig) Read(file *settings.File, content []byte) error {
@@ -160,6 +167,7 @@ func (b *ServedBroker) read(v settings.Value) {
 		"shared_parked": func(v settings.Value) { b.Config.SharedParked = v.Bool() },
 		"queues":        func(v settings.Value) { b.Queues = readQueues(v) },
 		"dead_letters":  func(v settings.Value) { b.DeadLetters = readQueues(v) },
+		"virtual_hosts": b.readVirtualHosts,
 		"inboxes": func(v settings.Value) {
 			for _, entry := range v.List() {
 				b.Inboxes = append(b.Inboxes, readInbox(entry))
@@ -216,7 +224,7 @@ func (c *ServeConfig) Complete() (mistakes error) {
 	}
 	external, seen := false, map[Config]string{}
 	for _, b := range c.Brokers {
-		mistakes = errors.Join(mistakes, b.splitPatterns())
+		mistakes = errors.Join(mistakes, b.splitPatterns(), b.checkVirtualHosts())
 	}
 	for _, b := range c.Brokers {
 		external = external || schemeOf(b.Config.URL) != "embedded"

@@ -9,10 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rotation"
 )
 
-// Succeed prepares k, which has opened nothing yet, to replace previous. It takes over the connections that both need.
+// Succeed prepares k, which has opened nothing yet, to replace previous. It takes over the known virtual hosts, and the connections that both need.
 // It fails if the change needs a restart. Afterwards, close one of the two with [StoreService.CloseExcept].
 func (k *StoreService) Succeed(previous *StoreService) error {
 	was, now := previous.Config, k.Config
+	now.inheritVirtualHosts(was)
 	keepRotated(&now.Store.URL, was.Store.URL)
 	for _, b := range now.Brokers {
 		for _, old := range was.Brokers {

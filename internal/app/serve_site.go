@@ -55,6 +55,7 @@ func (k *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) {
 	if err != nil {
 		return nil, err
 	}
+	k.Config.logFoundHosts(c.Previous, c.Logger)
 	s := &Site{Service: k, Server: server, logger: c.Logger}
 	watched := k.Config.Watched()
 	s.add(watched, c)
@@ -208,6 +209,9 @@ func (s *Site) Troubles() []failures.TaskError {
 	all := s.Server.TaskErrors()
 	for _, b := range s.brokers {
 		all = append(all, b.troubles()...)
+		if err := b.hostList.current().err; err != nil {
+			all = append(all, failures.TaskError{Broker: b.Name, Err: err})
+		}
 	}
 	return all
 }

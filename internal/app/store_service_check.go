@@ -28,6 +28,7 @@ func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say fun
 		defer cancel()
 		all = errors.Join(all, check(ctx))
 	}
+	all = k.Config.checkFoundHosts(ctx, timeout, say)
 	try(func(ctx context.Context) error { return k.checkStore(ctx, say) })
 	for _, b := range k.Config.Brokers {
 		try(func(ctx context.Context) error { return k.checkBroker(ctx, b, say) })

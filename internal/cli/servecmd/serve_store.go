@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -14,6 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/settings"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
+
+// firstListTimeout is how long a management API that hangs can delay the start.
+const firstListTimeout = 5 * time.Second
 
 // storeServer is serve with a failure store. Its addresses and metrics stay, while each reload replaces its site.
 type storeServer struct {
@@ -44,6 +48,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.
 	}
 	defer m.Shutdown()
 	s := &storeServer{flags: f, runtime: r, logger: logger, metrics: m}
+	_ = k.Config.FindVirtualHosts(ctx, firstListTimeout) // the site reports the error, and tries again
 	first, err := s.open(ctx, k, nil)
 	if err != nil {
 		return err
@@ -112,10 +117,8 @@ func (s *storeServer) run(ctx context.Context, files *settings.Watcher) error {
 		site.Server.SetDefaultConsoleURL(s.consoleURL)
 		stopMetrics := site.WatchBrokers(s.metrics.Telemetry)
 		err := daemon.RunUntilOneEnds(ctx, []func(context.Context) error{site.Run, func(running context.Context) error {
-			for files.AwaitChange(running) {
-				if s.reload(ctx, site, files) {
-					break
-				}
+			for running.Err() == nil && s.current.Load() == site {
+				s.followChange(ctx, running, site, files)
 			}
 			return nil
 		}})
@@ -130,19 +133,51 @@ func (s *storeServer) run(ctx context.Context, files *settings.Watcher) error {
 	}
 }
 
-// reload makes the file's site the current one, and reports whether it has. From then on the console follows the new
-// file, even while the old site is still stopping.
-func (s *storeServer) reload(ctx context.Context, old *servedSite, files *settings.Watcher) bool {
+// followChange waits until the file or the virtual hosts change, or running ends. It then tries to replace the site.
+func (s *storeServer) followChange(ctx, running context.Context, site *servedSite, files *settings.Watcher) {
+	var fileChanged, hostsChanged bool
+	_ = daemon.RunUntilOneEnds(running, []func(context.Context) error{ // neither fails
+		func(waiting context.Context) error {
+			fileChanged = files.AwaitChange(waiting)
+			return nil
+		},
+		func(waiting context.Context) error {
+			hostsChanged = site.AwaitVirtualHosts(waiting, s.flags.every, s.flags.monitor.timeout)
+			return nil
+		},
+	})
+	switch {
+	case fileChanged:
+		s.reloadFile(ctx, site, files)
+	case hostsChanged:
+		s.reloadVirtualHosts(ctx, site)
+	}
+}
+
+func (s *storeServer) reloadFile(ctx context.Context, old *servedSite, files *settings.Watcher) {
 	next, err := s.openChanged(ctx, old, files)
 	s.refused.Store(err != nil)
 	if err != nil {
 		s.logger.Error("holdfast: the changed configuration cannot be used, so the earlier one stays in force", "error", err)
-		return false
+		return
 	}
+	s.replace(old, next)
+	s.logger.Info("holdfast: reloaded the configuration")
+}
+
+func (s *storeServer) reloadVirtualHosts(ctx context.Context, old *servedSite) {
+	next, err := s.openSuccessor(ctx, old, old.Service.Unopened())
+	if err != nil {
+		s.logger.Error("holdfast: the changed virtual hosts cannot be used, so the earlier ones stay in force", "error", err)
+		return
+	}
+	s.replace(old, next)
+}
+
+// replace makes the console follow next at once, even while the old site is still stopping.
+func (s *storeServer) replace(old, next *servedSite) {
 	s.current.Store(next)
 	old.setReplaced()
-	s.logger.Info("holdfast: reloaded the configuration")
-	return true
 }
 
 func (s *storeServer) openChanged(ctx context.Context, old *servedSite, files *settings.Watcher) (*servedSite, error) {
@@ -152,8 +187,12 @@ func (s *storeServer) openChanged(ctx context.Context, old *servedSite, files *s
 	if err != nil {
 		return nil, err
 	}
-	var next *servedSite
-	if err = errors.Join(f.checkConsole(&k.Config.Console.Access), k.Succeed(old.Service)); err == nil {
+	return s.openSuccessor(ctx, old, k)
+}
+
+// openSuccessor closes k if it fails.
+func (s *storeServer) openSuccessor(ctx context.Context, old *servedSite, k *app.StoreService) (next *servedSite, err error) {
+	if err = errors.Join(s.flags.checkConsole(&k.Config.Console.Access), k.Succeed(old.Service)); err == nil {
 		next, err = s.open(ctx, k, old.Site)
 	}
 	if err != nil {

@@ -23,6 +23,8 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+const virtualHostsTimeout = 45 * time.Second
+
 type giveBackFlags struct {
 	config daemon.ConfigFlags
 	store  cmdutil.StoreFlags
@@ -64,6 +66,9 @@ func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter fail
 	s, err := k.Store(ctx)
 	if err != nil {
 		return err
+	}
+	if err := k.Config.FindVirtualHosts(ctx, virtualHostsTimeout); err != nil {
+		r.Warnf("%v", err) // the file's own entries still work, and messages of any other broker are refused
 	}
 	for _, b := range k.Config.Brokers {
 		b.Inboxes = nil // one that is gone must not keep messages in the store

@@ -1,0 +1,131 @@
+package app
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func (b *ServedBroker) readVirtualHosts(v settings.Value) {
+	pattern, err := triage.ParseGlob(v.Text())
+	if err != nil {
+		v.Fail("must be a pattern such as shop-*, without a #")
+		return
+	}
+	b.hostPattern = pattern
+	b.hostList = &virtualHostList{}
+}
+
+func (b *ServedBroker) checkVirtualHosts() error {
+	switch {
+	case b.hostList == nil:
+		return nil
+	case VHostOf(b.Config.URL) == "" && b.Config.URL != invalidURL:
+		return b.errorf("virtual_hosts needs the URL of a RabbitMQ")
+	case strings.Contains(b.Name, "."):
+		return b.errorf("an entry with virtual_hosts needs a name without a dot")
+	case len(b.Inboxes)+len(b.Unchecked) > 0:
+		return b.errorf("inboxes and unchecked_dead_letters hold for one virtual host: move them to an entry without virtual_hosts")
+	}
+	return nil
+}
+
+// entries returns the brokers that the file and the flags describe.
+func (c *ServeConfig) entries() []*ServedBroker {
+	return slices.DeleteFunc(slices.Clone(c.Brokers), func(b *ServedBroker) bool { return b.foundHost != "" })
+}
+
+// expandedBrokers returns the entries, followed by a new broker for each matching host of their latest lists.
+func (c *ServeConfig) expandedBrokers() []*ServedBroker {
+	entries := c.entries()
+	all := slices.Clone(entries)
+	for _, entry := range entries {
+		for _, host := range entry.hostList.current().names {
+			if entry.hostPattern.Match(host) && entry.takesHost(host, entries) {
+				all = append(all, entry.brokerFor(host))
+			}
+		}
+	}
+	return all
+}
+
+// takesHost reports whether no entry is the host's own, and no earlier pattern matches it. It ignores the other entries'
+// lists, so that a host's name does not depend on which management API has answered.
+func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
+	id := BrokerIDOf(withVHost(b.Config.URL, host))
+	earlier := true
+	for _, other := range entries {
+		earlier = earlier && other != b
+		if other.Name == foundBrokerName(b.Name, host) {
+			return false
+		}
+		claims := VHostOf(other.Config.URL) == host || earlier && other.hostPattern.Match(host)
+		if claims && id.Match(BrokerIDOf(withVHost(other.Config.URL, host))) == queues.SameBroker {
+			return false
+		}
+	}
+	return true
+}
+
+func (b *ServedBroker) brokerFor(host string) *ServedBroker {
+	found := b.unopened()
+	found.Name = foundBrokerName(b.Name, host)
+	found.Where = fmt.Sprintf("%s, virtual host %q", b.Where, host)
+	found.foundHost = host
+	found.hostPattern = triage.Glob{}
+	found.hostList = nil
+	original := b.Config.URL
+	found.Config.URL = withVHost(original, host)
+	if rotation.Tracked(original) {
+		rotation.Track(found.Config.URL, func() (string, error) { return withVHost(rotation.Latest(original), host), nil })
+	}
+	return found
+}
+
+// unopened returns a copy that has only the broker's settings.
+func (b *ServedBroker) unopened() *ServedBroker {
+	copied := *b
+	copied.guard = nil
+	copied.finder = nil
+	return &copied
+}
+
+var (
+	plainHostPattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+	oddCharacters    = regexp.MustCompile(`[^a-z0-9_-]+`)
+)
+
+// maxHostStem keeps the longest name within the 128 bytes that the store has for it.
+const maxHostStem = 48
+
+// foundBrokerName is stored with each message, so its result must never change. The hash keeps apart the hosts that
+// differ only in what a name cannot have.
+func foundBrokerName(entry, host string) string {
+	if plainHostPattern.MatchString(host) {
+		return entry + "." + host
+	}
+	stem := oddCharacters.ReplaceAllString(strings.ToLower(host), "-")
+	hash := sha256.Sum256([]byte(host))
+	return fmt.Sprintf("%s.%.*s.%x", entry, maxHostStem, stem, hash[:4])
+}
+
+// withVHost returns the URL of another virtual host on the same servers.
+func withVHost(at, host string) string {
+	list, _ := address.ParseList(at) // Complete or the driver reports the error
+	// PathEscape would leave an @, which reads as the end of a login.
+	escaped := strings.ReplaceAll(url.QueryEscape(host), "+", "%20")
+	for _, u := range list {
+		u.Path = "/" + host
+		u.RawPath = "/" + escaped
+	}
+	return address.Join(list)
+}

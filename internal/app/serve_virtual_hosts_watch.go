@@ -1,0 +1,142 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/virtualhosts"
+	"github.com/holdfast-mq/holdfast/internal/wait"
+)
+
+// virtualHostList is what serve knows of the virtual hosts of one entry's cluster. It outlives reloads.
+type virtualHostList struct{ latest atomic.Pointer[listedHosts] }
+
+type listedHosts struct {
+	names []string // of the last answer, sorted
+	err   error    // why a later call has failed
+}
+
+// current may be called on nil, which is the list of an entry without virtual_hosts.
+func (l *virtualHostList) current() *listedHosts {
+	if l == nil || l.latest.Load() == nil {
+		return &listedHosts{}
+	}
+	return l.latest.Load()
+}
+
+// listVirtualHosts keeps the earlier names if it fails.
+func (b *ServedBroker) listVirtualHosts(ctx context.Context, timeout time.Duration) {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	names, err := virtualhosts.List(limited, b.Management)
+	switch {
+	case err == nil:
+		slices.Sort(names)
+		b.hostList.latest.Store(&listedHosts{names: slices.Compact(names)})
+	case ctx.Err() == nil: // otherwise serve stops or reloads
+		err = fmt.Errorf("finding the virtual hosts of %s: %w", b.Name, err)
+		b.hostList.latest.Store(&listedHosts{names: b.hostList.current().names, err: err})
+	}
+}
+
+func (c *ServeConfig) listVirtualHosts(ctx context.Context, timeout time.Duration) (all error) {
+	var listing sync.WaitGroup
+	for _, b := range c.Brokers {
+		if b.hostList != nil {
+			listing.Go(func() { b.listVirtualHosts(ctx, timeout) })
+		}
+	}
+	listing.Wait()
+	for _, b := range c.Brokers {
+		all = errors.Join(all, b.hostList.current().err)
+	}
+	return all
+}
+
+// FindVirtualHosts adds a broker for each virtual host that an entry's pattern matches. Call it before any broker is
+// opened. After an error, c still works, but may lack brokers.
+func (c *ServeConfig) FindVirtualHosts(ctx context.Context, timeout time.Duration) error {
+	err := c.listVirtualHosts(ctx, timeout)
+	c.Brokers = c.expandedBrokers()
+	return err
+}
+
+// inheritVirtualHosts uses the lists of the previous configuration, so that a reload waits for no management API.
+func (c *ServeConfig) inheritVirtualHosts(previous *ServeConfig) {
+	for _, b := range c.Brokers {
+		for _, old := range previous.Brokers {
+			if old.Name == b.Name && old.hostList != nil && b.hostList != nil {
+				b.hostList = old.hostList
+			}
+		}
+	}
+	c.Brokers = c.expandedBrokers()
+}
+
+// AwaitVirtualHosts lists the virtual hosts at intervals. It returns true when they call for other brokers than the site
+// has, and false when ctx ends.
+func (s *Site) AwaitVirtualHosts(ctx context.Context, every, timeout time.Duration) bool {
+	c := s.Service.Config
+	var before error
+	for pause := time.Second; wait.Sleep(ctx, pause); pause = every { // a reload may have brought a new pattern
+		err := c.listVirtualHosts(ctx, timeout)
+		if err != nil && before == nil {
+			s.logger.Error("holdfast: new virtual hosts may not be found", "error", err)
+		}
+		before = err
+		if !slices.EqualFunc(c.Brokers, c.expandedBrokers(), func(a, b *ServedBroker) bool { return a.Name == b.Name }) {
+			return true
+		}
+	}
+	return false
+}
+
+// Unopened returns a service with k's entries, to [StoreService.Succeed] k. It does not read the file again, which may
+// be a pipe or have a mistake by now.
+func (k *StoreService) Unopened() *StoreService {
+	c := *k.Config
+	c.Brokers = nil
+	for _, b := range k.Config.entries() {
+		c.Brokers = append(c.Brokers, b.unopened())
+	}
+	return &StoreService{Config: &c, Open: k.Open, OpenStore: k.OpenStore, Files: k.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
+}
+
+// logFoundHosts logs how c's found brokers differ from those of the previous site, which may be nil.
+func (c *ServeConfig) logFoundHosts(previous *Site, logger *slog.Logger) {
+	var before []*ServedBroker
+	if previous != nil {
+		before = previous.Service.Config.Brokers
+	}
+	logMissing := func(text string, these, from []*ServedBroker) {
+		for _, b := range these {
+			if b.foundHost != "" && !slices.ContainsFunc(from, func(other *ServedBroker) bool { return other.Name == b.Name }) {
+				logger.Info(text, "broker", b.Name, "vhost", b.foundHost)
+			}
+		}
+	}
+	logMissing("holdfast: found a virtual host", c.Brokers, before)
+	logMissing("holdfast: leaving a virtual host", before, c.Brokers)
+}
+
+// checkFoundHosts adds the brokers that the patterns match, and says what they are called.
+func (c *ServeConfig) checkFoundHosts(ctx context.Context, timeout time.Duration, say func(string, ...any)) error {
+	err := c.FindVirtualHosts(ctx, timeout)
+	for _, b := range c.Brokers {
+		listed := b.hostList.current().names
+		switch {
+		case b.foundHost != "":
+			say("the virtual host %q will be the broker %q", b.foundHost, b.Name)
+		case len(listed) > 0 && !slices.ContainsFunc(listed, b.hostPattern.Match):
+			say("no virtual host matches the pattern of the broker %q yet", b.Name)
+		}
+	}
+	return err
+}

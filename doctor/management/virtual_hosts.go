@@ -8,16 +8,10 @@ import (
 	"net/http"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/virtualhosts"
 )
 
-func init() { virtualhosts.List = listVirtualHosts }
-
-func listVirtualHosts(ctx context.Context, managementURL string) (names []string, err error) {
-	c, err := New(Config{URL: managementURL})
-	if err != nil {
-		return nil, err
-	}
+// VirtualHosts returns the names of those that the user may see. If there are none, the error is of class [broker.ErrPermission].
+func (c *Client) VirtualHosts(ctx context.Context) (names []string, err error) {
 	var hosts []object
 	err = c.get(ctx, "vhosts?columns=name", func(r *http.Response) error {
 		return json.NewDecoder(r.Body).Decode(&hosts)

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/virtualhosts"
 	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
@@ -31,11 +31,19 @@ func (l *virtualHostList) current() *listedHosts {
 	return l.latest.Load()
 }
 
+func virtualHostsAt(ctx context.Context, managementURL string) ([]string, error) {
+	client, err := management.New(management.Config{URL: managementURL})
+	if err != nil {
+		return nil, err
+	}
+	return client.VirtualHosts(ctx)
+}
+
 // listVirtualHosts keeps the earlier names if it fails.
 func (b *ServedBroker) listVirtualHosts(ctx context.Context, timeout time.Duration) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	names, err := virtualhosts.List(limited, b.Management)
+	names, err := virtualHostsAt(limited, b.Management)
 	switch {
 	case err == nil:
 		slices.Sort(names)

@@ -42,6 +42,16 @@ type schema struct {
 	Items, AdditionalProperties *schema
 }
 
+// UnmarshalJSON reads false, which allows no further properties, as a schema without a value.
+func (s *schema) UnmarshalJSON(text []byte) error {
+	if string(text) == "false" {
+		s.Type = "none"
+		return nil
+	}
+	type fields schema
+	return json.Unmarshal(text, (*fields)(s))
+}
+
 func addOpenAPI(t *testing.T, f facts, url string) {
 	resp, err := http.Get(url)
 	must(t, err)

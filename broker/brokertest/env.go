@@ -105,6 +105,9 @@ type Env struct {
 	// Unordered says that the broker may deliver messages in any order. Cases then sort what they received.
 	Unordered bool
 
+	// Starves says that the broker itself may pass over a waiting message for as long as newer ones arrive.
+	Starves bool
+
 	// BlindHold says that held messages wait inside the broker, so they cannot be inspected or released early.
 	// Without["BlindHold"] may say why.
 	BlindHold bool

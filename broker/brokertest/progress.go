@@ -20,7 +20,7 @@ func progressCases() []testCase {
 		{name: "a_slow_first_message_delays_nobody", run: slowFirst},
 		{name: "a_restart_brings_back_full_concurrency", run: restarts(1)},
 		{name: "two_restarts_in_a_row_bring_back_full_concurrency", run: restarts(2)},
-		{name: "nothing_that_a_dead_consumer_had_starves_behind_a_backlog", run: noneStarves},
+		{name: "nothing_that_a_dead_consumer_had_starves_behind_a_backlog", run: noneStarves, requires: deliversFairly},
 		{name: "a_message_charged_twice_runs_alone_and_the_others_go_on", run: suspectAlone, needs: all(stamps), lacks: all(attempts, uncounted)},
 		{name: "a_single_active_source_has_one_handler_and_keeps_its_order", run: singleActiveOrder, requires: hasSingleActive},
 		{name: "a_single_active_source_changes_hands_in_order", run: singleActiveHandover, requires: hasSingleActive},

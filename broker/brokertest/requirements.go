@@ -53,6 +53,7 @@ var (
 	fullHeaders           = requirement{"LargestHeaders", func(e *Env) bool { return len(e.LargestHeaders) > 0 }, NotGiven, "Env.LargestHeaders is not given"}
 	hasPrivateReturnRoute = requirement{"OpenWay", func(e *Env) bool { return !e.OpenWay }, Undeclared, "copies return by a way that producers can use"}
 	canBrowseHolds        = requirement{"BlindHold", func(e *Env) bool { return !e.BlindHold }, Undeclared, "what is held cannot be looked at"}
+	deliversFairly        = requirement{"Starves", func(e *Env) bool { return !e.Starves }, Undeclared, "the broker itself passes over old messages while new ones arrive"}
 	emptyBodies           = requirement{"NoEmptyBody", func(e *Env) bool { return !e.NoEmptyBody }, Undeclared, "a message has a body"}
 	replaysToOrigin       = requirement{"PublishVia", func(e *Env) bool { return hasOwnSifter.met(e) && canPublishVia.met(e) }, Undeclared, "the broker knows only queues"}
 	hasOwnSifter          = requirement{"Sifter", func(e *Env) bool { return e.Sifter == nil }, NotGiven, "Env.Sifter stands in for the driver's own"}

@@ -51,6 +51,8 @@ type emulatorConfig struct {
 	url        string        // where it answers
 	groupLease time.Duration // of FIFO queues
 	slow       float64       // as the suite has it
+
+	starvesGroups bool // see TestWhichEmulatorStarvesMessageGroups
 }
 
 // ordinaryDay has no duplicates and no refusals, because the suite counts deliveries.
@@ -78,6 +80,7 @@ func runOnEachQueueKind(t *testing.T, e emulatorConfig) {
 				}
 				suite := env(name+e.suffix, s)
 				suite.Slow = e.slow
+				suite.Starves = fifo && e.starvesGroups
 				result := brokertest.Run(t, suite)
 				result.Broker = e.name
 				found.Add(result)

@@ -31,13 +31,13 @@ func anyBut(name string) string {
 }
 
 // TestElasticMQ runs the suite on a server that is another process and keeps
-// the order of message groups as SQS does.
+// the order within a message group as SQS does.
 func TestElasticMQ(t *testing.T) {
 	t.Parallel()
 	s := elasticMQ(t)
 	// With hundreds of groups its receives take so long that shorter leases end
 	// meanwhile, again and again. A crash then takes longer to be seen.
-	runOnEachQueueKind(t, emulatorConfig{name: s.name, suffix: " on ElasticMQ", url: s.url, groupLease: 3 * lease, slow: 6})
+	runOnEachQueueKind(t, emulatorConfig{name: s.name, suffix: " on ElasticMQ", url: s.url, groupLease: 3 * lease, slow: 6, starvesGroups: true})
 	if !wholeOnElasticMQ() {
 		t.Run("the_other_topics", func(t *testing.T) {
 			testenv.Skip(t, "elasticmq", "the suite beyond the contract; "+wholeVariable+"=elasticmq runs it")

@@ -2,8 +2,11 @@ package alerts
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -30,6 +33,21 @@ func TestEveryRuleIsComplete(t *testing.T) {
 	}
 	if len(seen) < 45 {
 		t.Errorf("there are only %d rules", len(seen))
+	}
+}
+
+// Whoever follows an alert's link looks for its name on that page.
+func TestEveryAlertIsNamedInItsRunbook(t *testing.T) {
+	for _, r := range All() {
+		_, link, _ := strings.Cut(r.Annotations["runbook_url"], "/blob/main/")
+		page, _, _ := strings.Cut(link, "#")
+		text, err := os.ReadFile(filepath.Join("..", page))
+		if err != nil {
+			t.Fatalf("%s: %v", r.Name, err)
+		}
+		if !strings.Contains(string(text), "`"+r.Name+"`") {
+			t.Errorf("%s does not name %s, which links to it", page, r.Name)
+		}
 	}
 }
 

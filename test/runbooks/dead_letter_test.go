@@ -2,6 +2,7 @@ package runbooks
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -42,6 +43,31 @@ func TestDeadLetterAccumulation(t *testing.T) {
 		t.Errorf("it was not exported and removed: %v", r)
 	}
 	_ = os.Remove("dead-letters.jsonl")
+}
+
+// Queues share the place for their strays, and the page's command is for one queue.
+func TestRetriesThatCouldNotReturn(t *testing.T) {
+	const other = "orders.shipping"
+	const strays = "holdfast.unrouted"
+	d := newFixture(t)
+	done := d.effects()
+	for _, name := range []string{other, queue} {
+		tried := filepath.Join(t.TempDir(), "tried")
+		failOnce := "if mkdir " + tried + "; then exit 1; fi; " + done.handler()
+		d.start(nil, "consume", "--queue", name, "--declare", "--ladder", "1s", "--exec", failOnce).becomesReady()
+	}
+	for _, name := range []string{other, queue} {
+		d.must(d.ch.QueueUnbind(name, name, "holdfast.return", nil))
+		d.publish("", name, name, name)
+	}
+	d.eventually("both retries are strays", func() bool { return d.depth(strays) == 2 })
+
+	d.want("dead-letter-accumulation.md", "Recovery", 4, 0)
+	d.eventually("the stray is handled", func() bool { return done.count(queue) == 1 })
+	d.eventually("the other queue's stray stays", func() bool { return d.depth(strays) == 1 })
+	if done.count(other) != 0 {
+		t.Error("the other queue's stray was replayed too")
+	}
 }
 
 // reject takes one message and rejects it, as a consumer does that cannot use it.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
@@ -47,17 +48,20 @@ func Example() {
 
 	relay, err := outbox.NewRelay(outbox.RelayConfig{Outbox: tables, Broker: b, Logger: slog.New(slog.DiscardHandler)})
 	check(err)
-	go func() { // a real relay runs until the service stops
-		for ctx.Err() == nil && relay.Status().Books.Published == 0 {
-			time.Sleep(10 * time.Millisecond)
-		}
-		stop()
-	}()
-	check(relay.Run(ctx))
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { check(relay.Run(ctx)) })
 
-	for _, m := range b.Messages(billing.Queue) {
-		fmt.Println(m.Message.Type, string(m.Message.Body))
-	}
+	consumer, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
+		Queue: billing.Queue,
+		Handler: func(_ context.Context, m *holdfast.Message) error {
+			fmt.Println(m.Type, string(m.Body))
+			stop() // a real service goes on
+			return nil
+		},
+	})
+	check(err)
+	check(consumer.Run(ctx))
 	// Output: orders.placed.v1 {"id":"A-1"}
 }
 

@@ -78,8 +78,7 @@ func (s *Store) connect(ctx context.Context, c Config) error {
 		return err
 	}
 	s.owned = append(s.owned, s.writer)
-	var mode string
-	if err = s.writer.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode); err != nil {
+	if err = enableWAL(ctx, s.writer); err != nil {
 		return classify("opening "+c.Path, err)
 	}
 	if s.file, err = os.Stat(s.path); err != nil {
@@ -108,12 +107,21 @@ func createPrivateFile(path string) error {
 // enlargePages needs a connection of its own: the driver would set the journal mode first,
 // and that fixes the size of pages.
 func enlargePages(ctx context.Context, path string) error {
-	db, err := sql.Open("sqlite", plainDSN(path))
+	db, err := sql.Open("sqlite", plainDSN(path)+"&_pragma=page_size(16384)")
 	if err != nil {
 		return err
 	}
-	_, err = db.ExecContext(ctx, "PRAGMA page_size = 16384; PRAGMA journal_mode = WAL")
+	err = enableWAL(ctx, db)
 	return errors.Join(err, db.Close())
+}
+
+// enableWAL cannot rely on busy_timeout: the switch reads before it writes, and SQLite
+// refuses such a writer at once if another has the lock.
+func enableWAL(ctx context.Context, db *sql.DB) error {
+	return retryWhileBusy(ctx, func() error {
+		_, err := db.ExecContext(ctx, "PRAGMA journal_mode = WAL")
+		return err
+	})
 }
 
 // checkCallerDB checks the caller's database.

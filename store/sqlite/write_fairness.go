@@ -43,8 +43,13 @@ func (s *Store) beginFairWrite(ctx context.Context, c *sql.Conn) error {
 	whole := context.WithoutCancel(ctx) // none of these statements waits
 	setBusyTimeout(whole, c, 0)
 	defer setBusyTimeout(whole, c, busyTimeout)
+	return retryWhileBusy(ctx, func() error { return beginWrite(whole, c) })
+}
+
+// retryWhileBusy waits for another writer where SQLite itself does not.
+func retryWhileBusy(ctx context.Context, try func() error) error {
 	for began := time.Now(); ctx.Err() == nil; time.Sleep(lockRetryInterval) {
-		err := beginWrite(whole, c)
+		err := try()
 		if errorCode(err)&0xff != codes.SQLITE_BUSY || time.Since(began) > busyTimeout*time.Millisecond {
 			return err
 		}

@@ -54,17 +54,17 @@ linters:
             - github.com/holdfast-mq/holdfast/internal
         # One rule per driver. No driver imports another; internal/app is the one place that knows them all.
         rabbitmq:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/rabbitmq/**"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/rabbitmq/**"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/broker/rabbitmq, desc: "only internal/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/rabbitmq/amqp091-go, desc: only the driver imports its SDK}
         jetstream:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/chaos/**", "!${base-path}/internal/demo/**", "!${base-path}/internal/embedded/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/internal/simulation/demo/**", "!${base-path}/internal/embedded/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/broker/jetstream, desc: "only internal/app, chaos, the demo and what runs servers import a driver"}
             - {pkg: github.com/nats-io, desc: only the driver imports its SDK}
         kafka:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/kafka/**", "!${base-path}/internal/schemaregistry/**"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/kafka/**", "!${base-path}/internal/message/schemaregistry/**"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/broker/kafka, desc: "only internal/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/twmb/franz-go, desc: only the driver imports its SDK}
@@ -81,15 +81,15 @@ linters:
           files: ["${base-path}/store/*.go"]
           allow: [$gostd]
         stores:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/schema/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/store/**", "!${base-path}/**/*_test.go"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/database/schema/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/store/**", "!${base-path}/**/*_test.go"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/store/postgres, desc: only internal/app and what runs servers import a store}
             - {pkg: github.com/holdfast-mq/holdfast/store/sqlite, desc: only internal/app and what runs servers import a store}
             - {pkg: github.com/jackc/pgx, desc: only the store imports its driver}
             - {pkg: modernc.org/sqlite, desc: only the store imports its driver}
-            - {pkg: github.com/pressly/goose, desc: only internal/schema migrates}
+            - {pkg: github.com/pressly/goose, desc: only internal/database/schema migrates}
         telemetry:
-          files: ["$all", "!${base-path}/telemetry/**", "!${base-path}/internal/otlp/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**"]
+          files: ["$all", "!${base-path}/telemetry/**", "!${base-path}/internal/connection/otlp/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**"]
           deny:
             - {pkg: go.opentelemetry.io/otel, desc: only package telemetry compiles OpenTelemetry into its users}
             - {pkg: github.com/prometheus/, desc: only package telemetry serves metrics}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 )
 
 const (

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/batching"
-	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/memo"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
 )
 
 // batchRunner joins the concurrent calls of an ordinary handler into calls of a BatchHandler. So the rest of the consumer

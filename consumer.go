@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/health"
-	"github.com/holdfast-mq/holdfast/internal/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 const (

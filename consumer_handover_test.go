@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
-	"github.com/holdfast-mq/holdfast/internal/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
 )
 
 // podGroup makes the sessions of a broker in memory the members of a group, and counts its rebalances.

@@ -18,11 +18,11 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/batching"
-	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/partitioned"
-	"github.com/holdfast-mq/holdfast/internal/prefetch"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // shutdownMargin is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
 )
 
 // decisionInput is everything that a fate depends on besides the policy and the

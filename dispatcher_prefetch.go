@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/prefetch"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
-	"github.com/holdfast-mq/holdfast/internal/prefetch"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // roundTrip passes in fake time, so a duration in these tests is a count of serial requests.

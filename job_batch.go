@@ -2,9 +2,9 @@ package holdfast
 
 import (
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/batching"
-	"github.com/holdfast-mq/holdfast/internal/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/ordered"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
 )
 
 // setCause records the handler's error, and whether the message ran in a batch with others.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/memo"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
 )
 
 // enforceTimeouts cuts off handlers that run for too long, until ctx ends.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
-	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
 )
 
 // The broker takes a message away, and its handler ends before anybody can look at it. What

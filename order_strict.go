@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // spareDeliveries is how many deliveries before the broker's own limit a message is parked, even out of turn.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
 )
 
 // retryState stands in for the copy that a retry makes without StrictOrder.

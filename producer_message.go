@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 // tombstoneHeader is kafka.HeaderTombstone. It describes the body, so it stays on a message.

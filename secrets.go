@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // secretRule reads SensitiveKeys, and refuses a rule that could not work for this queue on b.

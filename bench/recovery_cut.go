@@ -11,7 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/holdfast-mq/holdfast/internal/netfault"
+	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 )
 
 // connCutter cuts the broker connections that are open at cutAt, and leaves later ones alone.

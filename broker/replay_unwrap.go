@@ -1,6 +1,6 @@
 package broker
 
-import "github.com/holdfast-mq/holdfast/internal/dlqformat"
+import "github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 
 // Unwrapped returns the message from which a fresh copy of s is made. That is s.Message itself,
 // unless a library such as EasyNetQ has wrapped the message in a report of its failure. Only

@@ -6,10 +6,10 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/content"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/envelope"
-	"github.com/holdfast-mq/holdfast/internal/expiry"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/expiry"
 )
 
 // streamDrained lets the command scan the stored messages of a queue as it scans a broker.

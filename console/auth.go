@@ -20,8 +20,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/signin"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/rules/signin"
 )
 
 // authenticator finds out who has sent a request.

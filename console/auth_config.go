@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
 // Role is a level of access. Each includes those before it.

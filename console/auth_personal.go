@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/signin"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/teams"
+	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
 // indexTeams also checks the permissions that name a team.

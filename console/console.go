@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/teams"
+	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
 // listColumns are the fields that a list shows. They are only for operators of a message's queue.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/columns"
-	"github.com/holdfast-mq/holdfast/internal/csvlist"
-	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // streamCSV sends a list. An error after its header breaks the connection, so that the download fails.

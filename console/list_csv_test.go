@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/csvlist"
-	"github.com/holdfast-mq/holdfast/internal/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/content"
-	"github.com/holdfast-mq/holdfast/internal/msgdiff"
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
 )

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 type statusPage struct {

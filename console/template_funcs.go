@@ -13,10 +13,10 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/advice"
-	"github.com/holdfast-mq/holdfast/internal/filter"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // templateFuncs are the functions of the templates. Those that return HTML put only numbers and times into it.

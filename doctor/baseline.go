@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
-	"github.com/holdfast-mq/holdfast/internal/timetext"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
 // BaselineDays is for how many days [NewBaseline] accepts a finding.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // nodeChecks inspect the broker itself and at its clients.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // findDropped goes by what RabbitMQ counts for each channel. Many events have no

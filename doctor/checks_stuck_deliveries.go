@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // findStuckDeliveries finds messages that a quorum queue still assigns to a consumer on a node that was killed.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/alerts"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
 // maxResponseBytes bounds one answer of a Prometheus: thousands of rules are a few MiB.

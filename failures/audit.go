@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // Act names the actor and the reason for the audit log. By is required. The store trusts it: the caller has to know

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/unchecked"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

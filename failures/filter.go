@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/filter"
-	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
 // Filter selects messages. It is a line of text, as people type it:

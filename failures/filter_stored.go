@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // UnmarshalJSON quotes what looks like an operator in a plan from a release whose filters had none.

@@ -1,6 +1,6 @@
 package failures
 
-import "github.com/holdfast-mq/holdfast/internal/fingerprint"
+import "github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 
 // previousRules are those of release be28898d, the first that joined groups by patterns.
 const previousRules = currentRules - 1

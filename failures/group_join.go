@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
 // maxCompared is how many of the latest groups a new title is compared with.

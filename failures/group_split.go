@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
 // fieldSplit is the stored rule of a group that was split by a field. It has no values, because titles and ids are

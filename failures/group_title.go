@@ -4,9 +4,9 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/masked"
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
 // headline fills each # of the title for which several failures have had one and the same value.

@@ -3,7 +3,7 @@ package failures
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // countSilent notes in an ended incident how many of its replayed messages have no reported outcome.

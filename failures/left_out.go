@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/untaken"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/untaken"
 )
 
 // untakenWarnings says which failed messages of the scope stay on their brokers, as the servers last saw it.

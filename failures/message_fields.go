@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/columns"
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 )
 
 // Pages are fetched again and again, so a list reads only this much, both before and after decoding.

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // mirrorOutcomes hears from consumers as replay --wait does, because a receipt queue would outlive the mirror. All

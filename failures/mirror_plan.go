@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/moves"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
 // adaptToMirror limits a plan to one scan where scans have side effects. It never repeats a message in doubt, because

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/outcome"
-	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
+	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
 // replayOutcome reports what happened to a replayed message. It comes from a receipt, from a record in an inbox, or

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/outcome"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

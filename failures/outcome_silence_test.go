@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/outcome"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
 func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {

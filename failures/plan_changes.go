@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/outcome"
-	"github.com/holdfast-mq/holdfast/internal/patch"
+	"github.com/holdfast-mq/holdfast/internal/operations/patch"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/moves"
-	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // GiveBack returns the waiting messages that match to the queues from which the store took them,

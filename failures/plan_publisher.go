@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/moves"
-	"github.com/holdfast-mq/holdfast/internal/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
 // batchPublisher publishes batches in a goroutine of its own, so that a broker that blocks does not cost the lease.

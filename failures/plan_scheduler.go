@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/sensitive"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // planScheduler finds the plans that no server executes, and starts a planExecutor for each.

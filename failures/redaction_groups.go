@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/masked"
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
 // maskedTitle is a title without the hidden values of the message that it came from, which may be removed long before

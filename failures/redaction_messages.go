@@ -4,9 +4,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/filter"
-	"github.com/holdfast-mq/holdfast/internal/masked"
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/masked"
-	"github.com/holdfast-mq/holdfast/internal/patch"
-	"github.com/holdfast-mq/holdfast/internal/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 )
 
 // maskNotes masks the errors with which the copies of a plan have failed. notes has them by the message's number.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/signin"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 func TestSearchSeesDecodedBodiesWithoutHiddenValues(t *testing.T) {

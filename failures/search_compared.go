@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/columns"
-	"github.com/holdfast-mq/holdfast/internal/filter"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // Compared returns, by number, the values that f compares in some listed messages, as in `body.tenant is "south"`.

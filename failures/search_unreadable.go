@@ -7,8 +7,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/filter"
-	"github.com/holdfast-mq/holdfast/internal/searchindex"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
 // countUnreadable counts the undecoded bodies in the buckets of a search that depends on bodies.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfast-mq/holdfast/internal/drainbudget"
+	"github.com/holdfast-mq/holdfast/internal/driver/drainbudget"
 )
 
 // drainSet runs a drain for each queue that a server should empty now.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
-	"github.com/holdfast-mq/holdfast/internal/wait"
 )
 
 const maxRetryDelay = 5 * time.Second

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // queueIncidentTexts leaves out untaken queues, which [Status].LeftOut has.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/teams"
+	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
 // Team owns some source queues. It has its own notes, notifications, retention and size limit. See docs/teams.md.

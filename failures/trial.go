@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/outcome"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
 // Trial is the state of a replay's gradual start, since it was last started. It sends one message, then five, then a

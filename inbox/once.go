@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

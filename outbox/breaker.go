@@ -3,7 +3,7 @@ package outbox
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 const (

@@ -14,7 +14,7 @@ const module = "github.com/holdfast-mq/holdfast"
 var servers = []string{"github.com/nats-io/nats-server"}
 
 // programs are the parts of this module that are for its commands and tests.
-var programs = []string{"/internal/app", "/internal/chaos", "/internal/cli", "/internal/demo", "/internal/embedded", "/test"}
+var programs = []string{"/internal/app", "/internal/simulation/chaos", "/internal/cli", "/internal/simulation/demo", "/internal/embedded", "/test"}
 
 // TestDirections keeps the tree what it says it is: whoever imports the root
 // and one driver compiles no other driver, no server and no command line. What
@@ -68,7 +68,7 @@ func forbidden(name, dep string) bool {
 	case driver(dep):
 		return true
 	case name == "" || name == "/broker":
-		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/batching", "/internal/brokertimeout", "/internal/fingerprint", "/internal/dlqformat", "/internal/holdhint", "/internal/memo", "/internal/ordered", "/internal/orderingkey", "/internal/partitioned", "/internal/prefetch", "/internal/queuename", "/internal/sensitive", "/internal/wait"}, dep)
+		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/consumer/batching", "/internal/consumer/brokertimeout", "/internal/message/fingerprint", "/internal/message/dlqformat", "/internal/consumer/holdhint", "/internal/consumer/memo", "/internal/driver/ordered", "/internal/driver/orderingkey", "/internal/driver/partitioned", "/internal/driver/prefetch", "/internal/message/queuename", "/internal/message/sensitive", "/internal/base/wait"}, dep)
 	case name == "/store":
 		return true
 	default:

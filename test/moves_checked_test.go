@@ -28,7 +28,7 @@ var mayUse = map[string]string{
 	"internal/cli/publishcmd/publish.go": ".Publish", // new messages
 }
 
-// TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/moves.
+// TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/operations/moves.
 func TestNoEntryPointMovesWithoutTheCheck(t *testing.T) {
 	t.Parallel()
 	allowed := map[string]bool{}
@@ -43,7 +43,7 @@ func TestNoEntryPointMovesWithoutTheCheck(t *testing.T) {
 				case slices.Contains(strings.Fields(mayUse[short]), name):
 					allowed[short] = true
 				case slices.Contains(unchecked, name), dir == "failures" && name == ".action":
-					t.Errorf("%s uses %s: go through internal/moves", short, name)
+					t.Errorf("%s uses %s: go through internal/operations/moves", short, name)
 				}
 			}
 			return nil

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
 // definitions are those parts of RabbitMQ's definitions that are read; users,

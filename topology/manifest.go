@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
 // ManifestVersion is the one version that is read and written.

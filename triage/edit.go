@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
 // Edit says what to change in a message. Its headers replace the message's headers,

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/timetext"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
 // unmarshalEntry also takes times that another tool has rewritten, for example with a space for the T.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // importedLine is a line whose result is known, or will be when confirm returns.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this

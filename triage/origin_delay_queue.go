@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/expiry"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/expiry"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // originOf returns where m comes from. All operations and the failure store use it.

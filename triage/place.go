@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // Place is a queue in which messages wait. It can be limited to the messages of some

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/unchecked"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
 // Outcome counts what an operation has done. The counts are right even if the operation returned an error:

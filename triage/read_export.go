@@ -9,8 +9,8 @@ import (
 	"maps"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 var errMasked = errors.New("a console has left hidden values out of this message, so it is not the one that failed")

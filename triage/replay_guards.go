@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Unreplayable says why the library that dead-lettered m would not get its message from a copy, or would

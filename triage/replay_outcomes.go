@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/outcome"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
 // End is the outcome of a replayed message. The set is closed.

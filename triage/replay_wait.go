@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/outcome"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
 const (

@@ -1,8 +1,8 @@
 package triage
 
 import (
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/unchecked"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
 // Unchecked counts the messages that a filter could not judge, because a body or a value could not be read or compared.

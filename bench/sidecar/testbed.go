@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/bench/host"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // testbed has what all runs share.

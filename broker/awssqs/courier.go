@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // OpenCourier opens a publisher for replayed messages, and implements [broker.Drainer]. It sends up to ten copies in

@@ -8,7 +8,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/forgery"
+	"github.com/holdfast-mq/holdfast/internal/driver/forgery"
 )
 
 // decodingTransport is a transport that only reads.

@@ -7,7 +7,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // tagDrained is the tag that marks a queue as drained.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hold"
-	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/hold"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
 )
 
 // pollWait is how long a poll of the hold queue waits: a receive that does not wait asks only some of the servers that

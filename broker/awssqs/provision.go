@@ -12,7 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sns"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hcl"
+	"github.com/holdfast-mq/holdfast/internal/base/hcl"
 )
 
 // Provision implements [broker.Provisioner]. It reads the key, the size limit and the redrive policy of each queue, so

@@ -8,9 +8,9 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Publish implements [broker.Publisher]. The target's Queue, or else its Exchange, is a queue, or the ARN of an SNS topic,

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
 )
 
 // pendingCopy is a copy that waits for its batch.

@@ -3,7 +3,7 @@ package gcppubsub
 import (
 	"sync"
 
-	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
 )
 
 // acker acknowledges the messages of one subscription. The first goes at once, and the next batch collects until it is

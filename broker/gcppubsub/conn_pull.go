@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 const (

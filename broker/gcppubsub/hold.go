@@ -10,9 +10,9 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hold"
-	"github.com/holdfast-mq/holdfast/internal/lease"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/hold"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/api/iterator"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // Publish implements [broker.Publisher]. A target is a subscription, or a

@@ -14,7 +14,7 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // verifyInterval limits how often a subscription is looked up while copies go there. One lookup verifies all copies

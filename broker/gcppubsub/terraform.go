@@ -12,7 +12,7 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hcl"
+	"github.com/holdfast-mq/holdfast/internal/base/hcl"
 )
 
 var _ broker.Provisioner = (*Broker)(nil)

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/hold"
-	"github.com/holdfast-mq/holdfast/internal/lease"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/hold"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 // feed says which of a session's two subscriptions a message came from.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
 )
 
 // StoreCopy implements [lease.Transport]. A copy is stored once the broker has it, and has a subscription that keeps it.

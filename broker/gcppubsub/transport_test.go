@@ -7,7 +7,7 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/forgery"
+	"github.com/holdfast-mq/holdfast/internal/driver/forgery"
 )
 
 // decodingTransport is a transport that only reads, of a source with a policy or without.

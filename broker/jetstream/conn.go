@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 const (

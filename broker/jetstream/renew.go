@@ -9,7 +9,7 @@ import (
 
 // A message belongs to its session until the ack wait is over, and the session keeps extending it. It cannot while the
 // process is stalled: stopped, throttled, or asleep with its machine. The server then gives the message to the next
-// client that pulls. The other brokers that lease messages follow internal/lease/renew.go.
+// client that pulls. The other brokers that lease messages follow internal/driver/lease/renew.go.
 
 // renewLoop reports progress on all deliveries, waiting or running, well before the ack wait ends. At most three
 // eighths of it pass; the rest is a margin for a busy machine. It also releases what another session has lost since

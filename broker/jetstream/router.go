@@ -12,9 +12,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // router addresses an operator's copies. Holdfast's sessions get them through the work stream, and other clients by

@@ -10,8 +10,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // maxSampled is the most letters of a stream that are read to learn their sources.

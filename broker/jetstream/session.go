@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/prefetch"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // session implements [broker.Session].

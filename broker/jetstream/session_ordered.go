@@ -7,7 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/holdfast-mq/holdfast/internal/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
 )
 
 var _ partitioned.StartChecker = (*Broker)(nil)

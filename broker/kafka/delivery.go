@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 type deliveryState uint8

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 // The values of the URL's parameter sasl.

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // watchBox is the receipt queue of all replays that somebody waits for. A receipt's Copy begins with the replay's id.

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // FailureQueues implements [broker.FailureQueueFinder]. Kafka itself knows no dead-letter topics, so it goes by their

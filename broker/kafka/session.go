@@ -10,7 +10,7 @@ package kafka
 //	receive   this file           once no other record of its key is open
 //	settle    delivery.go         a copy first (copy.go), and then the next commit
 //
-// session_join.go joins the group, and session_group.go adds and removes partitions. The session is not that of internal/lease, because a record goes back to a
+// session_join.go joins the group, and session_group.go adds and removes partitions. The session is not that of internal/driver/lease, because a record goes back to a
 // buffer and not to the broker: that must happen under the same lock as the order of keys.
 
 import (
@@ -23,8 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/lease"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
 )
 
 const (

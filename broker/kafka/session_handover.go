@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
 )
 
 var _ partitioned.Member = (*session)(nil)

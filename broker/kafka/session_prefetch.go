@@ -1,6 +1,6 @@
 package kafka
 
-import "github.com/holdfast-mq/holdfast/internal/prefetch"
+import "github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 
 var (
 	_ prefetch.Adaptive = (*session)(nil)

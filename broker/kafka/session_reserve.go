@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 // entry is a message in a queue.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/credentials"
-	"github.com/holdfast-mq/holdfast/internal/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 

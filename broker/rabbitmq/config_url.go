@@ -8,9 +8,9 @@ import (
 	"net"
 	"net/url"
 
-	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/amqpurl"
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 // endpoint is a broker's address with our credentials.

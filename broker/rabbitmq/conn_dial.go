@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 // minHeartbeatSlack is how late a heartbeat may be at least, however short its timeout.

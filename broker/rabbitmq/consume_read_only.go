@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // permissionPollInterval is how often a read-only session asks whether its permission is back. The broker does not announce it.

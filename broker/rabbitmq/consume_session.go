@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/ordered"
-	"github.com/holdfast-mq/holdfast/internal/prefetch"
+	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // session is one attachment to one source queue: a channel that consumes, and

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 // Publish implements [broker.Publisher]. It waits for the confirm. Each call

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // AMQP 0.9.1 does not show the subject and some other properties of a message that was sent over AMQP 1.0. When a scan

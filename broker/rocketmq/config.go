@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 // The defaults of a [Config].

@@ -9,7 +9,7 @@ import (
 	"net/url"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 // readParams reads the parameters of the URL. Each of them turns TLS on.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // courierWindow is small, because a broker refuses what has waited 200 ms for its turn.

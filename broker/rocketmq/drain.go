@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // Drain implements [broker.Drainer]. It reads a topic by offset, and removes a batch with one tombstone for each queue.

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/sift"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 // Depth implements [broker.Sifter]. For a source it counts undelivered messages, and counts the group's clients as

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/lease"
-	"github.com/holdfast-mq/holdfast/internal/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/driver/lease"
+	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 )
 
 const (

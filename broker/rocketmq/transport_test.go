@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/forgery"
+	"github.com/holdfast-mq/holdfast/internal/driver/forgery"
 )
 
 // decodingTransport is a transport that only reads.

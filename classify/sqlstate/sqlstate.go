@@ -18,7 +18,7 @@ import (
 	"os"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
 )
 
 // Classify returns err with a verdict, or nil when it is not a database error:

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // Snapshot reads all lists, some concurrently. What the user may not see is named in

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
 )
 
 // DefaultNamespace is the prefix of the queues and exchanges that the consumers of a broker share.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // sourceLister is a driver that can list the queues that have consumers, and count any queue without side effects.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

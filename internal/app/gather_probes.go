@@ -13,8 +13,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

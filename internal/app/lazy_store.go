@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Mirror returns a mirror of the watched broker that does not run yet. Use it instead of [StoreService.Server].

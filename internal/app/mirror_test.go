@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"

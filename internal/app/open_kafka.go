@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/kafka"
 	"github.com/holdfast-mq/holdfast/broker/kafka/mskiam"
-	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
 func openKafka(ctx context.Context, cfg Config) (Broker, error) {

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
-	"github.com/holdfast-mq/holdfast/internal/amqpurl"
-	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
 func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {

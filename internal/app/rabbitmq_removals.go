@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/policies"
+	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 )
 
 // FindRemovals says, by queue, when RabbitMQ removes messages that wait there. It takes a missing queue for one that

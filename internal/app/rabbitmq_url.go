@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/amqpurl"
-	"github.com/holdfast-mq/holdfast/internal/rotation"
-	"github.com/holdfast-mq/holdfast/internal/tlsfiles"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
 )
 
 // amqpURL holds the parts of an AMQP URL.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 	"github.com/holdfast-mq/holdfast/credentials"
-	"github.com/holdfast-mq/holdfast/internal/address"
-	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
 // postgresCredentials follows the file of a database's URL. Until that changes, it leaves the login to pgx, which

@@ -3,8 +3,8 @@ package app
 import (
 	"errors"
 
-	"github.com/holdfast-mq/holdfast/internal/sensitive"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // ReadSensitiveKeys reads the setting sensitive_keys, for serve and for the sidecar.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/redact"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
 // Console returns the console of the store. Call [StoreService.Server] first: it opens the brokers.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
-	"github.com/holdfast-mq/holdfast/internal/queuename"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // queueFinder sorts the failure queues of one broker into those that serve takes, and those that it leaves.

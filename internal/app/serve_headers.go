@@ -5,8 +5,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 func (c *ServeConfig) readHeaders(v settings.Value) {

@@ -1,8 +1,8 @@
 package app
 
 import (
-	"github.com/holdfast-mq/holdfast/internal/settings"
-	"github.com/holdfast-mq/holdfast/internal/webhook"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
 )
 
 func readWebhook(v settings.Value) (hook webhook.Hook) {

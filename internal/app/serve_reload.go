@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
 // Succeed prepares k, which has opened nothing yet, to replace previous. It takes over the known virtual hosts, and the connections that both need.

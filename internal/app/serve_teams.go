@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/settings"
-	"github.com/holdfast-mq/holdfast/internal/teams"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
 // teamsAndConsole are two settings that are checked together, because either may come first in the file.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/settings"
-	"github.com/holdfast-mq/holdfast/internal/webhook"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
 )
 
 func readServeFile(text string) (c ServeConfig, err error) {

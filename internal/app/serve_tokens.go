@@ -4,7 +4,7 @@ import (
 	"crypto/rand"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
 // WithoutRevokedTokens returns an unopened copy of k that accepts no token whose own file was deleted, emptied or

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/untaken"
+	"github.com/holdfast-mq/holdfast/internal/rules/untaken"
 )
 
 // untakenRecorder tells the store what one broker has beside it.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-mq/holdfast/internal/rotation"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
 func configWithBrokers(brokers string) (*ServeConfig, error) {

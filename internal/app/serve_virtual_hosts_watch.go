@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/wait"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // virtualHostList is what serve knows of the virtual hosts of one entry's cluster. It outlives reloads.

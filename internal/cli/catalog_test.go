@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 func TestAnEmptyParkedQueueHidesNoDeadLetters(t *testing.T) {

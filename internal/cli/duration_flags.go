@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-mq/holdfast/internal/timetext"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
 type durationValue struct{ pflag.Value }

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
-	"github.com/holdfast-mq/holdfast/internal/content"
-	"github.com/holdfast-mq/holdfast/internal/unchecked"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
 // Env is the environment in which [Run] runs a command.

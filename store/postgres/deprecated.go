@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/holdfast-mq/holdfast/internal/storecompat"
+	"github.com/holdfast-mq/holdfast/internal/database/storecompat"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

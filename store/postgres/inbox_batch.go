@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

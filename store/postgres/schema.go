@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
-	"github.com/holdfast-mq/holdfast/internal/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/holdfast-mq/holdfast/credentials"
-	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

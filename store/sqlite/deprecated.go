@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/storecompat"
+	"github.com/holdfast-mq/holdfast/internal/database/storecompat"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
 )

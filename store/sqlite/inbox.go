@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/sqltx"
-	"github.com/holdfast-mq/holdfast/internal/storesql"
+	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

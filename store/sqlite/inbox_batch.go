@@ -4,7 +4,7 @@ import (
 	"context"
 	"database/sql"
 
-	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

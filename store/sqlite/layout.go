@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -3,7 +3,7 @@ package sqlite
 import (
 	"context"
 
-	"github.com/holdfast-mq/holdfast/internal/storesql"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 	"github.com/holdfast-mq/holdfast/triage"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

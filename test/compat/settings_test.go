@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The mistakes that internal/settings reports, here for line 2.
+// The mistakes that internal/connection/settings reports, here for line 2.
 var (
 	knownSettings = regexp.MustCompile(`yaml:2: .* has no such setting: use (.*)`)
 	settingKind   = regexp.MustCompile(`yaml:2: .* must be (?:a )?(list|mapping|duration|whole number|true or false|non-empty string)`)

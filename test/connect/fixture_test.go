@@ -15,7 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

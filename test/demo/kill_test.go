@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/demo"
+	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/holdfast-mq/holdfast/internal/demo"
 	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 
 // TestSettledOrdersAreNotUnderway: a broker that was killed can still have orders

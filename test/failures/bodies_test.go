@@ -15,11 +15,11 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
 func TestBodies_of_every_form_are_found_but_not_by_hidden_values(t *testing.T) {
-	const dir = "../../internal/redact/testdata/"
+	const dir = "../../internal/message/redact/testdata/"
 	var all []*broker.Message
 	var set descriptorpb.FileDescriptorSet
 	err := protojson.Unmarshal([]byte(`{"file":[{"name":"o","messageType":[{"name":"Order","field":[{"name":"order","number":1,"type":9},

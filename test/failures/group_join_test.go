@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
 func TestGroups_join_errors_that_differ_in_a_name(t *testing.T) {

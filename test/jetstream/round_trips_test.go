@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
-	"github.com/holdfast-mq/holdfast/internal/netfault"
+	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 )
 
 func (p *testEnv) openOver(link *netfault.Link) *jetstream.Broker {

@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
 // Reasons that several rows share.
@@ -139,8 +139,8 @@ var _ = addHazards(
 		cases: "rabbitmq replay" + plans,
 		reasons: map[string]string{
 			discards: noCopy, "give-back": notToWork, "edit": "it moves one message", resumes: "a message that fails again is held again",
-			"import setaside": "they have no rate, so internal/moves tests them with a slow broker and a fake clock",
-			"jetstream kafka": "internal/moves tests a depth like theirs, which includes what a scan holds",
+			"import setaside": "they have no rate, so internal/operations/moves tests them with a slow broker and a fake clock",
+			"jetstream kafka": "internal/operations/moves tests a depth like theirs, which includes what a scan holds",
 		},
 		test: func(s *site) {
 			const letters = 200

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/netfault"
+	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 )
 
 // TestRoundTrips counts whole processes, with their connects and previews.

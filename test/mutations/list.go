@@ -123,10 +123,10 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 	{
 		name: "ack-after-unknown", part: drivers,
 		harm: "It acknowledges the original although SQS, Pub/Sub or RocketMQ never confirmed the copy.",
-		file: "internal/lease/delivery.go",
+		file: "internal/driver/lease/delivery.go",
 		from: "case err == nil:\n\t\t\td.copied =",
 		to:   "case err == nil || errors.Is(err, broker.ErrUnknown):\n\t\t\td.copied =",
-		pkg:  "internal/lease", test: "TestACopyComesBeforeTheAcknowledgement",
+		pkg:  "internal/driver/lease", test: "TestACopyComesBeforeTheAcknowledgement",
 	},
 	{
 		name: "replay-removes-uncopied", part: verbs,
@@ -147,10 +147,10 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 	{
 		name: "print-password", part: verbs,
 		harm: "It prints the URL of a server with its password.",
-		file: "internal/address/address.go",
+		file: "internal/connection/address/address.go",
 		from: `return u.Scheme + "://" + u.Host`,
 		to:   `return u.Scheme + "://" + strings.TrimPrefix(u.User.String()+"@", "@") + u.Host`,
-		pkg:  "internal/address", test: "TestParseAcceptsValidURLs",
+		pkg:  "internal/connection/address", test: "TestParseAcceptsValidURLs",
 	},
 	{
 		name: "skip-lease-token", part: outbox,

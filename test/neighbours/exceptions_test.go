@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -32,7 +32,7 @@ var frameworks = []framework{
 }
 
 func (f framework) recipe(t *testing.T) []byte {
-	code, err := os.ReadFile("../../internal/fingerprint/recipes/" + f.name + ".txt")
+	code, err := os.ReadFile("../../internal/message/fingerprint/recipes/" + f.name + ".txt")
 	must(t, err)
 	return bytes.TrimSpace(code)
 }

@@ -9,7 +9,7 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/webhook"
+	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
 )
 
 func TestTheLibraryOfStandardWebhooksVerifiesANotification(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
-	"github.com/holdfast-mq/holdfast/internal/netfault"
+	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

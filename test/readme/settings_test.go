@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
 // A configFile is explored through its parser, which answers an unknown setting with the names that it knows there.

@@ -2,7 +2,7 @@ package main
 
 // concurrent is the code that make test runs with the race detector.
 const concurrent = ". ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
-	"./internal/hold ./internal/lease ./internal/netfault ./internal/sift ./internal/cli/sidecar"
+	"./internal/driver/hold ./internal/driver/lease ./internal/simulation/netfault ./internal/driver/sift ./internal/cli/sidecar"
 
 // These long tests of concurrent packages use one goroutine. The race detector would only slow them down.
 const (
@@ -128,7 +128,7 @@ var parts = []part{
 	{name: "race-rest", in: makeTestAll, steps: []step{
 		{
 			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
-				"./telemetry ./triage ./internal/app ./internal/chaos ./internal/cli/... ./internal/demo ./internal/embedded",
+				"./telemetry ./triage ./internal/app ./internal/simulation/chaos ./internal/cli/... ./internal/simulation/demo ./internal/embedded",
 			except: "./internal/cli/sidecar",
 			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; the part unit runs them
 			race:   true,

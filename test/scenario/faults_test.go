@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/supervise"
+	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
 // fault begins while a handler is blocked between its commit and its return, and more messages wait behind it.

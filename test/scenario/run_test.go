@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/netfault"
-	"github.com/holdfast-mq/holdfast/internal/supervise"
+	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 

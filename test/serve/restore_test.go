@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/signin"
 )
 
 const restoreWarning = "the store was restored or moved"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
 // BodyFlags supply the body of a message that a command sends.

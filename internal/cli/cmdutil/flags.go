@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/timetext"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 )
 
 // DefaultListLimit is the default --limit of a listing. Each message is fetched with its body,

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/internal/patch"
+	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 )
 
 // PatchFlags has the lines of a [patch.Patch], in the order of the flags.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
 )
 
 // Printer writes a command's output and asks its questions.

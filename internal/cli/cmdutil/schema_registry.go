@@ -3,8 +3,8 @@ package cmdutil
 import (
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/content"
-	"github.com/holdfast-mq/holdfast/internal/schemaregistry"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/schemaregistry"
 )
 
 // UseSchemaRegistry makes this process decode bodies with the registry that the environment names, if any.

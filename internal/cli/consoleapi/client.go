@@ -11,8 +11,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/address"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
 // IsURL reports whether the address of a store names a console.

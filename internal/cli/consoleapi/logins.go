@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
 )
 
 // TokenVariable has a token that replaces the saved one.

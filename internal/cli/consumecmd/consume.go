@@ -19,9 +19,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
-	"github.com/holdfast-mq/holdfast/internal/otlp"
-	"github.com/holdfast-mq/holdfast/internal/partitioned"
-	"github.com/holdfast-mq/holdfast/internal/prefetch"
+	"github.com/holdfast-mq/holdfast/internal/connection/otlp"
+	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // checkTimeout is how long --check waits for the broker.

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // Server is a running HTTP server for health, metrics or the console.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/otlp"
+	"github.com/holdfast-mq/holdfast/internal/connection/otlp"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 

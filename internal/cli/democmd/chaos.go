@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/internal/chaos"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
+	"github.com/holdfast-mq/holdfast/internal/simulation/chaos"
 )
 
 // NewChaos returns the command holdfast chaos.

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
-	"github.com/holdfast-mq/holdfast/internal/demo"
 	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 
 type demoFlags struct {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/settings"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
 // sourceFlags name the sources that the doctor checks.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/inputfile"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
-	"github.com/holdfast-mq/holdfast/internal/csvlist"
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

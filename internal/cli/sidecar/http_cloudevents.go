@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // cloudEventHeaders translates a CloudEvent in binary mode from its broker's binding to that of HTTP.

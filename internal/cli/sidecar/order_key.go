@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/content"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
 // OrderKey returns the function for --order-by, or nil if field is empty. It warns of the first message without the field,

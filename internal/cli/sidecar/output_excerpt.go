@@ -3,7 +3,7 @@ package sidecar
 import (
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
 const (

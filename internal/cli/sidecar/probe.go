@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/holdfast-mq/holdfast/internal/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 )
 
 // Probe returns nil if a service could take a message now.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
 )
 
 const (

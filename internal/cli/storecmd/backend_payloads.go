@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
-	"github.com/holdfast-mq/holdfast/internal/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 )
 
 // Payloads reads whole messages.

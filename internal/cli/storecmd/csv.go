@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
 )
 
 // WriteMessagesCSV prints the messages that match, with the chosen fields or else those that differ.

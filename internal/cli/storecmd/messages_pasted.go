@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/pasted"
+	"github.com/holdfast-mq/holdfast/internal/reports/pasted"
 )
 
 // resolvePasted returns the filter to list, and says if f can also be read as the text of an error.

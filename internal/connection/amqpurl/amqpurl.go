@@ -1,0 +1,117 @@
+// Package amqpurl reads RabbitMQ's URLs as services write them, for the driver and the commands alike.
+package amqpurl
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+)
+
+// URL is a cluster's address with a login. Never print it.
+type URL struct {
+	Secure         bool
+	Hosts          []string // host:port, at least one
+	User, Password string
+	VHost          string
+
+	Mechanisms  []string      // of SASL, in upper case, the preferred one first; empty means PLAIN
+	Heartbeat   time.Duration // 0 if not set, like the next two
+	DialTimeout time.Duration
+	ChannelMax  uint16
+	TLS         url.Values // for package tlsfiles
+
+	Warnings []string // about parameters that have no effect or are unsafe
+}
+
+// secureSchemes has every scheme, and whether it means TLS. All but the first two are Celery's.
+var secureSchemes = map[string]bool{"amqp": false, "amqps": true, "pyamqp": false, "pyamqps": true, "librabbitmq": false}
+
+// Scheme returns amqp or amqps for another name of these, and any other scheme unchanged.
+func Scheme(scheme string) string {
+	switch secure, known := secureSchemes[scheme]; {
+	case secure:
+		return "amqps"
+	case known:
+		return "amqp"
+	}
+	return scheme
+}
+
+var (
+	errForm  = errors.New("write it as amqp://user:password@host:port/vhost, or amqps")
+	errMixed = errors.New("a list names the nodes of one cluster, so all its URLs need the same scheme, login and virtual host")
+)
+
+// Parse reads one URL or a list. Its errors show no values. If only a parameter is wrong, the result has the hosts, the
+// login and the virtual host.
+func Parse(raw string) (URL, error) {
+	list, err := address.ParseList(raw)
+	if err != nil {
+		return URL{}, err
+	}
+	first, query := list[0], url.Values{}
+	a := URL{Secure: secureSchemes[first.Scheme], VHost: vhostOf(first), User: first.User.Username(), TLS: url.Values{}}
+	a.Password, _ = first.User.Password()
+	for _, u := range list {
+		if err := a.addHost(u, first); err != nil {
+			return URL{}, err
+		}
+		own, err := url.ParseQuery(u.RawQuery)
+		if err != nil {
+			return URL{}, errors.New("its parameters cannot be read: write them as ?name=value&name=value")
+		}
+		for name, values := range own {
+			query[name] = slices.Compact(append(query[name], values...))
+		}
+	}
+	err = a.readParameters(query)
+	if first.User == nil && !a.External() {
+		a.User = "guest"
+		a.Password = "guest"
+	}
+	return a, err
+}
+
+func (a *URL) addHost(u, first *url.URL) error {
+	secure, known := secureSchemes[u.Scheme]
+	if !known || u.Hostname() == "" || u.Fragment != "" {
+		return errForm
+	}
+	if strings.Contains(u.Host, ";") {
+		return errors.New("join the hosts of one URL by commas")
+	}
+	if secure != a.Secure || u.Path != "" && vhostOf(u) != a.VHost || u.User != nil && u.User.String() != first.User.String() {
+		return errMixed
+	}
+	port := "5672"
+	if secure {
+		port = "5671"
+	}
+	a.Hosts = append(a.Hosts, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
+	return nil
+}
+
+func vhostOf(u *url.URL) string {
+	if strings.HasPrefix(strings.ToLower(u.EscapedPath()), "/%2f/") { // Symfony appends its exchange
+		return "/"
+	}
+	return cmp.Or(strings.TrimPrefix(u.Path, "/"), "/")
+}
+
+// External reports whether the client's certificate is the preferred login.
+func (a *URL) External() bool { return len(a.Mechanisms) > 0 && a.Mechanisms[0] == "EXTERNAL" }
+
+// Hostname returns the name of host i, without the port.
+func (a *URL) Hostname(i int) string { return (&url.URL{Host: a.Hosts[i]}).Hostname() }
+
+// Login returns the user and the password of a URL.
+func Login(raw string) (user, password string, err error) {
+	a, err := Parse(raw)
+	return a.User, a.Password, err
+}

@@ -1,0 +1,122 @@
+package amqpurl
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
+)
+
+// spelling makes frameMax, frame-max and frame_max the same name.
+var spelling = strings.NewReplacer("_", "", "-", "")
+
+// aliases are other clients' names for RabbitMQ's parameters.
+var aliases = map[string]string{
+	"cafile": tlsfiles.CA, "cacert": tlsfiles.CA, "cert": tlsfiles.Cert, "key": tlsfiles.Key, "servernameindication": tlsfiles.ServerName,
+	"heartbeatinterval": "heartbeat", "requestedheartbeat": "heartbeat", "auth": "authmechanism", "loginmethod": "authmechanism",
+}
+
+// harmless parameters tune another client. None says where to connect or as whom. frame_max is among them,
+// because a message whose headers exceed the frame could not be copied.
+var harmless = strings.Fields(`framemax failifnopeercert depth locale name connectionname clientproperties
+	blockedconnectiontimeout connectionattempts retrydelay sockettimeout stacktimeout tcpoptions backpressuredetection
+	timeout connecttimeout readtimeout writetimeout readwritetimeout rpctimeout confirmtimeout channelrpctimeout
+	reconnectinterval failfast interleave happyeyeballsdelay keepalive nodelay lazy persistent persisted
+	prefetch prefetchcount qosprefetchcount publisherconfirms autosetup exchange queues delay`)
+
+var errUnknown = errors.New("is not supported: remove it. Holdfast reads heartbeat, connection_timeout, channel_max, auth_mechanism, " +
+	"cacertfile, certfile, keyfile, verify and server_name_indication")
+
+// readParameters refuses unknown parameters: one may be a misspelled certificate, or ask for encryption.
+func (a *URL) readParameters(query url.Values) error {
+	var ignored []string
+	for _, written := range slices.Sorted(maps.Keys(query)) {
+		name, _, _ := strings.Cut(spelling.Replace(strings.ToLower(written)), "[")
+		name = cmp.Or(aliases[name], name)
+		if slices.Contains(harmless, name) || !a.Secure && slices.Contains(tlsfiles.Parameters, name) {
+			ignored = append(ignored, strconv.Quote(written))
+		} else if err := a.set(name, query[written]); err != nil {
+			return fmt.Errorf("the parameter %.40q %w", written, err)
+		}
+	}
+	if ignored != nil {
+		a.Warnings = append(a.Warnings, "these parameters have no effect: "+strings.Join(ignored, ", "))
+	}
+	return nil
+}
+
+func (a *URL) set(name string, values []string) error {
+	switch name {
+	case "heartbeat", "connectiontimeout", "channelmax":
+		return a.setNumber(name, values[0])
+	case "authmechanism":
+		return a.setMechanisms(values)
+	case tlsfiles.Verify:
+		return a.setVerify(values[0])
+	case tlsfiles.CA, tlsfiles.Cert, tlsfiles.Key, tlsfiles.ServerName:
+		if len(values) > 1 && len(a.Hosts) > 1 {
+			return errors.New("must be the same for all hosts")
+		}
+		a.TLS.Set(name, values[0])
+		return nil
+	case "ssl", "tls":
+		if on, err := strconv.ParseBool(values[0]); err != nil || on != a.Secure {
+			return errors.New("does not fit the scheme: remove it, and use amqps:// for TLS")
+		}
+		return nil
+	}
+	return errUnknown
+}
+
+func (a *URL) setNumber(name, value string) error {
+	n, err := strconv.ParseUint(value, 10, 32)
+	switch {
+	case err != nil:
+		return errors.New("must be a whole number from 0 to 4294967295")
+	case name == "channelmax":
+		a.ChannelMax = uint16(min(n, math.MaxUint16))
+	case name == "heartbeat" && n == 0:
+		a.Warnings = append(a.Warnings, "heartbeat=0 has no effect: Holdfast needs heartbeats to notice a dead connection")
+	case name == "heartbeat":
+		a.Heartbeat = time.Duration(n) * time.Second
+	case n > 0 && n < 100:
+		a.Warnings = append(a.Warnings, "connection_timeout has no effect below 100: its unit is milliseconds")
+	default:
+		a.DialTimeout = time.Duration(n) * time.Millisecond
+	}
+	return nil
+}
+
+func (a *URL) setMechanisms(values []string) error {
+	for _, value := range values {
+		value = strings.ToUpper(value)
+		if !slices.Contains([]string{"PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"}, value) {
+			return errors.New("must be plain, amqplain, external or anonymous")
+		}
+		a.Mechanisms = append(a.Mechanisms, value)
+	}
+	if len(a.Mechanisms) == 1 && a.External() && !a.Secure {
+		return errors.New("asks for a login by certificate, which needs amqps:// with certfile and keyfile")
+	}
+	return nil
+}
+
+func (a *URL) setVerify(value string) error {
+	switch strings.ToLower(value) {
+	case "verify_peer", "true", "1":
+	case tlsfiles.VerifyNone, "false", "0":
+		a.TLS.Set(tlsfiles.Verify, tlsfiles.VerifyNone)
+		a.Warnings = append(a.Warnings, "verify is off, so anybody on the network can pose as the broker: use cacertfile instead")
+	default:
+		return errors.New("must be verify_peer or verify_none")
+	}
+	return nil
+}

@@ -1,0 +1,294 @@
+// Package settings reads YAML files strictly, and collects all mistakes with their lines.
+//
+// No error quotes the file, not even the name of an unknown setting: one misplaced comma or
+// colon makes a name out of a password.
+package settings
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
+)
+
+// File is a file of settings.
+type File struct {
+	Name   string
+	Getenv func(string) string
+
+	// Versions gets those of the files with secrets that this one names. It may be nil.
+	Versions Versions
+
+	errs []error
+}
+
+// Value is a part of a file. Its methods record mistakes in the file, and then return zero.
+type Value struct {
+	file *File
+	node *yaml.Node
+	name string
+}
+
+// Fields says what to do with each setting of a mapping.
+type Fields map[string]func(Value)
+
+// ErrSyntax means that no setting could be read.
+var ErrSyntax = errors.New("this is not valid YAML: check the indentation, and put values with special characters in quotes")
+
+// ErrEmpty means that a file has nothing but comments and white space, as after a template has failed.
+var ErrEmpty = errors.New("the file is empty: write its settings, or {} for none")
+
+var lineOfError = regexp.MustCompile(`^yaml: line (\d+):`)
+
+// Read reads the content of the file, and returns all mistakes.
+func (f *File) Read(text []byte, fields Fields) error {
+	err := f.read(text, fields)
+	if at := badWhitespace.FindIndex(text); err != nil && at != nil {
+		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
+		return errors.Join(err, fmt.Errorf("%s:%d: this line has a tab or a no-break space: use ordinary spaces", f.Name, line))
+	}
+	return err
+}
+
+// badWhitespace matches characters that look like spaces, but are not spaces to YAML.
+var badWhitespace = regexp.MustCompile(`(?m)^ *\t|\x{a0}`)
+
+func (f *File) read(text []byte, fields Fields) error {
+	documents := yaml.NewDecoder(bytes.NewReader(text))
+	for first, empty := true, true; ; first = false {
+		var document yaml.Node
+		switch err := documents.Decode(&document); {
+		case errors.Is(err, io.EOF) && empty && len(f.errs) == 0:
+			return fmt.Errorf("%s: %w", f.Name, ErrEmpty)
+		case errors.Is(err, io.EOF):
+			return errors.Join(f.errs...)
+		case err != nil:
+			if m := lineOfError.FindStringSubmatch(err.Error()); m != nil {
+				return fmt.Errorf("%s:%s: %w", f.Name, m[1], ErrSyntax)
+			}
+			return fmt.Errorf("%s: %w", f.Name, ErrSyntax)
+		case first:
+			whole := Value{f, document.Content[0], "the file"}
+			empty = whole.Empty()
+			whole.Fields(fields)
+		case document.Content[0].Tag != "!!null": // templates often end with ---
+			Value{f, &document, "the file"}.Fail("must have only one document")
+		}
+	}
+}
+
+// Where returns the file and the line.
+func (v Value) Where() string { return fmt.Sprintf("%s:%d", v.file.Name, v.node.Line) }
+
+// Fail records a mistake. The text continues a sentence that begins with the setting's name.
+func (v Value) Fail(format string, args ...any) {
+	v.file.errs = append(v.file.errs, fmt.Errorf("%s: %s %s", v.Where(), v.name, fmt.Sprintf(format, args...)))
+}
+
+// Empty reports whether nothing follows the name. Lists and mappings take that for no entries.
+func (v Value) Empty() bool { return v.node.Tag == "!!null" }
+
+func (v Value) children(kind yaml.Kind, what string) []*yaml.Node {
+	if v.node.Kind == kind {
+		return v.node.Content
+	}
+	if !v.Empty() {
+		v.Fail("must be %s", what)
+	}
+	return nil
+}
+
+// Each reads a mapping whose names the user chooses.
+func (v Value) Each(do func(name string, key, value Value)) {
+	seen := map[string]int{}
+	for pair := range slices.Chunk(v.children(yaml.MappingNode, "a mapping, with lines such as name: value"), 2) {
+		name, key := pair[0].Value, Value{v.file, pair[0], v.name}
+		if line, twice := seen[name]; twice {
+			key.Fail("has this setting already, in line %d", line)
+			continue
+		}
+		seen[name] = pair[0].Line
+		do(name, key, Value{v.file, pair[1], "an entry of " + v.name})
+	}
+}
+
+// Fields reads a mapping with known names.
+func (v Value) Fields(fields Fields) {
+	v.Each(func(name string, key, value Value) {
+		if fields[name] == nil {
+			key.Fail("has no such setting: use %s", strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
+			return
+		}
+		value.name = name
+		fields[name](value)
+	})
+}
+
+// List reads a list.
+func (v Value) List() (entries []Value) {
+	for _, node := range v.children(yaml.SequenceNode, "a list, such as [a, b]") {
+		entries = append(entries, Value{v.file, node, "an entry of " + v.name})
+	}
+	return entries
+}
+
+func (v Value) scalar() string {
+	if v.node.Kind != yaml.ScalarNode || v.Empty() {
+		return ""
+	}
+	return strings.TrimSpace(v.node.Value)
+}
+
+// Text reads a text that is not empty.
+func (v Value) Text() string {
+	if v.scalar() == "" {
+		v.Fail("must be a non-empty string")
+	}
+	return v.scalar()
+}
+
+// Bool reads true, yes, on, false, no or off, in any case.
+func (v Value) Bool() bool {
+	switch strings.ToLower(v.scalar()) {
+	case "true", "yes", "on":
+		return true
+	case "false", "no", "off":
+	default:
+		v.Fail("must be true or false")
+	}
+	return false
+}
+
+// DurationText reads any duration, and returns it in Go's spelling. After a mistake it returns fallback.
+func (v Value) DurationText(fallback string) string {
+	if v.Text() == "" {
+		return fallback
+	}
+	d, err := timetext.Duration(v.scalar())
+	if err != nil {
+		v.Fail("must be a duration: %v", err)
+		return fallback
+	}
+	return d.String()
+}
+
+// NumberText returns the value, with YAML's other spellings of a whole number (1_000, 1e3, 14.0) as plain digits.
+func (v Value) NumberText() string {
+	var n float64
+	if !otherNumber.MatchString(v.scalar()) || v.node.Decode(&n) != nil {
+		return v.scalar()
+	}
+	return strconv.FormatFloat(n, 'f', -1, 64)
+}
+
+// otherNumber leaves out 1.000, which may mean a thousand.
+var otherNumber = regexp.MustCompile(`^[1-9][\d_]*(\.0)?([eE]\+?\d+)?$`)
+
+// Number reads a whole number within bounds.
+func (v Value) Number(least, most int) int {
+	n, err := strconv.Atoi(v.NumberText())
+	if err != nil || n < least || n > most {
+		v.Fail("must be a whole number from %d to %d", least, most)
+		return 0
+	}
+	return n
+}
+
+// Duration reads a duration within bounds.
+func (v Value) Duration(least, most time.Duration) time.Duration {
+	d, err := timetext.Duration(v.scalar())
+	if err != nil {
+		v.Fail("must be a duration from %v to %v: %v", least, most, err)
+		return 0
+	}
+	if d < least || d > most {
+		v.Fail("must be a duration from %v to %v", least, most)
+		return 0
+	}
+	return d
+}
+
+// Secret reads a text, {env: NAME} or {file: PATH}. A relative path begins at the file's folder.
+func (v Value) Secret() (secret string) {
+	if strings.HasPrefix(v.scalar(), "${") {
+		v.Fail("looks like a variable that nobody has replaced: write {env: NAME}")
+		return ""
+	}
+	if v.node.Kind != yaml.MappingNode {
+		return v.Text()
+	}
+	if len(v.node.Content) != 2 {
+		v.Fail("must have either env or file")
+		return ""
+	}
+	v.Fields(Fields{
+		"env": func(v Value) {
+			secret = strings.TrimSpace(v.file.Getenv(v.scalar()))
+			if secret == "" {
+				v.Fail("names a variable that is not set")
+			}
+		},
+		"file": func(v Value) { secret = v.fromFile() },
+	})
+	return secret
+}
+
+// SecretPath returns the file from which [Value.Secret] reads, or "".
+func (v Value) SecretPath() string {
+	if v.node.Kind != yaml.MappingNode || len(v.node.Content) != 2 || v.node.Content[0].Value != "file" {
+		return ""
+	}
+	return v.file.resolve(v.node.Content[1].Value)
+}
+
+// IsWithdrawn reports whether a secret has come from a file that no longer has it.
+func IsWithdrawn(secret, path string) bool {
+	if path == "" {
+		return false
+	}
+	text, err := Load(path)
+	return err != nil || string(bytes.TrimSpace(text)) != secret
+}
+
+func (f *File) resolve(path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(filepath.Dir(f.Name), path)
+}
+
+func (v Value) fromFile() string {
+	path := v.file.resolve(v.scalar())
+	text, err := v.file.Versions.Load(path)
+	text = bytes.TrimSpace(text)
+	if err != nil {
+		v.Fail("cannot be read: %v", err)
+	} else if len(text) == 0 {
+		v.Fail("is empty")
+	}
+	TrackSecret(string(text), path)
+	return string(text)
+}
+
+// Load returns the text of a small file, without a byte order mark. Its error leaves out the path, which may be a
+// secret in the wrong place.
+func Load(path string) (text []byte, err error) {
+	text, err = inputfile.Text(path, inputfile.Small)
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, failed.Err
+	}
+	return text, err
+}

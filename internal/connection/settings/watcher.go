@@ -1,0 +1,65 @@
+package settings
+
+import (
+	"context"
+	"crypto/sha256"
+	"maps"
+	"os"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+// watchInterval is how often a watcher reads its files. Polling also sees a link that Kubernetes has turned elsewhere.
+const watchInterval = 500 * time.Millisecond
+
+// Versions has a hash of the text of some files, by path. That of a file which cannot be read is zero.
+type Versions map[string][sha256.Size]byte
+
+// Load is the package's [Load], and records the file's version.
+func (v Versions) Load(path string) ([]byte, error) {
+	text, err := Load(path)
+	if v == nil {
+		return text, err
+	}
+	v[path] = [sha256.Size]byte{}
+	if err == nil {
+		v[path] = sha256.Sum256(text)
+	}
+	return text, err
+}
+
+// Watcher tells when files differ from the versions that were read.
+type Watcher struct{ read Versions }
+
+// NewWatcher watches the files of read.
+func NewWatcher(read Versions) *Watcher { return &Watcher{maps.Clone(read)} }
+
+// Add records that files were read again. It keeps the others, because a file with a mistake may not get to name them.
+func (w *Watcher) Add(read Versions) { maps.Copy(w.read, read) }
+
+// AwaitChange returns true when a file has changed, and has then stayed the same for a moment: it may be half written.
+// It returns false when ctx ends.
+func (w *Watcher) AwaitChange(ctx context.Context) bool {
+	for last := w.read; wait.Sleep(ctx, watchInterval); {
+		now := w.versions()
+		if !maps.Equal(now, w.read) && maps.Equal(now, last) {
+			w.read = now
+			return true
+		}
+		last = now
+	}
+	return false
+}
+
+// versions reports no change if one of the files is a pipe, because a second read of that would wait for ever.
+func (w *Watcher) versions() Versions {
+	now := Versions{}
+	for path := range w.read {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return w.read
+		}
+		_, _ = now.Load(path) // its version shows the error
+	}
+	return now
+}

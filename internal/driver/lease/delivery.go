@@ -1,0 +1,355 @@
+package lease
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+// deliveryState tracks the settlement of a delivery. The session's lock guards it.
+type deliveryState uint8
+
+const (
+	stateOpen     deliveryState = iota // it is buffered, or its handler runs
+	stateSettling                      // a copy is being stored, and the lease is renewed meanwhile
+	stateSending                       // the settlement is being sent; no more renewals
+	stateSettled                       // settled, or back with the broker
+	stateExpired                       // the lease ended before it was settled
+)
+
+// Delivery implements [broker.Delivery]. The driver fills in the exported fields before it arrives.
+type Delivery[T any] struct {
+	Raw      T // identifies the message to the broker
+	Msg      broker.Message
+	Metadata broker.Facts
+
+	// Key is the ordering key or message group. The next message of a key waits until the previous one is finished.
+	Key string
+
+	// Ref is the broker's id of the message: the same on each delivery, and different on each copy. A driver that sets it
+	// must be able to acknowledge after the lease has ended. It may be empty.
+	Ref string
+
+	// RefScope tells apart the topics of one session, where a Ref is unique only within its topic.
+	RefScope int
+
+	// Uncounted says that the broker should count attempts, but does not for this message. A retry is then a copy.
+	Uncounted bool
+
+	// FetchedAt is the start of the request that fetched the message. The lease began later.
+	FetchedAt time.Time
+
+	// RenewUntil is when renewals stop; zero for never.
+	RenewUntil time.Time
+
+	session          *Session[T]
+	state            deliveryState
+	generation       int  // of Consume
+	started          bool // work on it has begun
+	arrivalSeq       int
+	expiresAt        time.Time // the lease can be relied on until then
+	renewing         bool      // a renewal is in flight, so either lease may apply
+	afterRenewal     func()    // runs when the renewal ends
+	maybeRedelivered bool      // the broker may have redelivered it, even if a renewal has succeeded since
+	copied           bool      // there is a copy already
+	redeliver        bool      // the broker should redeliver it
+	tries            int       // attempts to send the settlement
+}
+
+// Message implements [broker.Delivery].
+func (d *Delivery[T]) Message() *broker.Message { return &d.Msg }
+
+// Facts implements [broker.Delivery].
+func (d *Delivery[T]) Facts() broker.Facts { return d.Metadata }
+
+// Lapsed implements [broker.Delivery]. On true the caller drops the message and will never settle it, so the delivery
+// stays lapsed even if a renewal succeeds later. On false the caller starts work.
+func (d *Delivery[T]) Lapsed() bool {
+	s := d.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err != nil || d.dropIfExpired() {
+		return true
+	}
+	d.started = true
+	return false
+}
+
+// dropIfExpired reports whether the lease of a delivery may have ended, and if so drops the delivery if it is open. The lock is
+// held.
+func (d *Delivery[T]) dropIfExpired() bool {
+	s := d.session
+	over := d.expiredLocked(time.Now())
+	if over && d.state == stateOpen {
+		s.drop(d, stateExpired)
+	}
+	return over
+}
+
+// Expired reports whether the lease may have ended. The broker would silently accept a settlement for a message that another
+// consumer holds by now.
+func (d *Delivery[T]) Expired() bool {
+	d.session.mu.Lock()
+	defer d.session.mu.Unlock()
+	return d.expiredLocked(time.Now())
+}
+
+// ExpiresAt is the time up to which the lease can be relied on.
+func (d *Delivery[T]) ExpiresAt() time.Time {
+	d.session.mu.Lock()
+	defer d.session.mu.Unlock()
+	return d.expiresAt
+}
+
+// expiredLocked is Expired with the lock held.
+func (d *Delivery[T]) expiredLocked(now time.Time) bool {
+	return d.state == stateExpired || !now.Before(d.expiresAt)
+}
+
+// NextLease is the longest lease that may start now.
+func (d *Delivery[T]) NextLease(now time.Time) time.Duration {
+	lease := d.session.config.Lease
+	if d.RenewUntil.IsZero() {
+		return lease
+	}
+	return min(lease, d.RenewUntil.Sub(now).Truncate(time.Second))
+}
+
+// Settle implements [broker.Delivery].
+func (d *Delivery[T]) Settle(set broker.Settlement, done func(error)) {
+	s := d.session
+	if err := s.checkSupported(set); err != nil {
+		done(err)
+		return
+	}
+	if err := d.beginSettlement(); err != nil {
+		done(err)
+		return
+	}
+	switch {
+	case set.Reply != nil:
+		d.copyThenAck(Copy{To: ToReplyAddress, Reply: set.Reply}, done)
+	case set.Fate == broker.FateDone, set.Fate == broker.FateDiscard:
+		d.ack(done)
+	case set.Fate == broker.FatePark:
+		d.copyThenAck(Copy{To: ToParkedQueue, Capture: set.Capture}, done)
+	case set.Fate == broker.FateHold:
+		d.copyThenAck(Copy{To: ToHoldQueue, Wait: s.sub.Hold, Capture: set.Capture}, done)
+	case set.Fate == broker.FateDelay && (d.Uncounted || !s.config.Capabilities.Attempts):
+		d.copyThenAck(Copy{To: ToDelayQueue, Wait: set.Delay, Capture: set.Capture}, done)
+	case set.Fate == broker.FateDelay:
+		d.nack(d.capDelay(set.WholeDelay()), done)
+	case set.Capture != nil:
+		d.copyThenAck(Copy{To: ToSource, Capture: set.Capture}, done)
+	default:
+		d.nack(0, done)
+	}
+}
+
+// checkSupported rejects a settlement that needs something the session did not declare.
+func (s *Session[T]) checkSupported(set broker.Settlement) error {
+	can := s.config.Capabilities
+	switch {
+	case set.Fate < broker.FateDone || set.Fate > broker.FateRelease:
+		return s.unsupported("fate %d", set.Fate)
+	case set.Reply != nil && !can.Replies:
+		return s.unsupported("a reply")
+	case set.Fate == broker.FateDelay && !slices.Contains(s.sub.Rungs, set.Delay):
+		return s.unsupported("a delay of %v, which is not in the subscription's backoff schedule", set.Delay)
+	}
+	return nil
+}
+
+func (s *Session[T]) unsupported(format string, args ...any) error {
+	return fmt.Errorf("%s: %s: %w", s.config.Driver, fmt.Sprintf(format, args...), broker.ErrUnsupported)
+}
+
+// beginSettlement claims the delivery, so that it is settled only once.
+func (d *Delivery[T]) beginSettlement() error {
+	s := d.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.err != nil:
+		return fmt.Errorf("%s: settle: %w", s.config.Driver, broker.ErrClosed)
+	case d.state == stateExpired, d.state == stateOpen && d.dropIfExpired():
+		return d.expiredError()
+	case d.state != stateOpen:
+		return fmt.Errorf("%s: settle: %w", s.config.Driver, broker.ErrSettled)
+	}
+	d.state = stateSettling
+	d.started = true
+	s.settling++
+	s.goroutines.Add(1)
+	return nil
+}
+
+// expiredError is the error for a settlement that came after the lease ended. The session continues.
+func (d *Delivery[T]) expiredError() error {
+	s := d.session
+	class := broker.ErrClosed
+	if d.copied {
+		class = broker.ErrUnknown // the message now exists twice
+	}
+	return fmt.Errorf("%s: settle: the lease of message %.100s is over, and it comes again: %w", s.config.Driver, d.Msg.ID, class)
+}
+
+// copyThenAck makes a copy durable and then acknowledges the original.
+func (d *Delivery[T]) copyThenAck(c Copy, done func(error)) {
+	s := d.session
+	s.beginCopy(d)
+	s.transport.StoreCopy(d, c, func(err error) {
+		if c.To == ToReplyAddress && errors.Is(err, broker.ErrUnrouted) {
+			s.Notify(broker.NoticeReplyUnrouted, d.Msg.ReplyTo)
+			err = nil
+		}
+		switch {
+		case err == nil:
+			d.copied = c.To != ToReplyAddress
+			d.ack(done)
+		case errors.Is(err, broker.ErrUnknown):
+			s.End(err)
+			d.finishSettlement(done, err)
+		case errors.Is(err, broker.ErrClosed):
+			d.failUnsent(done, err)
+		default:
+			d.abortSettlement()
+			done(err)
+		}
+	})
+}
+
+func (d *Delivery[T]) ack(done func(error)) {
+	d.stopRenewingAndSend(done, func(respond func(error)) { d.session.transport.Ack(d, respond) })
+}
+
+// nack makes the broker redeliver the message after wait.
+func (d *Delivery[T]) nack(wait time.Duration, done func(error)) {
+	d.redeliver = true
+	d.stopRenewingAndSend(done, func(respond func(error)) { d.session.transport.Nack(d, wait, respond) })
+}
+
+// stopRenewingAndSend stops renewing the lease before it sends the settlement: a renewal that arrived later would undo it.
+func (d *Delivery[T]) stopRenewingAndSend(done func(error), request func(respond func(error))) {
+	s := d.session
+	send := func() { d.sendSettlement(done, request) }
+	s.mu.Lock()
+	d.state = stateSending
+	if d.renewing {
+		d.afterRenewal = send
+		send = nil
+	}
+	s.mu.Unlock()
+	if send != nil {
+		send()
+	}
+}
+
+// The pauses between retries while the broker is busy.
+const (
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 2 * time.Second
+)
+
+func backoff(tries int) time.Duration { return wait.Backoff(tries, minBackoff, maxBackoff) }
+
+// sendSettlement sends the settlement to the broker. If the broker is busy, it retries while the lease lasts.
+func (d *Delivery[T]) sendSettlement(done func(error), request func(respond func(error))) {
+	s := d.session
+	overdue := d.Expired()
+	if overdue && !d.hasTrackedCopy() {
+		d.finishSettlement(done, d.expiredError())
+		return
+	}
+	request(func(err error) {
+		if overdue && err != nil { // a broker may refuse it, which says nothing about the session
+			err = fmt.Errorf("%w: %w", ErrLeaseLost, err)
+		}
+		wait := backoff(d.tries)
+		d.tries++
+		if errors.Is(err, ErrTemporary) && time.Until(d.expiresAt) > wait && s.Err() == nil {
+			time.AfterFunc(wait, func() { d.sendSettlement(done, request) })
+			return
+		}
+		d.onSettlementResponse(done, err)
+	})
+}
+
+// onSettlementResponse finishes a settlement that was sent. If the broker did not apply it, this session can settle
+// nothing more.
+func (d *Delivery[T]) onSettlementResponse(done func(error), err error) {
+	s := d.session
+	switch {
+	case errors.Is(err, ErrLeaseLost):
+		err = fmt.Errorf("%w: %s", d.expiredError(), err.Error()) // drop the class: a refusal would be settled again
+	case errors.Is(err, broker.ErrClosed):
+		d.failUnsent(done, err)
+		return
+	case errors.Is(err, ErrNoResponse):
+		err = nil // a lost connection ends the session anyway
+	case err != nil:
+		err = fmt.Errorf("%s: the broker did not confirm the end of a delivery, and the message may come again: %w: %w", s.config.Driver, broker.ErrUnknown, err)
+		s.End(err)
+	}
+	d.finishSettlement(done, err)
+}
+
+// failUnsent finishes a settlement that was never sent because the connection was lost.
+func (d *Delivery[T]) failUnsent(done func(error), err error) {
+	s := d.session
+	s.End(err)
+	s.releaseAsync([]*Delivery[T]{d})
+	d.finishSettlement(done, fmt.Errorf("%s: settle: %w", s.config.Driver, err))
+}
+
+// abortSettlement reopens a delivery whose settlement was not carried out.
+func (d *Delivery[T]) abortSettlement() {
+	s := d.session
+	s.mu.Lock()
+	d.state = stateOpen
+	s.endCopy(d)
+	s.settling--
+	over := s.err != nil
+	if over { // End skipped this delivery
+		s.drop(d, stateSettled)
+	}
+	s.broadcast()
+	s.mu.Unlock()
+	if over {
+		s.releaseAsync([]*Delivery[T]{d})
+	}
+	s.goroutines.Done()
+}
+
+// finishSettlement ends a settlement.
+func (d *Delivery[T]) finishSettlement(done func(error), err error) {
+	s := d.session
+	s.mu.Lock()
+	s.settling--
+	d.redeliver = d.redeliver || err != nil
+	s.endCopy(d)
+	s.drop(d, stateSettled)
+	s.mu.Unlock()
+	done(err)
+	s.goroutines.Done()
+}
+
+// capDelay caps a wait at the broker's limit, and warns once per session.
+func (d *Delivery[T]) capDelay(wait time.Duration) time.Duration {
+	s := d.session
+	longest := s.config.MaxDelay
+	if s.config.HardDeadline {
+		longest = min(longest, time.Until(d.RenewUntil).Truncate(time.Second))
+	}
+	if s.config.MaxDelay == 0 || wait <= longest {
+		return wait
+	}
+	s.warnDelayCapped.Do(func() {
+		s.Notify(broker.NoticeWarning, fmt.Sprintf("a delay of %v is cut to %v: %s", wait, longest, s.config.MaxDelayReason))
+	})
+	return max(longest, 0)
+}

@@ -1,0 +1,489 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Session implements [broker.Session] over a [Transport].
+type Session[T any] struct {
+	transport Transport[T]
+	sub       broker.Subscription
+	config    Config
+	onEnd     func()
+
+	*Receipts
+
+	goroutines      sync.WaitGroup
+	done            chan struct{}
+	warnDelayCapped sync.Once // warns of a capped wait
+
+	mu       sync.Mutex
+	changed  chan struct{} // created by a waiter, closed by the next change
+	err      error
+	settling int
+
+	// Flow control.
+	prefetch     int // 0: paused
+	generation   int // of Consume; deliveries of earlier rounds do not count
+	prefetchUsed int // unfinished deliveries of this round
+	fetching     bool
+	mayHaveMore  bool // the last request brought something: there may be more
+
+	// Unsettled deliveries.
+	arrivalSeq  int
+	unsettled   map[*Delivery[T]]bool
+	unread      []*Delivery[T]          // not received yet, oldest first
+	activeByKey map[string]*Delivery[T] // received, by ordering key
+
+	// Messages that must not be copied twice, by [Delivery.Ref].
+	copying map[scopedRef]*Delivery[T] // from the start of a copy to the end of its settlement
+	copied  map[scopedRef]time.Time    // when a settlement ended whose acknowledgement may have come too late
+
+	// Renewal state.
+	lastTick  time.Time // time of the last check
+	lastStall time.Time // time of the last late check: the process had stalled
+	renewErr  error     // error of the last renewal
+}
+
+// Open makes a session, which does nothing before it is started. ended is called once, when it is over.
+func Open[T any](t Transport[T], sub broker.Subscription, config Config, ended func()) *Session[T] {
+	sub.Rungs = slices.Clone(sub.Rungs)
+	return &Session[T]{
+		transport: t, sub: sub, config: config, onEnd: ended, done: make(chan struct{}), Receipts: NewReceipts(),
+		unsettled: map[*Delivery[T]]bool{}, activeByKey: map[string]*Delivery[T]{}, lastTick: time.Now(),
+		copying: map[scopedRef]*Delivery[T]{}, copied: map[scopedRef]time.Time{},
+	}
+}
+
+// Start begins fetching messages and renewing leases. First register the session with whatever may close it.
+func (s *Session[T]) Start() {
+	s.Go(s.fetchLoop)
+	s.Go(s.renewLoop)
+	s.Go(func() { s.SendUntil(s.done, s.transport.SendReceipts) })
+}
+
+// Go runs f in a goroutine that [Session.Wait] waits for.
+func (s *Session[T]) Go(f func()) { s.goroutines.Go(f) }
+
+// Capabilities implements [broker.Session].
+func (s *Session[T]) Capabilities() broker.Capabilities { return s.config.Capabilities }
+
+// Done implements [broker.Session].
+func (s *Session[T]) Done() <-chan struct{} { return s.done }
+
+// Err implements [broker.Session].
+func (s *Session[T]) Err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
+}
+
+// Probe implements [broker.Session].
+func (s *Session[T]) Probe(ctx context.Context) error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	return s.transport.Probe(ctx)
+}
+
+// Consume implements [broker.Session].
+func (s *Session[T]) Consume(_ context.Context, prefetch int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.err != nil:
+		return s.err
+	case prefetch < 1:
+		return fmt.Errorf("%s: prefetch %d: %w", s.config.Driver, prefetch, broker.ErrConfig)
+	case s.prefetch > 0:
+		return fmt.Errorf("%s: consuming already: %w", s.config.Driver, broker.ErrConfig)
+	}
+	s.prefetch = prefetch
+	s.prefetchUsed = 0
+	s.generation++
+	s.broadcast()
+	return nil
+}
+
+// Pause implements [broker.Session]. It waits for the pending request to finish: an abandoned request could still take
+// messages and raise their delivery counts for nothing.
+func (s *Session[T]) Pause(ctx context.Context) error {
+	s.mu.Lock()
+	s.prefetch = 0
+	s.broadcast()
+	s.mu.Unlock()
+	return s.await(ctx, func() bool { return s.err == nil && !s.fetching })
+}
+
+// Prefetch is how many messages may be unacknowledged; 0 while the session is paused, and after its end.
+func (s *Session[T]) Prefetch() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.prefetch
+}
+
+// AwaitPause waits until the session is paused or over, or ctx ends. Use it for a request that stays open until then.
+func (s *Session[T]) AwaitPause(ctx context.Context) {
+	_ = s.await(ctx, func() bool { return s.prefetch == 0 })
+}
+
+// Receive implements [broker.Session]. A paused session releases messages that wait behind another with the same key:
+// the caller might not settle that one until it has received everything.
+func (s *Session[T]) Receive(ctx context.Context) (broker.Delivery, error) {
+	for {
+		s.mu.Lock()
+		d, err, changed := s.nextRunnable(), s.err, s.nextChange()
+		if err == nil && d == nil && s.prefetch == 0 && !s.fetching {
+			s.releaseAsync(s.takeUnread(func(*Delivery[T]) bool { return true }))
+			err = broker.ErrPaused
+		}
+		s.mu.Unlock()
+		switch {
+		case err != nil:
+			return nil, err
+		case d != nil:
+			return d, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// nextRunnable removes and returns the oldest delivery that may run, or nil. The lock is held.
+func (s *Session[T]) nextRunnable() *Delivery[T] {
+	if s.err != nil {
+		return nil
+	}
+	now := time.Now()
+	var lost []string // the keys of messages that come again, which nothing may overtake
+	i := slices.IndexFunc(s.unread, func(d *Delivery[T]) bool {
+		over := d.expiredLocked(now)
+		if over && d.Key != "" {
+			lost = append(lost, d.Key)
+		}
+		return !over && !s.blocked(d) && !slices.Contains(lost, d.Key)
+	})
+	if i < 0 {
+		return nil
+	}
+	d := s.unread[i]
+	s.unread = slices.Delete(s.unread, i, i+1)
+	if d.Key != "" {
+		s.activeByKey[d.Key] = d
+	}
+	if !s.hasRunnable() {
+		s.broadcast() // more may be asked for
+	}
+	return d
+}
+
+// blocked reports whether a message with the delivery's key is unacknowledged already, or an earlier delivery of the
+// same message is being copied. The lock is held.
+func (s *Session[T]) blocked(d *Delivery[T]) bool {
+	return d.Key != "" && s.activeByKey[d.Key] != nil || s.copying[d.fullRef()] != nil
+}
+
+// hasRunnable reports whether something unread may run. The lock is held.
+func (s *Session[T]) hasRunnable() bool {
+	return slices.ContainsFunc(s.unread, func(d *Delivery[T]) bool { return !s.blocked(d) })
+}
+
+// closeGracePeriod is the extra time that a stop gets, after its deadline, to give back the unacknowledged messages.
+const closeGracePeriod = 500 * time.Millisecond
+
+// Close implements [broker.Session]. It gives messages back so that other consumers can have them at once. The broker counts
+// this like an expired lease.
+func (s *Session[T]) Close(ctx context.Context) error {
+	err := s.Pause(ctx)
+	if err == nil {
+		err = s.await(ctx, func() bool { return s.settling == 0 })
+	}
+	over := s.Err() != nil
+	s.End(broker.ErrClosed)
+	if ctx.Err() != nil {
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeGracePeriod)
+		defer cancel()
+		ctx = last
+	}
+	s.Wait(ctx)
+	if err != nil && !over {
+		return fmt.Errorf("%s: settlements were cut off: %w", s.config.Driver, err)
+	}
+	return nil
+}
+
+// Wait waits for the goroutines of an ended session. Each exits on its own.
+func (s *Session[T]) Wait(ctx context.Context) {
+	ended := make(chan struct{})
+	go func() {
+		s.goroutines.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-ctx.Done():
+	}
+}
+
+// End ends the session; the first reason wins. Open deliveries are given back, oldest first.
+func (s *Session[T]) End(reason error) {
+	s.mu.Lock()
+	if s.err != nil {
+		s.mu.Unlock()
+		return
+	}
+	s.err = reason
+	s.prefetch = 0
+	s.unread = nil
+	close(s.done)
+	s.broadcast()
+	var left []*Delivery[T]
+	for d := range s.unsettled {
+		if d.state == stateOpen {
+			left = append(left, d)
+		}
+	}
+	slices.SortFunc(left, func(a, b *Delivery[T]) int { return a.arrivalSeq - b.arrivalSeq })
+	for _, d := range left {
+		s.drop(d, stateSettled)
+	}
+	s.releaseAsync(left)
+	s.mu.Unlock()
+	s.onEnd()
+}
+
+// Notify sends a notice to the subscriber.
+func (s *Session[T]) Notify(kind broker.NoticeKind, text string) {
+	if s.sub.Notify != nil {
+		s.sub.Notify(broker.Notice{Kind: kind, Text: text})
+	}
+}
+
+// fetchLoop asks for messages for as long as the session lasts, one request at a time, so requested and unsettled messages
+// together never exceed the prefetch.
+func (s *Session[T]) fetchLoop() {
+	var failing time.Time
+	for tries := 0; ; {
+		n := 0
+		if s.await(context.Background(), func() bool { n = s.nextFetchSize(); s.fetching = n > 0; return n > 0 }) != nil {
+			return
+		}
+		err := s.transport.Fetch(n)
+		s.mu.Lock()
+		s.fetching = false
+		s.broadcast()
+		s.mu.Unlock()
+		if err == nil {
+			tries = 0
+			continue
+		}
+		if tries == 0 {
+			failing = time.Now()
+		}
+		if !errors.Is(err, ErrTemporary) || time.Since(failing) > s.config.Lease { // another session may do better
+			s.End(err)
+			return
+		}
+		select {
+		case <-time.After(backoff(tries)):
+		case <-s.done:
+		}
+		tries++
+	}
+}
+
+// nextFetchSize is how many messages to ask for now. It avoids one request per message: unless more are known to be
+// waiting, half the prefetch must be free, or nothing must be left to run. The lock is held.
+func (s *Session[T]) nextFetchSize() int {
+	free := s.prefetch - s.prefetchUsed
+	if s.err != nil || free < 1 {
+		s.mayHaveMore = false
+		return 0
+	}
+	if !s.mayHaveMore && free < (s.prefetch+1)/2 && s.hasRunnable() {
+		return 0
+	}
+	if s.config.MaxFetch > 0 {
+		free = min(free, s.config.MaxFetch)
+	}
+	return free
+}
+
+// AwaitFetchSize is for a Fetch that makes requests until the session is paused. It waits until the next one is worth
+// making, and returns its size, or 0 if ctx or the session ends. With spare, one message may exceed the prefetch.
+func (s *Session[T]) AwaitFetchSize(ctx context.Context, spare bool) (n int) {
+	_ = s.await(ctx, func() bool {
+		n = s.nextFetchSize()
+		if spare && s.prefetch > 0 && s.prefetchUsed <= s.prefetch {
+			n = max(n, 1)
+		}
+		return n > 0
+	})
+	return n
+}
+
+// FreeSlots is how many messages a long-running request may still ask for. It is negative if more than the prefetch are
+// unacknowledged.
+func (s *Session[T]) FreeSlots() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.prefetch - s.prefetchUsed
+}
+
+// Enqueue accepts the messages that a request brought. Call it with none if the request came back empty. Messages that arrive
+// after the session has ended are given back at once.
+func (s *Session[T]) Enqueue(list ...*Delivery[T]) {
+	now := time.Now()
+	var late []*Delivery[T]
+	urgent := false
+	s.mu.Lock()
+	s.mayHaveMore = len(list) > 0
+	for _, d := range list {
+		s.arrivalSeq++
+		d.session = s
+		d.arrivalSeq = s.arrivalSeq
+		d.generation = s.generation
+		d.expiresAt = d.FetchedAt.Add(SafeDuration(s.config.Lease))
+		if first := s.copying[d.fullRef()]; first != nil {
+			first.maybeRedelivered = true
+		}
+		if s.err != nil || d.expiredLocked(now) && !s.hasCopy(d) {
+			d.state = stateSettled
+			late = append(late, d)
+			continue
+		}
+		s.prefetchUsed++
+		s.unsettled[d] = true
+		s.unread = append(s.unread, d)
+		urgent = urgent || d.expiresAt.Sub(now) < s.config.Lease/2
+	}
+	s.ackCopied()
+	s.broadcast()
+	s.mu.Unlock()
+	s.releaseAsync(late)
+	if urgent { // the transfer took much of the lease, and the next tick may be too late
+		s.renew(now)
+	}
+}
+
+// takeUnread takes unread deliveries out of the session, to be given back. The lock is held.
+func (s *Session[T]) takeUnread(which func(*Delivery[T]) bool) (list []*Delivery[T]) {
+	s.unread = slices.DeleteFunc(s.unread, func(d *Delivery[T]) bool {
+		if !which(d) {
+			return false
+		}
+		list = append(list, d)
+		return true
+	})
+	for _, d := range list {
+		s.drop(d, stateSettled)
+	}
+	return list
+}
+
+// releaseTimeout is the timeout for giving messages back in the background.
+const releaseTimeout = 5 * time.Second
+
+// releaseAsync gives messages back without blocking: it may be called on the goroutine that reads responses. Renewals in flight
+// finish first, because they would undo the release. It skips messages that another consumer may hold by now: the broker
+// would redeliver those over and over, and count each delivery.
+func (s *Session[T]) releaseAsync(list []*Delivery[T]) {
+	if len(list) == 0 {
+		return
+	}
+	s.Go(func() {
+		s.awaitRenewals(list)
+		list = slices.DeleteFunc(list, (*Delivery[T]).Expired)
+		if len(list) == 0 {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
+		defer cancel()
+		s.transport.Release(ctx, list)
+	})
+}
+
+func (s *Session[T]) awaitRenewals(list []*Delivery[T]) {
+	for {
+		s.mu.Lock()
+		busy, changed := slices.ContainsFunc(list, func(d *Delivery[T]) bool { return d.renewing }), s.nextChange()
+		s.mu.Unlock()
+		if !busy {
+			return
+		}
+		<-changed
+	}
+}
+
+// drop removes a delivery from the session. If its message will be redelivered, those behind it go back too, so that
+// they cannot overtake it. The lock is held.
+func (s *Session[T]) drop(d *Delivery[T], as deliveryState) {
+	if d.state >= stateSettled {
+		return
+	}
+	d.state = as
+	delete(s.unsettled, d)
+	if s.activeByKey[d.Key] == d {
+		delete(s.activeByKey, d.Key)
+	}
+	if d.generation == s.generation && s.prefetchUsed > 0 {
+		s.prefetchUsed--
+	}
+	if d.Key != "" && (d.redeliver || as == stateExpired) {
+		s.releaseAsync(s.takeUnread(func(o *Delivery[T]) bool { return o.Key == d.Key }))
+	}
+	s.broadcast()
+}
+
+// broadcast wakes all goroutines that wait for a state change. The lock is held.
+func (s *Session[T]) broadcast() {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
+	}
+}
+
+// nextChange returns a channel that the next broadcast closes. The lock is held.
+func (s *Session[T]) nextChange() <-chan struct{} {
+	if s.changed == nil {
+		s.changed = make(chan struct{})
+	}
+	return s.changed
+}
+
+// await waits until ok, which is called with the lock held, or until the session or ctx ends.
+func (s *Session[T]) await(ctx context.Context, ok func() bool) error {
+	for {
+		s.mu.Lock()
+		met, err, changed := ok(), s.err, s.nextChange()
+		s.mu.Unlock()
+		switch {
+		case met:
+			return nil
+		case err != nil:
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// HoldsBack implements the KeyOrderer of internal/driver/ordered.
+func (s *Session[T]) HoldsBack() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.unread, func(d *Delivery[T]) bool { return s.activeByKey[d.Key] != nil })
+}

@@ -1,0 +1,139 @@
+package sift
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/drainbudget"
+)
+
+// LongPoll is how long an idle drain lets the broker wait for a message. SQS allows no more.
+const LongPoll = 20 * time.Second
+
+// Queue is a queue that is drained. Its driver knows a message as T. One goroutine calls it.
+type Queue[T any] interface {
+	// Fetch asks once for up to room.Messages messages, and waits for about room.Wait at most.
+	// If idle is true, it returns as soon as it has any. It may return messages with an error.
+	Fetch(ctx context.Context, room broker.Batch, idle bool) ([]T, error)
+
+	// Read returns the message with its Ref.
+	Read(ctx context.Context, m T) (*broker.Stored, error)
+
+	// Remove takes messages out of the queue. A lease that has ended is no error: that message
+	// comes again.
+	Remove(ctx context.Context, list []T) error
+
+	// Close releases the messages that were taken and not removed.
+	Close(left []T)
+}
+
+// Drain is [broker.Drainer.Drain] for a queue that is already marked as drained. It closes q.
+func Drain[T any](ctx context.Context, q Queue[T], most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
+	d := &batchReader[T]{queue: q, limits: most, share: drainbudget.Join(ctx)}
+	defer d.share.Close()
+	defer func() { q.Close(d.unacked) }()
+	for {
+		batch, used, err := d.nextBatch(ctx)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+		if err := keep(ctx, batch); err != nil {
+			return err
+		}
+		// A stop does not cut this off, or the store would get the batch twice.
+		if err := q.Remove(context.WithoutCancel(ctx), d.unacked[:used]); err != nil {
+			return err
+		}
+		d.unacked = append([]T(nil), d.unacked[used:]...)
+	}
+}
+
+// Collect is [broker.Collector.Collect] for a receipt queue that exists. It closes box.
+func Collect[T any](ctx context.Context, box Queue[T], most broker.Batch, keep func(context.Context, []broker.News) error) error {
+	if err := keep(ctx, nil); err != nil {
+		box.Close(nil)
+		return err
+	}
+	return Drain(ctx, box, most, broker.KeepNews(keep))
+}
+
+type batchReader[T any] struct {
+	queue   Queue[T]
+	limits  broker.Batch
+	unacked []T // taken and not removed, oldest first
+
+	share   *drainbudget.Share // nil without a budget
+	largest int                // the size of the largest body of this batch
+}
+
+// nextBatch returns the next batch, and how many fetched messages it covers. A message that was delivered twice meanwhile
+// is in the batch once.
+func (d *batchReader[T]) nextBatch(ctx context.Context) (batch []*broker.Stored, used int, err error) {
+	room := broker.Batch{Messages: max(d.limits.Messages, 1), Bytes: max(d.limits.Bytes, 1), Wait: LongPoll}
+	d.largest = 0
+	for len(d.unacked) == 0 {
+		d.share.Reserve(0) // a queue may stay empty for days
+		if err := d.fetch(ctx, room); err != nil {
+			return nil, 0, err
+		}
+	}
+	room.Bytes = max(d.share.Reserve(room.Bytes), 1)
+	due, seen := time.Now().Add(d.limits.Wait), map[string]bool{}
+	for room.Messages > 0 && room.Bytes > 0 {
+		if used == len(d.unacked) {
+			room.Wait = min(time.Until(due), LongPoll)
+			if room.Wait <= 0 {
+				break
+			}
+			if err := d.fetch(ctx, room); err != nil {
+				return nil, 0, err
+			}
+			continue
+		}
+		m, err := d.queue.Read(ctx, d.unacked[used])
+		if err != nil {
+			return nil, 0, err
+		}
+		used++
+		if !seen[m.Ref] {
+			seen[m.Ref] = m.Ref != ""
+			batch = append(batch, m)
+			room.Messages--
+			room.Bytes -= len(m.Message.Body)
+			d.largest = max(d.largest, len(m.Message.Body), 1)
+		}
+	}
+	return batch, used, nil
+}
+
+// minPollInterval is the least time between two requests that bring nothing: a broker may answer at
+// once although it was asked to wait.
+const minPollInterval = 100 * time.Millisecond
+
+// fitting returns how many messages like those of this batch fit into bytes.
+func (d *batchReader[T]) fitting(bytes int) int {
+	if d.largest == 0 {
+		return drainbudget.MinMessages
+	}
+	return max(bytes/d.largest, 1)
+}
+
+func (d *batchReader[T]) fetch(ctx context.Context, room broker.Batch) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if d.share != nil { // most brokers bound a request only by its number of messages
+		room.Messages = min(room.Messages, d.fitting(room.Bytes))
+	}
+	rested := time.After(min(minPollInterval, room.Wait))
+	list, err := d.queue.Fetch(ctx, room, len(d.unacked) == 0)
+	d.unacked = append(d.unacked, list...)
+	if len(list) == 0 && err == nil {
+		<-rested
+	}
+	return err
+}

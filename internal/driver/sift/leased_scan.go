@@ -1,0 +1,212 @@
+package sift
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+const (
+	maxWindowBytes = 64 << 20
+	quietReceives  = 4 // at once, after a round that brought little
+	maxFailed      = 3 // rounds in a row
+)
+
+// Source is a queue that [Scan] goes through.
+type Source[M any] interface {
+	LeaseQueue[M]
+
+	// Read and Exhausted are called from one goroutine.
+	Read(ctx context.Context, m M) (*broker.Stored, error)
+
+	// Exhausted decides whether the scan is over, after two or more answers without a new message. doubt tells people
+	// why messages may be missing.
+	Exhausted(ctx context.Context, q Quiet) (over bool, doubt string, err error)
+
+	// Send publishes copies and replies, in order. A result is nil if that one is confirmed and routed. Calls overlap,
+	// except those that have a message for which InOrder is true.
+	Send(ctx context.Context, batch []Picked[M]) []error
+	InOrder(Picked[M]) bool
+}
+
+// Quiet describes the time since a scan last found a message.
+type Quiet struct {
+	For    time.Duration
+	Rounds int // of parallel receives
+	Empty  int // answers; the others failed, or had only duplicates and later arrivals
+
+	// These are about the whole scan.
+	Found, Leased int
+	LostResponse  bool // a receive failed, and may have hidden messages
+}
+
+// ScanConfig has the limits of a [Source].
+type ScanConfig struct {
+	Lease, Wait time.Duration
+	MaxBatch    int              // messages in one call
+	MaxCopied   int              // 0 means DefaultMaxCopied
+	Parallel    int              // receives at once
+	Window      int              // messages that are received, and sorted by age, before the first is visited
+	Now         func() time.Time // the broker's clock
+
+	Charged bool // a receive has side effects, so the scan takes no more than its limit
+	Grouped bool // a leased message holds back the rest of its group
+}
+
+// Scan visits the messages that were sent before it began, until the source is quiet. It releases those that it keeps at
+// the end. It adds to r.Sum, and reports whether the limit, the pick or an error has ended the run.
+func Scan[M any](ctx context.Context, r *Run, source Source[M], c ScanConfig) (over bool, err error) {
+	s := &leasedScan[M]{ScanConfig: c, run: r, source: source, seen: map[string]bool{}, width: 1}
+	s.leases = NewLeases(source, c.Lease, c.MaxBatch)
+	defer s.leases.Close(nil)
+	s.actions = newActionBatcher(context.WithoutCancel(ctx), r, source, s.leases, cmp.Or(c.MaxCopied, DefaultMaxCopied))
+	for !over && !s.exhausted && err == nil {
+		var list []Received[M]
+		if list, err = s.nextWindow(ctx); err == nil {
+			over, err = s.visit(ctx, sortByAge(list))
+		}
+	}
+	err = errors.Join(err, s.actions.close())
+	if !over {
+		r.Sum.Incomplete = cmp.Or(r.Sum.Incomplete, s.doubt)
+	}
+	return over || err != nil, err
+}
+
+type leasedScan[M any] struct {
+	ScanConfig
+	run     *Run
+	source  Source[M]
+	leases  *Leases[M]
+	actions *actionBatcher[M]
+
+	seen         map[string]bool
+	began        time.Time // by the broker's clock, which the first round sets
+	width        int       // of the next round
+	failed       int       // rounds in a row
+	lostResponse bool
+	exhausted    bool
+	doubt        string
+}
+
+func (s *leasedScan[M]) visit(ctx context.Context, list []Received[M]) (over bool, err error) {
+	for _, m := range list {
+		if ctx.Err() != nil || s.actions.failure() != nil {
+			return true, ctx.Err()
+		}
+		stored, err := s.source.Read(ctx, m.Message)
+		if err != nil {
+			return true, err
+		}
+		stored.Position = s.run.Sum.Seen
+		a, err := s.run.Pick(ctx, stored)
+		if err != nil {
+			a = broker.Action{Verb: broker.VerbStop}
+		}
+		s.actions.add(Picked[M]{m.Message, stored, a, m.ID})
+		if a.Verb == broker.VerbStop || s.run.Full() {
+			return true, err
+		}
+	}
+	if s.Grouped {
+		s.actions.wait()
+		s.width = 1 // further receives would wait for the groups that the first one takes
+	}
+	return false, nil
+}
+
+func (s *leasedScan[M]) nextWindow(ctx context.Context) (list []Received[M], err error) {
+	want, most := s.Window, s.Window+s.Parallel*s.MaxBatch
+	if limit := s.run.Options.Limit; s.Charged && limit > 0 {
+		most = limit - s.run.Sum.Seen
+	}
+	if s.Grouped {
+		want = 1
+	}
+	quiet, since := Quiet{}, time.Now()
+	for size := 0; len(list) < min(want, most) && size < maxWindowBytes && !s.exhausted; {
+		next := time.Now().Add(minPollInterval)
+		found, empty, err := s.receiveRound(ctx, most-len(list))
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range found {
+			list = append(list, m)
+			size = size + m.Size
+		}
+		if len(found) > 0 {
+			quiet = Quiet{}
+			since = time.Now()
+			continue
+		}
+		s.actions.wait()
+		quiet = Quiet{time.Since(since), quiet.Rounds + 1, quiet.Empty + empty, len(s.seen), len(s.leases.endingWithin(s.Lease)), s.lostResponse}
+		if max(quiet.Rounds, quiet.Empty) > 1 {
+			if s.exhausted, s.doubt, err = s.source.Exhausted(ctx, quiet); err != nil {
+				return nil, err
+			}
+		}
+		wait.Sleep(ctx, time.Until(next))
+	}
+	return list, nil
+}
+
+// receiveRound receives several times at once. It returns the messages to visit, and counts the empty answers.
+func (s *leasedScan[M]) receiveRound(ctx context.Context, room int) (found []Received[M], empty int, err error) {
+	if ctx.Err() != nil {
+		return nil, 0, ctx.Err()
+	}
+	// A receive that is cut off may hide messages that nobody can release.
+	calls, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(s.Wait+time.Second, cancel) })()
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	answered := 0
+	for from := 0; from < min(room, s.width*s.MaxBatch); from += s.MaxBatch {
+		all.Go(func() {
+			list, failed := s.source.Receive(calls, min(s.MaxBatch, room-from), s.Wait)
+			mu.Lock()
+			defer mu.Unlock()
+			if len(list) > 0 {
+				answered++
+			} else if failed == nil {
+				empty++
+			}
+			found = append(found, s.leases.track(list)...)
+			err = cmp.Or(err, failed)
+		})
+	}
+	all.Wait()
+	s.width = max(1, min(s.Parallel, max(quietReceives, 2*answered)))
+	s.failed++
+	if answered+empty > 0 {
+		s.failed = 0
+	}
+	if errors.Is(err, broker.ErrUnreachable) && s.failed < maxFailed {
+		s.lostResponse = true
+		err = nil
+	}
+	return s.unseen(found), empty, err
+}
+
+// unseen leaves out duplicates, and messages that were sent after the first round.
+func (s *leasedScan[M]) unseen(list []Received[M]) []Received[M] {
+	first := s.began.IsZero()
+	if first {
+		s.began = s.Now()
+	}
+	return slices.DeleteFunc(list, func(m Received[M]) bool {
+		if s.seen[m.ID] || !first && m.Sent.After(s.began) {
+			return true
+		}
+		s.seen[m.ID] = true
+		return false
+	})
+}

@@ -1,0 +1,86 @@
+package content
+
+import (
+	"bytes"
+	"compress/flate"
+	"compress/gzip"
+	"compress/zlib"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+)
+
+// compressionOf trusts the first bytes more than the label, which is often missing.
+func compressionOf(body []byte, label string) string {
+	starts := func(prefix string) bool { return bytes.HasPrefix(body, []byte(prefix)) }
+	switch {
+	case starts("\x1f\x8b\x08"):
+		return "gzip"
+	case starts(magicBytes["zstd"]):
+		return "zstd"
+	case slices.ContainsFunc([]string{"x\x01", "x\x9c", "x\xda", "x^"}, starts) && !isPlainText(body):
+		return "zlib"
+	case label == "deflate" && !isPlainText(body):
+		return label
+	}
+	return ""
+}
+
+func (b *Body) decompress(label string) error {
+	name := compressionOf(b.Text, label)
+	if name == "" {
+		return nil
+	}
+	plain, err := unpack(name, b.Text)
+	if err != nil {
+		return fmt.Errorf("it cannot be unpacked as %s: %w", name, err)
+	}
+	b.add(name, plain, func(text []byte) ([]byte, error) { return pack(name, text) })
+	return nil
+}
+
+func unpack(name string, body []byte) ([]byte, error) {
+	if name == "zstd" {
+		r, err := zstd.NewReader(bytes.NewReader(body), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxDecodedBytes))
+		if err != nil {
+			return nil, err
+		}
+		defer r.Close()
+		return inputfile.ReadAll(r, maxDecodedBytes)
+	}
+	r, err := decoder(name, body)
+	if err != nil {
+		return nil, err
+	}
+	return inputfile.ReadAll(r, maxDecodedBytes)
+}
+
+func pack(name string, text []byte) (_ []byte, err error) {
+	var out bytes.Buffer
+	var w io.WriteCloser
+	switch name {
+	case "gzip":
+		w = gzip.NewWriter(&out)
+	case "zlib":
+		w = zlib.NewWriter(&out)
+	case "deflate":
+		w, err = flate.NewWriter(&out, flate.DefaultCompression)
+	default:
+		z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithSingleSegment(true)) // so that the frame states its size
+		if err != nil {
+			return nil, err
+		}
+		return z.EncodeAll(text, nil), z.Close()
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, err = w.Write(text)
+	err = errors.Join(err, w.Close())
+	return out.Bytes(), err
+}

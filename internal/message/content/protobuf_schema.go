@@ -1,0 +1,67 @@
+package content
+
+import (
+	"cmp"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+)
+
+func loadDescriptors(path string) (all []schema, err error) {
+	data, err := inputfile.Bytes(path, maxDecodedBytes)
+	if err != nil {
+		return nil, err
+	}
+	var set descriptorpb.FileDescriptorSet
+	invalid := proto.Unmarshal(data, &set)
+	files, err := protodesc.NewFiles(&set)
+	if err = cmp.Or(invalid, err); err != nil {
+		return nil, fmt.Errorf("give an .avsc file, or the output of protoc --include_imports --descriptor_set_out: %w", err)
+	}
+	types := dynamicpb.NewTypes(files)
+	for file := range files.RangeFiles {
+		for i := 0; i < file.Messages().Len() && file.Package() != "google.protobuf"; i++ {
+			all = append(all, protobufSchema(file.Messages().Get(i), types))
+		}
+	}
+	return all, nil
+}
+
+func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) schema {
+	read := func(body []byte) (document, error) {
+		r := protobufReader{types: types}
+		r.tree = r.message(d, string(body), 0)
+		if r.err != nil || r.tree.Kind == Unreadable {
+			return document{}, cmp.Or(r.err, errMisfit)
+		}
+		if !r.unnamed && !r.unreadable { // numbers are only for bodies that the schema does not cover
+			r.tree.Walk(func(v *Value) { v.number = 0 })
+		}
+		r.write = func(edited *Value) ([]byte, error) { return protobufWriter{types}.message(d, r.tree, edited) }
+		return r.document, nil
+	}
+	return schema{format: "protobuf", name: string(d.FullName()), read: read, descriptor: d, types: types}
+}
+
+// findMessage returns the type of an Any, or nil. It looks in the schema's own files, in HOLDFAST_SCHEMAS, and among Google's types.
+func findMessage(own *dynamicpb.Types, url string) protoreflect.MessageDescriptor {
+	resolvers := []protoregistry.MessageTypeResolver{own}
+	for _, s := range *cmp.Or(schemas.Load(), new([]schema)) {
+		if s.types != nil && s.types != resolvers[len(resolvers)-1] {
+			resolvers = append(resolvers, s.types)
+		}
+	}
+	for _, resolver := range append(resolvers, protoregistry.GlobalTypes) {
+		if found, err := resolver.FindMessageByURL(url); err == nil {
+			return found.Descriptor()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+// Score measures how well groups match causes. It reads lines such as {"cause":"a label","error":"the text"} from
+// standard input, and groups them as holdfast parked does.
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"log"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+type sample struct{ Cause, Error, Trace string }
+
+func main() {
+	var causes, titles []string
+	for in := json.NewDecoder(os.Stdin); in.More(); {
+		var s sample
+		if err := in.Decode(&s); err != nil {
+			log.Fatalf("sample %d: %v", len(causes)+1, err)
+		}
+		causes = append(causes, s.Cause)
+		titles = append(titles, fingerprint.Title(cmp.Or(s.Error, s.Trace)))
+	}
+	joined := fingerprint.Join(titles)
+	byCause, sizes := map[string]map[string]int{}, map[string]int{}
+	for i, cause := range causes {
+		if byCause[cause] == nil {
+			byCause[cause] = map[string]int{}
+		}
+		group := cmp.Or(string(joined[titles[i]]), titles[i])
+		byCause[cause][group]++
+		sizes[group]++
+	}
+	report(byCause, sizes, len(causes))
+}
+
+func report(byCause map[string]map[string]int, sizes map[string]int, total int) {
+	var right, messages, rightPairs, pairs int
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		for _, group := range slices.Sorted(maps.Keys(byCause[cause])) {
+			n, verdict := byCause[cause][group], "ok"
+			rightPairs = rightPairs + n*(n-1)
+			pairs = pairs + n*(sizes[group]-1)
+			switch {
+			case n < sizes[group]:
+				verdict = "MERGED"
+			case len(byCause[cause]) > 1:
+				verdict = "SPLIT"
+			default:
+				right = right + 1
+				messages = messages + n
+			}
+			fmt.Printf("%-6s %s: %d × %q\n", verdict, cause, n, group)
+		}
+	}
+	fmt.Printf("%d of %d causes have one group of their own; accuracy %.3f precision %.3f\n",
+		right, len(byCause), float64(messages)/float64(total), float64(rightPairs)/float64(pairs))
+}

@@ -1,0 +1,69 @@
+package redact
+
+import (
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+)
+
+// treeRedactor masks the tree of a binary format, which has names that its text lacks.
+type treeRedactor struct {
+	Rules
+	hidden []string
+	values []content.Value
+}
+
+func (r Rules) redactTree(tree *content.Value) *treeRedactor {
+	w := &treeRedactor{Rules: r}
+	w.value(tree, nil)
+	slices.Sort(w.hidden)
+	w.hidden = slices.Compact(w.hidden)
+	return w
+}
+
+func (w *treeRedactor) value(v *content.Value, path []string) {
+	var rule string
+	if v.Branch != "" {
+		path, rule = w.enter(path, v.Branch)
+	}
+	switch {
+	case rule != "":
+		w.mask(v, rule)
+	case len(w.fields) > 0 && (v.Unnamed || v.Kind == content.Unreadable):
+		w.mask(v, "a field that could not be read")
+	case v.Kind == content.String && (w.quotesHidden(v.Text) || w.quotesHidden(v.Encoded)):
+		w.mask(v, quotingText)
+	default:
+		w.children(v, path)
+	}
+}
+
+func (w *treeRedactor) children(v *content.Value, path []string) {
+	for _, child := range v.Children {
+		if v.Kind == content.List {
+			w.value(child, path)
+		} else if inner, rule := w.enterMember(path, child); rule != "" {
+			w.mask(child, rule)
+		} else {
+			w.value(child, inner)
+		}
+		if v.Own != nil && child.Hidden() { // it is made of the members
+			v.Own.Hide()
+		}
+	}
+}
+
+// enterMember lets a rule have either name of a protobuf field.
+func (w *treeRedactor) enterMember(path []string, member *content.Value) (inner []string, rule string) {
+	inner, rule = w.enter(path, member.Name)
+	if name := member.JSONName(); name != "" && rule == "" {
+		return w.enter(inner, name)
+	}
+	return inner, rule
+}
+
+func (w *treeRedactor) mask(v *content.Value, rule string) {
+	w.hidden = append(w.hidden, rule)
+	w.values = append(w.values, *v)
+	v.Hide()
+}

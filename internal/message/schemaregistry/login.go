@@ -1,0 +1,81 @@
+package schemaregistry
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/sr"
+	"golang.org/x/oauth2"
+	"golang.org/x/oauth2/clientcredentials"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
+)
+
+const maxAnswerBytes = 1 << 20
+
+func newAPI(base string, web *http.Client, header http.Header) (*sr.Client, error) {
+	return sr.NewClient(sr.URLs(base), sr.HTTPClient(web), sr.UserAgent("holdfast"), sr.PreReq(func(r *http.Request) error {
+		maps.Copy(r.Header, header)
+		return nil
+	}))
+}
+
+// requestHeader returns the headers that carry the login. A password without a user is a token.
+func (c *Client) requestHeader(ctx context.Context, conf *config) (http.Header, error) {
+	header := conf.header.Clone()
+	user := conf.login.Username()
+	secret, _ := conf.login.Password()
+	switch {
+	case conf.query.Has(paramTokenURL):
+		if err := c.renewToken(ctx, conf, user, secret); err != nil {
+			return nil, fmt.Errorf("oauth_token_url gives no token: %w", err)
+		}
+		header.Set("Authorization", "Bearer "+c.token.AccessToken)
+	case user != "":
+		header.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+secret)))
+	case secret != "":
+		header.Set("Authorization", "Bearer "+secret)
+	}
+	return header, nil
+}
+
+func (c *Client) renewToken(ctx context.Context, conf *config, id, secret string) error {
+	if c.token.Valid() {
+		return nil
+	}
+	// The issuer is another server, and may have a public certificate.
+	query := maps.Clone(conf.query)
+	query.Del(tlsfiles.ServerName)
+	query.Del(tlsfiles.Verify)
+	roots, _ := x509.SystemCertPool() // without one, the private CA stands alone
+	issuerTLS, err := tlsfiles.Config(query, "", roots)
+	if err != nil {
+		return err
+	}
+	web := httpClient(issuerTLS)
+	defer web.CloseIdleConnections()
+	grant := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: query.Get(paramTokenURL), Scopes: strings.Fields(query.Get(paramScope))}
+	c.token, err = grant.Token(context.WithValue(ctx, oauth2.HTTPClient, web))
+	return c.explain(err)
+}
+
+func httpClient(conf *tls.Config) *http.Client {
+	return &http.Client{Transport: boundedTransport{&http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf}}}
+}
+
+// boundedTransport limits answers, which the library would read whole.
+type boundedTransport struct{ *http.Transport }
+
+func (t boundedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	answer, err := t.Transport.RoundTrip(r)
+	if err == nil {
+		answer.Body = http.MaxBytesReader(nil, answer.Body, maxAnswerBytes)
+	}
+	return answer, err
+}

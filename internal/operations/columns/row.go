@@ -1,0 +1,57 @@
+package columns
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// MaxBody is the size in bytes of the largest body whose fields are read.
+const MaxBody = 256 << 10
+
+// Read returns the fields of a message, with hidden values masked, and the size of its decoded body.
+func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int) {
+	m := stored.Message
+	shown := masked.Of(rules, stored)
+	body := shown.Body
+	row, size := Row{"body": Unread}, len(body.Text)
+	if size <= MaxBody && utf8.Valid(body.Text) {
+		tree, _ := body.Tree() // a list shows what there is
+		row = Flatten(tree)
+		row["body"] = string(body.Text)
+	}
+	size += shown.HiddenBytes
+	for _, name := range slices.Sorted(maps.Keys(shown.Headers)) {
+		row["header."+strings.ToLower(name)] = triage.Text(shown.Headers[name])
+	}
+	for name, value := range map[string]string{
+		"type": cmp.Or(e.Task, e.MessageType), "key": m.Origin.Key, "message_id": m.ID, "correlation_id": m.CorrelationID,
+		"host": e.Host, "release": e.Release,
+	} {
+		if value != "" {
+			row[name] = value
+		}
+	}
+	return row, size
+}
+
+// Select returns fields as a table shows them, and uncut.
+func Select(row Row, names []string) (cells []string, values map[string]string) {
+	values = map[string]string{}
+	for _, name := range names {
+		cells = append(cells, cmp.Or(Cell(row, name), "-"))
+		if value, found := Value(row, name); found {
+			values[name] = value
+		} else if row == nil {
+			values[name] = Unread
+		}
+	}
+	return cells, values
+}

@@ -1,0 +1,121 @@
+// Package masked makes the one view of a stored message that people and searches get: hidden values are gone from its
+// body and headers, and from each error that quotes them.
+package masked
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Message is a message without its hidden values. Its Masker takes them out of any other text about it.
+type Message struct {
+	*redact.Masker
+	Body        content.Body
+	Headers     map[string]any // read-only
+	Hidden      []string       // the names of what is hidden
+	HiddenBytes int            // of the body
+
+	original    *broker.Stored
+	bodyChanged bool
+	masksErrors bool
+}
+
+// Of masks a message. The errors of an edited one may also quote its other versions.
+func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
+	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored}
+	var values []string
+	m.Body, m.Hidden, values = m.AddBody(stored.Message)
+	for _, value := range values {
+		m.HiddenBytes += len(value)
+	}
+	changed := m.addHeaders(rules, stored.Message)
+	for _, version := range versions {
+		m.AddBody(version)
+		m.addHeaders(rules, version)
+	}
+	_, edited := m.Headers[broker.HeaderEdited]
+	m.masksErrors = !m.Empty() || edited && !rules.Empty() // an edit may have removed the hidden field
+	if m.masksErrors {
+		m.maskErrorsInBody()
+		m.maskErrorsInHeaders(changed)
+	}
+	m.bodyChanged = len(m.Hidden) > 0
+	if len(changed) > 0 {
+		m.Headers = maps.Clone(m.Headers)
+		for _, name := range slices.Sorted(maps.Keys(changed)) {
+			m.Headers[name] = changed[name]
+			m.Hidden = append(m.Hidden, "header "+name)
+		}
+	}
+	return m
+}
+
+// addHeaders returns a mask for each hidden header.
+func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[string]any {
+	masks := map[string]any{}
+	for name, value := range from.Headers {
+		if broker.CaptureField(name) && !rules.Header(name, nil, "") { // their text does not matter, and each message has twenty
+			continue
+		}
+		if text := triage.Text(value); rules.Header(name, value, text) {
+			masks[name] = redact.Mask
+			m.AddHeader(name, text)
+		}
+	}
+	return masks
+}
+
+// Failure is [triage.Failure] of the message.
+func (m *Message) Failure() string { return m.Mask(triage.Failure(m.original)) }
+
+// Line is the line of an error that names its cause. It is masked last, because masks would break an error in JSON.
+func (m *Message) Line(failure string) string { return m.Mask(fingerprint.Line(failure)) }
+
+// Entry masks the errors in an entry of the original message.
+func (m *Message) Entry(e triage.Entry) triage.Entry {
+	m.maskErrors(&e.Error, &e.FirstError, &e.Cause, &e.ErrorSHA256)
+	e.CaptureError = m.Mask(e.CaptureError)
+	return e
+}
+
+// Stored returns a copy of the message. A body that had hidden values is decoded.
+func (m *Message) Stored() *broker.Stored {
+	stored := *m.original
+	stored.Message = new(*stored.Message)
+	stored.Message.Headers = maps.Clone(m.Headers)
+	if m.bodyChanged {
+		stored.Message.Body = m.Body.Text
+	}
+	if stored.Capture != nil {
+		c := new(*stored.Capture)
+		m.maskErrors(&c.Error, &c.FirstError, &c.Cause, &c.ErrorSHA256)
+		stored.Capture = c
+	}
+	return &stored
+}
+
+// maskErrors drops the digest of the uncut error, which could confirm a guess.
+func (m *Message) maskErrors(last, first, cause, digest *string) {
+	if !m.masksErrors {
+		return
+	}
+	*last = m.Mask(*last)
+	*first = m.maskFirstError(*first)
+	*cause = m.Mask(*cause)
+	*digest = ""
+}
+
+// maskFirstError hides all of an error from before an edit, since the values that it quotes may be gone.
+func (m *Message) maskFirstError(text string) string {
+	if _, edited := m.Headers[broker.HeaderEdited]; edited && strings.TrimSpace(text) != "" {
+		return redact.Mask
+	}
+	return m.Mask(text)
+}

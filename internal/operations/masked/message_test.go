@@ -1,0 +1,95 @@
+package masked
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const (
+	order   = `{"name":"Lindgren"}`
+	failure = "no account for Lindgren"
+)
+
+var rules = redact.New([]string{"x-customer"}, []string{"name"})
+
+func stored(body string, headers map[string]any) *broker.Stored {
+	return &broker.Stored{Message: &broker.Message{Body: []byte(body), Headers: headers}}
+}
+
+func everything(m *broker.Stored) string {
+	shown := Of(rules, m)
+	return fmt.Sprintf("%s %s %s %v", shown.Failure(), shown.Stored().Message.Body, shown.Headers, shown.Entry(triage.NewEntry(m, triage.Detail{})))
+}
+
+func TestOf_masks_errors_wherever_libraries_keep_them(t *testing.T) {
+	defer dlqformat.Use(dlqformat.Custom{Error: []string{"x-why"}})()
+	all := []*broker.Stored{
+		stored(`{"requestPayload":`+order+`,"responsePayload":{"errorMessage":"`+failure+`","stackTrace":["at Lindgren"]}}`, nil),
+		stored(`{"message":`+order+`,"exceptions":[{"data":{},"message":"`+failure+`"}]}`, nil),
+		stored(order, map[string]any{"x-error": failure + ` in {'name': 'Lindgren'}`}),
+		stored(order, map[string]any{"x-error": failure, "springDeserializerExceptionValue": []byte("\xac\xed\x00 Lindgren")}),
+		stored(order, map[string]any{"rascal": map[string]any{"error": map[string]any{"message": failure}}}),
+		stored("{}", map[string]any{"x-error": failure, "x-customer": "Lindgren"}),
+		stored("{}", map[string]any{"x-error": failure, "baggage": "for=account,x-customer=Lindgren"}),
+		stored("{}", map[string]any{"x-error": failure, "kwargsrepr": "{'kind': 'account', 'name': 'Lindgren'}"}),
+	}
+	for _, name := range []string{
+		"x-why", "x-exception-stacktrace", "kafka_dlt-exception-message", "__connect.errors.exception.message", "MT-Fault-Message", "dead-letter-reason",
+		"NServiceBus.ExceptionInfo.Message", "rbs2-error-details", "reason_poisoned", "ErrorMessage", "lastError", broker.HeaderCause,
+	} {
+		all = append(all, stored(order, map[string]any{name: failure}), stored(order, map[string]any{name: []byte(failure)}))
+	}
+	for _, m := range all {
+		before := fmt.Sprint(*m.Message)
+		if got := everything(m); strings.Contains(got, "Lindgren") || !strings.Contains(got, "no account for (hidden)") {
+			t.Errorf("%s %s is shown as %s", m.Message.Body, m.Message.Headers, got)
+		}
+		if fmt.Sprint(*m.Message) != before {
+			t.Errorf("the original has changed to %v", m.Message)
+		}
+	}
+}
+
+func TestOf_leaves_data_that_equals_a_hidden_value(t *testing.T) {
+	shown := Of(rules, stored(`{"name":"Paris","error":"none","default_city":"Paris"}`, map[string]any{"referrer": "Paris"}))
+	if got := fmt.Sprintf("%s %v", shown.Body.Text, shown.Headers); strings.Count(got, "Paris") != 2 {
+		t.Error(got)
+	}
+}
+
+func TestOf_hides_what_could_tell_of_a_former_value(t *testing.T) {
+	m := stored(`{"name":"Berg"}`, map[string]any{broker.HeaderEdited: "body"})
+	m.Capture = &broker.Capture{Reason: broker.ReasonExhausted, Error: "timeout", FirstError: failure, ErrorSHA256: "5eed"}
+	m.Capture.Each(func(name string, value any) { m.Message.Headers[name] = value })
+	if got := everything(m); strings.Contains(got, "Lindgren") || strings.Contains(got, "5eed") || !strings.Contains(got, "timeout") {
+		t.Error(got)
+	}
+}
+
+func TestOf_hides_an_error_in_a_binary_wrapper(t *testing.T) {
+	if got := everything(stored("\x83\xa4name\xa8Lindgren\xa5error\xabno Lindgren\xa2to\xa4Oslo", nil)); strings.Contains(got, "Lindgren") || !strings.Contains(got, "Oslo") {
+		t.Error(got)
+	}
+}
+
+func BenchmarkOf(b *testing.B) {
+	trace := failure + strings.Repeat("\n\tat com.shop.orders.PaymentService.charge(PaymentService.java:117)", 30)
+	for name, body := range map[string]string{"nothing hidden": `{"order":7712}`, "hidden": `{"order":7712,"name":["Eva Lindgren","DE89370400440532013000",99.5]}`} {
+		m := stored(body, map[string]any{})
+		m.Capture = &broker.Capture{Reason: broker.ReasonExhausted, Error: trace, FirstError: failure}
+		m.Capture.Each(func(name string, value any) { m.Message.Headers[name] = value })
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				shown := Of(rules, m)
+				shown.Quoted(trace)
+				shown.Failure()
+			}
+		})
+	}
+}

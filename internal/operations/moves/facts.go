@@ -1,0 +1,59 @@
+package moves
+
+import (
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// FactsOf returns what m itself shows about the action a. It asks no broker.
+func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.Message {
+	facts := queues.Message{
+		Secret:         IsSecret(secrets, m),
+		LargeHeaders:   triage.LargeHeaders(m.Message, a.Fresh),
+		OtherNamespace: m.OtherNamespace,
+	}
+	facts.Origins = originsOf(m, a.Target.Queue)
+	if m.Capture == nil || m.Capture.Reason == "" {
+		letter := letterOf(m)
+		facts.StuckCounter = dlqformat.StuckCounter(letter)
+		facts.Dropped = dlqformat.PayloadOf(letter).Dropped
+		if dlqformat.HidesProperties(letter, m.Native) {
+			facts.Dropped = append(facts.Dropped, "any subject that it has in AMQP 1.0")
+		}
+	}
+	if triage.NeedsRetryPermission(m, a) {
+		facts.Republisher = triage.Republisher(m)
+	}
+	return facts
+}
+
+// originsOf lets a route that cannot be followed stand for its queues, unless m waits in the target's own dead-letter queue.
+func originsOf(m *broker.Stored, target string) []string {
+	if sources := triage.PossibleSources(m); len(sources) > 0 {
+		return sources
+	}
+	c := dlqformat.Origin(letterOf(m))
+	if c.Exchange == "" || c.Queue != "" || queuename.NamedAfter(m.Queue, target) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the one bound to %q with %q", c.Exchange, c.Key)}
+}
+
+func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+	return dlqformat.DeadLetter{
+		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
+		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
+	}
+}
+
+// IsSecret reports whether the rule covers m, by its queue or by any origin that it shows.
+func IsSecret(rule sensitive.Rule, m *broker.Stored) bool {
+	headers := m.Message.Headers
+	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
+}

@@ -1,0 +1,307 @@
+package moves
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Config says what somebody wants to do, and where the facts come from.
+type Config struct {
+	// Move needs its Kind, and may have Paced, Expires, Ours and Accepted.
+	Move queues.Move
+
+	// Driver must not be wrapped, because its optional interfaces supply facts. Rules may be nil.
+	Driver queues.Counter
+	Rules  queues.RulesFunc
+
+	// Describe says what a queue is from which messages are taken. If it is nil, they are known to have failed.
+	// Otherwise Unrecorded reports whether a message has no record of a failure.
+	Unrecorded func(*broker.Stored) bool
+	Describe   func(ctx context.Context, queue string) queues.FailureQueue
+
+	Secrets sensitive.Rule
+
+	// Change returns what a replay sends in the place of a message, or why that stays. It may add to the stamp, and may be nil.
+	Change func(*broker.Stored, broker.Action) (edited *broker.Message, refusal string)
+
+	Redirected bool // a person has chosen the target
+	ToOrigin   bool // the copies go by their exchange
+	Stored     bool // the messages are in a failure store
+
+	// Yes says that a person has agreed, or is asked before anything moves.
+	Yes bool
+
+	// DryRun turns the refusal of a whole move into a warning.
+	DryRun bool
+
+	// Warn gets each risk once that a person should know of, and that no error reports. It may be nil.
+	Warn func(queues.Risk)
+}
+
+// Gate checks the messages of one command, request or plan. Use it from one goroutine.
+type Gate struct {
+	Config
+	inspect queues.InspectFunc
+	targets map[string]*target
+	sources map[string]queues.FailureQueue
+	origins queues.Origins
+	gone    map[string]bool // by origin
+	copies  *copyTracker
+	warned  map[warning]bool
+}
+
+// target is a queue, and the part of the move that goes there.
+type target struct {
+	queues.Target
+	kind queues.Kind
+	ours bool
+
+	expected, admitted int64
+	seen, seenBytes    int64
+	failures           failureWatch
+}
+
+type warning struct {
+	code        queues.Code
+	queue, text string
+}
+
+// RefusedError says that a move has not begun, or has stopped. Its risk has the level Refuse, or Ask.
+type RefusedError struct{ queues.Risk }
+
+func (e *RefusedError) Error() string { return e.Text() }
+
+// New returns a gate that has asked the broker nothing yet.
+func New(c Config) *Gate {
+	g := &Gate{Config: c, targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
+	g.gone = map[string]bool{"": true}
+	g.copies = newCopyTracker(g)
+	if inspector, can := c.Driver.(queues.MessageInspector); can {
+		g.inspect = inspector.InspectMessages()
+	}
+	return g
+}
+
+// Expect checks a move of n messages to a queue as a whole, with new facts. Call it before a person is asked.
+func (g *Gate) Expect(ctx context.Context, queue string, n int) error {
+	if n == 0 {
+		return nil
+	}
+	_, stale := g.targets[queue]
+	t, err := g.target(ctx, queue)
+	if err == nil && stale {
+		t.Target, err = g.gather(ctx, queue)
+	}
+	if err != nil {
+		return err
+	}
+	t.expected = int64(n)
+	t.admitted = 0
+	t.failures = failureWatch{}
+	return g.judgeMove(queues.Check(g.moveTo(t), queues.FailureQueue{}, t.Target))
+}
+
+// AddOrigin tells the gate that a message of source will go to queue. A source that is gone, as after a renaming, does
+// not count.
+func (g *Gate) AddOrigin(ctx context.Context, queue, source string) {
+	if !g.Redirected {
+		return
+	}
+	if _, known := g.gone[source]; !known {
+		_, err := g.Driver.Depth(ctx, source)
+		g.gone[source] = errors.Is(err, broker.ErrMissing)
+	}
+	if !g.gone[source] {
+		g.origins.Add([]string{source}, queue)
+	}
+}
+
+// target returns the facts about a queue, and gathers them at its first use.
+func (g *Gate) target(ctx context.Context, queue string) (*target, error) {
+	if g.targets[queue] == nil {
+		facts, err := g.gather(ctx, queue)
+		if err != nil {
+			return nil, err
+		}
+		g.targets[queue] = &target{Target: facts, kind: g.Move.Kind}
+	}
+	return g.targets[queue], nil
+}
+
+func (g *Gate) gather(ctx context.Context, queue string) (queues.Target, error) {
+	if queue == "" {
+		return queues.Target{}, nil
+	}
+	t, err := queues.Gather(ctx, g.Driver, g.Rules, queue)
+	if g.ToOrigin {
+		t.Detour = false
+		t.Unread = ""
+	}
+	if err != nil && !broker.Permanent(err) { // otherwise the first copy tells
+		return t, fmt.Errorf("the target %s: %w", queue, err)
+	}
+	return t, nil
+}
+
+func (g *Gate) source(ctx context.Context, queue string) queues.FailureQueue {
+	if g.Describe == nil {
+		return queues.FailureQueue{Name: queue, Evidence: queues.EvidenceStated}
+	}
+	if _, known := g.sources[queue]; !known {
+		g.sources[queue] = g.Describe(ctx, queue)
+	}
+	return g.sources[queue]
+}
+
+func (g *Gate) moveTo(t *target) queues.Move {
+	m := g.Move
+	m.Kind = t.kind
+	m.Ours = m.Ours || t.ours
+	m.Count = max(t.expected, t.admitted+1)
+	m.Size = t.seenBytes / max(t.seen, 1)
+	m.Origins = g.origins
+	m.Sent = t.admitted
+	m.FailedAgain = t.failures.count()
+	return m
+}
+
+// targetOf returns the queue whose consumer should get the copy. It has no name for a removal.
+func (g *Gate) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) (*target, error) {
+	if a.Verb == broker.VerbCopy && a.Target.Queue == "" {
+		return g.target(ctx, triage.Source(m))
+	}
+	return g.target(ctx, a.Target.Queue)
+}
+
+// check returns the risks of one message, and those of the move so far.
+func (g *Gate) check(ctx context.Context, m *broker.Stored, a broker.Action, t *target) ([]queues.Risk, error) {
+	from := g.source(ctx, m.Queue)
+	facts := FactsOf(m, a, g.Secrets)
+	facts.Unrecorded = from.Evidence.NeedsRecord() && g.Unrecorded(m)
+	if t.kind == queues.Replay {
+		if err := g.lookUp(ctx, m, a, t, &facts); err != nil {
+			return nil, err
+		}
+	}
+	if g.Redirected {
+		if source := triage.Source(m); source != "" {
+			g.AddOrigin(ctx, t.Name, source)
+		} else { // only its route is known
+			g.origins.Add(facts.Origins, t.Name)
+		}
+	}
+	t.ours = t.ours || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
+	t.seen++
+	t.seenBytes += int64(len(m.Message.Body))
+	if t.CountsHeaders {
+		t.seenBytes += int64(len(envelope.Append(nil, m)))
+	}
+	move := g.moveTo(t)
+	move.Message = facts
+	return queues.Check(move, from, t.Target), nil
+}
+
+// lookUp adds the facts that only the broker has.
+func (g *Gate) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
+	if t.TTL != nil && t.DeadLettersByKey != nil {
+		key := cmp.Or(a.Target.Key, t.Name)
+		if a.Target.Direct {
+			key = t.Name
+		}
+		facts.NoDeadLetterRoute = len(t.DeadLettersByKey(key)) == 0
+	}
+	if g.inspect != nil {
+		if err := g.inspect(ctx, m, a.Target, facts); err != nil {
+			return fmt.Errorf("cannot tell whether a copy for %s is safe: %w", t.Name, err)
+		}
+	}
+	if g.Move.Kind == queues.Import { // a file says nothing about the queues today
+		return nil
+	}
+	return g.copies.lookUp(ctx, m, t, facts)
+}
+
+// Admit is asked before each message moves. It says why this one stays, or returns an error that ends the move.
+func (g *Gate) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+	t, err := g.targetOf(ctx, m, a)
+	if err != nil {
+		return "", err
+	}
+	if t.kind == queues.Replay {
+		t.failures.poll(ctx, g.Driver, t, m.Queue, g.Move.Kind == queues.Replay)
+	}
+	risks, err := g.check(ctx, m, a, t)
+	if err != nil {
+		return "", err
+	}
+	if why := g.judgeMessage(risks); why != "" {
+		return why, nil
+	}
+	if err := g.judgeMove(risks); err != nil {
+		return "", err
+	}
+	t.admitted++
+	g.copies.add(m, t)
+	return "", nil
+}
+
+// AdmitMessage is Admit for a caller that checks the whole move separately, as a plan does at each start.
+func (g *Gate) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+	t, err := g.targetOf(ctx, m, a)
+	if err != nil {
+		return "", err
+	}
+	risks, err := g.check(ctx, m, a, t)
+	if err != nil {
+		return "", err
+	}
+	refusal = g.judgeMessage(risks)
+	if refusal == "" {
+		g.copies.add(m, t)
+	}
+	return refusal, nil
+}
+
+func (g *Gate) judgeMessage(risks []queues.Risk) (refusal string) {
+	for _, r := range risks {
+		switch {
+		case !r.OfMessage:
+		case r.Level == queues.Refuse:
+			return r.String()
+		default:
+			g.warn(r)
+		}
+	}
+	return ""
+}
+
+func (g *Gate) judgeMove(risks []queues.Risk) (refused error) {
+	for _, r := range risks {
+		stops := r.Level == queues.Refuse || r.Level == queues.Ask && !g.Yes
+		switch {
+		case r.OfMessage:
+		case stops && !g.DryRun && refused == nil:
+			refused = &RefusedError{r}
+		default:
+			g.warn(r)
+		}
+	}
+	return refused
+}
+
+func (g *Gate) warn(r queues.Risk) {
+	key := warning{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...)}
+	if g.Warn != nil && r.Level > queues.Info && !g.warned[key] {
+		g.warned[key] = true
+		g.Warn(r)
+	}
+}

@@ -1,0 +1,198 @@
+// Package msgdiff shows what an edit changes in a message.
+package msgdiff
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Of returns the changes of an edit. Lines begin with - or +, and those around them with a space.
+func Of(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, maxLines) }
+
+// All is [Of] with every line that the edit adds, for somebody who approves it.
+func All(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, math.MaxInt) }
+
+func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string) {
+	for _, name := range changedHeaders(m, e) {
+		before, had := m.Message.Headers[name]
+		after, has := e.Headers[name]
+		if had {
+			lines = append(lines, fmt.Sprintf("- %s: %s", name, triage.Text(before)))
+		}
+		if has {
+			lines = append(lines, fmt.Sprintf("+ %s: %s", name, triage.Text(after)))
+		}
+	}
+	was, is := content.Decode(m.Message), content.Decode(content.Edited(m.Message, e.Body, e.Headers))
+	body := diffLines(Readable(was.Text), Readable(is.Text), mostAdded)
+	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // it still breaks a signature
+		body = []string{"in the body, only white space changes"}
+		if was.Form()+is.Form() != "" {
+			body = []string{"in the body, only the encoding or white space changes"}
+		}
+	}
+	return append(lines, body...)
+}
+
+// Readable returns the lines of a body, with JSON indented. For a binary body, it returns the size and a hash.
+func Readable(body []byte) []string {
+	if !utf8.Valid(body) {
+		return []string{fmt.Sprintf("(%s of binary data, SHA-256 %x)", textfmt.Count(len(body), "byte"), sha256.Sum256(body))}
+	}
+	body, _ = Indented(body)
+	return strings.Split(strings.TrimSuffix(string(body), "\n"), "\n")
+}
+
+// Indented indents a JSON body, and keeps its numbers as they are written. It returns any other body unchanged, and also one
+// that is so large or so deep that its indentation would fill the memory.
+func Indented(body []byte) (text []byte, did bool) {
+	const mostBytes, mostDepth = 1 << 20, 24
+	if len(body) > mostBytes {
+		return body, false
+	}
+	depth, quoted := 0, false
+	for i := 0; i < len(body) && depth <= mostDepth; i++ {
+		switch c := body[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+		case c == '[' || c == '{':
+			depth++
+		case c == ']' || c == '}':
+			depth--
+		}
+	}
+	var indented bytes.Buffer
+	if depth > mostDepth || json.Indent(&indented, body, "", "  ") != nil {
+		return body, false
+	}
+	return indented.Bytes(), true
+}
+
+const (
+	// contextLines is how many equal lines are shown before and after a difference.
+	contextLines = 2
+
+	// maxLines is how much is shown of each side, so that the prompt after it stays on the screen.
+	maxLines = 30
+
+	// maxHunks is how many changes are shown one by one. The rest is shown as one.
+	maxHunks = 20
+)
+
+// diffLines shows each change between the equal lines around it.
+func diffLines(before, after []string, mostAdded int) (lines []string) {
+	for shown := 0; ; shown++ {
+		n := 0
+		for n < min(len(before), len(after)) && before[n] == after[n] {
+			n++
+		}
+		equal := before[:n]
+		before = before[n:]
+		after = after[n:]
+		if shown > 0 {
+			lines = append(lines, Marked(" ", equal[:min(contextLines, n)])...)
+			equal = equal[min(contextLines, n):]
+		}
+		if len(before)+len(after) == 0 {
+			return lines
+		}
+		if shown > 0 && len(equal) > contextLines {
+			lines = append(lines, "  …")
+		}
+		removed, added := len(before), len(after)
+		if shown < maxHunks {
+			removed, added = nextEqual(before, after)
+		}
+		lines = slices.Concat(lines, Marked(" ", equal[max(len(equal)-contextLines, 0):]), Marked("-", before[:removed]), prefixLines("+", after[:added], mostAdded))
+		before = before[removed:]
+		after = after[added:]
+	}
+}
+
+// nextEqual finds the nearest line that both sides have, or else their ends.
+func nextEqual(before, after []string) (inBefore, inAfter int) {
+	first := map[string]int{}
+	for j, line := range slices.Backward(after) {
+		first[line] = j
+	}
+	inBefore = len(before)
+	inAfter = len(after)
+	for i, line := range before {
+		if j, there := first[line]; there && i+j < inBefore+inAfter {
+			inBefore = i
+			inAfter = j
+		}
+	}
+	return inBefore, inAfter
+}
+
+// Marked prefixes the first lines with a sign, and counts the others.
+func Marked(sign string, part []string) []string { return prefixLines(sign, part, maxLines) }
+
+func prefixLines(sign string, part []string, most int) (lines []string) {
+	for i, line := range part {
+		if i == most {
+			return append(lines, fmt.Sprintf("%s … and %s", sign, textfmt.Count(len(part)-i, "more line")))
+		}
+		lines = append(lines, sign+" "+line)
+	}
+	return lines
+}
+
+// changedHeaders returns the names of the headers that an edit changes.
+func changedHeaders(m *broker.Stored, e triage.Edit) []string {
+	before := m.Message.Headers
+	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(e.Headers))
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		was, had := before[name]
+		is, has := e.Headers[name]
+		return had == has && reflect.DeepEqual(typed.Plain(was), typed.Plain(is))
+	})
+}
+
+// Summary names the changes of an edit, as in "body, header tenant". It is empty if there are none.
+func Summary(m *broker.Stored, e triage.Edit) string {
+	var changed []string
+	if !bytes.Equal(e.Body, m.Message.Body) {
+		changed = append(changed, "body")
+	}
+	for _, name := range changedHeaders(m, e) {
+		changed = append(changed, "header "+name)
+	}
+	return strings.Join(changed, ", ")
+}
+
+// CheckHeader returns an error if an edit cannot set or remove a header of this name.
+func CheckHeader(m *broker.Message, name string) error {
+	if _, had := m.Headers[name]; !had && hasProperty(m, name) {
+		return fmt.Errorf("%s is a property of this message, and an edit changes only the body and headers", name)
+	}
+	return nil
+}
+
+// hasProperty reports whether m has the property that most brokers keep in a header of this
+// name. On the copy, the property would overwrite such a header.
+func hasProperty(m *broker.Message, name string) bool {
+	return name == "Timestamp" && !m.Timestamp.IsZero() || map[string]string{
+		"Message-Id": m.ID, "Nats-Msg-Id": m.ID, "Correlation-Id": m.CorrelationID, "Reply-To": m.ReplyTo,
+		"Content-Type": m.ContentType, "Content-Encoding": m.ContentEncoding, "Type": m.Type, "App-Id": m.AppID,
+	}[name] != ""
+}

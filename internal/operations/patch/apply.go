@@ -1,0 +1,198 @@
+package patch
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+var (
+	errReveals        = errors.New("that could reveal a hidden value")
+	errOutsidePayload = errors.New("that is part of a library's report, and a replay sends only the message inside")
+)
+
+// Apply returns a changed copy of m, or says why the patch does not fit. What the rules hide in m is hidden in the copy.
+func (p Patch) Apply(m *broker.Stored, rules redact.Rules) (*broker.Stored, error) {
+	for i := range p {
+		c := &p[i]
+		next := *m
+		next.Message = new(*m.Message)
+		apply := c.applyToBody
+		if c.header {
+			apply = c.applyToHeaders
+		}
+		if err := apply(m, &next, rules); err != nil {
+			return nil, fmt.Errorf("cannot %s: %w", c.name(), err)
+		}
+		m = &next
+	}
+	if why := triage.Unreplayable(m); why != "" {
+		return nil, errors.New(why)
+	}
+	return m, nil
+}
+
+// Stamp makes the copy of m say what was changed, and by whom.
+func (p Patch) Stamp(m *broker.Message, a broker.Action, by string) {
+	for _, c := range p {
+		if c.header { // it would restore the old value
+			delete(a.Stamp, headerName(m, c.Path))
+		}
+	}
+	StampEdit(m, a, p.What(), by)
+}
+
+// StampEdit is [Patch.Stamp] for any edit.
+func StampEdit(m *broker.Message, a broker.Action, what, by string) {
+	if earlier := triage.Text(m.Headers[broker.HeaderEdited]); earlier != "" {
+		what = earlier + "; " + what
+	}
+	a.Stamp[broker.HeaderEdited] = what
+	a.Stamp[broker.HeaderEditedBy] = by
+}
+
+func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err error) {
+	now.Message.Body, err = c.Apply(was.Message)
+	switch {
+	case err != nil:
+		return err
+	case c.Verb == content.Rename && !staysHidden(was.Message, now.Message, rules):
+		return errReveals
+	case !rules.Empty() && content.Decode(was.Message).Form() != content.Decode(now.Message).Form(): // an envelope is no longer opened
+		return errReveals
+	case !bytes.Equal(was.Message.Body, now.Message.Body) && bytes.Equal(was.FreshBody(), now.FreshBody()):
+		return errOutsidePayload
+	}
+	return nil
+}
+
+func staysHidden(was, now *broker.Message, rules redact.Rules) bool {
+	_, _, before := rules.Message(was)
+	if len(before) == 0 {
+		return true
+	}
+	_, _, after := rules.Message(now)
+	counts := map[string]int{}
+	for _, value := range after {
+		counts[value]++
+	}
+	for _, value := range before {
+		if counts[value] == 0 {
+			return false
+		}
+		counts[value]--
+	}
+	return true
+}
+
+// headerName ignores case, as filters do, unless a header has exactly this name.
+func headerName(m *broker.Message, name string) string {
+	if _, has := m.Headers[name]; has {
+		return name
+	}
+	var similar []string
+	for other := range m.Headers {
+		if strings.EqualFold(other, name) {
+			similar = append(similar, other)
+		}
+	}
+	if len(similar) == 0 {
+		return name
+	}
+	return slices.Min(similar)
+}
+
+func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) error {
+	if inner, _ := was.Unwrapped(); inner != was.Message {
+		return errOutsidePayload
+	}
+	m := now.Message
+	m.Headers = make(map[string]any, len(m.Headers)+1)
+	maps.Copy(m.Headers, was.Message.Headers)
+	name := headerName(m, c.Path)
+	old, had := m.Headers[name]
+	err := msgdiff.CheckHeader(m, name)
+	switch {
+	case err != nil:
+	case c.Verb == content.Set:
+		m.Headers[name], err = c.headerValue(old)
+	case !had:
+		err = errors.New("the message has no such header")
+	case c.Verb == content.Remove:
+		delete(m.Headers, name)
+	default:
+		err = renameHeader(m, name, c.Value, rules)
+	}
+	if err != nil {
+		return err
+	}
+	if !staysHidden(was.Message, m, rules) { // a header may choose the body's schema
+		return errReveals
+	}
+	if content.Check(was.Message, m) != nil { // its error may quote the body
+		return errors.New("the body is not in the format that the headers would declare")
+	}
+	return nil
+}
+
+func (c *change) headerValue(old any) (value any, err error) {
+	switch {
+	case !c.IsJSON:
+		value, err = typed.Like(old, c.Value)
+	case strings.Trim(c.Value, "-0123456789") == "":
+		value, err = strconv.ParseInt(c.Value, 10, 64)
+	default:
+		err = json.Unmarshal([]byte(c.Value), &value)
+	}
+	if err != nil { // it quotes the value
+		return nil, errors.New("the value does not fit the header's type; for another type, write := and JSON")
+	}
+	return value, nil
+}
+
+func renameHeader(m *broker.Message, from, to string, rules redact.Rules) error {
+	value := m.Headers[from]
+	if _, taken := m.Headers[to]; taken {
+		return errors.New("the message already has a header with the new name")
+	}
+	if text := triage.Text(value); rules.Header(from, value, text) && !rules.Header(to, value, text) {
+		return errReveals
+	}
+	if err := msgdiff.CheckHeader(m, to); err != nil {
+		return err
+	}
+	delete(m.Headers, from)
+	m.Headers[to] = value
+	return nil
+}
+
+// Diff shows what the patch does to m. It does not say whether a hidden value changes, because that would confirm a guess.
+func (p Patch) Diff(m *broker.Stored, rules redact.Rules) []string {
+	edited, err := p.Apply(m, rules)
+	if err != nil {
+		return []string{"  " + err.Error()}
+	}
+	before := masked.Of(rules, m, edited.Message).Stored()
+	after := masked.Of(rules, edited, m.Message).Stored().Message
+	lines := msgdiff.Of(before, triage.Edit{Body: after.Body, Headers: after.Headers})
+	for i := range lines {
+		lines[i] = strings.ReplaceAll(lines[i], "\n", `\n`) // a line break in a header must not pass for another change
+	}
+	if len(lines) == 0 {
+		return []string{"  no visible value changes"}
+	}
+	return lines
+}

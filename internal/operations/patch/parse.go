@@ -1,0 +1,163 @@
+// Package patch makes the same changes to many messages: it sets, removes and renames fields and headers.
+package patch
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+)
+
+const (
+	maxChanges = 20
+	maxBytes   = 4096 // of one change
+	maxPath    = 200
+)
+
+// Patch is a list of changes, which apply in order.
+type Patch []change
+
+type change struct {
+	content.Change
+	header bool
+}
+
+// Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug" and
+// "rename body.zip=postcode". The word set may be left out. Its errors quote no value.
+func Parse(lines []string) (Patch, error) {
+	if len(lines) > maxChanges {
+		return nil, fmt.Errorf("an edit has at most %d changes, not %d", maxChanges, len(lines))
+	}
+	var p Patch
+	for _, line := range lines {
+		c, err := parseChange(line)
+		if err != nil {
+			start, _, _ := strings.Cut(line, "=")
+			return nil, fmt.Errorf("the change %.80q: %w", start, err)
+		}
+		p = append(p, c)
+	}
+	return p, nil
+}
+
+func parseChange(line string) (c change, err error) {
+	if len(line) > maxBytes || !utf8.ValidString(line) || strings.ContainsFunc(line, unicode.IsControl) {
+		return c, fmt.Errorf(`it must be one line of at most %d bytes; write a line break as in body.note:="a\nb"`, maxBytes)
+	}
+	c.Verb = content.Set
+	word, rest, _ := strings.Cut(line, " ")
+	if slices.Contains([]content.Verb{content.Set, content.Remove, content.Rename}, content.Verb(word)) {
+		c.Verb = content.Verb(word)
+		line = strings.TrimLeft(rest, " ")
+	}
+	field, value, hasValue := strings.Cut(line, "=")
+	c.Value = value
+	if c.Verb == content.Set {
+		field, c.IsJSON = strings.CutSuffix(field, ":")
+	}
+	part, path, _ := strings.Cut(field, ".")
+	c.Path = path
+	c.header = part == "header"
+	switch {
+	case part != "body" && !c.header, hasValue == (c.Verb == content.Remove):
+		return c, errors.New("write it like set body.currency=EUR, remove header.debug or rename body.zip=postcode")
+	case c.Verb == content.Rename:
+		err = c.readNewName(field)
+	case c.Verb == content.Set:
+		err = c.checkValue()
+	}
+	if err != nil {
+		return c, err
+	}
+	return c, c.checkPath(c.Path)
+}
+
+func (c *change) checkPath(path string) error {
+	switch {
+	case slices.Contains(strings.Split(path, "."), ""), len(path) > maxPath, path != strings.TrimSpace(path), strings.ContainsAny(path[len(path)-1:], "*!<>"):
+		return fmt.Errorf("name a field in at most %d bytes, with no space around = and no * at its end", maxPath)
+	case strings.Contains(path, "["):
+		return errors.New("name an item of a list as in body.lines.0.sku")
+	case c.header && (strings.HasPrefix(strings.ToLower(path), broker.HeaderPrefix) || broker.FailureField(path)):
+		return errors.New("you can change the message's own headers, but not those that record its failure")
+	}
+	return nil
+}
+
+// readNewName accepts the name alone, or its whole path.
+func (c *change) readNewName(field string) error {
+	parent := field[:strings.LastIndex(field, ".")+1]
+	if c.header {
+		parent = "header."
+	}
+	c.Value = strings.TrimPrefix(c.Value, parent)
+	if strings.HasPrefix(c.Value, "body.") || !c.header && strings.Contains(c.Value, ".") {
+		return errors.New("a renamed field stays where it is, so give only its new name")
+	}
+	return c.checkPath(c.Value)
+}
+
+func (c *change) checkValue() error {
+	switch {
+	case strings.Contains(c.Value, redact.Mask):
+		return fmt.Errorf("it has %s in the place of a value, and the consumer would get that", redact.Mask)
+	case !c.IsJSON:
+		return nil
+	case !json.Valid([]byte(c.Value)):
+		return errors.New(`JSON must follow :=, such as 1, null or "text"`)
+	}
+	c.Value = strings.TrimSpace(c.Value)
+	if c.header && strings.ContainsAny(c.Value[:1], "n[{") {
+		return errors.New("a header can be set to a text, a number, true or false")
+	}
+	return nil
+}
+
+// name describes a change without its value.
+func (c *change) name() string {
+	if c.header {
+		return string(c.Verb) + " header." + c.Path
+	}
+	return string(c.Verb) + " body." + c.Path
+}
+
+// Lines returns the changes as [Parse] reads them, but without the values that the rules hide, or without any.
+func (p Patch) Lines(rules redact.Rules, values bool) (lines []string) {
+	for _, c := range p {
+		line := c.name()
+		switch {
+		case c.Verb == content.Remove:
+		case c.Verb == content.Set && (!values || c.setsHidden(rules)):
+			line += "=" + redact.Mask
+		case c.IsJSON:
+			line += ":=" + c.Value
+		default:
+			line += "=" + c.Value
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func (c *change) setsHidden(rules redact.Rules) bool {
+	if c.header {
+		return rules.Header(c.Path, c.Value, c.Value)
+	}
+	return rules.MayHide(c.Path, c.Value)
+}
+
+// What names the changes without their values, for the audit log and [broker.HeaderEdited].
+func (p Patch) What() string {
+	names := make([]string, len(p))
+	for i := range p {
+		names[i] = p[i].name()
+	}
+	return broker.CutText(strings.Join(names, ", "), maxPath)
+}

@@ -1,0 +1,122 @@
+package csvlist
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const pageSize = 1000
+
+// AllGroups is the limit with which the store lists every group.
+const AllGroups = math.MaxInt32
+
+// Pages fetches one page of a list.
+type Pages[T any] func(failures.Paging) (failures.Page[T], error)
+
+// writePages writes nothing if the first page fails, so that a console can still answer with an error.
+func writePages[T any](w *Writer, fetch Pages[T], header string, row func(*T) []any) error {
+	for at := (failures.Paging{Size: pageSize}); ; {
+		page, err := fetch(at)
+		if err != nil {
+			return err
+		}
+		if !w.Begun() {
+			w.Header(strings.Fields(header)...)
+		}
+		for i := range page.Items {
+			if err := w.Row(row(&page.Items[i])...); err != nil {
+				return err
+			}
+		}
+		if page.Next == 0 {
+			return nil
+		}
+		at.From = page.Next
+	}
+}
+
+// Audit writes events.
+func Audit(w *Writer, fetch Pages[failures.Event]) error {
+	return writePages(w, fetch, "number at actor action plan group broker queue message count why detail", func(e *failures.Event) []any {
+		return []any{e.Number, e.At, e.Actor, e.Action, unlessZero(e.Plan), e.Group, e.Broker, e.Queue, unlessZero(e.Message), unlessZero(e.Count), e.Why, e.Detail}
+	})
+}
+
+// Plans writes plans.
+func Plans(w *Writer, fetch Pages[failures.Plan]) error {
+	return writePages(w, fetch, "plan kind stage messages done failed to_go made_at author started_by approved_by why filter note", func(p *failures.Plan) []any {
+		return []any{p.ID, p.Kind, p.Stage, p.Total, p.Fates[failures.Done], p.Failed(), p.ToGo(), p.MadeAt, p.Author, p.Starter, p.Approver, p.Why, p.Filter, p.Note}
+	})
+}
+
+// Items writes what became of the messages of a plan.
+func Items(w *Writer, fetch Pages[failures.Item]) error {
+	return writePages(w, fetch, "number id state changed_by_plan mark new_number note", func(i *failures.Item) []any {
+		return []any{i.Number, i.ID, i.State, unlessZero(i.ChangedBy), i.Mark, unlessZero(i.Again), i.Note}
+	})
+}
+
+// Groups writes a list that was made with [AllGroups].
+func Groups(w *Writer, l failures.GroupList) error {
+	w.Header("group", "messages", "title", "queues", "reasons", "first_failed_at", "last_failed_at", "first_release", "last_release", "owner", "note", "link", "resolved_at", "muted_until")
+	AddUnchecked(w, l.Unchecked)
+	if l.Messages.More {
+		w.AddGap("with this filter only the newest messages are counted, so groups may be missing")
+	}
+	if len(l.Groups) < l.Total {
+		w.AddGap(fmt.Sprintf("it has %d of %d groups", len(l.Groups), l.Total))
+	}
+	for _, g := range l.Groups {
+		err := w.Row(g.ID, g.Count, g.Label(), names(g.Queues), names(g.Reasons), timeUnless(g.Undated, g.FirstAt), timeUnless(g.Undated, g.LastAt),
+			g.FirstRelease, g.LastRelease, g.Owner, g.Note, g.Link, g.ResolvedAt, g.MutedUntil)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AddUnchecked records that a filter could not judge some messages.
+func AddUnchecked(w *Writer, u triage.Unchecked) {
+	if u.Count > 0 {
+		w.AddGap("the filter could not check some messages: " + u.Cause)
+	}
+}
+
+// AddFailingDrains records the queues whose messages serve cannot take, as at a team's size limit.
+func AddFailingDrains(w *Writer, places []failures.Place) {
+	for _, p := range places {
+		if p.Drained && p.Trouble != "" {
+			w.AddGap(fmt.Sprintf("new failures in %s on %s do not reach the store", p.Queue, p.Broker))
+		}
+	}
+}
+
+// AddUnread records that n messages cannot be found yet. It gives no number, because they may be another team's.
+func AddUnread(w *Writer, n int64) {
+	if n > 0 {
+		w.AddGap("the store has not read its newest messages yet")
+	}
+}
+
+func names(counts map[string]int64) string { return strings.Join(textfmt.LargestFirst(counts), ", ") }
+
+func unlessZero(n int64) any {
+	if n == 0 {
+		return ""
+	}
+	return n
+}
+
+func timeUnless(unknown bool, at time.Time) time.Time {
+	if unknown {
+		return time.Time{}
+	}
+	return at
+}

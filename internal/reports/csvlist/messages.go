@@ -1,0 +1,111 @@
+package csvlist
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
+)
+
+// The columns of a list without chosen ones are those that differ most among its first messages.
+const (
+	automaticColumns = 3
+	automaticSample  = 50
+)
+
+// Messages is a list of stored messages. Its functions are those of [failures.Messages].
+type Messages struct {
+	Search  func(context.Context, failures.Filter, failures.Paging) (failures.Found, error)
+	Fields  func(context.Context, []failures.Summary) (map[int64]map[string]string, error)
+	Filter  failures.Filter // without relative times, which would move from page to page
+	Columns []string
+}
+
+var messageColumns = []string{"number", "id", "state", "failed_at", "broker", "queue", "group", "reason", "attempts", "error"}
+
+// Write keeps one page in memory.
+func (l Messages) Write(ctx context.Context, w *Writer) error {
+	ctx, _ = unchecked.Collect(ctx)
+	for page := (failures.Paging{Size: pageSize}); ; {
+		found, err := l.Search(ctx, l.Filter, page)
+		if err == nil && page.From == 0 {
+			err = l.begin(ctx, w, found)
+		}
+		if err != nil {
+			return err
+		}
+		AddUnchecked(w, found.Unchecked)
+		if err := l.writePage(ctx, w, found.Items); err != nil || found.Next == 0 {
+			return err
+		}
+		page.From = found.Next
+	}
+}
+
+func (l *Messages) begin(ctx context.Context, w *Writer, first failures.Found) error {
+	if len(l.Columns) == 0 {
+		rows, err := l.Fields(ctx, first.Items[:min(len(first.Items), automaticSample)])
+		if err != nil {
+			return err
+		}
+		l.Columns = columns.Differing(rows, automaticColumns)
+	}
+	AddUnread(w, first.Unread)
+	if first.UnreadableBodies > 0 {
+		w.AddGap("the search left out bodies that could not be decoded")
+	}
+	if first.LongBodies {
+		w.AddGap("the search covered only the beginning of long bodies")
+	}
+	w.Header(slices.Concat(messageColumns, l.Columns)...)
+	return nil
+}
+
+func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.Summary) error {
+	for len(listed) > 0 {
+		var rows map[int64]columns.Row
+		var err error
+		if len(l.Columns) > 0 {
+			rows, err = l.Fields(ctx, listed)
+		}
+		if err != nil {
+			return err
+		}
+		n := countAnswered(listed, rows)
+		for _, m := range listed[:n] {
+			fixed := []any{m.Number, m.ID, m.State, timeUnless(m.Undated, m.FailedAt), m.Broker, m.Queue, m.Group, m.Reason, unlessZero(m.Attempts), m.Error}
+			if err := w.Row(append(fixed, FieldCells(w, rows[m.Number], l.Columns)...)...); err != nil {
+				return err
+			}
+		}
+		listed = listed[n:]
+	}
+	return nil
+}
+
+// countAnswered finds where the store has stopped reading, which it does after some megabytes. The first message always fits.
+func countAnswered(listed []failures.Summary, rows map[int64]columns.Row) int {
+	for i, m := range listed {
+		row, permitted := rows[m.Number]
+		if i > 0 && permitted && row == nil && m.Size <= columns.MaxBody {
+			return i
+		}
+	}
+	return len(listed)
+}
+
+// FieldCells returns the uncut values of some fields. row is nil if the message was not read.
+func FieldCells(w *Writer, row columns.Row, names []string) []any {
+	cells := make([]any, len(names))
+	for i, name := range names {
+		value, _ := columns.Value(row, name)
+		if row == nil || value == columns.Unread {
+			value = columns.Unread
+			w.AddGap("some cells say " + columns.Unread + ", because the body is binary or too large, or your role may not read it")
+		}
+		cells[i] = value
+	}
+	return cells
+}

@@ -1,0 +1,179 @@
+package webhook
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+)
+
+const (
+	formatJSON       = "json"
+	formatSlack      = "slack"
+	formatTeams      = "teams"
+	formatGoogleChat = "google_chat"
+	formatPagerDuty  = "pagerduty"
+
+	// maxChatBytes is below the smallest limit of the chats: Teams takes about 28 KB.
+	maxChatBytes = 24_000
+
+	maxSummaryBytes = 1024 // PagerDuty's limit
+	maxOwnerBytes   = 200
+)
+
+var formats = []string{formatJSON, formatSlack, formatTeams, formatGoogleChat, formatPagerDuty}
+
+var formatOfDomain = map[string]string{
+	"chat.googleapis.com":   formatGoogleChat,
+	"webhook.office.com":    formatTeams,
+	"logic.azure.com":       formatTeams,
+	"api.powerplatform.com": formatTeams,
+	"api.powerautomate.com": formatTeams,
+}
+
+func (h Hook) format() string {
+	u, err := url.Parse(h.URL)
+	if h.Format != "" || err != nil {
+		return h.Format
+	}
+	within := func(domain string) bool { return strings.HasSuffix("."+strings.ToLower(u.Hostname()), "."+domain) }
+	switch {
+	case h.RoutingKey != "", within("pagerduty.com") && u.Path == "/v2/enqueue":
+		return formatPagerDuty
+	case within("hooks.slack.com") && strings.HasPrefix(u.Path, "/services/"): // a workflow's trigger may read any field
+		return formatSlack
+	}
+	for domain, format := range formatOfDomain {
+		if within(domain) {
+			return format
+		}
+	}
+	return formatJSON
+}
+
+type object = map[string]any
+
+// request is one POST, with the events that it delivers.
+type request struct {
+	body   object
+	events []failures.Notification
+}
+
+func (h Hook) requests(d failures.Digest) []request {
+	switch h.format() {
+	case formatSlack:
+		return chatRequests(d, slackBody)
+	case formatTeams:
+		return chatRequests(d, teamsBody)
+	case formatGoogleChat:
+		return chatRequests(d, googleChatBody)
+	case formatPagerDuty:
+		return pagerDutyRequests(d, h.RoutingKey)
+	}
+	return []request{{jsonBody(d), d.Events}}
+}
+
+// chatRequests halves a digest until each part fits a message.
+func chatRequests(d failures.Digest, bodyOf func(failures.Digest) object) []request {
+	body := bodyOf(d)
+	if encoded, err := json.Marshal(body); err != nil || len(encoded) <= maxChatBytes || len(d.Events) < 2 {
+		return []request{{body, d.Events}}
+	}
+	half := len(d.Events) / 2
+	first := chatRequests(failures.Digest{Events: d.Events[:half]}, bodyOf)
+	return append(first, chatRequests(failures.Digest{Events: d.Events[half:], More: d.More}, bodyOf)...)
+}
+
+// line keeps an error text from posing as another line.
+func line(n failures.Notification) string {
+	text := n.Text
+	if n.Owner != "" {
+		text += " (owner: " + broker.CutText(n.Owner, maxOwnerBytes) + ")"
+	}
+	return strings.Join(strings.Fields(text), " ")
+}
+
+func moreLine(d failures.Digest) string { return fmt.Sprintf("and %d more, which follow", d.More) }
+
+func chatText(d failures.Digest, escaper *strings.Replacer) string {
+	var lines []string
+	for _, n := range d.Events {
+		lines = append(lines, escaper.Replace(strings.TrimSpace(line(n)+" "+n.Link)))
+	}
+	if d.More > 0 {
+		lines = append(lines, moreLine(d))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// The escapers keep an error text from mentioning people. Google Chat has no escapes, so it gets similar characters.
+var (
+	slackEscaper      = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
+	googleChatEscaper = strings.NewReplacer("<", "‹", ">", "›", "`", "'")
+)
+
+func slackBody(d failures.Digest) object {
+	return object{"text": chatText(d, slackEscaper), "mrkdwn": false, "unfurl_links": false, "unfurl_media": false}
+}
+
+func jsonBody(d failures.Digest) object {
+	body := slackBody(d)
+	body["events"] = d.Events
+	body["more"] = d.More
+	return body
+}
+
+func googleChatBody(d failures.Digest) object { return object{"text": chatText(d, googleChatEscaper)} }
+
+// teamsBody is an Adaptive Card of text runs, which are not read as Markdown. It keeps the fields of jsonBody, because
+// the same hosts run a site's own flows, which may read those.
+func teamsBody(d failures.Digest) object {
+	var blocks []object
+	add := func(runs ...object) { blocks = append(blocks, object{"type": "RichTextBlock", "inlines": runs}) }
+	for _, n := range d.Events {
+		runs := []object{{"type": "TextRun", "text": line(n) + " "}}
+		if n.Link != "" {
+			runs = append(runs, object{"type": "TextRun", "text": "Open", "selectAction": object{"type": "Action.OpenUrl", "url": n.Link}})
+		}
+		add(runs...)
+	}
+	if d.More > 0 {
+		add(object{"type": "TextRun", "text": moreLine(d)})
+	}
+	card := object{"$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.2", "body": blocks}
+	body := jsonBody(d)
+	body["type"] = "message"
+	body["attachments"] = []object{{"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": nil, "content": card}}
+	return body
+}
+
+var severities = map[string]string{incident.Braked: "critical", incident.Stalled: "critical", incident.Held: "warning", incident.Untaken: "warning"}
+
+// pagerDutyRequests gives each incident an alert, which its over resolves.
+func pagerDutyRequests(d failures.Digest, routingKey string) (all []request) {
+	for _, n := range d.Events {
+		if n.Kind == "plan_finished" { // good news must not wake anybody
+			continue
+		}
+		body := object{
+			"routing_key": routingKey, "event_action": "trigger", "dedup_key": "holdfast-" + shortHash(cmp.Or(n.Incident, n.ID)), "client": "Holdfast",
+			"payload": object{
+				"summary": broker.CutText(line(n), maxSummaryBytes), "source": cmp.Or(n.Site, "holdfast"),
+				"severity": cmp.Or(severities[n.Kind], "error"), "class": n.Kind, "custom_details": n,
+			},
+		}
+		if n.Kind == incident.Over {
+			body["event_action"] = "resolve"
+		}
+		if n.Link != "" {
+			body["client_url"] = n.Link
+		}
+		all = append(all, request{body, []failures.Notification{n}})
+	}
+	return all
+}

@@ -1,0 +1,173 @@
+package filter
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
+)
+
+// Result says whether a message matches. The opposite of Unknown is Unknown, so that a negation does not select a
+// message whose value is hidden or unreadable.
+type Result int
+
+// The results, in an order in which AND is the minimum and OR the maximum.
+const (
+	No Result = iota
+	Unknown
+	Yes
+)
+
+// If returns Yes or No.
+func If(matches bool) Result {
+	if matches {
+		return Yes
+	}
+	return No
+}
+
+// Eval combines the results of the conditions.
+func (n *Node) Eval(test func(*Node) Result) (r Result) {
+	switch n.Kind {
+	case Not:
+		return Yes - n.Children[0].Eval(test)
+	case All:
+		return EvalAll(n.merged, test)
+	case Any:
+		for i := 0; i < len(n.Children) && r != Yes; i++ {
+			r = max(r, n.Children[i].Eval(test))
+		}
+	default:
+		return test(n)
+	}
+	return r
+}
+
+// EvalAll combines parts that must all match.
+func EvalAll(parts []*Node, test func(*Node) Result) Result {
+	r := Yes
+	for i := 0; i < len(parts) && r != No; i++ {
+		r = min(r, parts[i].Eval(test))
+	}
+	return r
+}
+
+// ErrUndated is why a condition on the age cannot judge a message.
+var ErrUndated = errors.New("no time of failure is recorded")
+
+// Message is what a filter sees of a message. Its functions are called only if a condition needs them.
+type Message struct {
+	Field    func(*Node) bool // all but since and before
+	FailedAt time.Time
+	Texts    func() []string // in which words are found
+
+	// In Headers and Body, [content.Mask] stands for anything hidden.
+	Headers  func() any
+	Body     func() content.Body
+	Format   func(any) string // writes the value of a header
+	Searched int              // how many bytes of the body are in Texts; 0 means all
+
+	// Doubt is set by the first condition that could not read or compare a value.
+	Doubt error
+
+	words [][]searchindex.Term
+	tree  func() (*content.Value, error)
+}
+
+func (m *Message) unknown(cause error) Result {
+	m.Doubt = cmp.Or(m.Doubt, cause)
+	return Unknown
+}
+
+// Test is the argument for [Node.Eval].
+func (m *Message) Test(c *Node) Result {
+	switch {
+	case c.Kind == Comparison:
+		return m.compare(c)
+	case c.Kind == Words:
+		return m.hasWords(c)
+	case !c.Is("since", "before"):
+		return If(m.Field(c))
+	case m.FailedAt.IsZero():
+		return m.unknown(ErrUndated)
+	}
+	return If(m.FailedAt.Before(c.Time) == c.Is("before"))
+}
+
+// Matches reports whether one of a field's values satisfies the condition.
+func (n *Node) Matches(values ...string) bool {
+	return slices.ContainsFunc(values, func(v string) bool {
+		switch name := n.Is("queue", "place", "broker"); {
+		case v == "" && !name:
+			return false
+		case n.Wild():
+			return n.pattern.MatchString(v)
+		case n.Is("error"):
+			return strings.Contains(strings.ToLower(v), strings.ToLower(n.Value))
+		default:
+			return v == n.Value || !name && strings.EqualFold(v, n.Value)
+		}
+	})
+}
+
+var jsonEscapes = regexp.MustCompile(`(\\(u[0-9a-fA-F]{4}|[nrt/\\]))+`)
+
+func unescaped(text string) string {
+	return jsonEscapes.ReplaceAllStringFunc(text, func(escapes string) string {
+		_ = json.Unmarshal([]byte(`"`+escapes+`"`), &escapes) // the pattern takes only valid ones
+		return escapes
+	})
+}
+
+// hasWords cannot say No of a body that was not read in full.
+func (m *Message) hasWords(c *Node) Result {
+	for i, text := range m.Texts() {
+		if c.Wild() && c.pattern.MatchString(unescaped(text)) || !c.Wild() && hasPhrase(m.wordsOf(i, text), c.Phrase) {
+			return Yes
+		}
+	}
+	switch body := m.Body(); {
+	case body.Unread() != nil:
+		return m.unknown(body.Unread())
+	case m.Searched > 0 && len(body.Text) > m.Searched:
+		return m.unknown(fmt.Errorf("only the first %d KiB of its body are searched for words", m.Searched>>10))
+	}
+	return No
+}
+
+// wordsOf remembers the words of a short text, since a filter may have many alternatives.
+func (m *Message) wordsOf(i int, text string) iter.Seq[searchindex.Term] {
+	const short = 1 << 20
+	if len(text) > short {
+		return func(yield func(searchindex.Term) bool) {
+			searchindex.Tokenize(text)(func(word searchindex.Term, _ int) bool { return yield(word) })
+		}
+	}
+	if m.words == nil {
+		m.words = make([][]searchindex.Term, len(m.Texts()))
+	}
+	if m.words[i] == nil {
+		m.words[i] = searchindex.Phrase(text)
+	}
+	return slices.Values(m.words[i])
+}
+
+func hasPhrase(words iter.Seq[searchindex.Term], phrase []searchindex.Term) bool {
+	last := make([]searchindex.Term, len(phrase))
+	for word := range words {
+		last = append(last[:0], last[1:]...)
+		last = append(last, word)
+		if slices.Equal(last, phrase) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,155 @@
+// Package incident has the list of what needs a person, and the rules for when an entry begins and ends. The failure
+// store keeps the list. The overview shows it, and notifications announce its changes.
+package incident
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+// The kinds of incident. Notifications have these too, and one of the two ends.
+const (
+	New         = "new"
+	Back        = "back"
+	Growing     = "growing"
+	Braked      = "braked"
+	Stalled     = "stalled"
+	Held        = "held"
+	Untaken     = "untaken"
+	TeamFull    = "team_full"
+	PlanStopped = "plan_stopped"
+
+	Over   = "over"
+	NoNews = "no_news" // nothing waits, but that is no all-clear
+)
+
+// Source is a queue that a service consumes.
+type Source struct {
+	Broker string `json:"broker"`
+	Queue  string `json:"queue"`
+}
+
+// Incident is something that needs a person. It is stored, so it has no error text: an erasure would miss that.
+type Incident struct {
+	Kind    string    `json:"kind"`
+	Since   time.Time `json:"since,omitzero"`  // when a server first saw it
+	Count   int64     `json:"count,omitempty"` // of messages
+	Sources []Source  `json:"sources,omitempty"`
+	Team    string    `json:"team,omitempty"`
+	Owner   string    `json:"owner,omitempty"`
+	Group   string    `json:"group,omitempty"`
+	Release string    `json:"release,omitempty"`
+	Plan    int64     `json:"plan,omitempty"`
+	Place   string    `json:"place,omitempty"` // the queue that the store does not take
+	Text    string    `json:"text,omitempty"`  // for a plan or a team
+	Link    string    `json:"link"`            // relative to the console
+	Muted   bool      `json:"muted,omitempty"`
+
+	// Resolved is true if a person has ended it.
+	Resolved bool `json:"resolved,omitempty"`
+
+	// Quiet and Unreported count the replayed messages that had no outcome at its end. The quiet ones were seen to leave
+	// the queue of a consumer that never reports.
+	Quiet      int64 `json:"quiet,omitempty"`
+	Unreported int64 `json:"unreported,omitempty"`
+
+	// Unchecked is true if its broker has given no current numbers.
+	Unchecked bool `json:"unchecked,omitempty"`
+}
+
+// OfGroup reports whether the incident is about the messages of a group.
+func (in Incident) OfGroup() bool { return in.Kind == New || in.Kind == Back || in.Kind == Growing }
+
+// OfQueue reports whether only a broker can tell how the incident stands.
+func (in Incident) OfQueue() bool {
+	return in.Kind == Braked || in.Kind == Stalled || in.Kind == Held || in.Kind == Untaken
+}
+
+// IsReport is true for the result of a plan, which is announced but has no end.
+func (in Incident) IsReport() bool { return in.Plan != 0 && in.Kind != PlanStopped }
+
+// Where names the queue, or one of several.
+func (in Incident) Where() string {
+	switch {
+	case in.Place != "":
+		return in.Place
+	case len(in.Sources) == 0 || in.Kind == TeamFull:
+		return ""
+	case len(in.Sources) == 1:
+		return in.Sources[0].Queue
+	}
+	return fmt.Sprintf("%s and %d more", in.Sources[len(in.Sources)-1].Queue, len(in.Sources)-1)
+}
+
+// Summary says what is wrong.
+func (in Incident) Summary() string {
+	messages := textfmt.Amount(in.Count, "message")
+	switch in.Kind {
+	case New, Back, Growing:
+		if in.Release != "" {
+			messages += ", in release " + in.Release
+		}
+		return fmt.Sprintf("The failure is %s, with %s", in.Kind, messages)
+	case Braked:
+		return "The brake has stopped the consumer, with " + messages + " in the queue"
+	case Stalled:
+		return "Nobody consumes the queue, which has " + messages
+	case Held:
+		return "An outage holds up " + messages
+	case Untaken:
+		return "The store does not take this queue, which has " + textfmt.Amount(in.Count, "failed message")
+	}
+	return in.Text
+}
+
+// Remedy says what to do. It is empty where that depends on more than the kind.
+func (in Incident) Remedy() string {
+	switch in.Kind {
+	case Braked:
+		return "Deploy a fix. If the messages are wrong, restart it with --brake 0 and edit them"
+	case Stalled:
+		return "Check the consumer of " + in.Where()
+	case Held:
+		return "Check what the consumer depends on"
+	case Untaken:
+		return "Add it to the file of serve"
+	}
+	return ""
+}
+
+func (in Incident) endKind() string {
+	if in.Unreported > 0 {
+		return NoNews
+	}
+	return Over
+}
+
+// Ending says why the incident has ended, and claims no more than was seen.
+func (in Incident) Ending() string {
+	switch in.Kind {
+	case Braked:
+		return "The brake no longer holds up the queue. Parked messages may still wait"
+	case Stalled:
+		return "The queue is consumed again, or has no messages left"
+	case Held:
+		return "No message is held any more. They went back to the queue, or were removed"
+	case Untaken:
+		return "The queue is empty, or the store takes it now"
+	case TeamFull:
+		return "Team " + in.Team + " is no longer at its size limit"
+	case PlanStopped:
+		return fmt.Sprintf("Plan %d was started again or has ended", in.Plan)
+	}
+	switch {
+	case in.Resolved:
+		return "Somebody has resolved the group, though it still has messages"
+	case in.Unreported > 0:
+		return "The outcome is unknown: nobody has reported on " + textfmt.Amount(in.Unreported+in.Quiet, "replayed message") +
+			". Check the service. The filter state:no_news lists them"
+	case in.Quiet > 0:
+		return textfmt.Amount(in.Quiet, "replayed message") + " left the queue without a new failure, but nothing confirms success"
+	}
+	return "None of its messages waits any more"
+}

@@ -1,0 +1,94 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+// HasMessages is false only if a queue is certainly empty, or is gone.
+func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
+	depth, err := broker.DescribeQueue(ctx, c.Driver, queue)
+	return c.stored(queue) || !errors.Is(err, broker.ErrMissing) && (err != nil || !depth.Empty())
+}
+
+// Choose returns the queue from which a command removes the messages of l. A parked queue always wins, so that running
+// a command twice never empties a second queue. If it returns several, a person must choose.
+func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
+	kept := l.Kept()
+	if parked, _ := c.Driver.ParkedPlace(l.Source); len(kept) > 0 && kept[0].Name == parked {
+		return kept[:1]
+	}
+	kept = slices.DeleteFunc(kept, func(q FailureQueue) bool {
+		depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // whoever reads it reports an error
+		return depth.Consumers > 0 && !c.stored(q.Name)
+	})
+	hasMessages := func(q FailureQueue) bool {
+		depth, err := c.Driver.Depth(ctx, q.Name)
+		return err != nil || depth.Messages > 0 || c.stored(q.Name)
+	}
+	kept = prefer(kept, func(q FailureQueue) bool { return !q.Shared && (!q.Doubtful() || c.HasOnlyFailures(ctx, q)) })
+	kept = prefer(kept, func(q FailureQueue) bool {
+		return queuename.NamedAfter(q.Name, l.Source) && (q.Evidence == EvidenceRoute && q.Counted || hasMessages(q))
+	})
+	if len(kept) > 1 && !slices.ContainsFunc(kept, hasMessages) {
+		return kept[:1]
+	}
+	return prefer(kept, hasMessages)
+}
+
+// prefer returns the queues that are better, or all if none is.
+func prefer(all []FailureQueue, better func(FailureQueue) bool) []FailureQueue {
+	if len(all) < 2 {
+		return all
+	}
+	if some := slices.DeleteFunc(slices.Clone(all), func(q FailureQueue) bool { return !better(q) }); len(some) > 0 {
+		return some
+	}
+	return all
+}
+
+// maxRecounts is the number of delay queues up to which Returning asks about those that were listed as empty.
+const maxRecounts = 200
+
+// Returning counts the messages in the holds and delay queues of l that have the given role. It returns the queues that
+// have some, and adds a gap for each that cannot be counted.
+func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found []FailureQueue) {
+	all := slices.DeleteFunc(slices.Clone(l.Queues), func(q FailureQueue) bool { return q.Role != role })
+	for _, q := range all {
+		if q.Counted && q.Messages == 0 && len(all) > maxRecounts {
+			continue
+		}
+		depth, err := c.Driver.Depth(ctx, q.Name)
+		switch {
+		case err == nil:
+			q.Messages = depth.Messages + q.TakenBeside(depth)
+		case errors.Is(err, broker.ErrMissing):
+			continue
+		case !q.Counted:
+			l.addGap(q.Name, err)
+		}
+		if q.Messages > 0 {
+			found = append(found, q)
+		}
+	}
+	return found
+}
+
+// TakenBeside counts the messages that a client has not acknowledged, which the queue's present depth leaves out.
+func (q FailureQueue) TakenBeside(now broker.Depth) int {
+	return max(min(q.Unacked, q.Messages-now.Messages), 0)
+}
+
+// NotKept returns what a reader of [Listing.Kept] misses: the gaps, and the holds and delay queues that have messages.
+func (c *Catalog) NotKept(ctx context.Context, l Listing) []Gap {
+	l.Gaps = slices.Clone(l.Gaps)
+	for _, q := range slices.Concat(c.Returning(ctx, &l, RoleHold), c.Returning(ctx, &l, RoleRetry)) {
+		l.Gaps = append(l.Gaps, Gap{Queue: q.Name, Why: textfmt.Count(q.Messages, "message") + " that will be tried again"})
+	}
+	return l.Gaps
+}

@@ -1,0 +1,99 @@
+package queues
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+)
+
+// LargeHeadersText is the text of [LargeHeaders].
+const LargeHeadersText = "some messages have very large headers. On RabbitMQ, a copy keeps at most 120 KiB of them: " +
+	"the longest values are cut, and x-holdfast-cut names them. An export of the original has them whole"
+
+// A message that was parked as malformed needs consent. Plans store MalformedRefusal, which the console shows as
+// MalformedRefusalInConsole.
+const (
+	malformed                 = "malformed: its consumer could not decode it, or found it invalid; once that is fixed, "
+	MalformedRefusal          = malformed + "replay it with --malformed"
+	MalformedRefusalInConsole = malformed + "plan another replay, and tick “Also replay”"
+)
+
+// wordings say what may happen, and how to get past a refusal safely. They name no flag, because the console shows
+// them, too. None begins with a name, whose first letter the console would change.
+var wordings = map[Code]struct{ what, wayOn string }{
+	Overflow: {"the broker deletes the oldest messages of {queue} above {detail}", "make room, send fewer, or set a rate that a running service keeps up with"},
+	Expiry: {
+		"nobody consumes {queue} now, unless a worker polls it, and messages are removed from there after {ttl}",
+		"start the service first, or raise that limit",
+	},
+	Unread:        {"queue {queue} takes no copies now: {detail}", ""},
+	MixedOrigins:  {"these messages failed in different queues ({names}), and all would go to {queue}", "send each to its own queue, or select those of one queue"},
+	FailingAgain:  {"about {n} new failures have arrived while {total} copies went to {queue}", "fix the cause, then run it again for the rest"},
+	UnknownLimits: {"cannot tell whether the broker deletes messages of {queue}: {detail}", ""},
+	NoConsumer:    {"nobody consumes {queue} now, unless a worker polls it. If its service is down, braked or waits for a dependency, {detail}", ""},
+	Detour: {"on this broker, only a consumer or sidecar of Holdfast gets copies for {queue}. " +
+		"If its service uses another client, do not replay to that queue: the copies would stay unread, and may expire", ""},
+	OtherReaders: {"queue {queue}: {detail}", ""},
+	OtherRule:    {"queue {queue}: {detail}", ""},
+	Limit:        {"queue {queue}: {detail}", ""},
+	Compacted:    {"the topic of {queue} is compacted, so a copy becomes the latest value of its key", ""},
+
+	LiveWork:        {"queue {queue} seems to have live work: {detail}", "if its messages have failed, name it as a dead-letter queue"},
+	Secret:          {sensitive.Refusal, ""},
+	Unreachable:     {"{detail}", ""},
+	Superseded:      {"its copy would overwrite a newer value of its key in a compacted topic", "discard it"},
+	Redriven:        {"group {names} has read it, and may have sent it again", "discard it if so"},
+	Duplicate:       {"its copy in {queue} {detail}", "discard this one once that is processed"},
+	DroppedProperty: {"its copy would lack {names}", "send it again with its own client"},
+	StuckCounter:    {"its count of retries cannot be reset, so {names} would drop a copy that fails again", "export it first"},
+	OtherCopies:     {"dead letters of {queue} also go to {names}: replay only one copy of each", ""},
+	RetryPermission: {"the user of {names} needs write on the exchange <namespace>.replay.{queue}. " +
+		"Without it, a copy that fails is lost at its first retry, and nobody is told", ""},
+	LargeHeaders: {LargeHeadersText, ""},
+	OtherNamespace: {"messages were parked in another namespace, {names}. If their service still uses it, " +
+		"the copies lose their original exchange, and nobody hears what became of them", ""},
+}
+
+// Text says what may happen. For a refusal it adds the safe way on.
+func (r Risk) Text() string {
+	wording := wordings[r.Code]
+	text := wording.what
+	switch {
+	case r.Code == Overflow && r.N > 0:
+		text += ", and {n} of {total} copies do not fit"
+	case r.Code == Expiry && len(r.Names) > 0:
+		text += ". They go to {names} then"
+	}
+	if r.Level == Refuse && wording.wayOn != "" {
+		text += ": " + wording.wayOn
+	}
+	return strings.NewReplacer(
+		"{queue}", r.Queue, "{detail}", r.Detail, "{names}", strings.Join(r.Names, ", "), "{ttl}", r.TTL.String(),
+		"{n}", strconv.FormatInt(r.N, 10), "{total}", strconv.FormatInt(r.Total, 10),
+	).Replace(text)
+}
+
+// String is Text with the code by which a person can accept a refusal.
+func (r Risk) String() string {
+	if r.Level == Refuse && r.Code.Acceptable() {
+		return fmt.Sprintf("%s. Or accept the risk %q", r.Text(), r.Code)
+	}
+	return r.Text()
+}
+
+func (r *Rules) capacity() string {
+	var limits []string
+	if r.MaxLength != nil {
+		limits = append(limits, fmt.Sprintf("a length of %d", *r.MaxLength))
+	}
+	if r.MaxBytes != nil {
+		limits = append(limits, fmt.Sprintf("%d bytes", *r.MaxBytes))
+	}
+	return strings.Join(limits, " or ")
+}
+
+func (r *Rules) ageLimit() string {
+	return fmt.Sprintf("the broker removes a message that has waited for %v", *r.TTL)
+}

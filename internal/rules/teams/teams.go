@@ -1,0 +1,82 @@
+// Package teams says which team owns a source queue. The failure store and the console both ask it, so that rights,
+// notes, notifications and limits agree.
+package teams
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+)
+
+// Index is a list of teams. Once it is filled, it is safe for concurrent use.
+type Index struct {
+	names   []string
+	filters []*filter.Node
+}
+
+var namePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
+
+// Add appends a team that owns the queues that match a filter.
+func (x *Index) Add(name, owns string) error {
+	if !namePattern.MatchString(name) {
+		return errors.New("a team's name has up to 63 lower-case letters, digits, - and _, with a letter first")
+	}
+	if x.Has(name) {
+		return fmt.Errorf("there are two teams named %s", name)
+	}
+	root, err := filter.Parse(owns, time.Time{})
+	if err != nil {
+		return fmt.Errorf("the filter of team %s: %w", name, err)
+	}
+	if len(root.Children) == 0 || !root.Only("broker", "queue") {
+		return fmt.Errorf("team %s must own a filter with only broker: and queue:, such as broker:shop queue:billing.*", name)
+	}
+	x.names = append(x.names, name)
+	x.filters = append(x.filters, root)
+	return nil
+}
+
+// Has reports whether there is a team with this name.
+func (x *Index) Has(name string) bool { return slices.Contains(x.names, name) }
+
+// MayOwnOn reports whether the filter of a team can match some queue of a broker.
+func (x *Index) MayOwnOn(name, broker string) bool {
+	i := slices.Index(x.names, name)
+	return i >= 0 && x.filters[i].Eval(func(c *filter.Node) filter.Result {
+		if c.Is("broker") {
+			return filter.If(c.Matches(broker))
+		}
+		return filter.Unknown
+	}) != filter.No
+}
+
+// Of returns the first team whose filter matches, or "". A queue whose broker is not known belongs to no team. Nor does
+// one whose name is not known, unless one team has all queues of that broker.
+func (x *Index) Of(broker, queue string) string {
+	if broker == "" {
+		return ""
+	}
+	test := func(c *filter.Node) filter.Result {
+		if c.Is("broker") {
+			return filter.If(c.Matches(broker))
+		}
+		if queue == "" {
+			return filter.Unknown
+		}
+		return filter.If(c.Matches(queue))
+	}
+	for i, root := range x.filters {
+		result := root.Eval(test)
+		if result == filter.Yes {
+			return x.names[i]
+		}
+		if result != filter.No {
+			break
+		}
+	}
+	return ""
+}

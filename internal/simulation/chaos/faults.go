@@ -1,0 +1,232 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
+)
+
+// fault is one way to break things. A fault without inject affects other users of the broker, so only a
+// command from the user causes it.
+type fault struct {
+	name string
+
+	// inject returns when the fault is over. An error of class [broker.ErrPermission] or
+	// [broker.ErrUnsupported] means that nothing has happened, and that the fault is skipped.
+	inject func(r *run, ctx context.Context, rng *rand.Rand) error
+}
+
+const (
+	killServe       = "kill-serve"
+	restartBroker   = "restart-broker"
+	killBroker      = "kill-broker"
+	loseLeader      = "lose-leader"
+	loseCoordinator = "lose-coordinator"
+)
+
+var faults = []fault{
+	{"kill", (*run).kill},
+	{"deploy", (*run).deploy},
+	{"crash", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, killer, 0) }},
+	{"hang", func(r *run, ctx context.Context, _ *rand.Rand) error { return r.sendAndAwait(ctx, hanging, 0) }},
+	{"oversize", (*run).oversize},
+	{"cut", (*run).cut},
+	{"silence", (*run).silence},
+	{"drop", (*run).drop},
+	{"delete-parked", (*run).deleteParked},
+	{"fill-parked", (*run).fillParked},
+	{killServe, (*run).killServe},
+	{name: restartBroker},
+	{name: killBroker},
+	{name: loseLeader},
+	{name: loseCoordinator},
+	{name: "alarm"},
+	{name: "revoke"},
+}
+
+// Names returns the names of all faults.
+func Names() (names []string) {
+	for _, f := range faults {
+		names = append(names, f.name)
+	}
+	return names
+}
+
+// CommandFaults returns the names of the faults that take a command.
+func CommandFaults() (names []string) {
+	for _, f := range faults {
+		if f.inject == nil {
+			names = append(names, f.name)
+		}
+	}
+	return names
+}
+
+// skipReason says why a fault is skipped from the start. It is empty if it is not.
+func (r *run) skipReason(f fault) string {
+	switch {
+	case len(r.Only) > 0 && !slices.Contains(r.Only, f.name):
+		return "--only does not name it"
+	case f.name == loseCoordinator && schemeOf(r.URL) != "kafka":
+		return "only Kafka has coordinators"
+	case f.name == killServe && !r.Serve:
+		return "serve does not run: pass --serve"
+	case f.inject != nil, r.Commands[f.name] != "", r.embeddedBroker != nil && (f.name == restartBroker || f.name == killBroker):
+		return ""
+	case r.embeddedBroker != nil:
+		return "the embedded broker has no cluster, no alarms and no permissions"
+	default:
+		return "it affects other users of the broker: pass --command " + f.name + "=COMMAND"
+	}
+}
+
+func (r *run) inject(ctx context.Context, f fault, rng *rand.Rand) error {
+	kills := f.name == killBroker || f.name == loseLeader
+	if kills && strings.HasPrefix(schemeOf(r.URL), "amqp") {
+		// RabbitMQ can lose a whole quorum queue that it has just declared: see docs/brokers/rabbitmq.md.
+		if err := sleep(ctx, time.Until(r.declaredAt.Add(15*time.Second))); err != nil {
+			return err
+		}
+	}
+	r.ledger.beginFault(kills && r.sandbox().forgetsDeliveries())
+	switch {
+	case f.inject != nil:
+		return f.inject(r, ctx, rng)
+	case r.Commands[f.name] != "":
+		return r.runUserCommand(ctx, f.name)
+	default:
+		return r.restartEmbedded(ctx, !kills)
+	}
+}
+
+// runUserCommand runs a command of the user to its end, even after Ctrl-C, because it has to undo its fault.
+// Neither the command nor its output is shown: they may contain a password.
+func (r *run) runUserCommand(ctx context.Context, name string) error {
+	cmd := shell(r.Commands[name])
+	cmd.Env = append(os.Environ(), "HOLDFAST_CHAOS_NAME="+r.report.Name, "HOLDFAST_CHAOS_QUEUE="+r.sandbox().queue())
+	if cluster, is := r.sandbox().(clusterSandbox); is {
+		var node int32
+		if err := r.retry(ctx, "find the node for "+name, func() (err error) {
+			node, err = cluster.nodeFor(ctx, name, r.report.Faults[name].Count)
+			return err
+		}); err != nil {
+			return err
+		}
+		cmd.Env = append(cmd.Env, fmt.Sprint("HOLDFAST_CHAOS_NODE=", node))
+	}
+	supervise.SetProcessGroup(cmd)
+	defer context.AfterFunc(ctx, func() { r.Logf("waiting for the end of the command for %s", name) })()
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("its command has failed, so check that the broker is in order: %w", err)
+	}
+	return nil
+}
+
+// victims are one consumer, or all.
+func (r *run) victims(rng *rand.Rand) []consumer {
+	if i := rng.IntN(len(r.consumers) + 1); i < len(r.consumers) {
+		return r.consumers[i : i+1]
+	}
+	return r.consumers
+}
+
+func randomDuration(rng *rand.Rand, least, most time.Duration) time.Duration {
+	return least + time.Duration(rng.Int64N(int64(most-least)))
+}
+
+func (r *run) kill(_ context.Context, rng *rand.Rand) error {
+	for _, c := range r.victims(rng) {
+		c.KillAndStart()
+	}
+	return nil
+}
+
+func (r *run) deploy(context.Context, *rand.Rand) error {
+	for _, c := range r.consumers {
+		c.StopAndStart()
+	}
+	return nil
+}
+
+func (r *run) cut(_ context.Context, rng *rand.Rand) error {
+	for _, c := range r.victims(rng) {
+		c.proxy.Reset()
+	}
+	return nil
+}
+
+// silence is sometimes too short to be noticed, and sometimes ends the sessions.
+func (r *run) silence(ctx context.Context, rng *rand.Rand) error {
+	for _, c := range r.victims(rng) {
+		c.proxy.Freeze(true)
+		defer c.proxy.Freeze(false)
+	}
+	return sleep(ctx, randomDuration(rng, time.Second, 8*time.Second))
+}
+
+func (r *run) drop(ctx context.Context, rng *rand.Rand) error {
+	for _, c := range r.victims(rng) {
+		c.proxy.Drop([]netfault.Direction{netfault.ToServer, netfault.ToClient}[rng.IntN(2)], true)
+		defer c.proxy.Reset()
+	}
+	return sleep(ctx, randomDuration(rng, 100*time.Millisecond, time.Second))
+}
+
+// oversize sends a message that leaves no room for failure headers.
+func (r *run) oversize(ctx context.Context, _ *rand.Rand) error {
+	size, err := r.sandbox().maxMessageSize(ctx)
+	if err != nil {
+		return err
+	}
+	return r.sendAndAwait(ctx, bad, max(0, size-200))
+}
+
+// deleteParked first lets the work come to rest. Otherwise it would itself destroy messages
+// that the ledger has not seen.
+func (r *run) deleteParked(ctx context.Context, _ *rand.Rand) error {
+	r.stopProducer()
+	if err := r.awaitIdle(ctx); err != nil {
+		return err
+	}
+	if r.ledger.account().Lost.Count > 0 {
+		return errLoss
+	}
+	err := r.sandbox().deleteParked(ctx)
+	r.stopProducer = background(ctx, r.produce)
+	if err != nil {
+		return err
+	}
+	err = r.sendAndAwait(ctx, bad, 0)
+	r.declaredAt = time.Now()
+	return err
+}
+
+var errLoss = errors.New("messages are missing already")
+
+func (r *run) fillParked(ctx context.Context, rng *rand.Rand) error {
+	if err := r.sandbox().fillParked(ctx, true); err != nil {
+		return err
+	}
+	if err := sleep(ctx, randomDuration(rng, time.Second, 3*time.Second)); err != nil {
+		return err
+	}
+	return r.retry(ctx, "make room in the parked queue", func() error { return r.sandbox().fillParked(ctx, false) })
+}
+
+func (r *run) killServe(context.Context, *rand.Rand) error {
+	r.storeServer.KillAndStart()
+	return nil
+}
+
+func isSkippable(err error) bool {
+	return errors.Is(err, broker.ErrPermission) || errors.Is(err, broker.ErrUnsupported)
+}

@@ -1,0 +1,182 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// rabbitSandbox is a sandbox on RabbitMQ.
+type rabbitSandbox struct {
+	raw string
+	url *amqpurl.URL
+	ns  topology.Namespace
+}
+
+func newRabbitSandbox(at, name string) (sandbox, error) {
+	u, err := amqpurl.Parse(at)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the broker's URL: %w", broker.ErrConfig, err)
+	}
+	return rabbitSandbox{at, &u, topology.Namespace(name)}, nil
+}
+
+func (r rabbitSandbox) queue() string                            { return string(r.ns) + ".work" }
+func (r rabbitSandbox) parkedQueue() string                      { return r.ns.Parked(r.queue(), false) }
+func (r rabbitSandbox) fullQueue() string                        { return string(r.ns) + ".full" }
+func (r rabbitSandbox) publishTarget() (destination, key string) { return string(r.ns) + ".in", "work" }
+func (r rabbitSandbox) forgetsDeliveries() bool                  { return false }
+
+func (r rabbitSandbox) servers() []string { return r.url.Hosts }
+
+func (r rabbitSandbox) open(ctx context.Context, proxy string) (driver, error) {
+	list, err := address.ParseList(r.raw)
+	if err != nil {
+		return nil, err
+	}
+	if proxy != "" {
+		u, query := list[0], list[0].Query()
+		maps.Copy(query, r.url.TLS)
+		query.Set(tlsfiles.ServerName, cmp.Or(query.Get(tlsfiles.ServerName), u.Hostname())) // the certificate is the broker's, not the proxy's
+		u.Host = proxy
+		u.RawQuery = query.Encode()
+		list = list[:1]
+	}
+	return rabbitmq.Open(ctx, rabbitmq.Config{
+		URL: address.Join(list), Credentials: rotation.Credentials(r.raw, amqpurl.Login), Namespace: string(r.ns), Name: connectionName,
+		Heartbeat: 2 * time.Second, // with the default, a silence would have to last 15 s to be noticed
+	})
+}
+
+// dial connects to the first host that lets it in.
+func (r rabbitSandbox) dial() (conn *amqp.Connection, err error) {
+	user, password, err := amqpurl.Login(rotation.Latest(r.raw))
+	if err != nil {
+		return nil, err
+	}
+	for i, host := range r.url.Hosts {
+		u := url.URL{Scheme: "amqp", Host: host}
+		conf := amqp.Config{Vhost: r.url.VHost, Properties: amqp.Table{"connection_name": connectionName}, Dial: amqp.DefaultDial(requestTimeout)}
+		if r.url.External() {
+			conf.SASL = append(conf.SASL, &amqp.ExternalAuth{})
+		}
+		conf.SASL = append(conf.SASL, &amqp.PlainAuth{Username: user, Password: password})
+		if r.url.Secure {
+			u.Scheme = "amqps"
+			if conf.TLSClientConfig, err = tlsfiles.Config(r.url.TLS, r.url.Hostname(i), nil); err != nil {
+				return nil, err
+			}
+		}
+		if conn, err = amqp.DialConfig(u.String(), conf); err == nil {
+			break
+		}
+	}
+	return conn, tlsfiles.Explain(err)
+}
+
+// withChannel runs the calls on a connection of their own.
+func (r rabbitSandbox) withChannel(ctx context.Context, calls func(*amqp.Channel) error) error {
+	conn, err := r.dial()
+	if err != nil {
+		return fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	hangUp := func() { _ = conn.CloseDeadline(time.Now().Add(time.Second)) }
+	defer hangUp()
+	defer context.AfterFunc(ctx, hangUp)()
+	ch, err := conn.Channel()
+	if err == nil {
+		err = calls(ch)
+	}
+	if refusal := new(amqp.Error); errors.As(err, &refusal) && refusal.Code == amqp.AccessRefused {
+		return fmt.Errorf("%w: %s", broker.ErrPermission, refusal.Reason)
+	}
+	return err
+}
+
+// create gives the source the lowest delivery limit that docs/brokers/rabbitmq.md advises.
+func (r rabbitSandbox) create(ctx context.Context, _ int) error {
+	exchange, key := r.publishTarget()
+	return r.withChannel(ctx, func(ch *amqp.Channel) error {
+		if err := ch.ExchangeDeclare(exchange, "direct", true, false, false, false, nil); err != nil {
+			return err
+		}
+		return declare(ch, r.queue(), exchange, key, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": policy.Crashes + 1})
+	})
+}
+
+func declare(ch *amqp.Channel, queue, exchange, key string, arguments amqp.Table) error {
+	if _, err := ch.QueueDeclare(queue, true, false, false, false, arguments); err != nil {
+		return err
+	}
+	return ch.QueueBind(queue, key, exchange, false, nil)
+}
+
+func (r rabbitSandbox) remove(ctx context.Context, receiptQueue string) error {
+	exchange, _ := r.publishTarget()
+	queues := []string{r.queue(), r.fullQueue()}
+	exchanges := []string{exchange, r.ns.Replay(r.queue()), topology.DrainMark(r.parkedQueue()).Name}
+	if receiptQueue != "" {
+		queues = append(queues, r.ns.Box(receiptQueue))
+	}
+	declared := r.ns.DeclaresFor(topology.Source{Queue: r.queue(), Rungs: policy.Ladder, Hold: true})
+	for _, q := range declared.Queues {
+		queues = append(queues, q.Name)
+	}
+	for _, x := range declared.Exchanges {
+		exchanges = append(exchanges, x.Name)
+	}
+	var failures []error
+	for _, name := range queues { // each by itself: a refusal closes the channel
+		err := r.deleteQueue(ctx, name)
+		if errors.Is(err, broker.ErrUnreachable) {
+			return err
+		}
+		failures = append(failures, err)
+	}
+	for _, name := range exchanges {
+		failures = append(failures, r.withChannel(ctx, func(ch *amqp.Channel) error { return ch.ExchangeDelete(name, false, false) }))
+	}
+	return cmp.Or(failures...)
+}
+
+func (r rabbitSandbox) deleteQueue(ctx context.Context, name string) error {
+	return r.withChannel(ctx, func(ch *amqp.Channel) error {
+		_, err := ch.QueueDelete(name, false, false, false)
+		return err
+	})
+}
+
+func (r rabbitSandbox) deleteParked(ctx context.Context) error {
+	return r.deleteQueue(ctx, r.parkedQueue())
+}
+
+// fillParked binds a full queue beside the parked one. A limit on the parked queue itself would
+// take a policy, and so an administrator.
+func (r rabbitSandbox) fillParked(ctx context.Context, full bool) error {
+	if !full {
+		return r.deleteQueue(ctx, r.fullQueue())
+	}
+	return r.withChannel(ctx, func(ch *amqp.Channel) error {
+		return declare(ch, r.fullQueue(), r.ns.Exchange(), r.parkedQueue(), amqp.Table{"x-queue-type": "classic", "x-max-length": 0, "x-overflow": "reject-publish"})
+	})
+}
+
+func (r rabbitSandbox) maxMessageSize(context.Context) (int, error) {
+	return 0, fmt.Errorf("%w: only a lower max_message_size makes a copy too large, and that is a setting of the whole broker", broker.ErrUnsupported)
+}

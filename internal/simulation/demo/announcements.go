@@ -1,0 +1,65 @@
+package demo
+
+import (
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+// The sentences that announce the steps of the demo.
+const (
+	outageText   = "billing is down: orders are held, and come back by themselves"
+	recoveryText = "billing is back: what was held returns"
+)
+
+func arrivalsText(orders, sentBefore int) string {
+	if sentBefore > 0 {
+		return fmt.Sprintf("%d of %d orders are known from an earlier run; going on from there", sentBefore, orders)
+	}
+	return fmt.Sprintf("%d orders come in", orders)
+}
+
+func parkedText(waiting failures.GroupList) string {
+	if len(waiting.Groups) == 0 {
+		return "every order is settled, and nothing is parked"
+	}
+	return fmt.Sprintf("the failure store has %s in %s; the largest: %s",
+		count(int(waiting.Messages.N), "parked order"), count(waiting.Total, "group"), waiting.Groups[0].Title)
+}
+
+func trialText(p failures.Plan) string {
+	return fmt.Sprintf("the bug is still there, but plan %d replays %s; it tries one first", p.ID, count(int(p.ToGo()), "order"))
+}
+
+func tooEarlyText(p failures.Plan) string {
+	if p.Stage != failures.Stopped { // it had no second order to hold back
+		return fmt.Sprintf("plan %d came too early: %v", p.ID, errNoRate)
+	}
+	return fmt.Sprintf("plan %d has stopped by itself: %s", p.ID, p.Note)
+}
+
+func replayText(p failures.Plan) string {
+	orders := count(int(p.ToGo()), "order")
+	if p.Stage == failures.Ready {
+		return fmt.Sprintf("plan %d replays the %s that failed again", p.ID, orders)
+	}
+	return fmt.Sprintf("the bug is fixed: plan %d continues with %s", p.ID, orders)
+}
+
+func endText(malformed int) string {
+	if malformed == 0 {
+		return "the end: every order is accounted for"
+	}
+	return fmt.Sprintf("the end: %s malformed and parked, unchanged, until a person decides", countWithVerb(malformed, "order"))
+}
+
+func count(n int, noun string) string { return textfmt.Count(n, noun) }
+
+// countWithVerb is a count as the beginning of a sentence.
+func countWithVerb(n int, noun string) string {
+	if n == 1 {
+		return count(n, noun) + " is"
+	}
+	return count(n, noun) + " are"
+}

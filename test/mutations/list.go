@@ -62,7 +62,7 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 		file: "dispatcher.go",
 		from: "case d.crashes.isSuspect(j):\n\t\treturn flowIsolated",
 		to:   "",
-		pkg:  ".", test: "TestSuspectsRunAlone",
+		pkg:  "test/consumer", test: "TestSuspectsRunAlone",
 	},
 	{
 		name: "ack-before-publish", part: rabbit,

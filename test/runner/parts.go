@@ -1,7 +1,7 @@
 package main
 
 // concurrent is the code that make test runs with the race detector.
-const concurrent = ". ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
+const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
 	"./internal/driver/hold ./internal/driver/lease ./internal/simulation/netfault ./internal/driver/sift ./internal/cli/sidecar"
 
 // These long tests of concurrent packages use one goroutine. The race detector would only slow them down.

@@ -12,9 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // batchRunner joins the concurrent calls of an ordinary handler into calls of a BatchHandler. So the rest of the consumer
@@ -218,20 +216,20 @@ func dropEnded(calls []*batchCall) []*batchCall {
 // concernsAll reports whether an error is about a dependency, and not about a message.
 func (r *batchRunner) concernsAll(ctx context.Context, err error) bool {
 	verdict := classifyError(err, r.classify)
-	return verdict.kind == kindHold && verdict.hint != holdhint.OneMessage || verdict.after > 0 || verdict.kind == kindAwait && !dependencyIsUp(ctx, verdict.ready)
+	return verdict.kind == kindHold && verdict.hint != handlercall.OneMessage || verdict.after > 0 || verdict.kind == kindAwait && !dependencyIsUp(ctx, verdict.ready)
 }
 
 // call calls the handler on a goroutine of its own, which it leaves behind if the handler ignores its timeout.
 func (r *batchRunner) call(ctx context.Context, calls []*batchCall) batchResult {
 	result := batchResult{inbox: &batching.InboxLog{Shared: len(calls) > 1}}
-	ctx = memo.With(batching.WithInboxLog(ctx, result.inbox), new(memo.Memo))
+	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, result.inbox), new(handlercall.Memo))
 	batch := make([]*Message, len(calls))
 	for i, c := range calls {
 		batch[i] = new(c.message)
 		c.message.Redelivered = true
 	}
 	defer result.inbox.Watch(batch)()
-	timeout := brokertimeout.ForBatchCall(ctx, r.timeout)
+	timeout := handlercall.BatchTimeout(ctx, r.timeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	defer context.AfterFunc(calls[0].ctx, cancel)() // the oldest message may have less time left

@@ -59,7 +59,7 @@ func errorTypeName(err error) (kind string) {
 			return named.HoldfastType()
 		}
 		switch kind := reflect.TypeOf(err).String(); {
-		case strings.HasPrefix(kind, "*fmt."), strings.HasPrefix(kind, "*errors."), strings.HasPrefix(kind, "*holdfast."), strings.HasPrefix(kind, "*holdhint."):
+		case strings.HasPrefix(kind, "*fmt."), strings.HasPrefix(kind, "*errors."), strings.HasPrefix(kind, "*holdfast."), strings.HasPrefix(kind, "*handlercall."):
 		default:
 			return kind
 		}

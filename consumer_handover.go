@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const (
@@ -101,7 +101,7 @@ type sicknessWatch struct {
 // check returns errHandover when it is time. The last member stays, which also keeps the group's offsets from expiring.
 func (w *sicknessWatch) check(ctx context.Context) error {
 	c := w.session.consumer
-	member, owns := w.session.driver.(partitioned.Member)
+	member, owns := w.session.driver.(optional.Member)
 	if !owns {
 		return nil
 	}
@@ -134,12 +134,12 @@ func (s *consumerSession) isSick() bool {
 }
 
 // lookAtPeers finds none if the broker does not answer. The consumer then keeps its partitions, or tries to join.
-func lookAtPeers(ctx context.Context, member partitioned.Member) partitioned.Peers {
+func lookAtPeers(ctx context.Context, member optional.Member) optional.Peers {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	peers, err := member.Peers(ctx)
 	if err != nil {
-		return partitioned.Peers{}
+		return optional.Peers{}
 	}
 	return peers
 }
@@ -164,14 +164,14 @@ func (j *job) goesToNextOwner(r handlerResult) bool {
 // awaitReturn keeps a consumer that has handed over out of its group, while a try would only disturb the others.
 func (s *consumerSession) awaitReturn(ctx context.Context) error {
 	c := s.consumer
-	member, owns := s.driver.(partitioned.Member)
+	member, owns := s.driver.(optional.Member)
 	away := c.handover.absence()
 	if !owns || away == nil {
 		return nil
 	}
 	began := time.Now()
 	first := lookAtPeers(ctx, member)
-	worthTrying := func(peers partitioned.Peers) bool {
+	worthTrying := func(peers optional.Peers) bool {
 		peersWork := peers.Progress-first.Progress > c.probesWithin(time.Since(began))*int64(peers.Members)
 		return peers.Members == 0 || peersWork && time.Since(away.since) >= away.atLeast || time.Since(away.since) >= idleAbsence
 	}
@@ -201,8 +201,8 @@ func (c *Consumer) probesWithin(d time.Duration) int64 {
 
 // awaitService begins an outage if the caller of Run has a probe for its service, and that fails.
 func (s *consumerSession) awaitService(ctx context.Context) {
-	ready := partitioned.Ready(ctx)
-	if _, owns := s.driver.(partitioned.Member); !owns || ready == nil || s.consumer.halted() {
+	ready := optional.Ready(ctx)
+	if _, owns := s.driver.(optional.Member); !owns || ready == nil || s.consumer.halted() {
 		return
 	}
 	starting, cancel := context.WithTimeout(ctx, serviceStartTime)

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
@@ -47,7 +47,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 	}
 	c.prefetchIsDefault = c.prefetchIsDefault || prefetch.IsDefault(ctx)
 	var cancelHandlers, cancelShutdown context.CancelFunc
-	c.handlerCtx, cancelHandlers = context.WithCancel(brokertimeout.With(context.WithoutCancel(ctx), c.timeouts.attemptLimit))
+	c.handlerCtx, cancelHandlers = context.WithCancel(handlercall.WithAttemptLimit(context.WithoutCancel(ctx), c.timeouts.attemptLimit))
 	c.handlerCtx = batching.WithHurry(c.handlerCtx, c.batchMustHurry)
 	c.shutdownCtx, cancelShutdown = context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelHandlers()
@@ -131,7 +131,7 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 		return wait.afterFailedOpen(err), errors.Join(err, session.Close(closeCtx))
 	}
 	s.policy = c.cfg.Policy.fitToBroker(s.caps)
-	if r, ok := session.(partitioned.Reserver); ok && suspectThreshold(s.policy) > 1 { // one undeserved crash is harmless
+	if r, ok := session.(optional.Reserver); ok && suspectThreshold(s.policy) > 1 { // one undeserved crash is harmless
 		r.AllowReservations()
 	}
 	s.singleActive = newSingleActiveRules(c, s.caps)

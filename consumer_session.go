@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const (
@@ -169,7 +169,7 @@ func (s *consumerSession) mayPause() bool {
 // maxUnsettled is the most deliveries that the session can have at once.
 func (s *consumerSession) maxUnsettled() int {
 	prefetch := max(s.consumer.cfg.Prefetch, s.consumer.copies.prefetchSize())
-	if limiter, ok := s.driver.(ordered.Limiter); ok {
+	if limiter, ok := s.driver.(optional.Limiter); ok {
 		return min(cmp.Or(limiter.MaxUnsettled(), prefetch), prefetch)
 	}
 	return prefetch

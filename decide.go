@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // decisionInput is everything that a fate depends on besides the policy and the
@@ -64,7 +64,7 @@ type handlerResult struct {
 	kind      verdictKind
 	after     time.Duration
 	malformed bool
-	hint      holdhint.Hint // of kindHold
+	hint      handlercall.Hint // of kindHold
 
 	ready        func(context.Context) error // of kindAwait
 	failure      error                       // the error of an Await, used if the dependency is up

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // job is one delivery, from its receipt until it is settled.
@@ -225,7 +225,7 @@ func classifyError(err error, classify func(error) error) (r handlerResult) {
 		r.ready, r.failure = unwrapAwait(err)
 	}
 	if r.kind == kindHold {
-		r.hint = holdhint.Of(err)
+		r.hint = handlercall.HintOf(err)
 	}
 	reason, ok := errors.AsType[interface {
 		error

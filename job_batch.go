@@ -3,8 +3,8 @@ package holdfast
 import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // setCause records the handler's error, and whether the message ran in a batch with others.
@@ -24,9 +24,9 @@ func (j *job) mustRunAlone(r handlerResult, d decision) bool {
 		return false
 	case d.fate == broker.FatePark:
 		return true
-	case r.hint == holdhint.OneMessage: // after one failed statement, the rest of a transaction fails too
+	case r.hint == handlercall.OneMessage: // after one failed statement, the rest of a transaction fails too
 		return true
-	case j.shared.SingledOut, r.kind == kindAwait, r.hint == holdhint.Outage:
+	case j.shared.SingledOut, r.kind == kindAwait, r.hint == handlercall.Outage:
 		return false
 	}
 	failedBefore := j.input.attempt > 1 || j.input.lap > 0 || j.isEarlyRun()
@@ -39,7 +39,7 @@ func (c *Consumer) batchMustHurry() bool {
 	if s == nil {
 		return false
 	}
-	if keyed, ok := s.driver.(ordered.KeyOrderer); ok && keyed.HoldsBack() {
+	if keyed, ok := s.driver.(optional.KeyOrderer); ok && keyed.HoldsBack() {
 		return true
 	}
 	if s.stopCtx.Err() != nil || c.status.snapshot().OneAtATime || c.counts.snapshot().InFlight >= int64(s.maxUnsettled()) {

@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // enforceTimeouts cuts off handlers that run for too long, until ctx ends.
@@ -54,7 +53,7 @@ type handlerSlot struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	memo memo.Memo // in ctx; empty when a call begins
+	memo handlercall.Memo // in ctx; empty when a call begins
 }
 
 // callState is the state of a handler call.
@@ -72,7 +71,7 @@ func (s *handlerSlot) context(handlerCtx context.Context) context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx == nil || s.ctx.Err() != nil {
-		s.ctx, s.cancel = context.WithCancelCause(memo.With(handlerCtx, &s.memo))
+		s.ctx, s.cancel = context.WithCancelCause(handlercall.WithMemo(handlerCtx, &s.memo))
 	}
 	return s.ctx
 }
@@ -143,7 +142,7 @@ func (s *handlerSlot) checkTimeout(now time.Time, limit, attemptLimit time.Durat
 		s.state = callTimedOut
 		cause := fmt.Errorf("holdfast: the handler took longer than Policy.Timeout (%v)", limit)
 		if lowered {
-			cause = fmt.Errorf("%w, %w", cause, brokertimeout.ErrLowered)
+			cause = fmt.Errorf("%w, %w", cause, handlercall.ErrTimeoutLowered)
 		}
 		s.cancel(cause)
 	case s.state == callTimedOut && took >= limit+abandonAfter:

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // The broker takes a message away, and its handler ends before anybody can look at it. What
@@ -64,7 +64,7 @@ func TestALoweredTimeoutSaysWhy(t *testing.T) {
 		ctx := slot.context(t.Context())
 		slot.begin(&job{})
 		slot.checkTimeout(time.Now().Add(time.Minute), time.Minute, learned)
-		if cause := context.Cause(ctx); cause == nil || errors.Is(cause, brokertimeout.ErrLowered) != lowered {
+		if cause := context.Cause(ctx); cause == nil || errors.Is(cause, handlercall.ErrTimeoutLowered) != lowered {
 			t.Errorf("with a limit of %v: %v", learned, cause)
 		}
 	}

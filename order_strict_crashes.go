@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const (
@@ -35,14 +35,14 @@ type crashEntry struct {
 // goroutine may call update.
 type crashJudge struct {
 	session  *consumerSession
-	recorder ordered.CrashRecorder // nil if the driver has none
-	refused  bool                  // the broker does not let us keep the record
-	blamed   bool                  // a message was parked by its count alone
+	recorder optional.CrashRecorder // nil if the driver has none
+	refused  bool                   // the broker does not let us keep the record
+	blamed   bool                   // a message was parked by its count alone
 	updating sync.Mutex
 }
 
 func newCrashJudge(s *consumerSession) *crashJudge {
-	recorder, _ := s.driver.(ordered.CrashRecorder)
+	recorder, _ := s.driver.(optional.CrashRecorder)
 	return &crashJudge{session: s, recorder: recorder}
 }
 

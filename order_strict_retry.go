@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // retryState stands in for the copy that a retry makes without StrictOrder.
@@ -34,7 +34,7 @@ func (d *attemptDelivery) Message() *Message { return &d.message }
 func (d *attemptDelivery) Settle(s broker.Settlement, done func(error)) {
 	q := d.kept.queue
 	d.Delivery.Settle(s, done)
-	if acks, ok := q.session.driver.(ordered.AckBatcher); ok && q.waitsFor(d.kept) {
+	if acks, ok := q.session.driver.(optional.AckBatcher); ok && q.waitsFor(d.kept) {
 		acks.FlushAcks()
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 const (
@@ -96,7 +96,7 @@ func (c *Consumer) beginOutage(cause error, ready func(context.Context) error) {
 }
 
 // isOutage reports whether a dependency is down, or seems to be.
-func (r handlerResult) isOutage() bool { return r.kind == kindAwait || r.hint == holdhint.Outage }
+func (r handlerResult) isOutage() bool { return r.kind == kindAwait || r.hint == handlercall.Outage }
 
 func dependencyIsUp(ctx context.Context, ready func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const (
@@ -99,7 +99,7 @@ func (j *job) endOutageWait() {
 // retriesThroughFailover reports whether the handler should be called again instead of a hold. A strict order has early runs for that.
 func (j *job) retriesThroughFailover(r handlerResult) bool {
 	c := j.session.consumer
-	if r.hint != holdhint.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime || c.halted() {
+	if r.hint != handlercall.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime || c.halted() {
 		return false
 	}
 	if !c.shortOutage.mayRetry(c.cfg.Policy.Hold) {
@@ -141,6 +141,6 @@ func (j *job) outlastsOutage(ready func(context.Context) error) bool {
 // lostPartition reports whether the message has gone back, because a rebalance moves its partition. Call it between two tries:
 // the rebalance would wait for the whole outage, and then the message could run in two places.
 func (j *job) lostPartition() bool {
-	_, owns := j.session.driver.(partitioned.Member)
+	_, owns := j.session.driver.(optional.Member)
 	return owns && j.waitsForOutage && j.delivery.Lapsed()
 }

@@ -21,7 +21,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
-	"github.com/holdfast-mq/holdfast/internal/rules/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
 // authenticator finds out who has sent a request.
@@ -116,7 +116,7 @@ func (a *authenticator) authenticateToken(sum string) (*principal, error) {
 
 const (
 	sessionCookie = "holdfast_session"
-	sessionKind   = signin.Session
+	sessionKind   = storememo.Session
 	sessionTTL    = 12 * time.Hour
 )
 

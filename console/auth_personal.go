@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/rules/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
 const (
-	personalTokenKind = signin.PersonalToken
+	personalTokenKind = storememo.PersonalToken
 
 	// personalTokenPrefix lets secret scanners find a token, and spares other bearers a query.
 	personalTokenPrefix = "hfp_"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/rules/untaken"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
 // untakenWarnings says which failed messages of the scope stay on their brokers, as the servers last saw it.
@@ -17,8 +17,8 @@ func untakenWarnings(t *tx) (all []string) {
 	var total int64
 	var places []string
 	unlisted := false
-	for _, memo := range queryMemos(t, untaken.MemoKind, `ORDER BY name`) {
-		var scan untaken.Scan
+	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
+		var scan storememo.Scan
 		damage := json.Unmarshal([]byte(memo.Value), &scan)
 		unlisted = unlisted || scan.Incomplete || damage != nil
 		for _, q := range scan.Queues {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/rules/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
@@ -81,7 +81,7 @@ func (d *restoreDetector) atHeartbeat(t *tx) (committed func()) {
 func recordRestore(t *tx) {
 	t.setCounter(counterRestoredFrom, t.counters[counterServedAt])
 	t.setCounter(counterRestoredAt, microsOf(t.now))
-	t.Exec(`DELETE FROM {memos} WHERE kind = ANY($1)`, []string{signin.Session, signin.PersonalToken})
+	t.Exec(`DELETE FROM {memos} WHERE kind = ANY($1)`, []string{storememo.Session, storememo.PersonalToken})
 	systemAct.audit(t, Event{Action: "store restored", Detail: describeRestore(t) + ". All sessions and personal tokens have ended"})
 	stopRestoredPlans(t)
 }

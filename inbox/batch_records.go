@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -80,7 +80,7 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1}
 	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
-	ctx = memo.With(batching.WithInboxLog(ctx, log), new(memo.Memo))
+	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), new(handlercall.Memo))
 	err := fn(ctx)
 	aside := call.aside.Load()
 	outOfOrder := scope.outOfOrder.Load()

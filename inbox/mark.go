@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -76,24 +76,24 @@ func recordMarkChange(ctx context.Context, s markChange) {
 		log.AddWrite(fmt.Sprintf("%q %q %d %d", s.consumer, s.aggregate, s.to.Sequence, s.to.Time.UnixNano()))
 	}
 	next := markUndoLog{markChange: s}
-	if t, ok := memo.Of(ctx).Get().(markUndoLog); ok && !t.handled {
+	if t, ok := handlercall.MemoOf(ctx).Get().(markUndoLog); ok && !t.handled {
 		next.previous = &t
 	}
-	memo.Of(ctx).Put(next)
+	handlercall.MemoOf(ctx).Put(next)
 }
 
 // endEvent ends an event. Its changes stay until the next one: the handler may still set a
 // part of it aside.
 func endEvent(ctx context.Context) {
-	if t, ok := memo.Of(ctx).Get().(markUndoLog); ok {
+	if t, ok := handlercall.MemoOf(ctx).Get().(markUndoLog); ok {
 		t.handled = true
-		memo.Of(ctx).Put(t)
+		handlercall.MemoOf(ctx).Put(t)
 	}
 }
 
 // lastEvent returns the mark changes of the handler's last event, or nil.
 func lastEvent(ctx context.Context) *markUndoLog {
-	if last, ok := memo.Of(ctx).Get().(markUndoLog); ok {
+	if last, ok := handlercall.MemoOf(ctx).Get().(markUndoLog); ok {
 		return &last
 	}
 	return nil

@@ -68,7 +68,7 @@ func forbidden(name, dep string) bool {
 	case driver(dep):
 		return true
 	case name == "" || name == "/broker":
-		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/consumer/batching", "/internal/consumer/brokertimeout", "/internal/message/fingerprint", "/internal/message/dlqformat", "/internal/consumer/holdhint", "/internal/consumer/memo", "/internal/driver/ordered", "/internal/driver/orderingkey", "/internal/driver/partitioned", "/internal/driver/prefetch", "/internal/message/queuename", "/internal/message/sensitive", "/internal/base/wait"}, dep)
+		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/consumer/batching", "/internal/consumer/handlercall", "/internal/message/fingerprint", "/internal/message/dlqformat", "/internal/consumer/handlercall", "/internal/consumer/handlercall", "/internal/driver/optional", "/internal/driver/orderingkey", "/internal/driver/optional", "/internal/driver/prefetch", "/internal/message/queuename", "/internal/message/sensitive", "/internal/base/wait"}, dep)
 	case name == "/store":
 		return true
 	default:

@@ -7,18 +7,18 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 var (
-	_ ordered.CrashRecorder = (*session)(nil)
-	_ ordered.Limiter       = (*session)(nil)
+	_ optional.CrashRecorder = (*session)(nil)
+	_ optional.Limiter       = (*session)(nil)
 )
 
-// MaxUnsettled implements [ordered.Limiter].
+// MaxUnsettled implements [optional.Limiter].
 func (s *session) MaxUnsettled() int { return max(s.current.Load().maxAckPending, 0) }
 
-// UpdateCrashRecord implements [ordered.CrashRecorder]. The record is a message without a schedule among the waiting retries,
+// UpdateCrashRecord implements [optional.CrashRecorder]. The record is a message without a schedule among the waiting retries,
 // where every consumer may already publish.
 func (s *session) UpdateCrashRecord(ctx context.Context, change func([]byte) []byte) error {
 	if err := s.Err(); err != nil {

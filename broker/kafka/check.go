@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-var _ partitioned.StartChecker = (*Broker)(nil)
+var _ optional.StartChecker = (*Broker)(nil)
 
 // CheckStart is for holdfast consume --check. It takes the steps of a start, but changes no topic and joins no group.
 func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declaration *broker.Declaration) (warnings []string, err error) {

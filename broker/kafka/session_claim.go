@@ -150,7 +150,7 @@ func (s *session) recall(which func(*delivery) bool) {
 	s.unread = slices.DeleteFunc(s.unread, recalled)
 }
 
-// HoldsBack implements the KeyOrderer of internal/driver/ordered.
+// HoldsBack implements the KeyOrderer of internal/driver/optional.
 func (s *session) HoldsBack() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

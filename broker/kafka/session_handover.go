@@ -4,20 +4,20 @@ import (
 	"context"
 	"slices"
 
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-var _ partitioned.Member = (*session)(nil)
+var _ optional.Member = (*session)(nil)
 
-// Joined implements [partitioned.Member].
+// Joined implements [optional.Member].
 func (s *session) Joined() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.member.id != ""
 }
 
-// Peers implements [partitioned.Member].
-func (s *session) Peers(ctx context.Context) (peers partitioned.Peers, err error) {
+// Peers implements [optional.Member].
+func (s *session) Peers(ctx context.Context) (peers optional.Peers, err error) {
 	members, err := s.broker.cluster.describeMembers(ctx, s.topology.group)
 	if err != nil {
 		return peers, err

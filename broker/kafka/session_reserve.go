@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const (
@@ -54,9 +54,9 @@ type reserver struct {
 	arrivals recentCount
 }
 
-var _ partitioned.Reserver = (*session)(nil)
+var _ optional.Reserver = (*session)(nil)
 
-// AllowReservations implements [partitioned.Reserver].
+// AllowReservations implements [optional.Reserver].
 func (s *session) AllowReservations() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

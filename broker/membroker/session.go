@@ -156,7 +156,7 @@ func (s *session) Probe(context.Context) error {
 	return nil
 }
 
-// UpdateCrashRecord implements the CrashRecorder of internal/driver/ordered.
+// UpdateCrashRecord implements the CrashRecorder of internal/driver/optional.
 func (s *session) UpdateCrashRecord(_ context.Context, change func([]byte) []byte) error {
 	s.server.lock()
 	defer s.server.unlock()

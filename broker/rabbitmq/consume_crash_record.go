@@ -7,16 +7,16 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-var _ ordered.CrashRecorder = (*session)(nil)
+var _ optional.CrashRecorder = (*session)(nil)
 
 // crashQueueExpiry removes the queue of the crash record once nobody needs it.
 const crashQueueExpiry = 24 * time.Hour
 
-// UpdateCrashRecord implements [ordered.CrashRecorder]. The record is the only message of a queue.
+// UpdateCrashRecord implements [optional.CrashRecorder]. The record is the only message of a queue.
 func (s *session) UpdateCrashRecord(ctx context.Context, change func([]byte) []byte) error {
 	if err := s.Err(); err != nil {
 		return err

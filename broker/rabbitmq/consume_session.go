@@ -11,7 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/ordered"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
@@ -71,8 +71,8 @@ type session struct {
 }
 
 var (
-	_ prefetch.Adaptive  = (*session)(nil)
-	_ ordered.AckBatcher = (*session)(nil)
+	_ prefetch.Adaptive   = (*session)(nil)
+	_ optional.AckBatcher = (*session)(nil)
 )
 
 func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscription, l layout, holdLimited bool) (*session, error) {
@@ -120,7 +120,7 @@ func (s *session) Link() prefetch.Link {
 	return prefetch.Link{RoundTrip: time.Duration(s.roundTrip.Load()), Ceiling: prefetch.Max}
 }
 
-// FlushAcks implements [ordered.AckBatcher].
+// FlushAcks implements [optional.AckBatcher].
 func (s *session) FlushAcks() { s.acks.hurry() }
 
 // Done implements [broker.Session].

@@ -18,7 +18,7 @@ import (
 	"os"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // Classify returns err with a verdict, or nil when it is not a database error:
@@ -60,9 +60,11 @@ func byState(err error, state string) error {
 	}
 }
 
-func hold(err error, hint holdhint.Hint) error { return holdhint.With(holdfast.Hold(err), hint) }
+func hold(err error, hint handlercall.Hint) error {
+	return handlercall.WithHint(holdfast.Hold(err), hint)
+}
 
-func hintOfState(state string) holdhint.Hint {
+func hintOfState(state string) handlercall.Hint {
 	const (
 		queryCanceled      = "57014"
 		tooManyConnections = "53300"
@@ -70,22 +72,22 @@ func hintOfState(state string) holdhint.Hint {
 	)
 	switch class := state[:2]; {
 	case state == queryCanceled:
-		return holdhint.OneMessage
+		return handlercall.OneMessage
 	case class == "08", class == "57", state == tooManyConnections, state == readOnly:
-		return holdhint.Outage
+		return handlercall.Outage
 	default:
-		return holdhint.OneMessage
+		return handlercall.OneMessage
 	}
 }
 
 // hintOfConnection leaves out HTTP requests and plain deadlines, which often concern only some messages.
-func hintOfConnection(err error) holdhint.Hint {
+func hintOfConnection(err error) handlercall.Hint {
 	_, request := errors.AsType[*url.Error](err)
 	_, network := errors.AsType[*net.OpError](err)
 	if request || errors.Is(err, context.DeadlineExceeded) && !network {
-		return holdhint.None
+		return handlercall.NoHint
 	}
-	return holdhint.Outage
+	return handlercall.Outage
 }
 
 // isClosedByPgx recognises pgconn.ErrConnClosed, which often takes the place of the network's error. Comparing with it would

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/rules/untaken"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
 // untakenRecorder tells the store what one broker has beside it.
@@ -18,15 +18,15 @@ type untakenRecorder struct {
 
 // record stores a scan if it differs from the last, or if that would soon expire. The next scan ends within interval.
 func (r *untakenRecorder) record(ctx context.Context, found *foundQueues, interval time.Duration) error {
-	scan := untaken.Scan{Incomplete: found.err != nil && r.broker.HasPatterns()}
+	scan := storememo.Scan{Incomplete: found.err != nil && r.broker.HasPatterns()}
 	for _, q := range found.untaken {
-		scan.Queues = append(scan.Queues, untaken.Queue{Queue: q.Queue, Source: q.Source, Messages: q.Messages})
+		scan.Queues = append(scan.Queues, storememo.Queue{Queue: q.Queue, Source: q.Source, Messages: q.Messages})
 	}
 	value, err := json.Marshal(scan)
 	if err != nil || string(value) == r.saved.Value && time.Until(r.saved.Until) > 2*interval {
 		return err
 	}
-	memo := failures.Memo{Kind: untaken.MemoKind, Key: r.broker.Name, Value: string(value), Until: time.Now().Add(2*interval + 5*time.Minute)}
+	memo := failures.Memo{Kind: storememo.Untaken, Key: r.broker.Name, Value: string(value), Until: time.Now().Add(2*interval + 5*time.Minute)}
 	if err := r.memos.Set(ctx, memo); err != nil {
 		return err
 	}

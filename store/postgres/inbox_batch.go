@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -24,7 +24,7 @@ func (l Layout) InTx(db interface {
 // InSQLTx returns the Transaction of an inbox.Batch, for database/sql.
 func (l Layout) InSQLTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.InboxTx) error) error {
 	return func(ctx context.Context, fn func(*sql.Tx, store.InboxTx) error) error {
-		return sqltx.Run(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.SQLTx(tx)) })
+		return storesql.InTransaction(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.SQLTx(tx)) })
 	}
 }
 

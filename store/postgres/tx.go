@@ -5,7 +5,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -61,7 +60,7 @@ const codeNoTransaction = "25P01"
 
 // check makes sure that the next statement runs in a transaction.
 func (c sqlTx) check(ctx context.Context) error {
-	ask, err := sqltx.Check(c.tx)
+	ask, err := storesql.CheckTransaction(c.tx)
 	if !ask {
 		return err
 	}
@@ -69,7 +68,7 @@ func (c sqlTx) check(ctx context.Context) error {
 	case err == nil:
 		_, err = c.tx.ExecContext(ctx, "RELEASE SAVEPOINT holdfast_check")
 	case sqlState(err) == codeNoTransaction:
-		err = sqltx.ErrNone
+		err = storesql.ErrNoTransaction
 	}
 	return err
 }
@@ -84,10 +83,10 @@ func (c sqlTx) exec(ctx context.Context, statement string, args ...any) error {
 
 func (c sqlTx) queryRow(ctx context.Context, statement string, args ...any) storesql.Row {
 	if err := c.check(ctx); err != nil {
-		return sqltx.Row(func(...any) error { return err })
+		return storesql.LazyRow(func(...any) error { return err })
 	}
-	if q, ok := c.tx.(sqltx.Querier); ok {
-		return sqltx.QueryRow(ctx, q, statement, args...)
+	if q, ok := c.tx.(storesql.Querier); ok {
+		return storesql.QueryRow(ctx, q, statement, args...)
 	}
 	return c.tx.QueryRowContext(ctx, statement, args...)
 }

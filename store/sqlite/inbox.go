@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -17,7 +16,7 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was 
 	const statement = `
 INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)
 ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + storesql.HandledColumns
-	was, err = storesql.ScanHandled(sqltx.QueryRow(ctx, t.conn, t.sql(statement), h.Consumer, h.ID, h.Replay))
+	was, err = storesql.ScanHandled(storesql.QueryRow(ctx, t.conn, t.sql(statement), h.Consumer, h.ID, h.Replay))
 	return err == nil && was.Duplicates == 0, was, classify("recording in the inbox", err)
 }
 

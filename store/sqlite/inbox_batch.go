@@ -4,13 +4,13 @@ import (
 	"context"
 	"database/sql"
 
-	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 // InTx returns the Transaction of an inbox.Batch.
 func (l Layout) InTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.InboxTx) error) error {
 	return func(ctx context.Context, fn func(*sql.Tx, store.InboxTx) error) error {
-		return sqltx.Run(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.Tx(tx)) })
+		return storesql.InTransaction(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.Tx(tx)) })
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -37,7 +37,7 @@ type Execer interface {
 // Outside a transaction, as on a pool, every write fails with [store.ErrConfig].
 func (l Layout) Tx(tx Execer) *Tx {
 	n, err := l.names()
-	ask, none := sqltx.Check(tx)
+	ask, none := storesql.CheckTransaction(tx)
 	return &Tx{conn: tx, tableNames: n, invalid: cmp.Or(err, none), needsTxProbe: ask}
 }
 

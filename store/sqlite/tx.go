@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/database/sqltx"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -33,7 +33,7 @@ func (t *Tx) check(ctx context.Context) error {
 	// would leave a transaction open on some connection of a pool.
 	switch _, err := t.conn.ExecContext(ctx, "PRAGMA temp.synchronous = OFF"); {
 	case err == nil:
-		return sqltx.ErrNone
+		return storesql.ErrNoTransaction
 	case strings.Contains(err.Error(), "inside a transaction"):
 		return nil
 	default:

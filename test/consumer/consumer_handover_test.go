@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // podGroup makes the sessions of a broker in memory the members of a group, and counts its rebalances.
@@ -88,7 +88,7 @@ func (s *groupSession) Close(ctx context.Context) error {
 
 func (s *groupSession) Joined() bool { return s.pod.isMember() }
 
-func (s *groupSession) Peers(context.Context) (peers partitioned.Peers, _ error) {
+func (s *groupSession) Peers(context.Context) (peers optional.Peers, _ error) {
 	for _, p := range s.pod.group.pods {
 		books := p.consumer.Books()
 		peers.Progress += books.Done + books.Parked
@@ -102,7 +102,7 @@ func (s *groupSession) Peers(context.Context) (peers partitioned.Peers, _ error)
 // sicknesses are the ways in which a handler can fail for all messages.
 var sicknesses = map[string]func(*pod) error{
 	"await":  func(p *pod) error { return holdfast.Await(errDatabaseDown, p.ready) },
-	"outage": func(*pod) error { return holdfast.Hold(holdhint.With(errDatabaseDown, holdhint.Outage)) },
+	"outage": func(*pod) error { return holdfast.Hold(handlercall.WithHint(errDatabaseDown, handlercall.Outage)) },
 	"brake":  func(*pod) error { return holdfast.Park(errors.New("a bug")) },
 }
 
@@ -119,7 +119,7 @@ func withPods(t *testing.T, fail func(*pod) error, before, test func(*podGroup))
 			ctx, cancel := context.WithCancel(t.Context())
 			var running sync.WaitGroup
 			for _, p := range g.pods {
-				running.Go(func() { _ = p.consumer.Run(partitioned.WithReady(ctx, p.ready)) })
+				running.Go(func() { _ = p.consumer.Run(optional.WithReady(ctx, p.ready)) })
 			}
 			synctest.Wait()
 			test(g)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/rules/signin"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
 const restoreWarning = "the store was restored or moved"
@@ -33,7 +33,7 @@ func TestARestoredDumpShowsItsLossAndRevivesNoToken(t *testing.T) {
 	p := s.serve()
 	p.await("/", "Every message is accounted for")
 
-	token := failures.Memo{Kind: signin.PersonalToken, Key: "leaked", Value: "{}", Until: time.Now().Add(time.Hour)}
+	token := failures.Memo{Kind: storememo.PersonalToken, Key: "leaked", Value: "{}", Until: time.Now().Add(time.Hour)}
 	must(t, s.store.Memos.Set(t.Context(), token))
 	s.runPostgresTool("pg_dump", "--format", "custom", "--table", s.at.Schema+".failure_*", "--file", "store.dump")
 	must(t, s.store.Memos.Remove(t.Context(), token.Kind, token.Key))

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/connection/otlp"
-	"github.com/holdfast-mq/holdfast/internal/driver/partitioned"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
@@ -119,7 +119,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 			if q.prefetch == 0 {
 				ctx = prefetch.AsDefault(ctx)
 			}
-			return consumer.Run(partitioned.WithReady(ctx, q.probe(c.secretVariables, workers)))
+			return consumer.Run(optional.WithReady(ctx, q.probe(c.secretVariables, workers)))
 		})
 	}
 	if f.checkOnly {
@@ -211,7 +211,7 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 
 // checkStart finds as many faults of a start as the driver can without making one.
 func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueFlags) error {
-	if checker, can := b.(partitioned.StartChecker); can {
+	if checker, can := b.(optional.StartChecker); can {
 		warnings, err := checker.CheckStart(ctx, broker.Subscription{Queue: q.name, Rungs: q.policy.Ladder}, q.declare.declaration())
 		for _, text := range warnings {
 			r.Warnf("%s", text)

@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
-	"github.com/holdfast-mq/holdfast/internal/consumer/holdhint"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
@@ -42,7 +41,7 @@ func (v verdict) outcome(err error, wait time.Duration) error {
 	case v == hold:
 		return holdfast.Hold(err)
 	case v == outage:
-		return holdhint.With(holdfast.Hold(err), holdhint.Outage)
+		return handlercall.WithHint(holdfast.Hold(err), handlercall.Outage)
 	case v == park:
 		return holdfast.Park(err)
 	case v == malformed:
@@ -162,7 +161,7 @@ func verdictForExitCode(code int) verdict {
 
 var (
 	errTimeout        = errors.New("it took longer than --timeout allows")
-	errLoweredTimeout = fmt.Errorf("%w (%w)", errTimeout, brokertimeout.ErrLowered)
+	errLoweredTimeout = fmt.Errorf("%w (%w)", errTimeout, handlercall.ErrTimeoutLowered)
 	errLargeReply     = fmt.Errorf("the reply is larger than %d bytes", maxReply)
 )
 
@@ -171,7 +170,7 @@ func cancelReason(ctx context.Context) error {
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, context.Canceled):
 		return cause
-	case errors.Is(cause, brokertimeout.ErrLowered):
+	case errors.Is(cause, handlercall.ErrTimeoutLowered):
 		return errLoweredTimeout
 	default:
 		return errTimeout

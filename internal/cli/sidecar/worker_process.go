@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 const (
@@ -227,7 +227,7 @@ func (p *process) awaitReady(ctx context.Context, within time.Duration) error {
 func (p *process) roundTrip(calls []*call, batch bool, timeout time.Duration) (unanswered []*call, seen bool) {
 	line := joinLine(p.registerCalls(calls), batch)
 	reason := errTimeout
-	if lower := brokertimeout.ForBatchCall(calls[0].ctx, timeout); batch && lower < timeout {
+	if lower := handlercall.BatchTimeout(calls[0].ctx, timeout); batch && lower < timeout {
 		timeout = lower
 		reason = errLoweredTimeout
 	}

@@ -20,7 +20,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
-	"github.com/holdfast-mq/holdfast/internal/consumer/brokertimeout"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
@@ -553,9 +553,9 @@ func TestWorker_that_starts_slower_than_a_message_may_wait_is_an_outage(t *testi
 func TestBatch_ends_before_the_brokers_timeout(t *testing.T) {
 	t.Parallel()
 	c := newWorkerFixture(t, `ready; read -r line; read -r line`, batchWithin(2, 0))
-	ctx := brokertimeout.With(t.Context(), func() time.Duration { return 3 * time.Second })
+	ctx := handlercall.WithAttemptLimit(t.Context(), func() time.Duration { return 3 * time.Second })
 	_, err := c.Handle(ctx, &holdfast.Message{})
-	if verdictOf(err) != "retry" || !errors.Is(err, brokertimeout.ErrLowered) {
+	if verdictOf(err) != "retry" || !errors.Is(err, handlercall.ErrTimeoutLowered) {
 		t.Fatalf("%s (%v), want a retry for the lowered timeout", verdictOf(err), err)
 	}
 	if title := fingerprint.Title(err.Error()); title != fingerprint.Title("the worker was killed: "+errTimeout.Error()) {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/memo"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // InboxLog is what the inbox has done during one call of a batch handler. It is safe for concurrent use.
@@ -69,7 +69,7 @@ func InboxLogOf(ctx context.Context) *InboxLog {
 	if l, ok := ctx.Value(inboxLogKey{}).(*InboxLog); ok {
 		return l
 	}
-	return &InboxLog{stray: memo.Of(ctx) == nil}
+	return &InboxLog{stray: handlercall.MemoOf(ctx) == nil}
 }
 
 // AddWrite notes a write in the handler's transaction. id is comparable, and identifies a write that is never repeated after

@@ -481,7 +481,7 @@ func (s *Session[T]) await(ctx context.Context, ok func() bool) error {
 	}
 }
 
-// HoldsBack implements the KeyOrderer of internal/driver/ordered.
+// HoldsBack implements the KeyOrderer of internal/driver/optional.
 func (s *Session[T]) HoldsBack() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,5 +1,4 @@
-// Package ordered has the optional methods of a driver's session that an ordered consumer uses.
-package ordered
+package optional
 
 import "context"
 

@@ -1,5 +1,4 @@
-// Package holdhint lets our own classifiers and the sidecar tell the consumer what they know about the cause of a hold.
-package holdhint
+package handlercall
 
 import "errors"
 
@@ -8,7 +7,7 @@ type Hint uint8
 
 // The hints.
 const (
-	None       Hint = iota
+	NoHint     Hint = iota
 	Outage          // a dependency of all messages is down, perhaps for seconds only
 	OneMessage      // a single message of a batch can have caused it
 )
@@ -20,13 +19,13 @@ type hintError struct {
 
 func (e *hintError) Unwrap() error { return e.error }
 
-// With adds a hint to err.
-func With(err error, hint Hint) error { return &hintError{err, hint} }
+// WithHint adds a hint to err.
+func WithHint(err error, hint Hint) error { return &hintError{err, hint} }
 
-// Of returns the hint in err's chain.
-func Of(err error) Hint {
+// HintOf returns the hint in err's chain.
+func HintOf(err error) Hint {
 	if e, ok := errors.AsType[*hintError](err); ok {
 		return e.hint
 	}
-	return None
+	return NoHint
 }

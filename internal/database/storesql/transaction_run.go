@@ -1,12 +1,12 @@
-package sqltx
+package storesql
 
 import (
 	"context"
 	"database/sql"
 )
 
-// Run calls fn in a transaction, and commits it if fn returns nil.
-func Run(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
+// InTransaction calls fn in a transaction, and commits it if fn returns nil.
+func InTransaction(ctx context.Context, db *sql.DB, fn func(*sql.Tx) error) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err

@@ -1,5 +1,4 @@
-// Package sqltx checks that the database/sql handle passed to a store is a transaction.
-package sqltx
+package storesql
 
 import (
 	"context"
@@ -10,22 +9,22 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// ErrNone refuses a write that a rollback would not undo. An inbox record that outlives
+// ErrNoTransaction refuses a write that a rollback would not undo. An inbox record that outlives
 // its effect makes the retry a duplicate, and the message is lost.
-var ErrNone = fmt.Errorf("%w: want a transaction, not a pool or a bare connection: "+
+var ErrNoTransaction = fmt.Errorf("%w: want a transaction, not a pool or a bare connection: "+
 	"pass the *sql.Tx, or with GORM tx.Statement.ConnPool inside db.Transaction", store.ErrConfig)
 
-// Check judges handle by its type. It returns [ErrNone] for nil and for a pool. If ask
+// CheckTransaction judges handle by its type. It returns [ErrNoTransaction] for nil and for a pool. If ask
 // is true, only the database knows: a connection may have run BEGIN, and a wrapper may
 // hide anything.
-func Check(handle any) (ask bool, err error) {
+func CheckTransaction(handle any) (ask bool, err error) {
 	if v := reflect.ValueOf(handle); !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil() {
-		return false, ErrNone
+		return false, ErrNoTransaction
 	}
 	_, commits := handle.(interface{ Commit() error })
 	_, pool := handle.(interface{ Stats() sql.DBStats })
 	if pool && !commits {
-		return false, ErrNone
+		return false, ErrNoTransaction
 	}
 	// By name, because each library has its own signatures. A session that can both begin
 	// and commit may be in either state.
@@ -41,7 +40,7 @@ type Querier interface {
 
 // QueryRow replaces QueryRowContext, from which a wrapper cannot return an error of its
 // own. If GORM cannot prepare a statement, it returns an empty sql.Row, whose Scan panics.
-func QueryRow(ctx context.Context, q Querier, query string, args ...any) Row {
+func QueryRow(ctx context.Context, q Querier, query string, args ...any) LazyRow {
 	return func(into ...any) error {
 		rows, err := q.QueryContext(ctx, query, args...)
 		if err != nil {
@@ -61,8 +60,8 @@ func QueryRow(ctx context.Context, q Querier, query string, args ...any) Row {
 	}
 }
 
-// Row is a query that runs when it is scanned.
-type Row func(into ...any) error
+// LazyRow is a query that runs when it is scanned.
+type LazyRow func(into ...any) error
 
 // Scan is [sql.Row.Scan].
-func (r Row) Scan(into ...any) error { return r(into...) }
+func (r LazyRow) Scan(into ...any) error { return r(into...) }

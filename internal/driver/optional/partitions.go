@@ -1,5 +1,4 @@
-// Package partitioned has the optional methods of a driver's session that owns partitions of its source.
-package partitioned
+package optional
 
 import (
 	"context"

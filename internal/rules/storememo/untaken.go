@@ -1,9 +1,8 @@
-// Package untaken is the stored record of the failed messages that serve leaves on a broker. With it, a search of the
-// store can say what it does not cover.
-package untaken
+package storememo
 
-// MemoKind is that of the memos with a [Scan]. Each is named after its broker.
-const MemoKind = "untaken"
+// Untaken is the kind of the memos with a [Scan] of the failed messages that serve leaves on a broker. With them, a search can
+// say what it does not cover. Each is named after its broker.
+const Untaken = "untaken"
 
 // Scan is what serve last saw on one broker. The names of its fields are stored as JSON.
 type Scan struct {

@@ -1,5 +1,4 @@
-// Package memo lets the inbox remember something for one call of a handler.
-package memo
+package handlercall
 
 import (
 	"context"
@@ -9,14 +8,16 @@ import (
 // A Memo holds one note. It is safe for concurrent use. A nil Memo remembers nothing.
 type Memo struct{ note atomic.Pointer[any] }
 
-type key struct{}
+type memoKey struct{}
 
-// With returns a context that carries m.
-func With(ctx context.Context, m *Memo) context.Context { return context.WithValue(ctx, key{}, m) }
+// WithMemo returns a context that carries m.
+func WithMemo(ctx context.Context, m *Memo) context.Context {
+	return context.WithValue(ctx, memoKey{}, m)
+}
 
-// Of returns the memo of a handler's context, or nil for another context.
-func Of(ctx context.Context) *Memo {
-	m, _ := ctx.Value(key{}).(*Memo)
+// MemoOf returns the memo of a handler's context, or nil for another context.
+func MemoOf(ctx context.Context) *Memo {
+	m, _ := ctx.Value(memoKey{}).(*Memo)
 	return m
 }
 

@@ -1,0 +1,25 @@
+package handlercall
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// ErrTimeoutLowered is part of the error of a timeout that was shorter than its setting.
+var ErrTimeoutLowered = errors.New("lowered to fit the broker's consumer timeout")
+
+type attemptLimitKey struct{}
+
+// WithAttemptLimit returns a context that carries the limit for one attempt. limit returns 0 while none is known.
+func WithAttemptLimit(ctx context.Context, limit func() time.Duration) context.Context {
+	return context.WithValue(ctx, attemptLimitKey{}, limit)
+}
+
+// BatchTimeout lowers the timeout of a call until three fit into an attempt: the batch, its slow message alone, and the others.
+func BatchTimeout(ctx context.Context, timeout time.Duration) time.Duration {
+	if limit, ok := ctx.Value(attemptLimitKey{}).(func() time.Duration); ok && limit() > 0 {
+		return min(timeout, limit()/3)
+	}
+	return timeout
+}

@@ -14,7 +14,7 @@ import (
 
 // streamDrained lets the command scan the stored messages of a queue as it scans a broker.
 func streamDrained(rc *requestContext) (rawResponse, error) {
-	place := failures.Place{Broker: rc.param("broker"), Queue: rc.param("queue")}
+	place := failures.Place{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
 	if place.Broker == "" || place.Queue == "" {
 		return nil, httpErrorf(http.StatusBadRequest, "name the broker, and the queue from which the store took the messages")
 	}
@@ -65,7 +65,7 @@ type planBody struct {
 }
 
 func showPlanBody(rc *requestContext) (none planBody, err error) {
-	p, err := rc.scoped.Plans.Get(rc.ctx, rc.intParam("plan"))
+	p, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err != nil {
 		return none, err
 	}

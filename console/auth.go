@@ -196,13 +196,13 @@ func (rc *requestContext) setCookie(name, value string, lasts time.Duration) {
 }
 
 func signIn(rc *requestContext) (actionResult, error) {
-	id, secret := randomID(), strings.TrimSpace(rc.param("token"))
+	id, secret := randomID(), strings.TrimSpace(rc.params.text("token"))
 	p, err := rc.auth.authenticateToken(digest(secret))
 	if err != nil {
 		rc.Logger.Warn("holdfast: somebody tried a wrong token on the console", "from", rc.r.RemoteAddr)
 		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this token is not known")
 	}
-	return rc.startSession(id, session{Name: p.Name, Proof: tokenProof(id, secret)}, viaToken, rc.param("back"))
+	return rc.startSession(id, session{Name: p.Name, Proof: tokenProof(id, secret)}, viaToken, rc.params.text("back"))
 }
 
 func signOut(rc *requestContext) (_ actionResult, err error) {

@@ -65,11 +65,11 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 		attempt, _ = url.ParseQuery(cookie.Value) // without a secret it fails below
 	}
 	secret := attempt.Get("secret")
-	if secret == "" || rc.param("state") != digest("state"+secret) {
+	if secret == "" || rc.params.text("state") != digest("state"+secret) {
 		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this sign-in has expired, or began in another browser: try again")
 	}
 	rc.setCookie(signInCookie, "", -time.Second)
-	s, err := rc.auth.exchangeCode(rc.ctx, rc.form, secret)
+	s, err := rc.auth.exchangeCode(rc.ctx, rc.params.form, secret)
 	if err != nil {
 		return actionResult{}, &refusal{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
 	}

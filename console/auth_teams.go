@@ -58,7 +58,7 @@ func (p *principal) teams(role Role) (names []string) {
 }
 
 // sourcesFor returns a test for the queues in which the person has a role. It is nil if they have it in all.
-func (rc *requestContext) sourcesFor(role Role) func(failures.Source) bool {
+func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 	byName, own := rc.Store.Within(rc.user.queues(role)...), rc.user.teams(role)
 	if slices.Contains(rc.user.queues(role), "*") {
 		return nil
@@ -71,10 +71,10 @@ func (rc *requestContext) sourcesFor(role Role) func(failures.Source) bool {
 // storeFor returns the store, scoped to the queues for which the person has a role.
 func (rc *requestContext) storeFor(role Role) *failures.Store {
 	scoped := rc.Store
-	if has := rc.sourcesFor(role); has != nil {
+	if has := sourcesFor(rc, role); has != nil {
 		scoped = scoped.WithinSources(has)
 	}
-	if has := rc.sourcesFor(Operator); has != nil {
+	if has := sourcesFor(rc, Operator); has != nil {
 		scoped = scoped.WithBodiesOfSources(has)
 	}
 	return scoped

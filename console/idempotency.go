@@ -30,7 +30,7 @@ func (r route) acceptsIdempotencyKey() bool {
 func (rc *requestContext) runIdempotent(key string, r route) (result any, err error) {
 	memos := rc.Store.Memos
 	claim := failures.Memo{
-		Kind: idempotencyKind, Key: digest(digest(rc.user.Name) + digest(key) + digest(rc.r.URL.Path) + rc.form.Encode()), Value: randomID(), Until: time.Now().Add(idempotencyTTL),
+		Kind: idempotencyKind, Key: digest(digest(rc.user.Name) + digest(key) + digest(rc.r.URL.Path) + rc.params.form.Encode()), Value: randomID(), Until: time.Now().Add(idempotencyTTL),
 	}
 	for began := time.Now(); ; <-time.After(200 * time.Millisecond) {
 		stored, err := memos.Add(rc.ctx, claim)
@@ -39,9 +39,9 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 		case err != nil:
 			return nil, err
 		case stored.Value == claim.Value:
-			return rc.runClaimed(claim, r)
+			return runClaimed(rc, claim, r)
 		case json.Unmarshal([]byte(stored.Value), &first) == nil:
-			if rc.resubmitsCancelledDraft(r, first) {
+			if resubmitsCancelledDraft(rc, r, first) {
 				return rc.runIdempotent(fmt.Sprint(key, " after ", first.Plan), r)
 			}
 			return first, nil
@@ -52,7 +52,7 @@ func (rc *requestContext) runIdempotent(key string, r route) (result any, err er
 }
 
 // resubmitsCancelledDraft reports whether a person has cancelled the plan of a draft, and has gone back to submit the draft again.
-func (rc *requestContext) resubmitsCancelledDraft(r route, first actionResult) bool {
+func resubmitsCancelledDraft(rc *requestContext, r route, first actionResult) bool {
 	if rc.api || r.path != "plans" {
 		return false
 	}
@@ -60,9 +60,9 @@ func (rc *requestContext) resubmitsCancelledDraft(r route, first actionResult) b
 	return err == nil && p.Stage == failures.Cancelled
 }
 
-func (rc *requestContext) runClaimed(claim failures.Memo, r route) (any, error) {
+func runClaimed(rc *requestContext, claim failures.Memo, r route) (any, error) {
 	result, err := r.run(rc)
-	if err = cmp.Or(rc.paramErr, err); err != nil {
+	if err = cmp.Or(rc.params.err, err); err != nil {
 		return nil, errors.Join(err, rc.Store.Memos.Remove(rc.ctx, claim.Kind, claim.Key))
 	}
 	text, _ := json.Marshal(result) // an actionResult has only texts and numbers

@@ -24,16 +24,16 @@ type listColumns struct {
 
 func (rc *requestContext) loadColumns(f failures.Filter, listed []failures.Summary) (c listColumns, err error) {
 	const automatic, offered = 4, 30
-	chosen, err := columns.Parse(rc.form["columns"]...)
+	chosen, err := columns.Parse(rc.params.form["columns"]...)
 	if err != nil {
 		return c, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	unwanted := rc.boolParam("exact") && len(chosen) == 0 && !rc.boolParam("fields")
+	unwanted := rc.params.flag("exact") && len(chosen) == 0 && !rc.params.flag("fields")
 	if rc.user.Role() < Operator || len(listed) == 0 || unwanted {
 		return c, nil
 	}
 	rows, err := rc.storeFor(Operator).Messages.Fields(rc.ctx, listed)
-	if rc.boolParam("fields") && err == nil {
+	if rc.params.flag("fields") && err == nil {
 		c.Fields = rows
 		c.Compared, err = rc.comparedValues(f, listed)
 	}

@@ -55,16 +55,16 @@ func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Write
 }
 
 func messagesCSV(rc *requestContext) (rawResponse, error) {
-	chosen, err := columns.Parse(rc.form["columns"]...)
+	chosen, err := columns.Parse(rc.params.form["columns"]...)
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	if _, err := rc.filter().States(); err != nil {
+	if _, err := rc.params.filter().States(); err != nil {
 		return nil, err
 	}
 	list := csvlist.Messages{
 		Search: rc.scoped.Messages.Search, Fields: rc.storeFor(Operator).Messages.Fields,
-		Filter: failures.Filter(filter.FixTimes(string(rc.filter()), time.Now())), Columns: chosen,
+		Filter: failures.Filter(filter.FixTimes(string(rc.params.filter()), time.Now())), Columns: chosen,
 	}
 	return streamMessageCSV(rc, "messages.csv", func(w *csvlist.Writer) error { return list.Write(rc.ctx, w) }), nil
 }
@@ -72,7 +72,7 @@ func messagesCSV(rc *requestContext) (rawResponse, error) {
 func groupsCSV(rc *requestContext) (rawResponse, error) {
 	newest, err := rc.scoped.Messages.List(rc.ctx, "", failures.Paging{Size: 1})
 	return streamMessageCSV(rc, "groups.csv", func(w *csvlist.Writer) error {
-		l, err := rc.scoped.Groups.List(rc.ctx, rc.filter(), csvlist.AllGroups)
+		l, err := rc.scoped.Groups.List(rc.ctx, rc.params.filter(), csvlist.AllGroups)
 		if err != nil {
 			return err
 		}
@@ -91,8 +91,8 @@ func plansCSV(rc *requestContext) (rawResponse, error) {
 }
 
 func planItemsCSV(rc *requestContext) (rawResponse, error) {
-	id := rc.intParam("plan")
-	troubled := !rc.boolParam("all")
+	id := rc.params.number("plan")
+	troubled := !rc.params.flag("all")
 	return streamCSV(rc, "plan-messages.csv", func(w *csvlist.Writer) error {
 		return csvlist.Items(w, func(p failures.Paging) (failures.Page[failures.Item], error) {
 			return rc.scoped.Plans.Items(rc.ctx, id, troubled, p)

@@ -11,7 +11,7 @@ import (
 func (r route) inOneRead() route {
 	run := r.run
 	r.run = func(rc *requestContext) (result any, err error) {
-		if rc.filter() != "" {
+		if rc.params.filter() != "" {
 			return run(rc)
 		}
 		outer := rc.ctx

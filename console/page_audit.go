@@ -13,12 +13,12 @@ type auditPage struct {
 }
 
 func (rc *requestContext) auditFilter() failures.AuditFilter {
-	since := parseParam(rc, "since", "an age such as 90m or 3d, or a date", func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) })
-	return failures.AuditFilter{Actor: strings.TrimSpace(rc.param("actor")), Plan: rc.intParam("plan"), Group: rc.param("group"), Since: since}
+	since := parseParam(&rc.params, "since", "an age such as 90m or 3d, or a date", func(text string) (time.Time, error) { return failures.ParseTime(text, time.Now()) })
+	return failures.AuditFilter{Actor: strings.TrimSpace(rc.params.text("actor")), Plan: rc.params.number("plan"), Group: rc.params.text("group"), Since: since}
 }
 
 func showAudit(rc *requestContext) (auditPage, error) {
-	page, err := rc.scoped.Audit(rc.ctx, rc.auditFilter(), rc.paging())
+	page, err := rc.scoped.Audit(rc.ctx, rc.auditFilter(), rc.params.paging())
 	return auditPage{page.Items, page.Next}, err
 }
 

@@ -24,7 +24,7 @@ func showCopy(rc *requestContext) (copyPage, error) {
 }
 
 func refreshCopy(rc *requestContext) (actionResult, error) {
-	return actionResult{Location: "copy"}, rc.Mirror.Refresh(rc.param("queue"))
+	return actionResult{Location: "copy"}, rc.Mirror.Refresh(rc.params.text("queue"))
 }
 
 // copyBanner is on every page of a temporary copy. Only people with all queues see its counts.

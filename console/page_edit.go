@@ -33,7 +33,7 @@ type editPage struct {
 }
 
 // editableMessage loads the message that the path names, if it can still be replayed.
-func (rc *requestContext) editableMessage() (loadedMessage, error) {
+func editableMessage(rc *requestContext) (loadedMessage, error) {
 	m, err := rc.requestedMessage()
 	if err == nil && m.State != failures.Waiting {
 		err = httpErrorf(http.StatusConflict, "message %d no longer waits: plan %d has dealt with it", m.Number, m.Plan)
@@ -42,7 +42,7 @@ func (rc *requestContext) editableMessage() (loadedMessage, error) {
 }
 
 func showEditor(rc *requestContext) (editPage, error) {
-	m, err := rc.editableMessage()
+	m, err := editableMessage(rc)
 	if err != nil {
 		return editPage{}, err
 	}
@@ -50,7 +50,7 @@ func showEditor(rc *requestContext) (editPage, error) {
 }
 
 func revealEditor(rc *requestContext) (editPage, error) {
-	m, err := rc.editableMessage()
+	m, err := editableMessage(rc)
 	if err == nil {
 		err = rc.revealHidden(&m)
 	}
@@ -58,7 +58,7 @@ func revealEditor(rc *requestContext) (editPage, error) {
 		return editPage{}, err
 	}
 	page := newEditPage(&m)
-	page.Why = rc.param("why")
+	page.Why = rc.params.text("why")
 	return page, nil
 }
 
@@ -103,12 +103,12 @@ func bodyFromTextarea(text string, original []byte) []byte {
 }
 
 // auditHiddenEdit logs an edit that replaces hidden values. Whether it changes anything tells whether they were guessed.
-func (rc *requestContext) auditHiddenEdit(m *loadedMessage) error {
-	set := strings.Join(rc.form["set"], "\n")
-	if m.bodyRedacted() && strings.Contains(rc.param("body"), redact.Mask) || strings.Contains(set, "="+redact.Mask) {
+func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
+	set := strings.Join(rc.params.form["set"], "\n")
+	if m.bodyRedacted() && strings.Contains(rc.params.text("body"), redact.Mask) || strings.Contains(set, "="+redact.Mask) {
 		return httpErrorf(http.StatusBadRequest, "the edit has %s in the place of a value, and the consumer would get that: reveal the values, and edit those", redact.Mask)
 	}
-	if m.bodyRedacted() && rc.form.Has("body") || slices.ContainsFunc(m.hidden, func(name string) bool {
+	if m.bodyRedacted() && rc.params.form.Has("body") || slices.ContainsFunc(m.hidden, func(name string) bool {
 		header, is := strings.CutPrefix(name, "header ")
 		return is && strings.Contains(set, header)
 	}) {
@@ -118,28 +118,28 @@ func (rc *requestContext) auditHiddenEdit(m *loadedMessage) error {
 }
 
 func planEdit(rc *requestContext) (actionResult, error) {
-	m, err := rc.editableMessage()
+	m, err := editableMessage(rc)
 	if err == nil {
-		err = rc.auditHiddenEdit(&m)
+		err = auditHiddenEdit(rc, &m)
 	}
 	if err != nil {
 		return actionResult{}, err
 	}
 	e := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
 	maps.Copy(e.Headers, m.Stored.Message.Headers)
-	if rc.form.Has("body") {
-		e.Body = rc.editedText(m.Stored.Message)
+	if rc.params.form.Has("body") {
+		e.Body = editedText(rc, m.Stored.Message)
 	}
 	if !utf8.Valid(e.Body) && utf8.Valid(m.Stored.Message.Body) { // an approver could not read it
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "the edited body is not valid UTF-8")
 	}
-	if err := rc.editHeaders(m.Stored.Message, e.Headers); err != nil {
+	if err := editHeaders(rc, m.Stored.Message, e.Headers); err != nil {
 		return actionResult{}, err
 	}
 	if e.Body, err = content.Encode(m.Stored.Message, e.Body, e.Headers); err != nil {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	what, key := msgdiff.Summary(m.Stored, e), strings.TrimSpace(rc.param("key"))
+	what, key := msgdiff.Summary(m.Stored, e), strings.TrimSpace(rc.params.text("key"))
 	if key == triage.Origin(m.Stored).Key {
 		key = ""
 	} else if key != "" {
@@ -154,21 +154,21 @@ func planEdit(rc *requestContext) (actionResult, error) {
 	})
 }
 
-func (rc *requestContext) editedText(m *broker.Message) []byte {
+func editedText(rc *requestContext, m *broker.Message) []byte {
 	if rc.api {
-		return []byte(rc.param("body"))
+		return []byte(rc.params.text("body"))
 	}
-	return bodyFromTextarea(rc.param("body"), content.Decode(m).Text)
+	return bodyFromTextarea(rc.params.text("body"), content.Decode(m).Text)
 }
 
-func (rc *requestContext) editHeaders(m *broker.Message, headers map[string]any) (err error) {
-	for _, name := range rc.form["remove"] {
+func editHeaders(rc *requestContext, m *broker.Message, headers map[string]any) (err error) {
+	for _, name := range rc.params.form["remove"] {
 		if err := checkHeader(m, name); err != nil {
 			return err
 		}
 		delete(headers, name)
 	}
-	for line := range strings.Lines(strings.Join(rc.form["set"], "\n")) {
+	for line := range strings.Lines(strings.Join(rc.params.form["set"], "\n")) {
 		name, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "=")
 		name = strings.TrimSpace(name)
 		if name == "" && !ok {

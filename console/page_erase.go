@@ -28,10 +28,10 @@ func eraseValue(rc *requestContext) (erasePage, error) {
 	case err != nil:
 	case rc.r.URL.Query().Has("value"):
 		err = httpErrorf(http.StatusBadRequest, "send the value in the body: URLs are logged")
-	case rc.boolParam("confirm"):
-		page.Erasure, err = rc.Store.EraseByField(rc.ctx, rc.param("field"), rc.param("value"), rc.param("hash"), rc.act())
+	case rc.params.flag("confirm"):
+		page.Erasure, err = rc.Store.EraseByField(rc.ctx, rc.params.text("field"), rc.params.text("value"), rc.params.text("hash"), rc.act())
 	default:
-		page.Field, page.value = rc.param("field"), rc.param("value")
+		page.Field, page.value = rc.params.text("field"), rc.params.text("value")
 		page.Erasure, err = rc.Store.PreviewEraseByField(rc.ctx, page.Field, page.value)
 	}
 	return page, err

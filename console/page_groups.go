@@ -69,12 +69,12 @@ func showGroups(rc *requestContext) (groupList, error) {
 		return groupList{}, err
 	}
 	// Groups are ordered by their size, which changes. So a page begins at a rank, and not at an id.
-	page := rc.paging()
+	page := rc.params.paging()
 	from := int(min(page.From, math.MaxInt32-maxPageSize))
-	groups, err := rc.scoped.Groups.List(rc.ctx, rc.filter(), from+cmp.Or(page.Size, 200))
+	groups, err := rc.scoped.Groups.List(rc.ctx, rc.params.filter(), from+cmp.Or(page.Size, 200))
 	end := len(groups.Groups)
 	groups.Groups = groups.Groups[min(from, end):]
-	l := newGroupList(s.advisor.WithFilter(rc.filter()), rc.filter(), groups)
+	l := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
 	rc.showSplitValues(l.Failures)
 	l.Warnings = listWarnings(&status)
 	if from < end && end < l.Total {
@@ -195,15 +195,15 @@ func exampleError(rc *requestContext, own failures.Filter, among []failures.Summ
 
 // optionalParam returns nil if the request does not have the parameter.
 func optionalParam[T any](rc *requestContext, name string, value T) *T {
-	if !rc.form.Has(name) {
+	if !rc.params.form.Has(name) {
 		return nil
 	}
 	return &value
 }
 
-func (rc *requestContext) changeGroup(change func(id string) error) (actionResult, error) {
+func changeGroup(rc *requestContext, change func(id string) error) (actionResult, error) {
 	g, err := rc.scoped.Groups.Get(rc.ctx, rc.r.PathValue("group"))
-	if err != nil || rc.paramErr != nil {
+	if err != nil || rc.params.err != nil {
 		return actionResult{}, err
 	}
 	return actionResult{Location: fmt.Sprint("failures/", g.ID)}, change(rc.r.PathValue("group"))
@@ -211,25 +211,25 @@ func (rc *requestContext) changeGroup(change func(id string) error) (actionResul
 
 func annotateGroup(rc *requestContext) (actionResult, error) {
 	a := failures.Annotation{
-		Owner: optionalParam(rc, "owner", rc.param("owner")), Note: optionalParam(rc, "note", rc.param("note")), Link: optionalParam(rc, "link", rc.param("link")),
-		Resolved: optionalParam(rc, "resolved", rc.boolParam("resolved")), Mute: optionalParam(rc, "mute", parseParam(rc, "mute", "a duration such as 8h", timetext.Duration)),
+		Owner: optionalParam(rc, "owner", rc.params.text("owner")), Note: optionalParam(rc, "note", rc.params.text("note")), Link: optionalParam(rc, "link", rc.params.text("link")),
+		Resolved: optionalParam(rc, "resolved", rc.params.flag("resolved")), Mute: optionalParam(rc, "mute", parseParam(&rc.params, "mute", "a duration such as 8h", timetext.Duration)),
 	}
-	a.Team = optionalParam(rc, "team", rc.param("team"))
-	return rc.changeGroup(func(id string) error { return rc.scoped.Groups.Annotate(rc.ctx, id, a, rc.act()) })
+	a.Team = optionalParam(rc, "team", rc.params.text("team"))
+	return changeGroup(rc, func(id string) error { return rc.scoped.Groups.Annotate(rc.ctx, id, a, rc.act()) })
 }
 
 func joinGroup(rc *requestContext) (actionResult, error) {
-	return rc.changeGroup(func(id string) error { return rc.scoped.Groups.Join(rc.ctx, id, rc.param("to"), rc.act()) })
+	return changeGroup(rc, func(id string) error { return rc.scoped.Groups.Join(rc.ctx, id, rc.params.text("to"), rc.act()) })
 }
 
 func unjoinGroup(rc *requestContext) (actionResult, error) {
-	return rc.changeGroup(func(id string) error { return rc.scoped.Groups.Part(rc.ctx, id, rc.act()) })
+	return changeGroup(rc, func(id string) error { return rc.scoped.Groups.Part(rc.ctx, id, rc.act()) })
 }
 
 func splitGroup(rc *requestContext) (actionResult, error) {
-	blank := int(rc.intParam("blank"))
-	_, err := rc.changeGroup(func(id string) error {
-		if field := strings.TrimSpace(rc.param("field")); field != "" {
+	blank := int(rc.params.number("blank"))
+	_, err := changeGroup(rc, func(id string) error {
+		if field := strings.TrimSpace(rc.params.text("field")); field != "" {
 			return rc.scoped.Groups.SplitBy(rc.ctx, id, field, rc.act())
 		}
 		return rc.scoped.Groups.Split(rc.ctx, id, blank, rc.act())

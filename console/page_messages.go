@@ -88,22 +88,22 @@ func withNumber(f failures.Filter, field string, n int64) failures.Filter {
 // listMessages lists those that match the request's filter and the page's own. New ones wait behind a link, so that rows never move.
 // describe gets a list that has its messages, and shares the round trips of its columns and its count.
 func (rc *requestContext) listMessages(own failures.Filter, describe func(*messageList) error) (l messageList, err error) {
-	l = messageList{Filter: rc.filter(), UpTo: rc.intParam("upto"), Later: rc.intParam("from") != 0, May: rc.user.Role() >= Operator, Messages: []failures.Summary{}}
+	l = messageList{Filter: rc.params.filter(), UpTo: rc.params.number("upto"), Later: rc.params.number("from") != 0, May: rc.user.Role() >= Operator, Messages: []failures.Summary{}}
 	if own != "" {
 		l.Filter = l.Filter.Without("group") // a second one would add its messages
 	}
 	f := combineFilters(own, l.Filter)
-	if rc.boolParam("exact") {
-		return rc.fillList(l, own, f, describe)
+	if rc.params.flag("exact") {
+		return fillList(rc, l, own, f, describe)
 	}
 	l.ErrorText, err = pasted.Resolve(rc.ctx, rc.scoped.Messages, f, rc.findMessages)
 	if err != nil {
 		return l, err
 	}
 	if !l.ErrorText.Listed {
-		return rc.fillList(l, own, f, describe)
+		return fillList(rc, l, own, f, describe)
 	}
-	l, err = rc.fillList(l, own, l.ErrorText.Filter, describe)
+	l, err = fillList(rc, l, own, l.ErrorText.Filter, describe)
 	l.Unchecked = l.ErrorText.Unchecked
 	if rc.api { // a script may pass it on to a discard, without seeing that it is a guess
 		l.Pinned = ""
@@ -111,7 +111,7 @@ func (rc *requestContext) listMessages(own failures.Filter, describe func(*messa
 	return l, err
 }
 
-func (rc *requestContext) fillList(l messageList, own, f failures.Filter, describe func(*messageList) error) (_ messageList, err error) {
+func fillList(rc *requestContext, l messageList, own, f failures.Filter, describe func(*messageList) error) (_ messageList, err error) {
 	all := rc.scoped.Messages
 	if l.UpTo != 0 {
 		if l.Newer, err = all.Count(rc.ctx, withNumber(f, "after", l.UpTo)); err != nil {
@@ -120,7 +120,7 @@ func (rc *requestContext) fillList(l messageList, own, f failures.Filter, descri
 		f = withNumber(f, "upto", l.UpTo)
 	}
 	searching, left := unchecked.Collect(rc.ctx)
-	found, err := rc.findMessages(searching, f, rc.paging())
+	found, err := rc.findMessages(searching, f, rc.params.paging())
 	if err != nil {
 		return l, err
 	}
@@ -136,8 +136,8 @@ func (rc *requestContext) fillList(l messageList, own, f failures.Filter, descri
 		return err
 	}
 	if len(found.Items) == 0 && !l.Later {
-		if found.Next == 0 && !rc.boolParam("exact") { // else each suggestion would run out of time, too
-			l.Wider = rc.suggestFilters(own, l.Filter)
+		if found.Next == 0 && !rc.params.flag("exact") { // else each suggestion would run out of time, too
+			l.Wider = suggestFilters(rc, own, l.Filter)
 		}
 		err = loadColumns()
 		return l, err
@@ -162,14 +162,14 @@ func (rc *requestContext) fillList(l messageList, own, f failures.Filter, descri
 }
 
 func (rc *requestContext) findMessages(ctx context.Context, f failures.Filter, p failures.Paging) (failures.Found, error) {
-	if !rc.boolParam("whole") {
+	if !rc.params.flag("whole") {
 		return rc.scoped.Messages.List(ctx, f, p)
 	}
 	rc.changeToken = "" // each update would scan the store again
 	return rc.scoped.Messages.Search(ctx, f, p)
 }
 
-func (rc *requestContext) suggestFilters(own, f failures.Filter) (all []filterSuggestion) {
+func suggestFilters(rc *requestContext, own, f failures.Filter) (all []filterSuggestion) {
 	try := func(change string, other failures.Filter) {
 		if n, err := rc.scoped.Messages.Count(rc.ctx, combineFilters(own, other)); err == nil && n.N > 0 {
 			all = append(all, filterSuggestion{change, other, n})
@@ -213,7 +213,7 @@ func quickSearch(rc *requestContext) (actionResult, error) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
 	}
 	// Only a whole id counts: its first four characters may be an order number.
-	if id := strings.TrimSpace(string(rc.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
+	if id := strings.TrimSpace(string(rc.params.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
 		if g, err := rc.scoped.Groups.Get(rc.ctx, id); err == nil {
 			return actionResult{Location: "failures/" + g.ID}, nil
 		}
@@ -316,7 +316,7 @@ func (rc *requestContext) requestedMessage() (loadedMessage, error) {
 	if err != nil {
 		return loadedMessage{}, err
 	}
-	return rc.loadMessage(rc.intParam("number"), &status)
+	return rc.loadMessage(rc.params.number("number"), &status)
 }
 
 // revealHidden is the only way to the hidden values of a message.
@@ -342,19 +342,19 @@ func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error 
 }
 
 func showMessage(rc *requestContext) (messagePage, error) {
-	return rc.buildMessagePage(func(*loadedMessage) error { return nil })
+	return buildMessagePage(rc, func(*loadedMessage) error { return nil })
 }
 
 func revealMessage(rc *requestContext) (messagePage, error) {
-	return rc.buildMessagePage(rc.revealHidden)
+	return buildMessagePage(rc, rc.revealHidden)
 }
 
-func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (page messagePage, err error) {
+func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (page messagePage, err error) {
 	status, err := rc.scoped.BriefStatus(rc.ctx)
 	if err != nil {
 		return page, err
 	}
-	m, err := rc.loadMessage(rc.intParam("number"), &status)
+	m, err := rc.loadMessage(rc.params.number("number"), &status)
 	if err == nil {
 		err = prepare(&m)
 	}
@@ -368,9 +368,9 @@ func (rc *requestContext) buildMessagePage(prepare func(*loadedMessage) error) (
 	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes), traceURL: rc.TraceURL}
 	page.Record.DeletedBy = ""
 	if rc.canOperate(m.Broker, m.Queue) {
-		page.Payload = payloadOf(&m, rc.boolParam("raw"))
-		if rc.boolParam("typed") {
-			addPayload(&page.Record, &m, int(min(rc.intParam("bytes"), math.MaxInt32)))
+		page.Payload = payloadOf(&m, rc.params.flag("raw"))
+		if rc.params.flag("typed") {
+			addPayload(&page.Record, &m, int(min(rc.params.number("bytes"), math.MaxInt32)))
 		}
 	}
 	s.advisor.Plans = slices.DeleteFunc(s.advisor.Plans, func(p failures.Plan) bool {
@@ -467,7 +467,7 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 	status, err := rc.scoped.Status(rc.ctx)
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
 		searching, left := unchecked.Collect(rc.ctx)
-		err := rc.scoped.Messages.Export(searching, rc.filter(), rc.act(), func(m *broker.Stored) error {
+		err := rc.scoped.Messages.Export(searching, rc.params.filter(), rc.act(), func(m *broker.Stored) error {
 			shown := withoutHidden(&status, m)
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})

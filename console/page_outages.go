@@ -91,7 +91,7 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	if _, err := loadIncidents(rc, s.queues); err != nil {
 		return page, err
 	}
-	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: rc.countDelayed(), Warnings: staleWarnings(s.queues), Resumed: rc.intParam("resumed"), May: map[string]bool{}}
+	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: rc.countDelayed(), Warnings: staleWarnings(s.queues), Resumed: rc.params.number("resumed"), May: map[string]bool{}}
 	for _, q := range s.queues {
 		page.Held += q.Hold.Held
 		page.May[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
@@ -126,10 +126,10 @@ func (rc *requestContext) countDelayed() (n int64) {
 }
 
 func resumeHold(rc *requestContext) (actionResult, error) {
-	name := rc.param("queue")
-	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.param("broker") && slices.Contains(b.sources(), name) })
-	if i < 0 || !rc.canOperate(rc.param("broker"), name) {
-		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.param("broker"))
+	name := rc.params.text("queue")
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.params.text("broker") && slices.Contains(b.sources(), name) })
+	if i < 0 || !rc.canOperate(rc.params.text("broker"), name) {
+		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.params.text("broker"))
 	}
 	rc.poller.holdQueueMu.Lock()
 	defer rc.poller.holdQueueMu.Unlock()
@@ -146,7 +146,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 		return actionResult{Location: "outages"}, nil
 	}
 	var warnings []string
-	gate, err := rc.checkResume(rc.Brokers[i], name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	gate, err := checkResume(rc, rc.Brokers[i], name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
 	if err != nil {
 		return actionResult{}, err
 	}
@@ -163,8 +163,8 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 }
 
 // checkResume returns the gate for a resume, or its refusal. The button is a yes, which overrides no refusal.
-func (rc *requestContext) checkResume(b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Gate, error) {
-	accepted, err := queues.ParseCodes(rc.form["accept_risk"])
+func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Gate, error) {
+	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}

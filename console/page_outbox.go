@@ -140,7 +140,7 @@ func (page *outboxPage) addRows(ctx context.Context, db Outbox) error {
 
 func rearmOutboxRows(rc *requestContext) (actionResult, error) {
 	const most = 100 // the audit log names each
-	ids := rc.form["row"]
+	ids := rc.params.form["row"]
 	if rc.Outbox == nil || len(ids) == 0 || len(ids) > most {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "tick 1 to %d failed rows; holdfast outbox rearm takes more", most)
 	}

@@ -66,7 +66,7 @@ func showPermissions(rc *requestContext) (page permissionsPage, err error) {
 }
 
 func endSession(rc *requestContext) (actionResult, error) {
-	memo, err := rc.Store.Memos.Get(rc.ctx, sessionKind, rc.param("session"))
+	memo, err := rc.Store.Memos.Get(rc.ctx, sessionKind, rc.params.text("session"))
 	if err != nil {
 		return actionResult{}, err
 	}

@@ -25,7 +25,7 @@ type planList struct {
 }
 
 func showPlans(rc *requestContext) (planList, error) {
-	page, err := rc.scoped.Plans.List(rc.ctx, rc.paging())
+	page, err := rc.scoped.Plans.List(rc.ctx, rc.params.paging())
 	l := planList{Plans: []*failures.Plan{}, Next: page.Next}
 	for i := range page.Items {
 		l.Plans = append(l.Plans, &page.Items[i])
@@ -34,13 +34,13 @@ func showPlans(rc *requestContext) (planList, error) {
 }
 
 // planRequest reads what a plan should do with which messages.
-func (rc *requestContext) planRequest() failures.Request {
-	r := failures.Request{Kind: failures.Kind(rc.param("kind")), Filter: rc.filter()}
-	if rc.wantsEdit() {
+func planRequest(rc *requestContext) failures.Request {
+	r := failures.Request{Kind: failures.Kind(rc.params.text("kind")), Filter: rc.params.filter()}
+	if wantsEdit(rc) {
 		r.Kind = failures.Replay
 	}
 	const most = 1000
-	numbers := rc.form["number"]
+	numbers := rc.params.form["number"]
 	if len(numbers) > 0 { // further numbers would add to those of the filter
 		r.Filter = r.Filter.Without("number")
 	}
@@ -49,24 +49,24 @@ func (rc *requestContext) planRequest() failures.Request {
 	}
 	switch {
 	case r.Kind != failures.Replay && r.Kind != failures.Discard:
-		rc.paramErr = httpErrorf(http.StatusBadRequest, "kind must be replay or discard")
+		rc.params.err = httpErrorf(http.StatusBadRequest, "kind must be replay or discard")
 	case len(numbers) > most:
-		rc.paramErr = httpErrorf(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", most)
-	case rc.boolParam("ticked") && len(numbers) == 0:
-		rc.paramErr = httpErrorf(http.StatusBadRequest, "no message is ticked: go back, and tick some")
+		rc.params.err = httpErrorf(http.StatusBadRequest, "name at most %d messages by their numbers, or use a filter", most)
+	case rc.params.flag("ticked") && len(numbers) == 0:
+		rc.params.err = httpErrorf(http.StatusBadRequest, "no message is ticked: go back, and tick some")
 	}
 	return r
 }
 
 // wantsEdit is true for the button that opens the form of a replay with changes.
-func (rc *requestContext) wantsEdit() bool { return rc.param("kind") == "edit" && !rc.api }
+func wantsEdit(rc *requestContext) bool { return rc.params.text("kind") == "edit" && !rc.api }
 
 // changeLines takes several changes from a text area, and one from each value of the API.
-func (rc *requestContext) changeLines() (lines []string) {
+func changeLines(rc *requestContext) (lines []string) {
 	if rc.api {
-		return rc.form["change"]
+		return rc.params.form["change"]
 	}
-	for line := range strings.Lines(strings.Join(rc.form["change"], "\n")) {
+	for line := range strings.Lines(strings.Join(rc.params.form["change"], "\n")) {
 		line = strings.TrimSpace(line)
 		if line != "" {
 			lines = append(lines, line)
@@ -116,7 +116,7 @@ func plannableFilter(r failures.Request) failures.Filter {
 
 // showDraft pins the filter, so that the plan takes no message that has arrived while the person was typing.
 func showDraft(rc *requestContext) (page draftPage, err error) {
-	r := rc.planRequest()
+	r := planRequest(rc)
 	r.Filter = plannableFilter(r)
 	s, status, err := rc.loadSnapshot()
 	if err != nil {
@@ -131,7 +131,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 		r.Filter = r.Filter.Pinned(status.At, newest.Items[0].Number)
 	}
 	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
-	page.Edit = rc.wantsEdit()
+	page.Edit = wantsEdit(rc)
 	page.Selects = r.Filter.Describe(status.At)
 	page.Sample = newest.Items
 	page.Compared, err = rc.comparedValues(r.Filter, page.Sample)
@@ -156,28 +156,28 @@ func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Su
 }
 
 func makePlan(rc *requestContext) (actionResult, error) {
-	r := rc.planRequest()
+	r := planRequest(rc)
 	if len(r.Filter.Parts()) == 0 {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
 	}
-	r.Changes = rc.changeLines()
-	if rc.wantsEdit() && len(r.Changes) == 0 {
+	r.Changes = changeLines(rc)
+	if wantsEdit(rc) && len(r.Changes) == 0 {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "what should change? Write a line such as set body.currency=EUR")
 	}
-	r.Limit = int(rc.intParam("limit"))
+	r.Limit = int(rc.params.number("limit"))
 	return rc.createPlan(r)
 }
 
 // readPlanOptions adds the options that all plans take.
-func (rc *requestContext) readPlanOptions(r *failures.Request) {
-	r.Rate = rc.rateParam()
-	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.boolParam("malformed"), rc.boolParam("accept_origin"), rc.boolParam("no_trial")
-	r.RetryPermitted, r.LeaveDoubtful = rc.boolParam("retry_permitted"), rc.boolParam("leave_doubtful")
-	r.AcceptRisks = rc.form["accept_risk"]
-	r.RefuseKeys = rc.form["refuse_key"]
-	r.Queue = strings.TrimSpace(rc.param("to_queue"))
-	r.Patience = parseParam(rc, "patience", "a duration such as 10m", timetext.Duration)
-	r.Expiration = triage.Expiration(rc.param("expiration"))
+func readPlanOptions(rc *requestContext, r *failures.Request) {
+	r.Rate = rc.params.rate()
+	r.Malformed, r.AcceptOrigin, r.NoTrial = rc.params.flag("malformed"), rc.params.flag("accept_origin"), rc.params.flag("no_trial")
+	r.RetryPermitted, r.LeaveDoubtful = rc.params.flag("retry_permitted"), rc.params.flag("leave_doubtful")
+	r.AcceptRisks = rc.params.form["accept_risk"]
+	r.RefuseKeys = rc.params.form["refuse_key"]
+	r.Queue = strings.TrimSpace(rc.params.text("to_queue"))
+	r.Patience = parseParam(&rc.params, "patience", "a duration such as 10m", timetext.Duration)
+	r.Expiration = triage.Expiration(rc.params.text("expiration"))
 }
 
 func hasReplayOptions(r *failures.Request) bool {
@@ -186,7 +186,7 @@ func hasReplayOptions(r *failures.Request) bool {
 }
 
 func (rc *requestContext) createPlan(r failures.Request) (actionResult, error) {
-	rc.readPlanOptions(&r)
+	readPlanOptions(rc, &r)
 	if r.Kind == failures.Discard && hasReplayOptions(&r) {
 		return actionResult{}, httpErrorf(http.StatusBadRequest,
 			"patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
@@ -197,31 +197,31 @@ func (rc *requestContext) createPlan(r failures.Request) (actionResult, error) {
 			return actionResult{}, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
 		}
 	}
-	if rc.paramErr != nil {
-		return actionResult{}, rc.paramErr
+	if rc.params.err != nil {
+		return actionResult{}, rc.params.err
 	}
 	p, err := rc.scoped.Plans.New(rc.ctx, r, rc.act())
 	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
 }
 
 // controlPlan runs an action on the plan that the path names.
-func (rc *requestContext) controlPlan(do func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
-	id := rc.intParam("plan")
-	if rc.paramErr != nil {
-		return actionResult{}, rc.paramErr
+func controlPlan(rc *requestContext, do func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
+	id := rc.params.number("plan")
+	if rc.params.err != nil {
+		return actionResult{}, rc.params.err
 	}
 	return actionResult{Location: fmt.Sprint("plans/", id), Plan: id}, do(rc.scoped.Plans, rc.ctx, id, rc.act())
 }
 
 // acceptAndStart first accepts the risks that the request names.
-func (rc *requestContext) acceptAndStart(start func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
-	if rc.boolParam("accept_overflow") {
-		if result, err := rc.controlPlan(failures.Plans.AcceptOverflow); err != nil {
+func acceptAndStart(rc *requestContext, start func(failures.Plans, context.Context, int64, failures.Act) error) (actionResult, error) {
+	if rc.params.flag("accept_overflow") {
+		if result, err := controlPlan(rc, failures.Plans.AcceptOverflow); err != nil {
 			return result, err
 		}
 	}
-	return rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		if err := ps.AcceptRisks(ctx, id, rc.form["accept_risk"], by); err != nil {
+	return controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		if err := ps.AcceptRisks(ctx, id, rc.params.form["accept_risk"], by); err != nil {
 			return err
 		}
 		return start(ps, ctx, id, by)
@@ -229,63 +229,65 @@ func (rc *requestContext) acceptAndStart(start func(failures.Plans, context.Cont
 }
 
 func startPlan(rc *requestContext) (actionResult, error) {
-	if !rc.boolParam("no_trial") {
-		return rc.acceptAndStart(failures.Plans.Start)
+	if !rc.params.flag("no_trial") {
+		return acceptAndStart(rc, failures.Plans.Start)
 	}
 	rc.scoped = rc.storeFor(Admin)
 	if rc.user.Role() < Admin {
 		return actionResult{}, rc.missingRoleError(Admin, " to continue despite failures")
 	}
-	return rc.acceptAndStart(failures.Plans.ContinueDespiteFailures)
+	return acceptAndStart(rc, failures.Plans.ContinueDespiteFailures)
 }
 
 func startAfterRelease(rc *requestContext) (actionResult, error) {
-	return rc.acceptAndStart(failures.Plans.StartAfterRelease)
+	return acceptAndStart(rc, failures.Plans.StartAfterRelease)
 }
 
 func keepTrying(rc *requestContext) (actionResult, error) {
 	o := failures.RetryOptions{
-		For:          parseParam(rc, "for", "a duration such as 8h", timetext.Duration),
-		Interval:     parseParam(rc, "interval", "a duration such as 5m", timetext.Duration),
-		Tries:        int(rc.intParam("tries")),
-		AfterRelease: rc.boolParam("after_release"),
+		For:          parseParam(&rc.params, "for", "a duration such as 8h", timetext.Duration),
+		Interval:     parseParam(&rc.params, "interval", "a duration such as 5m", timetext.Duration),
+		Tries:        int(rc.params.number("tries")),
+		AfterRelease: rc.params.flag("after_release"),
 	}
-	return rc.acceptAndStart(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+	return acceptAndStart(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
 		return ps.KeepTrying(ctx, id, o, by)
 	})
 }
 
 func announceRelease(rc *requestContext) (actionResult, error) {
-	in := failures.Source{Broker: rc.param("broker"), Queue: rc.param("queue")}
-	n, err := rc.scoped.Plans.AnnounceReleaseIn(rc.ctx, in, rc.param("release"), rc.act())
+	in := failures.Source{Broker: rc.params.text("broker"), Queue: rc.params.text("queue")}
+	n, err := rc.scoped.Plans.AnnounceReleaseIn(rc.ctx, in, rc.params.text("release"), rc.act())
 	return actionResult{Location: "plans", Count: n}, err
 }
 
-func pausePlan(rc *requestContext) (actionResult, error) { return rc.controlPlan(failures.Plans.Pause) }
+func pausePlan(rc *requestContext) (actionResult, error) {
+	return controlPlan(rc, failures.Plans.Pause)
+}
 
 func cancelPlan(rc *requestContext) (actionResult, error) {
-	return rc.controlPlan(failures.Plans.Cancel)
+	return controlPlan(rc, failures.Plans.Cancel)
 }
 
 func approvePlan(rc *requestContext) (actionResult, error) {
-	return rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
-		return ps.Approve(ctx, id, rc.param("hash"), by)
+	return controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+		return ps.Approve(ctx, id, rc.params.text("hash"), by)
 	})
 }
 
 func setRate(rc *requestContext) (actionResult, error) {
-	rate := rc.rateParam()
-	if strings.TrimSpace(rc.param("rate")) == "" {
+	rate := rc.params.rate()
+	if strings.TrimSpace(rc.params.text("rate")) == "" {
 		return actionResult{}, httpErrorf(http.StatusBadRequest, "give a rate; 0 is no limit")
 	}
-	return rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
+	return controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) error {
 		return ps.SetRate(ctx, id, rate, by)
 	})
 }
 
 func undoPlan(rc *requestContext) (d actionResult, err error) {
 	var undone int64
-	d, err = rc.controlPlan(func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) (err error) {
+	d, err = controlPlan(rc, func(ps failures.Plans, ctx context.Context, id int64, by failures.Act) (err error) {
 		undone, err = ps.Undo(ctx, id, by)
 		return err
 	})
@@ -321,7 +323,7 @@ type planOutcome struct {
 }
 
 func showPlan(rc *requestContext) (page planPage, err error) {
-	p, err := rc.scoped.Plans.Get(rc.ctx, rc.intParam("plan"))
+	p, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
 	if err != nil {
 		return page, err
 	}
@@ -329,7 +331,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	page = planPage{Plan: &p, Outcomes: planOutcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{}, Status: &status, All: rc.boolParam("all")}
+	page = planPage{Plan: &p, Outcomes: planOutcomes(&p), Warnings: p.Warnings(&status), Titles: map[string]string{}, Status: &status, All: rc.params.flag("all")}
 	if rc.Mirror != nil {
 		rewordForCopy(page.Outcomes)
 	} else if until := p.ChangedAt.Add(cmp.Or(p.KeepClosed, status.Policy.KeepClosed)); p.Fates[failures.Discarded] > 0 && until.After(status.At) {
@@ -344,7 +346,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		page.Titles[id] = cmp.Or(g.Label(), id)
 	}
 	history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
-	items, failed := rc.scoped.Plans.Items(rc.ctx, p.ID, !page.All, rc.paging())
+	items, failed := rc.scoped.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
 	page.History = history.Items
 	page.Items = items.Items
 	page.Next = items.Next

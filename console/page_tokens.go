@@ -48,7 +48,7 @@ func (tokenList) DefaultDays() int { return defaultTokenDays }
 func (tokenList) MaxDays() int     { return maxTokenDays }
 
 // managedTokens returns the person's own tokens. An admin of all queues gets everybody's.
-func (rc *requestContext) managedTokens() ([]personalToken, error) {
+func managedTokens(rc *requestContext) ([]personalToken, error) {
 	all, err := rc.auth.personalTokens(rc.ctx)
 	if rc.user.Role() >= Admin && rc.storeFor(Admin).Whole() {
 		return all, err
@@ -57,7 +57,7 @@ func (rc *requestContext) managedTokens() ([]personalToken, error) {
 }
 
 // tokenRefusal says why the person cannot create a token, if so.
-func (rc *requestContext) tokenRefusal() string {
+func tokenRefusal(rc *requestContext) string {
 	switch {
 	case !rc.Access.Guarded():
 		return "this console has no login, so holdfast login needs no token"
@@ -70,8 +70,8 @@ func (rc *requestContext) tokenRefusal() string {
 }
 
 func showTokens(rc *requestContext) (tokenList, error) {
-	tokens, err := rc.managedTokens()
-	l := tokenList{Tokens: []tokenInfo{}, Refusal: rc.tokenRefusal()}
+	tokens, err := managedTokens(rc)
+	l := tokenList{Tokens: []tokenInfo{}, Refusal: tokenRefusal(rc)}
 	for _, t := range tokens {
 		info := t.info()
 		info.Current = rc.user.token != nil && rc.user.token.memo.Key == info.ID
@@ -81,11 +81,11 @@ func showTokens(rc *requestContext) (tokenList, error) {
 }
 
 func createToken(rc *requestContext) (tokenList, error) {
-	name, days := strings.TrimSpace(rc.param("name")), rc.intParam("days")
-	if strings.TrimSpace(rc.param("days")) == "" {
+	name, days := strings.TrimSpace(rc.params.text("name")), rc.params.number("days")
+	if strings.TrimSpace(rc.params.text("days")) == "" {
 		days = defaultTokenDays
 	}
-	if err := cmp.Or(rc.paramErr, rc.checkNewToken(name, days)); err != nil {
+	if err := cmp.Or(rc.params.err, checkNewToken(rc, name, days)); err != nil {
 		return tokenList{}, err
 	}
 	secret := personalTokenPrefix + randomID()
@@ -104,8 +104,8 @@ func createToken(rc *requestContext) (tokenList, error) {
 	return l, err
 }
 
-func (rc *requestContext) checkNewToken(name string, days int64) error {
-	switch refusal := rc.tokenRefusal(); {
+func checkNewToken(rc *requestContext, name string, days int64) error {
+	switch refusal := tokenRefusal(rc); {
 	case refusal != "":
 		return httpErrorf(http.StatusForbidden, "%s", refusal)
 	case !validName(name):
@@ -125,11 +125,11 @@ func (rc *requestContext) checkNewToken(name string, days int64) error {
 }
 
 func revokeToken(rc *requestContext) (actionResult, error) {
-	tokens, err := rc.managedTokens()
+	tokens, err := managedTokens(rc)
 	if err != nil {
 		return actionResult{}, err
 	}
-	i := slices.IndexFunc(tokens, func(t personalToken) bool { return t.memo.Key == rc.param("id") })
+	i := slices.IndexFunc(tokens, func(t personalToken) bool { return t.memo.Key == rc.params.text("id") })
 	if i < 0 {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "there is no such token")
 	}

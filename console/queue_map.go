@@ -128,7 +128,9 @@ func (rc *requestContext) drawMap(looks []Look, known []queueStatus, backlogs []
 			all[queueKey{l.Broker, name}] = true
 		}
 	}
-	maps.DeleteFunc(all, func(at queueKey, _ bool) bool { return at.name == "" || !strings.Contains(at.name, rc.param("queue")) })
+	maps.DeleteFunc(all, func(at queueKey, _ bool) bool {
+		return at.name == "" || !strings.Contains(at.name, rc.params.text("queue"))
+	})
 	for i, at := range slices.SortedFunc(maps.Keys(all), func(a, b queueKey) int { return strings.Compare(a.broker+" "+a.name, b.broker+" "+b.name) }) {
 		if i >= maxMappedQueues {
 			m.More++

@@ -40,7 +40,7 @@ func serveAsset(rc *requestContext) (rawResponse, error) {
 	}
 	return func() error {
 		rc.w.Header().Set("Content-Type", kind)
-		if rc.param("v") == assetVersion() {
+		if rc.params.text("v") == assetVersion() {
 			rc.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
 		}
 		_, _ = rc.w.Write(content) // the client has left
@@ -120,7 +120,7 @@ func (rc *requestContext) render(status int, page string, view any) error {
 		f.Path = rc.returnPath()
 	}
 	if rc.user != nil && rc.user.Role() >= Reader && status < http.StatusInternalServerError {
-		rc.addNavigationCounts(&f)
+		addNavigationCounts(rc, &f)
 		f.Copy = rc.copyBanner()
 	}
 	var out bytes.Buffer
@@ -138,7 +138,7 @@ func (rc *requestContext) returnPath() string {
 	const longest = 2000
 	page := rc.r.URL.RequestURI()[1:]
 	if rc.r.Method != http.MethodGet || strings.HasPrefix(rc.r.URL.Path, "/sign") {
-		page = rc.param("back")
+		page = rc.params.text("back")
 	}
 	if len(page) > longest {
 		return ""
@@ -146,7 +146,7 @@ func (rc *requestContext) returnPath() string {
 	return page
 }
 
-func (rc *requestContext) addNavigationCounts(f *templateData) {
+func addNavigationCounts(rc *requestContext, f *templateData) {
 	scoped := rc.storeFor(Reader)
 	f.Failures, f.Outages = rc.countFailures(), len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
 	if scoped.Whole() {

@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -27,10 +26,9 @@ type requestContext struct {
 	ctx context.Context
 	api bool
 
-	user     *principal
-	scoped   *failures.Store // the queues for which the person has the route's role
-	form     url.Values
-	paramErr error // the first parameter that could not be read
+	user   *principal
+	scoped *failures.Store // the queues for which the person has the route's role
+	params params
 
 	failureCount *int // see [requestContext.countFailures]
 
@@ -57,7 +55,7 @@ const actionTimeout = 10 * time.Minute
 
 func (c *console) serve(r route, api bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, request *http.Request) {
-		rc := &requestContext{console: c, w: w, r: request, ctx: request.Context(), api: api}
+		rc := &requestContext{console: c, w: w, r: request, ctx: request.Context(), api: api, params: params{pathValue: request.PathValue}}
 		if request.Method == http.MethodPost {
 			var cancel context.CancelFunc
 			rc.ctx, cancel = context.WithTimeout(context.WithoutCancel(rc.ctx), actionTimeout)
@@ -78,21 +76,21 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 		return nil, err
 	}
 	rc.r.Body = http.MaxBytesReader(rc.w, rc.r.Body, r.maxBody())
-	if rc.form, err = readForm(rc.r, r.maxBody()); err != nil {
+	if rc.params.form, err = readForm(rc.r, r.maxBody()); err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "the request cannot be read: %v", err)
 	}
-	if err := r.checkParams(rc.form); rc.api && err != nil {
+	if err := r.checkParams(rc.params.form); rc.api && err != nil {
 		return nil, err
 	}
-	if key := cmp.Or(rc.r.Header.Get("Idempotency-Key"), rc.param("once")); key != "" && r.acceptsIdempotencyKey() {
+	if key := cmp.Or(rc.r.Header.Get("Idempotency-Key"), rc.params.text("once")); key != "" && r.acceptsIdempotencyKey() {
 		return rc.runIdempotent(key, r)
 	}
 	if r.autoRefreshes() && rc.user.Role() >= Reader {
 		rc.changeToken = rc.notifier.cachedToken()
 	}
 	result, err = r.run(rc)
-	if rc.paramErr != nil {
-		return nil, rc.paramErr
+	if rc.params.err != nil {
+		return nil, rc.params.err
 	}
 	return result, err
 }
@@ -139,89 +137,7 @@ func (rc *requestContext) missingRoleError(role Role, where string) error {
 func (c *console) whomToAsk() string { return cmp.Or(c.Access.Ask, "whoever runs this console") }
 
 func (rc *requestContext) act() failures.Act {
-	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.param("why"))}
-}
-
-// readForm also takes a JSON object, whose values are texts, numbers, booleans or lists of them.
-func readForm(r *http.Request, most int64) (url.Values, error) {
-	kind := r.Header.Get("Content-Type")
-	if r.Method != http.MethodPost {
-		return url.ParseQuery(r.URL.RawQuery)
-	}
-	if r.ContentLength == 0 || strings.HasPrefix(kind, "application/x-www-form-urlencoded") {
-		err := r.ParseForm()
-		return r.Form, err
-	}
-	var object map[string]any
-	body := json.NewDecoder(r.Body)
-	body.UseNumber()
-	if body.Decode(&object) != nil {
-		return nil, fmt.Errorf("send a form or a JSON object of at most %d bytes", most)
-	}
-	form := r.URL.Query()
-	for name, value := range object {
-		list, isList := value.([]any)
-		if !isList {
-			list = []any{value}
-		} else if len(list) == 0 && name == "number" { // a script has found nothing, and must not get a plan of everything
-			return nil, errors.New("number is an empty list")
-		}
-		for _, one := range list {
-			switch one.(type) {
-			case string, bool, json.Number:
-				form.Add(name, fmt.Sprint(one))
-			default:
-				return nil, fmt.Errorf("%.60q must be a text, a number, true or false", name)
-			}
-		}
-	}
-	return form, nil
-}
-
-func (rc *requestContext) param(name string) string { return rc.form.Get(name) }
-
-func (rc *requestContext) filter() failures.Filter {
-	return failures.Filter(strings.TrimSpace(rc.param("q")))
-}
-
-// parseParam reads a part of the path, or a parameter. A missing one is zero. An action checks rc.paramErr before it
-// acts.
-func parseParam[T any](rc *requestContext, name, want string, parse func(string) (T, error)) (value T) {
-	text := cmp.Or(rc.r.PathValue(name), strings.TrimSpace(rc.param(name)))
-	if text == "" {
-		return value
-	}
-	value, err := parse(text)
-	if err != nil {
-		rc.paramErr = cmp.Or(rc.paramErr, httpErrorf(http.StatusBadRequest, "%s must be %s, not %.60q", name, want, text))
-	}
-	return value
-}
-
-func (rc *requestContext) intParam(name string) int64 {
-	bits := map[bool]int{true: 31, false: 62}[name == "plan"] // as in the tables
-	return int64(parseParam(rc, name, "a whole number", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }))
-}
-
-func (rc *requestContext) boolParam(name string) bool {
-	return parseParam(rc, name, "true or false", strconv.ParseBool)
-}
-
-func (rc *requestContext) rateParam() float64 {
-	return parseParam(rc, "rate", "a number of messages a second", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
-}
-
-const maxPageSize = 1000
-
-func (rc *requestContext) paging() failures.Paging {
-	size := parseParam(rc, "size", fmt.Sprint("1 to ", maxPageSize), func(text string) (int, error) {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 || n > maxPageSize {
-			return 0, strconv.ErrRange
-		}
-		return n, nil
-	})
-	return failures.Paging{From: rc.intParam("from"), Size: size}
+	return failures.Act{By: rc.user.Name, Why: strings.TrimSpace(rc.params.text("why"))}
 }
 
 // relativeRoot leads from the requested page to the top of the console.

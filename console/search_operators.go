@@ -21,23 +21,23 @@ func (rc *requestContext) searchPasted() (f failures.Filter, found failures.Foun
 		}
 		found, err = rc.scoped.Messages.List(rc.ctx, f, failures.Paging{Size: 1})
 	}
-	text, operators := failures.Filter("").And("", string(rc.filter())), filter.HasOperators(string(rc.filter()))
+	text, operators := failures.Filter("").And("", string(rc.params.filter())), filter.HasOperators(string(rc.params.filter()))
 	if operators {
 		search(text)
 		if len(found.Items) > 0 {
-			if has, err := rc.hasPastedText(found.Items[0].Number); has || err != nil {
+			if has, err := hasPastedText(rc, found.Items[0].Number); has || err != nil {
 				return f, found, err
 			}
 		}
 	}
-	search(rc.filter())
+	search(rc.params.filter())
 	if errors.Is(err, failures.ErrInvalid) && !operators {
 		search(text)
 	}
 	return f, found, err
 }
 
-func (rc *requestContext) hasPastedText(number int64) (bool, error) {
+func hasPastedText(rc *requestContext, number int64) (bool, error) {
 	status, err := rc.scoped.Status(rc.ctx)
 	if err != nil {
 		return false, err
@@ -51,7 +51,7 @@ func (rc *requestContext) hasPastedText(number int64) (bool, error) {
 	for _, value := range shown.Headers {
 		texts = append(texts, triage.Text(value))
 	}
-	pasted := spacedWords(string(rc.filter()))
+	pasted := spacedWords(string(rc.params.filter()))
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(spacedWords(text), pasted) }), nil
 }
 

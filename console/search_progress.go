@@ -35,33 +35,33 @@ func (all *runningSearches) find(key searchKey) (found []*runningSearch) {
 	return found
 }
 
-func (rc *requestContext) searchKey() searchKey { return searchKey{rc.user.Name, rc.filter()} }
+func searchKeyOf(rc *requestContext) searchKey { return searchKey{rc.user.Name, rc.params.filter()} }
 
 // stoppable lets people follow and stop the search of a route.
 func (r route) stoppable() route {
 	run := r.run
 	r.run = func(rc *requestContext) (result any, err error) {
-		err = rc.trackSearch(func() error {
+		err = trackSearch(rc, func() error {
 			result, err = run(rc)
 			return err
 		})
 		if write, later := result.(rawResponse); later {
-			result = rawResponse(func() error { return rc.trackSearch(write) })
+			result = rawResponse(func() error { return trackSearch(rc, write) })
 		}
 		return result, err
 	}
 	return r
 }
 
-func (rc *requestContext) trackSearch(search func() error) error {
-	if rc.filter() == "" {
+func trackSearch(rc *requestContext, search func() error) error {
+	if rc.params.filter() == "" {
 		return search()
 	}
 	outer := rc.ctx
 	ctx, stop := context.WithCancelCause(outer)
 	s := &runningSearch{stop: stop}
 	rc.ctx = failures.WithProgress(ctx, func(percent int) { s.percent.Store(int64(percent)) })
-	rc.searches.keys.Store(s, rc.searchKey())
+	rc.searches.keys.Store(s, searchKeyOf(rc))
 	defer func() {
 		rc.searches.keys.Delete(s)
 		rc.ctx = outer
@@ -80,14 +80,14 @@ type searchProgress struct {
 }
 
 func showSearch(rc *requestContext) (p searchProgress, err error) {
-	for _, s := range rc.searches.find(rc.searchKey()) {
+	for _, s := range rc.searches.find(searchKeyOf(rc)) {
 		p = searchProgress{true, max(p.Percent, s.percent.Load())}
 	}
 	return p, nil
 }
 
 func stopSearch(rc *requestContext) (searchProgress, error) {
-	for _, s := range rc.searches.find(rc.searchKey()) {
+	for _, s := range rc.searches.find(searchKeyOf(rc)) {
 		s.stop(errSearchStopped)
 	}
 	return searchProgress{}, nil

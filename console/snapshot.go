@@ -17,20 +17,20 @@ func (rc *requestContext) loadSnapshot() (*snapshot, failures.Status, error) {
 	if err != nil {
 		return nil, status, err
 	}
-	s, err := rc.newSnapshot(&status, rc.poller.queues(status.Backlogs, rc.scoped))
+	s, err := newSnapshot(rc, &status, rc.poller.queues(status.Backlogs, rc.scoped))
 	return s, status, err
 }
 
 // snapshotOfQueue has only the queue of one message, so it needs no backlogs.
 func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.Summary) (*snapshot, error) {
 	if m.State != failures.Waiting { // it gets no advice
-		return rc.newSnapshot(status, nil)
+		return newSnapshot(rc, status, nil)
 	}
 	own := rc.scoped.WithinSources(func(in failures.Source) bool { return in.Broker == m.Broker && in.Queue == m.Queue })
-	return rc.newSnapshot(status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, own))
+	return newSnapshot(rc, status, rc.poller.queues([]failures.Backlog{{Broker: m.Broker, Queue: m.Queue}}, own))
 }
 
-func (rc *requestContext) newSnapshot(status *failures.Status, queues []queueStatus) (*snapshot, error) {
+func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
 	if err := markBraked(rc, queues); err != nil {
 		return nil, err
 	}

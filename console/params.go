@@ -1,0 +1,103 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+// params reads the parameters of a request.
+type params struct {
+	form      url.Values
+	pathValue func(name string) string
+	err       error // of the first parameter that could not be read
+}
+
+// readForm also takes a JSON object, whose values are texts, numbers, booleans or lists of them.
+func readForm(r *http.Request, most int64) (url.Values, error) {
+	kind := r.Header.Get("Content-Type")
+	if r.Method != http.MethodPost {
+		return url.ParseQuery(r.URL.RawQuery)
+	}
+	if r.ContentLength == 0 || strings.HasPrefix(kind, "application/x-www-form-urlencoded") {
+		err := r.ParseForm()
+		return r.Form, err
+	}
+	var object map[string]any
+	body := json.NewDecoder(r.Body)
+	body.UseNumber()
+	if body.Decode(&object) != nil {
+		return nil, fmt.Errorf("send a form or a JSON object of at most %d bytes", most)
+	}
+	form := r.URL.Query()
+	for name, value := range object {
+		list, isList := value.([]any)
+		if !isList {
+			list = []any{value}
+		} else if len(list) == 0 && name == "number" { // a script has found nothing, and must not get a plan of everything
+			return nil, errors.New("number is an empty list")
+		}
+		for _, one := range list {
+			switch one.(type) {
+			case string, bool, json.Number:
+				form.Add(name, fmt.Sprint(one))
+			default:
+				return nil, fmt.Errorf("%.60q must be a text, a number, true or false", name)
+			}
+		}
+	}
+	return form, nil
+}
+
+func (p *params) text(name string) string { return p.form.Get(name) }
+
+func (p *params) filter() failures.Filter {
+	return failures.Filter(strings.TrimSpace(p.text("q")))
+}
+
+// parseParam reads a part of the path, or a parameter. A missing one is zero. An action checks p.err before it
+// acts.
+func parseParam[T any](p *params, name, want string, parse func(string) (T, error)) (value T) {
+	text := cmp.Or(p.pathValue(name), strings.TrimSpace(p.text(name)))
+	if text == "" {
+		return value
+	}
+	value, err := parse(text)
+	if err != nil {
+		p.err = cmp.Or(p.err, httpErrorf(http.StatusBadRequest, "%s must be %s, not %.60q", name, want, text))
+	}
+	return value
+}
+
+func (p *params) number(name string) int64 {
+	bits := map[bool]int{true: 31, false: 62}[name == "plan"] // as in the tables
+	return int64(parseParam(p, name, "a whole number", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, bits) }))
+}
+
+func (p *params) flag(name string) bool {
+	return parseParam(p, name, "true or false", strconv.ParseBool)
+}
+
+func (p *params) rate() float64 {
+	return parseParam(p, "rate", "a number of messages a second", func(text string) (float64, error) { return strconv.ParseFloat(text, 64) })
+}
+
+const maxPageSize = 1000
+
+func (p *params) paging() failures.Paging {
+	size := parseParam(p, "size", fmt.Sprint("1 to ", maxPageSize), func(text string) (int, error) {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 || n > maxPageSize {
+			return 0, strconv.ErrRange
+		}
+		return n, nil
+	})
+	return failures.Paging{From: p.number("from"), Size: size}
+}

@@ -5,14 +5,14 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 )
 
 func TestAnswer_waits_for_a_person_if_the_caller_may_have_an_answer_already(t *testing.T) {
 	o := newStoreFixture(t)
 	o.DeclareQueue("replies")
 	o.storeUsualFailures()
-	o.leaveKilledPlan(failures.Request{Kind: failures.Answer, Filter: storecmd.NumberFilter(1), Edit: &failures.Edit{Body: []byte("1")}}, 1)
+	o.leaveKilledPlan(failures.Request{Kind: failures.Answer, Filter: storebackend.NumberFilter(1), Edit: &failures.Edit{Body: []byte("1")}}, 1)
 	o.runLine("plan cancel 1", cmdutil.ExitOK)
 	o.serve("orders.parked")
 	r := o.runLine("answer orders #1 --body 2", cmdutil.ExitIncomplete, "ready, not started", "its caller may have an answer already", "nothing was sent")

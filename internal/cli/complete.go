@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -97,7 +97,7 @@ func completeQueueNames(r *cmdutil.Runtime, cmd *cobra.Command, includeOwn bool)
 		return value
 	}
 	api := cmdutil.ManagementFlags{URL: flag("management")}
-	db := storecmd.Flags{StoreFlags: cmdutil.StoreFlags{URL: flag("store"), Schema: flag("schema"), Prefix: flag("prefix")}}
+	db := storesession.Flags{StoreFlags: cmdutil.StoreFlags{URL: flag("store"), Schema: flag("schema"), Prefix: flag("prefix")}}
 	answers := make(chan []string, 2)
 	go func() { answers <- api.QueueNames(ctx, r) }()
 	go func() { answers <- db.QueueNames(ctx, r) }()

@@ -8,14 +8,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/browsecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/democmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/doctorcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/logincmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/movecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/outboxcmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/publishcmd"
-	"github.com/holdfast-mq/holdfast/internal/cli/queuecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
@@ -85,12 +88,12 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 		}
 	}
 	group("start", "Start here:",
-		democmd.NewDemo(r), servecmd.NewConsole(r), doctorcmd.NewDoctor(r), consumecmd.NewConsume(r), queuecmd.NewParked(r))
+		democmd.NewDemo(r), servecmd.NewConsole(r), doctorcmd.NewDoctor(r), consumecmd.NewConsume(r), browsecmd.NewParked(r))
 	group("queue", "Inspect and fix failed messages:",
-		queuecmd.NewPeek(r), queuecmd.NewShow(r), queuecmd.NewTry(r), queuecmd.NewReplay(r), queuecmd.NewEdit(r), queuecmd.NewAnswer(r),
-		queuecmd.NewResume(r), queuecmd.NewDiscard(r), queuecmd.NewExport(r), queuecmd.NewImport(r))
+		browsecmd.NewPeek(r), browsecmd.NewShow(r), browsecmd.NewTry(r), movecmd.NewReplay(r), movecmd.NewEdit(r), movecmd.NewAnswer(r),
+		movecmd.NewResume(r), movecmd.NewDiscard(r), movecmd.NewExport(r), movecmd.NewImport(r))
 	group("store", "Use the failure store and the web console:",
-		servecmd.NewServe(r), logincmd.NewLogin(r), logincmd.NewLogout(r), storecmd.NewGroups(r), storecmd.NewMessages(r), storecmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
+		servecmd.NewServe(r), logincmd.NewLogin(r), logincmd.NewLogout(r), searchcmd.NewGroups(r), searchcmd.NewMessages(r), plancmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
 	group("outbox", "Run an outbox or an inbox:",
 		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewInbox(r), outboxcmd.NewSetAside(r))
 	group("monitor", "Monitor and test:",

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
 const answerTimeout = 30 * time.Second
@@ -109,7 +109,7 @@ func showLogin(ctx context.Context, r *cmdutil.Runtime) error {
 
 // configuredConsole returns the console that commands use here, or "" if they use none.
 func configuredConsole(r *cmdutil.Runtime) string {
-	store, _ := new(storecmd.Flags).Resolve(r) // such a command reports the error
+	store, _ := new(storesession.Flags).Resolve(r) // such a command reports the error
 	at, _ := consoleapi.ParseURL(store.URL)
 	return at
 }

@@ -1,3 +1,2 @@
-// Package storecmd implements the commands of the failure store: groups, messages, plan, audit,
-// erase and store.
+// Package storecmd implements the commands that concern the whole failure store: store, audit and erase.
 package storecmd

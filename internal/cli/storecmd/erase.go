@@ -11,11 +11,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 )
 
 // NewErase returns the command holdfast erase.
 func NewErase(r *cmdutil.Runtime) *cobra.Command {
-	var db Flags
+	var db storesession.Flags
 	var yes bool
 	var field, why, hash string
 	cmd := &cobra.Command{
@@ -23,16 +24,16 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 		Short:   "Erase one customer's data from the failure store; reads the value from stdin",
 		Example: "  holdfast erase\n  holdfast erase --field body.customer.id\n  holdfast erase --yes --why 'request 118'",
 		Args:    cmdutil.NoArgs,
-		RunE: db.RunE(r, func(ctx context.Context, d *Session, _ []string) error {
-			d.noteConsole()
-			value, err := d.readErasedValue(ctx)
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+			d.NoteConsole()
+			value, err := readErasedValue(ctx, d)
 			if err != nil {
 				return err
 			}
 			if yes {
-				return d.erase(ctx, field, value, hash, why)
+				return eraseValue(ctx, d, field, value, hash, why)
 			}
-			return d.previewErasure(ctx, field, value, why)
+			return previewErasure(ctx, d, field, value, why)
 		}),
 	}
 	db.Add(cmd)
@@ -52,7 +53,7 @@ func NewErase(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func (d *Session) readErasedValue(ctx context.Context) (string, error) {
+func readErasedValue(ctx context.Context, d *storesession.Session) (string, error) {
 	if d.StdinTerminal {
 		return d.Ask(ctx, "Address or id to erase:"), ctx.Err()
 	}
@@ -61,12 +62,12 @@ func (d *Session) readErasedValue(ctx context.Context) (string, error) {
 }
 
 // previewErasure goes on to erase if a person at a terminal agrees.
-func (d *Session) previewErasure(ctx context.Context, field, value, why string) error {
+func previewErasure(ctx context.Context, d *storesession.Session, field, value, why string) error {
 	e, err := d.PreviewEraseByField(ctx, field, value)
 	if err != nil {
 		return err
 	}
-	d.printErasure(e)
+	printErasure(d, e)
 	if !d.StdinTerminal {
 		d.Notef("nothing was erased; to erase this, add --yes --hash %s", e.Hash)
 		return nil
@@ -74,39 +75,39 @@ func (d *Session) previewErasure(ctx context.Context, field, value, why string) 
 	if err := d.Confirm(ctx, "Erase for good?"); err != nil {
 		return err
 	}
-	return d.erase(ctx, field, value, e.Hash, why)
+	return eraseValue(ctx, d, field, value, e.Hash, why)
 }
 
-func (d *Session) erase(ctx context.Context, field, value, hash, why string) error {
+func eraseValue(ctx context.Context, d *storesession.Session, field, value, hash, why string) error {
 	if hash == "" {
 		d.Notef("without --hash, this also erases messages that arrived after any preview")
 	}
 	e, err := d.EraseByField(ctx, field, value, hash, d.AuditAction(why))
 	if err == nil {
-		d.printErasure(e)
+		printErasure(d, e)
 	}
 	return err
 }
 
-func (d *Session) printErasure(e failures.Erasure) {
+func printErasure(d *storesession.Session, e failures.Erasure) {
 	if d.JSON() {
-		d.emitIfJSON(struct {
-			lineType
+		d.EmitIfJSON(struct {
+			storesession.LineType
 			failures.Erasure
-		}{lineType{"erasure"}, e})
+		}{storesession.LineType{Type: "erasure"}, e})
 		return
 	}
 	verb := "This erases"
 	if e.Erased {
 		verb = "Erased"
 	}
-	d.printf("%s %s, and the value in %s.", verb, textfmt.Count(len(e.Messages), "message"), textfmt.Count(e.Texts, "other text"))
+	d.Printf("%s %s, and the value in %s.", verb, textfmt.Count(len(e.Messages), "message"), textfmt.Count(e.Texts, "other text"))
 	if len(e.Messages) > 0 {
-		d.printf("First messages: %v", e.Messages[:min(len(e.Messages), 20)])
+		d.Printf("First messages: %v", e.Messages[:min(len(e.Messages), 20)])
 	}
 	if len(e.Cancelled) > 0 {
-		d.printf("Plans that this cancels: %v", e.Cancelled)
+		d.Printf("Plans that this cancels: %v", e.Cancelled)
 	}
-	d.printf("Bodies that could not be read: %d%s", e.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(e.UnreadableCause)))
-	d.printf("The value may remain in %s.", strings.Join(e.Remains, "; "))
+	d.Printf("Bodies that could not be read: %d%s", e.Unreadable, render.UnlessZero(". They stay, and may have the value. Cause: ", render.Printable(e.UnreadableCause)))
+	d.Printf("The value may remain in %s.", strings.Join(e.Remains, "; "))
 }

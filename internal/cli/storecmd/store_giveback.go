@@ -16,6 +16,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -44,7 +46,7 @@ func newGiveBack(r *cmdutil.Runtime) *cobra.Command {
 			"The exit code is 1 if messages that match still wait in the store.",
 		Example: "  holdfast store give-back\n  holdfast store give-back queue:orders --config serve.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.run(cmd.Context(), r, filterFromArgs(args))
+			return f.run(cmd.Context(), r, storebackend.FilterFromArgs(args))
 		},
 	}
 	f.config.AddFile(cmd)
@@ -135,7 +137,7 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, s *failures.Store, 
 	if g.Waiting, err = s.Messages.Count(ctx, filter); err != nil {
 		return err
 	}
-	warnUnchecked(r, triage.Unchecked(left.Count()))
+	storesession.WarnUnchecked(r, triage.Unchecked(left.Count()))
 	for i := range plans {
 		g.Returned += plans[i].Fates[failures.Returned]
 		warnNotReturned(r, &plans[i])

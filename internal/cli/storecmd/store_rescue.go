@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -38,7 +39,7 @@ func newRescue(r *cmdutil.Runtime) *cobra.Command {
 			"into their queues. Rescue changes no message in the store, and needs no broker.\n\n" +
 			"The exit code is 1 if some messages or their states cannot be read.",
 		Example: "  holdfast store status --store sqlite:backup.db\n  holdfast store rescue damaged/store.db rescued --after 200",
-		Args:    exactArgs(2),
+		Args:    storesession.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("after") || f.after < 0 {
 				return cmdutil.Usagef("--after needs the number of messages that have arrived in your backup, or 0 if you will not restore one. " +
@@ -115,10 +116,10 @@ func (f *rescueFolder) close() (err error) {
 func reportRescue(r *cmdutil.Runtime, files map[string]int, done failures.Rescued) (err error) {
 	if r.JSON() {
 		err = r.EmitJSON(struct {
-			lineType
+			storesession.LineType
 			Files map[string]int `json:"files"`
 			failures.Rescued
-		}{lineType{"rescue"}, files, done})
+		}{storesession.LineType{Type: "rescue"}, files, done})
 	} else {
 		for _, path := range slices.Sorted(maps.Keys(files)) {
 			fmt.Fprintf(r.Stdout, "rescued %s: set HOLDFAST_BROKER to their broker, and run holdfast import %s\n", textfmt.Count(files[path], "message"), render.Printable(textfmt.ShellWord(path)))

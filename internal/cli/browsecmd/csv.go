@@ -1,0 +1,168 @@
+package browsecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// messageCSV writes the messages of a scan.
+type messageCSV struct {
+	*csvlist.Writer
+	fields []string
+	hide   redact.Rules
+}
+
+// newMessageCSV hides what the failure store hides, if there is one, because a file is made to be passed on.
+func newMessageCSV(w *csvlist.Writer, at *queuesession.Location, fields []string) *messageCSV {
+	c := &messageCSV{Writer: w, fields: fields}
+	if store := at.Broker.Store; store != nil {
+		c.hide = redact.New(store.Snapshot.Policy.Hide.Headers, store.Snapshot.Policy.Hide.Fields)
+	} else if err := at.Broker.StoreErr; err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
+		at.Broker.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
+	}
+	return c
+}
+
+func (c *messageCSV) begin() {
+	c.Header(append([]string{"place", "position", "id", "failed_at", "queue", "group", "reason", "attempts", "error"}, c.fields...)...)
+}
+
+func (c *messageCSV) errorLine(m *broker.Stored) string {
+	return masked.Of(c.hide, m).Line(triage.Failure(m))
+}
+
+func (c *messageCSV) add(m *broker.Stored) error {
+	e := triage.NewEntry(m, triage.Detail{})
+	cells := []any{m.Queue, e.Position, triage.Name(m), e.FailedAt, e.OriginQueue, e.Group, queuesession.ReasonLabel(e), render.UnlessZero("", e.Attempt), c.errorLine(m)}
+	if len(c.fields) > 0 {
+		row, _ := columns.Read(m, &e, c.hide)
+		cells = append(cells, csvlist.FieldCells(c.Writer, row, c.fields)...)
+	}
+	return c.Row(cells...)
+}
+
+// addGaps puts into the file what the warnings have said.
+func (c *messageCSV) addGaps(at *queuesession.Location) {
+	for _, gap := range at.Gaps {
+		c.AddGap(gap.String())
+	}
+	if len(at.Broker.Announced) > 0 {
+		csvlist.AddUnread(c.Writer, at.Broker.Store.Snapshot.Books.Unread)
+	}
+	if at.Incomplete && c.Gaps() == "" {
+		c.AddGap("some messages could not be read")
+	}
+}
+
+func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Location, source string, s triage.Selection, limit int) error {
+	fields := p.chosen
+	if len(fields) == 0 {
+		fields = []string{"body"}
+	}
+	return p.WriteCSV(limit, func(w *csvlist.Writer) error {
+		list := newMessageCSV(w, at, fields)
+		list.begin()
+		defer list.addGaps(at)
+		err := at.BrowseEach(ctx, p.Runtime, source, func(place triage.Place, depth broker.Depth) (bool, error) {
+			outcome, err := triage.List(ctx, at.Broker, place, triage.ListOptions{Select: s, Window: triage.WindowOf(depth), Ambiguous: true}, list.add)
+			csvlist.AddUnchecked(w, outcome.Unchecked)
+			at.WarnIfDoubtful(p.Runtime, place.Queue, outcome)
+			if err == nil && outcome.Gone > 0 && !depth.Approximate {
+				w.AddGap("somebody else took messages of " + place.Queue + " meanwhile")
+			}
+			if outcome.Unknown > 0 {
+				w.AddGap(place.Queue + " has messages that do not say whose they are")
+			}
+			return false, err
+		})
+		at.Gaps = append(at.Gaps, at.NotBrowsed(ctx, w.Rows())...)
+		return err
+	})
+}
+
+// parkedCSV writes the groups of parked, or its messages.
+type parkedCSV struct {
+	*messageCSV
+	examples map[string]string // of each group, without hidden values; nil in a list of messages
+}
+
+func (c *parkedCSV) add(m *broker.Stored, group string) error {
+	if c.examples == nil {
+		return c.messageCSV.add(m)
+	}
+	if _, known := c.examples[group]; !known {
+		c.examples[group] = c.errorLine(m)
+	}
+	return nil
+}
+
+func (c *parkedCSV) writeGroups(groups []*triage.Group) (err error) {
+	c.Header("group", "messages", "example", "queues", "first_failed_at", "last_failed_at")
+	for _, g := range groups {
+		example := c.examples[g.ID]
+		for _, id := range g.Joined {
+			example = cmp.Or(example, c.examples[id])
+		}
+		err = cmp.Or(err, c.Row(g.ID, g.Count, example, strings.Join(slices.Sorted(maps.Keys(g.Queues)), ", "), g.First, g.Last))
+	}
+	return err
+}
+
+func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
+	var failed error
+	err := l.WriteCSV(0, func(w *csvlist.Writer) error {
+		l.csv = &parkedCSV{messageCSV: newMessageCSV(w, &l.location, nil)}
+		if l.listMessages {
+			l.csv.begin()
+		} else {
+			l.csv.examples = map[string]string{}
+		}
+		err := l.run(ctx, b)
+		if err != nil && (l.seen == 0 || ctx.Err() != nil) {
+			return err
+		}
+		failed = err // each queue that failed is a gap
+		for _, gap := range l.allGaps() {
+			w.AddGap(gap.String())
+		}
+		if l.unchecked > 0 {
+			w.AddGap("the filter could not check some messages")
+		}
+		l.csv.addGaps(&l.location)
+		if l.listMessages {
+			return nil
+		}
+		return l.csv.writeGroups(l.sortedGroups())
+	})
+	return errors.Join(failed, err)
+}
+
+// showStore is parked without a broker.
+func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session) error {
+	l.Notef("no broker is named, so this is the failure store, as holdfast groups shows it")
+	switch {
+	case !l.CSV():
+		return searchcmd.ShowOverview(ctx, d)
+	case l.listMessages:
+		return searchcmd.WriteMessagesCSV(ctx, d, "", nil, l.selector.Limit)
+	}
+	return searchcmd.WriteGroupsCSV(ctx, d, "", 0)
+}

@@ -1,0 +1,400 @@
+package browsecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const (
+	// growthWindow is the period over which a queue's growth is shown. Growth comes from the times of the
+	// failures, so that one scan is enough.
+	growthWindow = 10 * time.Minute
+)
+
+// parkedListing is one run of parked. It collects the counts of each queue, and the groups across all
+// of them.
+type parkedListing struct {
+	*cmdutil.Runtime
+	location     queuesession.Location
+	selector     queuesession.Selector
+	listMessages bool // list single messages, however many
+	queues       []string
+	queueNames   broker.Places
+	csv          *parkedCSV // with --output csv
+
+	selection      triage.Selection
+	seen           int
+	summaries      []*sourceSummary
+	groups         triage.Groups
+	reasons        map[string]map[string]int  // of each group
+	examples       map[string]string          // of each group: how to see its first message
+	groupQueues    map[string]map[string]bool // in which queues each group is
+	unprovenOrigin map[string]bool            // groups in which only its own headers name the queue of a message
+	caveats        map[string]replayCaveats   // of each group
+	messages       messageTable
+	notes          []string
+	skipped        []queuesession.SkippedQueue // messages that were not browsed
+	returning      []queues.FailureQueue       // retries and holds that were only counted
+	gaps           []queues.Gap                // that are still to be reported
+	unmatched      int                         // do not match
+	unchecked      int                         // the filter could not judge them
+	beyondLimit    int                         // were not browsed
+}
+
+// sourceSummary counts the messages of one source in one queue.
+type sourceSummary struct {
+	Source string `json:"queue,omitempty"` // empty where the messages do not say it
+	triage.Summary
+	Growth int `json:"last_10_minutes"`
+
+	queue queuesession.ListedQueue
+}
+
+// NewParked returns the command holdfast parked.
+func NewParked(r *cmdutil.Runtime) *cobra.Command {
+	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
+	l.location.ReadsAll = true
+	l.unprovenOrigin = map[string]bool{}
+	cmd := &cobra.Command{
+		Use:        "parked [Q…]",
+		SuggestFor: []string{"failures", "failed", "list"},
+		Short:      "Show which messages failed and why, in all queues or in some",
+		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
+			"failed for the same reason, across all queues.\n\n" + browsingHelp + "\n\n" +
+			"Without a name it finds the queues itself, except on RocketMQ. On RabbitMQ it asks the management API.",
+		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
+		RunE: func(cmd *cobra.Command, queues []string) error {
+			var err error
+			if l.selection, err = l.selector.Selection(); err != nil {
+				return err
+			}
+			if r.CSV() {
+				l.selector.Limit = cmdutil.GivenLimit(cmd, l.selector.Limit)
+			}
+			if len(queues) == 0 && l.selection.Empty() && l.location.From == "" && !l.location.NoStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
+				if d, err := l.location.Store.Open(cmd.Context(), r); err == nil {
+					defer d.Close()
+					return l.showStore(cmd.Context(), d)
+				}
+			}
+			return l.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
+				l.queues = queues
+				l.queueNames = b
+				if r.CSV() {
+					return l.writeCSV(cmd.Context(), l.location.Broker)
+				}
+				return l.run(cmd.Context(), l.location.Broker)
+			})
+		},
+	}
+	l.location.AddWithDiscovery(cmd)
+	l.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
+	cmd.Flags().BoolVar(&l.listMessages, "messages", false, fmt.Sprintf("list each message, even if there are more than %d", render.ShortList))
+	return cmd
+}
+
+func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
+	spots, err := l.findQueues(ctx, b)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	var looked []queuesession.ListedQueue
+	for _, s := range spots {
+		err := l.browse(ctx, b, s)
+		if errors.Is(err, broker.ErrMissing) && len(l.queues) == 1 && len(l.returning) > 0 { // it has only a delay queue
+			continue
+		}
+		if err != nil {
+			errs = append(errs, err)
+			l.location.Gaps = append(l.location.Gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
+			continue
+		}
+		looked = append(looked, s)
+	}
+	if l.seen == 0 && len(errs) > 0 && len(l.skipped) == 0 {
+		return errors.Join(append(errs, l.emitGaps())...) // an empty listing would wrongly say that nothing waits
+	}
+	l.warnOfRemovals(ctx, looked)
+	if l.seen == 0 {
+		l.noteUnacknowledged(ctx)
+		defer l.location.Broker.WarnIfGroupInStore(ctx, l.selection.Groups)
+	}
+	return errors.Join(append(errs, l.print(looked))...)
+}
+
+// findQueues returns the queues of the named sources, or discovers all. It counts waiting retries, which a browse could delay.
+func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []queuesession.ListedQueue, err error) {
+	at := &l.location
+	var all queues.Listing
+	switch {
+	case len(l.queues) > 0:
+		for _, target := range at.NamedTargets(b, l.queues) {
+			spots = append(spots, queuesession.ListedQueue{Place: target.Place})
+		}
+		for _, other := range at.Named.Others {
+			if at.MayHaveMessages(ctx, other.Found) {
+				spots = addListed(spots, other)
+			}
+		}
+		for _, listing := range at.Named.Listings {
+			all.Merge(listing)
+		}
+	case at.From != "":
+		return []queuesession.ListedQueue{{Place: triage.Place{Queue: at.From}}}, nil
+	default:
+		all.Queues, err = at.DiscoverQueues(ctx, l.Runtime)
+	}
+	for _, q := range all.Queues {
+		discovered := len(l.queues) == 0 && q.Role != queues.RoleRetry
+		if discovered || q.Role == queues.RoleHold && at.MayHaveMessages(ctx, q) {
+			spots = append(spots, queuesession.ListedQueue{triage.Place{Queue: q.Name}, q})
+		}
+	}
+	l.returning = at.Catalog.Returning(ctx, &all, queues.RoleRetry)
+	l.gaps = all.Gaps
+	return spots, err
+}
+
+// addListed reads a queue once, however many sources share it.
+func addListed(spots []queuesession.ListedQueue, s queuesession.ListedQueue) []queuesession.ListedQueue {
+	i := slices.IndexFunc(spots, func(other queuesession.ListedQueue) bool { return other.Queue == s.Queue })
+	if i < 0 {
+		return append(spots, s)
+	}
+	if spots[i].Of != "" && spots[i].Of != s.Of {
+		spots[i].Also = append(spots[i].Also, s.Of)
+	}
+	return spots
+}
+
+// mayBeLive reports whether only a doubtful name suggests that m has failed. Whoever names that very queue sees all.
+func (l *parkedListing) mayBeLive(s queuesession.ListedQueue, m *broker.Stored) bool {
+	if l.location.Broker.StoredQueues[s.Queue] != nil || s.Found.Role == "" && s.Of == "" {
+		return false
+	}
+	q := s.Found
+	if q.Role == "" {
+		q = l.location.Describe(s.Queue)
+	}
+	return q.Role == queues.RoleDead && q.Doubtful() && queuesession.LacksFailureRecord(m)
+}
+
+// scan adds the messages of a queue to the listing, and returns how many it has left out because they may be live work.
+func (l *parkedListing) scan(ctx context.Context, b app.Broker, s queuesession.ListedQueue, depth broker.Depth, add func(*broker.Stored) error) (o triage.Outcome, live int, err error) {
+	if depth.Empty() {
+		return o, 0, nil
+	}
+	options := triage.ListOptions{Select: l.selection, Look: l.selector.Limit, Window: triage.WindowOf(depth), Ambiguous: true}
+	o, err = triage.List(ctx, b, s.Place, options, func(m *broker.Stored) error {
+		if l.mayBeLive(s, m) {
+			live++
+			return nil
+		}
+		return add(m)
+	})
+	return o, live, err
+}
+
+func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession.ListedQueue) error {
+	depth, shut, err := l.countBrowsable(ctx, b, s)
+	if err != nil {
+		return err
+	}
+	shares := map[string]*sourceSummary{}
+	var total triage.Summary
+	outcome, live, err := l.scan(ctx, b, s, depth, func(m *broker.Stored) error {
+		total.Add(m)
+		return l.add(shares, s, m)
+	})
+	if live > 0 {
+		l.gaps = append(l.gaps, queues.Gap{Queue: s.Queue, Why: fmt.Sprintf("%s with no record of a failure, which may be live work: %s",
+			textfmt.Count(live, "message"), l.command("parked --from "+textfmt.ShellWord(s.Queue), nil))})
+	}
+	if queuesession.BrowseForbidden(s.Found, err) {
+		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: depth.Messages + shut.Messages, Why: queuesession.NoPermission}
+		outcome = triage.Outcome{}
+		err = nil
+		depth.Messages = 0
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.Queue, err)
+	}
+	if depth.Approximate {
+		depth.Messages = l.correctEstimate(s.Queue, depth.Messages, &outcome)
+	}
+	l.location.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
+	if shut.Why != "" {
+		l.skipped = append(l.skipped, shut)
+	} else if s.Found.Role == "" || s.Found.Role == queues.RoleParked { // others have consumers of their own
+		l.location.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+outcome.Gone)
+	}
+	own := make([]*sourceSummary, 0, len(shares))
+	for _, of := range shares {
+		own = append(own, of)
+	}
+	slices.SortFunc(own, func(a, b *sourceSummary) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Source, b.Source)) })
+	l.summaries = append(l.summaries, own...)
+	l.noteLeftOut(s, depth, outcome)
+	if l.JSON() {
+		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.Found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages - live, Closed: shut.Messages, Why: shut.Why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
+	}
+	return nil
+}
+
+// correctEstimate returns how many messages wait, as far as a scan has shown it.
+func (l *parkedListing) correctEstimate(queue string, estimate int, o *triage.Outcome) int {
+	if limit := l.selector.Limit; limit == 0 || o.Total < limit {
+		return o.Total
+	}
+	if estimate <= o.Total {
+		o.Incomplete = queue + " may have more messages than --limit (0 looks at all)"
+	}
+	return max(estimate, o.Total)
+}
+
+// countBrowsable counts the messages of s that can be browsed, and those that cannot.
+func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s queuesession.ListedQueue) (depth broker.Depth, shut queuesession.SkippedQueue, err error) {
+	if s.Found.Role == "" {
+		depth, err = l.location.DepthWithConsent(ctx, l.Runtime, b, s.Place)
+		if err == nil && (depth.Messages == 0 || depth.Consumers > 0) {
+			shut = queuesession.UnackedByOthers(s, l.location.APIInfo(ctx, l.Runtime, s.Queue), depth)
+		}
+		return depth, shut, err
+	}
+	depth, why, err := l.location.DepthOfDiscovered(ctx, l.Runtime, b, s.Found)
+	shut = queuesession.UnackedByOthers(s, s.Found, depth)
+	if held := s.Found; held.Role == queues.RoleHold && held.TakenBeside(depth) > 0 {
+		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: held.TakenBeside(depth), Why: "their consumer keeps them until the hold ends"}
+	}
+	if why != "" {
+		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: depth.Messages + shut.Messages, Why: why}
+		depth.Messages = 0
+		depth.Approximate = false
+	}
+	return depth, shut, err
+}
+
+// queueSummaryLine ends a queue's lines in --output json.
+type queueSummaryLine struct {
+	Type      string           `json:"type"`
+	Queue     string           `json:"queue"`
+	Role      queues.Role      `json:"role,omitempty"`
+	Of        string           `json:"of,omitempty"`
+	Also      []string         `json:"also_of,omitempty"`
+	Waiting   int              `json:"waiting"`
+	Closed    int              `json:"not_looked_at,omitempty"` // messages beside those of Waiting
+	Why       string           `json:"why,omitempty"`           // why they were not browsed
+	Consumers int              `json:"consumers"`
+	Outcome   triage.Outcome   `json:"looked_at"`
+	Sources   []*sourceSummary `json:"sources"`
+
+	triage.Summary // of all sources
+}
+
+// parkedGroupLine is a group in --output json.
+type parkedGroupLine struct {
+	Type string `json:"type"` // always "group"
+	*triage.Group
+}
+
+func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.ListedQueue, m *broker.Stored) error {
+	source := triage.Source(m)
+	of := shares[source]
+	if of == nil {
+		of = &sourceSummary{Source: source, queue: at}
+		shares[source] = of
+	}
+	of.Add(m)
+	if l.Now().Sub(triage.FailedAt(m)) < growthWindow {
+		of.Growth++
+	}
+	l.seen++
+	l.groups.Add(m)
+	e := triage.NewEntry(m, triage.Detail{})
+	if l.groupQueues[e.Group] == nil {
+		l.groupQueues[e.Group] = map[string]bool{}
+	}
+	l.groupQueues[e.Group][at.Queue] = true
+	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
+	if e.QueueHearsay && !slices.ContainsFunc(e.Deaths, diedThere) {
+		l.unprovenOrigin[e.Group] = true
+	}
+	if l.CSV() {
+		return l.csv.add(m, e.Group)
+	}
+	if l.JSON() {
+		return l.EmitJSON(e)
+	}
+	if l.reasons[e.Group] == nil {
+		l.reasons[e.Group] = map[string]int{}
+		l.examples[e.Group] = l.showCommand(e)
+	}
+	l.reasons[e.Group][queuesession.ReasonLabel(e)]++
+	l.noteCaveats(m, e)
+	if l.listMessages || l.seen <= render.ShortList {
+		l.messages.add(l.Runtime, source, e)
+	}
+	return nil
+}
+
+// noteLeftOut records the messages of a queue that the listing leaves out.
+func (l *parkedListing) noteLeftOut(s queuesession.ListedQueue, depth broker.Depth, o triage.Outcome) {
+	if o.Incomplete != "" {
+		l.location.Gaps = append(l.location.Gaps, queues.Gap{Queue: s.Queue, Why: o.Incomplete})
+	}
+	if n := depth.Messages - o.Total - o.MoreParts; n > 0 {
+		l.location.Gaps = append(l.location.Gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
+	}
+	l.unmatched += o.Unmatched - o.Unchecked.Count
+	l.unchecked += o.Unchecked.Count
+	l.beyondLimit += depth.Messages - o.Total - o.MoreParts
+	add := func(n int, text string) {
+		if n > 0 {
+			l.notes = append(l.notes, fmt.Sprintf("%s: %d %s: %s", s.Queue, n, text, l.command("parked --from "+textfmt.ShellWord(s.Queue), nil)))
+		}
+	}
+	add(o.Elsewhere, "belong to other queues")
+	add(o.Unknown, "do not say whose they are")
+}
+
+// warnOfRemovals includes empty queues: the broker may have emptied them.
+func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []queuesession.ListedQueue) {
+	known := map[string]string{}
+	var others []string
+	for _, s := range spots {
+		known[s.Queue] = s.Found.Removals
+		if s.Found.Role == "" {
+			others = append(others, s.Queue)
+		}
+	}
+	found, _ := l.RemovalWarnings(ctx, &l.location.Management, others) // named queues can be listed without the API
+	for _, sentence := range append(cmdutil.DescribeRemovals(known), found...) {
+		l.Warnf("%s", sentence)
+	}
+}
+
+// noteUnacknowledged is for a strict order, whose retries and holds wait in the consumer.
+func (l *parkedListing) noteUnacknowledged(ctx context.Context) {
+	for _, source := range l.queues {
+		if n := l.location.APIInfo(ctx, l.Runtime, source).Unacked; n > 0 {
+			l.notes = append(l.notes, fmt.Sprintf("the consumers of %s have %s: with a strict order, retries and holds are among those", source, textfmt.Count(n, "unacknowledged message")))
+		}
+	}
+}

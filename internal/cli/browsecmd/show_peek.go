@@ -1,0 +1,274 @@
+package browsecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// NewShow returns the command holdfast show.
+func NewShow(r *cmdutil.Runtime) *cobra.Command {
+	place := queuesession.Location{ReadsAll: true}
+	var body bool
+	cmd := &cobra.Command{
+		Use:   "show NUMBER | ID | Q ID",
+		Short: "Show everything about one message, from the failure store or from the queue Q",
+		Long: "Show prints everything about one message. NUMBER is its number in the failure store. ID is its id, the\n" +
+			"first 8 characters of that, its message id, or its position as '#1'. Without Q, show needs no broker.",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return nil
+			}
+			return queuesession.QueueAndID(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 && place.From != "" && queuesession.IsPosition(args[0]) {
+				args = []string{"", args[0]}
+			}
+			if len(args) == 1 {
+				err := place.Store.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+					number, err := searchcmd.ResolveMessage(ctx, d, args[0])
+					if err != nil {
+						return err
+					}
+					return searchcmd.ShowStored(ctx, d, number, body)
+				})(cmd, args)
+				if errors.Is(err, storesession.ErrNotConfigured) {
+					return fmt.Errorf("%w\nwithout a store, %w", err, queuesession.QueueAndID(cmd, args))
+				}
+				return err
+			}
+			return place.WithQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
+				return showFirst(cmd.Context(), r, &place, args[0], args[1], body)
+			})
+		},
+	}
+	place.Add(cmd)
+	cmd.Flags().BoolVar(&body, "body", false, "write only the body: the exact bytes, or escaped text on a terminal; a console leaves out hidden values")
+	return cmd
+}
+
+const browsingHelp = "The messages stay in their queues. On SQS, Pub/Sub and some quorum queues, browsing counts as a delivery."
+
+// peekTraceLines is how much of a stack trace peek prints. Show prints all.
+const peekTraceLines = 8
+
+// printMessage prints one message as text or as JSON. If traceLines is 0, errors are printed whole.
+func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show triage.Detail, another bool) error {
+	e := queuesession.EntryOf(m, show)
+	if r.JSON() {
+		return r.EmitJSON(e)
+	}
+	if another {
+		fmt.Fprintln(r.Stdout)
+	}
+	v := render.Details{W: r.Stdout}
+	head := fmt.Sprintf("#%d %s %s", e.Position, render.OrDash(e.ID), queuesession.ReasonLabel(e))
+	fmt.Fprintln(v.W, r.Heading(render.Printable(head)))
+	if traceLines > 0 {
+		for _, text := range []*string{&e.Error, &e.Cause, &e.FirstError} {
+			*text = fingerprint.Excerpt(*text, traceLines)
+		}
+	}
+	v.Failure(e, r.Now())
+	if show.Headers {
+		v.Headers(m.Message.Headers)
+	}
+	v.Body(e, show)
+	return nil
+}
+
+// NewPeek returns the command holdfast peek.
+func NewPeek(r *cmdutil.Runtime) *cobra.Command {
+	place := queuesession.Location{ReadsAll: true}
+	var pick queuesession.Selector
+	var bytes int
+	var chosen []string
+	cmd := &cobra.Command{
+		Use:   "peek Q",
+		Short: "Show the first parked messages with their bodies",
+		Long:  "Peek shows the first parked messages with their bodies.\n\n" + browsingHelp,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && place.From != "" {
+				return nil
+			}
+			return queuesession.OneQueue(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				args = []string{""} // every source
+			}
+			selection, err := pick.Selection()
+			if err != nil {
+				return err
+			}
+			if bytes < 0 {
+				return cmdutil.Usagef("--bytes must be a number of bytes, not %d", bytes)
+			}
+			out := peekPrinter{Runtime: r, detail: triage.Detail{Body: true, Bytes: bytes, Text: true}, fields: map[int64]columns.Row{}}
+			if out.chosen, err = columns.Parse(chosen...); err != nil {
+				return cmdutil.Usagef("--columns: %v", err)
+			}
+			return place.WithQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
+				if r.CSV() {
+					return out.writeCSV(cmd.Context(), &place, args[0], selection, cmdutil.GivenLimit(cmd, pick.Limit))
+				}
+				return out.peekAll(cmd.Context(), &place, args[0], triage.ListOptions{Select: selection, Limit: pick.Limit, Ambiguous: true})
+			})
+		},
+	}
+	place.Add(cmd)
+	pick.Add(cmd, 10, "show at most `N` messages; 0 shows all")
+	cmd.Flags().StringArrayVar(&chosen, "columns", nil, "show only a table with these `FIELDS`, such as body.customer.id,header.tenant")
+	cmd.Flags().IntVar(&bytes, "bytes", 1024, "show at most the first `N` bytes of a body; 0 shows all")
+	return cmd
+}
+
+// peekPrinter prints messages, and then a table of the fields that differ. With chosen fields, it prints only the table.
+type peekPrinter struct {
+	*cmdutil.Runtime
+	detail triage.Detail
+	chosen []string
+	labels [][]string            // the position and the id of each row
+	fields map[int64]columns.Row // by index in labels
+}
+
+func (p *peekPrinter) add(m *broker.Stored) error {
+	if len(p.chosen) == 0 {
+		if err := printMessage(p.Runtime, m, peekTraceLines, p.detail, len(p.labels) > 0); err != nil || p.JSON() || len(p.labels) == columns.SampleSize {
+			return err
+		}
+	}
+	e := queuesession.EntryOf(m, p.detail)
+	row, _ := columns.Read(m, &e, redact.Rules{})
+	if len(p.chosen) > 0 {
+		_, row = columns.Select(row, p.chosen)
+	} else {
+		delete(row, "body") // it was just printed
+	}
+	if p.JSON() {
+		return p.EmitJSON(struct {
+			triage.Entry
+			Columns columns.Row `json:"columns"`
+		}{e, row})
+	}
+	p.fields[int64(len(p.labels))] = row
+	p.labels = append(p.labels, []string{fmt.Sprint("#", e.Position), render.Printable(render.OrDash(e.ID))})
+	return nil
+}
+
+func (p *peekPrinter) printTable() error {
+	const automatic = 3
+	names := p.chosen
+	if len(names) == 0 {
+		names = columns.Differing(p.fields, automatic)
+		if len(names) > 0 {
+			fmt.Fprintln(p.Stdout)
+		}
+	}
+	if len(names) == 0 || len(p.labels) == 0 {
+		return nil
+	}
+	t := render.Table{Headers: []string{"#", "ID"}}
+	for i, name := range names {
+		t.Headers = append(t.Headers, render.Printable(name))
+		t.Shrinkable = append(t.Shrinkable, i+1)
+	}
+	for i, line := range p.labels {
+		cells, _ := columns.Select(p.fields[int64(i)], names)
+		for _, cell := range cells {
+			line = append(line, render.Printable(cell))
+		}
+		t.AddRow(line...)
+	}
+	return p.PrintTable(&t)
+}
+
+// showFirst shows the message with this id from the first failure queue that has one.
+func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Location, source, id string, body bool) error {
+	show := func(p triage.Place) error {
+		if stored := f.Broker.StoredQueues[p.Queue]; stored != nil {
+			return searchcmd.ShowFrom(ctx, f.Broker.Store, stored, p, id, body)
+		}
+		m, err := triage.Find(ctx, f.Broker, p, id)
+		if err != nil {
+			return err
+		}
+		if body {
+			return r.WriteBody(m.Message.Body)
+		}
+		return printMessage(r, m, 0, triage.Detail{Headers: true, Body: true, Text: true}, false)
+	}
+	var last error
+	tried := false
+	err := f.BrowseEach(ctx, r, source, func(p triage.Place, _ broker.Depth) (bool, error) {
+		tried = true
+		last = show(p)
+		return !cmdutil.IsAny(last, triage.ErrNotFound, failures.ErrNotFound), nil
+	})
+	if err == nil && !tried { // a store also has messages that no longer wait
+		return show(f.QueueFor(f.Broker, source))
+	}
+	return cmp.Or(err, last)
+}
+
+func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Location, source string, o triage.ListOptions) error {
+	var sum triage.Outcome
+	about := ""
+	limit := o.Limit
+	err := f.BrowseEach(ctx, p.Runtime, source, func(at triage.Place, depth broker.Depth) (bool, error) {
+		o.Window = triage.WindowOf(depth)
+		o.Limit = max(limit-sum.Moved, 0)
+		if limit > 0 && o.Limit == 0 {
+			p.Notef("%s beyond --limit", textfmt.Count(depth.Messages, "message"))
+			return false, nil
+		}
+		outcome, err := triage.List(ctx, f.Broker, at, o, p.add)
+		if err != nil {
+			return true, fmt.Errorf("%s: %w", at.Queue, err)
+		}
+		f.WarnIfDoubtful(p.Runtime, at.Queue, outcome)
+		if depth.Approximate && outcome.Left() > 0 {
+			about = "an estimated "
+		}
+		sum.Moved += outcome.Moved
+		sum.Total += outcome.Total + outcome.MoreParts
+		return false, nil
+	})
+	err = errors.Join(err, p.printTable())
+	if err == nil && sum.Total == 0 {
+		p.reportNothing(ctx, f, source)
+	} else if err == nil && !p.JSON() {
+		p.Notef("%d of %s%d shown", sum.Moved, about, sum.Total)
+	}
+	return err
+}
+
+func (p *peekPrinter) reportNothing(ctx context.Context, f *queuesession.Location, source string) {
+	for _, gap := range f.NotBrowsed(ctx, 0) {
+		p.Notef("not read: %s", gap)
+		f.Incomplete = true
+	}
+	if queue := f.QueueFor(f.Broker, source).Queue; f.Incomplete {
+		p.Notef("nothing was found in %s", queue)
+	} else if !p.JSON() {
+		p.Notef("no failed messages in %s", queue)
+	}
+}

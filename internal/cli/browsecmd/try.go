@@ -1,0 +1,240 @@
+package browsecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const (
+	defaultTryLimit = 20
+
+	// maxTryBytes bounds the sample. It is read before the first call, so that a slow service or a breakpoint keeps no
+	// message unacknowledged.
+	maxTryBytes = 256 << 20
+
+	// tryOverhead stands for the headers of a message.
+	tryOverhead = 2 << 10
+)
+
+var errSampleFull = errors.New("the sample is full")
+
+// trySample collects the messages of holdfast try.
+type trySample struct {
+	*cmdutil.Runtime
+	location queuesession.Location
+	selector queuesession.Selector
+	file     string
+
+	messages []*broker.Stored
+	bytes    int
+	more     bool // others match beyond the limit
+}
+
+// NewTry returns the command holdfast try.
+func NewTry(r *cmdutil.Runtime) *cobra.Command {
+	s := &trySample{Runtime: r, location: queuesession.Location{ReadsAll: true}}
+	cmd := &cobra.Command{
+		Use:        "try [Q] [FILTER] (--http URL | --exec CMD)",
+		SuggestFor: []string{"test", "reproduce"},
+		Short:      "Send failed messages to your local service, and see whether a fix works",
+		Example: "  holdfast try group:5b0c --http http://localhost:8080/orders\n  holdfast try orders --exec 'python3 worker.py' --worker --limit 100\n" +
+			"  holdfast try --file orders.jsonl --exec ./handle-order",
+		RunE: func(cmd *cobra.Command, queues []string) error { return s.readQueues(cmd.Context(), queues) },
+	}
+	s.location.AddWithDiscovery(cmd)
+	s.selector.Add(cmd, defaultTryLimit, "try the oldest `N` messages; 0 tries all")
+	s.selector.Found = map[string]bool{}
+	s.selector.TakeFilters(r, cmd, &s.location, s.readStore)
+	cmd.Long = "Try sends each selected message once to an endpoint, a command or a worker, as consume does. It reports\n" +
+		"how many succeed, and the errors that remain. The messages stay where they are. Your service really\n" +
+		"processes them, so give it a test database.\n\n" +
+		"Name a queue, a filter such as group:5b0c, numbers of stored messages, or the --file of an export.\n" +
+		"Through a console, messages with hidden values need --why, and the audit log records each of them."
+	cmd.Flags().StringVar(&s.file, "file", "", "take the messages from this `FILE` of holdfast export")
+	cmd.MarkFlagsMutuallyExclusive("file", "from")
+	target := consumecmd.AddServiceFlags(cmd)
+	read := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return s.run(cmd.Context(), target, func() error {
+			if s.file != "" {
+				return s.readFile(cmd.Context(), args)
+			}
+			return read(cmd, args)
+		})
+	}
+	return cmd
+}
+
+// run looks for the service first, so that nothing is browsed or revealed in vain.
+func (s *trySample) run(ctx context.Context, target consumecmd.ServiceFlags, read func() error) error {
+	if u, err := address.Parse(target.URL()); err == nil && u.Host != "" && !address.Loopback(u.Hostname()) {
+		s.Warnf("%s is not localhost. If it is a live service, it processes these messages now, and again after a replay", u.Hostname())
+		if err := s.Confirm(ctx, "Send them there?"); err != nil {
+			return err
+		}
+	}
+	s.Stderr = &lockedWriter{w: s.Stderr} // a worker's output arrives at any time
+	service, err := target.Start(ctx, s.Runtime)
+	if err != nil {
+		return err
+	}
+	stop := sync.OnceFunc(service.Stop)
+	defer stop()
+	if err := read(); err != nil && !errors.Is(err, errSampleFull) {
+		return err
+	}
+	if len(s.messages) == 0 {
+		return cmdutil.Incomplete("nothing was tried: no matching message was found")
+	}
+	report := tryEach(ctx, s.Runtime, service, s.messages)
+	report.More = s.more
+	stop()
+	if !s.more {
+		s.selector.Limit = 0 // so each id should have been found
+	}
+	return errors.Join(report.print(s.Runtime), s.selector.CheckAllFound(), s.location.CheckComplete())
+}
+
+// add calls load only for a message that will be tried, because it may reveal hidden values.
+func (s *trySample) add(position int, load func() (*broker.Stored, error)) error {
+	if s.selector.Limit > 0 && len(s.messages) == s.selector.Limit {
+		s.more = true
+		return errSampleFull
+	}
+	m, err := load()
+	if err != nil {
+		return err
+	}
+	s.bytes += len(m.Message.Body) + tryOverhead
+	if s.bytes > maxTryBytes && len(s.messages) > 0 {
+		return cmdutil.Usagef("nothing was tried: these messages need more than %d MiB, so give --limit %d", maxTryBytes>>20, len(s.messages))
+	}
+	kept := *m
+	kept.Message = new(*m.Message)
+	kept.Message.Body = slices.Clone(m.Message.Body) // a driver may use its buffer again
+	kept.Position = position
+	s.messages = append(s.messages, &kept)
+	return nil
+}
+
+// lookAhead is the limit of a search that also tells whether there are more.
+func (s *trySample) lookAhead() int {
+	if s.selector.Limit == 0 {
+		return 0
+	}
+	return s.selector.Limit - len(s.messages) + 1
+}
+
+func (s *trySample) readStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
+	numbers, left, err := d.SelectNumbers(ctx, f, s.lookAhead())
+	s.location.Incomplete = left.Count > 0
+	for i := 0; err == nil && i < len(numbers); i++ {
+		err = s.add(int(numbers[i])-1, func() (*broker.Stored, error) {
+			return d.Payloads.Original(ctx, numbers[i], strings.TrimSpace(s.location.Why))
+		})
+	}
+	return err
+}
+
+func (s *trySample) readQueues(ctx context.Context, queues []string) error {
+	at := &s.location
+	if len(queues) > 1 || len(queues) == 0 && at.From == "" {
+		return cmdutil.Usagef("which messages? Name one queue, give a filter for the failure store such as group:5b0c, or give the --file of an export")
+	}
+	source := strings.Join(queues, "")
+	return at.WithQueue(ctx, s.Runtime, &source, func(app.Broker) error {
+		err := at.BrowseEach(ctx, s.Runtime, source, func(p triage.Place, depth broker.Depth) (bool, error) {
+			err := s.scan(ctx, at.Broker, p, triage.WindowOf(depth))
+			return s.more, err
+		})
+		for _, gap := range at.NotBrowsed(ctx, len(s.messages)) {
+			s.Notef("not read: %s", gap)
+		}
+		return err
+	})
+}
+
+func (s *trySample) scan(ctx context.Context, from broker.Sifter, p triage.Place, window int) error {
+	selection, err := s.selector.Selection()
+	if err != nil {
+		return err
+	}
+	options := triage.ListOptions{Select: selection, Limit: s.lookAhead(), Window: window, Ambiguous: true}
+	outcome, err := triage.List(ctx, from, p, options, func(m *broker.Stored) error {
+		err := s.add(m.Position, func() (*broker.Stored, error) {
+			if !storebackend.IsMasked(m) {
+				return m, nil
+			}
+			return s.location.Broker.Store.Payloads.Original(ctx, int64(m.Position)+1, strings.TrimSpace(s.location.Why))
+		})
+		if errors.Is(err, errSampleFull) { // the limit ends the scan
+			return nil
+		}
+		return err
+	})
+	s.location.WarnIfDoubtful(s.Runtime, p.Queue, outcome)
+	s.location.Incomplete = s.location.Incomplete || outcome.Unchecked.Count > 0
+	return err
+}
+
+func (s *trySample) readFile(ctx context.Context, args []string) error {
+	queues, err := s.selector.SplitOperands(args)
+	if err != nil {
+		return err
+	}
+	if len(queues) > 0 {
+		return cmdutil.Usagef("--file takes no queue or number: to select some of its messages, give --filter or --id")
+	}
+	return s.scan(ctx, exportFile(s.file), triage.Place{Queue: s.file}, exportWindow)
+}
+
+// exportWindow is more messages than a file has.
+const exportWindow = 1 << 30
+
+// ExportFile is browsed like a queue, so that the same flags select the same messages.
+type exportFile string
+
+func (exportFile) Depth(context.Context, string) (broker.Depth, error) {
+	return broker.Depth{Messages: exportWindow}, nil
+}
+
+func (path exportFile) Sift(
+	ctx context.Context, _ string, _ broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (sum broker.Sifted, err error) {
+	file, err := os.Open(string(path))
+	if err != nil {
+		return sum, cmdutil.AsUsage(err)
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	err = triage.ReadExport(file, func(m *broker.Stored) error {
+		sum.Seen++
+		sum.Kept++
+		a, err := pick(ctx, m)
+		if err == nil && a.Verb == broker.VerbStop {
+			return queuesession.ErrStopScan
+		}
+		return err
+	})
+	if err == nil || errors.Is(err, queuesession.ErrStopScan) {
+		return sum, nil
+	}
+	return sum, cmdutil.AsUsage(fmt.Errorf("%s: %w", path, err))
+}

@@ -1,0 +1,158 @@
+package browsecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// triedLine is one message in --output json.
+type triedLine struct {
+	Type     string `json:"type"`     // always "tried"
+	Position int    `json:"position"` // or its number in the store
+	ID       string `json:"id,omitempty"`
+	Verdict  string `json:"verdict"`
+	Error    string `json:"error,omitempty"`
+}
+
+// tryReport is also the last line of --output json.
+type tryReport struct {
+	Type      string `json:"type"` // always "result"
+	Selected  int    `json:"selected"`
+	Succeeded int    `json:"succeeded"`
+	Discarded int    `json:"discarded"`
+	Failed    int    `json:"failed"`
+	NotTried  int    `json:"not_tried"`
+	More      bool   `json:"more"`
+
+	lines   []triedLine
+	stopped error // why some were not tried
+}
+
+func tryEach(ctx context.Context, r *cmdutil.Runtime, service consumecmd.Service, messages []*broker.Stored) *tryReport {
+	report := &tryReport{Type: "result", Selected: len(messages)}
+	progress := r.NewProgress("tried", len(messages))
+	defer progress.Clear()
+	for i, m := range messages {
+		progress.Draw(func(now time.Time) string { return progress.Text(i, now) })
+		answer, err := sidecar.CallOnce(ctx, service.Handle, triage.AsReplayed(m), service.Timeout)
+		if err != nil {
+			report.NotTried = len(messages) - i
+			report.stopped = cmp.Or(ctx.Err(), cmdutil.WithExitCode("the service does not answer: "+err.Error(), cmdutil.ExitUnreachable))
+			break
+		}
+		switch {
+		case answer.Done():
+			report.Succeeded++
+		case answer.Discarded():
+			report.Discarded++
+		default:
+			report.Failed++
+		}
+		report.lines = append(report.lines, triedLine{"tried", m.Position + 1, triage.Name(m), answer.Verdict, answer.Error})
+	}
+	return report
+}
+
+// print returns an error unless the service has dealt with every message.
+func (t *tryReport) print(r *cmdutil.Runtime) (err error) {
+	switch {
+	case r.JSON():
+		for _, line := range t.lines {
+			err = cmp.Or(err, r.EmitJSON(line))
+		}
+		err = cmp.Or(err, r.EmitJSON(t))
+	case r.CSV():
+		err = r.WriteCSV(0, t.writeCSV)
+	default:
+		t.printText(r)
+	}
+	if t.More {
+		r.Notef("more messages match than these %d: --limit 0 tries all", t.Selected)
+	}
+	if t.Failed > 0 {
+		err = cmp.Or(err, cmdutil.Incomplete(""))
+	}
+	return errors.Join(t.stopped, err)
+}
+
+func (t *tryReport) writeCSV(w *csvlist.Writer) error {
+	w.Header("position", "id", "verdict", "error")
+	for _, line := range t.lines {
+		if err := w.Row(line.Position, line.ID, line.Verdict, line.Error); err != nil {
+			return err
+		}
+	}
+	if t.NotTried > 0 {
+		w.AddGap(textfmt.Count(t.NotTried, "message") + " not tried")
+	}
+	if t.More {
+		return csvlist.ErrLimit
+	}
+	return nil
+}
+
+func (t *tryReport) printText(r *cmdutil.Runtime) {
+	const indent = "          "
+	fmt.Fprintln(r.Stdout, r.Heading(fmt.Sprintf("%d of %d now succeed", t.Succeeded, t.Selected)+
+		render.UnlessZero("; discarded by the service: ", t.Discarded)+render.UnlessZero("; not tried: ", t.NotTried)))
+	groups := t.errorGroups()
+	for _, lines := range groups[:min(len(groups), render.MaxGroups)] {
+		first := lines[0]
+		fmt.Fprintf(r.Stdout, "\n%8d  %s\n", len(lines), render.Printable(fingerprint.Line(first.Error)))
+		fmt.Fprintf(r.Stdout, "%sverdict %s, such as #%d %s\n", indent, first.Verdict, first.Position, render.Printable(first.ID))
+		if strings.Contains(first.Error, "\n") {
+			fmt.Fprint(r.Stdout, render.PrintableBody([]byte(fingerprint.Excerpt(first.Error, peekTraceLines)), indent))
+		}
+	}
+	if more := len(groups) - render.MaxGroups; more > 0 {
+		fmt.Fprintf(r.Stdout, "\n… and %s (--output json lists all)\n", textfmt.Count(more, "more error"))
+	}
+	r.Notef("")
+	r.Notef("the messages are still where they were: replay them once the fix is deployed")
+}
+
+// errorGroups puts the most frequent error first.
+func (t *tryReport) errorGroups() (groups [][]triedLine) {
+	index := map[string]int{}
+	for _, line := range t.lines {
+		if line.Error == "" {
+			continue
+		}
+		key := line.Verdict + fingerprint.ID(line.Error)
+		if _, known := index[key]; !known {
+			index[key] = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[index[key]] = append(groups[index[key]], line)
+	}
+	slices.SortStableFunc(groups, func(a, b []triedLine) int { return len(b) - len(a) })
+	return groups
+}
+
+type lockedWriter struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+func (l *lockedWriter) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.w.Write(p)
+}

@@ -1,0 +1,83 @@
+package movecmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// NewDiscard returns the command holdfast discard.
+func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
+	var place queuesession.Location
+	var pick queuesession.Selector
+	var dryRun bool
+	request := func(queues []string) queuesession.MoveRequest {
+		action := plancmd.Action{Request: failures.Request{Kind: failures.Discard}, Why: place.Why, DryRun: dryRun}
+		return queuesession.MoveRequest{Queues: queues, Selector: pick, PlanArgs: []string{"--discard"}, Action: action}
+	}
+	cmd := &cobra.Command{
+		Use:        "discard Q…",
+		SuggestFor: []string{"purge", "delete"},
+		Short:      "Remove parked messages; 'export --remove' keeps a copy",
+		Long: "Remove parked messages. On a broker they are gone for good, so use 'export --remove' to keep a copy.\n" +
+			"In a failure store, 'plan undo' brings them back.",
+		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",
+		Args:    queuesession.QueuesOrGroup,
+		RunE: func(cmd *cobra.Command, queues []string) error {
+			return place.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
+				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: dryRun}
+				if done, err := place.Broker.RedirectToPlan(cmd.Context(), request(queues)); done {
+					return err
+				} else if err != nil {
+					return v.ensureJSONResult(err)
+				}
+				doing := "discarding"
+				if dryRun {
+					doing = "would discard"
+				}
+				steps, goal, err := v.prepareSteps(cmd.Context(), b, &place, queues, &pick, doing)
+				if err != nil {
+					return v.ensureJSONResult(err)
+				}
+				if dryRun {
+					return v.printDryRun(steps, doing)
+				}
+				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, removalGate(&place), steps, goal)); err != nil {
+					return err
+				}
+				return place.CheckComplete()
+			})
+		},
+	}
+	place.AddWithDiscovery(cmd)
+	pick.Add(cmd, 0, "discard at most `N` messages")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "count the messages, and change nothing")
+	pick.TakeFilters(r, cmd, &place, func(ctx context.Context, d *storesession.Session, selected failures.Filter) error {
+		return request(nil).RunOnStore(ctx, d, selected)
+	})
+	return cmd
+}
+
+func (v *moveRun) discard(ctx context.Context, b app.Broker, gate *moves.Gate, steps []moveStep, goal int) error {
+	if goal > 0 && !v.Yes && !v.StdinTerminal {
+		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
+	}
+	if goal > 0 {
+		if err := v.Confirm(ctx, "Discard %s? This cannot be undone.", textfmt.Count(goal, "message")); err != nil {
+			return err
+		}
+	}
+	return v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
+		return gate.Discard(ctx, b, p, bounds)
+	})
+}

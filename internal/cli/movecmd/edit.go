@@ -1,0 +1,184 @@
+package movecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type editFlags struct {
+	changes        cmdutil.ChangeFlags
+	location       queuesession.Location
+	toQueue        string
+	acceptRisks    []string
+	dryRun         bool
+	wait           time.Duration
+	retryPermitted bool // --retry-permitted
+}
+
+// NewEdit returns the command holdfast edit.
+func NewEdit(r *cmdutil.Runtime) *cobra.Command {
+	var f editFlags
+	cmd := &cobra.Command{
+		Use:   "edit Q ID",
+		Short: "Change one parked message, see the difference, and replay it",
+		Long: "Edit opens the body of one message in $EDITOR, or takes it from a file. It shows what would\n" +
+			"change, asks, and replays the changed message. It removes the original only after the copy was\n" +
+			"confirmed and routed. The copy records what was changed, and by whom.\n\n" +
+			"For a stored message, give --why and its number, or a filter that matches it alone. A running\n" +
+			"holdfast serve sends it. With --set, --remove or --rename, the filter may match many messages.\n" +
+			"For many messages in a queue, give these flags to holdfast replay.",
+		Example: "  holdfast edit orders 892b338c\n  holdfast edit orders 892b338c --body mended.json --set-header tenant=acme --yes",
+		Args:    editOperands,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
+			if len(args) == 1 {
+				return f.location.Store.RunE(r, f.editStored)(cmd, args)
+			}
+			return f.location.WithQueue(ctx, r, &args[0], func(b app.Broker) error {
+				if args[0] == "" && f.toQueue == "" {
+					args[0] = f.location.SourceByName(ctx, f.location.From)
+					if args[0] == "" {
+						return cmdutil.Usagef("which queue should get the message? Name it with --to-queue")
+					}
+				}
+				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(f.action().Request))
+				if done, err := f.location.Broker.RedirectToPlan(ctx, queuesession.MoveRequest{Queues: args[:1], Selector: queuesession.Selector{IDs: args[1:]}, NamedQueuesOnly: f.toQueue == "", PlanArgs: flags, Action: f.action()}); done || err != nil {
+					return err
+				}
+				o := triage.ReplayOptions{Queue: args[0], ID: triage.NewReplayID(), RetryPermitted: f.retryPermitted}
+				if f.toQueue != "" {
+					o.Queue = f.toQueue
+					o.Force = true
+				}
+				p := f.location.QueueFor(b, args[0])
+				if _, err := f.location.PrepareBrowseByID(ctx, r, b, p, args[1]); err != nil {
+					return err
+				}
+				proof, err := watchReplay(ctx, r, b, &f.location.Management, &o, f.wait)
+				if err != nil {
+					return err
+				}
+				proof.addQueues(b, p, o.Queue)
+				m, err := f.edit(ctx, r, b, p, args[1], o)
+				f.changes.CleanUpDraft(r, err)
+				switch {
+				case errors.Is(err, errDryRun):
+					return f.printDryRun(r, m)
+				case err == nil:
+					err = printEdited(r, m, o)
+				}
+				return proof.waitAndReport(ctx, b, o.ID, err)
+			})
+		},
+	}
+	f.location.Add(cmd)
+	f.location.Management.AddURL(cmd)
+	f.changes.Add(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.toQueue, "to-queue", "", "send it to this `QUEUE`, whatever it says about its origin")
+	flags.StringVar(&f.changes.Author, "by", "", "`WHO` makes the change, as recorded in the message; default the current user")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "show the difference, and change nothing")
+	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
+	addWait(cmd, &f.wait)
+	cmdutil.AddWhy(cmd, &f.location.Why)
+	return cmd
+}
+
+func editOperands(cmd *cobra.Command, args []string) error {
+	if len(args) == 1 && (len(queuesession.MessageNumbers(args)) == 1 || filter.IsOperand(args[0])) && !cmd.Flags().Changed("from") && !cmd.Flags().Changed("no-store") {
+		return nil
+	}
+	if len(args) == 1 && slices.ContainsFunc([]string{"set", "remove", "rename"}, cmd.Flags().Changed) {
+		return cmdutil.Usagef("name one message after the queue. To change many, give the same flags to holdfast replay")
+	}
+	return queuesession.QueueAndID(cmd, args)
+}
+
+func (f *editFlags) action() plancmd.Action {
+	return plancmd.Action{
+		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
+		Why:     f.location.Why, DryRun: f.dryRun, Wait: f.wait, Changes: &f.changes,
+	}
+}
+
+func (f *editFlags) editStored(ctx context.Context, d *storesession.Session, args []string) error {
+	a := f.action()
+	a.Filter = cmp.Or(storebackend.NumberFilter(queuesession.MessageNumbers(args)...), failures.Filter(args[0]))
+	return plancmd.Run(ctx, d, a)
+}
+
+// errDryRun ends a dry run.
+var errDryRun = errors.New("nothing was changed")
+
+// edit composes the change, shows the difference, asks, and replays.
+func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, p triage.Place, ref string, o triage.ReplayOptions) (*broker.Stored, error) {
+	gate, err := r.NewCopyGate(b, &f.location.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+	if err != nil {
+		return nil, err
+	}
+	compose := func(m *broker.Stored) (triage.Edit, error) {
+		e, err := f.changes.Compose(ctx, r, m)
+		if err == nil {
+			for _, line := range f.changes.Diff {
+				r.Notef("%s", line)
+			}
+		}
+		return e, err
+	}
+	m, removed, err := gate.Edit(ctx, b, p, ref, o, compose, func() error {
+		if f.dryRun {
+			return errDryRun
+		}
+		return r.Confirm(ctx, "Replay the edited message?")
+	})
+	noteRemovedCopies(r, removed)
+	return m, err
+}
+
+// editLine is the result of edit in --output json.
+type editLine struct {
+	Type       string   `json:"type"`
+	Verb       string   `json:"verb"`
+	ID         string   `json:"id"`
+	ReplayID   string   `json:"replay_id,omitempty"`
+	DryRun     bool     `json:"dry_run,omitempty"`
+	Difference []string `json:"difference,omitempty"`
+}
+
+// printDryRun prints the JSON result of a dry run. The text output has already shown the difference.
+func (f *editFlags) printDryRun(r *cmdutil.Runtime, m *broker.Stored) error {
+	if !r.JSON() {
+		return nil
+	}
+	return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), DryRun: true, Difference: f.changes.Diff})
+}
+
+func printEdited(r *cmdutil.Runtime, m *broker.Stored, o triage.ReplayOptions) error {
+	if r.JSON() {
+		return r.EmitJSON(editLine{Type: "result", Verb: "edited", ID: triage.Name(m), ReplayID: o.ID})
+	}
+	_, err := fmt.Fprintf(r.Stdout, "edited %s: the changed message is in %s, and the original is removed; replay id %s\n",
+		render.Printable(cmp.Or(triage.Name(m), fmt.Sprintf("#%d", m.Position+1))), render.Printable(o.Queue), o.ID)
+	return err
+}

@@ -1,0 +1,50 @@
+package movecmd
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+)
+
+func noteRemovedCopies(r *cmdutil.Runtime, removed map[string]int) {
+	for _, queue := range slices.Sorted(maps.Keys(removed)) {
+		r.Notef("%s: removed %s of the same originals, so that each is sent once", queue, textfmt.Count(removed[queue], "other dead letter"))
+	}
+}
+
+// adviseOnCopies suggests commands for the queues that still have copies of the replayed messages.
+func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *replayRun) {
+	others := v.gate.TakeOtherQueues()
+	if v.outcome.Moved == 0 {
+		return
+	}
+	for _, q := range slices.Sorted(maps.Keys(others)) {
+		if depth, err := b.Depth(ctx, q); err != nil || depth.Messages > 0 {
+			f.adviseOnQueue(v, q, slices.Sorted(slices.Values(others[q])))
+		}
+	}
+}
+
+func (f *replayFlags) adviseOnQueue(v *replayRun, queue string, sources []string) {
+	command := func(verb string, sources ...string) string {
+		words := append([]string{verb}, f.selector.Args()...)
+		return render.Printable(queuesession.SuggestedCommand(v.Runtime, strings.Join(words, " "), &queuesession.Location{From: queue}, sources...))
+	}
+	for _, source := range sources {
+		v.Notef("  look at the copies:   %s", command("peek", source))
+	}
+	switch o := v.outcome; {
+	case v.dryRun:
+	case o.Refused+o.Failed+o.Gone+o.Left() > 0, slices.ContainsFunc(f.selector.IDs, queuesession.IsPosition):
+		v.Notef("  discard them, once you have replayed the rest of %s:   %s", render.Printable(v.from), command("discard", sources...))
+	default:
+		v.Notef("  discard them, unless somebody needs them there:   %s", command("discard", sources...))
+	}
+}

@@ -1,0 +1,109 @@
+package queuesession
+
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// NotBrowsed names what BrowseEach has left out. Held and retried messages matter only if it has found no others.
+func (f *Location) NotBrowsed(ctx context.Context, found int) (gaps []queues.Gap) {
+	for _, l := range f.Named.Listings {
+		if found == 0 {
+			l.Gaps = f.Catalog.NotKept(ctx, l)
+		}
+		gaps = append(gaps, l.Gaps...)
+	}
+	return gaps
+}
+
+// WarnIfDoubtful reports a scan that may have missed messages.
+func (f *Location) WarnIfDoubtful(r *cmdutil.Runtime, queue string, o triage.Outcome) {
+	if o.Incomplete != "" {
+		r.Warnf("%s: the total may be incomplete: %s", queue, o.Incomplete)
+		f.Incomplete = true
+	}
+}
+
+// ListedQueue is a queue to browse. It has a role only if it was discovered, not named.
+type ListedQueue struct {
+	triage.Place
+	Found queues.FailureQueue
+}
+
+// SkippedQueue is a queue with messages that were not browsed.
+type SkippedQueue struct {
+	ListedQueue
+	Messages int
+	Why      string
+}
+
+// UnackedByOthers counts the messages that another client has not acknowledged, which a queue's depth
+// leaves out. In a hold queue they are normal: its consumer keeps them.
+func UnackedByOthers(s ListedQueue, told queues.FailureQueue, now broker.Depth) SkippedQueue {
+	n := told.TakenBeside(now)
+	if told.Role == queues.RoleHold || n <= 0 {
+		return SkippedQueue{}
+	}
+	return SkippedQueue{s, n, "a replay or a stuck consumer was holding them unacknowledged a few seconds ago; look again"}
+}
+
+// ReasonLabel is a message's reason in a word, also for those that Holdfast did not
+// park.
+func ReasonLabel(e triage.Entry) string {
+	switch {
+	case e.Reason != "":
+		return string(e.Reason)
+	case e.CaptureError != "":
+		return "(bad capture)"
+	case e.DeadLettered != "":
+		return "(dead: " + e.DeadLettered + ")"
+	case e.Library != "":
+		return "(" + e.Library + ")"
+	case e.Lap > 0:
+		return "(held)"
+	case e.ID != "":
+		return "(failed)" // and somebody has put it here, as an import does
+	default:
+		return "(foreign)"
+	}
+}
+
+// BrowseEach calls read for each failure queue of source that has messages, until it returns true.
+func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source string, read func(triage.Place, broker.Depth) (done bool, err error)) error {
+	first := f.QueueFor(f.Broker, source)
+	depth, err := f.prepareBrowse(ctx, r, f.Broker, first)
+	done := false
+	if err == nil && !depth.Empty() {
+		done, err = read(first, depth)
+	}
+	for _, s := range f.Named.Others {
+		if done || err != nil {
+			break
+		}
+		depth, err = f.depthOfOther(ctx, r, s.Found)
+		if err == nil && !depth.Empty() {
+			r.Notef("in %s, where other commands need --from %s:", s.Queue, textfmt.ShellWord(s.Queue))
+			done, err = read(s.Place, depth)
+		}
+	}
+	return err
+}
+
+// depthOfOther warns of a queue that should not be browsed, and calls it empty.
+func (f *Location) depthOfOther(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue) (broker.Depth, error) {
+	depth, why, err := f.DepthOfDiscovered(ctx, r, f.Broker, q)
+	if why == "" && !depth.Empty() && f.isUnconfirmed(ctx, q) {
+		why = "it may have live work; --from reads it"
+	}
+	if why != "" {
+		r.Warnf("%s was not looked at: %s", q.Name, why)
+		f.Incomplete = true
+		return broker.Depth{}, err
+	}
+	return depth, err
+}

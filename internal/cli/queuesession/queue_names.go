@@ -1,0 +1,234 @@
+package queuesession
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// operands is what the catalog says of the names that a command was given.
+type operands struct {
+	Listings []queues.Listing
+	places   map[string]triage.Place        // where the command works, by name
+	chosen   map[string]queues.FailureQueue // the dead-letter queues among those, by queue
+	Others   []ListedQueue                  // the remaining failure queues
+}
+
+// WithQueues is withBroker for a command whose operands name queues, or their dead-letter queues. A
+// dead-letter queue that stands alone is taken out of names, and works like --from.
+func (f *Location) WithQueues(ctx context.Context, r *cmdutil.Runtime, names *[]string, do func(app.Broker) error) error {
+	return f.withBroker(ctx, r, func(b app.Broker) error {
+		f.From = broker.QueueName(ctx, b, f.From)
+		f.Named = operands{places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{}}
+		for i, name := range *names {
+			(*names)[i] = broker.QueueName(ctx, b, name)
+		}
+		if f.From == "" {
+			if err := f.lookUpOperands(ctx, r, names); err != nil {
+				return err
+			}
+		}
+		return do(b)
+	})
+}
+
+// WithQueue is WithQueues for one name, which becomes empty if it is that of a dead-letter queue.
+func (f *Location) WithQueue(ctx context.Context, r *cmdutil.Runtime, name *string, do func(app.Broker) error) error {
+	names := []string{*name}
+	return f.WithQueues(ctx, r, &names, func(b app.Broker) error {
+		*name = strings.Join(names, "")
+		return do(b)
+	})
+}
+
+func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names *[]string) error {
+	alone := len(*names) == 1
+	for i, name := range *names {
+		l := f.Catalog.Of(ctx, name)
+		q, err := f.choose(ctx, r, &l)
+		if err != nil {
+			return err
+		}
+		f.Named.add(l, q, f.byTopic())
+		(*names)[i] = cmp.Or(l.Source, name)
+		if !f.ReadsAll {
+			f.warnOfOthers(ctx, r, l, q)
+		}
+		if parked, _ := f.Broker.ParkedPlace(l.Source); q.Name == "" || q.Name == parked && l.Source != "" {
+			continue
+		}
+		switch {
+		case l.Source != "":
+			r.Notef("the dead letters of %s are in %s", l.Source, q.Name)
+		case alone:
+			*names = nil
+		case !f.ReadsAll:
+			return cmdutil.Usagef("%s is a dead-letter queue: name it alone, in a command of its own", name)
+		}
+		f.Named.chosen[q.Name] = q
+		f.Named.places[name] = placeOf(q, l.Source, f.byTopic())
+		if alone {
+			f.From = q.Name
+		}
+	}
+	return nil
+}
+
+func (o *operands) add(l queues.Listing, chosen queues.FailureQueue, byTopic bool) {
+	o.Listings = append(o.Listings, l)
+	for _, q := range l.Kept() {
+		if q.Name != chosen.Name {
+			o.Others = append(o.Others, ListedQueue{placeOf(q, l.Source, byTopic), q})
+		}
+	}
+}
+
+// byTopic is [triage.Place].ByTopic. A command that removes messages takes only those of the very name that it was given.
+func (f *Location) byTopic() bool { return f.ReadsAll && f.Catalog.Topology == nil }
+
+// placeOf selects the messages of source in q.
+func placeOf(q queues.FailureQueue, source string, byTopic bool) triage.Place {
+	if q.Name == source || q.Role != queues.RoleDead && !q.Shared {
+		return triage.Place{Queue: q.Name}
+	}
+	return triage.Place{Queue: q.Name, Of: source, Strict: q.Shared, ByTopic: byTopic}
+}
+
+// choose returns the queue of l on which a command works. It is zero if there is none, and then the command reports that.
+func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Listing) (none queues.FailureQueue, err error) {
+	if f.ReadsAll || !slices.ContainsFunc(l.Kept(), func(q queues.FailureQueue) bool { return f.Catalog.HasMessages(ctx, q.Name) }) {
+		f.Catalog.Search(ctx, l)
+	}
+	kept := l.Kept()
+	best := f.Catalog.Choose(ctx, *l)
+	switch {
+	case len(kept) == 0:
+		for _, gap := range l.Gaps {
+			r.Warnf("not read: %s", gap)
+		}
+		return none, nil
+	case len(best) == 1, len(best) > 1 && f.ReadsAll:
+		return best[0], nil
+	case len(best) == 0 && !f.NoStore && f.Broker.IsMarkedDrained(ctx, kept[0].Name):
+		return kept[0], nil // its consumer is a failure store, and the command says how to reach that
+	case len(best) == 0:
+		return none, cmdutil.Usagef("somebody consumes the dead letters in %s: to work there all the same, give --from %s", kept[0].Name, textfmt.ShellWord(kept[0].Name))
+	}
+	var names []string
+	for _, q := range best {
+		names = append(names, q.Name)
+	}
+	return none, cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", l.Source, strings.Join(names, ", "))
+}
+
+// warnOfOthers names what a command leaves out when it works on one queue. If that queue is empty, the result is
+// incomplete, so that no script takes it for an all-clear.
+func (f *Location) warnOfOthers(ctx context.Context, r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
+	empty := chosen.Name != "" && !f.Catalog.HasMessages(ctx, chosen.Name)
+	for _, q := range l.Kept() {
+		if q.Name == chosen.Name || f.isUnconfirmed(ctx, q) {
+			continue
+		}
+		if n := f.Broker.countAnywhere(ctx, q.Name); n > 0 {
+			r.Warnf("this leaves out %s in %s: for those of %s, add --from %s", textfmt.Count(n, "dead letter"), q.Name, l.Source, textfmt.ShellWord(q.Name))
+			f.Incomplete = f.Incomplete || empty && len(q.Sources) < 2 // in a shared queue they may be another service's
+		}
+	}
+	if empty {
+		for _, gap := range f.Catalog.NotKept(ctx, l) {
+			r.Notef("not read: %s", gap)
+		}
+	}
+}
+
+// MayHaveMessages is also true if a store has taken them, or if the broker may have deleted them.
+func (f *Location) MayHaveMessages(ctx context.Context, q queues.FailureQueue) bool {
+	return q.Unacked > 0 || f.Catalog.HasMessages(ctx, q.Name) || q.Role == queues.RoleDead && (q.Removals != "" || f.Broker.IsMarkedDrained(ctx, q.Name))
+}
+
+// isUnconfirmed reports whether only a doubtful name speaks for q.
+func (f *Location) isUnconfirmed(ctx context.Context, q queues.FailureQueue) bool {
+	return q.Doubtful() && !q.Shared && !f.Broker.isStored(q.Name) && !f.Catalog.HasOnlyFailures(ctx, q)
+}
+
+// Describe returns what is known of a queue on which the command works.
+func (f *Location) Describe(queue string) queues.FailureQueue {
+	if q, found := f.Named.chosen[queue]; found {
+		return q.Chosen()
+	}
+	if queue == f.From {
+		return queues.FailureQueue{Name: queue, Role: queues.RoleDead, Evidence: queues.EvidenceStated}
+	}
+	if i := slices.IndexFunc(f.discovered, func(q queues.FailureQueue) bool { return q.Name == queue }); i >= 0 {
+		return f.discovered[i]
+	}
+	return queues.FailureQueue{Name: queue, Role: queues.RoleParked, Evidence: queues.EvidenceOurs}
+}
+
+// WithSources lets a gate refuse each message that may be live work, also one that has only just arrived.
+func (f *Location) WithSources(c moves.Config) moves.Config {
+	if !f.ReadOnly {
+		c.Describe = func(_ context.Context, queue string) queues.FailureQueue { return f.Describe(queue) }
+		c.Unrecorded = LacksFailureRecord
+	}
+	return c
+}
+
+// refuseLiveWork reads a queue that only a doubtful name has led to, before anything is removed from it.
+func (f *Location) refuseLiveWork(ctx context.Context, s broker.Sifter, p triage.Place, depth broker.Depth) error {
+	q, found := f.Named.chosen[p.Queue]
+	if !found || !q.Doubtful() || f.ReadOnly || f.ReadsAll || depth.Empty() {
+		return nil
+	}
+	_, err := triage.List(ctx, s, p, triage.ListOptions{Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {
+		return queues.CheckTaking(q, !LacksFailureRecord(m))
+	})
+	if live, is := errors.AsType[*queues.LiveWorkError](err); is {
+		return cmdutil.Incomplete(fmt.Sprintf("nothing was done in %v. If they have failed, name the queue with --from %s", live, textfmt.ShellWord(p.Queue)))
+	}
+	return err
+}
+
+// SourceByName returns the existing queue after which a dead-letter queue is named, or "".
+func (f *Location) SourceByName(ctx context.Context, queue string) string {
+	if source := queuename.Source(queue); source != "" {
+		if _, err := broker.DescribeQueue(ctx, f.Broker.Broker, source); err == nil {
+			return source
+		}
+	}
+	return ""
+}
+
+// allAreQueues reports whether the broker has each of these queues, or its parked queue. Such a name wins over a
+// filter or a number that is spelled the same.
+func allAreQueues(ctx context.Context, r *cmdutil.Runtime, names []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, optionalStoreTimeout)
+	defer cancel()
+	if url := r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables); strings.HasPrefix(url, "embedded:") {
+		return false // opening it starts a server
+	}
+	return r.WithBroker(ctx, false, func(b app.Broker) error {
+		for _, name := range names {
+			_, err := broker.DescribeQueue(ctx, b, name)
+			if parked, shared := b.ParkedPlace(name); errors.Is(err, broker.ErrMissing) && !shared {
+				_, err = broker.DescribeQueue(ctx, b, parked)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}) == nil
+}

@@ -1,0 +1,36 @@
+package searchcmd
+
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+)
+
+// WriteMessagesCSV prints the messages that match, with the chosen fields or else those that differ.
+func WriteMessagesCSV(ctx context.Context, d *storesession.Session, f failures.Filter, chosen []string, limit int) error {
+	if _, err := f.States(); err != nil { // a mistake is reported as it was typed
+		return err
+	}
+	list := csvlist.Messages{Search: d.Messages.Search, Fields: d.Messages.Fields, Filter: f.Pinned(d.Snapshot.At, d.Snapshot.Newest), Columns: chosen}
+	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
+		csvlist.AddUnread(w, d.Snapshot.Books.Unread)
+		csvlist.AddFailingDrains(w, d.Snapshot.Places)
+		return list.Write(ctx, w)
+	})
+}
+
+// WriteGroupsCSV prints the groups of the messages that match.
+func WriteGroupsCSV(ctx context.Context, d *storesession.Session, f failures.Filter, limit int) error {
+	l, err := d.Groups.List(ctx, f, csvlist.AllGroups)
+	if err != nil {
+		return err
+	}
+	defer d.WarnIfIncomplete()
+	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
+		csvlist.AddUnread(w, d.Snapshot.Books.Unread)
+		csvlist.AddFailingDrains(w, d.Snapshot.Places)
+		return csvlist.Groups(w, l)
+	})
+}

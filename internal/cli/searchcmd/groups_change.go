@@ -1,0 +1,111 @@
+package searchcmd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+)
+
+func newGroupSet(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
+	var why string
+	cmd := &cobra.Command{
+		Use:     "set GROUP",
+		Short:   "Give a group an owner, a note or a link, resolve it or mute it; its messages stay as they are",
+		Example: "  holdfast groups set 5b0c --owner payments --link SHOP-812\n  holdfast groups set 5b0c --resolved",
+		Args:    storesession.ExactArgs(1),
+	}
+	cmdutil.AddWhy(cmd, &why)
+	flags := cmd.Flags()
+	owner := flags.String("owner", "", "`WHO` takes care of it; '' removes the owner")
+	note := flags.String("note", "", "a `TEXT` for the next person")
+	link := flags.String("link", "", "its `TICKET`")
+	resolved := flags.Bool("resolved", false, "mark it BACK if it happens again; --resolved=false reopens it")
+	mute := flags.Duration("mute", 0, "list it last and send no notifications for this `TIME`, such as 48h; 0 ends that. Alerts still count it")
+	team := flags.String("team", "", "change only the notes of this `TEAM`, and not those of all your teams that have the error")
+	cmd.RunE = db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+		a := failures.Annotation{
+			Owner: ifGiven(cmd, "owner", owner), Note: ifGiven(cmd, "note", note), Link: ifGiven(cmd, "link", link),
+			Resolved: ifGiven(cmd, "resolved", resolved), Mute: ifGiven(cmd, "mute", mute), Team: ifGiven(cmd, "team", team),
+		}
+		if err := d.Groups.Annotate(ctx, args[0], a, d.AuditAction(why)); err != nil {
+			return err
+		}
+		return d.ReportAction("changed", args[0], "changed group "+args[0])
+	})
+	return cmd
+}
+
+func ifGiven[T any](cmd *cobra.Command, flag string, value *T) *T {
+	if cmd.Flags().Changed(flag) {
+		return value
+	}
+	return nil
+}
+
+func newGroupJoin(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
+	var why string
+	cmd := &cobra.Command{
+		Use:   "join GROUP OTHER",
+		Short: "Show a group as part of another one, with all its later messages",
+		Args:  storesession.ExactArgs(2),
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+			if err := d.Groups.Join(ctx, args[0], args[1], d.AuditAction(why)); err != nil {
+				return err
+			}
+			defer d.Suggest("take it back", d.Command("groups part "+args[0], ""))
+			return d.ReportAction("joined", args[0], fmt.Sprintf("joined group %s to group %s", args[0], args[1]))
+		}),
+	}
+	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}
+
+func newGroupPart(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
+	var why string
+	cmd := &cobra.Command{
+		Use:   "part GROUP",
+		Short: "Undo the join of a group",
+		Args:  storesession.ExactArgs(1),
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+			if err := d.Groups.Part(ctx, args[0], d.AuditAction(why)); err != nil {
+				return err
+			}
+			return d.ReportAction("parted", args[0], args[0]+" is a group of its own again")
+		}),
+	}
+	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}
+
+func newGroupSplit(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
+	var why string
+	cmd := &cobra.Command{
+		Use:     "split GROUP FIELD|N",
+		Short:   "Split a group by a field, a header, the type or the Nth # in its title; groups show lists the values",
+		Example: "  holdfast groups split 5b0c body.currency\n  holdfast groups split 5b0c header.tenant\n  holdfast groups split 5b0c type",
+		Args:    storesession.ExactArgs(2),
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+			blank, err := strconv.Atoi(args[1])
+			how := "by " + args[1]
+			if err == nil {
+				how = fmt.Sprint("at # number ", blank)
+				err = d.Groups.Split(ctx, args[0], blank, d.AuditAction(why))
+			} else {
+				err = d.Groups.SplitBy(ctx, args[0], args[1], d.AuditAction(why))
+			}
+			if err != nil {
+				return err
+			}
+			defer d.Suggest("the new ones", d.Command("groups", ""))
+			return d.ReportAction("split", args[0], fmt.Sprintf("split group %s %s", args[0], how))
+		}),
+	}
+	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}

@@ -1,0 +1,50 @@
+package storebackend
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+// FilterFromArgs joins the operands of a command.
+func FilterFromArgs(args []string) failures.Filter { return failures.Filter(strings.Join(args, " ")) }
+
+// NumberFilter selects the messages with these numbers.
+func NumberFilter(numbers ...int64) failures.Filter {
+	var parts []string
+	for _, n := range numbers {
+		parts = append(parts, fmt.Sprint("number:", n))
+	}
+	return FilterFromArgs(parts)
+}
+
+// QueueFilter selects the messages that the store took from one queue.
+func QueueFilter(p *failures.Place) failures.Filter {
+	return failures.Filter("").And("broker", p.Broker).And("place", p.Queue)
+}
+
+// AndAnyOf adds a condition on field for each value that is not empty.
+func AndAnyOf(f failures.Filter, field string, values ...string) failures.Filter {
+	for _, v := range values {
+		if v != "" {
+			f = f.And(field, v)
+		}
+	}
+	return f
+}
+
+// EachSummary visits all messages that match, the newest first.
+func EachSummary(ctx context.Context, ms Messages, f failures.Filter, visit func(failures.Summary)) error {
+	for page := (failures.Paging{Size: 1000}); ; {
+		found, err := ms.Search(ctx, f, page)
+		for _, m := range found.Items {
+			visit(m)
+		}
+		page.From = found.Next
+		if err != nil || page.From == 0 {
+			return err
+		}
+	}
+}

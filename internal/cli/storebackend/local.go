@@ -1,0 +1,161 @@
+package storebackend
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
+	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// Local works on the database itself, without roles.
+func Local(s *failures.Store) Backend {
+	return Backend{localRecords{s}, localMessages{s.Messages}, localGroups{s.Groups, s}, localPlans{s.Plans, s}, localPayloads{s.Messages}}
+}
+
+type localRecords struct{ *failures.Store }
+
+func (s localRecords) Status(ctx context.Context) (Snapshot, error) {
+	status, err := s.Store.Status(ctx)
+	return Snapshot{Status: status, Troubles: status.Troubles(), Whole: true, Newest: status.Books.Arrived - status.Books.Unread}, err
+}
+
+type localMessages struct{ failures.Messages }
+
+func (ms localMessages) Open(ctx context.Context, number int64, bytes int) (Message, error) {
+	m, err := ms.Get(ctx, number)
+	if err != nil {
+		return Message{}, err
+	}
+	return Message{Message: m, Entry: triage.NewEntry(m.Stored, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bytes})}, nil
+}
+
+func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filter, numbers []int64, by failures.Act) (done Exported, err error) {
+	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
+		return done, err
+	}
+	lines := json.NewEncoder(w)
+	lines.SetEscapeHTML(false)
+	for some := range slices.Chunk(numbers, 500) {
+		err := ms.Each(ctx, NumberFilter(some...).And("state", "all"), func(number int64, m *broker.Stored) error {
+			m.Position = int(number) - 1
+			done.Written++
+			return lines.Encode(triage.NewEntry(m, triage.Detail{Headers: true, Body: true}))
+		})
+		if err != nil {
+			return done, err
+		}
+	}
+	return done, nil
+}
+
+type localGroups struct {
+	failures.Groups
+	store *failures.Store
+}
+
+func (gs localGroups) List(ctx context.Context, f failures.Filter, limit int) (failures.GroupList, error) {
+	l, err := gs.Groups.List(ctx, f, limit)
+	for i := 0; err == nil && i < len(l.Groups); i++ {
+		err = gs.ShowValue(ctx, &l.Groups[i])
+	}
+	return l, err
+}
+
+func (gs localGroups) Get(ctx context.Context, id string) (failures.Group, error) {
+	g, err := gs.Groups.Get(ctx, id)
+	if err == nil {
+		err = gs.ShowValue(ctx, &g)
+	}
+	return g, err
+}
+
+func (gs localGroups) Common(ctx context.Context, id string) (*columns.Common, error) {
+	rows, more, err := gs.store.Messages.Sample(ctx, failures.Filter("").And("group", id))
+	return columns.Compare(rows, more), err
+}
+
+func (gs localGroups) Advice(ctx context.Context, s *Snapshot, f failures.Filter, id string) (advice.Advice, error) {
+	return advice.Lookup(ctx, gs.store, &s.Status, f, id)
+}
+
+type localPlans struct {
+	failures.Plans
+	store *failures.Store
+}
+
+func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot) (d PlanDetails, err error) {
+	d = PlanDetails{Warnings: p.Warnings(&s.Status), Titles: map[string]string{}}
+	for id := range p.Groups {
+		g, _ := localGroups{ps.store.Groups, ps.store}.Get(ctx, id) // retention may have removed it, and then the id has to do
+		d.Titles[id] = g.Label()
+	}
+	if d.Changes, err = ps.editDiff(ctx, p); err != nil || !Unstarted(p) {
+		return d, err
+	}
+	if d.Sample, err = ps.Sample(ctx, p.ID); err != nil {
+		return d, err
+	}
+	d.Compared, err = ps.store.Messages.Compared(ctx, p.Filter, d.Sample)
+	return d, err
+}
+
+// editDiff shows an edit or an answer as the store has it, so that the approver sees what will be sent.
+func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, error) {
+	e := p.Edit
+	if e == nil {
+		return ps.SampleDiff(ctx, p.ID)
+	}
+	items, err := ps.Items(ctx, p.ID, false, failures.Paging{Size: 1})
+	if err != nil || len(items.Items) == 0 {
+		return nil, err
+	}
+	lines := []string{e.What + render.UnlessZero(", key ", e.Key) + render.UnlessZero(", content type ", e.ContentType)}
+	if p.Kind == failures.Answer {
+		return append(lines, msgdiff.Marked("+", msgdiff.Readable(e.Body))...), nil
+	}
+	m, err := ps.store.Messages.Get(ctx, items.Items[0].Number)
+	if err != nil {
+		return nil, err
+	}
+	for _, line := range msgdiff.Of(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
+		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
+	}
+	return lines, nil
+}
+
+func (ps localPlans) Start(ctx context.Context, id int64, o StartOptions, by failures.Act) error {
+	if err := ps.AcceptRisks(ctx, id, o.AcceptRisks, by); err != nil {
+		return err
+	}
+	if o.AcceptOverflow {
+		if err := ps.AcceptOverflow(ctx, id, failures.Act{By: by.By}); err != nil {
+			return err
+		}
+	}
+	switch {
+	case o.DespiteFailures:
+		return ps.ContinueDespiteFailures(ctx, id, by)
+	case o.KeepTrying:
+		return ps.KeepTrying(ctx, id, o.RetryOptions, by)
+	case o.AfterRelease:
+		return ps.StartAfterRelease(ctx, id, by)
+	}
+	return ps.Plans.Start(ctx, id, by)
+}
+
+// FinishDiscard carries the plan out itself, because a discard needs neither a broker nor a server.
+func (ps localPlans) FinishDiscard(ctx context.Context, id int64) error {
+	server, err := failures.NewServer(ps.store, failures.ServerConfig{})
+	if err != nil {
+		return err
+	}
+	return server.Carry(ctx, id)
+}

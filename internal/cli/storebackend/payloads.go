@@ -1,0 +1,116 @@
+package storebackend
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+)
+
+// Payloads reads whole messages.
+type Payloads interface {
+	// Scan visits the waiting messages of a drained queue, the oldest first. See [IsMasked].
+	Scan(ctx context.Context, p *failures.Place, visit func(number int64, m *broker.Stored) error) error
+
+	// Original returns a message with its hidden values. If it has any, a console needs a reason, and logs it.
+	Original(ctx context.Context, number int64, why string) (*broker.Stored, error)
+
+	// EditedBody returns the body of a plan's edit or answer.
+	EditedBody(ctx context.Context, p *failures.Plan) (body []byte, masked bool, err error)
+}
+
+// maskedKey is a key of a message's Native map, which stays with it through a scan.
+const maskedKey = "masked-by-console"
+
+// IsMasked reports whether a console has left hidden values out of a scanned message.
+func IsMasked(m *broker.Stored) bool { return m.Native[maskedKey] != "" }
+
+type localPayloads struct{ messages failures.Messages }
+
+func (l localPayloads) Scan(ctx context.Context, p *failures.Place, visit func(int64, *broker.Stored) error) error {
+	return l.messages.Each(ctx, QueueFilter(p), visit)
+}
+
+func (l localPayloads) Original(ctx context.Context, number int64, _ string) (*broker.Stored, error) {
+	m, err := l.messages.Get(ctx, number)
+	return m.Stored, err
+}
+
+func (localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, bool, error) {
+	return p.Edit.Body, false, nil
+}
+
+type remotePayloads struct{ api *consoleapi.Client }
+
+func (r remotePayloads) Scan(ctx context.Context, p *failures.Place, visit func(int64, *broker.Stored) error) error {
+	stream, err := r.api.Stream(ctx, "drained", params("broker", p.Broker, "queue", p.Queue))
+	if err != nil {
+		return r.explainMissingRoute(err)
+	}
+	defer func() { _ = stream.Close() }() // it was only read
+	for lines := json.NewDecoder(stream); ; {
+		var line envelope.Transfer
+		if err := lines.Decode(&line); err != nil {
+			return fmt.Errorf("the console's answer broke off: %w", err)
+		}
+		if line.End {
+			return nil
+		}
+		m, err := readTransfer(line)
+		if err == nil {
+			err = visit(line.Number, m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func readTransfer(t envelope.Transfer) (*broker.Stored, error) {
+	m, err := envelope.Read(t.Envelope, t.Body)
+	if err != nil {
+		return nil, fmt.Errorf("message %d: %w", t.Number, err)
+	}
+	if m.Native == nil {
+		m.Native = map[string]string{}
+	}
+	if len(t.Hidden) > 0 {
+		m.Native[maskedKey] = "true"
+	}
+	return m, nil
+}
+
+func (r remotePayloads) Original(ctx context.Context, number int64, why string) (*broker.Stored, error) {
+	var t envelope.Transfer
+	err := r.api.Post(ctx, fmt.Sprint("messages/", number, "/original"), params("why", why), &t)
+	if errors.Is(err, failures.ErrInvalid) && why == "" {
+		return nil, cmdutil.Usagef("message %d has hidden values. To reveal them, give --why with your reason for the audit log", number)
+	}
+	if err != nil {
+		return nil, r.explainMissingRoute(err)
+	}
+	return readTransfer(t)
+}
+
+func (r remotePayloads) EditedBody(ctx context.Context, p *failures.Plan) ([]byte, bool, error) {
+	var edit struct {
+		Body   []byte
+		Masked bool
+	}
+	err := r.api.Get(ctx, fmt.Sprint("plans/", p.ID, "/body"), nil, &edit)
+	return edit.Body, edit.Masked, r.explainMissingRoute(err)
+}
+
+// explainMissingRoute covers both causes, because a console answers them alike.
+func (r remotePayloads) explainMissingRoute(err error) error {
+	if errors.Is(err, failures.ErrNotFound) {
+		return fmt.Errorf("%w: you may lack the role operator for its queue, or the console at %s may run an older Holdfast", err, r.api.URL)
+	}
+	return err
+}

@@ -1,0 +1,99 @@
+package storebackend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"reflect"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+)
+
+// Remote works through the routes of a console, which decides what the user may see and do.
+func Remote(api *consoleapi.Client) Backend {
+	return Backend{remoteRecords{api}, remoteMessages{api}, remoteGroups{api}, remotePlans{api}, remotePayloads{api}}
+}
+
+// params returns the parameters of a request from names and values. It leaves out those that are zero.
+func params(pairs ...any) url.Values {
+	all := url.Values{}
+	for i := 0; i < len(pairs); i += 2 {
+		name := pairs[i].(string)
+		if list, is := pairs[i+1].([]string); is {
+			all[name] = list
+		} else if !reflect.ValueOf(pairs[i+1]).IsZero() {
+			all.Set(name, fmt.Sprint(pairs[i+1]))
+		}
+	}
+	return all
+}
+
+// stopOnCancel ends a search on the console if the user ends the command. The console would finish an action without them.
+func stopOnCancel(ctx context.Context, api *consoleapi.Client, f failures.Filter) {
+	if ctx.Err() == nil {
+		return
+	}
+	soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	_ = api.Post(soon, "search/stop", params("q", f), nil) // the command reports that the action may have been done
+}
+
+type remoteRecords struct{ api *consoleapi.Client }
+
+// statusTimeout ends a command whose console has stalled. Each command asks for the status first.
+const statusTimeout = time.Minute
+
+func (r remoteRecords) Status(ctx context.Context) (s Snapshot, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	switch err = r.api.Get(ctx, "status", nil, &s); {
+	case errors.Is(err, failures.ErrNotFound):
+		err = consoleapi.TooOld(r.api.URL)
+	case err == nil && s.At.IsZero():
+		err = cmdutil.Usagef("%s is not a Holdfast console", r.api.URL)
+	}
+	for i := range min(len(s.Places), len(s.PlaceDetails)) {
+		s.Places[i].BrokerID = s.PlaceDetails[i].BrokerID
+	}
+	return s, err
+}
+
+func (r remoteRecords) Audit(ctx context.Context, f failures.AuditFilter, p failures.Paging) (failures.Page[failures.Event], error) {
+	query := params("actor", f.Actor, "plan", f.Plan, "group", f.Group, "from", p.From, "size", p.Size)
+	if !f.Since.IsZero() {
+		query.Set("since", f.Since.UTC().Format(time.RFC3339Nano))
+	}
+	var page struct {
+		Events []failures.Event
+		Next   int64
+	}
+	err := r.api.Get(ctx, "audit", query, &page)
+	return failures.Page[failures.Event]{Items: page.Events, Next: page.Next}, err
+}
+
+func (r remoteRecords) PreviewEraseByField(ctx context.Context, field, value string) (e failures.Erasure, err error) {
+	err = r.api.Post(ctx, "erase", params("field", field, "value", value), &e)
+	return e, err
+}
+
+func (r remoteRecords) EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (e failures.Erasure, err error) {
+	err = r.api.Post(ctx, "erase", params("field", field, "value", value, "confirm", true, "hash", hash, "why", by.Why), &e)
+	return e, err
+}
+
+// WaitToPoll waits between two polls of a plan.
+func WaitToPoll(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(250 * time.Millisecond):
+		return nil
+	}
+}
+
+// MaxPageSize is the most items that a console lists at once.
+const MaxPageSize = 1000

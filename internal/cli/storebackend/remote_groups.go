@@ -1,0 +1,128 @@
+package storebackend
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type remoteGroups struct{ api *consoleapi.Client }
+
+// remoteGroup is a group in a list, or on its own page.
+type remoteGroup struct {
+	failures.Group
+	Advice advice.Advice
+	Common *columns.Common
+}
+
+type remoteGroupList struct {
+	Failures  []remoteGroup
+	Total     int
+	Next      int
+	Messages  failures.Count
+	Unchecked triage.Unchecked
+}
+
+// List skips a group that comes again because its rank has changed between two pages. Another is then missing from Total.
+func (gs remoteGroups) List(ctx context.Context, f failures.Filter, limit int) (l failures.GroupList, err error) {
+	seen := map[string]bool{}
+	for from := 0; ; {
+		var page remoteGroupList
+		err := gs.api.Get(ctx, "failures", params("q", f, "from", from, "size", min(limit-from, MaxPageSize)), &page)
+		l = failures.GroupList{Groups: l.Groups, Total: max(l.Total, page.Total), Messages: page.Messages, Unchecked: page.Unchecked}
+		for _, g := range page.Failures {
+			if !seen[g.ID] {
+				l.Groups = append(l.Groups, g.Group)
+			}
+			seen[g.ID] = true
+		}
+		if err != nil || page.Next <= from || page.Next >= limit {
+			return l, err
+		}
+		from = page.Next
+	}
+}
+
+func (gs remoteGroups) Advice(ctx context.Context, _ *Snapshot, f failures.Filter, id string) (advice.Advice, error) {
+	var page remoteGroupList
+	err := gs.api.Get(ctx, "failures", params("q", f.Without("group").And("group", id), "size", 1), &page)
+	if len(page.Failures) == 0 {
+		return advice.Advice{}, err
+	}
+	return page.Failures[0].Advice, err
+}
+
+// groupRoute refuses an id that would lead to another route.
+func groupRoute(id string) (string, error) {
+	if strings.Trim(id, "./") == "" {
+		return "", cmdutil.Usagef("name a group by at least four characters of its id")
+	}
+	return "failures/" + url.PathEscape(id), nil
+}
+
+func (gs remoteGroups) page(ctx context.Context, id string, query url.Values) (g remoteGroup, err error) {
+	route, err := groupRoute(id)
+	if err == nil {
+		err = gs.api.Get(ctx, route, query, &g)
+	}
+	return g, err
+}
+
+func (gs remoteGroups) Get(ctx context.Context, id string) (failures.Group, error) {
+	g, err := gs.page(ctx, id, params("exact", true, "size", 1))
+	return g.Group, err
+}
+
+func (gs remoteGroups) Common(ctx context.Context, id string) (*columns.Common, error) {
+	g, err := gs.page(ctx, id, params("exact", true, "size", columns.SampleSize))
+	return g.Common, err
+}
+
+func (gs remoteGroups) change(ctx context.Context, id, action string, form url.Values) error {
+	route, err := groupRoute(id)
+	if err != nil {
+		return err
+	}
+	return gs.api.Post(ctx, route+"/"+action, form, nil)
+}
+
+func setIfGiven[T any](form url.Values, name string, value *T) {
+	if value != nil {
+		form.Set(name, fmt.Sprint(*value))
+	}
+}
+
+func (gs remoteGroups) Annotate(ctx context.Context, id string, a failures.Annotation, by failures.Act) error {
+	form := params("why", by.Why)
+	setIfGiven(form, "owner", a.Owner)
+	setIfGiven(form, "note", a.Note)
+	setIfGiven(form, "link", a.Link)
+	setIfGiven(form, "resolved", a.Resolved)
+	setIfGiven(form, "mute", a.Mute)
+	setIfGiven(form, "team", a.Team)
+	return gs.change(ctx, id, "notes", form)
+}
+
+func (gs remoteGroups) Join(ctx context.Context, id, to string, by failures.Act) error {
+	return gs.change(ctx, id, "join", params("to", to, "why", by.Why))
+}
+
+func (gs remoteGroups) Part(ctx context.Context, id string, by failures.Act) error {
+	return gs.change(ctx, id, "part", params("why", by.Why))
+}
+
+func (gs remoteGroups) Split(ctx context.Context, id string, blank int, by failures.Act) error {
+	return gs.change(ctx, id, "split", params("blank", blank, "why", by.Why))
+}
+
+func (gs remoteGroups) SplitBy(ctx context.Context, id, field string, by failures.Act) error {
+	return gs.change(ctx, id, "split", params("field", field, "why", by.Why))
+}

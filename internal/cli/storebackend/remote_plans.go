@@ -1,0 +1,217 @@
+package storebackend
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+type remotePlans struct{ api *consoleapi.Client }
+
+type remotePlanPage struct {
+	Plan failures.Plan
+	PlanDetails
+	Items []failures.Item
+	Next  int64
+}
+
+// remoteAction is the console's answer to an action.
+type remoteAction struct{ Plan, Count int64 }
+
+func (ps remotePlans) page(ctx context.Context, id int64, query url.Values) (page remotePlanPage, err error) {
+	err = ps.api.Get(ctx, fmt.Sprint("plans/", id), query, &page)
+	return page, err
+}
+
+func (ps remotePlans) Get(ctx context.Context, id int64) (failures.Plan, error) {
+	page, err := ps.page(ctx, id, params("size", 1))
+	return page.Plan, err
+}
+
+func (ps remotePlans) Details(ctx context.Context, p *failures.Plan, _ *Snapshot) (PlanDetails, error) {
+	page, err := ps.page(ctx, p.ID, params("size", 1))
+	d := page.PlanDetails
+	maps.DeleteFunc(d.Titles, func(id, title string) bool { return title == id }) // retention has removed the group
+	for i, line := range d.Changes {
+		d.Changes[i] = render.Printable(line)
+	}
+	if p.Edit != nil {
+		d.Changes = slices.Insert(d.Changes, 0, p.Edit.What)
+	}
+	return d, err
+}
+
+func (ps remotePlans) Items(ctx context.Context, id int64, troubled bool, p failures.Paging) (failures.Page[failures.Item], error) {
+	page, err := ps.page(ctx, id, params("all", !troubled, "from", p.From, "size", p.Size))
+	return failures.Page[failures.Item]{Items: page.Items, Next: page.Next}, err
+}
+
+func (ps remotePlans) List(ctx context.Context, p failures.Paging) (failures.Page[failures.Plan], error) {
+	var page struct {
+		Plans []failures.Plan
+		Next  int64
+	}
+	err := ps.api.Get(ctx, "plans", params("from", p.From, "size", p.Size), &page)
+	return failures.Page[failures.Plan]{Items: page.Plans, Next: page.Next}, err
+}
+
+func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (_ failures.Plan, err error) {
+	form := params("why", by.Why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin, "no_trial", r.NoTrial,
+		"to_queue", r.Queue, "retry_permitted", r.RetryPermitted, "accept_risk", r.AcceptRisks, "patience", r.Patience,
+		"leave_doubtful", r.LeaveDoubtful, "refuse_key", r.RefuseKeys, "expiration", r.Expiration)
+	route := "plans"
+	if r.Edit != nil && r.Kind == failures.Replay {
+		if route, err = ps.addEdit(ctx, form, r); err != nil {
+			return failures.Plan{}, err
+		}
+	} else {
+		if len(r.Filter.Parts()) == 0 { // the console refuses an empty filter
+			r.Filter = "state:waiting"
+		}
+		maps.Copy(form, params("kind", r.Kind, "q", r.Filter, "limit", r.Limit))
+		for _, line := range r.Changes {
+			form.Add("change", line)
+		}
+		defer stopOnCancel(ctx, ps.api, r.Filter)
+	}
+	var made remoteAction
+	if err := ps.api.Post(ctx, route, form, &made); err != nil {
+		return failures.Plan{}, err
+	}
+	p, err := ps.Get(ctx, made.Plan)
+	if err != nil {
+		err = errors.Join(err, fmt.Errorf("plan %d was made, and has not been started", made.Plan))
+	}
+	return p, err
+}
+
+// addEdit sends only what differs, so that the console keeps the values that it has hidden. It returns the route for the message.
+func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (string, error) {
+	number, err := strconv.ParseInt(cmp.Or(r.Filter.Values("number")...), 10, 64)
+	if err != nil {
+		return "", err
+	}
+	m, err := remoteMessages(ps).Open(ctx, number, 0)
+	if err != nil {
+		return "", err
+	}
+	if m.Stored == nil {
+		return "", ErrPayloadNeedsOperator
+	}
+	was := m.Stored.Message
+	if !bytes.Equal(r.Edit.Body, was.Body) {
+		text := content.Decode(content.Edited(was, r.Edit.Body, r.Edit.Headers)).Text // the console encodes it again
+		if !utf8.Valid(text) {
+			text = r.Edit.Body
+		}
+		form.Set("body", string(text))
+	}
+	return fmt.Sprint("messages/", number, "/plan"), addHeaderChanges(form, was, r.Edit.Headers)
+}
+
+func addHeaderChanges(form url.Values, was *broker.Message, headers map[string]any) error {
+	for name, old := range was.Headers {
+		if value, kept := headers[name]; !kept || reflect.TypeOf(value) != reflect.TypeOf(old) {
+			form.Add("remove", name)
+		}
+	}
+	for name, value := range headers {
+		if old, had := was.Headers[name]; had && reflect.DeepEqual(typed.Of(old), typed.Of(value)) {
+			continue
+		}
+		line := name + "=" + triage.Text(value)
+		back, err := typed.Like(value, triage.Text(value))
+		if err != nil || !reflect.DeepEqual(typed.Of(back), typed.Of(value)) || strings.Contains(line, "\n") || strings.HasSuffix(line, "\r") || name != strings.TrimSpace(name) {
+			return NeedsDatabase(fmt.Sprintf("this value of header %q", name), "Give a value on one line")
+		}
+		form.Add("set", line)
+	}
+	return nil
+}
+
+func (ps remotePlans) control(ctx context.Context, id int64, action string, form url.Values) (done remoteAction, err error) {
+	err = ps.api.Post(ctx, fmt.Sprint("plans/", id, "/", action), form, &done)
+	return done, err
+}
+
+func (ps remotePlans) Start(ctx context.Context, id int64, o StartOptions, by failures.Act) error {
+	action := "start"
+	form := params("why", by.Why, "no_trial", o.DespiteFailures, "accept_overflow", o.AcceptOverflow, "accept_risk", o.AcceptRisks)
+	if o.KeepTrying {
+		action = "keep-trying"
+		maps.Copy(form, params("for", o.For, "tries", o.Tries, "interval", o.Interval, "after_release", o.AfterRelease))
+	} else if o.AfterRelease {
+		action = "after-release"
+	}
+	_, err := ps.control(ctx, id, action, form)
+	return err
+}
+
+func (ps remotePlans) Approve(ctx context.Context, id int64, hash string, by failures.Act) error {
+	_, err := ps.control(ctx, id, "approve", params("hash", hash, "why", by.Why))
+	return err
+}
+
+func (ps remotePlans) Pause(ctx context.Context, id int64, by failures.Act) error {
+	_, err := ps.control(ctx, id, "pause", params("why", by.Why))
+	return err
+}
+
+func (ps remotePlans) Cancel(ctx context.Context, id int64, by failures.Act) error {
+	_, err := ps.control(ctx, id, "cancel", params("why", by.Why))
+	return err
+}
+
+func (ps remotePlans) SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error {
+	_, err := ps.control(ctx, id, "rate", params("rate", fmt.Sprint(rate), "why", by.Why))
+	return err
+}
+
+func (ps remotePlans) Undo(ctx context.Context, id int64, by failures.Act) (int64, error) {
+	done, err := ps.control(ctx, id, "undo", params("why", by.Why))
+	return done.Count, err
+}
+
+func (ps remotePlans) AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error) {
+	var done remoteAction
+	err := ps.api.Post(ctx, "releases", params("broker", in.Broker, "queue", in.Queue, "release", release, "why", by.Why), &done)
+	return done.Count, err
+}
+
+// FinishDiscard waits for a server.
+func (ps remotePlans) FinishDiscard(ctx context.Context, id int64) error {
+	for {
+		p, err := ps.Get(ctx, id)
+		if err != nil || !p.Stage.Active() {
+			return err
+		}
+		s, err := remoteRecords(ps).Status(ctx)
+		if err != nil {
+			return err
+		}
+		if !s.Served {
+			return cmdutil.Incomplete("no holdfast serve runs on this store")
+		}
+		if err := WaitToPoll(ctx); err != nil {
+			return err
+		}
+	}
+}

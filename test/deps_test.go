@@ -12,29 +12,20 @@ import (
 var update = flag.Bool("update", false, "write the lists of test/deps anew")
 
 // lists names, for each package that may use other modules, the file of
-// test/deps that has all that it brings to its users. A driver or a
-// store that is new needs a line here.
+// test/deps that has the packages of those modules that it brings to its users.
 var lists = map[string]string{
-	"":                     "root.txt",
-	"/broker":              "broker.txt",
-	"/broker/membroker":    "membroker.txt",
 	"/broker/rabbitmq":     "rabbitmq.txt",
 	"/broker/jetstream":    "jetstream.txt",
 	"/broker/awssqs":       "awssqs.txt",
 	"/broker/gcppubsub":    "gcppubsub.txt",
-	"/broker/rocketmq":     "rocketmq.txt",
 	"/broker/kafka":        "kafka.txt",
 	"/broker/kafka/mskiam": "mskiam.txt",
-	"/store":               "store.txt",
 	"/store/postgres":      "postgres.txt",
 	"/store/sqlite":        "sqlite.txt",
-	"/outbox":              "outbox.txt",
-	"/inbox":               "inbox.txt",
 	"/triage":              "triage.txt",
 	"/triage/triagetest":   "triagetest.txt",
 	"/failures":            "failures.txt",
 	"/console":             "console.txt",
-	"/topology":            "topology.txt",
 	"/doctor":              "doctor.txt",
 	"/telemetry":           "telemetry.txt",
 	"/alerts":              "alerts.txt",
@@ -48,8 +39,9 @@ func hasList(name string) bool { return lists[name] != "" }
 // change that is meant: go test ./test -run Deps -update.
 func TestDeps(t *testing.T) {
 	t.Parallel()
+	all := dependencies(t, importable(t)...)
 	for name, file := range lists {
-		got := slices.Sorted(slices.Values(deps(t, module+name)))
+		got := slices.Sorted(slices.Values(all[name].foreign))
 		path := filepath.Join("deps", file)
 		if *update {
 			if err := os.WriteFile(path, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {

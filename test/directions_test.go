@@ -13,26 +13,19 @@ const module = "github.com/holdfast-mq/holdfast"
 // servers begin the import paths of what only tests and programs may use.
 var servers = []string{"github.com/nats-io/nats-server"}
 
-// programs are the parts of this module that are for its commands and tests.
-var programs = []string{"/internal/app", "/internal/simulation/chaos", "/internal/cli", "/internal/simulation/demo", "/internal/embedded", "/test"}
-
-// TestDirections keeps the tree what it says it is: whoever imports the root
-// and one driver compiles no other driver, no server and no command line. What
-// they compile of other modules is TestDeps' business.
+// TestDirections checks that whoever imports the root and one driver compiles no other driver and no server.
+// TestLayers covers the internal packages, and TestDeps those of other modules.
 func TestDirections(t *testing.T) {
 	t.Parallel()
-	for _, pkg := range importable(t) {
-		name := strings.TrimPrefix(pkg, module)
-		for _, dep := range deps(t, pkg) {
-			switch {
-			case strings.HasPrefix(dep, module):
-				if forbidden(name, strings.TrimPrefix(dep, module)) {
-					t.Errorf("%s imports %s", pkg, dep)
-				}
-			case isServer(dep):
-				t.Errorf("%s brings the server %s to its users", pkg, dep)
-			case !hasList(name):
-				t.Errorf("%s brings %s to its users", pkg, dep)
+	for name, all := range dependencies(t, importable(t)...) {
+		for _, dep := range all.own {
+			if forbidden(name, dep) {
+				t.Errorf("%s imports %s", module+name, module+dep)
+			}
+		}
+		for _, dep := range all.foreign {
+			if isServer(dep) || !hasList(name) {
+				t.Errorf("%s brings %s to its users", module+name, dep)
 			}
 		}
 	}
@@ -42,7 +35,7 @@ func TestDirections(t *testing.T) {
 // packages too: a user who runs them downloads what they import.
 func TestDirections_of_tests(t *testing.T) {
 	t.Parallel()
-	for _, dep := range deps(t, append([]string{"-test"}, importable(t)...)...) {
+	for _, dep := range list(t, "{{.ImportPath}}", append([]string{"-deps", "-test"}, importable(t)...)...) {
 		if isServer(dep) {
 			t.Errorf("a test of an importable package imports %s: it belongs under test/", dep)
 		}
@@ -61,14 +54,14 @@ func forbidden(name, dep string) bool {
 			strings.HasPrefix(p, "/store/") && p != "/store/storetest"
 	}
 	switch {
-	case name == dep, name != "" && strings.HasPrefix(dep, name+"/internal/"):
+	case layerOf(dep) != "", name != "" && strings.HasPrefix(dep, name+"/internal/"):
 		return false
-	case slices.ContainsFunc(programs, func(p string) bool { return strings.HasPrefix(dep, p) }):
-		return true
-	case driver(dep):
+	case driver(dep), strings.HasPrefix(dep, "/test"):
 		return true
 	case name == "" || name == "/broker":
-		return !slices.Contains([]string{"/broker", "/brake", "/health", "/internal/consumer/batching", "/internal/consumer/handlercall", "/internal/message/fingerprint", "/internal/message/dlqformat", "/internal/consumer/handlercall", "/internal/consumer/handlercall", "/internal/driver/optional", "/internal/driver/orderingkey", "/internal/driver/optional", "/internal/driver/prefetch", "/internal/message/queuename", "/internal/message/sensitive", "/internal/base/wait"}, dep)
+		return !slices.Contains([]string{"/broker", "/brake", "/health"}, dep)
+	case driver(name):
+		return dep == "" // a driver knows no consumer
 	case name == "/store":
 		return true
 	default:
@@ -88,13 +81,33 @@ func importable(t *testing.T) (packages []string) {
 	return packages
 }
 
-// deps lists what is not in the standard library, on one platform, since some
-// modules choose their packages by it.
-func deps(t *testing.T, args ...string) []string {
-	t.Helper()
-	return list(t, "{{if not .Standard}}{{.ImportPath}}{{end}}", append([]string{"-deps"}, args...)...)
+// imported is what a package compiles, directly or not, beside the standard library.
+type imported struct {
+	own     []string // without the module's path
+	foreign []string
 }
 
+// dependencies has an entry for each package that matches, by its path within the module.
+func dependencies(t *testing.T, patterns ...string) map[string]imported {
+	t.Helper()
+	all := map[string]imported{}
+	for _, line := range list(t, `{{.ImportPath}} {{join .Deps " "}}`, patterns...) {
+		paths := strings.Fields(line)
+		var found imported
+		for _, dep := range paths[1:] {
+			host, _, _ := strings.Cut(dep, "/")
+			if name, own := strings.CutPrefix(dep, module); own {
+				found.own = append(found.own, name)
+			} else if strings.Contains(host, ".") {
+				found.foreign = append(found.foreign, dep)
+			}
+		}
+		all[strings.TrimPrefix(paths[0], module)] = found
+	}
+	return all
+}
+
+// list runs go list for one platform, since some modules choose their packages by it.
 func list(t *testing.T, format string, args ...string) []string {
 	t.Helper()
 	cmd := exec.Command("go", append([]string{"list", "-f", format}, args...)...)

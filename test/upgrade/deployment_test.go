@@ -64,6 +64,9 @@ type deployment struct {
 	env   []string
 	flags string // for each command
 
+	address     string // of the command that was started last
+	orderingKey string // of each message
+
 	broker app.Broker
 	queue  string
 	target broker.Target       // leads to the queue
@@ -73,6 +76,7 @@ type deployment struct {
 	tables app.Store
 	db     *sql.DB
 	dbURL  string
+	prefix string // of the failure store's tables
 	tx     func(*sql.Tx) transaction
 }
 
@@ -117,6 +121,7 @@ func (s *deployment) onBroker(at app.Config, queue string, target broker.Target)
 
 func (s *deployment) onSQLite() *deployment {
 	file := filepath.Join(s.dir, "store.db")
+	s.prefix = "holdfast_failure_"
 	s.tx = func(tx *sql.Tx) transaction { return sqlite.Layout{}.Tx(tx) }
 	return s.onDatabase(app.StoreConfig{URL: "sqlite:" + file}, "sqlite", "file:"+file+"?_txlock=immediate&_pragma=busy_timeout(120000)")
 }
@@ -134,6 +139,7 @@ func (s *deployment) onPostgres() *deployment {
 	})
 	server, options, _ := strings.Cut(url, "?")
 	url = server[:strings.LastIndex(server, "/")+1] + name + "?" + options
+	s.prefix = "holdfast.failure_"
 	s.tx = func(tx *sql.Tx) transaction { return postgres.Layout{}.SQLTx(tx) }
 	return s.onDatabase(app.StoreConfig{URL: url}, "pgx", url)
 }
@@ -161,6 +167,11 @@ func (s *deployment) exec(statements string) {
 	must(s.t, err)
 }
 
+// keepStorage makes an unpacked store look upgraded in place. It has recorded its storage, so serve would take it for a restored one.
+func (s *deployment) keepStorage() {
+	s.exec("DELETE FROM " + s.prefix + "settings WHERE name = 'identity'")
+}
+
 func (s *deployment) transact(do func(context.Context, transaction) error) {
 	s.t.Helper()
 	tx, err := s.db.BeginTx(s.t.Context(), nil)
@@ -171,7 +182,7 @@ func (s *deployment) transact(do func(context.Context, transaction) error) {
 // order is a message whose body is its name.
 func (s *deployment) order(name string) *broker.Message {
 	return &broker.Message{
-		ID: name, Body: []byte(name), Headers: map[string]any{"tenant": "acme"},
+		ID: name, Body: []byte(name), Headers: map[string]any{"tenant": "acme"}, OrderingKey: s.orderingKey,
 		Origin: broker.Origin{Exchange: s.target.Exchange, Key: s.target.Key, Queue: s.queue},
 	}
 }
@@ -186,16 +197,23 @@ func (s *deployment) addToOutbox(name string) {
 	s.transact(func(ctx context.Context, tx transaction) error {
 		return outbox.Add(ctx, tx, outbox.Message{
 			Destination: s.target.Exchange, Key: s.target.Key, Payload: []byte(name), Headers: map[string]string{"tenant": "acme"},
+			OrderingKey: s.orderingKey,
 		})
 	})
 }
 
 // consume runs a consumer until ctx ends. The function that it returns waits for that.
 func (s *deployment) consume(ctx context.Context, concurrency int, handler holdfast.Handler) (wait func()) {
-	c, err := holdfast.NewConsumer(s.broker, holdfast.ConsumerConfig{
-		Queue: s.queue, Handler: handler, Concurrency: concurrency, Grace: waitTimeout,
+	return s.consumeWith(ctx, holdfast.ConsumerConfig{
+		Handler: handler, Concurrency: concurrency,
 		Policy: holdfast.Policy{Ladder: []time.Duration{time.Second}, Hold: time.Second},
 	})
+}
+
+func (s *deployment) consumeWith(ctx context.Context, config holdfast.ConsumerConfig) (wait func()) {
+	config.Queue = s.queue
+	config.Grace = waitTimeout
+	c, err := holdfast.NewConsumer(s.broker, config)
 	must(s.t, err)
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()
@@ -235,6 +253,7 @@ func (s *deployment) runAs(program string, code int, line string, says ...string
 func (s *deployment) start(program, line, addressFlag, ready string) (stop func()) {
 	s.t.Helper()
 	address := testenv.FreeAddress(s.t)
+	s.address = address
 	cmd := s.command(s.t.Context(), program, line+" "+addressFlag+" "+address)
 	var log strings.Builder
 	cmd.Stderr = &log

@@ -114,11 +114,18 @@ func finishWork(s *deployment) {
 	t := s.t
 	var mu sync.Mutex
 	var got []string
+	orderingKey, _ := os.ReadFile(filepath.Join(s.dir, "ordering-key.txt")) // older releases had none
+	if hasFailureStore(t, s.dir) {
+		s.keepStorage()
+	}
 	ctx, stop := context.WithCancel(t.Context())
 	defer s.consume(ctx, 1, func(_ context.Context, m *holdfast.Message) error {
 		mu.Lock()
 		defer mu.Unlock()
 		got = append(got, fmt.Sprintf("%s: attempt %d, lap %d, key %s, tenant %v", m.Body, m.Attempt, m.Lap, m.Origin.Key, m.Headers["tenant"]))
+		if len(orderingKey) > 0 && m.OrderingKey != string(orderingKey) {
+			t.Errorf("%s has the ordering key %q", m.Body, m.OrderingKey)
+		}
 		return nil
 	})()
 	defer stop()

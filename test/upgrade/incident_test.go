@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -21,7 +20,7 @@ var outOfStock = holdfast.Park(errors.New("the article is out of stock"))
 
 func TestIncidentOnSQLiteIsFinished(t *testing.T) {
 	eachWith(t, "incident-sqlite.zip", func(t *testing.T, from string) {
-		unpack(t, from, "incident-sqlite.zip").onJetStream().onSQLite().finishIncident("holdfast_failure_")
+		unpack(t, from, "incident-sqlite.zip").onJetStream().onSQLite().finishIncident()
 	})
 }
 
@@ -29,7 +28,7 @@ func TestIncidentOnPostgresIsFinished(t *testing.T) {
 	eachWith(t, "incident-postgres.zip", func(t *testing.T, from string) {
 		s := unpack(t, from, "incident-postgres.zip").onJetStream().onPostgres()
 		s.exec(read(t, s.dir, "dump.sql"))
-		s.finishIncident("holdfast.failure_")
+		s.finishIncident()
 	})
 }
 
@@ -54,10 +53,10 @@ func (s *deployment) leaveIncident() {
 	s.run(0, "plan start 1 --after-release")
 }
 
-// finishIncident takes the start of the names of the failure store's tables.
-func (s *deployment) finishIncident(tables string) {
+func (s *deployment) finishIncident() {
 	t := s.t
-	s.makeNotificationsRecent(tables)
+	s.keepStorage()
+	s.makeRecent()
 	s.run(0, "migrate")
 	s.fail(map[string]error{payment("EUR", 3): declined})
 	stop := s.serve(current)
@@ -92,21 +91,6 @@ func (s *deployment) finishIncident(tables string) {
 	s.run(0, "store status --recount")
 }
 
-var jsonTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"]+`)
-
-// makeNotificationsRecent dates the groups and their notifications an hour back, because both expire after a day.
-func (s *deployment) makeNotificationsRecent(tables string) {
-	const where = " WHERE name = 'notified webhook'"
-	at := time.Now().Add(-time.Hour)
-	var sent string
-	must(s.t, s.db.QueryRowContext(s.t.Context(), "SELECT value FROM "+tables+"settings"+where).Scan(&sent))
-	_, err := s.db.ExecContext(s.t.Context(), "UPDATE "+tables+"settings SET value = $1"+where, jsonTime.ReplaceAllString(sent, at.Format(time.RFC3339)))
-	must(s.t, err)
-	_, err = s.db.ExecContext(s.t.Context(), "UPDATE "+tables+"bins SET made_at = $1, first_at = $1, last_at = $1 WHERE group_id = $2",
-		at.UnixMicro(), broker.Fingerprint(outOfStock.Error()))
-	must(s.t, err)
-}
-
 func (s *deployment) groupOf(message failures.Filter) string {
 	found, err := failures.New(s.tables).Messages.List(s.t.Context(), message, failures.Paging{})
 	if err != nil || len(found.Items) != 1 {
@@ -117,7 +101,18 @@ func (s *deployment) groupOf(message failures.Filter) string {
 
 // nextNotifications runs serve until it has called its webhook, and returns the ids of the events.
 func (s *deployment) nextNotifications() (ids []string) {
-	digests := make(chan failures.Digest, 1)
+	url, next := s.webhook()
+	s.write("webhook.yaml", "webhook:\n  url: "+url+"\n")
+	defer s.start(current, "serve --config webhook.yaml --ingest "+s.queue, "--listen", "/health/ready")()
+	for _, event := range next() {
+		ids = append(ids, event.ID)
+	}
+	return ids
+}
+
+// webhook starts a receiver. next waits for the events of its next digest.
+func (s *deployment) webhook() (url string, next func() []failures.Notification) {
+	digests := make(chan failures.Digest, 100)
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var digest failures.Digest
 		if err := json.NewDecoder(r.Body).Decode(&digest); err != nil {
@@ -125,16 +120,14 @@ func (s *deployment) nextNotifications() (ids []string) {
 		}
 		digests <- digest
 	}))
-	defer hook.Close()
-	s.write("webhook.yaml", "webhook:\n  url: "+hook.URL+"\n")
-	defer s.start(current, "serve --config webhook.yaml --ingest "+s.queue, "--listen", "/health/ready")()
-	select {
-	case digest := <-digests:
-		for _, event := range digest.Events {
-			ids = append(ids, event.ID)
+	s.t.Cleanup(hook.Close)
+	return hook.URL, func() []failures.Notification {
+		select {
+		case digest := <-digests:
+			return digest.Events
+		case <-time.After(waitTimeout):
+			s.t.Fatal("serve has not called its webhook")
+			return nil
 		}
-	case <-time.After(waitTimeout):
-		s.t.Error("serve has not called its webhook")
 	}
-	return ids
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -22,9 +23,13 @@ import (
 const (
 	kafkaNamespace   = "upgrade"
 	kafkaTopic       = "upgrade-orders"
+	kafkaSecondTopic = "upgrade-payments"
 	kafkaDeadLetters = "upgrade-orders-dlt"
 	kafkaGroup       = "upgrade-billing"
 )
+
+// kafkaNames is held by the test that uses those names.
+var kafkaNames sync.Mutex
 
 // kafkaDeployment saves and loads topics and offsets with a plain client.
 type kafkaDeployment struct {
@@ -62,6 +67,8 @@ type recordSnapshot struct {
 
 func (s *deployment) onKafka() *kafkaDeployment {
 	server := testenv.NeedKafka(s.t, "kafka4")
+	kafkaNames.Lock()
+	s.t.Cleanup(kafkaNames.Unlock)
 	client, err := kgo.NewClient(kgo.SeedBrokers(server.Address), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(50*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond), kgo.UnknownTopicRetries(-1))
 	must(s.t, err)

@@ -26,6 +26,36 @@ func TestWorkOnKafkaIsFinished(t *testing.T) {
 	})
 }
 
+func TestWorkOnAListOfTopicsIsFinished(t *testing.T) {
+	eachWith(t, "kafka-list.zip", func(t *testing.T, from string) {
+		k := unpack(t, from, "kafka-list.zip").onKafka().onList()
+		k.load()
+		expect := k.handleRecords()
+		k.run(0, "replay --no-store --yes */"+kafkaGroup, "replayed 1,")
+		expect(
+			"delayed: attempt 2, lap 0, redelivered true",
+			"held: attempt 1, lap 1, redelivered true",
+			"parked: attempt 1, lap 0, redelivered true",
+			"running first: attempt 1, lap 0, redelivered true",
+			"running last: attempt 1, lap 0, redelivered true",
+		)
+	})
+}
+
+// onList reads two topics, and publishes to the second.
+func (k *kafkaDeployment) onList() *kafkaDeployment {
+	k.queue = kafkaTopic + "," + kafkaSecondTopic + "/" + kafkaGroup
+	k.target.Exchange = kafkaSecondTopic
+	return k
+}
+
+func (k *kafkaDeployment) leaveWorkOfList() {
+	for _, topic := range []string{kafkaTopic, kafkaSecondTopic} {
+		k.createTopic(topic, 1, map[string]*string{"retention.ms": new("-1")})
+	}
+	k.saveWhileConsuming()
+}
+
 // leaveWork saves Kafka as a killed consumer leaves it. The name of each record says what has become of it.
 func (k *kafkaDeployment) leaveWork() {
 	for _, topic := range []string{kafkaTopic, kafkaDeadLetters} {
@@ -90,26 +120,14 @@ func (k *kafkaDeployment) finishWork() {
 	if drained, err := k.broker.(broker.Drainer).Drained(t.Context(), parked); !drained {
 		t.Errorf("the mark of the failure store is gone: %v", err)
 	}
-	var mu sync.Mutex
-	var got []string
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	wait := k.consume(ctx, 1, func(_ context.Context, m *holdfast.Message) error {
-		mu.Lock()
-		defer mu.Unlock()
-		got = append(got, fmt.Sprintf("%s: attempt %d, lap %d, redelivered %v", m.Body, m.Attempt, m.Lap, m.Redelivered))
-		if m.Origin.Key != k.target.Key || m.Headers["tenant"] != "acme" {
-			t.Errorf("%s has the key %q and the headers %v", m.Body, m.Origin.Key, m.Headers)
-		}
-		return nil
-	})
+	expect := k.handleRecords()
 	k.publish("new")
 	k.run(0, "replay --no-store --yes --from "+kafkaDeadLetters, "replayed 1,")
 	defer k.serve(current)()
 	k.awaitStored(failures.Waiting, 2)
 	k.run(0, "plan new declined --why upgraded")
 	k.run(0, "plan start 1 --watch")
-	want := []string{
+	expect(
 		"dead: attempt 1, lap 0, redelivered true",
 		"delayed: attempt 2, lap 0, redelivered true",
 		"held: attempt 1, lap 1, redelivered true",
@@ -118,16 +136,35 @@ func (k *kafkaDeployment) finishWork() {
 		"running first: attempt 1, lap 0, redelivered true",
 		"running last: attempt 1, lap 0, redelivered true",
 		"stored: attempt 1, lap 0, redelivered true",
-	}
-	testenv.Eventually(t, waitTimeout, "each record is handled", func() bool {
+	)
+}
+
+// handleRecords starts a consumer. expect waits for these records, and stops it.
+func (k *kafkaDeployment) handleRecords() (expect func(sorted ...string)) {
+	t := k.t
+	var mu sync.Mutex
+	var got []string
+	ctx, stop := context.WithCancel(t.Context())
+	wait := k.consume(ctx, 1, func(_ context.Context, m *holdfast.Message) error {
 		mu.Lock()
 		defer mu.Unlock()
-		return len(got) >= len(want)
+		got = append(got, fmt.Sprintf("%s: attempt %d, lap %d, redelivered %v", m.Body, m.Attempt, m.Lap, m.Redelivered))
+		if m.Origin.Exchange != k.target.Exchange || m.Origin.Key != k.target.Key || m.Headers["tenant"] != "acme" {
+			t.Errorf("%s has the origin %+v and the headers %v", m.Body, m.Origin, m.Headers)
+		}
+		return nil
 	})
-	stop()
-	wait()
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("handled:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	return func(want ...string) {
+		testenv.Eventually(t, waitTimeout, "each record is handled", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(got) >= len(want)
+		})
+		stop()
+		wait()
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("handled:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		}
 	}
 }

@@ -48,6 +48,14 @@ func TestThisVersion(t *testing.T) {
 			s.onJetStream().onPostgres().leaveIncident()
 			s.savePostgres()
 		})
+		recordDeployment(t, filepath.Join(to, "kafka-list.zip"), func(s *deployment) { s.onKafka().onList().leaveWorkOfList() })
+		recordDeployment(t, filepath.Join(to, "crashes-jetstream.zip"), (*deployment).leaveCrashesOnJetStream)
+		recordDeployment(t, filepath.Join(to, "crashes-rabbitmq.zip"), (*deployment).leaveCrashesOnRabbitMQ)
+		recordDeployment(t, filepath.Join(to, "team-sqlite.zip"), func(s *deployment) { s.onJetStream().onSQLite().leaveTeamWork() })
+		recordDeployment(t, filepath.Join(to, "team-postgres.zip"), func(s *deployment) {
+			s.onJetStream().onPostgres().leaveTeamWork()
+			s.savePostgres()
+		})
 	}
 }
 
@@ -107,6 +115,8 @@ var declined = holdfast.Park(errors.New("card 4711 was declined"))
 
 // leaveWork leaves a message in each place. Its name says where.
 func (s *deployment) leaveWork() {
+	s.orderingKey = "customer-1"
+	s.write("ordering-key.txt", s.orderingKey)
 	s.run(0, "migrate")
 	s.fail(map[string]error{"stored": declined, "planned": declined})
 	stop := s.serve(current)
@@ -119,9 +129,11 @@ func (s *deployment) leaveWork() {
 	s.fail(map[string]error{"exported": declined})
 	s.run(0, "export "+s.queue+" --no-store --remove --yes --file export.jsonl")
 	s.addToOutbox("outbox")
+	aside := s.order("aside")
+	aside.Headers[broker.HeaderOrderingKey] = s.orderingKey // as in a delivery
 	s.transact(func(ctx context.Context, tx transaction) error {
 		_, err := inbox.Once(ctx, tx, "billing", inbox.Of(s.order("handled")), func(context.Context) error { return nil })
-		return errors.Join(err, inbox.SetAside(ctx, tx, "billing", s.order("aside"), "invalid_state", ""))
+		return errors.Join(err, inbox.SetAside(ctx, tx, "billing", aside, "invalid_state", ""))
 	})
 	s.transact(func(ctx context.Context, tx transaction) error {
 		_, err := inbox.Latest(ctx, tx, "billing", "customer-1", capture.FailedAt)
@@ -202,7 +214,7 @@ var (
 		Origin:        broker.Origin{Exchange: "shop", Key: "orders.placed", Queue: "orders"},
 		FirstFailedAt: time.Date(2026, 12, 1, 10, 0, 0, 1, time.UTC), FailedAt: time.Date(2026, 12, 1, 11, 0, 0, 2, time.UTC),
 		FirstError: "timeout", Failures: 7, Wait: time.Minute, Type: "HTTP 402", Host: "web-1", Release: "1.43.0", Token: "order-1",
-		Trace: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+		Trace: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Brake: broker.BrakeOn,
 	}
 	receipt = broker.News{
 		Copy: "1-secret-1", Queue: "orders", Fate: broker.FatePark.String(), Reason: broker.ReasonVerdict, Error: "declined", Attempt: 1, Host: "web-1", Release: "1.43.0",

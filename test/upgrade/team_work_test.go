@@ -1,0 +1,174 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/brake"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+const teamConfig = `
+teams:
+  billing: {owns: "queue:ORDERS/billing", max_size: 5GB, retention: {closed_days: 60}, webhook: {url: %q}}
+  hr: {owns: "queue:HR/*"}
+console:
+  tokens:
+    - {name: bea, secret: {env: TEAM_TOKEN}, role: operator, team: billing}
+`
+
+var (
+	teamToken = strings.Repeat("b", 32)
+	bankDown  = holdfast.Park(errors.New("the bank does not answer"))
+)
+
+func TestWorkOfATeamOnSQLiteIsFinished(t *testing.T) {
+	eachWith(t, "team-sqlite.zip", func(t *testing.T, from string) {
+		unpack(t, from, "team-sqlite.zip").onJetStream().onSQLite().finishTeamWork()
+	})
+}
+
+func TestWorkOfATeamOnPostgresIsFinished(t *testing.T) {
+	eachWith(t, "team-postgres.zip", func(t *testing.T, from string) {
+		s := unpack(t, from, "team-postgres.zip").onJetStream().onPostgres()
+		s.exec(read(t, s.dir, "dump.sql"))
+		s.finishTeamWork()
+	})
+}
+
+func (s *deployment) serveTeams(webhook string) (stop func()) {
+	s.env = append(s.env, "TEAM_TOKEN="+teamToken)
+	s.write("teams.yaml", fmt.Sprintf(teamConfig, webhook))
+	return s.start(current, "serve --config teams.yaml --ingest "+s.queue, "--listen", "/health/ready")
+}
+
+// laptop knows neither the database nor the broker, and keeps its logins in the deployment's folder.
+func (s *deployment) laptop() *deployment {
+	user := newDeployment(s.t, s.dir)
+	user.env = append(user.env, "XDG_CONFIG_HOME="+s.dir)
+	return user
+}
+
+// leaveTeamWork leaves a login with a personal token, a team's notes, a plan that edits, a plan between two trials, and
+// announced incidents, one of them a brake.
+func (s *deployment) leaveTeamWork() {
+	s.run(0, "migrate")
+	s.fail(map[string]error{payment("SEK", 1): declined, "tried": bankDown})
+	webhook, next := s.webhook()
+	defer s.serveTeams(webhook)()
+	s.awaitStored(failures.Waiting, 2)
+	user := s.logIn()
+	user.run(0, "groups set "+broker.Fingerprint(declined.Error())+" --team billing --owner europe")
+	user.run(0, "plan new body.currency=SEK --set body.currency=EUR --why currency")
+	user.run(0, "plan new id:tried --why outage")
+
+	ctx, stop := context.WithCancel(s.t.Context())
+	wait := s.consume(ctx, 1, func(context.Context, *holdfast.Message) error { return bankDown })
+	user.run(0, "plan start 2 --keep-trying --interval 30m")
+	testenv.Eventually(s.t, waitTimeout, "the first trial has failed", func() bool {
+		plan, err := failures.New(s.tables).Plans.Get(s.t.Context(), 2)
+		return err == nil && plan.Waits() && plan.Retry.FailedTrials == 1
+	})
+	stop()
+	wait()
+
+	s.tripBrake()
+	for announced := false; !announced; {
+		announced = slices.ContainsFunc(next(), func(n failures.Notification) bool { return n.Kind == incident.Braked })
+	}
+}
+
+func (s *deployment) logIn() *deployment {
+	console := "http://" + s.address
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPost, console+"/api/v1/tokens", strings.NewReader(`{"name":"laptop"}`))
+	must(s.t, err)
+	request.Header.Set("Authorization", "Bearer "+teamToken)
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	must(s.t, err)
+	body, err := io.ReadAll(response.Body)
+	must(s.t, errors.Join(err, response.Body.Close()))
+	user := s.laptop()
+	login := user.command(s.t.Context(), current, "login "+console)
+	login.Stdin = strings.NewReader(decode[struct{ Secret string }](s.t, string(body)).Secret)
+	if out, err := login.CombinedOutput(); err != nil {
+		s.t.Fatalf("login after %s: %v\n%s", response.Status, err, out)
+	}
+	return user
+}
+
+// tripBrake parks a message with the brake's header, and leaves a backlog without a consumer.
+func (s *deployment) tripBrake() {
+	ctx, stop := context.WithTimeout(s.t.Context(), waitTimeout)
+	defer stop()
+	s.publish("braked")
+	s.consumeWith(ctx, holdfast.ConsumerConfig{
+		Brake: brake.Config{Share: 0.5, Min: 2},
+		Handler: func(context.Context, *holdfast.Message) error {
+			stop()
+			return declined
+		},
+	})()
+	s.publish("backlog")
+}
+
+var consoleAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+
+func (s *deployment) finishTeamWork() {
+	t := s.t
+	s.keepStorage()
+	s.makeRecent()
+	must(t, failures.New(s.tables).Migrate(t.Context()))
+	s.expectIncidents("billing: braked", "billing: new", "billing: new")
+
+	handled := make(chan string, 100)
+	ctx, stop := context.WithCancel(t.Context())
+	defer s.consume(ctx, 1, func(_ context.Context, m *holdfast.Message) error {
+		if m.ID == "backlog" {
+			return outOfStock
+		}
+		handled <- string(m.Body)
+		return nil
+	})()
+	defer stop()
+	webhook, next := s.webhook()
+	defer s.serveTeams(webhook)()
+	s.write("holdfast/logins.json", consoleAddress.ReplaceAllString(read(t, s.dir, "holdfast/logins.json"), s.address))
+	user := s.laptop()
+	user.run(0, "login", "bea")
+	user.run(0, "groups show "+broker.Fingerprint(declined.Error()), "europe")
+	s.awaitStored(failures.Done, 1) // by the plan that keeps trying
+	user.run(0, "plan start 1 --watch")
+	if got := []string{<-handled, <-handled}; !slices.Equal(got, []string{"tried", payment("EUR", 1)}) || len(handled) > 0 {
+		t.Errorf("the plans have replayed %v, and %d more", got, len(handled))
+	}
+	for _, event := range next() {
+		if event.Kind == incident.Braked || event.Kind == incident.New && event.Group != broker.Fingerprint(outOfStock.Error()) {
+			t.Errorf("announced again: %+v", event)
+		}
+	}
+	s.run(0, "store status --recount")
+}
+
+func (s *deployment) expectIncidents(want ...string) {
+	open, err := failures.New(s.tables).Incidents(s.t.Context(), incident.Survey{})
+	must(s.t, err)
+	var got []string
+	for _, in := range open {
+		got = append(got, in.Team+": "+in.Kind)
+	}
+	if !slices.Equal(got, want) {
+		s.t.Errorf("the incidents are %q, want %q", got, want)
+	}
+}

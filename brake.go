@@ -4,30 +4,25 @@ import (
 	"math"
 	"slices"
 	"sort"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
-// brakeState is the brake of one consumer, across its sessions. mu guards all fields that change.
-type brakeState struct {
-	cfg            brake.Config
-	mu             sync.Mutex
-	window         *brake.Counter
-	trippedBy      string        // the fingerprint; empty while the brake is released
-	since          time.Time     // when the brake tripped
-	probe          *Message      // the message that was admitted as a probe
-	wakeDispatcher func()        // called when the brake trips or is released
-	released       chan struct{} // closed at the release
-	probeDone      chan struct{} // has a token once the probe has a fate
+// brakeCounter counts the fates that trip and release the brake of one consumer, across its sessions.
+type brakeCounter struct {
+	cfg       brake.Config
+	window    *brake.Counter
+	probe     *Message      // the message that was admitted as a probe
+	probeDone chan struct{} // has a token once the probe has a fate
 
 	history brakeHistory // outlasts a release, as the retries do
 }
 
-func newBrakeState(cfg brake.Config, wakeDispatcher func()) *brakeState {
-	return &brakeState{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), wakeDispatcher: wakeDispatcher, probeDone: make(chan struct{}, 1)}
+func newBrakeCounter(cfg brake.Config) *brakeCounter {
+	return &brakeCounter{cfg: cfg, window: brake.NewCounter(cfg), history: newBrakeHistory(), probeDone: make(chan struct{}, 1)}
 }
 
 // brakeDecision is the brake's decision about a fate.
@@ -40,11 +35,9 @@ type brakeDecision struct {
 
 // record counts the fate of m. While the brake is on, it withholds any message but the probe that would be parked.
 // began is the time of m's first attempt, or zero if this is the first.
-func (b *brakeState) record(m *Message, fate broker.Fate, fingerprint string, began, now time.Time) (r brakeDecision) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.trippedBy != "" {
-		return b.recordWhileTripped(m, fate)
+func (b *brakeCounter) record(machine *condition.Machine, m *Message, fate broker.Fate, fingerprint string, began, now time.Time) (r brakeDecision) {
+	if machine.Halts().BrakedBy != "" {
+		return b.recordWhileTripped(machine, m, fate)
 	}
 	b.history.add(fate, began, now)
 	switch fate {
@@ -59,15 +52,14 @@ func (b *brakeState) record(m *Message, fate broker.Fate, fingerprint string, be
 	if !b.window.Add(now, fingerprint) {
 		return r
 	}
-	b.trippedBy = b.window.MostFrequent()
-	b.since = now
-	b.released = make(chan struct{})
-	b.wakeDispatcher()
-	return brakeDecision{withheld: true, tripped: true, fingerprint: b.trippedBy}
+	trippedBy := b.window.MostFrequent()
+	machine.TripBrake(trippedBy, now)
+	b.probe = nil
+	b.window = brake.NewCounter(b.cfg) // failures from before a fix say nothing about the time after it
+	return brakeDecision{withheld: true, tripped: true, fingerprint: trippedBy}
 }
 
-func (b *brakeState) recordWhileTripped(m *Message, fate broker.Fate) (r brakeDecision) {
-	r.fingerprint = b.trippedBy
+func (b *brakeCounter) recordWhileTripped(machine *condition.Machine, m *Message, fate broker.Fate) (r brakeDecision) {
 	if m != b.probe {
 		r.withheld = fate == broker.FatePark
 		return r
@@ -75,85 +67,34 @@ func (b *brakeState) recordWhileTripped(m *Message, fate broker.Fate) (r brakeDe
 	b.probe = nil
 	r.released = fate == broker.FateDone
 	if r.released {
-		b.release()
+		r.fingerprint = machine.ReleaseBrake()
 	}
 	b.probeDone <- struct{}{}
 	return r
 }
 
-// release resets the counts: failures from before a fix say nothing about the time after it.
-func (b *brakeState) release() {
-	b.trippedBy = ""
-	b.since = time.Time{}
-	b.probe = nil
-	b.window = brake.NewCounter(b.cfg)
-	close(b.released)
-	b.wakeDispatcher()
-}
-
-// releaseManually releases the brake. It returns the fingerprint that tripped it, or "" if it was off.
-func (b *brakeState) releaseManually() (fingerprint string) {
-	if b == nil {
+// brakeSign returns what a message that is parked now says about the brake: see [broker.Capture].
+func (c *Consumer) brakeSign() string {
+	return askCondition(c, func(m *condition.Machine, _ time.Time) string {
+		switch {
+		case m.Halts().BrakedBy != "":
+			return broker.BrakeOn
+		case c.brake != nil && c.brake.window.Near():
+			return broker.BrakeNear
+		}
 		return ""
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	fingerprint = b.trippedBy
-	if fingerprint != "" {
-		b.release()
-	}
-	return fingerprint
+	})
 }
 
-// active returns a channel that is closed at the release, or nil while the brake is
-// not on.
-func (b *brakeState) active() <-chan struct{} {
-	if b == nil {
-		return nil
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.trippedBy == "" {
-		return nil
-	}
-	return b.released
-}
-
-// state returns the fingerprint that tripped the brake, and when it did.
-func (b *brakeState) state() (fingerprint string, since time.Time) {
-	if b == nil {
-		return "", time.Time{}
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.trippedBy, b.since
-}
-
-// sign returns what a message that is parked now says about the brake: see [broker.Capture].
-func (b *brakeState) sign() string {
-	if b == nil {
-		return ""
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch {
-	case b.trippedBy != "":
-		return broker.BrakeOn
-	case b.window.Near():
-		return broker.BrakeNear
-	}
-	return ""
-}
-
-// setProbe makes m the probe.
-func (b *brakeState) setProbe(m *Message) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	select {
-	case <-b.probeDone: // left over from an earlier session
-	default:
-	}
-	b.probe = m
+func (j *job) becomeBrakeProbe() {
+	c := j.session.consumer
+	c.withCondition(func(*condition.Machine, time.Time) {
+		select {
+		case <-c.brake.probeDone: // left over from an earlier session
+		default:
+		}
+		c.brake.probe = j.delivery.Message()
+	})
 }
 
 // applyBrake reports the decided fate to the brake, which may turn a park into a release.
@@ -167,8 +108,9 @@ func (j *job) applyBrake() {
 	if j.decision.fate == broker.FatePark {
 		fingerprint = fingerprintOf(j.cause)
 	}
-	now := time.Now()
-	r := b.record(j.delivery.Message(), j.decision.fate, fingerprint, j.firstAttemptAt(now), now)
+	r := askCondition(j.session.consumer, func(m *condition.Machine, now time.Time) brakeDecision {
+		return b.record(m, j.delivery.Message(), j.decision.fate, fingerprint, j.firstAttemptAt(now), now)
+	})
 	if r.tripped {
 		ev := j.newEvent(EventBraked, b.cfg.Probe, j.cause)
 		ev.Fingerprint = r.fingerprint

@@ -6,14 +6,16 @@ import (
 
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 func TestTheBrakeRemembersADayWithoutAllocating(t *testing.T) {
-	b, now := newBrakeState(brake.Config{Share: 0.5}.WithDefaults(), func() {}), time.Unix(1_700_000_000, 0)
+	b, now := newBrakeCounter(brake.Config{Share: 0.5}.WithDefaults()), time.Unix(1_700_000_000, 0)
+	machine := condition.New(condition.Config{})
 	pass := func(d time.Duration, fate broker.Fate) {
 		for end := now.Add(d); now.Before(end); now = now.Add(5 * time.Second) {
-			b.record(nil, fate, "", time.Time{}, now)
-			b.record(nil, fate, "", time.Time{}, now)
+			b.record(machine, nil, fate, "", time.Time{}, now)
+			b.record(machine, nil, fate, "", time.Time{}, now)
 		}
 	}
 	if n := testing.AllocsPerRun(12, func() { pass(2*time.Hour, broker.FateDone) }); n != 0 || cap(b.history.buckets) != maxHistoryBuckets {

@@ -112,7 +112,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	}
 	c.Brake = ""
 	if d.fate == broker.FatePark {
-		c.Brake = j.session.consumer.brake.sign()
+		c.Brake = j.session.consumer.brakeSign()
 	}
 	j.captureID = c.ID
 	return &c

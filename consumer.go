@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -196,11 +197,8 @@ type Consumer struct {
 	saturation saturationWatch
 
 	// Used by all goroutines, across sessions. Each does its own synchronisation.
-	pause            pauseState
-	brake            *brakeState // nil without a brake
-	outage           outageState
-	shortOutage      shortOutageState
-	handover         handoverState
+	condition        *serviceCondition
+	brake            *brakeCounter // nil without a brake; the lock of condition guards it
 	counts           deliveryCounts
 	status           healthState
 	slots            *slotPool
@@ -249,9 +247,10 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 		c.keys = newKeyQueues()
 	}
 	c.prefetchIsDefault = prefetchIsDefault
+	c.condition = newServiceCondition(cfg.Policy)
 	c.counts.stuckCopies = c.copies.notWorthWaiting
 	if cfg.Brake.On() {
-		c.brake = newBrakeState(cfg.Brake, c.wakeDispatcher)
+		c.brake = newBrakeCounter(cfg.Brake)
 	}
 	c.status.set(StateNew, nil)
 	return c, nil
@@ -265,10 +264,7 @@ func (c *Consumer) Health() Health {
 	h := c.status.snapshot()
 	h.Queue, h.Books = c.cfg.Queue, c.counts.snapshot()
 	h.Stuck, h.StuckErr, h.Full = c.copies.health()
-	h.PausedSince = c.pause.state()
-	h.Braked, h.BrakedSince = c.brake.state()
-	h.Outage, h.OutageSince = c.outage.state()
-	h.Holding, h.HoldingSince = c.shortOutage.state()
+	c.condition.describe(&h)
 	if s := c.session.Load(); s != nil && s.strict != nil {
 		h.Holding, h.HoldingSince, h.Stalled = s.strict.holdState()
 	}
@@ -287,31 +283,24 @@ func (c *Consumer) Check() health.Check { return c.Health().check(time.Now()) }
 // queue with a single active consumer, the message that is on its way runs instead. With
 // StrictOrder, the consumer keeps them.
 func (c *Consumer) Pause() {
-	if c.pause.begin() {
+	if askCondition(c, (*condition.Machine).Pause) {
 		c.emit(Event{Kind: EventPaused, Text: "paused by its owner: the consumer takes no messages until it is resumed"})
-		c.wakeDispatcher()
 	}
-}
-
-// halted reports whether the brake, a pause or an outage keeps the consumer from taking messages.
-func (c *Consumer) halted() bool {
-	return c.brake.active() != nil || c.pause.active() != nil || c.outage.active() != nil
 }
 
 // Resume continues a consumer that is paused or whose brake is on. It reports whether
 // the consumer was stopped for one of these reasons. Resume does not end an outage,
 // which ends by itself.
 func (c *Consumer) Resume() bool {
-	paused := c.pause.end()
+	paused := askCondition(c, func(m *condition.Machine, _ time.Time) bool { return m.Resume() })
 	if paused {
 		c.emit(Event{Kind: EventResumed})
-		c.wakeDispatcher()
 	}
 	return c.releaseBrake() || paused
 }
 
 func (c *Consumer) releaseBrake() bool {
-	fingerprint := c.brake.releaseManually()
+	fingerprint := askCondition(c, func(m *condition.Machine, _ time.Time) string { return m.ReleaseBrake() })
 	if fingerprint != "" {
 		c.emitUnbraked(fingerprint, "released by hand")
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // runPaused waits out an outage, a pause or the brake. It requeues the pending jobs, and admits nothing but the
@@ -22,22 +23,15 @@ func (d *dispatcher) runPaused(ctx context.Context) error {
 	if err := d.requeuePending(ctx); err != nil {
 		return err
 	}
-	if ready := d.consumer.outage.active(); ready != nil {
-		return d.awaitOutageEnd(ctx, ready)
-	}
-	if resumed := d.consumer.pause.active(); resumed != nil {
-		_, err := d.awaitResume(ctx, resumed, 0)
-		return err
-	}
-	released := d.consumer.brake.active()
-	if released == nil {
+	view := d.consumer.condition.view()
+	if !view.Any() {
 		return d.startFlow(ctx, flowNoPrefetch)
 	}
-	due, err := d.awaitResume(ctx, released, d.consumer.cfg.Brake.Probe)
+	due, err := d.awaitHaltChange(ctx, view, d.consumer.cfg.Brake.Probe)
 	if err != nil || !due {
 		return err
 	}
-	return d.probeBrake(ctx, released)
+	return d.probeBrake(ctx, view.haltsChanged)
 }
 
 // requeuePending stops the flow and requeues all pending jobs.
@@ -51,20 +45,25 @@ func (d *dispatcher) requeuePending(ctx context.Context) error {
 	return nil
 }
 
-// awaitResume waits until resumed is closed or the dispatcher is woken, or until probe has passed, if it is not 0.
-// It reports whether the probe is due.
-func (d *dispatcher) awaitResume(ctx context.Context, resumed <-chan struct{}, probe time.Duration) (due bool, err error) {
+// awaitHaltChange is how both dispatchers wait while they are halted. In an outage it probes the dependency. While only the
+// brake is on, it waits no longer than untilProbe, unless that is 0, and reports whether the brake's probe is due.
+func (d *dispatcher) awaitHaltChange(ctx context.Context, view conditionView, untilProbe time.Duration) (due bool, err error) {
 	var probes <-chan time.Time
-	if probe > 0 {
-		t := time.NewTimer(probe)
-		defer t.Stop()
-		probes = t.C
+	switch {
+	case view.state == condition.Outage:
+		var probing sync.WaitGroup
+		defer probing.Wait()
+		probeCtx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		probing.Go(func() { d.consumer.probeOutage(probeCtx, view.outageProbe) })
+	case view.state == condition.Braked && untilProbe > 0:
+		probes = time.After(untilProbe)
 	}
 	keepAlive, stop := d.queueExpiryTicker()
 	defer stop()
 	for {
 		select {
-		case <-resumed:
+		case <-view.haltsChanged:
 			return false, nil
 		case <-probes:
 			return true, nil
@@ -106,7 +105,7 @@ func (d *dispatcher) keepQueueAlive(ctx context.Context) error {
 
 // probeBrake lets one message in, waits for its fate and stops the flow meanwhile. If that would activate the next
 // consumer, the flow stops once the handler has returned.
-func (d *dispatcher) probeBrake(ctx context.Context, released <-chan struct{}) error {
+func (d *dispatcher) probeBrake(ctx context.Context, haltsChanged <-chan struct{}) error {
 	if err := d.consume(ctx, 1); err != nil {
 		return err
 	}
@@ -125,63 +124,18 @@ func (d *dispatcher) probeBrake(ctx context.Context, released <-chan struct{}) e
 		d.session.abandon(1)
 		return err
 	}
-	d.consumer.brake.setProbe(delivery.Message())
+	j.becomeBrakeProbe()
 	if err := d.admitAndRun(ctx, j); err != nil {
 		return err
 	}
 	select {
 	case <-d.consumer.brake.probeDone:
 		return nil
-	case <-released:
+	case <-haltsChanged:
 		return nil
 	case <-d.session.driver.Done():
 		return d.session.driver.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-}
-
-// pauseState is the state of [Consumer.Pause]. It lasts across sessions.
-type pauseState struct {
-	mu      sync.Mutex
-	since   time.Time
-	resumed chan struct{} // closed at its end; nil while there is none
-}
-
-// begin starts a pause. It returns false if there already is one.
-func (p *pauseState) begin() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.resumed != nil {
-		return false
-	}
-	p.since = time.Now()
-	p.resumed = make(chan struct{})
-	return true
-}
-
-// end ends the pause. It returns false if there was none.
-func (p *pauseState) end() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.resumed == nil {
-		return false
-	}
-	close(p.resumed)
-	p.since = time.Time{}
-	p.resumed = nil
-	return true
-}
-
-// active returns a channel that is closed when the pause ends, or nil while there is none.
-func (p *pauseState) active() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.resumed
-}
-
-func (p *pauseState) state() (since time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.since
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // singleActiveRules answers all questions that depend on whether the broker serves one consumer of the queue at a time.
@@ -60,7 +61,7 @@ func (d *dispatcher) yieldSingleActive(ctx context.Context) (again bool, err err
 	if d.receiveCtx.Err() != nil {
 		return true, ctx.Err()
 	}
-	if err != nil || !idle || d.consumer.outage.active() != nil || d.consumer.brake.active() != nil {
+	if view := d.consumer.condition.view(); err != nil || !idle || view.state == condition.Outage || view.BrakedBy != "" {
 		return false, err
 	}
 	if j := d.receiveInTransit(ctx); j != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // spareDeliveries is how many deliveries before the broker's own limit a message is parked, even out of turn.
@@ -127,22 +128,15 @@ func (s *strictDispatcher) step(ctx context.Context) error {
 	if s.base.receiveCtx.Err() != nil {
 		s.base.resetReceiveCtx(ctx)
 	}
-	if ready := s.consumer.outage.active(); ready != nil {
-		return s.base.awaitOutageEnd(ctx, ready)
-	}
-	if resumed := s.consumer.pause.active(); resumed != nil {
-		_, err := s.base.awaitResume(ctx, resumed, 0)
-		return err
-	}
-	released := s.consumer.brake.active()
-	if proceed, err := s.awaitProbe(ctx, released); !proceed {
+	view := s.consumer.condition.view()
+	if proceed, err := s.awaitProbe(ctx, view); !proceed {
 		return err
 	}
 	if err := s.ensureFlow(ctx); err != nil {
 		return err
 	}
 	if next := s.queue.peek(); next != nil {
-		return s.start(ctx, next, released != nil)
+		return s.start(ctx, next, view.Any())
 	}
 	s.warnIfFull()
 	select {
@@ -152,14 +146,14 @@ func (s *strictDispatcher) step(ctx context.Context) error {
 	return nil
 }
 
-// awaitProbe reports whether the brake lets a message run. If not, it waits for a while. released is nil while the brake is off.
-func (s *strictDispatcher) awaitProbe(ctx context.Context, released <-chan struct{}) (proceed bool, err error) {
-	if released == nil {
+// awaitProbe reports whether a message may run, if only as a probe of the brake. If not, it waits for a while.
+func (s *strictDispatcher) awaitProbe(ctx context.Context, view conditionView) (proceed bool, err error) {
+	if !view.Any() {
 		s.nextProbe = time.Time{}
 		return true, nil
 	}
 	wait := s.consumer.cfg.Brake.Probe
-	if wait > 0 {
+	if wait > 0 && view.state == condition.Braked {
 		if s.nextProbe.IsZero() {
 			s.nextProbe = time.Now().Add(wait)
 		}
@@ -168,7 +162,7 @@ func (s *strictDispatcher) awaitProbe(ctx context.Context, released <-chan struc
 			return true, nil
 		}
 	}
-	_, err = s.base.awaitResume(ctx, released, wait)
+	_, err = s.base.awaitHaltChange(ctx, view, wait)
 	return false, err
 }
 
@@ -197,7 +191,7 @@ func (s *strictDispatcher) start(ctx context.Context, m *keptMessage, probe bool
 	}
 	s.queue.begin(m)
 	if probe {
-		s.consumer.brake.setProbe(j.delivery.Message())
+		j.becomeBrakeProbe()
 		s.nextProbe = time.Time{}
 	}
 	s.admitAndRun(ctx, j, attempt, slot)

@@ -2,10 +2,10 @@ package holdfast
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -19,66 +19,16 @@ const (
 	maxProbes = 10
 )
 
-// outageState records that a dependency is down. The consumer takes no messages meanwhile, across sessions.
-type outageState struct {
-	mu    sync.Mutex
-	ready func(context.Context) error // nil while there is no outage
-	text  string
-	since time.Time
-	ended bool // an outage has ended
-}
-
-// begin records an outage and reports whether it is a new one.
-func (o *outageState) begin(ready func(context.Context) error, err error) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.ready != nil {
-		return false
-	}
-	o.ready = ready
-	o.since = time.Now()
-	o.text, _ = errorTexts(err)
-	return true
-}
-
-// end returns how long it lasted, or 0 if another session has ended it.
-func (o *outageState) end() (lasted time.Duration) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.ready != nil {
-		lasted = time.Since(o.since)
-	}
-	o.ready = nil
-	o.text = ""
-	o.since = time.Time{}
-	o.ended = true
-	return lasted
-}
-
-// active returns the probe that says when it is over, or nil while there is no outage.
-func (o *outageState) active() func(context.Context) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.ready
-}
-
-func (o *outageState) state() (text string, since time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text, o.since
-}
-
 // startedInOutage reports whether this process has never seen the dependency work. Its outage is then that of the process before.
 func (c *Consumer) startedInOutage() bool {
-	c.outage.mu.Lock()
-	defer c.outage.mu.Unlock()
-	return !c.outage.ended && c.counts.snapshot().Done == 0
+	ended := askCondition(c, func(m *condition.Machine, _ time.Time) bool { return m.OutageHasEnded() })
+	return !ended && c.counts.snapshot().Done == 0
 }
 
 // confirmOutage probes a dependency that the handler reports as down, and begins an outage if it is. If the
 // dependency answers, it returns false: the message failed for a reason of its own.
 func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error) bool {
-	if c.outage.active() != nil {
+	if c.condition.view().state == condition.Outage {
 		return true
 	}
 	if dependencyIsUp(c.handlerCtx, ready) {
@@ -89,9 +39,16 @@ func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error)
 }
 
 func (c *Consumer) beginOutage(cause error, ready func(context.Context) error) {
-	if c.outage.begin(ready, cause) {
+	text, _ := errorTexts(cause)
+	began := false
+	c.withCondition(func(m *condition.Machine, now time.Time) {
+		began = m.ProbeFailed(text, now)
+		if began {
+			c.condition.outageProbe = ready
+		}
+	})
+	if began {
 		c.emit(Event{Kind: EventOutage, Err: cause, Text: "a dependency is down: the consumer takes no messages until it answers"})
-		c.wakeDispatcher()
 	}
 }
 
@@ -124,21 +81,16 @@ func probeDependency(ctx context.Context, ready func(context.Context) error, ans
 	up = ready(ctx) == nil
 }
 
-// awaitOutageEnd returns once the outage is over.
-func (d *dispatcher) awaitOutageEnd(ctx context.Context, ready func(context.Context) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	answers, open := make(chan bool, maxProbes), 0
-	keepAlive, stop := d.queueExpiryTicker()
-	defer stop()
+// probeOutage ends the outage once ready succeeds. It gives up when ctx ends.
+func (c *Consumer) probeOutage(ctx context.Context, ready func(context.Context) error) {
+	answers := make(chan bool, maxProbes)
+	open := 0
 	for n := 0; ; n++ {
 		select {
 		case up := <-answers:
 			if up {
-				if lasted := d.consumer.outage.end(); lasted > 0 {
-					d.consumer.emit(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
-				}
-				return nil
+				c.endOutage()
+				return
 			}
 			open--
 		case <-time.After(wait.Backoff(n, initialBackoff, outageProbeWait)):
@@ -146,12 +98,14 @@ func (d *dispatcher) awaitOutageEnd(ctx context.Context, ready func(context.Cont
 				open++
 				go probeDependency(ctx, ready, answers)
 			}
-		case <-keepAlive:
-			if err := d.keepQueueAlive(ctx); err != nil {
-				return err
-			}
 		case <-ctx.Done():
-			return ctx.Err()
+			return
 		}
+	}
+}
+
+func (c *Consumer) endOutage() {
+	if lasted := askCondition(c, (*condition.Machine).ProbeSucceeded); lasted > 0 {
+		c.emit(Event{Kind: EventOutageOver, Duration: lasted, Text: "the dependency is back: the consumer continues"})
 	}
 }

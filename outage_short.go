@@ -4,11 +4,11 @@ package holdfast
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
@@ -17,64 +17,7 @@ const (
 	// shortOutage is how long an ordered message waits for a dependency before it gives up its position. That covers a service
 	// that starts later than its sidecar.
 	shortOutage = time.Minute
-
-	// failoverTime is how long messages are tried again in place, if an error looks like an outage and has no probe.
-	failoverTime = 30 * time.Second
 )
-
-// shortOutageState is shared by the messages that wait in place.
-type shortOutageState struct {
-	mu      sync.Mutex
-	waiting int
-	since   time.Time // of waiting
-	began   time.Time // of the last outage without a probe; zero if a message has outlasted it
-}
-
-// mayRetry reports whether an outage without a probe is still short. After one that was not, nothing waits in place for the
-// length of a hold: the errors may be those of a few messages, which must not stop the others again and again.
-func (o *shortOutageState) mayRetry(hold time.Duration) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	limit := min(failoverTime, hold)
-	if time.Since(o.began) > limit+max(hold, defaultHold) {
-		o.began = time.Now()
-	}
-	return time.Since(o.began) < limit
-}
-
-// restart lets the next outage count as short again.
-func (o *shortOutageState) restart() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.began = time.Time{}
-}
-
-func (o *shortOutageState) enter() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.waiting == 0 {
-		o.since = time.Now()
-	}
-	o.waiting++
-}
-
-func (o *shortOutageState) leave(succeeded bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.waiting--
-	if succeeded {
-		o.began = time.Time{}
-	}
-}
-
-func (o *shortOutageState) state() (waiting int, since time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.waiting == 0 {
-		return 0, time.Time{}
-	}
-	return o.waiting, o.since
-}
 
 // beginOutageWait shows in the health and in the log that j waits, until it is settled.
 func (j *job) beginOutageWait(text string) {
@@ -83,7 +26,7 @@ func (j *job) beginOutageWait(text string) {
 	}
 	c := j.session.consumer
 	j.waitsForOutage = true
-	c.shortOutage.enter()
+	c.withCondition((*condition.Machine).BeginWait)
 	if ok, _ := c.orderWarnings.allow(time.Now()); ok {
 		c.emit(Event{Kind: EventWarning, Err: j.redactError(j.cause), Text: text})
 	}
@@ -92,7 +35,7 @@ func (j *job) beginOutageWait(text string) {
 func (j *job) endOutageWait() {
 	if j.waitsForOutage {
 		j.waitsForOutage = false
-		j.session.consumer.shortOutage.leave(j.cause == nil)
+		j.session.consumer.withCondition(func(m *condition.Machine, _ time.Time) { m.EndWait(j.cause == nil) })
 	}
 }
 
@@ -102,7 +45,7 @@ func (j *job) retriesThroughFailover(r handlerResult) bool {
 	if r.hint != handlercall.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime || c.halted() {
 		return false
 	}
-	if !c.shortOutage.mayRetry(c.cfg.Policy.Hold) {
+	if !askCondition(c, (*condition.Machine).MayRetryInPlace) {
 		return false
 	}
 	j.beginOutageWait("a dependency seems to be down: messages are tried again for up to 30 s, and then held")

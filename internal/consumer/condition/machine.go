@@ -1,0 +1,121 @@
+// Package condition is the state machine for the condition of the service behind one consumer. The consumer feeds it and asks
+// it. It has no clock, lock or I/O.
+package condition
+
+import "time"
+
+// State is the condition in one word.
+type State string
+
+// The states. The first that applies wins.
+const (
+	Outage  State = "outage"  // a probe fails
+	Paused  State = "paused"  // by its owner
+	Braked  State = "braked"  // most messages would be parked
+	Waiting State = "waiting" // messages wait inside the consumer for a dependency
+	Well    State = "well"
+)
+
+// Halts are the reasons for which the consumer takes no messages. Each ends on its own, and its fields are then zero.
+type Halts struct {
+	OutageSince time.Time
+	OutageError string
+	PausedSince time.Time
+	BrakedSince time.Time
+	BrakedBy    string // the fingerprint
+}
+
+// Any reports whether the consumer is halted.
+func (h Halts) Any() bool { return h != Halts{} }
+
+// Config has the consumer's settings that the rules need.
+type Config struct {
+	Hold time.Duration
+}
+
+// Machine lasts across the consumer's sessions.
+type Machine struct {
+	cfg         Config
+	halts       Halts
+	outageEnded bool
+	inPlace     inPlaceWait
+	handover    handover
+}
+
+// New returns a machine in the state Well.
+func New(cfg Config) *Machine { return &Machine{cfg: cfg} }
+
+// State returns the current state.
+func (m *Machine) State() State {
+	switch {
+	case !m.halts.OutageSince.IsZero():
+		return Outage
+	case !m.halts.PausedSince.IsZero():
+		return Paused
+	case m.halts.BrakedBy != "":
+		return Braked
+	case m.inPlace.messages > 0:
+		return Waiting
+	}
+	return Well
+}
+
+// Halts returns all reasons for a halt, also those that State outranks.
+func (m *Machine) Halts() Halts { return m.halts }
+
+// Pause reports whether a pause has begun.
+func (m *Machine) Pause(now time.Time) bool {
+	if !m.halts.PausedSince.IsZero() {
+		return false
+	}
+	m.halts.PausedSince = now
+	return true
+}
+
+// Resume reports whether a pause has ended.
+func (m *Machine) Resume() bool {
+	paused := !m.halts.PausedSince.IsZero()
+	m.halts.PausedSince = time.Time{}
+	return paused
+}
+
+// ProbeFailed reports whether an outage has begun.
+func (m *Machine) ProbeFailed(errorText string, now time.Time) bool {
+	if !m.halts.OutageSince.IsZero() {
+		return false
+	}
+	m.halts.OutageSince = now
+	m.halts.OutageError = errorText
+	return true
+}
+
+// ProbeSucceeded ends the outage. It returns how long that lasted, or 0 if there was none.
+func (m *Machine) ProbeSucceeded(now time.Time) (lasted time.Duration) {
+	if !m.halts.OutageSince.IsZero() {
+		lasted = now.Sub(m.halts.OutageSince)
+	}
+	m.halts.OutageSince = time.Time{}
+	m.halts.OutageError = ""
+	m.outageEnded = true
+	return lasted
+}
+
+// OutageHasEnded reports whether any outage has.
+func (m *Machine) OutageHasEnded() bool { return m.outageEnded }
+
+// TripBrake turns the brake on.
+func (m *Machine) TripBrake(fingerprint string, now time.Time) {
+	m.halts.BrakedBy = fingerprint
+	m.halts.BrakedSince = now
+}
+
+// ReleaseBrake returns the fingerprint that tripped the brake, or "" if it was off.
+func (m *Machine) ReleaseBrake() (fingerprint string) {
+	fingerprint = m.halts.BrakedBy
+	if fingerprint != "" {
+		m.handover.absence = absence{}
+	}
+	m.halts.BrakedBy = ""
+	m.halts.BrakedSince = time.Time{}
+	return fingerprint
+}

@@ -87,6 +87,7 @@ func (c *Consumer) brakeSign() string {
 }
 
 func (j *job) becomeBrakeProbe() {
+	j.brakeProbe = true
 	c := j.session.consumer
 	c.withCondition(func(*condition.Machine, time.Time) {
 		select {
@@ -220,7 +221,7 @@ func (p *historyBucket) extend(next historyBucket) {
 // firstAttemptAt returns about when the message first ran, or zero if this is its first attempt.
 func (j *job) firstAttemptAt(now time.Time) time.Time {
 	f, policy := j.input, j.session.policy
-	if f.attempt <= 1 && f.lap == 0 {
+	if f.attempt <= 1 && f.lap == 0 && !j.hadTurn() {
 		return time.Time{}
 	}
 	_, replayed := j.delivery.Message().Headers[broker.HeaderReplayID]

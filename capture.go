@@ -111,7 +111,9 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 		c.Wait = max(j.retryAfter-d.wait, 0)
 	}
 	c.Brake = ""
+	c.RefusedSince = j.input.refusedSince
 	if d.fate == broker.FatePark {
+		c.RefusedSince = time.Time{}
 		c.Brake = j.session.consumer.brakeSign()
 	}
 	j.captureID = c.ID

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -11,16 +12,18 @@ import (
 
 // serviceCondition lets the consumer's goroutines share the machine, which has all the rules.
 type serviceCondition struct {
-	halted atomic.Bool // the dispatcher asks for each message
+	halted    atomic.Bool // the dispatcher asks for each message
+	lastCause atomic.Pointer[error]
 
 	mu           sync.Mutex
 	machine      *condition.Machine
+	since        time.Time                   // of the machine's state
 	outageProbe  func(context.Context) error // of the current or last outage
 	haltsChanged chan struct{}               // closed and replaced at each change
 }
 
-func newServiceCondition(p Policy) *serviceCondition {
-	return &serviceCondition{machine: condition.New(condition.Config{Hold: p.Hold}), haltsChanged: make(chan struct{})}
+func newServiceCondition(cfg ConsumerConfig) *serviceCondition {
+	return &serviceCondition{machine: condition.New(cfg.Policy.conditionConfig(cfg.Concurrency)), haltsChanged: make(chan struct{})}
 }
 
 // withCondition is the only way to change the machine. step runs under its lock.
@@ -29,7 +32,12 @@ func (c *Consumer) withCondition(step func(m *condition.Machine, now time.Time))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.machine.Halts()
-	step(s.machine, time.Now())
+	state := s.machine.State()
+	now := time.Now()
+	step(s.machine, now)
+	if s.machine.State() != state {
+		s.since = now
+	}
 	if halts := s.machine.Halts(); halts != before {
 		s.halted.Store(halts.Any())
 		close(s.haltsChanged)
@@ -67,10 +75,53 @@ func (s *serviceCondition) describe(h *Health) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	halts := s.machine.Halts()
+	h.Condition = string(s.machine.State())
+	h.ConditionSince = s.since
+	h.Refused = s.machine.TurnsGiven()
 	h.PausedSince = halts.PausedSince
 	h.Braked = halts.BrakedBy
 	h.BrakedSince = halts.BrakedSince
 	h.Outage = halts.OutageError
 	h.OutageSince = halts.OutageSince
 	h.Holding, h.HoldingSince = s.machine.Waiters()
+}
+
+// conditionTexts lacks the halts, which have events of their own.
+var conditionTexts = map[condition.State]string{
+	condition.Waiting: "a dependency is down: messages wait for it, and spend no attempts",
+	condition.Failing: "calls for several messages have failed or timed out, and none has succeeded since",
+	condition.Busy:    "the service refuses many calls: those messages come back later, and the others go on",
+	condition.Well:    "calls succeed again, or none has failed for a while",
+}
+
+// conditionReports is owned by Run's goroutine.
+type conditionReports struct {
+	last   condition.State // empty after a halt, and at first
+	budget minuteBudget
+}
+
+// reviewCondition lets time pass for the machine, and reports a new state. One that exceeds the budget is reported later.
+func (s *consumerSession) reviewCondition() {
+	c := s.consumer
+	seen := condition.Observation{HeldForOutages: s.strict.holdsForOutage()}
+	seen.RunningKey, seen.RunningFor = c.slots.oldestCall()
+	state := askCondition(c, func(m *condition.Machine, now time.Time) condition.State {
+		m.Tick(seen, now)
+		return m.State()
+	})
+	reports := &c.conditionReports
+	text, reported := conditionTexts[state]
+	if !reported {
+		reports.last = ""
+		return
+	}
+	if state == cmp.Or(reports.last, condition.Well) || !reports.budget.spend(time.Now()) {
+		return
+	}
+	reports.last = state
+	ev := Event{Kind: EventCondition, Condition: string(state), Text: text}
+	if cause := c.condition.lastCause.Load(); cause != nil && state != condition.Well {
+		ev.Err = *cause
+	}
+	c.emit(ev)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/health"
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -109,8 +110,8 @@ type ConsumerConfig struct {
 	// routing keys, so [NewConsumer] requires that form there.
 	SensitiveKeys []string
 
-	// Observer gets every event. If it is nil, warnings and errors go to the default
-	// logger of log/slog. For silence, pass [Observers] with no arguments.
+	// Observer gets every event. If it is nil, warnings, errors and the first failure of each cause go to
+	// the default logger of log/slog. For silence, pass [Observers] with no arguments.
 	Observer Observer
 
 	// Tracer follows each attempt. It may be nil.
@@ -185,20 +186,25 @@ type Consumer struct {
 	batches *batchRunner // nil without a batch handler
 
 	// Set by Run before the first session, and read-only afterwards.
-	handlerCtx  context.Context  // parent of all handlers' contexts; ends with the grace period
-	shutdownCtx context.Context  // the one deadline of a stop; ends shutdownMargin after handlerCtx
-	isolation   *isolationLock   // shared with the process's other consumers on this broker
+	handlerCtx  context.Context // parent of all handlers' contexts; ends with the grace period
+	shutdownCtx context.Context // the one deadline of a stop; ends shutdownMargin after handlerCtx
+	isolation   *isolationLock  // shared with the process's other consumers on this broker
+	service     handlercall.Service
 	requeues    *pendingRequeues // shared with the process's other consumers of this queue
 
 	// Set by NewConsumer or Run, and read-only from the first session on.
 	prefetchIsDefault bool
 
 	// Owned by Run's goroutine.
-	saturation saturationWatch
+	saturation       saturationWatch
+	conditionReports conditionReports
 
 	// Used by all goroutines, across sessions. Each does its own synchronisation.
 	condition        *serviceCondition
 	brake            *brakeCounter // nil without a brake; the lock of condition guards it
+	rate             rateLimit
+	healthyUntil     atomic.Pointer[time.Time]
+	defaultLog       defaultLog
 	counts           deliveryCounts
 	status           healthState
 	slots            *slotPool
@@ -247,7 +253,7 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 		c.keys = newKeyQueues()
 	}
 	c.prefetchIsDefault = prefetchIsDefault
-	c.condition = newServiceCondition(cfg.Policy)
+	c.condition = newServiceCondition(cfg)
 	c.counts.stuckCopies = c.copies.notWorthWaiting
 	if cfg.Brake.On() {
 		c.brake = newBrakeCounter(cfg.Brake)

@@ -6,6 +6,7 @@ package holdfast
 //   - Each session's dispatcher receives deliveries, and makes a job for each.
 //   - Each running handler has a goroutine. With Concurrency 1, that is usually the dispatcher's.
 //   - enforceTimeouts cancels handlers that run for too long.
+//   - watchIdleHealth asks the service, if the sidecar has its health URL.
 //   - The driver calls job.onSettled and consumerSession.onNotice, which must not block.
 //   - Short-lived ones retry settlements, probe a dependency in an outage, and requeue messages at a stop.
 
@@ -20,6 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
@@ -59,7 +61,12 @@ func (c *Consumer) Run(ctx context.Context) error {
 			cancelShutdown()
 		}
 	})()
+	c.service = handlercall.ServiceOf(ctx)
+	c.withCondition(func(m *condition.Machine, _ time.Time) { m.SetRate(c.service.Rate) })
 	go c.enforceTimeouts(c.shutdownCtx)
+	if c.service.Healthy != nil {
+		go c.watchIdleHealth(c.handlerCtx)
+	}
 	if c.batches != nil {
 		c.batches.start(c.handlerCtx)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -42,6 +43,9 @@ type consumerSession struct {
 // made, or ctx ends. It leaves no session behind.
 func (s *consumerSession) serve(ctx context.Context, cancelHandlers context.CancelFunc) error {
 	s.awaitService(ctx)
+	if view := s.consumer.condition.view(); view.absent && view.state == condition.Failing {
+		s.consumer.status.set(StateAttached, nil) // it stays ready, since a guess must not take the pod's other traffic
+	}
 	s.due.jobs = make(chan *job)
 	var stop context.CancelFunc
 	s.stopCtx, stop = context.WithCancel(ctx)
@@ -77,7 +81,6 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 	probe, poll := time.NewTicker(probeInterval), time.NewTicker(copyPollInterval)
 	defer probe.Stop()
 	defer poll.Stop()
-	sickness := sicknessWatch{session: s, done: s.consumer.counts.snapshot().Done}
 	for {
 		select {
 		case <-ctx.Done():
@@ -91,7 +94,8 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 			s.bypassStuckCopies()
 			s.consumer.reviewGrownPrefetch()
 			s.consumer.saturation.poll(s)
-			if err := sickness.check(ctx); err != nil {
+			s.reviewCondition()
+			if err := s.checkHandover(ctx); err != nil {
 				return err
 			}
 		case <-probe.C:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -31,6 +32,8 @@ type decisionInput struct {
 	canKeep        bool          // a retry for which no copy fits may wait in the consumer
 	releaseCounts  bool          // the broker would count a plain release as a crash
 	remainingDelay time.Duration // what is left of the delay that the handler asked for
+	refusedSince   time.Time     // when it got its first turn, or zero
+	request        bool          // a caller waits
 	lapJustSpent   bool          // it spent a lap a moment ago, so this is the same outage
 	outOfTime      bool          // the broker leaves no time for another try
 	stopping       bool          // the grace period is over: the failure proves nothing
@@ -46,6 +49,7 @@ func newDecisionInput(m *Message, known broker.Facts, caps broker.Capabilities) 
 	}
 	if c := known.Capture; c != nil {
 		f.baseAttempt, f.remainingDelay = c.Attempt, c.WaitLeft()
+		f.refusedSince = c.RefusedSince
 		ago := time.Since(c.FailedAt)
 		f.lapJustSpent = m.Lap > 0 && ago >= 0 && ago < sameOutageWindow
 	}
@@ -64,7 +68,9 @@ type handlerResult struct {
 	kind      verdictKind
 	after     time.Duration
 	malformed bool
-	hint      handlercall.Hint // of kindHold
+	hint      handlercall.Hint // of kindHold and kindRetry
+	busy      bool             // the verdict is Busy
+	turn      time.Duration    // if positive, the wait that the service's condition grants instead of the verdict
 
 	ready        func(context.Context) error // of kindAwait
 	failure      error                       // the error of an Await, used if the dependency is up
@@ -95,6 +101,8 @@ type decision struct {
 	lap     int
 	crashes int
 	stamped bool // FateRelease: a copy keeps the counts
+
+	shortHold bool // FateHold: it lasts for wait, and not for Policy.Hold
 }
 
 // admit decides what becomes of a delivery before the handler sees it.
@@ -117,12 +125,20 @@ func admit(p Policy, f decisionInput) decision {
 		// It came back from a delay queue that is shorter than what the handler asked
 		// for. Another round spends nothing. It has not run since, so no crash was its own.
 		d.fate = broker.FateDelay
-		d.wait = chooseDelay(p.Ladder, 0, f.remainingDelay)
+		d.wait = f.nextRound(p)
 		d.crashes = 0
 	default:
 		d.run = true
 	}
 	return d
+}
+
+// nextRound picks the delay for the rest of a wait. Turns are not rounded up, or they would come back together.
+func (f decisionInput) nextRound(p Policy) time.Duration {
+	if f.refusedSince.IsZero() {
+		return chooseDelay(p.Ladder, 0, f.remainingDelay)
+	}
+	return condition.NextDelay(p.Ladder, f.remainingDelay)
 }
 
 // decide decides what becomes of a delivery whose handler has returned.
@@ -146,7 +162,9 @@ func decide(p Policy, f decisionInput, r handlerResult) decision {
 	case f.stopping:
 		// The handler was cut off: its failure says nothing of the message.
 		return d.release(f)
-	case r.kind == kindHold:
+	case r.turn > 0:
+		return d.turn(p, f, r.turn)
+	case r.holds(p, f):
 		return d.hold(p, f)
 	case r.kind == kindAwait:
 		return d.await(p, f)
@@ -158,6 +176,24 @@ func decide(p Policy, f decisionInput, r handlerResult) decision {
 		}
 		return d
 	}
+}
+
+// holds reports whether the verdict means a hold. A refusal never uses up the last attempt, unless a caller waits.
+func (r handlerResult) holds(p Policy, f decisionInput) bool {
+	return r.kind == kindHold || r.busy && f.attempt > len(p.Ladder) && !f.request
+}
+
+// turn spends nothing. Where a redelivery would count as an attempt, it takes a copy in the hold queue.
+func (d decision) turn(p Policy, f decisionInput, wait time.Duration) decision {
+	if f.brokerCounts {
+		d.fate = broker.FateHold
+		d.wait = wait
+		d.shortHold = true
+		return d
+	}
+	d.fate = broker.FateDelay
+	d.wait = condition.NextDelay(p.Ladder, wait)
+	return d
 }
 
 func (d decision) retry(p Policy, f decisionInput, after time.Duration) decision {

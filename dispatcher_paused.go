@@ -109,14 +109,13 @@ func (d *dispatcher) probeBrake(ctx context.Context, haltsChanged <-chan struct{
 	if err := d.consume(ctx, 1); err != nil {
 		return err
 	}
-	delivery, err := d.session.driver.Receive(d.receiveCtx)
+	j, err := d.receiveProbe()
 	if err != nil && d.receiveCtx.Err() != nil {
 		return ctx.Err() // the brake was released, or the consumer paused
 	}
 	if err != nil {
 		return err
 	}
-	j := d.session.newJob(delivery)
 	if !d.session.singleActive.pauseHandsOver() {
 		err = d.controlFlow(ctx, d.session.driver.Pause)
 	}
@@ -137,5 +136,21 @@ func (d *dispatcher) probeBrake(ctx context.Context, haltsChanged <-chan struct{
 		return d.session.driver.Err()
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// receiveProbe passes on the messages that still wait for their turn, since they would prove nothing.
+func (d *dispatcher) receiveProbe() (*job, error) {
+	for {
+		delivery, err := d.session.driver.Receive(d.receiveCtx)
+		if err != nil {
+			return nil, err
+		}
+		j := d.session.newJob(delivery)
+		j.decision = admit(d.session.policy, j.input)
+		if j.decision.fate != broker.FateDelay {
+			return j, nil
+		}
+		j.settleWithoutHandler()
 	}
 }

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // State is where a consumer is in its life. The set is closed.
@@ -57,6 +59,14 @@ type Health struct {
 	// them may have killed a process.
 	OneAtATime bool `json:"one_at_a_time,omitempty"`
 
+	// Condition is that of the service, the first that applies of: outage, paused, braked, waiting (for a dependency),
+	// failing, busy and well. Later versions may add more. ConditionSince is zero if it has never changed.
+	Condition      string    `json:"condition,omitempty"`
+	ConditionSince time.Time `json:"condition_since,omitzero"`
+
+	// Refused counts the failed calls whose messages got a later turn at no attempt: see [Busy].
+	Refused int64 `json:"refused,omitempty"`
+
 	// PausedSince is when [Consumer.Pause] was called; zero if the consumer is not
 	// paused.
 	PausedSince time.Time `json:"paused_since,omitzero"`
@@ -71,8 +81,8 @@ type Health struct {
 	Outage      string    `json:"outage,omitempty"`
 	OutageSince time.Time `json:"outage_since,omitzero"`
 
-	// Holding is how many messages wait inside the consumer for a dependency, and HoldingSince is since when some do: during a
-	// short outage, or in a hold with StrictOrder. Stalled is true if such holds keep all other messages from running.
+	// Holding is how many messages wait inside the consumer for a dependency, and HoldingSince is since when some do: during
+	// an outage, or in a hold with StrictOrder. Stalled is true if such holds keep all other messages from running.
 	Holding      int       `json:"holding,omitempty"`
 	HoldingSince time.Time `json:"holding_since,omitzero"`
 	Stalled      bool      `json:"stalled,omitempty"`
@@ -108,7 +118,9 @@ func (h Health) check(now time.Time) health.Check {
 	case health.Braked:
 		c.Since = h.BrakedSince
 	case health.Stalled, health.Holding:
-		c.Since = h.HoldingSince
+		c.Since = cmp.Or(h.HoldingSince, h.ConditionSince)
+	case health.Failing, health.Busy:
+		c.Since = h.ConditionSince
 	}
 	return c
 }
@@ -131,8 +143,10 @@ func (h Health) symptom(now time.Time) health.Symptom {
 		{h.Stalled, health.Stalled},
 		{h.Blocked != "", health.Blocked},
 		{h.Stuck > 0, health.Stuck},
-		{h.Holding > 0, health.Holding},
+		{h.Holding > 0 || h.Condition == string(condition.Waiting), health.Holding},
 		{h.OneAtATime, health.OneAtATime},
+		{h.Condition == string(condition.Failing), health.Failing},
+		{h.Condition == string(condition.Busy), health.Busy},
 	} {
 		if s.is {
 			return s.it

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -23,6 +25,7 @@ type job struct {
 	session     *consumerSession
 	delivery    broker.Delivery
 	driverFacts broker.Facts
+	key         string // see [condition.Call]
 
 	// Updated by the current owner.
 	input        decisionInput
@@ -37,7 +40,8 @@ type job struct {
 	settleStart  time.Time     // when the settlement went to the driver
 	copyStart    time.Time     // when it began to wait for its copy, or zero
 	captureID    string
-	refusals     int  // how often the broker has refused the settlement
+	refusals     int // how often the broker has refused the settlement
+	brakeProbe   bool
 	brakeCounted bool // the brake counts a job only once
 
 	shared         *batching.SharedError // set if the last call failed in a batch with others
@@ -57,6 +61,10 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 	j := &job{session: s, delivery: delivery, driverFacts: delivery.Facts()}
 	m := delivery.Message()
 	m.OrderingKey = ByOrderingKey(m)
+	j.key = cmp.Or(m.OrderingKey, m.ID)
+	if j.key == "" && j.driverFacts.Capture != nil {
+		j.key = j.driverFacts.Capture.ID
+	}
 	// A message with our failure headers was delivered before, whatever the broker says.
 	m.Redelivered = m.Redelivered || j.driverFacts.Redelivered || j.driverFacts.Crashes > 0 || j.driverFacts.Capture != nil
 	if err := j.driverFacts.CaptureErr; err != nil {
@@ -70,6 +78,10 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 
 // run calls the handler until there is a fate, and settles.
 func (j *job) run(slot *handlerSlot) {
+	if !j.awaitRate() {
+		j.session.consumer.releaseSlot(j, slot)
+		return
+	}
 	s, returned := j.session, false
 	defer func() {
 		if !returned {
@@ -90,7 +102,7 @@ func (j *job) run(slot *handlerSlot) {
 		}
 		wait := j.decision.wait + rand.N(100*time.Millisecond)
 		j.emit(EventTryFailed, wait, j.cause)
-		if !s.sleepBetweenTries(wait) {
+		if !s.sleepBetweenTries(wait) || !s.awaitRateBetweenTries() {
 			j.input.stopping = true
 			j.decision = decide(s.policy, j.input, handlerResult{})
 			break
@@ -122,6 +134,9 @@ func (j *job) try(ctx context.Context, slot *handlerSlot) (timedOut, abandoned b
 	if j.alone {
 		ctx = batching.Alone(ctx)
 	}
+	if j.brakeProbe {
+		ctx = handlercall.AsBrakeProbe(ctx)
+	}
 	slot.begin(j)
 	reply, err := callHandler(ctx, j.session.consumer.handler, m)
 	state, took := slot.end()
@@ -149,10 +164,11 @@ func callHandler(ctx context.Context, handle replyHandler, m *Message) (reply *R
 func (j *job) decide(timedOut bool) decision {
 	s := j.session
 	if j.cause == nil {
+		j.recordCall(condition.Succeeded)
 		return decide(s.policy, j.input, handlerResult{kind: kindDone})
 	}
 	j.input.stopping = s.consumer.handlerCtx.Err() != nil
-	r := j.classify(j.cause, timedOut)
+	r := j.askHealth(j.classify(j.cause, timedOut))
 	if r.kind == kindAwait && j.outlastsOutage(r.ready) {
 		return decision{run: true}
 	}
@@ -160,7 +176,8 @@ func (j *job) decide(timedOut bool) decision {
 		r = j.classify(r.failure, timedOut)
 		r.dependencyUp = true
 	}
-	if j.goesToNextOwner(r) {
+	j.recordFailure(r, timedOut)
+	if j.keepsPlaceInPartition(r) {
 		j.input.stopping = true
 	}
 	if j.retriesThroughFailover(r) {
@@ -175,11 +192,16 @@ func (j *job) decideFailure(r handlerResult) decision {
 	if r.kind == kindAwait && j.input.lap > 0 && s.consumer.startedInOutage() {
 		j.input.lapJustSpent = true
 	}
-	j.retryAfter = r.after
+	j.input.request = s.consumer.cfg.Answer != nil
+	r.turn = j.bookTurn(r)
+	if r.holds(s.policy, j.input) {
+		r.kind = kindHold
+	}
+	j.retryAfter = max(r.after, r.turn)
 	j.verdict = r.kind
 	j.metOutage = r.isOutage()
 	input := j.input
-	if r.kind == kindHold && j.isEarlyRun() {
+	if r.kind == kindHold && r.turn == 0 && j.isEarlyRun() {
 		input.lap-- // it is still in the last lap
 	}
 	d := decide(s.policy, input, r)
@@ -224,15 +246,24 @@ func classifyError(err error, classify func(error) error) (r handlerResult) {
 	if r.kind == kindAwait {
 		r.ready, r.failure = unwrapAwait(err)
 	}
-	if r.kind == kindHold {
-		r.hint = handlercall.HintOf(err)
-	}
+	r.busy = isBusy(err)
+	r.hint = hintFor(r, err)
 	reason, ok := errors.AsType[interface {
 		error
 		HoldfastReason() string
 	}](err)
 	r.malformed = ok && reason.HoldfastReason() == string(ReasonMalformed)
 	return r
+}
+
+// hintFor leaves out the hints of a hold that another verdict has overridden.
+func hintFor(r handlerResult, err error) handlercall.Hint {
+	hint := handlercall.HintOf(err)
+	ofHold := hint == handlercall.Outage || hint == handlercall.OneMessage
+	if ofHold && (r.kind != kindHold || r.busy) || r.kind == kindAwait {
+		return handlercall.NoHint
+	}
+	return hint
 }
 
 // sleepBetweenTries races the shutdown and the end of the session: in both
@@ -278,6 +309,7 @@ var errHandlerAbandoned = errors.New("the handler did not return in time; it was
 func (j *job) failLostHandler(err error) {
 	s := j.session
 	j.cause = err
+	j.recordFailure(handlerResult{kind: kindRetry}, errors.Is(err, errHandlerAbandoned))
 	j.input.try = s.policy.Tries
 	j.decision = decide(s.policy, j.input, handlerResult{kind: kindRetry})
 	awaited := j.wake != nil

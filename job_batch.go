@@ -29,7 +29,7 @@ func (j *job) mustRunAlone(r handlerResult, d decision) bool {
 	case j.shared.SingledOut, r.kind == kindAwait, r.hint == handlercall.Outage:
 		return false
 	}
-	failedBefore := j.input.attempt > 1 || j.input.lap > 0 || j.isEarlyRun()
+	failedBefore := j.input.attempt > 1 || j.input.lap > 0 || j.hadTurn() || j.isEarlyRun()
 	return failedBefore && (d.fate == broker.FateDelay || d.fate == broker.FateHold)
 }
 

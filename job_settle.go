@@ -33,6 +33,9 @@ func (j *job) settle() {
 		set.Capture = newCapture(j, now)
 	case broker.FateHold, broker.FatePark:
 		set.Capture = newCapture(j, now)
+		if j.decision.shortHold {
+			set.Delay = j.decision.wait
+		}
 	case broker.FateRelease:
 		if j.decision.stamped {
 			set.Capture = newCapture(j, now)
@@ -199,6 +202,9 @@ func (j *job) emitFate() {
 		return
 	}
 	ev := j.newEvent(fateEvents[j.decision.fate], j.decision.wait, j.cause)
+	if ev.Kind == EventDelayed && j.cause != nil && !j.input.refusedSince.IsZero() {
+		ev.Wait = max(ev.Wait, j.retryAfter) // the whole turn
+	}
 	ev.Settling = ev.Time.Sub(j.settleStart)
 	if fateKeepsCopy[j.decision.fate] && j.cause != nil {
 		ev.Fingerprint = fingerprintOf(j.cause)

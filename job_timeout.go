@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -216,6 +217,19 @@ func (s *slotPool) longestElapsed() (ran, slotWait time.Duration) {
 	return ran, slotWait
 }
 
+// oldestCall returns the key and the age of the call that has run longest.
+func (s *slotPool) oldestCall() (key string, age time.Duration) {
+	for _, slot := range s.list() {
+		slot.mu.Lock()
+		if ran := time.Since(slot.began); slot.state == callRunning && ran > age {
+			key = slot.job.key
+			age = ran
+		}
+		slot.mu.Unlock()
+	}
+	return key, age
+}
+
 // countRunningFor counts the handlers that have run for at least d.
 func (s *slotPool) countRunningFor(d time.Duration) (n int) {
 	now := time.Now()
@@ -314,6 +328,9 @@ func (c *Consumer) onOverdue() {
 // A handler that has run no longer than one that was settled changes the limit only the second time. A driver can
 // mistake a queue that was declared again for a timeout, and a limit learned from that would fail every message.
 func (c *Consumer) adaptTimeouts() {
+	if askCondition(c, func(m *condition.Machine, _ time.Time) bool { return m.BrokerTookBack() }) {
+		return // the time went into an outage
+	}
 	own, slotWait := c.slots.longestElapsed()
 	ran, waited := own+slotWait, c.prefetchWait()
 	if most := c.cfg.Policy.Timeout * time.Duration(c.cfg.Policy.Tries); own < most && ran > most {

@@ -36,6 +36,7 @@ const (
 	EventUnbraked     EventKind = "unbraked"      // it goes on; Text says why
 	EventOutage       EventKind = "outage"        // a dependency is down, and the consumer takes no messages
 	EventOutageOver   EventKind = "outage_over"   // the dependency answers again; Duration is how long it was down
+	EventCondition    EventKind = "condition"     // the service is now waiting, failing, busy or well; Err is its last failure
 	EventBadCapture   EventKind = "bad_capture"   // the failure headers are invalid: the message counts as a new one
 	EventWarning      EventKind = "warning"       // something that an operator should fix
 	EventStopping     EventKind = "stopping"      // the consumer is stopping
@@ -66,6 +67,9 @@ type Event struct {
 	// Fingerprint is the group of the failure. It is set if the failed message is kept,
 	// and for EventBraked.
 	Fingerprint string
+
+	// Condition is the new [Health].Condition, for EventCondition.
+	Condition string
 }
 
 // Observer gets every event. Observe is called from many goroutines at once and must
@@ -105,20 +109,31 @@ func observe(o Observer, e Event) {
 // are events that an operator should know about. Successful and released messages are
 // logged at level debug, and everything else at level info.
 func LogObserver(logger *slog.Logger) Observer {
-	return ObserverFunc(func(e Event) {
-		level := logLevel(e.Kind)
-		ctx := context.Background()
-		if logger.Enabled(ctx, level) {
-			logger.LogAttrs(ctx, level, "holdfast: "+string(e.Kind), e.attrs()...)
-		}
-	})
+	return ObserverFunc(func(e Event) { e.log(logger, e.level()) })
+}
+
+func (e Event) log(logger *slog.Logger, level slog.Level) {
+	ctx := context.Background()
+	if logger.Enabled(ctx, level) {
+		logger.LogAttrs(ctx, level, "holdfast: "+string(e.Kind), e.attrs()...)
+	}
+}
+
+func (e Event) level() slog.Level {
+	switch {
+	case e.Kind == EventStopped && e.Err != nil:
+		return slog.LevelError
+	case e.Kind == EventDelayed && e.Err == nil && e.CaptureID != "": // another round of the same wait
+		return slog.LevelDebug
+	}
+	return logLevel(e.Kind)
 }
 
 func logLevel(k EventKind) slog.Level {
 	switch k {
 	case EventParked, EventDetached, EventUnsettled, EventGraceExpired, EventBraked, EventOutage:
 		return slog.LevelError
-	case EventBlocked, EventReplyLost, EventParkIgnored, EventSlowHandler, EventBadCapture, EventWarning, EventDiscarded, EventUnbraked, EventOutageOver, EventPaused, EventResumed:
+	case EventBlocked, EventReplyLost, EventParkIgnored, EventSlowHandler, EventBadCapture, EventWarning, EventDiscarded, EventUnbraked, EventOutageOver, EventPaused, EventResumed, EventCondition:
 		return slog.LevelWarn
 	case EventDone, EventReleased:
 		return slog.LevelDebug
@@ -141,6 +156,7 @@ func (e Event) attrs() []slog.Attr {
 	id, _ := cutText(e.MessageID, maxLogged)
 	exchange, _ := cutText(e.Origin.Exchange, maxLogged)
 	key, _ := cutText(e.Origin.Key, maxLogged)
+	add("condition", e.Condition, e.Condition != "")
 	add("message_id", id, id != "")
 	add("capture_id", e.CaptureID, e.CaptureID != "")
 	add("exchange", exchange, exchange != "")
@@ -174,15 +190,14 @@ func (c *Consumer) emit(ev Event) {
 
 // wantsEvent says whether anybody gets events of this kind. Without an observer, a success costs no event.
 func (c *Consumer) wantsEvent(kind EventKind) bool {
-	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn
+	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn || kind == EventStopped || isPassingFailure(kind)
 }
 
-// observer looks up the default logger each time, because a program may set it after NewConsumer.
 func (c *Consumer) observer() Observer {
 	if c.cfg.Observer != nil {
 		return c.cfg.Observer
 	}
-	return LogObserver(slog.Default())
+	return &c.defaultLog
 }
 
 // eventLimiter lets one event of a kind through in a minute. Anybody who can publish

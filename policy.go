@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 const (
@@ -110,8 +111,15 @@ func (p Policy) Outcome(err error, attempt int) Event {
 	if err != nil {
 		r = classifyError(err, p.Classify)
 	}
+	if r.busy {
+		r.turn, _ = condition.New(p.conditionConfig(1)).Turn(condition.Refusal{AtLeast: r.after}, time.Now())
+	}
 	d := decide(p, decisionInput{attempt: attempt, try: max(p.Tries, freeTries), canDelay: true, canHold: true, canStamp: true}, r)
 	return Event{Kind: fateEvents[d.fate], Attempt: attempt, Lap: d.lap, Reason: d.reason, Wait: d.wait, Err: err}
+}
+
+func (p Policy) conditionConfig(handlers int) condition.Config {
+	return condition.Config{Ladder: p.Ladder, Hold: p.Hold, Laps: p.Laps, Handlers: handlers}
 }
 
 func (p Policy) withDefaults() Policy {

@@ -44,6 +44,32 @@ func RetryAfter(err error, after time.Duration) error {
 	return &verdict{kind: kindRetry, after: min(max(after, 0), maxHold), err: err}
 }
 
+// Busy says that a dependency refuses the call for now, as with HTTP 429. The message gets a later turn, not before after
+// (0 to 24 hours), and spends no attempt and no lap. The consumer spreads the turns by its rate of successes, and goes
+// on with other messages meanwhile.
+//
+// A message gets turns for [Policy.Laps] times [Policy.Hold]. After that, for a request, and with an empty backoff schedule,
+// Busy is [RetryAfter] if after is positive and attempts are left, and otherwise [Hold].
+func Busy(err error, after time.Duration) error {
+	if after > 0 {
+		return &busyError{verdict{kind: kindRetry, after: min(after, maxHold), err: err}}
+	}
+	return &busyError{verdict{kind: kindHold, err: err}}
+}
+
+// busyError is the verdict of [Busy]. Its kind is one that older copies of this module know.
+type busyError struct{ verdict }
+
+// HoldfastBusy is how another copy of this module recognises it.
+func (*busyError) HoldfastBusy() {}
+
+// isBusy reports whether the outermost verdict in err is [Busy].
+func isBusy(err error) bool {
+	outermost, _ := errors.AsType[anyVerdict](err)
+	_, busy := outermost.(interface{ HoldfastBusy() })
+	return busy
+}
+
 // Suspect is [Retry] for a message that may have crashed the service or the worker
 // process that handled it. Everything else that was running there has failed, too. So
 // a crash is counted for the message, and from the second time on it runs alone. That way
@@ -111,13 +137,15 @@ func (v *verdict) HoldfastVerdict() (kind string, after time.Duration) {
 	return string(v.kind), v.after
 }
 
+type anyVerdict interface {
+	error
+	HoldfastVerdict() (string, time.Duration)
+}
+
 // verdictOf reads the outermost verdict in err; kindNone when there is none,
 // or one of a kind that this version does not know.
 func verdictOf(err error) (verdictKind, time.Duration) {
-	v, ok := errors.AsType[interface {
-		error
-		HoldfastVerdict() (string, time.Duration)
-	}](err)
+	v, ok := errors.AsType[anyVerdict](err)
 	if !ok {
 		return kindNone, 0
 	}

@@ -91,6 +91,7 @@ const (
 	HeaderToken         = HeaderPrefix + "token"
 	HeaderTrace         = HeaderPrefix + "trace"
 	HeaderBrake         = HeaderPrefix + "brake"
+	HeaderRefusedSince  = HeaderPrefix + "refused-since"
 
 	// HeaderExpiration keeps the original's expiration, which copies must not have. A
 	// driver writes it. It is not part of Capture.
@@ -214,6 +215,10 @@ type Capture struct {
 
 	// Brake is [BrakeNear], [BrakeOn] or empty. It lets others tell a braked consumer from one that is down.
 	Brake string
+
+	// RefusedSince is when the message first got a later turn because of its service, at no attempt. It bounds those turns.
+	// It is zero on a parked copy.
+	RefusedSince time.Time
 }
 
 // What a parked message says about its consumer's brake.
@@ -284,6 +289,7 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	text(HeaderToken, c.Token, maxName)
 	text(HeaderTrace, c.Trace, maxName)
 	text(HeaderBrake, c.Brake, maxID)
+	at(HeaderRefusedSince, c.RefusedSince)
 }
 
 // The longest texts of a capture, in bytes. Texts for people are cut on both write and read. Fields that steer a message
@@ -335,7 +341,8 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		FirstError:    fingerprint.Shorten(r.text(HeaderFirstError, math.MaxInt), maxText),
 		Failures:      r.count(HeaderFailures, 0, 1),
 		Wait:          time.Duration(r.count(HeaderWait, 0, 0)) * time.Millisecond,
-		NotBefore:     readNotBefore(get),
+		NotBefore:     readOptionalTime(get, HeaderNotBefore),
+		RefusedSince:  readOptionalTime(get, HeaderRefusedSince),
 		Type:          CutText(r.text(HeaderType, math.MaxInt), maxName),
 		Host:          CutText(r.text(HeaderHost, math.MaxInt), maxName),
 		Release:       CutText(r.text(HeaderRelease, math.MaxInt), maxName),
@@ -362,6 +369,16 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		return nil, fmt.Errorf("broker: capture: made for queue %.100q", c.Origin.Queue)
 	}
 	return c, nil
+}
+
+// readOptionalTime ignores an invalid value. It may be a producer's header that a copy has
+// carried along, which must not cost the message its counts.
+func readOptionalTime(get func(string) (any, bool), name string) time.Time {
+	r := headerReader{get: get}
+	if t := r.time(name); r.err == nil {
+		return t
+	}
+	return time.Time{}
 }
 
 // invalidIDRune reports whether r is forbidden in an id. People copy ids into commands.

@@ -90,6 +90,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 	fill(reflect.ValueOf(&c).Elem())
 	c.Reason, c.FirstFailedAt, c.FailedAt = ReasonVerdict, c.FirstFailedAt.UTC(), c.FailedAt.UTC()
 	c.NotBefore = c.NotBefore.UTC()
+	c.RefusedSince = c.RefusedSince.UTC()
 	if got, err := ReadCapture(headersOf(&c), ""); err != nil || *got != c {
 		t.Errorf("Each and ReadCapture turn %+v into %+v, %v", c, got, err)
 	}
@@ -107,6 +108,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 	want := c
 	want.Attempt, want.Lap, want.Crashes, want.Reason, want.Wait, want.NotBefore = 1, 0, 0, "", 0, time.Time{} // these steer a message
 	want.Brake = ""
+	want.RefusedSince = time.Time{}
 	if got := c.History(c.Origin); *got != want {
 		t.Errorf("History keeps %+v, want %+v", *got, want)
 	}

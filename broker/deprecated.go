@@ -7,16 +7,6 @@ import "time"
 // Deprecated: Use [HeaderWait].
 const HeaderNotBefore = HeaderPrefix + "not-before"
 
-// readNotBefore ignores an invalid value. It may be a producer's header that a copy has
-// carried along, which must not cost the message its counts.
-func readNotBefore(get func(string) (any, bool)) time.Time {
-	r := headerReader{get: get}
-	if t := r.time(HeaderNotBefore); r.err == nil {
-		return t
-	}
-	return time.Time{}
-}
-
 // untilNotBefore is at most what the handler asked for, however far the writer's clock
 // was ahead, and at most maxWait.
 func (c *Capture) untilNotBefore() time.Duration {

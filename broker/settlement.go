@@ -51,7 +51,8 @@ func (f Fate) String() string {
 type Settlement struct {
 	Fate Fate
 
-	// Delay is the wait of FateDelay: one of Subscription.Rungs.
+	// Delay is the wait of FateDelay: one of Subscription.Rungs. On a broker with Capabilities.Attempts, it
+	// also replaces Subscription.Hold for a FateHold whose capture has RefusedSince, unless it is 0.
 	Delay time.Duration
 
 	// Capture travels with the copy of FateDelay, FateHold, FatePark and a stamped

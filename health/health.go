@@ -58,12 +58,14 @@ const (
 	Stuck      Symptom = "stuck"         // copies are refused: their messages wait
 	Holding    Symptom = "holding"       // some messages wait inside the consumer for a dependency
 	OneAtATime Symptom = "one_at_a_time" // a message may have killed a process
+	Failing    Symptom = "failing"       // calls for several messages fail or hang, and none succeeds
+	Busy       Symptom = "busy"          // the service refuses many calls
 )
 
 // Ready reports whether the part can work in spite of the symptom.
 func (s Symptom) Ready() bool {
 	switch s {
-	case "", Blocked, Stuck, Holding, OneAtATime:
+	case "", Blocked, Stuck, Holding, OneAtATime, Failing, Busy:
 		return true
 	default:
 		return false

@@ -2,12 +2,14 @@ package telemetry
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // Consumer is a [holdfast.Consumer].
@@ -81,16 +83,20 @@ func healthOf(c Consumer) (h holdfast.Health) {
 
 // queueHealth is the combined health of the consumers of one queue.
 type queueHealth struct {
-	counts  holdfast.Books
-	stuck   int
-	holding int
-	proven  time.Time // the earliest; zero while one was never attached
+	counts     holdfast.Books
+	stuck      int
+	holding    int
+	turns      int64
+	conditions []string
+	proven     time.Time // the earliest; zero while one was never attached
 
 	attached, blocked, oneAtATime, refused, paused, braked, outage, stalled bool
 }
 
 func (s queueHealth) merge(h holdfast.Health) queueHealth {
 	addCounts(&s.counts, h.Books)
+	s.turns += h.Refused
+	s.conditions = append(s.conditions, h.Condition)
 	s.stuck += h.Stuck
 	s.holding += h.Holding
 	s.stalled = s.stalled || h.Stalled
@@ -152,6 +158,8 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 	paused := m.gauge("holdfast.paused", "", "1 while the consumer takes no messages, because its owner has paused it.")
 	braked := m.gauge("holdfast.braked", "", "1 while the brake is on: most messages would be parked.")
 	outage := m.gauge("holdfast.outage", "", "1 while the consumer takes no messages, because a dependency is down.")
+	states := m.gauge("holdfast.condition", "", "1 for the condition that the service is in.")
+	turns := m.observableCounter("holdfast.refused", "{delivery}", "Failed calls whose messages got a later turn at no attempt.")
 	m.callback(func(_ context.Context, o metric.Observer) error {
 		for q, s := range t.healthByQueue() {
 			o.ObserveInt64(received, s.counts.Received, q.labels)
@@ -173,9 +181,14 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 			o.ObserveInt64(paused, boolGauge(s.paused), q.labels)
 			o.ObserveInt64(braked, boolGauge(s.braked), q.labels)
 			o.ObserveInt64(outage, boolGauge(s.outage), q.labels)
+			o.ObserveInt64(turns, s.turns, q.labels)
+			for _, state := range condition.States() {
+				current := slices.Contains(s.conditions, string(state))
+				o.ObserveInt64(states, boolGauge(current), labels(keyQueue.String(q.name), keyCondition.String(string(state))))
+			}
 		}
 		return nil
-	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, alone, refused, paused, braked, outage, holding, stalled)
+	}, received, consumed, settled, inFlight, stuck, attached, proven, blocked, alone, refused, paused, braked, outage, holding, stalled, states, turns)
 }
 
 func settledByFate(b holdfast.Books) map[string]int64 {

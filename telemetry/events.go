@@ -17,6 +17,7 @@ import (
 // The attributes of Holdfast's own metrics. They are short, since they are typed into queries and rules.
 const (
 	keyQueue         = attribute.Key("queue")
+	keyCondition     = attribute.Key("condition")
 	keyFate          = attribute.Key("fate")
 	keyReason        = attribute.Key("reason")
 	keyAttemptNumber = attribute.Key("attempt")

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	exporter "go.opentelemetry.io/otel/exporters/prometheus"
 	"go.opentelemetry.io/otel/sdk/metric"
@@ -22,11 +23,13 @@ type Prometheus struct {
 	*metric.MeterProvider
 }
 
-// NewPrometheus makes an endpoint with its own registry. It passes on options, such as a resource or views. The metrics
+// NewPrometheus makes an endpoint with its own registry, which also has the usual process_ and go_ metrics.
+// It passes on options, such as a resource or views. The metrics
 // have the names that the shipped alert rules use, without the labels of OpenTelemetry's scopes. The handler has no
 // authentication: serve it where only your Prometheus can reach it.
 func NewPrometheus(options ...metric.Option) (*Prometheus, error) {
 	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	reader, err := exporter.New(exporter.WithRegisterer(registry), exporter.WithoutScopeInfo())
 	if err != nil {
 		return nil, fmt.Errorf("telemetry: %w", err)

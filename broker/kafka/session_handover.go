@@ -23,6 +23,11 @@ func (s *session) Peers(ctx context.Context) (peers optional.Peers, err error) {
 		return peers, err
 	}
 	commits, err := s.broker.cluster.groupOffsets(ctx, s.topology.group)
+	if err != nil {
+		return peers, err
+	}
+	copies, err := s.countCopies(ctx) // after the commits, so that a copy under way never looks like a success
+	peers.Progress = -copies
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	isSource := func(topic string) bool { return s.topology.consumed.sourcePartitions(topic) > 0 }
@@ -34,10 +39,25 @@ func (s *session) Peers(ctx context.Context) (peers optional.Peers, err error) {
 	}
 	for topic, partitions := range commits {
 		for _, commit := range partitions {
-			if isSource(topic) {
-				peers.Progress += decodeLedger(commit.At, commit.Metadata).next
+			if s.topology.consumed[topic] != nil {
+				l := decodeLedger(commit.At, commit.Metadata)
+				peers.Progress += l.next - int64(len(l.open))
 			}
 		}
 	}
 	return peers, err
+}
+
+// countCopies returns how many were ever written. A settled record that has left none was a success.
+func (s *session) countCopies(ctx context.Context) (copies int64, _ error) {
+	for _, topic := range s.topology.own {
+		logs, err := s.broker.logs.list(ctx, topic.name)
+		if err != nil {
+			return 0, err
+		}
+		for _, p := range logs {
+			copies += p.to
+		}
+	}
+	return copies, nil
 }

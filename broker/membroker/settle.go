@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // pendingSettlement is a settlement that has not been carried out yet. The copy is made when
@@ -54,7 +55,7 @@ func (d *delivery) prepare(p *pendingSettlement, s broker.Settlement) error {
 	case broker.FateDelay:
 		return d.prepareDelay(p, s)
 	case broker.FateHold:
-		return d.prepareWait(p, s, d.session.caps.Hold, HoldQueue(queue), d.session.sub.Hold)
+		return d.prepareWait(p, s, d.session.caps.Hold, HoldQueue(queue), optional.HoldTime(s, d.session.sub))
 	case broker.FatePark:
 		return d.prepareCopy(p, s, true, ParkedQueue(queue))
 	case broker.FateRelease:

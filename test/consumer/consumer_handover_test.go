@@ -35,6 +35,8 @@ type pod struct {
 	group    *podGroup
 	consumer *holdfast.Consumer
 	sick     atomic.Bool
+
+	reachable func(context.Context) error
 }
 
 type groupSession struct {
@@ -91,7 +93,7 @@ func (s *groupSession) Joined() bool { return s.pod.isMember() }
 func (s *groupSession) Peers(context.Context) (peers optional.Peers, _ error) {
 	for _, p := range s.pod.group.pods {
 		books := p.consumer.Books()
-		peers.Progress += books.Done + books.Parked
+		peers.Progress += books.Done
 		if p != s.pod && p.isMember() {
 			peers.Members++
 		}
@@ -119,7 +121,7 @@ func withPods(t *testing.T, fail func(*pod) error, before, test func(*podGroup))
 			ctx, cancel := context.WithCancel(t.Context())
 			var running sync.WaitGroup
 			for _, p := range g.pods {
-				running.Go(func() { _ = p.consumer.Run(optional.WithReady(ctx, p.ready)) })
+				running.Go(func() { _ = p.consumer.Run(handlercall.WithService(ctx, handlercall.Service{Reachable: p.reachable})) })
 			}
 			synctest.Wait()
 			test(g)
@@ -132,15 +134,20 @@ func withPods(t *testing.T, fail func(*pod) error, before, test func(*podGroup))
 
 func (g *podGroup) addPod(fail func(*pod) error) {
 	p := &pod{Broker: g.memory, group: g}
+	p.reachable = p.ready
 	var err error
 	p.consumer, err = holdfast.NewConsumer(p, g.with(holdfast.ConsumerConfig{
 		Queue: queue, Prefetch: 10, Brake: brake.Config{Share: 0.5, Min: 2, Probe: time.Minute},
 		Observer: holdfast.ObserverFunc(func(holdfast.Event) {}),
-		Handler: func(context.Context, *holdfast.Message) error {
+		Policy:   holdfast.Policy{Timeout: time.Minute},
+		Handler: func(ctx context.Context, _ *holdfast.Message) (err error) {
 			if p.sick.Load() {
-				return fail(p)
+				err = fail(p)
 			}
-			return nil
+			if errors.Is(err, errNoAnswer) {
+				<-ctx.Done()
+			}
+			return err
 		},
 	}))
 	if err != nil {
@@ -281,6 +288,63 @@ func TestPod_joins_when_its_service_answers(t *testing.T) {
 		g.traffic(3 * time.Second)
 		if !late.isMember() {
 			g.Error("it has not joined")
+		}
+	})
+}
+
+// withoutProbes is for services that accept connections while they are sick.
+func withoutProbes(g *podGroup) {
+	for _, p := range g.pods {
+		p.reachable = nil
+	}
+}
+
+func TestHandover_of_a_pod_without_progress(t *testing.T) {
+	t.Parallel()
+	for err, within := range map[error]time.Duration{errors.New("HTTP 500"): 40 * time.Second, errUnavailable: 40 * time.Second, errNoAnswer: 100 * time.Second} {
+		t.Run(err.Error(), func(t *testing.T) {
+			withPods(t, func(*pod) error { return err }, withoutProbes, func(g *podGroup) {
+				sick := g.pods[0]
+				g.setSick(true, sick)
+				g.traffic(within)
+				if c := sick.consumer.Check(); sick.isMember() || g.memberCount() != 2 || c.Reason != "failing" || !c.Reason.Ready() {
+					g.Fatalf("%d members; the sick one has %+v", g.memberCount(), c)
+				}
+				if n := g.rebalancesDuring(10 * time.Minute); n > 6 || sick.consumer.Books().Parked > 0 {
+					g.Errorf("%d rebalances: %+v", n, sick.consumer.Books())
+				}
+				g.setSick(false, sick)
+				g.traffic(9 * time.Minute)
+				if h := sick.consumer.Health(); !sick.isMember() || h.Condition != "well" || h.Books.Done == 0 {
+					g.Errorf("it has not come back: %+v", h)
+				}
+			})
+		})
+	}
+}
+
+func TestHandover_is_not_for_a_rate_limit(t *testing.T) {
+	t.Parallel()
+	withPods(t, func(*pod) error { return errThrottled }, withoutProbes, func(g *podGroup) {
+		g.setSick(true, g.pods[0])
+		if n := g.rebalancesDuring(3 * time.Minute); n > 0 {
+			g.Errorf("%d rebalances", n)
+		}
+	})
+}
+
+func TestHandover_rests_while_all_pods_fail_and_goes_on_when_one_is_left(t *testing.T) {
+	t.Parallel()
+	withPods(t, func(*pod) error { return errUnavailable }, withoutProbes, func(g *podGroup) {
+		g.setSick(true, g.pods...)
+		g.traffic(4 * time.Minute)
+		if n := g.rebalancesDuring(5 * time.Minute); n > 0 || g.memberCount() != 3 {
+			g.Errorf("%d rebalances, %d members", n, g.memberCount())
+		}
+		g.setSick(false, g.pods[1:]...)
+		g.traffic(time.Minute)
+		if g.pods[0].isMember() {
+			g.Error("the last sick pod keeps its partitions")
 		}
 	})
 }

@@ -56,7 +56,7 @@ func TestMessagesThatLookLikeAnOutageDelayTheOthersOnce(t *testing.T) {
 			tr.publish("bad", "good")
 		}
 		tr.advance(35 * time.Second)
-		if b := tr.consumer.Books(); b.Done != 20 || b.Held != 20 {
+		if b := tr.consumer.Books(); b.Done != 20 || b.Delayed != 20 {
 			tr.Errorf("%+v", b)
 		}
 	})

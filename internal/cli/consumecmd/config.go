@@ -97,23 +97,19 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 // readSetting sets a flag from the file. After a mistake the flag has its default, so that no other mistake follows from it.
 func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	flag.Changed = true
-	texts := func() (all []string) {
-		for _, entry := range v.List() {
-			all = append(all, entry.Text())
-		}
-		return all
-	}
 	switch list, isList := flag.Value.(pflag.SliceValue); {
 	case flag.Name == "http":
 		q.http = v.Secret()
+	case flag.Name == "health-url":
+		q.healthURL = v.Secret()
 	case flag.Name == "ladder" && v.Empty(): // with its delays commented out, it would park at the first failure
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "ladder":
-		q.backoff = cmp.Or(strings.Join(texts(), ","), "none")
+		q.backoff = cmp.Or(strings.Join(textsOf(v), ","), "none")
 	case flag.Name == "sensitive-keys":
 		q.sensitiveKeys = app.ReadSensitiveKeys(v)
 	case isList:
-		_ = list.Replace(texts()) // any text is a string
+		_ = list.Replace(textsOf(v)) // any text is a string
 	case flag.Value.Type() == "duration":
 		_ = flag.Value.Set(v.DurationText(flag.DefValue))
 	case flag.Value.Type() == "int" && flag.Value.Set(v.NumberText()) == nil:
@@ -125,6 +121,13 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 			_ = flag.Value.Set(flag.DefValue)
 		}
 	}
+}
+
+func textsOf(v settings.Value) (all []string) {
+	for _, entry := range v.List() {
+		all = append(all, entry.Text())
+	}
+	return all
 }
 
 var flagTypeDescriptions = map[string]string{"int": "a whole number", "float64": "a number"}

@@ -21,7 +21,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/connection/otlp"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // checkTimeout is how long --check waits for the broker.
@@ -113,13 +112,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		m.Watch(consumer)
 		all.list = append(all.list, queueConsumer{consumer, workers})
 		work = append(work, func(ctx context.Context) error {
-			if workers != nil {
-				defer workers.Start()()
-			}
-			if q.prefetch == 0 {
-				ctx = prefetch.AsDefault(ctx)
-			}
-			return consumer.Run(optional.WithReady(ctx, q.probe(c.secretVariables, workers)))
+			return q.run(ctx, queueConsumer{consumer, workers}, c.secretVariables, logger)
 		})
 	}
 	if f.checkOnly {

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/health"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // queueConsumer is a consumer and its workers, if it has any. A consumer learns of an outage only from
@@ -47,6 +48,10 @@ func healthHandler(c consumers) http.Handler {
 			h.StuckErr = ""
 			h.Outage = ""
 			h.OutageSince = cmp.Or(h.OutageSince, c.list[i].workersDownSince())
+			if !h.OutageSince.IsZero() {
+				h.Condition = string(condition.Outage)
+				h.ConditionSince = h.OutageSince
+			}
 			if !h.Ready() {
 				code = http.StatusServiceUnavailable
 			}

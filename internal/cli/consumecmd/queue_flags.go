@@ -50,6 +50,9 @@ type queueFlags struct {
 	request bool
 	replyTo []string
 
+	healthURL string
+	rate      float64
+
 	worker    bool
 	batch     int
 	batchWait time.Duration
@@ -72,6 +75,8 @@ func newQueueFlags(name string) *queueFlags {
 	q := &queueFlags{name: name, flags: flags}
 	flags.StringVar(&q.http, "http", "", "POST each message to this `URL`")
 	flags.StringVar(&q.command, "exec", "", "run this `COMMAND` with sh -c for each message, with the body on stdin")
+	flags.StringVar(&q.healthURL, "health-url", "", "the service's own health check: while a GET of this `URL` gives no 2xx, messages wait and spend no attempts")
+	flags.Float64Var(&q.rate, "rate", 0, "give the service at most `N` messages a second from this process, retries included; 0 is no limit")
 	flags.BoolVar(&q.worker, "worker", false, "keep the command of --exec running: it reads a line for each message, and prints a verdict (docs/worker.md)")
 	flags.IntVar(&q.batch, "batch", 0, "give a worker up to `N` messages in one line")
 	flags.DurationVar(&q.batchWait, "batch-wait", batching.DefaultWait, "how long a batch waits for more messages")
@@ -93,7 +98,7 @@ func (q *queueFlags) addPolicy() {
 	flags, p, usual := q.flags, &q.policy, holdfast.EventPolicy()
 	flags.StringVar(&q.backoff, "ladder", "", "backoff schedule: the delays between attempts; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
 		", or with --request "+cmdutil.FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt")
-	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits")
+	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits; if you set it, a 429 or 503 without Retry-After is held too")
 	flags.IntVar(&p.Laps, "laps", usual.Laps, "how many holds a message may go through before it is parked")
 	flags.IntVar(&p.Crashes, "crashes", usual.Crashes, "how many crashes a message may cause before it is parked without running again")
 	flags.IntVar(&p.Tries, "tries", 1, "how many calls one attempt makes, a fraction of a second apart")
@@ -131,7 +136,7 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 	var err error
 	q.policy.Ladder, err = cmdutil.ParseBackoff(q.backoff, q.request)
 	_, orderErr := sidecar.OrderKey(q.orderBy, nil)
-	return errors.Join(mistakes, err, orderErr, q.declare.validate(), q.checkLimits(), q.checkURL())
+	return errors.Join(mistakes, err, orderErr, q.declare.validate(), q.checkLimits(), q.checkURL(), q.checkService())
 }
 
 // checkLimits lets the library check its own limits. A consumer leaves its broker alone until it runs.
@@ -154,7 +159,7 @@ func (q *queueFlags) maxInFlight() int { return cmp.Or(q.concurrency, 1) * max(q
 func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{
 		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.maxInFlight(), SensitiveKeys: q.sensitiveKeys,
-		Prefetch: cmp.Or(q.prefetch, min(max(2*q.maxInFlight(), defaultPrefetch), maxPrefetch)), Declare: q.declare.declaration(),
+		Prefetch: cmp.Or(q.prefetch, q.usualPrefetch()), Declare: q.declare.declaration(),
 	}
 	if q.request {
 		cfg.Answer = handle
@@ -185,11 +190,9 @@ func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) 
 
 func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (holdfast.ConsumerConfig, *sidecar.Workers, error) {
 	if q.flags.Changed("http") {
-		cfg := sidecar.HTTPConfig{URL: q.http, Token: q.token, Concurrency: q.concurrency, Reply: q.request}
-		if !q.request { // a caller waits for no hold
-			cfg.Attempts = len(q.policy.Ladder) + 1
-		}
-		handle, err := sidecar.HTTP(cfg)
+		handle, err := sidecar.HTTP(sidecar.HTTPConfig{
+			URL: q.http, Token: q.token, Concurrency: q.concurrency, Reply: q.request, HoldsRefused: q.flags.Changed("hold"),
+		})
 		return q.config(handle), nil, err
 	}
 	command := q.execConfig(secrets)
@@ -212,15 +215,4 @@ func (q *queueFlags) execConfig(secrets []string) sidecar.ExecConfig {
 	return sidecar.ExecConfig{Command: q.command, Reply: q.request, Without: func(name string) bool {
 		return (cmdutil.IsSecretVariable(name) || slices.Contains(secrets, name)) && !slices.Contains(q.passEnv, name)
 	}}
-}
-
-// probe returns a check of the queue's service. workers may be nil.
-func (q *queueFlags) probe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
-	switch {
-	case workers != nil:
-		return workers.Probe
-	case q.flags.Changed("http"):
-		return sidecar.HTTPProbe(sidecar.HTTPConfig{URL: q.http})
-	}
-	return sidecar.ExecProbe(q.execConfig(secrets))
 }

@@ -40,9 +40,8 @@ type HTTPConfig struct {
 	// connections are kept open.
 	Concurrency int
 
-	// Attempts is the most attempts of a message; 0 means no limit. If an endpoint is overloaded or down and
-	// sends Retry-After, a message is held instead of spending its last attempt.
-	Attempts int
+	// HoldsRefused holds a message after a 429 or 503 without Retry-After, for a user who has chosen the length of a hold.
+	HoldsRefused bool
 
 	// Reply makes the body of a success the reply to a request.
 	Reply bool
@@ -60,25 +59,34 @@ var validToken = regexp.MustCompile(`^[!-~]{16,256}$`)
 // HTTP returns a handler that posts each message to an endpoint, whose response is the verdict. While the
 // endpoint is unreachable, the handler waits for it.
 func HTTP(cfg HTTPConfig) (Handler, error) {
-	u, err := address.Parse(cfg.URL)
+	u, err := parseURL(cfg.URL)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("sidecar: the URL: %w", err)
-	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
-		return nil, errors.New("sidecar: the URL must begin with http:// or https:// and name a host")
+		return nil, fmt.Errorf("sidecar: %w", err)
 	case cfg.Token != "" && !validToken.MatchString(cfg.Token):
 		return nil, errors.New(TokenVariable + " must have 16 to 256 ASCII characters, without spaces or a line end")
 	}
-	e := &endpoint{url: u.String(), token: cfg.Token, attempts: cfg.Attempts, reply: cfg.Reply, conns: connectionPool{maxIdle: max(cfg.Concurrency, 1)}}
+	e := &endpoint{url: u, token: cfg.Token, holdsRefused: cfg.HoldsRefused, reply: cfg.Reply, conns: connectionPool{maxIdle: max(cfg.Concurrency, 1)}}
 	return e.handle, nil
 }
 
+func parseURL(text string) (string, error) {
+	u, err := address.Parse(text)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("the URL: %w", err)
+	case u.Scheme != "http" && u.Scheme != "https", u.Host == "":
+		return "", errors.New("the URL must begin with http:// or https:// and name a host")
+	}
+	return u.String(), nil
+}
+
 type endpoint struct {
-	url      string
-	token    string
-	attempts int
-	reply    bool
-	conns    connectionPool
+	url          string
+	token        string
+	holdsRefused bool
+	reply        bool
+	conns        connectionPool
 
 	// needsPing is set when a request was sent and the service may be down. That call fails, because its
 	// message may have crashed the service. The next call pings before it sends.
@@ -162,21 +170,39 @@ func (e *endpoint) ping(ctx context.Context) error {
 	return nil
 }
 
-func (e *endpoint) readResponse(ctx context.Context, m *holdfast.Message, resp *http.Response) (*holdfast.Reply, error) {
-	wait, waits := retryAfter(resp.Header.Get("Retry-After"), time.Now())
-	last := e.attempts > 0 && m.Attempt >= e.attempts
-	v, said := verdictForStatus(resp.StatusCode, waits && !last), resp.Header.Get("Holdfast-Verdict")
+// failureOf returns nil if the response says done.
+func (e *endpoint) failureOf(resp *http.Response) error {
+	v, said := verdictForStatus(resp.StatusCode), resp.Header.Get("Holdfast-Verdict")
 	if said != "" {
 		var err error
 		if v, err = parseVerdict(said); err != nil {
 			// Whatever it meant, "done" would be the one wrong guess.
-			return nil, retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), 0)
+			return retry.outcome(fmt.Errorf("the header Holdfast-Verdict: %w", err), 0)
 		}
 	} else if isGatewayStatus(resp.StatusCode) {
 		e.needsPing.Store(true)
 	}
-	if v != done {
-		return nil, v.outcome(holdfast.InGroup(e.statusError(resp), resp.Header.Get("Holdfast-Group")), wait)
+	if v == done {
+		return nil
+	}
+	err := holdfast.InGroup(e.statusError(resp), resp.Header.Get("Holdfast-Group"))
+	if said == "" || resp.StatusCode == http.StatusTooManyRequests {
+		err = withStatusHint(err, resp.StatusCode)
+	}
+	wait, waits := retryAfter(resp.Header.Get("Retry-After"), time.Now())
+	switch {
+	case v != busy:
+	case waits:
+		wait = max(wait, time.Millisecond) // 0 would mean that there is no header
+	case said == "" && e.holdsRefused:
+		v = hold
+	}
+	return v.outcome(err, wait)
+}
+
+func (e *endpoint) readResponse(ctx context.Context, m *holdfast.Message, resp *http.Response) (*holdfast.Reply, error) {
+	if err := e.failureOf(resp); err != nil {
+		return nil, err
 	}
 	if !e.reply || m.ReplyTo == "" {
 		return nil, nil

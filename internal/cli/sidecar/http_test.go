@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // verdictOf is the verdict that a handler's error carries, as the core reads it. An
@@ -33,7 +34,10 @@ func verdictOf(err error) string {
 	var outage interface {
 		HoldfastAwait() func(context.Context) error
 	}
+	_, refused := v.(interface{ HoldfastBusy() })
 	switch {
+	case refused:
+		kind = "busy"
 	case errors.As(err, &reason):
 		kind = reason.HoldfastReason()
 	case kind == "await" && errors.As(err, &outage):
@@ -73,18 +77,29 @@ func serve(t *testing.T, cfg HTTPConfig, answer http.HandlerFunc) Handler {
 	return h
 }
 
-// TestHTTP_spends_no_last_attempt_on_an_overload: a message that was refused five times
-// by a rate limit has done nothing wrong.
-func TestHTTP_spends_no_last_attempt_on_an_overload(t *testing.T) {
-	for attempt, want := range map[int]string{4: "retry after 7s", 5: "hold", 6: "hold"} {
-		h := serve(t, HTTPConfig{Attempts: 5}, func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Retry-After", "7")
-			w.WriteHeader(http.StatusTooManyRequests)
+func TestHTTP_tells_a_refusal_from_a_verdict_about_the_message(t *testing.T) {
+	for _, c := range []struct {
+		status        int
+		header, value string
+		ownHold       bool
+		want          string
+		hint          handlercall.Hint
+	}{
+		{429, "X", "", false, "busy", handlercall.Throttled},
+		{503, "X", "", false, "busy", handlercall.Unavailable},
+		{429, "X", "", true, "hold", handlercall.Throttled},
+		{503, "X", "", true, "hold", handlercall.Unavailable},
+		{503, "Retry-After", "7", true, "busy after 7s", handlercall.Unavailable},
+		{503, "Holdfast-Verdict", "hold", false, "hold", handlercall.NoHint},
+		{429, "Holdfast-Verdict", "retry", false, "retry", handlercall.Throttled},
+		{500, "Holdfast-Verdict", "busy", true, "busy", handlercall.NoHint},
+	} {
+		h := serve(t, HTTPConfig{HoldsRefused: c.ownHold}, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(c.header, c.value)
+			w.WriteHeader(c.status)
 		})
-		m := message()
-		m.Attempt = attempt
-		if _, err := h(t.Context(), m); verdictOf(err) != want {
-			t.Errorf("attempt %d: said %s, want %s", attempt, verdictOf(err), want)
+		if _, err := h(t.Context(), message()); verdictOf(err) != c.want || handlercall.HintOf(err) != c.hint {
+			t.Errorf("%+v: said %s, with hint %d", c, verdictOf(err), handlercall.HintOf(err))
 		}
 	}
 }
@@ -127,17 +142,17 @@ func TestHTTP_maps_the_answer_to_a_verdict(t *testing.T) {
 		{415, "", "malformed"},
 		{422, "", "malformed"},
 		{425, "", "retry"},
-		{429, "", "hold"},
-		{429, "Retry-After: 7", "retry after 7s"},
-		{429, "Retry-After: 0", "retry"},
-		{429, "Retry-After: soon", "hold"},
+		{429, "", "busy"},
+		{429, "Retry-After: 7", "busy after 7s"},
+		{429, "Retry-After: 0", "busy after 1ms"},
+		{429, "Retry-After: soon", "busy"},
 		{431, "", "park"},
 		{500, "", "retry"},
 		{500, "Retry-After: 7", "retry after 7s"},
 		{502, "", "suspect"},
-		{503, "", "hold"},
-		{503, "Retry-After: " + date, "retry after 1h0m0s"},
-		{503, "Retry-After: Mon, 02 Jan 2006 15:04:05 GMT", "retry"},
+		{503, "", "busy"},
+		{503, "Retry-After: " + date, "busy after 1h0m0s"},
+		{503, "Retry-After: Mon, 02 Jan 2006 15:04:05 GMT", "busy after 1ms"},
 		{504, "", "retry"},
 		{200, "Holdfast-Verdict: park", "park"},
 		{200, "Holdfast-Verdict: retry", "retry"},
@@ -159,7 +174,7 @@ func TestHTTP_maps_the_answer_to_a_verdict(t *testing.T) {
 			got := verdictOf(err)
 			if strings.HasSuffix(tc.want, "1h0m0s") {
 				// A date has whole seconds, and some time passed.
-				if !strings.HasPrefix(got, "retry after 59m5") {
+				if !strings.HasPrefix(got, "busy after 59m5") {
 					t.Errorf("said %s, want about an hour", got)
 				}
 				return
@@ -250,8 +265,8 @@ func TestHTTP_blames_a_message_that_was_sent(t *testing.T) {
 		"it ends one call":               {abort, status(405), "suspect", "suspect"},
 		"it ends what is behind a proxy": {status(502), status(502), "suspect", "away"},
 		"the proxy is impatient":         {status(504), status(501), "retry", "retry"},
-		"the service is overloaded":      {status(503), status(503), "hold", "away"},
-		"the service holds it":           {status(503), status(200), "hold", "hold"},
+		"the service is overloaded":      {status(503), status(503), "busy", "away"},
+		"the service holds it":           {status(503), status(200), "busy", "busy"},
 		"the service fails":              {status(500), abort, "retry", "retry"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -25,6 +25,7 @@ type verdict string
 const (
 	done      verdict = "done"
 	retry     verdict = "retry"
+	busy      verdict = "busy"
 	hold      verdict = "hold"
 	outage    verdict = "outage"
 	park      verdict = "park"
@@ -38,6 +39,8 @@ func (v verdict) outcome(err error, wait time.Duration) error {
 	switch {
 	case v == done:
 		return nil
+	case v == busy:
+		return holdfast.Busy(err, wait)
 	case v == hold:
 		return holdfast.Hold(err)
 	case v == outage:
@@ -57,12 +60,12 @@ func (v verdict) outcome(err error, wait time.Duration) error {
 	}
 }
 
-var errUnknownVerdict = errors.New("a verdict is done, retry, hold, outage, park, malformed or discard")
+var errUnknownVerdict = errors.New("a verdict is done, retry, busy, hold, outage, park, malformed or discard")
 
 // parseVerdict reads a Holdfast-Verdict header, or a worker's word.
 func parseVerdict(s string) (verdict, error) {
 	switch v := verdict(strings.ToLower(strings.TrimSpace(s))); v {
-	case done, retry, hold, outage, park, malformed, discard:
+	case done, retry, busy, hold, outage, park, malformed, discard:
 		return v, nil
 	default:
 		return "", fmt.Errorf("%w, not %.40q", errUnknownVerdict, s)
@@ -74,10 +77,10 @@ const Help = `HTTP statuses:
   2xx                               done
   400, 415, 422                     malformed
   404, 409, 410, 413, 431           park
-  429, 503                          hold; with Retry-After, retry after that time
+  429, 503                          busy: a later turn, at no attempt and not before Retry-After
   other 5xx, 408, 425, a timeout    retry
   anything else                     hold
-The header Holdfast-Verdict (done, retry, hold, outage, park, malformed, discard) overrides the status.
+The header Holdfast-Verdict (done, retry, busy, hold, outage, park, malformed, discard) overrides the status.
 
 Exit codes:
   0                                 done
@@ -91,16 +94,13 @@ A worker prints {"ready":true}. Then it reads a line of JSON for each message, a
 
 // verdictForStatus maps the status of a response that has no Holdfast-Verdict header.
 //
-// Some codes are about the message (malformed, park), load (hold) or a transient fault (retry). All others
+// Some codes are about the message (malformed, park), load (busy) or a transient fault (retry). All others
 // point to a misconfigured sidecar: a wrong path or method, a missing token, a redirect to a login page.
 // They hold, because the message is not to blame and retries would park the whole queue within minutes.
-func verdictForStatus(code int, waits bool) verdict {
+func verdictForStatus(code int) verdict {
 	switch code {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		if waits {
-			return retry
-		}
-		return hold
+		return busy
 	case http.StatusBadRequest, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
 		return malformed
 	case http.StatusNotFound, http.StatusConflict, http.StatusGone, http.StatusRequestEntityTooLarge, http.StatusRequestHeaderFieldsTooLarge:
@@ -118,6 +118,17 @@ func verdictForStatus(code int, waits bool) verdict {
 	default:
 		return hold
 	}
+}
+
+// withStatusHint tells the consumer whether a refusal comes from a service that works.
+func withStatusHint(err error, code int) error {
+	switch code {
+	case http.StatusTooManyRequests:
+		return handlercall.WithHint(err, handlercall.Throttled)
+	case http.StatusServiceUnavailable:
+		return handlercall.WithHint(err, handlercall.Unavailable)
+	}
+	return err
 }
 
 // isGatewayStatus reports whether a proxy returns this status when its service is down.
@@ -160,7 +171,7 @@ func verdictForExitCode(code int) verdict {
 }
 
 var (
-	errTimeout        = errors.New("it took longer than --timeout allows")
+	errTimeout        = handlercall.WithHint(errors.New("it took longer than --timeout allows"), handlercall.Timeout)
 	errLoweredTimeout = fmt.Errorf("%w (%w)", errTimeout, handlercall.ErrTimeoutLowered)
 	errLargeReply     = fmt.Errorf("the reply is larger than %d bytes", maxReply)
 )

@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	tableRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| (done|retry|hold|park|malformed)\b`)
+	tableRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| (done|retry|busy|hold|park|malformed)\b`)
 	number   = regexp.MustCompile(`\b\d+\b`)
 )
 
@@ -26,7 +26,7 @@ func TestDocsAndHelpMatchTheVerdicts(t *testing.T) {
 	checkCodes(t, "docs/sidecar.md", tableRow, statuses, exits)
 
 	statuses, exits, _ = strings.Cut(Help, "Exit codes:")
-	checkCodes(t, "Help", regexp.MustCompile(`(?m)^  (\S.*?)  +(done|retry|hold|park|malformed)\b`), statuses, exits)
+	checkCodes(t, "Help", regexp.MustCompile(`(?m)^  (\S.*?)  +(done|retry|busy|hold|park|malformed)\b`), statuses, exits)
 }
 
 func checkCodes(t *testing.T, where string, row *regexp.Regexp, statuses, exits string) {
@@ -53,7 +53,7 @@ func checkCodes(t *testing.T, where string, row *regexp.Regexp, statuses, exits 
 			}
 		}
 	}
-	check(statuses, 200, 599, func(code int) verdict { return verdictForStatus(code, false) }, func(code int) verdict {
+	check(statuses, 200, 599, verdictForStatus, func(code int) verdict {
 		return map[int]verdict{2: done, 3: hold, 4: hold, 5: retry}[code/100]
 	})
 	check(exits, 0, 255, verdictForExitCode, func(int) verdict { return retry })

@@ -126,6 +126,8 @@ type workerSlot struct {
 	// carriedOver is a call that a worker read while it was exiting. The replacement gets it as its first line, and a
 	// failure there counts. Any other worker may be exiting, too.
 	carriedOver *call
+
+	budget replacementBudget
 }
 
 // carryOver keeps c for the next worker, or until its context ends.
@@ -335,9 +337,13 @@ func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
 	}
 	w.updateReady(+1, nil)
 	defer w.updateReady(-1, nil)
+	slot.budget.workerIsReady(time.Now())
 	worked := w.serve(ctx, p, slot)
 	switch {
 	case ctx.Err() != nil:
+		return nil
+	case !slot.budget.replacedAt.IsZero():
+		p.log.Warn("holdfast: a worker's last messages have failed; another takes its place, in case one of them has broken it")
 		return nil
 	case p.reportedOutage.Load():
 		p.log.Warn("holdfast: a worker has reported an outage; another takes its place once it is ready")
@@ -364,23 +370,32 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 		if calls == nil {
 			return worked || time.Since(began) >= w.minUptime
 		}
+		if slot.mustReplace(p, calls) {
+			for _, c := range calls {
+				c.result <- callResult{}
+			}
+			return true
+		}
 		sent := time.Now()
 		unanswered, seen := p.roundTrip(calls, w.cfg.Batch > 0, w.cfg.Timeout)
 		for _, c := range unanswered {
-			toBlame := seen && c.noteUnanswered(sent, len(calls))
-			switch {
-			case !toBlame:
-				c.finish(callResult{})
-			case worked && p.exitedCleanly:
-				slot.carryOver(c) // Node reads ahead, even while it cleans up to exit
-			default:
-				c.finish(callResult{err: p.err})
-			}
+			slot.settleUnanswered(c, p, seen && c.noteUnanswered(sent, len(calls)), worked)
 		}
 		worked = worked || seen
 		if len(unanswered) > 0 || p.reportedOutage.Load() {
 			return worked
 		}
+	}
+}
+
+func (slot *workerSlot) settleUnanswered(c *call, p *process, toBlame, worked bool) {
+	switch {
+	case !toBlame:
+		c.finish(callResult{})
+	case worked && p.exitedCleanly:
+		slot.carryOver(c) // Node reads ahead, even while it cleans up to exit
+	default:
+		c.finish(callResult{err: p.err})
 	}
 }
 

@@ -56,7 +56,8 @@ type process struct {
 	mu       sync.Mutex
 	pending  map[string]*call // the calls that await a verdict, by id
 	answered chan struct{}    // closed when the last of them has one
-	output   excerpt          // its output since the last line that it got
+	answers  workerAnswers
+	output   excerpt // its output since the last line that it got
 }
 
 // startProcess starts a worker. The caller must stop it.
@@ -201,6 +202,7 @@ func (p *process) deliver(resp *workerResponse) bool {
 	if resp.reportsOutage() {
 		p.reportedOutage.Store(true)
 	}
+	p.answers.add(c, resp)
 	c.finish(callResult{response: resp})
 	delete(p.pending, resp.ID)
 	if len(p.pending) == 0 {

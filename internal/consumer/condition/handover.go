@@ -7,8 +7,16 @@ import (
 )
 
 const (
+	// handoverAfter and its jitter end before a message would step aside. The jitter lets consumers that fail together leave
+	// one by one, so that the last sees no peer and stays.
+	handoverAfter  = 24 * time.Second
+	handoverJitter = 4 * time.Second
+
+	// PeerCheckInterval is how often a sick or absent consumer looks at its group.
+	PeerCheckInterval = 5 * time.Second
+
 	// A consumer that needs a message to find out whether it works again stays away for firstAbsence, then twice as long,
-	// up to maxAbsence. While its peers make no progress either, it waits for idleAbsence.
+	// up to maxAbsence. One that would block its partitions waits for idleAbsence while its peers make no progress either.
 	firstAbsence = time.Minute
 	maxAbsence   = 10 * time.Minute
 	idleAbsence  = time.Hour
@@ -16,8 +24,18 @@ const (
 	maxKeptPlaces = 10_000
 )
 
+// Peers describes the other members of the group. Only differences of Progress mean something.
+type Peers struct {
+	Members  int
+	Progress int64 // grows by one for each success
+}
+
 type handover struct {
+	dueAt      time.Time       // zero while the consumer works
 	inRow      int             // handovers without a success in between
+	progress   int64           // of the group, at the last of them
+	othersWork bool            // the group has had successes since then, and this consumer none
+	cause      State           // of the last handover
 	absence    absence         // zero unless the next join has to wait
 	keptPlaces map[string]bool // the ids of messages that went back without spending a lap
 }
@@ -27,20 +45,68 @@ type absence struct {
 	atLeast time.Duration
 }
 
-// Succeeded records that the consumer works.
-func (m *Machine) Succeeded() { m.handover.inRow = 0 }
-
-// IsSick reports whether an outage or the brake keeps the consumer from working. A pause is its owner's choice.
-func (m *Machine) IsSick() bool {
-	return m.inPlace.messages > 0 || m.State() == Outage || m.halts.BrakedBy != ""
+func (h *handover) succeeded() {
+	h.dueAt = time.Time{}
+	h.inRow = 0
+	h.othersWork = false
 }
 
-// Left records a handover.
+// sickness returns the state for which the consumer would hand over, or "". A pause is its owner's choice.
+func (m *Machine) sickness() State {
+	switch state := m.State(); {
+	case state == Outage, state == Waiting, state == Failing:
+		return state
+	case m.halts.BrakedBy != "":
+		return Braked
+	}
+	return ""
+}
+
+// HandoverDue returns when to call ShouldLeave, or zero while the consumer works. jitter is between 0 and 1.
+func (m *Machine) HandoverDue(joined bool, jitter float64, now time.Time) time.Time {
+	h := &m.handover
+	switch sickness := m.sickness(); {
+	case sickness == "", !joined:
+		h.dueAt = time.Time{}
+	case !h.dueAt.IsZero():
+	case sickness == Failing && h.othersWork:
+		h.dueAt = now
+	default:
+		h.dueAt = now.Add(handoverAfter + time.Duration(jitter*float64(handoverJitter)))
+	}
+	return h.dueAt
+}
+
+// ShouldLeave decides on a handover. The last member stays, which also keeps the group's offsets from expiring. A failing
+// consumer leaves a second time only if the first has helped, so a group in which all fail comes to rest.
+func (m *Machine) ShouldLeave(peers Peers, now time.Time) bool {
+	h, sickness := &m.handover, m.sickness()
+	if h.dueAt.IsZero() || sickness == "" {
+		return false
+	}
+	h.dueAt = now.Add(PeerCheckInterval)
+	if peers.Members == 0 {
+		h.othersWork = false
+		return false
+	}
+	if sickness == Failing && (now.Sub(m.failures.last) > handoverAfter || h.inRow > 0 && peers.Progress <= h.progress) {
+		return false
+	}
+	h.cause = sickness
+	h.progress = peers.Progress
+	return true
+}
+
+// Left records that the handover is complete.
 func (m *Machine) Left(now time.Time) {
-	m.inPlace.began = time.Time{}
-	if m.State() != Outage { // an outage has a probe that says when it is over
-		m.handover.absence = absence{now, wait.Backoff(m.handover.inRow, firstAbsence, maxAbsence)}
-		m.handover.inRow++
+	h := &m.handover
+	h.dueAt = time.Time{}
+	h.othersWork = false
+	m.inPlace.outage = declaredOutage{}
+	m.failures = failureRun{}
+	if m.State() != Outage && h.cause != Outage { // an outage has a probe that says when it is over
+		h.absence = absence{now, wait.Backoff(h.inRow, firstAbsence, maxAbsence)}
+		h.inRow++
 	}
 }
 
@@ -48,12 +114,20 @@ func (m *Machine) Left(now time.Time) {
 func (m *Machine) IsAbsent() bool { return !m.handover.absence.since.IsZero() }
 
 // ConsiderReturn ends the absence if a try is worth a rebalance.
-func (m *Machine) ConsiderReturn(members int, peersWork bool, now time.Time) {
-	away := now.Sub(m.handover.absence.since)
-	if members == 0 || peersWork && away >= m.handover.absence.atLeast || away >= idleAbsence {
-		m.handover.absence = absence{}
+func (m *Machine) ConsiderReturn(peers Peers, now time.Time) {
+	h := &m.handover
+	h.othersWork = h.inRow > 0 && peers.Members > 0 && peers.Progress > h.progress
+	away := now.Sub(h.absence.since)
+	worthTrying := peers.Progress > h.progress || h.cause == Failing
+	if peers.Members == 0 || worthTrying && away >= h.absence.atLeast || away >= idleAbsence {
+		h.absence = absence{}
+		m.failures = failureRun{}
 	}
 }
+
+// OthersWork reports whether the group has done the work that this consumer handed over. Until it has a success of its own,
+// its failures say nothing about their messages.
+func (m *Machine) OthersWork() bool { return m.handover.othersWork }
 
 // KeepsPlace is true only once for a message. One that meets a second outage here may bring the dependency down, and must spend laps.
 func (m *Machine) KeepsPlace(id string) bool {

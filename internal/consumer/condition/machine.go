@@ -7,14 +7,19 @@ import "time"
 // State is the condition in one word.
 type State string
 
-// The states. The first that applies wins.
+// The states. The first that applies wins. Failing and Busy are guesses, and never stop the flow.
 const (
 	Outage  State = "outage"  // a probe fails
 	Paused  State = "paused"  // by its owner
 	Braked  State = "braked"  // most messages would be parked
 	Waiting State = "waiting" // messages wait inside the consumer for a dependency
+	Failing State = "failing" // calls for several keys fail or hang, and none succeeds
+	Busy    State = "busy"    // the service refuses many calls
 	Well    State = "well"
 )
+
+// States returns all of them.
+func States() []State { return []State{Outage, Paused, Braked, Waiting, Failing, Busy, Well} }
 
 // Halts are the reasons for which the consumer takes no messages. Each ends on its own, and its fields are then zero.
 type Halts struct {
@@ -30,20 +35,30 @@ func (h Halts) Any() bool { return h != Halts{} }
 
 // Config has the consumer's settings that the rules need.
 type Config struct {
-	Hold time.Duration
+	Ladder   []time.Duration
+	Hold     time.Duration
+	Handlers int
+	Laps     int
 }
 
 // Machine lasts across the consumer's sessions.
 type Machine struct {
 	cfg         Config
+	rate        float64
 	halts       Halts
 	outageEnded bool
+	successes   successes
+	refusals    refusals
+	failures    failureRun
+	calendar    calendar
 	inPlace     inPlaceWait
 	handover    handover
 }
 
 // New returns a machine in the state Well.
-func New(cfg Config) *Machine { return &Machine{cfg: cfg} }
+func New(cfg Config) *Machine {
+	return &Machine{cfg: cfg, calendar: calendar{booked: map[int64]int{}, routes: map[bool][]route{}}}
+}
 
 // State returns the current state.
 func (m *Machine) State() State {
@@ -54,11 +69,20 @@ func (m *Machine) State() State {
 		return Paused
 	case m.halts.BrakedBy != "":
 		return Braked
-	case m.inPlace.messages > 0:
+	case m.IsAbsent():
+		return m.handover.cause
+	case m.inPlace.active():
 		return Waiting
+	case m.failures.failing:
+		return Failing
+	case !m.refusals.busySince.IsZero():
+		return Busy
 	}
 	return Well
 }
+
+// SetRate says how many calls a second the consumer makes at most. 0 is no limit.
+func (m *Machine) SetRate(rate float64) { m.rate = rate }
 
 // Halts returns all reasons for a halt, also those that State outranks.
 func (m *Machine) Halts() Halts { return m.halts }

@@ -2,14 +2,17 @@ package handlercall
 
 import "errors"
 
-// Hint is the likely cause of a hold.
+// Hint is the likely cause of a failure.
 type Hint uint8
 
 // The hints.
 const (
-	NoHint     Hint = iota
-	Outage          // a dependency of all messages is down, perhaps for seconds only
-	OneMessage      // a single message of a batch can have caused it
+	NoHint      Hint = iota
+	Outage           // a dependency of all messages is down, perhaps for seconds only
+	OneMessage       // a single message of a batch can have caused it
+	Throttled        // the service works, and wants fewer calls
+	Unavailable      // the service refuses the call, and may be broken
+	Timeout          // the service gave no answer in time, which may be no fault of the message
 )
 
 type hintError struct {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // deliveryState tracks the settlement of a delivery. The session's lock guards it.
@@ -138,7 +139,7 @@ func (d *Delivery[T]) Settle(set broker.Settlement, done func(error)) {
 	case set.Fate == broker.FatePark:
 		d.copyThenAck(Copy{To: ToParkedQueue, Capture: set.Capture}, done)
 	case set.Fate == broker.FateHold:
-		d.copyThenAck(Copy{To: ToHoldQueue, Wait: s.sub.Hold, Capture: set.Capture}, done)
+		d.copyThenAck(Copy{To: ToHoldQueue, Wait: optional.HoldTime(set, s.sub), Capture: set.Capture}, done)
 	case set.Fate == broker.FateDelay && (d.Uncounted || !s.config.Capabilities.Attempts):
 		d.copyThenAck(Copy{To: ToDelayQueue, Wait: set.Delay, Capture: set.Capture}, done)
 	case set.Fate == broker.FateDelay:

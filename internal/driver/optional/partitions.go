@@ -26,24 +26,11 @@ type Member interface {
 // Peers describes the other members that read the same source.
 type Peers struct {
 	Members  int
-	Progress int64 // grows by one for each message that the group takes from the source
+	Progress int64 // grows by one for each message that the group finishes without a copy
 }
 
 // StartChecker is a driver that can try the start of a consumer without changing anything.
 type StartChecker interface {
 	// CheckStart returns the error and the warnings that the start would give. declaration may be nil.
 	CheckStart(ctx context.Context, sub broker.Subscription, declaration *broker.Declaration) (warnings []string, err error)
-}
-
-type readyKey struct{}
-
-// WithReady gives a consumer that runs with ctx a probe of its service. It joins no group before that succeeds.
-func WithReady(ctx context.Context, ready func(context.Context) error) context.Context {
-	return context.WithValue(ctx, readyKey{}, ready)
-}
-
-// Ready returns the probe of WithReady, or nil.
-func Ready(ctx context.Context) func(context.Context) error {
-	ready, _ := ctx.Value(readyKey{}).(func(context.Context) error)
-	return ready
 }

@@ -1,6 +1,6 @@
 package holdfast
 
-// During a short outage, messages wait in their handler's slot. So they keep their order, and go on as soon as it is over.
+// In an outage, messages can wait in their handler's slot. So they keep their order, and go on as soon as it is over.
 
 import (
 	"context"
@@ -13,29 +13,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-const (
-	// shortOutage is how long an ordered message waits for a dependency before it gives up its position. That covers a service
-	// that starts later than its sidecar.
-	shortOutage = time.Minute
-)
+// shortOutage is how long an ordered message waits for a probe before the consumer halts. That covers a failover, and a service
+// that starts later than its sidecar.
+const shortOutage = 2 * time.Minute
 
-// beginOutageWait shows in the health and in the log that j waits, until it is settled.
-func (j *job) beginOutageWait(text string) {
-	if j.waitsForOutage {
-		return
-	}
-	c := j.session.consumer
-	j.waitsForOutage = true
-	c.withCondition((*condition.Machine).BeginWait)
-	if ok, _ := c.orderWarnings.allow(time.Now()); ok {
-		c.emit(Event{Kind: EventWarning, Err: j.redactError(j.cause), Text: text})
+// beginOutageWait shows in the condition that j waits, until it is settled.
+func (j *job) beginOutageWait() {
+	if !j.waitsForOutage {
+		j.waitsForOutage = true
+		j.rememberCause()
+		j.session.consumer.withCondition((*condition.Machine).BeginWait)
 	}
 }
 
 func (j *job) endOutageWait() {
 	if j.waitsForOutage {
 		j.waitsForOutage = false
-		j.session.consumer.withCondition(func(m *condition.Machine, _ time.Time) { m.EndWait(j.cause == nil) })
+		j.session.consumer.withCondition(func(m *condition.Machine, _ time.Time) { m.EndWait() })
 	}
 }
 
@@ -45,10 +39,14 @@ func (j *job) retriesThroughFailover(r handlerResult) bool {
 	if r.hint != handlercall.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime || c.halted() {
 		return false
 	}
-	if !askCondition(c, (*condition.Machine).MayRetryInPlace) {
+	e := condition.OutageError{Key: j.key, Ordered: j.isOrdered()}
+	if j.hadTurn() || j.input.lap > 0 {
+		e.RefusedAt = j.lastFailedAt()
+	}
+	if !askCondition(c, func(m *condition.Machine, now time.Time) bool { return m.MayRetryInPlace(e, now) }) {
 		return false
 	}
-	j.beginOutageWait("a dependency seems to be down: messages are tried again for up to 30 s, and then held")
+	j.beginOutageWait()
 	return true
 }
 
@@ -70,7 +68,7 @@ func (j *job) outlastsOutage(ready func(context.Context) error) bool {
 		if dependencyIsUp(ctx, ready) {
 			return probes > 0
 		}
-		j.beginOutageWait("a dependency is down: messages wait here for up to a minute, to keep their order")
+		j.beginOutageWait()
 		if !wait.Sleep(ctx, outageProbeWait) {
 			break
 		}

@@ -1,0 +1,98 @@
+package sidecar
+
+// One failure can break a worker for all later messages, as when it leaves a transaction open. Only a new process tells that
+// from a run of bad messages.
+
+import (
+	"hash/maphash"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+const (
+	// A worker is replaced after maxFailuresInRow different messages have failed. From lateAttempt on, a message does not run
+	// right after another's failure: messages that failed together come back together, and would be parked together.
+	maxFailuresInRow = 3
+	lateAttempt      = 3
+
+	// Replacements that do not help may take replacementBurst at once, and then one part in replacementShare of the time.
+	replacementBurst = 2 * time.Second
+	replacementShare = 20
+)
+
+var identitySeed = maphash.MakeSeed()
+
+func (c *call) identity() uint64 {
+	return maphash.String(identitySeed, c.message.ID) ^ maphash.Bytes(identitySeed, c.message.Body)*3
+}
+
+// workerAnswers is what one worker has answered.
+type workerAnswers struct {
+	count          int
+	firstSucceeded bool
+	lastFailed     bool     // with any verdict
+	failedInRow    []uint64 // the messages that it has asked to retry since its last success, up to maxFailuresInRow
+}
+
+func (a *workerAnswers) add(c *call, resp *workerResponse) {
+	v, _ := parseVerdict(resp.Verdict)
+	a.count++
+	a.lastFailed = v != done
+	switch {
+	case v == done:
+		a.firstSucceeded = a.firstSucceeded || a.count == 1
+		a.failedInRow = nil
+	case v == retry && len(a.failedInRow) < maxFailuresInRow && !slices.Contains(a.failedInRow, c.identity()):
+		a.failedInRow = append(a.failedInRow, c.identity())
+	}
+}
+
+func (a *workerAnswers) mayBeBrokenFor(c *call) bool {
+	othersFailed := slices.ContainsFunc(a.failedInRow, func(id uint64) bool { return id != c.identity() })
+	return len(a.failedInRow) == maxFailuresInRow || othersFailed && c.message.Attempt >= lateAttempt
+}
+
+// replacementBudget keeps a run of bad messages from costing a start each.
+type replacementBudget struct {
+	replacedAt time.Time     // zero once the new worker is ready
+	lastCost   time.Duration // not yet charged
+	paidUntil  time.Time
+}
+
+func (b *replacementBudget) workerIsReady(now time.Time) {
+	if !b.replacedAt.IsZero() {
+		b.lastCost = now.Sub(b.replacedAt)
+		b.replacedAt = time.Time{}
+	}
+}
+
+// allows charges the last replacement, unless it has helped.
+func (b *replacementBudget) allows(lastHelped bool, now time.Time) bool {
+	if b.paidUntil.Before(now) {
+		b.paidUntil = now
+	}
+	if !lastHelped {
+		b.paidUntil = b.paidUntil.Add(replacementShare * b.lastCost)
+	}
+	b.lastCost = 0
+	return b.paidUntil.Sub(now) <= replacementShare*replacementBurst
+}
+
+// mustReplace reports whether these calls need a new worker.
+func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	answers := &p.answers
+	if !answers.lastFailed {
+		return false
+	}
+	now := time.Now()
+	probe := slices.ContainsFunc(calls, func(c *call) bool { return handlercall.IsBrakeProbe(c.ctx) })
+	replace := probe || slices.ContainsFunc(calls, answers.mayBeBrokenFor) && slot.budget.allows(answers.firstSucceeded, now)
+	if replace {
+		slot.budget.replacedAt = now
+	}
+	return replace
+}

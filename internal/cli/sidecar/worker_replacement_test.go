@@ -1,0 +1,60 @@
+//go:build unix
+
+package sidecar
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+// breakableWorker answers all messages as it has answered the first bad one.
+const breakableWorker = `echo >> starts; verdict=done; ready
+while next; do case $body in retry|park) verdict=$body;; esac; say $verdict; done`
+
+func TestWorker_is_replaced_after_failures_in_a_row(t *testing.T) {
+	t.Parallel()
+	w := newWorkerFixture(t, breakableWorker, nil)
+	for _, body := range []string{"retry", "retry", "retry", "a", "b"} {
+		w.wants(body, "retry", "")
+	}
+	w.wants("c", "done", "")
+	if starts := len(w.read("starts")); starts != 2 {
+		t.Errorf("%d starts", starts)
+	}
+}
+
+func TestWorker_is_replaced_before_a_call_that_decides(t *testing.T) {
+	t.Parallel()
+	w := newWorkerFixture(t, breakableWorker, nil)
+	w.wants("retry", "retry", "")
+	if _, err := w.Handle(t.Context(), &holdfast.Message{Body: []byte("a"), Attempt: lateAttempt}); err != nil {
+		t.Errorf("a late attempt: %v", err)
+	}
+	w.wants("park", "park", "")
+	if _, err := w.Handle(handlercall.AsBrakeProbe(t.Context()), &holdfast.Message{Body: []byte("a")}); err != nil {
+		t.Errorf("the brake's probe: %v", err)
+	}
+}
+
+func TestReplacements_are_rare_unless_they_help(t *testing.T) {
+	t.Parallel()
+	for helped, want := range map[bool]int{true: 100, false: 7} {
+		var budget replacementBudget
+		now := time.Unix(1_700_000_000, 0)
+		replaced := 0
+		for range 100 { // seconds, which is also how long a start takes
+			if budget.allows(helped, now) {
+				replaced++
+				budget.replacedAt = now
+			}
+			now = now.Add(time.Second)
+			budget.workerIsReady(now)
+		}
+		if replaced != want {
+			t.Errorf("helped %v: %d replacements, want %d", helped, replaced, want)
+		}
+	}
+}

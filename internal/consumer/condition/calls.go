@@ -1,0 +1,178 @@
+package condition
+
+import (
+	"math/bits"
+	"slices"
+	"time"
+)
+
+// Outcome is what a call says about the service. A verdict about the message alone, such as park, says nothing.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Succeeded   Outcome = iota
+	Throttled           // it works, and wants fewer calls
+	Unavailable         // it refuses, and may be broken
+	Failed
+	TimedOut
+)
+
+// Call is one call of the handler.
+type Call struct {
+	Outcome Outcome
+	Key     string // the ordering key, or else the message's id. If empty, it differs from all others
+	Took    time.Duration
+	Waited  bool // its message has waited in place
+	HadTurn bool // its message was refused before
+}
+
+const (
+	// The service is busy once it has refused busyFrom of the last recentCalls. That ends at busyUntil, after busyCalm
+	// without a refusal. The calm outlasts the gaps of a limit that counts by the second.
+	recentCalls = 20
+	busyFrom    = 10
+	busyUntil   = 2
+	busyCalm    = 10 * time.Second
+
+	// It is failing if calls for failingKeys have failed, and none has succeeded for failingAfter. With one handler each
+	// timeout takes long, so after a timeout hangingKeys are enough.
+	failingKeys  = 3
+	hangingKeys  = 2
+	failingAfter = 5 * time.Second
+
+	// evidenceLasts is how long a guess outlasts its last failure. The messages may have succeeded elsewhere.
+	evidenceLasts = 2 * time.Minute
+
+	rateSeconds = 5
+)
+
+// successes describes the calls that worked.
+type successes struct {
+	last     time.Time
+	longest  time.Duration
+	bySecond [rateSeconds]struct{ second, count int64 }
+}
+
+func (s *successes) add(took time.Duration, now time.Time) {
+	s.last = now
+	s.longest = max(s.longest, took)
+	bucket := &s.bySecond[uint64(now.Unix())%rateSeconds]
+	if bucket.second != now.Unix() {
+		bucket.second = now.Unix()
+		bucket.count = 0
+	}
+	bucket.count++
+}
+
+func (s *successes) perSecond(now time.Time) float64 {
+	var sum int64
+	for _, bucket := range s.bySecond {
+		if now.Unix()-bucket.second < rateSeconds {
+			sum += bucket.count
+		}
+	}
+	return float64(sum) / rateSeconds
+}
+
+// refusals decides whether the service is busy.
+type refusals struct {
+	recent    uint32 // a bit for each of the last calls
+	last      time.Time
+	busySince time.Time
+	took      time.Duration // a moving average
+}
+
+func (r *refusals) add(call Call, now time.Time) {
+	r.recent = r.recent << 1 & (1<<recentCalls - 1)
+	if call.Outcome != Throttled && call.Outcome != Unavailable {
+		return
+	}
+	r.recent |= 1
+	r.last = now
+	r.took += (call.Took - r.took) / 8
+	if r.busySince.IsZero() && bits.OnesCount32(r.recent) >= busyFrom {
+		r.busySince = now
+	}
+}
+
+func (r *refusals) tick(now time.Time) {
+	calm := now.Sub(r.last)
+	if calm >= evidenceLasts || calm >= busyCalm && bits.OnesCount32(r.recent) <= busyUntil {
+		*r = refusals{}
+	}
+}
+
+// failureRun is the failures since the last success.
+type failureRun struct {
+	first, last time.Time
+	keys        []string // at most failingKeys
+	timedOut    bool
+	failing     bool
+}
+
+func (f *failureRun) add(key string, now time.Time) {
+	if f.first.IsZero() {
+		f.first = now
+	}
+	f.last = now
+	if len(f.keys) < failingKeys && (key == "" || !slices.Contains(f.keys, key)) {
+		f.keys = append(f.keys, key)
+	}
+}
+
+// Record takes the result of a call.
+func (m *Machine) Record(call Call, now time.Time) {
+	m.refusals.add(call, now)
+	switch call.Outcome {
+	case Succeeded:
+		m.successes.add(call.Took, now)
+		m.failures = failureRun{}
+		m.inPlace.succeeded(call, now)
+		m.handover.succeeded()
+	case Throttled:
+		m.failures = failureRun{}
+	case Unavailable, Failed, TimedOut:
+		m.failures.add(call.Key, now)
+		m.failures.timedOut = m.failures.timedOut || call.Outcome == TimedOut
+	}
+}
+
+// Observation is what the consumer sees between the results of calls.
+type Observation struct {
+	RunningKey     string // of the oldest running call
+	RunningFor     time.Duration
+	HeldForOutages bool // a strict order holds a message because a dependency seems to be down
+}
+
+// Tick lets time pass. Call it about once a second.
+func (m *Machine) Tick(seen Observation, now time.Time) {
+	m.refusals.tick(now)
+	m.inPlace.tick(seen.HeldForOutages, now)
+	f := &m.failures
+	if f.timedOut && seen.RunningFor >= max(failingAfter, 2*m.successes.longest) {
+		f.add(seen.RunningKey, now) // it probably hangs too
+	}
+	if now.Sub(f.last) >= evidenceLasts+seen.RunningFor {
+		*f = failureRun{}
+	}
+	f.failing = len(f.keys) >= m.keysForFailing() && now.Sub(f.first) >= failingAfter
+}
+
+func (m *Machine) keysForFailing() int {
+	switch {
+	case m.handover.othersWork:
+		return 1
+	case m.failures.timedOut:
+		return hangingKeys
+	}
+	return failingKeys
+}
+
+// Hangs reports whether a call has timed out since the last success.
+func (m *Machine) Hangs() bool { return m.failures.timedOut }
+
+// ExcusesTimeout reports whether the service is to blame for the timeout of a message that last failed at failedAt.
+func (m *Machine) ExcusesTimeout(failedAt time.Time) bool {
+	return m.failures.failing && !failedAt.IsZero() && m.successes.last.Before(failedAt)
+}

@@ -1,0 +1,100 @@
+package condition
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+var (
+	start    = time.Unix(1_700_000_000, 0)
+	defaults = Config{Ladder: []time.Duration{time.Second, 10 * time.Second, 30 * time.Second, 90 * time.Second}, Hold: 10 * time.Minute, Laps: 12, Handlers: 1}
+)
+
+func TestHalts_end_one_by_one(t *testing.T) {
+	m := New(defaults)
+	m.TripBrake("abc", start)
+	m.Pause(start)
+	m.ProbeFailed("refused", start)
+	states := []State{m.State()}
+	for _, end := range []func(){func() { m.ProbeSucceeded(start) }, func() { m.Resume() }, func() { m.ReleaseBrake() }} {
+		end()
+		states = append(states, m.State())
+	}
+	if !slices.Equal(states, []State{Outage, Paused, Braked, Well}) || m.Halts().Any() {
+		t.Errorf("%v, and then %+v", states, m.Halts())
+	}
+}
+
+func TestFailing_needs_several_keys_and_no_sign_of_life(t *testing.T) {
+	for name, c := range map[string]struct {
+		calls []Call
+		want  State
+	}{
+		"one key":      {[]Call{{Outcome: Failed, Key: "a"}, {Outcome: Failed, Key: "a"}, {Outcome: TimedOut, Key: "a"}}, Well},
+		"three keys":   {[]Call{{Outcome: Failed, Key: "a"}, {Outcome: Unavailable, Key: "b"}, {Outcome: Failed, Key: "c"}}, Failing},
+		"two timeouts": {[]Call{{Outcome: TimedOut, Key: "a"}, {Outcome: TimedOut, Key: "b"}}, Failing},
+		"a success":    {[]Call{{Outcome: Failed}, {Outcome: Failed}, {Outcome: Succeeded}, {Outcome: Failed}}, Well},
+		"throttled":    {slices.Repeat([]Call{{Outcome: Throttled}}, 10), Busy},
+	} {
+		m := New(defaults)
+		for _, call := range c.calls {
+			m.Record(call, start)
+		}
+		m.Tick(Observation{}, start.Add(10*time.Second))
+		if m.State() != c.want {
+			t.Errorf("%s: %s", name, m.State())
+		}
+		m.Tick(Observation{}, start.Add(evidenceLasts))
+		if m.State() != Well {
+			t.Errorf("%s: still %s", name, m.State())
+		}
+	}
+}
+
+func TestALongJobAfterATimeoutIsNoHang(t *testing.T) {
+	m := New(defaults)
+	m.Record(Call{Outcome: Succeeded, Took: 10 * time.Minute}, start)
+	m.Record(Call{Outcome: TimedOut, Key: "a"}, start)
+	m.Tick(Observation{RunningKey: "b", RunningFor: 12 * time.Minute}, start.Add(12*time.Minute))
+	if m.State() != Well {
+		t.Error(m.State())
+	}
+}
+
+func TestTurns_leave_time_for_new_messages(t *testing.T) {
+	m := New(defaults)
+	bySecond := map[time.Duration]int{}
+	for range 50 {
+		m.Record(Call{Outcome: Throttled, Took: 200 * time.Millisecond}, start)
+	}
+	for range 2000 {
+		wait, _ := m.Turn(Refusal{}, start)
+		bySecond[wait]++
+	}
+	if most := slices.Max(slices.Collect(maps.Values(bySecond))); most > 4 {
+		t.Errorf("%d turns in a second that has time for five calls", most)
+	}
+}
+
+func TestGuesses_never_halt_and_turns_keep_their_bounds(t *testing.T) {
+	for seed := range uint64(40) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		upTo := func(d time.Duration) time.Duration { return 1 + time.Duration(random.Int64N(int64(d))) }
+		cfg := Config{Ladder: []time.Duration{upTo(5 * time.Second), upTo(3 * time.Minute)}, Hold: upTo(time.Hour), Laps: 2, Handlers: 1}
+		m := New(cfg)
+		now := start
+		for range 300 {
+			now = now.Add(upTo(3 * time.Second))
+			m.Record(Call{Outcome: Outcome(random.IntN(5)), Took: upTo(time.Second)}, now)
+			m.Tick(Observation{}, now)
+			r := Refusal{Age: upTo(3 * cfg.Hold), AtLeast: upTo(upTo(15 * time.Minute)), Exact: random.IntN(2) == 0}
+			wait, ok := m.Turn(r, now)
+			if m.Halts().Any() || ok && (wait < r.AtLeast || wait > max(cfg.Hold, r.AtLeast) || r.Age >= 2*cfg.Hold) {
+				t.Fatalf("seed %d: %+v waits for %v in the state %s", seed, r, wait, m.State())
+			}
+		}
+	}
+}

@@ -1,0 +1,181 @@
+package condition
+
+// A refused tenant looks like a refusing service until the messages behind it have been tried. So refusals never slow the
+// flow. Each refused message leaves it instead, and gets a turn: a second in which few others come back.
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// Each second has minTurns, or turnsPerSuccess for each success of a recent second.
+	minTurns        = 10
+	turnsPerSuccess = 1.2
+
+	// Turns get at most maxTurnShare of the calls that the consumer can make. The rest is for new messages.
+	maxTurnShare = 0.75
+
+	// While nothing succeeds, turns reach outageHorizon ahead, so that a recovery takes no longer. They reach further if more
+	// than maxOutageTurns a second would come back.
+	outageHorizon  = time.Minute
+	maxOutageTurns = 40
+	maxHorizon     = 10 * time.Minute
+
+	// maxLongestDelays limits a turn to that many of the longest delay. With only short delays, a hold costs the broker less.
+	maxLongestDelays = 20
+
+	// A turn may be up to three times as late if it then needs fewer copies, but only by minSlack or a sixth.
+	minSlack = 9 * time.Second
+)
+
+// Refusal describes a message that needs a turn.
+type Refusal struct {
+	Age     time.Duration // since it was first refused
+	AtLeast time.Duration // what the service has asked for
+	Exact   bool          // it can wait for any time, and needs no delay queue
+}
+
+// route is a wait that the delay queues can make.
+type route struct {
+	wait   time.Duration
+	copies int
+}
+
+// calendar counts the turns that this consumer has given. Replicas do not share theirs: each follows its own successes.
+type calendar struct {
+	booked  map[int64]int // by Unix second
+	pending int           // the sum of booked
+	pruned  int64
+	given   int64
+	routes  map[bool][]route // by Refusal.Exact; shortest first
+}
+
+// NextDelay returns the longest delay that fits into wait, or else the shortest.
+func NextDelay(ladder []time.Duration, wait time.Duration) time.Duration {
+	best := slices.Min(ladder)
+	for _, delay := range ladder {
+		if delay <= wait {
+			best = max(best, delay)
+		}
+	}
+	return best
+}
+
+func (c Config) routes(exact bool) (all []route) {
+	for wait := time.Second; wait <= maxHorizon; wait += time.Second {
+		r := route{wait, 1}
+		if !exact {
+			r = route{}
+			for r.wait < min(wait, c.longestRoute()+1) {
+				r.wait += NextDelay(c.Ladder, wait-r.wait)
+				r.copies++
+			}
+		}
+		if len(all) == 0 || r.wait > all[len(all)-1].wait {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+func (c Config) longestRoute() time.Duration { return maxLongestDelays * slices.Max(c.Ladder) }
+
+// Turn books a turn and returns the wait until then. Without one, the refusal costs what a retry or a hold does. Turns end
+// when all holds would have, so no message is refused for ever, and none is parked sooner for them.
+func (m *Machine) Turn(r Refusal, now time.Time) (wait time.Duration, ok bool) {
+	if len(m.cfg.Ladder) == 0 || slices.Max(m.cfg.Ladder) < time.Second || r.Age >= time.Duration(m.cfg.Laps)*m.cfg.Hold {
+		return 0, false
+	}
+	c := &m.calendar
+	c.prune(now)
+	if c.routes[r.Exact] == nil {
+		c.routes[r.Exact] = m.cfg.routes(r.Exact)
+	}
+	horizon := m.horizon(now)
+	wait = r.AtLeast
+	if wait < horizon {
+		earliest := max(wait, min(m.backoff(r.Age), horizon/2))
+		wait = c.choose(c.routes[r.Exact], earliest, horizon, m.turnsPerSecond(now), now)
+	}
+	holdIsCheaper := !r.Exact && wait > m.cfg.longestRoute() && wait <= maxHorizon
+	if wait > max(m.cfg.Hold, r.AtLeast) || holdIsCheaper {
+		return 0, false
+	}
+	if wait <= maxHorizon {
+		c.booked[now.Add(wait).Unix()]++
+		c.pending++
+	}
+	c.given++
+	return wait, true
+}
+
+// TurnsGiven counts all turns so far.
+func (m *Machine) TurnsGiven() int64 { return m.calendar.given }
+
+// backoff is the least wait of a message. Behind a rate limit it is short: one more refusal says little about the message.
+func (m *Machine) backoff(age time.Duration) time.Duration {
+	if m.refusals.busySince.IsZero() || m.failures.failing {
+		return age
+	}
+	return max(age/10, age-2*time.Minute)
+}
+
+func (m *Machine) horizon(now time.Time) time.Duration {
+	horizon := maxHorizon
+	if last := m.successes.last; !last.After(m.refusals.busySince) || now.Sub(last) > outageHorizon || m.failures.failing {
+		horizon = max(outageHorizon, time.Duration(float64(m.calendar.pending)/m.affordable(maxOutageTurns))*time.Second)
+	}
+	return min(horizon, maxHorizon, m.cfg.Hold)
+}
+
+func (m *Machine) turnsPerSecond(now time.Time) float64 {
+	return m.affordable(max(minTurns, turnsPerSuccess*m.successes.perSecond(now)))
+}
+
+// affordable lowers a number of turns a second to their share of the handlers' time, and of the rate.
+func (m *Machine) affordable(turns float64) float64 {
+	if m.rate > 0 {
+		turns = min(turns, maxTurnShare*m.rate)
+	}
+	if m.refusals.took > 0 {
+		turns = min(turns, maxTurnShare*float64(m.cfg.Handlers)/m.refusals.took.Seconds())
+	}
+	return turns
+}
+
+// choose returns the first wait whose second has room, or a cheaper one soon after it. If all are full, it takes the emptiest.
+func (c *calendar) choose(routes []route, earliest, horizon time.Duration, room float64, now time.Time) time.Duration {
+	from := slices.IndexFunc(routes, func(r route) bool { return r.wait >= earliest })
+	if from < 0 {
+		return earliest
+	}
+	load := func(r route) float64 { return float64(c.booked[now.Add(r.wait).Unix()]) }
+	best := routes[from]
+	for _, r := range routes[from+1:] {
+		hasRoom := load(best) < room
+		if hasRoom {
+			horizon = min(horizon, best.wait+min(2*best.wait, max(minSlack, best.wait/6)))
+		}
+		if r.wait > horizon {
+			break
+		}
+		if hasRoom && load(r) < room && r.copies < best.copies || !hasRoom && load(r) < load(best) {
+			best = r
+		}
+	}
+	return best.wait
+}
+
+func (c *calendar) prune(now time.Time) {
+	if c.pruned == now.Unix() {
+		return
+	}
+	c.pruned = now.Unix()
+	maps.DeleteFunc(c.booked, func(second int64, _ int) bool { return second <= c.pruned })
+	c.pending = 0
+	for _, turns := range c.booked {
+		c.pending += turns
+	}
+}

@@ -1,0 +1,38 @@
+package handlercall
+
+import "context"
+
+// Service is what the sidecar knows about the service behind a consumer. Each field may be zero.
+type Service struct {
+	// Reachable fails while no call could arrive. A consumer joins no group before it succeeds.
+	Reachable func(context.Context) error
+
+	// Healthy is the service's own word. While it fails, the consumer has an outage.
+	Healthy func(context.Context) error
+
+	// Rate is the most calls of the handler in a second.
+	Rate float64
+}
+
+type serviceKey struct{}
+
+// WithService describes the service to a consumer that runs with the returned context.
+func WithService(ctx context.Context, s Service) context.Context {
+	return context.WithValue(ctx, serviceKey{}, s)
+}
+
+// ServiceOf returns the value of WithService.
+func ServiceOf(ctx context.Context) Service {
+	s, _ := ctx.Value(serviceKey{}).(Service)
+	return s
+}
+
+type brakeProbeKey struct{}
+
+// AsBrakeProbe marks the call that decides whether the brake is released.
+func AsBrakeProbe(ctx context.Context) context.Context {
+	return context.WithValue(ctx, brakeProbeKey{}, true)
+}
+
+// IsBrakeProbe reports whether ctx comes from AsBrakeProbe.
+func IsBrakeProbe(ctx context.Context) bool { return ctx.Value(brakeProbeKey{}) != nil }

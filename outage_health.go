@@ -1,0 +1,114 @@
+package holdfast
+
+// The sidecar can ask the service for its health. That is a fact, so it outranks what failed calls suggest.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+const (
+	// serviceStartTime is how long a service may take to answer before that is reported as an outage.
+	serviceStartTime = 3 * time.Second
+
+	idleHealthInterval = 5 * time.Second
+
+	// A good answer counts for this many times as long as it took. So a slow check costs a run of bad messages little.
+	healthTrustFactor = 4
+)
+
+var (
+	errNotReady  = errors.New("the service does not answer, so this consumer does not join its group yet")
+	errUnhealthy = errors.New("the service's health check fails")
+)
+
+// askHealth turns a failure into an [Await] if the service says that it is down. Verdicts about the message stay.
+func (j *job) askHealth(r handlerResult) handlerResult {
+	c := j.session.consumer
+	healthy := c.service.Healthy
+	switch {
+	case healthy == nil, j.input.stopping, r.isThrottled():
+	case r.kind == kindAwait:
+		r.ready = allProbes(r.ready, healthy)
+	case r.isRetry(), r.hint == handlercall.Outage, r.hint == handlercall.Unavailable:
+		if !c.serviceIsHealthy() {
+			return handlerResult{kind: kindAwait, ready: healthy, failure: j.cause}
+		}
+	}
+	return r
+}
+
+func (c *Consumer) serviceIsHealthy() bool {
+	asked := time.Now()
+	if until := c.healthyUntil.Load(); until != nil && asked.Before(*until) {
+		return true
+	}
+	if !dependencyIsUp(c.handlerCtx, c.service.Healthy) {
+		return false
+	}
+	until := time.Now().Add(healthTrustFactor * time.Since(asked))
+	c.healthyUntil.Store(&until)
+	return true
+}
+
+// allProbes skips those that are nil.
+func allProbes(probes ...func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		for _, probe := range probes {
+			if probe == nil {
+				continue
+			}
+			if err := probe(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// watchIdleHealth notices an outage before a message does. It does not ask a service that has work: one with a single
+// thread could not answer.
+func (c *Consumer) watchIdleHealth(ctx context.Context) {
+	failures := 0
+	for before := c.Books(); wait.Sleep(ctx, idleHealthInterval); before = c.Books() {
+		idle := func() bool { return before.InFlight == 0 && c.Books() == before && !c.halted() && ctx.Err() == nil }
+		if !idle() || dependencyIsUp(ctx, c.service.Healthy) {
+			failures = 0
+			continue
+		}
+		failures++
+		if failures > 1 && idle() {
+			c.beginOutage(errUnhealthy, c.service.Healthy)
+		}
+	}
+}
+
+// awaitService begins a session with an outage if the service is unhealthy, or if it would own partitions that it cannot serve.
+func (s *consumerSession) awaitService(ctx context.Context) {
+	c := s.consumer
+	if _, owns := s.driver.(optional.Member); owns {
+		c.probeAtStart(ctx, c.service.Reachable, errNotReady)
+	}
+	c.probeAtStart(ctx, c.service.Healthy, errUnhealthy)
+}
+
+func (c *Consumer) probeAtStart(ctx context.Context, ready func(context.Context) error, cause error) {
+	if ready == nil || c.halted() {
+		return
+	}
+	starting, cancel := context.WithTimeout(ctx, serviceStartTime)
+	defer cancel()
+	for !dependencyIsUp(starting, ready) {
+		if !wait.Sleep(starting, initialBackoff) {
+			if ctx.Err() == nil {
+				c.beginOutage(cause, allProbes(c.service.Reachable, c.service.Healthy))
+			}
+			return
+		}
+	}
+}

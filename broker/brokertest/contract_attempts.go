@@ -137,7 +137,6 @@ func requeuedByHand(s *fixture) {
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: s.queue}}
 	})
 	r := s.start(s.b, fail, withBudget)
-	r.awaitCounters("it is parked again", func(b holdfast.Books) bool { return b.Parked == 1 }) // a lagging depth may still count the first copy
 	m := s.awaitOneParked()
 	s.wantReason(m, broker.ReasonExhausted)
 	if calls := r.handlerCalls(); len(calls) != 1 || calls[0].m.Attempt != budget || m.Capture.ID != stamped.Capture.ID {
@@ -168,6 +167,7 @@ func (s *fixture) moveParked(pick func(*broker.Stored) broker.Action) {
 	s.Helper()
 	s.awaitParked(1)
 	s.wantScanCounts(s.scan(s.env.Parked(s.queue), broker.SiftOptions{}, pick), broker.Sifted{Seen: 1, Copied: 1})
+	s.parks.addMoved()
 }
 
 func budgetBeforeNativeLimit(s *fixture) {

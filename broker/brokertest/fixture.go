@@ -17,6 +17,8 @@ type fixture struct {
 	env   *Env // the suite's
 	queue string
 	b     broker.Broker // under test
+
+	parks parkCounter
 }
 
 func newFixture(t *testing.T, all *suite) *fixture {

@@ -69,6 +69,7 @@ func (s *fixture) start(b broker.Broker, h holdfast.Handler, options ...consumer
 func (r *testConsumer) start(c runner) {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.runner = c
+	r.fixture.parks.addConsumer(c)
 	r.cancel = cancel
 	go func() {
 		defer close(r.done)

@@ -51,7 +51,7 @@ func (s *fixture) browse(queue string) []*broker.Stored {
 func (s *fixture) awaitParked(n int) []*broker.Stored {
 	s.Helper()
 	parked := s.env.Parked(s.queue)
-	s.eventually(fmt.Sprintf("%d parked in %s", n, parked), func() bool { return s.depth(parked) >= n })
+	s.eventually(fmt.Sprintf("%d parked in %s", n, parked), func() bool { return s.parks.confirms(n) && s.depth(parked) >= n })
 	list := s.browse(parked)
 	if len(list) != n {
 		s.Fatalf("%d messages are parked, not %d", len(list), n)

@@ -87,7 +87,12 @@ func (s *fixture) settle(d broker.Delivery, set broker.Settlement) error {
 // settleAsync settles and returns where the outcome will come.
 func (s *fixture) settleAsync(d broker.Delivery, set broker.Settlement) <-chan error {
 	outcome := make(chan error, 2) // room for a second call, which would be a fault
-	d.Settle(set, func(err error) { outcome <- err })
+	d.Settle(set, func(err error) {
+		if err == nil && set.Fate == broker.FatePark {
+			s.parks.addSettled()
+		}
+		outcome <- err
+	})
 	return outcome
 }
 

@@ -36,13 +36,10 @@ func (s *fixture) replays(target func(*broker.Stored) broker.Target) {
 		return holdfast.Park(fmt.Errorf("error %d", failures.Add(1)))
 	})
 	first := s.awaitOneParked().Capture
-	for replay := range times {
+	for range times {
 		s.moveParked(func(m *broker.Stored) broker.Action {
 			return broker.Action{Verb: broker.VerbCopy, Target: target(m), Fresh: true}
 		})
-		// A lagging depth may still count the earlier copy.
-		r.awaitCounters("it is parked again", func(b holdfast.Books) bool { return int(b.Parked) >= replay+2 })
-		s.awaitParked(1)
 	}
 	last := s.awaitOneParked()
 	s.wantParkedOrigin(last, origin)

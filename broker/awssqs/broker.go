@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
 )
 
 // Broker is SQS in one region, as one identity sees it. It may be used from
@@ -19,11 +18,11 @@ type Broker struct {
 	names  names
 	client *client
 
+	sessions lifecycle.Sessions[*transport]
+
 	mu         sync.Mutex
-	closed     bool
 	urls       map[string]string // of queues that are given by name
 	identities map[string]identity
-	sessions   map[*transport]bool
 }
 
 var (
@@ -53,7 +52,7 @@ func Open(ctx context.Context, conf Config) (*Broker, error) {
 	}
 	return &Broker{
 		conf: &conf, names: names{conf.Namespace, conf.ParkedSuffix, conf.HoldSuffix}, client: c,
-		urls: map[string]string{}, sessions: map[*transport]bool{},
+		urls: map[string]string{},
 	}, nil
 }
 
@@ -86,7 +85,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 		f.warn("held messages will not come back: %v", err)
 	}
 	t := newTransport(b, sub, f, urls)
-	if !b.addSession(t) {
+	if !b.sessions.Add(t) {
 		return nil, fmt.Errorf("awssqs: %w", broker.ErrClosed)
 	}
 	for _, text := range f.warnings {
@@ -109,9 +108,7 @@ func (b *Broker) checkSubscription(sub broker.Subscription) error {
 }
 
 func (b *Broker) checkOpen() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
+	if b.sessions.Closed() {
 		return fmt.Errorf("awssqs: %w", broker.ErrClosed)
 	}
 	return nil
@@ -154,14 +151,10 @@ func (b *Broker) GoString() string { return b.String() }
 
 // Close implements [broker.Broker]. Requests still in flight finish on their own.
 func (b *Broker) Close() error {
-	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
+	sessions, first := b.sessions.Close()
+	if !first {
 		return nil
 	}
-	b.closed = true
-	sessions := slices.Collect(maps.Keys(b.sessions))
-	b.mu.Unlock()
 	for _, t := range sessions {
 		t.session.End(broker.ErrClosed)
 	}
@@ -171,22 +164,6 @@ func (b *Broker) Close() error {
 		t.session.Wait(ctx)
 	}
 	return nil
-}
-
-func (b *Broker) addSession(t *transport) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
-		return false
-	}
-	b.sessions[t] = true
-	return true
-}
-
-func (b *Broker) removeSession(t *transport) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.sessions, t)
 }
 
 // ParkedPlace returns the name of the parked queue for queue. It implements [broker.Places].

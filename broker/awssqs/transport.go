@@ -66,7 +66,7 @@ func newTransport(b *Broker, sub broker.Subscription, f sourceInfo, urls map[str
 		Capabilities: broker.Capabilities{
 			Broker: "Amazon SQS", Delay: true, Hold: true, Stamp: true, Counts: true, Attempts: true, NativeLimit: f.maxReceiveCount, Order: order,
 		},
-	}, func() { b.removeSession(t) })
+	}, func() { b.sessions.Remove(t) })
 	t.acks = &batcher[pendingSettlement]{send: t.acknowledge}
 	t.nacks = &batcher[pendingSettlement]{send: t.changeVisibility}
 	for queue, url := range urls {

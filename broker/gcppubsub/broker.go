@@ -3,12 +3,12 @@ package gcppubsub
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
 )
 
 // Broker is Pub/Sub as one project sees it. Its connection is made when the
@@ -21,11 +21,11 @@ type Broker struct {
 	dialing    chan struct{} // a semaphore: one dial at a time
 	mayPublish sync.Map      // has the topics whose grant a session has checked
 
-	mu       sync.Mutex
-	closed   bool
-	conn     *conn
-	sessions map[*transport]bool
-	lost     map[string][]lostDelivery
+	sessions lifecycle.Sessions[*transport]
+	conn     lifecycle.Conn[conn]
+
+	mu   sync.Mutex
+	lost map[string][]lostDelivery
 }
 
 var (
@@ -36,6 +36,8 @@ var (
 	_ broker.Drainer   = (*Broker)(nil)
 	_ broker.Collector = (*Broker)(nil)
 )
+
+var errBrokerClosed = fmt.Errorf("gcppubsub: %w", broker.ErrClosed)
 
 // lostDelivery is one that was open when its connection was lost.
 type lostDelivery struct {
@@ -52,7 +54,7 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	}
 	return &Broker{
 		conf: &conf, names: names{conf.Project, conf.Namespace}, dialing: make(chan struct{}, 1),
-		sessions: map[*transport]bool{}, lost: map[string][]lostDelivery{},
+		lost: map[string][]lostDelivery{},
 	}, nil
 }
 
@@ -82,8 +84,8 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	}
 	b.releaseLost(ctx, c, src)
 	t := newTransport(b, c, sub, f, queues)
-	if !b.addSession(t) {
-		return nil, fmt.Errorf("gcppubsub: %w", broker.ErrClosed)
+	if !b.sessions.Add(t) {
+		return nil, errBrokerClosed
 	}
 	t.start()
 	for _, text := range append(f.warnings, warnings...) {
@@ -109,33 +111,21 @@ func (b *Broker) connection(ctx context.Context) (*conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if c, err := b.liveConn(); c != nil || err != nil {
-		return c, err
+	switch c, closed := b.conn.Live((*conn).alive); {
+	case closed:
+		return nil, errBrokerClosed
+	case c != nil:
+		return c, nil
 	}
 	c, err := dial(*b.conf)
 	if err != nil {
 		return nil, err
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
+	if !b.conn.Set(c) {
 		c.close()
-		return nil, fmt.Errorf("gcppubsub: %w", broker.ErrClosed)
+		return nil, errBrokerClosed
 	}
-	b.conn = c
 	return c, nil
-}
-
-func (b *Broker) liveConn() (*conn, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch {
-	case b.closed:
-		return nil, fmt.Errorf("gcppubsub: %w", broker.ErrClosed)
-	case b.conn != nil && b.conn.alive():
-		return b.conn, nil
-	}
-	return nil, nil
 }
 
 // String returns [Config.String], so that printing a broker shows no secret.
@@ -147,14 +137,11 @@ func (b *Broker) GoString() string { return b.String() }
 // Close implements [broker.Broker]. It allows a moment for giving messages back. Then it closes the connection, which ends
 // every call in flight.
 func (b *Broker) Close() error {
-	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
+	c := b.conn.Close()
+	sessions, first := b.sessions.Close()
+	if !first {
 		return nil
 	}
-	b.closed = true
-	sessions, c := slices.Collect(maps.Keys(b.sessions)), b.conn
-	b.mu.Unlock()
 	for _, t := range sessions {
 		t.session.End(broker.ErrClosed)
 	}
@@ -171,22 +158,6 @@ func (b *Broker) Close() error {
 		await()
 	}
 	return nil
-}
-
-func (b *Broker) addSession(t *transport) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
-		return false
-	}
-	b.sessions[t] = true
-	return true
-}
-
-func (b *Broker) removeSession(t *transport) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.sessions, t)
 }
 
 // rememberLost remembers deliveries that a lost connection left open.

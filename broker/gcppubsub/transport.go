@@ -85,7 +85,7 @@ func newTransport(b *Broker, c *conn, sub broker.Subscription, f sourceInfo, que
 		MaxDelay: maxDelay, MaxDelayReason: "it is the longest ack deadline of Pub/Sub; use shorter retry delays, or a hold",
 	}, func() {
 		quit()
-		b.removeSession(t)
+		b.sessions.Remove(t)
 	})
 	for i := range t.acks {
 		t.acks[i] = &acker{transport: t, subscription: t.subscriptions[i]}

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
 )
 
 // Broker is one JetStream account. Its connection is made when the first
@@ -23,12 +22,12 @@ type Broker struct {
 
 	dialing chan struct{} // a semaphore: one dial at a time
 
-	mu       sync.Mutex
-	closed   bool
-	conn     *conn
-	sessions map[*session]bool
-	lost     map[source][]lostDelivery
-	clients  map[source]clientSighting
+	sessions lifecycle.Sessions[*session]
+	conn     lifecycle.Conn[conn]
+
+	mu      sync.Mutex
+	lost    map[source][]lostDelivery
+	clients map[source]clientSighting
 }
 
 var (
@@ -39,6 +38,8 @@ var (
 	_ broker.Drainer   = (*Broker)(nil)
 	_ broker.Collector = (*Broker)(nil)
 )
+
+var errBrokerClosed = fmt.Errorf("jetstream: %w", broker.ErrClosed)
 
 // lostDelivery is a delivery that a session could neither settle nor give back.
 type lostDelivery struct {
@@ -57,7 +58,7 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	conf.params, _ = readParams(conf.URL) // checked above
 	return &Broker{
 		conf: &conf, names: names{conf.Namespace}, dialing: make(chan struct{}, 1),
-		sessions: map[*session]bool{}, lost: map[source][]lostDelivery{}, clients: map[source]clientSighting{},
+		lost: map[source][]lostDelivery{}, clients: map[source]clientSighting{},
 	}, nil
 }
 
@@ -91,7 +92,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	b.releaseLost(c, &f) // the session is listening, in case this reaches MaxDeliver
 	if !b.addSession(s) {
 		s.end(broker.ErrClosed)
-		return nil, fmt.Errorf("jetstream: %w", broker.ErrClosed)
+		return nil, errBrokerClosed
 	}
 	for _, text := range f.warnings {
 		s.notify(broker.NoticeWarning, text)
@@ -125,7 +126,11 @@ func (b *Broker) connection(ctx context.Context) (*conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	c, err := b.liveConn()
+	var err error
+	c, closed := b.conn.Live((*conn).alive)
+	if closed {
+		err = errBrokerClosed
+	}
 	if c != nil || err != nil {
 		<-b.dialing
 		return c, err
@@ -159,9 +164,7 @@ func (b *Broker) dialAny(timeout time.Duration) (*conn, error) {
 // firstDialTimeout is short after a connection to a cluster was lost: a machine that is gone refuses
 // nothing, and would use up the whole timeout while the other servers are ready.
 func (b *Broker) firstDialTimeout() time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.conn != nil && len(b.conn.nc.Servers()) > 1 {
+	if last := b.conn.Last(); last != nil && len(last.nc.Servers()) > 1 {
 		return min(time.Second, b.conf.DialTimeout)
 	}
 	return b.conf.DialTimeout
@@ -177,28 +180,24 @@ func (b *Broker) connect() (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
+	if !b.conn.Set(c) {
 		c.close()
-		return nil, fmt.Errorf("jetstream: %w", broker.ErrClosed)
+		return nil, errBrokerClosed
 	}
-	b.conn = c
 	return c, nil
 }
 
 // discoveredServers are the servers of the cluster that the last connection discovered: the URL may name only the one
 // that is gone.
 func (b *Broker) discoveredServers() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	last := b.conn.Last()
 	first, _, _ := strings.Cut(b.conf.URL, ",")
 	known, err := url.Parse(strings.TrimSpace(first))
-	if b.conn == nil || b.conf.InProcess != nil || err != nil {
+	if last == nil || b.conf.InProcess != nil || err != nil {
 		return ""
 	}
 	var list []string
-	for _, address := range b.conn.nc.Servers() {
+	for _, address := range last.nc.Servers() {
 		if u, err := url.Parse(address); err == nil && !strings.Contains(b.conf.URL, u.Host) {
 			u.Scheme = known.Scheme
 			u.User = known.User
@@ -206,18 +205,6 @@ func (b *Broker) discoveredServers() string {
 		}
 	}
 	return strings.Join(list, ",")
-}
-
-func (b *Broker) liveConn() (*conn, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch {
-	case b.closed:
-		return nil, fmt.Errorf("jetstream: %w", broker.ErrClosed)
-	case b.conn != nil && b.conn.alive():
-		return b.conn, nil
-	}
-	return nil, nil
 }
 
 // String returns [Config.String], so that printing a broker shows no secret.
@@ -228,14 +215,11 @@ func (b *Broker) GoString() string { return b.String() }
 
 // Close implements [broker.Broker].
 func (b *Broker) Close() error {
-	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
+	c := b.conn.Close()
+	sessions, first := b.sessions.Close()
+	if !first {
 		return nil
 	}
-	b.closed = true
-	sessions, c := slices.Collect(maps.Keys(b.sessions)), b.conn
-	b.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), broker.Parting)
 	defer cancel()
 	for _, s := range sessions {
@@ -262,21 +246,11 @@ func awaitPullsDrained(ctx context.Context, c *conn, sessions []*session) {
 }
 
 func (b *Broker) addSession(s *session) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
-		return false
+	added := b.sessions.Add(s)
+	if s.Err() != nil { // it is over already, and nobody else would take it out
+		b.sessions.Remove(s)
 	}
-	if s.Err() == nil { // else it is over already, and nobody would take it out
-		b.sessions[s] = true
-	}
-	return true
-}
-
-func (b *Broker) removeSession(s *session) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.sessions, s)
+	return added
 }
 
 // rememberLost records deliveries whose ack or nak could not be sent.

@@ -85,9 +85,7 @@ func (b *Broker) currentClient(ctx context.Context, c *conn, info *jetstream.Con
 }
 
 func (b *Broker) consumes(s source) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for session := range b.sessions {
+	for _, session := range b.sessions.All() {
 		if session.source.source == s {
 			return true
 		}

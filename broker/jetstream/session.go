@@ -284,7 +284,7 @@ func (s *session) end(reason error) {
 	s.release(s.takeOpenDeliveries()...)
 	s.puller.end()
 	s.maxDeliver.stop()
-	s.broker.removeSession(s)
+	s.broker.sessions.Remove(s)
 }
 
 func (s *session) notify(kind broker.NoticeKind, text string) {

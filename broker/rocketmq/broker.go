@@ -3,13 +3,12 @@ package rocketmq
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/lifecycle"
 )
 
 // Broker is one RocketMQ cluster. Its connections are made when they are
@@ -21,10 +20,10 @@ type Broker struct {
 	cluster  *cluster
 	clientID string // how brokers know us
 
-	mu       sync.Mutex
-	closed   bool
-	sessions map[*transport]bool
-	lost     map[source][]lostDelivery
+	sessions lifecycle.Sessions[*transport]
+
+	mu   sync.Mutex
+	lost map[source][]lostDelivery
 }
 
 var (
@@ -52,7 +51,7 @@ func Open(_ context.Context, conf Config) (*Broker, error) {
 	return &Broker{
 		conf: &conf, names: newNames(conf.Namespace), cluster: newCluster(conf),
 		clientID: conf.Name + "@" + strconv.FormatInt(time.Now().UnixNano(), 36),
-		sessions: map[*transport]bool{}, lost: map[source][]lostDelivery{},
+		lost:     map[source][]lostDelivery{},
 	}, nil
 }
 
@@ -75,7 +74,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 		return nil, err
 	}
 	t := newTransport(b, sub, f)
-	if !b.addSession(t) {
+	if !b.sessions.Add(t) {
 		return nil, fmt.Errorf("rocketmq: %w", broker.ErrClosed)
 	}
 	t.releaseLost(b.takeLost(src))
@@ -91,14 +90,10 @@ func (b *Broker) GoString() string { return b.String() }
 
 // Close implements [broker.Broker].
 func (b *Broker) Close() error {
-	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
+	sessions, first := b.sessions.Close()
+	if !first {
 		return nil
 	}
-	b.closed = true
-	sessions := slices.Collect(maps.Keys(b.sessions))
-	b.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), broker.Parting)
 	defer cancel()
 	var stops sync.WaitGroup
@@ -108,22 +103,6 @@ func (b *Broker) Close() error {
 	stops.Wait()
 	b.cluster.close() // ends every request that is still in flight
 	return nil
-}
-
-func (b *Broker) addSession(t *transport) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.closed {
-		return false
-	}
-	b.sessions[t] = true
-	return true
-}
-
-func (b *Broker) removeSession(t *transport) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.sessions, t)
 }
 
 // rememberLost remembers a delivery that a lost connection left open.

@@ -63,7 +63,7 @@ func newTransport(b *Broker, sub broker.Subscription, f sourceInfo) *transport {
 		Capabilities: broker.Capabilities{
 			Broker: product, Delay: true, Hold: true, Stamp: true, Counts: true, Attempts: true, MaxHeaders: maxHeaders,
 		},
-	}, func() { b.removeSession(t) })
+	}, func() { b.sessions.Remove(t) })
 	return t
 }
 

@@ -25,15 +25,15 @@ func listen(dir string) error {
 func TestFolder_of_another_process(t *testing.T) {
 	dir := t.TempDir()
 	p := startProcess(t, "listen", dir)
-	url := p.line(t)
+	url := p.Line()
 
 	_, err := embedded.Start(dir, embedded.Options{})
 	var in *embedded.InUseError
 	if !errors.Is(err, embedded.ErrInUse) || !errors.As(err, &in) {
 		t.Fatalf("the folder of another process: %v", err)
 	}
-	if in.PID != p.cmd.Process.Pid || in.URL != url {
-		t.Errorf("the error says process %d with %q; it is %d with %q", in.PID, in.URL, p.cmd.Process.Pid, url)
+	if in.PID != p.PID() || in.URL != url {
+		t.Errorf("the error says process %d with %q; it is %d with %q", in.PID, in.URL, p.PID(), url)
 	}
 	b, err := app.Open(context.Background(), app.Config{URL: "embedded:" + dir})
 	if err != nil {
@@ -46,7 +46,7 @@ func TestFolder_of_another_process(t *testing.T) {
 		t.Error(err)
 	}
 
-	p.kill(t)
+	p.Kill()
 	s, err := embedded.Start(dir, embedded.Options{})
 	if err != nil {
 		t.Fatalf("a dead process still has the folder: %v", err)
@@ -60,15 +60,8 @@ func TestFolder_of_another_process(t *testing.T) {
 func TestFolder_of_a_process_that_stopped(t *testing.T) {
 	dir := t.TempDir()
 	p := startProcess(t, "listen", dir)
-	p.line(t)
-	if err := p.input.Close(); err != nil {
-		t.Fatal(err)
-	}
-	for range p.lines {
-	}
-	if err := p.cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, p.stderr.String())
-	}
+	p.Line()
+	p.End()
 	s, err := embedded.Start(dir, embedded.Options{})
 	if err != nil {
 		t.Fatal(err)

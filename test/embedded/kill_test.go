@@ -6,11 +6,13 @@ import (
 	"io"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 const (
@@ -82,9 +84,9 @@ func TestKill_loses_nothing_that_was_acknowledged(t *testing.T) {
 	for range kills {
 		p := startProcess(t, "publish", dir)
 		for range perKill {
-			acknowledged[p.line(t)] = true
+			acknowledged[p.Line()] = true
 		}
-		for _, l := range p.kill(t) {
+		for _, l := range p.Kill() {
 			acknowledged[l] = true
 		}
 	}
@@ -126,4 +128,11 @@ func readStored(t *testing.T, js jetstream.JetStream) map[string]bool {
 		stored[string(m.Data)] = true
 	}
 	return stored
+}
+
+const processTimeout = 30 * time.Second
+
+func startProcess(t *testing.T, role, dir string) *testenv.Process {
+	t.Helper()
+	return testenv.StartSelf(t, processTimeout, roleEnv+"="+role, dirEnv+"="+dir)
 }

@@ -72,12 +72,12 @@ func TestKill_keeps_what_waits_and_what_is_parked(t *testing.T) {
 	for range bodies {
 		var body string
 		var nanos int64
-		if _, err := fmt.Sscan(p.line(t), &body, &nanos); err != nil {
+		if _, err := fmt.Sscan(p.Line(), &body, &nanos); err != nil {
 			t.Fatal(err)
 		}
 		seen[body] = time.Unix(0, nanos)
 	}
-	p.kill(t)
+	p.Kill()
 	awaitRedeliveries(t, startAgain(t, dir), seen)
 }
 

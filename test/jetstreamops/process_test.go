@@ -9,39 +9,26 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func (s *site) command(ctx context.Context, line string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, testenv.Command(s), strings.Fields(line)...)
+func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, testenv.Command(s), args...)
 	cmd.Dir = s.dir
 	cmd.Env = append([]string{"HOLDFAST_BROKER=" + s.url, "TMPDIR=" + s.dir}, s.env...)
 	return cmd
 }
 
-func (s *site) try(line string) (out string, code int) {
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
-	defer cancel()
-	cmd := s.command(ctx, line)
-	text, _ := cmd.CombinedOutput() // the code says it
-	return string(text), cmd.ProcessState.ExitCode()
+func (s *site) cli() testenv.CLI {
+	return testenv.CLI{T: s.T, Patience: patience, Command: s.command}
 }
 
-// run wants an exit code, and each of the texts in the output. A text after "!" must not be there.
+func (s *site) try(line string) (out string, code int) { return s.cli().Try(strings.Fields(line)...) }
+
 func (s *site) run(code int, line string, texts ...string) {
 	s.Helper()
-	out, got := s.try(line)
-	s.Logf("holdfast %s\n%s", line, out)
-	if got != code {
-		s.Fatalf("exit code %d, not %d", got, code)
-	}
-	for _, text := range texts {
-		if bare, absent := strings.CutPrefix(text, "!"); strings.Contains(strings.Join(strings.Fields(out), " "), bare) == absent {
-			s.Errorf("holdfast %s does not fit %q", line, text)
-		}
-	}
+	s.cli().Run(code, strings.Fields(line), texts...)
 }
 
 func (s *site) awaitOutput(line, text string) {
@@ -54,21 +41,7 @@ func (s *site) awaitOutput(line, text string) {
 	})
 }
 
-// start runs a command until stop is called or the test ends.
-func (s *site) start(line string) (stop func()) {
-	ctx, cancel := context.WithCancel(s.Context())
-	cmd := s.command(ctx, line)
-	cmd.Stderr = s.Output()
-	cmd.WaitDelay = patience
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	s.must(cmd.Start())
-	stop = sync.OnceFunc(func() {
-		cancel()
-		_ = cmd.Wait() // it reports the cancellation
-	})
-	s.Cleanup(stop)
-	return stop
-}
+func (s *site) start(line string) (stop func()) { return s.cli().Start(strings.Fields(line)...) }
 
 // startServe drains a dead-letter queue into a store, which later commands use.
 func (s *site) startServe(deadLetters string) (stop func()) {
@@ -102,31 +75,13 @@ func (s *site) startConsole() console {
 	return console{s, "http://" + at}
 }
 
-func (c console) await(path, text string) (page string) {
+func (c console) await(path, text string) string {
 	c.Helper()
-	defer func() {
-		if !strings.Contains(page, text) {
-			c.Log(page)
-		}
-	}()
-	c.eventually(text+" at "+path, func() bool {
-		page = bodyOf(http.Get(c.address + path))
-		return strings.Contains(page, text)
-	})
-	return page
+	return testenv.AwaitPage(c.T, patience, c.address+path, text)
 }
 
 func (c console) post(path, body string) string {
-	answer := bodyOf(http.Post(c.address+"/api/v1"+path, "application/json", strings.NewReader(body)))
+	answer := testenv.PostJSON(c.address+"/api/v1"+path, body)
 	c.Log(answer)
 	return answer
-}
-
-func bodyOf(response *http.Response, err error) string {
-	if err != nil {
-		return err.Error()
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body) // the caller misses its text
-	return string(body)
 }

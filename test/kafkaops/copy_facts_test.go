@@ -2,7 +2,6 @@ package kafkaops
 
 import (
 	"encoding/binary"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -57,7 +56,7 @@ var replayers = map[string]func(s *site, reason string){
 		s.start("console $Q --listen " + at)
 		s.awaitPage("http://"+at+"/api/v1/failures?q=key:c", "Declined")
 		for _, request := range [][2]string{{"", `{"kind":"replay","q":"Declined","why":"fixed","no_trial":true}`}, {"/1/start", "{}"}} {
-			s.Log(bodyOf(http.Post("http://"+at+"/api/v1/plans"+request[0], "application/json", strings.NewReader(request[1]))))
+			s.Log(testenv.PostJSON("http://"+at+"/api/v1/plans"+request[0], request[1]))
 		}
 		s.awaitPage("http://"+at+"/plans/1", reason)
 	},

@@ -177,7 +177,7 @@ func TestConsole_finds_a_dead_letter_topic_and_replays_from_it(t *testing.T) {
 		s.awaitPage("http://"+at+"/api/v1/failures?q=XXQ", "unknown currency")
 		s.awaitDepth(s.topic+"-dlt", 4)
 		for _, request := range [][2]string{{"", `{"kind":"replay","q":"XXQ","why":"fixed"}`}, {"/1/start", "{}"}} {
-			s.Log(bodyOf(http.Post("http://"+at+"/api/v1/plans"+request[0], "application/json", strings.NewReader(request[1]))))
+			s.Log(testenv.PostJSON("http://"+at+"/api/v1/plans"+request[0], request[1]))
 		}
 		s.wantReplayed(letters[1:2])
 		s.awaitDepth(s.topic+"-dlt", 3)

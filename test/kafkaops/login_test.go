@@ -156,7 +156,7 @@ func TestProvision_is_enough_for_users_who_may_create_nothing(t *testing.T) {
 	s := newSite(t, testenv.NeedKafka(t, "kafka4"))
 	s.become("service")
 	s.run(3, "consume --queue $Q --exec true --check", "permission")
-	script, err := s.command(t.Context(), fmt.Sprintf("provision $Q --from $T-dlt --role consumer=%sservice --role operator=%[1]sops --role store=%[1]sops", s.name)).Output()
+	script, err := s.command(t.Context(), s.words(fmt.Sprintf("provision $Q --from $T-dlt --role consumer=%sservice --role operator=%[1]sops --role store=%[1]sops", s.name))...).Output()
 	s.must(err)
 	s.runScript(script)
 	v := s.parkOrders(3)

@@ -71,7 +71,7 @@ func TestRelay_warns_if_other_producers_partition_differently(t *testing.T) {
 		s.must(tx.Commit())
 		ctx, cancel := context.WithTimeout(s.Context(), patience)
 		defer cancel()
-		cmd := s.command(ctx, "relay --store sqlite:shop.db")
+		cmd := s.command(ctx, s.words("relay --store sqlite:shop.db")...)
 		log, err := cmd.StderrPipe()
 		s.must(err)
 		s.must(cmd.Start())

@@ -21,74 +21,38 @@ func (s *site) expand(text string) string {
 	return strings.NewReplacer("$Q", s.queue, "$T", s.topic).Replace(text)
 }
 
-func (s *site) command(ctx context.Context, line string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, testenv.Command(s), append(strings.Fields(s.expand(line)), "--namespace", s.name)...)
+func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, testenv.Command(s), append(args, "--namespace", s.name)...)
 	cmd.Dir, cmd.Env = s.dir, append([]string{"HOLDFAST_BROKER=" + s.url, "TMPDIR=" + s.dir}, s.env...)
 	return cmd
 }
 
-func (s *site) try(line string) (out string, code int) {
-	ctx, cancel := context.WithTimeout(s.Context(), 2*patience)
-	defer cancel()
-	cmd := s.command(ctx, line)
-	text, _ := cmd.CombinedOutput() // the code says it
-	return string(text), cmd.ProcessState.ExitCode()
+func (s *site) words(line string) []string { return strings.Fields(s.expand(line)) }
+
+func (s *site) cli() testenv.CLI {
+	return testenv.CLI{T: s.T, Patience: 2 * patience, Command: s.command}
 }
 
-// run wants an exit code, and each of the texts in the output. A text after "!" must not be there.
+func (s *site) try(line string) (out string, code int) { return s.cli().Try(s.words(line)...) }
+
 func (s *site) run(code int, line string, texts ...string) {
 	s.Helper()
-	out, got := s.try(line)
-	if s.Logf("holdfast %s\n%s", line, out); got != code {
-		s.Fatalf("exit code %d, not %d", got, code)
-	}
+	var expanded []string
 	for _, text := range texts {
-		if bare, absent := strings.CutPrefix(s.expand(text), "!"); strings.Contains(strings.Join(strings.Fields(out), " "), bare) == absent {
-			s.Errorf("holdfast %s does not fit %q", line, text)
-		}
+		expanded = append(expanded, s.expand(text))
 	}
+	s.cli().Run(code, s.words(line), expanded...)
 }
 
-// start runs a command until stop is called or the test ends.
-func (s *site) start(line string) (stop func()) {
-	ctx, cancel := context.WithCancel(s.Context())
-	cmd := s.command(ctx, line)
-	cmd.Stderr, cmd.WaitDelay, cmd.Cancel = s.Output(), patience, func() error { return cmd.Process.Signal(os.Interrupt) }
-	s.must(cmd.Start())
-	stop = sync.OnceFunc(func() {
-		cancel()
-		_ = cmd.Wait() // it reports the cancellation
-	})
-	s.Cleanup(stop)
-	return stop
-}
+func (s *site) start(line string) (stop func()) { return s.cli().Start(s.words(line)...) }
 
 func (s *site) write(file, text string) {
 	s.must(os.WriteFile(filepath.Join(s.dir, file), []byte(s.expand(text)), 0o600))
 }
 
-// awaitPage returns a page once it has the text.
-func (s *site) awaitPage(url, text string) (page string) {
+func (s *site) awaitPage(url, text string) string {
 	s.Helper()
-	defer func() {
-		if !strings.Contains(page, text) {
-			s.Log(page)
-		}
-	}()
-	s.eventually(text+" at "+url, func() bool {
-		page = bodyOf(http.Get(url))
-		return strings.Contains(page, text)
-	})
-	return page
-}
-
-func bodyOf(response *http.Response, err error) string {
-	if err != nil {
-		return err.Error()
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body) // the caller misses its text
-	return string(body)
+	return testenv.AwaitPage(s.T, patience, url, text)
 }
 
 // service is an endpoint behind a sidecar.

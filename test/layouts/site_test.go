@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -79,20 +78,8 @@ func (s *site) says(args []string, texts ...string) (out string, code int) {
 	return out, code
 }
 
-// start runs a command until stop is called or the test ends.
 func (s *site) start(args ...string) (stop func()) {
-	ctx, cancel := context.WithCancel(s.Context())
-	cmd := s.command(ctx, args...)
-	cmd.Stderr = s.Output()
-	cmd.WaitDelay = patience
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	s.must(cmd.Start())
-	stop = sync.OnceFunc(func() {
-		cancel()
-		_ = cmd.Wait() // it reports the cancellation
-	})
-	s.Cleanup(stop)
-	return stop
+	return testenv.CLI{T: s.T, Patience: patience, Command: s.command}.Start(args...)
 }
 
 // serve starts serve with a file, and returns the address of its console.

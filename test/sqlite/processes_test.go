@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
 	driver "github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -36,17 +37,17 @@ func TestProducersAreKilled(t *testing.T) {
 	s, path := migrated(t)
 	var committed []string
 	for range 3 {
-		var producers []*process
+		var producers []*testenv.Process
 		for range 2 {
 			producers = append(producers, start(t, "produce", path))
 		}
 		for _, p := range producers {
 			for range 10 {
-				committed = append(committed, p.line(t))
+				committed = append(committed, p.Line())
 			}
 		}
 		for _, p := range producers {
-			committed = append(committed, p.kill()...)
+			committed = append(committed, p.Kill()...)
 		}
 	}
 	rows, err := s.List(t.Context(), store.Filter{Limit: 1 << 30})
@@ -76,18 +77,18 @@ func TestProducersAreKilled(t *testing.T) {
 // messages at once, one is the first of each.
 func TestOnlyOneProcessHandlesEachMessage(t *testing.T) {
 	s, path := migrated(t)
-	var handlers []*process
+	var handlers []*testenv.Process
 	for range 3 {
 		p := start(t, "handle", path)
-		p.line(t)
+		p.Line()
 		handlers = append(handlers, p)
 	}
 	for _, p := range handlers {
-		p.input.Close()
+		p.CloseInput()
 	}
 	var firsts []string
 	for _, p := range handlers {
-		firsts = append(firsts, p.end(t)...)
+		firsts = append(firsts, p.End()...)
 	}
 	slices.Sort(firsts)
 	if len(firsts) != handled || len(slices.Compact(firsts)) != handled {

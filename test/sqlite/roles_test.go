@@ -1,17 +1,15 @@
 package sqlite
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"database/sql"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
 	driver "github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -24,78 +22,10 @@ const (
 	waitTimeout = 2 * time.Minute
 )
 
-// process is this test binary in a role, on a file.
-type process struct {
-	cmd    *exec.Cmd
-	input  io.WriteCloser
-	lines  chan string // what it prints; closed when it has ended
-	stderr bytes.Buffer
-}
-
-func start(t *testing.T, role, path string) *process {
+// start runs this test binary in a role, on a file.
+func start(t *testing.T, role, path string) *testenv.Process {
 	t.Helper()
-	p := &process{cmd: exec.Command(os.Args[0]), lines: make(chan string, 1<<16)}
-	p.cmd.Env = append(os.Environ(), roleEnv+"="+role, pathEnv+"="+path)
-	p.cmd.Stderr = &p.stderr
-	output, err := p.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if p.input, err = p.cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		defer close(p.lines)
-		for s := bufio.NewScanner(output); s.Scan(); {
-			p.lines <- s.Text()
-		}
-	}()
-	t.Cleanup(func() { p.kill() })
-	return p
-}
-
-// line returns the next line that it prints.
-func (p *process) line(t *testing.T) string {
-	t.Helper()
-	select {
-	case l, ok := <-p.lines:
-		if !ok {
-			t.Fatalf("it ended: %v\n%s", p.cmd.Wait(), p.stderr.String())
-		}
-		return l
-	case <-time.After(waitTimeout):
-		t.Fatalf("it prints nothing for %v", waitTimeout)
-		return ""
-	}
-}
-
-// kill ends it with SIGKILL and returns what else it has printed.
-func (p *process) kill() (rest []string) {
-	if p.cmd.ProcessState != nil {
-		return nil
-	}
-	_ = p.cmd.Process.Kill() // it may have ended by itself
-	for l := range p.lines {
-		rest = append(rest, l)
-	}
-	_ = p.cmd.Wait()
-	return rest
-}
-
-// end closes its input, which tells it to go, and returns what else it printed.
-func (p *process) end(t *testing.T) (rest []string) {
-	t.Helper()
-	p.input.Close()
-	for l := range p.lines {
-		rest = append(rest, l)
-	}
-	if err := p.cmd.Wait(); err != nil {
-		t.Errorf("it ended with %v\n%s", err, p.stderr.String())
-	}
-	return rest
+	return testenv.StartSelf(t, waitTimeout, roleEnv+"="+role, pathEnv+"="+path)
 }
 
 // runRole is the main function of the second process.

@@ -1,0 +1,38 @@
+package testenv
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// PostJSON returns the body of the response, or the text of the error.
+func PostJSON(url, body string) string {
+	return bodyOf(http.Post(url, "application/json", strings.NewReader(body)))
+}
+
+// AwaitPage returns a page once it has the text.
+func AwaitPage(t testing.TB, within time.Duration, url, text string) (page string) {
+	t.Helper()
+	defer func() {
+		if !strings.Contains(page, text) {
+			t.Log(page)
+		}
+	}()
+	Eventually(t, within, text+" at "+url, func() bool {
+		page = bodyOf(http.Get(url))
+		return strings.Contains(page, text)
+	})
+	return page
+}
+
+func bodyOf(response *http.Response, err error) string {
+	if err != nil {
+		return err.Error()
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body) // the caller misses its text
+	return string(body)
+}

@@ -1,4 +1,5 @@
-# make test and the chart for every change; make test-all and the mutations each night, and make test-all before a release.
+# make test and the chart for every change. Each night and before a release, every part of make test-all runs
+# as a job of its own. The mutations run each night.
 # lint.yml has the rest of .ci/run.
 name: Test
 
@@ -21,7 +22,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 45
     # The servers are Debian 12's packages. RabbitMQ 4 runs in a chroot, and some tests mount a small disk.
     container:
       image: buildpack-deps:bookworm
@@ -33,16 +34,83 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/debian
       - run: make test
-      - run: make test-all
-        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
-      - name: Keep the logs, and any input that fuzzing has found
+      - name: Keep the logs
         if: failure()
         uses: actions/upload-artifact@v6
         with:
           name: test-logs
-          path: |
-            test-logs/
-            **/testdata/fuzz/
+          path: test-logs/
+
+  list-parts:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false # it would take the key of the job test, whose cache has more
+      - id: list
+        run: |
+          parts=$(go run ./test/runner -all -names)
+          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+
+  part:
+    needs: list-parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list-parts.outputs.parts) }}
+        exclude:
+          - part: fuzz
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --init --shm-size 2g
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/debian
+      - run: make test-all PARTS="$PART"
+        env:
+          PART: ${{ matrix.part }}
+      - name: Keep the logs
+        if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: test-logs-${{ matrix.part }}
+          path: test-logs/
+
+  # Unlike the part of that name, this uses every core.
+  fuzz:
+    needs: list-parts # so it runs on the same occasions
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false # it would take the key of the job test, whose cache has more
+      - run: make fuzz
+      - name: Keep the inputs that it has found
+        if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: fuzz-inputs
+          path: "**/testdata/fuzz/"
 
   chart:
     runs-on: ubuntu-24.04

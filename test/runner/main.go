@@ -5,6 +5,7 @@
 //	go run ./test/runner -all      every test
 //	go run ./test/runner NAME...   only these parts
 //	go run ./test/runner -list     the parts, and what they need
+//	go run ./test/runner -names    the names of the chosen parts as JSON, for a matrix in CI
 //
 // docs/dev/testing.md lists the environment variables.
 package main
@@ -27,13 +28,18 @@ const maxCores = 4
 func main() {
 	all := flag.Bool("all", false, "run every test")
 	list := flag.Bool("list", false, "list the parts")
+	names := flag.Bool("names", false, "print the names of the chosen parts as JSON, and run nothing")
 	flag.Parse()
 	if *list {
 		listParts(os.Stdout)
 		return
 	}
 	chosen, err := chooseParts(*all, flag.Args())
-	if err == nil {
+	switch {
+	case err != nil:
+	case *names:
+		err = printNames(os.Stdout, chosen)
+	default:
 		err = runParts(chosen)
 	}
 	if err != nil {

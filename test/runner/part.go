@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -62,6 +63,14 @@ func chooseParts(all bool, names []string) ([]part, error) {
 }
 
 func splitList(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
+
+func printNames(w io.Writer, chosen []part) error {
+	var names []string
+	for _, p := range chosen {
+		names = append(names, p.name)
+	}
+	return json.NewEncoder(w).Encode(names)
+}
 
 func listParts(w io.Writer) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -45,10 +45,16 @@ var needed = map[string]string{
 }
 
 // TestNoCommandPrintsAPassword gives every flag that takes a URL, of every
-// command, passwords that were not percent-encoded.
+// command, passwords that were not percent-encoded. The sample gives each form of URL one of them, in turn.
 func TestNoCommandPrintsAPassword(t *testing.T) {
 	t.Parallel()
+	t.Run("sample", func(t *testing.T) { tryPasswordsInFlags(t, true) })
+	t.Run("rest", func(t *testing.T) { tryPasswordsInFlags(t, false) })
+}
+
+func tryPasswordsInFlags(t *testing.T, sample bool) {
 	tried := map[string]int{}
+	turns := map[string]int{}
 	walkCommands(NewRoot(Env{}), func(cmd *cobra.Command) {
 		name := strings.TrimPrefix(cmd.CommandPath(), "holdfast ")
 		if name == "demo" || name == "chaos serve" { // one asks no server but its own, and the other is serve
@@ -67,7 +73,11 @@ func TestNoCommandPrintsAPassword(t *testing.T) {
 				t.Errorf("%s has --%s, which takes a URL and is not tried", name, flag.Name)
 			}
 			for _, form := range forms[flag.Name] {
-				for _, password := range passwords {
+				turns[form]++
+				for i, password := range passwords {
+					if inSample := i == turns[form]%len(passwords); inSample != sample {
+						continue
+					}
 					tried[flag.Name]++
 					given := strings.ReplaceAll(form, "PW", password)
 					args := slices.Concat(strings.Fields(name), strings.Fields(needed[name]), []string{"--" + flag.Name, given})

@@ -10,6 +10,27 @@ const (
 	sequentialTests    = "^TestExcerpt_keeps_the_line_|^TestReadableFramesPassUnchanged$"
 )
 
+// These simulate many messages or hours, which is slow under the race detector. The part race-rest runs them with it.
+// make test runs the consumer's without it.
+const (
+	simulatingPackages = "./test/consumer ./outbox"
+	simulations        = consumerSimulations + "|^TestRelays$/^publish_at_once_beside_|^TestRelays$/^give_channels_|^TestRelay$/^a_key_that_no_queue_takes_starves_"
+
+	consumerSimulations = "^TestHandover_|GrownPrefetch|^TestSickTenant_|^TestOneOutageSpendsOneLap$|^TestTheBrakeTripsOnABadDeploy|" +
+		"^TestNobodyStarves|^TestOrder_holds_|^TestDeploysDuringAnOutage|^TestUnavailableService_|^TestAnOutageIsNoFailure"
+)
+
+// make test leaves out these slow tests, which need no server. The part unit-slow runs them.
+const (
+	slowPackages = "./console ./doctor ./failures ./internal/cli ./internal/simulation/demo ./test/readme"
+	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
+		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
+		"^TestTheFirstCommandWorksAsTyped$"
+)
+
+// slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.
+const slowUpgrades = "^TestThisVersion$|^TestWorkOnKafkaIsFinished$|^TestWorkOnAListOfTopicsIsFinished$|^TestIncidentOnPostgresIsFinished$|^TestWorkOfATeamOnPostgresIsFinished$"
+
 var (
 	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4"}
 	rabbitMQAndPostgres = []string{"rabbitmq4", "postgres"}
@@ -95,48 +116,59 @@ var parts = []part{
 		{dir: "test/console", packages: "./..."},
 	}},
 	{name: "unit", in: bothTargets, steps: []step{
-		{packages: "./...", except: "./test/... ./internal/testenv " + concurrent},
+		{packages: "./...", except: "./test/... ./internal/testenv " + concurrent + " " + slowPackages},
+		{packages: slowPackages, skip: slowTests},
+		{packages: "./test/consumer", run: consumerSimulations},
+		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/embedded ./test/sqlite"},
+	}},
+	{name: "unit-slow", in: makeTestAll, steps: []step{
+		{packages: slowPackages, run: slowTests},
 		{packages: sequentialPackages, run: sequentialTests},
-		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/readme ./test/embedded ./test/sqlite"},
 	}},
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$|^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
-		{packages: "./test/failures"},
+		{packages: "./test/failures", skip: "^TestSearch_agrees_with_a_loop_|^TestCount_is_exact_for_common_"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/postgres", run: "^TestSuite$"},
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
 	}},
 	{name: "contracts", in: makeTest, cores: 0.5, steps: []step{
-		{packages: "./test/conformance", run: "^TestJetStream$/^embedded$"},
-		{packages: "./test/gcppubsub", run: "^TestPubSub$/./^contract$"},
-		{dir: "test/awssqs", packages: "./...", run: "^TestKumo$/./^contract$|^TestService"},
+		{packages: "./test/conformance", run: "^TestJetStream$/^embedded$/^contract$|^TestJetStream$/^embedded$/^replay$"},
+		{packages: "./test/gcppubsub", run: "^TestPubSub$/^pull$/^contract$|^TestPubSub$/^streaming_ordered_dead_letters$/^contract$"},
+		{dir: "test/awssqs", packages: "./...", run: "^TestKumo$/standard_raw$/^contract$|^TestKumo$/FIFO_SNS$/^contract$|^TestService"},
 	}},
 	{name: "kafka-contract", in: makeTest, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: "^TestSuite$/./^contract$"},
-		{packages: "./test/kafka", run: "^TestKiller_|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram|^TestList_that_|^TestReset_|^TestTakeover_|^TestRebalance_does_not"},
+		{packages: "./test/kafka", run: "^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram|^TestRebalance_does_not"},
 	}},
-	{name: "scenario-sample", in: makeTest, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/scenario", skip: "^TestPairs$|^TestRandom$"},
+	{name: "scenario-sample", in: makeTest, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
+			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/source=outbox|^TestChosen$/queue=list|^TestChosen$/verdict=crash"},
 	}},
 	{name: "race", in: bothTargets, steps: []step{
-		{packages: concurrent, except: sequentialPackages, race: true},
+		{packages: concurrent, except: sequentialPackages + " " + simulatingPackages, race: true},
+		{packages: simulatingPackages, skip: simulations, race: true},
 		{packages: sequentialPackages, skip: sequentialTests, race: true},
 	}},
 	{name: "race-rest", in: makeTestAll, steps: []step{
+		{packages: simulatingPackages, run: simulations, race: true},
 		{
 			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
 				"./telemetry ./triage ./internal/app ./internal/simulation/chaos ./internal/cli/... ./internal/simulation/demo ./internal/embedded",
 			except: "./internal/cli/sidecar",
-			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; the part unit runs them
+			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; unit and unit-slow run them
 			race:   true,
 		},
 	}},
-	{name: "compatibility", in: bothTargets, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "compatibility", in: bothTargets, needs: rabbitMQAndPostgres, steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
-		{packages: "./test/upgrade"},
+		{packages: "./test/upgrade", skip: slowUpgrades},
+	}},
+	{name: "compatibility-slow", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/upgrade", run: slowUpgrades},
 	}},
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/moves"},

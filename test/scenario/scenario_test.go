@@ -19,7 +19,7 @@ var (
 	patience = flag.Duration("patience", time.Minute, "the time without progress that counts as a stall")
 )
 
-// regressions have each failed once. make test runs them.
+// regressions have each failed once.
 var regressions = []string{
 	"broker=kafka,batch=savepoints,order=key,verdict=crash",
 	"order=strict,inbox=once,replicas=2,fault=deploys-in-outage",

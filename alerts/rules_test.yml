@@ -262,6 +262,19 @@ tests:
               summary: "Messages of orders have been held for half an hour: a dependency is down"
               description: "What users see: what these messages asked for is late. Holdfast keeps trying, by default for two hours."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection"
+  - name: 'HoldfastHolding fires: refused for half an hour'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_refused_total{queue="orders"}', values: '0+1x90'}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: HoldfastHolding
+        exp_alerts:
+          - exp_labels: {queue: 'orders', severity: 'warning'}
+            exp_annotations:
+              summary: "Messages of orders have been held for half an hour: a dependency is down"
+              description: "What users see: what these messages asked for is late. Holdfast keeps trying, by default for two hours."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection"
   - name: 'HoldfastHolding does not fire: of one that is held once'
     interval: 1m
     input_series:

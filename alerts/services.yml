@@ -127,7 +127,7 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastHolding
         expr: |-
-          sum by (queue) (increase(holdfast_settled_total{fate="held"}[30m])) > 0
+          sum by (queue) (increase(holdfast_settled_total{fate="held"}[30m])) > 0 or sum by (queue) (increase(holdfast_refused_total[15m])) > 0
         for: 30m
         labels:
           severity: warning

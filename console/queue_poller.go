@@ -71,6 +71,9 @@ type holdStatus struct {
 	Returns time.Time `json:"returns,omitzero"`
 	Charge  string    `json:"charge,omitempty"` // as in [broker.Depth]
 
+	// Refused is how many of Held wait for a turn in a delay queue, from which nobody can resume them.
+	Refused int64 `json:"refused,omitempty"`
+
 	lapStartedAt time.Time // this lap
 	counted      bool      // the broker has answered
 }
@@ -97,6 +100,8 @@ const (
 
 // queuePoller polls the brokers for the state of their queues, but only while pages are requested.
 type queuePoller struct {
+	refusedFinders sync.Map // of *refused.Finder, by broker
+
 	store        *failures.Store
 	brokers      []Broker
 	doctorResult func() Look
@@ -170,12 +175,17 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
+		listed := b.listedQueues()
 		for i, name := range queuesToPoll(b.Name, sources, failing) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
 				q := b.pollQueue(ctx, name)
 				if i < len(sources) && q.Trouble == "" {
 					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, errorLine)
+				}
+				if q.Hold.counted {
+					found, err := p.refusedFinder(b.Name).Find(ctx, b.Driver, name, listed)
+					q.Hold.addRefused(found, err, errorLine)
 				}
 				q.AnsweredAt = time.Now()
 				<-semaphore

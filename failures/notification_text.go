@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -104,13 +105,22 @@ func (nt *notificationTexts) heldTitle(ctx context.Context, in incident.Source, 
 	if !can {
 		return ""
 	}
+	titleOf := func(m *broker.Stored) string {
+		return sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)
+	}
 	hold := driver.HoldPlace(in.Queue)
 	if depth, err := driver.Depth(ctx, hold); err != nil || depth.Charge != "" {
 		return ""
 	}
 	_, _ = triage.List(ctx, driver, triage.Place{Queue: hold}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
-		title = sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)
+		title = titleOf(m)
 		return nil
 	})
-	return title
+	if title != "" {
+		return title
+	}
+	if found, _ := new(refused.Finder).Find(ctx, driver, in.Queue, nil); found.Example != nil {
+		return titleOf(found.Example)
+	}
+	return ""
 }

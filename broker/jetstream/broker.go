@@ -286,3 +286,6 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 
 // HoldPlace returns the name of the hold queue for queue.
 func (b *Broker) HoldPlace(queue string) string { return queue + holdSuffix }
+
+// RetryPlace returns where the retries of queue wait, whatever their delay.
+func (b *Broker) RetryPlace(queue string, _ time.Duration) string { return queue + retrySuffix }

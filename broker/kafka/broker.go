@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -105,3 +106,8 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 
 // HoldPlace returns the topic in which the held records of queue wait.
 func (b *Broker) HoldPlace(queue string) string { return b.names.place(queue, holdTopic) }
+
+// RetryPlace returns where the retries of queue wait, whatever their delay.
+func (b *Broker) RetryPlace(queue string, _ time.Duration) string {
+	return b.names.place(queue, retryTopic)
+}

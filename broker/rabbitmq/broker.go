@@ -205,6 +205,11 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 // The queue does not exist for a source without a hold ([broker.Capabilities]).
 func (b *Broker) HoldPlace(queue string) string { return topology.Hold(queue) }
 
+// RetryPlace returns where the retries of queue wait for that delay. It does not ask the broker.
+func (b *Broker) RetryPlace(queue string, delay time.Duration) string {
+	return namesOf(b.conf.Namespace).Rung(queue, delay)
+}
+
 // Close implements [broker.Broker]. It takes [broker.Parting] at most, whatever the broker does. Publishes that are not
 // confirmed by then are reported as unknown.
 func (b *Broker) Close() error {

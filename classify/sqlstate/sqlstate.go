@@ -27,7 +27,7 @@ import (
 //   - class 40 (rollback, deadlock): retry.
 //   - classes 08, 57, 53 (connection, intervention, resources), and connection,
 //     pool, TLS and I/O errors: hold. The database is not there for now. If the connection is lost
-//     or refused, the consumer first tries again for up to 30 s, which outlasts most failovers.
+//     or refused, the consumer instead tries the message again while nothing succeeds.
 //   - class 42 (syntax, access, schema) and every class it does not know:
 //     hold. A schema that drifted must never park a whole backlog.
 //

@@ -167,7 +167,7 @@ spec:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/poison-message.md#detection
           summary: 'Messages of {{ $labels.queue }} have been held for half an hour: a
             dependency is down'
-        expr: sum by (queue) (increase(holdfast_settled_total{fate="held"}[30m])) > 0
+        expr: sum by (queue) (increase(holdfast_settled_total{fate="held"}[30m])) > 0 or sum by (queue) (increase(holdfast_refused_total[15m])) > 0
         for: 30m
         labels:
           severity: warning

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -27,6 +28,8 @@ const (
 type queueWatch struct {
 	console.Broker
 	pause time.Duration // between two questions about one queue
+
+	refused refused.Finder
 
 	mu     sync.Mutex
 	nextAt map[string]time.Time // by queue
@@ -72,6 +75,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, troubled []inc
 		hasHold[name] = true
 	}
 	listed := listedQueues(look)
+	names := slices.Collect(maps.Keys(listed))
 	all := make([]incident.Queue, len(hasHold))
 	semaphore := make(chan struct{}, queueWatchCalls)
 	var asking sync.WaitGroup
@@ -79,6 +83,9 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, troubled []inc
 		semaphore <- struct{}{}
 		asking.Go(func() {
 			all[i] = w.pollQueue(ctx, name, hasHold[name], listed, look.Err == nil)
+			if len(listed) == 0 || listed[w.Driver.HoldPlace(name)] != nil { // otherwise another library consumes it
+				w.addRefused(ctx, &all[i], names)
+			}
 			<-semaphore
 		})
 	}
@@ -118,6 +125,18 @@ func (w *queueWatch) pollQueue(ctx context.Context, name string, hasHold bool, l
 		q.Held += min(known.Unacked, max(q.Consumers, 0)) // a consumer takes the first held message for a moment, to see if it is due
 	}
 	return q
+}
+
+// addRefused counts messages that wait for a turn as held.
+func (w *queueWatch) addRefused(ctx context.Context, q *incident.Queue, listed []string) {
+	if q.Held == incident.Unknown {
+		return
+	}
+	found, err := w.refused.Find(ctx, w.Driver, q.Queue, listed)
+	q.Held += found.Messages
+	if err != nil && q.Held == 0 && !errors.Is(err, broker.ErrPermission) { // or no hold would ever be over
+		q.Held = incident.Unknown
+	}
 }
 
 func expires(q *management.Queue) bool {

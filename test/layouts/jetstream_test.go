@@ -45,18 +45,23 @@ var jetStreamLayouts = map[string]layout[*jetStreamSite]{
 	"no list":           {never: "the list comes over the same connection as the messages"},
 }
 
+func newJetStreamSite(t *testing.T) *jetStreamSite {
+	s := &jetStreamSite{url: natsserver.Start(t).URL()}
+	s.site = &site{T: t, dir: t.TempDir(), namespace: "holdfast", source: "ORDERS/billing", env: []string{"HOLDFAST_BROKER=" + s.url}, count: s.messages}
+	conn, err := nats.Connect(s.url)
+	s.must(err)
+	t.Cleanup(conn.Close)
+	s.js, err = jetstream.New(conn)
+	s.must(err)
+	s.stream("ORDERS", "orders.placed", jetstream.WorkQueuePolicy)
+	s.consumer(-1)
+	return s
+}
+
 func TestJetStream(t *testing.T) {
 	t.Parallel()
 	cross(t, jetStreamLayouts, func(t *testing.T) (*jetStreamSite, *site) {
-		s := &jetStreamSite{url: natsserver.Start(t).URL()}
-		s.site = &site{T: t, dir: t.TempDir(), namespace: "holdfast", source: "ORDERS/billing", env: []string{"HOLDFAST_BROKER=" + s.url}, count: s.messages}
-		conn, err := nats.Connect(s.url)
-		s.must(err)
-		t.Cleanup(conn.Close)
-		s.js, err = jetstream.New(conn)
-		s.must(err)
-		s.stream("ORDERS", "orders.placed", jetstream.WorkQueuePolicy)
-		s.consumer(-1)
+		s := newJetStreamSite(t)
 		return s, s.site
 	})
 }

@@ -1,0 +1,128 @@
+// Package refused finds the messages that wait for a turn because their service refuses them. They share the delay queues with
+// ordinary retries, which are no incident.
+package refused
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+const (
+	// A refusal counts from minAge on. A message that stays refused spends most of its time in delays of longDelay or more.
+	minAge    = 10 * time.Second
+	longDelay = 30 * time.Second
+
+	sampleSize = 30
+
+	// missingPause spares RabbitMQ's log, which gets an error for each question about a missing queue.
+	missingPause = 2 * time.Minute
+)
+
+// usualDelays are the default backoff schedule, longest first.
+var usualDelays = []time.Duration{90 * time.Second, 30 * time.Second, 10 * time.Second, time.Second}
+
+// Found is what waits for one source. The zero value is nothing.
+type Found struct {
+	Messages int64          // an estimate
+	Example  *broker.Stored // nil if they could only be counted
+}
+
+// Finder is for one broker, and may be used concurrently. Its zero value is ready.
+type Finder struct {
+	missingAt sync.Map // of the time, by queue
+}
+
+type place struct {
+	name  string
+	delay time.Duration
+}
+
+// Find reads the start of a source's delay queues. listed has the broker's queues, if they are known: only it shows
+// another backoff schedule or namespace on RabbitMQ.
+func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, listed []string) (found Found, err error) {
+	for i, p := range places(driver, source, listed) {
+		long := i == 0 || p.delay >= longDelay
+		if !long && found.Messages == 0 {
+			break
+		}
+		depth, err := f.depth(ctx, driver, p.name)
+		if err != nil {
+			return Found{}, err
+		}
+		some := Found{Messages: int64(depth.Messages)}
+		if long && depth.Messages > 0 && depth.Charge == "" {
+			if some, err = sample(ctx, driver, p.name, depth.Messages); err != nil {
+				return Found{}, err
+			}
+		}
+		found.Messages += some.Messages
+		found.Example = cmp.Or(found.Example, some.Example)
+	}
+	return found, nil
+}
+
+// places returns the longest delay first.
+func places(driver broker.Sifter, source string, listed []string) (all []place) {
+	placer, copies := driver.(optional.RetryPlacer)
+	if !copies {
+		return nil // its turns are in the hold queue
+	}
+	suffix := "." + source
+	for _, name := range listed {
+		if stem, ours := strings.CutSuffix(name, suffix); ours {
+			_, number, _ := strings.Cut(stem, ".retry.")
+			if ms, err := strconv.Atoi(number); err == nil {
+				all = append(all, place{name, time.Duration(ms) * time.Millisecond})
+			}
+		}
+	}
+	if len(all) == 0 {
+		for _, delay := range usualDelays {
+			all = append(all, place{placer.RetryPlace(source, delay), delay})
+		}
+	}
+	slices.SortFunc(all, func(a, b place) int { return cmp.Compare(b.delay, a.delay) })
+	return slices.CompactFunc(all, func(a, b place) bool { return a.name == b.name })
+}
+
+func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) (broker.Depth, error) {
+	if at, missing := f.missingAt.Load(queue); missing && time.Since(at.(time.Time)) < missingPause {
+		return broker.Depth{}, nil
+	}
+	depth, err := driver.Depth(ctx, queue)
+	if errors.Is(err, broker.ErrMissing) {
+		f.missingAt.Store(queue, time.Now())
+		return broker.Depth{}, nil
+	}
+	return depth, err
+}
+
+// sample counts all messages if it may not read them. A needless warning is better than a silent outage.
+func sample(ctx context.Context, driver broker.Sifter, queue string, waiting int) (found Found, err error) {
+	refused := 0
+	sum, err := driver.Sift(ctx, queue, broker.SiftOptions{Limit: sampleSize}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		if c := m.Capture; c != nil && !c.RefusedSince.IsZero() {
+			refused++
+			if found.Example == nil && time.Since(c.RefusedSince)+c.Wait >= minAge {
+				found.Example = m
+			}
+		}
+		return broker.Action{Verb: broker.VerbKeep}, nil
+	})
+	switch {
+	case errors.Is(err, broker.ErrPermission):
+		return Found{Messages: int64(waiting)}, nil
+	case err == nil && found.Example != nil:
+		found.Messages = int64(max(waiting*refused/sum.Seen, refused))
+	}
+	return found, err
+}

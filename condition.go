@@ -91,7 +91,7 @@ var conditionTexts = map[condition.State]string{
 	condition.Waiting: "a dependency is down: messages wait for it, and spend no attempts",
 	condition.Failing: "calls for several messages have failed or timed out, and none has succeeded since",
 	condition.Busy:    "the service refuses many calls: those messages come back later, and the others go on",
-	condition.Well:    "calls succeed again, or none has failed for a while",
+	condition.Well:    "the service shows no more trouble",
 }
 
 // conditionReports is owned by Run's goroutine.

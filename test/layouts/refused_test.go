@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
@@ -35,7 +36,12 @@ func TestServe_announces_refused_messages_but_no_retries(t *testing.T) {
 		testenv.EachKafka(t, func(t *testing.T, k testenv.Kafka) {
 			s := newKafkaSite(t, k)
 			s.produce(s.topic)
-			s.wantRefusedAnnounced(k.URL, "", func(name string) string { return s.source + "-" + name })
+			s.wantRefusedAnnounced(k.URL, "", func(name string) string {
+				var offsets kadm.Offsets
+				offsets.AddOffset(s.topic, 0, 0, -1)
+				s.must(s.admin.CommitAllOffsets(t.Context(), s.group+"-"+name, offsets))
+				return s.source + "-" + name
+			})
 		})
 	})
 	run("jetstream", func(t *testing.T) {

@@ -41,7 +41,7 @@ const (
 	hangingKeys  = 2
 	failingAfter = 5 * time.Second
 
-	// evidenceLasts is how long a guess outlasts its last failure. The messages may have succeeded elsewhere.
+	// evidenceLasts is how long a failure is a reason to act. Only a success ends a state, since silence proves nothing.
 	evidenceLasts = 2 * time.Minute
 
 	rateSeconds = 5
@@ -98,7 +98,7 @@ func (r *refusals) add(call Call, now time.Time) {
 
 func (r *refusals) tick(now time.Time) {
 	calm := now.Sub(r.last)
-	if calm >= evidenceLasts || calm >= busyCalm && bits.OnesCount32(r.recent) <= busyUntil {
+	if calm >= evidenceLasts && r.recent&1 == 0 || calm >= busyCalm && bits.OnesCount32(r.recent) <= busyUntil {
 		*r = refusals{}
 	}
 }
@@ -109,6 +109,7 @@ type failureRun struct {
 	keys        []string // at most failingKeys
 	timedOut    bool
 	failing     bool
+	stale       bool
 }
 
 func (f *failureRun) add(key string, now time.Time) {
@@ -126,6 +127,9 @@ func (m *Machine) Record(call Call, now time.Time) {
 	m.refusals.add(call, now)
 	switch call.Outcome {
 	case Succeeded:
+		if m.failures.failing {
+			m.refusals = refusals{} // they were those of an outage
+		}
 		m.successes.add(call.Took, now)
 		m.failures = failureRun{}
 		m.inPlace.succeeded(call, now)
@@ -153,17 +157,12 @@ func (m *Machine) Tick(seen Observation, now time.Time) {
 	if f.timedOut && seen.RunningFor >= max(failingAfter, 2*m.successes.longest) {
 		f.add(seen.RunningKey, now) // it probably hangs too
 	}
-	if now.Sub(f.last) >= evidenceLasts+seen.RunningFor {
-		*f = failureRun{}
-	}
+	f.stale = now.Sub(f.last) >= evidenceLasts
 	f.failing = len(f.keys) >= m.keysForFailing() && now.Sub(f.first) >= failingAfter
 }
 
 func (m *Machine) keysForFailing() int {
-	switch {
-	case m.handover.othersWork:
-		return 1
-	case m.failures.timedOut:
+	if m.failures.timedOut {
 		return hangingKeys
 	}
 	return failingKeys

@@ -37,6 +37,7 @@ type handover struct {
 	othersWork bool            // the group has had successes since then, and this consumer none
 	cause      State           // of the last handover
 	absence    absence         // zero unless the next join has to wait
+	returnedAt time.Time       // only later failures are a reason to leave again
 	keptPlaces map[string]bool // the ids of messages that went back without spending a lap
 }
 
@@ -54,7 +55,7 @@ func (h *handover) succeeded() {
 // sickness returns the state for which the consumer would hand over, or "". A pause is its owner's choice.
 func (m *Machine) sickness() State {
 	switch state := m.State(); {
-	case state == Outage, state == Waiting, state == Failing:
+	case state == Outage, state == Waiting, state == Failing && !m.failures.stale:
 		return state
 	case m.halts.BrakedBy != "":
 		return Braked
@@ -66,11 +67,11 @@ func (m *Machine) sickness() State {
 func (m *Machine) HandoverDue(joined bool, jitter float64, now time.Time) time.Time {
 	h := &m.handover
 	switch sickness := m.sickness(); {
-	case sickness == "", !joined:
+	case sickness == "", !joined, sickness == Failing && !m.failures.last.After(h.returnedAt):
 		h.dueAt = time.Time{}
 	case !h.dueAt.IsZero():
 	case sickness == Failing && h.othersWork:
-		h.dueAt = now
+		h.dueAt = now.Add(failingAfter)
 	default:
 		h.dueAt = now.Add(handoverAfter + time.Duration(jitter*float64(handoverJitter)))
 	}
@@ -103,7 +104,6 @@ func (m *Machine) Left(now time.Time) {
 	h.dueAt = time.Time{}
 	h.othersWork = false
 	m.inPlace.outage = declaredOutage{}
-	m.failures = failureRun{}
 	if m.State() != Outage && h.cause != Outage { // an outage has a probe that says when it is over
 		h.absence = absence{now, wait.Backoff(h.inRow, firstAbsence, maxAbsence)}
 		h.inRow++
@@ -121,7 +121,7 @@ func (m *Machine) ConsiderReturn(peers Peers, now time.Time) {
 	worthTrying := peers.Progress > h.progress || h.cause == Failing
 	if peers.Members == 0 || worthTrying && away >= h.absence.atLeast || away >= idleAbsence {
 		h.absence = absence{}
-		m.failures = failureRun{}
+		h.returnedAt = now
 	}
 }
 

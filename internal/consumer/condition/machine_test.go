@@ -47,7 +47,13 @@ func TestFailing_needs_several_keys_and_no_sign_of_life(t *testing.T) {
 		if m.State() != c.want {
 			t.Errorf("%s: %s", name, m.State())
 		}
-		m.Tick(Observation{}, start.Add(evidenceLasts))
+		later := start.Add(time.Hour)
+		m.Tick(Observation{}, later)
+		if m.State() != c.want {
+			t.Errorf("%s: %s without a success", name, m.State())
+		}
+		m.Record(Call{Outcome: Succeeded}, later)
+		m.Tick(Observation{}, later)
 		if m.State() != Well {
 			t.Errorf("%s: still %s", name, m.State())
 		}

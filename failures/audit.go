@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
@@ -48,7 +49,7 @@ func (a Act) transact(ctx context.Context, db database, operation string, fn fun
 }
 
 // eventKey names the setting with the queues that an event concerns. The log's table has no column for a broker.
-func eventKey(number int64) string { return fmt.Sprint("event ", number) }
+func eventKey(number int64) string { return fmt.Sprint(failuredb.PrefixEvent, number) }
 
 // loadedEvent is an event with the queues that it concerns, if the store knows them.
 type loadedEvent struct {
@@ -60,13 +61,13 @@ type loadedEvent struct {
 func (a Act) auditFor(t *tx, sources []Source, e Event) {
 	a.audit(t, e)
 	if len(sources) > 0 {
-		t.saveSetting(eventKey(t.counters["audit"]), sources)
+		t.SaveSetting(eventKey(t.Counters["audit"]), sources)
 	}
 }
 
 func (a Act) audit(t *tx, e Event) {
 	t.Exec(`INSERT INTO {audit} (seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
-		t.nextID("audit"), microsOf(t.now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
+		t.NextID("audit"), microsOf(t.Now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
 }
 
 // Record adds an event about something that the store does not do itself. Call it before you act. It sets the number, the time, the

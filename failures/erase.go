@@ -27,8 +27,6 @@ type Erasure struct {
 	UnreadableCause string `json:"unreadable_cause,omitempty"`
 }
 
-type sqliteFile interface{ Vacuum(context.Context) error }
-
 type eraser struct {
 	Erasure
 	inMessage func(*broker.Stored) (found bool, unreadable error)
@@ -37,8 +35,7 @@ type eraser struct {
 	inRelated, elsewhere valueMatcher
 	related              relatedRows
 
-	db   database
-	file sqliteFile // nil on PostgreSQL
+	db database
 }
 
 // PreviewErase returns what [Store.Erase] would do now. It writes nothing.
@@ -84,8 +81,8 @@ func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by 
 	if err := by.transact(ctx, s.db, "erasing", func(t *tx) error { return e.erase(t, hash, by) }); err != nil {
 		return Erasure{}, err
 	}
-	if err = e.cleanIndex(ctx); err == nil && e.file != nil {
-		err = e.file.Vacuum(ctx)
+	if err = e.cleanIndex(ctx); err == nil {
+		err = s.db.PurgeDeleted(ctx)
 	}
 	if err != nil {
 		err = fmt.Errorf("the erasure is not complete, so run it again: %w", err)
@@ -124,10 +121,7 @@ func (s *Store) findErasable(ctx context.Context, field, value string) (*eraser,
 	if err != nil {
 		return nil, err
 	}
-	e.file, _ = s.db.DB.(sqliteFile)
-	if e.file == nil {
-		e.Remains = append(e.Remains, "PostgreSQL's write-ahead log, statement log and replicas, and its files until VACUUM FULL ANALYZE")
-	}
+	e.Remains = append(e.Remains, s.db.Unpurged()...)
 	for after, before := int64(0), int64(-1); after != before; {
 		before = after
 		if err := s.db.read(ctx, "looking for a value", func(t *tx) error { after = e.scanBatch(t, after); return nil }); err != nil {
@@ -166,7 +160,7 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 
 func (e *eraser) affectedPlans(t *tx) []*planRecord {
 	return slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
-		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.in(t.encodeRecord(p))
+		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.in(t.EncodeRecord(p))
 	})
 }
 
@@ -187,7 +181,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	if hash != "" && hash != e.Hash {
 		return errorf(ErrConflict, "nothing was erased: the messages or plans have changed since the preview, so check a new one")
 	}
-	if n := len(e.Messages); n > 0 && e.Messages[n-1] > t.counters[counterGrouped] || t.counters[counterReread] < t.counters[counterRereadTo] {
+	if n := len(e.Messages); n > 0 && e.Messages[n-1] > t.Counters[counterGrouped] || t.Counters[counterReread] < t.Counters[counterRereadTo] {
 		return errorf(ErrConflict, "holdfast serve has yet to index some messages: erase when it has")
 	}
 	for _, p := range plans {
@@ -209,7 +203,7 @@ func (e *eraser) erase(t *tx, hash string, by Act) error {
 	}
 	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
 	change.apply(t)
-	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(states)))
+	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(states)))
 	by.audit(t, Event{Action: "erased", Count: int64(len(states))})
 	err := e.scrubTexts(t)
 	forgetQuotes(t, quotes)

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // scrubValue cleans all free text in a record, so that new fields are covered. Typed texts, such as stages, stay.
@@ -61,9 +63,9 @@ func recordScrubber[T any](t *tx, v valueMatcher) func(string) string {
 		if !json.Valid([]byte(text)) || d.Decode(&record) != nil {
 			return v.scrub(text)
 		}
-		before := t.encodeRecord(&record)
+		before := t.EncodeRecord(&record)
 		v.scrubValue(reflect.ValueOf(&record).Elem())
-		if after := t.encodeRecord(&record); after != before {
+		if after := t.EncodeRecord(&record); after != before {
 			return after
 		}
 		return text
@@ -83,19 +85,18 @@ func (e *eraser) scrubTexts(t *tx) error {
 		}
 		e.scrubColumn(t, rows("{groups}", "id = ANY($1)", e.related.groups), "record", recordScrubber[groupRecord](t, v))
 		notes := rows("{settings}", "name = ANY($1)", notesKeys(e.related.groups))
-		notes.where += " AND name LIKE 'notes %'"
+		notes.where += " AND " + failuredb.ScrubWithGroup.Condition()
 		e.scrubColumn(t, notes, "value", recordScrubber[groupNotes](t, v))
 		e.scrubColumn(t, rows("{plans}", "id = ANY($1)", e.related.plans), "record", recordScrubber[planRecord](t, v))
 		backups := rows("{settings}", "name = ANY($1)", planBackupKeys(e.related.plans))
-		backups.where += " AND name LIKE 'plan %'"
+		backups.where += " AND " + failuredb.ScrubWithPlan.Condition()
 		e.scrubColumn(t, backups, "value", recordScrubber[planBackup](t, v))
 		audit := rows("{audit}", "group_id = ANY($1) OR plan_id = ANY($2) OR message = ANY($3)", e.related.groups, e.related.plans, e.Messages)
 		e.scrubColumn(t, audit, "why", v.scrub)
 		e.scrubColumn(t, audit, "detail", v.scrub)
 	}
 	all := func(table string) tableRows { return tableRows{table: table, where: "TRUE"} }
-	// What is hidden must stay so, and each queue must stay with its team.
-	settings := tableRows{table: "{settings}", where: "name NOT IN ('policy', 'teams', 'sizes', 'expiring') AND name NOT LIKE 'notes %' AND name NOT LIKE 'event %' AND name NOT LIKE 'plan %'"}
+	settings := tableRows{table: "{settings}", where: failuredb.ScrubTexts.Condition()}
 	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.elsewhere))
 	e.scrubColumn(t, all("{memos}"), "value", recordScrubber[any](t, e.elsewhere))
 	e.scrubColumn(t, all("{items}"), "note", e.elsewhere.scrub)
@@ -115,13 +116,9 @@ func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, scrub func(st
 	if !e.Erased || len(changes) == 0 {
 		return
 	}
-	if rows.table == "{audit}" { // no other transaction sees the log without its trigger
-		off, on := `ALTER TABLE {audit} DISABLE TRIGGER unchanged`, `ALTER TABLE {audit} ENABLE TRIGGER unchanged`
-		if e.file != nil {
-			off, on = `DROP TRIGGER {audit_update}`, queryValue[string](t, `SELECT sql FROM sqlite_master WHERE name = '{audit_update}'`)
-		}
-		t.Exec(off)
-		defer t.Exec(on)
+	if rows.table == "{audit}" {
+		lock := e.db.UnlockAudit(t.Tx)
+		defer lock()
 	}
 	update := fmt.Sprintf(`UPDATE %s SET %s = $%d WHERE %[2]s = $%[4]d AND %s`, rows.table, column, len(rows.args)+1, len(rows.args)+2, rows.where)
 	for old, clean := range changes {

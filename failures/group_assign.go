@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
@@ -88,7 +89,7 @@ func (mg *messageGrouper) binFor(r *parsedMessage) *bin {
 	key := binKey{queueID: r.queueID, queue: in.Queue, reason: r.reason()}
 	key.group = mg.followFieldSplits(mg.groupFor(r, in), r).ID
 	if mg.bins[key] == nil {
-		mg.bins[key] = &bin{binKey: key, id: mg.t.nextID("bins")}
+		mg.bins[key] = &bin{binKey: key, id: mg.t.NextID("bins")}
 	}
 	return mg.bins[key]
 }
@@ -164,7 +165,7 @@ func (mg *messageGrouper) create(g, parent *groupRecord, queue Source) *groupRec
 
 func (mg *messageGrouper) admitNewGroup(queue Source, title string) bool {
 	if _, asked := mg.recentBinCounts[queue]; !asked {
-		mg.recentBinCounts[queue] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, queue.Queue, microsOf(mg.t.now.Add(-time.Hour)), queue.Broker)
+		mg.recentBinCounts[queue] = queryValue[int](mg.t, `SELECT count(*) `+recentBins, queue.Queue, microsOf(mg.t.Now.Add(-time.Hour)), queue.Broker)
 	}
 	mg.recentBinCounts[queue]++
 	if mg.recentBinCounts[queue] <= maxNewGroups {
@@ -209,10 +210,10 @@ func (mg *messageGrouper) addToHistograms(bin int64, r *parsedMessage, n int64) 
 	if r.undated() && mg.t.mirrored() { // it would show when the console started
 		return
 	}
-	if hour := hourOf(r.failedAt); hour > hourOf(mg.t.now)-hoursShown {
+	if hour := hourOf(r.failedAt); hour > hourOf(mg.t.Now)-hoursShown {
 		mg.hours[[2]int64{bin, hour}] += n
 	}
-	if minute := minuteOf(r.failedAt); minute > minuteOf(mg.t.now)-minutesShown {
+	if minute := minuteOf(r.failedAt); minute > minuteOf(mg.t.Now)-minutesShown {
 		mg.minutes[[2]int64{bin, minute}] += n
 	}
 }
@@ -220,19 +221,17 @@ func (mg *messageGrouper) addToHistograms(bin int64, r *parsedMessage, n int64) 
 func (mg *messageGrouper) save() {
 	saved := map[string]bool{}
 	for b := range mg.dirtyBins {
-		mg.t.Exec(`INSERT INTO {bins} (id, group_id, place, queue, reason, made_at, first_at, last_at, first_release, last_release)
-			VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
-			ON CONFLICT (id) DO UPDATE SET first_at = $7, last_at = $8, first_release = $9, last_release = $10`,
-			b.id, b.group, b.queueID, b.queue, b.reason, microsOf(mg.t.now), microsOf(b.firstAt), microsOf(b.lastAt), sanitize(b.firstRelease, maxName), sanitize(b.lastRelease, maxName))
+		mg.t.Upsert(failuredb.Row{Table: "bins", Key: "id", Keep: "group_id place queue reason made_at", Replace: "first_at last_at first_release last_release"},
+			b.id, b.group, b.queueID, b.queue, b.reason, microsOf(mg.t.Now), microsOf(b.firstAt), microsOf(b.lastAt), sanitize(b.firstRelease, maxName), sanitize(b.lastRelease, maxName))
 		if !saved[b.group] {
 			saved[b.group] = true
 			mg.groups[b.group].save(mg.t)
 		}
 	}
 	for at, n := range mg.hours {
-		mg.t.Exec(`INSERT INTO {hours} AS h (bin, hour, n) VALUES ($1, $2, $3) ON CONFLICT (bin, hour) DO UPDATE SET n = h.n + excluded.n`, at[0], at[1], n)
+		mg.t.Upsert(failuredb.Row{Table: "hours", Key: "bin hour", Add: "n"}, at[0], at[1], n)
 	}
 	for at, n := range mg.minutes {
-		mg.t.Exec(`INSERT INTO {minutes} AS m (bin, minute, n) VALUES ($1, $2, $3) ON CONFLICT (bin, minute) DO UPDATE SET n = m.n + excluded.n`, at[0], at[1], n)
+		mg.t.Upsert(failuredb.Row{Table: "minutes", Key: "bin minute", Add: "n"}, at[0], at[1], n)
 	}
 }

@@ -31,7 +31,7 @@ const recentBins = `FROM {bins} WHERE queue = $1 AND made_at > $2 AND place IN (
 func loadGroupLimiter(t *tx, queue Source, unsaved []string) *groupLimiter {
 	f := &groupLimiter{wordCounts: map[string]int{}}
 	for _, g := range queryRecords[struct{ Title string }](t, `SELECT record FROM {groups}
-		WHERE id IN (SELECT group_id `+recentBins+`) LIMIT $4`, queue.Queue, microsOf(t.now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
+		WHERE id IN (SELECT group_id `+recentBins+`) LIMIT $4`, queue.Queue, microsOf(t.Now.Add(-time.Hour)), queue.Broker, maxFloodGroups) {
 		f.add(titleWords(g.Title))
 	}
 	for _, title := range unsaved {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // Ownership says that an owner's groups have waiting messages from a parked or dead-letter queue.
@@ -53,6 +55,6 @@ func loadOwners(t *tx, ids []string) func(group, team string) string {
 		case !t.hasTeams():
 			return g.Notes.Owner
 		}
-		return cmp.Or(stored[notesPrefix+group].withFormer(t, g, bins[group]).of(t, team).Owner, team)
+		return cmp.Or(stored[failuredb.PrefixNotes+group].withFormer(t, g, bins[group]).of(t, team).Owner, team)
 	}
 }

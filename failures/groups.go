@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -193,7 +194,7 @@ func (g *groupRecord) countValues(values []fingerprint.Value) {
 }
 
 func (g *groupRecord) save(t *tx) {
-	t.Exec(`INSERT INTO {groups} (id, root, record) VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET root = $2, record = $3`, g.ID, g.Root, t.encodeRecord(g))
+	t.Upsert(failuredb.Row{Table: "groups", Key: "id", Replace: "root record"}, g.ID, g.Root, t.EncodeRecord(g))
 }
 
 func groupsByID(t *tx, ids []string) map[string]*groupRecord {
@@ -268,7 +269,7 @@ func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Gro
 		}
 		l.Unchecked = triage.Unchecked(left.Count())
 		var unmuted, muted []Group
-		for rest := order(l.Groups, t.now); len(rest) > 0 && len(unmuted) < limit && len(muted) < maxMutedSkipped; {
+		for rest := order(l.Groups, t.Now); len(rest) > 0 && len(unmuted) < limit && len(muted) < maxMutedSkipped; {
 			n := min(len(rest), max(limit-len(unmuted), len(muted)))
 			describeGroups(t, rest[:n])
 			quiet, others := partitionGroups(rest[:n], func(g *Group) bool { return g.Muted })
@@ -403,7 +404,7 @@ func describeGroups(t *tx, groups []Group) {
 	}
 	var records map[string]*groupRecord
 	var notes map[string]groupNotes
-	t.together(func() { addHistograms(t, byBin) }, func() { records = groupsByID(t, ids) }, func() {
+	t.Together(func() { addHistograms(t, byBin) }, func() { records = groupsByID(t, ids) }, func() {
 		if t.hasTeams() {
 			notes = loadSettings[groupNotes](t, notesKeys(ids)...)
 		}
@@ -413,10 +414,10 @@ func describeGroups(t *tx, groups []Group) {
 		g.describe(t, record, binsByID[id])
 		g.setEmptied(record)
 		if t.hasTeams() {
-			g.describeTeams(t, notes[notesPrefix+id].withFormer(t, record, binsByID[id]))
+			g.describeTeams(t, notes[failuredb.PrefixNotes+id].withFormer(t, record, binsByID[id]))
 		} else {
 			g.Notes = record.Notes
-			g.judge(t.now)
+			g.judge(t.Now)
 		}
 	}
 }
@@ -426,7 +427,7 @@ func addHistograms(t *tx, byBin map[int64][]*Group) {
 	var unit string
 	t.Each(`SELECT 'hour', bin, $2 - hour, n FROM {hours} WHERE bin = ANY($1) AND hour <= $2 AND hour > $3
 		UNION ALL SELECT 'minute', bin, $4 - minute, n FROM {minutes} WHERE bin = ANY($1) AND minute <= $4 AND minute > $5`,
-		sqlArgs{slices.Sorted(maps.Keys(byBin)), hourOf(t.now), hourOf(t.now) - hoursShown, minuteOf(t.now), minuteOf(t.now) - minutesShown},
+		sqlArgs{slices.Sorted(maps.Keys(byBin)), hourOf(t.Now), hourOf(t.Now) - hoursShown, minuteOf(t.Now), minuteOf(t.Now) - minutesShown},
 		sqlArgs{&unit, &bin, &age, &n}, func() {
 			for _, g := range byBin[bin] {
 				if unit == "hour" {
@@ -586,7 +587,7 @@ func (g *groupRecord) annotate(t *tx, a Annotation, by Act) error {
 	if err := t.scope.checkWritable(t, g); err != nil {
 		return err
 	}
-	detail := a.applyTo(&g.Notes, by, t.now)
+	detail := a.applyTo(&g.Notes, by, t.Now)
 	by.audit(t, Event{Action: "group changed", Group: g.ID, Detail: detail})
 	return nil
 }
@@ -688,7 +689,7 @@ func (gs Groups) regroup(ctx context.Context, id string) error {
 					r.mask(rules)
 				}
 				for _, part := range groupsByID(t, regroupMessages(t, parsed)) {
-					part.SplitAt = t.now
+					part.SplitAt = t.Now
 					part.save(t)
 				}
 				maskGroups(t, parsed, false)

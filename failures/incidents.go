@@ -8,12 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
-)
-
-const (
-	settingIncidents = "incidents"
-	settingBrakes    = "brakes"
 )
 
 // incidentState is the stored list and the signs of brakes, as one transaction has them.
@@ -26,11 +22,11 @@ type incidentState struct {
 }
 
 func (s *incidentState) records() map[string]any {
-	return map[string]any{settingIncidents: &s.List, settingBrakes: &s.brakes}
+	return map[string]any{failuredb.SettingIncidents: &s.List, failuredb.SettingBrakes: &s.brakes}
 }
 
 func loadIncidents(t *tx) *incidentState {
-	s := &incidentState{stored: t.settingTexts([]string{settingIncidents, settingBrakes})}
+	s := &incidentState{stored: t.SettingTexts(failuredb.SettingIncidents, failuredb.SettingBrakes)}
 	for name, record := range s.records() {
 		s.stored[name] = cmp.Or(s.stored[name], "{}")
 		t.noteDamage(name, json.Unmarshal([]byte(s.stored[name]), record))
@@ -41,7 +37,7 @@ func loadIncidents(t *tx) *incidentState {
 // changed returns the names of the records that differ from the stored ones.
 func (s *incidentState) changed(t *tx) (names []string) {
 	for name, record := range s.records() {
-		if t.encodeRecord(record) != s.stored[name] {
+		if t.EncodeRecord(record) != s.stored[name] {
 			names = append(names, name)
 		}
 	}
@@ -50,7 +46,7 @@ func (s *incidentState) changed(t *tx) (names []string) {
 
 func (s *incidentState) save(t *tx) {
 	for _, name := range s.changed(t) {
-		t.saveSetting(name, s.records()[name])
+		t.SaveSetting(name, s.records()[name])
 	}
 	for _, g := range s.emptied {
 		g.save(t)
@@ -77,7 +73,7 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 		}
 		outdated := false
 		err = db.write(ctx, "recording incidents", func(t *tx) error {
-			current := t.settingTexts(changed)
+			current := t.SettingTexts(changed...)
 			outdated = slices.ContainsFunc(changed, func(name string) bool { return cmp.Or(current[name], "{}") != state.stored[name] })
 			if !outdated {
 				state.save(t)
@@ -160,12 +156,12 @@ func (s *Store) Incidents(ctx context.Context, seen incident.Survey) (all []inci
 	err = s.db.read(ctx, "listing incidents", func(t *tx) error {
 		all = nil
 		state := loadIncidents(t)
-		judged := state.observeQueues(t, seen, t.now)
+		judged := state.observeQueues(t, seen, t.Now)
 		for _, e := range state.Entries() {
 			visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
 			if visible && e.ClearSince.IsZero() && !e.IsReport() {
 				e.Unchecked = e.OfQueue() && !judged[e.Key]
-				if e.Since.Equal(t.now) { // no server has seen it, so it may be much older
+				if e.Since.Equal(t.Now) { // no server has seen it, so it may be much older
 					e.Since = time.Time{}
 				}
 				all = append(all, e.Incident)
@@ -189,12 +185,12 @@ func (signs brakeSigns) save(t *tx) {
 	if len(signs) == 0 {
 		return
 	}
-	brakes := loadSettings[incident.Brakes](t, settingBrakes)[settingBrakes]
+	brakes := loadSettings[incident.Brakes](t, failuredb.SettingBrakes)[failuredb.SettingBrakes]
 	if brakes == nil {
 		brakes = incident.Brakes{}
 	}
 	for in, sign := range signs {
-		brakes.Add(incident.Source(in), sign, t.now)
+		brakes.Add(incident.Source(in), sign, t.Now)
 	}
-	t.saveSetting(settingBrakes, brakes)
+	t.SaveSetting(failuredb.SettingBrakes, brakes)
 }

@@ -98,7 +98,7 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 	for _, e := range s.Open {
 		listed[e.Group] = true
 	}
-	groups, old := partitionGroups(l.Groups, func(g *Group) bool { return listed[g.ID] || g.failedLately(t.now) })
+	groups, old := partitionGroups(l.Groups, func(g *Group) bool { return listed[g.ID] || g.failedLately(t.Now) })
 	groups = append(groups, onceEmptied(t, old)...)
 	describeGroups(t, groups)
 	judged := map[string]bool{}
@@ -212,7 +212,7 @@ func (g *groupRecord) continuesIn(other *groupRecord) bool {
 // unseenSources returns the queues whose newest failures may not have reached a group.
 func unseenSources(t *tx) map[Source]bool {
 	oldest := oldestUnread(t)
-	behind := !oldest.IsZero() && t.now.Sub(oldest) > notifyPollInterval
+	behind := !oldest.IsZero() && t.Now.Sub(oldest) > notifyPollInterval
 	troubled := map[int64]bool{}
 	for _, p := range loadDrainedQueues(t) {
 		troubled[p.id] = p.Drained && p.Trouble != ""

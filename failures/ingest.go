@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/expiry"
@@ -40,7 +41,7 @@ func (s *Store) Intake(ctx context.Context, brokerName, queue string) (Intake, e
 	err := s.db.write(ctx, "adding a queue", func(t *tx) error {
 		in.queueID = in.findQueueID(t)
 		if in.queueID == 0 {
-			in.queueID = t.nextID("places")
+			in.queueID = t.NextID("places")
 			t.Exec(`INSERT INTO {places} (id, broker, queue, seen_at, trouble) VALUES ($1, $2, $3, 0, '')`, in.queueID, brokerName, queue)
 			systemAct.audit(t, Event{Action: "queue added", Detail: fmt.Sprintf("%s on %s", queue, brokerName)})
 		}
@@ -66,14 +67,14 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (last int6
 		incoming[i] = newIncomingMessage(m, slices.Clone(scratch))
 	}
 	var secrets secretReport
-	err = in.db.writeWithLock(ctx, lockArrivals, "storing messages", func(t *tx) error {
+	err = in.db.writeWithLock(ctx, failuredb.LockArrivals, "storing messages", func(t *tx) error {
 		if in.findQueueID(t) != in.queueID { // the number may now mean another queue, on another broker
 			return errorf(store.ErrSchema, "the failure store was restored or created again while this server ran: restart holdfast serve")
 		}
 		incoming, report := dropSecrets(t, incoming)
 		secrets = report
 		in.markOvertaken(t, incoming)
-		known, seq := in.findDuplicates(t, incoming), t.counters[counterArrived]
+		known, seq := in.findDuplicates(t, incoming), t.Counters[counterArrived]
 		rows := make([]sqlArgs, 0, len(incoming))
 		for _, a := range incoming {
 			waiting, twice := known[a.digest]
@@ -89,7 +90,7 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (last int6
 			rows = append(rows, a.row(t, seq, in.queueID, twice))
 		}
 		t.Insert("messages", messageColumns, rows)
-		t.setCounter(counterArrived, seq)
+		t.SetCounter(counterArrived, seq)
 		last = seq
 		return nil
 	})
@@ -104,7 +105,7 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (last int6
 // redelivered spares newer messages the search.
 func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
 	counter := fmt.Sprint("redelivered_", in.queueID)
-	highest, some := t.counters[counter]
+	highest, some := t.Counters[counter]
 	for i, a := range incoming {
 		if a.hasID() {
 			continue
@@ -115,8 +116,8 @@ func (in Intake) markOvertaken(t *tx, incoming []incomingMessage) {
 			some = true
 		}
 	}
-	if was, had := t.counters[counter]; some && (!had || was != highest) {
-		t.setCounter(counter, highest)
+	if was, had := t.Counters[counter]; some && (!had || was != highest) {
+		t.SetCounter(counter, highest)
 	}
 }
 
@@ -164,7 +165,7 @@ func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
 var messageColumns = []string{"seq", "arrived_at", "mark", "place", "weight", "twice", "digest", "envelope", "body"}
 
 func (a incomingMessage) row(t *tx, seq, queueID int64, twice bool) sqlArgs {
-	return sqlArgs{seq, microsOf(t.now), a.dedupKey, queueID, len(a.envelope) + len(a.Message.Body), twice, []byte(a.digest), a.envelope, a.Message.Body}
+	return sqlArgs{seq, microsOf(t.Now), a.dedupKey, queueID, len(a.envelope) + len(a.Message.Body), twice, []byte(a.digest), a.envelope, a.Message.Body}
 }
 
 // withoutRoute is the part of an envelope that every delivery has: the management API may answer for only one.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -90,7 +91,9 @@ func (d *queueDrainer) run(ctx context.Context) error {
 const minFreeBytes = 64 << 10
 
 // spaceProbeKey names the counter with the size of a batch that did not fit, and the setting that tries it out.
-func (d *queueDrainer) spaceProbeKey() string { return fmt.Sprint("room_", d.queueID) }
+func (d *queueDrainer) spaceProbeKey() string {
+	return fmt.Sprint(failuredb.PrefixSpaceProbe, d.queueID)
+}
 
 // recordNeededSpace tells the next server what did not fit. If even that fails, so will its probeFreeSpace.
 func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker.Stored) {
@@ -98,8 +101,8 @@ func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker
 	for _, m := range messages {
 		size += int64(len(m.Message.Body))
 	}
-	_ = d.db.writeWithLock(ctx, lockArrivals, "noting that the database is full", func(t *tx) error {
-		t.setCounter(d.spaceProbeKey(), size)
+	_ = d.db.writeWithLock(ctx, failuredb.LockArrivals, "noting that the database is full", func(t *tx) error {
+		t.SetCounter(d.spaceProbeKey(), size)
 		return nil
 	})
 }
@@ -108,18 +111,17 @@ func (d *queueDrainer) recordNeededSpace(ctx context.Context, messages []*broker
 // this each restart would take the same messages, until their delivery limit drops them.
 func (d *queueDrainer) probeFreeSpace(ctx context.Context) error {
 	const operation = "checking for room"
-	err := d.db.writeWithLock(ctx, lockArrivals, operation, func(t *tx) error {
-		filler := make([]byte, (minFreeBytes+t.counters[d.spaceProbeKey()])*3/4)
+	err := d.db.writeWithLock(ctx, failuredb.LockArrivals, operation, func(t *tx) error {
+		filler := make([]byte, (minFreeBytes+t.Counters[d.spaceProbeKey()])*3/4)
 		_, _ = rand.Read(filler) // it never fails; PostgreSQL would compress zeros
-		t.Exec(`INSERT INTO {settings} (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`,
-			d.spaceProbeKey(), base64.StdEncoding.EncodeToString(filler))
+		t.SaveSettingText(d.spaceProbeKey(), base64.StdEncoding.EncodeToString(filler))
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return d.db.writeWithLock(ctx, lockArrivals, operation, func(t *tx) error {
-		t.Exec(`DELETE FROM {settings} WHERE name = $1`, d.spaceProbeKey())
+	return d.db.writeWithLock(ctx, failuredb.LockArrivals, operation, func(t *tx) error {
+		t.DeleteSettings(d.spaceProbeKey())
 		t.Exec(`DELETE FROM {counters} WHERE name = $1`, d.spaceProbeKey())
 		return nil
 	})

@@ -41,8 +41,8 @@ func (s *Store) Reread(ctx context.Context, by Act) error {
 
 func startReread(t *tx, by Act) {
 	startReindex(t)
-	t.setCounter(counterKeepsGroups, 0)
-	by.audit(t, Event{Action: "reread started", Count: t.counters[counterGrouped] - t.counters[counterRemoved]})
+	t.SetCounter(counterKeepsGroups, 0)
+	by.audit(t, Event{Action: "reread started", Count: t.Counters[counterGrouped] - t.Counters[counterRemoved]})
 }
 
 // batchesPerTurn is how long new messages and a reread wait for each other.
@@ -90,12 +90,12 @@ func parseBatch(ctx context.Context, db database, cursor, end string, after int6
 	var upgraded bool
 	err = db.read(ctx, "reading messages", func(t *tx) error {
 		upgraded = t.indexedByOlderRelease()
-		after = max(after, t.counters[cursor])
-		if seqs := seqRange(after, t.counters[end]); len(seqs) > 0 {
+		after = max(after, t.Counters[cursor])
+		if seqs := seqRange(after, t.Counters[end]); len(seqs) > 0 {
 			var rest []int64
 			messages, rest = loadBatch(t, seqs)
 			upTo := after + int64(len(seqs)-len(rest))
-			b = &parsedBatch{after: after, upTo: upTo, more: upTo < t.counters[end], hideChanges: t.counters[counterHideChanges]}
+			b = &parsedBatch{after: after, upTo: upTo, more: upTo < t.Counters[end], hideChanges: t.Counters[counterHideChanges]}
 			rules = loadPolicy(t).Hide.rules()
 		}
 		return nil
@@ -120,24 +120,24 @@ func parseBatch(ctx context.Context, db database, cursor, end string, after int6
 // save does nothing if another server was faster, or if the rules have changed.
 func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (saved bool, err error) {
 	err = db.write(ctx, "grouping messages", func(t *tx) error {
-		saved = t.counters[cursor] == b.after && t.counters[counterHideChanges] == b.hideChanges
+		saved = t.Counters[cursor] == b.after && t.Counters[counterHideChanges] == b.hideChanges
 		if !saved {
 			return nil
 		}
 		switch {
 		case cursor == counterGrouped:
 			groupMessages(t, b.messages)
-			if t.counters[counterIndexed] == b.after {
-				t.setCounter(counterIndexed, b.upTo)
+			if t.Counters[counterIndexed] == b.after {
+				t.SetCounter(counterIndexed, b.upTo)
 			}
-		case t.counters[counterKeepsGroups] == 1:
+		case t.Counters[counterKeepsGroups] == 1:
 			renewFacts(t, b.messages)
 		default:
 			regroupMessages(t, b.messages)
 		}
 		maskGroups(t, b.messages, cursor == counterReread)
 		saveSegment(t, indexSegment{first: b.after + 1, last: b.upTo, messages: int64(len(b.messages))}, b.pages)
-		t.setCounter(cursor, b.upTo)
+		t.SetCounter(cursor, b.upTo)
 		return nil
 	})
 	return saved, err
@@ -234,7 +234,7 @@ func groupMessages(t *tx, parsed []*parsedMessage) {
 		brakes.add(grouper, b, r)
 		grouper.add(b, r)
 		change[stateBucket{b.id, Waiting}]++
-		rows[i] = sqlArgs{r.seq, microsOf(t.now), b.id, 0, string(Waiting)}
+		rows[i] = sqlArgs{r.seq, microsOf(t.Now), b.id, 0, string(Waiting)}
 	}
 	insertFacts(t, parsed)
 	t.Insert("states", []string{"seq", "changed_at", "bin", "plan_id", "state"}, rows)

@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 
@@ -12,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// counterSecretsDropped is the counter of messages that were not stored. It changes under lockArrivals.
+// counterSecretsDropped is the counter of messages that were not stored. It changes under failuredb.LockArrivals.
 const counterSecretsDropped = "secrets_dropped"
 
 // checkSensitiveKeys refuses a rule that cannot be read, or that could not work on one of the brokers.
@@ -42,7 +41,7 @@ func (p *Policy) secrets() (rule sensitive.Rule) {
 func secretRule(t *tx) sensitive.Rule {
 	rule, err := sensitive.Parse(loadPolicy(t).SensitiveKeys)
 	if err != nil {
-		t.recordErr = errors.Join(t.recordErr, fmt.Errorf("%w: sensitive_keys: %w", store.ErrSchema, err))
+		t.Fail(fmt.Errorf("%w: sensitive_keys: %w", store.ErrSchema, err))
 	}
 	return rule
 }
@@ -70,7 +69,7 @@ func dropSecrets(t *tx, incoming []incomingMessage) (kept []incomingMessage, rep
 		}
 	}
 	if n := len(report.dropped); n > 0 {
-		t.setCounter(counterSecretsDropped, t.counters[counterSecretsDropped]+int64(n))
+		t.SetCounter(counterSecretsDropped, t.Counters[counterSecretsDropped]+int64(n))
 	}
 	return kept, report
 }

@@ -3,6 +3,8 @@ package failures
 import (
 	"context"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // Memos are small key-value records that expire, such as sessions. The consoles of all servers share them.
@@ -17,8 +19,8 @@ type Memo struct {
 // Add stores a memo, unless there is one with its name. It returns the one that the store has now.
 func (ms Memos) Add(ctx context.Context, m Memo) (stored Memo, err error) {
 	err = ms.db.write(ctx, "storing a memo", func(t *tx) error {
-		t.Exec(`DELETE FROM {memos} WHERE until_at <= $1`, microsOf(t.now))
-		t.Exec(`INSERT INTO {memos} (kind, name, until_at, value) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`, m.Kind, m.Key, microsOf(m.Until), m.Value)
+		t.Exec(`DELETE FROM {memos} WHERE until_at <= $1`, microsOf(t.Now))
+		t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"}, m.Kind, m.Key, microsOf(m.Until), m.Value)
 		stored = append(queryMemos(t, m.Kind, `AND name = $3`, m.Key), m)[0]
 		return nil
 	})
@@ -28,8 +30,7 @@ func (ms Memos) Add(ctx context.Context, m Memo) (stored Memo, err error) {
 // Set stores a memo, and replaces the one with its name.
 func (ms Memos) Set(ctx context.Context, m Memo) error {
 	return ms.db.write(ctx, "storing a memo", func(t *tx) error {
-		t.Exec(`INSERT INTO {memos} (kind, name, until_at, value) VALUES ($1, $2, $3, $4)
-			ON CONFLICT (kind, name) DO UPDATE SET until_at = excluded.until_at, value = excluded.value`, m.Kind, m.Key, microsOf(m.Until), m.Value)
+		t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, m.Kind, m.Key, microsOf(m.Until), m.Value)
 		return nil
 	})
 }
@@ -72,7 +73,7 @@ func (ms Memos) List(ctx context.Context, kind string) (all []Memo, err error) {
 
 func queryMemos(t *tx, kind, rest string, args ...any) (all []Memo) {
 	m := Memo{Kind: kind}
-	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+rest, append(sqlArgs{kind, microsOf(t.now)}, args...),
+	t.Each(`SELECT name, until_at, value FROM {memos} WHERE kind = $1 AND until_at > $2 `+rest, append(sqlArgs{kind, microsOf(t.Now)}, args...),
 		sqlArgs{&m.Key, (*micros)(&m.Until), &m.Value}, func() { all = append(all, m) })
 	return all
 }

@@ -35,7 +35,7 @@ func (ms Messages) Fields(ctx context.Context, listed []Summary) (map[int64]map[
 			}
 		}
 		var own []int64
-		t.together(func() { own = seqsInScope(t, seqs) }, func() { loaded = loadMessages(t, seqs) })
+		t.Together(func() { own = seqsInScope(t, seqs) }, func() { loaded = loadMessages(t, seqs) })
 		loaded = slices.DeleteFunc(loaded, func(m storedMessage) bool { return !slices.Contains(own, m.seq) })
 		rules = loadPolicy(t).Hide.rules()
 		return nil

@@ -3,6 +3,8 @@ package failures
 import (
 	"slices"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // State is the status of a stored message. The set is closed.
@@ -84,9 +86,9 @@ func changeState(t *tx, messages []messageState, to State, by *planRecord) {
 		seqs[i] = m.seq
 		change[m.stateBucket]--
 		change[stateBucket{m.bin, to}]++
-		by.countTransition(m, to, t.now)
+		by.countTransition(m, to, t.Now)
 	}
-	where, args := t.seqIn(seqs, string(to), by.ID, microsOf(t.now))
+	where, args := t.seqIn(seqs, string(to), by.ID, microsOf(t.Now))
 	t.Exec(`UPDATE {states} SET state = $1, plan_id = $2, changed_at = $3 WHERE `+where, args...)
 	change.apply(t)
 }
@@ -104,7 +106,7 @@ func (change bucketCounts) total() (sum int64) {
 func (change bucketCounts) apply(t *tx) {
 	for s, n := range change {
 		if n != 0 {
-			t.Exec(`INSERT INTO {tallies} AS t (bin, state, n) VALUES ($1, $2, $3) ON CONFLICT (state, bin) DO UPDATE SET n = t.n + excluded.n`,
+			t.Upsert(failuredb.Row{Table: "tallies", Key: "bin state", Add: "n"},
 				s.bin, string(s.state), n)
 		}
 	}

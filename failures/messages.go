@@ -115,7 +115,7 @@ func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, e
 		}
 		s.cursor = min(s.cursor, p.below())
 		found.Page = pageFrom(s.summaries(t, s.take(t, p.size()+1)), p, func(m Summary) int64 { return m.Number })
-		found.Unread = t.counters[counterArrived] - t.counters[counterGrouped]
+		found.Unread = t.Counters[counterArrived] - t.Counters[counterGrouped]
 		if found.Next == 0 && !s.ended() {
 			found.Next = s.cursor
 			found.SearchedTo = timeOf(queryValue[int64](t, `SELECT arrived_at FROM {facts} WHERE seq >= $1 ORDER BY seq LIMIT 1`, s.cursor))
@@ -247,7 +247,7 @@ func (r *parsedMessage) replayGeneration() [3]string {
 }
 
 func messageNotFound(t *tx, number int64) error {
-	if number > 0 && number <= t.counters[counterGrouped] && t.scope == nil {
+	if number > 0 && number <= t.Counters[counterGrouped] && t.scope == nil {
 		return errorf(ErrNotFound, "retention has removed message %d: see holdfast audit", number)
 	}
 	return errorf(ErrNotFound, "there is no message %d", number)
@@ -326,8 +326,8 @@ func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues .
 		if err != nil {
 			return err
 		}
-		unread, _ := loadBatch(t, seqRange(t.counters[counterGrouped], t.counters[counterArrived]))
-		if behind := t.counters[counterArrived] - t.counters[counterGrouped]; behind > int64(len(unread)) {
+		unread, _ := loadBatch(t, seqRange(t.Counters[counterGrouped], t.Counters[counterArrived]))
+		if behind := t.Counters[counterArrived] - t.Counters[counterGrouped]; behind > int64(len(unread)) {
 			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
 		}
 		from := map[int64]string{}

@@ -14,7 +14,7 @@ import (
 // counterMirror is 1 in the store of a [Mirror].
 const counterMirror = "mirror"
 
-func (t *tx) mirrored() bool { return t.counters[counterMirror] != 0 }
+func (t *tx) mirrored() bool { return t.Counters[counterMirror] != 0 }
 
 // MirrorConfig says which queues a [Mirror] copies.
 type MirrorConfig struct {
@@ -108,7 +108,7 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 		return nil, err
 	}
 	err = s.db.write(ctx, "creating a temporary copy", func(t *tx) error {
-		t.setCounter(counterMirror, 1)
+		t.SetCounter(counterMirror, 1)
 		return nil
 	})
 	if err != nil {

@@ -23,7 +23,7 @@ func (pb *planBuilder) adaptToMirror(t *tx) {
 		if !pb.Places[place.id] {
 			continue
 		}
-		if cost := queryValue[string](t, `SELECT value FROM {settings} WHERE name = $1`, sideEffectKey(place.id)); cost != "" {
+		if cost := t.SettingText(sideEffectKey(place.id)); cost != "" {
 			pb.NoTrial = true
 			pb.SideEffects = append(pb.SideEffects, fmt.Sprintf("each start of this plan browses %s once more: %s", place.Queue, cost))
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
@@ -73,7 +74,7 @@ func (s MirrorSource) sideEffect(d broker.Depth) string {
 	return strings.Join(all, "; ")
 }
 
-func sideEffectKey(queueID int64) string { return fmt.Sprint("side_effect_", queueID) }
+func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
 
 // watch looks for replayed messages that have failed again, and tells trials that it did.
 func (q *mirroredQueue) watch(ctx context.Context) {
@@ -92,7 +93,7 @@ func (q *mirroredQueue) watch(ctx context.Context) {
 		return
 	}
 	_ = q.db.write(ctx, "reporting", func(t *tx) error { // without the report, a trial waits
-		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.now), q.queueID)
+		t.Exec(`UPDATE {places} SET seen_at = $1 WHERE id = $2`, microsOf(t.Now), q.queueID)
 		return nil
 	})
 }
@@ -156,7 +157,7 @@ type mirrorRead struct {
 
 func (r *mirrorRead) begin(ctx context.Context, cost string) error {
 	return r.db.write(ctx, "listing copies", func(t *tx) error {
-		t.Exec(`INSERT INTO {settings} (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, sideEffectKey(r.queueID), cost)
+		t.SaveSettingText(sideEffectKey(r.queueID), cost)
 		if r.snapshot().ReadAt.IsZero() {
 			return nil
 		}
@@ -204,8 +205,8 @@ func (r *mirrorRead) skipUnrecorded() broker.Action {
 }
 
 func (r *mirrorRead) flush(ctx context.Context) error {
-	err := r.db.writeWithLock(ctx, lockArrivals, "copying messages", func(t *tx) error {
-		seq, rule := t.counters[counterArrived], secretRule(t)
+	err := r.db.writeWithLock(ctx, failuredb.LockArrivals, "copying messages", func(t *tx) error {
+		seq, rule := t.Counters[counterArrived], secretRule(t)
 		var rows []sqlArgs
 		for _, a := range r.batch {
 			if moves.IsSecret(rule, a.Stored) {
@@ -216,7 +217,7 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 			rows = append(rows, a.row(t, seq, r.queueID, false))
 		}
 		t.Insert("messages", messageColumns, rows)
-		t.setCounter(counterArrived, seq)
+		t.SetCounter(counterArrived, seq)
 		return nil
 	})
 	r.batch = nil
@@ -271,5 +272,5 @@ func removeCopies(t *tx, candidates []int64) {
 		t.Exec(`DELETE FROM `+table+` WHERE seq = ANY($1)`, seqs)
 	}
 	change.apply(t)
-	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(seqs)))
+	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(seqs)))
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
@@ -43,7 +44,7 @@ func (b *fakeTables) plan() (p *planRecord) {
 	return p
 }
 
-func (b *fakeTables) database() database { return database{DB: transactions{tables: b}} }
+func (b *fakeTables) database() database { return database{DB: failuredb.New(transactions{tables: b})} }
 
 func (b *fakeTables) write(do func(*tx)) error {
 	return b.database().write(context.Background(), "", func(t *tx) error {
@@ -114,7 +115,7 @@ func (b *fakeTables) Each(statement string, args, into []any, row func()) {
 	}
 	switch has := within(statement); {
 	case has("FROM {counters}"):
-		found("version", schemaVersion, modelTime)
+		found("version", failuredb.Version, modelTime)
 		found(counterArrived, len(b.messages), modelTime)
 	case has("SELECT id FROM {places}"):
 		found(1)

@@ -7,7 +7,7 @@ import (
 
 // NotifyAt looks for incidents and announces them once, as if that much time had passed.
 func (s *Server) NotifyAt(ctx context.Context, ahead time.Duration) error {
-	s.incidents.clock = func(t *tx) time.Time { return t.now.Add(ahead) }
+	s.incidents.clock = func(t *tx) time.Time { return t.Now.Add(ahead) }
 	if err := s.incidents.watchQueues(ctx); err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (s *Store) EndWithoutNews(ctx context.Context, plan int64, quiet bool) erro
 func (s *Store) GiveUpOnOne(ctx context.Context, plan int64) error {
 	return s.changePlanRecord(ctx, plan, func(t *tx, p *planRecord) {
 		p.Followed.GaveUp++
-		p.Followed.GaveUpAt = t.now
+		p.Followed.GaveUpAt = t.Now
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
@@ -36,10 +37,12 @@ type notificationSender struct {
 	logger  *slog.Logger
 }
 
-func receiverKey(name, team string) string { return joinPresent(" ", "notified", name, team) }
+func receiverKey(name, team string) string {
+	return failuredb.PrefixNotified + joinPresent(" ", name, team)
+}
 
 func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker, logger *slog.Logger) *incidentWatcher {
-	w := &incidentWatcher{db: db, texts: &notificationTexts{db, brokers, c.Site, c.ConsoleURL}, clock: func(t *tx) time.Time { return t.now }}
+	w := &incidentWatcher{db: db, texts: &notificationTexts{db, brokers, c.Site, c.ConsoleURL}, clock: func(t *tx) time.Time { return t.Now }}
 	add := func(name, team string, to Notifier, hears func(string) bool) {
 		if to != nil {
 			w.receivers = append(w.receivers, &notificationSender{w, receiverKey(name, team), to, hears, withTeam(logger, team)})
@@ -101,7 +104,7 @@ func (s *notificationSender) update(ctx context.Context, change func(*incident.L
 			r.Sent = map[string]time.Time{}
 		}
 		change(&state.List, &r, s.watcher.clock(t))
-		t.saveSetting(s.key, r)
+		t.SaveSetting(s.key, r)
 		state.save(t)
 		return nil
 	})

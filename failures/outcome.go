@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
@@ -139,7 +140,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	for target, release := range releases {
 		updateQueueStatus(t, p.Targets[target], func(s *Sighting) {
 			s.Release = release
-			s.ReleaseAt = t.now
+			s.ReleaseAt = t.Now
 		})
 	}
 }
@@ -235,7 +236,7 @@ func withQueueStatus(t *tx, targets []Target) (seen []Target) {
 func updateQueueStatus(t *tx, of Target, change func(*Sighting)) {
 	target := withQueueStatus(t, []Target{{Broker: of.Broker, Queue: of.Queue}})[0]
 	change(&target.Seen)
-	t.nextID(counterPlanSaves)
-	t.Exec(`INSERT INTO {queues} (queue, broker, record) VALUES ($1, $2, $3) ON CONFLICT (queue, broker) DO UPDATE SET record = $3`,
-		target.Queue, target.Broker, t.encodeRecord(target))
+	t.NextID(counterPlanSaves)
+	t.Upsert(failuredb.Row{Table: "queues", Key: "queue broker", Replace: "record"},
+		target.Queue, target.Broker, t.EncodeRecord(target))
 }

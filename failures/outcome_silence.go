@@ -83,7 +83,7 @@ func (o *outcomeTracker) watchSilence(ctx context.Context) error {
 	err := o.store.db.read(ctx, "looking for finished plans", func(t *tx) error {
 		plans = slices.DeleteFunc(latestPlans(t), func(p *planRecord) bool {
 			elsewhere := slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Broker != o.Name })
-			return elsewhere || !p.awaitsSilence(t.now) || p.undrainedPlace(t) != ""
+			return elsewhere || !p.awaitsSilence(t.Now) || p.undrainedPlace(t) != ""
 		})
 		return nil
 	})
@@ -118,7 +118,7 @@ func (o *outcomeTracker) silencePassed(ctx context.Context, p *planRecord, w *si
 func (o *outcomeTracker) markQuiet(ctx context.Context, id int64) error {
 	return o.store.db.write(ctx, "recording the silence after a plan", func(t *tx) error {
 		p, err := findPlan(t, id)
-		if err == nil && p.awaitsSilence(t.now) && oldestUnread(t).IsZero() {
+		if err == nil && p.awaitsSilence(t.Now) && oldestUnread(t).IsZero() {
 			p.Quiet = true
 			p.save(t)
 		}

@@ -134,7 +134,7 @@ func (o *outcomeTracker) pollTargetQueues(ctx context.Context) error {
 	due := map[string]Target{}
 	var began time.Time
 	err := o.store.db.read(ctx, "looking for plans", func(t *tx) error {
-		began = t.now
+		began = t.Now
 		for _, p := range openPlans(t) {
 			for i, target := range withQueueStatus(t, p.Targets) {
 				if target.Broker == o.Name && p.needsQueuePoll(t, i, target.Seen.At) {
@@ -168,9 +168,9 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, last time.Time) bool {
 	case p.Kind != Replay:
 		return false
 	case p.Stage == Trying, p.Stage == Running && p.Retry != nil && p.Cursor >= p.Last:
-		return p.Trial.Targets[target] && (!last.After(p.Trial.SentAt) || t.now.Sub(last) > time.Second)
+		return p.Trial.Targets[target] && (!last.After(p.Trial.SentAt) || t.Now.Sub(last) > time.Second)
 	}
-	return oneOf(p.Stage, Ready, Asked, Paused, Stopped) && (last.Before(p.ChangedAt) || t.now.Sub(last) > time.Minute)
+	return oneOf(p.Stage, Ready, Asked, Paused, Stopped) && (last.Before(p.ChangedAt) || t.Now.Sub(last) > time.Minute)
 }
 
 func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {

@@ -267,7 +267,7 @@ func (p *planRecord) public(t *tx) Plan {
 // enterStage changes the stage, and logs what has happened.
 func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	p.Stage = stage
-	p.ChangedAt = t.now
+	p.ChangedAt = t.Now
 	p.Note = ""
 	if oneOf(stage, Paused, Stopped, Cancelled) {
 		p.Note = sanitize(by.Why, maxNote)

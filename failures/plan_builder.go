@@ -175,13 +175,13 @@ func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
 		return errorf(ErrInvalid, "a temporary copy can only replay, edit and discard")
 	}
 	releaseAbandonedPlans(t, by)
-	pb.ID = t.nextID("plans")
-	pb.MadeAt = t.now
-	pb.ChangedAt = t.now
+	pb.ID = t.NextID("plans")
+	pb.MadeAt = t.Now
+	pb.ChangedAt = t.Now
 	pb.Fates = map[State]int64{}
 	pb.Sources = map[string]bool{}
 	pb.loadFacts(t)
-	pb.hash.Write([]byte(t.encodeRecord(pb.Request)))
+	pb.hash.Write([]byte(t.EncodeRecord(pb.Request)))
 	if pb.edits() {
 		pb.hash.Write([]byte(rand.Text())) // or somebody could try out hidden values until the hash fits
 	}
@@ -206,7 +206,7 @@ func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
 		if now, err := findPlan(t, pb.ID); err != nil || now.Stage != Choosing {
 			return errorf(ErrConflict, "plan %d was cancelled before it was ready", pb.ID)
 		}
-		pb.ChangedAt = t.now
+		pb.ChangedAt = t.Now
 		do(t)
 		pb.save(t)
 		return nil
@@ -279,7 +279,7 @@ func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]stri
 	for _, m := range messages {
 		bins = append(bins, m.bin)
 	}
-	t.Exec(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2) ON CONFLICT DO NOTHING`, pb.ID, bins)
+	t.InsertMissing(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2)`, pb.ID, bins)
 	roots := map[int64]string{}
 	var b namedBin
 	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE b.id = ANY($1)`, sqlArgs{bins}, sqlArgs{&b.id, &b.root}, func() { roots[b.id] = b.root })

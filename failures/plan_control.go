@@ -79,7 +79,7 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 			return errorf(ErrConflict, "you cannot start plan %d, because it waits for the approval of a second person", id)
 		}
 		p.AwaitsRelease = false
-		if p.Retry != nil && (p.Retry.AfterRelease || t.now.After(p.Retry.Until)) {
+		if p.Retry != nil && (p.Retry.AfterRelease || t.Now.After(p.Retry.Until)) {
 			p.Retry = nil
 		}
 		p.Starter = by.By

@@ -131,7 +131,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	if !p.leased(t) { // this server was frozen, or had no database
 		p.Trial.resetSilence()
 	}
-	p.SeenAt, p.Until = t.now, t.now.Add(e.lease)
+	p.SeenAt, p.Until = t.Now, t.Now.Add(e.lease)
 	if completed != nil {
 		if e.stopErr = cmp.Or(e.stopErr, p.settleBatch(t, completed)); e.stopErr == nil && p.Stage.Active() {
 			p.Note = ""
@@ -212,6 +212,6 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
 		p.Note = sanitize("waits for the broker: "+e.stopErr.Error(), maxNote)
-		p.Until = t.now.Add(brokerRetryDelay)
+		p.Until = t.Now.Add(brokerRetryDelay)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // and then records the outcomes. Whoever finds reserved messages without a live server knows that exactly these are in
 // doubt.
 
-func (p *planRecord) leased(t *tx) bool { return t.now.Before(p.Until) }
+func (p *planRecord) leased(t *tx) bool { return t.Now.Before(p.Until) }
 
 // blockingPlan returns a plan that is sending to one of the same queues. Two at once would double the
 // rate that a person has chosen.
@@ -172,7 +172,7 @@ func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final boo
 		p.updateItem(t, it, it.withMark(Skipped, err.Error()))
 	}
 	if !refused && !oneOf(it.seq, p.Ahead...) {
-		p.Trial.recordSent(t.now)
+		p.Trial.recordSent(t.Now)
 		p.Trial.recordOutcome(true)
 		p.Trial.Unsent++
 		p.Trial.Error = sanitize(err.Error(), maxLine)

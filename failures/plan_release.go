@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // memoReleased is the kind of the memos that name the plans whose result is reported.
@@ -30,7 +31,7 @@ func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 
 func (p *planRecord) retryAfterEachRelease(t *tx) {
 	if p.Retry == nil && p.whyNoRetry(t) == "" {
-		p.Retry = &Retry{RetryOptions: RetryOptions{For: maxRetryPeriod, Tries: defaultTries, AfterRelease: true}, Until: t.now.Add(maxRetryPeriod)}
+		p.Retry = &Retry{RetryOptions: RetryOptions{For: maxRetryPeriod, Tries: defaultTries, AfterRelease: true}, Until: t.Now.Add(maxRetryPeriod)}
 	}
 }
 
@@ -101,7 +102,7 @@ func (p *planRecord) startIfReleased(t *tx) {
 		}
 		names = append(names, release)
 	}
-	if p.Retry != nil && (p.Cursor >= p.Last || p.awaitsCopies() && t.now.Sub(p.ChangedAt) < returnTimeout) {
+	if p.Retry != nil && (p.Cursor >= p.Last || p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout) {
 		p.Note = "waits for the message of its last trial"
 		return
 	}
@@ -114,14 +115,14 @@ func (p *planRecord) startIfReleased(t *tx) {
 
 // rememberResult lets resultNotifications find a plan that is no longer open.
 func (p *planRecord) rememberResult(t *tx) {
-	t.Exec(`INSERT INTO {memos} (kind, name, until_at, value) VALUES ($1, $2, $3, '') ON CONFLICT DO NOTHING`,
-		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.now.Add(day)))
+	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"},
+		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
 }
 
 // resultNotifications reports on the plans that go on by themselves, because nobody watches those.
 func resultNotifications(t *tx) (all []Notification) {
 	for _, p := range openPlans(t) {
-		if at := p.Followed.GaveUpAt; t.now.Sub(at) < day {
+		if at := p.Followed.GaveUpAt; t.Now.Sub(at) < day {
 			n := p.stopNotification(t)
 			n.Kind = "gave_up"
 			n.ID = fmt.Sprintf("gave_up/%d/%d", p.ID, at.Unix())
@@ -132,7 +133,7 @@ func resultNotifications(t *tx) (all []Notification) {
 	for _, m := range queryMemos(t, memoReleased, `ORDER BY until_at`) {
 		id, _ := strconv.ParseInt(m.Key, 10, 64) // there is no plan 0
 		p, err := findPlan(t, id)
-		if err != nil || p.Awaited() > 0 && t.now.Sub(p.ChangedAt) < outcomeTimeout {
+		if err != nil || p.Awaited() > 0 && t.Now.Sub(p.ChangedAt) < outcomeTimeout {
 			continue
 		}
 		n := p.stopNotification(t)

@@ -89,14 +89,14 @@ func (s *planScheduler) pollReleases(ctx context.Context, was *planRecord) error
 		if err != nil || !p.AwaitsRelease {
 			return err
 		}
-		before := t.encodeRecord(p)
+		before := t.EncodeRecord(p)
 		for i, target := range was.Targets {
 			p.Releases[i].observe(running[i], errs[i], target.FailedIn)
 		}
 		if p.Stage == Paused {
 			p.startIfReleased(t)
 		}
-		if t.encodeRecord(p) != before {
+		if t.EncodeRecord(p) != before {
 			p.save(t)
 		}
 		return nil

@@ -84,7 +84,7 @@ func (ps Plans) KeepTrying(ctx context.Context, id int64, o RetryOptions, by Act
 		if why := p.whyNoRetry(t); why != "" {
 			return errorf(ErrConflict, "plan %d cannot keep trying: %s", id, why)
 		}
-		p.Retry = &Retry{RetryOptions: o, Until: t.now.Add(o.For), TakesNewer: p.Limit == 0 && p.Edit == nil && !p.Filter.Has("number")}
+		p.Retry = &Retry{RetryOptions: o, Until: t.Now.Add(o.For), TakesNewer: p.Limit == 0 && p.Edit == nil && !p.Filter.Has("number")}
 		p.Approver = ""
 		p.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, p.Hash, o)))
 		by.audit(t, Event{Action: "told to keep trying", Plan: id, Detail: fmt.Sprintf("for %v, each message at most %d times", o.For, o.Tries)})
@@ -139,7 +139,7 @@ func (p *planRecord) advanceRetry(t *tx) (decided bool) {
 	switch {
 	case p.Retry == nil:
 		return false
-	case t.now.After(p.Retry.Until):
+	case t.Now.After(p.Retry.Until):
 		p.endRetry(t)
 	case p.trialFailed() && p.needsPerson(t):
 		return false
@@ -181,7 +181,7 @@ func (p *planRecord) awaitNextTrial(t *tx, by Act, happened string) {
 		p.awaitAnotherRelease()
 		return
 	}
-	r.NextAt = t.now.Add(r.pause())
+	r.NextAt = t.Now.Add(r.pause())
 	p.Note = p.waitingNote()
 }
 
@@ -205,12 +205,12 @@ func (p *planRecord) advanceWaiting(t *tx) {
 	r := p.Retry
 	idle := p.Cursor >= p.Last
 	switch {
-	case t.now.After(r.Until):
+	case t.Now.After(r.Until):
 		p.endRetry(t)
 	case idle && p.Awaited() == 0 && !p.awaitsCopies() && (r.AfterRelease || !r.TakesNewer):
 		p.enterStage(t, Finished, systemAct, "finished")
 	case r.AfterRelease: // see startIfReleased
-	case idle || t.now.Before(r.NextAt):
+	case idle || t.Now.Before(r.NextAt):
 		p.Note = p.waitingNote()
 	case p.Approver == "" && loadPolicy(t).Approval: // the policy has changed
 		p.enterStage(t, Stopped, systemActf("plans need an approval now: start it again"), "stopped")

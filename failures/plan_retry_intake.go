@@ -80,10 +80,10 @@ func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
 
 func (p *planRecord) nextIntake(t *tx) (*planIntake, error) {
 	in := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), originals: map[int64]int64{}}
-	if t.counters[counterGrouped] <= in.after || t.now.After(p.Retry.Until) {
+	if t.Counters[counterGrouped] <= in.after || t.Now.After(p.Retry.Until) {
 		return in, nil
 	}
-	in.upTo = min(t.counters[counterGrouped], in.after+walkStep)
+	in.upTo = min(t.Counters[counterGrouped], in.after+walkStep)
 	seqs, err := p.newerMatches(t, in.after, in.upTo)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (p *planRecord) nextIntake(t *tx) (*planIntake, error) {
 			in.upTo = rest[0] - 1
 		}
 	}
-	in.more = in.upTo < t.counters[counterGrouped]
+	in.more = in.upTo < t.Counters[counterGrouped]
 	return in, nil
 }
 
@@ -136,7 +136,7 @@ func (in *planIntake) apply(t *tx, id int64) error {
 	if err != nil || !p.mayGrow(t) || p.followedUpTo() != in.after {
 		return err
 	}
-	before := t.encodeRecord(p)
+	before := t.EncodeRecord(p)
 	if len(in.messages) > 0 {
 		if err := in.addTo(t, p); err != nil {
 			return err
@@ -149,7 +149,7 @@ func (in *planIntake) apply(t *tx, id int64) error {
 	if !in.more {
 		p.advanceWaiting(t)
 	}
-	if t.encodeRecord(p) != before {
+	if t.EncodeRecord(p) != before {
 		p.save(t)
 	}
 	return nil
@@ -173,7 +173,7 @@ func (in *planIntake) addTo(t *tx, p *planRecord) error {
 		systemAct.audit(t, Event{Action: "newer messages added", Plan: p.ID, Count: p.Total - total})
 	}
 	if wasIdle && len(copies) == 0 && !p.Retry.AfterRelease { // they have only just failed
-		p.Retry.NextAt = t.now.Add(p.Retry.pause())
+		p.Retry.NextAt = t.Now.Add(p.Retry.pause())
 	}
 	return nil
 }
@@ -198,8 +198,8 @@ func (in *planIntake) sort(t *tx, p *planRecord) (copies, newer []*parsedMessage
 	for why, n := range givenUp {
 		systemActf("%s", why).audit(t, Event{Action: "gave up on messages", Plan: p.ID, Count: n})
 		p.Followed.GaveUp += n
-		if t.now.Sub(p.Followed.GaveUpAt) > day {
-			p.Followed.GaveUpAt = t.now
+		if t.Now.Sub(p.Followed.GaveUpAt) > day {
+			p.Followed.GaveUpAt = t.Now
 		}
 	}
 	return copies, newer
@@ -213,7 +213,7 @@ func (in *planIntake) whyGiveUp(t *tx, bounds *Retry, r *parsedMessage) string {
 	switch {
 	case max(tries, int(r.entry.Replays)) >= bounds.Tries:
 		return "they have had all their tries"
-	case tries == 0 && t.now.Sub(cmp.Or(r.firstFailedAt(), r.failedAt)) > bounds.For:
+	case tries == 0 && t.Now.Sub(cmp.Or(r.firstFailedAt(), r.failedAt)) > bounds.For:
 		return "they first failed too long ago"
 	case tries == 0 || bounds.AfterRelease:
 		return ""

@@ -124,7 +124,7 @@ func (p *planRecord) stopIfRefused(t *tx, targets []Target) {
 	p.RoomChecked = true
 	for i, target := range targets {
 		p.RoomChecked = p.RoomChecked && target.Seen.Trouble == "" // or the next lease asks again
-		target.Seen.At = t.now
+		target.Seen.At = t.Now
 		left := p.leftToSend(t, i, &target)
 		for _, r := range p.risksAt(target, left) {
 			// A server cannot ask, so copies that do not fit stop it even if they are paced.

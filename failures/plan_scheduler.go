@@ -77,7 +77,7 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 			return err
 		}
 		p.takeOver(t, s.serverName)
-		p.SeenAt, p.Until = t.now, t.now.Add(s.lease)
+		p.SeenAt, p.Until = t.Now, t.Now.Add(s.lease)
 		p.save(t)
 		p.loadEdit(t)
 		actions, err := newActionBuilder(p)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // An older server on the same store knows neither changes nor retries, and drops them when it saves a receipt. So they
@@ -21,7 +23,7 @@ type planBackup struct {
 	AcceptRisks []string
 }
 
-func planBackupKey(id int64) string { return fmt.Sprint("plan ", id) }
+func planBackupKey(id int64) string { return fmt.Sprint(failuredb.PrefixPlan, id) }
 
 func planBackupKeys(ids []int64) []string {
 	keys := make([]string, len(ids))
@@ -38,15 +40,15 @@ func (p *planRecord) needsBackup() bool {
 func (p *planRecord) save(t *tx) {
 	stored := *p
 	if p.needsBackup() {
-		t.saveSetting(planBackupKey(p.ID), planBackup{p.Changes, p.Retry, p.Followed, p.Origins, p.AcceptRisks})
+		t.SaveSetting(planBackupKey(p.ID), planBackup{p.Changes, p.Retry, p.Followed, p.Origins, p.AcceptRisks})
 		stored.Targets = slices.Clone(p.Targets)
 		for i := range stored.Targets {
 			stored.Targets[i].Broker += newerBrokerSuffix
 		}
 	}
-	t.nextID(counterPlanSaves)
-	t.Exec(`INSERT INTO {plans} (id, open, record) VALUES ($1, $2, $3) ON CONFLICT (id) DO UPDATE SET open = $2, record = $3`,
-		p.ID, !p.Stage.Final() || p.hasUnsettledItems(), t.encodeRecord(&stored))
+	t.NextID(counterPlanSaves)
+	t.Upsert(failuredb.Row{Table: "plans", Key: "id", Replace: "open record"},
+		p.ID, !p.Stage.Final() || p.hasUnsettledItems(), t.EncodeRecord(&stored))
 }
 
 // queryPlans is the only way to read plans.

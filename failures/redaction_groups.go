@@ -35,18 +35,18 @@ func maskGroups(t *tx, parsed []*parsedMessage, reread bool) {
 	groups := groupsByID(t, slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(ids))...)))))
 	before := map[string]string{}
 	for id, g := range groups {
-		before[id] = t.encodeRecord(g)
+		before[id] = t.EncodeRecord(g)
 	}
 	for _, r := range parsed {
 		for _, id := range ids[r.seq] {
 			if g := groups[id]; g != nil {
-				g.maskTitle(r, rules, t.counters[counterHideChanges], reread)
+				g.maskTitle(r, rules, t.Counters[counterHideChanges], reread)
 				g.maskBlanks(r, reread)
 			}
 		}
 	}
 	for id, g := range groups {
-		if t.encodeRecord(g) != before[id] {
+		if t.EncodeRecord(g) != before[id] {
 			g.save(t)
 		}
 	}

@@ -45,7 +45,7 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 // mayHaveUnmaskedNotes is true for a plan that is older than the rules. The audit log cannot be rewritten, so its
 // errors are masked on reading.
 func (t *tx) mayHaveUnmaskedNotes(plan int64) bool {
-	return plan <= t.counters[counterUnmaskedPlans] || t.indexedByOlderRelease()
+	return plan <= t.Counters[counterUnmaskedPlans] || t.indexedByOlderRelease()
 }
 
 func maskItems(t *tx, items []Item) {

@@ -1,6 +1,10 @@
 package failures
 
-import "context"
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+)
 
 // An older release knows none of these counters. So they also show what it has done after a rollback.
 const (
@@ -12,10 +16,10 @@ const (
 
 // indexedByOlderRelease reports whether the index may have hidden values, or lack those that Holdfast now decodes.
 func (t *tx) indexedByOlderRelease() bool {
-	return t.counters[counterIndexed] != t.counters[counterGrouped] || t.counters[counterIndexedHidings] != t.counters[counterHideChanges]
+	return t.Counters[counterIndexed] != t.Counters[counterGrouped] || t.Counters[counterIndexedHidings] != t.Counters[counterHideChanges]
 }
 
-func (t *tx) rereading() bool { return t.counters[counterReread] < t.counters[counterRereadTo] }
+func (t *tx) rereading() bool { return t.Counters[counterReread] < t.Counters[counterRereadTo] }
 
 // mayBeUnmasked reports whether readers must distrust the index, and the errors that are stored beside the messages.
 func (t *tx) mayBeUnmasked() bool { return t.rereading() || t.indexedByOlderRelease() }
@@ -23,13 +27,13 @@ func (t *tx) mayBeUnmasked() bool { return t.rereading() || t.indexedByOlderRele
 // startReindex is a reread that moves no message, unless one that does is under way.
 func startReindex(t *tx) {
 	if !t.rereading() {
-		t.setCounter(counterKeepsGroups, 1)
+		t.SetCounter(counterKeepsGroups, 1)
 	}
-	t.setCounter(counterReread, 0)
-	t.setCounter(counterRereadTo, t.counters[counterGrouped])
-	t.setCounter(counterIndexed, t.counters[counterGrouped])
-	t.setCounter(counterIndexedHidings, t.counters[counterHideChanges])
-	t.setCounter(counterUnmaskedPlans, t.counters["plans"])
+	t.SetCounter(counterReread, 0)
+	t.SetCounter(counterRereadTo, t.Counters[counterGrouped])
+	t.SetCounter(counterIndexed, t.Counters[counterGrouped])
+	t.SetCounter(counterIndexedHidings, t.Counters[counterHideChanges])
+	t.SetCounter(counterUnmaskedPlans, t.Counters["plans"])
 }
 
 func reindexAfterUpgrade(ctx context.Context, db database) error {
@@ -45,7 +49,7 @@ func reindexAfterUpgrade(ctx context.Context, db database) error {
 func renewFacts(t *tx, parsed []*parsedMessage) {
 	bySeq, seqs := indexBySeq(parsed)
 	var there []*parsedMessage
-	for _, seq := range queryColumn[int64](t, `DELETE FROM {facts} WHERE seq = ANY($1) RETURNING seq`, seqs) {
+	for _, seq := range failuredb.Delete[int64](t.Tx, "facts", "seq", `seq = ANY($1)`, seqs) {
 		there = append(there, bySeq[seq])
 	}
 	insertFacts(t, there)

@@ -37,7 +37,7 @@ func (s *Store) Rescue(ctx context.Context, after int64, keep func(brokerName st
 		return Rescued{}, errorf(ErrOutside, "to rescue a store, you need all queues")
 	}
 	r := &rescuer{db: s.db, keep: keep, brokerNames: map[int64]string{}}
-	if err := s.db.read(ctx, "counting messages", func(t *tx) error { r.counters = t.counters; return nil }); err != nil {
+	if err := s.db.read(ctx, "counting messages", func(t *tx) error { r.counters = t.Counters; return nil }); err != nil {
 		return Rescued{}, err
 	}
 	last := r.counters[counterArrived]

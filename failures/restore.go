@@ -4,13 +4,12 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
 const (
-	settingIdentity = "identity"
-
 	counterRestoredAt   = "restored_at"   // when a server noticed the latest restore
 	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had
 
@@ -47,7 +46,7 @@ func (d *restoreDetector) followFailover(ctx context.Context) error {
 }
 
 func (d *restoreDetector) saveIdentity(ctx context.Context, onChange func(*tx)) error {
-	db, can := d.db.DB.(sqldb.Identifier)
+	db, can := d.db.Tables.(sqldb.Identifier)
 	if !can {
 		return nil
 	}
@@ -56,22 +55,22 @@ func (d *restoreDetector) saveIdentity(ctx context.Context, onChange func(*tx)) 
 		return err
 	}
 	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
-		stored := loadSettings[string](t, settingIdentity)[settingIdentity]
+		stored := loadSettings[string](t, failuredb.SettingIdentity)[failuredb.SettingIdentity]
 		if stored == identity {
 			return nil
 		}
 		if stored != "" {
 			onChange(t)
 		}
-		t.saveSetting(settingIdentity, identity)
+		t.SaveSetting(failuredb.SettingIdentity, identity)
 		return nil
 	})
 }
 
 // atHeartbeat looks for counters that have gone down. Call committed once t is.
 func (d *restoreDetector) atHeartbeat(t *tx) (committed func()) {
-	progress := t.counters[counterArrived] + t.counters["audit"]
-	if progress < d.seen && t.now.Sub(timeOf(t.counters[counterRestoredAt])) > heartbeatTimeout { // each replica sees it
+	progress := t.Counters[counterArrived] + t.Counters["audit"]
+	if progress < d.seen && t.Now.Sub(timeOf(t.Counters[counterRestoredAt])) > heartbeatTimeout { // each replica sees it
 		recordRestore(t)
 	}
 	return func() { d.seen = progress }
@@ -79,8 +78,8 @@ func (d *restoreDetector) atHeartbeat(t *tx) (committed func()) {
 
 // recordRestore signs everybody out, because the backup does not know which tokens were revoked since.
 func recordRestore(t *tx) {
-	t.setCounter(counterRestoredFrom, t.counters[counterServedAt])
-	t.setCounter(counterRestoredAt, microsOf(t.now))
+	t.SetCounter(counterRestoredFrom, t.Counters[counterServedAt])
+	t.SetCounter(counterRestoredAt, microsOf(t.Now))
 	t.Exec(`DELETE FROM {memos} WHERE kind = ANY($1)`, []string{storememo.Session, storememo.PersonalToken})
 	systemAct.audit(t, Event{Action: "store restored", Detail: describeRestore(t) + ". All sessions and personal tokens have ended"})
 	stopRestoredPlans(t)
@@ -89,11 +88,11 @@ func recordRestore(t *tx) {
 func describeRestore(t *tx) string {
 	const layout = "2006-01-02 15:04:05"
 	return fmt.Sprintf("the store was restored or moved: it lacks any failure that serve took between %s and %s UTC",
-		timeOf(t.counters[counterRestoredFrom]).Format(layout), timeOf(t.counters[counterRestoredAt]).Format(layout))
+		timeOf(t.Counters[counterRestoredFrom]).Format(layout), timeOf(t.Counters[counterRestoredAt]).Format(layout))
 }
 
 func restoreWarnings(t *tx) []string {
-	if t.now.Sub(timeOf(t.counters[counterRestoredAt])) > restoreWarningPeriod {
+	if t.Now.Sub(timeOf(t.Counters[counterRestoredAt])) > restoreWarningPeriod {
 		return nil
 	}
 	return []string{describeRestore(t)}

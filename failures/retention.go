@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // Policy is the rules of a store. They are kept in it, so that all its users obey the same ones.
@@ -102,13 +103,13 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 			spareWaiting(t, p.KeepWaiting)
 		}
 		if !was.Hide.equal(p.Hide) {
-			t.setCounter(counterIndexedHidings, t.nextID(counterHideChanges))
-			if t.counters[counterGrouped] > 0 {
+			t.SetCounter(counterIndexedHidings, t.NextID(counterHideChanges))
+			if t.Counters[counterGrouped] > 0 {
 				startReread(t, by)
 			}
 		}
-		if t.encodeRecord(was) != t.encodeRecord(p) {
-			t.saveSetting("policy", p)
+		if t.EncodeRecord(was) != t.EncodeRecord(p) {
+			t.SaveSetting(failuredb.SettingPolicy, p)
 			by.audit(t, Event{Action: "policy changed", Detail: p.String()})
 		}
 		saveTeams(t, p, by)
@@ -118,7 +119,7 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 
 // spareWaiting keeps a new retention from removing messages before anybody was warned.
 func spareWaiting(t *tx, keep time.Duration) {
-	t.setCounter(counterSparedTo, microsOf(t.now.Add(min(Warning, keep))))
+	t.SetCounter(counterSparedTo, microsOf(t.Now.Add(min(Warning, keep))))
 }
 
 // retentionFor returns how long a message stays in a state; 0 is for ever.
@@ -219,9 +220,6 @@ func (s *Store) Prune(ctx context.Context) error {
 	})
 }
 
-// settingExpiring divides counterExpiring by source queue.
-const settingExpiring = "expiring"
-
 type sourceCount struct {
 	Source
 	N int64
@@ -243,14 +241,14 @@ func (s *Store) countExpiring(ctx context.Context, rules *storedRules) error {
 		counts = append(counts, sourceCount{in, n})
 	}
 	return s.db.write(ctx, "counting old messages", func(t *tx) error {
-		t.setCounter(counterExpiring, sum(soon))
-		t.saveSetting(settingExpiring, counts)
+		t.SetCounter(counterExpiring, sum(soon))
+		t.SaveSetting(failuredb.SettingExpiring, counts)
 		return nil
 	})
 }
 
 func (s *queueScope) countExpiring(t *tx) (n int64) {
-	for _, c := range loadSettings[[]sourceCount](t, settingExpiring)[settingExpiring] {
+	for _, c := range loadSettings[[]sourceCount](t, failuredb.SettingExpiring)[failuredb.SettingExpiring] {
 		if s.has(c.Source) {
 			n += c.N
 		}
@@ -263,7 +261,7 @@ func (s *queueScope) countExpiring(t *tx) (n int64) {
 func forEachOverdue(ctx context.Context, db database, state State, age time.Duration, do func(*tx, []messageState)) error {
 	return walkMatches(ctx, db, Filter("").And("state", string(state)), func(seqs []int64) error {
 		err := db.read(ctx, "looking for old messages", func(t *tx) error {
-			seqs = queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq = ANY($1) AND changed_at < $2`, seqs, microsOf(t.now.Add(-age)))
+			seqs = queryColumn[int64](t, `SELECT seq FROM {states} WHERE seq = ANY($1) AND changed_at < $2`, seqs, microsOf(t.Now.Add(-age)))
 			return nil
 		})
 		for some := range slices.Chunk(seqs, batchLimits.Messages) {
@@ -271,7 +269,7 @@ func forEachOverdue(ctx context.Context, db database, state State, age time.Dura
 				break
 			}
 			err = db.write(ctx, "dealing with old messages", func(t *tx) error {
-				do(t, slices.DeleteFunc(loadStates(t, some), func(m messageState) bool { return m.state != state || t.now.Sub(m.changedAt) < age }))
+				do(t, slices.DeleteFunc(loadStates(t, some), func(m messageState) bool { return m.state != state || t.Now.Sub(m.changedAt) < age }))
 				return nil
 			})
 		}
@@ -282,7 +280,7 @@ func forEachOverdue(ctx context.Context, db database, state State, age time.Dura
 // removeMessages spares the messages of open plans, and those that a changed policy keeps. It also
 // spares waiting messages while their limit is so new that nobody was warned.
 func removeMessages(t *tx, messages []messageState) {
-	if microsOf(t.now) < t.counters[counterSparedTo] {
+	if microsOf(t.Now) < t.Counters[counterSparedTo] {
 		messages = slices.DeleteFunc(messages, func(m messageState) bool { return m.state == Waiting })
 	}
 	var seqs []int64
@@ -296,7 +294,7 @@ func removeMessages(t *tx, messages []messageState) {
 	var kept time.Duration // the same for all, unless the policy has just changed
 	for _, m := range messages {
 		keep := policy.forTeam(t.teamOf(sources[m.bin])).retentionFor(m.state)
-		if taken[m.seq] == nil && keep > 0 && t.now.Sub(m.changedAt) >= keep {
+		if taken[m.seq] == nil && keep > 0 && t.Now.Sub(m.changedAt) >= keep {
 			kept = keep
 			seqs = append(seqs, m.seq)
 			change[m.stateBucket]--
@@ -313,21 +311,21 @@ func removeMessages(t *tx, messages []messageState) {
 	t.Exec(`DELETE FROM {items} WHERE -seq = ANY($1)`, negated(seqs))
 	change.apply(t)
 	forgetQuotes(t, quotes)
-	t.setCounter(counterRemoved, t.counters[counterRemoved]+int64(len(seqs)))
+	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(seqs)))
 	state := messages[0].state
 	systemActf("retention: %s for more than %s", state, formatPeriod(kept)).
 		audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
 func removeGroups(t *tx) {
-	t.Exec(`DELETE FROM {hours} WHERE hour <= $1`, hourOf(t.now)-hoursShown)
-	t.Exec(`DELETE FROM {minutes} WHERE minute <= $1`, minuteOf(t.now)-minutesShown)
+	t.Exec(`DELETE FROM {hours} WHERE hour <= $1`, hourOf(t.Now)-hoursShown)
+	t.Exec(`DELETE FROM {minutes} WHERE minute <= $1`, minuteOf(t.Now)-minutesShown)
 	t.Exec(`DELETE FROM {tallies} WHERE n = 0`)
-	t.Exec(`DELETE FROM {bins} WHERE last_at < $1 AND made_at < $1 AND id NOT IN (SELECT bin FROM {tallies})`, microsOf(t.now.Add(-groupRetention)))
-	gone := queryColumn[string](t, `DELETE FROM {groups} WHERE id NOT IN (SELECT group_id FROM {bins}) AND id NOT IN (SELECT root FROM {groups} WHERE root <> id) RETURNING id`)
+	t.Exec(`DELETE FROM {bins} WHERE last_at < $1 AND made_at < $1 AND id NOT IN (SELECT bin FROM {tallies})`, microsOf(t.Now.Add(-groupRetention)))
+	gone := failuredb.Delete[string](t.Tx, "groups", "id", `id NOT IN (SELECT group_id FROM {bins}) AND id NOT IN (SELECT root FROM {groups} WHERE root <> id)`)
 	if len(gone) > 0 {
 		t.Exec(`DELETE FROM {plan_groups} WHERE group_id = ANY($1)`, gone)
-		t.Exec(`DELETE FROM {settings} WHERE name = ANY($1)`, notesKeys(gone))
+		t.DeleteSettings(notesKeys(gone)...)
 		systemActf("retention: no failure for %s", formatPeriod(groupRetention)).audit(t, Event{Action: "groups removed", Detail: fmt.Sprint(gone)})
 	}
 }
@@ -342,11 +340,11 @@ func (s *Store) Expire(ctx context.Context) error {
 	}
 	var warned *storedRules
 	err := s.db.write(ctx, "cancelling unused plans", func(t *tx) error {
-		if t.counters[counterExpiring] > 0 {
+		if t.Counters[counterExpiring] > 0 {
 			warned = t.rules()
 		}
 		for _, p := range openPlans(t) {
-			switch idle := t.now.Sub(p.ChangedAt); {
+			switch idle := t.Now.Sub(p.ChangedAt); {
 			case p.Stage == Choosing && idle > planBuildTimeout:
 				p.enterStage(t, Cancelled, systemActf("the command that was making it has ended"), "cancelled")
 			case oneOf(p.Stage, Ready, Asked) && idle > unstartedPlanTimeout:

@@ -99,7 +99,7 @@ func (c *sourceCache) set(lastBin int64, sources []placedSource) {
 func (t *tx) knownSources() []placedSource {
 	cached := t.sources != nil && !t.mirrored()
 	if t.loadedSources == nil && cached {
-		t.loadedSources = t.sources.get(t.counters["bins"])
+		t.loadedSources = t.sources.get(t.Counters["bins"])
 	}
 	if t.loadedSources != nil {
 		return t.loadedSources
@@ -117,7 +117,7 @@ func (t *tx) knownSources() []placedSource {
 		})
 	t.loadedSources = all
 	if cached && complete {
-		t.sources.set(t.counters["bins"], t.loadedSources)
+		t.sources.set(t.Counters["bins"], t.loadedSources)
 	}
 	return t.loadedSources
 }

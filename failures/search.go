@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
 // namedBin is a bin with the names of its root group, its broker and its drained queue.
@@ -70,7 +69,7 @@ func (s *messageSearch) requiredGroups() []string {
 
 // parseSearch returns a search that has no buckets yet.
 func parseSearch(t *tx, f Filter) (*messageSearch, error) {
-	q, err := f.parse(t.now)
+	q, err := f.parse(t.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +86,7 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 			groups[c.Value] = append(formerMembers(t, g), g.ID)
 		}
 	}
-	s := &messageSearch{parsedFilter: q, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.counters[counterGrouped]+1), segmentsPerRead: 1}
+	s := &messageSearch{parsedFilter: q, groups: groups, bins: map[int64]*namedBin{}, buckets: bucketCounts{}, cursor: min(q.below, t.Counters[counterGrouped]+1), segmentsPerRead: 1}
 	if q.usesIndex() {
 		s.indexCursor = s.cursor
 	} else {
@@ -164,7 +163,7 @@ func (s *messageSearch) next(t *tx, n int) []int64 {
 // only in those that can contribute. So it needs one index, and never skips rows.
 func (s *messageSearch) newestInBuckets(t *tx, n int) (seqs []int64) {
 	const fewBuckets = 16
-	if len(s.buckets) <= fewBuckets && sqldb.SharesRoundTrips(t.Tx) {
+	if len(s.buckets) <= fewBuckets && t.SharesRoundTrips() {
 		return s.newestOfEachBucket(t, n)
 	}
 	type head struct {
@@ -204,7 +203,7 @@ func (s *messageSearch) newestOfEachBucket(t *tx, n int) (seqs []int64) {
 			seqs = append(seqs, some...)
 		})
 	}
-	t.together(reads...)
+	t.Together(reads...)
 	return descending(seqs)[:min(n, len(seqs))]
 }
 

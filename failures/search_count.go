@@ -16,7 +16,7 @@ func (s *messageSearch) countByBucket(t *tx) (buckets bucketCounts, more bool) {
 	if s.countableFromTallies() {
 		return s.buckets, false
 	}
-	if s.matchesWholeBuckets() && s.after == 0 && t.counters[counterGrouped]-s.below < MaxCounted {
+	if s.matchesWholeBuckets() && s.after == 0 && t.Counters[counterGrouped]-s.below < MaxCounted {
 		return s.countWithoutNewer(t), false
 	}
 	deadline := time.Now().Add(searchTimeout)

@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
@@ -134,14 +135,14 @@ func loadSegments(t *tx) (all []indexSegment) {
 
 // saveSegment replaces the index of some messages. A segment that begins before them must end before them.
 func saveSegment(t *tx, r indexSegment, pages []searchindex.Page) {
-	for _, id := range queryColumn[int64](t, `DELETE FROM {runs} WHERE first_seq >= $1 AND last_seq <= $2 RETURNING id`, r.first, r.last) {
+	for _, id := range failuredb.Delete[int64](t.Tx, "runs", "id", `first_seq >= $1 AND last_seq <= $2`, r.first, r.last) {
 		t.Exec(`DELETE FROM {words} WHERE run = $1`, id)
 	}
 	t.Exec(`UPDATE {runs} SET first_seq = $2 WHERE first_seq >= $1 AND first_seq < $2`, r.first, r.last+1)
 	if len(pages) == 0 {
 		return
 	}
-	r.id = t.nextID("runs")
+	r.id = t.NextID("runs")
 	rows := make([]sqlArgs, len(pages))
 	for i, p := range pages {
 		rows[i] = sqlArgs{r.id, int64(p.High), int64(p.Low), p.Lists}
@@ -171,8 +172,8 @@ func mergeSegments(ctx context.Context, db database) error {
 // rereadWithin reports whether a reread would go on in the middle of the merged segments, which saveSegment does not
 // allow.
 func rereadWithin(t *tx, segments []indexSegment) bool {
-	at := t.counters[counterReread]
-	return at < t.counters[counterRereadTo] && segments[0].first <= at && at < segments[len(segments)-1].last
+	at := t.Counters[counterReread]
+	return at < t.Counters[counterRereadTo] && segments[0].first <= at && at < segments[len(segments)-1].last
 }
 
 // compactSegment rewrites a segment without its removed messages, once they are half of it.

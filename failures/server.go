@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -137,7 +138,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		work:      work,
 		restores:  &restoreDetector{db: s.db},
 		drains: &drainSet{
-			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.DB, work),
+			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.Tables, work),
 			changed: make(chan struct{}, 1), found: map[string][]string{}, drains: map[drainKey]*queueDrainer{},
 		},
 	}, nil
@@ -264,7 +265,7 @@ func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 }
 
 func (s *Server) prepare(ctx context.Context) (receiptQueue string, err error) {
-	if err := s.store.db.Verify(ctx); err != nil { // the backup that replaces a damaged file lacks all that we take now
+	if err := s.store.db.Tables.Verify(ctx); err != nil { // the backup that replaces a damaged file lacks all that we take now
 		return "", err
 	}
 	if err := s.store.Migrate(ctx); err != nil {
@@ -283,7 +284,7 @@ func (s *Server) prepare(ctx context.Context) (receiptQueue string, err error) {
 	}
 	err = s.store.db.write(ctx, taskOpenStore.name, func(t *tx) error {
 		if s.receipts != "" {
-			t.Exec(`INSERT INTO {settings} (name, value) VALUES ('box', $1) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, s.receipts)
+			t.SaveSettingText(failuredb.SettingReceipts, s.receipts)
 		}
 		s.saveBrokerIDs(t)
 		receiptQueue = receiptQueueName(t)
@@ -292,12 +293,12 @@ func (s *Server) prepare(ctx context.Context) (receiptQueue string, err error) {
 	return receiptQueue, err
 }
 
-func brokerIDKey(name string) string { return "broker_id_" + name }
+func brokerIDKey(name string) string { return failuredb.PrefixBrokerID + name }
 
 func (s *Server) saveBrokerIDs(t *tx) {
 	for name, b := range s.brokers {
 		if b.ID != "" {
-			t.Exec(`INSERT INTO {settings} (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, brokerIDKey(name), b.ID)
+			t.SaveSettingText(brokerIDKey(name), b.ID)
 		}
 	}
 }
@@ -313,8 +314,12 @@ func (s *Store) Box(ctx context.Context) (name string, err error) {
 }
 
 func receiptQueueName(t *tx) string {
-	t.Exec(`INSERT INTO {settings} (name, value) VALUES ('box', $1) ON CONFLICT DO NOTHING`, randomToken())
-	return queryValue[string](t, `SELECT value FROM {settings} WHERE name = 'box'`)
+	name := t.SettingText(failuredb.SettingReceipts)
+	if name == "" {
+		name = randomToken()
+		t.SaveSettingText(failuredb.SettingReceipts, name)
+	}
+	return name
 }
 
 // heartbeat records that this server is running. When it shuts down, its last heartbeat counts only until any other
@@ -323,11 +328,11 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 	var committed func()
 	err := s.store.db.write(ctx, "reporting", func(t *tx) error {
 		committed = s.restores.atHeartbeat(t)
-		at := t.now
+		at := t.Now
 		if !staying {
 			at = at.Add(heartbeatInterval + time.Second - heartbeatTimeout)
 		}
-		t.setCounter(counterServedAt, microsOf(at))
+		t.SetCounter(counterServedAt, microsOf(at))
 		byTrouble := map[string][]int64{}
 		for _, d := range s.drains.current() {
 			trouble := storedTrouble(s.tasks.errorOf(d.task()))
@@ -336,7 +341,7 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		for trouble, ids := range byTrouble {
 			// While another server takes the messages, this one's error is not recorded for the queue.
 			t.Exec(`UPDATE {places} SET seen_at = $1, trouble = $2, seen_by = $4 WHERE id = ANY($3) AND ($2 = '' OR trouble <> '' OR seen_by = $4 OR seen_at < $5)`,
-				microsOf(at), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.now.Add(-3*heartbeatInterval)))
+				microsOf(at), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.Now.Add(-3*heartbeatInterval)))
 		}
 		return nil
 	})

@@ -66,7 +66,7 @@ func (ds *drainSet) register(ctx context.Context) error {
 			return err
 		}
 		in.logger = ds.tasks.logger
-		in.db.DB = ds.turns
+		in.db.Tables = ds.turns
 		known[key] = &queueDrainer{Intake: in, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
 	}
 	ds.mu.Lock()

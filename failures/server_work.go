@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
 const (
@@ -102,12 +100,12 @@ func (w *workWatcher) poll(ctx context.Context) error {
 	const operation = "looking for work"
 	work, _ := w.current()
 	var counters map[string]int64
-	err := w.db.transact(func(t *tx) error {
-		counters = maps.Clone(t.counters)
+	err := w.db.ReadCounters(ctx, operation, w.db.scoped(func(t *tx) error {
+		counters = maps.Clone(t.Counters)
 		work.grouped = counters[counterGrouped]
 		work.ungrouped = work.grouped < counters[counterArrived] || t.rereading() || t.indexedByOlderRelease()
 		return nil
-	}, func(run func(sqldb.Tx) error) error { return sqldb.ReadOne(ctx, w.db.DB, operation, run) })
+	}))
 	if err != nil {
 		return err
 	}
@@ -139,6 +137,6 @@ func loadPendingPlans(t *tx) pendingPlans {
 			pending.targeted[target.Broker] = true
 		}
 	}
-	pending.silent = slices.ContainsFunc(latestPlans(t), func(p *planRecord) bool { return p.awaitsSilence(t.now) })
+	pending.silent = slices.ContainsFunc(latestPlans(t), func(p *planRecord) bool { return p.awaitsSilence(t.Now) })
 	return pending
 }

@@ -122,8 +122,8 @@ func (s *Store) BriefStatus(ctx context.Context) (Status, error) { return s.stat
 func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
 		status = Status{
-			At: t.now, ServedAt: timeOf(t.counters[counterServedAt]), RestoredAt: timeOf(t.counters[counterRestoredAt]),
-			mirrored: t.mirrored(), Expiring: t.counters[counterExpiring],
+			At: t.Now, ServedAt: timeOf(t.Counters[counterServedAt]), RestoredAt: timeOf(t.Counters[counterRestoredAt]),
+			mirrored: t.mirrored(), Expiring: t.Counters[counterExpiring],
 		}
 		var open []*planRecord
 		loads := []func(){
@@ -139,16 +139,16 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 				func() { status.QueueIncidents = queueIncidentTexts(t) },
 				func() { status.LeftOut = slices.Concat(untakenWarnings(t), restoreWarnings(t)) })
 		}
-		t.together(loads...)
+		t.Together(loads...)
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
-		status.Served = t.now.Sub(status.ServedAt) < heartbeatTimeout
+		status.Served = t.Now.Sub(status.ServedAt) < heartbeatTimeout
 		for _, p := range open {
 			if t.scope.hasPlan(t, p) {
 				status.Plans = append(status.Plans, p.public(t))
 			}
 		}
 		if t.scope == nil {
-			status.SecretsDropped = t.counters[counterSecretsDropped]
+			status.SecretsDropped = t.Counters[counterSecretsDropped]
 		}
 		t.scope.filterStatus(t, &status)
 		return nil
@@ -160,7 +160,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 // query.
 func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 	err = s.db.read(ctx, "looking for changes", func(t *tx) error {
-		n = t.counters[counterGrouped] + t.counters[counterReread] + t.counters[counterPlanSaves] + t.counters["audit"]
+		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters["audit"]
 		return nil
 	})
 	return n, err
@@ -168,7 +168,7 @@ func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 
 func loadCounts(t *tx) Books {
 	return Books{
-		Arrived: t.counters[counterArrived], Unread: t.counters[counterArrived] - t.counters[counterGrouped], Removed: t.counters[counterRemoved],
+		Arrived: t.Counters[counterArrived], Unread: t.Counters[counterArrived] - t.Counters[counterGrouped], Removed: t.Counters[counterRemoved],
 		States: countByState(t, `SELECT state, CAST(sum(n) AS bigint) FROM {tallies} WHERE n <> 0 GROUP BY state`),
 	}
 }
@@ -182,10 +182,10 @@ func countByState(t *tx, query string) map[State]int64 {
 }
 
 func oldestUnread(t *tx) time.Time {
-	if t.counters[counterGrouped] == t.counters[counterArrived] {
+	if t.Counters[counterGrouped] == t.Counters[counterArrived] {
 		return time.Time{}
 	}
-	return timeOf(queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, t.counters[counterGrouped]+1))
+	return timeOf(queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, t.Counters[counterGrouped]+1))
 }
 
 func loadDrainedQueues(t *tx) (all []Place) {
@@ -193,7 +193,7 @@ func loadDrainedQueues(t *tx) (all []Place) {
 	var seen time.Time
 	t.Each(`SELECT id, broker, queue, seen_at, trouble FROM {places} ORDER BY id`, nil, sqlArgs{&p.id, &p.Broker, &p.Queue, (*micros)(&seen), &p.Trouble}, func() {
 		p.Trouble, p.Refused = strings.CutPrefix(p.Trouble, refusedCode)
-		p.Drained = t.now.Sub(seen) < heartbeatTimeout
+		p.Drained = t.Now.Sub(seen) < heartbeatTimeout
 		all = append(all, p)
 	})
 	return all
@@ -243,7 +243,7 @@ func withBrokerIDs(t *tx, places []Place) []Place {
 		keys = append(keys, brokerIDKey(p.Broker))
 	}
 	slices.Sort(keys)
-	ids := t.settingTexts(slices.Compact(keys))
+	ids := t.SettingTexts(slices.Compact(keys)...)
 	for i, p := range places {
 		places[i].BrokerID = ids[brokerIDKey(p.Broker)]
 	}

@@ -5,13 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 )
 
 // queueIncidentTexts leaves out untaken queues, which [Status].LeftOut has.
 func queueIncidentTexts(t *tx) (all []string) {
 	var list incident.List
-	stored := cmp.Or(t.settingTexts([]string{settingIncidents})[settingIncidents], "{}")
+	stored := cmp.Or(t.SettingText(failuredb.SettingIncidents), "{}")
 	if json.Unmarshal([]byte(stored), &list) != nil { // each command needs the status, so this must not fail it
 		return []string{"the list of incidents is damaged, so stalled queues are not shown"}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
@@ -21,7 +22,7 @@ import (
 // Operations return these errors, and wrap those of package store.
 var (
 	// ErrNoStore: the database has no failure store.
-	ErrNoStore = errors.New("this database has no failure store: holdfast serve creates it")
+	ErrNoStore = failuredb.ErrNoStore
 
 	// ErrNotFound: there is no such message, group or plan.
 	ErrNotFound = errors.New("not found")
@@ -66,7 +67,7 @@ type Store struct {
 
 // New returns the failure store in a database. It does not ask the database, which may be down.
 func New(in Database) *Store {
-	return storeOn(database{DB: in.FailureTables(), sources: &sourceCache{}})
+	return storeOn(database{DB: failuredb.New(in.FailureTables()), sources: &sourceCache{}})
 }
 
 func storeOn(db database) *Store {
@@ -76,30 +77,19 @@ func storeOn(db database) *Store {
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// schemaVersion is that of the tables, and of the records in them.
-const schemaVersion = 1
-
 // Check returns nil if the store exists and has this program's version. Otherwise it returns
 // [ErrNoStore] or [store.ErrSchema].
-func (s *Store) Check(ctx context.Context) error {
-	return s.db.read(ctx, "checking the failure store", func(*tx) error { return nil })
-}
+func (s *Store) Check(ctx context.Context) error { return s.db.Check(ctx) }
 
 // Migrate creates the store, or updates it to this version.
 func (s *Store) Migrate(ctx context.Context) error {
-	err := s.Check(ctx) // a role that may not create tables can still use a store that is there
-	if !errors.Is(err, ErrNoStore) && !errors.Is(err, store.ErrSchema) {
-		return err
-	}
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
-	if err := s.db.Migrate(ctx, files); err != nil {
-		return err
-	}
-	return s.Check(ctx)
+	return s.db.Migrate(ctx, files)
 }
 
+// database is the part of the store that a caller may see.
 type database struct {
-	sqldb.DB
+	failuredb.DB
 	scope *queueScope
 
 	bodies *queueScope // see [Store.WithBodiesOf]
@@ -107,12 +97,9 @@ type database struct {
 	sources *sourceCache
 }
 
-// There are two locks. Ingests are serialized, so that messages are numbered in the order of their commits. All other
-// writes are serialized, too. So no count can be wrong and nobody can deadlock, as long as each transaction is short.
-const (
-	lockArrivals = "arrivals"
-	lockStates   = "states"
-)
+func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
+	return func(t *failuredb.Tx) error { return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies}) }
+}
 
 func (d database) read(ctx context.Context, operation string, fn func(*tx) error) error {
 	collecting := func(t *tx) error {
@@ -120,45 +107,20 @@ func (d database) read(ctx context.Context, operation string, fn func(*tx) error
 		t.sources = d.sources
 		return fn(t)
 	}
-	return d.transact(collecting, func(run func(sqldb.Tx) error) error { return sqldb.Read(ctx, d.DB, operation, run) })
+	return d.Read(ctx, operation, d.scoped(collecting))
 }
 
 func (d database) write(ctx context.Context, operation string, fn func(*tx) error) error {
-	return d.writeWithLock(ctx, lockStates, operation, fn)
+	return d.writeWithLock(ctx, failuredb.LockStates, operation, fn)
 }
 
 func (d database) writeWithLock(ctx context.Context, lock, operation string, fn func(*tx) error) error {
-	return d.transact(fn, func(run func(sqldb.Tx) error) error { return d.Write(ctx, operation, lock, run) })
-}
-
-// transact checks the version in each transaction, because a newer program may migrate the
-// store while this one runs.
-func (d database) transact(fn func(*tx) error, in func(func(sqldb.Tx) error) error) error {
-	t := &tx{scope: d.scope, bodies: d.bodies, counters: map[string]int64{}}
-	err := in(func(statements sqldb.Tx) error {
-		var name string
-		var n int64
-		t.Tx = statements
-		t.loadedRules = nil
-		t.loadedSources = nil
-		t.Each(`SELECT name, n, {now} FROM {counters}`, nil, sqlArgs{&name, &n, (*micros)(&t.now)}, func() { t.counters[name] = n })
-		if have := t.counters["version"]; have != schemaVersion {
-			return errorf(store.ErrSchema, "the failure store has version %d, and this program works with version %d: use the same Holdfast as the newest holdfast serve", have, schemaVersion)
-		}
-		if err := fn(t); t.recordErr == nil {
-			return err
-		}
-		return t.recordErr
-	})
-	if len(t.counters) == 0 && errors.Is(err, store.ErrSchema) {
-		return ErrNoStore
-	}
-	return err
+	return d.Write(ctx, operation, lock, d.scoped(fn))
 }
 
 // The counters. The others hand out ids, and are named after their table.
 const (
-	counterArrived     = "arrived"   // the number of the last message; changed under lockArrivals
+	counterArrived     = "arrived"   // the number of the last message; changed under failuredb.LockArrivals
 	counterGrouped     = "grouped"   // the number up to which messages have a group and a state
 	counterReread      = "reread"    // the number up to which they were read again
 	counterRereadTo    = "reread_to" // and up to which they should be
@@ -170,37 +132,21 @@ const (
 	counterHideChanges = "hidings"   // how often the policy has changed what is hidden
 )
 
-// tx is a transaction, with the counters and the database's time at its start.
+// tx is a transaction of a [database].
 type tx struct {
-	sqldb.Tx
+	*failuredb.Tx
 	scope     *queueScope
 	bodies    *queueScope
 	unchecked *unchecked.Set // gets what a search cannot judge; may be nil
-	counters  map[string]int64
-	now       time.Time
-	recordErr error // a record could not be read or written
-	rescuing  bool  // in a damaged file, one wrong key could end a range early, without an error
+	rescuing  bool           // in a damaged file, one wrong key could end a range early, without an error
 
 	loadedRules   *storedRules   // see [tx.rules]
 	loadedSources []placedSource // see [tx.knownSources]
 	sources       *sourceCache   // nil in a write, which may be rolled back
 }
 
-// together calls functions whose queries may share round trips: see [sqldb.Together].
-func (t *tx) together(fns ...func()) { sqldb.TogetherIn(t.Tx, fns...) }
-
 // sqlArgs is the arguments of a statement, or the pointers for its columns.
 type sqlArgs = []any
-
-func (t *tx) setCounter(counter string, n int64) {
-	t.counters[counter] = n
-	t.Exec(`INSERT INTO {counters} (name, n) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET n = excluded.n`, counter, n)
-}
-
-func (t *tx) nextID(table string) int64 {
-	t.setCounter(table, t.counters[table]+1)
-	return t.counters[table]
-}
 
 // seqIn returns the condition that seq is one of seqs, and appends its arguments. A batch mostly has consecutive
 // numbers, and a range spares the database a lookup for each.
@@ -234,7 +180,7 @@ func queryRecords[T any](t *tx, query string, args ...any) (all []*T) {
 	for _, text := range queryColumn[string](t, query, args...) {
 		v := new(T)
 		if err := json.Unmarshal([]byte(text), v); err != nil {
-			t.recordErr = fmt.Errorf("%w: a record of type %T is damaged: %w", store.ErrSchema, v, err)
+			t.Fail(fmt.Errorf("%w: a record of type %T is damaged: %w", store.ErrSchema, v, err))
 			return nil
 		}
 		all = append(all, v)
@@ -242,27 +188,10 @@ func queryRecords[T any](t *tx, query string, args ...any) (all []*T) {
 	return all
 }
 
-func (t *tx) encodeRecord(v any) string {
-	text, err := json.Marshal(v)
-	t.recordErr = errors.Join(t.recordErr, err)
-	return string(text)
-}
-
 // micros scans a time. 0 is none.
-type micros time.Time
+type micros = failuredb.Micros
 
-func (m *micros) Scan(v any) error {
-	n, _ := v.(int64)
-	*m = micros(timeOf(n))
-	return nil
-}
-
-func timeOf(micros int64) time.Time {
-	if micros == 0 {
-		return time.Time{}
-	}
-	return time.UnixMicro(micros).UTC()
-}
+func timeOf(micros int64) time.Time { return failuredb.TimeOf(micros) }
 
 func microsOf(t time.Time) int64 {
 	if t.IsZero() {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
@@ -31,9 +32,6 @@ type Team struct {
 	// Notifier gets its notifications instead of [ServerConfig].Notifier. It may be nil, and is not stored.
 	Notifier Notifier `json:"-"`
 }
-
-// settingTeams is apart from the policy's own record, because an older release would write that without the teams.
-const settingTeams = "teams"
 
 // teamsRecord is the stored list of teams. The names of its fields are stored as JSON.
 type teamsRecord struct {
@@ -138,7 +136,7 @@ func (p Policy) forTeam(name string) Policy {
 // saveTeams does nothing if the store has these teams already.
 func saveTeams(t *tx, p Policy, by Act) {
 	was := t.rules().teams
-	if len(was.Teams)+len(p.Teams) == 0 || t.encodeRecord(was.Teams) == t.encodeRecord(p.Teams) {
+	if len(was.Teams)+len(p.Teams) == 0 || t.EncodeRecord(was.Teams) == t.EncodeRecord(p.Teams) {
 		return
 	}
 	// Any change may move a queue to a shorter retention, and its team must be warned first.
@@ -147,9 +145,9 @@ func saveTeams(t *tx, p Policy, by Act) {
 	}
 	since := was.Since
 	if len(was.Teams) == 0 {
-		since = t.now
+		since = t.Now
 	}
-	t.saveSetting(settingTeams, teamsRecord{Teams: p.Teams, Since: since})
+	t.SaveSetting(failuredb.SettingTeams, teamsRecord{Teams: p.Teams, Since: since})
 	followRenamedTeams(t, was.Teams, p.Teams)
 	var described []string
 	for _, team := range p.Teams {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 const (
-	settingSizes = "sizes"
-
 	// A transaction adds up the sizes of at most maxMeasured messages. A drain stores the sums after unsavedSizes.
 	maxMeasured  = 100_000
 	unsavedSizes = 5000
@@ -31,11 +31,13 @@ type sourceSize struct {
 	Place, Bytes int64
 }
 
-func loadSizes(t *tx) sizeRecord { return loadSettings[sizeRecord](t, settingSizes)[settingSizes] }
+func loadSizes(t *tx) sizeRecord {
+	return loadSettings[sizeRecord](t, failuredb.SettingSizes)[failuredb.SettingSizes]
+}
 
 // addNewer adds messages that were grouped since.
 func (r *sizeRecord) addNewer(t *tx) {
-	upTo := min(t.counters[counterGrouped], r.UpTo+maxMeasured)
+	upTo := min(t.Counters[counterGrouped], r.UpTo+maxMeasured)
 	if upTo <= r.UpTo {
 		return
 	}
@@ -70,12 +72,12 @@ func measureSizes(ctx context.Context, db database) error {
 			if first {
 				sizes = loadSizes(t)
 			}
-			if removed := t.counters[counterRemoved]; first && sizes.Removed != removed {
+			if removed := t.Counters[counterRemoved]; first && sizes.Removed != removed {
 				sizes = sizeRecord{Removed: removed}
 			}
-			changed = changed || sizes.UpTo < t.counters[counterGrouped]
+			changed = changed || sizes.UpTo < t.Counters[counterGrouped]
 			sizes.addNewer(t)
-			more = sizes.UpTo < t.counters[counterGrouped]
+			more = sizes.UpTo < t.Counters[counterGrouped]
 			return nil
 		})
 		if err != nil {
@@ -86,7 +88,7 @@ func measureSizes(ctx context.Context, db database) error {
 		return nil
 	}
 	return db.write(ctx, "storing the teams' sizes", func(t *tx) error {
-		t.saveSetting(settingSizes, sizes)
+		t.SaveSetting(failuredb.SettingSizes, sizes)
 		return nil
 	})
 }
@@ -103,7 +105,7 @@ type teamUsage struct {
 
 func loadUsage(t *tx) teamUsage {
 	sizes := loadSizes(t)
-	u := teamUsage{bytes: map[string]int64{}, teamOfPlace: map[int64]string{}, unsaved: t.counters[counterGrouped] - sizes.UpTo}
+	u := teamUsage{bytes: map[string]int64{}, teamOfPlace: map[int64]string{}, unsaved: t.Counters[counterGrouped] - sizes.UpTo}
 	sizes.addNewer(t)
 	byPlace := map[int64][]Source{}
 	for _, s := range sizes.Sources {
@@ -116,7 +118,7 @@ func loadUsage(t *tx) teamUsage {
 	for place, sources := range byPlace {
 		u.teamOfPlace[place] = t.teamOfAll(sources)
 	}
-	if grouped := t.counters[counterGrouped]; grouped < t.counters[counterArrived] { // in a flood, grouping is far behind
+	if grouped := t.Counters[counterGrouped]; grouped < t.Counters[counterArrived] { // in a flood, grouping is far behind
 		var place, n int64
 		t.Each(`SELECT place, CAST(sum(weight) AS bigint) FROM {messages} WHERE seq > $1 GROUP BY place`, sqlArgs{grouped},
 			sqlArgs{&place, &n}, func() { u.bytes[u.teamOfPlace[place]] += n })

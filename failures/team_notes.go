@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // TeamNotes is what one team has said about a group. Team is empty for the queues without a team.
@@ -26,11 +28,9 @@ type sourceNotes struct {
 // would write that without them.
 type groupNotes []sourceNotes
 
-const notesPrefix = "notes "
-
 func notesKeys(groups []string) (keys []string) {
 	for _, id := range groups {
-		keys = append(keys, notesPrefix+id)
+		keys = append(keys, failuredb.PrefixNotes+id)
 	}
 	return keys
 }
@@ -73,7 +73,7 @@ func (all groupNotes) with(sources []Source, n Notes) (changed groupNotes) {
 }
 
 func storedNotes(t *tx, group string) groupNotes {
-	return loadSettings[groupNotes](t, notesPrefix+group)[notesPrefix+group]
+	return loadSettings[groupNotes](t, failuredb.PrefixNotes+group)[failuredb.PrefixNotes+group]
 }
 
 // inheritNotes gives a new part of a split what each team has said about the whole.
@@ -82,7 +82,7 @@ func inheritNotes(t *tx, whole *groupRecord, part string) {
 		return
 	}
 	if all := storedNotes(t, whole.ID).withFormer(t, whole, binsOfGroups(t, whole.Root)); len(all) > 0 {
-		t.saveSetting(notesPrefix+part, all)
+		t.SaveSetting(failuredb.PrefixNotes+part, all)
 	}
 }
 
@@ -106,14 +106,14 @@ func annotateTeams(t *tx, g *groupRecord, a Annotation, by Act) error {
 			return errSharedGroup(g)
 		}
 		notes := before.of(t, team)
-		detail := a.applyTo(&notes, by, t.now)
+		detail := a.applyTo(&notes, by, t.Now)
 		stored = stored.with(byTeam[team], notes)
 		if team != "" {
 			detail = "for " + team + ": " + detail
 		}
 		by.auditFor(t, byTeam[team], Event{Action: "group changed", Group: g.ID, Detail: detail})
 	}
-	t.saveSetting(notesPrefix+g.ID, stored)
+	t.SaveSetting(failuredb.PrefixNotes+g.ID, stored)
 	return nil
 }
 
@@ -150,14 +150,14 @@ func (g *Group) describeTeams(t *tx, notes groupNotes) {
 		if !part.madeAt.After(g.splitAt) { // a team that came later does not know of the split
 			part.splitAt = g.splitAt
 		}
-		part.judge(t.now)
+		part.judge(t.Now)
 		g.Teams = append(g.Teams, TeamNotes{part.team, part.Muted, part.Notes})
 	}
 	g.Notes = commonNotes(parts)
 	g.New = slices.ContainsFunc(parts, func(part *Group) bool { return part.New })
 	g.Back = slices.ContainsFunc(parts, func(part *Group) bool { return part.Back })
 	g.Growing = slices.ContainsFunc(parts, func(part *Group) bool { return part.Growing })
-	g.Muted = t.now.Before(g.MutedUntil)
+	g.Muted = t.Now.Before(g.MutedUntil)
 }
 
 // commonNotes has all owners, and otherwise only what holds for every team.

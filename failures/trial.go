@@ -138,12 +138,12 @@ func (p *planRecord) silenceElapsed(t *tx) bool {
 		return false
 	}
 	if r.QuietAt.IsZero() {
-		r.QuietAt = t.now
+		r.QuietAt = t.Now
 	}
 	end := r.QuietAt.Add(p.silence(t))
 	p.Note = fmt.Sprintf("waits for news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
 	unread := oldestUnread(t)
-	return t.now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
+	return t.Now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
 }
 
 // Silence is how long a trial waits without an outcome: its patience, plus the time that a broker needs to dead-letter

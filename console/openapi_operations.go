@@ -29,6 +29,8 @@ var operations = map[string]operationSpec{
 	"POST /messages/{number}/reveal":   {id: "revealMessage"},
 	"POST /messages/{number}/plan":     {"createEditPlan", []string{"why"}},
 	"POST /export":                     {id: "exportMessages"},
+	"POST /restore/declare":            {"declareRestore", nil},
+	"POST /restore/dismiss":            {"dismissRestore", nil},
 	"POST /erase":                      {"erase", []string{"value"}},
 	"GET /plans":                       {id: "listPlans"},
 	"POST /plans":                      {"createPlan", []string{"kind", "why"}},

@@ -85,6 +85,8 @@ func routes() []route {
 		newRoute("POST /messages/{number}/edit", Operator, revealEditor, "That form with hidden values; this is logged", "why").withPage("edit").noAPI(),
 		newRoute("POST /messages/{number}/plan", Operator, planEdit, "Make a plan that replays a message with changes", edited...),
 		newRoute("POST /export", Admin, exportMessages, "The messages that match as JSON lines, without hidden values; this is logged", "q", "why").stoppable(),
+		newRoute("POST /restore/declare", Admin, declareRestore, "Record a restore: stop the plans, and end all sessions and personal tokens", "why").allQueues(),
+		newRoute("POST /restore/dismiss", Admin, dismissRestore, "End the warning of a restore", "why").allQueues(),
 		newRoute("GET /erase", Admin, showErase, "The form for an erasure").withPage("erase").allQueues().noAPI(),
 		newRoute("POST /erase", Admin, eraseValue, "Preview or erase the data of one customer", "value", "field", "confirm", "hash", "why").withPage("erase").allQueues(),
 

@@ -61,13 +61,14 @@ type loadedEvent struct {
 func (a Act) auditFor(t *tx, sources []Source, e Event) {
 	a.audit(t, e)
 	if len(sources) > 0 {
-		t.SaveSetting(eventKey(t.Counters["audit"]), sources)
+		t.SaveSetting(eventKey(t.Counters[failuredb.CounterAudit]), sources)
 	}
 }
 
 func (a Act) audit(t *tx, e Event) {
+	t.MustLast()
 	t.Exec(`INSERT INTO {audit} (seq, at, actor, action, plan_id, group_id, queue, message, n, why, detail) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)`,
-		t.NextID("audit"), microsOf(t.Now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
+		t.NextID(failuredb.CounterAudit), microsOf(t.Now), a.By, e.Action, e.Plan, e.Group, sanitize(e.Queue, maxLine), e.Message, e.Count, sanitize(a.Why, maxNote), sanitize(e.Detail, maxNote))
 }
 
 // Record adds an event about something that the store does not do itself. Call it before you act. It sets the number, the time, the

@@ -92,7 +92,7 @@ func (s *incidentState) observeQueues(t *tx, seen incident.Survey, now time.Time
 
 // observePlansAndTeams raises and clears the incidents that are about neither a group nor a queue.
 func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
-	all := slices.Concat(limitNotifications(t), resultNotifications(t))
+	all := slices.Concat(limitNotifications(t), resultNotifications(t), restoreNotifications(t))
 	for _, p := range openPlans(t) {
 		if p.Stage == Stopped {
 			all = append(all, p.stopNotification(t))
@@ -105,6 +105,8 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 		switch n.Kind {
 		case incident.TeamFull:
 			key = "team/" + n.Team
+		case incident.Restored:
+			key = n.Kind
 		case incident.PlanStopped:
 			key = n.Link
 		}
@@ -121,6 +123,9 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 
 // sources returns the queues of a notification's plan, or else those of its team.
 func (n Notification) sources(t *tx) (all []Source) {
+	if n.Kind == incident.Restored { // it concerns the whole store
+		return nil
+	}
 	if p, err := findPlan(t, n.Plan); err == nil {
 		return p.sources(t)
 	}

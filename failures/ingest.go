@@ -52,14 +52,47 @@ func (s *Store) Intake(ctx context.Context, brokerName, queue string) (Intake, e
 
 // Keep stores a batch of messages in one transaction. It leaves out copies that it certainly has already, and marks
 // those that it may have. If you call it again after an error, set Redelivered: the commit may have succeeded. It
-// drops, counts and logs messages that match [Policy].SensitiveKeys.
+// drops, counts and logs messages that match [Policy].SensitiveKeys. It waits up to ten seconds for PostgreSQL's standbys.
 func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
-	_, err := in.keep(ctx, messages)
+	batch, err := in.keep(ctx, messages)
+	if err != nil {
+		return err
+	}
+	return in.awaitStandbys(ctx, batch)
+}
+
+// committedBatch is in the primary database. The broker must keep it until [Intake.awaitStandbys] has succeeded.
+type committedBatch struct {
+	last, lastArrivedAt int64 // of the store's last message
+	primary             string
+	progress            failuredb.Progress
+}
+
+var errBatchVanished = errorf(store.ErrUnreachable, "the database failed over before its standby had these messages")
+
+// awaitStandbys returns errBatchVanished if the batch must be stored again.
+func (in Intake) awaitStandbys(ctx context.Context, batch committedBatch) error {
+	err := in.db.Standbys.Await(ctx)
+	if err == nil && in.db.Standbys.Primary() != batch.primary {
+		err = in.db.read(ctx, "looking for stored messages", func(t *tx) error {
+			if arrivalTime(t, batch.last) != batch.lastArrivedAt { // another message may have its number by now
+				return errBatchVanished
+			}
+			return nil
+		})
+	}
+	if err == nil {
+		in.db.Remember(batch.progress)
+	}
 	return err
 }
 
-// keep also returns the number of the store's last message.
-func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (last int64, err error) {
+func arrivalTime(t *tx, seq int64) int64 {
+	return queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, seq)
+}
+
+func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (batch committedBatch, err error) {
+	batch.primary = in.db.Standbys.Primary()
 	incoming := make([]incomingMessage, len(messages))
 	var scratch []byte
 	for i, m := range messages {
@@ -91,13 +124,20 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (last int6
 		}
 		t.Insert("messages", messageColumns, rows)
 		t.SetCounter(counterArrived, seq)
-		last = seq
+		batch.last = seq
+		if len(rows) == 0 { // it relies on earlier commits, which the standbys may lack too
+			batch.lastArrivedAt = arrivalTime(t, seq)
+			batch.progress = t.Progress(counterArrived)
+			return nil
+		}
+		batch.lastArrivedAt = microsOf(t.Now)
+		batch.progress = t.Stamp(counterArrived)
 		return nil
 	})
 	if err == nil {
 		secrets.log(cmp.Or(in.logger, slog.Default()), in)
 	}
-	return last, err
+	return batch, err
 }
 
 // markOvertaken finds first deliveries that another server may have stored as redeliveries, while this one was frozen.

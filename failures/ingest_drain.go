@@ -68,23 +68,42 @@ func (d *queueDrainer) run(ctx context.Context) error {
 		if err := d.checkTeamLimit(ctx); err != nil {
 			return err
 		}
-		commit, cancel := wait.GracePeriod(ctx, shutdownGrace)
-		defer cancel()
-		return d.tasks.retryUntilDone(ctx, d.task(), func() error {
-			last, err := d.keep(commit, messages)
-			if err == nil {
-				d.lastStored = last
-				d.turns.stored(last)
-			}
-			if errors.Is(err, store.ErrFull) {
-				d.recordNeededSpace(commit, messages)
-			}
-			for _, m := range messages {
-				m.Redelivered = true
-			}
-			return err
-		})
+		return d.storeDurably(ctx, messages)
 	})
+}
+
+// storeDurably tries until the database and its standbys have the messages.
+func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stored) error {
+	commit, cancel := wait.GracePeriod(ctx, shutdownGrace)
+	defer cancel()
+	var batch committedBatch
+	committed := false
+	return d.tasks.retryUntilDone(ctx, d.task(), func() error {
+		var err error
+		if !committed { // storing them twice would double those without an id
+			if batch, err = d.storeOnce(commit, messages); err != nil {
+				return err
+			}
+		}
+		err = d.awaitStandbys(commit, batch)
+		committed = !errors.Is(err, errBatchVanished)
+		return err
+	})
+}
+
+func (d *queueDrainer) storeOnce(ctx context.Context, messages []*broker.Stored) (committedBatch, error) {
+	batch, err := d.keep(ctx, messages)
+	if err == nil {
+		d.lastStored = batch.last
+		d.turns.stored(batch.last)
+	}
+	if errors.Is(err, store.ErrFull) {
+		d.recordNeededSpace(ctx, messages)
+	}
+	for _, m := range messages {
+		m.Redelivered = true
+	}
+	return batch, err
 }
 
 // minFreeBytes is for the headers and index entries of a first batch, in bytes.

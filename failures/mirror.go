@@ -104,7 +104,7 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 	}
 	m := &Mirror{config: c, store: s, server: server, requests: make(chan func(string) bool, 1), pending: 1}
 	server.scheduler.mirror = m
-	if _, err := server.prepare(ctx); err != nil {
+	if _, err := server.prepare(ctx, time.Now()); err != nil {
 		return nil, err
 	}
 	err = s.db.write(ctx, "creating a temporary copy", func(t *tx) error {

@@ -1,36 +1,95 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
+	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
-	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
+// This file has what follows when the store has gone back in time. Its counters still add up then.
+// restore_detector.go notices it.
+
+// A store that is not migrated needs these too, so they are counters.
 const (
-	counterRestoredAt   = "restored_at"   // when a server noticed the latest restore
+	counterRestoredAt   = "restored_at"   // when the latest restore was noticed; 0 once a person has dismissed it
 	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had
-
-	// restoreWarningPeriod is how long lists warn of a restore. The audit log keeps it for good.
-	restoreWarningPeriod = 7 * day
+	counterSuspectedAt  = "suspected_at"  // equals restored_at while a crash would explain it as well
+	counterRunningAt    = "running_at"    // equals served_at unless that server has stopped cleanly, or is of an older release
+	counterStorage      = "storage"       // a checksum of [sqldb.Identifier]'s value
 )
 
-// restoreDetector notices that the store has gone back in time. Its counters still add up then.
-type restoreDetector struct {
-	db   database
-	seen int64 // messages and events at the last heartbeat
+// restoreWarningPeriod is how long lists warn of a restore. The audit log keeps it for good.
+const restoreWarningPeriod = 7 * day
+
+// DeclareRestore records that the store was restored from a backup, or confirms a suspected restore. It ends all
+// sessions and personal tokens, and stops the plans that would send without a person. Call it before a server starts.
+func (s *Store) DeclareRestore(ctx context.Context, by Act) error {
+	if !s.Whole() {
+		return errorf(ErrOutside, "to declare a restore, you need all queues")
+	}
+	return by.transact(ctx, s.db, "declaring a restore", func(t *tx) error {
+		from := t.Counters[counterServedAt]
+		if t.Now.Sub(timeOf(from)) < heartbeatTimeout { // that heartbeat is not the backup's
+			from = 0
+		}
+		recordRestore(t, from, by)
+		return nil
+	})
 }
 
-// atStart takes other storage than last time for a restore.
-func (d *restoreDetector) atStart(ctx context.Context) error {
-	return d.saveIdentity(ctx, recordRestore)
+// DismissRestore ends the warning of a restore, or returns [ErrConflict] if there is none. It starts no plan.
+func (s *Store) DismissRestore(ctx context.Context, by Act) error {
+	if !s.Whole() {
+		return errorf(ErrOutside, "to dismiss the warning of a restore, you need all queues")
+	}
+	return by.transact(ctx, s.db, "dismissing a restore", func(t *tx) error {
+		if t.Counters[counterRestoredAt] == 0 {
+			return errorf(ErrConflict, "there is no warning of a restore to dismiss")
+		}
+		by.audit(t, Event{Action: "restore dismissed", Detail: describeRestore(t)})
+		t.SetCounter(counterRestoredAt, 0)
+		return nil
+	})
+}
+
+// recordRestore signs everybody out, because the backup does not know which tokens were revoked since.
+func recordRestore(t *tx, from int64, by Act) {
+	beginRestoreWarning(t, from)
+	t.SetCounter(counterSuspectedAt, 0)
+	t.Exec(`DELETE FROM {memos} WHERE kind = ANY($1)`, []string{storememo.Session, storememo.PersonalToken})
+	by.audit(t, Event{Action: "store restored", Detail: describeRestore(t) + ". All sessions and personal tokens have ended"})
+	stopRestoredPlans(t, "was restored or moved")
+}
+
+// suspectRestore ends no token, because that cannot be undone if it was only a crash.
+func suspectRestore(t *tx) {
+	certain := warnsOfRestore(t) && !restoreSuspected(t)
+	beginRestoreWarning(t, t.Counters[counterServedAt])
+	if !certain {
+		t.SetCounter(counterSuspectedAt, t.Counters[counterRestoredAt])
+	}
+	systemActf("the last serve did not stop cleanly, and none followed soon").audit(t, Event{Action: "restore suspected", Detail: describeRestore(t)})
+	stopRestoredPlans(t, "may have been restored")
+}
+
+// beginRestoreWarning widens the period of a warning that is still shown. from is 0 if it is not known.
+func beginRestoreWarning(t *tx, from int64) {
+	if earlier := t.Counters[counterRestoredFrom]; warnsOfRestore(t) {
+		from = min(cmp.Or(from, earlier), earlier)
+	}
+	t.SetCounter(counterRestoredFrom, from)
+	t.SetCounter(counterRestoredAt, microsOf(t.Now))
+	t.SetCounter(counterRunningAt, 0)
 }
 
 // stopRestoredPlans stops the plans that would send without a person, because the backup does not know what they have sent since.
-func stopRestoredPlans(t *tx) {
-	why := systemActf("the store was restored or moved, so this plan may have sent its messages already: check that before you start it again")
+func stopRestoredPlans(t *tx, happened string) {
+	why := systemActf("the store %s, so this plan may have sent its messages already: check that before you start it again", happened)
 	for _, p := range openPlans(t) {
 		if oneOf(p.Kind, Replay, Answer) && (p.Stage.Active() || p.Waits()) {
 			p.AwaitsRelease = false
@@ -40,60 +99,40 @@ func stopRestoredPlans(t *tx) {
 	}
 }
 
-// followFailover keeps the next start from taking a failover for a restore. If it lost anything, atHeartbeat has seen that.
-func (d *restoreDetector) followFailover(ctx context.Context) error {
-	return d.saveIdentity(ctx, func(*tx) {})
+func warnsOfRestore(t *tx) bool {
+	return t.Now.Sub(timeOf(t.Counters[counterRestoredAt])) <= restoreWarningPeriod
 }
 
-func (d *restoreDetector) saveIdentity(ctx context.Context, onChange func(*tx)) error {
-	db, can := d.db.Tables.(sqldb.Identifier)
-	if !can {
-		return nil
-	}
-	identity, err := db.Identity(ctx)
-	if err != nil || identity == "" {
-		return err
-	}
-	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
-		stored := loadSettings[string](t, failuredb.SettingIdentity)[failuredb.SettingIdentity]
-		if stored == identity {
-			return nil
-		}
-		if stored != "" {
-			onChange(t)
-		}
-		t.SaveSetting(failuredb.SettingIdentity, identity)
-		return nil
-	})
-}
-
-// atHeartbeat looks for counters that have gone down. Call committed once t is.
-func (d *restoreDetector) atHeartbeat(t *tx) (committed func()) {
-	progress := t.Counters[counterArrived] + t.Counters["audit"]
-	if progress < d.seen && t.Now.Sub(timeOf(t.Counters[counterRestoredAt])) > heartbeatTimeout { // each replica sees it
-		recordRestore(t)
-	}
-	return func() { d.seen = progress }
-}
-
-// recordRestore signs everybody out, because the backup does not know which tokens were revoked since.
-func recordRestore(t *tx) {
-	t.SetCounter(counterRestoredFrom, t.Counters[counterServedAt])
-	t.SetCounter(counterRestoredAt, microsOf(t.Now))
-	t.Exec(`DELETE FROM {memos} WHERE kind = ANY($1)`, []string{storememo.Session, storememo.PersonalToken})
-	systemAct.audit(t, Event{Action: "store restored", Detail: describeRestore(t) + ". All sessions and personal tokens have ended"})
-	stopRestoredPlans(t)
+func restoreSuspected(t *tx) bool {
+	return t.Counters[counterRestoredAt] != 0 && t.Counters[counterRestoredAt] == t.Counters[counterSuspectedAt]
 }
 
 func describeRestore(t *tx) string {
-	const layout = "2006-01-02 15:04:05"
-	return fmt.Sprintf("the store was restored or moved: it lacks any failure that serve took between %s and %s UTC",
-		timeOf(t.Counters[counterRestoredFrom]).Format(layout), timeOf(t.Counters[counterRestoredAt]).Format(layout))
+	from := "the backup"
+	if at := t.Counters[counterRestoredFrom]; at != 0 {
+		from = timeOf(at).Format(time.DateTime)
+	}
+	period := fmt.Sprintf("between %s and %s UTC", from, timeOf(t.Counters[counterRestoredAt]).Format(time.DateTime))
+	if restoreSuspected(t) {
+		return "serve has crashed, or the store was restored and lacks any failure that serve took " + period
+	}
+	return "the store was restored or moved, or a failover lost commits: it may lack failures that serve took " + period
 }
 
 func restoreWarnings(t *tx) []string {
-	if t.Now.Sub(timeOf(t.Counters[counterRestoredAt])) > restoreWarningPeriod {
+	switch {
+	case !warnsOfRestore(t):
 		return nil
+	case restoreSuspected(t):
+		return []string{describeRestore(t) + ". After a restore, run holdfast store declare-restore. After a crash, run holdfast store dismiss-restore"}
 	}
 	return []string{describeRestore(t)}
+}
+
+func restoreNotifications(t *tx) (all []Notification) {
+	for _, text := range restoreWarnings(t) {
+		id := fmt.Sprint(incident.Restored, "/", t.Counters[counterRestoredAt])
+		all = append(all, Notification{ID: id, Kind: incident.Restored, Text: strings.ToUpper(text[:1]) + text[1:], Link: "#books"})
+	}
+	return all
 }

@@ -1,6 +1,11 @@
 package failures
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // CheckForRestore does what a server does about a restore when it starts.
-func (s *Server) CheckForRestore(ctx context.Context) error { return s.restores.atStart(ctx) }
+func (s *Server) CheckForRestore(ctx context.Context) error {
+	return s.restores.atStart(ctx, time.Now())
+}

@@ -38,7 +38,7 @@ func TestRestore_stops_the_plans_that_would_send_by_themselves(t *testing.T) {
 
 	db.identity = "restored"
 	check(s.server().CheckForRestore(ctx))
-	for _, n := range s.expect("plan_stopped", "plan_stopped", "plan_stopped") {
+	for _, n := range s.expect("restored", "plan_stopped", "plan_stopped", "plan_stopped")[1:] {
 		p, err := s.store.Plans.Get(ctx, n.Plan)
 		check(err)
 		if p.ID == 4 || p.AwaitsRelease || !strings.Contains(p.Note, "restored") {
@@ -48,4 +48,6 @@ func TestRestore_stops_the_plans_that_would_send_by_themselves(t *testing.T) {
 	}
 	check(s.server().CheckForRestore(ctx))
 	s.expect("over", "over", "over")
+	check(s.store.DismissRestore(ctx, onCall))
+	s.expect("over")
 }

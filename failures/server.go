@@ -136,7 +136,7 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
 		tasks:     tasks,
 		work:      work,
-		restores:  &restoreDetector{db: s.db},
+		restores:  &restoreDetector{db: s.db, promptRestart: max(c.Lease, heartbeatTimeout)},
 		drains: &drainSet{
 			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.Tables, work),
 			changed: make(chan struct{}, 1), found: map[string][]string{}, drains: map[drainKey]*queueDrainer{},
@@ -198,7 +198,10 @@ func (s *Server) Run(ctx context.Context) error {
 	every(notifyPollInterval, "announcing incidents", s.incidents.announce)
 	every(queuePollInterval, "watching the source queues", s.incidents.watchQueues)
 	every(time.Minute, "expiring plans and news", s.store.Expire)
-	every(time.Minute, "checking for a failover", s.restores.followFailover)
+	every(time.Minute, "identifying the database", s.restores.acceptStorage)
+	if s.store.db.Standbys.Possible() {
+		every(failuredb.MaxStandbyWait/2, "looking at the standbys", s.standbyLogger())
+	}
 	every(time.Hour, "removing old messages", s.store.Prune)
 	every(heartbeatInterval, "reporting to the store", func(ctx context.Context) error {
 		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
@@ -211,10 +214,41 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	s.whileDue(ctx, task{name: "looking for plans"}, pollInterval, hasPlans, func(ctx context.Context) error { return s.scheduler.startAll(ctx, s.tasks, &running) })
 	running.Wait()
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-	defer cancel()
-	_ = s.heartbeat(last, false) // otherwise the others notice it a little later
+	s.recordStop(ctx)
 	return nil
+}
+
+// recordStop tries several times, because the pool has dead connections after a switchover. If it fails, the stop
+// counts as a kill.
+func (s *Server) recordStop(ctx context.Context) {
+	const tries = 5
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
+	defer cancel()
+	for range tries {
+		if s.heartbeat(ctx, false) == nil {
+			return
+		}
+	}
+}
+
+// standbyLogger returns a task that logs each change in what a failover would lose.
+func (s *Server) standbyLogger() func(context.Context) error {
+	var logged string
+	return func(ctx context.Context) error {
+		if err := s.store.db.Standbys.Look(ctx); err != nil {
+			return err
+		}
+		text, warn := s.store.db.Standbys.Describe()
+		switch {
+		case text == logged:
+		case warn:
+			s.tasks.logger.Warn("holdfast: " + text)
+		default:
+			s.tasks.logger.Info("holdfast: " + text)
+		}
+		logged = text
+		return nil
+	}
 }
 
 // whileDue repeats a task until ctx ends, but rests while it has no work and its last run has succeeded.
@@ -251,8 +285,9 @@ func (s *Server) trackOutcomes(ctx context.Context, o *outcomeTracker, running, 
 }
 
 func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
+	began := time.Now()
 	for try := 0; ; try++ {
-		receiptQueue, err = s.prepare(ctx)
+		receiptQueue, err = s.prepare(ctx, began)
 		if ctx.Err() != nil {
 			return "", nil
 		}
@@ -264,14 +299,17 @@ func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 	}
 }
 
-func (s *Server) prepare(ctx context.Context) (receiptQueue string, err error) {
+func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue string, err error) {
 	if err := s.store.db.Tables.Verify(ctx); err != nil { // the backup that replaces a damaged file lacks all that we take now
 		return "", err
 	}
 	if err := s.store.Migrate(ctx); err != nil {
 		return "", err
 	}
-	if err := s.restores.atStart(ctx); err != nil {
+	if err := s.restores.atStart(ctx, began); err != nil {
+		return "", err
+	}
+	if err := s.store.db.Standbys.Look(ctx); err != nil {
 		return "", err
 	}
 	if s.policy != nil {
@@ -285,6 +323,9 @@ func (s *Server) prepare(ctx context.Context) (receiptQueue string, err error) {
 	err = s.store.db.write(ctx, taskOpenStore.name, func(t *tx) error {
 		if s.receipts != "" {
 			t.SaveSettingText(failuredb.SettingReceipts, s.receipts)
+		}
+		if !t.Migrated() {
+			s.tasks.logger.Warn("holdfast: " + failuredb.PendingMigration)
 		}
 		s.saveBrokerIDs(t)
 		receiptQueue = receiptQueueName(t)
@@ -325,11 +366,15 @@ func receiptQueueName(t *tx) string {
 // heartbeat records that this server is running. When it shuts down, its last heartbeat counts only until any other
 // server has sent one.
 func (s *Server) heartbeat(ctx context.Context, staying bool) error {
-	var committed func()
+	var arrived failuredb.Progress
 	err := s.store.db.write(ctx, "reporting", func(t *tx) error {
-		committed = s.restores.atHeartbeat(t)
+		arrived = t.Progress(counterArrived)
+		t.Stamp()
 		at := t.Now
-		if !staying {
+		if staying {
+			t.SetCounter(counterRunningAt, microsOf(at))
+		} else {
+			t.SetCounter(counterRunningAt, 0)
 			at = at.Add(heartbeatInterval + time.Second - heartbeatTimeout)
 		}
 		t.SetCounter(counterServedAt, microsOf(at))
@@ -345,8 +390,9 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		}
 		return nil
 	})
-	if err == nil {
-		committed()
+	// Another server may end together with the primary. If it waits for the standbys, the broker still has what they lack.
+	if err == nil && !s.store.db.Standbys.Covered() {
+		s.store.db.Remember(arrived)
 	}
 	return err
 }

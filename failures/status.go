@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 )
 
@@ -47,9 +48,15 @@ type Status struct {
 	SecretsDropped int64 `json:"secrets_dropped,omitempty"`
 
 	// LeftOut has warnings of failed messages that no search finds: those in queues that no server takes, and those that
-	// a recent restore has lost. RestoredAt is when a server noticed the latest restore.
+	// a recent restore has lost. RestoredAt is when a server noticed the latest restore, unless a person has dismissed it.
 	LeftOut    []string  `json:"left_out,omitempty"`
 	RestoredAt time.Time `json:"restored_at,omitzero"`
+
+	// RestoreSuspected is true if a crash may explain RestoredAt as well. See [Store.DeclareRestore].
+	RestoreSuspected bool `json:"restore_suspected,omitempty"`
+
+	// MigrationPending is true until a role that may create tables calls [Store.Migrate]. The store works meanwhile.
+	MigrationPending bool `json:"migration_pending,omitempty"`
 
 	// QueueIncidents has a sentence for each queue that a server has last found braked, stalled or with held messages.
 	QueueIncidents []string `json:"queue_incidents,omitempty"`
@@ -124,6 +131,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 		status = Status{
 			At: t.Now, ServedAt: timeOf(t.Counters[counterServedAt]), RestoredAt: timeOf(t.Counters[counterRestoredAt]),
 			mirrored: t.mirrored(), Expiring: t.Counters[counterExpiring],
+			RestoreSuspected: restoreSuspected(t), MigrationPending: !t.Migrated(),
 		}
 		var open []*planRecord
 		loads := []func(){
@@ -160,7 +168,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 // query.
 func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 	err = s.db.read(ctx, "looking for changes", func(t *tx) error {
-		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters["audit"]
+		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters[failuredb.CounterAudit]
 		return nil
 	})
 	return n, err
@@ -185,7 +193,7 @@ func oldestUnread(t *tx) time.Time {
 	if t.Counters[counterGrouped] == t.Counters[counterArrived] {
 		return time.Time{}
 	}
-	return timeOf(queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, t.Counters[counterGrouped]+1))
+	return timeOf(arrivalTime(t, t.Counters[counterGrouped]+1))
 }
 
 func loadDrainedQueues(t *tx) (all []Place) {

@@ -81,7 +81,8 @@ var migrations embed.FS
 // [ErrNoStore] or [store.ErrSchema].
 func (s *Store) Check(ctx context.Context) error { return s.db.Check(ctx) }
 
-// Migrate creates the store, or updates it to this version.
+// Migrate creates the store, or updates it to this version. Older servers keep running beside it. If the role may not
+// create tables, a store that exists stays as it is: see [Status].MigrationPending.
 func (s *Store) Migrate(ctx context.Context) error {
 	files, _ := fs.Sub(migrations, "migrations") // the name is valid
 	return s.db.Migrate(ctx, files)
@@ -120,7 +121,8 @@ func (d database) writeWithLock(ctx context.Context, lock, operation string, fn 
 
 // The counters. The others hand out ids, and are named after their table.
 const (
-	counterArrived     = "arrived"   // the number of the last message; changed under failuredb.LockArrivals
+	counterArrived = failuredb.CounterArrived
+
 	counterGrouped     = "grouped"   // the number up to which messages have a group and a state
 	counterReread      = "reread"    // the number up to which they were read again
 	counterRereadTo    = "reread_to" // and up to which they should be

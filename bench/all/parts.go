@@ -141,7 +141,7 @@ var parts = []part{
 		Name: "store", Title: "The failure store",
 		About:    "Messages of 1 KB, from and to quorum queues on RabbitMQ. The peer of ingest takes the messages without storing them.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{failureStore + "Ingest", failureStore + "Plan"},
+		commands: []string{failureStore + "Ingest", failureStore + "Standby", failureStore + "Plan"},
 		omit:     ` without storing them`,
 	},
 	{

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -52,7 +53,7 @@ func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any))
 	s, err := k.Store(ctx)
 	if errors.Is(err, failures.ErrNoStore) {
 		say("serve will create a failure store in %s: %s", c.displayName(), cmp.Or(k.Config.Policy, &failures.Policy{}))
-		return nil
+		return k.checkStandbys(ctx, say)
 	}
 	if err != nil {
 		return err
@@ -69,6 +70,29 @@ func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any))
 	for _, rule := range cmp.Or(k.Config.Policy, &status.Policy).Drops(status.Policy) {
 		say("warning: serve will drop a rule that the store has and the file lacks: %s", rule)
 	}
+	if status.MigrationPending {
+		say("serve will add this release's tables to the store. If its role may not, run holdfast store migrate with one that may")
+	}
+	return k.checkStandbys(ctx, say)
+}
+
+func (k *StoreService) checkStandbys(ctx context.Context, say func(string, ...any)) error {
+	if errors.Is(k.Config.Store.checkExists(), os.ErrNotExist) { // opening it would create the file
+		return nil
+	}
+	db, err := k.openStoreDatabase(ctx)
+	if err != nil {
+		return err
+	}
+	standbys := failuredb.New(db.FailureTables()).Standbys
+	if err := standbys.Look(ctx); err != nil || !standbys.Possible() {
+		return err
+	}
+	text, warn := standbys.Describe()
+	if warn {
+		text = "warning: " + text
+	}
+	say("%s", text)
 	return nil
 }
 

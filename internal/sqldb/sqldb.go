@@ -36,7 +36,8 @@ type DB interface {
 
 // Identifier is a DB that can tell its tables from a restored copy of them.
 type Identifier interface {
-	// Identity changes with a restore, and not with a restart. It is empty if it is not known.
+	// Identity differs in a restored dump or a copied file, but not in a snapshot or on a standby.
+	// It is empty if it is not known.
 	Identity(ctx context.Context) (string, error)
 }
 

@@ -58,25 +58,13 @@ func (f failureTables) Migrate(ctx context.Context, files fs.FS) error {
 // Verify does nothing: a client cannot check the files of a server.
 func (failureTables) Verify(context.Context) error { return nil }
 
-// Identity implements [sqldb.Identifier]. Restoring a dump writes each row anew, and point-in-time recovery begins a
-// new timeline.
-func (f failureTables) Identity(ctx context.Context) (string, error) {
-	query := func(statement string) (value string, err error) {
-		err = f.ReadStatement(ctx, "identifying the database", func(tx sqldb.Tx) error {
-			tx.Each(statement, nil, []any{&value}, func() {})
-			return nil
-		})
-		return value, err
-	}
-	row, err := query(`SELECT tableoid::text || '/' || xmin::text FROM {counters} WHERE name = 'version'`)
-	if err != nil {
-		return "", err
-	}
-	timeline, err := query(`SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)`)
-	if sqlState(err) != "" && !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) { // a managed service may refuse these functions
-		return row, nil
-	}
-	return row + "/" + timeline, err
+// Identity implements [sqldb.Identifier]. Restoring a dump writes each row anew. A failover and pg_upgrade do not.
+func (f failureTables) Identity(ctx context.Context) (identity string, err error) {
+	err = f.ReadStatement(ctx, "identifying the database", func(tx sqldb.Tx) error {
+		tx.Each(`SELECT tableoid::text || '/' || xmin::text FROM {counters} WHERE name = 'version'`, nil, []any{&identity}, func() {})
+		return nil
+	})
+	return identity, err
 }
 
 func (f failureTables) Read(ctx context.Context, doing string, fn func(sqldb.Tx) error) error {

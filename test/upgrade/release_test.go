@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -96,6 +97,10 @@ func (s *deployment) deploy(previous string) {
 	stopNew()
 	step(previous, "old")
 	stopOld()
+	status, err := failures.New(s.tables).Status(s.t.Context())
+	if err != nil || status.MigrationPending || !status.RestoredAt.IsZero() {
+		s.t.Errorf("the store is not migrated, or a version took the other's work for a restore: %+v, %v", status, err)
+	}
 	service.check(s.t, orders)
 }
 

@@ -24,6 +24,8 @@ type Backend struct {
 type Records interface {
 	Status(ctx context.Context) (Snapshot, error)
 	Audit(ctx context.Context, f failures.AuditFilter, p failures.Paging) (failures.Page[failures.Event], error)
+	DeclareRestore(ctx context.Context, by failures.Act) error
+	DismissRestore(ctx context.Context, by failures.Act) error
 	PreviewEraseByField(ctx context.Context, field, value string) (failures.Erasure, error)
 	EraseByField(ctx context.Context, field, value, hash string, by failures.Act) (failures.Erasure, error)
 }

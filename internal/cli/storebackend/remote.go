@@ -75,6 +75,14 @@ func (r remoteRecords) Audit(ctx context.Context, f failures.AuditFilter, p fail
 	return failures.Page[failures.Event]{Items: page.Events, Next: page.Next}, err
 }
 
+func (r remoteRecords) DeclareRestore(ctx context.Context, by failures.Act) error {
+	return r.api.Post(ctx, "restore/declare", params("why", by.Why), &struct{}{})
+}
+
+func (r remoteRecords) DismissRestore(ctx context.Context, by failures.Act) error {
+	return r.api.Post(ctx, "restore/dismiss", params("why", by.Why), &struct{}{})
+}
+
 func (r remoteRecords) PreviewEraseByField(ctx context.Context, field, value string) (e failures.Erasure, err error) {
 	err = r.api.Post(ctx, "erase", params("field", field, "value", value), &e)
 	return e, err

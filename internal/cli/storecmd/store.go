@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // NewStore returns the command holdfast store.
@@ -23,7 +24,7 @@ func NewStore(r *cmdutil.Runtime) *cobra.Command {
 		Args:  cmdutil.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newStoreStatus(r), newStoreReread(r), newGiveBack(r), newRescue(r))
+	cmd.AddCommand(newStoreStatus(r), newStoreReread(r), newGiveBack(r), newRescue(r), newStoreMigrate(r), newDeclareRestore(r), newDismissRestore(r))
 	return cmd
 }
 
@@ -52,6 +53,9 @@ func newStoreStatus(r *cmdutil.Runtime) *cobra.Command {
 			}
 			showStatus(d, troubles)
 			d.WarnOfLeftOut()
+			if d.Snapshot.MigrationPending {
+				d.Notef("%s", failuredb.PendingMigration)
+			}
 			if len(troubles) > 0 {
 				return cmdutil.Incomplete(strings.Join(troubles, "\n"))
 			}
@@ -87,6 +91,34 @@ func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
 	}
 	db.Add(cmd)
 	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}
+
+func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
+	var db storesession.Flags
+	cmd := &cobra.Command{
+		Use:   "migrate",
+		Short: "Add this release's tables to the store, if the role of serve may not; running serves go on",
+		Args:  cmdutil.NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+			store, err := d.Database("store migrate", "")
+			if err != nil {
+				return err
+			}
+			if err := store.Migrate(ctx); err != nil {
+				return err
+			}
+			status, err := store.BriefStatus(ctx)
+			if err != nil {
+				return err
+			}
+			if status.MigrationPending {
+				return cmdutil.Incomplete("the database has refused the migration: use a role that may create tables in the store's schema")
+			}
+			return d.ReportAction("migrate", "", "the failure store is up to date")
+		}),
+	}
+	db.Add(cmd)
 	return cmd
 }
 

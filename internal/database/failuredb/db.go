@@ -1,5 +1,6 @@
 // Package failuredb lies between the failure store and its database. It has the transactions, the counters, the
-// migrations, the kinds of settings, and each statement whose form depends on the database.
+// migrations, the kinds of settings, and each statement whose form depends on the database. It also waits for
+// standbys, and notices commits that vanish.
 //
 // It knows nothing of messages, groups or plans.
 package failuredb
@@ -24,11 +25,16 @@ const (
 
 // DB runs the transactions of one store. It may be copied, and used concurrently.
 type DB struct {
-	Tables sqldb.DB
+	Tables   sqldb.DB
+	Standbys *Standbys
+
+	journal *journal
 }
 
 // New does not ask the database, which may be down.
-func New(tables sqldb.DB) DB { return DB{Tables: tables} }
+func New(tables sqldb.DB) DB {
+	return DB{Tables: tables, Standbys: newStandbys(tables), journal: newJournal()}
+}
 
 // Read runs fn on one snapshot.
 func (d DB) Read(ctx context.Context, doing string, fn func(*Tx) error) error {
@@ -44,16 +50,21 @@ func (d DB) ReadCounters(ctx context.Context, doing string, fn func(*Tx) error) 
 
 // Write runs fn while nobody else has the lock, and commits if it returns nil.
 func (d DB) Write(ctx context.Context, doing, lock string, fn func(*Tx) error) error {
-	t := &Tx{}
-	return t.classify(d.Tables.Write(ctx, doing, lock, t.around(fn)))
+	for {
+		if err := d.checkedWrite(ctx, doing, lock, fn); !errors.Is(err, errLoss) {
+			return err
+		}
+		if err := d.recordLoss(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 // around checks the version in each transaction, because a newer program may migrate the store while this one runs.
 func (t *Tx) around(fn func(*Tx) error) func(sqldb.Tx) error {
 	return func(statements sqldb.Tx) error {
 		t.Tx = statements
-		t.Counters = map[string]int64{}
-		t.loadCounters(countersSQL)
+		t.loadCounters()
 		if have := t.Counters[counterVersion]; have != Version {
 			return versionError(have)
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
 )
 
 // Row says what [Tx.Upsert] does with each column if the key exists. Columns are separated by spaces.
@@ -80,4 +82,12 @@ func (d DB) Unpurged() []string {
 		return nil
 	}
 	return []string{"PostgreSQL's write-ahead log, statement log and replicas, and its files until VACUUM FULL ANALYZE"}
+}
+
+// Identity is that of [sqldb.Identifier], or "".
+func (d DB) Identity(ctx context.Context) (string, error) {
+	if db, can := d.Tables.(sqldb.Identifier); can {
+		return db.Identity(ctx)
+	}
+	return "", nil
 }

@@ -12,7 +12,27 @@ import (
 // Version is that of the tables, and of the records in them. A program stops at any other.
 const Version = 1
 
-const counterVersion = "version"
+// A migration that only adds leaves the version alone, and sets the revision to its own number. Older programs ignore
+// that. Code that needs a revision must also work without it, because a role may not be allowed to migrate.
+const (
+	revisionServerCommits = 2
+
+	latestRevision = revisionServerCommits
+)
+
+const (
+	counterVersion  = "version"
+	counterRevision = "revision"
+)
+
+// PendingMigration tells a person what to do if [Tx.Migrated] stays false.
+const PendingMigration = "the failure store lacks a table of this release, so with several serves a failover's loss may go unnoticed: " +
+	"run holdfast store migrate with a role that may create tables"
+
+func (t *Tx) has(revision int64) bool { return t.Counters[counterRevision] >= revision }
+
+// Migrated reports whether the store has all migrations of this program.
+func (t *Tx) Migrated() bool { return t.has(latestRevision) }
 
 type versionError int64
 
@@ -27,14 +47,20 @@ func (d DB) Check(ctx context.Context) error {
 	return d.Read(ctx, "checking the failure store", func(*Tx) error { return nil })
 }
 
-// Migrate creates the store, or updates it.
+// Migrate creates the store, or updates it. If the role may not do that, it is enough that the store can be used.
 func (d DB) Migrate(ctx context.Context, files fs.FS) error {
-	err := d.Check(ctx) // a role that may not create tables can still use a store that is there
-	if !errors.Is(err, ErrNoStore) && !errors.Is(err, store.ErrSchema) {
+	migrated := false
+	err := d.Read(ctx, "checking the failure store", func(t *Tx) error {
+		migrated = t.Migrated()
+		return nil
+	})
+	usable := err == nil
+	if migrated || !usable && !errors.Is(err, ErrNoStore) && !errors.Is(err, store.ErrSchema) {
 		return err
 	}
-	if err := d.Tables.Migrate(ctx, files); err != nil {
-		return err
+	err = d.Tables.Migrate(ctx, files)
+	if err == nil || usable && errors.Is(err, store.ErrRefused) {
+		return d.Check(ctx)
 	}
-	return d.Check(ctx)
+	return err
 }

@@ -15,7 +15,7 @@ const (
 	SettingIncidents = "incidents"
 	SettingBrakes    = "brakes"
 	SettingReceipts  = "box"
-	SettingIdentity  = "identity"
+	SettingIdentity  = "identity" // only older releases write it
 
 	// These begin a name, and an id follows.
 	PrefixNotes      = "notes "

@@ -15,11 +15,29 @@ type Tx struct {
 	Now      time.Time
 
 	err error
+
+	// These are for the [journal], and only set in the writes of a server.
+	server, lock      string
+	expectsOwnCommits bool
+	mustLast, behind  bool
 }
 
 const countersSQL = `SELECT name, n, {now} FROM {counters}`
 
-func (t *Tx) loadCounters(query string, args ...any) {
+// loadCounters needs one statement, unless it is not known yet whether the store has the table server_commits.
+func (t *Tx) loadCounters() {
+	t.Counters = map[string]int64{}
+	if t.expectsOwnCommits {
+		t.addCounters(countersSQL+" UNION ALL "+ownCommitsSQL, t.server)
+		return
+	}
+	t.addCounters(countersSQL)
+	if t.server != "" && t.has(revisionServerCommits) {
+		t.addCounters(ownCommitsSQL, t.server)
+	}
+}
+
+func (t *Tx) addCounters(query string, args ...any) {
 	var name string
 	var n int64
 	t.Each(query, args, []any{&name, &n, (*Micros)(&t.Now)}, func() { t.Counters[name] = n })

@@ -20,6 +20,7 @@ const (
 	Untaken     = "untaken"
 	TeamFull    = "team_full"
 	PlanStopped = "plan_stopped"
+	Restored    = "restored"
 
 	Over   = "over"
 	NoNews = "no_news" // nothing waits, but that is no all-clear
@@ -139,6 +140,8 @@ func (in Incident) Ending() string {
 		return "The queue is empty, or the store takes it now"
 	case TeamFull:
 		return "Team " + in.Team + " is no longer at its size limit"
+	case Restored:
+		return "The warning of a restore was dismissed, or is a week old. Lost failures have not come back"
 	case PlanStopped:
 		return fmt.Sprintf("Plan %d was started again or has ended", in.Plan)
 	}

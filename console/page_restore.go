@@ -1,0 +1,14 @@
+package console
+
+import "net/http"
+
+func declareRestore(rc *requestContext) (actionResult, error) {
+	if rc.Mirror != nil {
+		return actionResult{}, httpErrorf(http.StatusNotFound, "a temporary copy has no backup to restore")
+	}
+	return actionResult{Location: "audit"}, rc.scoped.DeclareRestore(rc.ctx, rc.act())
+}
+
+func dismissRestore(rc *requestContext) (actionResult, error) {
+	return actionResult{Location: "audit"}, rc.scoped.DismissRestore(rc.ctx, rc.act())
+}

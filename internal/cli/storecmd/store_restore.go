@@ -1,0 +1,53 @@
+package storecmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+)
+
+func newDeclareRestore(r *cmdutil.Runtime) *cobra.Command {
+	var db storesession.Flags
+	var why string
+	cmd := &cobra.Command{
+		Use:   "declare-restore",
+		Short: "Record that a backup was restored: stop the plans, and end all sessions and personal tokens",
+		Args:  cmdutil.NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+			d.NoteConsole()
+			if err := d.Confirm(ctx, "Stop the plans, and end all sessions and personal tokens?"); err != nil {
+				return err
+			}
+			if err := d.DeclareRestore(ctx, d.AuditAction(why)); err != nil {
+				return err
+			}
+			return d.ReportAction("declare-restore", "", "the restore is recorded; check what each stopped plan has sent before you start it again")
+		}),
+	}
+	db.Add(cmd)
+	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}
+
+func newDismissRestore(r *cmdutil.Runtime) *cobra.Command {
+	var db storesession.Flags
+	var why string
+	cmd := &cobra.Command{
+		Use:   "dismiss-restore",
+		Short: "End the warning of a restore; stopped plans stay stopped",
+		Args:  cmdutil.NoArgs,
+		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+			d.NoteConsole()
+			if err := d.DismissRestore(ctx, d.AuditAction(why)); err != nil {
+				return err
+			}
+			return d.ReportAction("dismiss-restore", "", "the warning has ended; holdfast plan start continues a stopped plan")
+		}),
+	}
+	db.Add(cmd)
+	cmdutil.AddWhy(cmd, &why)
+	return cmd
+}

@@ -1,0 +1,193 @@
+package failuredb
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
+)
+
+const (
+	// MaxStandbyWait is how long a commit waits for a standby that lags or has lost its connection.
+	MaxStandbyWait = 10 * time.Second
+
+	// Without a standby to wait for, a look is good for a while. A refusal is an error in the database's log.
+	idleLookInterval    = time.Second
+	refusedLookInterval = time.Minute
+
+	maxStandbyPoll = 50 * time.Millisecond
+)
+
+// Standbys waits until commits have reached the servers that a failover may promote.
+type Standbys struct {
+	db sqldb.Replicated // nil if the database has no such thing
+
+	looking chan struct{} // one look at a time, so that an old answer cannot replace a newer one
+
+	mu       sync.Mutex
+	latest   sqldb.Replication
+	lookedAt time.Time // when that look began
+	known    map[string]standby
+
+	// A late standby has caught up when it reaches this recent position of the primary.
+	catchUpTo int64
+	catchUpAt time.Time
+}
+
+type standby struct {
+	position int64
+	seenAt   time.Time
+	late     bool // nobody waits for it until it has caught up
+}
+
+func newStandbys(tables sqldb.DB) *Standbys {
+	db, _ := tables.(sqldb.Replicated)
+	return &Standbys{db: db, looking: make(chan struct{}, 1), known: map[string]standby{}}
+}
+
+// Possible reports whether this kind of database can fail over.
+func (s *Standbys) Possible() bool { return s.db != nil }
+
+// Primary names the server of the last look. If it is the same before a write and after [Standbys.Await], the wait was
+// for that write.
+func (s *Standbys) Primary() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest.Primary
+}
+
+// Covered reports whether there are standbys, and [Standbys.Await] waits for all of them.
+func (s *Standbys) Covered() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.known) > 0 && s.latest.Hidden == 0 && len(s.lateLocked()) == 0
+}
+
+func (s *Standbys) lateLocked() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.known)), func(name string) bool { return !s.known[name].late })
+}
+
+// Look asks the database, unless the last answer will do. Callers that wait together share an answer.
+func (s *Standbys) Look(ctx context.Context) error {
+	if s.db == nil {
+		return nil
+	}
+	asked := time.Now()
+	select {
+	case s.looking <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-s.looking }()
+	if s.answers(asked) {
+		return nil
+	}
+	began := time.Now()
+	r, err := s.db.Replication(ctx)
+	if err == nil {
+		s.record(r, began)
+	}
+	return err
+}
+
+func (s *Standbys) answers(asked time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch age := asked.Sub(s.lookedAt); {
+	case s.latest.Refusal != nil:
+		return age < refusedLookInterval
+	case len(s.known) == 0:
+		return age < idleLookInterval
+	default:
+		return age < 0
+	}
+}
+
+func (s *Standbys) record(r sqldb.Replication, at time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// A standby that has just lost its connection stays: that is how a failover often begins.
+	maps.DeleteFunc(s.known, func(name string, was standby) bool {
+		_, connected := r.Standbys[name]
+		return r.Synchronous || r.Primary != s.latest.Primary || !connected && at.Sub(was.seenAt) > MaxStandbyWait
+	})
+	for name, position := range r.Standbys {
+		if !r.Synchronous {
+			s.known[name] = standby{position: position, seenAt: at, late: s.known[name].late && position < s.catchUpTo}
+		}
+	}
+	if at.Sub(s.catchUpAt) >= MaxStandbyWait/2 {
+		s.catchUpTo = r.Position
+		s.catchUpAt = at
+	}
+	s.latest = r
+	s.lookedAt = at
+}
+
+// Await returns when each standby has all commits so far, or after [MaxStandbyWait]. After an error, call it again.
+func (s *Standbys) Await(ctx context.Context) error {
+	began := time.Now()
+	target := int64(math.MaxInt64)
+	for {
+		if err := s.Look(ctx); err != nil {
+			return err
+		}
+		waited := time.Since(began)
+		target = min(target, s.position()) // a new primary may have less
+		if s.reached(target, waited >= MaxStandbyWait) {
+			return nil
+		}
+		if !wait.Sleep(ctx, min(time.Millisecond+waited/8, maxStandbyPoll)) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (s *Standbys) position() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest.Position
+}
+
+func (s *Standbys) reached(target int64, giveUp bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, one := range s.known {
+		if one.late || one.position >= target {
+			continue
+		}
+		if !giveUp {
+			return false
+		}
+		one.late = true
+		s.known[name] = one
+	}
+	return true
+}
+
+// Describe says what the last look means for a failover. warn is true if there is something to put right.
+func (s *Standbys) Describe() (text string, warn bool) {
+	const risk = "a failover to a standby that lags loses the last failures"
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch r, late := s.latest, s.lateLocked(); {
+	case r.Refusal != nil:
+		return fmt.Sprintf("serve cannot see PostgreSQL's standbys, so %s: %v", risk, r.Refusal), true
+	case r.Synchronous:
+		return "PostgreSQL has each commit wait for a synchronous standby", false
+	case r.Hidden > 0:
+		return "serve cannot see how far PostgreSQL's standbys are, so " + risk + ": GRANT pg_read_all_stats TO the_role, or give each standby a replication slot", true
+	case len(late) > 0:
+		return fmt.Sprintf("serve does not wait for %s, which is more than %v behind: %s", strings.Join(late, ", "), MaxStandbyWait, risk), true
+	case len(s.known) == 0:
+		return "serve sees no standby of PostgreSQL: if there is one, " + risk, false
+	}
+	return "serve acknowledges a failure once it has reached these standbys: " + strings.Join(slices.Sorted(maps.Keys(s.known)), ", "), false
+}

@@ -1,0 +1,147 @@
+package testenv
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// PostgresNode is a server that belongs to one test. It has the superuser admin, and the role app without privileges,
+// which owns the database ops.
+type PostgresNode struct {
+	// Address changes with each start.
+	Address string
+
+	t        testing.TB
+	programs string
+	home     string
+}
+
+// StartPostgresNode makes and starts a server. It is removed when the test ends.
+func StartPostgresNode(t testing.TB) *PostgresNode {
+	t.Helper()
+	n := newPostgresNode(t)
+	n.initialize()
+	n.Start()
+	n.run("psql", n.adminURL("postgres"), "-c", "CREATE ROLE app LOGIN", "-c", "CREATE DATABASE ops OWNER app")
+	return n
+}
+
+func newPostgresNode(t testing.TB) *PostgresNode {
+	t.Helper()
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
+	if len(found) == 0 {
+		Skip(t, "postgres", "not installed (make setup)")
+	}
+	// The server's user cannot enter the folders of a test.
+	n := &PostgresNode{t: t, programs: filepath.Dir(found[len(found)-1]), home: os.TempDir()}
+	n.home = n.run("mktemp", "-d", filepath.Join(n.home, "holdfast-postgres-XXXXXXXX"))
+	t.Cleanup(func() {
+		_ = n.command("pg_ctl", "stop", "-m", "immediate").Run() // it may have stopped
+		if err := os.RemoveAll(n.home); err != nil {
+			t.Error(err)
+		}
+	})
+	return n
+}
+
+func (n *PostgresNode) data() string { return filepath.Join(n.home, "data") }
+
+func (n *PostgresNode) adminURL(database string) string {
+	return "postgres://admin@" + n.Address + "/" + database
+}
+
+func (n *PostgresNode) command(args ...string) *exec.Cmd {
+	args = append([]string{"env", "-i", "PATH=" + n.programs + ":/usr/bin:/bin", "PGDATA=" + n.data()}, args...)
+	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
+		args = append([]string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--"}, args...)
+	}
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir = n.home
+	return cmd
+}
+
+func (n *PostgresNode) run(args ...string) string {
+	n.t.Helper()
+	out, err := n.command(args...).CombinedOutput()
+	if err != nil {
+		log, _ := os.ReadFile(filepath.Join(n.home, "log")) // there may be none
+		n.t.Fatalf("testenv: %q: %v\n%s\n%s", args, err, out, log)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func (n *PostgresNode) initialize() {
+	n.run("initdb", "--username=admin", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
+}
+
+// SQL runs a statement in ops as the superuser, and returns its rows as lines.
+func (n *PostgresNode) SQL(statement string) string {
+	n.t.Helper()
+	return n.run("psql", n.adminURL("ops"), "-Atc", statement)
+}
+
+// Start starts the server with these settings, such as "fsync=off".
+func (n *PostgresNode) Start(settings ...string) {
+	n.t.Helper()
+	l, err := net.Listen("tcp", LoopbackAddress(0))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.Address = l.Addr().String()
+	_, port, _ := net.SplitHostPort(n.Address) // a listener's address has one
+	_ = l.Close()
+	settings = append(settings, "port="+port, "listen_addresses=127.0.0.1", "unix_socket_directories=", "wal_keep_size=256MB")
+	n.run("pg_ctl", "start", "-l", "log", "-o", "-c "+strings.Join(settings, " -c "))
+}
+
+// Stop ends the server after its standbys have all commits.
+func (n *PostgresNode) Stop() { n.run("pg_ctl", "stop", "-m", "fast") }
+
+// Crash ends the server at once.
+func (n *PostgresNode) Crash() { n.run("pg_ctl", "stop", "-m", "immediate") }
+
+// Backup returns a copy of the running server's files, which is not started.
+func (n *PostgresNode) Backup() *PostgresNode {
+	n.t.Helper()
+	backup := newPostgresNode(n.t)
+	backup.run("pg_basebackup", "-d", n.adminURL("ops"), "-D", backup.data(), "--checkpoint=fast", "--no-sync", "--no-manifest")
+	return backup
+}
+
+// StartInRecovery starts a backup as a standby.
+func (n *PostgresNode) StartInRecovery(settings ...string) {
+	n.run("touch", "data/standby.signal")
+	n.Start(settings...)
+}
+
+// StartStandby returns a standby that streams from this server, which it reaches at address. slot may be empty.
+func (n *PostgresNode) StartStandby(address, slot string) *PostgresNode {
+	n.t.Helper()
+	if slot != "" {
+		n.SQL("SELECT pg_create_physical_replication_slot('" + slot + "', true)")
+	}
+	standby := n.Backup()
+	standby.StartInRecovery("primary_conninfo=postgres://admin@"+address, "primary_slot_name="+slot)
+	Eventually(n.t, serviceTimeout, "the standby streams", func() bool {
+		return n.SQL("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn IS NOT NULL") != "0"
+	})
+	return standby
+}
+
+// Promote makes a standby the primary of a new timeline.
+func (n *PostgresNode) Promote() { n.run("pg_ctl", "promote") }
+
+// Upgrade stops the server, moves its data to a new one with pg_upgrade, and starts that.
+func (n *PostgresNode) Upgrade() *PostgresNode {
+	n.t.Helper()
+	n.Stop()
+	next := newPostgresNode(n.t)
+	next.initialize()
+	next.run("pg_upgrade", "-b", n.programs, "-d", n.data(), "-D", next.data(), "-U", "admin", "--no-sync") // through sockets in its own folder
+	next.Start()
+	return next
+}

@@ -1,0 +1,49 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// replicationSQL has a row for each standby, or one without a name. It leaves out logical subscribers, which have a
+// database, and backup tools, which replay nothing. The positions in pg_stat_replication need pg_read_all_stats, but
+// everybody may read that of a slot.
+const replicationSQL = `SELECT extract(epoch FROM pg_postmaster_start_time())::text,
+	CASE WHEN pg_is_in_recovery() THEN 0 ELSE (pg_current_wal_flush_lsn() - '0/0')::bigint END,
+	current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local',
+	coalesce(name, ''), coalesce(flushed, -1)
+FROM (SELECT) one LEFT JOIN (
+	SELECT coalesce(s.slot_name::text, concat_ws(' at ', coalesce(nullif(a.application_name, ''), 'standby'), host(a.client_addr))) AS name,
+		(min(coalesce(w.flush_lsn, s.restart_lsn)) - '0/0')::bigint AS flushed
+	FROM pg_stat_replication w JOIN pg_stat_activity a USING (pid) LEFT JOIN pg_replication_slots s ON s.active_pid = w.pid
+	WHERE a.datid IS NULL AND (w.state IS NULL OR w.replay_lsn IS NOT NULL)
+		AND a.application_name NOT IN ('pg_basebackup', 'pg_receivewal', 'barman_receive_wal')
+	GROUP BY 1) standbys ON true`
+
+// Replication implements [sqldb.Replicated].
+func (f failureTables) Replication(ctx context.Context) (sqldb.Replication, error) {
+	r := sqldb.Replication{Standbys: map[string]int64{}}
+	err := f.ReadStatement(ctx, "looking at the standbys", func(tx sqldb.Tx) error {
+		var name string
+		var flushed int64
+		tx.Each(replicationSQL, nil, []any{&r.Primary, &r.Position, &r.Synchronous, &name, &flushed}, func() {
+			if flushed >= 0 {
+				r.Standbys[name] = flushed
+			} else if name != "" {
+				r.Hidden++
+			}
+		})
+		return nil
+	})
+	_, connecting := errors.AsType[*pgconn.ConnectError](err)
+	answer, answered := errors.AsType[*pgconn.PgError](err)
+	if answered && !connecting && !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) { // a managed service may refuse these functions
+		return sqldb.Replication{Refusal: answer}, nil
+	}
+	return r, err
+}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/scrub"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -32,7 +33,7 @@ type eraser struct {
 	inMessage func(*broker.Stored) (found bool, unreadable error)
 
 	// inRelated finds the value in the related rows, and elsewhere in all others. They differ only for a field.
-	inRelated, elsewhere valueMatcher
+	inRelated, elsewhere scrub.Matcher
 	related              relatedRows
 
 	db database
@@ -77,7 +78,7 @@ func (s *Store) EraseByField(ctx context.Context, field, value, hash string, by 
 	if err != nil {
 		return Erasure{}, err
 	}
-	e.Erased, by.Why = true, e.inRelated.scrub(by.Why)
+	e.Erased, by.Why = true, e.inRelated.Scrub(by.Why)
 	if err := by.transact(ctx, s.db, "erasing", func(t *tx) error { return e.erase(t, hash, by) }); err != nil {
 		return Erasure{}, err
 	}
@@ -95,8 +96,8 @@ func newEraser(db database, field, value string) (*eraser, error) {
 	if value == "" || len(value) > maxName || !utf8.ValidString(value) || strings.ContainsAny(value, "\r\n") {
 		return nil, errorf(ErrInvalid, "the value to erase must be one line of 1 to %d bytes", maxName)
 	}
-	anywhere := newValueMatcher("", value)
-	e := &eraser{inMessage: anywhere.inMessage, inRelated: anywhere, elsewhere: anywhere, db: db}
+	anywhere := scrub.NewMatcher("", value)
+	e := &eraser{inMessage: valueMatcher{anywhere}.inMessage, inRelated: anywhere, elsewhere: anywhere, db: db}
 	e.Remains = []string{"backups, disk snapshots, exports, program logs and sent notifications", "the broker's queues, the outbox, and messages that arrive from now on"}
 	if field == "" {
 		if len(value) < shortest {
@@ -160,7 +161,7 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 
 func (e *eraser) affectedPlans(t *tx) []*planRecord {
 	return slices.DeleteFunc(openPlans(t), func(p *planRecord) bool {
-		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.in(t.EncodeRecord(p))
+		return p.Stage.Final() && !p.hasUnsettledItems() || len(p.itemsAt(t, e.Messages)) == 0 && !e.elsewhere.In(t.EncodeRecord(p))
 	})
 }
 

@@ -1,66 +1,86 @@
 package failures
 
 import (
-	"encoding/json"
-	"html"
-	"net/url"
+	"cmp"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/scrub"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Chinese and Japanese have no spaces, so their letters do not continue a value.
-const valueLetter = `[\p{Latin}\p{Greek}\p{Cyrillic}\p{Arabic}\p{Hebrew}\pN]`
+// fieldMatcher finds the messages in which one field has a value, hidden or not.
+type fieldMatcher struct{ field, value string }
 
-var (
-	continuesBefore = regexp.MustCompile(valueLetter + `[-._+]*$`)
-	continuesAfter  = regexp.MustCompile(`^[-_]*[.+@]?` + valueLetter)
-	jsonEscapes     = regexp.MustCompile(`(\\u[0-9a-fA-F]{4}|\\["\\/nrt])+`)
-)
-
-// valueMatcher finds a whole value, in any case.
-type valueMatcher struct{ pattern *regexp.Regexp }
-
-// newValueMatcher takes a pattern for the text before the value, which stays.
-func newValueMatcher(before, value string) valueMatcher {
-	return valueMatcher{regexp.MustCompile(`(?i)` + before + `(` + regexp.QuoteMeta(value) + `|` + regexp.QuoteMeta(url.QueryEscape(value)) + `)`)}
+func (f fieldMatcher) check() error {
+	if !strings.Contains(f.field, ".") || columns.Check(f.field) != nil || f.field != sanitize(f.field, maxLine) {
+		return errorf(ErrInvalid, "name the field as body.PATH or header.NAME, such as body.customer.id")
+	}
+	return nil
 }
 
-func (v valueMatcher) replace(text string) string {
-	var out strings.Builder
-	done := 0
-	for _, at := range v.pattern.FindAllStringSubmatchIndex(text, -1) {
-		if !continuesBefore.MatchString(text[max(0, at[0]-2*utf8.UTFMax):at[0]]) && !continuesAfter.MatchString(text[at[1]:]) {
-			out.WriteString(text[done:at[2]] + "***")
-			done = at[1]
+func (f fieldMatcher) is(text string) bool {
+	return strings.EqualFold(strings.TrimSpace(text), f.value)
+}
+
+func (f fieldMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
+	if wanted, is := strings.CutPrefix(f.field, "header."); is {
+		for name, header := range m.Message.Headers {
+			found = found || strings.EqualFold(name, wanted) && f.is(headerText(header))
 		}
+		return found, nil
 	}
-	return out.String() + text[done:]
-}
-
-// scrub returns text without the value. It resolves escapes only in a text that has the value.
-func (v valueMatcher) scrub(text string) string {
-	text = v.replace(text)
-	plain := html.UnescapeString(unescapeJSON(unescapeJSON(text))) // JSON is often within JSON
-	if clean := v.replace(plain); clean != plain {
-		return strings.ReplaceAll(clean, "\x00", "")
+	body := content.Decode(m.Message)
+	tree, unreadable := body.Tree()
+	if tree == nil && len(body.Text) > 0 {
+		return false, cmp.Or(unreadable, errors.New("its body is a text without fields"))
 	}
-	return text
-}
-
-func unescapeJSON(text string) string {
-	return jsonEscapes.ReplaceAllStringFunc(text, func(escapes string) (plain string) {
-		_ = json.Unmarshal([]byte(`"`+escapes+`"`), &plain) // the pattern only finds valid ones
-		return plain
+	tree.At(strings.ReplaceAll(strings.TrimPrefix(f.field, "body."), `"`, ""), func(v *content.Value) {
+		switch scalar := v.Scalar(); {
+		case v.Kind == content.Unreadable:
+			unreadable = cmp.Or(unreadable, content.ErrField)
+		case scalar == nil:
+			unreadable = cmp.Or(unreadable, content.ErrObject)
+		default:
+			found = found || slices.ContainsFunc(scalar.Forms(), f.is)
+		}
 	})
+	return found, unreadable
 }
 
-func (v valueMatcher) in(text string) bool { return v.scrub(text) != text }
+func headerText(header any) string {
+	if raw, ok := header.([]byte); ok {
+		header = string(raw)
+	}
+	return triage.Text(header)
+}
+
+// afterName finds the value only where it follows the name of its field, as in a filter.
+func (f fieldMatcher) afterName() scrub.Matcher {
+	kind, path, _ := strings.Cut(f.field, ".")
+	return scrub.NewMatcher(`(?:`+kind+`\.)?`+regexp.QuoteMeta(path)+`["'\\ :=!]+`, f.value)
+}
+
+// relatedRows names the groups and plans of the erased messages. In other rows, 42 is probably not customer 42.
+type relatedRows struct {
+	groups []string
+	plans  []int64
+}
+
+func (e *eraser) findRelated(t *tx) {
+	var id, root string
+	t.Each(`SELECT DISTINCT g.id, g.root FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id WHERE s.seq = ANY($1)`,
+		sqlArgs{e.Messages}, sqlArgs{&id, &root}, func() { e.related.groups = append(e.related.groups, id, root) })
+	e.related.plans = queryColumn[int64](t, `SELECT DISTINCT plan_id FROM {items} WHERE -seq = ANY($1)`, negated(e.Messages))
+}
+
+// valueMatcher finds the messages that have a value anywhere.
+type valueMatcher struct{ scrub.Matcher }
 
 func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error) {
 	body := content.Decode(m.Message)
@@ -76,5 +96,5 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	for _, header := range m.Message.Headers {
 		texts = append(texts, headerText(header))
 	}
-	return slices.ContainsFunc(texts, v.in), body.Unread()
+	return slices.ContainsFunc(texts, v.In), body.Unread()
 }

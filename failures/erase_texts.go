@@ -7,64 +7,21 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-mq/holdfast/internal/base/scrub"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
-// scrubValue cleans all free text in a record, so that new fields are covered. Typed texts, such as stages, stay.
-func (v valueMatcher) scrubValue(r reflect.Value) {
-	switch kind := r.Kind(); {
-	case kind == reflect.Struct:
-		for i := range r.NumField() {
-			if f := r.Type().Field(i); (f.IsExported() || f.Anonymous) && !oneOf(f.Name, "ID", "Root", "Queue", "Broker") {
-				v.scrubValue(r.Field(i))
-			}
-		}
-	case !r.CanSet() || r.IsZero():
-	case kind == reflect.Pointer:
-		v.scrubValue(r.Elem())
-	case kind == reflect.Interface:
-		r.Set(v.scrubbed(r.Elem()))
-	case kind == reflect.Slice:
-		for i := range r.Len() {
-			v.scrubValue(r.Index(i))
-		}
-	case kind == reflect.Map:
-		v.scrubMap(r)
-	case oneOf(r.Type(), reflect.TypeFor[string](), reflect.TypeFor[Filter]()):
-		r.SetString(v.scrub(r.String()))
-	}
-}
-
-func (v valueMatcher) scrubbed(r reflect.Value) reflect.Value {
-	clean := reflect.New(r.Type()).Elem()
-	clean.Set(r)
-	v.scrubValue(clean)
-	return clean
-}
-
-// scrubMap adds up the counts of keys that become equal.
-func (v valueMatcher) scrubMap(r reflect.Value) {
-	clean := reflect.MakeMap(r.Type())
-	for _, old := range r.MapKeys() {
-		key, value := v.scrubbed(old), v.scrubbed(r.MapIndex(old))
-		if other := clean.MapIndex(key); other.IsValid() && value.CanInt() {
-			value.SetInt(value.Int() + other.Int())
-		}
-		clean.SetMapIndex(key, value)
-	}
-	r.Set(clean)
-}
-
-func recordScrubber[T any](t *tx, v valueMatcher) func(string) string {
+func recordScrubber[T any](t *tx, v scrub.Matcher) func(string) string {
+	records := scrub.Records{Matcher: v, KeepFields: []string{"ID", "Root", "Queue", "Broker"}, TextType: reflect.TypeFor[Filter]()}
 	return func(text string) string {
 		var record T
 		d := json.NewDecoder(strings.NewReader(text))
 		d.UseNumber()
 		if !json.Valid([]byte(text)) || d.Decode(&record) != nil {
-			return v.scrub(text)
+			return v.Scrub(text)
 		}
 		before := t.EncodeRecord(&record)
-		v.scrubValue(reflect.ValueOf(&record).Elem())
+		records.Clean(&record)
 		if after := t.EncodeRecord(&record); after != before {
 			return after
 		}
@@ -79,7 +36,7 @@ type tableRows struct {
 }
 
 func (e *eraser) scrubTexts(t *tx) error {
-	for test, v := range map[string]valueMatcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.elsewhere} {
+	for test, v := range map[string]scrub.Matcher{"IS TRUE": e.inRelated, "IS NOT TRUE": e.elsewhere} {
 		rows := func(table, related string, args ...any) tableRows {
 			return tableRows{table, "(" + related + ") " + test, args}
 		}
@@ -92,23 +49,23 @@ func (e *eraser) scrubTexts(t *tx) error {
 		backups.where += " AND " + failuredb.ScrubWithPlan.Condition()
 		e.scrubColumn(t, backups, "value", recordScrubber[planBackup](t, v))
 		audit := rows("{audit}", "group_id = ANY($1) OR plan_id = ANY($2) OR message = ANY($3)", e.related.groups, e.related.plans, e.Messages)
-		e.scrubColumn(t, audit, "why", v.scrub)
-		e.scrubColumn(t, audit, "detail", v.scrub)
+		e.scrubColumn(t, audit, "why", v.Scrub)
+		e.scrubColumn(t, audit, "detail", v.Scrub)
 	}
 	all := func(table string) tableRows { return tableRows{table: table, where: "TRUE"} }
 	settings := tableRows{table: "{settings}", where: failuredb.ScrubTexts.Condition()}
 	e.scrubColumn(t, settings, "value", recordScrubber[any](t, e.elsewhere))
 	e.scrubColumn(t, all("{memos}"), "value", recordScrubber[any](t, e.elsewhere))
-	e.scrubColumn(t, all("{items}"), "note", e.elsewhere.scrub)
-	e.scrubColumn(t, all("{places}"), "trouble", e.elsewhere.scrub)
+	e.scrubColumn(t, all("{items}"), "note", e.elsewhere.Scrub)
+	e.scrubColumn(t, all("{places}"), "trouble", e.elsewhere.Scrub)
 	return nil
 }
 
-func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, scrub func(string) string) {
+func (e *eraser) scrubColumn(t *tx, rows tableRows, column string, cleaned func(string) string) {
 	var text string
 	changes := map[string]string{}
 	t.Each(`SELECT `+column+` FROM `+rows.table+` WHERE `+column+` <> '' AND `+rows.where, slices.Clone(rows.args), sqlArgs{&text}, func() {
-		if clean := scrub(text); clean != text {
+		if clean := cleaned(text); clean != text {
 			changes[text] = clean
 			e.Texts++
 		}

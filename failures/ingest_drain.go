@@ -50,7 +50,7 @@ func (d *queueDrainer) run(ctx context.Context) error {
 	go func() {
 		defer close(ended)
 		if wait.Sleep(quiet, heartbeatInterval) {
-			d.tasks.recordResult(d.task(), nil)
+			d.tasks.RecordResult(d.task(), nil)
 		}
 	}()
 	busy := func() {
@@ -78,7 +78,7 @@ func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stor
 	defer cancel()
 	var batch committedBatch
 	committed := false
-	return d.tasks.retryUntilDone(ctx, d.task(), func() error {
+	return d.tasks.RetryUntilDone(ctx, d.task(), func() error {
 		var err error
 		if !committed { // storing them twice would double those without an id
 			if batch, err = d.storeOnce(commit, messages); err != nil {

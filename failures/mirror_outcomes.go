@@ -32,7 +32,7 @@ func (o *mirrorOutcomes) watch(ctx context.Context, m *Mirror, a broker.Action) 
 		stop, err = watcher.Watch(context.WithoutCancel(ctx), shared, o.add)
 		if err != nil {
 			stop = nil
-			m.server.tasks.logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
+			m.server.tasks.Logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
 		}
 		o.stops.Store(shared, stop)
 	}
@@ -68,7 +68,7 @@ func (o *mirrorOutcomes) record(ctx context.Context, m *Mirror) {
 			continue
 		}
 		// It only fails when ctx ends.
-		_ = m.server.tasks.retryUntilDone(ctx, task{name: "recording outcomes"}, func() error { return tracker.recordReceipts(ctx, batch) })
+		_ = m.server.tasks.RetryUntilDone(ctx, task{name: "recording outcomes"}, func() error { return tracker.recordReceipts(ctx, batch) })
 	}
 }
 

@@ -117,7 +117,7 @@ func (e *mirrorExecutor) removeCopies(ctx context.Context, gate *moves.Gate) {
 	}
 	removed, err := gate.RemoveCopies(ctx)
 	if err != nil {
-		e.mirror.server.tasks.logger.Warn("a replay has left copies behind", "error", err)
+		e.mirror.server.tasks.Logger.Warn("a replay has left copies behind", "error", err)
 	}
 	for _, q := range all {
 		if removed[q.queue] > 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/periodic"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -29,10 +30,10 @@ func (o *outcomeTracker) collectTask() task {
 
 func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 	defer o.signalReady()
-	defer time.AfterFunc(maxRetryDelay, o.signalReady).Stop()
+	defer time.AfterFunc(periodic.MaxRetryDelay, o.signalReady).Stop()
 	return o.Driver.(broker.Collector).Collect(ctx, o.receiptQueue, batchLimits, func(ctx context.Context, receipts []broker.News) error {
 		o.signalReady()
-		return o.tasks.retryUntilDone(ctx, o.collectTask(), func() error { return o.recordReceipts(ctx, receipts) })
+		return o.tasks.RetryUntilDone(ctx, o.collectTask(), func() error { return o.recordReceipts(ctx, receipts) })
 	})
 }
 
@@ -174,7 +175,7 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, last time.Time) bool {
 }
 
 func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {
-	ctx, cancel := context.WithTimeout(ctx, maxRetryDelay)
+	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
 	t, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
 	if err != nil {

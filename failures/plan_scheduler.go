@@ -45,7 +45,7 @@ func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, runn
 			running.Go(func() {
 				defer s.executing.Delete(id)
 				if err := c.run(ctx); err != nil {
-					tasks.logger.Warn("a plan was interrupted, and will continue", "plan", id, "error", err)
+					tasks.Logger.Warn("a plan was interrupted, and will continue", "plan", id, "error", err)
 					wait.Sleep(ctx, brokerRetryDelay)
 				}
 			})

@@ -35,7 +35,7 @@ func (s *Server) applyPolicy(ctx context.Context) error {
 		return err
 	}
 	if dropped := s.policy.Drops(was); len(dropped) > 0 {
-		s.tasks.logger.Warn("holdfast: dropping rules of the failure store that this configuration lacks; to keep them, add them and restart",
+		s.tasks.Logger.Warn("holdfast: dropping rules of the failure store that this configuration lacks; to keep them, add them and restart",
 			"dropped", strings.Join(dropped, ", "))
 	}
 	return s.store.SetPolicy(ctx, *s.policy, systemActf("the configuration of %s", s.scheduler.serverName))

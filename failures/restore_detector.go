@@ -7,12 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/periodic"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 )
 
 // survivorWait is how long a running server may need to report after an outage of the database.
-const survivorWait = maxRetryDelay + heartbeatInterval
+const survivorWait = periodic.MaxRetryDelay + heartbeatInterval
 
 // restoreDetector reads the store's history when a server starts. A backup of a store in use ends without a clean
 // stop, long ago. While the server runs, it remembers its commits instead: see [failuredb.DB.WatchCommits].

@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/periodic"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/store"
@@ -128,11 +127,11 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		return nil, err
 	}
 	host, _ := os.Hostname() // the name is unique without it
-	tasks := &periodicTasks{logger: cmp.Or(c.Logger, slog.Default()), failing: map[task]error{taskOpenStore: errStarting}}
+	tasks := periodic.New(cmp.Or(c.Logger, slog.Default()), taskOpenStore)
 	work := newWorkWatcher(s.db)
 	return &Server{
 		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
-		incidents: newIncidentWatcher(s.db, c, brokers, tasks.logger),
+		incidents: newIncidentWatcher(s.db, c, brokers, tasks.Logger),
 		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
 		tasks:     tasks,
 		work:      work,
@@ -146,35 +145,8 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 
 var taskOpenStore = task{name: "opening the failure store"}
 
-var errStarting = errors.New("not done yet")
-
 // Name returns the name under which plans and the audit log show this server.
 func (s *Server) Name() string { return s.scheduler.serverName }
-
-// TaskError is the error of a task that a server keeps trying.
-type TaskError struct {
-	// Broker is empty if the server or its database fails. Queue is empty unless the task is for one queue.
-	Broker, Queue string
-	Err           error
-}
-
-// TaskErrors returns the errors of the tasks that fail now.
-func (s *Server) TaskErrors() []TaskError {
-	all := s.tasks.currentErrors()
-	known := slices.ContainsFunc(all, func(e TaskError) bool { return e.Broker == "" })
-	if at := s.lastHeartbeat.Load(); !known && at != nil && time.Since(*at) > heartbeatTimeout { // a database that hangs gives no error for long
-		all = append(all, TaskError{Err: fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))})
-	}
-	return all
-}
-
-// Trouble returns all [Server.TaskErrors] as one error, or nil.
-func (s *Server) Trouble() (all error) {
-	for _, e := range s.TaskErrors() {
-		all = errors.Join(all, e.Err)
-	}
-	return all
-}
 
 // Run creates or migrates the store, and works until ctx ends. It waits for a database or a
 // broker that is down. It only returns an error if it can never open the store.
@@ -185,7 +157,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	var running, receiptQueues sync.WaitGroup
 	every := func(pause time.Duration, name string, do func(context.Context) error) {
-		running.Go(func() { s.tasks.repeat(ctx, task{name: name}, pause, do) })
+		running.Go(func() { s.tasks.Repeat(ctx, task{name: name}, pause, do) })
 	}
 	running.Go(func() { s.drains.run(ctx) })
 	every(0, "looking for work", s.work.pollAndPause)
@@ -242,9 +214,9 @@ func (s *Server) standbyLogger() func(context.Context) error {
 		switch {
 		case text == logged:
 		case warn:
-			s.tasks.logger.Warn("holdfast: " + text)
+			s.tasks.Logger.Warn("holdfast: " + text)
 		default:
-			s.tasks.logger.Info("holdfast: " + text)
+			s.tasks.Logger.Info("holdfast: " + text)
 		}
 		logged = text
 		return nil
@@ -253,8 +225,8 @@ func (s *Server) standbyLogger() func(context.Context) error {
 
 // whileDue repeats a task until ctx ends, but rests while it has no work and its last run has succeeded.
 func (s *Server) whileDue(ctx context.Context, t task, pause time.Duration, due func(pendingWork) bool, do func(context.Context) error) {
-	s.tasks.repeat(ctx, t, pause, func(ctx context.Context) error {
-		if s.tasks.errorOf(t) == nil {
+	s.tasks.Repeat(ctx, t, pause, func(ctx context.Context) error {
+		if s.tasks.ErrorOf(t) == nil {
 			s.work.await(ctx, due)
 		}
 		return do(ctx)
@@ -274,13 +246,13 @@ func (s *Server) trackOutcomes(ctx context.Context, o *outcomeTracker, running, 
 			func(w pendingWork) bool { return w.awaited }, o.inboxReader(o.perInboxFilters()...))
 		// This finds late copies and those in another queue. It is slower, because some stay without an outcome
 		// for weeks.
-		start(task{name: "searching the inboxes of " + o.Name, ownDatabase: true}, maxRetryDelay,
+		start(task{name: "searching the inboxes of " + o.Name, ownDatabase: true}, periodic.MaxRetryDelay,
 			func(w pendingWork) bool { return w.awaited || w.noNews }, o.inboxReader(awaitingOutcome, "state:no_news"))
 	}
 	if _, can := o.Driver.(broker.Collector); can {
 		receiptQueues.Add(1)
 		o.signalReady = sync.OnceFunc(receiptQueues.Done)
-		running.Go(func() { s.tasks.repeat(ctx, o.collectTask(), 0, o.collectReceipts) })
+		running.Go(func() { s.tasks.Repeat(ctx, o.collectTask(), 0, o.collectReceipts) })
 	}
 }
 
@@ -291,11 +263,11 @@ func (s *Server) open(ctx context.Context) (receiptQueue string, err error) {
 		if ctx.Err() != nil {
 			return "", nil
 		}
-		s.tasks.recordResult(taskOpenStore, err)
+		s.tasks.RecordResult(taskOpenStore, err)
 		if !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) && !errors.Is(err, store.ErrFull) {
 			return receiptQueue, err
 		}
-		wait.Sleep(ctx, taskRetryDelay(try))
+		wait.Sleep(ctx, periodic.RetryDelay(try))
 	}
 }
 
@@ -325,7 +297,7 @@ func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue str
 			t.SaveSettingText(failuredb.SettingReceipts, s.receipts)
 		}
 		if !t.Migrated() {
-			s.tasks.logger.Warn("holdfast: " + failuredb.PendingMigration)
+			s.tasks.Logger.Warn("holdfast: " + failuredb.PendingMigration)
 		}
 		s.saveBrokerIDs(t)
 		receiptQueue = receiptQueueName(t)
@@ -380,7 +352,7 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		t.SetCounter(counterServedAt, microsOf(at))
 		byTrouble := map[string][]int64{}
 		for _, d := range s.drains.current() {
-			trouble := storedTrouble(s.tasks.errorOf(d.task()))
+			trouble := storedTrouble(s.tasks.ErrorOf(d.task()))
 			byTrouble[trouble] = append(byTrouble[trouble], d.queueID)
 		}
 		for trouble, ids := range byTrouble {

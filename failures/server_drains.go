@@ -65,7 +65,7 @@ func (ds *drainSet) register(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		in.logger = ds.tasks.logger
+		in.logger = ds.tasks.Logger
 		in.db.Tables = ds.turns
 		known[key] = &queueDrainer{Intake: in, broker: ds.brokers[key.broker], tasks: ds.tasks, turns: ds.turns}
 	}
@@ -95,7 +95,7 @@ func (ds *drainSet) run(ctx context.Context) {
 		}
 		select {
 		case <-ds.changed:
-			_ = ds.tasks.retryUntilDone(ctx, task{name: "adding queues"}, func() error { return ds.register(ctx) }) // it fails only when ctx ends
+			_ = ds.tasks.RetryUntilDone(ctx, task{name: "adding queues"}, func() error { return ds.register(ctx) }) // it fails only when ctx ends
 		case <-ctx.Done():
 		}
 	}
@@ -107,7 +107,7 @@ func (ds *drainSet) run(ctx context.Context) {
 func (ds *drainSet) start(ctx context.Context, d *queueDrainer) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { ds.tasks.repeat(ctx, d.task(), 0, d.run) })
+	running.Go(func() { ds.tasks.Repeat(ctx, d.task(), 0, d.run) })
 	return func() {
 		cancel()
 		running.Wait()
@@ -115,7 +115,7 @@ func (ds *drainSet) start(ctx context.Context, d *queueDrainer) (stop func()) {
 }
 
 func (ds *drainSet) forget(key drainKey, d *queueDrainer) {
-	ds.tasks.forget(d.task())
+	ds.tasks.Forget(d.task())
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	delete(ds.drains, key)

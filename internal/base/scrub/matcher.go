@@ -1,0 +1,60 @@
+// Package scrub takes one value, such as an address, out of texts and records.
+package scrub
+
+import (
+	"encoding/json"
+	"html"
+	"net/url"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+)
+
+// Chinese and Japanese have no spaces, so their letters do not continue a value.
+const valueLetter = `[\p{Latin}\p{Greek}\p{Cyrillic}\p{Arabic}\p{Hebrew}\pN]`
+
+var (
+	continuesBefore = regexp.MustCompile(valueLetter + `[-._+]*$`)
+	continuesAfter  = regexp.MustCompile(`^[-_]*[.+@]?` + valueLetter)
+	jsonEscapes     = regexp.MustCompile(`(\\u[0-9a-fA-F]{4}|\\["\\/nrt])+`)
+)
+
+// Matcher finds a whole value, in any case.
+type Matcher struct{ pattern *regexp.Regexp }
+
+// NewMatcher takes a pattern for the text before the value, which stays.
+func NewMatcher(before, value string) Matcher {
+	return Matcher{regexp.MustCompile(`(?i)` + before + `(` + regexp.QuoteMeta(value) + `|` + regexp.QuoteMeta(url.QueryEscape(value)) + `)`)}
+}
+
+func (v Matcher) replace(text string) string {
+	var out strings.Builder
+	done := 0
+	for _, at := range v.pattern.FindAllStringSubmatchIndex(text, -1) {
+		if !continuesBefore.MatchString(text[max(0, at[0]-2*utf8.UTFMax):at[0]]) && !continuesAfter.MatchString(text[at[1]:]) {
+			out.WriteString(text[done:at[2]] + "***")
+			done = at[1]
+		}
+	}
+	return out.String() + text[done:]
+}
+
+// Scrub returns text without the value. It resolves escapes only in a text that has the value.
+func (v Matcher) Scrub(text string) string {
+	text = v.replace(text)
+	plain := html.UnescapeString(unescapeJSON(unescapeJSON(text))) // JSON is often within JSON
+	if clean := v.replace(plain); clean != plain {
+		return strings.ReplaceAll(clean, "\x00", "")
+	}
+	return text
+}
+
+func unescapeJSON(text string) string {
+	return jsonEscapes.ReplaceAllStringFunc(text, func(escapes string) (plain string) {
+		_ = json.Unmarshal([]byte(`"`+escapes+`"`), &plain) // the pattern only finds valid ones
+		return plain
+	})
+}
+
+// In reports whether text has the value.
+func (v Matcher) In(text string) bool { return v.Scrub(text) != text }

@@ -103,7 +103,7 @@ func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
 		return nil, err
 	}
 	m := &Mirror{config: c, store: s, server: server, requests: make(chan func(string) bool, 1), pending: 1}
-	server.scheduler.mirror = m
+	server.scheduler.newSender = func() batchSender { return &mirrorSender{mirror: m} }
 	if _, err := server.prepare(ctx, time.Now()); err != nil {
 		return nil, err
 	}

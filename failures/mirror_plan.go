@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
@@ -30,15 +32,32 @@ func (pb *planBuilder) adaptToMirror(t *tx) {
 	}
 }
 
-// mirrorExecutor carries out the batches of one plan on the originals.
-type mirrorExecutor struct {
+// mirrorSender carries out the batches of one plan on the originals.
+type mirrorSender struct {
 	mirror  *Mirror
 	rate    atomic.Uint64 // the bits of a float64
 	limiter wait.Limiter
 }
 
-// batchSize is large, because each batch costs a scan.
-func (e *mirrorExecutor) batchSize(p *planRecord) int64 {
+func (*mirrorSender) fromStore() bool { return false }
+
+// fitting takes all, because it loads no bodies.
+func (*mirrorSender) fitting(items []planItem) []planItem { return items }
+
+// finish has nothing to do: the copies were removed after each batch.
+func (*mirrorSender) finish(context.Context, *batchPublisher) error { return nil }
+
+// batchSize allows one batch at a time. The rate is kept within it.
+func (e *mirrorSender) batchSize(executor *planExecutor, p *planRecord) (int, time.Duration) {
+	e.rate.Store(math.Float64bits(p.Rate))
+	if len(executor.inFlight) > 0 || p.Reserved >= p.Last {
+		return 0, pollInterval
+	}
+	return int(max(0, min(p.trialAllowance(), scanSize(p)))), pollInterval
+}
+
+// scanSize is large, because each batch costs a scan.
+func scanSize(p *planRecord) int64 {
 	switch size := max(p.Total/10, int64(batchLimits.Messages)); {
 	case len(p.SideEffects) > 0:
 		return p.Total
@@ -50,7 +69,7 @@ func (e *mirrorExecutor) batchSize(p *planRecord) int64 {
 }
 
 // awaitTurn reports whether the plan may go on.
-func (e *mirrorExecutor) awaitTurn(ctx context.Context, halted *atomic.Bool) bool {
+func (e *mirrorSender) awaitTurn(ctx context.Context, halted *atomic.Bool) bool {
 	for !halted.Load() && ctx.Err() == nil {
 		rate := math.Float64frombits(e.rate.Load())
 		if rate == 0 {
@@ -66,7 +85,7 @@ func (e *mirrorExecutor) awaitTurn(ctx context.Context, halted *atomic.Bool) boo
 	return false
 }
 
-func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *reservedBatch) {
+func (e *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *reservedBatch) {
 	defer close(batch.done)
 	seqs, indexes := make([]int64, len(batch.items)), map[int64]int{}
 	for i, it := range batch.items {
@@ -81,7 +100,7 @@ func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *re
 		var digest []byte
 		t.Each(`SELECT seq, place, digest FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &queueID, &digest}, func() {
 			if scans[queueID] == nil {
-				scans[queueID] = &planScan{plan: bp, gate: gate, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
+				scans[queueID] = &planScan{sender: e, plan: bp, gate: gate, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
 			}
 			wanted := scans[queueID].wanted
 			wanted[string(digest)] = append(wanted[string(digest)], indexes[seq])
@@ -106,7 +125,7 @@ func (e *mirrorExecutor) send(ctx context.Context, bp *batchPublisher, batch *re
 }
 
 // removeCopies keeps the next mirror, which knows nothing of this plan, from sending the same originals again.
-func (e *mirrorExecutor) removeCopies(ctx context.Context, gate *moves.Gate) {
+func (e *mirrorSender) removeCopies(ctx context.Context, gate *moves.Gate) {
 	if !gate.MayRemoveCopies() {
 		return
 	}
@@ -128,6 +147,7 @@ func (e *mirrorExecutor) removeCopies(ctx context.Context, gate *moves.Gate) {
 
 // planScan finds the messages of a batch in one queue. The driver removes each after its copy is confirmed.
 type planScan struct {
+	sender  *mirrorSender
 	plan    *batchPublisher
 	gate    *moves.Gate
 	batch   *reservedBatch
@@ -180,7 +200,7 @@ func (s *planScan) setOutcomes(of map[string][]int, outcome error) {
 func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 	digest := identify(m).digest
 	indexes := s.wanted[digest]
-	s.stopped = len(s.wanted) == 0 || s.plan.halted.Load() || len(indexes) > 0 && !s.plan.inPlace.awaitTurn(ctx, &s.plan.halted)
+	s.stopped = len(s.wanted) == 0 || s.plan.halted.Load() || len(indexes) > 0 && !s.sender.awaitTurn(ctx, &s.plan.halted)
 	if s.stopped {
 		return broker.Action{Verb: broker.VerbStop}, nil
 	}
@@ -192,7 +212,7 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		delete(s.wanted, digest)
 	}
 	it := s.batch.items[indexes[0]]
-	a, out, err := s.plan.checkedAction(ctx, s.plan.inPlace.mirror.config.Broker, storedMessage{Stored: m, seq: it.seq})
+	a, out, err := s.plan.checkedAction(ctx, s.sender.mirror.config.Broker, storedMessage{Stored: s.editable(m), seq: it.seq}, m)
 	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
 		s.gate.Failed(m)
 		err = refusal("it would now go to another queue than in the preview")
@@ -213,11 +233,22 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 	return a, nil
 }
 
+// editable returns a copy of m if the plan would change it, because the scan still needs the original.
+func (s *planScan) editable(m *broker.Stored) *broker.Stored {
+	if s.plan.Edit == nil {
+		return m
+	}
+	copied := *m
+	copied.Message = content.Edited(m.Message, m.Message.Body, map[string]any{})
+	maps.Copy(copied.Message.Headers, m.Message.Headers)
+	return &copied
+}
+
 func (s *planScan) prepareCopy(ctx context.Context, m, out *broker.Stored, a broker.Action) {
 	if s.plan.edits() {
 		m.Message = out.Message
 	}
-	if mirror := s.plan.inPlace.mirror; s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {
+	if mirror := s.sender.mirror; s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {
 		mirror.outcomes.watch(ctx, mirror, a)
 	}
 }

@@ -208,7 +208,7 @@ func (m *model) takePlan(d *storeState) error {
 			p.Reserved = p.Cursor
 		}
 	})
-	f := planScheduler{db: d.database(), serverName: "server", lease: time.Minute, brokers: map[string]*Broker{"": {}}}
+	f := planScheduler{newSender: func() batchSender { return storeSender{} }, db: d.database(), serverName: "server", lease: time.Minute, brokers: map[string]*Broker{"": {}}}
 	c, claimErr := f.claim(context.Background(), 1)
 	if c != nil {
 		d.carriers = append(d.carriers, c)
@@ -289,7 +289,7 @@ func (consumedQueues) Depth(context.Context, string) (broker.Depth, error) {
 // send lets the real publisher make the nth copy of a batch.
 func (d *storeState) send(c *planExecutor, of *reservedBatch, n int, p publishOutcome) error {
 	publisher := &recordingCourier{answer: p.answer}
-	s := batchPublisher{actionBuilder: c.publisher.actionBuilder, db: d.database(), couriers: map[string]broker.Courier{"": publisher}}
+	s := batchPublisher{sender: storeSender{}, actionBuilder: c.publisher.actionBuilder, db: d.database(), couriers: map[string]broker.Courier{"": publisher}}
 	s.gates = map[string]*moves.Gate{"": moves.New(moves.Config{Move: s.move(), Driver: consumedQueues{}})}
 	s.send(context.Background(), &reservedBatch{items: of.items[n : n+1], outcomes: of.outcomes[n : n+1], done: make(chan struct{})})
 	if publisher.stamp == nil {

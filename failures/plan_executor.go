@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -58,14 +57,7 @@ type planExecutor struct {
 
 func (e *planExecutor) run(ctx context.Context) error {
 	err := e.carryOut(ctx)
-	if e.publisher.inPlace != nil { // it has removed them after each batch
-		return err
-	}
-	for _, gate := range e.publisher.gates {
-		_, unfinished := gate.RemoveCopies(ctx)
-		err = errors.Join(err, unfinished)
-	}
-	return err
+	return errors.Join(err, e.publisher.sender.finish(ctx, e.publisher))
 }
 
 func (e *planExecutor) carryOut(ctx context.Context) error {
@@ -153,9 +145,9 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	if n == 0 {
 		return nil, wait, nil
 	}
-	next = p.reserve(t, n)
+	next = p.reserve(t, e.publisher.sender.fitting(p.itemsAfter(t, p.Reserved, n)))
 	e.advanceRateLimit(p, next)
-	if p.Kind == Discard && !t.mirrored() { // in the same transaction, so that nothing is in doubt
+	if p.Kind == Discard && e.publisher.sender.fromStore() { // in the same transaction, so that nothing is in doubt
 		return nil, time.Millisecond, p.settleBatch(t, next)
 	}
 	t.MustLast() // without the reservation, its copies would be sent again without a mark
@@ -166,30 +158,7 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 
 // nextBatchSize returns how many messages may be reserved now, or how long to wait.
 func (e *planExecutor) nextBatchSize(p *planRecord) (n int, wait time.Duration) {
-	allowed := p.trialAllowance()
-	if m := e.publisher.inPlace; m != nil { // it keeps the rate within a batch
-		m.rate.Store(math.Float64bits(p.Rate))
-		if len(e.inFlight) > 0 || p.Reserved >= p.Last {
-			return 0, pollInterval
-		}
-		return int(max(0, min(allowed, m.batchSize(p)))), pollInterval
-	}
-	for _, f := range e.inFlight {
-		allowed -= int64(len(f.items))
-	}
-	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0
-	if connecting || len(e.inFlight) == maxBatchesInFlight || allowed <= 0 || p.Reserved >= p.Last {
-		return 0, pollInterval
-	}
-	wait = e.limiter.Delay(p.Rate)
-	if wait > 0 {
-		return 0, min(wait, pollInterval)
-	}
-	n = int(min(allowed, int64(p.batchSize())))
-	if p.Rate > 0 {
-		n = min(n, max(1, int(p.Rate/10)))
-	}
-	return n, 0
+	return e.publisher.sender.batchSize(e, p)
 }
 
 // advanceRateLimit makes up for a small delay, but not for a pause.
@@ -209,7 +178,7 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	case !p.Stage.Active() || errors.Is(e.stopErr, errUnsent):
 	case unknown && p.Doubts >= maxUnconfirmedLeases:
 		p.enterStage(t, Stopped, systemActf("copies got no confirm %d times in a row, and each time may have left duplicates: %v", p.Doubts, e.stopErr), "stopped")
-	case broker.Permanent(e.stopErr) && !unknown, t.mirrored(): // there, each new try may count as a delivery
+	case broker.Permanent(e.stopErr) && !unknown, !e.publisher.sender.fromStore(): // on the broker, each new try may count as a delivery
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
 		p.Note = sanitize("waits for the broker: "+e.stopErr.Error(), maxNote)

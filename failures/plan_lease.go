@@ -81,12 +81,8 @@ func (p *planRecord) batchSize() int {
 	return int(min(max(p.Total/100, 200), 1000)) / maxBatchesInFlight
 }
 
-// reserve returns up to n more messages.
-func (p *planRecord) reserve(t *tx, n int) *reservedBatch {
-	items := p.itemsAfter(t, p.Reserved, n)
-	if !t.mirrored() { // a mirror loads no bodies
-		items = items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
-	}
+// reserve makes a batch of the next items.
+func (p *planRecord) reserve(t *tx, items []planItem) *reservedBatch {
 	next := &reservedBatch{after: p.Reserved, upTo: p.Last, done: make(chan struct{})}
 	if len(items) > 0 {
 		next.upTo = items[len(items)-1].seq

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
@@ -15,6 +16,7 @@ import (
 // batchPublisher publishes batches in a goroutine of its own, so that a broker that blocks does not cost the lease.
 type batchPublisher struct {
 	*actionBuilder
+	sender       batchSender
 	db           database
 	brokers      map[string]*Broker
 	receiptQueue string
@@ -24,8 +26,6 @@ type batchPublisher struct {
 	halted   atomic.Bool
 	couriers map[string]broker.Courier
 	gates    map[string]*moves.Gate
-
-	inPlace *mirrorExecutor // set if the messages are still on the broker
 }
 
 func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
@@ -57,13 +57,104 @@ func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 }
 
 func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
-	if next == nil {
-		return
+	if next != nil {
+		bp.sender.send(ctx, bp, next)
 	}
-	if bp.inPlace != nil {
-		bp.inPlace.send(ctx, bp, next)
-		return
+}
+
+// sendOne calls done, and also returns its error if the broker cannot be reached.
+func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMessage, done func(error)) error {
+	name := bp.Targets[it.target].Broker
+	if bp.couriers[name] == nil {
+		publisher, err := bp.brokers[name].Driver.OpenCourier(ctx)
+		if err != nil {
+			done(err)
+			return err
+		}
+		bp.couriers[name] = publisher
 	}
+	a, out, err := bp.checkedAction(ctx, name, m, m.Stored)
+	switch _, refused := errors.AsType[refusal](err); {
+	case refused:
+		done(err)
+	case err != nil:
+		done(err)
+		return err
+	case bp.Kind == GiveBack:
+		bp.couriers[name].Return(m.Stored, bp.returnMark(m), done)
+	default:
+		if bp.Kind == Replay {
+			a.Stamp[broker.HeaderReceipt] = bp.receiptQueue
+			if it.mark == InDoubt || it.note == sentBeforeNote {
+				a.Stamp[broker.HeaderRepeat] = "1"
+			}
+		}
+		gate := bp.gate(name)
+		bp.couriers[name].Send(out, a, func(err error) {
+			if err != nil {
+				gate.Failed(m.Stored)
+			}
+			done(err)
+		})
+	}
+	return nil
+}
+
+// batchSender has all in which a plan on the store differs from one on a [Mirror], whose messages are on the broker.
+type batchSender interface {
+	// batchSize returns how many messages may be reserved now, or how long to wait.
+	batchSize(e *planExecutor, p *planRecord) (n int, wait time.Duration)
+
+	// fitting returns the first items, as many as it can have in memory.
+	fitting(items []planItem) []planItem
+
+	// send closes the batch's done once it has all outcomes, which may be after it returns.
+	send(ctx context.Context, bp *batchPublisher, batch *reservedBatch)
+
+	// finish is called when a lease ends.
+	finish(ctx context.Context, bp *batchPublisher) error
+
+	fromStore() bool
+}
+
+// storeSender publishes stored messages.
+type storeSender struct{}
+
+func (storeSender) fromStore() bool { return true }
+
+func (storeSender) fitting(items []planItem) []planItem {
+	return items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]
+}
+
+func (storeSender) finish(ctx context.Context, bp *batchPublisher) (err error) {
+	for _, gate := range bp.gates {
+		_, unfinished := gate.RemoveCopies(ctx)
+		err = errors.Join(err, unfinished)
+	}
+	return err
+}
+
+func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, wait time.Duration) {
+	allowed := p.trialAllowance()
+	for _, f := range e.inFlight {
+		allowed -= int64(len(f.items))
+	}
+	connecting := p.Rate > 0 && !e.connected && len(e.inFlight) > 0
+	if connecting || len(e.inFlight) == maxBatchesInFlight || allowed <= 0 || p.Reserved >= p.Last {
+		return 0, pollInterval
+	}
+	wait = e.limiter.Delay(p.Rate)
+	if wait > 0 {
+		return 0, min(wait, pollInterval)
+	}
+	n = int(min(allowed, int64(p.batchSize())))
+	if p.Rate > 0 {
+		n = min(n, max(1, int(p.Rate/10)))
+	}
+	return n, 0
+}
+
+func (storeSender) send(ctx context.Context, bp *batchPublisher, next *reservedBatch) {
 	seqs := make([]int64, len(next.items))
 	for i, it := range next.items {
 		seqs[i] = it.seq
@@ -105,42 +196,4 @@ func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
 			err = bp.sendOne(ctx, it, m, done)
 		}
 	}
-}
-
-// sendOne calls done, and also returns its error if the broker cannot be reached.
-func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMessage, done func(error)) error {
-	name := bp.Targets[it.target].Broker
-	if bp.couriers[name] == nil {
-		publisher, err := bp.brokers[name].Driver.OpenCourier(ctx)
-		if err != nil {
-			done(err)
-			return err
-		}
-		bp.couriers[name] = publisher
-	}
-	a, out, err := bp.checkedAction(ctx, name, m)
-	switch _, refused := errors.AsType[refusal](err); {
-	case refused:
-		done(err)
-	case err != nil:
-		done(err)
-		return err
-	case bp.Kind == GiveBack:
-		bp.couriers[name].Return(m.Stored, bp.returnMark(m), done)
-	default:
-		if bp.Kind == Replay {
-			a.Stamp[broker.HeaderReceipt] = bp.receiptQueue
-			if it.mark == InDoubt || it.note == sentBeforeNote {
-				a.Stamp[broker.HeaderRepeat] = "1"
-			}
-		}
-		gate := bp.gate(name)
-		bp.couriers[name].Send(out, a, func(err error) {
-			if err != nil {
-				gate.Failed(m.Stored)
-			}
-			done(err)
-		})
-	}
-	return nil
 }

@@ -3,12 +3,10 @@ package failures
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -160,19 +158,14 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 func (bp *batchPublisher) gate(brokerName string) *moves.Gate {
 	if bp.gates[brokerName] == nil {
 		b := bp.brokers[brokerName]
-		bp.gates[brokerName] = moves.New(moves.Config{Move: bp.move(), Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.inPlace == nil})
+		bp.gates[brokerName] = moves.New(moves.Config{Move: bp.move(), Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.sender.fromStore()})
 	}
 	return bp.gates[brokerName]
 }
 
 // checkedAction returns what to do with m, and the message to send. Its error is a [refusal] if only m has to stay.
-func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage) (a broker.Action, out *broker.Stored, err error) {
-	checked := m.Stored
-	if bp.Edit != nil && bp.inPlace != nil { // the scan still needs the original
-		m.Stored = new(*checked)
-		m.Message = content.Edited(checked.Message, checked.Message.Body, map[string]any{})
-		maps.Copy(m.Message.Headers, checked.Message.Headers)
-	}
+// An edit changes m. The gate judges checked.
+func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage, checked *broker.Stored) (a broker.Action, out *broker.Stored, err error) {
 	a, why := bp.action(m)
 	if why == "" {
 		out, why = bp.changed(m.Stored)

@@ -20,7 +20,7 @@ type planScheduler struct {
 
 	secrets sensitive.Rule // of the server's own policy, which a give-back does not store
 
-	mirror *Mirror // nil in a store that drains its queues
+	newSender func() batchSender
 }
 
 func (s *planScheduler) startAll(ctx context.Context, tasks *periodicTasks, running *sync.WaitGroup) error {
@@ -88,9 +88,7 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 		if p.Kind == GiveBack {
 			c.publisher.ownSecrets = s.secrets
 		}
-		if s.mirror != nil {
-			c.publisher.inPlace = &mirrorExecutor{mirror: s.mirror}
-		}
+		c.publisher.sender = s.newSender()
 		return err
 	})
 	if err != nil {

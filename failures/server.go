@@ -132,10 +132,13 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	return &Server{
 		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
 		incidents: newIncidentWatcher(s.db, c, brokers, tasks.Logger),
-		scheduler: &planScheduler{db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6]},
-		tasks:     tasks,
-		work:      work,
-		restores:  &restoreDetector{db: s.db, promptRestart: max(c.Lease, heartbeatTimeout)},
+		scheduler: &planScheduler{
+			db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6],
+			newSender: func() batchSender { return storeSender{} },
+		},
+		tasks:    tasks,
+		work:     work,
+		restores: &restoreDetector{db: s.db, promptRestart: max(c.Lease, heartbeatTimeout)},
 		drains: &drainSet{
 			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.Tables, work),
 			changed: make(chan struct{}, 1), found: map[string][]string{}, drains: map[drainKey]*queueDrainer{},

@@ -53,7 +53,7 @@ func (e *mirrorSender) batchSize(executor *planExecutor, p *planRecord) (int, ti
 	if len(executor.inFlight) > 0 || p.Reserved >= p.Last {
 		return 0, pollInterval
 	}
-	return int(max(0, min(p.trialAllowance(), scanSize(p)))), pollInterval
+	return int(max(0, min(p.trial().allowance(), scanSize(p)))), pollInterval
 }
 
 // scanSize is large, because each batch costs a scan.

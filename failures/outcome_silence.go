@@ -25,7 +25,7 @@ func (s *Sighting) emptyAt(previous time.Time) time.Time {
 	return previous
 }
 
-func (p *planRecord) observed(target Target) outcome.Target {
+func (p trialView) observed(target Target) outcome.Target {
 	seen := target.Seen
 	return outcome.Target{
 		Queue: target.Queue, At: seen.At, Trouble: seen.Trouble, Consumers: seen.Consumers, Ready: seen.Ready, EmptyAt: seen.EmptyAt,
@@ -35,7 +35,7 @@ func (p *planRecord) observed(target Target) outcome.Target {
 }
 
 // mayBeRequeued reports whether a worker may have died with a copy, which then waits again.
-func (p *planRecord) mayBeRequeued(t *tx) bool {
+func (p trialView) mayBeRequeued(t *tx) bool {
 	for i, target := range withQueueStatus(t, p.Targets) {
 		if p.Trial.Targets[i] && target.Seen.Consumers == 0 && target.Seen.Ready != 0 {
 			return true
@@ -45,7 +45,7 @@ func (p *planRecord) mayBeRequeued(t *tx) bool {
 }
 
 // undrainedPlace returns a queue in which a failure of a copy would go unnoticed, or "".
-func (p *planRecord) undrainedPlace(t *tx) string {
+func (p trialView) undrainedPlace(t *tx) string {
 	for _, place := range loadDrainedQueues(t) {
 		if p.Places[place.id] && (!place.Drained || place.Trouble != "") {
 			return place.Queue
@@ -56,11 +56,11 @@ func (p *planRecord) undrainedPlace(t *tx) string {
 
 // awaitsSilence reports whether a finished replay has copies on which nobody is going to report. The failure of an
 // edited or a redirected copy may not be recognised.
-func (p *planRecord) awaitsSilence(now time.Time) bool {
+func (p trialView) awaitsSilence(now time.Time) bool {
 	reports := p.Fates[Done]+p.Fates[Retrying] > 0 || slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Ours })
 	changed := p.edits() || p.redirects()
 	recent := p.Stage == Finished && now.Sub(p.ChangedAt) < 2*outcome.Timeout
-	return recent && p.hasTrial() && !p.Quiet && p.Fates[Sent]+p.Fates[NoNews] > 0 && !reports && !changed
+	return recent && p.applies() && !p.Quiet && p.Fates[Sent]+p.Fates[NoNews] > 0 && !reports && !changed
 }
 
 func (p *planRecord) redirects() bool {
@@ -83,7 +83,7 @@ func (o *outcomeTracker) watchSilence(ctx context.Context) error {
 	err := o.store.db.read(ctx, "looking for finished plans", func(t *tx) error {
 		plans = slices.DeleteFunc(latestPlans(t), func(p *planRecord) bool {
 			elsewhere := slices.ContainsFunc(p.Targets, func(t Target) bool { return t.Broker != o.Name })
-			return elsewhere || !p.awaitsSilence(t.Now) || p.undrainedPlace(t) != ""
+			return elsewhere || !p.trial().awaitsSilence(t.Now) || p.trial().undrainedPlace(t) != ""
 		})
 		return nil
 	})
@@ -110,7 +110,7 @@ func (o *outcomeTracker) silencePassed(ctx context.Context, p *planRecord, w *si
 		target.Seen.At = time.Now()
 		target.Seen.EmptyAt = target.Seen.emptyAt(w.emptyAt[target.Queue])
 		w.emptyAt[target.Queue] = target.Seen.EmptyAt
-		observed = append(observed, p.observed(*target))
+		observed = append(observed, p.trial().observed(*target))
 	}
 	return w.Observe(time.Now(), p.Silence(), observed)
 }
@@ -118,7 +118,7 @@ func (o *outcomeTracker) silencePassed(ctx context.Context, p *planRecord, w *si
 func (o *outcomeTracker) markQuiet(ctx context.Context, id int64) error {
 	return o.store.db.write(ctx, "recording the silence after a plan", func(t *tx) error {
 		p, err := findPlan(t, id)
-		if err == nil && p.awaitsSilence(t.Now) && oldestUnread(t).IsZero() {
+		if err == nil && p.trial().awaitsSilence(t.Now) && oldestUnread(t).IsZero() {
 			p.Quiet = true
 			p.save(t)
 		}

@@ -18,7 +18,7 @@ func TestATrialToleratesOnlyAShortBacklogBetweenPolls(t *testing.T) {
 		seen := Sighting{At: time.Unix(int64(i+1), 0), Ready: look.ready}
 		seen.EmptyAt = seen.emptyAt(target.Seen.EmptyAt)
 		target.Seen = seen
-		if why := silence.WhyInconclusive(p.observed(target)); (why != "") != look.waits {
+		if why := silence.WhyInconclusive(p.trial().observed(target)); (why != "") != look.waits {
 			t.Errorf("look %d, %+v: %q", i, look, why)
 		}
 	}

@@ -242,7 +242,7 @@ func (p *planRecord) hasUnsettledItems() bool { return p.Reserved > p.Cursor }
 
 // public returns the plan as callers see it.
 func (p *planRecord) public(t *tx) Plan {
-	shown := p.countedOnce()
+	shown := p.retries().countedOnce()
 	if len(p.Changes) > 0 {
 		shown.Changes = p.parsedChanges().Lines(loadPolicy(t).Hide.rules(), t.bodies.hasPlan(t, p))
 	}
@@ -277,7 +277,7 @@ func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 		p.Retry.NextAt = time.Time{}
 	}
 	if stage == Finished && (p.Release != "" || p.Retry != nil) {
-		p.rememberResult(t)
+		p.retries().rememberResult(t)
 	}
 	n := sum(p.Fates) - p.Followed.Retaken
 	if oneOf(stage, Ready, Asked, Trying, Running) && by != systemAct { // a trial that has passed counts what it has sent

@@ -422,7 +422,7 @@ func (pb *planBuilder) finish(t *tx, by Act) {
 	if t.mirrored() {
 		pb.adaptToMirror(t)
 	}
-	if pb.hasTrial() {
+	if pb.trial().applies() {
 		pb.Patience = cmp.Or(pb.Patience, pb.patience)
 		pb.followRedirect(t)
 	}

@@ -6,7 +6,7 @@ import "context"
 // or stops later, [Plans.Start] begins a trial as usual.
 func (ps Plans) ContinueDespiteFailures(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "ignore the failures of", []Stage{Stopped}, func(t *tx, p *planRecord) error {
-		if !p.hasTrial() {
+		if !p.trial().applies() {
 			return errorf(ErrConflict, "plan %d has no trial, so failures do not stop it: start it as usual", id)
 		}
 		p.Starter = by.By

@@ -101,8 +101,8 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 	}
 	p.RoomChecked = false
 	stage := Running
-	if waived := p.Stage == Asked && p.Trial.Waived; p.hasTrial() && !waived {
-		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.sentAhead(t)
+	if waived := p.Stage == Asked && p.Trial.Waived; p.trial().applies() && !waived {
+		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.trial().sentAhead(t)
 	}
 	p.enterStage(t, stage, by, happened)
 }

@@ -135,7 +135,7 @@ func (storeSender) finish(ctx context.Context, bp *batchPublisher) (err error) {
 }
 
 func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, wait time.Duration) {
-	allowed := p.trialAllowance()
+	allowed := p.trial().allowance()
 	for _, f := range e.inFlight {
 		allowed -= int64(len(f.items))
 	}

@@ -23,20 +23,20 @@ func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 			return errorf(ErrConflict, "only a replay in the store of holdfast serve can wait for a release")
 		}
 		p.Retry = nil
-		p.retryAfterEachRelease(t)
-		p.schedule(t, true, by)
+		p.retries().retryAfterEachRelease(t)
+		p.retries().schedule(t, true, by)
 		return nil
 	})
 }
 
-func (p *planRecord) retryAfterEachRelease(t *tx) {
-	if p.Retry == nil && p.whyNoRetry(t) == "" {
+func (p retrySchedule) retryAfterEachRelease(t *tx) {
+	if p.Retry == nil && p.whyImpossible(t) == "" {
 		p.Retry = &Retry{RetryOptions: RetryOptions{For: maxRetryPeriod, Tries: defaultTries, AfterRelease: true}, Until: t.Now.Add(maxRetryPeriod)}
 	}
 }
 
 // awaitAnotherRelease follows a trial that has failed.
-func (p *planRecord) awaitAnotherRelease() {
+func (p retrySchedule) awaitAnotherRelease() {
 	p.AwaitsRelease = true
 	p.Note = "release " + p.Release + " fails in the same way, so it waits for the next one"
 	for i := range p.Releases {
@@ -70,7 +70,7 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 			return errNotYours(in.Queue)
 		}
 		for _, p := range openPlans(t) {
-			if p.AwaitsRelease && p.announce(meant, release) {
+			if p.AwaitsRelease && p.retries().announce(meant, release) {
 				plans++
 				by.audit(t, Event{Action: "release announced", Plan: p.ID, Detail: release + " for " + in.Queue})
 				p.save(t)
@@ -81,7 +81,7 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 	return plans, err
 }
 
-func (p *planRecord) announce(meant func(Source) bool, release string) (isNew bool) {
+func (p retrySchedule) announce(meant func(Source) bool, release string) (isNew bool) {
 	for i, target := range p.Targets {
 		if w := &p.Releases[i]; meant(Source{target.Broker, target.Queue}) && release != target.FailedIn && !slices.Contains(w.Old, release) {
 			w.Announced = release
@@ -92,7 +92,7 @@ func (p *planRecord) announce(meant func(Source) bool, release string) (isNew bo
 }
 
 // startIfReleased starts a waiting plan, or says in its note what it waits for.
-func (p *planRecord) startIfReleased(t *tx) {
+func (p retrySchedule) startIfReleased(t *tx) {
 	var names []string
 	for i, w := range p.Releases {
 		release, waitsFor := w.verdict(p.Targets[i].Queue)
@@ -114,7 +114,7 @@ func (p *planRecord) startIfReleased(t *tx) {
 }
 
 // rememberResult lets resultNotifications find a plan that is no longer open.
-func (p *planRecord) rememberResult(t *tx) {
+func (p retrySchedule) rememberResult(t *tx) {
 	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Keep: "until_at value"},
 		memoReleased, strconv.FormatInt(p.ID, 10), microsOf(t.Now.Add(day)), "")
 }
@@ -143,7 +143,7 @@ func resultNotifications(t *tx) (all []Notification) {
 		if p.Release != "" {
 			when = "after release " + p.Release
 		}
-		p.Plan = p.countedOnce()
+		p.Plan = p.retries().countedOnce()
 		n.Text = fmt.Sprintf("Plan %d has finished %s. Of %s: %d done, %d failed again, %d without news, %d not sent",
 			id, when, textfmt.Amount(p.Total, "message"), p.Fates[Done], p.Failed(), p.Fates[Sent]+p.Fates[NoNews]+p.InDoubt, sum(p.Skipped))
 		all = append(all, n)

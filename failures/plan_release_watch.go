@@ -94,7 +94,7 @@ func (s *planScheduler) pollReleases(ctx context.Context, was *planRecord) error
 			p.Releases[i].observe(running[i], errs[i], target.FailedIn)
 		}
 		if p.Stage == Paused {
-			p.startIfReleased(t)
+			p.retries().startIfReleased(t)
 		}
 		if t.EncodeRecord(p) != before {
 			p.save(t)

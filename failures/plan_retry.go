@@ -81,20 +81,25 @@ func (ps Plans) KeepTrying(ctx context.Context, id int64, o RetryOptions, by Act
 		return err
 	}
 	return ps.change(ctx, id, by, "schedule", []Stage{Ready, Paused, Stopped}, func(t *tx, p *planRecord) error {
-		if why := p.whyNoRetry(t); why != "" {
+		if why := p.retries().whyImpossible(t); why != "" {
 			return errorf(ErrConflict, "plan %d cannot keep trying: %s", id, why)
 		}
 		p.Retry = &Retry{RetryOptions: o, Until: t.Now.Add(o.For), TakesNewer: p.Limit == 0 && p.Edit == nil && !p.Filter.Has("number")}
 		p.Approver = ""
 		p.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, p.Hash, o)))
 		by.audit(t, Event{Action: "told to keep trying", Plan: id, Detail: fmt.Sprintf("for %v, each message at most %d times", o.For, o.Tries)})
-		p.schedule(t, o.AfterRelease, by)
+		p.retries().schedule(t, o.AfterRelease, by)
 		return nil
 	})
 }
 
-// whyNoRetry refuses a plan that might not learn of a failure.
-func (p *planRecord) whyNoRetry(t *tx) string {
+// retrySchedule has the rules of a plan that goes on by itself, after a pause or a release. The state stays in the record.
+type retrySchedule struct{ *planRecord }
+
+func (p *planRecord) retries() retrySchedule { return retrySchedule{p} }
+
+// whyImpossible refuses a plan that might not learn of a failure.
+func (p retrySchedule) whyImpossible(t *tx) string {
 	reports := !slices.ContainsFunc(p.Targets, func(to Target) bool { return !to.Ours })
 	switch {
 	case t.mirrored() || p.Kind != Replay:
@@ -110,7 +115,7 @@ func (p *planRecord) whyNoRetry(t *tx) string {
 }
 
 // schedule starts a plan that goes on by itself, or asks for its approval.
-func (p *planRecord) schedule(t *tx, afterRelease bool, by Act) {
+func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
 	if len(p.Origins) == 0 && !p.redirects() { // later messages would make the list seem complete
 		p.Origins = p.sources(t)
 	}
@@ -132,27 +137,27 @@ func (p *planRecord) schedule(t *tx, afterRelease bool, by Act) {
 	p.start(t, by, happened)
 }
 
-// advanceRetry reports whether it has decided what an active plan does next. With a Retry, a plan does not finish before
+// advance reports whether it has decided what an active plan does next. With a Retry, a plan does not finish before
 // it has its outcomes.
-func (p *planRecord) advanceRetry(t *tx) (decided bool) {
+func (p retrySchedule) advance(t *tx) (decided bool) {
 	r := &p.Trial
 	switch {
 	case p.Retry == nil:
 		return false
 	case t.Now.After(p.Retry.Until):
-		p.endRetry(t)
-	case p.trialFailed() && p.needsPerson(t):
+		p.end(t)
+	case p.trial().failed() && p.needsPerson(t):
 		return false
-	case p.trialFailed():
+	case p.trial().failed():
 		p.awaitNextTrial(t, systemActf("%d of %d failed again: %s", r.Failed, r.Sent, r.Error), "failed its trial")
 	case p.Cursor < p.Last:
 		return false
-	case r.Heard < r.Sent && !p.silenceElapsed(t):
+	case r.Heard < r.Sent && !p.trial().silenceElapsed(t):
 	case p.Retry.AfterRelease:
 		return false
 	default:
 		if r.Heard < r.Sent {
-			p.assumeSuccess(t)
+			p.trial().assumeSuccess(t)
 		}
 		p.awaitNextTrial(t, systemAct, "has sent all")
 	}
@@ -160,7 +165,7 @@ func (p *planRecord) advanceRetry(t *tx) (decided bool) {
 }
 
 // needsPerson is true if the broker has refused a copy, or if a release fails in a new way.
-func (p *planRecord) needsPerson(t *tx) bool {
+func (p retrySchedule) needsPerson(t *tx) bool {
 	if p.Trial.Unsent > 0 || !p.Retry.AfterRelease {
 		return p.Trial.Unsent > 0
 	}
@@ -168,12 +173,12 @@ func (p *planRecord) needsPerson(t *tx) bool {
 	return !outcome.SameCause(before, p.Trial.Error)
 }
 
-func (p *planRecord) awaitNextTrial(t *tx, by Act, happened string) {
+func (p retrySchedule) awaitNextTrial(t *tx, by Act, happened string) {
 	r := p.Retry
-	if p.Trial.Heard > p.Trial.Failed || !p.trialFailed() {
+	if p.Trial.Heard > p.Trial.Failed || !p.trial().failed() {
 		r.FailedTrials = 0
 	}
-	if p.trialFailed() {
+	if p.trial().failed() {
 		r.FailedTrials++
 	}
 	p.enterStage(t, Paused, by, happened)
@@ -190,7 +195,7 @@ func (r *Retry) pause() time.Duration {
 	return min(r.Interval<<min(max(r.FailedTrials-1, 0), enough), maxRetryInterval)
 }
 
-func (p *planRecord) waitingNote() string {
+func (p retrySchedule) waitingNote() string {
 	switch {
 	case p.Cursor < p.Last:
 		return "tries again at " + p.Retry.NextAt.Format(time.TimeOnly) + " UTC"
@@ -201,12 +206,12 @@ func (p *planRecord) waitingNote() string {
 }
 
 // advanceWaiting ends a waiting plan, or starts its next trial.
-func (p *planRecord) advanceWaiting(t *tx) {
+func (p retrySchedule) advanceWaiting(t *tx) {
 	r := p.Retry
 	idle := p.Cursor >= p.Last
 	switch {
 	case t.Now.After(r.Until):
-		p.endRetry(t)
+		p.end(t)
 	case idle && p.Awaited() == 0 && !p.awaitsCopies() && (r.AfterRelease || !r.TakesNewer):
 		p.enterStage(t, Finished, systemAct, "finished")
 	case r.AfterRelease: // see startIfReleased
@@ -219,8 +224,8 @@ func (p *planRecord) advanceWaiting(t *tx) {
 	}
 }
 
-// endRetry leaves an ordinary plan.
-func (p *planRecord) endRetry(t *tx) {
+// end leaves an ordinary plan.
+func (p retrySchedule) end(t *tx) {
 	if p.Cursor >= p.Last {
 		p.enterStage(t, Finished, systemAct, "finished")
 		return

@@ -28,12 +28,12 @@ type followedMessages struct {
 	GaveUpAt time.Time
 }
 
-func (p *planRecord) awaitsCopies() bool { return p.Fates[FailedAgain] > p.Followed.Returned }
+func (p retrySchedule) awaitsCopies() bool { return p.Fates[FailedAgain] > p.Followed.Returned }
 
-func (p *planRecord) followedUpTo() int64 { return max(p.Followed.UpTo, p.Newest) }
+func (p retrySchedule) followedUpTo() int64 { return max(p.Followed.UpTo, p.Newest) }
 
 // countedOnce returns the plan without the failures that it has taken back.
-func (p *planRecord) countedOnce() Plan {
+func (p retrySchedule) countedOnce() Plan {
 	shown := p.Plan
 	shown.GaveUp = p.Followed.GaveUp
 	if n := p.Followed.Retaken; n > 0 {
@@ -45,7 +45,7 @@ func (p *planRecord) countedOnce() Plan {
 	return shown
 }
 
-func (p *planRecord) mayGrow(t *tx) bool {
+func (p retrySchedule) mayGrow(t *tx) bool {
 	return p.Retry != nil && p.Waits() && !p.leased(t) && !p.hasUnsettledItems()
 }
 
@@ -63,8 +63,8 @@ func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
 		var in *planIntake
 		err := s.db.read(ctx, "looking for a plan's new messages", func(t *tx) error {
 			p, err := findPlan(t, id)
-			if err == nil && p.mayGrow(t) {
-				in, err = p.nextIntake(t)
+			if err == nil && p.retries().mayGrow(t) {
+				in, err = p.retries().nextIntake(t)
 			}
 			return err
 		})
@@ -78,7 +78,7 @@ func (s *planScheduler) tendWaiting(ctx context.Context, id int64) error {
 	}
 }
 
-func (p *planRecord) nextIntake(t *tx) (*planIntake, error) {
+func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
 	in := &planIntake{after: p.followedUpTo(), upTo: p.followedUpTo(), originals: map[int64]int64{}}
 	if t.Counters[counterGrouped] <= in.after || t.Now.After(p.Retry.Until) {
 		return in, nil
@@ -109,7 +109,7 @@ func (p *planRecord) nextIntake(t *tx) (*planIntake, error) {
 }
 
 // newerMatches looks only in the plan's own queues: nobody has allowed it any other.
-func (p *planRecord) newerMatches(t *tx, after, upTo int64) (seqs []int64, err error) {
+func (p retrySchedule) newerMatches(t *tx, after, upTo int64) (seqs []int64, err error) {
 	if !p.Retry.TakesNewer {
 		return nil, nil
 	}
@@ -133,7 +133,7 @@ func (p *planRecord) newerMatches(t *tx, after, upTo int64) (seqs []int64, err e
 
 func (in *planIntake) apply(t *tx, id int64) error {
 	p, err := findPlan(t, id)
-	if err != nil || !p.mayGrow(t) || p.followedUpTo() != in.after {
+	if err != nil || !p.retries().mayGrow(t) || p.retries().followedUpTo() != in.after {
 		return err
 	}
 	before := t.EncodeRecord(p)
@@ -147,7 +147,7 @@ func (in *planIntake) apply(t *tx, id int64) error {
 		p.Newest = in.upTo
 	}
 	if !in.more {
-		p.advanceWaiting(t)
+		p.retries().advanceWaiting(t)
 	}
 	if t.EncodeRecord(p) != before {
 		p.save(t)

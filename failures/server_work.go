@@ -137,6 +137,6 @@ func loadPendingPlans(t *tx) pendingPlans {
 			pending.targeted[target.Broker] = true
 		}
 	}
-	pending.silent = slices.ContainsFunc(latestPlans(t), func(p *planRecord) bool { return p.awaitsSilence(t.Now) })
+	pending.silent = slices.ContainsFunc(latestPlans(t), func(p *planRecord) bool { return p.trial().awaitsSilence(t.Now) })
 	return pending
 }

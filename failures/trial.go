@@ -72,9 +72,14 @@ func (r *Trial) failurePhrase() string {
 	return "failed again or could not be sent"
 }
 
+// trialView has the rules of a plan's trial, and of what its silence means. The state stays in the record, which is stored.
+type trialView struct{ *planRecord }
+
+func (p *planRecord) trial() trialView { return trialView{p} }
+
 // sentAhead returns what the plan has sent of batches that it could not complete. The outcomes of these copies must
 // neither pass nor stop a new trial.
-func (p *planRecord) sentAhead(t *tx) (seqs []int64) {
+func (p trialView) sentAhead(t *tx) (seqs []int64) {
 	for _, it := range withStates(t, p.itemsAfter(t, p.Cursor, maxBatchesInFlight*p.batchSize())) {
 		if it.message.plan == p.ID {
 			seqs = append(seqs, it.seq)
@@ -83,8 +88,8 @@ func (p *planRecord) sentAhead(t *tx) (seqs []int64) {
 	return seqs
 }
 
-// trialAllowance returns how many more messages the plan may send before it needs outcomes.
-func (p *planRecord) trialAllowance() int64 {
+// allowance returns how many more messages the plan may send before it needs outcomes.
+func (p trialView) allowance() int64 {
 	if p.Stage != Trying {
 		return math.MaxInt32
 	}
@@ -95,32 +100,32 @@ func (p *planRecord) trialAllowance() int64 {
 func (p *planRecord) advanceStage(t *tx) {
 	r := &p.Trial
 	switch {
-	case !p.Stage.Active(), p.advanceRetry(t):
+	case !p.Stage.Active(), p.retries().advance(t):
 	case p.Cursor >= p.Last:
 		p.enterStage(t, Finished, systemAct, "finished")
-	case p.trialFailed():
+	case p.trial().failed():
 		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", r.Failed, r.Sent, r.failurePhrase(), r.Error), "stopped")
-	case p.trialAllowance() > 0:
+	case p.trial().allowance() > 0:
 	case (r.Sent-r.Heard+r.Failed)*sentPerToleratedFailure <= r.Sent: // even if all others fail
-		p.passTrialStep(t)
-	case p.silenceElapsed(t):
-		p.assumeSuccess(t)
-		p.passTrialStep(t)
+		p.trial().passStep(t)
+	case p.trial().silenceElapsed(t):
+		p.trial().assumeSuccess(t)
+		p.trial().passStep(t)
 	}
 }
 
-func (p *planRecord) trialFailed() bool {
-	return p.hasTrial() && !p.Trial.Waived && p.Trial.Failed*sentPerToleratedFailure > p.Trial.Sent
+func (p trialView) failed() bool {
+	return p.applies() && !p.Trial.Waived && p.Trial.Failed*sentPerToleratedFailure > p.Trial.Sent
 }
 
-func (p *planRecord) assumeSuccess(t *tx) {
+func (p trialView) assumeSuccess(t *tx) {
 	p.Trial.Assumed = true
 	systemActf("no bad news within %v", p.silence(t)).audit(t, Event{Action: "silence taken for success", Plan: p.ID, Count: p.Trial.Sent - p.Trial.Heard})
 }
 
-func (p *planRecord) hasTrial() bool { return p.Kind == Replay && !p.NoTrial }
+func (p trialView) applies() bool { return p.Kind == Replay && !p.NoTrial }
 
-func (p *planRecord) passTrialStep(t *tx) {
+func (p trialView) passStep(t *tx) {
 	p.Note = ""
 	if p.Trial.Step < trialSteps {
 		p.Trial.Step++
@@ -130,7 +135,7 @@ func (p *planRecord) passTrialStep(t *tx) {
 }
 
 // silenceElapsed also says in Note what the plan waits for.
-func (p *planRecord) silenceElapsed(t *tx) bool {
+func (p trialView) silenceElapsed(t *tx) bool {
 	r := &p.Trial
 	if why := p.whySilenceIsInconclusive(t); why != "" {
 		p.Note = "waits for news: " + why
@@ -150,7 +155,7 @@ func (p *planRecord) silenceElapsed(t *tx) bool {
 // a copy, up to 30 minutes. Holdfast's consumers do not wait for that.
 func (p *Plan) Silence() time.Duration { return p.Patience + maxRedeliveryTime(p.Targets) }
 
-func (p *planRecord) silence(t *tx) time.Duration {
+func (p trialView) silence(t *tx) time.Duration {
 	return p.Patience + maxRedeliveryTime(withQueueStatus(t, p.Targets))
 }
 
@@ -164,7 +169,7 @@ func maxRedeliveryTime(targets []Target) (longest time.Duration) {
 }
 
 // whySilenceIsInconclusive says why silence proves nothing now.
-func (p *planRecord) whySilenceIsInconclusive(t *tx) string {
+func (p trialView) whySilenceIsInconclusive(t *tx) string {
 	r := &p.Trial
 	silence := outcome.Silence{SentAt: r.SentAt, QuietAt: r.QuietAt, Patience: p.Patience, Heard: r.Heard > 0}
 	for i, target := range withQueueStatus(t, p.Targets) {

@@ -85,7 +85,7 @@ type planBuilder struct {
 	hash           hash.Hash
 	seed           maphash.Seed
 	seenIdentities map[uint64]bool
-	copies         *fanoutDetector
+	copies         *replayHistory
 	origins        queues.Origins
 	patience       time.Duration
 	limit          int
@@ -115,7 +115,7 @@ func (pb *planBuilder) loadFacts(t *tx) {
 	for _, place := range loadDrainedQueues(t) {
 		pb.brokerNames[place.id] = place.Broker
 	}
-	pb.copies = newFanoutDetector(pb.brokerNames)
+	pb.copies = newReplayHistory(pb.brokerNames)
 	pb.loadRules(t)
 }
 

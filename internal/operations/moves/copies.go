@@ -1,13 +1,13 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
@@ -31,21 +31,13 @@ type copyTracker struct {
 	consent  map[string]bool
 	others   map[string][]string // by queue that has copies: their sources
 
-	mu   sync.Mutex // drivers report failed copies from any goroutine
-	sent map[string]*sentOriginal
-}
-
-type sentOriginal struct {
-	from    string
-	count   int            // a producer may have sent equal messages
-	removed map[string]int // by queue
-	topic   string         // or stream; only in a log
+	Originals
 }
 
 func newCopyTracker(g *Gate) *copyTracker {
 	return &copyTracker{
 		gate: g, contents: map[string]map[string]bool{},
-		others: map[string][]string{}, sweep: map[string]bool{}, consent: map[string]bool{}, sent: map[string]*sentOriginal{},
+		others: map[string][]string{}, sweep: map[string]bool{}, consent: map[string]bool{},
 	}
 }
 
@@ -80,15 +72,11 @@ func positionOf(m *broker.Stored) dlqformat.KafkaSource {
 func SharedByGroups(m *broker.Stored) bool { return positionOf(m).Topic != "" }
 
 func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
-	id, topic := originalOf(m)
+	id, _ := originalOf(m)
 	if id == "" {
 		return nil
 	}
-	c.mu.Lock()
-	if s := c.sent[id]; s != nil && (topic != "" || s.from != m.Queue) {
-		facts.SentFrom = s.from
-	}
-	c.mu.Unlock()
+	facts.SentFrom = cmp.Or(c.sentFrom(id, m.Queue), facts.SentFrom)
 	if m.DeadLettered == "" || facts.SentFrom != "" {
 		return nil
 	}
@@ -188,12 +176,7 @@ func (c *copyTracker) add(m *broker.Stored, t *target) {
 	if to, _, _ := strings.Cut(t.Name, "/"); id == "" || topic != "" && (t.Detour || to != topic) { // no other group gets it
 		return
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.sent[id] == nil {
-		c.sent[id] = &sentOriginal{from: m.Queue, topic: topic}
-	}
-	c.sent[id].count++
+	c.record(id, m.Queue, topic)
 	if topic != "" {
 		c.sweep[m.Queue] = true
 	}
@@ -218,29 +201,8 @@ func (g *Gate) SentBefore(ctx context.Context, m *broker.Stored, queue string) e
 // Failed tells the gate that the copy of an admitted message has not arrived. Any goroutine may call it.
 func (g *Gate) Failed(m *broker.Stored) {
 	id, _ := originalOf(m)
-	c := g.copies
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if s := c.sent[id]; s != nil && s.count > 1 {
-		s.count--
-	} else {
-		delete(c.sent, id)
-	}
+	g.copies.takeBack(id)
 }
 
 // ForgetSent is for a move that does not know which of its copies have arrived. [Gate.RemoveCopies] then removes none.
-func (g *Gate) ForgetSent() {
-	g.copies.mu.Lock()
-	defer g.copies.mu.Unlock()
-	clear(g.copies.sent)
-}
-
-func (c *copyTracker) snapshot() map[string]*sentOriginal {
-	sent := make(map[string]*sentOriginal, len(c.sent))
-	for id, s := range c.sent {
-		sent[id] = new(*s)
-	}
-	return sent
-}
-
-func (c *copyTracker) restore(sent map[string]*sentOriginal) { c.sent = sent }
+func (g *Gate) ForgetSent() { g.copies.restore(nil) }

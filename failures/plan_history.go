@@ -9,20 +9,19 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// fanoutDetector keeps a replay from sending a failed message that an exchange has put into several queues more than
-// once.
-type fanoutDetector struct {
+// replayHistory tells [moves.Originals] what other plans have sent or will send.
+type replayHistory struct {
 	brokerNames map[int64]string // by queue id
-	seen        map[string]triage.Copies
+	seen        map[string]*moves.Originals
 	searched    map[[2]int64]bool // by queue id and second of failure
 }
 
-func newFanoutDetector(brokers map[int64]string) *fanoutDetector {
-	return &fanoutDetector{brokerNames: brokers, seen: map[string]triage.Copies{}, searched: map[[2]int64]bool{}}
+func newReplayHistory(brokers map[int64]string) *replayHistory {
+	return &replayHistory{brokerNames: brokers, seen: map[string]*moves.Originals{}, searched: map[[2]int64]bool{}}
 }
 
 // sentFrom returns the other queue from which this plan or another has a copy of r, if any.
-func (f *fanoutDetector) sentFrom(t *tx, r *parsedMessage) string {
+func (f *replayHistory) sentFrom(t *tx, r *parsedMessage) string {
 	if len(f.brokerNames) < 2 || r.entry.Reason != "" {
 		return ""
 	}
@@ -30,17 +29,17 @@ func (f *fanoutDetector) sentFrom(t *tx, r *parsedMessage) string {
 	return f.add(r.storedMessage)
 }
 
-func (f *fanoutDetector) add(m storedMessage) (first string) {
+func (f *replayHistory) add(m storedMessage) (first string) {
 	name := f.brokerNames[m.queueID]
 	if f.seen[name] == nil {
-		f.seen[name] = triage.Copies{}
+		f.seen[name] = &moves.Originals{}
 	}
-	return f.seen[name].Add(m.Stored)
+	return f.seen[name].Plan(m.Stored)
 }
 
 // addReplayed adds the messages of other queues that failed in the same second as r, and that a plan has sent or will
 // send. A dedup key begins with that second.
-func (f *fanoutDetector) addReplayed(t *tx, r *parsedMessage) {
+func (f *replayHistory) addReplayed(t *tx, r *parsedMessage) {
 	second := triage.FailedAt(r.Stored).Unix()
 	key := [2]int64{r.queueID, second}
 	if second <= 0 || f.searched[key] {

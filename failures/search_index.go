@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
@@ -32,16 +33,12 @@ var unreadableBodyTerm = searchindex.Field("body", "unreadable")
 
 // searchableTexts returns everything of a message that a search sees. r is [parsedMessage.asShown].
 func (r *parsedMessage) searchableTexts(body []byte) []string {
-	m, e := r.Message, &r.entry
-	texts := []string{
-		broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched),
-		r.errorText, e.Cause, e.FirstError, e.ErrorType, e.ID, m.ID, e.Token, m.CorrelationID, m.Type, m.AppID,
-		e.Exchange, e.Key, e.Host, e.Release,
-	}
+	searched := broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched)
+	texts := append([]string{searched, r.errorText}, searchedFields(&r.entry)...)
 	if start := idPrefix(r.id()); len(searchindex.Phrase(start)) == 1 { // "order-20" would add the word 20
 		texts = append(texts, start)
 	}
-	for name, v := range m.Headers {
+	for name, v := range r.Message.Headers {
 		if r.Capture != nil && broker.CaptureField(name) {
 			continue
 		}
@@ -65,14 +62,15 @@ func (r *parsedMessage) ids() []string {
 }
 
 // indexedFields are the fields of a [Filter] that the search index answers. Bins answer the others.
-var indexedFields = map[string]func(*parsedMessage) []string{
-	"id":      (*parsedMessage).ids,
-	"host":    func(r *parsedMessage) []string { return []string{r.entry.Host} },
-	"release": func(r *parsedMessage) []string { return []string{r.entry.Release} },
-	"key":     func(r *parsedMessage) []string { return []string{r.entry.Key} },
-	"type":    func(r *parsedMessage) []string { return []string{r.messageType(), r.entry.ErrorType} },
-	"library": func(r *parsedMessage) []string { return []string{r.entry.Library} },
-}
+var indexedFields = func() map[string]func(*parsedMessage) []string {
+	all := map[string]func(*parsedMessage) []string{"id": (*parsedMessage).ids}
+	for name, read := range fields.Readers[triage.Entry](fields.Filter) {
+		all[name] = func(r *parsedMessage) []string { return read(&r.entry) }
+	}
+	return all
+}()
+
+var searchedFields = fields.Searched[triage.Entry]()
 
 func (r *parsedMessage) index(lists *searchindex.Postings, rules redact.Rules) {
 	shown := r.mask(rules)

@@ -1,7 +1,6 @@
 package triage
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"sync"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
@@ -61,11 +61,13 @@ func (f Filter) match(m *broker.Stored) (filter.Result, error) {
 	return result, seen.Doubt
 }
 
+var (
+	filterFields   = fields.Readers[Entry](fields.Filter)
+	searchedFields = fields.Searched[Entry]()
+)
+
 func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
-	texts := []string{
-		string(body), Failure(m), e.Cause, e.FirstError, e.ErrorType, e.ID, e.MessageID, e.Token, e.CorrelationID, e.MessageType, e.AppID,
-		e.Exchange, e.Key, e.Host, e.Release,
-	}
+	texts := append([]string{string(body), Failure(m)}, searchedFields(e)...)
 	for name, v := range m.Message.Headers {
 		if m.Capture == nil || !broker.CaptureField(name) {
 			texts = append(texts, Text(v))
@@ -80,14 +82,13 @@ func matchField(c *filter.Node, m *broker.Stored, e *Entry) bool {
 		return Selection{Groups: []string{c.Value}}.matchGroup(m)
 	case "id":
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch
-	case "type":
-		return c.Matches(cmp.Or(e.Task, e.MessageType), e.ErrorType)
 	case "error":
 		return c.Matches(e.Error, e.Cause, fingerprint.RewordedLine(e.Error))
 	case "reason":
 		return c.Value == filter.ReasonOf(m, e.Reason)
 	}
-	return c.Matches(map[string]string{
-		"queue": e.OriginQueue, "place": m.Queue, "host": e.Host, "release": e.Release, "key": e.Key, "library": e.Library, "replay": e.ReplayID,
-	}[c.Name])
+	if read := filterFields[c.Name]; read != nil {
+		return c.Matches(read(e)...)
+	}
+	return c.Matches(map[string]string{"queue": e.OriginQueue, "place": m.Queue, "replay": e.ReplayID}[c.Name])
 }

@@ -27,8 +27,6 @@ const Unread = "(not read)"
 // Row holds the values of one message by field. It is nil if the message was not read.
 type Row = map[string]string
 
-var properties = []string{"type", "key", "message_id", "correlation_id", "host", "release", "body"}
-
 // Check refuses a name that no field can have.
 func Check(name string) error {
 	kind, rest, _ := strings.Cut(name, ".")

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -16,9 +17,13 @@ import (
 // MaxBody is the size in bytes of the largest body whose fields are read.
 const MaxBody = 256 << 10
 
+var (
+	properties      = append(fields.Names(fields.Column), "body")
+	propertyReaders = fields.Readers[triage.Entry](fields.Column)
+)
+
 // Read returns the fields of a message, with hidden values masked, and the size of its decoded body.
 func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int) {
-	m := stored.Message
 	shown := masked.Of(rules, stored)
 	body := shown.Body
 	row, size := Row{"body": Unread}, len(body.Text)
@@ -31,11 +36,10 @@ func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int)
 	for _, name := range slices.Sorted(maps.Keys(shown.Headers)) {
 		row["header."+strings.ToLower(name)] = triage.Text(shown.Headers[name])
 	}
-	for name, value := range map[string]string{
-		"type": cmp.Or(e.Task, e.MessageType), "key": m.Origin.Key, "message_id": m.ID, "correlation_id": m.CorrelationID,
-		"host": e.Host, "release": e.Release,
-	} {
-		if value != "" {
+	own := *e
+	own.Key = stored.Message.Origin.Key // as the broker has it, not as a library has recorded it
+	for name, read := range propertyReaders {
+		if value := read(&own)[0]; value != "" {
 			row[name] = value
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
@@ -33,7 +34,10 @@ type Condition struct {
 // Wild reports whether the value has wildcards.
 func (c *Condition) Wild() bool { return c.pattern != nil }
 
-var fields = strings.Fields("queue place broker group reason state number upto after since before id host release key type library error replay")
+var (
+	fieldNames   = slices.Concat(strings.Fields("queue place broker group reason state number upto after since before id"), fields.Names(fields.Filter), []string{"error", "replay"})
+	singleValued = append(fields.Names(fields.Single), "id")
+)
 
 // LiteralBackslashes keeps the letter after a backslash, which the tokenizer would read as an escape.
 var LiteralBackslashes = strings.NewReplacer(`\\`, " ", `\n`, " n", `\r`, " r", `\t`, " t")
@@ -103,7 +107,7 @@ var errWildcards = fmt.Errorf("a filter has at most %d wildcards", MaxWildcards)
 func (p *parser) readName(n *Node) {
 	rest := p.rest()
 	if m := fieldStart.FindStringSubmatch(rest); m != nil {
-		known := slices.Contains(fields, m[1]) && m[1] != "error" && m[1] != "replay" // "error: no funds" is text
+		known := slices.Contains(fieldNames, m[1]) && m[1] != "error" && m[1] != "replay" // "error: no funds" is text
 		if known || !endsPart(rest[len(m[0]):]) && !pastedURL.MatchString(rest) {
 			n.Kind = Field
 			n.Name = m[1]
@@ -235,7 +239,7 @@ func (n *Node) hasForeignOperator() bool {
 		return false
 	case n.Kind == Words:
 		m := mistypedField.FindStringSubmatch(value)
-		return foreignInWord.MatchString(value) || m != nil && m[1] != "Error" && slices.Contains(fields, strings.ToLower(m[1]))
+		return foreignInWord.MatchString(value) || m != nil && m[1] != "Error" && slices.Contains(fieldNames, strings.ToLower(m[1]))
 	case n.Is("id"): // as in auth0|5f7c and -NxQ3
 		return foreignInValue.MatchString(strings.ReplaceAll(strings.TrimLeft(value, "-"), "|", ""))
 	default:
@@ -258,8 +262,8 @@ func (n *Node) checkWords() error {
 
 func (n *Node) checkField(now time.Time) (err error) {
 	switch {
-	case !n.Is(fields...):
-		return fmt.Errorf("a filter has no field %.60q: use %s, or NAME=VALUE for a header or a field of the body. %s", n.Name, strings.Join(fields, ", "), quoteHint)
+	case !n.Is(fieldNames...):
+		return fmt.Errorf("a filter has no field %.60q: use %s, or NAME=VALUE for a header or a field of the body. %s", n.Name, strings.Join(fieldNames, ", "), quoteHint)
 	case n.Is("since", "before"):
 		n.Time, err = ParseTime(n.Value, now)
 	case n.Is("number", "upto", "after"):
@@ -287,7 +291,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 var pathPiece = regexp.MustCompile(inQuotes + `|\[(\d+|\*)?\]`)
 
 func (n *Node) checkComparison() error {
-	if n.source == "" && slices.Contains(fields, n.Name) {
+	if n.source == "" && slices.Contains(fieldNames, n.Name) {
 		return fmt.Errorf("%.60s can mean two things: write %s:VALUE or -%[2]s:VALUE for the message's own, or body.%[2]s or header.%[2]s", n.Text, n.Name)
 	}
 	n.Name = pathPiece.ReplaceAllStringFunc(n.Name, func(piece string) string {

@@ -128,7 +128,7 @@ func (n *Node) mergeRepeated() error {
 			}
 			seen[c.Name] = &Node{Kind: Any, Children: []*Node{c}}
 			c = seen[c.Name]
-		case c.Is("id", "host", "release", "key", "library") && !c.quoted && !c.Wild():
+		case c.Is(singleValued...) && !c.quoted && !c.Wild():
 			if first != nil && !strings.EqualFold(first.Value, c.Value) {
 				return fmt.Errorf("a message must match every part: for either value, write %.60s OR %.60s", first.Text, c.Text)
 			}

@@ -16,7 +16,7 @@ var (
 	globText   = regexp.MustCompile(`[^*?]+`)
 	openEnd    = regexp.MustCompile(`(^|[\s(!"-])(OR|AND|NOT)\s*$|\s(` + operators + `)\s*$`)
 	formerPart = regexp.MustCompile(`(?:([a-z]+):)?(` + inQuotes + `|\S+)`)
-	operand    = regexp.MustCompile(`^(` + strings.Join(fields, "|") + `):|^[-!(]|[=<>*"]|(^| )(OR|AND|NOT)( |$)| (-\S|[a-z]+:\S)`)
+	operand    = regexp.MustCompile(`^(` + strings.Join(fieldNames, "|") + `):|^[-!(]|[=<>*"]|(^| )(OR|AND|NOT)( |$)| (-\S|[a-z]+:\S)`)
 )
 
 // Part writes a condition that selects this very value. field is empty for words, and may be a path such as body.qty.
@@ -115,7 +115,7 @@ func QuoteOperators(text string) string {
 	return formerPart.ReplaceAllStringFunc(text, func(part string) string {
 		m := formerPart.FindStringSubmatch(part)
 		field, value := m[1], m[2]
-		repeated := seen[field] && slices.Contains([]string{"id", "host", "release", "key", "library"}, field)
+		repeated := seen[field] && slices.Contains(singleValued, field)
 		if value[0] != '"' && (repeated || afterTime && restOfTime.FindString(" "+part) != "" || !isLiteral(field, value)) {
 			part = prefixOf(field) + strconv.Quote(value)
 		}
@@ -128,7 +128,7 @@ func QuoteOperators(text string) string {
 // HasOperators reports whether a text, valid or not, has something that looks like an operator.
 func HasOperators(text string) bool {
 	return slices.ContainsFunc(formerPart.FindAllStringSubmatch(text, -1), func(m []string) bool {
-		known := slices.Contains(fields, m[1])
+		known := slices.Contains(fieldNames, m[1])
 		return m[2][0] != '"' && !isLiteral(m[1], m[2]) &&
 			(known || operand.MatchString(strings.Trim(m[0], `()"`)) || foreignInWord.MatchString(m[0]) || wildWord.MatchString(m[0]))
 	})

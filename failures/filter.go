@@ -2,6 +2,8 @@ package failures
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"maps"
 	"math"
 	"regexp"
@@ -277,4 +279,33 @@ func (q *parsedFilter) usesIndex() bool { return len(q.terms)+len(q.alternatives
 
 func (q *parsedFilter) matchesName(field, name string) bool {
 	return q.allows(func(c *filter.Node) bool { return c.Matches(name) }, field)
+}
+
+// UnmarshalJSON quotes what looks like an operator in a plan from a release whose filters had none.
+func (p *planRecord) UnmarshalJSON(text []byte) error {
+	type plain planRecord
+	err := json.Unmarshal(text, (*plain)(p))
+	if !p.Operators {
+		p.Filter = Filter(filter.QuoteOperators(string(p.Filter)))
+		p.Operators = true
+	}
+	return err
+}
+
+// Samples is how many messages a preview shows.
+const Samples = 3
+
+// Sample returns the first few messages that a plan takes.
+func (ps Plans) Sample(ctx context.Context, id int64) (some []Summary, err error) {
+	err = ps.db.read(ctx, "reading a plan's messages", func(t *tx) error {
+		if _, err := findPlanInScope(t, id); err != nil {
+			return err
+		}
+		s, err := newSearch(t, "state:all")
+		if err == nil {
+			some = s.summaries(t, queryColumn[int64](t, `SELECT seq FROM {items} WHERE plan_id = $1 AND mark <> $2 ORDER BY seq LIMIT $3`, id, string(Refused), Samples))
+		}
+		return err
+	})
+	return some, err
 }

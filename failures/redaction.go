@@ -1,12 +1,16 @@
 package failures
 
 import (
+	"iter"
 	"maps"
+	"regexp"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/patch"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -50,4 +54,165 @@ func (h Hiding) Same(a, b *broker.Message) bool {
 	_, _, inA := rules.Message(a)
 	_, _, inB := rules.Message(b)
 	return slices.Equal(inA, inB) && maps.Equal(headers(a), headers(b))
+}
+
+// maskNotes masks the errors with which the copies of a plan have failed. notes has them by the message's number.
+func maskNotes(t *tx, plan int64, notes map[int64]string) {
+	if len(notes) == 0 {
+		return
+	}
+	hide := loadPolicy(t).Hide
+	var edits []*broker.Message
+	var head, body []byte
+	t.Each(`SELECT envelope, body FROM {edits} WHERE plan_id = $1`, sqlArgs{plan}, sqlArgs{&head, &body}, func() {
+		edits = append(edits, decodeEnvelope(head, body).Message)
+	})
+	var changes patch.Patch
+	if p, err := findPlan(t, plan); err == nil {
+		changes = p.parsedChanges()
+	}
+	left := maps.Clone(notes)
+	for m := range eachMessage(t, slices.Sorted(maps.Keys(notes))) {
+		versions := edits
+		if changed, err := changes.Apply(m.Stored, redact.Rules{}); err == nil && len(changes) > 0 {
+			versions = []*broker.Message{changed.Message}
+		}
+		notes[m.seq] = masked.Of(hide.rules(), m.Stored, versions...).Mask(notes[m.seq])
+		delete(left, m.seq)
+	}
+	if hide.hasRules() {
+		for seq := range left { // nothing says any more which words were hidden
+			notes[seq] = redact.Mask
+		}
+	}
+}
+
+// mayHaveUnmaskedNotes is true for a plan that is older than the rules. The audit log cannot be rewritten, so its
+// errors are masked on reading.
+func (t *tx) mayHaveUnmaskedNotes(plan int64) bool {
+	return plan <= t.Counters[counterUnmaskedPlans] || t.indexedByOlderRelease()
+}
+
+func maskItems(t *tx, items []Item) {
+	byPlan := map[int64]map[int64]string{}
+	for _, i := range items {
+		if oneOf(i.Mark, "", Repeated) && !oneOf(i.Note, "", sentBeforeNote) && t.mayHaveUnmaskedNotes(i.Plan) {
+			if byPlan[i.Plan] == nil {
+				byPlan[i.Plan] = map[int64]string{}
+			}
+			byPlan[i.Plan][i.Number] = i.Note
+		}
+	}
+	for plan, notes := range byPlan {
+		maskNotes(t, plan, notes)
+	}
+	for at, i := range items {
+		if note, found := byPlan[i.Plan][i.Number]; found {
+			items[at].Note = note
+		}
+	}
+}
+
+// maskTrialError finds the message by the item that has the same text.
+func maskTrialError(t *tx, plan int64, text string) string {
+	if text == "" || !t.mayHaveUnmaskedNotes(plan) {
+		return text
+	}
+	seq := queryValue[int64](t, `SELECT seq FROM {items} WHERE plan_id = $1 AND note = $2 LIMIT 1`, plan, text)
+	notes := map[int64]string{seq: text}
+	maskNotes(t, plan, notes)
+	return notes[seq]
+}
+
+// stopReason is what every release has written when a trial fails.
+var stopReason = regexp.MustCompile(`^\d+ of \d+ failed again[a-z ]*: `)
+
+func maskStopReason(t *tx, plan int64, text string) string {
+	start := stopReason.FindString(text)
+	if start == "" {
+		return text
+	}
+	return start + maskTrialError(t, plan, text[len(start):])
+}
+
+// maskedError is what a batch keeps of a [masked.Message], whose decoded body may be large.
+type maskedError struct {
+	line      string
+	quoted    redact.Words
+	hasHidden bool // the message has hidden values, quoted or not
+}
+
+// mask returns the message as people see it, and sets r.masked.
+func (r *parsedMessage) mask(rules redact.Rules) *masked.Message {
+	shown := masked.Of(rules, r.Stored)
+	r.masked = maskedError{line: sanitize(shown.Line(r.errorText), maxLine), hasHidden: !shown.Empty()}
+	if r.masked.hasHidden {
+		r.masked.quoted = shown.Quoted(r.errorText)
+	}
+	return shown
+}
+
+// asShown reads the message again if it has hidden values, because any of its details may come from a hidden header.
+func (r *parsedMessage) asShown(shown *masked.Message) *parsedMessage {
+	if len(shown.Hidden) == 0 {
+		return r
+	}
+	seen := *r
+	seen.Stored = shown.Stored()
+	seen.Message.Body = r.Message.Body // a wrapper is recognised by it
+	seen.entry = triage.NewEntry(seen.Stored, triage.Detail{NoGroup: true})
+	texts := shown.Entry(r.entry)
+	seen.entry.Error = texts.Error
+	seen.entry.Cause = texts.Cause
+	seen.entry.FirstError = texts.FirstError
+	seen.errorText = shown.Mask(r.errorText)
+	if r.libraryID != "" {
+		seen.libraryID = triage.LibraryID(seen.Stored)
+	}
+	return &seen
+}
+
+// eachMessage loads a batch at a time.
+func eachMessage(t *tx, seqs []int64) iter.Seq[storedMessage] {
+	return func(yield func(storedMessage) bool) {
+		for rest := seqs; len(rest) > 0; {
+			var some []storedMessage
+			some, rest = loadBatch(t, rest)
+			for _, m := range some {
+				if !yield(m) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// summaries returns those of the messages that are in a matching bucket, newest first.
+func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
+	all := s.storedSummaries(t, seqs)
+	if len(all) == 0 || !t.mayBeUnmasked() {
+		return all
+	}
+	rules := loadPolicy(t).Hide.rules()
+	lines := map[int64]string{}
+	for m := range eachMessage(t, seqs) {
+		if shown := masked.Of(rules, m.Stored); !shown.Empty() {
+			lines[m.seq] = sanitize(shown.Line(triage.Failure(m.Stored)), maxLine)
+		}
+	}
+	for i := range all {
+		if line, found := lines[all[i].Number]; found {
+			all[i].Error = line
+		}
+	}
+	return all
+}
+
+// distrustIndex has each word that the index finds checked in the message.
+func (q *parsedFilter) distrustIndex() {
+	for _, part := range q.root.Children {
+		if part.Kind == filter.Words && !slices.Contains(q.scanned, part) {
+			q.scanned = append(q.scanned, part)
+		}
+	}
 }

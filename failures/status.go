@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,8 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
 // Books holds the counters that account for every message that has ever arrived.
@@ -256,4 +260,50 @@ func withBrokerIDs(t *tx, places []Place) []Place {
 		places[i].BrokerID = ids[brokerIDKey(p.Broker)]
 	}
 	return places
+}
+
+// queueIncidentTexts leaves out untaken queues, which [Status].LeftOut has.
+func queueIncidentTexts(t *tx) (all []string) {
+	var list incident.List
+	stored := cmp.Or(t.SettingText(failuredb.SettingIncidents), "{}")
+	if json.Unmarshal([]byte(stored), &list) != nil { // each command needs the status, so this must not fail it
+		return []string{"the list of incidents is damaged, so stalled queues are not shown"}
+	}
+	for _, e := range list.Entries() {
+		if e.OfQueue() && e.Kind != incident.Untaken && e.ClearSince.IsZero() && t.scope.has(Source(e.Sources[0])) {
+			all = append(all, fmt.Sprintf("%s on %s: %s. %s", e.Where(), e.Sources[0].Broker, e.Summary(), e.Remedy()))
+		}
+	}
+	return all
+}
+
+// untakenWarnings says which failed messages of the scope stay on their brokers, as the servers last saw it.
+func untakenWarnings(t *tx) (all []string) {
+	const named = 3
+	var total int64
+	var places []string
+	unlisted := false
+	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
+		var scan storememo.Scan
+		damage := json.Unmarshal([]byte(memo.Value), &scan)
+		unlisted = unlisted || scan.Incomplete || damage != nil
+		for _, q := range scan.Queues {
+			if t.scope.has(Source{memo.Key, cmp.Or(q.Source, q.Queue)}) {
+				total += q.Messages
+				places = append(places, q.Queue+" on "+memo.Key)
+			}
+		}
+	}
+	slices.Sort(places)
+	if len(places) > named {
+		places = append(places[:named], textfmt.Count(len(places)-named, "other queue"))
+	}
+	if total > 0 {
+		all = append(all, fmt.Sprintf("this leaves out %s in queues that the store does not take: %s",
+			textfmt.Amount(total, "failed message"), strings.Join(places, ", ")))
+	}
+	if unlisted {
+		all = append(all, "serve could not list all queues, so the failures of a new service may be missing")
+	}
+	return all
 }

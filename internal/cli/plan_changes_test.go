@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-func TestPlan_edits_many_and_keeps_trying(t *testing.T) {
+func TestPlan_previews_changes_and_takes_the_flags_of_keep_trying(t *testing.T) {
 	inBothForms(t, func(_ *testing.T, o *storeFixture) {
 		o.storeUsualFailures()
 		o.runLine("plan new bank --why x --set currency=EUR", cmdutil.ExitUsage, "write it like")

@@ -140,7 +140,7 @@ func (b *Broker) openSession(ctx context.Context, sub broker.Subscription) (*ses
 		return nil, broker.ErrClosed
 	}
 	if refusal != nil {
-		s.beginReadOnly(l, refusal)
+		s.returnRoute.beginReadOnly(l, refusal)
 	} else if s.hold != nil {
 		b.clock.startSync(s)
 	}

@@ -65,7 +65,7 @@ func (s *session) teardown() {
 	s.acks.stop()
 	s.receipts.stop()
 	s.syncRequests.Wait()
-	s.returnRouteMu.Lock()
+	s.returnRoute.stop()
 	ctx, cancel := context.WithTimeout(last, s.conn.timeout)
 	defer cancel()
 	s.requeueAndClose(ctx)

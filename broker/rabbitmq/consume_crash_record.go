@@ -21,7 +21,7 @@ func (s *session) UpdateCrashRecord(ctx context.Context, change func([]byte) []b
 	if err := s.Err(); err != nil {
 		return err
 	}
-	if err := s.readOnly.Load(); err != nil {
+	if err := s.returnRoute.readOnly.Load(); err != nil {
 		return *err
 	}
 	queue := s.names.CrashRecord(s.sub.Queue)

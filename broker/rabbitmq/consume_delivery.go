@@ -49,7 +49,7 @@ func (d *delivery) nearDeliveryLimit(crashes int) bool {
 	caps := &d.session.capabilities
 	near := crashes > 0 && caps.NativeLimit > 0 && caps.NativeLimit-crashes <= spareDeliveries
 	near = near || crashes >= assumedPolicyLimit && d.session.guardsAgainstPolicyLimit()
-	return near && d.session.mayPublish() && !caps.SingleActive && !d.session.copies.watchdog.isPaused() && !d.session.urgentCopies.watchdog.isPaused()
+	return near && d.session.returnRoute.mayPublish() && !caps.SingleActive && !d.session.copies.watchdog.isPaused() && !d.session.urgentCopies.watchdog.isPaused()
 }
 
 // assumedPolicyLimit is the lowest delivery limit that a policy may set without harm to innocent messages. AMQP does not

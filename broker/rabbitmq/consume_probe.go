@@ -36,7 +36,7 @@ func (s *session) Probe(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.checkReturnRoute(ctx)
+	return s.returnRoute.check(ctx)
 }
 
 func (s *session) activeTag() string {

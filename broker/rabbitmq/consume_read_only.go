@@ -17,24 +17,26 @@ func mayOpenReadOnly(sub broker.Subscription, err error) bool {
 }
 
 // beginReadOnly keeps the session from publishing until l is declared. Before that, a retry may have no way back.
-func (s *session) beginReadOnly(l layout, refusal error) {
+func (r *returnRoute) beginReadOnly(l layout, refusal error) {
+	s := r.session
 	err := classified(broker.ErrRefused, "failed messages wait until the permission is back: %s", unprefixedText(refusal))
-	s.readOnly.Store(&err)
+	r.readOnly.Store(&err)
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: unprefixedText(err)})
-	if !s.returnRouteMu.TryLock() {
+	if !r.busy.TryLock() {
 		return // the session is over
 	}
 	go func() {
-		defer s.returnRouteMu.Unlock()
-		s.awaitPermission(l)
+		defer r.busy.Unlock()
+		r.awaitPermission(l)
 	}()
 }
 
-func (s *session) awaitPermission(l layout) {
+func (r *returnRoute) awaitPermission(l layout) {
+	s := r.session
 	for wait.Sleep(s.ctx, permissionPollInterval) {
 		found, err := s.broker.declareLayout(s.ctx, s.conn, l)
 		if err == nil {
-			s.endReadOnly(found)
+			r.endReadOnly(found)
 			return
 		}
 		if !errors.Is(err, broker.ErrPermission) {
@@ -43,11 +45,12 @@ func (s *session) awaitPermission(l layout) {
 	}
 }
 
-func (s *session) endReadOnly(found declareResult) {
+func (r *returnRoute) endReadOnly(found declareResult) {
+	s := r.session
 	if s.hold != nil {
 		s.hold.pollsAreCounted = found.holdLimited
 	}
-	s.readOnly.Store(nil)
+	r.readOnly.Store(nil)
 	s.mu.Lock()
 	consumed := s.consumerSeq > 0
 	s.mu.Unlock()
@@ -56,4 +59,4 @@ func (s *session) endReadOnly(found declareResult) {
 	}
 }
 
-func (s *session) mayPublish() bool { return s.readOnly.Load() == nil }
+func (r *returnRoute) mayPublish() bool { return r.readOnly.Load() == nil }

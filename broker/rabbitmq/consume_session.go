@@ -34,12 +34,9 @@ type session struct {
 	settling           inflightCounter
 	receipts           receiptPublisher
 	replayOutcomeBytes atomic.Int64 // of the replay outcomes that wait among the copies
-	unroutedSeen       atomic.Int64 // how many the last probe saw
-	returnRouteMu      sync.Mutex   // held by checkReturnRoute and awaitPermission, and for good once the session is over
+	returnRoute        returnRoute
 
 	clockSync inflightCounter // see [brokerClock.startSync]
-
-	readOnly atomic.Pointer[error] // why copies are refused for now, or nil
 
 	ctx     context.Context // ends with the session
 	cancel  context.CancelFunc
@@ -97,6 +94,7 @@ func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscr
 	if source == queueQuorum { // on a classic queue, only a copy at its end can count a crash
 		s.capabilities.Order = broker.OrderQueue
 	}
+	s.returnRoute.session = s
 	s.ctx, s.cancel = context.WithCancel(b.ctx)
 	s.acks = newAcker(ch, ackWriteTimeout(c, ackTimeout), s.ackFailed)
 	policy := copyErrorPolicy{onUnconfirmed: func() { b.pool.isolate(sub.Queue) }}

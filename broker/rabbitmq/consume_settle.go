@@ -162,7 +162,7 @@ func (d *delivery) publishCopy(publish func(*publishRequest), c *broker.Capture,
 		notify(classified(broker.ErrUnsupported, "a copy without failure headers"))
 		return
 	}
-	if err := s.readOnly.Load(); err != nil {
+	if err := s.returnRoute.readOnly.Load(); err != nil {
 		notify(*err)
 		return
 	}

@@ -62,7 +62,7 @@ func (s *session) subscribe(ctx context.Context, prefetch int) error {
 	s.paused = false
 	s.wakeReceivers()
 	s.mu.Unlock()
-	if s.hold != nil && s.mayPublish() {
+	if s.hold != nil && s.returnRoute.mayPublish() {
 		s.hold.start()
 	}
 	return nil

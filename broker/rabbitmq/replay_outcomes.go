@@ -26,7 +26,7 @@ const maxReplayOutcomeBytes = 4 << 20
 
 // Tell implements [broker.Teller]: it reports the outcome of a replayed message.
 func (s *session) Tell(replay string, n broker.News) {
-	if !s.mayPublish() {
+	if !s.returnRoute.mayPublish() {
 		return
 	}
 	key, ok := s.names.watchQueue(replay)

@@ -4,24 +4,38 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// checkReturnRoute runs repairReturnRoute, and waits for it no longer than ctx. The check itself goes
+// returnRoute keeps a session's way from the delay queues back to its source declared.
+type returnRoute struct {
+	session      *session
+	busy         sync.Mutex            // held by check and awaitPermission, and for good after stop
+	unroutedSeen atomic.Int64          // how many the last check saw
+	readOnly     atomic.Pointer[error] // why copies are refused for now, or nil
+}
+
+// stop waits for the work in the background, which ends with the session.
+func (r *returnRoute) stop() { r.busy.Lock() }
+
+// check runs repair, and waits for it no longer than ctx. The check itself goes
 // on: it takes a dozen requests, and on a full link each answer comes behind a whole prefetch. Each
 // request has its own timeout.
-func (s *session) checkReturnRoute(ctx context.Context) error {
-	if !s.returnRouteMu.TryLock() {
+func (r *returnRoute) check(ctx context.Context) error {
+	s := r.session
+	if !r.busy.TryLock() {
 		return s.Err()
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer s.returnRouteMu.Unlock()
-		if err := s.repairReturnRoute(s.ctx); err != nil && s.ctx.Err() == nil {
+		defer r.busy.Unlock()
+		if err := r.repair(s.ctx); err != nil && s.ctx.Err() == nil {
 			s.end(err)
 		}
 	}()
@@ -32,23 +46,24 @@ func (s *session) checkReturnRoute(ctx context.Context) error {
 	return s.Err()
 }
 
-// repairReturnRoute binds the source again, and warns, when the number of unrouted copies has changed.
+// repair binds the source again, and warns, when the number of unrouted copies has changed.
 // Without the binding every copy that should return ends in the unrouted queue, and no publish fails.
 // AMQP cannot show whether a binding exists.
 //
 // Refused: binding at every probe. That writes to the cluster's metadata, and would tell nobody of those copies.
-func (s *session) repairReturnRoute(ctx context.Context) error {
+func (r *returnRoute) repair(ctx context.Context) error {
+	s := r.session
 	q, err := inspectQueue(ctx, s.conn, s.names.Strays())
 	if errors.Is(err, broker.ErrMissing) {
-		return s.redeclareReturnRoute(ctx, fmt.Sprintf("queue %q", s.names.Strays()))
+		return r.redeclare(ctx, fmt.Sprintf("queue %q", s.names.Strays()))
 	}
-	if gone := s.deletedExchange(ctx); gone != "" {
-		return s.redeclareReturnRoute(ctx, fmt.Sprintf("exchange %q", gone))
+	if gone := r.deletedExchange(ctx); gone != "" {
+		return r.redeclare(ctx, fmt.Sprintf("exchange %q", gone))
 	}
 	if err != nil {
 		return nil // all sources share that queue, so its trouble must not end their sessions
 	}
-	if n := int64(q.Messages); s.unroutedSeen.Swap(n) == n || n == 0 {
+	if n := int64(q.Messages); r.unroutedSeen.Swap(n) == n || n == 0 {
 		return nil
 	}
 	d := &declarer{ctx: ctx, conn: s.conn}
@@ -64,7 +79,8 @@ func (s *session) repairReturnRoute(ctx context.Context) error {
 }
 
 // deletedExchange returns an exchange behind the delay queues that is known to be gone, or nothing.
-func (s *session) deletedExchange(ctx context.Context) string {
+func (r *returnRoute) deletedExchange(ctx context.Context) string {
+	s := r.session
 	d := &declarer{ctx: ctx, conn: s.conn}
 	defer d.close()
 	for _, name := range []string{s.names.Return(), s.names.Strays()} {
@@ -80,10 +96,11 @@ func (s *session) deletedExchange(ctx context.Context) string {
 	return ""
 }
 
-// redeclareReturnRoute declares the route from the delay queues back to the source. A delay queue
+// redeclare declares the route from the delay queues back to the source. A delay queue
 // takes copies without it, and then drops them or keeps them where nobody sees them. If this fails the
 // session ends, so that no more copies go that way.
-func (s *session) redeclareReturnRoute(ctx context.Context, deleted string) error {
+func (r *returnRoute) redeclare(ctx context.Context, deleted string) error {
+	s := r.session
 	d := &declarer{layout: s.broker.layout(s.conn, s.sub), ctx: ctx, conn: s.conn}
 	defer d.close()
 	t := s.names.Declares()

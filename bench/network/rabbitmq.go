@@ -18,7 +18,7 @@ import (
 // loopPrefetch stands in for a default: without a prefetch, a loop has no bound of its own.
 const loopPrefetch = 100
 
-func compareRabbitMQ(roundTrip time.Duration, target float64) measurement {
+func compareRabbitMQ(roundTrip time.Duration) measurement {
 	return func(b *testbed) ([]figure.Row, error) {
 		s, err := newVirtualHost(b)
 		if err != nil {
@@ -29,13 +29,12 @@ func compareRabbitMQ(roundTrip time.Duration, target float64) measurement {
 			return nil, err
 		}
 		return []figure.Row{
-			r.row(onDefaults, "Holdfast / an amqp091 loop with a prefetch of 100", 0, 1).Least(target),
+			r.row(onDefaults, "Holdfast / an amqp091 loop with a prefetch of 100", 0, 1),
 			r.noise(),
 		}, nil
 	}
 }
 
-// compareRabbitMQTuned is a case of its own. Filling five queues would freeze each consumer so long that its prefetch shrinks.
 func compareRabbitMQTuned(roundTrip time.Duration) measurement {
 	return func(b *testbed) ([]figure.Row, error) {
 		s, err := newVirtualHost(b)

@@ -71,7 +71,7 @@ func (s pythonService) pika(ctx context.Context, c *contestant) error {
 	return err
 }
 
-func compareWorker(roundTrip time.Duration, target float64) measurement {
+func compareWorker(roundTrip time.Duration) measurement {
 	return func(b *testbed) ([]figure.Row, error) {
 		s, err := newPythonService(b)
 		if err != nil {
@@ -81,7 +81,7 @@ func compareWorker(roundTrip time.Duration, target float64) measurement {
 		if err != nil {
 			return nil, err
 		}
-		return []figure.Row{r.row(onDefaults, "a worker behind the sidecar / pika with a prefetch of 100", 0, 1).Least(target), r.noise()}, nil
+		return []figure.Row{r.row(onDefaults, "a worker behind the sidecar / pika with a prefetch of 100", 0, 1), r.noise()}, nil
 	}
 }
 

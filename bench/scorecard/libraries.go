@@ -34,7 +34,7 @@ var quorum = amqp.Table{"x-queue-type": "quorum"}
 var libraries = []library{
 	{
 		name: "holdfast", title: "Holdfast", ours: true, command: []string{"./holdfast"}, arguments: quorum, envelope: plain,
-		settings: "The defaults, except for the ladder, the concurrency and the prefetch, which are the same for all. By default the prefetch would adapt. " +
+		settings: "The defaults, except for the ladder, the concurrency and the prefetch, which are the same for all. " +
 			"A hold lasts 30 s instead of 10 minutes, so that a held message comes back within the run.",
 		sources: []string{"[Guarantees](guarantees.md)", "[RabbitMQ](brokers/rabbitmq.md)"},
 	},

@@ -114,8 +114,9 @@ func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscr
 func (s *session) Capabilities() broker.Capabilities { return s.capabilities }
 
 // Link implements [prefetch.Adaptive]. The session is no Resizer, because a quorum queue fixes a consumer's prefetch at its start.
+// It names no ceiling, because AMQP cannot bound a grown prefetch in bytes, and the consumer timeout runs while messages wait.
 func (s *session) Link() prefetch.Link {
-	return prefetch.Link{RoundTrip: time.Duration(s.roundTrip.Load()), Ceiling: prefetch.Max}
+	return prefetch.Link{RoundTrip: time.Duration(s.roundTrip.Load())}
 }
 
 // FlushAcks implements [optional.AckBatcher].

@@ -62,12 +62,12 @@ func TestAUserWithFewChannelsCanConsume(t *testing.T) {
 	})
 }
 
-func TestAGrowingPrefetchKeepsTheOrderAndRedeliversNothing(t *testing.T) {
+func TestTheDefaultPrefetchLeavesTheBacklogToOtherReplicas(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		for name, args := range map[string]amqp.Table{"quorum": quorum, "classic": nil} {
 			t.Run(name, func(t *testing.T) {
-				const total, unprefetched = 16000, 99
+				const total, unprefetched, fast = 2500, 99, 1200
 				p := newFixture(t, r)
 				p.declare("orders", args)
 				for i := range total {
@@ -75,7 +75,7 @@ func TestAGrowingPrefetchKeepsTheOrderAndRedeliversNothing(t *testing.T) {
 				}
 				p.wantDepth("orders", total)
 				link := netfault.NewLink(0)
-				var next, before int
+				var next int
 				var handled atomic.Int64 // polling the list of all events would slow the consumer
 				p.runConsumer(p.openOver(link), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
 					if (m.ID != strconv.Itoa(next) || m.Redelivered) && !t.Failed() {
@@ -83,19 +83,14 @@ func TestAGrowingPrefetchKeepsTheOrderAndRedeliversNothing(t *testing.T) {
 					}
 					if next++; next == unprefetched {
 						link.SetRoundTrip(100 * time.Millisecond)
-						before = link.RoundTrips()
 					}
-					handled.Add(1)
+					if handled.Add(1) == fast {
+						<-t.Context().Done()
+					}
 					return nil
 				}})
-				for n := int64(1000); n <= total; n += 1000 {
-					testenv.Eventually(t, waitTimeout, "the next thousand messages", func() bool { return handled.Load() >= n })
-				}
-				n := link.RoundTrips() - before
-				t.Logf("%d messages took %d round trips", total, n)
-				if n > total/150 {
-					t.Error("that is too many")
-				}
+				testenv.Eventually(t, waitTimeout, "the handler turns slow", func() bool { return handled.Load() == fast })
+				p.wantDepth("orders", total-(fast-1)-100)
 			})
 		}
 	})

@@ -16,7 +16,7 @@ type Adaptive interface {
 // Link describes the way from a source to its consumer.
 type Link struct {
 	RoundTrip time.Duration // 0 if unknown
-	Ceiling   int           // the prefetch should not grow beyond it
+	Ceiling   int           // the prefetch should not grow beyond it; with 0 it never exceeds its first size
 }
 
 // Resizer is an Adaptive session that can change its prefetch without a pause.

@@ -23,6 +23,7 @@ type batchRunner struct {
 	timeout     time.Duration // of one call
 	concurrency int
 	queue       *batching.Queue[*batchCall]
+	deadlocks   batching.Deadlocks
 
 	// commitsProven: the handler was seen to commit before it returns empty BatchErrors.
 	commitsProven atomic.Bool
@@ -33,6 +34,8 @@ type batchCall struct {
 	ctx     context.Context
 	message Message
 	result  chan error // buffered
+
+	deadlocks int // while it ran alone
 }
 
 func (c *batchCall) Bytes() int               { return len(c.message.Body) }
@@ -91,9 +94,10 @@ func (r *batchRunner) handle(ctx context.Context, m *Message) error {
 
 // batchResult is the end of one call of the handler.
 type batchResult struct {
-	err      error
-	timedOut bool
-	inbox    *batching.InboxLog
+	err        error
+	timedOut   bool
+	deadlocked bool
+	inbox      *batching.InboxLog
 }
 
 // listed returns the handler's BatchErrors, without those that are nil.
@@ -107,16 +111,27 @@ func (r batchResult) listed() (failed BatchErrors, ok bool) {
 // run gives each call a result.
 func (r *batchRunner) run(ctx context.Context, calls []*batchCall) {
 	calls = dropEnded(calls)
-	if len(calls) == 0 {
-		return
+	switch {
+	case len(calls) > 1 && r.deadlocks.Recent(time.Now()):
+		for i := range calls {
+			r.run(ctx, calls[i:i+1])
+		}
+	case len(calls) > 0:
+		r.runTogether(ctx, calls)
 	}
+}
+
+func (r *batchRunner) runTogether(ctx context.Context, calls []*batchCall) {
 	result := r.checkCommit(ctx, calls, r.call(ctx, calls))
+	result.deadlocked = r.noteDeadlock(calls, result)
 	failed, listed := result.listed()
 	switch {
 	case result.inbox.MustSplit.Load():
 		r.runSplit(ctx, calls, len(calls)/2)
 	case result.err == nil, listed && len(failed) == 0:
 		finishAll(calls, nil)
+	case result.deadlocked && (!listed || len(calls) == 1):
+		r.run(ctx, calls)
 	case len(calls) == 1:
 		finishAll(calls, result.ofSingleMessage())
 	case listed:
@@ -184,7 +199,7 @@ func (r *batchRunner) finishListed(ctx context.Context, calls []*batchCall, fail
 			c.result <- nil
 		case result.timedOut, len(verdicts) == 0:
 			c.result <- errRunAlone
-		case verdicts[i] == nil:
+		case verdicts[i] == nil, result.lostToDeadlock(verdicts[i]):
 			again = append(again, c)
 		default:
 			split = cmp.Or(split, len(again))

@@ -19,6 +19,8 @@ import (
 //
 // Any error rolls the whole transaction back. The message at fault gets its verdict, and the others run again at once, which
 // costs them no attempt. So only committed work is acknowledged.
+//
+// Messages are applied sorted by their ordering keys, so that all batches lock the rows of those keys in the same order.
 type Batch[T any] struct {
 	// Consumer is the name in the inbox's records, as for [Once].
 	Consumer string
@@ -54,6 +56,7 @@ func (b Batch[T]) Handle(ctx context.Context, batch []*holdfast.Message) error {
 	if err != nil {
 		return err
 	}
+	slices.SortStableFunc(items, func(a, b batchItem) int { return cmp.Compare(a.message.OrderingKey, b.message.OrderingKey) })
 	applyErr := errNotRun
 	err = b.Transaction(ctx, func(tx T, tables store.InboxTx) error {
 		applyErr = b.apply(ctx, tx, tables, items)

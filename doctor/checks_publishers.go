@@ -79,7 +79,9 @@ func (f *Facts) unroutableEvidence(v *vhost) (severity Severity, evidence []stri
 
 // hasReplyQueues reports whether clients have queues of their own, for replies.
 func (v *vhost) hasReplyQueues() bool {
-	return slices.ContainsFunc(v.queues, func(q managementQueue) bool { return q.Exclusive || v.roles[q.Name] == RoleReply })
+	return slices.ContainsFunc(v.queues, func(q managementQueue) bool {
+		return q.Exclusive && !v.isHoldfastQueue(q.Name) || v.roles[q.Name] == RoleReply
+	})
 }
 
 // withOwner adds the owner from a manifest, if there is one, and drops empty lines.

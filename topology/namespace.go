@@ -70,7 +70,7 @@ func (n Namespace) CrashRecord(source string) string {
 	return nameOrHash(string(n)+crashesInfix, source)
 }
 
-// Lock names the queue that a consumer with a strict order owns while it subscribes.
+// Lock names the queue that a consumer with a strict order owns while it consumes.
 func (n Namespace) Lock(source string) string { return nameOrHash(string(n)+lockInfix, source) }
 
 // Box names the receipt queue of a failure store.

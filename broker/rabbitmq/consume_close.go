@@ -69,6 +69,7 @@ func (s *session) teardown() {
 	ctx, cancel := context.WithTimeout(last, s.conn.timeout)
 	defer cancel()
 	s.requeueAndClose(ctx)
+	s.lock.stop()
 }
 
 // closeGrace is how long messages returning from the hold may take to arrive when the session ends.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
@@ -24,7 +26,18 @@ func (s *session) Probe(ctx context.Context) error {
 		}
 		return err
 	}
-	consuming, proven := s.consumerProgress(before)
+	if err := s.lock.probe(ctx, q.Consumers); err != nil {
+		return err
+	}
+	if err := s.probeConsumer(ctx, before, q); err != nil {
+		return err
+	}
+	return s.returnRoute.check(ctx)
+}
+
+// probeConsumer checks that the queue serves the consumer with this tag.
+func (s *session) probeConsumer(ctx context.Context, tag string, q amqp.Queue) error {
+	consuming, proven := s.consumerProgress(tag)
 	if consuming && q.Consumers == 0 {
 		return classified(broker.ErrDetached, "the broker lists no consumer for queue %q, although Holdfast is subscribed", s.sub.Queue)
 	}
@@ -32,11 +45,9 @@ func (s *session) Probe(ctx context.Context) error {
 		return classified(broker.ErrDetached, "%d messages wait in queue %q and the broker gives us none", q.Messages, s.sub.Queue)
 	}
 	if consuming && !proven && s.queueType != queueClassic {
-		if err := s.broker.probeQuorum(ctx, s.sub.Queue); err != nil {
-			return err
-		}
+		return s.broker.probeQuorum(ctx, s.sub.Queue)
 	}
-	return s.returnRoute.check(ctx)
+	return nil
 }
 
 func (s *session) activeTag() string {

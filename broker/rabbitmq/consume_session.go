@@ -44,6 +44,7 @@ type session struct {
 
 	rpc        chan struct{} // has room for one request at a time on ch
 	standby    *standby      // while the session waits for its turn; guarded by rpc
+	lock       consumerLock  // guarded by rpc
 	latestTag  atomic.Uint64 // the tag of the last delivery
 	awaitedTag atomic.Uint64 // the tag that Receive waits for
 
@@ -95,6 +96,7 @@ func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscr
 		s.capabilities.Order = broker.OrderQueue
 	}
 	s.returnRoute.session = s
+	s.lock = consumerLock{session: s, dead: deadHolders{session: s}}
 	s.ctx, s.cancel = context.WithCancel(b.ctx)
 	s.acks = newAcker(ch, ackWriteTimeout(c, ackTimeout), s.ackFailed)
 	policy := copyErrorPolicy{onUnconfirmed: func() { b.pool.isolate(sub.Queue) }}

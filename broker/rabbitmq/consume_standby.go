@@ -1,16 +1,15 @@
 package rabbitmq
 
 // A strict order needs a queue's only consumer. A quorum queue ignores the exclusive flag, and a single active consumer
-// cannot be added to a queue that exists. So a strict session subscribes only while the queue has no consumer. It holds a
-// lock from that check until it has subscribed.
+// cannot be added to a queue that exists. So a strict session subscribes only while the queue has no consumer, and holds a
+// lock for as long as it consumes. The count alone is no proof: it is 0 during an election, and RabbitMQ 4.3 counts the
+// consumer of a dead node until that is back.
 
 import (
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"time"
-
-	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
@@ -28,6 +27,10 @@ type standby struct {
 // begin subscribes at once if it can, and otherwise later. The channel's lock is held.
 func (b *standby) begin(ctx context.Context) error {
 	s := b.session
+	if !s.sub.Reattach {
+		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf("queue %q lacks x-single-active-consumer: replicas take turns "+
+			"by a lock, but only that argument guarantees a strict order when a node fails or another program consumes", s.sub.Queue)})
+	}
 	subscribed, err := b.trySubscribe(ctx)
 	if subscribed || err != nil {
 		return err
@@ -64,44 +67,23 @@ func (b *standby) run() {
 
 func (b *standby) trySubscribe(ctx context.Context) (subscribed bool, err error) {
 	s := b.session
-	if q, err := inspectQueue(ctx, s.conn, s.sub.Queue); err != nil || q.Consumers > 0 {
-		return false, err
-	}
-	ch, err := openChannel(ctx, s.conn)
+	q, err := inspectQueue(ctx, s.conn, s.sub.Queue)
 	if err != nil {
 		return false, err
 	}
-	last := context.WithoutCancel(ctx) // a lock that is left behind would stop the other replicas
-	defer func() { _ = closeChannel(last, s.conn, ch) }()
-	if locked, err := b.lock(last, ch); !locked {
+	dead := &s.lock.dead
+	if dead.leaveVacant(q.Consumers) || dead.countIsOld() {
+		dead.recount(ctx)
+	}
+	if !dead.leaveVacant(q.Consumers) {
+		return false, nil
+	}
+	if proceed, err := s.lock.acquire(); !proceed {
 		return false, err
 	}
-	if q, err := inspectQueue(ctx, s.conn, s.sub.Queue); err != nil || q.Consumers > 0 {
+	if q, err := inspectQueue(ctx, s.conn, s.sub.Queue); err != nil || !dead.leaveVacant(q.Consumers) {
+		s.lock.release()
 		return false, err
 	}
 	return true, s.subscribe(ctx, b.prefetch)
-}
-
-// lock holds the source's lock until ch is closed. The exclusive queue keeps other connections out, and the exclusive consumer
-// other sessions of this connection.
-func (b *standby) lock(ctx context.Context, ch *amqp.Channel) (proceed bool, err error) {
-	s := b.session
-	name := s.names.Lock(s.sub.Queue)
-	err = callErr(ctx, s.conn, func() error {
-		if _, err := ch.QueueDeclare(name, false, true, true, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeClassic}); err != nil {
-			return err
-		}
-		_, err := ch.Consume(name, "", true, true, false, false, nil)
-		return err
-	})
-	refusal := serverError(err)
-	switch {
-	case refusal == nil || !isChannelError(refusal.Code):
-		return err == nil, err
-	case refusal.Code == amqp.ResourceLocked, refusal.Code == amqp.NotFound, exclusiveError(name, refusal) != nil:
-		return false, nil
-	}
-	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: "two consumers that start at the same moment can break the strict order: " +
-		unprefixedText(classifyRefusal(fmt.Sprintf("queue %q", name), allRightsOn(name), err))})
-	return true, nil
 }

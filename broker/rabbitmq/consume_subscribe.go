@@ -29,7 +29,7 @@ func (s *session) consume(ctx context.Context, prefetch int) error {
 	if err := s.checkCanConsume(); err != nil {
 		return err
 	}
-	if s.sub.StrictOrder && !s.capabilities.SingleActive {
+	if s.lock.needed() {
 		return (&standby{session: s, prefetch: prefetch}).begin(ctx)
 	}
 	return s.subscribe(ctx, prefetch)
@@ -138,6 +138,7 @@ func (s *session) cancelConsumer(ctx context.Context) error {
 	if err := s.cancelAfterInflight(ctx, tag); err != nil {
 		return err
 	}
+	s.lock.release()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tag = ""

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
@@ -100,6 +104,49 @@ func TestOrder_parks_the_message_that_ends_each_session(t *testing.T) {
 		testenv.Eventually(t, 3*waitTimeout, "the others", func() bool { return done.Load() >= 2 && parked.Load() > 0 })
 		if kills.Load() != 5 || parked.Load() != 1 {
 			t.Errorf("%d are parked after %d lost connections", parked.Load(), kills.Load())
+		}
+	})
+}
+
+func TestOrder_warns_only_of_a_queue_without_a_single_active_consumer(t *testing.T) {
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		for _, single := range []bool{false, true} {
+			p := newFixture(t, r)
+			p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": single})
+			var heard notices
+			p.consume(p.session(p.open(), broker.Subscription{Queue: "orders", StrictOrder: true, Notify: heard.add}), 5)
+			if text := fmt.Sprint(heard.of(broker.NoticeWarning)); strings.Contains(text, "lacks x-single-active-consumer") == single {
+				t.Errorf("single active: %t, and the warnings are %s", single, text)
+			}
+		}
+	})
+}
+
+func TestOrder_notices_a_second_consumer(t *testing.T) {
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		p := newFixture(t, r)
+		p.declare("orders", quorum)
+		strict := p.session(p.open(), broker.Subscription{Queue: "orders", StrictOrder: true})
+		p.consume(strict, 5)
+		alone := errors.Join(p.probe(strict), p.probe(strict))
+		p.consume(p.session(p.open(), broker.Subscription{Queue: "orders"}), 5)
+		if err := errors.Join(alone, p.probe(strict)); err != nil {
+			t.Fatal(err)
+		}
+		wantErr(t, p.probe(strict), broker.ErrDetached, "second consumer")
+	})
+}
+
+func TestOrder_frees_its_lock_while_the_connection_stays(t *testing.T) {
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		p := newFixture(t, r)
+		p.declare("orders", quorum)
+		p.publish("", "orders", amqp.Publishing{})
+		for range 3 {
+			s := p.session(p.open(), broker.Subscription{Queue: "orders", StrictOrder: true})
+			p.consume(s, 5)
+			p.receive(s)
+			closeSession(p, s)
 		}
 	})
 }

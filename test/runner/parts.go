@@ -47,7 +47,10 @@ var parts = []part{
 		{packages: "./test/kafka", race: true},
 	}},
 	{name: "scenarios", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/scenario"},
+		{packages: "./test/scenario", skip: "^TestLong"},
+	}},
+	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/scenario", run: "^TestLong"},
 	}},
 	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
 		{packages: "./test/rocketmq"},

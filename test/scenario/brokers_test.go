@@ -87,7 +87,10 @@ func (r *run) declare(brokerURL, queue string) {
 func createOnRabbitMQ(r *run) {
 	server := testenv.Need(r.t, "rabbitmq4")
 	r.config.ManagementURL = server.ManagementURL
-	vhost := server.VHost(r.t)
+	r.createInVirtualHost(server.VHost(r.t))
+}
+
+func (r *run) createInVirtualHost(vhost string) {
 	if r.existingQueue != "" {
 		conn, err := amqp.Dial(vhost)
 		must(r.t, err)

@@ -66,19 +66,19 @@ func TestTable_pairwise_has_the_pairs_that_brute_force_finds(t *testing.T) {
 
 // So rules cannot add up to leave out a pair that none of them names.
 func TestTable_each_pair_runs_or_has_a_reason(t *testing.T) {
-	all := scenarios.pairwise(*seed)
+	all := mixed.pairwise(*seed)
 	covered := pairsIn(all)
-	for _, c := range scenarios.allPairs() {
+	for _, c := range mixed.allPairs() {
 		if p := c.pairs()[0]; !covered[[4]string{p.dimension1, p.value1, p.dimension2, p.value2}] {
 			t.Errorf("no scenario has %v", c)
 		}
 	}
-	t.Logf("%d scenarios cover %d pairs", len(all), len(scenarios.allPairs()))
+	t.Logf("%d scenarios cover %d pairs", len(all), len(mixed.allPairs()))
 }
 
 func TestTable_a_scenario_can_run_again_by_its_name_or_seed(t *testing.T) {
 	choose := func(seed uint64) []combination {
-		return append(scenarios.pairwise(seed), scenarios.random(seed, 20)...)
+		return append(mixed.pairwise(seed), mixed.random(seed, 20)...)
 	}
 	all := choose(1)
 	if !reflect.DeepEqual(all, choose(1)) || reflect.DeepEqual(all, choose(2)) {

@@ -59,6 +59,15 @@ func (c combination) is(s selector) bool {
 	})
 }
 
+// with returns a copy whose dimensions have more values.
+func (t table) with(more map[string][]value) table {
+	t.dimensions = slices.Clone(t.dimensions)
+	for i, d := range t.dimensions {
+		t.dimensions[i].values = slices.Concat(d.values, more[d.name])
+	}
+	return t
+}
+
 func (t table) find(dimension, name string) (value, error) {
 	for _, d := range t.dimensions {
 		for _, v := range d.values {

@@ -18,7 +18,7 @@ type call struct {
 	Replica      int
 	Began, Ended int  // from one sequence. The events of a batch share them. Ended is 0 if the process died
 	Copy         bool // it came back from a retry or a hold
-	MetOutage    bool
+	MetOutage    bool // or another trouble of the service
 }
 
 // evidence is all that the judge sees. It comes from the service's database and from the messages in the broker,
@@ -150,6 +150,9 @@ func wasReplayed(ev *evidence, f finding) bool {
 func metOutage(ev *evidence, f finding) bool {
 	return slices.ContainsFunc(ev.calls, func(c call) bool { return c.event == f.event && c.MetOutage })
 }
+
+// steppedAside allows two late events for each of three replicas, which is what a minute's outage can cause.
+func steppedAside(ev *evidence, f finding) bool { return metOutage(ev, f) && len(ev.misapplied()) <= 6 }
 
 func sharedCallWithFlaw(ev *evidence, f finding) bool {
 	return slices.ContainsFunc(ev.calls, func(own call) bool {

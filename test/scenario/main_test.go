@@ -31,6 +31,7 @@ type processConfig struct {
 	Scenario string
 	Replica  int
 	Command  string // the path of holdfast
+	Python   string // the path of one that has FastAPI
 
 	BrokerURL, ManagementURL, Queue string
 	DatabaseURL, CallLogURL         string
@@ -39,7 +40,11 @@ type processConfig struct {
 func TestMain(m *testing.M) {
 	config := os.Getenv(configEnv)
 	if config == "" {
-		os.Exit(m.Run())
+		code := m.Run()
+		if err := cluster.remove(); err != nil {
+			log.Fatal(err)
+		}
+		os.Exit(code)
 	}
 	if err := runProcess(config, os.Args[1]); err != nil {
 		log.Fatal(err)

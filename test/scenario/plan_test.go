@@ -25,6 +25,7 @@ type plan struct {
 	source        func(*run) (send func([]event))
 	replicas      int
 	faults        []fault
+	slow          bool // a minute without progress is normal
 
 	runtime      func(*service, context.Context) error
 	batch        func(*service, context.Context, []*delivery) error // nil without batches
@@ -34,6 +35,7 @@ type plan struct {
 	inbox        inboxUse
 	outageAnswer string // a worker's verdict; empty with classify
 	classify     bool
+	sharedRow    func(event) int // the balance that an event changes; nil if none
 	flaw         flaw
 	brake        brake.Config
 	policy       holdfast.Policy

@@ -39,6 +39,7 @@ type run struct {
 	databaseProxy *netfault.Proxy
 	brokerProxies []*netfault.Proxy       // one for each replica
 	running       []*supervise.Supervisor // the replicas
+	firstNode     string                  // on a cluster, the address that replica 1 tries first
 
 	send     func([]event)
 	rounds   int
@@ -53,7 +54,10 @@ func newRun(t *testing.T, scenario string) *run {
 	r := &run{plan: p, t: t, name: "scenario" + strings.ToLower(rand.Text()[:10])}
 	r.evidence.parked = map[event]holdfast.Reason{}
 	r.db = newDatabase(t, r.name)
-	r.config = processConfig{Scenario: scenario, Command: testenv.Command(t), DatabaseURL: r.db.url.String(), CallLogURL: r.db.url.String()}
+	r.config = processConfig{Scenario: scenario, Command: *command, DatabaseURL: r.db.url.String(), CallLogURL: r.db.url.String()}
+	if *command == "" {
+		r.config.Command = testenv.Command(t)
+	}
 	r.broker.create(r)
 	t.Cleanup(r.explainFailure)
 	return r
@@ -61,12 +65,7 @@ func newRun(t *testing.T, scenario string) *run {
 
 // play sends events before, during and after the faults. Then it fixes the flaw, replays, and asks the judge.
 func (r *run) play() {
-	r.send = r.source(r)
-	r.sendRound()
-	r.startReplicas()
-	for _, replica := range r.running {
-		r.await(replica.Name+" is attached", func() bool { return r.log.count(replica.Name, attachedLine) > 0 })
-	}
+	r.begin()
 	for _, inject := range r.faults {
 		r.awaitOutcomes()
 		r.db.blockHandlers()
@@ -86,6 +85,15 @@ func (r *run) play() {
 	r.report()
 }
 
+func (r *run) begin() {
+	r.send = r.source(r)
+	r.sendRound()
+	r.startReplicas()
+	for _, replica := range r.running {
+		r.await(replica.Name+" is attached", func() bool { return r.log.count(replica.Name, attachedLine) > 0 })
+	}
+}
+
 func (r *run) startReplicas() {
 	config := r.config
 	r.brokerProxies = make([]*netfault.Proxy, r.replicas)
@@ -93,7 +101,16 @@ func (r *run) startReplicas() {
 	for i := range r.replicas {
 		r.brokerProxies[i], config.BrokerURL = startProxy(r.t, r.config.BrokerURL, r.broker.rewrite)
 		config.Replica = i + 1
-		r.running = append(r.running, r.startProcess(fmt.Sprint("replica ", config.Replica), replicaRole, config))
+		name := fmt.Sprint("replica ", config.Replica)
+		attached := r.expectAttached(name)
+		leads := i == 0 && r.firstNode != ""
+		if leads {
+			config.BrokerURL = strings.Replace(config.BrokerURL, "@", "@"+r.firstNode+",", 1)
+		}
+		r.running = append(r.running, r.startProcess(name, replicaRole, config))
+		if leads {
+			r.await(name+" is the one that works", attached)
+		}
 	}
 }
 
@@ -112,22 +129,32 @@ func (r *run) sendRound() {
 	r.send(events)
 }
 
+func (r *run) sendRounds(n int) {
+	for range n {
+		r.sendRound()
+	}
+}
+
 // await waits for as long as the work goes on. After one wait has failed, the others return at once, so the judge still
 // gets to say what is missing.
 func (r *run) await(what string, happened func() bool) {
 	r.t.Helper()
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
+	limit := *patience
+	if r.slow {
+		limit *= 2
+	}
 	progress := -1
 	var deadline time.Time
 	for ; !r.timedOut && !happened(); <-poll.C {
 		must(r.t, r.log.failure())
 		if now := r.progress(); now > progress {
 			progress = now
-			deadline = time.Now().Add(*patience)
+			deadline = time.Now().Add(limit)
 		}
 		if time.Now().After(deadline) {
-			r.t.Errorf("no progress for %v, and still not true: %s", *patience, what)
+			r.t.Errorf("no progress for %v, and still not true: %s", limit, what)
 			r.timedOut = true
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 var (
 	chosen   = flag.String("scenario", "", "scenarios for TestChosen in place of its own, separated by spaces")
+	command  = flag.String("command", "", "the `path` of another holdfast for sidecars and operators, such as a released one")
 	seed     = flag.Uint64("seed", 1, "chooses the scenarios of TestPairs and TestRandom")
 	draws    = flag.Int("random", 40, "how many scenarios TestRandom runs")
 	atOnce   = flag.Int("at-once", 4, "how many scenarios run at once")
@@ -39,6 +40,7 @@ var regressions = []string{
 	"broker=jetstream,batch=separate,verdict=aside",
 	"batch=rollback,order=key,inbox=once,errors=classify,verdict=trigger",
 	"broker=jetstream,batch=whole,order=strict,key=unnamed,inbox=sequence,verdict=park,replicas=2",
+	"batch=safe-each,inbox=once,errors=classify,replicas=2,fault=shared-rows",
 }
 
 // samples add the features and faults that the regressions lack.
@@ -50,11 +52,53 @@ var samples = []string{
 	"broker=kafka,batch=safe-all,order=strict,inbox=once,verdict=retry-written,replicas=2,fault=cut",
 }
 
+// long scenarios mostly wait, for a minute or more. Only make test-all runs them.
+var long = []string{
+	"broker=kafka,inbox=once,errors=classify,replicas=3,fault=long-outage",
+	"runtime=http,inbox=sql,fault=long-outage",
+	"broker=jetstream,order=strict,inbox=once,errors=classify,fault=long-outage",
+	"broker=kafka,runtime=http,inbox=sql,replicas=3,fault=replica-500",
+	"broker=kafka,runtime=http,inbox=sql,replicas=3,fault=replica-503",
+	"broker=kafka,runtime=http,inbox=sql,replicas=2,fault=replica-hangs",
+	"broker=kafka,order=strict,inbox=once,replicas=2,fault=replica-hangs",
+	"runtime=http,inbox=sql,replicas=2,fault=replica-503",
+	"runtime=http,replicas=2,fault=rate-limit",
+	"broker=kafka,runtime=http,fault=rate-limit",
+	"broker=jetstream,fault=rate-limit",
+	"runtime=http,fault=sick-tenant",
+	"broker=kafka,replicas=2,fault=sick-tenant",
+	"batch=safe-each,inbox=once,errors=classify,replicas=2,fault=shared-rows-across-keys",
+}
+
+// onCluster take turns on three RabbitMQ nodes, in make test-all.
+var onCluster = []string{
+	"queue=existing,order=strict,inbox=once,replicas=2,fault=election",
+	"queue=existing,order=strict,inbox=once,replicas=2,fault=election-kills-own-node",
+	"queue=existing,order=strict,inbox=once,replicas=2,fault=election-stops-own-node",
+	"order=strict,inbox=once,replicas=2,fault=election-kills-own-node",
+}
+
+func TestLong(t *testing.T) {
+	t.Parallel()
+	playNamed(t, long)
+}
+
+func TestLongOnACluster(t *testing.T) {
+	t.Parallel()
+	for _, name := range onCluster {
+		playNamed(t, []string{name})
+	}
+}
+
 func TestChosen(t *testing.T) {
 	names := slices.Concat(regressions, samples)
 	if *chosen != "" {
 		names = strings.Fields(*chosen)
 	}
+	playNamed(t, names)
+}
+
+func playNamed(t *testing.T, names []string) {
 	var all []combination
 	for _, name := range names {
 		c, err := scenarios.parse(name)
@@ -67,12 +111,12 @@ func TestChosen(t *testing.T) {
 
 func TestPairs(t *testing.T) {
 	t.Logf("seed %d", *seed)
-	playAll(t, scenarios.pairwise(*seed))
+	playAll(t, mixed.pairwise(*seed))
 }
 
 func TestRandom(t *testing.T) {
 	t.Logf("seed %d", *seed)
-	playAll(t, scenarios.random(*seed, *draws))
+	playAll(t, mixed.random(*seed, *draws))
 }
 
 // playAll does not use t.Parallel: scenarios mostly wait, so the limit is PostgreSQL's connections and not the cores.

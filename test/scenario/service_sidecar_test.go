@@ -26,7 +26,13 @@ func (s *service) sidecar(target ...string) *exec.Cmd {
 	}
 	args := []string{
 		"consume", "--queue", s.config.Queue, "--concurrency", strconv.Itoa(concurrency), "--ladder", strings.Join(ladder, ","),
-		"--hold", s.policy.Hold.String(), "--laps", strconv.Itoa(s.policy.Laps), "--brake", fmt.Sprint(s.brake.Share),
+		"--laps", strconv.Itoa(s.policy.Laps), "--brake", fmt.Sprint(s.brake.Share),
+	}
+	if s.policy.Hold > 0 {
+		args = append(args, "--hold", s.policy.Hold.String())
+	}
+	if s.policy.Timeout > 0 {
+		args = append(args, "--timeout", s.policy.Timeout.String())
 	}
 	if s.brake.On() {
 		args = append(args, "--brake-min", strconv.Itoa(s.brake.Min), "--brake-probe", s.brake.Probe.String())
@@ -78,6 +84,10 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	err := s.handle(r.Context(), &holdfast.Message{ID: r.Header.Get("Holdfast-Message-Id"), Body: body, Attempt: attempt, Lap: lap})
+	if status, ok := errors.AsType[statusError](err); ok {
+		http.Error(w, status.Error(), int(status))
+		return
+	}
 	w.Header().Set("Holdfast-Verdict", s.answer(err))
 }
 

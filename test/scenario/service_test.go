@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,6 +45,7 @@ type delivery struct {
 	index   int // in its batch
 
 	flawed, fixed bool
+	trouble       int // the status with which the service fails, or 0
 	earlierCalls  int
 	metOutage     bool
 }
@@ -84,6 +86,11 @@ func (s *service) runConsumer(ctx context.Context) error {
 
 func (s *service) handle(ctx context.Context, m *holdfast.Message) error {
 	all, end := s.beginCall(m)
+	if d := all[0]; d.trouble != 0 {
+		d.metOutage = true
+		end() // before it hangs: it has no effect, so it overlaps with nothing
+		return failWith(ctx, d.trouble)
+	}
 	defer end()
 	return s.allOrNothing(ctx, all)
 }
@@ -158,6 +165,8 @@ func (s *service) apply(ctx context.Context, tx pgx.Tx, d *delivery, guards []gu
 	switch fails := d.flawed && s.flaw.while(d); {
 	case fails && (len(guards) == 0 || s.flaw.beforeInbox):
 		return s.flaw.act(ctx, s, tx, d)
+	case len(guards) == 0 && s.sharedRow != nil:
+		return cmp.Or(changeBalance(ctx, tx, s.sharedRow(d.event)), writeEffect(ctx, tx, d))
 	case len(guards) == 0:
 		return writeEffect(ctx, tx, d)
 	default:
@@ -167,6 +176,12 @@ func (s *service) apply(ctx context.Context, tx pgx.Tx, d *delivery, guards []gu
 
 func writeEffect(ctx context.Context, tx pgx.Tx, d *delivery) error {
 	_, err := tx.Exec(ctx, "INSERT INTO effects (account, n) VALUES ($1, $2)", d.Account, d.N)
+	return err
+}
+
+// changeBalance takes some time, so that transactions overlap.
+func changeBalance(ctx context.Context, tx pgx.Tx, row int) error {
+	_, err := tx.Exec(ctx, "INSERT INTO balances SELECT $1, 1 FROM pg_sleep(0.005) ON CONFLICT (account) DO UPDATE SET n = balances.n + 1", row)
 	return err
 }
 

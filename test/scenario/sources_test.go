@@ -25,7 +25,7 @@ func startProducer(r *run) func([]event) {
 	return func(events []event) {
 		for _, e := range events {
 			producer := producers[r.destinationOf(e)]
-			must(r.t, producer.Publish(r.t.Context(), r.routingKey(), &holdfast.Message{ID: e.String(), OrderingKey: e.key(), Body: e.body()}))
+			must(r.t, producer.Publish(r.t.Context(), r.routingKey(), &holdfast.Message{ID: e.String(), OrderingKey: e.key(), ContentType: "application/json", Body: e.body()}))
 		}
 	}
 }

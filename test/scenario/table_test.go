@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"net/http"
 	"slices"
 	"time"
 
@@ -8,7 +9,12 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 )
 
-var scenarios = table{dimensions, slices.Concat(impossible, refused)}
+var (
+	// mixed has the values that TestPairs and TestRandom combine.
+	mixed = table{dimensions, slices.Concat(impossible, refused)}
+
+	scenarios = mixed.with(onlyByName)
+)
 
 // dimensions are applied from top to bottom.
 var dimensions = []dimension{
@@ -102,6 +108,35 @@ var dimensions = []dimension{
 	}},
 }
 
+// onlyByName are further values. Their pairs would take hours, so they run only in scenarios that name them.
+var onlyByName = map[string][]value{
+	"runtime": {
+		{"fastapi", func(p *plan) { p.runtime = (*service).runFastAPISidecar }},
+	},
+	"fault": {
+		{"shared-rows", sharing(func(e event) int { return e.Account })},
+		{"shared-rows-across-keys", sharing(func(e event) int { return (e.Account*e.N + e.N/2) % accounts })},
+		{"long-outage", lasting(longOutage)},
+		{"rate-limit", lasting(rateLimit)},
+		{"sick-tenant", lasting(sickTenant)},
+		{"replica-500", lasting(sickReplica(http.StatusInternalServerError))},
+		{"replica-503", lasting(sickReplica(http.StatusServiceUnavailable))},
+		{"replica-hangs", func(p *plan) {
+			lasting(sickReplica(noAnswer))(p)
+			p.policy.Timeout = 10 * time.Second
+		}},
+		// The node of the queue's leader goes down. The working replica is connected to another one, unless the name says so.
+		{"election", election{end: killNode}.set},
+		{"election-kills-own-node", election{end: killNode, ownNode: true}.set},
+		{"election-stops-own-node", election{end: stopNode, ownNode: true}.set},
+	},
+}
+
+const (
+	elections = "fault=election|election-kills-own-node|election-stops-own-node "
+	troubles  = "fault=rate-limit|sick-tenant|replica-500|replica-503|replica-hangs "
+)
+
 // holds shorten Policy.Hold where the manual says that a message waits for all of it. The first match counts.
 // All other scenarios keep the default of ten minutes, so a needless hold is a stall.
 var holds = []struct {
@@ -121,6 +156,9 @@ var impossible = []rule{
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},
 	{"replicas=3 queue=classic|existing", "Kafka has no such queues"},
+	{elections + "broker!=rabbitmq", "the cluster is RabbitMQ's"},
+	{troubles + "batch!=off", "the service has these troubles only with single messages"},
+	{troubles + "runtime=worker", "the service has these troubles only in Go and over HTTP"},
 	{"order=key key=unnamed", "that is no order"},
 	{"runtime!=go batch!=off|separate|whole", "these are forms of a Go handler"},
 	{"runtime=worker batch=whole verdict=discard", "the worker itself discards its whole line"},
@@ -156,6 +194,8 @@ var limits = []limit{
 	{outOfOrder, unguarded + "order=none broker!=kafka", anyEvent, "order.md: nobody asked for an order"},
 	{outOfOrder, unguarded, wasReplayed, "order.md: a replay runs after later messages"},
 	{outOfOrder, unguarded + "order!=strict", isFlawed, "order.md: later messages pass one that is retried or held"},
+	{outOfOrder, unguarded + "order!=strict fault=long-outage", steppedAside, "condition.md: every 30 s one message steps aside"},
+	{outOfOrder, unguarded + troubles + "order!=strict", metOutage, "order.md: later messages pass one that is retried"},
 	{outOfOrder, unguarded + "order!=strict errors=hold", metOutage, "order.md: later messages pass one that is held"},
 	{outOfOrder, unguarded + "order!=strict errors=classify verdict=hold", metOutage, "guarantees.md: no wait in place outlasts Policy.Hold"},
 	{outOfOrder, unguarded + "order!=strict runtime!=go verdict=hold", metOutage, "guarantees.md: no wait in place outlasts Policy.Hold"},
@@ -170,7 +210,7 @@ var limits = []limit{
 
 	{concurrent, "order=none broker!=kafka", anyEvent, "order.md: nobody asked for an order"},
 	{concurrent, "order=key broker!=kafka replicas=2", onOtherReplica, "order.md: each consumer orders only what it gets"},
-	{concurrent, "fault=cut", wasTakenOver, "order.md: a handler whose connection was lost can still be running"},
+	{concurrent, "fault=cut|election-kills-own-node|election-stops-own-node", wasTakenOver, "order.md: a handler whose connection was lost can still be running"},
 }
 
 // unguarded services apply an event whenever it arrives.

@@ -1,0 +1,81 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+// TestLongMainJobWithFastAPI takes three pods through a database failover, a rate limit, and a pod that fails while its
+// health URL says that it is well. Nobody replays, resumes or restarts anything.
+func TestLongMainJobWithFastAPI(t *testing.T) {
+	// On RabbitMQ no pod hands over, and a 500 spends an attempt. A message could meet the sick pod five times.
+	for broker, sickStatus := range map[string]int{"rabbitmq": http.StatusServiceUnavailable, "kafka": http.StatusInternalServerError} {
+		t.Run(broker, func(t *testing.T) {
+			t.Parallel()
+			python := pythonWithFastAPI(t)
+			r := newRun(t, "runtime=fastapi,inbox=sql,replicas=3,broker="+broker)
+			r.config.Python = python
+			r.slow = true
+			r.begin()
+			r.awaitOutcomes()
+			for _, inject := range []fault{longOutage, rateLimit, sickReplica(sickStatus)} {
+				r.log.add("test", "a fault begins")
+				inject(r)
+				r.awaitOutcomes()
+				r.endTrouble()
+			}
+			once := r.db.number("SELECT count(*) FROM (SELECT FROM sent JOIN effects USING (account, n) GROUP BY account, n HAVING count(*) = 1) AS once")
+			if parked := r.readParked(); once != len(r.evidence.sent) || len(parked) > 0 {
+				t.Errorf("%d of %d events have exactly one effect, and these are parked: %v", once, len(r.evidence.sent), parked)
+			}
+			t.Logf("%d events took %d calls", once, len(r.evidence.calls))
+		})
+	}
+}
+
+// pythonWithFastAPI returns that of test/neighbours.
+func pythonWithFastAPI(t *testing.T) string {
+	where := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", "python")
+	where.Env = append(os.Environ(), "HOLDFAST_LIBRARIES=../neighbours/testdata")
+	home, err := where.Output()
+	python := strings.TrimSpace(string(home)) + "/venv/bin/python"
+	if _, missing := os.Stat(python); cmp.Or(err, missing) != nil {
+		testenv.Skip(t, "libraries for python", "they are not in the cache (scripts/setup libraries)")
+	}
+	return python
+}
+
+// runFastAPISidecar leaves the sidecar on its defaults, but for the health URL.
+func (s *service) runFastAPISidecar(ctx context.Context) error {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	socket, err := listener.File()
+	if err != nil {
+		return err
+	}
+	c := s.config
+	app := c.command(c.Python, "testdata/books.py", "3", strconv.Itoa(c.Replica), c.DatabaseURL, c.CallLogURL)
+	app.ExtraFiles = []*os.File{socket}
+	if err := startLogged(app); err != nil {
+		return err
+	}
+	url := "http://" + listener.Addr().String()
+	sidecar := c.holdfast("consume", "--queue", c.Queue, "--http", url, "--health-url", url+"/health")
+	if err = startLogged(sidecar); err == nil {
+		err = runUntil(ctx, sidecar)
+	}
+	return errors.Join(err, app.Process.Kill())
+}

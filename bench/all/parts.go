@@ -97,6 +97,13 @@ var parts = []part{
 		series:   []string{"after"},
 	},
 	{
+		Name: "condition", Title: "A service in trouble",
+		About: "Sidecars on their defaults call a service that refuses, fails or hangs. The failovers have three Go consumers. " +
+			"Each case runs once, and fails if a healthy message is parked. A dash means 0.",
+		needs:    []string{"rabbitmq4", "kafka4"},
+		commands: []string{"run ./bench/condition"},
+	},
+	{
 		Name: "memory", Title: "Memory of a consumer",
 		About:    "The resident memory of a process with one consumer, on RabbitMQ 4.",
 		needs:    []string{"rabbitmq4"},

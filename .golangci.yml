@@ -59,7 +59,7 @@ linters:
             - {pkg: github.com/holdfast-mq/holdfast/broker/rabbitmq, desc: "only internal/app, chaos and what runs servers import a driver"}
             - {pkg: github.com/rabbitmq/amqp091-go, desc: only the driver imports its SDK}
         jetstream:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/internal/simulation/demo/**", "!${base-path}/internal/embedded/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/simulation/chaos/**", "!${base-path}/internal/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/broker/jetstream/**"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/broker/jetstream, desc: "only internal/app, chaos, the demo and what runs servers import a driver"}
             - {pkg: github.com/nats-io, desc: only the driver imports its SDK}
@@ -96,7 +96,7 @@ linters:
         server: # whoever imports the driver compiles no server
           files: ["${base-path}/broker/**"]
           deny:
-            - {pkg: github.com/nats-io/nats-server, desc: a server is started under test/ or by internal/embedded}
+            - {pkg: github.com/nats-io/nats-server, desc: a server is started under test/ or by internal/app/embedded}
 
   exclusions:
     presets: [std-error-handling] # Close and Flush on a path that already fails

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 func (q queueStatus) source() incident.Source {

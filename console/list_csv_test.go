@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
-	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/triage"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/store"
 )
 

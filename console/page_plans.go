@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )

@@ -2,7 +2,7 @@ package console
 
 import (
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
 // snapshot holds the state of the user's queues for one request, and the advisor that is based on it.

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 

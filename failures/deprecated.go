@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // WarnsOfOverflow reports whether [Plan.Warnings] knows all of the plan's queues, and names one that drops its oldest

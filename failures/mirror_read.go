@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // mirroredQueue keeps the copy of one queue.

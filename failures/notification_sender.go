@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
+	"github.com/holdfast-mq/holdfast/internal/operations/webhook"
 )
 
 func TestServersNotifyOnceAndRetry(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/triage"
 )

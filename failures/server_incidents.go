@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 // incidentWatcher keeps the list of incidents up to date, and has its changes announced.

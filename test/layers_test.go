@@ -12,7 +12,7 @@ import (
 // layers are the folders of internal. A package may depend on its own layer and on earlier ones.
 var layers = []string{
 	"base", "typed", "connection", "message", "driver", "consumer", "sqldb", "database",
-	"rules", "operations", "reports", "embedded", "app", "simulation", "cli", "testenv",
+	"queues", "incident", "rules", "operations", "app", "simulation", "cli", "testenv",
 }
 
 // maxLayers keeps the table in docs/design.md on one screen.
@@ -35,7 +35,7 @@ var lastLayers = map[string]string{
 	"/failures":   "operations",
 	"/doctor":     "operations",
 	"/doctor/*":   "operations",
-	"/console":    "reports",
+	"/console":    "operations",
 }
 
 // layerOf returns the folder of internal that has the package, or "".

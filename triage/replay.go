@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Route says where replayed messages go. The set is closed.

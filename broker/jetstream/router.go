@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // router addresses an operator's copies. Holdfast's sessions get them through the work stream, and other clients by

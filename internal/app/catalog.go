@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
-	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 )
 
 // embeddedStartTimeout is enough for a folder of many million messages to be read

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 )
 
 func TestEmbedded_starts_on_its_folder_and_lets_go_of_it(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // TestListRabbitMQ_ignores_stale_unacked_counts: for some seconds a queue still counts the unacknowledged messages of a

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // queueFinder sorts the failure queues of one broker into those that serve takes, and those that it leaves.

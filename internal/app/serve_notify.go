@@ -2,7 +2,7 @@ package app
 
 import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
-	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
+	"github.com/holdfast-mq/holdfast/internal/operations/webhook"
 )
 
 func readWebhook(v settings.Value) (hook webhook.Hook) {

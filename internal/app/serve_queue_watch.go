@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/topology"
 )

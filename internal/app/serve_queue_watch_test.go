@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/rules/incident"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
-	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
+	"github.com/holdfast-mq/holdfast/internal/operations/webhook"
 )
 
 func readServeFile(text string) (c ServeConfig, err error) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 func TestAnEmptyParkedQueueHidesNoDeadLetters(t *testing.T) {

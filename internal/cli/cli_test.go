@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // fake runs commands on a broker in memory.

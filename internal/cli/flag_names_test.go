@@ -47,7 +47,7 @@ func TestErrorsNameFlags(t *testing.T) {
 // TestNoLibraryErrorKeepsAGoField sweeps the source, so it also covers errors that need a server.
 func TestNoLibraryErrorKeepsAGoField(t *testing.T) {
 	seen := 0
-	for _, dir := range []string{".", "brake", "broker/*", "store/*", "outbox", "failures", "triage", "internal/embedded", "internal/app"} {
+	for _, dir := range []string{".", "brake", "broker/*", "store/*", "outbox", "failures", "triage", "internal/app/embedded", "internal/app"} {
 		files, _ := filepath.Glob("../../" + dir + "/*.go")
 		for _, file := range files {
 			if strings.Contains(file, "test") || file == "../../deprecated.go" { // no command uses these

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 func TestAQueueThatIsNamedLikeAFilterStaysAQueue(t *testing.T) {

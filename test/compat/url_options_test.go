@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	opensURLs  = regexp.MustCompile(`/(broker/\w+|store/\w+|internal/(app|amqpurl|tlsfiles))$`)
+	opensURLs  = regexp.MustCompile(`/(broker/\w+|store/\w+|internal/(app|connection/amqpurl|connection/tlsfiles))$`)
 	optionWord = regexp.MustCompile(`^[a-z][a-z0-9_-]+$`)
 )
 

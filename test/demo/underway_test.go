@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 )
 
 // listen has the folder, and listens, until it is killed.

@@ -7,7 +7,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // letterReasons are those of a hazard in another library's dead letter on RabbitMQ.

@@ -9,7 +9,7 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/reports/webhook"
+	"github.com/holdfast-mq/holdfast/internal/operations/webhook"
 )
 
 func TestTheLibraryOfStandardWebhooksVerifiesANotification(t *testing.T) {

@@ -160,7 +160,7 @@ var parts = []part{
 		{packages: simulatingPackages, run: simulations, race: true},
 		{
 			packages: "./broker/awssqs ./broker/gcppubsub ./broker/rocketmq ./console ./doctor/management ./failures ./store/sqlite " +
-				"./telemetry ./triage ./internal/app ./internal/simulation/chaos ./internal/cli/... ./internal/simulation/demo ./internal/embedded",
+				"./telemetry ./triage ./internal/app ./internal/simulation/chaos ./internal/cli/... ./internal/simulation/demo ./internal/app/embedded",
 			except: "./internal/cli/sidecar",
 			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; unit and unit-slow run them
 			race:   true,

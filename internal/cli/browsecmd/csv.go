@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
-	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

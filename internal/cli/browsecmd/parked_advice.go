@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

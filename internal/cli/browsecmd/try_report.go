@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

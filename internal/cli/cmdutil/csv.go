@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 )
 
 // CSV reports whether --output is csv.

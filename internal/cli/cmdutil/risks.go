@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // AddAcceptRisk registers --accept-risk.

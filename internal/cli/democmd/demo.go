@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
-	"github.com/holdfast-mq/holdfast/internal/embedded"
 	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Action is a replay, a discard or an edit of stored messages, in one command.

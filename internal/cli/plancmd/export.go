@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 )
 
 func writePlansCSV(ctx context.Context, d *storesession.Session, limit int) error {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // planCommands makes the commands below plan.

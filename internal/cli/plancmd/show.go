@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
 // View shows and follows one plan.

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/rules/queues"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/reports/csvlist"
+	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 )
 
 // WriteMessagesCSV prints the messages that match, with the chosen fields or else those that differ.

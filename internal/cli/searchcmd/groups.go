@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/reports/pasted"
+	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
 )
 
 // resolvePasted returns the filter to list, and says if f can also be read as the text of an error.

@@ -5,8 +5,8 @@ import (
 	"io"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

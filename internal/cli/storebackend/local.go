@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

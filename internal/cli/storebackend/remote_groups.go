@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
-	"github.com/holdfast-mq/holdfast/internal/reports/advice"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/embedded"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 

@@ -199,8 +199,8 @@ if err := fn(inner); err == nil && !run.aside.Load() {
 		name: "remove-uncommitted", part: store,
 		harm: "It removes messages from the broker although the database has not committed them.",
 		file: "failures/ingest_drain.go",
-		from: "return d.tasks.retryUntilDone(ctx, d.task(), func() error {",
-		to:   "return func(keep func() error) error { d.tasks.recordResult(d.task(), keep()); return nil }(func() error {",
+		from: "return d.tasks.RetryUntilDone(ctx, d.task(), func() error {",
+		to:   "return func(keep func() error) error { d.tasks.RecordResult(d.task(), keep()); return nil }(func() error {",
 		pkg:  "test/failures", test: "TestServer_loses_nothing_and_complains_while_the_database_is_gone",
 	},
 	{

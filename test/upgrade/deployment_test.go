@@ -170,6 +170,7 @@ func (s *deployment) exec(statements string) {
 // keepStorage makes an unpacked store look upgraded in place. It has recorded its storage, so serve would take it for a restored one.
 func (s *deployment) keepStorage() {
 	s.exec("DELETE FROM " + s.prefix + "settings WHERE name = 'identity'")
+	s.exec("DELETE FROM " + s.prefix + "counters WHERE name = 'storage'")
 }
 
 func (s *deployment) transact(do func(context.Context, transaction) error) {

@@ -97,9 +97,10 @@ func newStoreReread(r *cmdutil.Runtime) *cobra.Command {
 func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	cmd := &cobra.Command{
-		Use:   "migrate",
-		Short: "Add this release's tables to the store, if the role of serve may not; running serves go on",
-		Args:  cmdutil.NoArgs,
+		Use:     "migrate",
+		Example: "  holdfast store migrate --store postgres://owner@db/ops",
+		Short:   "Add this release's tables to the store, if the role of serve may not; running serves go on",
+		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
 			store, err := d.Database("store migrate", "")
 			if err != nil {

@@ -13,9 +13,10 @@ func newDeclareRestore(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	var why string
 	cmd := &cobra.Command{
-		Use:   "declare-restore",
-		Short: "Record that a backup was restored: stop the plans, and end all sessions and personal tokens",
-		Args:  cmdutil.NoArgs,
+		Use:     "declare-restore",
+		Example: "  holdfast store declare-restore --why 'snapshot of 03:00'",
+		Short:   "Record that a backup was restored: stop the plans, and end all sessions and personal tokens",
+		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
 			d.NoteConsole()
 			if err := d.Confirm(ctx, "Stop the plans, and end all sessions and personal tokens?"); err != nil {
@@ -36,9 +37,10 @@ func newDismissRestore(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	var why string
 	cmd := &cobra.Command{
-		Use:   "dismiss-restore",
-		Short: "End the warning of a restore; stopped plans stay stopped",
-		Args:  cmdutil.NoArgs,
+		Use:     "dismiss-restore",
+		Example: "  holdfast store dismiss-restore --why 'the node crashed'",
+		Short:   "End the warning of a restore; stopped plans stay stopped",
+		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
 			d.NoteConsole()
 			if err := d.DismissRestore(ctx, d.AuditAction(why)); err != nil {

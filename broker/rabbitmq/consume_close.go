@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // Close implements [broker.Session].
@@ -87,13 +88,23 @@ func (s *session) requeueAndClose(ctx context.Context) {
 	stopped := s.conn.server.nackIsFree() && (!s.closesWithoutCancel() || s.activeTag() == "") && s.stopConsumer(ctx) == nil
 	_ = s.withChannelLock(ctx, func() error {
 		if s.queueType != queueClassic && s.acks.inBurst() {
-			_ = syncAcks(ctx, s.conn, s.ch, s.sub.Queue) // if this fails, some messages are delivered again
+			s.awaitBurstOfAcks(ctx)
 		}
 		if stopped {
 			_ = s.ch.Nack(0, true, true) // the close does the same if this fails
 		}
 		return closeChannel(ctx, s.conn, s.ch)
 	}) // it fails only with the connection
+}
+
+// awaitBurstOfAcks gives the queue time for the acknowledgements that a close would lose. On RabbitMQ 4 the consumer of
+// syncAcks takes a message, which returns out of turn: measured on 4.3.6, after 24 of 40 closes. So an order must wait instead.
+func (s *session) awaitBurstOfAcks(ctx context.Context) {
+	if s.closesWithoutCancel() && !s.capabilities.SingleActive && !s.conn.server.supportsZeroCredit() {
+		wait.Sleep(ctx, ackBurstReset-time.Since(s.acks.lastWrite))
+		return
+	}
+	_ = syncAcks(ctx, s.conn, s.ch, s.sub.Queue) // if this fails, some messages are delivered again
 }
 
 // closesWithoutCancel reports whether a cancel would break an order that matters. A quorum queue takes back the messages in

@@ -96,8 +96,8 @@ func TestUnavailableService_catches_up_soon(t *testing.T) {
 		c.answer = failsUntil(outage, errUnavailable)
 		c.run(t, func() {
 			c.send(600, "")
-			if r := c.wantDone(600, outage+c.recovery); r.charged > c.replicas {
-				c.Error("messages have paid for the outage")
+			if r := c.wantDone(600, outage+c.recovery); r.charged > c.replicas || c.copies() > 27*600 {
+				c.Error("messages have paid for the outage, or the broker has paid too much")
 			}
 		})
 	}

@@ -90,15 +90,7 @@ func (m *Machine) Turn(r Refusal, now time.Time) (wait time.Duration, ok bool) {
 	}
 	c := &m.calendar
 	c.prune(now)
-	if c.routes[r.Exact] == nil {
-		c.routes[r.Exact] = m.cfg.routes(r.Exact)
-	}
-	horizon := m.horizon(now)
-	wait = r.AtLeast
-	if wait < horizon {
-		earliest := max(wait, min(m.backoff(r.Age), horizon/2))
-		wait = c.choose(c.routes[r.Exact], earliest, horizon, m.turnsPerSecond(now), now)
-	}
+	wait = m.chooseWait(r, now)
 	holdIsCheaper := !r.Exact && wait > m.cfg.longestRoute() && wait <= maxHorizon
 	if wait > max(m.cfg.Hold, r.AtLeast) || holdIsCheaper {
 		return 0, false
@@ -109,6 +101,39 @@ func (m *Machine) Turn(r Refusal, now time.Time) (wait time.Duration, ok bool) {
 	}
 	c.given++
 	return wait, true
+}
+
+func (m *Machine) chooseWait(r Refusal, now time.Time) time.Duration {
+	horizon := m.horizon(now)
+	if r.AtLeast >= horizon {
+		return r.AtLeast
+	}
+	c := &m.calendar
+	if c.routes[r.Exact] == nil {
+		c.routes[r.Exact] = m.cfg.routes(r.Exact)
+	}
+	routes := c.routes[r.Exact]
+	earliest := max(r.AtLeast, min(m.backoff(r.Age), horizon/2))
+	from := slices.IndexFunc(routes, func(r route) bool { return r.wait >= earliest })
+	switch {
+	case from < 0:
+		return earliest
+	case m.failures.failing && r.Age >= outageHorizon/2 && !r.Exact: // its first turns have spread it out already
+		return cheapest(routes[from:], horizon)
+	}
+	return c.choose(routes[from:], horizon, m.turnsPerSecond(now), now)
+}
+
+// cheapest returns the longest of the waits that need the fewest copies for their length.
+func cheapest(routes []route, horizon time.Duration) time.Duration {
+	perCopy := func(r route) time.Duration { return r.wait / time.Duration(r.copies) }
+	best := routes[0]
+	for _, r := range routes {
+		if r.wait <= horizon && perCopy(r) >= perCopy(best) {
+			best = r
+		}
+	}
+	return best.wait
 }
 
 // TurnsGiven counts all turns so far.
@@ -146,14 +171,10 @@ func (m *Machine) affordable(turns float64) float64 {
 }
 
 // choose returns the first wait whose second has room, or a cheaper one soon after it. If all are full, it takes the emptiest.
-func (c *calendar) choose(routes []route, earliest, horizon time.Duration, room float64, now time.Time) time.Duration {
-	from := slices.IndexFunc(routes, func(r route) bool { return r.wait >= earliest })
-	if from < 0 {
-		return earliest
-	}
+func (c *calendar) choose(routes []route, horizon time.Duration, room float64, now time.Time) time.Duration {
 	load := func(r route) float64 { return float64(c.booked[now.Add(r.wait).Unix()]) }
-	best := routes[from]
-	for _, r := range routes[from+1:] {
+	best := routes[0]
+	for _, r := range routes[1:] {
 		hasRoom := load(best) < room
 		if hasRoom {
 			horizon = min(horizon, best.wait+min(2*best.wait, max(minSlack, best.wait/6)))

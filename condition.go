@@ -89,9 +89,9 @@ func (s *serviceCondition) describe(h *Health) {
 // conditionTexts lacks the halts, which have events of their own.
 var conditionTexts = map[condition.State]string{
 	condition.Waiting: "a dependency is down: messages wait for it, and spend no attempts",
-	condition.Failing: "calls for several messages have failed or timed out, and none has succeeded since",
+	condition.Failing: "calls for several messages have failed or timed out, and hardly any succeeds",
 	condition.Busy:    "the service refuses many calls: those messages come back later, and the others go on",
-	condition.Well:    "the service shows no more trouble",
+	condition.Well:    "calls no longer fail one after another",
 }
 
 // conditionReports is owned by Run's goroutine.

@@ -17,7 +17,7 @@ import (
 // hangingGrace replaces the grace period at a handover, if calls hang.
 const hangingGrace = 2 * time.Second
 
-var errHandover = errors.New("holdfast: this consumer cannot work, and has left its group so that the other members get its partitions")
+var errHandover = errors.New("holdfast: this consumer makes no progress, and has left its group so that the other members get its partitions; it attaches again at once, but joins later")
 
 // checkHandover returns errHandover when it is time.
 func (s *consumerSession) checkHandover(ctx context.Context) error {

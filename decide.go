@@ -102,7 +102,7 @@ type decision struct {
 	crashes int
 	stamped bool // FateRelease: a copy keeps the counts
 
-	shortHold bool // FateHold: it lasts for wait, and not for Policy.Hold
+	isTurn bool // it spends nothing. As FateHold, it lasts for wait, and not for Policy.Hold
 }
 
 // admit decides what becomes of a delivery before the handler sees it.
@@ -185,10 +185,10 @@ func (r handlerResult) holds(p Policy, f decisionInput) bool {
 
 // turn spends nothing. Where a redelivery would count as an attempt, it takes a copy in the hold queue.
 func (d decision) turn(p Policy, f decisionInput, wait time.Duration) decision {
+	d.isTurn = true
 	if f.brokerCounts {
 		d.fate = broker.FateHold
 		d.wait = wait
-		d.shortHold = true
 		return d
 	}
 	d.fate = broker.FateDelay

@@ -11,6 +11,7 @@ import (
 
 func (j *job) recordCall(outcome condition.Outcome) {
 	call := condition.Call{Outcome: outcome, Key: j.key, Took: j.took, Waited: j.waitsForOutage, HadTurn: j.hadTurn()}
+	call.First = j.input.attempt == 1 && j.input.lap == 0 && j.input.try == 1 && !call.HadTurn
 	j.session.consumer.withCondition(func(m *condition.Machine, now time.Time) { m.Record(call, now) })
 }
 

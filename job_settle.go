@@ -33,7 +33,7 @@ func (j *job) settle() {
 		set.Capture = newCapture(j, now)
 	case broker.FateHold, broker.FatePark:
 		set.Capture = newCapture(j, now)
-		if j.decision.shortHold {
+		if j.decision.isTurn {
 			set.Delay = j.decision.wait
 		}
 	case broker.FateRelease:
@@ -202,8 +202,9 @@ func (j *job) emitFate() {
 		return
 	}
 	ev := j.newEvent(fateEvents[j.decision.fate], j.decision.wait, j.cause)
-	if ev.Kind == EventDelayed && j.cause != nil && !j.input.refusedSince.IsZero() {
+	if j.decision.isTurn {
 		ev.Wait = max(ev.Wait, j.retryAfter) // the whole turn
+		ev.Text = "a later turn, which costs no attempt"
 	}
 	ev.Settling = ev.Time.Sub(j.settleStart)
 	if fateKeepsCopy[j.decision.fate] && j.cause != nil {

@@ -24,7 +24,7 @@ const (
 
 var (
 	errNotReady  = errors.New("the service does not answer, so this consumer does not join its group yet")
-	errUnhealthy = errors.New("the service's health check fails")
+	errUnhealthy = errors.New("the service's health check fails; if the service is well, check the health URL")
 )
 
 // askHealth turns a failure into an [Await] if the service says that it is down. Verdicts about the message stay.

@@ -39,9 +39,13 @@ func (s *session) Peers(ctx context.Context) (peers optional.Peers, err error) {
 	}
 	for topic, partitions := range commits {
 		for _, commit := range partitions {
+			l := decodeLedger(commit.At, commit.Metadata)
+			settled := l.next - int64(len(l.open))
 			if s.topology.consumed[topic] != nil {
-				l := decodeLedger(commit.At, commit.Metadata)
-				peers.Progress += l.next - int64(len(l.open))
+				peers.Progress += settled
+			}
+			if isSource(topic) {
+				peers.Taken += settled
 			}
 		}
 	}

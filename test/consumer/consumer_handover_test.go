@@ -25,6 +25,8 @@ type podGroup struct {
 	with   dispatcherOption
 	pods   []*pod
 
+	ignoresSome bool // events that need no database
+
 	mu         sync.Mutex
 	members    map[*groupSession]bool
 	rebalances int
@@ -32,9 +34,10 @@ type podGroup struct {
 
 type pod struct {
 	*membroker.Broker
-	group    *podGroup
-	consumer *holdfast.Consumer
-	sick     atomic.Bool
+	group      *podGroup
+	consumer   *holdfast.Consumer
+	sick       atomic.Bool
+	firstCalls atomic.Int64
 
 	reachable func(context.Context) error
 }
@@ -94,6 +97,7 @@ func (s *groupSession) Peers(context.Context) (peers optional.Peers, _ error) {
 	for _, p := range s.pod.group.pods {
 		books := p.consumer.Books()
 		peers.Progress += books.Done
+		peers.Taken += p.firstCalls.Load()
 		if p != s.pod && p.isMember() {
 			peers.Members++
 		}
@@ -140,8 +144,9 @@ func (g *podGroup) addPod(fail func(*pod) error) {
 		Queue: queue, Prefetch: 10, Brake: brake.Config{Share: 0.5, Min: 2, Probe: time.Minute},
 		Observer: holdfast.ObserverFunc(func(holdfast.Event) {}),
 		Policy:   holdfast.Policy{Timeout: time.Minute},
-		Handler: func(ctx context.Context, _ *holdfast.Message) (err error) {
-			if p.sick.Load() {
+		Handler: func(ctx context.Context, m *holdfast.Message) (err error) {
+			ignored := !m.Redelivered && p.firstCalls.Add(1)%8 == 0 && g.ignoresSome
+			if p.sick.Load() && !ignored {
 				err = fail(p)
 			}
 			if errors.Is(err, errNoAnswer) {
@@ -345,6 +350,24 @@ func TestHandover_rests_while_all_pods_fail_and_goes_on_when_one_is_left(t *test
 		g.traffic(time.Minute)
 		if g.pods[0].isMember() {
 			g.Error("the last sick pod keeps its partitions")
+		}
+	})
+}
+
+func TestHandover_is_not_put_off_by_events_that_the_service_ignores(t *testing.T) {
+	t.Parallel()
+	withPods(t, func(*pod) error { return errUnavailable }, func(g *podGroup) {
+		withoutProbes(g)
+		g.ignoresSome = true
+	}, func(g *podGroup) {
+		g.setSick(true, g.pods[0])
+		if n := g.rebalancesDuring(90 * time.Second); n == 0 || g.pods[0].consumer.Health().Condition == "well" {
+			g.Errorf("%d rebalances: %+v", n, g.pods[0].consumer.Health())
+		}
+		g.setSick(true, g.pods...)
+		g.traffic(7 * time.Minute)
+		if n := g.rebalancesDuring(4 * time.Minute); n > 0 {
+			g.Errorf("%d rebalances while all fail", n)
 		}
 	})
 }

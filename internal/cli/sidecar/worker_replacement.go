@@ -20,6 +20,10 @@ const (
 	// Replacements that do not help may take replacementBurst at once, and then one part in replacementShare of the time.
 	replacementBurst = 2 * time.Second
 	replacementShare = 20
+	maxChargedStart  = 3 * time.Second
+
+	// Once a new worker has done what an old one failed on, late attempts need no budget for that long.
+	curedLasts = 10 * time.Minute
 )
 
 var identitySeed = maphash.MakeSeed()
@@ -32,6 +36,7 @@ func (c *call) identity() uint64 {
 type workerAnswers struct {
 	count          int
 	firstSucceeded bool
+	curedRetry     bool     // it has succeeded on a message that had failed before
 	lastFailed     bool     // with any verdict
 	failedInRow    []uint64 // the messages that it has asked to retry since its last success, up to maxFailuresInRow
 }
@@ -43,6 +48,7 @@ func (a *workerAnswers) add(c *call, resp *workerResponse) {
 	switch {
 	case v == done:
 		a.firstSucceeded = a.firstSucceeded || a.count == 1
+		a.curedRetry = a.curedRetry || c.message.Attempt > 1 || c.message.Try > 1
 		a.failedInRow = nil
 	case v == retry && len(a.failedInRow) < maxFailuresInRow && !slices.Contains(a.failedInRow, c.identity()):
 		a.failedInRow = append(a.failedInRow, c.identity())
@@ -58,6 +64,7 @@ func (a *workerAnswers) mayBeBrokenFor(c *call) bool {
 type replacementBudget struct {
 	replacedAt time.Time     // zero once the new worker is ready
 	lastCost   time.Duration // not yet charged
+	curedAt    time.Time
 	paidUntil  time.Time
 }
 
@@ -74,7 +81,7 @@ func (b *replacementBudget) allows(lastHelped bool, now time.Time) bool {
 		b.paidUntil = now
 	}
 	if !lastHelped {
-		b.paidUntil = b.paidUntil.Add(replacementShare * b.lastCost)
+		b.paidUntil = b.paidUntil.Add(replacementShare * min(b.lastCost, maxChargedStart))
 	}
 	b.lastCost = 0
 	return b.paidUntil.Sub(now) <= replacementShare*replacementBurst
@@ -90,7 +97,15 @@ func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 	}
 	now := time.Now()
 	probe := slices.ContainsFunc(calls, func(c *call) bool { return handlercall.IsBrakeProbe(c.ctx) })
-	replace := probe || slices.ContainsFunc(calls, answers.mayBeBrokenFor) && slot.budget.allows(answers.firstSucceeded, now)
+	if answers.curedRetry && slot.budget.lastCost > 0 {
+		slot.budget.curedAt = now
+	}
+	late := slices.ContainsFunc(calls, func(c *call) bool { return c.message.Attempt >= lateAttempt })
+	replace := probe
+	if !probe && slices.ContainsFunc(calls, answers.mayBeBrokenFor) {
+		affordable := slot.budget.allows(answers.firstSucceeded || answers.curedRetry, now)
+		replace = affordable || late && now.Sub(slot.budget.curedAt) < curedLasts
+	}
 	if replace {
 		slot.budget.replacedAt = now
 	}

@@ -58,3 +58,18 @@ func TestReplacements_are_rare_unless_they_help(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacements_that_have_cured_a_message_need_no_budget_before_a_late_attempt(t *testing.T) {
+	t.Parallel()
+	for _, cured := range []bool{true, false} {
+		slot := &workerSlot{budget: replacementBudget{lastCost: time.Minute, paidUntil: time.Now().Add(time.Hour)}}
+		p := &process{}
+		if cured {
+			p.answers.add(&call{message: &holdfast.Message{ID: "a", Attempt: 2}}, &workerResponse{Verdict: "done"})
+		}
+		p.answers.add(&call{message: &holdfast.Message{ID: "bad"}}, &workerResponse{Verdict: "retry"})
+		if slot.mustReplace(p, []*call{{ctx: t.Context(), message: &holdfast.Message{ID: "b", Attempt: 5}}}) != cured {
+			t.Errorf("cured %v", cured)
+		}
+	}
+}

@@ -24,6 +24,7 @@ type Call struct {
 	Key     string // the ordering key, or else the message's id. If empty, it differs from all others
 	Took    time.Duration
 	Waited  bool // its message has waited in place
+	First   bool // its message has not failed before
 	HadTurn bool // its message was refused before
 }
 
@@ -40,6 +41,12 @@ const (
 	failingKeys  = 3
 	hangingKeys  = 2
 	failingAfter = 5 * time.Second
+
+	// A broken service may still succeed on the events that it ignores. So it is also failing once mostlyFrom of the last
+	// recentCalls on new messages have failed. That ends at mostlyUntil, or after recoveredAfter successes in a row.
+	mostlyFrom     = 16
+	mostlyUntil    = 8
+	recoveredAfter = 5
 
 	// evidenceLasts is how long a failure is a reason to act. Only a success ends a state, since silence proves nothing.
 	evidenceLasts = 2 * time.Minute
@@ -105,26 +112,60 @@ func (r *refusals) tick(now time.Time) {
 
 // failureRun is the failures since the last success.
 type failureRun struct {
-	first, last time.Time
-	keys        []string // at most failingKeys
-	timedOut    bool
-	failing     bool
-	stale       bool
+	first    time.Time
+	keys     []string // at most failingKeys
+	timedOut bool
+	failing  bool
 }
 
 func (f *failureRun) add(key string, now time.Time) {
 	if f.first.IsZero() {
 		f.first = now
 	}
-	f.last = now
 	if len(f.keys) < failingKeys && (key == "" || !slices.Contains(f.keys, key)) {
 		f.keys = append(f.keys, key)
 	}
 }
 
+// failureShare decides whether nearly all new messages fail. It leaves out retries, which a few bad messages could fill.
+type failureShare struct {
+	recent         uint32 // a bit for each of the last first calls
+	successesInRow int
+	highSince      time.Time
+}
+
+func (s *failureShare) add(call Call, now time.Time) {
+	failed := call.Outcome != Succeeded && call.Outcome != Throttled
+	if call.First {
+		s.recent = s.recent << 1 & (1<<recentCalls - 1)
+	}
+	s.successesInRow++
+	if failed {
+		s.successesInRow = 0
+	}
+	if failed && call.First {
+		s.recent |= 1
+	}
+	switch failures := bits.OnesCount32(s.recent); {
+	case s.successesInRow >= recoveredAfter:
+		*s = failureShare{}
+	case failures <= mostlyUntil:
+		s.highSince = time.Time{}
+	case failures >= mostlyFrom && s.highSince.IsZero():
+		s.highSince = now
+	}
+}
+
+func (s *failureShare) high() bool { return !s.highSince.IsZero() }
+
+func (m *Machine) isFailing() bool {
+	return m.failures.failing || m.share.high() && m.tickedAt.Sub(m.share.highSince) >= failingAfter
+}
+
 // Record takes the result of a call.
 func (m *Machine) Record(call Call, now time.Time) {
 	m.refusals.add(call, now)
+	m.share.add(call, now)
 	switch call.Outcome {
 	case Succeeded:
 		if m.failures.failing {
@@ -133,11 +174,14 @@ func (m *Machine) Record(call Call, now time.Time) {
 		m.successes.add(call.Took, now)
 		m.failures = failureRun{}
 		m.inPlace.succeeded(call, now)
-		m.handover.succeeded()
+		if !m.share.high() {
+			m.handover.succeeded()
+		}
 	case Throttled:
 		m.failures = failureRun{}
 	case Unavailable, Failed, TimedOut:
 		m.failures.add(call.Key, now)
+		m.lastFailure = now
 		m.failures.timedOut = m.failures.timedOut || call.Outcome == TimedOut
 	}
 }
@@ -156,8 +200,9 @@ func (m *Machine) Tick(seen Observation, now time.Time) {
 	f := &m.failures
 	if f.timedOut && seen.RunningFor >= max(failingAfter, 2*m.successes.longest) {
 		f.add(seen.RunningKey, now) // it probably hangs too
+		m.lastFailure = now
 	}
-	f.stale = now.Sub(f.last) >= evidenceLasts
+	m.tickedAt = now
 	f.failing = len(f.keys) >= m.keysForFailing() && now.Sub(f.first) >= failingAfter
 }
 

@@ -24,16 +24,22 @@ const (
 	maxKeptPlaces = 10_000
 )
 
-// Peers describes the other members of the group. Only differences of Progress mean something.
+// Peers describes the other members of the group. Only differences of its counts mean something.
 type Peers struct {
 	Members  int
 	Progress int64 // grows by one for each success
+	Taken    int64 // grows by one for each new message
+}
+
+// workedSince reports whether the group has had more successes than one whose pods all fail.
+func (p Peers) workedSince(before Peers) bool {
+	return p.Progress > before.Progress && 3*(p.Progress-before.Progress) > p.Taken-before.Taken
 }
 
 type handover struct {
 	dueAt      time.Time       // zero while the consumer works
 	inRow      int             // handovers without a success in between
-	progress   int64           // of the group, at the last of them
+	peers      Peers           // at the last of them
 	othersWork bool            // the group has had successes since then, and this consumer none
 	cause      State           // of the last handover
 	absence    absence         // zero unless the next join has to wait
@@ -55,7 +61,7 @@ func (h *handover) succeeded() {
 // sickness returns the state for which the consumer would hand over, or "". A pause is its owner's choice.
 func (m *Machine) sickness() State {
 	switch state := m.State(); {
-	case state == Outage, state == Waiting, state == Failing && !m.failures.stale:
+	case state == Outage, state == Waiting, state == Failing && m.tickedAt.Sub(m.lastFailure) < evidenceLasts:
 		return state
 	case m.halts.BrakedBy != "":
 		return Braked
@@ -67,7 +73,7 @@ func (m *Machine) sickness() State {
 func (m *Machine) HandoverDue(joined bool, jitter float64, now time.Time) time.Time {
 	h := &m.handover
 	switch sickness := m.sickness(); {
-	case sickness == "", !joined, sickness == Failing && !m.failures.last.After(h.returnedAt):
+	case sickness == "", !joined, sickness == Failing && !m.lastFailure.After(h.returnedAt):
 		h.dueAt = time.Time{}
 	case !h.dueAt.IsZero():
 	case sickness == Failing && h.othersWork:
@@ -90,11 +96,15 @@ func (m *Machine) ShouldLeave(peers Peers, now time.Time) bool {
 		h.othersWork = false
 		return false
 	}
-	if sickness == Failing && (now.Sub(m.failures.last) > handoverAfter || h.inRow > 0 && peers.Progress <= h.progress) {
+	if sickness == Failing && h.inRow > 0 && !peers.workedSince(h.peers) {
+		h.othersWork = false
+		return false
+	}
+	if sickness == Failing && now.Sub(m.lastFailure) > handoverAfter {
 		return false
 	}
 	h.cause = sickness
-	h.progress = peers.Progress
+	h.peers = peers
 	return true
 }
 
@@ -116,9 +126,9 @@ func (m *Machine) IsAbsent() bool { return !m.handover.absence.since.IsZero() }
 // ConsiderReturn ends the absence if a try is worth a rebalance.
 func (m *Machine) ConsiderReturn(peers Peers, now time.Time) {
 	h := &m.handover
-	h.othersWork = h.inRow > 0 && peers.Members > 0 && peers.Progress > h.progress
+	h.othersWork = h.inRow > 0 && peers.Members > 0 && peers.workedSince(h.peers)
 	away := now.Sub(h.absence.since)
-	worthTrying := peers.Progress > h.progress || h.cause == Failing
+	worthTrying := peers.Progress > h.peers.Progress || h.cause == Failing
 	if peers.Members == 0 || worthTrying && away >= h.absence.atLeast || away >= idleAbsence {
 		h.absence = absence{}
 		h.returnedAt = now

@@ -13,7 +13,7 @@ const (
 	Paused  State = "paused"  // by its owner
 	Braked  State = "braked"  // most messages would be parked
 	Waiting State = "waiting" // messages wait inside the consumer for a dependency
-	Failing State = "failing" // calls for several keys fail or hang, and none succeeds
+	Failing State = "failing" // calls for several keys fail or hang, and hardly any succeeds
 	Busy    State = "busy"    // the service refuses many calls
 	Well    State = "well"
 )
@@ -50,6 +50,9 @@ type Machine struct {
 	successes   successes
 	refusals    refusals
 	failures    failureRun
+	share       failureShare
+	lastFailure time.Time
+	tickedAt    time.Time
 	calendar    calendar
 	inPlace     inPlaceWait
 	handover    handover
@@ -73,7 +76,7 @@ func (m *Machine) State() State {
 		return m.handover.cause
 	case m.inPlace.active():
 		return Waiting
-	case m.failures.failing:
+	case m.isFailing():
 		return Failing
 	case !m.refusals.busySince.IsZero():
 		return Busy

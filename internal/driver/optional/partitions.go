@@ -27,6 +27,7 @@ type Member interface {
 type Peers struct {
 	Members  int
 	Progress int64 // grows by one for each message that the group finishes without a copy
+	Taken    int64 // grows by one for each message that the group takes from the source
 }
 
 // StartChecker is a driver that can try the start of a consumer without changing anything.

@@ -19,7 +19,6 @@ const (
 	counterRestoredAt   = "restored_at"   // when the latest restore was noticed; 0 once a person has dismissed it
 	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had
 	counterSuspectedAt  = "suspected_at"  // equals restored_at while a crash would explain it as well
-	counterRunningAt    = "running_at"    // equals served_at unless that server has stopped cleanly, or is of an older release
 	counterStorage      = "storage"       // a checksum of [sqldb.Identifier]'s value
 )
 
@@ -32,7 +31,12 @@ func (s *Store) DeclareRestore(ctx context.Context, by Act) error {
 	if !s.Whole() {
 		return errorf(ErrOutside, "to declare a restore, you need all queues")
 	}
+	identity, err := identifyStorage(ctx, s.db)
+	if err != nil {
+		return err
+	}
 	return by.transact(ctx, s.db, "declaring a restore", func(t *tx) error {
+		identity.save(t) // or the next server would record this restore again
 		from := t.Counters[counterServedAt]
 		if t.Now.Sub(timeOf(from)) < heartbeatTimeout { // that heartbeat is not the backup's
 			from = 0
@@ -63,18 +67,18 @@ func recordRestore(t *tx, from int64, by Act) {
 	t.SetCounter(counterSuspectedAt, 0)
 	t.Exec(`DELETE FROM {memos} WHERE kind = ANY($1)`, []string{storememo.Session, storememo.PersonalToken})
 	by.audit(t, Event{Action: "store restored", Detail: describeRestore(t) + ". All sessions and personal tokens have ended"})
-	stopRestoredPlans(t, "was restored or moved")
+	stopRestoredPlans(t, "was restored or moved, or a failover lost commits")
 }
 
 // suspectRestore ends no token, because that cannot be undone if it was only a crash.
-func suspectRestore(t *tx) {
+func suspectRestore(t *tx, from time.Time, why string) {
 	certain := warnsOfRestore(t) && !restoreSuspected(t)
-	beginRestoreWarning(t, t.Counters[counterServedAt])
+	beginRestoreWarning(t, min(microsOf(from), t.Counters[counterServedAt]))
 	if !certain {
 		t.SetCounter(counterSuspectedAt, t.Counters[counterRestoredAt])
 	}
-	systemActf("the last serve did not stop cleanly, and none followed soon").audit(t, Event{Action: "restore suspected", Detail: describeRestore(t)})
-	stopRestoredPlans(t, "may have been restored")
+	systemActf("%s", why).audit(t, Event{Action: "restore suspected", Detail: describeRestore(t)})
+	stopRestoredPlans(t, "may have been restored, or have lost commits in a failover")
 }
 
 // beginRestoreWarning widens the period of a warning that is still shown. from is 0 if it is not known.
@@ -84,7 +88,9 @@ func beginRestoreWarning(t *tx, from int64) {
 	}
 	t.SetCounter(counterRestoredFrom, from)
 	t.SetCounter(counterRestoredAt, microsOf(t.Now))
-	t.SetCounter(counterRunningAt, 0)
+	for id := range t.Servers() { // this warning covers them
+		t.RemoveServer(id)
+	}
 }
 
 // stopRestoredPlans stops the plans that would send without a person, because the backup does not know what they have sent since.
@@ -114,9 +120,9 @@ func describeRestore(t *tx) string {
 	}
 	period := fmt.Sprintf("between %s and %s UTC", from, timeOf(t.Counters[counterRestoredAt]).Format(time.DateTime))
 	if restoreSuspected(t) {
-		return "serve has crashed, or the store was restored and lacks any failure that serve took " + period
+		return "serve cannot rule out a restore, or a loss in a failover: failures that arrived " + period + " may be missing"
 	}
-	return "the store was restored or moved, or a failover lost commits: it may lack failures that serve took " + period
+	return "the store was restored or moved, or a failover lost commits: failures that arrived " + period + " may be missing"
 }
 
 func restoreWarnings(t *tx) []string {
@@ -124,7 +130,7 @@ func restoreWarnings(t *tx) []string {
 	case !warnsOfRestore(t):
 		return nil
 	case restoreSuspected(t):
-		return []string{describeRestore(t) + ". After a restore, run holdfast store declare-restore. After a crash, run holdfast store dismiss-restore"}
+		return []string{describeRestore(t) + ". After a restore, run holdfast store declare-restore. Otherwise read the reason in the audit log, and run holdfast store dismiss-restore"}
 	}
 	return []string{describeRestore(t)}
 }

@@ -3,8 +3,6 @@ package failures
 import (
 	"cmp"
 	"context"
-	"hash/crc32"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/periodic"
@@ -19,9 +17,6 @@ const survivorWait = periodic.MaxRetryDelay + heartbeatInterval
 // stop, long ago. While the server runs, it remembers its commits instead: see [failuredb.DB.WatchCommits].
 type restoreDetector struct {
 	db database
-
-	// promptRestart is the longest silence after a kill that raises no suspicion.
-	promptRestart time.Duration
 }
 
 // atStart takes the time at which the server began to wait for its database, which is not part of the silence.
@@ -38,29 +33,49 @@ func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 		}
 	}
 	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
-		if d.endsAbruptly(t, began) {
-			suspectRestore(t)
+		if from, why := d.suspicion(t, began); why != "" {
+			suspectRestore(t, from, why)
 		}
 		t.ForgetOldServers()
 		return nil
 	})
 }
 
-func (d *restoreDetector) endsAbruptly(t *tx, began time.Time) bool {
-	last := t.Counters[counterServedAt]
-	silence := t.Now.Sub(timeOf(last)) - time.Since(began)
-	return last != 0 && last == t.Counters[counterRunningAt] && silence > d.promptRestart
+// suspicion says since when commits may be missing, and why. why is "" if the history shows nothing.
+func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why string) {
+	timeline := d.db.Standbys.Timeline()
+	var last failuredb.Server
+	for id, s := range t.Servers() {
+		if mayHaveLostCommits(t, s, timeline) {
+			return s.At, failoverReason(s)
+		}
+		mayHaveStopped := id == failuredb.OlderServer && t.OlderServerWroteLast()
+		if s.At.After(last.At) && !mayHaveStopped {
+			last = s
+		}
+	}
+	if last.At.IsZero() || timeOf(t.Counters[counterServedAt]).Sub(last.At) > outlivedAfter {
+		return time.Time{}, ""
+	}
+	promptRestart := heartbeatTimeout
+	if last.Precedes(timeline) && last.Coverage != failuredb.CoversAll { // after that, it may have gone on without this standby
+		promptRestart = failuredb.MaxStandbyWait
+	}
+	if t.Now.Sub(last.At)-time.Since(began) > promptRestart {
+		return last.At, whySilence
+	}
+	return time.Time{}, ""
 }
 
 // awaitSurvivor lets a server that has outlived a slow switchover report first. That one knows whether anything is lost.
 func (d *restoreDetector) awaitSurvivor(ctx context.Context, began time.Time) error {
 	for end := time.Now().Add(survivorWait); ; {
-		abrupt := false
+		why := ""
 		err := d.db.read(ctx, "checking for a restore", func(t *tx) error {
-			abrupt = d.endsAbruptly(t, began)
+			_, why = d.suspicion(t, began)
 			return nil
 		})
-		if err != nil || !abrupt || time.Now().After(end) {
+		if err != nil || why == "" || time.Now().After(end) {
 			return err
 		}
 		wait.Sleep(ctx, pollInterval)
@@ -72,24 +87,15 @@ func (d *restoreDetector) acceptStorage(ctx context.Context) error {
 	return d.compareStorage(ctx, func(*tx) {})
 }
 
-// compareStorage finds a restored dump or file. If it was made after a clean stop, its history shows nothing.
 func (d *restoreDetector) compareStorage(ctx context.Context, onCopy func(*tx)) error {
-	identity, err := d.db.Identity(ctx)
-	if err != nil || identity == "" {
+	identity, err := identifyStorage(ctx, d.db)
+	if err != nil {
 		return err
 	}
-	sum := int64(crc32.ChecksumIEEE([]byte(identity))) + 1
 	return d.db.write(ctx, "checking for a restore", func(t *tx) error {
-		same := oneOf(t.Counters[counterStorage], 0, sum)
-		// An older release appends PostgreSQL's timeline, and would take an outdated value for a restore.
-		if older, there := loadSettings[string](t, failuredb.SettingIdentity)[failuredb.SettingIdentity]; there {
-			same = strings.HasPrefix(older+"/", identity+"/")
-			t.DeleteSettings(failuredb.SettingIdentity)
-		}
-		if !same {
+		if copied := identity.save(t); copied {
 			onCopy(t)
 		}
-		t.SetCounter(counterStorage, sum)
 		return nil
 	})
 }

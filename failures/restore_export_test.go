@@ -9,3 +9,6 @@ import (
 func (s *Server) CheckForRestore(ctx context.Context) error {
 	return s.restores.atStart(ctx, time.Now())
 }
+
+// Heartbeat records that the server runs, or that it has stopped.
+func (s *Server) Heartbeat(ctx context.Context, staying bool) error { return s.heartbeat(ctx, staying) }

@@ -41,7 +41,7 @@ func TestRestore_stops_the_plans_that_would_send_by_themselves(t *testing.T) {
 	for _, n := range s.expect("restored", "plan_stopped", "plan_stopped", "plan_stopped")[1:] {
 		p, err := s.store.Plans.Get(ctx, n.Plan)
 		check(err)
-		if p.ID == 4 || p.AwaitsRelease || !strings.Contains(p.Note, "restored") {
+		if p.ID == 4 || p.AwaitsRelease || !strings.Contains(p.Note, "restored or moved, or a failover") {
 			t.Errorf("the plan is %+v", p)
 		}
 		check(s.store.Plans.Start(ctx, p.ID, onCall))

@@ -104,6 +104,7 @@ type Server struct {
 	restores  *restoreDetector
 	incidents *incidentWatcher
 
+	history       serverHistory             // only for heartbeats, which never overlap
 	lastHeartbeat atomic.Pointer[time.Time] // when its last heartbeat ended
 }
 
@@ -138,7 +139,8 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 		},
 		tasks:    tasks,
 		work:     work,
-		restores: &restoreDetector{db: s.db, promptRestart: max(c.Lease, heartbeatTimeout)},
+		restores: &restoreDetector{db: s.db},
+		history:  serverHistory{own: failuredb.Server{ID: randomToken()}},
 		drains: &drainSet{
 			store: s, brokers: brokers, tasks: tasks, turns: newIngestTurns(s.db.Tables, work),
 			changed: make(chan struct{}, 1), found: map[string][]string{}, drains: map[drainKey]*queueDrainer{},
@@ -197,6 +199,7 @@ func (s *Server) Run(ctx context.Context) error {
 // counts as a kill.
 func (s *Server) recordStop(ctx context.Context) {
 	const tries = 5
+	s.history.awaitPredecessors(context.WithoutCancel(ctx), s.store.db)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
 	for range tries {
@@ -284,9 +287,6 @@ func (s *Server) prepare(ctx context.Context, began time.Time) (receiptQueue str
 	if err := s.restores.atStart(ctx, began); err != nil {
 		return "", err
 	}
-	if err := s.store.db.Standbys.Look(ctx); err != nil {
-		return "", err
-	}
 	if s.policy != nil {
 		if err := s.applyPolicy(ctx); err != nil {
 			return "", err
@@ -341,18 +341,15 @@ func receiptQueueName(t *tx) string {
 // heartbeat records that this server is running. When it shuts down, its last heartbeat counts only until any other
 // server has sent one.
 func (s *Server) heartbeat(ctx context.Context, staying bool) error {
+	if err := s.store.db.Standbys.Look(ctx); err != nil {
+		return err
+	}
 	var arrived failuredb.Progress
+	var history serverHistory
 	err := s.store.db.write(ctx, "reporting", func(t *tx) error {
 		arrived = t.Progress(counterArrived)
 		t.Stamp()
-		at := t.Now
-		if staying {
-			t.SetCounter(counterRunningAt, microsOf(at))
-		} else {
-			t.SetCounter(counterRunningAt, 0)
-			at = at.Add(heartbeatInterval + time.Second - heartbeatTimeout)
-		}
-		t.SetCounter(counterServedAt, microsOf(at))
+		history = s.history.report(t, s.store.db.Standbys, staying)
 		byTrouble := map[string][]int64{}
 		for _, d := range s.drains.current() {
 			trouble := storedTrouble(s.tasks.ErrorOf(d.task()))
@@ -361,15 +358,19 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		for trouble, ids := range byTrouble {
 			// While another server takes the messages, this one's error is not recorded for the queue.
 			t.Exec(`UPDATE {places} SET seen_at = $1, trouble = $2, seen_by = $4 WHERE id = ANY($3) AND ($2 = '' OR trouble <> '' OR seen_by = $4 OR seen_at < $5)`,
-				microsOf(at), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.Now.Add(-3*heartbeatInterval)))
+				microsOf(history.own.At), sanitize(trouble, maxNote), ids, s.Name(), microsOf(t.Now.Add(-3*heartbeatInterval)))
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	s.history = history
 	// Another server may end together with the primary. If it waits for the standbys, the broker still has what they lack.
-	if err == nil && !s.store.db.Standbys.Covered() {
+	if !s.store.db.Standbys.Covered() {
 		s.store.db.Remember(arrived)
 	}
-	return err
+	return nil
 }
 
 // Carry executes one plan that was started, for a caller that does not [Server.Run]. It returns when the plan is no

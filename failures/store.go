@@ -129,9 +129,9 @@ const (
 	counterRemoved     = "removed"   // how many messages retention has removed
 	counterExpiring    = "expiring"  // how many waiting messages it will remove soon
 	counterSparedTo    = "spared_to" // the time before which it removes none of them
-	counterServedAt    = "served_at" // when a server has last reported
-	counterPlanSaves   = "steps"     // how often a plan, or what is known of its queues, was saved
-	counterHideChanges = "hidings"   // how often the policy has changed what is hidden
+	counterServedAt    = failuredb.CounterServedAt
+	counterPlanSaves   = "steps"   // how often a plan, or what is known of its queues, was saved
+	counterHideChanges = "hidings" // how often the policy has changed what is hidden
 )
 
 // tx is a transaction of a [database].

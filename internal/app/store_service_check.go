@@ -84,7 +84,8 @@ func (k *StoreService) checkStandbys(ctx context.Context, say func(string, ...an
 	if err != nil {
 		return err
 	}
-	standbys := failuredb.New(db.FailureTables()).Standbys
+	tables := failuredb.New(db.FailureTables())
+	standbys := tables.Standbys
 	if err := standbys.Look(ctx); err != nil || !standbys.Possible() {
 		return err
 	}
@@ -93,7 +94,16 @@ func (k *StoreService) checkStandbys(ctx context.Context, say func(string, ...an
 		text = "warning: " + text
 	}
 	say("%s", text)
-	return nil
+	err = tables.Read(ctx, "looking for older servers", func(t *failuredb.Tx) error {
+		if t.OlderServerRuns() && standbys.Coverage() == failuredb.CoversFailures {
+			say("warning: a serve of an older release runs, and waits for no standby: until you replace it, a failover loses its last failures")
+		}
+		return nil
+	})
+	if errors.Is(err, failures.ErrNoStore) {
+		return nil
+	}
+	return err
 }
 
 func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {

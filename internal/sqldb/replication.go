@@ -16,6 +16,12 @@ type Replication struct {
 	Primary  string
 	Position int64
 
+	// Timeline grows with each promotion, and not with a restart. It is 0 on a standby.
+	Timeline int64
+
+	// Role is the user of this connection, quoted for SQL.
+	Role string
+
 	// Synchronous is true if the database itself has each commit wait for a standby.
 	Synchronous bool
 
@@ -23,4 +29,7 @@ type Replication struct {
 	// Hidden counts those whose position this role may not read.
 	Standbys map[string]int64
 	Hidden   int
+
+	// Disconnected names the standbys that the primary expects, but that have no connection.
+	Disconnected []string
 }

@@ -16,6 +16,9 @@ import (
 const replicationSQL = `SELECT extract(epoch FROM pg_postmaster_start_time())::text,
 	CASE WHEN pg_is_in_recovery() THEN 0 ELSE (pg_current_wal_flush_lsn() - '0/0')::bigint END,
 	current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local',
+	CASE WHEN pg_is_in_recovery() THEN 0 ELSE ('x' || left(pg_walfile_name(pg_current_wal_flush_lsn()), 8))::bit(32)::bigint END,
+	quote_ident(current_user),
+	ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active ORDER BY 1),
 	coalesce(name, ''), coalesce(flushed, -1)
 FROM (SELECT) one LEFT JOIN (
 	SELECT coalesce(s.slot_name::text, concat_ws(' at ', coalesce(nullif(a.application_name, ''), 'standby'), host(a.client_addr))) AS name,
@@ -31,7 +34,7 @@ func (f failureTables) Replication(ctx context.Context) (sqldb.Replication, erro
 	err := f.ReadStatement(ctx, "looking at the standbys", func(tx sqldb.Tx) error {
 		var name string
 		var flushed int64
-		tx.Each(replicationSQL, nil, []any{&r.Primary, &r.Position, &r.Synchronous, &name, &flushed}, func() {
+		tx.Each(replicationSQL, nil, []any{&r.Primary, &r.Position, &r.Synchronous, &r.Timeline, &r.Role, &r.Disconnected, &name, &flushed}, func() {
 			if flushed >= 0 {
 				r.Standbys[name] = flushed
 			} else if name != "" {

@@ -29,7 +29,7 @@ func TestServer_that_starts_after_an_outage_believes_one_that_has_outlived_it(t 
 	s := newTestStore(t, openPostgres(t, testenv.NeedPostgres(t).URL, newSchema(t)))
 	newBrokerEnv(s).serve()
 	testenv.Eventually(s, patience, "it runs", func() bool { return s.status().Served })
-	must(s, s.execSQL(`UPDATE {counters} SET n = n - $1 WHERE name IN ('served_at', 'running_at')`, time.Hour.Microseconds()))
+	must(s, s.execSQL(`UPDATE {counters} SET n = n - $1 WHERE name = 'served_at' OR name LIKE 'running %'`, time.Hour.Microseconds()))
 	other := newBrokerEnv(&testStore{TB: t, ctx: s.ctx, Store: failures.New(s.db)})
 	server := other.server()
 	other.background(server.Run)

@@ -22,7 +22,8 @@ func TestARoleThatMayNotMigrateKeepsWorkingAndIsToldWhatToRun(t *testing.T) {
 	s.fail(2)
 	s.run(1, "store migrate", "may create tables")
 
-	owner.run(0, "store migrate", "up to date")
+	owner.run(0, "store migrate", "were added")
+	owner.run(0, "store migrate", "nothing was changed")
 	s.fail(2)
 	if c.sql("SELECT count(*) FROM holdfast.failure_server_commits") == "0" {
 		t.Error("the running serve does not use the new table")

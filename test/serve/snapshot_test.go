@@ -39,6 +39,7 @@ func (s *payments) planAcrossRestore(backUp func(*process), restore func()) {
 		t.Fatalf("%d of 20 payments were sent, and the plan is %+v", s.depth("pay"), s.plan())
 	}
 	p.await("/", "Confirm the restore")
+	p.await("/", "at risk")
 	s.run(0, "store declare-restore --why snapshot --yes")
 	if s.hasToken() {
 		t.Error("a token outlives the confirmed restore")

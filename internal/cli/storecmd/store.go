@@ -106,6 +106,13 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			before, err := store.BriefStatus(ctx)
+			if err != nil {
+				return err
+			}
+			if !before.MigrationPending {
+				return d.ReportAction("migrate", "", "nothing was changed: the failure store is up to date")
+			}
 			if err := store.Migrate(ctx); err != nil {
 				return err
 			}
@@ -116,7 +123,7 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 			if status.MigrationPending {
 				return cmdutil.Incomplete("the database has refused the migration: use a role that may create tables in the store's schema")
 			}
-			return d.ReportAction("migrate", "", "the failure store is up to date")
+			return d.ReportAction("migrate", "", "this release's tables were added: the failure store is up to date")
 		}),
 	}
 	db.Add(cmd)

@@ -15,7 +15,7 @@ const (
 	SettingIncidents = "incidents"
 	SettingBrakes    = "brakes"
 	SettingReceipts  = "box"
-	SettingIdentity  = "identity" // only older releases write it
+	SettingIdentity  = "identity" // older releases notice a restore by it
 
 	// These begin a name, and an id follows.
 	PrefixNotes      = "notes "

@@ -67,7 +67,39 @@ func (s *Standbys) Primary() string {
 func (s *Standbys) Covered() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.known) > 0 && s.latest.Hidden == 0 && len(s.lateLocked()) == 0
+	return s.coveredLocked()
+}
+
+func (s *Standbys) coveredLocked() bool {
+	return len(s.known) > 0 && s.latest.Hidden == 0 && len(s.lateLocked()) == 0 && len(s.absentLocked()) == 0
+}
+
+// Coverage is that of a server of this release, at the last look.
+func (s *Standbys) Coverage() Coverage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.latest.Synchronous:
+		return CoversAll
+	case s.coveredLocked():
+		return CoversFailures
+	}
+	return CoversNothing
+}
+
+// Timeline is that of the last look, or 0 if the database does not tell.
+func (s *Standbys) Timeline() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest.Timeline
+}
+
+// absentLocked returns the disconnected standbys that nobody waits for any more.
+func (s *Standbys) absentLocked() []string {
+	return slices.DeleteFunc(slices.Clone(s.latest.Disconnected), func(name string) bool {
+		_, known := s.known[name]
+		return known
+	})
 }
 
 func (s *Standbys) lateLocked() []string {
@@ -177,15 +209,24 @@ func (s *Standbys) Describe() (text string, warn bool) {
 	const risk = "a failover to a standby that lags loses the last failures"
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch r, late := s.latest, s.lateLocked(); {
+	r := s.latest
+	var faults []string
+	if r.Hidden > 0 {
+		faults = append(faults, fmt.Sprintf("serve cannot see how far PostgreSQL's standbys are (GRANT pg_read_all_stats TO %s, or give each standby a replication slot)", r.Role))
+	}
+	for _, name := range s.absentLocked() {
+		faults = append(faults, fmt.Sprintf("no standby is connected to the replication slot %s (connect it, or drop the slot)", name))
+	}
+	for _, name := range s.lateLocked() {
+		faults = append(faults, fmt.Sprintf("serve does not wait for %s, which is more than %v behind", name, MaxStandbyWait))
+	}
+	switch {
 	case r.Refusal != nil:
 		return fmt.Sprintf("serve cannot see PostgreSQL's standbys, so %s: %v", risk, r.Refusal), true
 	case r.Synchronous:
 		return "PostgreSQL has each commit wait for a synchronous standby", false
-	case r.Hidden > 0:
-		return "serve cannot see how far PostgreSQL's standbys are, so " + risk + ": GRANT pg_read_all_stats TO the_role, or give each standby a replication slot", true
-	case len(late) > 0:
-		return fmt.Sprintf("serve does not wait for %s, which is more than %v behind: %s", strings.Join(late, ", "), MaxStandbyWait, risk), true
+	case len(faults) > 0:
+		return strings.Join(faults, "; ") + ": " + risk, true
 	case len(s.known) == 0:
 		return "serve sees no standby of PostgreSQL: if there is one, " + risk, false
 	}

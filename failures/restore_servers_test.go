@@ -1,0 +1,131 @@
+package failures_test
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/sqldb"
+)
+
+// fleet is a database with standbys, and the servers that use it.
+type fleet struct {
+	restorableDB
+	replication sqldb.Replication
+	servers     map[string]*failures.Server
+}
+
+func (f *fleet) FailureTables() sqldb.DB { return f }
+
+func (f *fleet) Replication(context.Context) (sqldb.Replication, error) { return f.replication, nil }
+
+func (f *fleet) Read(ctx context.Context, doing string, fn func(sqldb.Tx) error) error {
+	return f.DB.Read(ctx, doing, func(tx sqldb.Tx) error { return fn(testClockTx{tx}) })
+}
+
+func (f *fleet) Write(ctx context.Context, doing, lock string, fn func(sqldb.Tx) error) error {
+	return f.DB.Write(ctx, doing, lock, func(tx sqldb.Tx) error { return fn(testClockTx{tx}) })
+}
+
+// testClockTx gives the database the time of synctest.
+type testClockTx struct{ sqldb.Tx }
+
+func (tx testClockTx) Each(statement string, args, into []any, row func()) {
+	tx.Tx.Each(strings.ReplaceAll(statement, "{now}", strconv.FormatInt(time.Now().UnixMicro(), 10)), args, into, row)
+}
+
+// play takes a duration, an event, or a server's name for its heartbeat. The first heartbeat starts the server.
+func (f *fleet) play(t *testing.T, step string) {
+	ctx := t.Context()
+	asOlder := func(do func(*failuredb.Tx)) {
+		check(failuredb.New(f).Write(ctx, step, failuredb.LockStates, func(tx *failuredb.Tx) error {
+			do(tx)
+			return nil
+		}))
+	}
+	switch name, stops := strings.CutSuffix(step, "-stops"); name {
+	case "a", "b", "c":
+		if f.servers[name] == nil {
+			server, err := failures.NewServer(failures.New(f), failures.ServerConfig{Lease: 5 * time.Minute})
+			check(err)
+			check(server.CheckForRestore(ctx))
+			f.servers[name] = server
+		}
+		check(f.servers[name].Heartbeat(ctx, !stops))
+	case "old":
+		asOlder(func(tx *failuredb.Tx) {
+			at := tx.Now
+			if stops {
+				at = at.Add(-12 * time.Second)
+			}
+			tx.SetCounter("served_at", at.UnixMicro())
+		})
+	case "old-notices":
+		asOlder(func(tx *failuredb.Tx) {
+			if got := tx.SettingText("identity"); got != `"live/0000000A"` {
+				t.Errorf("an older release finds the identity %s", got)
+			}
+			tx.SaveSetting("identity", "copy/0000000A")
+		})
+	case "visible":
+		f.replication.Standbys = map[string]int64{"standby": 0}
+	case "synchronous":
+		f.replication.Synchronous = true
+	case "failover":
+		f.replication.Timeline++
+	case "dump":
+		f.identity = "copy"
+	case "confirm":
+		check(failures.New(f).DeclareRestore(ctx, onCall))
+		check(failures.New(f).DismissRestore(ctx, onCall))
+	default:
+		pause, err := time.ParseDuration(step)
+		check(err)
+		time.Sleep(pause)
+	}
+	time.Sleep(10 * time.Millisecond)
+}
+
+func TestRestore_warns_unless_the_history_of_each_server_rules_out_a_loss(t *testing.T) {
+	for history, warns := range map[string]bool{
+		"a 5s c":                              false,
+		"a 20s c":                             true,
+		"a b b-stops 1m c":                    true,
+		"a b b-stops a-stops 1m c":            false,
+		"a b 6s b b-stops 1m c":               false,
+		"a old 1m c":                          true,
+		"a old a-stops 1m c":                  true,
+		"a old a-stops old-stops 1m c":        false,
+		"a 1m old old-stops 1m c":             false,
+		"visible a old a failover 2s a":       true,
+		"synchronous a old a failover 2s a":   false,
+		"a old a old-stops a failover 2s a":   false,
+		"a failover c":                        true,
+		"visible a failover c":                false,
+		"visible a 12s failover c":            true,
+		"a b failover 20s a 2s a b 20s a b c": false,
+		"a b failover 2s a 20s a":             true,
+		"a a-stops failover c":                false,
+		"a a-stops dump old-notices c":        true,
+		"a 1m dump confirm c":                 false,
+	} {
+		t.Run(history, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := &fleet{restorableDB{openTables(t), "live"}, sqldb.Replication{Timeline: 10}, map[string]*failures.Server{}}
+				check(failures.New(f).Migrate(t.Context()))
+				for step := range strings.FieldsSeq(history) {
+					f.play(t, step)
+				}
+				status, err := failures.New(f).Status(t.Context())
+				if err != nil || status.RestoredAt.IsZero() == warns {
+					t.Errorf("the warnings are %q, %v", status.LeftOut, err)
+				}
+			})
+		})
+	}
+}

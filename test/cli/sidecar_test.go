@@ -35,6 +35,7 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	e.mu.Lock()
 	e.seen[r.Header.Get("Holdfast-Message-Id")] = append(e.seen[r.Header.Get("Holdfast-Message-Id")], r.Header)
+	calls := len(e.seen[r.Header.Get("Holdfast-Message-Id")])
 	e.mu.Unlock()
 	var order struct {
 		Status  int
@@ -46,6 +47,9 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if order.Verdict != "" {
 		w.Header().Set("Holdfast-Verdict", order.Verdict)
+	}
+	if order.Retry != "" && calls > 3 {
+		return
 	}
 	if order.Retry != "" {
 		w.Header().Set("Retry-After", order.Retry)
@@ -69,7 +73,7 @@ func TestSidecar_http(t *testing.T) {
 			order("override", `{"status":200,"verdict":"park"}`),
 			order("drop", `{"status":200,"verdict":"discard"}`))
 		r := s.holdfast("consume", "--queue", queue, "--http", server.URL, "--ladder", "100ms,1s", "--hold", "1h", "--until-idle", "3s")
-		s.want(r, 0, "received 11: done 1, delayed 4, held 2, parked 3, discarded 1, released 0, in flight 0")
+		s.want(r, 0, "done 2,", "held 1, parked 3, discarded 1, released 0, in flight 0")
 
 		r = s.holdfast("parked", queue)
 		s.want(r, 0, "exhausted", "malformed", "verdict", "HTTP 422 Unprocessable Entity: answered 422", "answered 500")
@@ -84,8 +88,8 @@ func TestSidecar_http(t *testing.T) {
 				s.t.Errorf("the second attempt has %s %q, want %q", name, got, want)
 			}
 		}
-		if n := len(e.seen["after"]); n != 3 {
-			s.t.Errorf("Retry-After: %d calls, want 3", n)
+		if calls := e.seen["after"]; len(calls) != 4 || calls[3].Get("Holdfast-Attempt") != "1" {
+			s.t.Errorf("Retry-After: want three refusals at no attempt, and then a success: %v", calls)
 		}
 	})
 }

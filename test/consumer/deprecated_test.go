@@ -1,3 +1,4 @@
+//nolint:staticcheck // it tests the deprecated names
 package consumer_test
 
 import (

@@ -164,7 +164,7 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 	for _, q := range all.Queues {
 		discovered := len(l.queues) == 0 && q.Role != queues.RoleRetry
 		if discovered || q.Role == queues.RoleHold && at.MayHaveMessages(ctx, q) {
-			spots = append(spots, queuesession.ListedQueue{triage.Place{Queue: q.Name}, q})
+			spots = append(spots, queuesession.ListedQueue{Place: triage.Place{Queue: q.Name}, Found: q})
 		}
 	}
 	l.returning = at.Catalog.Returning(ctx, &all, queues.RoleRetry)

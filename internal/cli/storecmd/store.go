@@ -98,7 +98,7 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	cmd := &cobra.Command{
 		Use:     "migrate",
-		Example: "  holdfast store migrate --store postgres://owner@db/ops",
+		Example: "  holdfast store migrate",
 		Short:   "Add this release's tables to the store, if the role of serve may not; running serves go on",
 		Args:    cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {

@@ -89,9 +89,9 @@ func (s *serviceCondition) describe(h *Health) {
 // conditionTexts lacks the halts, which have events of their own.
 var conditionTexts = map[condition.State]string{
 	condition.Waiting: "a dependency is down: messages wait for it, and spend no attempts",
-	condition.Failing: "calls for several messages have failed or timed out, and hardly any succeeds",
+	condition.Failing: "most recent calls have failed or timed out",
 	condition.Busy:    "the service refuses many calls: those messages come back later, and the others go on",
-	condition.Well:    "calls no longer fail one after another",
+	condition.Well:    "most calls no longer fail",
 }
 
 // conditionReports is owned by Run's goroutine.

@@ -19,7 +19,7 @@ type restoreDetector struct {
 	db database
 }
 
-// atStart takes the time at which the server began to wait for its database, which is not part of the silence.
+// atStart takes the time at which the server began to wait for its database.
 func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 	d.db.WatchCommits(func(t *failuredb.Tx, loss failuredb.Loss) { recordLoss(&tx{Tx: t}, loss) })
 	if err := d.compareStorage(ctx, func(t *tx) {
@@ -61,7 +61,11 @@ func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why
 	if last.Precedes(timeline) && last.Coverage != failuredb.CoversAll { // after that, it may have gone on without this standby
 		promptRestart = failuredb.MaxStandbyWait
 	}
-	if t.Now.Sub(last.At)-time.Since(began) > promptRestart {
+	silence := t.Now.Sub(last.At)
+	if !d.db.Standbys.Possible() || last.Precedes(timeline) { // otherwise the database may have been down for a restore
+		silence -= time.Since(began)
+	}
+	if silence > promptRestart {
 		return last.At, whySilence
 	}
 	return time.Time{}, ""

@@ -14,7 +14,7 @@ const outlivedAfter = 2*heartbeatInterval + time.Second
 
 // The reasons for a suspicion, as the audit log has them.
 const (
-	whySilence  = "a serve recorded no stop, and none followed soon: it was killed, it ended while the database was down, or this is a backup"
+	whySilence  = "a serve recorded no stop, and none followed soon: it was killed, it ended while the database was down, its stop did not reach the standby, or this is a backup"
 	whyFailover = "a serve ended during a failover, and the standby may have lacked its last commits"
 	whyOlder    = "the database failed over beside a serve of an older release, which does not wait for standbys"
 )

@@ -57,6 +57,10 @@ func (f *fleet) play(t *testing.T, step string) {
 			f.servers[name] = server
 		}
 		check(f.servers[name].Heartbeat(ctx, !stops))
+	case "waited-40s":
+		server, err := failures.NewServer(failures.New(f), failures.ServerConfig{})
+		check(err)
+		check(server.CheckForRestoreAfter(ctx, 40*time.Second))
 	case "old":
 		asOlder(func(tx *failuredb.Tx) {
 			at := tx.Now
@@ -94,6 +98,8 @@ func (f *fleet) play(t *testing.T, step string) {
 func TestRestore_warns_unless_the_history_of_each_server_rules_out_a_loss(t *testing.T) {
 	for history, warns := range map[string]bool{
 		"a 5s c":                              false,
+		"a 45s waited-40s":                    true,
+		"visible a 45s failover waited-40s":   false,
 		"a 20s c":                             true,
 		"a b b-stops 1m c":                    true,
 		"a b b-stops a-stops 1m c":            false,

@@ -58,7 +58,7 @@ const (
 	Stuck      Symptom = "stuck"         // copies are refused: their messages wait
 	Holding    Symptom = "holding"       // some messages wait inside the consumer for a dependency
 	OneAtATime Symptom = "one_at_a_time" // a message may have killed a process
-	Failing    Symptom = "failing"       // calls for several messages fail or hang, and hardly any succeeds
+	Failing    Symptom = "failing"       // most calls fail or hang
 	Busy       Symptom = "busy"          // the service refuses many calls
 )
 

@@ -42,10 +42,12 @@ const (
 	hangingKeys  = 2
 	failingAfter = 5 * time.Second
 
-	// A broken service may still succeed on the events that it ignores. So it is also failing once mostlyFrom of the last
-	// recentCalls on new messages have failed. That ends at mostlyUntil, or after recoveredAfter successes in a row.
+	// A broken service may still succeed on the events that it ignores. So it is also failing once halfFrom of the last
+	// recentCalls on new messages have failed. That ends at halfUntil, or after recoveredAfter successes in a row. A handover
+	// needs mostlyFrom, because the group must be able to tell such a pod from one that works.
+	halfFrom       = 10
+	halfUntil      = 4
 	mostlyFrom     = 16
-	mostlyUntil    = 8
 	recoveredAfter = 5
 
 	// evidenceLasts is how long a failure is a reason to act. Only a success ends a state, since silence proves nothing.
@@ -127,10 +129,11 @@ func (f *failureRun) add(key string, now time.Time) {
 	}
 }
 
-// failureShare decides whether nearly all new messages fail. It leaves out retries, which a few bad messages could fill.
+// failureShare decides whether many new messages fail. It leaves out retries, which a few bad messages could fill.
 type failureShare struct {
 	recent         uint32 // a bit for each of the last first calls
 	successesInRow int
+	mostly         bool
 	highSince      time.Time
 }
 
@@ -149,11 +152,13 @@ func (s *failureShare) add(call Call, now time.Time) {
 	switch failures := bits.OnesCount32(s.recent); {
 	case s.successesInRow >= recoveredAfter:
 		*s = failureShare{}
-	case failures <= mostlyUntil:
+	case failures <= halfUntil:
 		s.highSince = time.Time{}
-	case failures >= mostlyFrom && s.highSince.IsZero():
+	case failures >= halfFrom && s.highSince.IsZero():
 		s.highSince = now
 	}
+	failures := bits.OnesCount32(s.recent)
+	s.mostly = failures >= mostlyFrom || s.mostly && failures >= halfFrom
 }
 
 func (s *failureShare) high() bool { return !s.highSince.IsZero() }
@@ -174,7 +179,7 @@ func (m *Machine) Record(call Call, now time.Time) {
 		m.successes.add(call.Took, now)
 		m.failures = failureRun{}
 		m.inPlace.succeeded(call, now)
-		if !m.share.high() {
+		if !m.share.mostly {
 			m.handover.succeeded()
 		}
 	case Throttled:

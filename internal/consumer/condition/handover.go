@@ -61,7 +61,9 @@ func (h *handover) succeeded() {
 // sickness returns the state for which the consumer would hand over, or "". A pause is its owner's choice.
 func (m *Machine) sickness() State {
 	switch state := m.State(); {
-	case state == Outage, state == Waiting, state == Failing && m.tickedAt.Sub(m.lastFailure) < evidenceLasts:
+	case state == Outage, state == Waiting:
+		return state
+	case state == Failing && (m.failures.failing || m.share.mostly) && m.tickedAt.Sub(m.lastFailure) < evidenceLasts:
 		return state
 	case m.halts.BrakedBy != "":
 		return Braked

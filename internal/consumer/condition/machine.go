@@ -13,7 +13,7 @@ const (
 	Paused  State = "paused"  // by its owner
 	Braked  State = "braked"  // most messages would be parked
 	Waiting State = "waiting" // messages wait inside the consumer for a dependency
-	Failing State = "failing" // calls for several keys fail or hang, and hardly any succeeds
+	Failing State = "failing" // most calls fail or hang
 	Busy    State = "busy"    // the service refuses many calls
 	Well    State = "well"
 )

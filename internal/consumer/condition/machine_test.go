@@ -104,3 +104,15 @@ func TestGuesses_never_halt_and_turns_keep_their_bounds(t *testing.T) {
 		}
 	}
 }
+
+func TestAServiceThatFailsOnMostMessagesIsNeverWell(t *testing.T) {
+	m := New(defaults)
+	for i := range 200 {
+		now := start.Add(time.Duration(i) * time.Second)
+		m.Record(Call{Outcome: []Outcome{Failed, Failed, Succeeded}[i%3], First: true}, now)
+		m.Tick(Observation{}, now)
+		if i > 30 && (m.State() != Failing || !m.HandoverDue(true, 0, now).IsZero()) {
+			t.Fatalf("after %d calls it is %s; it should be failing, and keep its partitions", i, m.State())
+		}
+	}
+}

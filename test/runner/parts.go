@@ -17,7 +17,8 @@ const (
 	simulations        = consumerSimulations + "|^TestRelays$/^publish_at_once_beside_|^TestRelays$/^give_channels_|^TestRelay$/^a_key_that_no_queue_takes_starves_"
 
 	consumerSimulations = "^TestHandover_|GrownPrefetch|^TestSickTenant_|^TestOneOutageSpendsOneLap$|^TestTheBrakeTripsOnABadDeploy|" +
-		"^TestNobodyStarves|^TestOrder_holds_|^TestDeploysDuringAnOutage|^TestUnavailableService_|^TestAnOutageIsNoFailure|^TestBusy_|^TestDeclaredOutage_"
+		"^TestNobodyStarves|^TestOrder_holds_|^TestDeploysDuringAnOutage|^TestUnavailableService_|^TestAnOutageIsNoFailure|" +
+		"^TestBusy_|^TestDeclaredOutage_|^TestATryAfterATimeout|^TestAHandlerThatNeverReturns"
 )
 
 // make test leaves out these slow tests, which need no server. The part unit-slow runs them.
@@ -25,7 +26,8 @@ const (
 	slowPackages = "./console ./doctor ./failures ./internal/cli ./internal/simulation/demo ./test/readme"
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
-		"^TestTheFirstCommandWorksAsTyped$"
+		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|" +
+		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again"
 )
 
 // slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.
@@ -122,17 +124,19 @@ var parts = []part{
 		{packages: "./...", except: "./test/... ./internal/testenv " + concurrent + " " + slowPackages},
 		{packages: slowPackages, skip: slowTests},
 		{packages: "./test/consumer", run: consumerSimulations},
-		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/embedded ./test/sqlite"},
+		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/embedded"},
+		{packages: "./test/sqlite", run: "^TestSuite$/^SQLite$"},
 	}},
 	{name: "unit-slow", in: makeTestAll, steps: []step{
 		{packages: slowPackages, run: slowTests},
+		{packages: "./test/sqlite"},
 		{packages: sequentialPackages, run: sequentialTests},
 	}},
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$|^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
-		{packages: "./test/failures", skip: "^TestSearch_agrees_with_a_loop_|^TestCount_is_exact_for_common_"},
+		{packages: "./test/failures", run: "^TestIngest|^TestMigrat|^TestPlan_sends_|^TestDiscard_"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/postgres", run: "^TestSuite$"},
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
@@ -149,9 +153,9 @@ var parts = []part{
 	}},
 	{name: "scenario-sample", in: makeTest, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
-			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/source=outbox|^TestChosen$/queue=list|^TestChosen$/verdict=crash"},
+			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/source=outbox|^TestChosen$/rabbitmq.*verdict=crash"},
 	}},
-	{name: "race", in: bothTargets, steps: []step{
+	{name: "race", in: bothTargets, cores: 0.5, steps: []step{
 		{packages: concurrent, except: sequentialPackages + " " + simulatingPackages, race: true},
 		{packages: simulatingPackages, skip: simulations, race: true},
 		{packages: sequentialPackages, skip: sequentialTests, race: true},
@@ -166,7 +170,7 @@ var parts = []part{
 			race:   true,
 		},
 	}},
-	{name: "compatibility", in: bothTargets, needs: rabbitMQAndPostgres, steps: []step{
+	{name: "compatibility", in: bothTargets, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade", skip: slowUpgrades},
 	}},

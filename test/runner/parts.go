@@ -136,7 +136,7 @@ var parts = []part{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$/./^quorum$/^contract$|^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
-		{packages: "./test/failures", run: "^TestIngest|^TestMigrat|^TestPlan_sends_|^TestDiscard_"},
+		{packages: "./test/failures", run: "^TestIntake|^TestMigrate|^TestServer|^TestPlan_sends_|^TestDiscard_"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/postgres", run: "^TestSuite$"},
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},

@@ -13,8 +13,9 @@ const (
 // These simulate many messages or hours, which is slow under the race detector. The part race-rest runs them with it.
 // make test runs the consumer's without it.
 const (
-	simulatingPackages = "./test/consumer ./outbox"
-	simulations        = consumerSimulations + "|^TestRelays$/^publish_at_once_beside_|^TestRelays$/^give_channels_|^TestRelay$/^a_key_that_no_queue_takes_starves_"
+	simulatingPackages = "./test/consumer ./outbox ./broker/membroker"
+	simulations        = consumerSimulations + "|^TestRelays$/^publish_at_once_beside_|^TestRelays$/^give_channels_|^TestRelay$/^a_key_that_no_queue_takes_starves_|" +
+		"^TestConformance$/^like_|^TestConformance$/^with_|^TestConformance$/^poor$"
 
 	consumerSimulations = "^TestHandover_|GrownPrefetch|^TestSickTenant_|^TestOneOutageSpendsOneLap$|^TestTheBrakeTripsOnABadDeploy|" +
 		"^TestNobodyStarves|^TestOrder_holds_|^TestDeploysDuringAnOutage|^TestUnavailableService_|^TestAnOutageIsNoFailure|" +
@@ -121,15 +122,14 @@ var parts = []part{
 		{dir: "test/console", packages: "./..."},
 	}},
 	{name: "unit", in: bothTargets, steps: []step{
-		{packages: "./...", except: "./test/... ./internal/testenv " + concurrent + " " + slowPackages},
+		{packages: "./...", except: "./test/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages},
 		{packages: slowPackages, skip: slowTests},
 		{packages: "./test/consumer", run: consumerSimulations},
-		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger ./test/embedded"},
-		{packages: "./test/sqlite", run: "^TestSuite$/^SQLite$"},
+		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger"},
 	}},
 	{name: "unit-slow", in: makeTestAll, steps: []step{
 		{packages: slowPackages, run: slowTests},
-		{packages: "./test/sqlite"},
+		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
 		{packages: sequentialPackages, run: sequentialTests},
 	}},
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
@@ -138,7 +138,6 @@ var parts = []part{
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$"},
 		{packages: "./test/failures", run: "^TestIntake|^TestMigrate|^TestServer|^TestPlan_sends_|^TestDiscard_"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
-		{packages: "./test/postgres", run: "^TestSuite$"},
 		{packages: "./test/outbox ./test/inbox", run: "^TestRelayPublishesWhatIsCommitted$|^TestRelayWithBrokenDestinations$|^TestOnce_"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
 	}},
@@ -153,7 +152,7 @@ var parts = []part{
 	}},
 	{name: "scenario-sample", in: makeTest, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
-			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/source=outbox|^TestChosen$/rabbitmq.*verdict=crash"},
+			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/rabbitmq.*verdict=crash"},
 	}},
 	{name: "race", in: bothTargets, cores: 0.5, steps: []step{
 		{packages: concurrent, except: sequentialPackages + " " + simulatingPackages, race: true},

@@ -105,7 +105,8 @@ func newSession(b *Broker, sub broker.Subscription, topology queueTopology) *ses
 		finished: make(chan struct{}), fetchNow: make(signal, 1), copies: newCopyBatcher(b.producer.send), keys: map[string]*delivery{},
 	}
 	s.member, s.commits = &groupMember{session: s}, newCommitter(s)
-	s.watcher, s.holds = &topicWatcher{s, make(signal, 1)}, &holdReader{s, make(signal, 1)}
+	s.watcher = &topicWatcher{session: s, checkNow: make(signal, 1)}
+	s.holds = &holdReader{s, make(signal, 1)}
 	s.forwarder = &forwarder{session: s, wake: make(signal, 1), unreadSince: map[string]time.Time{}}
 	s.selects = b.names.selector(topology.source)
 	s.sub.Queue = topology.canonical().String()

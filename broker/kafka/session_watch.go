@@ -26,6 +26,8 @@ const (
 type topicWatcher struct {
 	session  *session
 	checkNow signal
+
+	idleChecks int // in a row, at which the member had only partitions for copies
 }
 
 // run ends a session whose topics or cluster are gone: the client would wait for them in silence.
@@ -41,6 +43,7 @@ func (w *topicWatcher) run() {
 		}
 		if err := w.checkTopics(s.ctx); err == nil {
 			w.trim(s.ctx)
+			w.warnOfEmptyShare(s.ctx)
 			answered = time.Now()
 		} else if errors.Is(err, broker.ErrDetached) || time.Since(answered) > topicCheckInterval+s.patience() {
 			s.end(err)
@@ -51,6 +54,30 @@ func (w *topicWatcher) run() {
 				s.notices.warn("a new topic that matches the pattern may not be read yet: %v", err)
 			}
 		}
+	}
+}
+
+// warnOfEmptyShare warns once if another client's assignor has counted the partitions for copies as this member's share.
+func (w *topicWatcher) warnOfEmptyShare(ctx context.Context) {
+	const settled = 3 // a cooperative rebalance moves the source's partitions in its second round
+	s := w.session
+	var copies string
+	s.mu.Lock()
+	if len(s.assigned.partitions) > 0 && s.assigned.sourcePartitions == 0 {
+		copies = s.assigned.partitions[0].topic
+	}
+	s.mu.Unlock()
+	w.idleChecks++
+	if copies == "" {
+		w.idleChecks = 0
+	}
+	if w.idleChecks != settled {
+		return
+	}
+	members, _ := s.broker.cluster.describeMembers(ctx, s.topology.group) // it is only for a warning
+	if i := slices.IndexFunc(members, func(m memberInfo) bool { return len(m.assigned) > 0 && !m.reads(copies) }); i >= 0 {
+		s.notices.warn("this consumer has no partition of its source, and gets no new messages. Beside another client, such as %s, "+
+			"the assignor may count its retry partitions as its share: stop that client, or use the assignor range", members[i].client)
 	}
 }
 

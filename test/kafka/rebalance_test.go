@@ -240,3 +240,11 @@ func TestMember_that_is_cut_off_starts_nothing_that_another_has(t *testing.T) {
 		s.eventually("its session ends", func() bool { return session.Err() != nil })
 	})
 }
+
+func TestMembers_warn_if_another_client_keeps_the_whole_source(t *testing.T) {
+	onEachKafka(t, 1, func(s *scene) {
+		s.plainMember(kgo.CooperativeStickyBalancer())
+		s.start(holdfast.ConsumerConfig{})
+		s.awaitComplaint("no partition of its source")
+	})
+}

@@ -22,6 +22,7 @@ import (
 func TestManagementURL(t *testing.T) {
 	for _, tc := range []struct{ given, broker, want string }{
 		{"", "amqp://u:p%40@h:5000/shop", "http://u:p%40@h:15672"},
+		{"", "amqps://u:p@a.rmq.cloudamqp.com/u", "https://u:p@a.rmq.cloudamqp.com:443"},
 		{"", "amqps://u:p@[::1]", "https://u:p@[::1]:15671"},
 		{"", "AMQP://h", "http://guest:guest@h:15672"},
 		{"", "nats://u:p@h", ""},

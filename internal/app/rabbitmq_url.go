@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
@@ -76,7 +77,11 @@ func defaultManagement(at *amqpurl.URL) string {
 	}
 	var list []*url.URL
 	for i := range at.Hosts {
-		list = append(list, &url.URL{Scheme: scheme, Host: net.JoinHostPort(at.Hostname(i), port)})
+		api := &url.URL{Scheme: scheme, Host: net.JoinHostPort(at.Hostname(i), port)}
+		if strings.HasSuffix(strings.ToLower(at.Hostname(i)), ".cloudamqp.com") { // https://www.cloudamqp.com/docs/http.html
+			api = &url.URL{Scheme: "https", Host: net.JoinHostPort(at.Hostname(i), "443")}
+		}
+		list = append(list, api)
 	}
 	return address.Join(slices.CompactFunc(list, func(a, b *url.URL) bool { return a.Host == b.Host }))
 }

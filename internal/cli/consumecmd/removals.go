@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues"
+	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, run holdfast serve, whose store keeps the parked messages"
 	removalsUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
 )
 

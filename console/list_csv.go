@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
@@ -39,7 +40,7 @@ func streamCSV(rc *requestContext, name string, write func(*csvlist.Writer) erro
 func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Writer) error) rawResponse {
 	check := func(w *csvlist.Writer) {
 		if banner := rc.copyBanner(); banner != nil && banner.Partial() {
-			w.AddGap("this temporary copy has not read all messages of all queues")
+			w.AddGap(coverage.PartialCopy)
 		}
 	}
 	return streamCSV(rc, name, func(w *csvlist.Writer) error {
@@ -47,7 +48,9 @@ func streamMessageCSV(rc *requestContext, name string, write func(*csvlist.Write
 		if err != nil {
 			return err
 		}
-		csvlist.AddFailingDrains(w, status.Places)
+		if rc.Mirror == nil {
+			csvlist.AddStore(w, &status)
+		}
 		check(w)
 		defer check(w) // a refresh may have begun
 		return write(w)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -33,6 +34,7 @@ type groupList struct {
 
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 	Warnings  []string         `json:"warnings,omitempty"` // as in messageList
+	Scope     coverage.Scope   `json:"scope,omitzero"`
 }
 
 func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
@@ -77,6 +79,9 @@ func showGroups(rc *requestContext) (groupList, error) {
 	l := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
 	rc.showSplitValues(l.Failures)
 	l.Warnings = listWarnings(&status)
+	l.Scope = rc.listScope(&status)
+	l.Scope.AddGapIf(l.Unchecked.Count > 0, coverage.Unchecked)
+	l.Scope.AddGapIf(l.Messages.More, coverage.OutOfTime)
 	if from < end && end < l.Total {
 		l.Next = int64(end)
 	}
@@ -126,6 +131,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		return err
 	}, func() (err error) {
 		page.List, err = rc.listMessages(own, func(l *messageList) error { return page.describeListed(rc, own, l) })
+		page.List.Scope.AddRead("this group")
 		return err
 	})
 	for _, f := range waiting.Failures {

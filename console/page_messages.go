@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
@@ -55,6 +56,8 @@ type messageList struct {
 
 	// Warnings name failed messages that the store may lack.
 	Warnings []string `json:"warnings,omitempty"`
+
+	Scope coverage.Scope `json:"scope,omitzero"`
 
 	// Wider lists broader filters that find something, if this one does not.
 	Wider []filterSuggestion `json:"wider,omitempty"`
@@ -131,6 +134,7 @@ func fillList(rc *requestContext, l messageList, own, f failures.Filter, describ
 	l.LongBodies = found.LongBodies
 	l.UnreadableBodies = found.UnreadableBodies
 	l.Unchecked = found.Unchecked
+	l.Scope.AddSearch(&found)
 	loadColumns := func() (err error) {
 		l.listColumns, err = rc.loadColumns(f, l.Messages)
 		return err
@@ -197,6 +201,9 @@ func showMessages(rc *requestContext) (messageList, error) {
 	}
 	status, err := rc.scoped.Status(rc.ctx)
 	l.Warnings = listWarnings(&status)
+	ofSearch := l.Scope.NotRead
+	l.Scope = rc.listScope(&status)
+	l.Scope.AddGap(ofSearch...)
 	return l, err
 }
 

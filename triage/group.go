@@ -54,7 +54,7 @@ func (all Groups) Add(m *broker.Stored) {
 	if g == nil {
 		g = &Group{ID: own.ID, Title: own.Title, Hint: fingerprint.StockPageHint(own.Title), Queues: map[string]int{}, shared: own.Values, exact: own.Exact}
 		if strings.HasPrefix(Failure(m), fingerprint.Unexplained) {
-			g.Hint = dlqformat.ErrorHeaderHint(m.Message.Headers)
+			g.Hint = cmp.Or(dlqformat.ErrorHeaderHint(m.Message.Headers), dlqformat.ErrorFieldHint(m.Message.Body))
 		}
 		all[own.ID] = g
 	}

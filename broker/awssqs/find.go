@@ -12,13 +12,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // maxLookups is how many queues a search reads at once. The other services have low quotas, and get one call at a time.
 const maxLookups = 8
 
 // FailureQueues implements [broker.FailureQueueFinder]. For a queue, it follows the redrive policy. Otherwise it reads the
-// settings of the account's queues, Lambda functions, SNS subscriptions, EventBridge rules and schedules.
+// settings of the account's queues, Lambda functions, SNS subscriptions, EventBridge rules and schedules, and last goes by names.
 func (b *Broker) FailureQueues(ctx context.Context, source string) (list []broker.FailureQueue, err error) {
 	s := &queueSearch{Broker: b, found: map[string][]string{}, subscribed: map[string][]string{}}
 	source = b.QueueName(ctx, source)
@@ -29,8 +30,8 @@ func (b *Broker) FailureQueues(ctx context.Context, source string) (list []broke
 		}
 	} else {
 		var all sync.WaitGroup
-		var errs [5]error
-		for i, search := range []func(context.Context) error{s.queues, s.functions, s.subscriptions, s.buses, s.schedules} {
+		var errs [6]error
+		for i, search := range []func(context.Context) error{s.queues, s.functions, s.eventSources, s.subscriptions, s.buses, s.schedules} {
 			all.Go(func() { errs[i] = search(ctx) })
 		}
 		all.Wait()
@@ -43,7 +44,27 @@ func (b *Broker) FailureQueues(ctx context.Context, source string) (list []broke
 			list = append(list, broker.FailureQueue{Queue: queue, Parked: b.names.isOurs(queue), Sources: sources})
 		}
 	}
+	if source == "" {
+		list = append(list, s.namedForFailures()...)
+	}
 	return list, err
+}
+
+// namedForFailures returns the queues to which a service may send its own failures, since no setting leads there.
+func (s *queueSearch) namedForFailures() (list []broker.FailureQueue) {
+	sources := slices.Concat(slices.Collect(maps.Values(s.found))...)
+	for _, name := range s.listed {
+		hasService := slices.Contains(sources, name) && !queuename.Unmistakable(name)
+		if !queuename.ForFailures(name) || s.found[name] != nil || hasService || s.names.isOurs(name) {
+			continue
+		}
+		q := broker.FailureQueue{Queue: name, ByName: true}
+		if source := queuename.Source(name); slices.Contains(s.listed, source) {
+			q.Sources = []string{source}
+		}
+		list = append(list, q)
+	}
+	return list
 }
 
 type queueSearch struct {
@@ -52,6 +73,7 @@ type queueSearch struct {
 	found   map[string][]string // sources, by dead-letter queue or topic
 
 	subscribed map[string][]string // queues, by topic; one goroutine writes it
+	listed     []string            // all queues; likewise
 }
 
 func (s *queueSearch) add(ctx context.Context, queue, source string) {
@@ -86,6 +108,7 @@ func (s *queueSearch) queues(ctx context.Context) error {
 			return err
 		}
 	}
+	s.listed = names
 	errs, slots := make([]error, len(names)), make(chan struct{}, maxLookups)
 	var all sync.WaitGroup
 	for i, name := range names {

@@ -64,6 +64,21 @@ func (s *queueSearch) destinations(ctx context.Context, api *lambda.Client, name
 	})
 }
 
+// eventSources finds where Lambda reports the failed batches of streams.
+func (s *queueSearch) eventSources(ctx context.Context) error {
+	api := s.client.lambda(searchAttempts)
+	return eachPage(func(token *string) (*string, error) {
+		in := &lambda.ListEventSourceMappingsInput{Marker: token}
+		page, err := callService(ctx, s.client, serviceLambda, "ListEventSourceMappings", api.ListEventSourceMappings, in)
+		for _, m := range page.EventSourceMappings {
+			if to := m.DestinationConfig; to != nil && to.OnFailure != nil && arn.IsARN(aws.ToString(to.OnFailure.Destination)) {
+				s.add(ctx, aws.ToString(to.OnFailure.Destination), aws.ToString(m.FunctionArn))
+			}
+		}
+		return page.NextMarker, err
+	})
+}
+
 func (s *queueSearch) subscriptions(ctx context.Context) error {
 	api := s.client.sns(searchAttempts)
 	return eachPage(func(token *string) (*string, error) {

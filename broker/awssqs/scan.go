@@ -20,7 +20,7 @@ import (
 func newID() string { return rand.Text() }
 
 const browseCost = "SQS shows messages only by delivering them: each scan counts as a delivery of every message seen, " +
-	"towards the attempts of its budget and the queue's redrive policy, and hides them from consumers meanwhile"
+	"towards the attempts of its budget and any redrive policy of the queue, and hides them from consumers meanwhile"
 
 // Depth implements [broker.Sifter]. The counts are SQS's approximate ones, and SQS does not tell who consumes. In the
 // driver's own queues, hidden messages are counted too, since all of them wait.
@@ -37,7 +37,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	}
 	d := broker.Depth{Messages: readyCount(a), Approximate: true, Blind: true}
 	hidden := time.Duration(parseInt(a[string(types.QueueAttributeNameVisibilityTimeout)])) * time.Second
-	d.Redelivers = hidden * time.Duration(redriveLimit(a[attrRedrive]))
+	d.Redelivers = max(hidden, time.Second) * time.Duration(redriveLimit(a[attrRedrive]))
 	if b.names.isOurs(queue) {
 		d.Messages += inFlightCount(a)
 	}

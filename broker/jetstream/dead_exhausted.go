@@ -95,7 +95,7 @@ func (e *exhaustedMessages) collectUnacked(ctx context.Context, c *conn, info *j
 
 // incomplete says which messages cannot be shown, and what to do about it.
 func (e *exhaustedMessages) incomplete(info *jetstream.ConsumerInfo) string {
-	keep := "To see future ones, keep its advisories: nats stream add ADVISORIES --subjects " + textfmt.ShellWord(maxDeliveriesPrefix+">")
+	keep := "To see future ones, keep its advisories: nats stream add ADVISORIES --subjects " + textfmt.ShellWord(maxDeliveriesPrefix+">,"+terminatedPrefix+">")
 	some := fmt.Sprintf("at least %s of %v reached MaxDeliver", textfmt.Amount(int64(e.unnamed), "message"), sourceOf(info))
 	switch {
 	case e.unnamed > 0 && keepsOnlyUnacked(e.stream.CachedInfo(), info):

@@ -18,6 +18,15 @@ import (
 // maxListedSubjects is the most subjects of a stream that are searched for dead letters.
 const maxListedSubjects = 10_000
 
+const tooManySubjects = "the stream has too many subjects to list, so only those in its configuration and those like dlq.>, *.dlq and *.*.dlq were searched"
+
+// usualDeadSubjects are asked for where the subjects cannot be listed.
+var usualDeadSubjects = []string{"dlq.>", "*.dlq", "*.dlq.>", "*.*.dlq", "*.*.dlq.>"}
+
+func hasTooManySubjects(info *jetstream.StreamInfo) bool {
+	return info.State.NumSubjects > maxListedSubjects
+}
+
 // openDeadLetterStream opens STREAM or STREAM.dlq. Either may have advisories, and copies that a service has made.
 func (x *accountIndex) openDeadLetterStream(ctx context.Context, queue string) (*deadLetterQueue, error) {
 	name, partly := strings.CutSuffix(queue, deadSubjectsSuffix)
@@ -37,6 +46,9 @@ func (x *accountIndex) openDeadLetterStream(ctx context.Context, queue string) (
 		}
 	}
 	q := &deadLetterQueue{keeps: info.Config.MaxAge}
+	if len(filters) == 0 && hasTooManySubjects(info) {
+		q.incomplete = tooManySubjects
+	}
 	var ranges []*sequenceRange
 	for _, filter := range filters {
 		run := &sequenceRange{conn: x.conn, stream: stream, filter: filter, to: info.State.LastSeq, removable: true}
@@ -66,8 +78,12 @@ func isSystemSubject(subject string) bool { return strings.HasPrefix(subject, "$
 func (x *accountIndex) deadSubjects(ctx context.Context, stream jetstream.Stream) ([]string, error) {
 	info := stream.CachedInfo()
 	subjects := slices.Clone(info.Config.Subjects)
-	if info.State.NumSubjects <= maxListedSubjects {
-		counts, err := x.conn.subjectCounts(ctx, stream, ">")
+	searched := []string{">"}
+	if hasTooManySubjects(info) {
+		searched = usualDeadSubjects
+	}
+	for _, filter := range searched {
+		counts, err := x.conn.subjectCounts(ctx, stream, filter)
 		if err != nil {
 			return nil, err
 		}

@@ -55,6 +55,9 @@ type GatherConfig struct {
 	// Discover also looks for dead letters on JetStream and Kafka, and examines all queues there if Service names none.
 	Discover bool
 
+	// KnownQueues are examined if Service names none, and the driver cannot list any.
+	KnownQueues []string
+
 	// Recount also counts the rows of a failure store, which takes a second for a million.
 	Recount bool
 

@@ -22,6 +22,9 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		return c.Service.Queues, ""
 	}
 	lister, can := b.(sourceLister)
+	if !can && len(c.KnownQueues) > 0 {
+		return c.KnownQueues, "only those that the configuration names were examined"
+	}
 	if !can || !c.Discover {
 		return nil, advice
 	}
@@ -69,10 +72,13 @@ func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog
 		if err != nil {
 			all.Gaps = append(all.Gaps, queues.Gap{Why: err.Error()})
 		}
+		catalog.AddBlindSpots(ctx, &all)
 		return all
 	}
 	for _, name := range c.Service.Queues {
-		listing.Merge(catalog.Of(ctx, name))
+		one := catalog.Of(ctx, name)
+		catalog.AddBlindSpots(ctx, &one)
+		listing.Merge(one)
 	}
 	return listing
 }

@@ -35,7 +35,9 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	}
 	found := &mirrorListing{gaps: catalog.NotKept(ctx, l)}
 	for _, q := range l.Kept() {
-		sources = append(sources, mirrorSource(q))
+		source := mirrorSource(q)
+		source.Free = catalog.FreeToBrowse(ctx, q)
+		sources = append(sources, source)
 		if q.InUse != "" || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q) {
 			found.doubtful = append(found.doubtful, q.Name)
 		} else {
@@ -47,7 +49,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 }
 
 func mirrorSource(q queues.FailureQueue) failures.MirrorSource {
-	source := failures.MirrorSource{Queue: q.Name, Messages: q.Messages, Parked: q.Evidence == queues.EvidenceOurs, Free: q.FreeToBrowse}
+	source := failures.MirrorSource{Queue: q.Name, Messages: q.Messages, Parked: q.Evidence == queues.EvidenceOurs}
 	if q.Doubtful() {
 		source.Check = func(m *broker.Stored) error { return queues.CheckTaking(q, HasFailureRecord(m)) }
 	}
@@ -94,6 +96,7 @@ func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, nam
 	}
 	l = catalog.Of(ctx, name)
 	catalog.Search(ctx, &l)
+	catalog.AddBlindSpots(ctx, &l)
 	if len(l.Kept()) == 0 {
 		l.Gaps = append(l.Gaps, queues.Gap{Queue: name, Why: "no parked or dead-letter queue of it was found"})
 		q := catalog.Describe(ctx, name)

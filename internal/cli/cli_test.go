@@ -283,7 +283,7 @@ func TestParked(t *testing.T) {
 		t.Errorf("%d lines of JSON, want 3 messages, a summary and 2 groups", n)
 	}
 	f.want(f.run("parked", "gone", "orders"), cmdutil.ExitUsage, "gone.parked", "see --from", "3 messages")
-	f.want(f.run("parked", "orders", "--error", "nothing such"), cmdutil.ExitOK, "no matching messages in orders.parked")
+	f.want(f.run("parked", "orders", "--error", "nothing such"), cmdutil.ExitOK, "nothing matches in orders.parked")
 	f.wantDepth("orders.parked", 3)
 }
 

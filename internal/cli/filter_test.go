@@ -56,5 +56,5 @@ func TestFilter_by_age_says_that_messages_have_no_time(t *testing.T) {
 	for _, flag := range []string{"--since=1h", "--older-than=1h", "--filter=since:1h", "--filter=-before:1h"} {
 		f.want(f.run("parked", "--from", "orders.dlq", flag), cmdutil.ExitOK, "1 message that it could not check", "no time of failure")
 	}
-	f.want(f.run("parked", "--from", "orders.dlq", "--since=1h", "--error=other"), cmdutil.ExitOK, "no matching messages")
+	f.want(f.run("parked", "--from", "orders.dlq", "--since=1h", "--error=other"), cmdutil.ExitOK, "nothing matches")
 }

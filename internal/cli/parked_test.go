@@ -248,7 +248,7 @@ func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
 	f.want(f.run("replay", "--group", refused, "--limit", "1"), cmdutil.ExitOK, "replayed 1")
 	f.wantDepth("orders.dlq", 1)
 	f.wantDepth("orders.hold", 1)
-	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "no matching message is parked")
+	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "nothing matches")
 
 	f = newFake(t)
 	vat, refused = f.parkIncident()

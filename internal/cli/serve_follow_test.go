@@ -84,7 +84,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	for _, list := range []string{"/messages?q=a", "/failures", "/api/v1/messages?q=a"} {
 		await(list, http.StatusOK, leftOut)
 	}
-	f.want(f.run("messages", "a"), cmdutil.ExitOK, "may not have every failed message", leftOut)
+	f.want(f.run("messages", "a"), cmdutil.ExitOK, "not everything was read", leftOut)
 
 	f.park("shop.orders.parked", "b", nil)
 	f.park("mail.dlq", "c", nil)

@@ -46,7 +46,7 @@ func TestDrained_queues_never_seem_empty(t *testing.T) {
 				want = cmdutil.ExitIncomplete
 			}
 			r := o.runLine(line, want, "a failure store has taken the messages of orders.parked", "HOLDFAST_STORE")
-			if said := r.out + r.errOut; strings.Contains(said, "no failed messages") || strings.Contains(said, "no matching") || strings.Contains(said, "nothing to") {
+			if said := r.out + r.errOut; strings.Contains(said, "no failed messages") || strings.Contains(said, "nothing matches") || strings.Contains(said, "nothing to") {
 				t.Errorf("%s: %s", line, said)
 			}
 		}

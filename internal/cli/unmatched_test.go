@@ -20,7 +20,7 @@ func TestAFilterThatMatchesNothingWarns(t *testing.T) {
 			t.Errorf("%s without a comma says %s", line, got)
 		}
 	}
-	f.want(f.run("replay", "--from", "orders.parked", "--key", "a,b"), cmdutil.ExitOK, "no matching message", comma)
+	f.want(f.run("replay", "--from", "orders.parked", "--key", "a,b"), cmdutil.ExitOK, "nothing matches", comma)
 	if got := f.run("replay", "orders", "--id", "capture-02").errOut; strings.Contains(got, none) {
 		t.Errorf("a filter that matches says %s", got)
 	}

@@ -40,18 +40,29 @@ type Catalog struct {
 	// Stored reports whether a failure store has taken the messages of a queue. It may be nil.
 	Stored func(queue string) bool
 
+	// StoredSources counts a queue's failed messages in that store by their source, with "" for unknown. It may be nil.
+	StoredSources func(queue string) map[string]int
+
+	// ReportsLimits says that [broker.Depth].Redelivers is 0 only for a queue without a delivery limit.
+	ReportsLimits bool
+
+	samples sync.Map // of contents, by queue
+
 	once    sync.Once
 	listed  []FailureQueue
 	byName  map[string]FailureQueue
 	listErr error
 }
 
-// Listing is a catalog's answer. Without gaps, failed messages wait nowhere else.
+// Listing is a catalog's answer. Without gaps, no other queue has failed messages; see also [Catalog.AddBlindSpots].
 type Listing struct {
 	// Source is the work queue that was asked for. It is empty for all queues, and if the name is a dead-letter queue's.
 	Source string
 	Queues []FailureQueue
 	Gaps   []Gap
+
+	// Whole is true if it was asked for all queues.
+	Whole bool
 
 	final bool // a search would be in vain, or was not asked for
 }
@@ -119,6 +130,7 @@ func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 	if err != nil && len(listed) == 0 {
 		return l, err
 	}
+	l.Whole = true
 	l.addGap("", err)
 	var unexplained []string
 	for _, q := range listed {

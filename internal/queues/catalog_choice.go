@@ -29,8 +29,9 @@ func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
 	})
 	hasMessages := func(q FailureQueue) bool {
 		depth, err := c.Driver.Depth(ctx, q.Name)
-		return err != nil || depth.Messages > 0 || c.stored(q.Name)
+		return err != nil || depth.Messages > 0 || len(c.storedSources(q.Name)) > 0
 	}
+	kept = prefer(kept, func(q FailureQueue) bool { return !c.HasOnlyOthers(ctx, q, l.Source) })
 	kept = prefer(kept, func(q FailureQueue) bool { return !q.Shared && (!q.Doubtful() || c.HasOnlyFailures(ctx, q)) })
 	kept = prefer(kept, func(q FailureQueue) bool {
 		return queuename.NamedAfter(q.Name, l.Source) && (q.Evidence == EvidenceRoute && q.Counted || hasMessages(q))
@@ -38,7 +39,10 @@ func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
 	if len(kept) > 1 && !slices.ContainsFunc(kept, hasMessages) {
 		return kept[:1]
 	}
-	return prefer(kept, hasMessages)
+	kept = prefer(kept, hasMessages)
+	return prefer(kept, func(q FailureQueue) bool {
+		return c.isGroup(l.Source) && c.contents(ctx, q).mayHaveMessagesOf(l.Source)
+	})
 }
 
 // prefer returns the queues that are better, or all if none is.
@@ -87,6 +91,7 @@ func (q FailureQueue) TakenBeside(now broker.Depth) int {
 // NotKept returns what a reader of [Listing.Kept] misses: the gaps, and the holds and delay queues that have messages.
 func (c *Catalog) NotKept(ctx context.Context, l Listing) []Gap {
 	l.Gaps = slices.Clone(l.Gaps)
+	c.AddBlindSpots(ctx, &l)
 	for _, q := range slices.Concat(c.Returning(ctx, &l, RoleHold), c.Returning(ctx, &l, RoleRetry)) {
 		l.Gaps = append(l.Gaps, Gap{Queue: q.Name, Why: textfmt.Count(q.Messages, "message") + " that will be tried again"})
 	}

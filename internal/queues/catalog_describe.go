@@ -114,3 +114,13 @@ func (c *Catalog) judgeByRecords(ctx context.Context, q FailureQueue) FailureQue
 	}
 	return q
 }
+
+// FreeToBrowse reports whether a person may browse q without being asked. A counted delivery does no harm to a dead letter
+// in a queue without a limit.
+func (c *Catalog) FreeToBrowse(ctx context.Context, q FailureQueue) bool {
+	if q.FreeToBrowse || !c.ReportsLimits || q.Role != RoleDead || q.Doubtful() {
+		return q.FreeToBrowse
+	}
+	depth, err := c.Driver.Depth(ctx, q.Name)
+	return err == nil && depth.Redelivers == 0
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
@@ -247,7 +248,7 @@ func (s sample) doubt(q FailureQueue, source string) error {
 		return nil
 	case !s.whole:
 		return fmt.Errorf("it may have messages of %s, and was not read to its end", source)
-	case s.sources[""] > 0 || s.recorded < s.read:
+	case s.hasUnknownSources():
 		return errors.New("some of its messages do not say from which queue they came")
 	}
 	return nil
@@ -260,5 +261,27 @@ func (c *Catalog) addItself(ctx context.Context, l *Listing) {
 	}
 	if q, is := c.deadLetterQueue(ctx, l.Source); is && (!q.Doubtful() || c.HasOnlyFailures(ctx, q)) {
 		l.add(q)
+	}
+}
+
+// blindSpotFinder is a driver whose broker can have failed messages that no queue shows.
+type blindSpotFinder interface {
+	BlindSpots(ctx context.Context, queue string) (map[string][]string, error)
+}
+
+// AddBlindSpots adds gaps for the failures that no queue shows. They matter to an all-clear, but not to a move or to serve.
+func (c *Catalog) AddBlindSpots(ctx context.Context, l *Listing) {
+	finder, can := c.Driver.(blindSpotFinder)
+	if !can || l.final || l.Source == "" && !l.Whole {
+		return
+	}
+	found, err := finder.BlindSpots(ctx, l.Source)
+	l.addGap("", err)
+	for _, why := range slices.Sorted(maps.Keys(found)) {
+		gap := Gap{Queue: found[why][0], Why: why}
+		if others := len(found[why]) - 1; others > 0 {
+			gap.Why = fmt.Sprintf("here and in %s, %s", textfmt.Count(others, "other queue"), why)
+		}
+		l.Gaps = append(l.Gaps, gap)
 	}
 }

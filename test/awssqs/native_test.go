@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/scheduler"
 	"github.com/aws/aws-sdk-go-v2/service/scheduler/types"
 	"github.com/aws/aws-sdk-go-v2/service/sns"
+	"github.com/aws/aws-sdk-go-v2/service/sqs"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
@@ -121,7 +122,12 @@ func TestDeadLettersOfOtherServicesAreFoundAndReplayed(t *testing.T) {
 	s := newTestEnv(t, moto(t).url, false)
 	queue, redriven := s.newDeadLetters(t, 9)
 	ofTopic, ofRule, ofFunction, destination, tp := s.newQueue(t), s.newQueue(t), s.newQueue(t), s.newQueue(t), newTopic(t, s)
+	ofStream := s.newQueue(t)
+	named := queue + "_error"
+	_, created := s.plain.CreateQueue(t.Context(), &sqs.CreateQueueInput{QueueName: &named})
+	noError(t, created)
 	lambda := map[string]string{ // moto's Lambda needs Docker
+		"/2015-03-31/event-source-mappings?":                   fmt.Sprintf(`{"EventSourceMappings":[{"FunctionArn":%q,"DestinationConfig":{"OnFailure":{"Destination":%q}}}]}`, function, s.arn(t, ofStream)),
 		"/2015-03-31/functions?":                               `{"NextMarker":"2"}`,
 		"/2015-03-31/functions?Marker=2":                       fmt.Sprintf(`{"Functions":[{"FunctionName":"ship","FunctionArn":%q,"DeadLetterConfig":{"TargetArn":%q}}]}`, function, s.arn(t, ofFunction)),
 		"/2019-09-25/functions/ship/event-invoke-config/list?": fmt.Sprintf(`{"FunctionEventInvokeConfigs":[{"DestinationConfig":{"OnFailure":{"Destination":%q}}}]}`, s.arn(t, destination)),
@@ -149,7 +155,7 @@ func TestDeadLettersOfOtherServicesAreFoundAndReplayed(t *testing.T) {
 	s.setUp(t, "PutTargets", `{"Rule":"r","EventBusName":%q,"Targets":[{"Id":"1","Arn":%q,"DeadLetterConfig":{"Arn":%q}}]}`, queue, s.arn(t, queue), s.arn(t, ofRule))
 	found, err := b.FailureQueues(t.Context(), "")
 	noError(t, err)
-	for dead, source := range map[string]string{redriven: queue, ofTopic: queue, ofRule: queue, ofFunction: function, destination: function} {
+	for dead, source := range map[string]string{redriven: queue, ofTopic: queue, ofRule: queue, ofFunction: function, destination: function, ofStream: function, named: queue} {
 		if !slices.ContainsFunc(found, func(q broker.FailureQueue) bool { return q.Queue == dead && q.Sources[0] == source }) {
 			t.Errorf("%s of %s is not in %v", dead, source, found)
 		}

@@ -144,7 +144,7 @@ func TestADeadLetterQueueIsFoundByItsRoute_and_an_unknown_loop_keeps_its_counter
 		s.publish("", "pay", m)
 		s.rejectAll("pay", 1)
 		s.wantDepth("graveyard", 1)
-		s.want(s.withAPI(s.broker.ManagementURL, "replay", "pay", "--yes"), 0, "are in graveyard", "replayed 1")
+		s.want(s.withAPI(s.broker.ManagementURL, "replay", "pay", "--yes"), 0, "in graveyard", "replayed 1")
 		if got := s.drain("pay"); len(got) != 1 || got[0].Headers["x-retry-count"] != int32(3) {
 			s.t.Errorf("the service gets %v", got)
 		}

@@ -220,7 +220,7 @@ func TestStore_takes_a_discard_back(t *testing.T) {
 	s.fail(3)
 	preview := s.runLine(suggestion(s.runLine("discard --yes "+billing, 1, "nothing was done"), "plan new"), 0, "discard of 3 messages")
 	done := s.runLine(suggestion(preview, "plan start"), 0, "discarded 3", "14d")
-	s.runLine("messages", 0, "Nothing waits", "In other states, it would be 3")
+	s.runLine("messages", 0, " in the store", "In other states, it would be 3")
 	s.runLine(suggestion(done, "plan undo"), 0, "brought back 3 messages")
 	s.deploy(fixed)
 	s.runLine("plan new --all --why 'they were real'", 0)

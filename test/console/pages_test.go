@@ -82,7 +82,7 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 		return err == nil && len(status.Places) == len(queues)
 	})
 	for i, text := range []string{
-		"Nothing has arrived yet", "Nothing waits", "Nothing waits.", "No plans yet", "No queue has failed messages", "No message is held",
+		"Nothing has arrived yet", "No failed messages in the store", "No failed messages in the store", "No plans yet", "No queue has failed messages", "No message is held",
 		"This database has no outbox", "has not run yet", "queue added", "You are ada, admin",
 	} {
 		c.want(http.StatusOK, "GET "+lists[i], text, "As a command")

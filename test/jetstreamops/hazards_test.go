@@ -48,7 +48,7 @@ func TestDiscard_leaves_the_original_to_other_consumers(t *testing.T) {
 		advisories.build(s)
 		s.run(0, "discard ORDERS/billing --yes")
 		s.awaitStored("KEPT", 0)
-		s.run(0, "parked", "no failed messages")
+		s.run(0, "parked", advisories.emptyAnswer())
 		s.run(2, "discard --from ORDERS --yes", "nothing says that it has failed")
 		s.awaitStored("ORDERS", 10)
 	})
@@ -110,7 +110,8 @@ func TestDiscard_spares_the_advisories_of_another_consumer(t *testing.T) {
 	s.stream("MAIL", nats.LimitsPolicy, "mail.>")
 	_, err := s.js.AddConsumer("MAIL", &nats.ConsumerConfig{Durable: "send", AckPolicy: nats.AckExplicitPolicy, MaxDeliver: 1})
 	s.must(err)
-	s.run(1, "discard MAIL/send --yes", "discarded 0, kept 3")
+	s.run(0, "discard MAIL/send --yes", "discarded 0")
+	s.run(1, "discard MAIL/send --from KEPT --yes", "discarded 0, kept 3")
 	s.run(0, "replay ORDERS/billing --yes", "replayed 3")
 	s.wantDone(allOrders)
 }

@@ -35,6 +35,14 @@ var (
 	}
 )
 
+// emptyAnswer is an all-clear only where terminated messages are recorded, too.
+func (l layout) emptyAnswer() string {
+	if l.terms {
+		return "no failed messages"
+	}
+	return "nothing was found"
+}
+
 // build returns when three orders have failed for good, and the service is fixed.
 func (l layout) build(s *site) *service {
 	if l.keeps != "" {
@@ -69,7 +77,7 @@ func TestCommands_list_show_and_replay(t *testing.T) {
 		s.run(0, "show ORDERS/billing #2", "order-6", "orders.new")
 		s.run(0, "replay ORDERS/billing --yes", "replayed 3")
 		s.wantDone(allOrders)
-		s.run(0, "parked", "no failed messages")
+		s.run(0, "parked", l.emptyAnswer())
 		s.run(0, "doctor", "!HF1")
 		for name := range s.js.StreamNames() {
 			if name != "ORDERS" && name != "KEPT" {
@@ -87,7 +95,7 @@ func TestConsole_lists_shows_and_replays(t *testing.T) {
 		c.post("/plans", `{"kind":"replay","q":"queue:ORDERS/billing","why":"fixed","no_trial":true}`)
 		c.post("/plans/1/start", "{}")
 		s.wantDone(allOrders)
-		s.awaitOutput("parked", "no failed messages")
+		s.awaitOutput("parked", l.emptyAnswer())
 	})
 }
 
@@ -107,9 +115,9 @@ func TestStore_takes_replays_and_gives_back(t *testing.T) {
 }
 
 func TestExportAndImport_reach_the_service(t *testing.T) {
-	onEachLayout(t, func(s *service, _ layout) {
+	onEachLayout(t, func(s *service, l layout) {
 		s.run(0, "export ORDERS/billing --remove --yes --file out.jsonl")
-		s.run(0, "parked", "no failed messages")
+		s.run(0, "parked", l.emptyAnswer())
 		s.run(0, "import out.jsonl --to-queue ORDERS/billing --yes")
 		s.wantDone(allOrders)
 	})

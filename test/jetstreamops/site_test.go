@@ -19,6 +19,7 @@ import (
 const (
 	patience      = 90 * time.Second
 	maxDeliveries = "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>"
+	terminations  = "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.>"
 )
 
 // site is a server of one test.

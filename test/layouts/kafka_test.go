@@ -56,7 +56,22 @@ func TestKafka(t *testing.T) {
 			return s, s.site
 		})
 		t.Run("rollback", func(t *testing.T) { newKafkaSite(t, k).emptyRetriesAfterRollback() })
+		t.Run("two groups", func(t *testing.T) { newKafkaSite(t, k).topicForEachGroup() })
 	})
+}
+
+func (s *kafkaSite) topicForEachGroup() {
+	own := s.topic + "-dlt-payment"
+	s.republish(own)
+	s.says([]string{"replay", s.topic, "--dry-run"}, "would replay 3")
+	s.says([]string{"discard", s.topic, "--dry-run"}, "name "+s.source)
+	s.group = "inventory"
+	s.republish(s.topic + "-dlt-inventory")
+	listed, _ := s.says([]string{"parked", s.source}, "3 messages", own)
+	replayed, _ := s.says([]string{"replay", s.source, "--dry-run"}, "would replay 3", own)
+	if strings.Contains(listed, " are in ") || strings.Contains(replayed, "dlt-inventory") {
+		s.Error("it points to the other group's topic")
+	}
 }
 
 func (s *kafkaSite) emptyRetriesAfterRollback() {

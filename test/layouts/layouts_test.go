@@ -178,7 +178,7 @@ func (s *site) wantCopied(names ...string) {
 		s.Errorf("a false all-clear: %+v", status)
 	}
 	for _, path := range []string{"/failures", "/messages"} {
-		if page := get(address, path); strings.Contains(page, "Nothing waits") || !strings.Contains(page, "Temporary copy") {
+		if page := get(address, path); strings.Contains(page, "No failed messages") || !strings.Contains(page, "Temporary copy") {
 			s.Errorf("a false all-clear at %s: %s", path, page)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -61,14 +62,8 @@ func (c *messageCSV) add(m *broker.Stored) error {
 
 // addGaps puts into the file what the warnings have said.
 func (c *messageCSV) addGaps(at *queuesession.Location) {
-	for _, gap := range at.Gaps {
-		c.AddGap(gap.String())
-	}
-	if len(at.Broker.Announced) > 0 {
-		csvlist.AddUnread(c.Writer, at.Broker.Store.Snapshot.Books.Unread)
-	}
-	if at.Incomplete && c.Gaps() == "" {
-		c.AddGap("some messages could not be read")
+	for _, gap := range at.Scope().NotRead {
+		c.AddGap(gap)
 	}
 }
 
@@ -144,7 +139,7 @@ func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
 			w.AddGap(gap.String())
 		}
 		if l.unchecked > 0 {
-			w.AddGap("the filter could not check some messages")
+			w.AddGap(coverage.Unchecked)
 		}
 		l.csv.addGaps(&l.location)
 		if l.listMessages {

@@ -154,12 +154,15 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 			}
 		}
 		for _, listing := range at.Named.Listings {
+			at.Catalog.AddBlindSpots(ctx, &listing)
 			all.Merge(listing)
 		}
 	case at.From != "":
 		return []queuesession.ListedQueue{{Place: triage.Place{Queue: at.From}}}, nil
 	default:
 		all.Queues, err = at.DiscoverQueues(ctx, l.Runtime)
+		all.Whole = err == nil
+		at.Catalog.AddBlindSpots(ctx, &all)
 	}
 	for _, q := range all.Queues {
 		discovered := len(l.queues) == 0 && q.Role != queues.RoleRetry

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -131,7 +132,7 @@ func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
 	if queuesession.OnKafka(l.Runtime) && len(l.queues) == 0 && l.location.From == "" {
 		l.notes = append(l.notes, "Kafka hides the topics for which your user has no permission: holdfast provision prints the ACLs")
 	}
-	_, err := fmt.Fprintln(l.Stdout, l.emptyText(looked))
+	_, err := fmt.Fprintln(l.Stdout, l.scope(looked).Empty(coverage.Messages(!l.selection.Empty())))
 	return err
 }
 
@@ -157,34 +158,20 @@ func (l *parkedListing) printLeftOut() {
 	}
 }
 
-func (l *parkedListing) emptyText(looked []queuesession.ListedQueue) string {
-	doubtful := len(l.gaps)+len(l.location.Gaps)+l.unchecked > 0
-	what := "no failed messages"
-	switch {
-	case doubtful && l.selection.Empty():
-		what = "nothing was found"
-	case doubtful:
-		what = "nothing that fits was found"
-	case !l.selection.Empty():
-		what = "no matching messages"
-	}
-	if len(l.location.Broker.Announced) > 0 {
-		what += " in the failure store or"
-	}
-	if len(looked) > maxNames {
-		return fmt.Sprintf("%s in %d queues", what, len(looked))
-	}
+func (l *parkedListing) scope(looked []queuesession.ListedQueue) coverage.Scope {
 	var names []string
-	for _, s := range looked {
-		names = append(names, render.Printable(s.Queue))
-	}
-	if len(names) == 0 && doubtful {
-		return "nothing was found, but not everything was read"
+	for _, q := range looked {
+		names = append(names, q.Queue)
 	}
 	if len(names) == 0 {
-		return "no failed messages: no queue here takes parked, held or dead-lettered messages"
+		names = []string{"this broker (no parked, hold or dead-letter queue was found)"}
 	}
-	return fmt.Sprintf("%s in %s", what, strings.Join(names, ", "))
+	s := l.location.Scope(names...)
+	for _, gap := range l.gaps {
+		s.AddGap(gap.String())
+	}
+	s.AddGapIf(l.unchecked > 0, coverage.Unchecked)
+	return s
 }
 
 func (l *parkedListing) sources() map[string]bool {

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -266,9 +267,7 @@ func (p *peekPrinter) reportNothing(ctx context.Context, f *queuesession.Locatio
 		p.Notef("not read: %s", gap)
 		f.Incomplete = true
 	}
-	if queue := f.QueueFor(f.Broker, source).Queue; f.Incomplete {
-		p.Notef("nothing was found in %s", queue)
-	} else if !p.JSON() {
-		p.Notef("no failed messages in %s", queue)
+	if scope := f.Scope(f.QueueFor(f.Broker, source).Queue); !scope.Complete() || !p.JSON() {
+		p.Notef("%s", scope.Empty(coverage.Failures))
 	}
 }

@@ -18,7 +18,7 @@ var meanings = map[string]string{
 	"DATABASE_URL":             "used if nothing else names a database",
 	"HOLDFAST_MANAGEMENT":      "default of `--management`",
 	"HOLDFAST_PROMETHEUS":      "default of `--prometheus`",
-	"HOLDFAST_CONFIG":          "the configuration file of `serve`. Commands that read the failure store find it there too, except `doctor`",
+	"HOLDFAST_CONFIG":          "the configuration file of `serve`. Commands that read the failure store find it there too, and `doctor` checks its brokers",
 	"HOLDFAST_LISTEN":          "default of `--listen`",
 	"HOLDFAST_RELEASE":         "default of `--release`",
 	"HOLDFAST_ACTOR":           "your name in the audit log; default your user name. A console uses the name of your token instead",

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/report"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 )
 
 type doctorFlags struct {
@@ -50,7 +51,8 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 			"reads, and messages that the broker deletes. It works with any RabbitMQ, whatever your services\n" +
 			"are built with, and changes nothing.\n\n" +
 			"It polls RabbitMQ twice, 10 seconds apart, through the management API at\n" +
-			"HOLDFAST_MANAGEMENT, or else on the broker's host. If you configure nothing, it tries this machine.\n" +
+			"HOLDFAST_MANAGEMENT, or else on the broker's host. It also checks the brokers in HOLDFAST_CONFIG.\n" +
+			"If you configure nothing, it asks the console of your login, or else tries this machine.\n" +
 			"With --queue it also checks the login and the permissions of the service that consumes these\n" +
 			"queues. It can also check a database and a Prometheus.\n\n" +
 			"Exit codes: 0 no finding at or above --fail-on, 1 findings, or one of several sources did not\n" +
@@ -86,7 +88,9 @@ func NewDoctor(r *cmdutil.Runtime) *cobra.Command {
 // doctorRun is one run of the command.
 type doctorRun struct {
 	*cmdutil.Runtime
-	gather   app.GatherConfig
+	gather   app.GatherConfig // what flags and variables say
+	targets  []app.GatherTarget
+	console  *consoleapi.Client // is asked if there are no targets
 	checks   []doctor.Check
 	baseline *doctor.Baseline
 	failOn   doctor.Severity // 0: never
@@ -98,13 +102,17 @@ func (f *doctorFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if err != nil {
 		return err
 	}
+	if err := d.findTargets(ctx, f); err != nil {
+		return err
+	}
 	if f.watch {
 		return d.watch(ctx, f.every)
 	}
-	if d.gather.Management != "" && d.gather.Observe > 0 && r.StderrTerminal {
+	hasRabbitMQ := slices.ContainsFunc(d.targets, func(t app.GatherTarget) bool { return t.Management != "" })
+	if hasRabbitMQ && d.gather.Observe > 0 && r.StderrTerminal {
 		r.Notef("looking twice, with %v between", d.gather.Observe)
 	}
-	rep, _, err := d.runChecks(ctx)
+	rep, err := d.runChecks(ctx)
 	if err != nil {
 		return err
 	}
@@ -180,17 +188,17 @@ func idsOf(checks []doctor.Check) string {
 	return strings.Join(ids, ", ")
 }
 
-// runChecks polls the sources once. It also returns the facts, for comparison with the next poll.
-func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, *doctor.Facts, error) {
-	facts, err := app.Gather(ctx, d.gather)
-	if err != nil {
-		return doctor.Report{}, nil, err
+// runChecks polls the sources once.
+func (d *doctorRun) runChecks(ctx context.Context) (doctor.Report, error) {
+	poll := d.examineTargets
+	if d.console != nil {
+		poll = d.askConsole
 	}
-	rep := doctor.Run(facts, d.checks)
-	if d.baseline != nil {
+	rep, err := poll(ctx)
+	if err == nil && d.baseline != nil {
 		rep = d.baseline.Apply(rep, d.Now())
 	}
-	return rep, facts, nil
+	return rep, err
 }
 
 // exitError decides the exit code. A source that did not answer counts as a failure, so that CI does

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 )
 
 const (
@@ -193,6 +194,13 @@ func staleTexts(all []doctor.Stale) []string {
 // doctorSummary returns the last line. It names the sources that were checked, because "nothing found"
 // says nothing about the others.
 func doctorSummary(rep doctor.Report) string {
+	scope := coverage.Scope{NotRead: rep.Blind}
+	for _, s := range rep.Sources {
+		scope.AddRead(string(s))
+	}
+	if len(rep.Findings)+len(rep.Accepted) == 0 {
+		return scope.Empty(coverage.Findings)
+	}
 	n := countBySeverity(rep)
 	found := "nothing found"
 	if len(rep.Findings) > 0 {
@@ -205,11 +213,7 @@ func doctorSummary(rep doctor.Report) string {
 	if len(rep.Accepted) > 0 {
 		found += fmt.Sprintf(" (%d accepted)", len(rep.Accepted))
 	}
-	var sources []string
-	for _, s := range rep.Sources {
-		sources = append(sources, string(s))
-	}
-	return found + "; looked at: " + strings.Join(sources, ", ")
+	return found + "; looked at: " + strings.Join(scope.Read, ", ")
 }
 
 func countBySeverity(rep doctor.Report) map[doctor.Severity]int {

@@ -68,10 +68,6 @@ func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	if c.Management, c.VHost, err = f.management.Address(r, c.Broker.URL); err != nil {
 		return c, err
 	}
-	if c.Management+c.Broker.URL+c.Store.URL+c.Prometheus == "" && len(c.Manifests) == 0 {
-		r.Notef("looking at RabbitMQ on this machine; for another one give --broker or --management")
-		c.Management = app.LocalManagement
-	}
 	c.Service, err = f.service(r)
 	return c, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,7 +44,7 @@ type doctorWatcher struct {
 type subjectKey struct{ id, subject string }
 
 func (w *doctorWatcher) poll(ctx context.Context) error {
-	rep, facts, err := w.runChecks(ctx)
+	rep, err := w.runChecks(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil
@@ -56,8 +57,6 @@ func (w *doctorWatcher) poll(ctx context.Context) error {
 	}
 	w.err = nil
 	w.last = rep
-	// The next poll compares its numbers with these.
-	w.gather.Before = facts.RabbitMQ
 	if w.findings == nil {
 		w.findings = bySubject(rep.Findings)
 		w.unchecked = strings.Join(rep.Blind, "\n")
@@ -100,7 +99,7 @@ func bySubject(findings []doctor.Finding) map[subjectKey]doctor.Finding {
 func checkDidRun(rep doctor.Report, id string) bool {
 	for _, c := range rep.Checks {
 		if c.ID == id {
-			return rep.DidRun(c)
+			return rep.DidRun(c) && !slices.Contains(rep.Missed, c.Needs) // one of several brokers may be down
 		}
 	}
 	return false

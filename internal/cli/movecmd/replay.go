@@ -50,6 +50,7 @@ type replayFlags struct {
 // NewReplay returns the command holdfast replay.
 func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	var f replayFlags
+	f.location.InfersGroup = true
 	cmd := &cobra.Command{
 		Use:        "replay Q…",
 		SuggestFor: []string{"redrive", "requeue", "retry"},

@@ -6,6 +6,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -106,4 +108,20 @@ func (f *Location) depthOfOther(ctx context.Context, r *cmdutil.Runtime, q queue
 		return broker.Depth{}, err
 	}
 	return depth, err
+}
+
+// Scope returns these queues with the gaps that the command has met so far.
+func (f *Location) Scope(read ...string) (s coverage.Scope) {
+	for _, queue := range read {
+		if f.Broker.Announced[queue] {
+			queue += " (in the failure store)"
+		}
+		s.AddRead(render.Printable(queue))
+	}
+	for _, gap := range f.Gaps {
+		s.AddGap(gap.String())
+	}
+	s.AddGapIf(len(f.Broker.Announced) > 0 && f.Broker.Store.Snapshot.Books.Unread > 0, coverage.Unread)
+	s.AddGapIf(f.Incomplete && len(s.NotRead) == 0, "some messages could not be read")
+	return s
 }

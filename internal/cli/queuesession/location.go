@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -39,6 +40,8 @@ type Location struct {
 
 	askedAPI bool // the management API
 	ReadsAll bool // the command shows all failure queues of a source, not only one
+
+	InfersGroup bool // a topic stands for its only group that has dead letters
 
 	duplicates DuplicateQueues // among the messages that were found without a name
 
@@ -69,7 +72,8 @@ func (f *Location) WarnOfOtherReaders(r *cmdutil.Runtime, queue string, signs in
 	}
 	f.readersChecked[queue] = true
 	if signs > 0 {
-		r.Warnf("somebody else has unacknowledged messages of %s, as a browse or a replay does, and they are left out: run the same command again", queue)
+		r.Warnf("somebody else has unacknowledged messages of %s, and they are left out. If that is a browse or a replay, run the same command again. "+
+			"Holdfast cannot take them from a service", queue)
 		f.Gaps = append(f.Gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
 		f.Incomplete = true
 	}
@@ -146,6 +150,7 @@ func (f *Location) newCatalog(r *cmdutil.Runtime, b app.Broker) *queues.Catalog 
 		c.Topology = nil
 	}
 	c.Stored = f.Broker.isStored
+	c.StoredSources = f.Broker.storedSources
 	return c
 }
 
@@ -219,9 +224,15 @@ func (f *Location) DepthWithConsent(ctx context.Context, r *cmdutil.Runtime, s b
 	return depth, err
 }
 
-// isFreeToBrowse reports whether the management API shows that browsing has no side effects. The
-// driver may not know the queue's type.
+// isFreeToBrowse reports whether browsing does no harm. The driver may not know the queue's type or its purpose.
 func (f *Location) isFreeToBrowse(ctx context.Context, r *cmdutil.Runtime, queue string) bool {
+	if f.Catalog != nil && f.Catalog.ReportsLimits {
+		q, known := f.Named.chosen[queue]
+		if !known && (!f.AcceptCharge || queuename.Unmistakable(queue)) { // otherwise a search of the account would only spare a warning
+			q = f.Catalog.Describe(ctx, queue)
+		}
+		return f.Catalog.FreeToBrowse(ctx, q)
+	}
 	q := f.APIInfo(ctx, r, queue)
 	return q.FreeToBrowse || q.Evidence == queues.EvidenceOurs && len(f.Named.Listings) == 0 // ours have no delivery limit
 }
@@ -257,7 +268,7 @@ func (f *Location) DepthOfDiscovered(ctx context.Context, r *cmdutil.Runtime, s 
 	case err != nil:
 	case foreign && depth.Consumers > 0:
 		price = "somebody consumes it, and browsing takes its messages away for a moment"
-	case foreign && depth.Charge != "" && !w.FreeToBrowse:
+	case foreign && depth.Charge != "" && !f.Catalog.FreeToBrowse(ctx, w):
 		price = f.sideEffectOf(depth)
 	}
 	if price != "" {

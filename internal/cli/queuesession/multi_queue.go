@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -83,7 +84,7 @@ func (f *Location) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.B
 	case closed, f.Broker.WarnIfGroupInStore(ctx, pick.Groups):
 		f.Incomplete = true // they may be there
 	default:
-		r.Notef("no matching message is parked or dead-lettered; holdfast parked shows what waits%s", CommaHint(pick))
+		r.Notef("%s; holdfast parked shows what has failed%s", f.Scope("the parked and dead-letter queues").Empty(coverage.Matches), CommaHint(pick))
 	}
 	return nil
 }

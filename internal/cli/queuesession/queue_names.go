@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -61,29 +62,50 @@ func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names
 		if err != nil {
 			return err
 		}
-		f.Named.add(l, q, f.byTopic())
-		(*names)[i] = cmp.Or(l.Source, name)
 		if !f.ReadsAll {
 			f.warnOfOthers(ctx, r, l, q)
+			l.Source = f.groupOf(ctx, r, q, l.Source)
 		}
+		f.Named.add(l, q, f.byTopic())
+		(*names)[i] = cmp.Or(l.Source, name)
 		if parked, _ := f.Broker.ParkedPlace(l.Source); q.Name == "" || q.Name == parked && l.Source != "" {
 			continue
 		}
 		switch {
 		case l.Source != "":
-			r.Notef("the dead letters of %s are in %s", l.Source, q.Name)
+			f.noteChoice(r, l, q)
 		case alone:
 			*names = nil
 		case !f.ReadsAll:
 			return cmdutil.Usagef("%s is a dead-letter queue: name it alone, in a command of its own", name)
 		}
 		f.Named.chosen[q.Name] = q
-		f.Named.places[name] = placeOf(q, l.Source, f.byTopic())
+		f.Named.places[cmp.Or(l.Source, name)] = placeOf(q, l.Source, f.byTopic())
 		if alone {
 			f.From = q.Name
 		}
 	}
 	return nil
+}
+
+func (f *Location) noteChoice(r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
+	if len(l.Kept()) == 1 {
+		r.Notef("the dead letters of %s are in %s", l.Source, chosen.Name)
+	} else if !f.ReadsAll {
+		r.Notef("this works on the dead letters of %s in %s", l.Source, chosen.Name)
+	}
+}
+
+// groupOf returns the queue for which the name of a topic stands, or else that name.
+func (f *Location) groupOf(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue, topic string) string {
+	groups := f.Catalog.GroupsIn(ctx, q, topic)
+	if len(groups) == 1 && f.InfersGroup {
+		return groups[0]
+	}
+	if len(groups) > 0 {
+		r.Warnf("the dead letters in %s belong to a group: name %s", q.Name, render.Printable(textfmt.Or(groups)))
+	}
+	return topic
 }
 
 func (o *operands) add(l queues.Listing, chosen queues.FailureQueue, byTopic bool) {
@@ -141,8 +163,8 @@ func (f *Location) warnOfOthers(ctx context.Context, r *cmdutil.Runtime, l queue
 		if q.Name == chosen.Name || f.isUnconfirmed(ctx, q) {
 			continue
 		}
-		if n := f.Broker.countAnywhere(ctx, q.Name); n > 0 {
-			r.Warnf("this leaves out %s in %s: for those of %s, add --from %s", textfmt.Count(n, "dead letter"), q.Name, l.Source, textfmt.ShellWord(q.Name))
+		if n := f.Broker.countAnywhere(ctx, q.Name); n > 0 && !f.Catalog.HasOnlyOthers(ctx, q, l.Source) {
+			r.Warnf("this leaves out %s in %s: %s", textfmt.Count(n, "dead letter"), q.Name, f.adviceOnOther(l.Source, chosen, q))
 			f.Incomplete = f.Incomplete || empty && len(q.Sources) < 2 // in a shared queue they may be another service's
 		}
 	}
@@ -151,6 +173,15 @@ func (f *Location) warnOfOthers(ctx context.Context, r *cmdutil.Runtime, l queue
 			r.Notef("not read: %s", gap)
 		}
 	}
+}
+
+// adviceOnOther does not advise moving what an exchange may have copied to both queues, as for an archive.
+func (f *Location) adviceOnOther(source string, chosen, other queues.FailureQueue) string {
+	from := "--from " + textfmt.ShellWord(other.Name)
+	if f.Catalog.Topology != nil && chosen.Evidence == queues.EvidenceRoute && other.Evidence == queues.EvidenceRoute {
+		return "they may be copies of the same messages, which holdfast peek " + from + " shows"
+	}
+	return fmt.Sprintf("for those of %s, add %s", source, from)
 }
 
 // MayHaveMessages is also true if a store has taken them, or if the broker may have deleted them.

@@ -184,6 +184,25 @@ func (v *Broker) isStored(queue string) bool {
 	return slices.ContainsFunc(v.storeQueues(false), func(p failures.Place) bool { return p.Queue == queue })
 }
 
+// storedSources is [queues.Catalog].StoredSources. An unread message may be from any queue.
+func (v *Broker) storedSources(queue string) map[string]int {
+	sources := map[string]int{}
+	for _, p := range v.storeQueues(false) {
+		if p.Queue != queue {
+			continue
+		}
+		if unread := v.Store.Snapshot.Books.Unread; unread > 0 {
+			sources[""] += int(unread)
+		}
+		for _, b := range v.Store.Snapshot.Backlogs {
+			if b.Broker == p.Broker && b.Place == queue {
+				sources[b.Queue] += int(b.Waiting)
+			}
+		}
+	}
+	return sources
+}
+
 // countAnywhere counts the messages of a queue on the broker and in the store, and announces nothing.
 func (v *Broker) countAnywhere(ctx context.Context, queue string) int {
 	depth, _ := v.Broker.Depth(ctx, queue) // it is only for a warning

@@ -15,8 +15,7 @@ func WriteMessagesCSV(ctx context.Context, d *storesession.Session, f failures.F
 	}
 	list := csvlist.Messages{Search: d.Messages.Search, Fields: d.Messages.Fields, Filter: f.Pinned(d.Snapshot.At, d.Snapshot.Newest), Columns: chosen}
 	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
-		csvlist.AddUnread(w, d.Snapshot.Books.Unread)
-		csvlist.AddFailingDrains(w, d.Snapshot.Places)
+		csvlist.AddStore(w, &d.Snapshot.Status)
 		return list.Write(ctx, w)
 	})
 }
@@ -29,8 +28,7 @@ func WriteGroupsCSV(ctx context.Context, d *storesession.Session, f failures.Fil
 	}
 	defer d.WarnIfIncomplete()
 	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
-		csvlist.AddUnread(w, d.Snapshot.Books.Unread)
-		csvlist.AddFailingDrains(w, d.Snapshot.Places)
+		csvlist.AddStore(w, &d.Snapshot.Status)
 		return csvlist.Groups(w, l)
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -66,6 +67,7 @@ type searchLine struct {
 	LongBodies bool             `json:"long_bodies,omitempty"`
 	Unreadable int64            `json:"unreadable_bodies,omitempty"`
 	Unchecked  triage.Unchecked `json:"unchecked,omitzero"`
+	Scope      coverage.Scope   `json:"scope"`
 }
 
 func listMessages(ctx context.Context, d *storesession.Session, f failures.Filter, page storesession.PageFlags, chosen ...string) error {
@@ -91,11 +93,16 @@ func listMessages(ctx context.Context, d *storesession.Session, f failures.Filte
 	if err := listWithColumns(ctx, d, found.Items, f.Has("state"), chosen); err != nil {
 		return err
 	}
-	d.EmitIfJSON(searchLine{storesession.LineType{Type: "summary"}, total, seen, d.Snapshot.Books.Unread, found.SearchedTo, found.LongBodies, found.UnreadableBodies, found.Unchecked})
+	scope := coverage.OfStore(&d.Snapshot.Status, d.Snapshot.Whole)
+	scope.AddSearch(&found)
+	d.EmitIfJSON(searchLine{
+		LineType: storesession.LineType{Type: "summary"}, Matching: total, Filter: seen, Unread: d.Snapshot.Books.Unread,
+		SearchedTo: found.SearchedTo, LongBodies: found.LongBodies, Unreadable: found.UnreadableBodies, Unchecked: found.Unchecked, Scope: scope,
+	})
 	switch {
 	case d.JSON():
 	case total == failures.Count{} && found.Next == 0:
-		err = explainEmpty(ctx, d, f)
+		err = explainEmpty(ctx, d, f, scope)
 	default:
 		adviseMessages(d, found.Items, total, seen)
 	}
@@ -142,30 +149,15 @@ func adviseMessages(d *storesession.Session, shown []failures.Summary, total fai
 	}
 }
 
-// emptyText says why a list is empty.
-func emptyText(s *storebackend.Snapshot, f failures.Filter) string {
-	switch {
-	case len(s.LeftOut) > 0 || s.Served && len(s.Troubles) > 0:
-		return "Nothing matches in the store, but it may not have every failed message."
-	case !s.Whole && s.Books.Unread == 0:
-		return "Nothing matches in your queues."
-	case !s.Whole:
-		return "Nothing matches in your queues, among the messages that the store has read so far."
-	case len(s.Places) == 0:
-		return "Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve."
-	case s.Books.Arrived == 0:
-		return fmt.Sprintf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
-	case s.Books.Unread > 0:
-		return "Nothing matches among the messages that the store has read so far."
-	case f == "":
-		return "Nothing waits in the store."
-	}
-	return "Nothing matches."
-}
-
 // explainEmpty says why a list is empty, and which wider filter finds something.
-func explainEmpty(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-	d.Printf("%s", emptyText(&d.Snapshot, f))
+func explainEmpty(ctx context.Context, d *storesession.Session, f failures.Filter, scope coverage.Scope) error {
+	answer := scope.Empty(coverage.Messages(f != ""))
+	d.Printf("%s%s.", strings.ToUpper(answer[:1]), answer[1:])
+	if s := &d.Snapshot; s.Whole && len(s.Places) == 0 {
+		d.Printf("Nothing has arrived yet. To begin, name your queues in the configuration of holdfast serve.")
+	} else if s.Whole && s.Books.Arrived == 0 {
+		d.Printf("Nothing has arrived yet from %s.", textfmt.Count(len(s.Places), "queue"))
+	}
 	wider, how := []failures.Filter{f.Without("state").And("state", "all")}, []string{"In other states"}
 	if text := failures.Filter(filter.AsText(string(f))); text != f {
 		wider = append(wider, text)

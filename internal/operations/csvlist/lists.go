@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -85,25 +86,12 @@ func Groups(w *Writer, l failures.GroupList) error {
 // AddUnchecked records that a filter could not judge some messages.
 func AddUnchecked(w *Writer, u triage.Unchecked) {
 	if u.Count > 0 {
-		w.AddGap("the filter could not check some messages: " + u.Cause)
+		w.AddGap(coverage.Unchecked + ": " + u.Cause)
 	}
 }
 
-// AddFailingDrains records the queues whose messages serve cannot take, as at a team's size limit.
-func AddFailingDrains(w *Writer, places []failures.Place) {
-	for _, p := range places {
-		if p.Drained && p.Trouble != "" {
-			w.AddGap(fmt.Sprintf("new failures in %s on %s do not reach the store", p.Queue, p.Broker))
-		}
-	}
-}
-
-// AddUnread records that n messages cannot be found yet. It gives no number, because they may be another team's.
-func AddUnread(w *Writer, n int64) {
-	if n > 0 {
-		w.AddGap("the store has not read its newest messages yet")
-	}
-}
+// AddUnread records that n messages cannot be found yet.
+func AddUnread(w *Writer, n int64) { w.scope.AddGapIf(n > 0, coverage.Unread) }
 
 func names(counts map[string]int64) string { return strings.Join(textfmt.LargestFirst(counts), ", ") }
 
@@ -119,4 +107,10 @@ func timeUnless(unknown bool, at time.Time) time.Time {
 		return time.Time{}
 	}
 	return at
+}
+
+// AddStore records what a failure store lacks. Only falling behind fails a command: the other gaps may last for good.
+func AddStore(w *Writer, status *failures.Status) {
+	w.scope.AddGap(coverage.Behind(status)...)
+	w.lasting = coverage.OfStore(status, true).NotRead
 }

@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 )
 
 // IncompletePrefix begins the last row of a file that lacks something.
@@ -30,7 +31,8 @@ type Writer struct {
 	out     *bufio.Writer
 	columns int
 	rows    int
-	gaps    []string
+	scope   coverage.Scope
+	lasting []string // gaps that Close adds; see [AddStore]
 }
 
 // NewWriter buffers its output until Close.
@@ -66,18 +68,15 @@ func (w *Writer) Row(values ...any) error {
 func (w *Writer) Rows() int { return w.rows }
 
 // AddGap records what the file lacks.
-func (w *Writer) AddGap(why string) {
-	if !slices.Contains(w.gaps, why) {
-		w.gaps = append(w.gaps, why)
-	}
-}
+func (w *Writer) AddGap(why string) { w.scope.AddGap(why) }
 
 // Gaps is empty if the file is complete.
-func (w *Writer) Gaps() string { return strings.Join(w.gaps, "; ") }
+func (w *Writer) Gaps() string { return strings.Join(w.scope.NotRead, "; ") }
 
 // Close names the gaps in a last row, because a file is passed on without the warnings that came with it.
 func (w *Writer) Close() error {
-	if len(w.gaps) > 0 {
+	w.scope.AddGap(w.lasting...)
+	if w.Gaps() != "" {
 		last := make([]string, max(w.columns, 1))
 		last[0] = IncompletePrefix + w.Gaps()
 		_ = w.write(last) // Flush reports it

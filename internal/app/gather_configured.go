@@ -1,0 +1,92 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+)
+
+// GatherTarget is one broker's part of a run of the doctor.
+type GatherTarget struct {
+	GatherConfig
+	Name string // goes before its findings, unless it is empty
+	Err  error  // why it cannot be examined
+}
+
+var errUnknownURL = errors.New("its url is empty, or names a variable or a file that this command does not have")
+
+// ConfiguredTargets returns base with the brokers of serve's file. Like [StoreIn], it ignores what only serve needs.
+// givenAPI is the management API that a variable names, if any.
+func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, file *settings.File) ([]GatherTarget, error) {
+	content, err := settings.Load(file.Name)
+	if err != nil {
+		return nil, err
+	}
+	var c ServeConfig
+	if err := c.Read(file, content); errors.Is(err, settings.ErrSyntax) || errors.Is(err, settings.ErrEmpty) {
+		return nil, err
+	}
+	all := []GatherTarget{{GatherConfig: base}}
+	if len(c.Brokers) == 0 {
+		return all, nil
+	}
+	c.Watched().Management = cmp.Or(c.Watched().Management, givenAPI)
+	c.Brokers = slices.DeleteFunc(c.Brokers, func(b *ServedBroker) bool {
+		err := b.completeForDoctor(base.Broker)
+		if err != nil {
+			all = append(all, GatherTarget{Name: b.Name, Err: err})
+		}
+		return err != nil
+	})
+	if err := c.FindVirtualHosts(ctx, base.Timeout); err != nil {
+		all = append(all, GatherTarget{Err: fmt.Errorf("other virtual hosts: %w", err)})
+	}
+	// The broker of the variables gets no name, so that a baseline still fits its findings.
+	first := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
+		return b.Config.URL == base.Broker.URL || base.Broker.URL == "" && b == c.Watched()
+	})
+	for i, b := range c.Brokers {
+		if i == first {
+			all[0].GatherConfig = base.forBroker(b)
+			continue
+		}
+		all = append(all, GatherTarget{Name: b.Name, GatherConfig: base.withoutSources().forBroker(b)})
+	}
+	return all, nil
+}
+
+func (b *ServedBroker) completeForDoctor(given Config) (err error) {
+	if b.Name == DefaultBroker {
+		b.Config.URL = cmp.Or(b.Config.URL, given.URL)
+	}
+	if b.Config.URL == "" || b.Config.URL == invalidURL {
+		return errUnknownURL
+	}
+	b.Config.Namespace = cmp.Or(b.Config.Namespace, given.Namespace)
+	b.Config.SharedParked = b.Config.SharedParked || given.SharedParked
+	b.Management, err = ManagementURL(b.Management, b.Config.URL)
+	return errors.Join(err, b.splitPatterns())
+}
+
+func (c GatherConfig) withoutSources() GatherConfig {
+	c.Store = StoreConfig{}
+	c.Prometheus = ""
+	c.Manifests = nil
+	c.Service = ServiceConfig{}
+	return c
+}
+
+func (c GatherConfig) forBroker(b *ServedBroker) GatherConfig {
+	c.Broker = b.Config
+	c.Management = b.Management
+	c.VHost = VHostOf(b.Config.URL)
+	c.KnownQueues = b.Surveyed()
+	return c
+}
+
+// HasSources reports whether there is anything to probe.
+func (c GatherConfig) HasSources() bool { return len(c.probes())+len(c.Manifests) > 0 }

@@ -1,0 +1,57 @@
+package doctorcmd
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+)
+
+const sourceConsole doctor.Source = "console"
+
+// useConsole refuses the flags that need to know which checks have run, or the service's login.
+func (d *doctorRun) useConsole(url string, f *doctorFlags) (err error) {
+	if f.watch || f.junit != "" || len(f.sources.queues) > 0 {
+		return cmdutil.Usagef("--watch, --junit and --queue do not work through a console: give --broker")
+	}
+	if d.console, err = consoleapi.Open(url, d.Getenv); err != nil {
+		return err
+	}
+	d.Notef("asking the console at %s; to look at a broker yourself, give --broker", d.console.URL)
+	return nil
+}
+
+// askConsole returns the findings of serve's last poll.
+func (d *doctorRun) askConsole(ctx context.Context) (rep doctor.Report, err error) {
+	var page struct {
+		LookedAt time.Time        `json:"looked_at"`
+		Error    string           `json:"error"`
+		Findings []doctor.Finding `json:"findings"`
+		Blind    []string         `json:"blind"`
+		Checks   int              `json:"checks"`
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.gather.Timeout)
+	defer cancel()
+	if err := d.console.Get(ctx, "doctor", nil, &page); err != nil {
+		return rep, err
+	}
+	rep = doctor.Report{Checks: d.checks, Blind: page.Blind, Ran: min(page.Checks, len(d.checks))}
+	rep.Findings = slices.DeleteFunc(page.Findings, func(f doctor.Finding) bool {
+		same := func(c doctor.Check) bool { return c.ID == f.ID }
+		return slices.ContainsFunc(doctor.Checks(), same) && !slices.ContainsFunc(d.checks, same) // a newer serve has more checks
+	})
+	if page.LookedAt.IsZero() {
+		rep.Blind = append(rep.Blind, "serve has not examined its brokers yet")
+		rep.Missed = []doctor.Source{sourceConsole}
+	} else {
+		rep.Sources = []doctor.Source{sourceConsole}
+	}
+	if page.Error != "" {
+		rep.Blind = append(rep.Blind, "serve's last poll has failed: "+page.Error)
+		rep.Missed = []doctor.Source{sourceConsole}
+	}
+	return rep, nil
+}

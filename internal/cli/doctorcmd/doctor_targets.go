@@ -1,0 +1,145 @@
+package doctorcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+)
+
+// maxConcurrentTargets spares a server that has many virtual hosts.
+const maxConcurrentTargets = 8
+
+// findTargets decides what to examine: what flags, variables and serve's file name, or else a console, or else this machine.
+func (d *doctorRun) findTargets(ctx context.Context, f *doctorFlags) (err error) {
+	base := d.gather
+	console := ""
+	if consoleapi.IsURL(base.Store.URL) {
+		console = base.Store.URL
+		base.Store = app.StoreConfig{}
+	}
+	if d.targets, err = f.sources.targets(ctx, d.Runtime, base); err != nil {
+		return cmdutil.Usagef("the file in HOLDFAST_CONFIG cannot be read: %w", err)
+	}
+	d.targets = slices.DeleteFunc(d.targets, func(t app.GatherTarget) bool { return t.Err == nil && !t.HasSources() })
+	if len(d.targets) > 0 {
+		return nil
+	}
+	logins, err := consoleapi.LoadLogins(d.Getenv)
+	if err != nil {
+		return err
+	}
+	if console = cmp.Or(console, logins.Current); console != "" {
+		return d.useConsole(console, f)
+	}
+	d.Notef("looking at RabbitMQ on this machine; for another one give --broker or --management")
+	base.Management = app.LocalManagement
+	d.targets = []app.GatherTarget{{GatherConfig: base}}
+	return nil
+}
+
+// targets adds the store and the brokers of serve's file, unless a flag picks one broker.
+func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.GatherConfig) ([]app.GatherTarget, error) {
+	name := r.FlagOrEnv("", cmdutil.ConfigVariables)
+	if name == "" || r.BrokerURL+f.management.URL != "" {
+		return []app.GatherTarget{{GatherConfig: base}}, nil
+	}
+	all, err := app.ConfiguredTargets(ctx, base, r.FlagOrEnv("", cmdutil.ManagementVariables), &settings.File{Name: name, Getenv: r.Getenv})
+	if err != nil {
+		return nil, err
+	}
+	if f.management.AllVHosts {
+		for i := range all {
+			all[i].VHost = ""
+		}
+	}
+	if base.Store.URL != "" {
+		return all, nil
+	}
+	all[0].Store, err = app.StoreIn(&settings.File{Name: name, Getenv: r.Getenv})
+	all[0].StoreOptional = false
+	if err != nil {
+		r.Warnf("the store in HOLDFAST_CONFIG is not looked at: %v", err)
+	}
+	return all, nil
+}
+
+// examineTargets returns one report for all. It fails only if none of them answers.
+func (d *doctorRun) examineTargets(ctx context.Context) (doctor.Report, error) {
+	reports := make([]doctor.Report, len(d.targets))
+	errs := make([]error, len(d.targets))
+	slots := make(chan struct{}, maxConcurrentTargets)
+	var running sync.WaitGroup
+	for i := range d.targets {
+		slots <- struct{}{}
+		running.Go(func() {
+			reports[i], errs[i] = d.examine(ctx, &d.targets[i])
+			<-slots
+		})
+	}
+	running.Wait()
+	if !slices.Contains(errs, nil) || ctx.Err() != nil {
+		return doctor.Report{}, cmp.Or(errors.Join(errs...), ctx.Err())
+	}
+	return mergeReports(d.checks, reports), nil
+}
+
+// examine also returns a report with an error, which names the target as missed.
+func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Report, error) {
+	prefix := ""
+	if t.Name != "" {
+		prefix = t.Name + ": "
+	}
+	var facts *doctor.Facts
+	err := t.Err
+	if err == nil {
+		facts, err = app.Gather(ctx, t.GatherConfig)
+	}
+	if err != nil {
+		err = fmt.Errorf("%s%w", prefix, err)
+		missed := doctor.SourceBroker
+		if t.Management != "" {
+			missed = doctor.SourceRabbitMQ
+		}
+		return doctor.Report{Blind: []string{err.Error()}, Missed: []doctor.Source{missed}}, err
+	}
+	t.Before = facts.RabbitMQ // the next poll compares its numbers with these
+	rep := doctor.Run(facts, d.checks)
+	for i := range rep.Findings {
+		rep.Findings[i].Subject = prefix + rep.Findings[i].Subject
+	}
+	for i := range rep.Blind {
+		rep.Blind[i] = prefix + rep.Blind[i]
+	}
+	return rep, nil
+}
+
+func mergeReports(checks []doctor.Check, reports []doctor.Report) doctor.Report {
+	all := doctor.Report{Checks: checks}
+	for _, r := range reports {
+		all.Findings = append(all.Findings, r.Findings...)
+		all.Blind = append(all.Blind, r.Blind...)
+		all.Sources = union(all.Sources, r.Sources)
+		all.Missed = union(all.Missed, r.Missed)
+	}
+	slices.SortStableFunc(all.Findings, func(a, b doctor.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
+	for _, c := range checks {
+		if all.DidRun(c) {
+			all.Ran++
+		}
+	}
+	all.Skipped = len(checks) - all.Ran
+	return all
+}
+
+func union(list, more []doctor.Source) []doctor.Source {
+	return append(list, slices.DeleteFunc(more, func(s doctor.Source) bool { return slices.Contains(list, s) })...)
+}

@@ -34,6 +34,8 @@ var operations = map[string]operationSpec{
 	"POST /erase":                      {"erase", []string{"value"}},
 	"GET /plans":                       {id: "listPlans"},
 	"POST /plans":                      {"createPlan", []string{"kind", "why"}},
+	"POST /plans/dry-run":              {"dryRunPlan", []string{"kind"}},
+	"POST /messages/{number}/dry-run":  {id: "dryRunEditPlan"},
 	"GET /plans/{plan}":                {id: "getPlan"},
 	"POST /plans/{plan}/start":         {id: "startPlan"},
 	"POST /plans/{plan}/after-release": {id: "startPlanAfterRelease"},

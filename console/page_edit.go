@@ -117,13 +117,15 @@ func auditHiddenEdit(rc *requestContext, m *loadedMessage) error {
 	return nil
 }
 
-func planEdit(rc *requestContext) (actionResult, error) {
+func planEdit(rc *requestContext) (actionResult, error) { return rc.createPlan(editRequest) }
+
+func editRequest(rc *requestContext) (failures.Request, error) {
 	m, err := editableMessage(rc)
 	if err == nil {
 		err = auditHiddenEdit(rc, &m)
 	}
 	if err != nil {
-		return actionResult{}, err
+		return failures.Request{}, err
 	}
 	e := triage.Edit{Body: m.Stored.Message.Body, Headers: map[string]any{}}
 	maps.Copy(e.Headers, m.Stored.Message.Headers)
@@ -131,13 +133,13 @@ func planEdit(rc *requestContext) (actionResult, error) {
 		e.Body = editedText(rc, m.Stored.Message)
 	}
 	if !utf8.Valid(e.Body) && utf8.Valid(m.Stored.Message.Body) { // an approver could not read it
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "the edited body is not valid UTF-8")
+		return failures.Request{}, httpErrorf(http.StatusBadRequest, "the edited body is not valid UTF-8")
 	}
 	if err := editHeaders(rc, m.Stored.Message, e.Headers); err != nil {
-		return actionResult{}, err
+		return failures.Request{}, err
 	}
 	if e.Body, err = content.Encode(m.Stored.Message, e.Body, e.Headers); err != nil {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "%v", err)
+		return failures.Request{}, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	what, key := msgdiff.Summary(m.Stored, e), strings.TrimSpace(rc.params.text("key"))
 	if key == triage.Origin(m.Stored).Key {
@@ -146,12 +148,12 @@ func planEdit(rc *requestContext) (actionResult, error) {
 		what = strings.TrimPrefix(what+", key", ", ")
 	}
 	if what == "" {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
+		return failures.Request{}, httpErrorf(http.StatusBadRequest, "nothing was changed: to send the message as it is, replay it")
 	}
-	return rc.createPlan(failures.Request{
+	return failures.Request{
 		Kind: failures.Replay, Filter: withNumber("", "number", m.Number),
 		Edit: &failures.Edit{Body: e.Body, Headers: e.Headers, Key: key, What: what},
-	})
+	}, nil
 }
 
 func editedText(rc *requestContext, m *broker.Message) []byte {

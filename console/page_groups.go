@@ -96,6 +96,7 @@ type groupPage struct {
 	List    messageList      `json:"list"`
 	Common  *columns.Common  `json:"common,omitempty"` // of the messages that List selects; only for operators
 	May     bool             `json:"-"`
+	Movable int64            `json:"-"` // those of Waiting that the person's plan would take
 
 	sample        map[int64]map[string]string
 	samplePartial bool
@@ -143,6 +144,10 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	// The values come from all messages that the group ever had, and the scoped store knows whether they are all the
 	// person's.
 	page.Blanks = acting.Blanks
+	page.Movable = page.Waiting
+	if page.May {
+		page.Movable = acting.States[failures.Waiting]
+	}
 	if page.May && page.sample != nil {
 		page.Common = columns.Compare(page.sample, page.samplePartial || int64(len(page.sample)) < page.List.Count.N)
 	}

@@ -155,17 +155,19 @@ func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Su
 	return rc.storeFor(Operator).Messages.Compared(rc.ctx, f, sample)
 }
 
-func makePlan(rc *requestContext) (actionResult, error) {
+func makePlan(rc *requestContext) (actionResult, error) { return rc.createPlan(filterRequest) }
+
+func filterRequest(rc *requestContext) (failures.Request, error) {
 	r := planRequest(rc)
 	if len(r.Filter.Parts()) == 0 {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
+		return r, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
 	}
 	r.Changes = changeLines(rc)
 	if wantsEdit(rc) && len(r.Changes) == 0 {
-		return actionResult{}, httpErrorf(http.StatusBadRequest, "what should change? Write a line such as set body.currency=EUR")
+		return r, httpErrorf(http.StatusBadRequest, "what should change? Write a line such as set body.currency=EUR")
 	}
 	r.Limit = int(rc.params.number("limit"))
-	return rc.createPlan(r)
+	return r, nil
 }
 
 // readPlanOptions adds the options that all plans take.
@@ -185,20 +187,45 @@ func hasReplayOptions(r *failures.Request) bool {
 		r.Queue != "" || len(r.RefuseKeys) > 0 || r.Patience != 0 || r.Expiration != ""
 }
 
-func (rc *requestContext) createPlan(r failures.Request) (actionResult, error) {
+// requestReader reads a plan's messages and changes.
+type requestReader func(*requestContext) (failures.Request, error)
+
+// withOptions adds the options, and checks the role that they need.
+func (read requestReader) withOptions(rc *requestContext) (failures.Request, error) {
+	r, err := read(rc)
+	if err != nil {
+		return r, err
+	}
 	readPlanOptions(rc, &r)
 	if r.Kind == failures.Discard && hasReplayOptions(&r) {
-		return actionResult{}, httpErrorf(http.StatusBadRequest,
+		return r, httpErrorf(http.StatusBadRequest,
 			"patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
 	if r.NoTrial || r.Queue != "" || r.Patience != 0 { // a trial without patience is none
 		rc.scoped = rc.storeFor(Admin)
 		if rc.user.Role() < Admin {
-			return actionResult{}, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
+			return r, rc.missingRoleError(Admin, " to skip the trial, to set its patience, or to replay to another queue")
 		}
 	}
-	if rc.params.err != nil {
-		return actionResult{}, rc.params.err
+	return r, rc.params.err
+}
+
+func (read requestReader) dryRun(rc *requestContext) (failures.DryRun, error) {
+	r, err := read.withOptions(rc)
+	if err != nil {
+		return failures.DryRun{}, err
+	}
+	var brokers []failures.DryRunBroker
+	for _, b := range rc.Brokers {
+		brokers = append(brokers, failures.DryRunBroker{Name: b.Name, Driver: b.Driver, Rules: b.Rules})
+	}
+	return rc.scoped.Plans.DryRun(rc.ctx, r, brokers...)
+}
+
+func (rc *requestContext) createPlan(read requestReader) (actionResult, error) {
+	r, err := read.withOptions(rc)
+	if err != nil {
+		return actionResult{}, err
 	}
 	p, err := rc.scoped.Plans.New(rc.ctx, r, rc.act())
 	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
@@ -447,14 +474,6 @@ func replayResult(p *failures.Plan) string {
 // RetryTerms says how long the plan goes on by itself.
 func (page planPage) RetryTerms() string { return advice.RetryTerms(page.Plan) }
 
-// Worded returns a refusal that names the form's tick box in the place of the command's flag.
-func (planPage) Worded(refusal string) string {
-	if refusal == queues.MalformedRefusal {
-		return queues.MalformedRefusalInConsole
-	}
-	return refusal
-}
-
 // Refusals returns the codes of the risks that would stop the plan, unless a person accepts them.
 func (page planPage) Refusals() (codes []queues.Code) {
 	for _, r := range page.Plan.Risks(page.Status) {
@@ -471,7 +490,12 @@ func (page planPage) ConfirmsOverflow() bool {
 }
 
 // MessageRisks are those that a plan must accept before it is made.
-func (draftPage) MessageRisks() []queues.Code { return queues.AcceptableOfMessage() }
+func (page draftPage) MessageRisks() []queues.Code {
+	if page.Foreign {
+		return queues.AcceptableOfMessage()
+	}
+	return []queues.Code{queues.Overflow}
+}
 
 // Newer selects the messages that have arrived since the plan was made.
 func (page planPage) Newer() failures.Filter { return page.Plan.Filter.Without("upto") }

@@ -94,6 +94,8 @@ func routes() []route {
 		newRoute("GET /plans.csv", Reader, plansCSV, "All plans as CSV"),
 		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked").withPage("draft").stoppable().noAPI(),
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...).stoppable(),
+		newRoute("POST /plans/dry-run", Operator, requestReader(filterRequest).dryRun, "What such a plan would do; it changes nothing", planned...).stoppable().onlyAPI(),
+		newRoute("POST /messages/{number}/dry-run", Operator, requestReader(editRequest).dryRun, "The same for a message with changes", edited...).onlyAPI(),
 		newRoute("GET /plans/{plan}", Reader, showPlan, "One plan, and what became of its messages", "all", "from", "size").withPage("plan"),
 		newRoute("GET /plans/{plan}/messages.csv", Reader, planItemsCSV, "What became of its messages, as CSV", "all"),
 		newRoute("GET /plans/{plan}/body", Operator, showPlanBody, "The body of its edit or answer, without hidden values").onlyAPI(),

@@ -129,6 +129,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		if to != Done {
 			p.Trial.Error = now.note
 		}
+		p.trial().expectRetry(t, it.message.state, n.Fate)
 		it.message.hadOutcome = it.hasOutcome()
 		moves[to] = append(moves[to], it.message)
 		if n.Release != "" {

@@ -177,7 +177,11 @@ func (p *planRecord) needsQueuePoll(t *tx, target int, last time.Time) bool {
 func (b *Broker) pollQueue(ctx context.Context, queue string) (Sighting, error) {
 	ctx, cancel := context.WithTimeout(ctx, periodic.MaxRetryDelay)
 	defer cancel()
-	t, err := queues.Gather(ctx, b.unwrapped(), b.Rules, queue)
+	rules := b.Rules
+	if rules == nil && b.Limits != nil { // they are not unknown: addSentences has them
+		rules = func(context.Context, string) QueueRules { return QueueRules{} }
+	}
+	t, err := queues.Gather(ctx, b.unwrapped(), rules, queue)
 	if err != nil {
 		return Sighting{Trouble: sanitize(err.Error(), maxLine)}, err
 	}

@@ -202,6 +202,10 @@ type planRecord struct {
 	// it began, and those in doubt that it has counted as refused.
 	Ahead []int64 `json:",omitempty"`
 
+	// Retried counts the failed copies of the trial that their consumers try again. The plan waits for them until RetriedBy.
+	Retried   int64     `json:",omitempty"`
+	RetriedBy time.Time `json:",omitzero"`
+
 	// Releases has an entry for each target, if it awaits a release.
 	Releases []releaseWatch `json:",omitempty"`
 
@@ -314,6 +318,7 @@ func (p *planRecord) countTransition(m messageState, to State, now time.Time) {
 	if (first || m.state == Sent || m.state == NoNews && !m.hadOutcome) && !oneOf(to, Sent, NoNews) {
 		p.Trial.recordOutcome(to != Done)
 	}
+	p.trial().countRetry(m.state, to)
 }
 
 // mayTake reports whether the plan still has to deal with a message.

@@ -30,25 +30,33 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if strings.TrimSpace(by.Why) == "" {
 		return Plan{}, errorf(ErrInvalid, "a plan needs a reason, for the audit log")
 	}
-	if err := r.check(); err != nil {
+	c, err := ps.builderFor(ctx, r, by)
+	if err != nil {
 		return Plan{}, err
+	}
+	if err := c.build(ctx, by); err != nil {
+		return Plan{}, err
+	}
+	return ps.Get(ctx, c.ID)
+}
+
+func (ps Plans) builderFor(ctx context.Context, r Request, by Act) (*planBuilder, error) {
+	if err := r.check(); err != nil {
+		return nil, err
 	}
 	if err := ps.checkRedirect(ctx, r); err != nil {
-		return Plan{}, err
+		return nil, err
 	}
 	if r.Edit != nil && r.Edit.Key != "" && ps.db.scope != nil { // the broker may route a rejected copy by it
-		return Plan{}, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
+		return nil, errorf(ErrOutside, "another routing key may lead to queues that are not yours: to change it, you need all queues")
 	}
 	p := &planRecord{Plan: Plan{Request: r, Stage: Choosing, Author: by.By, Why: by.Why}, Secret: randomToken(), Operators: true, Again: r.Again(), Places: map[int64]bool{}}
 	c, err := newPlanBuilder(p)
 	if err != nil {
-		return Plan{}, err
+		return nil, err
 	}
 	c.db = ps.db
-	if err := c.build(ctx, by); err != nil {
-		return Plan{}, err
-	}
-	return ps.Get(ctx, p.ID)
+	return c, nil
 }
 
 // checkRedirect refuses a queue that is outside the scope on any broker from which the messages came.
@@ -90,6 +98,7 @@ type planBuilder struct {
 	patience       time.Duration
 	limit          int
 	tried          map[int64]changeResult // for the current batch
+	dry            *dryRun                // if it is set, nothing is written
 }
 
 // newPlanBuilder also continues a plan that has messages.
@@ -126,6 +135,8 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	switch {
 	case err != nil:
 		return err
+	case len(seqs) == 0 && pb.dry != nil:
+		return nil
 	case len(seqs) == 0 && pb.Unchecked.Count > 0:
 		return errorf(ErrNotFound, "no message matches, but %s", pb.Unchecked)
 	case len(seqs) == 0:
@@ -135,27 +146,33 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	}
 	pb.Beyond = beyond
 	pb.Newest = seqs[len(seqs)-1]
-	if err := by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, seqs[0], by) }); err != nil {
+	if err := pb.open(ctx, seqs[0], by); err != nil {
 		return err
 	}
-	report := progressOf(ctx, min(len(seqs), pb.limit))
-	for err == nil && len(seqs) > 0 && int(pb.Total) < pb.limit {
-		n := min(len(seqs), max(pb.limit-int(pb.Total), batchLimits.Messages))
-		err = forEachBatch(ctx, pb.db, seqs[:n], func(some []storedMessage) error {
-			report(len(some))
-			parsed := parseMessages(some)
-			pb.tryChanges(parsed)
-			return pb.updatePlan(ctx, func(t *tx) { pb.addMessages(t, parsed) })
-		})
-		seqs = seqs[n:]
+	err = pb.addAll(ctx, seqs)
+	if pb.dry != nil {
+		return err
 	}
-	pb.Beyond += int64(len(seqs))
 	if err == nil {
 		return pb.updatePlan(ctx, func(t *tx) { pb.finish(t, by) })
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
 	_ = pb.updatePlan(last, func(t *tx) { pb.enterStage(t, Cancelled, systemActf("%v", err), "cancelled") }) // or a server does it
+	return err
+}
+
+func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
+	report := progressOf(ctx, min(len(seqs), pb.limit))
+	for err == nil && len(seqs) > 0 && int(pb.Total) < pb.limit {
+		n := min(len(seqs), max(pb.limit-int(pb.Total), batchLimits.Messages))
+		err = forEachBatch(ctx, pb.db, seqs[:n], func(some []storedMessage) error {
+			report(len(some))
+			return pb.addBatch(ctx, parseMessages(some))
+		})
+		seqs = seqs[n:]
+	}
+	pb.Beyond += int64(len(seqs))
 	return err
 }
 
@@ -170,27 +187,43 @@ func progressOf(ctx context.Context, total int) func(more int) {
 	}
 }
 
-func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
+func (pb *planBuilder) open(ctx context.Context, first int64, by Act) error {
+	if pb.dry != nil {
+		return pb.db.read(ctx, dryRunOperation, func(t *tx) error { return pb.prepare(t, first) })
+	}
+	return by.transact(ctx, pb.db, "making a plan", func(t *tx) error { return pb.begin(t, first, by) })
+}
+
+func (pb *planBuilder) prepare(t *tx, first int64) error {
 	if t.mirrored() && oneOf(pb.Kind, Answer, GiveBack) {
 		return errorf(ErrInvalid, "a temporary copy can only replay, edit and discard")
 	}
-	releaseAbandonedPlans(t, by)
-	pb.ID = t.NextID("plans")
 	pb.MadeAt = t.Now
 	pb.ChangedAt = t.Now
 	pb.Fates = map[State]int64{}
 	pb.Sources = map[string]bool{}
 	pb.loadFacts(t)
+	if pb.Edit != nil {
+		for _, m := range loadMessages(t, []int64{first}) {
+			if err := pb.Edit.check(m.Message, pb.Kind); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (pb *planBuilder) begin(t *tx, first int64, by Act) error {
+	if err := pb.prepare(t, first); err != nil {
+		return err
+	}
+	releaseAbandonedPlans(t, by)
+	pb.ID = t.NextID("plans")
 	pb.hash.Write([]byte(t.EncodeRecord(pb.Request)))
 	if pb.edits() {
 		pb.hash.Write([]byte(rand.Text())) // or somebody could try out hidden values until the hash fits
 	}
 	if e := pb.Edit; e != nil {
-		for _, m := range loadMessages(t, []int64{first}) {
-			if err := e.check(m.Message, pb.Kind); err != nil {
-				return err
-			}
-		}
 		head := envelope.Append(nil, e.message())
 		t.Exec(`INSERT INTO {edits} (plan_id, seq, envelope, body) VALUES ($1, $2, $3, $4)`, pb.ID, first, head, e.Body)
 		pb.hash.Write(head)
@@ -213,15 +246,31 @@ func (pb *planBuilder) updatePlan(ctx context.Context, do func(*tx)) error {
 	})
 }
 
+func (pb *planBuilder) addBatch(ctx context.Context, parsed []*parsedMessage) error {
+	pb.tryChanges(parsed)
+	if pb.dry != nil {
+		return pb.dry.addBatch(ctx, parsed)
+	}
+	return pb.updatePlan(ctx, func(t *tx) { pb.addMessages(t, parsed) })
+}
+
 func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
+	var rows []sqlArgs
+	for _, it := range pb.choose(t, parsed) {
+		rows = append(rows, sqlArgs{pb.ID, it.seq, it.target, it.storedBytes, string(it.mark), it.note})
+	}
+	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
+}
+
+// choose adds messages to the preview, and returns their items.
+func (pb *planBuilder) choose(t *tx, parsed []*parsedMessage) (items []planItem) {
 	if len(parsed) == 0 {
-		return
+		return nil
 	}
 	bySeq, seqs := indexBySeq(parsed)
 	taken, messages := owningPlans(t, seqs), loadStates(t, seqs)
 	roots, doubtful, edited := pb.linkGroups(t, messages), leftInDoubt(t, seqs), sentEdited(t, messages)
 	pb.loadRules(t)
-	var rows []sqlArgs
 	for _, m := range messages {
 		r := bySeq[m.seq]
 		pb.addSource(Source{pb.brokerNames[r.queueID], sanitize(r.entry.OriginQueue, maxLine)})
@@ -238,10 +287,10 @@ func (pb *planBuilder) addMessages(t *tx, parsed []*parsedMessage) {
 			pb.Taken[taken[m.seq].ID]++
 		default:
 			it := pb.newItem(t, r, roots[m.bin], pb.Kind != Discard && (m.state != Waiting || doubtful[m.seq]))
-			rows = append(rows, sqlArgs{pb.ID, it.seq, it.target, it.storedBytes, string(it.mark), it.note})
+			items = append(items, it)
 		}
 	}
-	t.Insert("items", []string{"plan_id", "seq", "target", "weight", "mark", "note"}, rows)
+	return items
 }
 
 func (pb *planBuilder) addSource(in Source) {
@@ -279,7 +328,9 @@ func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]stri
 	for _, m := range messages {
 		bins = append(bins, m.bin)
 	}
-	t.InsertMissing(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2)`, pb.ID, bins)
+	if pb.dry == nil {
+		t.InsertMissing(`INSERT INTO {plan_groups} (group_id, plan_id) SELECT group_id, CAST($1 AS integer) FROM {bins} WHERE id = ANY($2)`, pb.ID, bins)
+	}
 	roots := map[int64]string{}
 	var b namedBin
 	t.Each(`SELECT b.id, g.root FROM {bins} b JOIN {groups} g ON g.id = b.group_id WHERE b.id = ANY($1)`, sqlArgs{bins}, sqlArgs{&b.id, &b.root}, func() { roots[b.id] = b.root })
@@ -416,9 +467,7 @@ func (pb *planBuilder) followRedirect(t *tx) {
 
 func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
-	if len(pb.origins.Common) == 0 {
-		pb.MixedOrigins = pb.origins.Seen
-	}
+	pb.noteMixedOrigins()
 	if t.mirrored() {
 		pb.adaptToMirror(t)
 	}
@@ -429,5 +478,11 @@ func (pb *planBuilder) finish(t *tx, by Act) {
 	pb.enterStage(t, Ready, by, "planned")
 	if pb.Total == 0 {
 		pb.enterStage(t, Cancelled, systemActf("it can take none of the messages that match"), "cancelled")
+	}
+}
+
+func (pb *planBuilder) noteMixedOrigins() {
+	if len(pb.origins.Common) == 0 {
+		pb.MixedOrigins = pb.origins.Seen
 	}
 }

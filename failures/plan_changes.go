@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -34,7 +35,7 @@ func (b *actionBuilder) changed(m *broker.Stored) (_ *broker.Stored, refusal str
 	}
 	edited, err := b.changes.Apply(m, b.hidden)
 	if err != nil {
-		return nil, err.Error()
+		return nil, queues.UnfitChange.Refusef("%v", err)
 	}
 	return edited, ""
 }
@@ -87,19 +88,26 @@ func editedTrialCopies(t *tx) map[[2]string]string {
 func (ps Plans) SampleDiff(ctx context.Context, id int64) (lines []string, err error) {
 	err = ps.db.read(ctx, "comparing a plan's messages", func(t *tx) error {
 		p, err := findPlanInScope(t, id)
-		if err != nil || len(p.Changes) == 0 || !t.bodies.hasPlan(t, p) {
-			return err
+		if err == nil {
+			lines = p.diffOf(t, p.itemsAfter(t, 0, Samples))
 		}
-		rules := loadPolicy(t).Hide.rules()
-		for _, it := range p.itemsAfter(t, 0, Samples) {
-			for _, m := range loadMessages(t, []int64{it.seq}) {
-				if p.needsChanges(m.Stored) {
-					lines = append(lines, fmt.Sprintf("message %d:", m.seq))
-					lines = append(lines, p.parsedChanges().Diff(m.Stored, rules)...)
-				}
-			}
-		}
-		return nil
+		return err
 	})
 	return lines, err
+}
+
+func (p *planRecord) diffOf(t *tx, items []planItem) (lines []string) {
+	if len(p.Changes) == 0 || !t.bodies.hasPlan(t, p) {
+		return nil
+	}
+	rules := loadPolicy(t).Hide.rules()
+	for _, it := range items {
+		for _, m := range loadMessages(t, []int64{it.seq}) {
+			if p.needsChanges(m.Stored) {
+				lines = append(lines, fmt.Sprintf("message %d:", m.seq))
+				lines = append(lines, p.parsedChanges().Diff(m.Stored, rules)...)
+			}
+		}
+	}
+	return lines
 }

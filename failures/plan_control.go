@@ -100,6 +100,7 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 		return
 	}
 	p.RoomChecked = false
+	p.Retried = 0
 	stage := Running
 	if waived := p.Stage == Asked && p.Trial.Waived; p.trial().applies() && !waived {
 		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.trial().sentAhead(t)

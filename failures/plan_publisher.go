@@ -21,6 +21,7 @@ type batchPublisher struct {
 	brokers      map[string]*Broker
 	receiptQueue string
 	ownSecrets   sensitive.Rule // beside those of the store's policy
+	dryWarn      func(Risk)     // only a dry run has it
 
 	batches  chan *reservedBatch
 	halted   atomic.Bool
@@ -155,27 +156,9 @@ func (storeSender) batchSize(e *planExecutor, p *planRecord) (n int, wait time.D
 }
 
 func (storeSender) send(ctx context.Context, bp *batchPublisher, next *reservedBatch) {
-	seqs := make([]int64, len(next.items))
-	for i, it := range next.items {
-		seqs[i] = it.seq
-	}
-	messages := make(map[int64]storedMessage, len(seqs))
-	var sent []sentLetter
-	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
-		bp.loadRules(t)
-		for _, m := range loadMessages(t, seqs) {
-			messages[m.seq] = m
-			sent = append(sent, sentForOtherGroups(t, m)...)
-		}
-		return nil
-	})
-	for _, letter := range sent {
-		if err == nil && bp.brokers[letter.to.Broker] != nil {
-			err = bp.gate(letter.to.Broker).SentBefore(ctx, letter.Stored, letter.to.Queue)
-		}
-	}
+	messages, err := bp.load(ctx, next.items)
 	var open atomic.Int64
-	open.Store(int64(len(seqs)) + 1)
+	open.Store(int64(len(next.items)) + 1)
 	known := func() {
 		if open.Add(-1) == 0 {
 			close(next.done)
@@ -196,4 +179,28 @@ func (storeSender) send(ctx context.Context, bp *batchPublisher, next *reservedB
 			err = bp.sendOne(ctx, it, m, done)
 		}
 	}
+}
+
+// load reads the messages of a batch, and tells the gates which of their originals earlier plans have sent.
+func (bp *batchPublisher) load(ctx context.Context, items []planItem) (map[int64]storedMessage, error) {
+	seqs := make([]int64, len(items))
+	for i, it := range items {
+		seqs[i] = it.seq
+	}
+	messages := make(map[int64]storedMessage, len(seqs))
+	var sent []sentLetter
+	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
+		bp.loadRules(t)
+		for _, m := range loadMessages(t, seqs) {
+			messages[m.seq] = m
+			sent = append(sent, sentForOtherGroups(t, m)...)
+		}
+		return nil
+	})
+	for _, letter := range sent {
+		if err == nil && bp.brokers[letter.to.Broker] != nil {
+			err = bp.gate(letter.to.Broker).SentBefore(ctx, letter.Stored, letter.to.Queue)
+		}
+	}
+	return messages, err
 }

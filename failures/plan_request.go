@@ -224,7 +224,7 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 	o.ID = b.replayIDFor(m)
 	if a, refusal = o.Copy(m.Stored); refusal == "" && b.Edit != nil {
 		if a.Target.Direct && !oneOf(b.Edit.Key, "", a.Target.Key) {
-			return a, "its copy goes by the default exchange, where the key cannot change: see --retry-permitted"
+			return a, queues.RetryPermission.Refusef("its copy goes by the default exchange, where the key cannot change, unless its library may write to the exchange of the replay")
 		}
 		b.applyEdit(m.Message, &a)
 		refusal = triage.Unreplayable(m.Stored)

@@ -158,7 +158,14 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 func (bp *batchPublisher) gate(brokerName string) *moves.Gate {
 	if bp.gates[brokerName] == nil {
 		b := bp.brokers[brokerName]
-		bp.gates[brokerName] = moves.New(moves.Config{Move: bp.move(), Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.sender.fromStore()})
+		move := bp.move()
+		if bp.OverflowKnown && !move.Paced { // with a rate, the person relies on the service to make room
+			move.Accepted = append(move.Accepted, queues.Overflow)
+		}
+		bp.gates[brokerName] = moves.New(moves.Config{
+			Move: move, Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.sender.fromStore(),
+			DryRun: bp.dryWarn != nil, Warn: bp.dryWarn,
+		})
 	}
 	return bp.gates[brokerName]
 }

@@ -42,7 +42,8 @@ type Broker struct {
 	// Inboxes show which copies were processed where receipts are missing.
 	Inboxes []Inbox
 
-	// Rules looks up those rules of a queue that the driver cannot see. It may be nil.
+	// Rules looks up those rules of a queue that the driver cannot see. Without it, a plan on RabbitMQ warns that
+	// the limits are unknown.
 	Rules func(ctx context.Context, queue string) QueueRules
 
 	// Limits is the older form of Rules, and is only used without that. A replay that may not fit stops once if a sentence

@@ -5,16 +5,18 @@ import (
 	"math"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
 // Trial is the state of a replay's gradual start, since it was last started. It sends one message, then five, then a
 // tenth of all, and waits for outcomes after each step. It stops if more than one in twenty have failed, even after
-// the last step.
+// the last step. A copy that succeeds on its retry has not failed.
 type Trial struct {
 	Step int `json:"step"` // 1 to 3
 
-	// Of the Sent messages, Heard have a first outcome, and Failed have a bad one. Error is the latest error.
+	// Of the Sent messages, Heard have a first outcome, and Failed have not succeeded. Error is the latest error.
 	Sent   int64  `json:"sent"`
 	Heard  int64  `json:"heard"`
 	Failed int64  `json:"failed"`
@@ -41,6 +43,9 @@ type Trial struct {
 const (
 	trialSteps              = 3
 	sentPerToleratedFailure = 20
+
+	// retryTimeout covers three retries of the default schedule.
+	retryTimeout = 50 * time.Second
 
 	outcomeTimeout = outcome.Timeout
 )
@@ -90,6 +95,9 @@ func (p trialView) sentAhead(t *tx) (seqs []int64) {
 
 // allowance returns how many more messages the plan may send before it needs outcomes.
 func (p trialView) allowance() int64 {
+	if p.failed() {
+		return 0
+	}
 	if p.Stage != Trying {
 		return math.MaxInt32
 	}
@@ -100,7 +108,7 @@ func (p trialView) allowance() int64 {
 func (p *planRecord) advanceStage(t *tx) {
 	r := &p.Trial
 	switch {
-	case !p.Stage.Active(), p.retries().advance(t):
+	case !p.Stage.Active(), p.trial().awaitRetries(t), p.retries().advance(t):
 	case p.Cursor >= p.Last:
 		p.enterStage(t, Finished, systemAct, "finished")
 	case p.trial().failed():
@@ -116,6 +124,37 @@ func (p *planRecord) advanceStage(t *tx) {
 
 func (p trialView) failed() bool {
 	return p.applies() && !p.Trial.Waived && p.Trial.Failed*sentPerToleratedFailure > p.Trial.Sent
+}
+
+func (p trialView) countRetry(from, to State) {
+	switch {
+	case from == to:
+	case to == Retrying:
+		p.Retried++
+	case from == Retrying && p.Retried > 0: // an older server does not count them
+		p.Retried--
+		if to == Done {
+			p.Trial.Failed--
+		}
+	}
+}
+
+// expectRetry is told each outcome. A hold takes too long to wait for.
+func (p trialView) expectRetry(t *tx, was State, fate string) {
+	if was != Retrying && fate == broker.FateDelay.String() {
+		p.RetriedBy = t.Now.Add(min(p.Patience, retryTimeout))
+	}
+}
+
+// awaitRetries reports whether only copies that may still succeed would stop the plan. It says so in Note.
+func (p trialView) awaitRetries(t *tx) bool {
+	finishes := p.Cursor >= p.Last && p.Retry == nil
+	lost := (p.Trial.Failed-p.Retried)*sentPerToleratedFailure > p.Trial.Sent
+	if !p.failed() || lost || finishes || !t.Now.Before(p.RetriedBy) {
+		return false
+	}
+	p.Note = fmt.Sprintf("waits until %s UTC for the retries of %s", p.RetriedBy.Format(time.TimeOnly), textfmt.Amount(p.Retried, "message"))
+	return true
 }
 
 func (p trialView) assumeSuccess(t *tx) {

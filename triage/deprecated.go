@@ -56,8 +56,9 @@ func Redrive(ctx context.Context, s store.SetAsides, p broker.Publisher, o Redri
 	var failed error
 	options := AsideOptions{Queue: o.Queue, ID: id, Failed: func(row string, err error) { failed = fmt.Errorf("%s: %w", row, err) }}
 	single := struct{ broker.Publisher }{p} // hides PublishMany, which would be set up again for each row
+	veto := options.Risks.ofPublisher(ctx, p)
 	for i := range rows {
-		_, one, err := ReplayAsides(ctx, s, single, rows[i:i+1], options)
+		_, one, err := replayAsides(ctx, s, single, rows[i:i+1], options, veto)
 		done.Moved += one.Moved
 		done.Gone += one.Gone
 		if err := errors.Join(failed, err); err != nil {

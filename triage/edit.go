@@ -46,7 +46,7 @@ func EditAndReplay(
 	if err != nil {
 		return nil, err
 	}
-	r := newReplayRun(ctx, b, o)
+	r := newReplayRun(ctx, b, o, false)
 	a, why, err := r.planCopy(m)
 	if err != nil {
 		return m, err

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
 
@@ -50,6 +51,8 @@ type ImportOptions struct {
 
 	// Veto is also asked in a dry run. A line that it refuses is a bad one. It may be nil.
 	Veto Veto
+
+	Risks RiskOptions
 }
 
 // Imported counts what an import has done.
@@ -71,6 +74,7 @@ type Imported struct {
 // A wrong line does not stop the others. Import returns errors of the broker, of r and
 // of ctx, and stops at a line over 256 MiB.
 func Import(ctx context.Context, b Importer, r io.Reader, o ImportOptions) (Imported, error) {
+	o.Veto = o.Risks.after(ctx, o.Veto, b, queues.Move{Kind: queues.Import}, o.DryRun)
 	sending, cut := wait.GracePeriod(ctx, confirmGrace)
 	defer cut()
 	send, end := broker.PublishMany(sending, b)

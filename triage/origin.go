@@ -129,7 +129,14 @@ func claimOf(m *broker.Stored) dlqformat.Claim {
 		c.Queue = cmp.Or(c.Queue, queue)
 		c.Exchange = broker.CutText(textOf(m.Message.Headers[broker.HeaderExchange]), dlqformat.MaxRoute)
 	}
-	if bound := boundQueues(m); c.Queue == "" && len(bound) == 1 {
+	bound := boundQueues(m)
+	if c.ByName && len(bound) > 0 {
+		c.Queue = ""
+	}
+	if own := slices.DeleteFunc(slices.Clone(bound), func(queue string) bool { return !c.InGroup(queue) }); len(own) > 0 {
+		bound = own
+	}
+	if c.Queue == "" && len(bound) == 1 {
 		c.Queue = bound[0]
 	}
 	if c.Queue == m.Queue {

@@ -2,7 +2,6 @@ package triage
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/expiry"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // originOf returns where m comes from. All operations and the failure store use it.
@@ -112,9 +112,9 @@ func originAfterDelay(d Death, queue string) provenance {
 // unconfirmedReason says why a person must confirm the queue.
 func (p provenance) unconfirmedReason() string {
 	if p.mayBeDelay {
-		return fmt.Sprintf("it expired in %q, which may be a delay queue: name that queue if a service consumes it, or choose another with --to-queue", p.Queue)
+		return queues.UnknownQueue.Refusef("it expired in %q, which may be a delay queue: name that queue if a service consumes it", p.Queue)
 	}
-	return fmt.Sprintf("its producer may have chosen the queue that it shows, %q: look at it, and name that queue or accept its origin", p.Queue)
+	return queues.UnprovenOrigin.Refusef("its producer may have chosen the queue that it shows, %q: name that queue to confirm it", p.Queue)
 }
 
 // MayBeDelayed reports whether the [Source] of m may be a delay queue, which nobody consumes.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
@@ -79,6 +80,9 @@ type Refusal struct {
 	Why     string
 }
 
+// Code names the kind of refusal, such as "unknown-queue". It is empty for that of your own [Veto].
+func (r Refusal) Code() string { return string(queues.CodeOf(r.Why)) }
+
 // Veto is asked just before a message is copied or removed. With a refusal, that message stays. An error ends the operation.
 type Veto func(m *broker.Stored, a broker.Action) (refusal string, err error)
 
@@ -119,6 +123,8 @@ type Bounds struct {
 
 	// Veto may be nil.
 	Veto Veto
+
+	Risks RiskOptions
 }
 
 // WindowOf returns the Window of [Bounds] for a queue. If its depth is approximate, the result is negative and limits
@@ -203,7 +209,7 @@ func (p *queueScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, 
 	p.Select.reportFound(m)
 	if p.hasAmbiguousID(m) {
 		// Its position belongs to another message as soon as the first one has left.
-		p.refuse(m, "another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows")
+		p.refuse(m, queues.AmbiguousID.Refusef("another message has this id, too. Positions change when messages leave: name this one by its new position, which peek shows"))
 		return broker.Action{}, nil
 	}
 	if p.Counted != nil && !p.Counted.take(m) {

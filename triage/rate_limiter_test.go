@@ -38,3 +38,5 @@ func TestRate_counts_from_the_first_copy(t *testing.T) {
 		}
 	})
 }
+
+func (*slowStart) Depth(context.Context, string) (broker.Depth, error) { return broker.Depth{}, nil }

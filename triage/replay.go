@@ -110,7 +110,7 @@ func Replay(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions) (str
 		}
 	}
 	o.Follow.beginScan()
-	r := newReplayRun(ctx, s, o)
+	r := newReplayRun(ctx, s, o, false)
 	outcome, err := newQueueScan(p, o.Bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		a, why, err := r.planCopy(m)
 		if a.Verb == broker.VerbCopy {
@@ -128,7 +128,7 @@ func Rehearse(ctx context.Context, s broker.Sifter, p Place, o ReplayOptions, wo
 	if err := o.validate(p); err != nil {
 		return Outcome{}, err
 	}
-	r := newReplayRun(ctx, s, o)
+	r := newReplayRun(ctx, s, o, true)
 	count := 0
 	b := o.Bounds
 	b.Rate = 0
@@ -180,8 +180,9 @@ type replayRun struct {
 	exchangeErrs map[string]error // why nothing can be published there, or nil
 }
 
-func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions) *replayRun {
+func newReplayRun(ctx context.Context, s broker.Sifter, o ReplayOptions, dryRun bool) *replayRun {
 	o.Queue, o.Named = broker.QueueName(ctx, s, o.Queue), queueNames(ctx, s, o.Named)
+	o.Veto = o.Risks.after(ctx, o.Veto, s, queues.Move{Kind: queues.Replay, Paced: o.Rate > 0}, dryRun)
 	return &replayRun{ReplayOptions: o, ctx: ctx, sifter: s, exchangeErrs: map[string]error{}}
 }
 
@@ -284,7 +285,7 @@ func (r *replayRun) probeOrigin(from broker.Origin) (why string, err error) {
 		return "", closed
 	}
 	if closed != nil && !errors.Is(closed, broker.ErrUnsupported) {
-		return "its origin accepts no messages: " + closed.Error(), nil
+		return queues.UnusableRoute.Refusef("its origin accepts no messages: %v", closed), nil
 	}
 	return "", nil
 }
@@ -305,13 +306,13 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	}
 	switch {
 	case m.CaptureErr != nil:
-		return "its capture is invalid: export it, inspect it, and discard it"
+		return queues.Unreplayable.Refusef("its capture is invalid: export it, inspect it, and discard it")
 	case m.Message.Headers[broker.HeaderPart] != nil:
-		return "it is only a part of a large message, which can only be replayed from a queue that has all its parts"
+		return queues.Unreplayable.Refusef("it is only a part of a large message, which can only be replayed from a queue that has all its parts")
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
 		return queues.MalformedRefusal
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
-		return "nothing says where it came from: choose its queue with --to-queue"
+		return queues.UnknownQueue.Refusef("nothing says where it came from")
 	case o.Route == RouteOrigin:
 		return o.originRefusal(m, from)
 	case o.Route == RouteQueue && !o.Force:
@@ -324,13 +325,13 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string {
 	switch {
 	case from.routeUnknown:
-		return "its consumer has published it again, so its first exchange is not known: replay it to its queue"
+		return queues.UnusableRoute.Refusef("its consumer has published it again, so its first exchange is not known: replay it to its queue")
 	case from.mayBeDelay && o.queueRefusal(m, from) != "":
 		return from.unconfirmedReason()
 	case len(extraRoutingKeys(m, from.Queue)) > 0:
-		return "it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue"
+		return queues.UnusableRoute.Refusef("it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue")
 	case from.routeUntrusted && !o.AcceptOrigin:
-		return "its producer may have chosen the origin that it shows: check it, and accept its origin (--accept-origin) or replay it to its queue"
+		return queues.UnprovenOrigin.Refusef("its producer may have chosen the origin that it shows, so a replay to its queue is safer")
 	}
 	return ""
 }
@@ -339,11 +340,11 @@ func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string 
 func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 	switch {
 	case from.Queue == "" && len(boundQueues(m)) > 0:
-		return fmt.Sprintf("its route leads to the queues %q: choose the one in which it failed with --to-queue", boundQueues(m))
+		return queues.UnknownQueue.Refusef("its route leads to the queues %q, and it failed in one of them", boundQueues(m))
 	case from.Queue == "":
-		return "nothing says in which queue it failed: choose one with --to-queue"
+		return queues.UnknownQueue.Refusef("nothing says in which queue it failed")
 	case from.Queue != o.queueOf(from.Origin):
-		return fmt.Sprintf("it belongs to queue %q", from.Queue)
+		return queues.OtherQueue.Refusef("it belongs to queue %q", from.Queue)
 	case from.queueUnconfirmed && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
 		return from.unconfirmedReason()
 	}
@@ -356,20 +357,20 @@ func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 		return ""
 	}
 	if !from.known {
-		return "its original key is not known, and may be a refused one"
+		return queues.RefusedKey.Refusef("its original key is not known, and may be a refused one")
 	}
 	for _, key := range append(extraRoutingKeys(m, from.Queue), from.Key, m.Message.Origin.Key, claimOf(m).Key) {
 		if g, ok := matchAny(o.RefuseKeys, key); ok && key != "" {
-			return fmt.Sprintf("its key matches %q, which is refused", g)
+			return queues.RefusedKey.Refusef("its key matches %q, which is refused", g)
 		}
 	}
 	switch {
 	case o.AcceptOrigin:
 		return ""
 	case from.routeUntrusted:
-		return "its producer may have chosen the original key that it shows, to get past those that are refused: check it, and accept its origin (--accept-origin) or discard it"
+		return queues.UnprovenOrigin.Refusef("its producer may have chosen the original key that it shows, to get past those that are refused")
 	case from.isDirect():
-		return "it came to its queue directly, perhaps from a library that republishes failed messages, so its first key is not known: check it, and accept its origin (--accept-origin) or discard it"
+		return queues.UnprovenOrigin.Refusef("it came to its queue directly, perhaps from a library that republishes failed messages, so its first key is not known")
 	}
 	return ""
 }

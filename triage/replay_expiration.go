@@ -1,10 +1,10 @@
 package triage
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Expiration says what happens to the expiration of a replayed message. The set is
@@ -39,14 +39,14 @@ func (o *ReplayOptions) expiration(m *broker.Stored) (time.Duration, string) {
 	case o.Expiration == ExpirationDrop:
 		return 0, ""
 	case m.Expiration == 0 && had:
-		return 0, "its expiration cannot be restored on this broker: drop it"
+		return 0, queues.Expired.Refusef("its expiration cannot be restored on this broker: drop it")
 	case m.Expiration == 0 || o.Expiration == ExpirationRestart:
 		return m.Expiration, ""
 	}
 	end := publishedAt(m).Add(m.Expiration)
 	left := time.Until(end) // for each message: a replay can take hours
 	if left <= 0 {
-		return 0, fmt.Sprintf("its time was over at %s: drop its expiration, or start it again", end.UTC().Format(time.RFC3339))
+		return 0, queues.Expired.Refusef("its time was over at %s: drop its expiration, or start it again", end.UTC().Format(time.RFC3339))
 	}
 	return min(left, m.Expiration), ""
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Unreplayable says why the library that dead-lettered m would not get its message from a copy, or would
@@ -15,7 +16,14 @@ func Unreplayable(m *broker.Stored) string {
 	if parkedByHoldfast(m) {
 		return ""
 	}
-	return dlqformat.Refusal(letterOf(m))
+	switch why := dlqformat.Refusal(letterOf(m)); {
+	case why == "":
+		return ""
+	case dlqformat.NeedsPayloadField(letterOf(m)):
+		return queues.UnclearPayload.Refusef("%s", why)
+	default:
+		return queues.Unreplayable.Refusef("%s", why)
+	}
 }
 
 // guardAgainstLoss changes a so that the copy of m is not lost if it fails again, or says why it cannot.
@@ -27,7 +35,7 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 		return why
 	}
 	if inner, _ := m.Unwrapped(); inner != m.Message && m.DeadLettered != "" && !from.fromLibrary && !o.Force {
-		return "it is a library's report of a failure, and was dead-lettered itself: choose a queue for the message inside with --to-queue"
+		return queues.UnknownQueue.Refusef("it is a library's report of a failure, and was dead-lettered itself, so the queue of the message inside is not known")
 	}
 	library := Republisher(m)
 	if library == "" || a.Target.Queue == "" || o.RetryPermitted {
@@ -42,8 +50,8 @@ func (o *ReplayOptions) guardAgainstLoss(m *broker.Stored, from provenance, a *b
 	case from.isDirect():
 		a.Target.Direct = true
 	default:
-		return fmt.Sprintf("%s would lose the copy at its first retry, unless its user may write to the exchange holdfast.replay.%s (or that of your namespace): "+
-			"grant that, and replay with --retry-permitted", library, a.Target.Queue)
+		return queues.RetryPermission.Refusef("%s would lose the copy at its first retry, unless its user may write to the exchange holdfast.replay.%s (or that of your namespace)",
+			library, a.Target.Queue)
 	}
 	return ""
 }

@@ -35,6 +35,9 @@ type AsideOptions struct {
 	// Both may be nil.
 	Moved  func(AsideOutcome)
 	Failed func(id string, err error)
+
+	// Risks apply if the publisher is a driver.
+	Risks RiskOptions
 }
 
 // The bounds of a batch. If a replay is killed, one batch can be in both places.
@@ -52,12 +55,16 @@ const confirmGrace = 2 * time.Second
 // messages may be in their queue although their rows are still there. These duplicates carry the replay's
 // id. If a copy fails, its row stays, and the others go on.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions) (id string, done AsideOutcome, err error) {
+	return replayAsides(ctx, s, p, rows, o, o.Risks.ofPublisher(ctx, p))
+}
+
+func replayAsides(ctx context.Context, s store.SetAsides, p broker.Publisher, rows []store.Aside, o AsideOptions, veto Veto) (id string, done AsideOutcome, err error) {
 	o.ID = cmp.Or(o.ID, NewReplayID())
 	sending, cut := wait.GracePeriod(ctx, confirmGrace)
 	defer cut()
 	send, end := broker.PublishMany(sending, p)
 	defer end()
-	r := &asideReplay{AsideOptions: o, send: send, outcome: AsideOutcome{Total: len(rows)}}
+	r := &asideReplay{AsideOptions: o, send: send, veto: veto, outcome: AsideOutcome{Total: len(rows)}}
 	for len(rows) > 0 && err == nil {
 		ids := nextBatch(rows)
 		rows = rows[len(ids):]
@@ -83,6 +90,7 @@ func nextBatch(rows []store.Aside) (ids []string) {
 
 type asideReplay struct {
 	AsideOptions
+	veto    Veto
 	send    broker.Send
 	outcome AsideOutcome
 	fatal   error // the first error that concerns more than one message
@@ -157,5 +165,11 @@ func (r *asideReplay) sendCopy(a store.Aside) (outcome func() error, err error) 
 	history.Each(func(name string, v any) { m.Headers[name] = v })
 	m.Headers[broker.HeaderReplayID] = r.ID
 	m.Headers[broker.HeaderReplays] = int64(a.Replays + 1)
+	switch _, why, err := r.veto.apply(&broker.Stored{Message: m}, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true}); {
+	case err != nil:
+		return nil, err
+	case why != "":
+		return nil, fmt.Errorf("%w: %s", broker.ErrRefused, why)
+	}
 	return r.send(to, m)
 }

@@ -3,9 +3,9 @@ package triage
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Resume ends a hold early, because the outage is over. It moves the messages from the hold p to queue,
@@ -20,15 +20,16 @@ func Resume(ctx context.Context, s broker.Sifter, p Place, queue string, b Bound
 		return Outcome{}, errors.New("triage: a resume needs the name of the queue")
 	}
 	queue = broker.QueueName(ctx, s, queue)
+	b.Veto = b.Risks.after(ctx, b.Veto, s, queues.Move{Kind: queues.Resume, Paced: b.Rate > 0}, false)
 	return newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		if m.Capture == nil && m.CaptureErr == nil || textOf(m.Message.Headers[broker.HeaderQueue]) == m.Queue {
-			return broker.Action{}, fmt.Sprintf("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
+			return broker.Action{}, queues.OtherQueue.Refusef("Holdfast did not hold it: %q may be somebody else's queue", m.Queue), nil
 		}
 		if recordedOrigin(m).known && m.Message.Origin.Queue != queue {
-			return broker.Action{}, fmt.Sprintf("it belongs to queue %q", m.Message.Origin.Queue), nil
+			return broker.Action{}, queues.OtherQueue.Refusef("it belongs to queue %q", m.Message.Origin.Queue), nil
 		}
 		if m.OtherNamespace != "" { // its consumer would see neither its counts nor its original key
-			return broker.Action{}, fmt.Sprintf("it was held in the namespace %q: resume it with that namespace", m.OtherNamespace), nil
+			return broker.Action{}, queues.OtherNamespace.Refusef("it was held in the namespace %q: resume it with that namespace", m.OtherNamespace), nil
 		}
 		return b.Veto.apply(m, broker.Action{
 			Verb:   broker.VerbCopy,

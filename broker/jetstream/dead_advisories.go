@@ -62,8 +62,8 @@ func advisoryFilters(cfg jetstream.StreamConfig) []string {
 }
 
 // advisedSequences returns the exhausted messages that stored advisories name, and whether any stream keeps those.
-func (x *accountIndex) advisedSequences(ctx context.Context, info *jetstream.ConsumerInfo) (found map[uint64]bool, captured bool, err error) {
-	subject := sourceOf(info).advisorySubject(maxDeliveriesPrefix)
+func (x *accountIndex) advisedSequences(ctx context.Context, info *jetstream.ConsumerInfo, prefix string) (found map[uint64]bool, captured bool, err error) {
+	subject := sourceOf(info).advisorySubject(prefix)
 	name, err := x.streamFor(ctx, subject)
 	if name == "" {
 		return nil, false, err

@@ -48,7 +48,7 @@ func (x *accountIndex) findExhausted(ctx context.Context, info *jetstream.Consum
 		return e, err
 	}
 	var captured bool
-	e.advised, captured, err = x.advisedSequences(ctx, info)
+	e.advised, captured, err = x.advisedSequences(ctx, info, maxDeliveriesPrefix)
 	if err != nil && !errors.Is(err, broker.ErrPermission) { // this user would not see those advisories either
 		return e, err
 	}

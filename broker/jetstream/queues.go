@@ -115,43 +115,6 @@ func (c *conn) checkSubjectRetained(ctx context.Context, name, subject string) e
 	return err
 }
 
-// checkReplayToOrigin refuses a copy for its origin if the stream would confirm it and still lose a
-// message: the copy under another subject, or an older one to make room.
-func (c *conn) checkReplayToOrigin(ctx context.Context, stream jetstream.Stream, m outgoing) error {
-	info := stream.CachedInfo()
-	name := info.Config.Name
-	if t := info.Config.SubjectTransform; t != nil && matches(cmp.Or(t.Source, ">"), m.Subject) {
-		return fmt.Errorf("jetstream: stream %s would transform the subject %s again: replay the message to its queue, with a consumer of Holdfast: %w", name, m.Subject, broker.ErrUnrouted)
-	}
-	full := wouldEvict(info, m)
-	if most := info.Config.MaxMsgsPerSubject; !full && most > 0 && !info.Config.DiscardNewPerSubject {
-		n, err := (&sequenceRange{conn: c, stream: stream, filter: m.Subject}).count(ctx)
-		if err != nil {
-			return err
-		}
-		full = int64(n) >= most
-	}
-	if full {
-		return fmt.Errorf("jetstream: stream %s is full, and would delete an older message for the copy: raise its limit, or replay the message to its queue, with a consumer of Holdfast: %w", name, broker.ErrRefused)
-	}
-	return nil
-}
-
-// recordOverhead is how many bytes a stream counts for a message besides its subject, headers and body.
-const recordOverhead = 34
-
-func storedSize(m outgoing) int64 {
-	return int64(len(m.Subject) + headersSize(m.Header) + len(m.Data) + recordOverhead)
-}
-
-// wouldEvict reports whether a stream would delete its oldest message to make room for m.
-func wouldEvict(info *jetstream.StreamInfo, m outgoing) bool {
-	cfg := info.Config
-	size := storedSize(m)
-	return cfg.Discard == jetstream.DiscardOld &&
-		(cfg.MaxMsgs > 0 && int64(info.State.Msgs) >= cfg.MaxMsgs || cfg.MaxBytes > 0 && int64(info.State.Bytes)+size > cfg.MaxBytes)
-}
-
 func consumerMatches(cfg jetstream.ConsumerConfig, subject string) bool {
 	return matchesAny(filtersOf(cfg), subject)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // router addresses an operator's copies. Holdfast's sessions get them through the work stream, and other clients by
@@ -54,7 +53,7 @@ func (r *router) address(ctx context.Context, m outgoing, target broker.Target, 
 	switch {
 	case err != nil:
 	case to.Queue == "":
-		err = r.checkOrigin(ctx, stream, m)
+		err = r.checkOrigin(ctx, stream, m.Subject)
 	case to.Key == "":
 		setOriginHeaders(m.Header, have.Message.Origin.Exchange, have.Message.Origin.Key)
 	}
@@ -62,7 +61,7 @@ func (r *router) address(ctx context.Context, m outgoing, target broker.Target, 
 }
 
 func (r *router) checkTarget(ctx context.Context, m outgoing, to broker.Target) error {
-	if to.Queue == "" && r.targetStream(to.Exchange).keepsAnySubject() { // each copy may have a subject of its own
+	if to.Queue == "" && r.streams[to.Exchange].keepsAnySubject() { // each copy may have a subject of its own
 		return nil
 	}
 	_, err := r.targets.Get(to, func() (string, error) { return r.broker.resolveTarget(ctx, r.conn, m, to) })
@@ -177,23 +176,4 @@ func (t targetReader) candidates(queue, key string, h nats.Header) []string {
 		}
 	}
 	return list
-}
-
-// InspectMessages is for Holdfast's own check before a move.
-func (b *Broker) InspectMessages() queues.InspectFunc {
-	r := &router{broker: b}
-	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
-		r.conn, err = b.connection(ctx)
-		if err != nil {
-			return err
-		}
-		_, err = r.redirect(ctx, to, m)
-		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
-			facts.Unreachable = unreachable.why
-		}
-		if errors.Is(err, broker.ErrUnrouted) || broker.Permanent(err) { // the copy itself reports a wrong target
-			return nil
-		}
-		return err
-	}
 }

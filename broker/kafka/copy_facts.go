@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -34,9 +35,13 @@ func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 
 // InspectMessages is for Holdfast's own check before a move.
 func (b *Broker) InspectMessages() queues.InspectFunc {
-	i := &copyInspector{broker: b, copies: copyBuilder{broker: b}, compacted: map[string]*compactedTopic{}}
+	i := &copyInspector{broker: b, copies: copyBuilder{broker: b}, compacted: map[string]*compactedTopic{}, sources: map[string]*recentRecords{}}
 	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
-		facts.RedrivenBy, err = i.redrivenBy(ctx, m)
+		facts.Rehashed = i.rehashed(ctx, m, to)
+		facts.ReadBy, err = i.readBy(ctx, m)
+		if facts.ReadBy != "" {
+			i.lookForRedrive(ctx, m, to, facts)
+		}
 		if err == nil {
 			facts.Superseded, err = i.superseded(ctx, m, to)
 		}
@@ -49,6 +54,7 @@ type copyInspector struct {
 	broker    *Broker
 	copies    copyBuilder
 	compacted map[string]*compactedTopic // nil for any other topic
+	sources   map[string]*recentRecords
 
 	commits   map[string]kadm.OffsetResponses
 	groups    []string // sorted
@@ -65,8 +71,8 @@ func recordPosition(m *broker.Message) (at dlqformat.KafkaSource) {
 	return at
 }
 
-// redrivenBy returns a group that has committed past m in its dead-letter topic, or "".
-func (i *copyInspector) redrivenBy(ctx context.Context, m *broker.Stored) (string, error) {
+// readBy returns a group that has committed past m in its dead-letter topic, or "".
+func (i *copyInspector) readBy(ctx context.Context, m *broker.Stored) (string, error) {
 	at := recordPosition(m.Message)
 	if at.Topic == "" || at.Topic != m.Queue {
 		return "", nil
@@ -81,25 +87,53 @@ func (i *copyInspector) redrivenBy(ctx context.Context, m *broker.Stored) (strin
 		i.commitsAt = time.Now()
 	}
 	for _, group := range i.groups {
-		if commit, ok := i.commits[group].Lookup(at.Topic, int32(at.Partition)); ok && commit.At > at.Offset && !onlyLogs(group, m.Message) {
+		if commit, ok := i.commits[group].Lookup(at.Topic, int32(at.Partition)); ok && commit.At > at.Offset {
 			return group, nil
 		}
 	}
 	return "", nil
 }
 
-// onlyLogs recognises groups that read dead letters without sending them again. Spring's retry topics always come with
-// such a listener, in the service's group or in one named after it.
-func onlyLogs(group string, m *broker.Message) bool {
-	_, retried := m.Headers["kafka_original-topic"]
-	return isConsoleGroup(group) || retried && strings.TrimSuffix(group, "-dlt") == dlqformat.KafkaSourceOf(m.Headers).Group
+// lookForRedrive searches the source of m, because most readers of dead letters only log, alert or archive.
+func (i *copyInspector) lookForRedrive(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) {
+	original := dlqformat.DeadLetter{Headers: m.Message.Headers, Body: m.Message.Body}.KafkaSource()
+	topic, _, _ := strings.Cut(cmp.Or(original.Topic, to.Queue, to.Exchange), "/")
+	if i.sources[topic] == nil {
+		i.sources[topic] = &recentRecords{topic: topic, logs: i.broker.logs}
+	}
+	recent := i.sources[topic]
+	recent.cover(ctx, m.Message.Timestamp, i.commitsAt)
+	switch {
+	case recent.repeats(keyOfCopy(m, to), m.FreshBody(), m.Message.Timestamp, original):
+		facts.RedrivenBy = facts.ReadBy
+	case recent.incomplete != nil:
+		facts.SourceSearch = fmt.Sprintf("topic %s was not searched to its end for copies (%v)", topic, recent.incomplete)
+	default:
+		facts.SourceSearch = "topic " + topic + " has no later copy of those that this sends"
+	}
+}
+
+func keyOfCopy(m *broker.Stored, target broker.Target) []byte {
+	if target.Key != "" {
+		return keyBytes(target.Key)
+	}
+	return Key(m.Message)
+}
+
+func (i *copyInspector) rehashed(ctx context.Context, m *broker.Stored, target broker.Target) bool {
+	if i.broker.cluster.conf.Partitioner != "" || keyOfCopy(m, target) == nil {
+		return false
+	}
+	to, err := i.copies.resolve(ctx, target)
+	if err != nil || to.kind != foreignTopic || len(to.partitions) < 2 {
+		return false
+	}
+	home := firstPartition(m.Message, restoreRecord(m), target)
+	return home.topic != to.name || home.index < 0 || int(home.index) >= len(to.partitions)
 }
 
 func (i *copyInspector) superseded(ctx context.Context, m *broker.Stored, target broker.Target) (bool, error) {
-	key := Key(m.Message)
-	if target.Key != "" {
-		key = keyBytes(target.Key)
-	}
+	key := keyOfCopy(m, target)
 	to, err := i.copies.resolve(ctx, target)
 	if key == nil || broker.Permanent(err) || to.kind != foreignTopic { // the copy itself reports a wrong target
 		return false, nil

@@ -194,8 +194,5 @@ func (x *readerIndex) otherReaders(ctx context.Context, src source) string {
 	} else {
 		text += ", including " + strings.Join(others, ", ")
 	}
-	if x.cluster.conf.Partitioner == "" {
-		text += ". If its producers use librdkafka (confluent-kafka), add partitioner=crc32 to the URL, or a key may change its partition"
-	}
 	return text
 }

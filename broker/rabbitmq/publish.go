@@ -69,7 +69,7 @@ func (b *Broker) openSyncPublisher(ctx context.Context, c *conn) *syncPublisher 
 	failed := make(chan error, 1)
 	copies := newPublisher(b.ctx, b.publish, copyErrorPolicy{}, b.cancelOnLongBlock(giveUp), func(err error) { failed <- err })
 	go copies.run()
-	p := &syncPublisher{copyRouter: newCopyRouter(c, b.layout(c, broker.Subscription{}), copies, &b.queueInfos), ctx: ctx, failed: failed}
+	p := &syncPublisher{copyRouter: newCopyRouter(c, b.layout(c, broker.Subscription{}), copies), ctx: ctx, failed: failed}
 	p.close = func() {
 		copies.stop()
 		giveUp(nil)

@@ -49,7 +49,7 @@ func (b *Broker) OpenCourier(ctx context.Context) (broker.Courier, error) {
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.atMostOnce = newPublisher(c.ctx, b.publish, noResendErrorPolicy{}, b.cancelOnLongBlock(c.cancel), c.cancel)
 	c.atLeastOnce = newPublisher(c.ctx, b.publish, replayErrorPolicy{}, b.cancelOnLongBlock(c.cancel), c.cancel)
-	c.router = newCopyRouter(conn, b.layout(conn, broker.Subscription{}), c.atMostOnce, &b.queueInfos)
+	c.router = newCopyRouter(conn, b.layout(conn, broker.Subscription{}), c.atMostOnce)
 	go func() {
 		defer b.connUsers.Done()
 		defer close(c.stopped)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"strconv"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -20,23 +19,14 @@ import (
 
 // copyRouter declares the routes for the copies of one scan, each on first use.
 type copyRouter struct {
-	conn       *conn
-	layout     layout
-	copies     *publisher
-	queueInfos *queueInfoCache
-	routes     map[routeKey]string       // the exchange of each
-	forbidden  map[routeKey]error        // forbidden routes: asking again would close a channel for each message
-	tried      map[broker.Target]bool    // see isFirstWithKey
-	capacities map[string]*queueCapacity // of each queue that deletes its oldest message for a new one
+	conn      *conn
+	layout    layout
+	copies    *publisher
+	routes    map[routeKey]string    // the exchange of each
+	forbidden map[routeKey]error     // forbidden routes: asking again would close a channel for each message
+	tried     map[broker.Target]bool // see isFirstWithKey
 
 	connected bool // see publishPaced
-}
-
-// queueCapacity is how many more messages fit into a queue that drops its oldest when full. A message
-// that it deletes is lost, because the original is gone by then. So a full queue gets no more copies.
-type queueCapacity struct {
-	free     int
-	inflight atomic.Int64 // copies on their way, which the queue does not count yet
 }
 
 type routeKey struct {
@@ -45,10 +35,10 @@ type routeKey struct {
 	direct bool
 }
 
-func newCopyRouter(c *conn, l layout, copies *publisher, k *queueInfoCache) *copyRouter {
+func newCopyRouter(c *conn, l layout, copies *publisher) *copyRouter {
 	return &copyRouter{
-		conn: c, layout: l, copies: copies, queueInfos: k,
-		routes: map[routeKey]string{}, forbidden: map[routeKey]error{}, tried: map[broker.Target]bool{}, capacities: map[string]*queueCapacity{},
+		conn: c, layout: l, copies: copies,
+		routes: map[routeKey]string{}, forbidden: map[routeKey]error{}, tried: map[broker.Target]bool{},
 	}
 }
 
@@ -69,14 +59,7 @@ func (t *copyRouter) publishAction(ctx context.Context, l *rawMessage, a broker.
 	if err != nil {
 		return err
 	}
-	leave, err := t.reserveCapacity(ctx, cmp.Or(a.Target.Queue, l.msg.Origin.Queue)) // its exchange leads there again
-	if err != nil {
-		return err
-	}
-	t.copies.publish(&publishRequest{exchange: exchange, key: key, msg: m, sendAlone: t.isFirstWithKey(a.Target), done: func(err error) {
-		leave()
-		done(err)
-	}})
+	t.copies.publish(&publishRequest{exchange: exchange, key: key, msg: m, sendAlone: t.isFirstWithKey(a.Target), done: done})
 	return nil
 }
 
@@ -86,14 +69,7 @@ func (t *copyRouter) publishEncoded(ctx context.Context, target broker.Target, m
 	if err != nil {
 		return err
 	}
-	leave, err := t.reserveCapacity(ctx, target.Queue)
-	if err != nil {
-		return err
-	}
-	t.copies.publish(&publishRequest{exchange: exchange, key: key, msg: msg, done: func(err error) {
-		leave()
-		done(err)
-	}})
+	t.copies.publish(&publishRequest{exchange: exchange, key: key, msg: msg, done: done})
 	return nil
 }
 
@@ -109,37 +85,6 @@ func (t *copyRouter) isFirstWithKey(to broker.Target) bool {
 	}
 	t.tried[to] = true
 	return true
-}
-
-// reserveCapacity reserves room for one more message in a queue. leave is called when the copy has an outcome.
-func (t *copyRouter) reserveCapacity(ctx context.Context, queue string) (leave func(), err error) {
-	leave = func() {}
-	if queue == "" {
-		return leave, nil
-	}
-	found, err := t.queueInfos.get(ctx, t.conn, queue)
-	if err != nil || found.maxLength == 0 {
-		return leave, err
-	}
-	r := t.capacities[queue]
-	if r == nil {
-		r = &queueCapacity{}
-		t.capacities[queue] = r
-	}
-	open := int(r.inflight.Load()) // before the others are counted: none must be missed
-	if r.free == 0 || open == 0 {  // others may publish there during a slow replay
-		q, err := inspectQueue(ctx, t.conn, queue)
-		if err != nil {
-			return leave, err
-		}
-		r.free = max(found.maxLength-q.Messages-open, 0)
-	}
-	if r.free == 0 {
-		return leave, classified(broker.ErrRefused, "queue %q is full: it keeps %d messages, and RabbitMQ would delete the oldest for each new one", queue, found.maxLength)
-	}
-	r.free--
-	r.inflight.Add(1)
-	return func() { r.inflight.Add(-1) }, nil
 }
 
 func (t *copyRouter) reply(l *rawMessage, r *broker.Reply, done func(error)) error {
@@ -240,7 +185,7 @@ func (t *copyRouter) declareRoute(ctx context.Context, w routeKey) (exchange str
 		if errors.Is(err, errBrokerInternal) && !nameFitsErrorText(w.queue, t.conn.endpoint.vhost) { // each new try would end the same way
 			err = classified(broker.ErrMissing, "queue %.40q… seems not to exist: %v", w.queue, err)
 		}
-		return "", missingTarget(err)
+		return "", missingTarget(withoutDeclareAdvice(err))
 	}
 	if w.direct {
 		return "", d.mayPublish("")

@@ -36,7 +36,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	}
 	q, err := inspectQueue(ctx, c, queue)
 	if err != nil {
-		return broker.Depth{}, err
+		return broker.Depth{}, withoutDeclareAdvice(err)
 	}
 	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning()}
 	if depth.Charge == "" && depth.Consumers > 0 {
@@ -49,22 +49,6 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		}
 	}
 	return depth, nil
-}
-
-// MaxLength is the length at which a scan stops copying to a queue, so that RabbitMQ deletes none of
-// its messages. It is 0 if the queue has no such limit, or if RabbitMQ does not tell: the user may not
-// configure the queue, the answer is cut off because of long names, or a policy sets the limit.
-func (b *Broker) MaxLength(ctx context.Context, queue string) int {
-	if b.acquire() != nil {
-		return 0
-	}
-	defer b.connUsers.Done()
-	c, err := b.consume.get(ctx)
-	if err != nil {
-		return 0
-	}
-	found, _ := b.queueInfos.get(ctx, c, queue) // empty after an error
-	return found.maxLength
 }
 
 // browseWarning explains that browsing counts as a delivery. It applies to quorum queues, and to
@@ -226,7 +210,7 @@ func (b *Broker) scanOnce(
 		cancel(broker.ErrClosed)
 		time.AfterFunc(stopGrace, end)
 	})()
-	targets := newCopyRouter(c, b.layout(c, broker.Subscription{Queue: queue}), copies, &b.queueInfos)
+	targets := newCopyRouter(c, b.layout(c, broker.Subscription{Queue: queue}), copies)
 	carry := targets.publishAction
 	if opts.Paced {
 		carry = targets.publishPaced

@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"context"
+	"slices"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -36,11 +37,20 @@ func (b *Broker) SetLookups(lookups Lookups) { b.lookups.Store(&lookups) }
 // withRoutes records where the routes lead that m names.
 func (b *Broker) withRoutes(ctx context.Context, m *broker.Stored) *broker.Stored {
 	if lookups := b.lookups.Load(); lookups != nil && lookups.BoundQueues != nil && (m.Capture == nil || m.Capture.Reason == "") {
-		if c := dlqformat.Origin(letterOf(m)); c.Queue == "" && c.Exchange != "" {
-			m.Native = dlqformat.WithBoundQueues(m.Native, lookups.BoundQueues(ctx, c.Exchange, c.Key))
+		if c := dlqformat.Origin(letterOf(m)); (c.Queue == "" || c.ByName) && c.Exchange != "" {
+			m.Native = dlqformat.WithBoundQueues(m.Native, lookups.queuesOf(ctx, c))
 		}
 	}
 	return b.withExpiryRoute(ctx, m)
+}
+
+// queuesOf returns none if the claimed queue exists and has lost its binding: the route then leads only to other services.
+func (l *Lookups) queuesOf(ctx context.Context, c dlqformat.Claim) []string {
+	bound := l.BoundQueues(ctx, c.Exchange, c.Key)
+	if c.ByName && !slices.ContainsFunc(bound, c.InGroup) && len(l.BoundQueues(ctx, "", c.Queue)) > 0 {
+		return nil
+	}
+	return bound
 }
 
 func letterOf(m *broker.Stored) dlqformat.DeadLetter {

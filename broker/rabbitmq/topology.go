@@ -226,6 +226,16 @@ func (e *declareError) Unwrap() error { return e.error }
 // uses the same code as for a missing queue.
 var queueDownPattern = regexp.MustCompile(`(crashed and failed to restart|stopped by supervisor|down or inaccessible|due to timeout)$`)
 
+const declareAdvice = ": declare it before its consumer starts, or let the consumer declare it"
+
+// withoutDeclareAdvice is for an operator, whose new queue nobody would read.
+func withoutDeclareAdvice(err error) error {
+	if !errors.Is(err, broker.ErrMissing) {
+		return err
+	}
+	return &classError{class: broker.ErrMissing, text: strings.Replace(err.Error(), declareAdvice, "", 1)}
+}
+
 // classifyRefusal classifies what the broker said to a request about one
 // thing.
 func classifyRefusal(what string, needs []grant, err error) error {
@@ -238,7 +248,7 @@ func classifyRefusal(what string, needs []grant, err error) error {
 		if queueDownPattern.MatchString(amqpErr.Reason) {
 			return classified(broker.ErrUnreachable, "%s exists and is down: the broker's log says why (%s)", what, amqpErr.Reason)
 		}
-		return classified(broker.ErrMissing, "%s does not exist: declare it before its consumer starts, or let the consumer declare it (%s)", what, amqpErr.Reason)
+		return classified(broker.ErrMissing, "%s does not exist%s (%s)", what, declareAdvice, amqpErr.Reason)
 	case amqp.AccessRefused:
 		if taken := exclusiveError(what, amqpErr); taken != nil {
 			return taken

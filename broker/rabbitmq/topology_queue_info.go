@@ -47,6 +47,9 @@ type queueInfo struct {
 	// maxLength is how many messages it holds before the broker deletes its oldest for a new one; 0 where
 	// it never does. A value set by a policy is not visible.
 	maxLength int
+
+	// deadLetters: it is declared with a dead-letter exchange.
+	deadLetters bool
 }
 
 // check refuses a queue that cannot be a source, whatever the policy.
@@ -235,6 +238,7 @@ func (q *argumentProbe) handleRefusal(reason string) (done bool) {
 		q.info.expires = milliseconds(field)
 	}
 	q.info.maxLength = q.maxLength()
+	q.info.deadLetters = q.args[topology.ArgDeadLetterExchange] != nil
 	return false
 }
 

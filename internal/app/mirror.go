@@ -21,7 +21,7 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 	if err != nil {
 		return nil, err
 	}
-	k.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened}}
+	k.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened, Rules: b.rules(opened)}}
 	if err := k.Config.checkSensitiveKeys(opened); err != nil {
 		return nil, b.errorf("sensitive_keys: %w", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -33,7 +32,7 @@ func (b *ServedBroker) rules(opened Broker) queues.RulesFunc {
 }
 
 // RabbitMQRules asks the management API, because the driver sees neither policies nor limits in bytes.
-func RabbitMQRules(b Broker, api ManagementAPI) queues.RulesFunc {
+func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 	client, invalid := management.New(management.Config{URL: api.URL, VHost: api.VHost})
 	routes := &deadLetterRoutes{client: client, vhost: api.VHost, index: topology.NewIndex(&topology.Topology{})}
 	return func(ctx context.Context, queue string) queues.Rules {
@@ -52,9 +51,6 @@ func RabbitMQRules(b Broker, api ManagementAPI) queues.RulesFunc {
 		}
 		rules := limitsOf(q.InForce())
 		rules.Unsettled = q.Messages > 0
-		if driver, is := b.(*rabbitmq.Broker); is && rules.MaxLength != nil && *rules.MaxLength > 0 {
-			rules.Guarded = *rules.MaxLength == int64(driver.MaxLength(ctx, queue)) // it cannot always read the argument
-		}
 		if _, has := q.InForce().DeadLetter(); has {
 			routes.addDeadLetters(ctx, &rules, q.InForce())
 		}

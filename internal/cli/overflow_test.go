@@ -17,6 +17,7 @@ import (
 
 func TestReplay_asks_about_each_queue_of_a_shared_dead_letter_queue(t *testing.T) {
 	f := newFakeWithSharedDLQ(t)
+	f.park("b", "of unknown size", nil)
 	f.setRules("b", queues.Rules{MaxLength: new(int64(1000)), MaxBytes: new(int64(5000))})
 	const warning = "oldest messages of b above a length of 1000 or 5000 bytes"
 	f.want(f.run("replay", "--from", "orders.dlq", "--dry-run"), cmdutil.ExitOK, warning)
@@ -31,10 +32,11 @@ func TestSetAside_asks_before_a_replay_into_a_queue_with_a_limit(t *testing.T) {
 	f.DeclareQueue("roomy")
 	putAside(t, db, "1", "paid")
 	putAside(t, db, "2", "paid")
-	f.setRules("orders", queues.Rules{MaxLength: new(int64(10))})
-	const warning = "oldest messages of orders above a length of 10"
+	f.park("orders", "of unknown size", nil)
+	f.setRules("orders", queues.Rules{MaxBytes: new(int64(9000))})
+	const warning = "oldest messages of orders above 9000 bytes"
 	f.want(f.run("setaside", "replay", "--all"), cmdutil.ExitUsage, warning, "--yes")
-	f.wantDepth("orders", 0)
+	f.wantDepth("orders", 1)
 	f.want(f.run("setaside", "replay", "--all", "--limit", "1", "--to-queue", "roomy"), cmdutil.ExitOK, "gave back 1 of 1")
 	f.want(f.run("setaside", "replay", "--all", "--yes"), cmdutil.ExitOK, warning, "gave back 1 of 1")
 }
@@ -48,6 +50,7 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 	if err := os.WriteFile(file, []byte(f.run("export", "orders", "--limit=1").out), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	f.park("orders", "of unknown size", nil)
 	f.setRules("orders", queues.Rules{MaxBytes: new(int64(5000))})
 	const warning = "oldest messages of orders above 5000 bytes"
 	f.want(f.run("replay", "orders", "--key=none"), cmdutil.ExitOK, "replayed 0,")
@@ -60,7 +63,7 @@ func TestEveryCommandThatCopiesAsksAboutALimit(t *testing.T) {
 			f.want(f.run(append(command, "--dry-run")...), cmdutil.ExitOK, warning)
 		}
 		f.want(f.run(command...), cmdutil.ExitUsage, warning, "--yes")
-		f.wantDepth("orders", copies)
+		f.wantDepth("orders", 1+copies)
 		f.want(f.run(append(command, "--yes")...), cmdutil.ExitOK, warning)
 	}
 }

@@ -303,7 +303,7 @@ func TestReplay_to_a_queue_that_does_not_keep_messages(t *testing.T) {
 	}
 	f.want(f.run("replay", "orders"), cmdutil.ExitUsage, "nobody consumes orders now", "removed from there after 1m0s", "start the service first")
 	f.want(f.run("replay", "orders", "--yes"), cmdutil.ExitUsage, "--accept-risk expiry")
-	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "this is refused")
+	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "this is refused", "would replay 0 of")
 	f.want(f.run("replay", "orders", "--accept-risk=all"), cmdutil.ExitUsage, "overflow expiry")
 	f.want(f.run("replay", "orders", "--accept-risk=expiry"), cmdutil.ExitOK, "replayed 1")
 }

@@ -70,16 +70,20 @@ func (c *checker) checkLiveWork() {
 	}
 }
 
-// checkRoom asks even if the copies seem to fit: counts are late, and others publish, too.
+// checkRoom judges the whole move. [Room] counts again while it runs.
 func (c *checker) checkRoom() {
 	if !c.to.DropsOldest() {
 		return
 	}
-	r := Risk{Code: Overflow, Level: Ask, Detail: c.to.capacity(), Total: c.move.Count}
 	room := c.room()
-	r.N = c.move.Count - room
-	if keepsUp := c.move.Paced && c.to.Consumers > 0 && room > 0; r.N > 0 && !keepsUp {
+	r := Risk{Code: Overflow, Level: Note, Detail: c.to.capacity(), N: c.move.Count - room, Total: c.move.Count}
+	keepsUp := c.move.Paced && c.to.Consumers > 0 && room > 0
+	uncounted := c.to.Ready < 0 || c.to.MaxBytes != nil && c.to.Ready > 0
+	switch {
+	case r.N > 0 && !keepsUp:
 		r.Level = Refuse
+	case r.N > 0, uncounted:
+		r.Level = Ask
 	}
 	c.add(r)
 }
@@ -89,7 +93,7 @@ func (c *checker) checkRoom() {
 func (c *checker) room() int64 {
 	room := c.move.Count
 	waiting := int64(max(c.to.Ready, 0))
-	if c.to.MaxLength != nil && !c.to.Guarded {
+	if c.to.MaxLength != nil {
 		room = min(room, *c.to.MaxLength-waiting)
 	}
 	if c.to.MaxBytes != nil && c.move.Size > 0 {
@@ -102,6 +106,9 @@ func (c *checker) checkExpiry() {
 	to := &c.to
 	idle := to.Consumers == 0 && to.Name != ""
 	switch {
+	case idle && to.DeadLettersUnknown:
+		c.checkIdleLimit(to.TTL, []string{"its dead-letter exchange"})
+		c.checkIdleLimit(to.Expires, nil)
 	case idle:
 		c.checkIdleLimit(to.TTL, to.DeadLetters)
 		c.checkIdleLimit(to.Expires, nil)
@@ -181,13 +188,18 @@ func (c *checker) checkCopy() {
 	}
 }
 
+// TooManyFailures reports whether a move should stop if that many of its copies have failed.
+func TooManyFailures(failed, sent int64) bool { return failed >= minFailedAgain && 2*failed >= sent }
+
 func (c *checker) checkReplay() {
 	move := &c.move
 	if move.Origins.mixed() {
 		c.add(Risk{Code: MixedOrigins, Level: Refuse, Names: move.Origins.Seen})
 	}
-	if move.FailedAgain >= minFailedAgain && 2*move.FailedAgain >= move.Sent {
+	if TooManyFailures(move.FailedAgain, move.Sent) {
 		c.add(Risk{Code: FailingAgain, Level: Refuse, N: move.FailedAgain, Total: move.Sent})
+	} else if TooManyFailures(move.NewFailures, move.Sent) {
+		c.add(Risk{Code: NewFailures, Level: Note, N: move.NewFailures, Total: move.Sent})
 	}
 	if c.to.Compacted {
 		c.add(Risk{Code: Compacted, Level: Note})
@@ -201,6 +213,12 @@ func (c *checker) checkReplay() {
 	}
 	if len(m.Dropped) > 0 {
 		c.addOfMessage(DroppedProperty, Refuse, m.Dropped...)
+	}
+	if len(m.LeftInWrapper) > 0 {
+		c.addOfMessage(WrapperFields, Note, m.LeftInWrapper...)
+	}
+	if m.Rehashed {
+		c.addOfMessage(Partitioner, Note)
 	}
 	if m.StuckCounter != "" {
 		c.addOfMessage(StuckCounter, Refuse, m.StuckCounter)
@@ -217,12 +235,16 @@ func (c *checker) checkRepeats() {
 	m := &c.move.Message
 	if m.RedrivenBy != "" {
 		c.addOfMessage(Redriven, Refuse, m.RedrivenBy)
+	} else if m.ReadBy != "" {
+		c.add(Risk{Code: ReadByOthers, Level: Note, OfMessage: true, Names: []string{m.ReadBy}, Detail: m.SourceSearch})
 	}
 	switch {
 	case m.SentFrom != "":
 		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: m.SentFrom, Detail: "is part of a replay already"})
 	case m.GoneFrom != "":
 		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: m.GoneFrom, Detail: "is no longer there, so it may have been replayed"})
+	case m.AbsentFrom != "":
+		c.addOfMessage(MissingCopy, Note, m.AbsentFrom)
 	case len(m.AlsoIn) > 0:
 		c.addOfMessage(OtherCopies, Note, m.AlsoIn...)
 	}

@@ -35,8 +35,9 @@ type Move struct {
 	// Origins is only filled if a person has chosen the target.
 	Origins Origins
 
-	// Of the copies that were Sent so far, about FailedAgain have failed.
-	Sent, FailedAgain int64
+	// Of the copies that were Sent so far, FailedAgain were found in a failure queue. Those queues have grown by about
+	// NewFailures, which may have another cause.
+	Sent, FailedAgain, NewFailures int64
 
 	// Message is the one whose turn it is. It is zero in a check of the whole move.
 	Message Message
@@ -59,8 +60,8 @@ type Message struct {
 	// StuckCounter names a library whose count of retries a copy would keep.
 	StuckCounter string
 
-	// Dropped names the properties that a copy would lack.
-	Dropped []string
+	// Dropped names the properties that a copy would lack. LeftInWrapper names fields that only look like properties.
+	Dropped, LeftInWrapper []string
 
 	// Superseded says that the target is compacted, and has a newer value or a tombstone for its key.
 	Superseded bool
@@ -71,13 +72,20 @@ type Message struct {
 	// NoDeadLetterRoute says that the target's dead-letter exchange routes the key of its copy nowhere.
 	NoDeadLetterRoute bool
 
-	// RedrivenBy names another consumer group that has read past it in its dead-letter topic.
-	RedrivenBy string
+	// ReadBy names another consumer group that has read past it in its dead-letter topic. That is also RedrivenBy if its
+	// source has the record a second time. Otherwise SourceSearch tells people how the search has ended.
+	ReadBy, RedrivenBy, SourceSearch string
+
+	// Rehashed says that a partitioner which nobody has chosen decides on the partition of its copy.
+	Rehashed bool
+
+	// Capacities are the limits that depend on the route of its copy.
+	Capacities []Capacity
 
 	// AlsoIn are the other queues that got a copy of the same original. That copy was sent from SentFrom, or has left
-	// GoneFrom.
-	AlsoIn             []string
-	SentFrom, GoneFrom string
+	// GoneFrom, which is its source's own dead-letter queue. AbsentFrom lacks it too, but may never have had it.
+	AlsoIn                         []string
+	SentFrom, GoneFrom, AbsentFrom string
 
 	// Republisher is a library that would publish its retries to an exchange of Holdfast.
 	Republisher string

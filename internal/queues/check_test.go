@@ -1,9 +1,13 @@
 package queues
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
 )
 
 func TestCheck(t *testing.T) {
@@ -22,13 +26,17 @@ func TestCheck(t *testing.T) {
 	}{
 		"stopped_service":         {three, idle(Rules{}), NoConsumer, Note},
 		"one_too_many":            {three, busy(Rules{MaxLength: ten}), Overflow, Refuse},
-		"just_fits":               {three, busy(Rules{MaxLength: new(int64(11))}), Overflow, Ask},
+		"just_fits":               {three, busy(Rules{MaxLength: new(int64(11))}), Overflow, Note},
 		"length_zero":             {three, busy(Rules{MaxLength: new(int64(0))}), Overflow, Refuse},
 		"paced_for_a_service":     {paced, busy(Rules{MaxLength: ten}), Overflow, Ask},
 		"paced_for_nobody":        {paced, idle(Rules{MaxLength: ten}), Overflow, Refuse},
 		"paced_into_a_full_queue": {paced, busy(Rules{MaxLength: new(int64(8))}), Overflow, Refuse},
 		"too_many_bytes":          {three, busy(Rules{MaxBytes: new(int64(109))}), Overflow, Refuse},
-		"driver_stops_in_time":    {three, busy(Rules{MaxLength: ten, Guarded: true}), Limit, Info},
+		"bytes_may_fit":           {three, busy(Rules{MaxBytes: new(int64(110))}), Overflow, Ask},
+		"ttl_with_unknown_routes": {three, idle(Rules{TTL: new(time.Hour), DeadLettersUnknown: true}), Expiry, Note},
+		"only_read":               {replay(Message{ReadBy: "alerts"}), Target{}, ReadByOthers, Note},
+		"absent_from_an_archive":  {replay(Message{AbsentFrom: "debug"}), Target{}, MissingCopy, Note},
+		"other_failures":          {Move{Kind: Replay, Sent: 20, NewFailures: 20}, Target{}, NewFailures, Note},
 		"broker_refuses":          {three, busy(Rules{MaxLength: ten, RefusesWhenFull: true}), Limit, Info},
 		"short_ttl":               {three, idle(Rules{TTL: new(time.Hour)}), Expiry, Refuse},
 		"short_ttl_consumed":      {three, busy(Rules{TTL: new(time.Hour)}), Limit, Info},
@@ -71,5 +79,54 @@ func TestOriginsAreMixedIfNoQueueFitsAllMessages(t *testing.T) {
 		if o.mixed() != want {
 			t.Errorf("%s: want %v", messages, want)
 		}
+	}
+}
+
+func TestARefusalKeepsItsCode(t *testing.T) {
+	for text, want := range map[string]string{
+		UnknownQueue.Refusef("no queue"):                         "no queue. unknown-queue",
+		Expiry.Refusef("late") + "; " + Overflow.Refusef("full"): "late. expiry; full. overflow",
+		earlierMalformedRefusal:                                  malformedText + ". malformed",
+		"index out of range [x]":                                 "index out of range [x]",
+	} {
+		if got := Reword(text, func(c Code) string { return string(c) }); got != want {
+			t.Errorf("%q became %q", text, got)
+		}
+	}
+}
+
+type backlog struct{ messages int }
+
+func (b *backlog) Depth(context.Context, string) (broker.Depth, error) {
+	return broker.Depth{Messages: b.messages}, nil
+}
+
+func TestRoomCountsAgainDuringAMove(t *testing.T) {
+	for name, tc := range map[string]struct {
+		move         Move
+		growth, want int // of the queue, with each copy
+	}{
+		"alone":                  {Move{}, 1, 10},
+		"others_publish":         {Move{}, 5, 2},
+		"copies_still_in_flight": {Move{}, 0, 10},
+		"service_keeps_up":       {Move{Paced: true}, 0, 30},
+		"service_is_stuck":       {Move{Paced: true}, 1, 10},
+		"accepted":               {Move{Accepted: []Code{Overflow}}, 1, 30},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			queue := &backlog{}
+			room := Room{Driver: queue}
+			sent := 0
+			for range 30 {
+				time.Sleep(time.Second) // on the fake clock
+				if why, err := room.Take(t.Context(), tc.move, &Target{Consumers: 1, Rules: Rules{MaxLength: new(int64(10))}}); why == "" && err == nil {
+					sent++
+					queue.messages += tc.growth
+				}
+			}
+			if sent != tc.want {
+				t.Errorf("%s: it sent %d, not %d", name, sent, tc.want)
+			}
+		})
 	}
 }

@@ -27,6 +27,7 @@ const (
 	Unread        Code = "unread"
 	MixedOrigins  Code = "mixed-origins"
 	FailingAgain  Code = "failing-again"
+	NewFailures   Code = "new-failures"
 	UnknownLimits Code = "unknown-limits"
 	NoConsumer    Code = "no-consumer"
 	Detour        Code = "detour"
@@ -46,6 +47,10 @@ const (
 	Duplicate       Code = "duplicate"
 	DroppedProperty Code = "dropped-property"
 	StuckCounter    Code = "stuck-counter"
+	ReadByOthers    Code = "read-by-others"
+	MissingCopy     Code = "missing-copy"
+	WrapperFields   Code = "wrapper-fields"
+	Partitioner     Code = "partitioner"
 	OtherCopies     Code = "other-copies"
 	RetryPermission Code = "retry-permission"
 	LargeHeaders    Code = "large-headers"
@@ -54,12 +59,12 @@ const (
 
 // Acceptable lists the risks that a person can accept.
 func Acceptable() []Code {
-	return append([]Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits}, AcceptableOfMessage()...)
+	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
 
 // AcceptableOfMessage lists those of them that keep single messages where they are.
 func AcceptableOfMessage() []Code {
-	return []Code{Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
+	return []Code{Overflow, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
 
 // Acceptable reports whether a person can accept the risk.

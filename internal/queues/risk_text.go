@@ -12,14 +12,6 @@ import (
 const LargeHeadersText = "some messages have very large headers. On RabbitMQ, a copy keeps at most 120 KiB of them: " +
 	"the longest values are cut, and x-holdfast-cut names them. An export of the original has them whole"
 
-// A message that was parked as malformed needs consent. Plans store MalformedRefusal, which the console shows as
-// MalformedRefusalInConsole.
-const (
-	malformed                 = "malformed: its consumer could not decode it, or found it invalid; once that is fixed, "
-	MalformedRefusal          = malformed + "replay it with --malformed"
-	MalformedRefusalInConsole = malformed + "plan another replay, and tick “Also replay”"
-)
-
 // wordings say what may happen, and how to get past a refusal safely. They name no flag, because the console shows
 // them, too. None begins with a name, whose first letter the console would change.
 var wordings = map[Code]struct{ what, wayOn string }{
@@ -30,7 +22,8 @@ var wordings = map[Code]struct{ what, wayOn string }{
 	},
 	Unread:        {"queue {queue} takes no copies now: {detail}", ""},
 	MixedOrigins:  {"these messages failed in different queues ({names}), and all would go to {queue}", "send each to its own queue, or select those of one queue"},
-	FailingAgain:  {"about {n} new failures have arrived while {total} copies went to {queue}", "fix the cause, then run it again for the rest"},
+	FailingAgain:  {"{n} of {total} copies have failed again in {queue}", "fix the cause, then run it again for the rest"},
+	NewFailures:   {"about {n} new failures have arrived while {total} copies went to {queue}. They are not known to be these copies, so this goes on", ""},
 	UnknownLimits: {"cannot tell whether the broker deletes messages of {queue}: {detail}", ""},
 	NoConsumer:    {"nobody consumes {queue} now, unless a worker polls it. If its service is down, braked or waits for a dependency, {detail}", ""},
 	Detour: {"on this broker, only a consumer or sidecar of Holdfast gets copies for {queue}. " +
@@ -40,11 +33,16 @@ var wordings = map[Code]struct{ what, wayOn string }{
 	Limit:        {"queue {queue}: {detail}", ""},
 	Compacted:    {"the topic of {queue} is compacted, so a copy becomes the latest value of its key", ""},
 
-	LiveWork:        {"queue {queue} seems to have live work: {detail}", "if its messages have failed, name it as a dead-letter queue"},
-	Secret:          {sensitive.Refusal, ""},
-	Unreachable:     {"{detail}", ""},
-	Superseded:      {"its copy would overwrite a newer value of its key in a compacted topic", "discard it"},
-	Redriven:        {"group {names} has read it, and may have sent it again", "discard it if so"},
+	LiveWork:      {"queue {queue} seems to have live work: {detail}", "if its messages have failed, name it as a dead-letter queue"},
+	Secret:        {sensitive.Refusal, ""},
+	Unreachable:   {"{detail}", ""},
+	Superseded:    {"its copy would overwrite a newer value of its key in a compacted topic", "discard it"},
+	Redriven:      {"group {names} has read it, and its topic has a later record with the same key and value", "discard it"},
+	ReadByOthers:  {"group {names} also reads these dead letters, and {detail}. If that group sends them again, do not replay them", ""},
+	MissingCopy:   {"dead letters of {queue} also go to {names}, which lacks some of these. If you have replayed them from there, this repeats them", ""},
+	WrapperFields: {"only the payload is sent, without these fields of its wrapper: {names}", ""},
+	Partitioner: {"some letters do not record their partition in {queue}. " +
+		"If its producers use librdkafka (confluent-kafka), add partitioner=crc32 to the URL, or a key may change its partition", ""},
 	Duplicate:       {"its copy in {queue} {detail}", "discard this one once that is processed"},
 	DroppedProperty: {"its copy would lack {names}", "send it again with its own client"},
 	StuckCounter:    {"its count of retries cannot be reset, so {names} would drop a copy that fails again", "export it first"},
@@ -61,6 +59,8 @@ func (r Risk) Text() string {
 	wording := wordings[r.Code]
 	text := wording.what
 	switch {
+	case r.Code == Overflow && r.OfMessage:
+		text += ", and this copy would push out one that is still needed"
 	case r.Code == Overflow && r.N > 0:
 		text += ", and {n} of {total} copies do not fit"
 	case r.Code == Expiry && len(r.Names) > 0:
@@ -75,10 +75,10 @@ func (r Risk) Text() string {
 	).Replace(text)
 }
 
-// String is Text with the code by which a person can accept a refusal.
+// String is Text, with the code of a refusal that keeps one message, or that a person can accept.
 func (r Risk) String() string {
-	if r.Level == Refuse && r.Code.Acceptable() {
-		return fmt.Sprintf("%s. Or accept the risk %q", r.Text(), r.Code)
+	if r.Level == Refuse && (r.OfMessage || r.Code.Acceptable()) {
+		return r.Code.Refusef("%s", r.Text())
 	}
 	return r.Text()
 }

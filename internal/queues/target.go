@@ -3,6 +3,7 @@ package queues
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -20,13 +21,16 @@ type Target struct {
 	Detour     bool
 	Redelivers time.Duration
 
+	// DriverOnly says that there was no [RulesFunc].
+	DriverOnly bool
+
 	Rules
 }
 
 // Rules say what a broker does with the messages of a queue. A nil limit is no limit. Failure stores keep them as JSON.
 type Rules struct {
-	// At MaxLength messages or MaxBytes, the queue deletes its oldest messages, unless it RefusesWhenFull. Guarded says
-	// that the driver sends nothing beyond MaxLength.
+	// At MaxLength messages or MaxBytes, the queue deletes its oldest messages, unless it RefusesWhenFull. Only earlier
+	// releases set Guarded, and it has no effect.
 	MaxLength       *int64 `json:"max_length,omitempty"`
 	MaxBytes        *int64 `json:"max_bytes,omitempty"`
 	RefusesWhenFull bool   `json:"refuses_when_full,omitempty"`
@@ -52,6 +56,9 @@ type Rules struct {
 	DeadLetters      []string                  `json:"dead_letters,omitempty"`
 	DeadLettersByKey func(key string) []string `json:"-"`
 
+	// DeadLettersUnknown says that the queue has a dead-letter exchange, whose routes could not be looked up.
+	DeadLettersUnknown bool `json:"dead_letters_unknown,omitempty"`
+
 	// Compacted says that a copy replaces the earlier values of its key.
 	Compacted bool `json:"compacted,omitempty"`
 
@@ -69,7 +76,7 @@ type Rules struct {
 
 // DropsOldest reports whether a copy may push another message out.
 func (r *Rules) DropsOldest() bool {
-	return !r.RefusesWhenFull && (r.MaxLength != nil && !r.Guarded || r.MaxBytes != nil)
+	return !r.RefusesWhenFull && (r.MaxLength != nil || r.MaxBytes != nil)
 }
 
 // RulesFunc looks up the rules that a driver cannot see, such as RabbitMQ's policies.
@@ -98,7 +105,7 @@ type InspectFunc func(ctx context.Context, m *broker.Stored, to broker.Target, f
 
 // Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name.
 func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) (Target, error) {
-	t := Target{Name: queue, Ready: -1, Consumers: -1}
+	t := Target{Name: queue, Ready: -1, Consumers: -1, DriverOnly: rules == nil}
 	depth, err := driver.Depth(ctx, queue)
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return t, err
@@ -123,6 +130,23 @@ func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) 
 		if err := d.DescribeTarget(ctx, &t); err != nil {
 			t.Unknown = err.Error()
 		}
+	}
+	return t, nil
+}
+
+// GatherForCopies is [Gather] for a move that is about to send. It leaves a wrong target to the first copy. byExchange
+// says that the copies go as their producer sent them.
+func GatherForCopies(ctx context.Context, driver Counter, rules RulesFunc, queue string, byExchange bool) (Target, error) {
+	if queue == "" {
+		return Target{}, nil
+	}
+	t, err := Gather(ctx, driver, rules, queue)
+	if byExchange {
+		t.Detour = false
+		t.Unread = ""
+	}
+	if err != nil && !broker.Permanent(err) {
+		return t, fmt.Errorf("the target %s: %w", queue, err)
 	}
 	return t, nil
 }

@@ -345,8 +345,8 @@ func TestReplay_asks_before_it_overflows_a_queue(t *testing.T) {
 	})
 }
 
-// TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows: RabbitMQ cuts off an answer with long names.
-func TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows(t *testing.T) {
+// TestReplay_knows_a_declared_length_whatever_the_name: RabbitMQ cuts off an answer with long names.
+func TestReplay_knows_a_declared_length_whatever_the_name(t *testing.T) {
 	onEachRabbitMQ(t, func(s *fixture) {
 		s.declareSource(nil)
 		s.attach()
@@ -358,8 +358,8 @@ func TestReplay_relies_on_the_driver_only_for_a_length_that_it_knows(t *testing.
 			return r
 		}
 		s.want(replay(strings.Repeat("long", 20)), 2, "above a length of 3")
-		s.want(replay("q"), 1, "replayed 3,")
-		s.wantDepth(parked, 6)
+		s.want(replay("q"), 2, "above a length of 3")
+		s.wantDepth(parked, 9)
 	})
 }
 

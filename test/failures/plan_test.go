@@ -159,6 +159,8 @@ func TestPlan_stops_after_one_message_while_the_bug_remains(t *testing.T) {
 		s.serve()
 		stop := s.consume(func(*holdfast.Message) error { return errors.New("still down") })
 		id := s.start(replay)
+		s.awaitNote(id, "for the retries of 1 message")
+		must(s, s.execSQL(`UPDATE {plans} SET record = replace(record, '"RetriedBy":"2', '"RetriedBy":"1')`))
 		p := s.awaitStage(id, failures.Stopped)
 		equal(s, "the plan", []any{p.Note, p.Fates}, []any{"1 of 1 failed again: still down", fates{failures.Retrying: 1}})
 		stop()
@@ -870,5 +872,25 @@ func TestGiveBack_returns_each_message_once_no_server_drains_its_queue(t *testin
 		equal(s, "can still be replayed", s.plan(failures.Request{Kind: failures.Replay, Filter: "state:returned", Queue: "orders"}).Total, 120)
 		s.serve()
 		testenv.Eventually(s, patience, "they arrive again", func() bool { return s.count("") == 120 })
+	})
+}
+
+func TestTrial_takes_a_successful_retry_for_a_success(t *testing.T) {
+	withBrokerEnv(t, 20, func(s *brokerEnv) {
+		s.serve()
+		var tried sync.Map
+		c, err := holdfast.NewConsumer(s.broker, holdfast.ConsumerConfig{
+			Queue: "orders", Policy: holdfast.Policy{Ladder: []time.Duration{time.Second}},
+			Handler: func(_ context.Context, m *holdfast.Message) error {
+				if _, again := tried.LoadOrStore(string(m.Body), true); !again && string(m.Body) == "1" {
+					return errors.New("the partner is shaky")
+				}
+				return nil
+			},
+		})
+		must(s, err)
+		s.background(c.Run)
+		trial := s.awaitFates(s.start(replay), fates{failures.Done: 20}).Trial
+		equal(s, "heard, failed", []int64{trial.Heard, trial.Failed}, []int64{20, 0})
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 func (p *testEnv) openOver(link *netfault.Link) *jetstream.Broker {
@@ -145,10 +146,14 @@ func TestCopiesInFlightEvictNothing(t *testing.T) {
 	t.Parallel()
 	p := newTestEnv(t)
 	p.stream("ORDERS")
-	p.stream("TARGET", func(c *natsjs.StreamConfig) { c.MaxMsgs = 30 })
+	p.stream("TARGET", func(c *natsjs.StreamConfig) {
+		c.MaxMsgs = 30
+		c.Subjects = []string{"target"}
+	})
 	p.fillBetween(50, func() int { return 0 })
-	sum, err := p.openOver(netfault.NewLink(2*time.Millisecond)).Sift(p.ctx(), "ORDERS.dlq", broker.SiftOptions{}, copyToSubjects(new([]string)))
-	if first := p.streamInfo("TARGET").State.FirstSeq; err != nil || sum.Copied != 30 || first != 1 {
+	b := p.openOver(netfault.NewLink(2 * time.Millisecond))
+	_, sum, err := triage.Replay(p.ctx(), b, triage.Place{Queue: "ORDERS.dlq"}, triage.ReplayOptions{Queue: "TARGET", Force: true})
+	if first := p.streamInfo("TARGET").State.FirstSeq; err != nil || sum.Moved != 30 || first != 1 {
 		t.Errorf("%+v, %v; the target begins at %d", sum, err, first)
 	}
 	p.wantStored("ORDERS", 20)

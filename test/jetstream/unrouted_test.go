@@ -9,6 +9,7 @@ import (
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // TestReplayToNowhere: a copy that nothing keeps is an error, and the original
@@ -125,7 +126,7 @@ func TestReplayToAnOriginThatWouldLoseMessages(t *testing.T) {
 		stay   int
 	}{
 		"messages":        {func(c *natsjs.StreamConfig) { c.MaxMsgs = 2 }, 1},
-		"bytes":           {func(c *natsjs.StreamConfig) { c.MaxBytes = 5500 }, 1},
+		"bytes":           {func(c *natsjs.StreamConfig) { c.MaxBytes = 6500 }, 1},
 		"per subject":     {func(c *natsjs.StreamConfig) { c.MaxMsgsPerSubject, c.Discard = 2, natsjs.DiscardNew }, 1},
 		"transform":       {transform("events.>", "events.v1.>"), 3},
 		"other transform": {transform("events.old", "events.in"), 0},
@@ -133,15 +134,15 @@ func TestReplayToAnOriginThatWouldLoseMessages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newTestEnv(t)
-			queue := p.queue()
-			p.park(queue, 3)
 			p.stream("EVENTS", c.change)
-			_, err := p.open().Sift(p.ctx(), queue+".parked", broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
-				weight := map[string]any{"weight": strings.Repeat("x", 1800)}
-				return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Exchange: "EVENTS", Key: "events.in"}, Stamp: weight}, nil
-			})
+			p.stream("DEAD", func(c *natsjs.StreamConfig) { c.Subjects = []string{"dlq.>"} })
+			for range 3 {
+				_, err := p.js.Publish(p.ctx(), "dlq.events.in", []byte(strings.Repeat("x", 2200)))
+				p.must(err)
+			}
+			_, _, err := triage.Replay(p.ctx(), p.open(), triage.Place{Queue: "DEAD"}, triage.ReplayOptions{Queue: "EVENTS", Force: true})
 			p.must(err)
-			if stay, copies := p.countStored(parkedStream), p.countStored("EVENTS"); stay != c.stay || copies != 3-c.stay {
+			if stay, copies := p.countStored("DEAD"), p.countStored("EVENTS"); stay != c.stay || copies != 3-c.stay {
 				t.Errorf("%d of 3 stay, and there are %d copies; want %d to stay", stay, copies, c.stay)
 			}
 		})

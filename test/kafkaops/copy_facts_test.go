@@ -98,13 +98,16 @@ func TestReplay_spares_newer_values_in_a_compacted_topic(t *testing.T) {
 func TestReplay_keeps_letters_that_another_group_has_redriven(t *testing.T) {
 	withEachReplayer(t, func(s *site, replay func(*site, string)) {
 		s.failInSpring(true, "a", "b", "c")
-		for group, offset := range map[string]int64{s.name + "-redrive": 2, "console-consumer-" + s.name: 3} {
+		for group, offset := range map[string]int64{s.name + "-redrive": 2, s.name + "-watch": 3} {
 			var offsets kadm.Offsets
 			offsets.AddOffset(s.topic+"-dlt", 0, offset, -1)
 			s.eventually("the group has offsets", func() bool { return s.admin.CommitAllOffsets(s.Context(), group, offsets) == nil })
 		}
+		for _, key := range []string{"a", "b"} {
+			s.produce(&kgo.Record{Topic: s.topic, Key: []byte(key), Value: []byte("old")})
+		}
 		replay(s, s.name+"-redrive")
-		s.wantKeys("a", "b", "c", "c")
+		s.wantKeys("a", "b", "c", "a", "b", "c")
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 type picker = func(context.Context, *broker.Stored) (broker.Action, error)
@@ -448,43 +449,41 @@ func TestSiftGoesOnAfterCopiesThatFail(t *testing.T) {
 	})
 }
 
-// TestSiftPushesNothingOut of a queue that deletes its oldest message for a new one, which is
+// TestReplayPushesNothingOut of a queue that deletes its oldest message for a new one, which is
 // what RabbitMQ does with x-max-length alone. A quorum queue also does so with reject-publish-dlx.
-func TestSiftPushesNothingOut(t *testing.T) {
+func TestReplayPushesNothingOut(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, source string) {
 		small := amqp.Table{"x-max-length": 60, "x-overflow": "reject-publish-dlx"}
 		maps.Copy(small, sources[source])
 		p.declare("small", small)
 		p.fill("orders", 100)
-		b, to := p.open(), broker.Target{Queue: "small"}
-		replay := func(want broker.Sifted) {
-			p.Helper()
-			refused := func(_ *broker.Stored, err error) {
-				if !errors.Is(err, broker.ErrRefused) {
-					p.Errorf("refused with %v", err)
-				}
-			}
-			if sifted, err := b.Sift(p.Context(), "orders", broker.SiftOptions{Failed: refused}, copyTo(to)); err != nil || sifted != want {
-				p.Errorf("%+v, %v", sifted, err)
-			}
-		}
-		replay(broker.Sifted{Seen: 100, Copied: 60, Failed: 40})
+		o := triage.ReplayOptions{Queue: "small", Force: true}
+		p.wantReplay("orders", o, 60, 40)
 		p.wantDepth("small", 60)
-		p.wantDepth("orders", 40)
-		if err := b.Publish(p.Context(), to, &broker.Message{}); !errors.Is(err, broker.ErrRefused) {
-			p.Errorf("published: %v", err)
-		}
 		if _, err := p.plain.QueuePurge("small", false); err != nil {
 			p.Fatal(err)
 		}
-		replay(broker.Sifted{Seen: 40, Copied: 40})
+		p.wantReplay("orders", o, 40, 0)
 		p.wantDepth("small", 40)
 	})
 }
 
-// TestSiftPushesNothingOut_of_the_queue_that_an_exchange_leads_to, as with --to origin.
-func TestSiftPushesNothingOut_of_the_queue_that_an_exchange_leads_to(t *testing.T) {
+func (p *fixture) wantReplay(from string, o triage.ReplayOptions, moved, overflowing int) {
+	p.Helper()
+	o.Refused = func(r triage.Refusal) {
+		if r.Code() != "overflow" {
+			p.Errorf("refused with %s", r.Why)
+		}
+	}
+	if _, done, err := triage.Replay(p.Context(), p.open(), triage.Place{Queue: from}, o); err != nil || done.Moved != moved || done.Refused != overflowing {
+		p.Errorf("%+v, %v", done, err)
+	}
+	p.wantDepth(from, overflowing)
+}
+
+// TestReplayPushesNothingOut_of_the_queue_that_an_exchange_leads_to, as with --to origin.
+func TestReplayPushesNothingOut_of_the_queue_that_an_exchange_leads_to(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, source string) {
 		p.declare("dead", nil)
@@ -495,38 +494,30 @@ func TestSiftPushesNothingOut_of_the_queue_that_an_exchange_leads_to(t *testing.
 			p.publish("", "small", amqp.Publishing{})
 		}
 		p.wantDepth("dead", 40)
-		b, origin := p.open(), copyTo(broker.Target{Key: "small"})
-		if sifted, err := b.Sift(p.Context(), "dead", broker.SiftOptions{}, origin); err != nil || sifted != (broker.Sifted{Seen: 40, Failed: 40}) {
-			p.Errorf("%+v, %v", sifted, err)
-		}
-		p.wantDepth("dead", 40)
+		p.wantReplay("dead", triage.ReplayOptions{Route: triage.RouteOrigin, AcceptOrigin: true}, 0, 40)
 	})
 }
 
-// TestSiftPushesNothingOut_that_came_meanwhile: a slow replay is not alone in its queue.
-func TestSiftPushesNothingOut_that_came_meanwhile(t *testing.T) {
+// TestReplayPushesNothingOut_that_came_meanwhile: a slow replay is not alone in its queue.
+func TestReplayPushesNothingOut_that_came_meanwhile(t *testing.T) {
 	t.Parallel()
 	eachSource(t, func(p *fixture, source string) {
 		small := amqp.Table{"x-max-length": 10}
 		maps.Copy(small, sources[source])
 		p.declare("small", small)
 		p.fill("orders", 10)
-		copied := make(chan int, 100)
-		told := func(s broker.Sifted) { copied <- s.Copied }
-		sifted, err := p.open().Sift(p.Context(), "orders", broker.SiftOptions{Settled: told}, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+		o := triage.ReplayOptions{Queue: "small", Force: true}
+		o.Rate = 0.5
+		o.Veto = func(m *broker.Stored, _ broker.Action) (string, error) {
 			if m.Position == 1 {
-				for <-copied == 0 {
-				}
 				for range 8 {
 					p.publish("", "small", amqp.Publishing{})
 				}
 				p.wantDepth("small", 9)
 			}
-			return copyTo(broker.Target{Queue: "small"})(ctx, m)
-		})
-		if err != nil || sifted != (broker.Sifted{Seen: 10, Copied: 2, Failed: 8}) {
-			p.Errorf("%+v, %v", sifted, err)
+			return "", nil
 		}
+		p.wantReplay("orders", o, 2, 8)
 	})
 }
 

@@ -150,14 +150,12 @@ func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
 	return errors.Join(failed, err)
 }
 
-// showStore is parked without a broker.
-func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session) error {
-	l.Notef("no broker is named, so this is the failure store, as holdfast groups shows it")
+func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
 	switch {
 	case !l.CSV():
-		return searchcmd.ShowOverview(ctx, d)
+		return searchcmd.ShowOverview(ctx, d, f)
 	case l.listMessages:
-		return searchcmd.WriteMessagesCSV(ctx, d, "", nil, l.selector.Limit)
+		return searchcmd.WriteMessagesCSV(ctx, d, f, nil, l.selector.Limit)
 	}
-	return searchcmd.WriteGroupsCSV(ctx, d, "", 0)
+	return searchcmd.WriteGroupsCSV(ctx, d, f, 0)
 }

@@ -87,10 +87,14 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			if r.CSV() {
 				l.selector.Limit = cmdutil.GivenLimit(cmd, l.selector.Limit)
 			}
+			if done, err := l.location.OnConsole(cmd.Context(), r, queues, &l.selector, l.showStore); done {
+				return err
+			}
 			if len(queues) == 0 && l.selection.Empty() && l.location.From == "" && !l.location.NoStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
 				if d, err := l.location.Store.Open(cmd.Context(), r); err == nil {
 					defer d.Close()
-					return l.showStore(cmd.Context(), d)
+					l.Notef("no broker is named, so this is the failure store, as holdfast groups shows it")
+					return l.showStore(cmd.Context(), d, "")
 				}
 			}
 			return l.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {

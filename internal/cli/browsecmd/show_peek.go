@@ -127,6 +127,15 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 			if out.chosen, err = columns.Parse(chosen...); err != nil {
 				return cmdutil.Usagef("--columns: %v", err)
 			}
+			stored := func(ctx context.Context, d *storesession.Session, f failures.Filter) error {
+				if r.CSV() {
+					return searchcmd.WriteMessagesCSV(ctx, d, f, out.chosen, cmdutil.GivenLimit(cmd, pick.Limit))
+				}
+				return searchcmd.Peek(ctx, d, f, pick.Limit, bytes, out.chosen)
+			}
+			if done, err := place.OnConsole(cmd.Context(), r, args, &pick, stored); done {
+				return err
+			}
 			return place.WithQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
 				if r.CSV() {
 					return out.writeCSV(cmd.Context(), &place, args[0], selection, cmdutil.GivenLimit(cmd, pick.Limit))

@@ -103,7 +103,7 @@ func IsAny(err error, classes ...error) bool {
 
 // PrintError writes err, one line for each of its lines, and what to do.
 func PrintError(w io.Writer, err error) {
-	text := strings.TrimSpace(err.Error())
+	text := strings.TrimSpace(WordRefusals(err.Error()))
 	if text == "" {
 		return
 	}

@@ -35,7 +35,7 @@ func (r *Runtime) NewGate(c moves.Config, accepted []string) (*moves.Gate, error
 // NewCopyGate is NewGate for copies on the command's broker.
 func (r *Runtime) NewCopyGate(b app.Broker, api *ManagementFlags, c moves.Config, accepted []string) (gate *moves.Gate, err error) {
 	c.Driver = b
-	c.Rules = r.rules(b, api)
+	c.Rules = r.QueueRules(b, api)
 	if c.Secrets, err = r.secrets(b); err != nil {
 		return nil, Usagef("sensitive_keys in HOLDFAST_CONFIG cannot be used: %w", err)
 	}
@@ -47,7 +47,7 @@ func (r *Runtime) WithUnsettled(b app.Broker, api *ManagementFlags) broker.Sifte
 	if app.VHostOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) == "" || r.RabbitMQRules == nil {
 		return b
 	}
-	return unsettledReporter{b, r.rules(b, api)}
+	return unsettledReporter{b, r.QueueRules(b, api)}
 }
 
 type unsettledReporter struct {
@@ -59,7 +59,8 @@ func (u unsettledReporter) Unsettled(ctx context.Context, queue string) bool {
 	return u.rules(ctx, queue).Unsettled
 }
 
-func (r *Runtime) rules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
+// QueueRules looks up the rules of the command's broker that its driver cannot see.
+func (r *Runtime) QueueRules(b app.Broker, f *ManagementFlags) queues.RulesFunc {
 	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
 	if app.VHostOf(at) == "" {
 		return func(ctx context.Context, queue string) queues.Rules {
@@ -105,7 +106,7 @@ func (r *Runtime) secrets(b app.Broker) (sensitive.Rule, error) {
 func (r *Runtime) warnOfRisk(risk queues.Risk) {
 	switch {
 	case risk.Level == queues.Refuse:
-		r.Warnf("this is refused: %s", risk)
+		r.Warnf("this is refused: %s", WordRefusals(risk.String()))
 	case risk.Code == queues.OtherNamespace:
 		r.Warnf("%s: then give --namespace %s", risk.Text(), textfmt.ShellWord(risk.Names[0]))
 	default:
@@ -123,4 +124,24 @@ func refusalAdvice(risk queues.Risk) string {
 		return stay + ": to go ahead all the same, add --accept-risk " + string(risk.Code)
 	}
 	return stay
+}
+
+var waysOn = map[queues.Code]string{
+	queues.Malformed:       "Once that is fixed, replay it with --malformed",
+	queues.UnknownQueue:    "Choose its queue with --to-queue",
+	queues.UnprovenOrigin:  "If you have checked its origin, add --accept-origin",
+	queues.RetryPermission: "Grant that, and replay with --retry-permitted",
+	queues.Expired:         "See --expiration",
+	queues.UnclearPayload: "Name the message with --payload-field body.FIELD (headers.payload for serve), which may end in :text or :base64, " +
+		"or send it whole with --payload-field body",
+}
+
+// WordRefusals names a flag in the place of the code of each refusal in text.
+func WordRefusals(text string) string {
+	return queues.Reword(text, func(code queues.Code) string {
+		if code.Acceptable() {
+			return "To go ahead all the same, add --accept-risk " + string(code)
+		}
+		return waysOn[code]
+	})
 }

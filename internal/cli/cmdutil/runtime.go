@@ -56,6 +56,9 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 	return ExitCode(err)
 }
 
+// HasBroker reports whether the flags or the environment name a broker.
+func (r *Runtime) HasBroker() bool { return r.FlagOrEnv(r.BrokerURL, BrokerVariables) != "" }
+
 // BrokerConfig returns the broker that the flags or the environment name.
 func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 	url := r.FlagOrEnv(r.BrokerURL, BrokerVariables)

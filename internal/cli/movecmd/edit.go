@@ -118,7 +118,7 @@ func editOperands(cmd *cobra.Command, args []string) error {
 func (f *editFlags) action() plancmd.Action {
 	return plancmd.Action{
 		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
-		Why:     f.location.Why, DryRun: f.dryRun, Wait: f.wait, Changes: &f.changes,
+		Why:     f.location.Why, DryRun: f.dryRun, Management: f.location.Management, Wait: f.wait, Changes: &f.changes,
 	}
 }
 

@@ -115,10 +115,14 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *mov
 	o.Told = func(i triage.Imported) { line.Update(triage.Outcome{Moved: i.Moved}) }
 	o.Bad = func(n int, err error) {
 		line.Clear()
-		r.Warnf("line %d: %v", n, err)
+		r.Warnf("line %d: %s", n, cmdutil.WordRefusals(err.Error()))
 	}
 	done, err := importLines(ctx, b, gate, file, o)
 	line.Clear()
+	if gate.TakeRefusal() != "" {
+		done.Moved = 0
+		done.Queues = nil
+	}
 	if printErr := printImported(r, done, o.DryRun, err); err == nil {
 		err = printErr
 	}

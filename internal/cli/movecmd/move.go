@@ -34,9 +34,9 @@ type moveRun struct {
 
 	outcome       triage.Outcome // once it is finished
 	resultPrinted bool           // the result was printed
-	refusals      int
-	failures      int
-	failure       error // the first refused permission, or else the last one
+	reasons       []string       // that the text output has given for messages that stay
+	unlisted      bool           // more messages stay than it has named
+	failure       error          // the first refused permission, or else the last one
 	progress      *cmdutil.Progress
 }
 
@@ -55,53 +55,56 @@ func (v *moveRun) withProgress(b triage.Bounds, goal int) triage.Bounds {
 
 // keptLine is a selected message that stays in its queue, in --output json.
 type keptLine struct {
-	Type      string `json:"type"` // "refused", or "failed": its copy did not arrive
-	ID        string `json:"id,omitempty"`
-	MessageID string `json:"message_id,omitempty"`
-	Position  int    `json:"position"`
-	Key       string `json:"key"`
-	Why       string `json:"why"`
+	Type      string      `json:"type"` // "refused", or "failed": its copy did not arrive
+	ID        string      `json:"id,omitempty"`
+	MessageID string      `json:"message_id,omitempty"`
+	Position  int         `json:"position"`
+	Key       string      `json:"key"`
+	Why       string      `json:"why"`
+	Code      queues.Code `json:"code,omitempty"` // of a refusal
 }
 
 func (v *moveRun) onRefused(f triage.Refusal) {
-	v.refusals++
-	v.reportKept("refused", v.refusals, f.Message, f.Why)
+	v.reportKept("refused", f.Message, f.Why)
 }
 
 func (v *moveRun) onFailed(m *broker.Stored, err error) {
-	v.failures++
 	if !cmdutil.IsAny(v.failure, broker.ErrPermission) {
 		v.failure = err
 	}
-	v.reportKept("failed", v.failures, m, err.Error())
+	v.reportKept("failed", m, err.Error())
 }
 
-// reportKept says why the nth message of its kind stays where it is.
-func (v *moveRun) reportKept(what string, n int, m *broker.Stored, why string) {
+// reportKept says why a message stays where it is. The text output has each reason once.
+func (v *moveRun) reportKept(what string, m *broker.Stored, reason string) {
+	why := cmdutil.WordRefusals(reason)
 	e := triage.NewEntry(m, triage.Detail{})
 	if v.JSON() {
 		// The result line comes whatever becomes of this one.
-		_ = v.EmitJSON(keptLine{Type: what, ID: e.ID, MessageID: e.MessageID, Position: e.Position, Key: e.Key, Why: why})
+		_ = v.EmitJSON(keptLine{Type: what, ID: e.ID, MessageID: e.MessageID, Position: e.Position, Key: e.Key, Why: why, Code: queues.CodeOf(reason)})
 		return
 	}
 	if v.progress != nil {
 		v.progress.Clear()
 	}
 	switch {
-	case n <= maxListedMessages:
+	case len(v.reasons) < maxListedMessages && !slices.Contains(v.reasons, why):
+		v.reasons = append(v.reasons, why)
 		v.Notef("%s #%d %s key %q: %s", what, e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, render.Printable(why))
-	case n == maxListedMessages+1:
+	case !v.unlisted:
+		v.unlisted = true
 		v.Notef("%s more, which are counted below (--output json lists all)", what)
 	}
 }
 
 // resultLine is the last line of --output json.
 type resultLine struct {
-	Type     string `json:"type"` // always "result"
-	Verb     string `json:"verb"`
-	From     string `json:"from,omitempty"` // where they wait; empty for several queues
-	DryRun   bool   `json:"dry_run,omitempty"`
-	ReplayID string `json:"replay_id,omitempty"`
+	Type     string      `json:"type"` // always "result"
+	Verb     string      `json:"verb"`
+	From     string      `json:"from,omitempty"` // where they wait; empty for several queues
+	DryRun   bool        `json:"dry_run,omitempty"`
+	Refusal  queues.Code `json:"refusal,omitempty"` // of a whole dry run
+	ReplayID string      `json:"replay_id,omitempty"`
 	triage.Outcome
 	Kept  int    `json:"kept"`
 	Left  int    `json:"left"`

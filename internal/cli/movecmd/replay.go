@@ -115,7 +115,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 
 func (f *replayFlags) moveRequest(queues []string) queuesession.MoveRequest {
 	w := queuesession.MoveRequest{Queues: queues, Selector: f.selector, NamedQueuesOnly: len(queues) > 0 && f.toQueue == ""}
-	w.Action = plancmd.Action{Why: f.location.Why, DryRun: f.dryRun, Wait: f.wait, Schedule: f.schedule, Request: failures.Request{
+	w.Action = plancmd.Action{Why: f.location.Why, DryRun: f.dryRun, Wait: f.wait, Schedule: f.schedule, Management: f.location.Management, Request: failures.Request{
 		Queue: f.toQueue, RefuseKeys: f.refuseKeys, AcceptOrigin: f.acceptOrigin, Malformed: f.malformed, Expiration: triage.Expiration(f.expiration),
 		RetryPermitted: f.retryPermitted, Kind: failures.Replay, Rate: f.rate, AcceptRisks: f.acceptRisks, Changes: f.changes,
 	}}
@@ -367,6 +367,9 @@ func (v *replayRun) checkTarget(ctx context.Context, s broker.Sifter, queue stri
 		return cmdutil.Usagef("%s is where the messages wait: name another queue to replay them to", queue)
 	}
 	if _, err := broker.DescribeQueue(ctx, s, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
+		if errors.Is(err, broker.ErrMissing) {
+			err = fmt.Errorf("%w\nchoose the queue that the service reads with --to-queue", err)
+		}
 		return fmt.Errorf("the target %s: %w", queue, err)
 	}
 	return nil
@@ -461,9 +464,16 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *queuesession
 	if err != nil {
 		return err
 	}
+	refusal := v.gate.TakeRefusal()
+	if refusal != "" {
+		outcome.Refused += outcome.Moved
+		outcome.Moved = 0
+		v.outcome = outcome
+		clear(v.targets)
+	}
 	if v.JSON() {
 		v.resultPrinted = true
-		return v.EmitJSON(resultLine{Type: "result", Verb: v.pastVerb, From: v.from, DryRun: true, Outcome: outcome, Kept: outcome.Total, Left: outcome.Left()})
+		return v.EmitJSON(resultLine{Type: "result", Verb: v.pastVerb, From: v.from, DryRun: true, Refusal: refusal, Outcome: outcome, Kept: outcome.Total, Left: outcome.Left()})
 	}
 	if len(v.targets) > 0 {
 		fmt.Fprintln(v.Stdout, strings.Join(v.targets.lines(), "\n"))

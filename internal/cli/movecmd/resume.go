@@ -1,6 +1,8 @@
 package movecmd
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -8,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -31,6 +34,12 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 			}
 			if rate < 0 {
 				return cmdutil.Usagef("--rate must be a number of messages a second, not %v", rate)
+			}
+			if d, err := place.Console(ctx, r); err != nil {
+				return err
+			} else if d != nil {
+				defer d.Close()
+				return resumeOnConsole(ctx, d, q, acceptRisks, !selection.Empty() || pick.Limit > 0 || rate > 0)
 			}
 			defer cmdutil.CatchSIGPIPE()()
 			return r.WithBroker(ctx, false, func(b app.Broker) error {
@@ -74,4 +83,23 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 	cmd.Flags().Float64Var(&rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
 	cmd.Flags().BoolVar(&place.AcceptCharge, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
 	return cmd
+}
+
+func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string, acceptRisks []string, partly bool) error {
+	if partly {
+		return cmdutil.Usagef("a console resumes a whole hold at once: for a filter, --limit or --rate, set HOLDFAST_BROKER")
+	}
+	d.NoteConsole()
+	if err := d.Confirm(ctx, "Resume the held messages of %s?", queue); err != nil {
+		return err
+	}
+	v := moveRun{Runtime: d.Runtime, pastVerb: "resumed"}
+	done, err := d.Holds.Resume(ctx, queue, acceptRisks)
+	if err != nil {
+		return v.ensureJSONResult(err)
+	}
+	for _, warning := range done.Warnings {
+		d.Warnf("%s", warning)
+	}
+	return v.finish(triage.Outcome{Total: done.Count, Moved: done.Count}, nil)
 }

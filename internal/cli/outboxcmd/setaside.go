@@ -324,17 +324,12 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 		r.Notef("these are the first %d only, and any that are set aside again stay first: raise --limit, or use a filter", filter.Limit)
 	}
 	if f.dryRun {
-		if err := showAsides(r, rows); err != nil {
-			return err
-		}
-		f.printDestinations(r, rows)
-		r.Notef("dry run: would give back %s", textfmt.Count(len(rows), "message"))
-		return nil
+		return f.runDry(ctx, r, s, rows)
 	}
 	r.Notef("giving back %s", textfmt.Count(len(rows), "message"))
 	f.printDestinations(r, rows)
 	return r.WithBroker(ctx, false, func(b app.Broker) error {
-		gate, err := r.NewCopyGate(b, &f.management, moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != ""}, f.acceptRisks)
+		gate, err := f.newGate(r, b)
 		if err != nil {
 			return err
 		}
@@ -347,7 +342,7 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 			Moved: func(done triage.AsideOutcome) { p.Draw(func(now time.Time) string { return p.Text(done.Moved, now) }) },
 			Failed: func(id string, err error) {
 				p.Clear()
-				r.Warnf("%s stays: %v", id, err)
+				r.Warnf("%s stays: %s", id, cmdutil.WordRefusals(err.Error()))
 			},
 		})
 		p.Clear()
@@ -357,6 +352,41 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 			return err
 		}
 		return printed
+	})
+}
+
+func (f *asideReplayFlags) newGate(r *cmdutil.Runtime, b app.Broker) (*moves.Gate, error) {
+	config := moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != "", DryRun: f.dryRun}
+	return r.NewCopyGate(b, &f.management, config, f.acceptRisks)
+}
+
+func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s store.SetAsides, rows []store.Aside) error {
+	if err := showAsides(r, rows); err != nil {
+		return err
+	}
+	f.printDestinations(r, rows)
+	if !r.HasBroker() {
+		r.Warnf("no broker is named, so their queues were not checked")
+		r.Notef("dry run: would give back %s", textfmt.Count(len(rows), "message"))
+		return nil
+	}
+	return r.WithBroker(ctx, false, func(b app.Broker) error {
+		gate, err := f.newGate(r, b)
+		if err == nil {
+			err = f.confirm(ctx, r, gate, rows)
+		}
+		if err != nil {
+			return err
+		}
+		stays := func(id string, err error) { r.Warnf("%s would stay: %s", id, cmdutil.WordRefusals(err.Error())) }
+		_, would, err := moves.ReplayAsides(ctx, s, gate.Publisher(b), rows, triage.AsideOptions{Queue: f.toQueue, Failed: stays})
+		if gate.TakeRefusal() != "" {
+			would.Moved = 0
+		}
+		if err == nil {
+			r.Notef("dry run: would give back %s", textfmt.Count(would.Moved, "message"))
+		}
+		return err
 	})
 }
 
@@ -374,6 +404,9 @@ func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, gate
 		if err := gate.Expect(ctx, queue, counts[queue]); err != nil {
 			return err
 		}
+	}
+	if f.dryRun {
+		return nil
 	}
 	return r.Confirm(ctx, "Replay %s?", textfmt.Count(len(rows), "message"))
 }

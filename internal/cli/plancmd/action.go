@@ -5,16 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -27,6 +24,8 @@ type Action struct {
 	Wait     time.Duration
 	Changes  *cmdutil.ChangeFlags // of an edit
 	Schedule storebackend.Schedule
+
+	Management cmdutil.ManagementFlags // for a dry run
 
 	// BeforeStart exports the messages of a discard, and may be nil. If it fails, the plan is cancelled.
 	BeforeStart func(context.Context, *View) error
@@ -50,7 +49,7 @@ func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
 		}
 	}
 	if a.DryRun {
-		return dryRun(ctx, d, f.request, f.changes.Diff)
+		return dryRun(ctx, d, f.request, f.changes.Diff, &a.Management)
 	}
 	p, err := MakePlan(ctx, d, f.request, cmp.Or(a.Why, "REASON"))
 	if err != nil {
@@ -86,10 +85,14 @@ func checkAction(d *storesession.Session, a *Action) error {
 
 func (p *View) confirmAndStart(ctx context.Context, a *Action) error {
 	err := p.awaitTargetCheck(ctx)
+	risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot.Status))
+	if refused { // the error says it
+		p.warned = append(p.warned, risk.String())
+	}
 	if err == nil {
 		err = p.show(ctx)
 	}
-	if risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot.Status)); refused && err == nil {
+	if refused && err == nil {
 		err = &moves.RefusedError{Risk: risk}
 	}
 	if err == nil {
@@ -102,57 +105,6 @@ func (p *View) confirmAndStart(ctx context.Context, a *Action) error {
 		return err
 	}
 	return p.Plans.Start(ctx, p.Plan.ID, storebackend.StartOptions{AcceptOverflow: p.acceptsOverflow(), Schedule: a.Schedule}, p.AuditAction(p.Plan.Why))
-}
-
-// dryRun makes no plan, so it does not know which messages one would refuse.
-func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, changes []string) error {
-	numbers, left, err := d.SelectNumbers(ctx, r.Filter, r.Limit)
-	n, oldest := int64(len(numbers)), []failures.Summary{}
-	if err == nil && n > 0 {
-		err = storebackend.EachSummary(ctx, d.Messages, storebackend.NumberFilter(numbers[:min(n, failures.Samples)]...).And("state", "all"), func(m failures.Summary) { oldest = append(oldest, m) })
-	}
-	if err != nil {
-		return err
-	}
-	compared, err := d.Messages.Compared(ctx, r.Filter, oldest)
-	if err != nil {
-		return err
-	}
-	if len(r.Changes) > 0 {
-		if changes, err = sampleDiff(ctx, d, r.Changes, oldest); err != nil {
-			return err
-		}
-	}
-	selects := r.Filter.Describe(d.Snapshot.At)
-	if d.JSON() {
-		return d.EmitJSON(storesession.WithUnchecked(map[string]any{
-			"type": "result", "verb": string(r.Kind) + "ed", "dry_run": true, "moved": n, "selects": selects, "sample": oldest, "difference": changes,
-			"compared": compared,
-		}, left))
-	}
-	v := render.Details{W: d.Stdout}
-	printSelection(&v, selects, oldest, compared)
-	v.Lines("changes", strings.Join(changes, "\n"))
-	d.Printf("dry run: would %s up to %s; nothing was changed", r.Kind, textfmt.Amount(n, "stored message"))
-	return nil
-}
-
-// sampleDiff is for a dry run, which has no plan to ask.
-func sampleDiff(ctx context.Context, d *storesession.Session, fields cmdutil.PatchFlags, sample []failures.Summary) (lines []string, err error) {
-	changes, err := fields.Parse()
-	if err != nil {
-		return nil, err
-	}
-	hide := d.Snapshot.Policy.Hide
-	for _, listed := range sample {
-		m, err := d.Messages.Open(ctx, listed.Number, 0)
-		if err != nil || m.Stored == nil {
-			return nil, cmp.Or(err, storebackend.ErrPayloadNeedsOperator)
-		}
-		lines = append(lines, fmt.Sprintf("message %d:", m.Number))
-		lines = append(lines, changes.Diff(m.Stored, redact.New(hide.Headers, hide.Fields))...)
-	}
-	return lines, nil
 }
 
 func printSelection(v *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {

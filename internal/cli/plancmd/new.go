@@ -125,7 +125,7 @@ func MakePlan(ctx context.Context, d *storesession.Session, r failures.Request, 
 	if err != nil {
 		return nil, err
 	}
-	p := &View{d, plan}
+	p := &View{Session: d, Plan: plan}
 	if plan.Total > 0 {
 		return p, nil
 	}

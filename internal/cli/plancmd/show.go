@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -19,6 +20,10 @@ import (
 type View struct {
 	*storesession.Session
 	Plan failures.Plan
+
+	// What the text output has already.
+	previewed bool
+	warned    []string
 }
 
 type planLine struct {
@@ -63,26 +68,45 @@ func (p *View) show(ctx context.Context) error {
 	}
 	p.PrintTitle(p.name() + ": " + stageText(plan))
 	v := render.Details{W: p.Stdout}
+	if !p.previewed {
+		p.printPreview(&v, &details)
+		p.previewed = true
+	} else { // what the start has added
+		v.Field("made by", p.people())
+		v.Field("tries", advice.RetryTerms(plan))
+	}
+	printPlanProgress(&v, plan)
+	for _, w := range details.Warnings {
+		if !slices.Contains(p.warned, w) {
+			p.warned = append(p.warned, w)
+			p.Warnf("%s", cmdutil.WordRefusals(w))
+		}
+	}
+	return nil
+}
+
+func (p *View) printPreview(v *render.Details, details *storebackend.PlanDetails) {
+	plan := &p.Plan
 	v.Field("why", plan.Why)
-	v.Field("made by", plan.Author+", "+p.Ago(plan.MadeAt)+render.UnlessZero("; started by ", plan.Starter)+render.UnlessZero("; approved by ", plan.Approver))
+	v.Field("made by", p.people())
 	v.Field("filter", cmp.Or(string(plan.Filter), "all waiting messages"))
 	if storebackend.Unstarted(plan) {
-		printSelection(&v, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
+		printSelection(v, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
 	}
 	v.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
 	v.Field("hash", plan.Hash)
-	p.printScope(&v, details.Titles)
-	printPlanOptions(&v, plan)
-	printPlanExclusions(&v, plan)
+	p.printScope(v, details.Titles)
+	printPlanOptions(v, plan)
+	printPlanExclusions(v, &plan.Preview)
 	v.Lines("edit", strings.Join(plan.Changes, "\n"))
 	if len(plan.Changes) == 0 || storebackend.Unstarted(plan) {
 		v.Lines("changes", strings.Join(details.Changes, "\n"))
 	}
-	printPlanProgress(&v, plan)
-	for _, w := range details.Warnings {
-		p.Warnf("%s", w)
-	}
-	return nil
+}
+
+func (p *View) people() string {
+	plan := &p.Plan
+	return plan.Author + ", " + p.Ago(plan.MadeAt) + render.UnlessZero("; started by ", plan.Starter) + render.UnlessZero("; approved by ", plan.Approver)
 }
 
 // stageText begins with the word that lists have.
@@ -92,7 +116,7 @@ func stageText(p *failures.Plan) string {
 		"sent": ", waits for news", "ready": ", not started", "asked": ", waits for the approval of a second person",
 		"trial": fmt.Sprint(", step ", p.Trial.Step), "stopped": " by itself",
 	}
-	return name + more[name] + render.UnlessZero(": ", p.Note)
+	return name + more[name] + render.UnlessZero(": ", cmdutil.WordRefusals(p.Note))
 }
 
 // printScope says which failures the plan has, and where they go.
@@ -133,9 +157,9 @@ func printPlanOptions(v *render.Details, p *failures.Plan) {
 	}
 }
 
-func printPlanExclusions(v *render.Details, p *failures.Plan) {
+func printPlanExclusions(v *render.Details, p *failures.Preview) {
 	for _, why := range textfmt.LargestFirst(p.Refused) {
-		v.Field("left out", textfmt.Number(p.Refused[why])+" refused: "+why)
+		v.Field("left out", textfmt.Number(p.Refused[why])+" refused: "+cmdutil.WordRefusals(why))
 	}
 	for _, other := range textfmt.LargestFirst(p.Taken) {
 		v.Field("left out", fmt.Sprintf("%s in plan %d; cancel that one to free them for a new plan", textfmt.Number(p.Taken[other]), other))
@@ -155,7 +179,7 @@ func printPlanProgress(v *render.Details, p *failures.Plan) {
 		return
 	}
 	for _, why := range textfmt.LargestFirst(p.Skipped) {
-		v.Field("not sent", textfmt.Number(p.Skipped[why])+": "+why)
+		v.Field("not sent", textfmt.Number(p.Skipped[why])+": "+cmdutil.WordRefusals(why))
 	}
 	if p.Repeated > 0 {
 		v.Field("sent again", textfmt.Number(p.Repeated)+" in doubt; their consumer may have got them twice")
@@ -281,7 +305,7 @@ func ItemText(i failures.Item) string {
 	} else if i.State != failures.Waiting {
 		text += render.UnlessZero(" by plan ", i.ChangedBy)
 	}
-	return text + render.UnlessZero(", now message ", i.Again) + render.UnlessZero(", ", storesession.DisplayName(i.Mark)) + render.UnlessZero(": ", i.Note)
+	return text + render.UnlessZero(", now message ", i.Again) + render.UnlessZero(", ", storesession.DisplayName(i.Mark)) + render.UnlessZero(": ", cmdutil.WordRefusals(i.Note))
 }
 
 func writeEditedBody(ctx context.Context, p *View) error {

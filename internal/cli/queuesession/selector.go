@@ -211,12 +211,7 @@ func (f *Selector) TakeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *Locat
 	cmd.Long = cmp.Or(cmd.Long, cmd.Short+".") + "\n\n" + filterOperandHelp
 	cmdutil.AddWhy(cmd, &at.Why)
 	run := cmd.RunE
-	onBroker := func(cmd *cobra.Command, queues []string) error {
-		if len(queues) == 0 && at.From == "" && len(f.filters) > 0 && !cmd.Flags().Changed("filter") { // orders.* may be meant as a queue
-			return cmdutil.Usagef("name a queue before the filter, or give it as --filter to work on every queue of the broker. If it is the name of a queue, add %s", anyQueueFilter)
-		}
-		return run(cmd, queues)
-	}
+	onBroker := f.onQueues(r, at, run, onStore)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.namesQueuesLikeFilters(cmd.Context(), r, args) {
 			return run(cmd, args)
@@ -240,6 +235,27 @@ func (f *Selector) TakeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *Locat
 		}
 		defer d.Close()
 		return f.runOnStore(cmd.Context(), d, numbers, onStore)
+	}
+}
+
+type runFunc = func(*cobra.Command, []string) error
+
+// onQueues is for operands that name queues.
+func (f *Selector) onQueues(r *cmdutil.Runtime, at *Location, run runFunc, onStore StoreAction) runFunc {
+	return func(cmd *cobra.Command, queues []string) error {
+		if len(queues) == 0 && at.From == "" && len(f.filters) > 0 && !cmd.Flags().Changed("filter") { // orders.* may be meant as a queue
+			return cmdutil.Usagef("name a queue before the filter, or give it as --filter to work on every queue of the broker. If it is the name of a queue, add %s", anyQueueFilter)
+		}
+		warned := func(ctx context.Context, d *storesession.Session, selected failures.Filter) error {
+			d.WarnIfIncomplete()
+			return onStore(ctx, d, selected)
+		}
+		if fromFile := cmd.Name() == "try" && cmd.Flags().Changed("file"); !fromFile {
+			if done, err := at.OnConsole(cmd.Context(), r, queues, f, warned); done {
+				return err
+			}
+		}
+		return run(cmd, queues)
 	}
 }
 

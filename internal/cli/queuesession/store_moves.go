@@ -34,6 +34,14 @@ func (w MoveRequest) command(d *storesession.Session, f failures.Filter) string 
 	return d.PlanCommand(f, w.PlanArgs...)
 }
 
+func (w MoveRequest) askForReason(d *storesession.Session, f failures.Filter, n int) string {
+	const ask = "the failure store needs a reason for its audit log, so give --why"
+	if w.Action.Schedule.Unattended() { // plan new has no schedule
+		return ask
+	}
+	return fmt.Sprintf("%s.\nthis plans the same for %s: %s", ask, textfmt.Count(n, "message"), w.command(d, f))
+}
+
 // RunOnStore carries the command out through a plan.
 func (w MoveRequest) RunOnStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
 	if w.NoPlanReason != "" {
@@ -158,7 +166,6 @@ func (v *Broker) equivalentPlan(ctx context.Context, places []triage.Place, numb
 	case len(numbers) == 0:
 		return "", "no waiting message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
 	}
-	same := fmt.Sprintf("the failure store needs a reason for its audit log, so give --why.\nthis plans the same for %s: ", textfmt.Count(len(numbers), "message"))
 	own := v.ownQueues(w)
 	doubtful := v.masked && readsContent(s) // then the store, which knows what is hidden, must agree
 	if len(numbers) > 1 || doubtful {
@@ -166,7 +173,7 @@ func (v *Broker) equivalentPlan(ctx context.Context, places []triage.Place, numb
 		for _, f := range []failures.Filter{storebackend.AndAnyOf(guess, "queue", own...), storebackend.AndAnyOf(guess, "queue", w.Queues...)} {
 			f = f.Pinned(d.Snapshot.At, slices.Max(numbers))
 			if d.SelectsExactly(ctx, f, numbers) {
-				return f, same + w.command(d, f)
+				return f, w.askForReason(d, f, len(numbers))
 			}
 		}
 	}
@@ -175,7 +182,7 @@ func (v *Broker) equivalentPlan(ctx context.Context, places []triage.Place, numb
 	}
 	if len(numbers) <= maxSuggestedNumbers {
 		f := storebackend.AndAnyOf(storebackend.NumberFilter(numbers...), "queue", own...)
-		return f, same + w.command(d, f)
+		return f, w.askForReason(d, f, len(numbers))
 	}
 	return "", fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",
 		len(numbers), maxSuggestedNumbers, d.Command("messages", within))

@@ -60,9 +60,9 @@ type overview struct {
 	filter failures.Filter
 }
 
-// ShowOverview prints the same as holdfast groups without arguments.
-func ShowOverview(ctx context.Context, d *storesession.Session) error {
-	return overview{Session: d}.show(ctx, render.MaxGroups)
+// ShowOverview prints the same as holdfast groups.
+func ShowOverview(ctx context.Context, d *storesession.Session, f failures.Filter) error {
+	return overview{Session: d, filter: f}.show(ctx, render.MaxGroups)
 }
 
 func (o overview) show(ctx context.Context, limit int) error {
@@ -233,7 +233,9 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 	if a.Do != "" {
 		o.Suggest("advice", render.Printable(a.Do+". "+a.Because))
 	}
-	if g.States[failures.Waiting] > 0 {
+	if g.States[failures.Waiting] > 0 && a.KeepsTrying() {
+		o.Suggest("keep trying", o.Command("replay", f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest), "--keep-trying", "--why REASON"))
+	} else if g.States[failures.Waiting] > 0 {
 		suggestReplay(o.Session, "replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Newest), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
 	}
 	return nil

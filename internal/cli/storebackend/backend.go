@@ -18,6 +18,7 @@ type Backend struct {
 	Groups   Groups
 	Plans    Plans
 	Payloads Payloads
+	Holds    *Holds // only a console has brokers
 }
 
 // Records has what concerns the whole store.
@@ -74,6 +75,9 @@ type Plans interface {
 	SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error
 	Undo(ctx context.Context, id int64, by failures.Act) (int64, error)
 	AnnounceReleaseIn(ctx context.Context, in failures.Source, release string, by failures.Act) (int64, error)
+
+	// DryRun needs no brokers on a console, which has its own.
+	DryRun(ctx context.Context, r failures.Request, brokers ...failures.DryRunBroker) (failures.DryRun, error)
 
 	Details(ctx context.Context, p *failures.Plan, s *Snapshot) (PlanDetails, error)
 	Start(ctx context.Context, id int64, o StartOptions, by failures.Act) error

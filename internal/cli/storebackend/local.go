@@ -17,7 +17,10 @@ import (
 
 // Local works on the database itself, without roles.
 func Local(s *failures.Store) Backend {
-	return Backend{localRecords{s}, localMessages{s.Messages}, localGroups{s.Groups, s}, localPlans{s.Plans, s}, localPayloads{s.Messages}}
+	return Backend{
+		Records: localRecords{s}, Messages: localMessages{s.Messages}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s},
+		Payloads: localPayloads{s.Messages},
+	}
 }
 
 type localRecords struct{ *failures.Store }

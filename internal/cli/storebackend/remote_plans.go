@@ -73,15 +73,16 @@ func (ps remotePlans) List(ctx context.Context, p failures.Paging) (failures.Pag
 	return failures.Page[failures.Plan]{Items: page.Plans, Next: page.Next}, err
 }
 
-func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (_ failures.Plan, err error) {
-	form := params("why", by.Why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin, "no_trial", r.NoTrial,
+// post sends a request to route, or to the action editAction of its one message.
+func (ps remotePlans) post(ctx context.Context, r failures.Request, why, route, editAction string, result any) (err error) {
+	form := params("why", why, "rate", r.Rate, "malformed", r.Malformed, "accept_origin", r.AcceptOrigin, "no_trial", r.NoTrial,
 		"to_queue", r.Queue, "retry_permitted", r.RetryPermitted, "accept_risk", r.AcceptRisks, "patience", r.Patience,
 		"leave_doubtful", r.LeaveDoubtful, "refuse_key", r.RefuseKeys, "expiration", r.Expiration)
-	route := "plans"
 	if r.Edit != nil && r.Kind == failures.Replay {
 		if route, err = ps.addEdit(ctx, form, r); err != nil {
-			return failures.Plan{}, err
+			return err
 		}
+		route += editAction
 	} else {
 		if len(r.Filter.Parts()) == 0 { // the console refuses an empty filter
 			r.Filter = "state:waiting"
@@ -92,8 +93,20 @@ func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.A
 		}
 		defer stopOnCancel(ctx, ps.api, r.Filter)
 	}
+	return ps.api.Post(ctx, route, form, result)
+}
+
+func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (would failures.DryRun, err error) {
+	err = ps.post(ctx, r, "", "plans/dry-run", "dry-run", &would)
+	if errors.Is(err, failures.ErrNotFound) {
+		err = fmt.Errorf("%w\nif the console runs an older Holdfast, it has no dry run: holdfast plan new shows a preview, and sends nothing", err)
+	}
+	return would, err
+}
+
+func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.Act) (failures.Plan, error) {
 	var made remoteAction
-	if err := ps.api.Post(ctx, route, form, &made); err != nil {
+	if err := ps.post(ctx, r, by.Why, "plans", "plan", &made); err != nil {
 		return failures.Plan{}, err
 	}
 	p, err := ps.Get(ctx, made.Plan)
@@ -124,7 +137,7 @@ func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.R
 		}
 		form.Set("body", string(text))
 	}
-	return fmt.Sprint("messages/", number, "/plan"), addHeaderChanges(form, was, r.Edit.Headers)
+	return fmt.Sprint("messages/", number, "/"), addHeaderChanges(form, was, r.Edit.Headers)
 }
 
 func addHeaderChanges(form url.Values, was *broker.Message, headers map[string]any) error {

@@ -15,6 +15,9 @@ type Claim struct {
 	// does not record them.
 	Exchange, Key string
 
+	// ByName is true if only the name of the dead-letter queue suggests Queue. Bindings outrank that.
+	ByName bool
+
 	// KeyOnly is true if Exchange is empty because it is not known.
 	KeyOnly bool
 
@@ -28,6 +31,7 @@ type Claim struct {
 	// Delays is the name prefix of the queues in which the library lets retries wait.
 	Delays string
 
+	group     string // of Spring Cloud Stream, as <exchange>.<group>
 	topic     string // of Queue, on Kafka
 	recordKey string // on Kafka, if the letter has another key than the record that failed
 	named     bool   // the dead-letter queue has the name that this library gives it for Queue
@@ -35,7 +39,7 @@ type Claim struct {
 
 // Owns reports whether the dead-letter queue place is named after the claimed queue, or on Kafka after its topic.
 func (c Claim) Owns(place string) bool {
-	return c.Queue != "" && (c.named || cmp.Or(c.topic, c.Queue) == Owner(place))
+	return c.Queue != "" && (c.named || c.InGroup(c.Queue) || cmp.Or(c.topic, c.Queue) == Owner(place))
 }
 
 // MaxRoute is the most bytes that AMQP allows in a name or a key.

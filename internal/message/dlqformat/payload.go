@@ -10,6 +10,9 @@ type Payload struct {
 	// Dropped names what the message had, and a copy would lack.
 	Dropped []string
 
+	// Left names the fields of a wrapper that look like properties of the message, and are not sent.
+	Left []string
+
 	refusal string // why the message cannot be restored
 }
 

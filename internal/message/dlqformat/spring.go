@@ -2,6 +2,7 @@ package dlqformat
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 )
 
@@ -27,12 +28,24 @@ var spring = library{
 		}
 		c := Claim{Exchange: h.text("x-original-exchange"), Key: h.text("x-original-routingKey"), Moved: true}
 		queue, stream := strings.CutSuffix(place, ".dlq")
+		if stream {
+			c.group = queue
+		}
 		switch {
 		case c.Exchange == "": // its keys are the names of queues
 			c.Queue = c.Key
 		case stream && strings.HasPrefix(queue, c.Exchange+"."): // Spring Cloud Stream: <exchange>.<group>.dlq
 			c.Queue = queue
+			c.ByName = true
 		}
 		return c
 	},
+}
+
+// InGroup reports whether Spring Cloud Stream would give queue the letter's dead-letter queue. The partitions of a group
+// share one.
+func (c Claim) InGroup(queue string) bool {
+	index, partitioned := strings.CutPrefix(queue, c.group+"-")
+	_, err := strconv.ParseUint(index, 10, 31)
+	return c.group != "" && (queue == c.group || partitioned && err == nil)
 }

@@ -132,7 +132,7 @@ func wrapperRefusal(l DeadLetter) string {
 	w := readWrapper(l)
 	delete(w.fields, "reason") // many events have one
 	if w.fields.first(errorFields...) != nil && len(w.payloadCandidates()) > 0 {
-		return "its body has an error beside a payload, so it may be a wrapper" + namePayload
+		return "its body has an error beside a payload, so it may be a wrapper"
 	}
 	return ""
 }

@@ -19,8 +19,6 @@ const (
 	asBase64 = "base64"
 )
 
-const namePayload = ": name the message with --payload-field body.FIELD (headers.payload for serve), or send it whole with --payload-field body"
-
 var payloadSetting = regexp.MustCompile(`^body((\.[^.:]+)+(:text|:base64)?)?$`)
 
 // CheckPayload says why a setting cannot be one of [Custom].Payload.
@@ -51,10 +49,10 @@ func (w wrapper) unwrap() (m wrapped) {
 		m.Body = w.letter.Body
 		return m
 	case len(candidates) != 1:
-		m.refusal = "it is a wrapper, and the field with the message is missing, null or unclear" + namePayload
+		m.refusal = "it is a wrapper, and the field with the message is missing, null or unclear"
 		return m
 	case !candidates[0].named && w.mayBeTheMessage():
-		m.refusal = "its body has other fields beside the error and the payload, so they may be part of the message" + namePayload
+		m.refusal = "its body has other fields beside the error and the payload, so they may be part of the message"
 		return m
 	}
 	field := candidates[0]
@@ -64,6 +62,7 @@ func (w wrapper) unwrap() (m wrapped) {
 		field.value = inner.first("value", "content")
 	}
 	m.Body, m.refusal = field.decode()
+	m.Left = propertyFields(around)
 	m.restoreHeaders(around.first("originalheaders", "headers"))
 	if around["properties"] != nil {
 		m.Dropped = append(m.Dropped, "the properties in its wrapper")
@@ -73,6 +72,11 @@ func (w wrapper) unwrap() (m wrapped) {
 		m.restoreKey(key, w.letter.Key, encoded)
 	}
 	return m
+}
+
+func propertyFields(o object) []string {
+	names := []string{"basicproperties", "messageproperties", "type", "messagetype", "contenttype", "correlationid", "messageid", "replyto"}
+	return slices.DeleteFunc(names, func(name string) bool { return o[name] == nil })
 }
 
 // reportField matches the fields that describe a failure, or where it happened.
@@ -158,9 +162,9 @@ func (f payloadField) decode() (body []byte, refusal string) {
 	case f.encoding == asBase64:
 		return nil, "the message in its wrapper is not base64"
 	case isBase64:
-		return nil, "the message in its wrapper may be text or base64: say which with --payload-field body.FIELD:text or body.FIELD:base64"
+		return nil, "the message in its wrapper may be text or base64"
 	case bytes.ContainsRune(text, utf8.RuneError):
-		return nil, "the message was binary, and its wrapper has saved it as text: to send that text, give --payload-field body.FIELD:text"
+		return nil, "the message was binary, and its wrapper has saved it as text"
 	}
 	return text, ""
 }
@@ -211,4 +215,9 @@ func (m *wrapped) restoreKey(saved json.RawMessage, own string, encoded bool) {
 	default:
 		m.key = string(key)
 	}
+}
+
+// NeedsPayloadField reports whether l is refused until [Custom].Payload says where its message is.
+func NeedsPayloadField(l DeadLetter) bool {
+	return wrapperRefusal(l) != "" || isWrapper(l) && readWrapper(l).unwrap().refusal != ""
 }

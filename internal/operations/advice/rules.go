@@ -224,7 +224,7 @@ func (e evidence) adviseOngoing(last string) Advice {
 	case e.outage:
 		return Advice{Do: "Replay when the outage is over", Because: last + ". They were held as often as their consumer allows: check what it needs." + trial}
 	case e.transient:
-		return Advice{Do: "Keep trying: it looks like an outage", Because: last + ". The error says that another service is down or slow. " +
+		return Advice{Do: keepTrying, Because: last + ". The error says that another service is down or slow. " +
 			"With holdfast serve, a replay can keep trying until it is back."}
 	case e.beganInRelease && e.canRollBack:
 		return Advice{Do: fmt.Sprintf("Roll back %s first: a replay would fail", e.failingRelease), Because: last + ". It began in that release, which still runs.", Futile: true}
@@ -294,3 +294,8 @@ func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 func ForMalformed() Advice {
 	return Advice{Do: "Fix the sender, then edit or discard", Because: "Their consumer could not decode them, so a replay fails unless its decoder has changed."}
 }
+
+const keepTrying = "Keep trying: it looks like an outage"
+
+// KeepsTrying reports whether it advises a replay that repeats its trial.
+func (a Advice) KeepsTrying() bool { return a.Do == keepTrying }

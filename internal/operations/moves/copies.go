@@ -23,7 +23,7 @@ import (
 //     removed together.
 //   - An exchange may put a dead letter into several queues. It counts as sent once it has left the one that is named after
 //     its source. The others may be archives, so they lose nothing unless a person has selected them. Without such a name,
-//     it counts as sent once it has left any of them.
+//     nothing proves that a queue ever had it, so its absence is only a warning.
 type copyTracker struct {
 	gate     *Gate
 	contents map[string]map[string]bool // by queue: its originals, or nil if it cannot be browsed freely
@@ -95,8 +95,12 @@ func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, f
 			c.others[queue] = append(c.others[queue], origin.Queue)
 		}
 	}
-	if t.Name == origin.Queue { // a copy for another queue repeats nothing
-		facts.GoneFrom, err = c.goneFrom(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
+	if t.Name != origin.Queue { // a copy for another queue repeats nothing
+		return nil
+	}
+	facts.AbsentFrom, err = c.goneFrom(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
+	if queuename.NamedAfter(facts.AbsentFrom, origin.Queue) {
+		facts.GoneFrom = facts.AbsentFrom
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -102,7 +103,7 @@ func (g *Gate) withChange(check triage.Veto, replace bool) triage.Veto {
 	return func(m *broker.Stored, a broker.Action) (string, error) {
 		edited, why := g.Change(m, a)
 		if why != "" {
-			return why, nil
+			return queues.UnfitChange.Refusef("%s", why), nil
 		}
 		why, err := check(m, a)
 		if replace && why == "" && err == nil {

@@ -22,7 +22,9 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 	if m.Capture == nil || m.Capture.Reason == "" {
 		letter := letterOf(m)
 		facts.StuckCounter = dlqformat.StuckCounter(letter)
-		facts.Dropped = dlqformat.PayloadOf(letter).Dropped
+		payload := dlqformat.PayloadOf(letter)
+		facts.LeftInWrapper = payload.Left
+		facts.Dropped = payload.Dropped
 		if dlqformat.HidesProperties(letter, m.Native) {
 			facts.Dropped = append(facts.Dropped, "any subject that it has in AMQP 1.0")
 		}

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const (
@@ -13,10 +15,13 @@ const (
 
 	// maxScanLag is by how many messages the depth of a queue may lag behind a scan.
 	maxScanLag = 512
+
+	// settleTime lets the move's own scan finish its acks, so that it fetches nothing while another one browses.
+	settleTime = 250 * time.Millisecond
 )
 
-// failureWatch estimates how many copies fail again during a move, from the growth of the target's failure queues. That
-// works with every consumer, and browses nothing.
+// failureWatch finds out whether copies fail again during a move. It counts the target's failure queues, and browses
+// them only once they have grown enough to stop the move.
 type failureWatch struct {
 	polledAt time.Time
 	polled   int64 // how many copies were sent by then
@@ -25,6 +30,9 @@ type failureWatch struct {
 	// Both are lower bounds. RabbitMQ does not count what a scan holds, so new failures raise the depth of the scanned
 	// queue. Elsewhere they only keep it from falling.
 	risen, notFallen int64
+
+	// found copies were in those queues when they had grown by searchedAt.
+	found, searchedAt int64
 }
 
 type depthHistory struct{ first, last, sentAtFirst int64 }
@@ -72,15 +80,58 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 }
 
 func (w *failureWatch) start(driver queues.Counter, t *target, from string) {
-	names := append([]string{from}, t.DeadLetters...)
-	if places, can := driver.(broker.Places); can {
-		parked, _ := places.ParkedPlace(t.Name)
-		names = append(names, parked)
-	}
+	names := append([]string{from, parkedQueue(driver, t)}, t.DeadLetters...)
 	w.depths = map[string]depthHistory{}
 	for _, name := range names {
 		if name != "" && name != t.Name {
 			w.depths[name] = depthHistory{first: -1}
 		}
+	}
+}
+
+// confirm counts the copies among the new failures, which may just as well have another cause.
+func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *target, isCopy func(*broker.Stored) bool) {
+	s, can := driver.(broker.Sifter)
+	unexplained := w.count() - w.searchedAt
+	if !can || unexplained <= w.searchedAt/4 || !queues.TooManyFailures(w.found+unexplained, t.admitted) {
+		return
+	}
+	wait.Sleep(ctx, settleTime)
+	w.searchedAt = w.count()
+	for queue := range w.depths {
+		depth, err := s.Depth(ctx, queue)
+		if err != nil || depth.Charge != "" && queue != parkedQueue(driver, t) { // ours has no delivery limit
+			continue
+		}
+		var found int64
+		_, _ = triage.List(ctx, s, triage.Place{Queue: queue}, triage.ListOptions{}, func(m *broker.Stored) error { // without a count, the check warns
+			if isCopy(m) {
+				found++
+			}
+			return nil
+		})
+		w.found = max(w.found, found)
+	}
+	wait.Sleep(ctx, settleTime) // until the broker has taken them back
+}
+
+func parkedQueue(driver queues.Counter, t *target) (parked string) {
+	if places, can := driver.(broker.Places); can {
+		parked, _ = places.ParkedPlace(t.Name)
+	}
+	return parked
+}
+
+// recogniseCopies returns a test for the copies of the move that is about to send next.
+func (g *Gate) recogniseCopies(next *broker.Stored, a broker.Action) func(*broker.Stored) bool {
+	return func(m *broker.Stored) bool {
+		if g.Move.Kind == queues.Import { // each line has a mark of its own
+			return m.Message.Headers[broker.HeaderImported] != nil && triage.FailedAt(m).Unix() >= g.began.Unix()
+		}
+		id, stamped := a.Stamp[broker.HeaderReplayID].(string)
+		if !stamped {
+			id = triage.ReplayID(next)
+		}
+		return id != "" && triage.ReplayID(m) == id
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
@@ -56,7 +57,10 @@ type Gate struct {
 	origins queues.Origins
 	gone    map[string]bool // by origin
 	copies  *copyTracker
+	began   time.Time
+	room    queues.Room
 	warned  map[warning]bool
+	refusal queues.Code // of a whole dry run
 }
 
 // target is a queue, and the part of the move that goes there.
@@ -73,6 +77,7 @@ type target struct {
 type warning struct {
 	code        queues.Code
 	queue, text string
+	refuses     bool
 }
 
 // RefusedError says that a move has not begun, or has stopped. Its risk has the level Refuse, or Ask.
@@ -82,8 +87,9 @@ func (e *RefusedError) Error() string { return e.Text() }
 
 // New returns a gate that has asked the broker nothing yet.
 func New(c Config) *Gate {
-	g := &Gate{Config: c, targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
+	g := &Gate{Config: c, began: time.Now(), targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
 	g.gone = map[string]bool{"": true}
+	g.room = queues.Room{Driver: c.Driver, DryRun: c.DryRun}
 	g.copies = newCopyTracker(g)
 	if inspector, can := c.Driver.(queues.MessageInspector); can {
 		g.inspect = inspector.InspectMessages()
@@ -138,18 +144,7 @@ func (g *Gate) target(ctx context.Context, queue string) (*target, error) {
 }
 
 func (g *Gate) gather(ctx context.Context, queue string) (queues.Target, error) {
-	if queue == "" {
-		return queues.Target{}, nil
-	}
-	t, err := queues.Gather(ctx, g.Driver, g.Rules, queue)
-	if g.ToOrigin {
-		t.Detour = false
-		t.Unread = ""
-	}
-	if err != nil && !broker.Permanent(err) { // otherwise the first copy tells
-		return t, fmt.Errorf("the target %s: %w", queue, err)
-	}
-	return t, nil
+	return queues.GatherForCopies(ctx, g.Driver, g.Rules, queue, g.ToOrigin)
 }
 
 func (g *Gate) source(ctx context.Context, queue string) queues.FailureQueue {
@@ -170,7 +165,8 @@ func (g *Gate) moveTo(t *target) queues.Move {
 	m.Size = t.seenBytes / max(t.seen, 1)
 	m.Origins = g.origins
 	m.Sent = t.admitted
-	m.FailedAgain = t.failures.count()
+	m.NewFailures = t.failures.count()
+	m.FailedAgain = t.failures.found
 	return m
 }
 
@@ -182,14 +178,14 @@ func (g *Gate) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) 
 	return g.target(ctx, a.Target.Queue)
 }
 
-// check returns the risks of one message, and those of the move so far.
-func (g *Gate) check(ctx context.Context, m *broker.Stored, a broker.Action, t *target) ([]queues.Risk, error) {
+// moveWith returns the move so far, with the facts of m.
+func (g *Gate) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
 	from := g.source(ctx, m.Queue)
 	facts := FactsOf(m, a, g.Secrets)
 	facts.Unrecorded = from.Evidence.NeedsRecord() && g.Unrecorded(m)
-	if t.kind == queues.Replay {
+	if a.Verb == broker.VerbCopy {
 		if err := g.lookUp(ctx, m, a, t, &facts); err != nil {
-			return nil, err
+			return queues.Move{}, err
 		}
 	}
 	if g.Redirected {
@@ -207,12 +203,12 @@ func (g *Gate) check(ctx context.Context, m *broker.Stored, a broker.Action, t *
 	}
 	move := g.moveTo(t)
 	move.Message = facts
-	return queues.Check(move, from, t.Target), nil
+	return move, nil
 }
 
 // lookUp adds the facts that only the broker has.
 func (g *Gate) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
-	if t.TTL != nil && t.DeadLettersByKey != nil {
+	if t.kind == queues.Replay && t.TTL != nil && t.DeadLettersByKey != nil {
 		key := cmp.Or(a.Target.Key, t.Name)
 		if a.Target.Direct {
 			key = t.Name
@@ -224,7 +220,7 @@ func (g *Gate) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t 
 			return fmt.Errorf("cannot tell whether a copy for %s is safe: %w", t.Name, err)
 		}
 	}
-	if g.Move.Kind == queues.Import { // a file says nothing about the queues today
+	if g.Move.Kind != queues.Replay { // a file says nothing about the queues today
 		return nil
 	}
 	return g.copies.lookUp(ctx, m, t, facts)
@@ -236,22 +232,15 @@ func (g *Gate) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (re
 	if err != nil {
 		return "", err
 	}
-	if t.kind == queues.Replay {
+	if t.kind == queues.Replay && !g.DryRun && !slices.Contains(g.Move.Accepted, queues.FailingAgain) {
 		t.failures.poll(ctx, g.Driver, t, m.Queue, g.Move.Kind == queues.Replay)
+		t.failures.confirm(ctx, g.Driver, t, g.recogniseCopies(m, a))
 	}
-	risks, err := g.check(ctx, m, a, t)
-	if err != nil {
-		return "", err
+	refusal, err = g.admit(ctx, m, a, t, g.judgeMove)
+	if refusal == "" && err == nil {
+		t.admitted++
 	}
-	if why := g.judgeMessage(risks); why != "" {
-		return why, nil
-	}
-	if err := g.judgeMove(risks); err != nil {
-		return "", err
-	}
-	t.admitted++
-	g.copies.add(m, t)
-	return "", nil
+	return refusal, err
 }
 
 // AdmitMessage is Admit for a caller that checks the whole move separately, as a plan does at each start.
@@ -260,15 +249,40 @@ func (g *Gate) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Acti
 	if err != nil {
 		return "", err
 	}
-	risks, err := g.check(ctx, m, a, t)
+	return g.admit(ctx, m, a, t, func([]queues.Risk) error { return nil })
+}
+
+func (g *Gate) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
+	move, err := g.moveWith(ctx, m, a, t)
 	if err != nil {
 		return "", err
 	}
-	refusal = g.judgeMessage(risks)
-	if refusal == "" {
+	risks := queues.Check(move, g.source(ctx, m.Queue), t.Target)
+	if why := g.judgeMessage(risks); why != "" {
+		return why, nil
+	}
+	if err := judgeMove(risks); err != nil {
+		return "", err
+	}
+	refusal, err = g.room.Take(ctx, move, &t.Target)
+	if refusal == "" && err == nil {
 		g.copies.add(m, t)
 	}
-	return refusal, nil
+	return refusal, err
+}
+
+// countOnly is for a pass that sends nothing. The room that it takes is free again after end.
+func (g *Gate) countOnly() (end func()) {
+	before := g.room
+	g.room = queues.Room{Driver: g.Driver, DryRun: true}
+	return func() { g.room = before }
+}
+
+// TakeRefusal returns the code that would have ended the move of a dry run since the last call, or "".
+func (g *Gate) TakeRefusal() queues.Code {
+	code := g.refusal
+	g.refusal = ""
+	return code
 }
 
 func (g *Gate) judgeMessage(risks []queues.Risk) (refusal string) {
@@ -291,6 +305,9 @@ func (g *Gate) judgeMove(risks []queues.Risk) (refused error) {
 		case r.OfMessage:
 		case stops && !g.DryRun && refused == nil:
 			refused = &RefusedError{r}
+		case r.Level == queues.Refuse && g.DryRun:
+			g.refusal = r.Code
+			g.warn(r)
 		default:
 			g.warn(r)
 		}
@@ -299,7 +316,7 @@ func (g *Gate) judgeMove(risks []queues.Risk) (refused error) {
 }
 
 func (g *Gate) warn(r queues.Risk) {
-	key := warning{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...)}
+	key := warning{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...), r.Level == queues.Refuse}
 	if g.Warn != nil && r.Level > queues.Info && !g.warned[key] {
 		g.warned[key] = true
 		g.Warn(r)

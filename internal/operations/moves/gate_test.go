@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -24,6 +25,7 @@ type slowSite struct {
 	*membroker.Broker
 	t               *testing.T
 	failEvery, sent int
+	otherBug        bool // what fails is not the copy
 }
 
 func newSlowSite(t *testing.T, failEvery int) *slowSite {
@@ -33,13 +35,14 @@ func newSlowSite(t *testing.T, failEvery int) *slowSite {
 	s.DeclareQueue(parked.Queue)
 	s.Bind(membroker.Exchange, parked.Queue, parked.Queue)
 	for i := range letters {
-		s.park(fmt.Sprint("old-", i))
+		s.park(fmt.Sprint("old-", i), nil)
 	}
 	return s
 }
 
-func (s *slowSite) park(id string) {
+func (s *slowSite) park(id string, marks map[string]any) {
 	m := &broker.Message{ID: id, Headers: map[string]any{}, Origin: broker.Origin{Queue: "orders"}}
+	maps.Copy(m.Headers, marks)
 	c := broker.Capture{ID: id, Attempt: 1, Reason: broker.ReasonVerdict, Origin: m.Origin, FailedAt: time.Now(), FirstFailedAt: time.Now()}
 	c.Each(func(name string, v any) { m.Headers[name] = v })
 	if err := s.Broker.Publish(s.t.Context(), broker.Target{Exchange: membroker.Exchange, Key: parked.Queue}, m); err != nil {
@@ -47,16 +50,19 @@ func (s *slowSite) park(id string) {
 	}
 }
 
-func (s *slowSite) deliver() {
+func (s *slowSite) deliver(marks map[string]any) {
+	if s.otherBug {
+		marks = nil
+	}
 	time.Sleep(100 * time.Millisecond) // on the fake clock
 	s.sent++
 	if s.sent%s.failEvery == 0 {
-		s.park(fmt.Sprint("new-", s.sent))
+		s.park(fmt.Sprint("new-", s.sent), marks)
 	}
 }
 
-func (s *slowSite) Publish(context.Context, broker.Target, *broker.Message) error {
-	s.deliver()
+func (s *slowSite) Publish(_ context.Context, _ broker.Target, m *broker.Message) error {
+	s.deliver(m.Headers)
 	return nil
 }
 
@@ -64,7 +70,7 @@ func (s *slowSite) Sift(ctx context.Context, queue string, o broker.SiftOptions,
 	return s.Broker.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		a, err := pick(ctx, m)
 		if a.Verb == broker.VerbCopy {
-			s.deliver()
+			s.deliver(a.Stamp)
 		}
 		return a, err
 	})
@@ -89,7 +95,7 @@ var operations = map[string]func(context.Context, *slowSite, Config) error{
 		send, end := New(c).Publisher(s).PublishMany(ctx)
 		defer end()
 		for i := 0; i < letters && err == nil; i++ {
-			err = send.AndWait(broker.Target{Queue: "orders"}, &broker.Message{})
+			err = send.AndWait(broker.Target{Queue: "orders"}, &broker.Message{Headers: map[string]any{broker.HeaderReplayID: "r1"}})
 		}
 		return err
 	},
@@ -103,6 +109,7 @@ func TestGate(t *testing.T) {
 		least, most int
 	}{
 		"stops_if_copies_fail_again": {1, queues.Rules{}, queues.FailingAgain, 10, letters / 2},
+		"goes_on_beside_another_bug": {1, queues.Rules{}, "", letters, letters},
 		"goes_on_if_few_fail":        {4, queues.Rules{}, "", letters, letters},
 		"stops_at_a_length_limit":    {letters, queues.Rules{MaxLength: new(int64(7))}, queues.Overflow, 7, 7},
 		"sends_nothing_to_expire":    {letters, queues.Rules{TTL: new(time.Minute)}, queues.Expiry, 0, 0},
@@ -111,6 +118,7 @@ func TestGate(t *testing.T) {
 			t.Run(name+"/"+operation, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s := newSlowSite(t, tc.failEvery)
+					s.otherBug = name == "goes_on_beside_another_bug"
 					rules := func(context.Context, string) queues.Rules { return tc.rules }
 					err := run(t.Context(), s, Config{Move: queues.Move{Kind: queues.Replay}, Driver: s, Rules: rules, Yes: true})
 					var got queues.Code

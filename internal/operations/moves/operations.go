@@ -27,6 +27,7 @@ func (g *Gate) messageVeto(ctx context.Context) triage.Veto {
 func (g *Gate) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
 	if !g.DryRun { // the real run sees the same messages again
 		defer g.copies.restore(g.copies.snapshot())
+		defer g.countOnly()()
 	}
 	o.Veto = g.withChange(g.messageVeto(ctx), false)
 	shared := 0
@@ -34,7 +35,7 @@ func (g *Gate) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o 
 		shared++
 		would(m)
 	})
-	outcome, err := triage.Rehearse(ctx, s, p, o, would)
+	outcome, err := triage.Rehearse(queues.WithOwnCheck(ctx), s, p, o, would)
 	outcome.Refused -= shared
 	outcome.Moved += shared
 	return outcome, err
@@ -73,7 +74,7 @@ func (g *Gate) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o tr
 			failed(m, err)
 		}
 	}
-	_, outcome, err = triage.Replay(ctx, s, p, o)
+	_, outcome, err = triage.Replay(queues.WithOwnCheck(ctx), s, p, o)
 	if outcome.Moved+outcome.Failed != admitted {
 		g.ForgetSent()
 	}
@@ -90,8 +91,9 @@ func (g *Gate) Edit(
 	ctx context.Context, b triage.Importer, p triage.Place, ref string, o triage.ReplayOptions,
 	compose func(*broker.Stored) (triage.Edit, error), confirm func() error,
 ) (m *broker.Stored, removed map[string]int, err error) {
+	defer g.countOnly()() // Expect counts again
 	o.Veto = g.messageVeto(ctx)
-	m, err = triage.EditAndReplay(ctx, b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
+	m, err = triage.EditAndReplay(queues.WithOwnCheck(ctx), b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
 		edit, err := compose(m)
 		if err == nil {
 			err = g.Expect(ctx, o.Queue, 1)
@@ -110,7 +112,7 @@ func (g *Gate) Edit(
 // Resume is [triage.Resume].
 func (g *Gate) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
 	b.Veto = g.veto(ctx)
-	return triage.Resume(ctx, s, p, queue, b)
+	return triage.Resume(queues.WithOwnCheck(ctx), s, p, queue, b)
 }
 
 // Discard is [triage.Discard].
@@ -130,6 +132,7 @@ func (g *Gate) Import(ctx context.Context, b triage.Importer, r io.Reader, o tri
 	admit := g.Admit
 	if o.DryRun {
 		admit = g.AdmitMessage
+		defer g.countOnly()()
 	}
 	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
 		t, err := g.target(ctx, a.Target.Queue)
@@ -141,7 +144,7 @@ func (g *Gate) Import(ctx context.Context, b triage.Importer, r io.Reader, o tri
 		}
 		return admit(ctx, m, a)
 	}
-	return triage.Import(ctx, b, r, o)
+	return triage.Import(queues.WithOwnCheck(ctx), b, r, o)
 }
 
 func (g *Gate) keepsFailures(queue, source string) bool {
@@ -164,7 +167,7 @@ func (g *Gate) Publisher(p broker.Publisher) Publisher { return Publisher{g, p} 
 
 // Publish implements [broker.Publisher].
 func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Message) error {
-	if err := p.admit(ctx, to, m); err != nil {
+	if err := p.admit(ctx, to, m); err != nil || p.gate.DryRun {
 		return err
 	}
 	return p.next.Publish(ctx, to, m)
@@ -172,6 +175,9 @@ func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Mess
 
 // PublishMany implements [broker.Serial].
 func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
+	if p.gate.DryRun {
+		return broker.PublishMany(ctx, struct{ broker.Publisher }{p})
+	}
 	send, end := broker.PublishMany(ctx, p.next)
 	return func(to broker.Target, m *broker.Message) (func() error, error) {
 		if err := p.admit(ctx, to, m); err != nil {
@@ -193,7 +199,27 @@ func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Messag
 
 // ReplayAsides is [triage.ReplayAsides].
 func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
+	if p.gate.DryRun {
+		s = unchangedAsides{s}
+	}
 	return triage.ReplayAsides(ctx, s, p, rows, o)
+}
+
+// unchangedAsides hands rows to a replay, and neither marks nor removes them.
+type unchangedAsides struct{ store.SetAsides }
+
+func (s unchangedAsides) ReplayAsides(ctx context.Context, ids []string, send func([]store.Aside) []string) error {
+	var rows []store.Aside
+	for _, id := range ids {
+		switch row, err := s.Aside(ctx, id); {
+		case err == nil:
+			rows = append(rows, row)
+		case !errors.Is(err, store.ErrNotFound):
+			return err
+		}
+	}
+	send(rows)
+	return nil
 }
 
 // Redrive is [triage.Redrive].

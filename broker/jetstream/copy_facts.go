@@ -1,0 +1,193 @@
+package jetstream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+const (
+	// copyOverhead covers the headers that a replay adds, and what a stream counts for each record.
+	copyOverhead = 512
+
+	// neededInterval is how long a move relies on what the consumers of a stream have acknowledged.
+	neededInterval = time.Second
+)
+
+// InspectMessages is for Holdfast's own check before a move.
+func (b *Broker) InspectMessages() queues.InspectFunc {
+	i := &copyInspector{router: router{broker: b}, needed: map[string]neededFrom{}}
+	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
+		i.conn, err = b.connection(ctx)
+		if err != nil {
+			return err
+		}
+		facts.Capacities, err = i.capacities(ctx, m, to)
+		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
+			facts.Unreachable = unreachable.why
+		}
+		if errors.Is(err, broker.ErrUnrouted) || broker.Permanent(err) { // the copy itself reports a wrong target
+			return nil
+		}
+		return err
+	}
+}
+
+// copyInspector holds what one move has looked up.
+type copyInspector struct {
+	router
+	needed map[string]neededFrom // by stream
+}
+
+type neededFrom struct {
+	sequence uint64
+	readAt   time.Time
+}
+
+// capacities returns the limits at which a user's stream would delete a message for the copy of m.
+func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target broker.Target) (all []queues.Capacity, err error) {
+	to, err := i.redirect(ctx, target, m)
+	if err != nil || to.Queue != "" || !validName(to.Exchange) {
+		return nil, err
+	}
+	if err := i.checkOrigin(ctx, to.Exchange, to.Key); err != nil {
+		return nil, err
+	}
+	cfg := i.streams[to.Exchange].config
+	add := func(limit string, most, cost int64, used func(context.Context, *sequenceRange) (int64, error)) {
+		free := func(ctx context.Context) (int64, error) {
+			needed, err := i.neededRange(ctx, to.Exchange)
+			if err != nil {
+				return 0, err
+			}
+			n, err := used(ctx, needed)
+			return most - n, err
+		}
+		if most > 0 {
+			all = append(all, queues.Capacity{Queue: "stream " + to.Exchange, Limit: fmt.Sprint(most, " ", limit), Cost: cost, Free: free})
+		}
+	}
+	if cfg.Discard == jetstream.DiscardOld {
+		size := 2*len(to.Key) + headersSize(encodeHeaders(m.Message)) + len(m.Message.Body) + copyOverhead
+		add("messages", cfg.MaxMsgs, 1, func(_ context.Context, r *sequenceRange) (int64, error) { return r.mostMessages(), nil })
+		add("bytes", cfg.MaxBytes, int64(size), neededBytes)
+	}
+	if !cfg.DiscardNewPerSubject {
+		add("of the subject "+to.Key, cfg.MaxMsgsPerSubject, 1, func(ctx context.Context, r *sequenceRange) (int64, error) {
+			return neededOfSubject(ctx, r, to.Key, m)
+		})
+	}
+	return all, nil
+}
+
+func (r *sequenceRange) mostMessages() int64 {
+	return min(max(int64(r.to)-int64(r.from)+1, 0), int64(r.stream.CachedInfo().State.Msgs))
+}
+
+// neededBytes takes all messages for equally large, because JetStream has only their sum.
+func neededBytes(_ context.Context, r *sequenceRange) (int64, error) {
+	state := r.stream.CachedInfo().State
+	return int64(float64(state.Bytes) * float64(r.mostMessages()) / float64(max(state.Msgs, 1))), nil
+}
+
+// neededOfSubject includes the latest value of the subject. It leaves out a first message that the copy of m replaces.
+func neededOfSubject(ctx context.Context, r *sequenceRange, subject string, m *broker.Stored) (n int64, err error) {
+	r.filter = subject
+	if r.stream.CachedInfo().Config.MaxMsgsPerSubject == 1 {
+		r.from = 0
+	}
+	for raw, err := range r.all(ctx) {
+		if err != nil {
+			return 0, err
+		}
+		original := m.Message.Headers[dlqformat.JetStreamSequence] == strconv.FormatUint(raw.Sequence, 10) && bytes.Equal(raw.Data, m.Message.Body)
+		if n > 0 || !original {
+			n++
+		}
+	}
+	return n, nil
+}
+
+// neededRange begins at the oldest message of a stream that is unacknowledged or has failed.
+func (i *copyInspector) neededRange(ctx context.Context, name string) (*sequenceRange, error) {
+	stream, err := i.conn.stream(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if time.Since(i.needed[name].readAt) > neededInterval {
+		first, err := i.broker.newAccountIndex(i.conn).firstNeeded(ctx, stream)
+		if err != nil && !errors.Is(err, broker.ErrPermission) { // then all count as needed
+			return nil, err
+		}
+		i.needed[name] = neededFrom{sequence: first, readAt: time.Now()}
+	}
+	return &sequenceRange{conn: i.conn, stream: stream, from: i.needed[name].sequence, to: stream.CachedInfo().State.LastSeq}, nil
+}
+
+// firstNeeded returns 0 if all messages are needed, as in a work queue or an archive.
+func (x *accountIndex) firstNeeded(ctx context.Context, stream jetstream.Stream) (uint64, error) {
+	info := stream.CachedInfo()
+	if info.Config.Retention != jetstream.LimitsPolicy || info.State.Consumers == 0 {
+		return 0, nil
+	}
+	consumers, err := x.conn.listConsumers(ctx, stream)
+	if err != nil {
+		return 0, err
+	}
+	first := info.State.LastSeq + 1
+	for _, consumer := range consumers {
+		unacked, unread := x.firstUnacked(ctx, stream, consumer)
+		failed, err := x.firstAdvised(ctx, consumer, info.State.FirstSeq)
+		if err := errors.Join(unread, err); err != nil {
+			return 0, err
+		}
+		first = min(first, unacked, failed)
+	}
+	return first, nil
+}
+
+func (x *accountIndex) firstUnacked(ctx context.Context, stream jetstream.Stream, consumer *jetstream.ConsumerInfo) (uint64, error) {
+	done := consumer.Delivered.Stream
+	if consumer.NumAckPending > 0 {
+		done = consumer.AckFloor.Stream
+	}
+	first := uint64(math.MaxUint64)
+	for _, filter := range filtersOf(consumer.Config) {
+		run := &sequenceRange{conn: x.conn, stream: stream, filter: filter, to: stream.CachedInfo().State.LastSeq}
+		raw, err := run.next(ctx, done)
+		if err != nil {
+			return 0, err
+		}
+		if raw != nil {
+			first = min(first, raw.Sequence)
+		}
+	}
+	return first, nil
+}
+
+// firstAdvised returns the first message, from oldest on, that a stored advisory names as exhausted or terminated.
+func (x *accountIndex) firstAdvised(ctx context.Context, consumer *jetstream.ConsumerInfo, oldest uint64) (uint64, error) {
+	first := uint64(math.MaxUint64)
+	for _, prefix := range []string{maxDeliveriesPrefix, terminatedPrefix} {
+		advised, _, err := x.advisedSequences(ctx, consumer, prefix)
+		if err != nil {
+			return 0, err
+		}
+		for sequence := range advised {
+			if sequence >= oldest {
+				first = min(first, sequence)
+			}
+		}
+	}
+	return first, nil
+}

@@ -1,0 +1,40 @@
+package rabbitmq
+
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// MaxLength is the length above which RabbitMQ deletes the oldest messages of a queue. It is 0 if the queue has no such
+// limit, or if RabbitMQ does not tell: the user may not configure the queue, the answer is cut off because of long names,
+// or a policy sets the limit.
+func (b *Broker) MaxLength(ctx context.Context, queue string) int {
+	found, _ := b.declared(ctx, queue) // empty after an error
+	return found.maxLength
+}
+
+// DescribeTarget is for Holdfast's own check before a move.
+func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
+	found, err := b.declared(ctx, t.Name)
+	if t.MaxLength == nil && found.maxLength > 0 {
+		t.MaxLength = new(int64(found.maxLength))
+	}
+	if t.DriverOnly {
+		t.Unknown = "its policies show only in the management API, which was not asked"
+	}
+	t.DeadLettersUnknown = t.Unknown != "" && found.deadLetters && found.expires == 0
+	return err
+}
+
+func (b *Broker) declared(ctx context.Context, queue string) (queueInfo, error) {
+	if err := b.acquire(); err != nil {
+		return queueInfo{}, err
+	}
+	defer b.connUsers.Done()
+	c, err := b.consume.get(ctx)
+	if err != nil {
+		return queueInfo{}, err
+	}
+	return b.queueInfos.get(ctx, c, queue)
+}

@@ -1,0 +1,78 @@
+package plancmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+type dryRunLine struct {
+	storesession.LineType
+	failures.DryRun
+	Verb     string           `json:"verb"`
+	Dry      bool             `json:"dry_run"`
+	Selects  string           `json:"selects"`
+	Compared map[int64]string `json:"compared"`
+}
+
+// dryRun prints what a plan would do. editDiff is that of an edit which the person has just made.
+func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, editDiff []string, api *cmdutil.ManagementFlags) error {
+	searching, clearProgress := d.ShowSearch(ctx)
+	would, err := askForDryRun(searching, d, r, api)
+	clearProgress()
+	if err != nil {
+		return err
+	}
+	if r.Edit != nil {
+		would.Difference = editDiff
+	}
+	line := dryRunLine{LineType: storesession.LineType{Type: "result"}, DryRun: would, Verb: string(r.Kind) + "ed", Dry: true, Selects: r.Filter.Describe(d.Snapshot.At)}
+	line.Compared, err = d.Messages.Compared(ctx, r.Filter, would.Sample)
+	if err != nil {
+		return err
+	}
+	storesession.WarnUnchecked(d.Runtime, would.Unchecked)
+	if d.JSON() {
+		return d.EmitJSON(line)
+	}
+	v := render.Details{W: d.Stdout}
+	printSelection(&v, line.Selects, would.Sample, line.Compared)
+	printPlanExclusions(&v, &failures.Preview{Refused: would.Refused, Taken: would.Taken, Beyond: would.Beyond})
+	v.Lines("changes", strings.Join(would.Difference, "\n"))
+	for _, warning := range would.Warnings {
+		d.Warnf("%s", cmdutil.WordRefusals(warning))
+	}
+	if would.Refusal != "" {
+		d.Warnf("this is refused: %s", cmdutil.WordRefusals(would.Refusal))
+	}
+	d.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(would.Moved, "stored message"))
+	return nil
+}
+
+// askForDryRun lends a database the command's broker, if the store knows that one.
+func askForDryRun(ctx context.Context, d *storesession.Session, r failures.Request, api *cmdutil.ManagementFlags) (would failures.DryRun, err error) {
+	i := slices.IndexFunc(d.Snapshot.Places, func(p failures.Place) bool {
+		return d.Scope.Match(p) == queues.SameBroker || p.Broker == d.Scope.Marked
+	})
+	embedded := strings.HasPrefix(d.FlagOrEnv(d.BrokerURL, cmdutil.BrokerVariables), "embedded:") // opening it starts a server
+	if i < 0 || embedded || d.Remote() || r.Kind != failures.Replay {
+		return d.Plans.DryRun(ctx, r)
+	}
+	unopened := d.WithBroker(ctx, false, func(b app.Broker) error {
+		would, err = d.Plans.DryRun(ctx, r, failures.DryRunBroker{Name: d.Snapshot.Places[i].Broker, Driver: b, Rules: d.QueueRules(b, api)})
+		return nil
+	})
+	if unopened != nil {
+		d.Warnf("%v", unopened)
+		return d.Plans.DryRun(ctx, r)
+	}
+	return would, err
+}

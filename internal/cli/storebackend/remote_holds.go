@@ -1,0 +1,36 @@
+package storebackend
+
+import (
+	"context"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
+)
+
+// Holds are the hold queues of a console's brokers.
+type Holds struct{ api *consoleapi.Client }
+
+// Resumed is the result of [Holds.Resume].
+type Resumed struct {
+	Count    int
+	Warnings []string
+}
+
+// Resume ends the hold of the only queue with that name.
+func (h *Holds) Resume(ctx context.Context, queue string, acceptRisks []string) (done Resumed, err error) {
+	type listed struct{ Broker, Name string }
+	var page struct{ Queues []listed }
+	if err := h.api.Get(ctx, "queues", nil, &page); err != nil {
+		return done, err
+	}
+	found := slices.DeleteFunc(page.Queues, func(q listed) bool { return q.Name != queue })
+	switch {
+	case len(found) == 0:
+		return done, cmdutil.Usagef("the console shows you no queue %s", queue)
+	case len(found) > 1:
+		return done, cmdutil.Usagef("%d brokers have a queue %s: resume it in the console, or set HOLDFAST_BROKER", len(found), queue)
+	}
+	err = h.api.Post(ctx, "outages/resume", params("broker", found[0].Broker, "queue", queue, "accept_risk", acceptRisks), &done)
+	return done, err
+}

@@ -1,0 +1,110 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+// A move relies on a count for recountInterval, or for recountFactor times as long as the count took, up to a second.
+const (
+	recountInterval = 250 * time.Millisecond
+	recountFactor   = 10
+)
+
+// Capacity is a limit above which a broker deletes old messages.
+type Capacity struct {
+	// Queue and Limit identify it, in words for people.
+	Queue, Limit string
+
+	// Cost is how much of it one copy takes. Free counts how much can be added before a needed message is deleted.
+	Cost int64
+	Free func(context.Context) (int64, error)
+}
+
+// Room keeps the copies of one move within their capacities, while others publish too.
+type Room struct {
+	Driver Counter
+
+	// DryRun says that no copy is sent. A target's length is then left to the check of the whole move.
+	DryRun bool
+
+	uses map[[2]string]*capacityUse
+}
+
+type capacityUse struct {
+	// Both are without what the move has taken since.
+	atStart, atCount int64
+
+	taken   bool // since the last count
+	staleAt time.Time
+}
+
+// Take makes room for the copy of move.Message, or says why that message stays.
+func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string, err error) {
+	if slices.Contains(move.Accepted, Overflow) {
+		return "", nil
+	}
+	all := slices.Concat(move.Message.Capacities, r.lengthOf(to))
+	// No count includes the copies in flight. So only a paced move may use the room that a service makes meanwhile.
+	keepsUp := move.Paced && to.Consumers > 0
+	var uses []*capacityUse
+	for _, c := range all {
+		use, err := r.count(ctx, c)
+		if err != nil {
+			return "", fmt.Errorf("cannot tell whether %s has room: %w", c.Queue, err)
+		}
+		if use.atCount < c.Cost || !keepsUp && use.atStart < c.Cost {
+			return Risk{Code: Overflow, Level: Refuse, OfMessage: true, Queue: c.Queue, Detail: c.Limit}.String(), nil
+		}
+		uses = append(uses, use)
+	}
+	for i, use := range uses {
+		use.atStart -= all[i].Cost
+		if !r.DryRun {
+			use.atCount -= all[i].Cost
+			use.taken = true
+		}
+	}
+	return "", nil
+}
+
+func (r *Room) lengthOf(to *Target) []Capacity {
+	if r.DryRun || to.MaxLength == nil || to.RefusesWhenFull || to.Ready < 0 {
+		return nil
+	}
+	free := func(ctx context.Context) (int64, error) {
+		depth, err := r.Driver.Depth(ctx, to.Name)
+		return *to.MaxLength - int64(depth.Messages), err
+	}
+	return []Capacity{{Queue: to.Name, Limit: to.capacity(), Cost: 1, Free: free}}
+}
+
+func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {
+	key := [2]string{c.Queue, c.Limit}
+	use := r.uses[key]
+	switch {
+	case use == nil:
+	case use.taken && use.atCount < c.Cost:
+		wait.Sleep(ctx, recountInterval) // for the copies in flight
+	case r.DryRun || time.Now().Before(use.staleAt):
+		return use, nil
+	}
+	began := time.Now()
+	free, err := c.Free(ctx)
+	if err != nil {
+		return nil, err
+	}
+	counted := &capacityUse{atStart: free, atCount: free, staleAt: time.Now().Add(min(max(recountInterval, recountFactor*time.Since(began)), time.Second))}
+	if use != nil {
+		counted.atStart = use.atStart
+	}
+	if r.uses == nil {
+		r.uses = map[[2]string]*capacityUse{}
+	}
+	r.uses[key] = counted
+	return counted, nil
+}

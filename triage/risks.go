@@ -1,0 +1,137 @@
+package triage
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// QueueRules say what a broker does with the messages of a queue, such as its limits.
+type QueueRules = queues.Rules
+
+// RiskOptions adjust the check that each copy passes. It refuses a message if the copy would expire, stay unread, push out
+// another message or overwrite a newer value. It only reports other risks. Its facts come from optional methods of the
+// driver, so pass the driver itself, or a type that embeds it.
+type RiskOptions struct {
+	// Accept has the codes of risks that refuse nothing, such as "expiry".
+	Accept []string
+
+	// Rules looks up those rules of a queue that the driver cannot see. Without it, RabbitMQ's policies and limits in
+	// bytes are reported as "unknown-limits".
+	Rules func(ctx context.Context, queue string) QueueRules
+
+	// Warn gets each risk that refuses nothing, once for each queue. If it is nil, the grave ones go to [slog.Default].
+	Warn func(code, text string)
+}
+
+var provenLosses = []queues.Code{queues.Overflow, queues.Expiry, queues.Superseded, queues.Unread, queues.Unreachable}
+
+// after returns a veto that asks first, and then checks what that lets pass.
+func (o RiskOptions) after(ctx context.Context, first Veto, driver queues.Counter, move queues.Move, dryRun bool) Veto {
+	if queues.HasOwnCheck(ctx) {
+		return first
+	}
+	accepted, invalid := queues.ParseCodes(o.Accept)
+	move.Accepted = accepted
+	c := &riskCheck{RiskOptions: o, move: move, room: queues.Room{Driver: driver, DryRun: dryRun}, targets: map[string]*checkedTarget{}}
+	if inspector, can := driver.(queues.MessageInspector); can {
+		c.inspect = inspector.InspectMessages()
+	}
+	return func(m *broker.Stored, a broker.Action) (string, error) {
+		if invalid != nil {
+			return "", fmt.Errorf("triage: %w", invalid)
+		}
+		if _, why, err := first.apply(m, a); why != "" || err != nil {
+			return why, err
+		}
+		return c.admit(ctx, m, a)
+	}
+}
+
+func (o RiskOptions) ofPublisher(ctx context.Context, p broker.Publisher) Veto {
+	if driver, is := p.(queues.Counter); is {
+		return o.after(ctx, nil, driver, queues.Move{Kind: queues.Replay}, false)
+	}
+	return nil
+}
+
+// riskCheck is the check of one operation.
+type riskCheck struct {
+	RiskOptions
+	move    queues.Move
+	room    queues.Room
+	inspect queues.InspectFunc
+	targets map[string]*checkedTarget
+}
+
+type checkedTarget struct {
+	queues.Target
+	copies, bytes int64
+	reported      []queues.Code
+}
+
+func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+	t, err := c.target(ctx, m, a)
+	if err != nil {
+		return "", err
+	}
+	size := int64(len(m.Message.Body))
+	move := c.move
+	move.Count = t.copies + 1
+	move.Size = (t.bytes + size) / move.Count
+	move.Ours = parkedByHoldfast(m) || move.Kind == queues.Resume
+	if a.Fresh {
+		move.Kind = queues.Replay
+	}
+	if c.inspect != nil {
+		if err := c.inspect(ctx, m, a.Target, &move.Message); err != nil {
+			return "", fmt.Errorf("triage: cannot tell whether a copy for %s is safe: %w", t.Name, err)
+		}
+	}
+	for _, r := range queues.Check(move, queues.FailureQueue{}, t.Target) {
+		if r.Level == queues.Refuse && slices.Contains(provenLosses, r.Code) {
+			r.OfMessage = true
+			return r.String(), nil
+		}
+		c.report(ctx, t, r)
+	}
+	refusal, err = c.room.Take(ctx, move, &t.Target)
+	if refusal == "" {
+		t.copies++
+		t.bytes += size
+	}
+	return refusal, err
+}
+
+func (c *riskCheck) target(ctx context.Context, m *broker.Stored, a broker.Action) (t *checkedTarget, err error) {
+	queue := a.Target.Queue
+	if queue == "" {
+		queue = Source(m)
+	}
+	if c.targets[queue] != nil {
+		return c.targets[queue], nil
+	}
+	t = &checkedTarget{}
+	t.Target, err = queues.GatherForCopies(ctx, c.room.Driver, c.Rules, queue, a.Target.Queue == "")
+	if err == nil {
+		c.targets[queue] = t
+	}
+	return t, err
+}
+
+func (c *riskCheck) report(ctx context.Context, t *checkedTarget, r queues.Risk) {
+	if r.Level == queues.Info || slices.Contains(t.reported, r.Code) {
+		return
+	}
+	t.reported = append(t.reported, r.Code)
+	switch {
+	case c.Warn != nil:
+		c.Warn(string(r.Code), r.Text())
+	case r.Level > queues.Note, r.Code == queues.UnknownLimits && !slices.Contains(c.move.Accepted, r.Code):
+		slog.WarnContext(ctx, "holdfast: "+r.Text(), "risk", r.Code)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -18,14 +19,14 @@ import (
 // Groups of names, for the cases and reasons of a row.
 const (
 	allBrokers = " rabbitmq jetstream kafka "
-	plans      = " serve-plan console-plan "
-	replays    = " replay edit import setaside " + plans
+	plans      = " serve-plan console-plan go-plan "
+	replays    = " replay edit import setaside go " + plans
 	resumes    = " resume console-resume "
 	discards   = " discard console-discard "
 	copies     = replays + resumes + " give-back "
 )
 
-// entryPoints are the columns of the table. Each starts a new process, moves all that it can, and returns what it said.
+// entryPoints are the columns of the table. Each starts afresh, moves all that it can, and returns what it said.
 var entryPoints = map[string]func(*site) string{
 	"replay": func(s *site) string { return s.move("replay", append(s.selection(), fmt.Sprint("--rate=", s.rate))...) },
 	"edit": func(s *site) (said string) {
@@ -42,6 +43,9 @@ var entryPoints = map[string]func(*site) string{
 	"discard":   func(s *site) string { return s.move("discard", s.selection()...) },
 	"setaside":  func(s *site) string { return s.move("setaside", "replay", "--all", asideStore) },
 	"give-back": func(s *site) string { return s.move("store", "give-back") },
+
+	"go":      (*site).replayInGo,
+	"go-plan": (*site).planInGo,
 
 	"serve-plan":      func(s *site) string { return s.serve().plan("replay") },
 	"console-plan":    func(s *site) string { return s.console().plan("replay") },
@@ -61,6 +65,31 @@ func (s *site) selection() []string {
 }
 
 func (s *site) move(verb string, args ...string) string {
+	args = s.withOptions(verb, args...)
+	if s.dryRuns != nil && verb != "resume" && verb != "store" { // those have no dry run
+		s.dryRunCommand(args)
+	}
+	return s.holdfast(args...)
+}
+
+var wouldMove = regexp.MustCompile(`dry run: would (?:replay|import|give back|discard) (\d+)`)
+
+func (s *site) dryRunCommand(args []string) {
+	said := s.holdfast(append(slices.Clone(args), "--dry-run")...)
+	s.Log(said)
+	would := 0
+	for _, found := range wouldMove.FindAllStringSubmatch(said, -1) {
+		n, err := strconv.Atoi(found[1])
+		s.must(err)
+		would += n
+	}
+	if args[0] == "edit" && strings.HasSuffix(said, "exit code 0\n") && !strings.Contains(said, "this is refused") {
+		would = 1
+	}
+	s.dryRuns["the command"] += would
+}
+
+func (s *site) withOptions(verb string, args ...string) []string {
 	args = append([]string{verb}, args...)
 	for _, code := range s.accepted {
 		args = append(args, "--accept-risk", code)
@@ -71,7 +100,7 @@ func (s *site) move(verb string, args ...string) string {
 	if s.toQueue != "" {
 		args = append(args, "--to-queue", s.toQueue)
 	}
-	return s.holdfast(append(args, fmt.Sprint("--yes=", !s.noYes))...)
+	return append(args, fmt.Sprint("--yes=", !s.noYes))
 }
 
 // web is a process of serve or console.
@@ -122,6 +151,9 @@ func (s *site) serve() *web {
 		w.call(fmt.Sprint("messages?q=state:all+number:", s.failed), nil, &page)
 		return len(page.Messages) > 0
 	})
+	if setting, _, has := strings.Cut(s.settings, ":"); has {
+		s.eventually("the store has the policy", func() bool { return strings.Contains(w.call("status", nil, nil), setting) })
+	}
 	return w
 }
 
@@ -168,8 +200,19 @@ func (w *web) plan(kind string) string {
 	request := fields{
 		"kind": kind, "q": "state:waiting", "to_queue": w.toQueue, "accept_risk": w.accepted, "rate": w.rate, "no_trial": kind == "replay" && w.rate == 0,
 	}
+	if w.patience != "" {
+		request["patience"] = w.patience
+	}
 	if w.change != "" {
 		request["change"] = []string{w.change}
+	}
+	if w.dryRuns != nil && kind == "replay" {
+		would := failures.DryRun{Moved: -1}
+		w.Log(w.call("plans/dry-run", request, &would))
+		w.dryRuns["the API"] = int(would.Moved)
+		if w.entry == "serve-plan" {
+			w.dryRunCommand(w.withOptions("replay", "--filter=state:waiting"))
+		}
 	}
 	said := w.call("plans", request, &made)
 	if made.Page == "" {

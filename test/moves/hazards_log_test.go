@@ -2,6 +2,7 @@ package moves
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -11,9 +12,12 @@ import (
 )
 
 var _ = addHazards(
+	fullStream("full_stream", func(c *jetstream.StreamConfig, s jetstream.StreamState) { c.MaxMsgs = int64(s.Msgs) }),
+	fullStream("full_stream_by_bytes", func(c *jetstream.StreamConfig, s jetstream.StreamState) { c.MaxBytes = int64(s.Bytes) }),
+	fullStream("full_subject", func(c *jetstream.StreamConfig, s jetstream.StreamState) { c.MaxMsgsPerSubject = int64(s.Msgs) }),
 	hazard{
 		name: "newer_value_in_a_compacted_topic", code: queues.Superseded,
-		cases: "kafka replay edit import" + plans,
+		cases: "kafka replay edit import go" + plans,
 		reasons: map[string]string{
 			discards: noCopy, "give-back": notToWork, resumes + "setaside": "their copies go to a topic of Holdfast",
 			"rabbitmq jetstream": "they have no compacted topics",
@@ -24,18 +28,31 @@ var _ = addHazards(
 			s.server.publish(s.queue, liveBody, 2)
 			s.wantRefusal(2, "newer value")
 		},
+		twin: func(s *site) {
+			s.kafka().configure(s.queue, "cleanup.policy", "compact")
+			s.kafka().deadLetter(2, "billing")
+			s.wantMove(2)
+		},
 	},
 	hazard{
 		name: "redriven_by_another_group", code: queues.Redriven,
 		cases: "kafka replay edit import" + plans,
 		reasons: map[string]string{
-			discards: noCopy, "give-back": notToWork, resumes + "setaside": onlyOurs,
+			discards: noCopy, "give-back": notToWork, resumes + "setaside": onlyOurs, "go": noLoss,
 			"rabbitmq": "a redrive removes its dead letters", "jetstream": "its driver does not look at other consumers of a dead-letter stream",
 		},
 		test: func(s *site) {
 			s.kafka().deadLetter(2, "billing")
 			s.kafka().commit(s.from, s.namespace+"-redrive", 2)
+			s.server.publish(s.queue, failedBody, 2)
+			s.server.settled(s.queue)
 			s.wantRefusal(2, s.namespace+"-redrive")
+		},
+		twin: func(s *site) {
+			s.kafka().deadLetter(2, "billing")
+			s.kafka().commit(s.from, s.namespace+"-alerts", 2)
+			s.server.publish(s.queue, liveBody, 2)
+			s.wantMove(2)
 		},
 	},
 	hazard{
@@ -48,6 +65,11 @@ var _ = addHazards(
 			log.addReader(s.queue, "shipping")
 			log.consume(s.queue)
 			s.wantMove(0, "takes no copies now")
+		},
+		twin: func(s *site) {
+			s.fail(s.queue, 1)
+			s.server.(logServer).addReader(s.queue, "shipping")
+			s.wantMove(1)
 		},
 	},
 )
@@ -65,4 +87,39 @@ func (k *kafka) consume(queue string) {
 	k.newClient(kgo.ConsumerGroup(logOf(queue)+"-billing"), kgo.ConsumeTopics(logOf(queue)),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined.Store(true) }))
 	k.eventually("the service has joined", joined.Load)
+}
+
+// fullStream has a stream at its limit, whose oldest messages the service has acknowledged.
+func fullStream(name string, limit func(*jetstream.StreamConfig, jetstream.StreamState)) hazard {
+	fill := func(j *jetStream) {
+		const acknowledged = 20
+		j.publish(j.queue, strings.Repeat(liveBody, 100), acknowledged)
+		consumer, err := j.js.Consumer(j.Context(), logOf(j.queue), "billing")
+		j.must(err)
+		for range acknowledged {
+			m, err := consumer.Next(jetstream.FetchMaxWait(patience))
+			j.must(err)
+			j.must(m.DoubleAck(j.Context()))
+		}
+		j.deadLetter(2, "billing")
+		stream, err := j.js.Stream(j.Context(), logOf(j.queue))
+		j.must(err)
+		info := stream.CachedInfo()
+		limit(&info.Config, info.State)
+		_, err = j.js.UpdateStream(j.Context(), info.Config)
+		j.must(err)
+	}
+	return hazard{
+		name: name, code: queues.Overflow, cases: "jetstream replay edit import go" + plans,
+		reasons: map[string]string{discards: noCopy, "give-back": notToWork, resumes + "setaside": onlyOurs, "rabbitmq kafka": "see length_limit_of_a_policy"},
+		test: func(s *site) {
+			fill(s.server.(*jetStream))
+			s.server.(logServer).addReader(s.queue, "slow")
+			s.wantRefusal(2, "still needed")
+		},
+		twin: func(s *site) {
+			fill(s.server.(*jetStream))
+			s.wantMove(2)
+		},
+	}
 }

@@ -13,7 +13,7 @@ func TestRoundTrips(t *testing.T) {
 	for name, onBroker := range brokers {
 		t.Run(name, func(t *testing.T) {
 			onBroker(t, func(t *testing.T, connect func(*site) server) {
-				for entry := range strings.FieldsSeq("replay import resume discard setaside give-back serve-plan console-plan") {
+				for entry := range strings.FieldsSeq("replay go import resume discard setaside give-back serve-plan console-plan") {
 					t.Run(entry, func(t *testing.T) {
 						t.Parallel()
 						newSite(t, connect, entry, "").countRoundTrips()

@@ -46,6 +46,11 @@ type site struct {
 	accepted []string
 	rate     int    // a plan with a rate also has a trial
 	settings string // more lines for serve's file
+	patience string // of its trial
+	noRules  bool   // a program in Go gives only its driver
+
+	dryRuns        map[string]int // how many messages each would move. While it is nil, none is made
+	lettersPerCopy int            // that a dry run counts as moved
 }
 
 func newSite(t *testing.T, connect func(*site) server, entry string, code queues.Code) *site {

@@ -21,6 +21,9 @@ type hazard struct {
 
 	// test gets a site with an empty work queue.
 	test func(s *site)
+
+	// twin is as close to test as a safe move can be. It gets no yes, and accepts no risk.
+	twin func(s *site)
 }
 
 var hazards []hazard
@@ -36,6 +39,9 @@ func TestEachCellHasACaseOrAReason(t *testing.T) {
 	want := slices.Concat(slices.Collect(maps.Keys(brokers)), slices.Collect(maps.Keys(entryPoints)))
 	slices.Sort(want)
 	for _, h := range hazards {
+		if h.code != "" && h.twin == nil {
+			t.Errorf("%s has no safe twin", h.name)
+		}
 		named := strings.Fields(h.cases)
 		for names, reason := range h.reasons {
 			if reason != "" {
@@ -74,8 +80,11 @@ func (s *site) target() string {
 }
 
 // wantMove moves with a yes. Afterwards the target must have n of the failed messages, and a person must have been told the texts.
+// Each dry run must have foreseen that.
 func (s *site) wantMove(n int, texts ...string) {
 	s.Helper()
+	before := s.server.count(s.target(), failedBody)
+	s.dryRuns = map[string]int{}
 	said := entryPoints[s.entry](s)
 	s.Log(said)
 	for _, text := range texts {
@@ -86,6 +95,12 @@ func (s *site) wantMove(n int, texts ...string) {
 	if got := s.server.count(s.target(), failedBody); got != n {
 		s.Fatalf("%s has %d of the failed messages, not %d", s.target(), got, n)
 	}
+	for name, would := range s.dryRuns {
+		if would != (n-before)*max(s.lettersPerCopy, 1) {
+			s.Errorf("the dry run of %s counted %d, and %d have arrived", name, would, n-before)
+		}
+	}
+	s.dryRuns = nil
 }
 
 // wantRefusal wants a yes to move nothing, and the code in the refusal to move n messages.
@@ -97,6 +112,14 @@ func (s *site) wantRefusal(n int, text string) {
 }
 
 func (h hazard) run(t *testing.T, connect func(*site) server, entry string) {
+	if h.twin != nil {
+		t.Run(h.name+"/"+entry+"-safe", func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, connect, entry, "")
+			s.noYes = true
+			h.twin(s)
+		})
+	}
 	changes := map[string]string{entry: ""}
 	if slices.Contains(changingEntries, entry) {
 		changes[entry+"-edited"] = "header.mended=yes"

@@ -69,6 +69,14 @@ type Message struct {
 	// one: the record key, message group, ordering key or sharding key. A handler sees the header's value, or
 	// else the broker's own key. A [Stored] message has only the header.
 	OrderingKey string `json:",omitempty"`
+
+	// Wire is the driver's record of how a message was written, such as in an envelope of SNS. An edit and an import
+	// pass it to a [Publisher], which writes their copy in the same way. Other drivers ignore it, and consumers see "".
+	Wire string `json:"-"`
+
+	// Broker is the name under which a failure store knows the message's broker. It chooses the schema registry, and
+	// is empty where all brokers share one.
+	Broker string `json:"-"`
 }
 
 // OutboxRow describes the row behind a message of the outbox relay. The target's Exchange is then the row's destination.

@@ -480,6 +480,7 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
 			line.Headers = payload.Headers
 			line.Body = payload.Body
+			line.Wire = payload.Wire
 			if len(shown.Hidden) > 0 {
 				line.Type = "message_without_hidden_values" // so that holdfast import does not publish the masks
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Edit says what to change in a message. Its headers replace the message's headers,
@@ -99,6 +100,7 @@ func editedCopy(m *broker.Stored, a broker.Action, e Edit) *broker.Message {
 	body := s.FreshBody() // while the headers still show its format
 	c.Headers = freshHeaders(&s, c.Headers, a.Target)
 	c.Body = body
+	c.Wire = freshWire(m)
 	stamp := maps.Clone(a.Stamp)
 	for name := range wrappedHeaders(m) { // the edit may have changed them
 		delete(stamp, name)
@@ -127,4 +129,12 @@ func freshHeaders(m *broker.Stored, headers map[string]any, to broker.Target) ma
 		own[broker.HeaderHearsay] = true
 	}
 	return own
+}
+
+// freshWire returns the [broker.Message].Wire of a fresh copy of m. It is empty if that form belongs to a report of the failure.
+func freshWire(m *broker.Stored) string {
+	if dlqformat.EnvelopeName(m.Native) != "" && !parkedByHoldfast(m) && dlqformat.ReportedThroughSNS(letterOf(m)) {
+		return ""
+	}
+	return m.Native[dlqformat.SQSWireKey]
 }

@@ -105,6 +105,11 @@ type Entry struct {
 	BodyText string `json:"body_text,omitempty"`
 	BodyCut  bool   `json:"body_cut,omitempty"`
 
+	// Envelope names what the driver has taken off the body, such as "SNS". Wire is [broker.Message].Wire, with which
+	// an import puts that back. Only an export has Wire.
+	Envelope string `json:"envelope,omitempty"`
+	Wire     string `json:"wire,omitempty"`
+
 	// Decoded is the text of an encoded body, or its beginning if DecodedCut is true. DecodedFrom names the encodings.
 	Decoded     string `json:"decoded,omitempty"`
 	DecodedFrom string `json:"decoded_from,omitempty"`
@@ -141,7 +146,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		CorrelationID: m.Message.CorrelationID, ReplyTo: m.Message.ReplyTo,
 		ContentType: m.Message.ContentType, ContentEncoding: m.Message.ContentEncoding,
 		MessageType: m.Message.Type, AppID: m.Message.AppID, Timestamp: jsonSafeTime(m.Message.Timestamp),
-		Size: len(m.Message.Body), Priority: priorityOf(m),
+		Size: len(m.Message.Body), Priority: priorityOf(m), Envelope: dlqformat.EnvelopeName(m.Native),
 	}
 	if from.Queue == "" && len(boundQueues(m)) > 0 {
 		e.PossibleQueues = boundQueues(m)
@@ -168,6 +173,8 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.setBody(m.Message.Body, show)
 		if show.Text {
 			e.setDecoded(m.Message, show)
+		} else if show.Headers {
+			e.Wire = m.Native[dlqformat.SQSWireKey]
 		}
 	}
 	return e

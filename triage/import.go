@@ -289,13 +289,11 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	if err := cmp.Or(unmarshalEntry(line, &e), json.Unmarshal(line, &headers)); err != nil {
 		return e, nil, fmt.Errorf("triage: not a JSON line of an export: %w", err)
 	}
-	switch {
-	case e.Type == "message_without_hidden_values", headers.Store != nil && bytes.Contains(line, []byte(content.Mask)):
+	if headers.Store != nil && bytes.Contains(line, []byte(content.Mask)) {
 		return e, nil, errMasked
-	case e.Type != "message" || e.Queue == "":
-		return e, nil, errors.New("triage: no exported message")
-	case len(e.Body) != e.Size:
-		return e, nil, fmt.Errorf("triage: its body has %d bytes, and %d when it was written: take the output of export, and change a message with edit", len(e.Body), e.Size)
+	}
+	if err := e.checkWhole(); err != nil {
+		return e, nil, err
 	}
 	e.restoreBinary()
 	if e.FarTimestamp != 0 {
@@ -304,7 +302,7 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 	m = &broker.Message{
 		Body: e.Body, ID: e.MessageID, CorrelationID: e.CorrelationID, ReplyTo: e.ReplyTo, ContentType: e.ContentType,
 		ContentEncoding: e.ContentEncoding, Type: e.MessageType, AppID: e.AppID, Timestamp: e.Timestamp, Priority: e.Priority,
-		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue},
+		Origin: broker.Origin{Exchange: e.Exchange, Key: e.Key, Queue: e.OriginQueue}, Wire: e.Wire,
 	}
 	if m.Headers, err = typed.Unmarshal(headers.Headers); err != nil {
 		return e, nil, fmt.Errorf("triage: %w", err)
@@ -324,6 +322,23 @@ func readEntry(line []byte, to string) (e Entry, m *broker.Message, err error) {
 		m.Headers[broker.HeaderHearsay] = true
 	}
 	return e, m, nil
+}
+
+// checkWhole refuses a line from which the message cannot be rebuilt.
+func (e *Entry) checkWhole() error {
+	switch {
+	case e.Type == "message_without_hidden_values":
+		return errMasked
+	case e.Type != "message" || e.Queue == "":
+		return errors.New("triage: no exported message")
+	case len(e.Body) != e.Size:
+		return fmt.Errorf("triage: its body has %d bytes, and %d when it was written: take the output of export, and change a message with edit", len(e.Body), e.Size)
+	case e.Envelope != "" && e.Wire == "":
+		return errors.New("triage: the message was in an envelope, which this line lacks: take the output of export")
+	case e.Wire != "" && !json.Valid([]byte(e.Wire)):
+		return errors.New("triage: its field wire is damaged")
+	}
+	return nil
 }
 
 // preserveOrigin corrects failure headers whose origin the driver did not trust. In a parked queue it would be

@@ -74,6 +74,8 @@ func prepareImportAsReplay(e Entry, m *broker.Message) (broker.Action, error) {
 	inner, _ := stored.Unwrapped()
 	*m = *inner
 	stored.DeadLettered = e.DeadLettered
+	stored.Native = map[string]string{dlqformat.SQSWireKey: e.Wire}
+	m.Wire = freshWire(stored)
 	body := stored.FreshBody()
 	maps.Copy(a.Stamp, wrappedHeaders(stored))
 	m.Headers = freshHeaders(stored, m.Headers, a.Target)

@@ -247,7 +247,7 @@ func TestAMessageParkedWithoutItsCaptureCannotBringItsOwn(t *testing.T) {
 		"as attributes, which an import would pack": {body: body, attributes: attributes{broker.HeaderQueue: textAttribute("payouts")}},
 		"in an envelope": {body: marshal(snsEnvelope{
 			Type: "Notification", MessageID: "id", TopicArn: "arn:topic", Message: &body,
-			MessageAttributes: map[string]struct{ Type, Value string }{packedName: {typeText, stamp}},
+			MessageAttributes: map[string]snsAttribute{packedName: {typeText, stamp}},
 		})},
 	} {
 		parked, whole, err := asReceived(o).copyWithCapture(sampleCapture(), "", len(o.body), 0)

@@ -5,15 +5,15 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"reflect"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // nativeKey is the one key of [broker.Stored.Native]. It holds a [nativeData] as JSON.
-const nativeKey = "letter"
+const nativeKey = dlqformat.SQSWireKey
 
 // nativeData holds the parts of a rawMessage that a [broker.Message] lacks.
 type nativeData struct {
@@ -55,7 +55,7 @@ func restoreRaw(m *broker.Stored, keepEnvelopes bool) (*rawMessage, error) {
 	l := &rawMessage{id: newID(), body: n.Body, attributes: n.Packed.unfold(), packed: &n.Packed, group: n.Group, trace: n.Trace}
 	l.packed.Fields = nil
 	l.packed.Folded = nil
-	if !keepEnvelopes {
+	if !keepEnvelopes || parseSNSEnvelope(string(m.Message.Body)) == nil { // it may have been read with another setting
 		l.sns = parseSNSEnvelope(l.body)
 	}
 	now, fields := n.attributesOf(m.Message)
@@ -78,22 +78,4 @@ func (n *nativeData) attributesOf(m *broker.Message) (attributes, map[string]any
 		}
 	}
 	return a, fields
-}
-
-// rewrite gives l a new body and the attributes in now. Unchanged ones keep their own form, such as a type's label. An
-// envelope is dropped, because its signature would be wrong.
-func (l *rawMessage) rewrite(body []byte, was, now attributes) {
-	a := maps.Clone(now)
-	for name, v := range l.attributes {
-		if reflect.DeepEqual(was[name], now[name]) {
-			a[name] = v
-		}
-	}
-	if attributeText(a, attrTransfer) == base64Encoding {
-		delete(a, attrTransfer)
-	}
-	l.packed.Exchange = l.origin("").Exchange
-	l.body = encodeBody(body, a)
-	l.attributes = a
-	l.sns = nil
 }

@@ -82,7 +82,20 @@ func (b *Broker) encodePublished(url, key string, m *broker.Message) (*outgoing,
 		p.Group = o.group
 		o.group = o.dedup
 	}
-	return o, o.packWithinLimits(p)
+	return o, o.finish(url, m, p)
+}
+
+func (o *outgoing) finish(url string, m *broker.Message, p *packedAttribute) error {
+	if m.Wire == "" {
+		return o.packWithinLimits(p)
+	}
+	if err := o.restoreWire(m); err != nil {
+		return err
+	}
+	if len(o.attributes) == maxAttributes && isReplayTo(url, m) { // as in a replay: a stamp would fold them all
+		p = &packedAttribute{}
+	}
+	return o.packWithinLimits(p)
 }
 
 func messageGroup(m *broker.Message) string {

@@ -223,10 +223,9 @@ func freshMessage(l *rawMessage, stored *broker.Stored) (*rawMessage, attributes
 	}
 	own := withoutFailure(l.attributes)
 	if fresh.sns != nil {
-		if letter.DeadLettered || !rewritten && added == nil {
+		if !dlqformat.ReportedThroughSNS(letter) {
 			return l, own
 		}
-		// The record of the failure is inside the envelope, so the message got that only afterwards.
 		own = withoutFailure(fresh.sns.attributes())
 		delete(own, packedName)
 		fresh.body = *fresh.sns.Message

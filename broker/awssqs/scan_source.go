@@ -63,7 +63,7 @@ type scanSource struct {
 
 func (s *scanSource) Read(ctx context.Context, l *rawMessage) (*broker.Stored, error) {
 	m, err := s.toStored(ctx, l)
-	if err == nil && sift.WantsNative(ctx) {
+	if err == nil && (sift.WantsNative(ctx) || l.hasOwnForm()) {
 		m.Native, err = nativeFields(l, m.Message)
 	}
 	return m, err

@@ -1,8 +1,10 @@
 package awssqs
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"reflect"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -16,8 +18,10 @@ type snsEnvelope struct {
 	TopicArn          string
 	Subject           string
 	Message           *string
-	MessageAttributes map[string]struct{ Type, Value string }
+	MessageAttributes map[string]snsAttribute
 }
+
+type snsAttribute struct{ Type, Value string }
 
 // parseSNSEnvelope reads the envelope of SNS, and returns nil for any other body. The fields that SNS always writes must be
 // present, because an ordinary message may have a "Type" too.
@@ -47,4 +51,47 @@ func (e *snsEnvelope) attributes() map[string]types.MessageAttributeValue {
 		out[name] = v
 	}
 	return out
+}
+
+// rewrite returns the text of e with another message and other attributes. All else keeps its bytes, even the
+// signature, which only SNS could renew.
+func (e *snsEnvelope) rewrite(text, message string, a attributes) string {
+	if message != *e.Message {
+		text = withMember(text, "Message", message)
+	}
+	if reflect.DeepEqual(a, e.attributes()) {
+		return text
+	}
+	written := map[string]snsAttribute{}
+	for name, v := range a {
+		value := cmp.Or(aws.ToString(v.StringValue), base64.StdEncoding.EncodeToString(v.BinaryValue))
+		written[name] = snsAttribute{Type: aws.ToString(v.DataType), Value: value}
+	}
+	return withMember(text, "MessageAttributes", written)
+}
+
+// withMember sets a member of a valid JSON object that has some. As in [json.Unmarshal], the last of its name counts, in any case.
+func withMember(object, name string, value any) string {
+	var written strings.Builder
+	e := json.NewEncoder(&written)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(value) // it has only texts
+	text := strings.TrimSpace(written.String())
+
+	var start, end, last int
+	d := json.NewDecoder(strings.NewReader(object))
+	for _, err := d.Token(); err == nil && d.More(); {
+		var old json.RawMessage
+		key, _ := d.Token()
+		err = d.Decode(&old)
+		last = int(d.InputOffset())
+		if found, _ := key.(string); strings.EqualFold(found, name) {
+			start = last - len(old)
+			end = last
+		}
+	}
+	if end == 0 {
+		return object[:last] + `,"` + name + `":` + text + object[last:]
+	}
+	return object[:start] + text + object[end:]
 }

@@ -140,6 +140,9 @@ func (v *Details) Body(e triage.Entry, show triage.Detail) {
 			about = append(about, s)
 		}
 	}
+	if e.Envelope != "" {
+		about = append(about, "in an envelope of "+e.Envelope)
+	}
 	if e.DecodedFrom != "" {
 		about = append(about, "decoded from "+e.DecodedFrom)
 		e.Body = []byte(e.Decoded)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -92,6 +93,9 @@ func (m *Message) Stored() *broker.Stored {
 	stored.Message.Headers = maps.Clone(m.Headers)
 	if m.bodyChanged {
 		stored.Message.Body = m.Body.Text
+	}
+	if len(m.Hidden) > 0 {
+		stored.Native = dlqformat.WithoutWire(stored.Native)
 	}
 	if stored.Capture != nil {
 		c := new(*stored.Capture)

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -44,6 +45,9 @@ func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string
 		if was.Form()+is.Form() != "" {
 			body = []string{"in the body, only the encoding or white space changes"}
 		}
+	}
+	if name := dlqformat.EnvelopeName(m.Native); name != "" && len(body) > 0 {
+		body = append(body, "  the signature in its envelope of "+name+" will no longer match")
 	}
 	return append(lines, body...)
 }

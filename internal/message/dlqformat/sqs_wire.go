@@ -1,0 +1,40 @@
+package dlqformat
+
+import (
+	"bytes"
+	"maps"
+	"strings"
+)
+
+// SQSWireKey is the key of a stored message's native fields under which the SQS driver keeps the message as it was written.
+const SQSWireKey = "letter"
+
+// envelopeKey has the name of the envelope after [WithoutWire].
+const envelopeKey = "envelope"
+
+// EnvelopeName names the envelope that the driver has taken off a stored message, or returns "".
+func EnvelopeName(native map[string]string) string {
+	var wire struct{ Body string }
+	text := native[SQSWireKey]
+	if strings.Contains(text, "TopicArn") && decodeJSON([]byte(text), &wire) && strings.Contains(wire.Body, `"TopicArn"`) {
+		return "SNS"
+	}
+	return native[envelopeKey]
+}
+
+// WithoutWire is for a message with hidden values, which the driver's record repeats.
+func WithoutWire(native map[string]string) map[string]string {
+	if native[SQSWireKey] == "" {
+		return native
+	}
+	rest := maps.Clone(native)
+	rest[envelopeKey] = EnvelopeName(native)
+	delete(rest, SQSWireKey)
+	return rest
+}
+
+// ReportedThroughSNS reports whether l, which was in an envelope, got that only after it had failed. Then its consumer
+// has never seen the envelope, and a replay leaves it out.
+func ReportedThroughSNS(l DeadLetter) bool {
+	return !l.DeadLettered && (AddedFields(l.Headers) != nil || !bytes.Equal(PayloadOf(l).Body, l.Body))
+}

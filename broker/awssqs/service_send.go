@@ -24,6 +24,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 var fanouts = map[string]string{
@@ -173,11 +174,24 @@ func (c *client) putEvent(ctx context.Context, bus string, o *outgoing) error {
 		EventBusName: &bus, Source: &e.Source, DetailType: &e.Type, Detail: new(string(e.Detail)),
 		Resources: e.Resources, Time: new(cmp.Or(e.Time, time.Now())), TraceHeader: optional(o.trace),
 	}}}
+	err := c.putEntry(ctx, in)
+	for attempt := 1; attempt < c.attempts && errors.Is(err, errEntryNotTaken) && wait.Sleep(ctx, quotaPeriod); attempt++ {
+		err = c.putEntry(ctx, in)
+	}
+	return err
+}
+
+// errEntryNotTaken comes with the status 200, so the SDK does not repeat the call as it does other throttled ones.
+var errEntryNotTaken = fmt.Errorf("%w: EventBridge cannot take the event now", broker.ErrUnreachable)
+
+func (c *client) putEntry(ctx context.Context, in *eventbridge.PutEventsInput) error {
 	out, err := callService(ctx, c, serviceEvents, "PutEvents", c.events(c.attempts).PutEvents, in)
 	if len(out.Entries) == 0 {
 		return cmp.Or(err, errNoResult)
 	}
 	switch result := out.Entries[0]; {
+	case slices.Contains([]string{"ThrottlingException", "InternalException", "InternalFailure"}, aws.ToString(result.ErrorCode)):
+		return fmt.Errorf("awssqs: events:PutEvents: %w: %s", errEntryNotTaken, *result.ErrorCode)
 	case aws.ToString(result.ErrorCode) != "":
 		return fmt.Errorf("awssqs: events:PutEvents: %w: %s: %s", broker.ErrRefused, *result.ErrorCode, aws.ToString(result.ErrorMessage))
 	case aws.ToString(result.EventId) == "":

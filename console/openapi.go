@@ -56,7 +56,7 @@ var parameters = map[string][2]string{
 	"key":             {"string", "The new routing key. Without it, the key stays"},
 	"set":             {"strings", "A header to set, as NAME=VALUE. It keeps its type"},
 	"remove":          {"strings", "A header to remove"},
-	"change":          {"strings", "A change to each copy, such as set body.currency=EUR, remove header.debug or rename body.zip=postcode"},
+	"change":          {"strings", "A change to each copy, such as set body.currency=EUR, remove header.debug, rename body.zip=postcode, convert body.qty=number or move body.zip=body.address.zip"},
 	"for":             {"string", "When to give up, such as 8h. The default is 24h"},
 	"tries":           {"integer", "How often one message may be replayed. The default is 10"},
 	"interval":        {"string", "The pause after the first failed trial, which doubles up to 1h. The default is 1m"},

@@ -85,7 +85,8 @@ type Request struct {
 	Edit *Edit `json:"edit,omitempty"`
 
 	// Changes edit each copy of a replay, in order: "set body.currency=EUR", "set body.qty:=1" for JSON,
-	// "remove header.debug" or "rename body.zip=postcode". A message that one of them does not fit is refused.
+	// "remove header.debug", "rename body.zip=postcode", "convert body.qty=number" or "move body.zip=body.address.zip".
+	// A message that one of them does not fit is refused.
 	// In a plan, they lack the values that the caller may not see.
 	Changes []string `json:"changes,omitempty"`
 }

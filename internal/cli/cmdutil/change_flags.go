@@ -48,7 +48,7 @@ func (f *ChangeFlags) Add(cmd *cobra.Command) {
 	flags.StringVar(&f.bodyFile, "body", "", "take the new body from this `FILE`; - is stdin")
 	flags.StringArrayVar(&f.setHeaders, "set-header", nil, "set a header, as `NAME=VALUE` (repeatable); an existing header keeps its type")
 	flags.StringArrayVar(&f.removeHeaders, "remove-header", nil, "remove the header with this `NAME` (repeatable)")
-	for _, forMany := range []string{"set", "remove", "rename"} {
+	for _, forMany := range PatchFlagNames {
 		for _, forOne := range []string{"body", "set-header", "remove-header"} {
 			cmd.MarkFlagsMutuallyExclusive(forMany, forOne)
 		}

@@ -11,12 +11,17 @@ import (
 // PatchFlags has the lines of a [patch.Patch], in the order of the flags.
 type PatchFlags []string
 
-// Add registers --set, --remove and --rename.
+// PatchFlagNames are the flags of [PatchFlags].
+var PatchFlagNames = []string{"set", "remove", "rename", "convert", "move"}
+
+// Add registers the flags.
 func (f *PatchFlags) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Var(patchFlag{f, "set"}, "set", "set `FIELD=VALUE` in each copy, such as body.currency=EUR or header.tenant=acme (repeatable); the field keeps its type, unless you write FIELD:=JSON")
 	flags.Var(patchFlag{f, "remove"}, "remove", "remove this `FIELD` from each copy, such as body.debug (repeatable)")
 	flags.Var(patchFlag{f, "rename"}, "rename", "rename a field in each copy, as `FIELD=NAME`, such as body.zip=postcode (repeatable)")
+	flags.Var(patchFlag{f, "convert"}, "convert", "convert a field in each copy to a number, text or boolean, as `FIELD=TYPE`, such as body.qty=number (repeatable)")
+	flags.Var(patchFlag{f, "move"}, "move", "move a field in each copy, as `FIELD=FIELD`, such as body.zip=body.address.zip (repeatable)")
 }
 
 // Parse returns a usage error for a change that cannot be read.

@@ -45,7 +45,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 			"change, asks, and replays the changed message. It removes the original only after the copy was\n" +
 			"confirmed and routed. The copy records what was changed, and by whom.\n\n" +
 			"For a stored message, give --why and its number, or a filter that matches it alone. A running\n" +
-			"holdfast serve sends it. With --set, --remove or --rename, the filter may match many messages.\n" +
+			"holdfast serve sends it. With --set, --remove, --rename, --convert or --move, it may match many.\n" +
 			"For many messages in a queue, give these flags to holdfast replay.",
 		Example: "  holdfast edit orders 892b338c\n  holdfast edit orders 892b338c --body mended.json --set-header tenant=acme --yes",
 		Args:    editOperands,
@@ -109,7 +109,7 @@ func editOperands(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && (len(queuesession.MessageNumbers(args)) == 1 || filter.IsOperand(args[0])) && !cmd.Flags().Changed("from") && !cmd.Flags().Changed("no-store") {
 		return nil
 	}
-	if len(args) == 1 && slices.ContainsFunc([]string{"set", "remove", "rename"}, cmd.Flags().Changed) {
+	if len(args) == 1 && slices.ContainsFunc(cmdutil.PatchFlagNames, cmd.Flags().Changed) {
 		return cmdutil.Usagef("name one message after the queue. To change many, give the same flags to holdfast replay")
 	}
 	return queuesession.QueueAndID(cmd, args)

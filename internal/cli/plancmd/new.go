@@ -51,7 +51,7 @@ func newPlanNew(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 	flags.BoolVar(&q.AcceptOrigin, "accept-origin", false, cmdutil.HelpAcceptOrigin)
 	flags.BoolVar(&q.Malformed, "malformed", false, cmdutil.HelpMalformed)
 	flags.StringVar((*string)(&q.Expiration), "expiration", "", cmdutil.HelpExpiration)
-	for _, name := range strings.Fields("edit set remove rename body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
+	for _, name := range strings.Fields("edit set remove rename convert move body set-header remove-header no-trial patience in-doubt to-queue refuse-keys accept-origin retry-permitted malformed expiration") {
 		cmd.MarkFlagsMutuallyExclusive("discard", name)
 	}
 	return cmd

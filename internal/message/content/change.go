@@ -15,17 +15,25 @@ type Verb string
 
 // The verbs.
 const (
-	Set    Verb = "set"
-	Remove Verb = "remove"
-	Rename Verb = "rename"
+	Set     Verb = "set"
+	Remove  Verb = "remove"
+	Rename  Verb = "rename"
+	Convert Verb = "convert"
+	Move    Verb = "move"
+
+	// insert is the second half of a move. It adds missing objects, and replaces no value.
+	insert Verb = "insert"
 )
 
-// Change sets, removes or renames the fields at a path, which is read as by [Value.At].
+// Verbs are those that people can write.
+var Verbs = []Verb{Set, Remove, Rename, Convert, Move}
+
+// Change changes the fields at a path, which is read as by [Value.At].
 type Change struct {
 	Verb Verb
 	Path string
 
-	// Value is the new value or name. If IsJSON is false, a value takes the type of the one that it replaces.
+	// Value is the new value, name, type or path. If IsJSON is false, a value takes the type of the one that it replaces.
 	Value  string
 	IsJSON bool
 }
@@ -64,6 +72,7 @@ func (c Change) applyTo(b Body) ([]byte, error) {
 	if startsAsXML(b.Text) {
 		err = s.changeXML()
 	} else if json.Valid(b.Text) {
+		s.from, s.to = splitMove("."+c.Path, "."+c.Value)
 		err = s.changeJSON(skipSeparators(b.Text, 0), b.BinaryTree(), "."+c.Path, 0)
 	}
 	switch {
@@ -74,7 +83,7 @@ func (c Change) applyTo(b Body) ([]byte, error) {
 	case s.out == nil:
 		return nil, errNoField
 	}
-	return b.encode(append(s.out, s.text[s.copied:]...))
+	return b.encode(s.result())
 }
 
 // splicer replaces parts of a text, from its start to its end. Writing a tree out would change spaces and escapes.
@@ -82,6 +91,10 @@ type splicer struct {
 	Change
 	text, out []byte
 	copied    int
+
+	from, to string   // of a move: its paths below the last name that they share
+	removed  []string // the JSON values that are gone
+	replaced int
 }
 
 func (s *splicer) replace(start, end int, with string) error {
@@ -91,11 +104,14 @@ func (s *splicer) replace(start, end int, with string) error {
 	s.out = append(s.out, s.text[s.copied:max(start, s.copied)]...)
 	s.out = append(s.out, with...)
 	s.copied = end
+	s.replaced++
 	if len(s.out) > len(s.text)+maxDecodedBytes {
 		return errors.New("the body would grow by more than 16 MiB")
 	}
 	return nil
 }
+
+func (s *splicer) result() []byte { return append(s.out, s.text[s.copied:]...) }
 
 // newName returns the name of the field that a change adds, if the rest of its path matches nothing.
 func (c Change) newName(path string) (name string, adds bool) {

@@ -1,6 +1,7 @@
 package content
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -32,9 +33,8 @@ func endOfString(text []byte, at int) int {
 	return at + 1
 }
 
-// endOfValue is for a value inside an object or a list.
 func endOfValue(text []byte, at int) int {
-	for depth := 0; ; at++ {
+	for depth := 0; at < len(text); at++ {
 		switch text[at] {
 		case '"':
 			at = endOfString(text, at) - 1
@@ -51,6 +51,7 @@ func endOfValue(text []byte, at int) int {
 			}
 		}
 	}
+	return at
 }
 
 func jsonEntries(text []byte, open int, typed *Value) ([]jsonEntry, error) {
@@ -84,6 +85,9 @@ func (s *splicer) changeJSON(open int, typed *Value, path string, depth int) err
 	}
 	if depth > maxDepth {
 		return errTooDeep
+	}
+	if s.movesWithin(kind, path) {
+		return s.moveJSON(open, typed)
 	}
 	entries, err := jsonEntries(s.text, open, typed)
 	if err != nil {
@@ -145,7 +149,7 @@ func (s *splicer) droppedEntries(entries []jsonEntry) ([]bool, error) {
 		case e.endsPath():
 			dropped[i] = s.Verb == Remove
 		case !renames || e.name != s.Value:
-		case s.text[e.value] == 'n', e.typed != nil && e.typed.unset:
+		case s.isEmpty(e):
 			dropped[i] = true
 		default:
 			return nil, errNameTaken
@@ -156,6 +160,7 @@ func (s *splicer) droppedEntries(entries []jsonEntry) ([]bool, error) {
 
 // dropEntry also removes one comma.
 func (s *splicer) dropEntry(entries []jsonEntry, dropped []bool, i int) error {
+	s.removed = append(s.removed, string(s.text[entries[i].value:entries[i].end]))
 	switch {
 	case slices.Contains(dropped[i+1:], false):
 		return s.replace(entries[i].start, entries[i+1].start, "")
@@ -169,8 +174,14 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	switch {
 	case !e.matches:
 		return nil
+	case s.Verb == insert:
+		return s.insertAt(e, depth)
 	case e.rest != "":
 		return s.changeJSON(e.value, e.typed, e.rest, depth+1)
+	case s.Verb == Move: // a name with a dot has matched beyond the shared part
+		return errNoField
+	case s.Verb == Convert:
+		return s.convertEntry(e, depth)
 	case s.Verb == Rename && e.nameEnd == 0:
 		return errors.New("an item of a list has no name")
 	case s.Verb == Rename:
@@ -184,6 +195,10 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 }
 
 func (s *splicer) addMember(open int, members []jsonEntry, path string) error {
+	if s.Verb == insert {
+		member, err := nestedMember(path, s.Value)
+		return cmp.Or(err, s.appendMember(open, members, member))
+	}
 	name, adds := s.newName(path)
 	if !adds {
 		return nil
@@ -192,9 +207,17 @@ func (s *splicer) addMember(open int, members []jsonEntry, path string) error {
 	if err != nil {
 		return err
 	}
+	return s.appendMember(open, members, quoted(name)+":"+value)
+}
+
+func (s *splicer) isEmpty(e jsonEntry) bool {
+	return s.text[e.value] == 'n' || e.typed != nil && e.typed.unset
+}
+
+func (s *splicer) appendMember(open int, members []jsonEntry, member string) error {
 	if len(members) == 0 {
-		return s.replace(open+1, open+1, quoted(name)+":"+value)
+		return s.replace(open+1, open+1, member)
 	}
 	end := members[len(members)-1].end
-	return s.replace(end, end, ","+quoted(name)+":"+value)
+	return s.replace(end, end, ","+member)
 }

@@ -25,6 +25,7 @@ var (
 	xmlName      = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*$`)
 
 	errXMLName = errors.New("the new name is not valid in XML")
+	errHasText = errors.New("the element has a text, so it cannot get a child")
 )
 
 func (n *xmlNode) selfClosing() bool { return n.open == n.end }
@@ -69,9 +70,14 @@ func (s *splicer) changeXML() error {
 	document.readChildren(XMLDecoder(s.text), s.text)
 	root := document.children[0]
 	path, _ := cutName("."+s.Path, root.name)
-	if path == "" && s.Verb == Remove {
+	switch {
+	case path == "" && (s.Verb == Remove || s.Verb == Move):
 		return errors.New("XML needs its root element")
+	case s.Verb == Convert:
+		return errors.New("the values of XML have no types")
 	}
+	to, _ := cutName("."+s.Value, root.name)
+	s.from, s.to = splitMove(path, to)
 	return s.changeNode(document, root, path)
 }
 
@@ -116,6 +122,10 @@ func (n *xmlNode) hasElements() bool {
 
 func (s *splicer) changeNode(parent, n *xmlNode, path string) error {
 	switch {
+	case s.Verb == Move && path == s.from:
+		return s.moveXML(n)
+	case s.Verb == Move && len(path) < len(s.from): // its paths part at a position, or within a name
+		return errors.New("in XML, an element cannot move between the items of a list")
 	case path != "" && (path != ".#text" || s.Verb != Set):
 		return s.changeChildren(n, path)
 	case s.Verb == Remove:
@@ -155,7 +165,7 @@ func (s *splicer) addElement(parent *xmlNode, name string) error {
 			prefix = last.prefix
 		}
 	} else if len(bytes.TrimSpace(s.text[parent.open:parent.shut])) > 0 {
-		return errors.New("the element has a text, so it cannot get a child")
+		return errHasText
 	}
 	text, err := s.xmlText()
 	return cmp.Or(err, s.setContent(parent, parent.shut, "<"+prefix+name+">"+text+"</"+prefix+name+">"))

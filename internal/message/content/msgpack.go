@@ -42,7 +42,8 @@ func (b *Body) readMsgpack() error {
 		return errors.New("it cannot be read as MessagePack")
 	}
 	write := func(edited *Value) ([]byte, error) {
-		w := &msgpackWriter{keys: r.keys}
+		w := &msgpackWriter{keys: r.keys, gone: map[string][]*Value{}}
+		w.findGone(tree, edited)
 		w.Encoder = msgpack.NewEncoder(&w.out)
 		err := w.value(tree, edited)
 		return w.out.Bytes(), err
@@ -165,6 +166,7 @@ type msgpackWriter struct {
 	*msgpack.Encoder
 	out  bytes.Buffer
 	keys map[*Value]string
+	gone map[string][]*Value // the values that have left their place, by their JSON
 }
 
 func (w *msgpackWriter) value(was, now *Value) error {
@@ -196,8 +198,8 @@ func (w *msgpackWriter) children(was, now *Value) error {
 		} else if now.Kind == Object {
 			_ = w.EncodeString(child.Name) // to memory
 		}
-		if former == nil && now.Kind == Object {
-			former = renamedMember(was, now, child)
+		if former == nil || former.Kind == Null {
+			former = cmp.Or(w.takeGone(child), former)
 		}
 		if err := w.value(former, child); err != nil {
 			return inField(cmp.Or(child.Name, strconv.Itoa(i)), err)
@@ -206,14 +208,31 @@ func (w *msgpackWriter) children(was, now *Value) error {
 	return nil
 }
 
-// renamedMember returns the member that had the same value under a name that is gone, or nil.
-func renamedMember(was, now, member *Value) *Value {
-	for _, former := range was.childrenOf(Object) {
-		if unchanged(former, member) && now.Member(former.Name) == nil {
-			return former
+// findGone lets a renamed or moved value keep its type, such as bytes or a time.
+func (w *msgpackWriter) findGone(was, now *Value) {
+	stays := map[*Value]bool{}
+	for i, former := range formerChildren(was, now) {
+		if child := now.Children[i]; former != nil && (child.Kind != Object || former.Kind == Object) {
+			stays[former] = true
+			w.findGone(former, child)
 		}
 	}
-	return nil
+	for _, child := range was.Children {
+		if !stays[child] {
+			text := string(child.JSON())
+			w.gone[text] = append(w.gone[text], child)
+		}
+	}
+}
+
+func (w *msgpackWriter) takeGone(now *Value) *Value {
+	text := string(now.JSON())
+	equal := w.gone[text]
+	if len(equal) == 0 {
+		return nil
+	}
+	w.gone[text] = equal[1:]
+	return equal[0]
 }
 
 func (w *msgpackWriter) number(was, now *Value) error {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
@@ -69,7 +70,7 @@ func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err e
 	switch {
 	case err != nil:
 		return err
-	case c.Verb == content.Rename && !staysHidden(was.Message, now.Message, rules):
+	case (c.Verb == content.Rename || c.Verb == content.Move) && !staysHidden(was.Message, now.Message, rules):
 		return errReveals
 	case !rules.Empty() && content.Decode(was.Message).Form() != content.Decode(now.Message).Form(): // an envelope is no longer opened
 		return errReveals
@@ -133,6 +134,8 @@ func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) err
 		err = errors.New("the message has no such header")
 	case c.Verb == content.Remove:
 		delete(m.Headers, name)
+	case c.Verb == content.Convert:
+		m.Headers[name], err = c.convertedHeader(old)
 	default:
 		err = renameHeader(m, name, c.Value, rules)
 	}
@@ -161,6 +164,24 @@ func (c *change) headerValue(old any) (value any, err error) {
 		return nil, errors.New("the value does not fit the header's type; for another type, write := and JSON")
 	}
 	return value, nil
+}
+
+func (c *change) convertedHeader(old any) (any, error) {
+	switch plain := typed.Plain(old).(type) {
+	case nil, []any, map[string]any:
+		return nil, errors.New("the header has no single value")
+	case []byte:
+		if !utf8.Valid(plain) {
+			return nil, errors.New("the header is binary")
+		}
+		old = string(plain)
+	}
+	text, err := content.Converted(triage.Text(old), content.Types[c.Value])
+	if err != nil {
+		return nil, err
+	}
+	set := change{Change: content.Change{Value: text, IsJSON: true}}
+	return set.headerValue(nil)
 }
 
 func renameHeader(m *broker.Message, from, to string, rules redact.Rules) error {

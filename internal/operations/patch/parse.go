@@ -1,4 +1,4 @@
-// Package patch makes the same changes to many messages: it sets, removes and renames fields and headers.
+// Package patch makes the same changes to many messages: it sets, removes, renames, converts and moves fields and headers.
 package patch
 
 import (
@@ -29,8 +29,8 @@ type change struct {
 	header bool
 }
 
-// Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug" and
-// "rename body.zip=postcode". The word set may be left out. Its errors quote no value.
+// Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug", "rename body.zip=postcode",
+// "convert body.qty=number" and "move body.zip=body.address.zip". The word set may be left out. Its errors quote no value.
 func Parse(lines []string) (Patch, error) {
 	if len(lines) > maxChanges {
 		return nil, fmt.Errorf("an edit has at most %d changes, not %d", maxChanges, len(lines))
@@ -53,7 +53,7 @@ func parseChange(line string) (c change, err error) {
 	}
 	c.Verb = content.Set
 	word, rest, _ := strings.Cut(line, " ")
-	if slices.Contains([]content.Verb{content.Set, content.Remove, content.Rename}, content.Verb(word)) {
+	if slices.Contains(content.Verbs, content.Verb(word)) {
 		c.Verb = content.Verb(word)
 		line = strings.TrimLeft(rest, " ")
 	}
@@ -65,18 +65,39 @@ func parseChange(line string) (c change, err error) {
 	part, path, _ := strings.Cut(field, ".")
 	c.Path = path
 	c.header = part == "header"
-	switch {
-	case part != "body" && !c.header, hasValue == (c.Verb == content.Remove):
-		return c, errors.New("write it like set body.currency=EUR, remove header.debug or rename body.zip=postcode")
-	case c.Verb == content.Rename:
-		err = c.readNewName(field)
-	case c.Verb == content.Set:
-		err = c.checkValue()
+	if part != "body" && !c.header || hasValue == (c.Verb == content.Remove) {
+		return c, errors.New("write it like set body.currency=EUR, remove header.debug, rename body.zip=postcode, " +
+			"convert body.qty=number or move body.zip=body.address.zip")
 	}
-	if err != nil {
+	if err := c.readValue(field); err != nil {
 		return c, err
 	}
 	return c, c.checkPath(c.Path)
+}
+
+func (c *change) readValue(field string) error {
+	switch c.Verb {
+	case content.Set:
+		return c.checkValue()
+	case content.Rename:
+		return c.readNewName(field)
+	case content.Move:
+		return c.readNewPath()
+	case content.Convert:
+		if _, known := content.Types[c.Value]; !known {
+			return errors.New("the type must be number, text or boolean")
+		}
+	}
+	return nil
+}
+
+func (c *change) readNewPath() error {
+	path, inBody := strings.CutPrefix(c.Value, "body.")
+	if c.header || !inBody || path == c.Path {
+		return errors.New("a field moves to another place in the body: give both whole paths, as in body.zip=body.address.zip")
+	}
+	c.Value = path
+	return c.checkPath(path)
 }
 
 func (c *change) checkPath(path string) error {
@@ -99,7 +120,7 @@ func (c *change) readNewName(field string) error {
 	}
 	c.Value = strings.TrimPrefix(c.Value, parent)
 	if strings.HasPrefix(c.Value, "body.") || !c.header && strings.Contains(c.Value, ".") {
-		return errors.New("a renamed field stays where it is, so give only its new name")
+		return errors.New("a renamed field stays where it is, so give only its new name, or use move")
 	}
 	return c.checkPath(c.Value)
 }
@@ -136,6 +157,8 @@ func (p Patch) Lines(rules redact.Rules, values bool) (lines []string) {
 		case c.Verb == content.Remove:
 		case c.Verb == content.Set && (!values || c.setsHidden(rules)):
 			line += "=" + redact.Mask
+		case c.Verb == content.Move:
+			line += "=body." + c.Value
 		case c.IsJSON:
 			line += ":=" + c.Value
 		default:

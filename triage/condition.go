@@ -128,8 +128,10 @@ func bodyMembers(v *content.Value) map[string]any {
 		} else {
 			within[child.Name] = child
 		}
-		if name := child.JSONName(); name != "" && within[name] == nil {
-			within[name] = child
+		for _, name := range child.OtherNames() {
+			if within[name] == nil {
+				within[name] = child
+			}
 		}
 	}
 	return within

@@ -60,7 +60,7 @@ func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, d
 		if own := byNumber[f.Number()]; len(own) > 0 || realOneof(f) == nil {
 			member := r.field(f, own, depth+1)
 			member.unset = len(own) == 0
-			member.inProtobuf = true
+			member.field = f
 			member.number = int32(f.Number())
 			v.addMember(f.TextName(), member)
 		}

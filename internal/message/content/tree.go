@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // Kind is the type of a [Value].
@@ -31,12 +33,12 @@ type Value struct {
 	Unnamed bool
 	// unset is true for a protobuf field that only the schema has.
 	unset bool
-	// inProtobuf is true for a field of a protobuf message, unlike a key in a map.
-	inProtobuf bool
 	// xmlDocument is true for the object around the root element.
 	xmlDocument bool
 	// number is that of a protobuf field, if a path may use it in place of the Name.
 	number int32
+	// field is set for a field of a protobuf message, unlike a key in a map.
+	field protoreflect.FieldDescriptor
 
 	Name     string   // of a member
 	Text     string   // of anything but a List or an Object

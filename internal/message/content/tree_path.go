@@ -1,9 +1,9 @@
 package content
 
 import (
-	"cmp"
 	"errors"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -22,7 +22,7 @@ func (v *Value) Hidden() bool { return v.Text == Mask }
 
 // Hide replaces v with [Mask].
 func (v *Value) Hide() {
-	*v = Value{Kind: String, Name: v.Name, Unnamed: v.Unnamed, inProtobuf: v.inProtobuf, number: v.number, Text: Mask}
+	*v = Value{Kind: String, Name: v.Name, Unnamed: v.Unnamed, field: v.field, number: v.number, Text: Mask}
 }
 
 // At visits the values at a path such as lines.0.sku. Case does not matter, a name may contain dots, and * is any name.
@@ -56,7 +56,7 @@ func (v *Value) XMLRoot() *Value {
 // JSONName returns the name of a protobuf field in JSON and in most generated code, such as taxNumber.
 // It is empty if the member has no second name.
 func (v *Value) JSONName() string {
-	if !v.inProtobuf || !strings.Contains(v.Name, "_") {
+	if v.field == nil || !strings.Contains(v.Name, "_") {
 		return ""
 	}
 	words := strings.Split(v.Name, "_")
@@ -66,6 +66,17 @@ func (v *Value) JSONName() string {
 		}
 	}
 	return strings.Join(words, "")
+}
+
+// OtherNames returns the [Value.JSONName] of a protobuf field and the name from its option json_name, if it has them.
+func (v *Value) OtherNames() (names []string) {
+	if name := v.JSONName(); name != "" {
+		names = append(names, name)
+	}
+	if v.field != nil && v.field.JSONName() != v.Name && !slices.Contains(names, v.field.JSONName()) {
+		names = append(names, v.field.JSONName())
+	}
+	return names
 }
 
 // at takes a path in which each name follows a dot.
@@ -131,13 +142,18 @@ func (v *Value) withinMembers(path string, visit func(*Value)) {
 // cutAnyName also knows a protobuf field by its number and its JSON name.
 func (v *Value) cutAnyName(path string) (rest string, ok bool) {
 	rest, ok = cutName(path, v.Name)
-	if !ok && v.inProtobuf {
-		rest, ok = cutName(path, cmp.Or(v.JSONName(), v.Name))
+	if ok || v.field == nil {
+		return rest, ok
 	}
-	if !ok && v.number != 0 {
-		rest, ok = cutName(path, strconv.Itoa(int(v.number)))
+	for _, name := range v.OtherNames() {
+		if rest, ok := cutName(path, name); ok {
+			return rest, true
+		}
 	}
-	return rest, ok
+	if v.number == 0 {
+		return path, false
+	}
+	return cutName(path, strconv.Itoa(int(v.number)))
 }
 
 var startsWithIndex = regexp.MustCompile(`^\.\d+(\.|$)`)

@@ -17,7 +17,7 @@ type Masker struct {
 	words     map[string]bool    // true for one that is masked wherever it stands, false for one that needs a neighbour
 	pairs     map[[2]string]bool // neighbours, in either order
 	fragments map[string]bool    // runs of fragmentSize letters and digits
-	edges     map[string]bool    // the shorter beginnings and ends of words
+	edges     map[string]bool    // the beginnings and ends of words; true for one that tells something without a neighbour
 	numbers   map[float64]bool
 
 	guessing   bool   // some hidden values are not known
@@ -32,6 +32,9 @@ type span struct{ start, end int }
 
 // Masker returns a masker without values.
 func (r Rules) Masker() *Masker { return &Masker{rules: r} }
+
+// MaskAll returns a masker that leaves nothing of any text.
+func MaskAll() *Masker { return &Masker{overflowed: true} }
 
 // Empty reports whether it masks nothing.
 func (m *Masker) Empty() bool { return len(m.words) == 0 && !m.guessing && !m.overflowed }
@@ -109,7 +112,7 @@ func (m *Masker) findPlain(text string) []span {
 func (m *Masker) findKnown(text string, words []word) []span {
 	spans := append(m.findFragments(words), m.findNumbers(text)...)
 	for i, w := range words {
-		if m.isValue(text, w) || m.edges[w.text] && isShortened(text, w.span) {
+		if m.isValue(text, w) || m.isShortened(text, words[:i+1]) {
 			spans = append(spans, w.span)
 		}
 		if i > 0 && words[i-1].touches(w) && m.pairs[pairOf(words[i-1], w)] {
@@ -122,21 +125,34 @@ func (m *Masker) findKnown(text string, words []word) []span {
 // isValue masks a single character only in quotes or behind a hidden name. It would ruin the text, and reveal itself.
 func (m *Masker) isValue(text string, w word) bool {
 	alone, known := m.words[w.key()]
+	alone = alone || m.words[w.text]
 	if !known || alone && len(w.text) > 1 {
 		return known
 	}
+	inQuotes := w.end < len(text) && isQuote(text[w.end]) && strings.HasSuffix(text[:w.start], text[w.end:w.end+1])
+	return inQuotes || m.followsName(text, w)
+}
+
+func (m *Masker) followsName(text string, w word) bool {
 	before := strings.ToLower(text[max(0, w.start-maxNameBytes):w.start])
-	if w.end < len(text) && isQuote(text[w.end]) && strings.HasSuffix(before, text[w.end:w.end+1]) {
-		return true
-	}
 	before = strings.TrimRight(before, ` :="'\(`)
 	return slices.ContainsFunc(m.rules.names(), func(name string) bool { return strings.HasSuffix(before, name) })
 }
 
-func isShortened(text string, s span) bool {
-	before := strings.TrimSuffix(text[:s.start], " ")
-	after := strings.TrimLeft(text[s.end:], " [\n")
-	return after == "" || slices.ContainsFunc([]string{"...", "…", "**"}, func(mark string) bool {
+// isShortened reports whether the last of the words is what a cut has left of a hidden one. Every text ends somewhere,
+// so its end alone is a weak sign.
+func (m *Masker) isShortened(text string, words []word) bool {
+	w := words[len(words)-1]
+	telling, known := m.edges[w.text]
+	if !known {
+		return false
+	}
+	if !telling && len(words) > 1 {
+		_, telling = m.words[words[len(words)-2].key()]
+	}
+	before := strings.TrimSuffix(text[:w.start], " ")
+	after := strings.TrimLeft(text[w.end:], " [\n")
+	return after == "" && (telling || m.followsName(text, w)) || slices.ContainsFunc([]string{"...", "…", "**"}, func(mark string) bool {
 		return strings.HasSuffix(before, mark) || strings.HasPrefix(after, mark)
 	})
 }

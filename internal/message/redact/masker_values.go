@@ -192,6 +192,9 @@ func (m *Masker) addWords(value string) {
 			words = append(words, w)
 		}
 	}
+	if len(words) == 1 { // a program may print the whole value 0504 as a number
+		m.words[words[0].key()] = true
+	}
 	var joined strings.Builder
 	for i, w := range words {
 		m.addWord(w, len(words) == 1 || isDistinctive(value, w))
@@ -204,17 +207,19 @@ func (m *Masker) addWords(value string) {
 		m.addWord(word{text: joined.String()}, true)
 	}
 	eachFragment(words, func(fragment string, first, last word) {
-		if len(m.fragments) < maxFragments && (first == last && m.words[first.key()] || strings.ContainsAny(fragment, digits)) {
+		if len(m.fragments) < maxFragments && (first == last && m.words[first.text] || strings.ContainsAny(fragment, digits)) {
 			m.fragments[fragment] = true
 		}
 	})
 }
 
 func (m *Masker) addWord(w word, alone bool) {
-	m.words[w.key()] = m.words[w.key()] || alone
+	m.words[w.text] = m.words[w.text] || alone
+	m.words[w.key()] = m.words[w.key()] || alone && len(w.key()) > minEdge // the block 0504 is not the status 504
 	for n := minEdge; n <= min(len(w.text), fragmentSize) && len(m.edges) < maxFragments; n++ {
-		m.edges[w.text[:n]] = true
-		m.edges[w.text[len(w.text)-n:]] = true
+		for _, edge := range []string{w.text[:n], w.text[len(w.text)-n:]} {
+			m.edges[edge] = m.edges[edge] || alone && (n > minEdge || !isDigits(edge))
+		}
 	}
 }
 

@@ -53,11 +53,13 @@ func (w *treeRedactor) children(v *content.Value, path []string) {
 	}
 }
 
-// enterMember lets a rule have either name of a protobuf field.
+// enterMember lets a rule have any name of a protobuf field.
 func (w *treeRedactor) enterMember(path []string, member *content.Value) (inner []string, rule string) {
 	inner, rule = w.enter(path, member.Name)
-	if name := member.JSONName(); name != "" && rule == "" {
-		return w.enter(inner, name)
+	for _, name := range member.OtherNames() {
+		if rule == "" {
+			inner, rule = w.enter(inner, name)
+		}
 	}
 	return inner, rule
 }

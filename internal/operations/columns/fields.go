@@ -61,7 +61,7 @@ const aliasPrefix = "alias:"
 func Flatten(tree *content.Value) Row {
 	values, row := map[string][]string{}, Row{}
 	if tree != nil {
-		collect(values, "body", "body", tree)
+		collect(values, "body", aliases{"body", "body"}, tree)
 	}
 	for name, all := range values {
 		row[name] = strings.Join(all, ", ")
@@ -69,17 +69,30 @@ func Flatten(tree *content.Value) Row {
 	return row
 }
 
-func collect(values map[string][]string, name, alias string, v *content.Value) {
+// aliases differ only where a protobuf field has the option json_name.
+type aliases [2]string
+
+func (a aliases) enter(names ...string) aliases {
+	return aliases{a[0] + "." + names[0], a[1] + "." + names[len(names)-1]}
+}
+
+func (a aliases) enterMember(v *content.Value) aliases {
+	return a.enter(append([]string{cmp.Or(v.JSONName(), v.Name)}, v.OtherNames()...)...)
+}
+
+func collect(values map[string][]string, name string, alias aliases, v *content.Value) {
 	if len(name) > maxNameBytes {
 		return
 	}
 	if v.UnionType() != "" {
-		alias += "." + v.UnionType()
+		alias = alias.enter(v.UnionType())
 	}
 	if v.Scalar() != nil || v.Kind == content.List && len(v.Children) == 0 {
 		values[name] = append(values[name], v.String())
-		if alias != name {
-			values[aliasPrefix+alias] = append(values[aliasPrefix+alias], v.String())
+		for _, other := range slices.Compact([]string{alias[0], alias[1]}) {
+			if other != name {
+				values[aliasPrefix+other] = append(values[aliasPrefix+other], v.String())
+			}
 		}
 	}
 	for _, child := range v.Children {
@@ -91,7 +104,7 @@ func collect(values map[string][]string, name, alias string, v *content.Value) {
 		case child == v.XMLRoot():
 			collect(values, name+step, alias, child)
 		default:
-			collect(values, name+step, alias+"."+cmp.Or(child.JSONName(), child.Name), child)
+			collect(values, name+step, alias.enterMember(child), child)
 		}
 	}
 }

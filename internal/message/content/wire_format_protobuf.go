@@ -23,10 +23,14 @@ func (f frame) cutMessageType() (messageMatcher, []byte) {
 		return func(d protoreflect.MessageDescriptor) bool { return rankByName(d) == rank }, f.rest[size:]
 	}
 	if f.typeName != "" { // it may be that of a Java class
-		return hasName(f.typeName[strings.LastIndexAny(f.typeName, ".$")+1:]), f.rest
+		name := f.typeName[strings.LastIndexAny(f.typeName, ".$")+1:]
+		if again, payload := cutTypeName(f.rest); again == name { // Apicurio 3 writes it into the body, too
+			return hasName(name), skipIndexes(payload)
+		}
+		return hasName(name), skipIndexes(f.rest)
 	}
 	if name, payload := cutTypeName(f.rest); name != "" {
-		return hasName(name), payload
+		return hasName(name), skipIndexes(payload)
 	}
 	indexes, payload := cutMessageIndexes(f.rest)
 	if indexes == nil {
@@ -37,6 +41,14 @@ func (f frame) cutMessageType() (messageMatcher, []byte) {
 		payload = rest
 	}
 	return func(d protoreflect.MessageDescriptor) bool { return slices.Equal(messageIndexes(d), indexes) }, payload
+}
+
+// skipIndexes drops the indexes that Apicurio may write after a name. Their count would be field 0 of a message.
+func skipIndexes(data []byte) []byte {
+	if indexes, rest := cutMessageIndexes(data); indexes != nil && !isProtobufMessage(data) && isProtobufMessage(rest) {
+		return rest
+	}
+	return data
 }
 
 func isProtobufMessage(data []byte) bool {

@@ -44,7 +44,7 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 // transferOf keeps only the routes among a driver's own data. The rest may repeat hidden headers.
 func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfer {
 	m.Native = dlqformat.WithBoundQueues(expiry.WithRoute(nil, expiry.Route(m.Native)), dlqformat.BoundQueues(m.Native))
-	return envelope.Transfer{Number: number, Envelope: envelope.Append(nil, &m), Body: m.Message.Body, Hidden: hidden}
+	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: envelope.Append(nil, &m), Body: m.Message.Body, Hidden: hidden}
 }
 
 // fetchOriginal never answers with masks, because the command sends the message to a service.

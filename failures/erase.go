@@ -137,15 +137,18 @@ func (e *eraser) scanBatch(t *tx, after int64) int64 {
 	seqs := queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq > $1 ORDER BY seq LIMIT $2`, after, batchLimits.Messages)
 	var seq int64
 	var head, body []byte
-	edited := map[int64]bool{}
+	edits := map[int64][]*broker.Stored{}
 	t.Each(`SELECT seq, envelope, body FROM {edits} WHERE seq = ANY($1)`, sqlArgs{seqs}, sqlArgs{&seq, &head, &body}, func() {
-		if found, _ := e.inMessage(decodeEnvelope(head, body)); found {
-			edited[seq] = true
-		}
+		edits[seq] = append(edits[seq], decodeEnvelope(head, body))
 	})
 	batch, _ := loadBatch(t, seqs)
 	for _, m := range batch {
-		if found, unreadable := e.inMessage(m.Stored); found || edited[m.seq] {
+		inEdit := func(edit *broker.Stored) bool {
+			edit.Message.Broker = m.Message.Broker
+			found, _ := e.inMessage(edit)
+			return found
+		}
+		if found, unreadable := e.inMessage(m.Stored); found || slices.ContainsFunc(edits[m.seq], inEdit) {
 			e.Messages = append(e.Messages, m.seq)
 			if id := triage.NewEntry(m.Stored, triage.Detail{}).Group; !oneOf(id, e.related.groups...) { // it keeps its values after a split
 				e.related.groups = append(e.related.groups, id)

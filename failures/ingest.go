@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/expiry"
@@ -238,12 +239,19 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 	all := make([]storedMessage, 0, len(seqs))
 	var m storedMessage
 	var head, body []byte
+	var brokerName string
+	columns := `seq, place, weight, arrived_at, twice, envelope, body`
+	into := sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}
+	if content.HasBrokerRegistries() && !t.rescuing {
+		columns += `, (SELECT p.broker FROM {places} p WHERE p.id = place)`
+		into = append(into, &brokerName)
+	}
 	where, args := t.seqIn(seqs)
-	t.Each(`SELECT seq, place, weight, arrived_at, twice, envelope, body FROM {messages} WHERE `+where+` ORDER BY seq`, args,
-		sqlArgs{&m.seq, &m.queueID, &m.storedBytes, (*micros)(&m.arrivedAt), &m.maybeDuplicate, &head, &body}, func() {
-			m.Stored = decodeEnvelope(head, body)
-			all = append(all, m)
-		})
+	t.Each(`SELECT `+columns+` FROM {messages} WHERE `+where+` ORDER BY seq`, args, into, func() {
+		m.Stored = decodeEnvelope(head, body)
+		m.Message.Broker = brokerName
+		all = append(all, m)
+	})
 	return all
 }
 

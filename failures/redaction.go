@@ -73,6 +73,9 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 	}
 	left := maps.Clone(notes)
 	for m := range eachMessage(t, slices.Sorted(maps.Keys(notes))) {
+		for _, edit := range edits {
+			edit.Broker = m.Message.Broker
+		}
 		versions := edits
 		if changed, err := changes.Apply(m.Stored, redact.Rules{}); err == nil && len(changes) > 0 {
 			versions = []*broker.Message{changed.Message}

@@ -19,7 +19,7 @@ func TestPrintedConfigKeepsTheHeaderSettings(t *testing.T) {
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := HeadersIn(&settings.File{Name: name, Getenv: os.Getenv}); !reflect.DeepEqual(got, want) {
+	if got := ConfigIn(&settings.File{Name: name, Getenv: os.Getenv}).Headers; !reflect.DeepEqual(got, want) {
 		t.Errorf("serve reads %+v, want %+v, from:\n%s", got, want, text)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -62,6 +63,7 @@ type ServedBroker struct {
 	Named
 	Config     Config
 	Management string
+	registry   content.Registry // nil for that of the process
 
 	// The store takes the parked messages of Queues, and all messages of DeadLetters.
 	Queues, DeadLetters []Named
@@ -163,13 +165,14 @@ func (c *StoreConfig) read(v settings.Value) {
 
 func (b *ServedBroker) read(v settings.Value) {
 	v.Fields(settings.Fields{
-		"url":           func(v settings.Value) { b.Config.URL = cmp.Or(v.Secret(), invalidURL) },
-		"management":    func(v settings.Value) { b.Management = v.Secret() },
-		"namespace":     func(v settings.Value) { b.Config.Namespace = v.Text() },
-		"shared_parked": func(v settings.Value) { b.Config.SharedParked = v.Bool() },
-		"queues":        func(v settings.Value) { b.Queues = readQueues(v) },
-		"dead_letters":  func(v settings.Value) { b.DeadLetters = readQueues(v) },
-		"virtual_hosts": b.readVirtualHosts,
+		"url":             func(v settings.Value) { b.Config.URL = cmp.Or(v.Secret(), invalidURL) },
+		"management":      func(v settings.Value) { b.Management = v.Secret() },
+		"namespace":       func(v settings.Value) { b.Config.Namespace = v.Text() },
+		"shared_parked":   func(v settings.Value) { b.Config.SharedParked = v.Bool() },
+		"queues":          func(v settings.Value) { b.Queues = readQueues(v) },
+		"dead_letters":    func(v settings.Value) { b.DeadLetters = readQueues(v) },
+		"schema_registry": b.readRegistry,
+		"virtual_hosts":   b.readVirtualHosts,
 		"inboxes": func(v settings.Value) {
 			for _, entry := range v.List() {
 				b.Inboxes = append(b.Inboxes, readInbox(entry))

@@ -30,16 +30,16 @@ func (c *ServeConfig) readHeaders(v settings.Value) {
 	})
 }
 
-// HeadersIn returns the headers that the file of serve names. Serve reports its mistakes.
-func HeadersIn(file *settings.File) dlqformat.Custom {
-	var c ServeConfig
+// ConfigIn returns what a command can read of serve's file. It leaves the mistakes to serve.
+func ConfigIn(file *settings.File) *ServeConfig {
+	c := &ServeConfig{}
 	if info, err := os.Stat(file.Name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
-		return c.Headers
+		return c
 	}
 	if content, err := settings.Load(file.Name); err == nil {
 		_ = c.Read(file, content)
 	}
-	return c.Headers
+	return c
 }
 
 // formatHeaders returns h as a section of serve's file, or nothing if h is empty.

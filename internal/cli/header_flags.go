@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -48,11 +49,11 @@ func addHeaderFlags(root *cobra.Command) {
 }
 
 // useHeaderFlags applies the flags, or else their variables, and the file of serve, until the command ends.
-func useHeaderFlags(cmd *cobra.Command, env Env) error {
+func useHeaderFlags(cmd *cobra.Command, r *cmdutil.Runtime) error {
 	var custom dlqformat.Custom
 	for _, f := range headerFlags {
 		given, _ := cmd.Flags().GetStringArray(f.name) // other commands have only the variables
-		names := env.FlagOrEnv(strings.Join(given, ","), cmdutil.Variables{f.variable})
+		names := r.FlagOrEnv(strings.Join(given, ","), cmdutil.Variables{f.variable})
 		if names == "" {
 			continue
 		}
@@ -67,7 +68,12 @@ func useHeaderFlags(cmd *cobra.Command, env Env) error {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			defer dlqformat.Use(custom)()
-			defer dlqformat.Use(app.HeadersIn(&settings.File{Name: env.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: env.Getenv}))()
+			config := app.ConfigIn(&settings.File{Name: r.FlagOrEnv("", cmdutil.ConfigVariables), Getenv: r.Getenv})
+			defer dlqformat.Use(config.Headers)()
+			if own := config.Registries(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); own != nil {
+				content.UseBrokerRegistries(own)
+				defer content.UseBrokerRegistries(nil)
+			}
 			return run(cmd, args)
 		}
 	}

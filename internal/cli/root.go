@@ -62,7 +62,7 @@ func NewRoot(env Env) *cobra.Command {
 		if err := rejectMisreadWords(cmd, env.Args); err != nil { // the next check would quote it
 			return err
 		}
-		return errors.Join(checkOutputFlag(cmd, r.Output), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, env))
+		return errors.Join(checkOutputFlag(cmd, r.Output), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, r))
 	}
 	addCommands(cmd, r)
 	addHeaderFlags(cmd)

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -42,11 +43,11 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	c := &app.ServeConfig{}
 	var mistakes error
 	if name := r.FlagOrEnv(f.file, cmdutil.ConfigVariables); name != "" {
-		content, err := files.Load(name)
+		text, err := files.Load(name)
 		if err != nil {
 			return nil, files, cmdutil.Usagef("the file in --config or HOLDFAST_CONFIG cannot be read: %w", err)
 		}
-		mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv, Versions: files}, content)
+		mistakes = c.Read(&settings.File{Name: name, Getenv: r.Getenv, Versions: files}, text)
 		if errors.Is(mistakes, settings.ErrSyntax) {
 			return nil, files, cmdutil.AsUsage(mistakes)
 		}
@@ -65,6 +66,7 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	if mistakes != nil {
 		return nil, files, cmdutil.AsUsage(mistakes)
 	}
+	content.UseBrokerRegistries(c.Registries(watched.Config.URL))
 	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(c.Headers)}, files, nil
 }
 

@@ -77,6 +77,7 @@ func readTransfer(t envelope.Transfer) (*broker.Stored, error) {
 	if err != nil {
 		return nil, fmt.Errorf("message %d: %w", t.Number, err)
 	}
+	m.Message.Broker = t.Broker
 	if m.Native == nil {
 		m.Native = map[string]string{}
 	}

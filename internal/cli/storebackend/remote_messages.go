@@ -126,7 +126,7 @@ func (ms remoteMessages) Open(ctx context.Context, number int64, bytes int) (Mes
 	e := &m.Entry
 	e.Headers = typed.Table(headers)
 	m.Hidden = page.Payload.Hidden
-	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: e.Body}}
+	m.Stored = &broker.Stored{Message: &broker.Message{Headers: headers, Body: e.Body, Broker: m.Broker}}
 	if !page.Payload.BodyMasked { // a masked body is decoded, and the console encodes its edit
 		m.Stored.Message.ContentType = e.ContentType
 		m.Stored.Message.ContentEncoding = e.ContentEncoding

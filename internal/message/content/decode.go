@@ -37,6 +37,7 @@ type Body struct {
 
 	layers       []layer // from the outside in
 	labelledJSON bool
+	brokerName   string
 
 	tree     *Value // of a binary format
 	treeText []byte // the Text that it stands for
@@ -53,7 +54,7 @@ type layer struct {
 func Decode(m *broker.Message) Body { return decode(m, maxLayers) }
 
 func decode(m *broker.Message, room int) Body {
-	b := Body{Text: m.Body}
+	b := Body{Text: m.Body, brokerName: m.Broker}
 	if !startsAsJSON(b.Text) || !utf8.Valid(b.Text) {
 		l := declaredFormatOf(m)
 		b.labelledJSON = strings.Contains(l.mediaType, "json")

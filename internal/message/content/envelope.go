@@ -68,7 +68,7 @@ func (e envelope) open(b *Body, room int) (opened bool, err error) {
 	if room == 0 {
 		return false, errors.New("it has too many envelopes")
 	}
-	m := &broker.Message{Body: []byte(text)}
+	m := &broker.Message{Body: []byte(text), Broker: b.brokerName}
 	if e.base64 {
 		m.ContentType, _, _ = member(b.Text, e.typeMember)
 		if m.Body, err = base64.StdEncoding.DecodeString(text); err != nil {

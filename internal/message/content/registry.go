@@ -1,9 +1,11 @@
 package content
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,8 +31,49 @@ type Registry interface {
 var registry atomic.Pointer[schemaCache]
 
 // UseRegistry makes this process ask a registry for the schemas that messages name.
-func UseRegistry(r Registry) {
-	registry.Store(&schemaCache{registry: r, cached: map[schemaID][]schema{}})
+func UseRegistry(r Registry) { registry.Store(newSchemaCache(r)) }
+
+// brokerRegistries are separate, because an id means something only in its own registry.
+var brokerRegistries atomic.Pointer[map[string]*schemaCache]
+
+// UseBrokerRegistries sets the registries for messages that name their broker. Those whose broker is missing or has
+// nil go by [UseRegistry]. The name "" is for messages that name none.
+func UseBrokerRegistries(byBroker map[string]Registry) {
+	caches := map[string]*schemaCache{}
+	shared := map[Registry]*schemaCache{}
+	for name, r := range byBroker {
+		if shared[r] == nil { // a registry gets one call at a time
+			shared[r] = newSchemaCache(r)
+		}
+		caches[name] = shared[r]
+	}
+	brokerRegistries.Store(&caches)
+}
+
+// HasBrokerRegistries reports whether the broker of a message matters for decoding it.
+func HasBrokerRegistries() bool {
+	caches := brokerRegistries.Load()
+	return caches != nil && len(*caches) > 0
+}
+
+func registryOf(brokerName string) *schemaCache {
+	caches := brokerRegistries.Load()
+	if caches == nil {
+		return registry.Load()
+	}
+	own, listed := (*caches)[brokerName]
+	if !listed { // a virtual host that serve has found is named after its entry
+		entry, _, _ := strings.Cut(brokerName, ".")
+		own = (*caches)[entry]
+	}
+	return cmp.Or(own, registry.Load())
+}
+
+func newSchemaCache(r Registry) *schemaCache {
+	if r == nil {
+		return nil
+	}
+	return &schemaCache{registry: r, cached: map[schemaID][]schema{}}
 }
 
 // schemaCache remembers schemas, which never change, and for a while also failures.

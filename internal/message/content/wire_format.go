@@ -137,7 +137,7 @@ func (b *Body) readRegistered(f frame) (bool, error) {
 	if f.id.kind == glueVersion {
 		return false, fmt.Errorf("it needs the %s %s: add that schema's file to HOLDFAST_SCHEMAS", f.id.kind, f.id.value)
 	}
-	from := registry.Load()
+	from := registryOf(b.brokerName)
 	if from == nil {
 		return false, nil
 	}

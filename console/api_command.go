@@ -51,6 +51,9 @@ func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfe
 func fetchOriginal(rc *requestContext) (envelope.Transfer, error) {
 	m, err := rc.requestedMessage()
 	if err == nil {
+		m, err = rc.unedited(m)
+	}
+	if err == nil {
 		err = rc.revealHidden(&m)
 	}
 	if err != nil {

@@ -42,6 +42,7 @@ var operations = map[string]operationSpec{
 	"POST /releases":                   {"announceRelease", []string{"queue", "release"}},
 	"POST /plans/{plan}/keep-trying":   {id: "keepTryingPlan"},
 	"POST /plans/{plan}/approve":       {"approvePlan", []string{"hash"}},
+	"POST /plans/{plan}/edit":          {"changePlanEdit", []string{"change"}},
 	"POST /plans/{plan}/pause":         {id: "pausePlan"},
 	"POST /plans/{plan}/cancel":        {id: "cancelPlan"},
 	"POST /plans/{plan}/rate":          {"setPlanRate", []string{"rate"}},

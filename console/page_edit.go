@@ -2,7 +2,9 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -20,9 +22,10 @@ import (
 
 type editPage struct {
 	failures.Summary
-	Key     string
-	Headers []header
-	Hearsay bool // only the message itself says in which queue it has failed
+	Original int64 // whose content the form has, if this is an edited copy
+	Key      string
+	Headers  []header
+	Hearsay  bool // only the message itself says in which queue it has failed
 
 	Republisher string // the library that needs a permission to retry the copy
 	Why         string // as given for the hidden values
@@ -38,7 +41,44 @@ func editableMessage(rc *requestContext) (loadedMessage, error) {
 	if err == nil && m.State != failures.Waiting {
 		err = httpErrorf(http.StatusConflict, "message %d no longer waits: plan %d has dealt with it", m.Number, m.Plan)
 	}
-	return m, err
+	if err != nil {
+		return m, err
+	}
+	return rc.unedited(m)
+}
+
+// unedited gives an edited copy that has failed the content of its original, from which a replay starts.
+func (rc *requestContext) unedited(m loadedMessage) (loadedMessage, error) {
+	if m.Original == 0 {
+		return m, nil
+	}
+	status, err := rc.scoped.BriefStatus(rc.ctx)
+	if err != nil {
+		return m, err
+	}
+	original, err := rc.loadMessage(m.Original, &status)
+	if err == nil && !rc.canOperate(original.Broker, original.Queue) {
+		return m, rc.missingRoleError(Operator, " for the queue of its original")
+	}
+	original.Summary = m.Summary
+	original.Original = m.Original
+	return original, err
+}
+
+// changeEdit keeps the old plan's queue, so it needs the role that choosing one does.
+func changeEdit(rc *requestContext) (actionResult, error) {
+	old, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
+	if err = cmp.Or(rc.params.err, err); err != nil {
+		return actionResult{}, err
+	}
+	if old.Queue != "" {
+		rc.scoped = rc.storeFor(Admin)
+		if rc.user.Role() < Admin {
+			return actionResult{}, rc.missingRoleError(Admin, " to replay to another queue")
+		}
+	}
+	p, err := rc.scoped.Plans.ChangeEdit(rc.ctx, old.ID, changeLines(rc), rc.act())
+	return actionResult{Location: fmt.Sprint("plans/", p.ID), Plan: p.ID, Count: p.Total}, err
 }
 
 func showEditor(rc *requestContext) (editPage, error) {
@@ -63,7 +103,7 @@ func revealEditor(rc *requestContext) (editPage, error) {
 }
 
 func newEditPage(m *loadedMessage) editPage {
-	page := editPage{Summary: m.Summary, Key: triage.Origin(m.Stored).Key, Covered: m.bodyRedacted()}
+	page := editPage{Summary: m.Summary, Original: m.Original, Key: triage.Origin(m.Stored).Key, Covered: m.bodyRedacted()}
 	page.Republisher = triage.Republisher(m.Stored)
 	page.Hearsay = triage.NewEntry(m.Stored, triage.Detail{}).QueueHearsay
 	for _, h := range payloadOf(m, true).Headers {
@@ -211,6 +251,11 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 	m, err := rc.loadMessage(items.Items[0].Number, status)
 	if err != nil || !rc.canOperate(m.Broker, m.Queue) {
 		return nil, err
+	}
+	if p.FromOriginals > 0 {
+		if m, err = rc.unedited(m); err != nil {
+			return nil, err
+		}
 	}
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
 	changed := *m.Stored

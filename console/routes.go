@@ -105,6 +105,7 @@ func routes() []route {
 			"why", "for", "tries", "interval", "after_release", "accept_overflow", "accept_risk"),
 		newRoute("POST /releases", Operator, announceRelease, "Tell waiting plans that a release is deployed", "queue", "release", "broker", "why"),
 		newRoute("POST /plans/{plan}/approve", Operator, approvePlan, "Approve somebody else's plan, which starts it", "hash", "why"),
+		newRoute("POST /plans/{plan}/edit", Operator, changeEdit, "Cancel a replay, and plan its unsent and failed messages with other changes", "change", "why"),
 		newRoute("POST /plans/{plan}/pause", Operator, pausePlan, "Pause a plan", "why"),
 		newRoute("POST /plans/{plan}/cancel", Operator, cancelPlan, "Cancel a plan", "why"),
 		newRoute("POST /plans/{plan}/rate", Operator, setRate, "Change the rate of a plan", "rate", "why"),

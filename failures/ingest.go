@@ -232,6 +232,8 @@ type storedMessage struct {
 	storedBytes    int // of envelope and body
 	arrivedAt      time.Time
 	maybeDuplicate bool
+
+	original *storedMessage // of an edited copy; only an [originalFinder] sets it
 }
 
 // loadMessages returns those of the messages that exist, lowest number first. The caller bounds their total size.

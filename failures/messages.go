@@ -162,7 +162,10 @@ type Message struct {
 	// Earlier is the message whose replay has failed and became this one.
 	Earlier int64 `json:"earlier,omitempty"`
 
-	// Edited is true if its Plan has sent an edited copy. Stored is the original.
+	// Original is set if this is an edited copy that has failed. A replay starts from the message with that number.
+	Original int64 `json:"original,omitempty"`
+
+	// Edited is true if its Plan has sent an edited copy. Stored does not have that edit.
 	Edited bool `json:"edited,omitempty"`
 
 	// Twins are duplicates: other copies of this message from the same failure, as a crash can leave them.
@@ -187,6 +190,7 @@ func (ms Messages) Get(ctx context.Context, number int64) (m Message, err error)
 		m = Message{Summary: summary, Stored: whole[0].Stored, Items: itemsOf(t, number)}
 		m.Items = slices.DeleteFunc(m.Items, func(i Item) bool { return !t.scope.hasEvent(t, loadedEvent{Event: Event{Plan: i.Plan}}) })
 		m.Edited = sentEdited(t, loadStates(t, []int64{number}))[number]
+		m.Original = originalNumber(t, whole[0].storedMessage)
 		m.findRelated(t, whole[0], sameID)
 		var plans []int64
 		for _, item := range m.Items {

@@ -37,6 +37,8 @@ type mirrorSender struct {
 	mirror  *Mirror
 	rate    atomic.Uint64 // the bits of a float64
 	limiter wait.Limiter
+
+	originals map[int64]*storedMessage // for the current batch
 }
 
 func (*mirrorSender) fromStore() bool { return false }
@@ -96,6 +98,7 @@ func (e *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *rese
 	scans := map[int64]*planScan{}
 	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
 		bp.loadRules(t)
+		e.originals = bp.loadOriginals(t, seqs)
 		var seq, queueID int64
 		var digest []byte
 		t.Each(`SELECT seq, place, digest FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &queueID, &digest}, func() {
@@ -163,7 +166,7 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
 	driver := q.driver
-	if s.plan.edits() {
+	if s.replacesMessages() {
 		driver = moves.EditingSifter{Sifter: driver}
 	}
 	sum, err := driver.Sift(ctx, q.queue, broker.SiftOptions{Failed: s.recordFailure, Paced: s.plan.Rate > 0}, s.pick)
@@ -212,7 +215,7 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		delete(s.wanted, digest)
 	}
 	it := s.batch.items[indexes[0]]
-	a, out, err := s.plan.checkedAction(ctx, s.sender.mirror.config.Broker, storedMessage{Stored: s.editable(m), seq: it.seq}, m)
+	a, out, err := s.plan.checkedAction(ctx, s.sender.mirror.config.Broker, storedMessage{Stored: s.editable(m), seq: it.seq, original: s.sender.originals[it.seq]}, m)
 	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
 		s.gate.Failed(m)
 		err = refusal("it would now go to another queue than in the preview")
@@ -233,6 +236,8 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 	return a, nil
 }
 
+func (s *planScan) replacesMessages() bool { return s.plan.edits() || s.plan.FromOriginals > 0 }
+
 // editable returns a copy of m if the plan would change it, because the scan still needs the original.
 func (s *planScan) editable(m *broker.Stored) *broker.Stored {
 	if s.plan.Edit == nil {
@@ -245,7 +250,7 @@ func (s *planScan) editable(m *broker.Stored) *broker.Stored {
 }
 
 func (s *planScan) prepareCopy(ctx context.Context, m, out *broker.Stored, a broker.Action) {
-	if s.plan.edits() {
+	if s.replacesMessages() {
 		m.Message = out.Message
 	}
 	if mirror := s.sender.mirror; s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {

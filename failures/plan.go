@@ -88,6 +88,11 @@ type Preview struct {
 	// has left in doubt or without an outcome.
 	Twins int64 `json:"twins,omitempty"`
 
+	// FromOriginals is how many of Total are edited copies that have failed. The plan starts from their originals.
+	// KeptEdits are sent with an earlier edit, because the store cannot find their originals.
+	FromOriginals int64 `json:"from_originals,omitempty"`
+	KeptEdits     int64 `json:"kept_edits,omitempty"`
+
 	// MixedOrigins has some of the queues in which its messages have failed, if they differ and all go to one queue.
 	MixedOrigins []string `json:"mixed_origins,omitempty"`
 

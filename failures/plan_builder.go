@@ -27,6 +27,11 @@ import (
 // no message before [Plans.Start]. It needs a reason. If it cannot take any of the messages, the
 // plan is [Cancelled], and its preview says why.
 func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
+	return ps.newOf(ctx, r, nil, by)
+}
+
+// newOf takes the messages with these numbers, or with nil those that the filter selects.
+func (ps Plans) newOf(ctx context.Context, r Request, numbers []int64, by Act) (Plan, error) {
 	if strings.TrimSpace(by.Why) == "" {
 		return Plan{}, errorf(ErrInvalid, "a plan needs a reason, for the audit log")
 	}
@@ -34,6 +39,7 @@ func (ps Plans) New(ctx context.Context, r Request, by Act) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
+	c.numbers = numbers
 	if err := c.build(ctx, by); err != nil {
 		return Plan{}, err
 	}
@@ -88,6 +94,7 @@ func errNotYours(queue string) error {
 type planBuilder struct {
 	*actionBuilder
 	db             database
+	numbers        []int64          // see [Plans.newOf]
 	brokerNames    map[int64]string // by queue id
 	targetIndexes  map[[2]string]int
 	hash           hash.Hash
@@ -130,7 +137,7 @@ func (pb *planBuilder) loadFacts(t *tx) {
 
 func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	selecting, left := unchecked.Collect(ctx)
-	seqs, beyond, err := oldestMatches(selecting, pb.db, pb.Filter, MaxPlan)
+	seqs, beyond, err := pb.selectMessages(selecting)
 	pb.Unchecked = triage.Unchecked(left.Count())
 	switch {
 	case err != nil:
@@ -168,6 +175,9 @@ func (pb *planBuilder) addAll(ctx context.Context, seqs []int64) (err error) {
 		n := min(len(seqs), max(pb.limit-int(pb.Total), batchLimits.Messages))
 		err = forEachBatch(ctx, pb.db, seqs[:n], func(some []storedMessage) error {
 			report(len(some))
+			if err := pb.readOriginals(ctx, some); err != nil {
+				return err
+			}
 			return pb.addBatch(ctx, parseMessages(some))
 		})
 		seqs = seqs[n:]
@@ -204,8 +214,10 @@ func (pb *planBuilder) prepare(t *tx, first int64) error {
 	pb.Sources = map[string]bool{}
 	pb.loadFacts(t)
 	if pb.Edit != nil {
-		for _, m := range loadMessages(t, []int64{first}) {
-			if err := pb.Edit.check(m.Message, pb.Kind); err != nil {
+		edited := loadMessages(t, []int64{first})
+		pb.findOriginals(t, edited)
+		for _, m := range edited {
+			if err := pb.Edit.check(m.unedited().Message, pb.Kind); err != nil {
 				return err
 			}
 		}
@@ -354,6 +366,7 @@ func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat boo
 		return it
 	}
 	pb.Total++
+	pb.countEarlierEdit(r.storedMessage)
 	pb.Last = max(pb.Last, r.seq)
 	pb.Places[r.queueID] = true
 	pb.hash.Write(binary.AppendVarint(nil, r.seq))

@@ -21,11 +21,12 @@ func (r *Request) parsedChanges() patch.Patch {
 
 // needsChanges is false for a copy that this plan has changed already, and that has failed again.
 func (p *planRecord) needsChanges(m *broker.Stored) bool {
-	if len(p.Changes) == 0 {
-		return false
-	}
+	return len(p.Changes) > 0 && !p.hasSent(m)
+}
+
+func (p *planRecord) hasSent(m *broker.Stored) bool {
 	id, _ := parseReplayID(triage.ReplayID(m))
-	return id.plan != p.ID || id.secret != p.Secret
+	return id.plan == p.ID && id.secret == p.Secret
 }
 
 // changed returns what the plan sends for m, or why its changes do not fit.
@@ -53,7 +54,7 @@ func (pb *planBuilder) tryChanges(parsed []*parsedMessage) {
 	}
 	pb.tried = make(map[int64]changeResult, len(parsed))
 	for _, r := range parsed {
-		edited, refusal := pb.changed(r.Stored)
+		edited, refusal := pb.changed(r.unedited().Stored)
 		result := changeResult{refusal: refusal}
 		if refusal == "" {
 			result.growth = len(edited.Message.Body) - len(r.Message.Body)
@@ -73,8 +74,8 @@ func editedTrialCopies(t *tx) map[[2]string]string {
 			continue
 		}
 		for _, it := range p.items(t, `seq > $2 AND seq <= $3 AND mark <> $4 ORDER BY seq LIMIT $5`, p.Trial.After, p.Reserved, string(Refused), most) {
-			for _, m := range loadMessages(t, []int64{it.seq}) {
-				if sent, why := b.changed(m.Stored); why == "" && outcome.Identity(sent) != "" {
+			for _, m := range b.loadPlanned(t, []int64{it.seq}) {
+				if sent, why := b.changed(m.unedited().Stored); why == "" && outcome.Identity(sent) != "" {
 					ids[[2]string{p.Targets[it.target].Queue, outcome.Identity(sent)}] = b.replayIDFor(m)
 				}
 			}
@@ -102,10 +103,10 @@ func (p *planRecord) diffOf(t *tx, items []planItem) (lines []string) {
 	}
 	rules := loadPolicy(t).Hide.rules()
 	for _, it := range items {
-		for _, m := range loadMessages(t, []int64{it.seq}) {
-			if p.needsChanges(m.Stored) {
+		for _, m := range (&actionBuilder{planRecord: p}).loadPlanned(t, []int64{it.seq}) {
+			if p.needsChanges(m.Stored) && (m.original == nil || len(seqsInScope(t, []int64{m.original.seq})) > 0) {
 				lines = append(lines, fmt.Sprintf("message %d:", m.seq))
-				lines = append(lines, p.parsedChanges().Diff(m.Stored, rules)...)
+				lines = append(lines, p.parsedChanges().Diff(m.unedited().Stored, rules)...)
 			}
 		}
 	}

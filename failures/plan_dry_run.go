@@ -150,6 +150,7 @@ func (d *dryRun) checkTargets(ctx context.Context) {
 
 func (d *dryRun) describe(t *tx) error {
 	p := d.builder
+	d.result.Warnings = append(p.earlierEditWarnings(), d.result.Warnings...)
 	d.result.Refused = p.Refused
 	d.result.Taken = p.Taken
 	d.result.Beyond = p.Beyond

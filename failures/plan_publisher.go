@@ -191,7 +191,7 @@ func (bp *batchPublisher) load(ctx context.Context, items []planItem) (map[int64
 	var sent []sentLetter
 	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
 		bp.loadRules(t)
-		for _, m := range loadMessages(t, seqs) {
+		for _, m := range bp.loadPlanned(t, seqs) {
 			messages[m.seq] = m
 			sent = append(sent, sentForOtherGroups(t, m)...)
 		}

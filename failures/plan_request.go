@@ -171,8 +171,9 @@ func (e *Edit) check(m *broker.Message, kind Kind) error {
 // actionBuilder decides what a plan publishes for a message. The preview and the execution both use it.
 type actionBuilder struct {
 	*planRecord
-	replay  triage.ReplayOptions
-	changes patch.Patch
+	replay    triage.ReplayOptions
+	changes   patch.Patch
+	originals originalFinder
 
 	// These are read for each batch, because the policy may change after the preview.
 	secrets sensitive.Rule
@@ -221,14 +222,31 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 		reply := &broker.Reply{Body: b.Edit.Body, Headers: b.Edit.Headers, ContentType: cmp.Or(b.Edit.ContentType, m.Message.ContentType)}
 		return broker.Action{Verb: broker.VerbReply, Target: broker.Target{Queue: m.Message.ReplyTo}, Reply: reply}, ""
 	}
-	o := b.replay
-	o.ID = b.replayIDFor(m)
-	if a, refusal = o.Copy(m.Stored); refusal == "" && b.Edit != nil {
+	if a, refusal = b.replayAction(m); refusal == "" && b.Edit != nil {
 		if a.Target.Direct && !oneOf(b.Edit.Key, "", a.Target.Key) {
 			return a, queues.RetryPermission.Refusef("its copy goes by the default exchange, where the key cannot change, unless its library may write to the exchange of the replay")
 		}
-		b.applyEdit(m.Message, &a)
-		refusal = triage.Unreplayable(m.Stored)
+		b.applyEdit(m.unedited().Message, &a)
+		refusal = triage.Unreplayable(m.unedited().Stored)
+	}
+	return a, refusal
+}
+
+// replayAction sends the original of an edited copy to the queue in which that copy has failed.
+func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal string) {
+	o := b.replay
+	o.ID = b.replayIDFor(m)
+	a, refusal = o.Copy(m.Stored)
+	if refusal != "" || m.original == nil {
+		return a, refusal
+	}
+	if moves.IsSecret(b.secrets, m.original.Stored) {
+		return a, sensitive.Refusal
+	}
+	o.Queue = a.Target.Queue
+	o.Force = true
+	if a, refusal = o.Copy(m.original.Stored); refusal == "" {
+		a.Stamp[broker.HeaderReplays] = triage.Replays(m.Stored) + 1
 	}
 	return a, refusal
 }

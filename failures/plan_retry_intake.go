@@ -99,6 +99,7 @@ func (p retrySchedule) nextIntake(t *tx) (*planIntake, error) {
 	if len(seqs) > 0 {
 		slices.Sort(seqs)
 		some, rest := loadBatch(t, slices.Compact(seqs))
+		new(originalFinder).find(t, some, p.ID, maxEditChain)
 		in.messages = parseMessages(some)
 		if len(rest) > 0 {
 			in.upTo = rest[0] - 1

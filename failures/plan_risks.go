@@ -174,6 +174,10 @@ func (bp *batchPublisher) gate(brokerName string) *moves.Gate {
 // An edit changes m. The gate judges checked.
 func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage, checked *broker.Stored) (a broker.Action, out *broker.Stored, err error) {
 	a, why := bp.action(m)
+	if why == "" && bp.FromOriginals > 0 && bp.KeptEdits == 0 && bp.keepsEdit(m) {
+		why = "it has an earlier edit, and its original has left the store since the preview"
+	}
+	m = m.unedited()
 	if why == "" {
 		out, why = bp.changed(m.Stored)
 	}

@@ -68,11 +68,16 @@ func maskNotes(t *tx, plan int64, notes map[int64]string) {
 		edits = append(edits, decodeEnvelope(head, body).Message)
 	})
 	var changes patch.Patch
+	originals := map[int64]*storedMessage{}
 	if p, err := findPlan(t, plan); err == nil {
 		changes = p.parsedChanges()
+		originals = (&actionBuilder{planRecord: p}).loadOriginals(t, slices.Sorted(maps.Keys(notes)))
 	}
 	left := maps.Clone(notes)
 	for m := range eachMessage(t, slices.Sorted(maps.Keys(notes))) {
+		if original := originals[m.seq]; original != nil { // the error quotes what was sent
+			m.Stored = original.Stored
+		}
 		for _, edit := range edits {
 			edit.Broker = m.Message.Broker
 		}

@@ -283,6 +283,7 @@ func removeMessages(t *tx, messages []messageState) {
 	if microsOf(t.Now) < t.Counters[counterSparedTo] {
 		messages = slices.DeleteFunc(messages, func(m messageState) bool { return m.state == Waiting })
 	}
+	messages = withoutNeededOriginals(t, messages)
 	var seqs []int64
 	for _, m := range messages {
 		seqs = append(seqs, m.seq)

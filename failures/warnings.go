@@ -92,6 +92,7 @@ func (p *Plan) executionWarnings(s *Status) (all []string) {
 	if p.Kind != Replay || p.Stage.Final() {
 		return all
 	}
+	all = append(all, p.earlierEditWarnings()...)
 	if p.LargeHeaders {
 		all = append(all, triage.LargeHeadersWarning)
 	}

@@ -153,7 +153,7 @@ func (f *planFlags) composeEdit(ctx context.Context, d *storesession.Session) er
 		return cmdutil.Usagef("an edit is for exactly one message, such as number:17. To find it: %s\nto change many, give --set, --remove or --rename, as in --set body.currency=EUR",
 			d.Command("messages", f.request.Filter))
 	}
-	m, err := d.Messages.Open(ctx, found.Items[0].Number, 0)
+	m, err := storebackend.OpenUnedited(ctx, d.Messages, found.Items[0].Number)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (f *planFlags) composeEdit(ctx context.Context, d *storesession.Session) er
 	d.ReportWithheld(&m, false)
 	e, err := f.changes.Compose(ctx, d.Runtime, m.Stored)
 	// Another message may match by the time the editor ends.
-	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(m.Number, 10))
+	f.request.Filter = f.request.Filter.Without("number").And("number", strconv.FormatInt(found.Items[0].Number, 10))
 	f.request.Edit = &failures.Edit{Body: e.Body, Headers: e.Headers, What: e.What}
 	return err
 }

@@ -37,7 +37,7 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	v.db.Add(cmd)
-	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.approve(), v.rate(), v.undo(), v.deployed(),
+	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.edit(), v.approve(), v.rate(), v.undo(), v.deployed(),
 		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", storebackend.Plans.Pause),
 		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached keep waiting", storebackend.Plans.Cancel))
 	return cmd

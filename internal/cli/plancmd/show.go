@@ -247,6 +247,7 @@ func (p *View) advise() {
 	case failures.Trying, failures.Running:
 		p.Suggest("follow it", p.subcommand("show", "--wait"))
 	}
+	p.adviseOtherEdit()
 	if !plan.Stage.Final() {
 		p.Suggest("cancel it", p.subcommand("cancel"))
 	}

@@ -299,6 +299,7 @@ func printStoreFields(v *render.Details, m failures.Message) {
 	v.Field("reason", m.Reason)
 	v.Field("taken from", fmt.Sprintf("%s on %s, at %s", m.Place, m.Broker, render.Timestamp(m.ArrivedAt)))
 	v.Field("earlier", render.UnlessZero("this is the failed replay of message ", m.Earlier))
+	v.Field("edited", render.UnlessZero("a replay starts from the original, message ", m.Original))
 	for _, twin := range m.Twins {
 		v.Field("twin", fmt.Sprintf("message %d is another copy of the same failure", twin))
 	}

@@ -70,6 +70,7 @@ type Plans interface {
 	List(ctx context.Context, p failures.Paging) (failures.Page[failures.Plan], error)
 	Items(ctx context.Context, id int64, troubled bool, p failures.Paging) (failures.Page[failures.Item], error)
 	Approve(ctx context.Context, id int64, hash string, by failures.Act) error
+	ChangeEdit(ctx context.Context, id int64, changes []string, by failures.Act) (failures.Plan, error)
 	Pause(ctx context.Context, id int64, by failures.Act) error
 	Cancel(ctx context.Context, id int64, by failures.Act) error
 	SetRate(ctx context.Context, id int64, rate float64, by failures.Act) error
@@ -109,6 +110,15 @@ type Message struct {
 	failures.Message
 	Entry  triage.Entry
 	Hidden []string // the values that the console has masked
+}
+
+// OpenUnedited opens the message from which a replay of this number starts: see [failures.Message].Original.
+func OpenUnedited(ctx context.Context, ms Messages, number int64) (Message, error) {
+	m, err := ms.Open(ctx, number, 0)
+	if err != nil || m.Original == 0 {
+		return m, err
+	}
+	return ms.Open(ctx, m.Original, 0)
 }
 
 // Exported counts the lines of an export. Masked ones lack hidden values.

@@ -125,6 +125,9 @@ func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, 
 		return append(lines, msgdiff.Marked("+", msgdiff.Readable(e.Body))...), nil
 	}
 	m, err := ps.store.Messages.Get(ctx, items.Items[0].Number)
+	if err == nil && p.FromOriginals > 0 && m.Original != 0 {
+		m, err = ps.store.Messages.Get(ctx, m.Original)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ type Payloads interface {
 	// Scan visits the waiting messages of a drained queue, the oldest first. See [IsMasked].
 	Scan(ctx context.Context, p *failures.Place, visit func(number int64, m *broker.Stored) error) error
 
-	// Original returns a message with its hidden values. If it has any, a console needs a reason, and logs it.
+	// Original returns a message without a failed edit, and with its hidden values. For those, a console needs a reason, and logs it.
 	Original(ctx context.Context, number int64, why string) (*broker.Stored, error)
 
 	// EditedBody returns the body of a plan's edit or answer.
@@ -39,6 +39,9 @@ func (l localPayloads) Scan(ctx context.Context, p *failures.Place, visit func(i
 
 func (l localPayloads) Original(ctx context.Context, number int64, _ string) (*broker.Stored, error) {
 	m, err := l.messages.Get(ctx, number)
+	if err == nil && m.Original != 0 {
+		m, err = l.messages.Get(ctx, m.Original)
+	}
 	return m.Stored, err
 }
 

@@ -116,13 +116,23 @@ func (ps remotePlans) New(ctx context.Context, r failures.Request, by failures.A
 	return p, err
 }
 
+func (ps remotePlans) ChangeEdit(ctx context.Context, id int64, changes []string, by failures.Act) (failures.Plan, error) {
+	form := params("why", by.Why)
+	form["change"] = changes
+	var made remoteAction
+	if err := ps.api.Post(ctx, fmt.Sprint("plans/", id, "/edit"), form, &made); err != nil {
+		return failures.Plan{}, err
+	}
+	return ps.Get(ctx, made.Plan)
+}
+
 // addEdit sends only what differs, so that the console keeps the values that it has hidden. It returns the route for the message.
 func (ps remotePlans) addEdit(ctx context.Context, form url.Values, r failures.Request) (string, error) {
 	number, err := strconv.ParseInt(cmp.Or(r.Filter.Values("number")...), 10, 64)
 	if err != nil {
 		return "", err
 	}
-	m, err := remoteMessages(ps).Open(ctx, number, 0)
+	m, err := OpenUnedited(ctx, remoteMessages(ps), number)
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,243 @@
+package failures
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// An edited copy that fails arrives as a new message, with the edit in it. A later replay of that message sends the
+// stored original, so that an edit that did not work changes nothing.
+
+// maxEditChain bounds how many failed copies may lie between a message and its original.
+const maxEditChain = 200
+
+// originalFinder finds the originals of edited copies. It may be used across transactions.
+type originalFinder struct {
+	plans map[int64]*planRecord
+
+	// unmarked has the failed copies of all edits up to a number, for consumers that drop the headers of a replay.
+	unmarked     map[int64]replayID
+	unmarkedUpTo int64
+}
+
+func isEdited(m *broker.Stored) bool {
+	inner, _ := m.Unwrapped()
+	return inner.Headers[broker.HeaderEdited] != nil
+}
+
+// mayBeEdited spares most batches a transaction.
+func (f *originalFinder) mayBeEdited(m storedMessage) bool {
+	switch {
+	case triage.ReplayID(m.Stored) != "":
+		return isEdited(m.Stored)
+	case m.seq <= f.unmarkedUpTo:
+		return f.unmarked[m.seq].plan != 0
+	}
+	return outcome.Identity(m.Stored) != ""
+}
+
+// sentBy returns the plan that has sent m with an edit, or nil, and the message from which it made m.
+func (f *originalFinder) sentBy(t *tx, m storedMessage) (_ *planRecord, from int64) {
+	if !f.mayBeEdited(m) {
+		return nil, 0
+	}
+	id, marked := parseReplayID(triage.ReplayID(m.Stored))
+	if !marked {
+		f.loadUnmarked(t, m.seq)
+		id = f.unmarked[m.seq]
+	}
+	if id.plan == 0 || id.seq >= m.seq {
+		return nil, 0
+	}
+	p := f.plan(t, id.plan)
+	if p == nil || marked && p.Secret != id.secret {
+		return nil, 0
+	}
+	return p, id.seq
+}
+
+func (f *originalFinder) loadUnmarked(t *tx, upTo int64) {
+	if upTo <= f.unmarkedUpTo {
+		return
+	}
+	f.unmarked = map[int64]replayID{}
+	f.unmarkedUpTo = t.Counters[counterGrouped]
+	var id replayID
+	var again int64
+	t.Each(`SELECT plan_id, seq, again FROM {items} WHERE again > 0 AND plan_id IN (SELECT id FROM {plans} WHERE record LIKE $1 OR record LIKE $2)`,
+		sqlArgs{`%"changes":%`, `%"edit":%`}, sqlArgs{&id.plan, &id.seq, &again}, func() { f.unmarked[again] = id })
+}
+
+func (f *originalFinder) plan(t *tx, id int64) *planRecord {
+	if f.plans == nil {
+		f.plans = map[int64]*planRecord{}
+	}
+	if _, known := f.plans[id]; !known {
+		p, err := findPlan(t, id)
+		if err == nil {
+			p.loadEdit(t)
+		}
+		f.plans[id] = p
+	}
+	return f.plans[id]
+}
+
+// find sets the original of each message that has one, unless the plan except has sent it. It reads one generation at a time.
+func (f *originalFinder) find(t *tx, messages []storedMessage, except int64, generations int) {
+	senders := map[int]*planRecord{}
+	parentOf := map[int]int64{}
+	for i, m := range messages {
+		if p, from := f.sentBy(t, m); p != nil && p.ID != except {
+			senders[i] = p
+			parentOf[i] = from
+		}
+	}
+	if len(senders) == 0 || generations == 0 {
+		return
+	}
+	parents := loadMessages(t, slices.Compact(slices.Sorted(maps.Values(parentOf))))
+	f.find(t, parents, 0, generations-1)
+	for i, p := range senders {
+		at := slices.IndexFunc(parents, func(parent storedMessage) bool { return parent.seq == parentOf[i] })
+		if at >= 0 && p.hasMade(messages[i].Stored, parents[at]) {
+			messages[i].original = new(parents[at].unedited())
+		}
+	}
+}
+
+// hasMade reports whether m is the plan's copy of parent. Its headers alone do not prove that, because a handler may
+// pass them on to new messages.
+func (p *planRecord) hasMade(m *broker.Stored, parent storedMessage) bool {
+	got := triage.AsReplayed(m)
+	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} { // earlier releases edited the copy
+		sent, err := p.parsedChanges().Apply(from, redact.Rules{})
+		if err != nil {
+			continue
+		}
+		if p.Edit != nil {
+			sent = new(*from)
+			sent.Message = content.Edited(from.Message, p.Edit.Body, p.Edit.Headers)
+		}
+		if sameValues(got, triage.AsReplayed(sent)) {
+			return true
+		}
+	}
+	return false
+}
+
+// sameValues allows for a consumer that has parsed the body, and written it again.
+func sameValues(a, b *broker.Message) bool {
+	if bytes.Equal(a.Body, b.Body) {
+		return true
+	}
+	if id := dlqformat.MessageID(nil, a.Body); id != "" { // its library counts attempts in the body
+		return id == dlqformat.MessageID(nil, b.Body)
+	}
+	one, _ := content.Decode(a).Tree()
+	other, _ := content.Decode(b).Tree()
+	return one != nil && other != nil && one.String() == other.String()
+}
+
+// unedited returns the message from which a replay of m starts.
+func (m storedMessage) unedited() storedMessage {
+	if m.original != nil {
+		return *m.original
+	}
+	return m
+}
+
+// originalNumber returns [Message].Original.
+func originalNumber(t *tx, m storedMessage) int64 {
+	found := []storedMessage{m}
+	new(originalFinder).find(t, found, 0, maxEditChain)
+	if found[0].original == nil {
+		return 0
+	}
+	return found[0].original.seq
+}
+
+// findOriginals is for the messages that a plan is about to take.
+func (b *actionBuilder) findOriginals(t *tx, messages []storedMessage) {
+	if b.Kind == Replay {
+		b.originals.find(t, messages, b.ID, maxEditChain)
+	}
+}
+
+func (pb *planBuilder) readOriginals(ctx context.Context, messages []storedMessage) error {
+	if pb.Kind != Replay || !slices.ContainsFunc(messages, pb.originals.mayBeEdited) {
+		return nil
+	}
+	return pb.db.read(ctx, "reading originals", func(t *tx) error {
+		pb.findOriginals(t, messages)
+		return nil
+	})
+}
+
+// loadPlanned is [loadMessages] with the originals that the preview has announced.
+func (b *actionBuilder) loadPlanned(t *tx, seqs []int64) []storedMessage {
+	messages := loadMessages(t, seqs)
+	if b.FromOriginals > 0 {
+		b.findOriginals(t, messages)
+	}
+	return messages
+}
+
+// loadOriginals returns only those originals, by the numbers of their copies.
+func (b *actionBuilder) loadOriginals(t *tx, seqs []int64) map[int64]*storedMessage {
+	originals := map[int64]*storedMessage{}
+	for b.FromOriginals > 0 && len(seqs) > 0 {
+		var some []storedMessage
+		some, seqs = loadBatch(t, seqs)
+		b.findOriginals(t, some)
+		for _, m := range some {
+			originals[m.seq] = m.original
+		}
+	}
+	return originals
+}
+
+// keepsEdit reports whether the copy of m would have an edit that is not this plan's.
+func (p *planRecord) keepsEdit(m storedMessage) bool {
+	return p.Kind == Replay && isEdited(m.unedited().Stored) && !p.hasSent(m.Stored)
+}
+
+func (pb *planBuilder) countEarlierEdit(m storedMessage) {
+	if m.original != nil {
+		pb.FromOriginals++
+	}
+	if pb.keepsEdit(m) {
+		pb.KeptEdits++
+	}
+}
+
+func (p *Plan) earlierEditWarnings() (all []string) {
+	if p.FromOriginals > 0 {
+		all = append(all, "an earlier edit of "+textfmt.Amount(p.FromOriginals, "message")+" has failed: this plan starts from the original, without that edit")
+	}
+	if p.KeptEdits > 0 {
+		all = append(all, "an earlier edit stays in "+textfmt.Amount(p.KeptEdits, "message")+", whose original the store cannot find: see the header "+broker.HeaderEdited)
+	}
+	return all
+}
+
+// withoutNeededOriginals leaves out the messages whose edited copy has failed, and is still in the store.
+func withoutNeededOriginals(t *tx, messages []messageState) []messageState {
+	failed := slices.DeleteFunc(slices.Clone(messages), func(m messageState) bool { return m.state != FailedAgain })
+	edited := sentEdited(t, failed)
+	maps.DeleteFunc(edited, func(_ int64, is bool) bool { return !is })
+	if len(edited) == 0 {
+		return messages
+	}
+	needed := queryColumn[int64](t, `SELECT i.seq FROM {items} i JOIN {states} s ON s.seq = i.again WHERE -i.seq = ANY($1)`, negated(slices.Collect(maps.Keys(edited))))
+	return slices.DeleteFunc(messages, func(m messageState) bool { return slices.Contains(needed, m.seq) })
+}

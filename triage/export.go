@@ -33,6 +33,9 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	write := func(m *broker.Stored) error {
 		e := NewEntry(m, Detail{Headers: true, Body: true})
 		e.Removal = removal
+		if b.Exported != nil {
+			b.Exported(m)
+		}
 		return lines.Encode(e)
 	}
 	if !remove {

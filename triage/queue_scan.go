@@ -121,6 +121,9 @@ type Bounds struct {
 	Refused func(Refusal)
 	Failed  func(*broker.Stored, error)
 
+	// Exported is called for each message that [Export] writes. It may be nil.
+	Exported func(*broker.Stored)
+
 	// Veto may be nil.
 	Veto Veto
 

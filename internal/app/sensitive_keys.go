@@ -3,6 +3,7 @@ package app
 import (
 	"errors"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
@@ -39,4 +40,25 @@ func SensitiveKeysIn(file *settings.File, content []byte, driver any) (sensitive
 		return sensitive.Rule{}, err
 	}
 	return sensitive.Parse(patterns)
+}
+
+// HidingIn returns hide and sensitive_keys from serve's file, and their mistakes. It leaves the others to serve.
+func HidingIn(file *settings.File) (hide failures.Hiding, secrets sensitive.Rule, mistakes error) {
+	text, err := settings.Load(file.Name)
+	if err != nil {
+		return hide, secrets, err
+	}
+	checked := func(read func(settings.Value)) func(settings.Value) {
+		return func(v settings.Value) { mistakes = errors.Join(mistakes, v.Check(read)) }
+	}
+	var patterns []string
+	err = file.Read(text, settings.Fields{
+		"hide":           checked(func(v settings.Value) { readHiding(v, &hide) }),
+		"sensitive_keys": checked(func(v settings.Value) { patterns = ReadSensitiveKeys(v) }),
+	})
+	if errors.Is(err, settings.ErrSyntax) || errors.Is(err, settings.ErrEmpty) {
+		return hide, secrets, err
+	}
+	secrets, err = sensitive.Parse(patterns)
+	return hide, secrets, errors.Join(mistakes, err)
 }

@@ -19,7 +19,7 @@ const (
 var flagGroups = []struct{ title, marker, names string }{
 	{commonFlags, "", "queue http exec worker config file dry-run why limit wait rate columns"},
 	{selectFlags, "", "filter group id since older-than"},
-	{"Change the messages", "remove-header", "set remove rename convert move edit body set-header remove-header by"},
+	{"Change the messages", "rename", "set remove rename convert move edit body set-header remove-header by"},
 	{"Source", "no-store", "from shared no-store allow-side-effects"},
 	{"Destination", "", "to to-queue expiration"},
 	{"Safety checks", "accept-risk", "accept-risk accept-origin malformed refuse-keys no-trial patience in-doubt"},

@@ -27,13 +27,14 @@ import (
 // messageCSV writes the messages of a scan.
 type messageCSV struct {
 	*csvlist.Writer
-	fields []string
-	hide   redact.Rules
+	fields     []string
+	hide       redact.Rules
+	configured *cmdutil.Hiding
 }
 
 // newMessageCSV hides what the failure store hides, if there is one, because a file is made to be passed on.
 func newMessageCSV(w *csvlist.Writer, at *queuesession.Location, fields []string) *messageCSV {
-	c := &messageCSV{Writer: w, fields: fields}
+	c := &messageCSV{Writer: w, fields: fields, configured: at.Broker.Runtime.Hiding()}
 	if store := at.Broker.Store; store != nil {
 		c.hide = redact.New(store.Snapshot.Policy.Hide.Headers, store.Snapshot.Policy.Hide.Fields)
 	} else if err := at.Broker.StoreErr; err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
@@ -47,14 +48,14 @@ func (c *messageCSV) begin() {
 }
 
 func (c *messageCSV) errorLine(m *broker.Stored) string {
-	return masked.Of(c.hide, m).Line(triage.Failure(m))
+	return c.configured.Text(m, masked.Of(c.hide, m).Line(triage.Failure(m)))
 }
 
 func (c *messageCSV) add(m *broker.Stored) error {
-	e := triage.NewEntry(m, triage.Detail{})
+	e := c.configured.Entry(m, triage.Detail{})
 	cells := []any{m.Queue, e.Position, triage.Name(m), e.FailedAt, e.OriginQueue, e.Group, queuesession.ReasonLabel(e), render.UnlessZero("", e.Attempt), c.errorLine(m)}
 	if len(c.fields) > 0 {
-		row, _ := columns.Read(m, &e, c.hide)
+		row, _ := columns.Read(c.configured.Stored(m), &e, c.hide)
 		cells = append(cells, csvlist.FieldCells(c.Writer, row, c.fields)...)
 	}
 	return c.Row(cells...)

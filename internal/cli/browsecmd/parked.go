@@ -46,7 +46,8 @@ type parkedListing struct {
 	examples       map[string]string          // of each group: how to see its first message
 	groupQueues    map[string]map[string]bool // in which queues each group is
 	unprovenOrigin map[string]bool            // groups in which only its own headers name the queue of a message
-	caveats        map[string]replayCaveats   // of each group
+	hiddenWords    groupWords
+	caveats        map[string]replayCaveats // of each group
 	messages       messageTable
 	notes          []string
 	skipped        []queuesession.SkippedQueue // messages that were not browsed
@@ -334,7 +335,8 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 	}
 	l.seen++
 	l.groups.Add(m)
-	e := triage.NewEntry(m, triage.Detail{})
+	e := l.Hiding().Entry(m, triage.Detail{})
+	l.hiddenWords.add(e.Group, l.Hiding().Quoted(m))
 	if l.groupQueues[e.Group] == nil {
 		l.groupQueues[e.Group] = map[string]bool{}
 	}

@@ -3,13 +3,17 @@ package browsecmd
 import (
 	"maps"
 
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // sortedGroups returns the groups, and gives each joined one what was noted about its members.
 func (l *parkedListing) sortedGroups() []*triage.Group {
 	groups := l.groups.Sorted()
-	for _, g := range groups {
+	for i, g := range groups {
+		g = new(*g) // the next call joins by the titles again
+		groups[i] = g
+		l.hiddenWords.mask(g)
 		if len(g.Joined) == 0 {
 			continue
 		}
@@ -25,4 +29,23 @@ func (l *parkedListing) sortedGroups() []*triage.Group {
 		}
 	}
 	return groups
+}
+
+// groupWords has the hidden words that the errors of each group quote.
+type groupWords map[string]redact.Words
+
+func (all *groupWords) add(group string, words redact.Words) {
+	if *all == nil {
+		*all = groupWords{}
+	}
+	if len((*all)[group]) == 0 { // a title has only what all its errors share, so one of them is enough
+		(*all)[group] = words
+	}
+}
+
+func (all *groupWords) mask(g *triage.Group) {
+	for _, id := range append([]string{g.ID}, g.Joined...) {
+		g.Title = (*all)[id].Mask(g.Title)
+		g.Headline = (*all)[id].Mask(g.Headline)
+	}
 }

@@ -73,7 +73,7 @@ const peekTraceLines = 8
 
 // printMessage prints one message as text or as JSON. If traceLines is 0, errors are printed whole.
 func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show triage.Detail, another bool) error {
-	e := queuesession.EntryOf(m, show)
+	e := queuesession.EntryOf(r, m, show)
 	if r.JSON() {
 		return r.EmitJSON(e)
 	}
@@ -90,7 +90,7 @@ func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show tri
 	}
 	v.Failure(e, r.Now())
 	if show.Headers {
-		v.Headers(m.Message.Headers)
+		v.Headers(r.Hiding().Stored(m).Message.Headers)
 	}
 	v.Body(e, show)
 	return nil
@@ -166,8 +166,8 @@ func (p *peekPrinter) add(m *broker.Stored) error {
 			return err
 		}
 	}
-	e := queuesession.EntryOf(m, p.detail)
-	row, _ := columns.Read(m, &e, redact.Rules{})
+	e := queuesession.EntryOf(p.Runtime, m, p.detail)
+	row, _ := columns.Read(p.Hiding().Stored(m), &e, redact.Rules{})
 	if len(p.chosen) > 0 {
 		_, row = columns.Select(row, p.chosen)
 	} else {
@@ -222,7 +222,7 @@ func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Location
 			return err
 		}
 		if body {
-			return r.WriteBody(m.Message.Body)
+			return r.WriteBody(r.Hiding().Stored(m).Message.Body)
 		}
 		return printMessage(r, m, 0, triage.Detail{Headers: true, Body: true, Text: true}, false)
 	}

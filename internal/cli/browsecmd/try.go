@@ -1,6 +1,7 @@
 package browsecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,12 +15,15 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/consumecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -30,8 +34,9 @@ const (
 	// message unacknowledged.
 	maxTryBytes = 256 << 20
 
-	// tryOverhead stands for the headers of a message.
-	tryOverhead = 2 << 10
+	// These stand for the structures around the bytes of a message, and of each header.
+	tryOverhead       = 2 << 10
+	tryHeaderOverhead = 64
 )
 
 var errSampleFull = errors.New("the sample is full")
@@ -42,6 +47,9 @@ type trySample struct {
 	location queuesession.Location
 	selector queuesession.Selector
 	file     string
+	fields   cmdutil.PatchFlags
+	changes  patch.Patch
+	misfits  int // messages that the changes do not fit
 
 	messages []*broker.Stored
 	bytes    int
@@ -65,14 +73,18 @@ func NewTry(r *cmdutil.Runtime) *cobra.Command {
 	s.selector.TakeFilters(r, cmd, &s.location, s.readStore)
 	cmd.Long = "Try sends each selected message once to an endpoint, a command or a worker, as consume does. It reports\n" +
 		"how many succeed, and the errors that remain. The messages stay where they are. Your service really\n" +
-		"processes them, so give it a test database.\n\n" +
+		"processes them, so give it a test database. With --set and the like, it gets edited copies.\n\n" +
 		"Name a queue, a filter such as group:5b0c, numbers of stored messages, or the --file of an export.\n" +
 		"Through a console, messages with hidden values need --why, and the audit log records each of them."
 	cmd.Flags().StringVar(&s.file, "file", "", "take the messages from this `FILE` of holdfast export")
 	cmd.MarkFlagsMutuallyExclusive("file", "from")
+	s.fields.Add(cmd)
 	target := consumecmd.AddServiceFlags(cmd)
 	read := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if s.changes, err = s.fields.Parse(); err != nil {
+			return err
+		}
 		return s.run(cmd.Context(), target, func() error {
 			if s.file != "" {
 				return s.readFile(cmd.Context(), args)
@@ -102,20 +114,22 @@ func (s *trySample) run(ctx context.Context, target consumecmd.ServiceFlags, rea
 		return err
 	}
 	if len(s.messages) == 0 {
-		return cmdutil.Incomplete("nothing was tried: no matching message was found")
+		return cmp.Or(s.checkFit(), cmdutil.Incomplete("nothing was tried: no matching message was found"))
 	}
 	report := tryEach(ctx, s.Runtime, service, s.messages)
+	report.Selected += s.misfits
+	report.NotTried += s.misfits
 	report.More = s.more
 	stop()
 	if !s.more {
 		s.selector.Limit = 0 // so each id should have been found
 	}
-	return errors.Join(report.print(s.Runtime), s.selector.CheckAllFound(), s.location.CheckComplete())
+	return errors.Join(report.print(s.Runtime), s.checkFit(), s.selector.CheckAllFound(), s.location.CheckComplete())
 }
 
 // add calls load only for a message that will be tried, because it may reveal hidden values.
 func (s *trySample) add(position int, load func() (*broker.Stored, error)) error {
-	if s.selector.Limit > 0 && len(s.messages) == s.selector.Limit {
+	if s.selector.Limit > 0 && len(s.messages)+s.misfits == s.selector.Limit {
 		s.more = true
 		return errSampleFull
 	}
@@ -123,7 +137,11 @@ func (s *trySample) add(position int, load func() (*broker.Stored, error)) error
 	if err != nil {
 		return err
 	}
-	s.bytes += len(m.Message.Body) + tryOverhead
+	m, fits := s.edited(position, m)
+	if !fits {
+		return nil
+	}
+	s.bytes += len(m.Message.Body) + len(envelope.Append(nil, m)) + tryOverhead + len(m.Message.Headers)*tryHeaderOverhead
 	if s.bytes > maxTryBytes && len(s.messages) > 0 {
 		return cmdutil.Usagef("nothing was tried: these messages need more than %d MiB, so give --limit %d", maxTryBytes>>20, len(s.messages))
 	}
@@ -135,12 +153,34 @@ func (s *trySample) add(position int, load func() (*broker.Stored, error)) error
 	return nil
 }
 
+// edited applies the changes, and says of the first few messages why they do not fit.
+func (s *trySample) edited(position int, m *broker.Stored) (_ *broker.Stored, fits bool) {
+	if len(s.changes) == 0 {
+		return m, true
+	}
+	edited, err := s.changes.Apply(m, s.Hiding().Rules)
+	if err != nil {
+		s.misfits++
+		if s.misfits <= failures.Samples {
+			s.Warnf("#%d is not tried: %v", position+1, err)
+		}
+	}
+	return edited, err == nil
+}
+
+func (s *trySample) checkFit() error {
+	if s.misfits == 0 {
+		return nil
+	}
+	return cmdutil.Incomplete("the changes do not fit " + textfmt.Count(s.misfits, "message"))
+}
+
 // lookAhead is the limit of a search that also tells whether there are more.
 func (s *trySample) lookAhead() int {
 	if s.selector.Limit == 0 {
 		return 0
 	}
-	return s.selector.Limit - len(s.messages) + 1
+	return s.selector.Limit - len(s.messages) - s.misfits + 1
 }
 
 func (s *trySample) readStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
@@ -180,7 +220,7 @@ func (s *trySample) scan(ctx context.Context, from broker.Sifter, p triage.Place
 	options := triage.ListOptions{Select: selection, Limit: s.lookAhead(), Window: window, Ambiguous: true}
 	outcome, err := triage.List(ctx, from, p, options, func(m *broker.Stored) error {
 		err := s.add(m.Position, func() (*broker.Stored, error) {
-			if !storebackend.IsMasked(m) {
+			if !storebackend.IsMasked(m) && !s.isStoredEdit(p, m) {
 				return m, nil
 			}
 			return s.location.Broker.Store.Payloads.Original(ctx, int64(m.Position)+1, strings.TrimSpace(s.location.Why))
@@ -193,6 +233,11 @@ func (s *trySample) scan(ctx context.Context, from broker.Sifter, p triage.Place
 	s.location.WarnIfDoubtful(s.Runtime, p.Queue, outcome)
 	s.location.Incomplete = s.location.Incomplete || outcome.Unchecked.Count > 0
 	return err
+}
+
+// isStoredEdit reports whether the store may have the original of m, which a replay would send.
+func (s *trySample) isStoredEdit(p triage.Place, m *broker.Stored) bool {
+	return s.file == "" && s.location.Broker.StoredQueues[p.Queue] != nil && m.Message.Headers[broker.HeaderEdited] != nil
 }
 
 func (s *trySample) readFile(ctx context.Context, args []string) error {

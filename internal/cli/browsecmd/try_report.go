@@ -65,7 +65,7 @@ func tryEach(ctx context.Context, r *cmdutil.Runtime, service consumecmd.Service
 		default:
 			report.Failed++
 		}
-		report.lines = append(report.lines, triedLine{"tried", m.Position + 1, triage.Name(m), answer.Verdict, answer.Error})
+		report.lines = append(report.lines, triedLine{"tried", m.Position + 1, triage.Name(m), answer.Verdict, r.Hiding().Text(m, answer.Error)})
 	}
 	return report
 }

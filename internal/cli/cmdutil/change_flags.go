@@ -75,7 +75,7 @@ func (f *ChangeFlags) CleanUpDraft(r *Runtime, err error) {
 // Compose applies the flags, or the work in an editor, to a copy of m.
 func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored) (e triage.Edit, err error) {
 	if len(f.Fields) > 0 {
-		return f.composeFields(m)
+		return f.composeFields(r.Hiding(), m)
 	}
 	e = triage.Edit{Body: m.Message.Body, Headers: maps.Clone(m.Message.Headers), By: authorOrCurrentUser(f.Author)}
 	if e.Headers == nil {
@@ -104,21 +104,21 @@ func (f *ChangeFlags) Compose(ctx context.Context, r *Runtime, m *broker.Stored)
 	if e.What == "" {
 		return e, Usagef("nothing was changed: to replay the message as it is, use replay --id, or a plan without --edit")
 	}
-	f.Diff = msgdiff.Of(m, e)
+	f.Diff = r.Hiding().Diff(m, e)
 	return e, f.checkBody(m.Message, e)
 }
 
-func (f *ChangeFlags) composeFields(m *broker.Stored) (e triage.Edit, err error) {
+func (f *ChangeFlags) composeFields(hiding *Hiding, m *broker.Stored) (e triage.Edit, err error) {
 	changes, err := f.Fields.Parse()
 	if err != nil {
 		return e, err
 	}
-	edited, err := changes.Apply(m, redact.Rules{})
+	edited, err := changes.Apply(m, hiding.Rules)
 	if err != nil {
 		return e, AsUsage(err)
 	}
 	e = triage.Edit{Body: edited.Message.Body, Headers: edited.Message.Headers, What: changes.What(), By: authorOrCurrentUser(f.Author)}
-	f.Diff = msgdiff.Of(m, e)
+	f.Diff = hiding.Diff(m, e)
 	return e, nil
 }
 
@@ -126,11 +126,19 @@ func (f *ChangeFlags) checkBody(m *broker.Message, e triage.Edit) error {
 	edited := *m
 	edited.Body = e.Body
 	edited.Headers = e.Headers
+	if hasMask(&edited) && !hasMask(m) {
+		f.bodyRejected = true
+		return Usagef("the new body has %s in the place of a value, and the consumer would get that: use --set, or the editor", redact.Mask)
+	}
 	if err := content.Check(m, &edited); err != nil && f.bodyFile != os.DevNull {
 		f.bodyRejected = true
 		return AsUsage(err)
 	}
 	return nil
+}
+
+func hasMask(m *broker.Message) bool {
+	return bytes.Contains(content.Decode(m).Text, []byte(redact.Mask))
 }
 
 // applyHeaders carries out --set-header and --remove-header.

@@ -25,7 +25,8 @@ type Runtime struct {
 	Namespace string
 	Version   string // of this program
 
-	warnedURL string // see [Runtime.WarnAboutURL]
+	hiding    *Hiding // see [Runtime.Hiding]
+	warnedURL string  // see [Runtime.WarnAboutURL]
 }
 
 // Execute builds the command tree, runs one command line and returns its exit code.

@@ -43,8 +43,8 @@ func (p *preview) add(m *broker.Stored) {
 	}
 	if p.shown <= failures.Samples && !p.r.JSON() {
 		e := triage.NewEntry(m, triage.Detail{})
-		failure := fingerprint.Line(e.Error)
-		p.r.Notef("  such as #%d %s key %q%s%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, comparedValues(p.selection, m), render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
+		failure := p.r.Hiding().Text(m, fingerprint.Line(e.Error))
+		p.r.Notef("  such as #%d %s key %q%s%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, comparedValues(p.selection, p.r.Hiding().Stored(m)), render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
 	}
 }
 

@@ -283,6 +283,8 @@ type replayRun struct {
 	unknown      unknownOriginCount
 
 	expectedRefusals int // how many were refused when they were counted
+
+	warnedOfEdit bool
 }
 
 func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Location) error {
@@ -377,6 +379,7 @@ func (v *replayRun) checkTarget(ctx context.Context, s broker.Sifter, queue stri
 
 // countTarget counts where m goes, unless all go to one queue.
 func (v *replayRun) countTarget(m *broker.Stored) {
+	v.warnOfEarlierEdit(m)
 	v.unknown.add(m)
 	v.counts[triage.Source(m)]++
 	switch {
@@ -445,12 +448,12 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *queuesession
 	outcome, err := v.gate.Rehearse(ctx, s, v.source, v.options, func(m *broker.Stored) {
 		listed++
 		v.countTarget(m)
-		e := triage.NewEntry(m, triage.Detail{})
+		e := v.Hiding().Entry(m, triage.Detail{})
 		switch {
 		case v.JSON():
 			_ = v.EmitJSON(e) // the result line comes whatever becomes of this one
 		case listed <= maxListedMessages:
-			fmt.Fprintf(v.Stdout, "#%d %s %s key %q%s\n", e.Position, render.Printable(render.OrDash(triage.Name(m))), render.Printable(queuesession.ReasonLabel(e)), e.Key, comparedValues(v.options.Select, m))
+			fmt.Fprintf(v.Stdout, "#%d %s %s key %q%s\n", e.Position, render.Printable(render.OrDash(triage.Name(m))), render.Printable(queuesession.ReasonLabel(e)), e.Key, comparedValues(v.options.Select, v.Hiding().Stored(m)))
 		case listed == maxListedMessages+1:
 			fmt.Fprintln(v.Stdout, "… (--output json lists all)")
 		}

@@ -5,12 +5,11 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// replayEditor applies --set, --remove and --rename to messages in a queue, and shows the first few differences.
+// replayEditor applies --set and the like to messages in a queue, and shows the first few differences.
 type replayEditor struct {
 	r       *cmdutil.Runtime
 	changes patch.Patch
@@ -19,7 +18,7 @@ type replayEditor struct {
 }
 
 func (e *replayEditor) change(m *broker.Stored, a broker.Action) (_ *broker.Message, refusal string) {
-	edited, err := e.changes.Apply(m, redact.Rules{})
+	edited, err := e.changes.Apply(m, e.r.Hiding().Rules)
 	if err != nil {
 		return nil, err.Error()
 	}
@@ -27,7 +26,7 @@ func (e *replayEditor) change(m *broker.Stored, a broker.Action) (_ *broker.Mess
 	if len(e.shown) < failures.Samples && !e.shown[m.Position] {
 		e.shown[m.Position] = true
 		e.r.Notef("message #%d:", m.Position+1)
-		for _, line := range e.changes.Diff(m, redact.Rules{}) {
+		for _, line := range e.r.Hiding().PatchDiff(m, e.changes) {
 			e.r.Notef("%s", line)
 		}
 	}
@@ -43,4 +42,12 @@ func (f *replayFlags) checkChangesAndSchedule() error {
 		return cmdutil.Usagef("an edited copy goes only to its own queue: leave out --to origin")
 	}
 	return plancmd.CheckSchedule(f.schedule)
+}
+
+// warnOfEarlierEdit warns once. Only a failure store could send the original.
+func (v *replayRun) warnOfEarlierEdit(m *broker.Stored) {
+	if what := m.Message.Headers[broker.HeaderEdited]; what != nil && !v.warnedOfEdit {
+		v.warnedOfEdit = true
+		v.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(what))
+	}
 }

@@ -210,6 +210,7 @@ func newOutboxShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				row = shownRow(r, row)
 				if body {
 					return r.WriteBody(row.Payload)
 				}

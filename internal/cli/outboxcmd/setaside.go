@@ -196,6 +196,7 @@ func newAsideList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
 	t := render.Table{Headers: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, Shrinkable: []int{1, 4, 5}}
 	for _, a := range rows {
+		a = shownAside(r, a)
 		if r.JSON() {
 			if err := r.EmitJSON(newAsideLine(a)); err != nil {
 				return err
@@ -219,9 +220,11 @@ func newAsideShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.WithTables(cmd.Context(), r, func(s app.Store) error {
 				a, err := s.Aside(cmd.Context(), args[0])
-				switch {
-				case err != nil:
+				if err != nil {
 					return err
+				}
+				a = shownAside(r, a)
+				switch {
 				case body:
 					return r.WriteBody(a.Payload)
 				case r.JSON():

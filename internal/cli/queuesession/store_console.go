@@ -48,8 +48,8 @@ func readsContent(s triage.Selection) bool {
 }
 
 // EntryOf marks a message that lacks hidden values, so that import and try refuse its line.
-func EntryOf(m *broker.Stored, show triage.Detail) triage.Entry {
-	e := triage.NewEntry(m, show)
+func EntryOf(r *cmdutil.Runtime, m *broker.Stored, show triage.Detail) triage.Entry {
+	e := r.Hiding().Entry(m, show)
 	if storebackend.IsMasked(m) {
 		e.Type = "message_without_hidden_values"
 	}

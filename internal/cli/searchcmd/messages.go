@@ -255,6 +255,7 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 		return err
 	}
 	defer d.ReportWithheld(&m, onlyBody)
+	d.Hide(&m, detail)
 	switch {
 	case onlyBody && m.Stored == nil:
 		return storebackend.ErrPayloadNeedsOperator

@@ -27,6 +27,7 @@ func Peek(ctx context.Context, d *storesession.Session, f failures.Filter, limit
 		if err != nil {
 			return err
 		}
+		d.Hide(&m, triage.Detail{Headers: true, Body: true, Text: true, Bytes: bytes})
 		peekAt(d, &m, bytes)
 	}
 	d.Suggest("list all", d.Command("messages", f))

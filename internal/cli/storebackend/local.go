@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
@@ -16,10 +17,10 @@ import (
 )
 
 // Local works on the database itself, without roles.
-func Local(s *failures.Store) Backend {
+func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
 	return Backend{
-		Records: localRecords{s}, Messages: localMessages{s.Messages}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s},
-		Payloads: localPayloads{s.Messages},
+		Records: localRecords{s}, Messages: localMessages{s.Messages, s, hiding}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s, hiding},
+		Payloads: localPayloads{s.Messages, hiding},
 	}
 }
 
@@ -30,7 +31,11 @@ func (s localRecords) Status(ctx context.Context) (Snapshot, error) {
 	return Snapshot{Status: status, Troubles: status.Troubles(), Whole: true, Newest: status.Books.Arrived - status.Books.Unread}, err
 }
 
-type localMessages struct{ failures.Messages }
+type localMessages struct {
+	failures.Messages
+	store  *failures.Store
+	hiding func() *cmdutil.Hiding
+}
 
 func (ms localMessages) Open(ctx context.Context, number int64, bytes int) (Message, error) {
 	m, err := ms.Get(ctx, number)
@@ -44,12 +49,18 @@ func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filt
 	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
 		return done, err
 	}
+	status, err := ms.store.BriefStatus(ctx)
+	if err != nil {
+		return done, err
+	}
+	watch := ms.hiding().WithPolicy(status.Policy).WatchExport()
 	lines := json.NewEncoder(w)
 	lines.SetEscapeHTML(false)
 	for some := range slices.Chunk(numbers, 500) {
 		err := ms.Each(ctx, NumberFilter(some...).And("state", "all"), func(number int64, m *broker.Stored) error {
 			m.Position = int(number) - 1
 			done.Written++
+			watch(m)
 			return lines.Encode(triage.NewEntry(m, triage.Detail{Headers: true, Body: true}))
 		})
 		if err != nil {
@@ -91,7 +102,8 @@ func (gs localGroups) Advice(ctx context.Context, s *Snapshot, f failures.Filter
 
 type localPlans struct {
 	failures.Plans
-	store *failures.Store
+	store  *failures.Store
+	hiding func() *cmdutil.Hiding
 }
 
 func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot) (d PlanDetails, err error) {
@@ -131,7 +143,7 @@ func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	for _, line := range msgdiff.Of(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
+	for _, line := range ps.hiding().Diff(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
 		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
 	}
 	return lines, nil

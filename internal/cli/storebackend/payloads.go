@@ -31,7 +31,10 @@ const maskedKey = "masked-by-console"
 // IsMasked reports whether a console has left hidden values out of a scanned message.
 func IsMasked(m *broker.Stored) bool { return m.Native[maskedKey] != "" }
 
-type localPayloads struct{ messages failures.Messages }
+type localPayloads struct {
+	messages failures.Messages
+	hiding   func() *cmdutil.Hiding
+}
 
 func (l localPayloads) Scan(ctx context.Context, p *failures.Place, visit func(int64, *broker.Stored) error) error {
 	return l.messages.Each(ctx, QueueFilter(p), visit)
@@ -45,8 +48,13 @@ func (l localPayloads) Original(ctx context.Context, number int64, _ string) (*b
 	return m.Stored, err
 }
 
-func (localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, bool, error) {
-	return p.Edit.Body, false, nil
+func (l localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, bool, error) {
+	m := &broker.Message{Body: p.Edit.Body, Headers: p.Edit.Headers, ContentType: p.Edit.ContentType}
+	for _, target := range p.Targets {
+		m.Broker = target.Broker
+		m.Origin.Queue = target.Queue
+	}
+	return l.hiding().Stored(&broker.Stored{Message: m}).Message.Body, false, nil // it says itself what it hides
 }
 
 type remotePayloads struct{ api *consoleapi.Client }

@@ -98,7 +98,7 @@ func (d *Session) connect(ctx context.Context, at app.StoreConfig) error {
 			return err
 		}
 		d.database = failures.New(db)
-		d.Backend = storebackend.Local(d.database)
+		d.Backend = storebackend.Local(d.database, d.Hiding)
 		d.Close = db.Close
 		return nil
 	}

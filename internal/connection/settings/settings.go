@@ -292,3 +292,10 @@ func Load(path string) (text []byte, err error) {
 	}
 	return text, err
 }
+
+// Check reads a setting, and returns its own mistakes. It is for a reader that ignores the rest of the file.
+func (v Value) Check(read func(Value)) error {
+	before := len(v.file.errs)
+	read(v)
+	return errors.Join(v.file.errs[before:]...)
+}

@@ -58,6 +58,18 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 	return m
 }
 
+// Entirely masks the body, the errors and all headers of a message.
+func Entirely(stored *broker.Stored) *Message {
+	m := &Message{
+		Masker: redact.MaskAll(), Body: content.Body{Text: []byte(redact.Mask)}, Headers: map[string]any{},
+		Hidden: []string{redact.WholeBody}, HiddenBytes: len(stored.Message.Body), original: stored, bodyChanged: true, masksErrors: true,
+	}
+	for name := range stored.Message.Headers {
+		m.Headers[name] = redact.Mask
+	}
+	return m
+}
+
 // addHeaders returns a mask for each hidden header.
 func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[string]any {
 	masks := map[string]any{}

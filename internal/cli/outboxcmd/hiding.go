@@ -1,0 +1,45 @@
+package outboxcmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/typed"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// shownAside returns a without what the configuration hides.
+func shownAside(r *cmdutil.Runtime, a store.Aside) store.Aside {
+	headers, _ := typed.Unmarshal(a.Headers) // damaged ones are not shown
+	m := &broker.Stored{Queue: a.Queue, Message: &broker.Message{
+		Body: a.Payload, Headers: headers, ContentType: a.ContentType, Type: a.Type,
+		Origin: broker.Origin{Exchange: a.Exchange, Key: a.Key, Queue: a.Queue},
+	}}
+	if shown := r.Hiding().Stored(m); shown != m {
+		a.Note = r.Hiding().Text(m, a.Note)
+		a.Payload = shown.Message.Body
+		a.Headers = typed.Marshal(shown.Message.Headers)
+	}
+	return a
+}
+
+// shownRow returns w without what the configuration hides under any of its keys.
+func shownRow(r *cmdutil.Runtime, w store.Row) store.Row {
+	m := &broker.Stored{Message: &broker.Message{Body: w.Payload, Headers: map[string]any{}, ContentType: w.ContentType, Type: w.Type}}
+	for name, value := range w.Headers {
+		m.Message.Headers[name] = value
+	}
+	for _, key := range append([]string{""}, w.Keys...) {
+		m.Message.Origin = broker.Origin{Exchange: w.Destination, Key: key, Queue: cmp.Or(w.Destination, key)}
+		m = r.Hiding().Stored(m)
+	}
+	w.Payload = m.Message.Body
+	w.Headers = maps.Clone(w.Headers)
+	for name := range w.Headers {
+		w.Headers[name] = fmt.Sprint(m.Message.Headers[name])
+	}
+	return w
+}

@@ -96,5 +96,11 @@ func (v valueMatcher) inMessage(m *broker.Stored) (found bool, unreadable error)
 	for _, header := range m.Message.Headers {
 		texts = append(texts, headerText(header))
 	}
-	return slices.ContainsFunc(texts, v.In), body.Unread()
+	found = slices.ContainsFunc(texts, v.In)
+	if found && !slices.ContainsFunc(texts, v.CertainlyIn) {
+		return false, errPartOfWord
+	}
+	return found, body.Unread()
 }
+
+var errPartOfWord = errors.New("the value is within a text without spaces, and may be part of another name: search for it, and erase the right messages by their ids")

@@ -134,6 +134,8 @@ type session struct {
 	Issuer string // or else:
 	Proof  string // of the token
 
+	unreadGroups, unreadDomain bool // userinfo has failed, and may have had them
+
 	warnings []string // for the log, at sign-in
 }
 

@@ -93,6 +93,7 @@ func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, e
 		unread = c.complete(userinfo)
 	}
 	s := session{Issuer: a.OIDC.Issuer, Name: c.text(user), Groups: c.list(groups), Domain: domainOf(c.verifiedEmail())}
+	s.noteUnread(unread, c.at(groups))
 	if !validName(s.Name) {
 		return session{}, errors.Join(fmt.Errorf("the provider sends no usable claim %q: ask for its scope, or set user_claim", user), unread)
 	}
@@ -109,6 +110,11 @@ func (a *Access) identify(c claims, userinfo func() (claims, error)) (session, e
 		s.warnings = append(s.warnings, "a private Google account has signed in: the user * includes it, and *@DOMAIN does not")
 	}
 	return s, nil
+}
+
+func (s *session) noteUnread(userinfo error, groups any) {
+	s.unreadGroups = userinfo != nil && groups == nil
+	s.unreadDomain = userinfo != nil && s.Domain == ""
 }
 
 func (c claims) whyNoGroups(claim string, unread error) string {

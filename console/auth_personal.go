@@ -122,11 +122,11 @@ func (a *authenticator) narrowTokens(ctx context.Context, now session, via strin
 		if !t.belongsTo(now.Name, via) {
 			continue
 		}
-		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, func(group string) bool { return !slices.Contains(now.Groups, group) })
-		if t.Owner.Domain != now.Domain {
+		t.Owner.Groups = slices.DeleteFunc(t.Owner.Groups, func(group string) bool { return !now.unreadGroups && !slices.Contains(now.Groups, group) })
+		if t.Owner.Domain != now.Domain && !now.unreadDomain {
 			t.Owner.Domain = ""
 		}
-		if time.Since(t.SeenAt) > time.Hour {
+		if time.Since(t.SeenAt) > time.Hour && !now.unreadGroups {
 			t.SeenAt = time.Now().UTC()
 		}
 		if record := t.record(); record != t.memo.Value {

@@ -36,6 +36,9 @@ func TestThisVersion(t *testing.T) {
 	to := t.TempDir()
 	if *release != "" {
 		to = filepath.Join("testdata", *release)
+		if err := os.Mkdir(to, 0o750); err != nil {
+			t.Fatalf("a recording is never replaced, so choose another name: %v", err)
+		}
 	}
 	record(t, to)
 	finishWork(restore(t, to).restartPlan())
@@ -71,7 +74,7 @@ func (s *deployment) restartPlan() *deployment {
 
 // record writes everything that outlives a process into a folder.
 func record(t *testing.T, to string) {
-	must(t, os.CopyFS(to, os.DirFS("testdata/config"))) // fails if the release is recorded already
+	must(t, os.CopyFS(to, os.DirFS("testdata/config")))
 	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(to, name), []byte(text), 0o600)) }
 	recordDeployment(t, filepath.Join(to, "site.zip"), func(s *deployment) { s.onJetStream().onSQLite().leaveWork() })
 	write("postgres.sql", newDeployment(t, to).run(0, printScript))

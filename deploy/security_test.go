@@ -89,3 +89,21 @@ func TestANetworkPolicyAdmitsOnlyWhoIsNamed(t *testing.T) {
 		}
 	})
 }
+
+func TestNoConfigMapHasASecretOfAWebhook(t *testing.T) {
+	t.Parallel()
+	for _, config := range []string{
+		"webhook: {url: 'https://chat.example.com/hunter2'}",
+		"webhook: {url: {file: secrets/hook}, routing_key: hunter2}",
+		"teams: {billing: {owns: 'queue:billing.*', webhook: {url: {file: secrets/hook}, secret: hunter2}}}",
+	} {
+		r := render(t, "values/serve-sqlite.yaml", "serve: {config: {"+config+"}}")
+		secret := named[*corev1.Secret](t, r, "holdfast-serve-config")
+		mounted := slices.ContainsFunc(r.pods()[0].Spec.Volumes, func(v corev1.Volume) bool {
+			return v.Projected != nil && v.Projected.Sources[0].Secret != nil && v.Projected.Sources[0].Secret.Name == secret.Name
+		})
+		if len(all[*corev1.ConfigMap](r)) > 0 || !mounted || !strings.Contains(string(secret.Data["holdfast.yaml"]), "hunter2") {
+			t.Errorf("%s is not only in a mounted Secret", config)
+		}
+	}
+}

@@ -35,3 +35,13 @@ labels:
 {{- define "holdfast.mountsTmp" -}}
 {{ range .volumeMounts }}{{ if eq .mountPath "/tmp" }}true{{ end }}{{ end }}
 {{- end }}
+
+{{/* holdfast.configIsSecret is empty unless the config has a webhook's URL, secret or routing key as a text. */}}
+{{- define "holdfast.configIsSecret" -}}
+{{- range append (values (.teams | default dict)) . }}
+  {{- $hook := get (. | default dict) "webhook" | default dict }}
+  {{- range list "url" "secret" "routing_key" }}
+    {{- if and (hasKey $hook .) (not (kindIs "map" (get $hook .))) }}true{{ end }}
+  {{- end }}
+{{- end }}
+{{- end }}

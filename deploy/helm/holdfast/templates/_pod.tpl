@@ -25,7 +25,11 @@ holdfast.pod is the pod template of every workload. Besides root, component and 
 {{- $env := .env | default list }}
 {{- $files := list }}
 {{- if $config }}
-  {{- $files = append $files (dict "configMap" (dict "name" (include "holdfast.name" .))) }}
+  {{- if include "holdfast.configIsSecret" $config }}
+    {{- $files = append $files (dict "secret" (dict "name" (print (include "holdfast.name" .) "-config"))) }}
+  {{- else }}
+    {{- $files = append $files (dict "configMap" (dict "name" (include "holdfast.name" .))) }}
+  {{- end }}
 {{- end }}
 {{- range $name, $secret := .values.secrets }}
   {{- if has $name (list "broker" "store" "management" "prometheus") }}

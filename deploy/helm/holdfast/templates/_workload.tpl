@@ -31,7 +31,15 @@ metadata:
   {{- end }}
 automountServiceAccountToken: false
 {{- end }}
-{{- if .values.config }}
+{{- if include "holdfast.configIsSecret" (.values.config | default dict) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- set (include "holdfast.metadata" . | fromYaml) "name" (print (include "holdfast.name" .) "-config") | toYaml | nindent 2 }}
+data:
+  holdfast.yaml: {{ toYaml .values.config | b64enc }}
+{{- else if .values.config }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -68,7 +68,7 @@ func (rc *requestContext) unedited(m loadedMessage) (loadedMessage, error) {
 // changeEdit keeps the old plan's queue, so it needs the role that choosing one does.
 func changeEdit(rc *requestContext) (actionResult, error) {
 	old, err := rc.scoped.Plans.Get(rc.ctx, rc.params.number("plan"))
-	if err = cmp.Or(rc.params.err, err); err != nil {
+	if err := cmp.Or(rc.params.err, err); err != nil {
 		return actionResult{}, err
 	}
 	if old.Queue != "" {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -125,6 +126,12 @@ func TestAPersonalTokenFollowsTheSignInsOfItsOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.wantRole(secret, Operator)
+	s.access.OIDC.UserClaim = "sub"
+	thin, err := s.access.identify(claims{"sub": "anna"}, func() (claims, error) { return nil, errors.New("503") })
+	if err := errors.Join(err, a.narrowTokens(t.Context(), thin, viaOIDC)); err != nil {
+		t.Fatal(err)
+	}
+	s.wantRole(secret, Operator) // groups that could not be read are not lost
 	if err := a.narrowTokens(t.Context(), session{Name: "Anna"}, viaOIDC); err != nil {
 		t.Fatal(err)
 	}

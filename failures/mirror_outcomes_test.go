@@ -59,6 +59,7 @@ func TestAMirrorEditsAndHearsEachOutcome(t *testing.T) {
 		})
 	}
 	replay(failures.Request{Changes: []string{"body.n=2"}}, func(i failures.Item) bool { return i.Again == 2 })
-	replay(failures.Request{Filter: "body.n=2", Edit: &failures.Edit{Body: []byte(`{"n":3}`), What: "body"}}, func(i failures.Item) bool { return i.State == failures.Done })
+	replay(failures.Request{Changes: []string{"body.m=0"}}, func(i failures.Item) bool { return i.Again == 3 })
+	replay(failures.Request{Filter: "body.n=1 body.m=0", Edit: &failures.Edit{Body: []byte(`{"n":3}`), What: "body"}}, func(i failures.Item) bool { return i.State == failures.Done })
 	testenv.Eventually(t, time.Minute, "the original is gone", func() bool { return len(b.Messages(parked)) == 0 })
 }

@@ -1,10 +1,18 @@
 package awssqs
 
 import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/lambda"
+
+	"github.com/holdfast-mq/holdfast/broker"
 )
 
 // It only computes addresses, and calls none.
@@ -25,5 +33,26 @@ func TestOtherServicesFollowTheEndpointOnlyToAnEmulator(t *testing.T) {
 		if got := resolved.URI.String(); got != c.want {
 			t.Errorf("%+v: got %s, %v", c, got, err)
 		}
+	}
+}
+
+func TestAThrottledEventIsRepeatedAndNotRefused(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int32
+	bus := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		calls.Add(1)
+		_, _ = io.WriteString(w, `{"FailedEntryCount":1,"Entries":[{"ErrorCode":"ThrottlingException"}]}`)
+	}))
+	defer bus.Close()
+	b, err := Open(t.Context(), Config{AWS: &aws.Config{}, Region: "eu-west-1", Endpoint: bus.URL, Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
+		return aws.Credentials{AccessKeyID: "a", SecretAccessKey: "b"}, nil
+	}), Attempts: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = b.Close() }()
+	err = b.client.putEvent(t.Context(), "default", &outgoing{body: `{"source":"s","detail-type":"t","detail":{}}`})
+	if calls.Load() != 2 || !errors.Is(err, broker.ErrUnreachable) || errors.Is(err, broker.ErrRefused) {
+		t.Errorf("%d calls: %v", calls.Load(), err)
 	}
 }

@@ -2,6 +2,7 @@ package bodies
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,5 +76,29 @@ func TestFormats_let_a_path_have_the_JSON_names_of_protobuf(t *testing.T) {
 	loadSchemas(t, &set, avroSchema)
 	for _, path := range []string{"policy_holder.tax_number", "policyHolder.taxNumber"} {
 		checkPath(t, &broker.Message{ID: "m", ContentType: "application/protobuf; type=Claim", Body: []byte("\x0a\x06\x0a\x044242")}, path)
+	}
+}
+
+func TestFormats_let_a_path_have_the_json_name_of_a_field(t *testing.T) {
+	var set descriptorpb.FileDescriptorSet
+	must(t, prototext.Unmarshal([]byte(`file {name: "c.proto" syntax: "proto3"
+		message_type {name: "Party" field {name: "tax_number" json_name: "ssn" number: 1 type: TYPE_STRING}}}`), &set))
+	loadSchemas(t, &set, avroSchema)
+	for _, path := range []string{"ssn", "tax_number", "taxNumber"} {
+		checkPath(t, &broker.Message{ID: "m", ContentType: "application/protobuf; type=Party", Body: []byte("\n\x044242")}, path)
+	}
+}
+
+func TestFormats_erase_no_longer_name(t *testing.T) {
+	for value, c := range map[string]struct {
+		longer   string
+		doubtful int64
+	}{"王伟": {"王伟明", 1}, "김민": {"김민수", 1}, "राम": {"रामेश", 0}, "Արա": {"Արամ", 0}} {
+		store, _ := storeWith(t, &broker.Message{Body: fmt.Appendf(nil, `{"name":%+q}`, value)}, &broker.Message{Body: fmt.Appendf(nil, `{"name":%q}`, c.longer)})
+		erased, err := store.Erase(t.Context(), value, anna)
+		must(t, err)
+		if !slices.Equal(erased.Messages, []int64{1}) || erased.Unreadable != c.doubtful {
+			t.Errorf("%s: %+v", value, erased)
+		}
 	}
 }

@@ -27,7 +27,7 @@ const (
 	slowPackages = "./console ./doctor ./failures ./internal/cli ./internal/simulation/demo ./test/readme"
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
-		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|" +
+		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|^TestFailedEdit_changes_nothing$|" +
 		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again"
 )
 

@@ -3,6 +3,7 @@ package content
 import (
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -168,4 +169,19 @@ func FuzzWireFormat(f *testing.F) {
 			t.Errorf("read %v, as %q", read, b.Text)
 		}
 	})
+}
+
+func TestWireFormat_of_Apicurio_3_has_the_name_first(t *testing.T) {
+	set, _ := proto.Marshal(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{shopProto(t)}})
+	path := filepath.Join(t.TempDir(), "shop.pb")
+	defer schemas.Store(schemas.Load())
+	if err := errors.Join(os.WriteFile(path, set, 0o600), LoadSchemas(path)); err != nil {
+		t.Fatal(err)
+	}
+	headers := map[string]any{"apicurio.value.contentId": apicurioPrefix[1:], "apicurio.value.msgType": "shop.Shop$Refund"}
+	for _, indexes := range []string{"", "\x02\x02"} {
+		body := "\x08\n\x06Refund" + indexes + "\n\x04Oslo"
+		wantEditable(t, &broker.Message{Body: []byte("\x00\x00\x00\x00\x02" + body)}, `{"refund":"Oslo"}`)
+		wantEditable(t, &broker.Message{Body: []byte(body), Headers: headers}, `{"refund":"Oslo"}`)
+	}
 }

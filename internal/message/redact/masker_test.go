@@ -96,3 +96,22 @@ func FuzzMasker(f *testing.F) {
 		}
 	})
 }
+
+func TestMasker_leaves_what_only_resembles_a_part_of_a_value(t *testing.T) {
+	m := New(nil, []string{"iban", "email", "pin"}).Masker()
+	m.AddBody(&broker.Message{Body: []byte(`{"iban":"DE89 3704 0504 0532 0130 00","email":"ada@mail.example.org","pin":"0731"}`)})
+	for text, want := range map[string]string{
+		"504 Server Error":             "504 Server Error",
+		"status 504":                   "status 504",
+		"rejected, from shipping.mail": "rejected, from shipping.mail",
+		"block 0504 is wrong":          "block (hidden) is wrong",
+		"got 3704 504 there":           "got (hidden) there",
+		"ends in ...504":               "ends in ...(hidden)",
+		"no user ada@mail.exam":        "no user (hidden)",
+		"731 is wrong":                 "(hidden) is wrong",
+	} {
+		if got := m.Mask(text); got != want {
+			t.Errorf("%q is masked as %q", text, got)
+		}
+	}
+}

@@ -47,6 +47,32 @@ var bodies = []struct{ body, changes, want string }{
 	{`<o a="1" b="2"><l><q/></l><l><q>1</q></l></o>`, "remove body.a; rename body.b=c; body.l.0.q=5; rename body.l.q=n", `<o c="2"><l><n>5</n></l><l><n>1</n></l></o>`},
 	{`<o><a xsi:nil="true"/><b>1</b></o>`, "body.a=1; remove body.b", `<o><a>1</a></o>`},
 
+	{`{"a":"3","b":" -007.50","c":"9007199254740993"}`, "convert body.a=number; convert body.b=number; convert body.c=number", `{"a":3,"b":-7.50,"c":9007199254740993}`},
+	{`{"l":[{"q":"0"},{"q":2},{"q":null},{"q":["1"]},{"q":[]}]}`, "convert body.l.q=number", `{"l":[{"q":0},{"q":2},{"q":null},{"q":[1]},{"q":[]}]}`},
+	{`{"a":1.10,"b":"True","c":0}`, "convert body.a=text; convert body.b=boolean; convert body.c=boolean", `{"a":"1.10","b":true,"c":false}`},
+	{`{"a":"1,234"}`, "convert body.a=number", "!not a number"},
+	{`{"a":""}`, "convert body.a=number", "!not a number"},
+	{`{"a":"no"}`, "convert body.a=boolean", "!not true"},
+	{`{"a":{}}`, "convert body.a=text", "!is an object"},
+	{`{"a":1}`, "convert body.a=date", "!number, text or boolean"},
+	{`<o><a>1</a></o>`, "convert body.a=number", "!no types"},
+
+	{`{"z":1.10, "a":{"c":2}}`, "move body.z=body.a.zip", `{"a":{"c":2,"zip":1.10}}`},
+	{` {"a":{"z":[1, 2]}} `, "move body.a.z=body.z", ` {"a":{},"z":[1, 2]} `},
+	{`{"a":"x","n":null}`, "move body.a=body.a.b.c; move body.a.b=body.n.b", `{"n":{"b":{"c":"x"}},"a":{}}`},
+	{`{"l":[{"s":1},{},{"s":2,"p":{}}]}`, "move body.l.s=body.l.p.s", `{"l":[{"p":{"s":1}},{},{"p":{"s":2}}]}`},
+	{`{"l":[{"s":1},{}]}`, "move body.l.0.s=body.l.1.s", `{"l":[{},{"s":1}]}`},
+	{"\x82\xa1z\xc4\x01\xff\xa1a\x80", "move body.z=body.a.z", "\x81\xa1a\x81\xa1z\xc4\x01\xff"},
+	{`<o><z k="1">2</z><a/></o>`, "move body.z=body.o.a.b.y", `<o><a><b><y k="1">2</y></b></a></o>`},
+	{`<o><l><p></p><s/></l><l><s>1</s></l></o>`, "move body.l.s=body.l.p.s", `<o><l><p><s/></p></l><l><p><s>1</s></p></l></o>`},
+	{`{"z":1,"a":{"z":2}}`, "move body.z=body.a.z", "!already has"},
+	{`{"z":1,"a":2}`, "move body.z=body.a.z", "!lacks the object"},
+	{`{"l":[{"s":1},{"s":2}]}`, "move body.l.s=body.s", "!several"},
+	{`{"a":1}`, "move body.z=body.b.z", "!no such field"},
+	{`{"a":1}`, "move body.a=header.a", "!both whole paths"},
+	{`{"customer":{"email":"a@b"}}`, "move body.customer.email=body.email", "!reveal"},
+	{`<o><z/><a xmlns="u"/></o>`, "move body.z=body.a.z", "!namespace"},
+
 	{`{"a":1}`, "body.a=x", "!must be a number"},
 	{`{"a":{}}`, "body.a=x", "!must be an object"},
 	{`{"a":1}`, "remove body.b", "!no such field"},
@@ -142,4 +168,11 @@ func FuzzApply(f *testing.F) {
 			t.Errorf("%s is not JSON", edited.Body)
 		}
 	})
+}
+
+func TestApply_converts_a_header(t *testing.T) {
+	m, err := apply(&broker.Message{Headers: map[string]any{"n": []byte("3"), "s": int32(4)}}, "convert header.n=number; convert header.s=text")
+	if err != nil || m.Headers["n"] != int64(3) || m.Headers["s"] != "4" {
+		t.Errorf("%+v, %v", m, err)
+	}
 }

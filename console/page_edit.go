@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/typed"
@@ -257,6 +258,7 @@ func (rc *requestContext) editDiff(p *failures.Plan, status *failures.Status) ([
 			return nil, err
 		}
 	}
+	dlqformat.RestoreSQSNumbers(p.Edit.Headers, m.Stored.Native)
 	edited := content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
 	changed := *m.Stored
 	changed.Message = edited

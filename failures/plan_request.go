@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
@@ -227,6 +228,7 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 			return a, queues.RetryPermission.Refusef("its copy goes by the default exchange, where the key cannot change, unless its library may write to the exchange of the replay")
 		}
 		b.applyEdit(m.unedited().Message, &a)
+		dlqformat.RestoreSQSNumbers(m.unedited().Message.Headers, m.unedited().Native)
 		refusal = triage.Unreplayable(m.unedited().Stored)
 	}
 	return a, refusal

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
@@ -143,6 +144,7 @@ func (ps localPlans) editDiff(ctx context.Context, p *failures.Plan) ([]string, 
 	if err != nil {
 		return nil, err
 	}
+	dlqformat.RestoreSQSNumbers(e.Headers, m.Stored.Native)
 	for _, line := range ps.hiding().Diff(m.Stored, triage.Edit{Body: e.Body, Headers: e.Headers}) {
 		lines = append(lines, render.Printable(line)) // a line break in a header must not pass for another change
 	}

@@ -2,7 +2,10 @@ package dlqformat
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"maps"
+	"regexp"
 	"strings"
 )
 
@@ -37,4 +40,27 @@ func WithoutWire(native map[string]string) map[string]string {
 // has never seen the envelope, and a replay leaves it out.
 func ReportedThroughSNS(l DeadLetter) bool {
 	return !l.DeadLettered && (AddedFields(l.Headers) != nil || !bytes.Equal(PayloadOf(l).Body, l.Body))
+}
+
+var sqsNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
+
+// RestoreSQSNumbers gives the attributes of the type Number that type again. The failure store keeps them as texts.
+func RestoreSQSNumbers(headers map[string]any, native map[string]string) {
+	if !strings.Contains(native[SQSWireKey], `"Number`) {
+		return
+	}
+	type attributes map[string]struct{ Type string }
+	var wire struct {
+		Packed struct{ Folded attributes }
+		Body   string
+	}
+	var sns struct{ MessageAttributes attributes }
+	decodeJSON([]byte(native[SQSWireKey]), &wire)
+	decodeJSON([]byte(wire.Body), &sns)
+	for name, value := range headers {
+		text, _ := value.(string)
+		if kind := cmp.Or(wire.Packed.Folded[name].Type, sns.MessageAttributes[name].Type); strings.HasPrefix(kind, "Number") && sqsNumber.MatchString(text) {
+			headers[name] = json.Number(text)
+		}
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 const version = 1
@@ -110,6 +111,7 @@ func Read(envelope, body []byte) (*broker.Stored, error) {
 			name := r.text()
 			m.Native[name] = r.text()
 		}
+		dlqformat.RestoreSQSNumbers(m.Message.Headers, m.Native)
 	}
 	switch {
 	case flags&flagCaptureInHeaders != 0:

@@ -61,6 +61,10 @@ func Check(original, edited *broker.Message) error {
 	if l == before && bytes.Equal(original.Body, edited.Body) {
 		return nil
 	}
+	if l == before && l.encodings == "" && compressionOf(edited.Body, "") != "" { // many producers compress without a label
+		l.encodings = compressionOf(original.Body, "")
+		before = l
+	}
 	body, readable, err := decodeBody(l.encodings, edited.Body, original.Body)
 	if !readable || isPrefixedJSON(body) {
 		return err

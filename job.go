@@ -137,6 +137,9 @@ func (j *job) try(ctx context.Context, slot *handlerSlot) (timedOut, abandoned b
 	if j.brakeProbe {
 		ctx = handlercall.AsBrakeProbe(ctx)
 	}
+	if j.isNearCrashLimit() {
+		ctx = handlercall.AsNearCrashLimit(ctx)
+	}
 	slot.begin(j)
 	reply, err := callHandler(ctx, j.session.consumer.handler, m)
 	state, took := slot.end()
@@ -147,6 +150,14 @@ func (j *job) try(ctx context.Context, slot *handlerSlot) (timedOut, abandoned b
 	j.took = took
 	j.setCause(err)
 	return state == callTimedOut && j.session.consumer.handlerCtx.Err() == nil, false
+}
+
+func (j *job) isNearCrashLimit() bool {
+	crashes := j.driverFacts.Crashes
+	if j.input.brokerCounts {
+		crashes = max(crashes, j.input.unsettled(j.session.policy))
+	}
+	return crashes > 0 && crashes+provenCrashes >= j.session.policy.Crashes
 }
 
 // callHandler invokes the handler. A panic is an error.
@@ -166,6 +177,11 @@ func (j *job) decide(timedOut bool) decision {
 	if j.cause == nil {
 		j.recordCall(condition.Succeeded)
 		return decide(s.policy, j.input, handlerResult{kind: kindDone})
+	}
+	if j.cause == handlercall.ErrNotStarted { //nolint:errorlint // the methods of a handler's error may panic
+		j.cause = nil
+		j.input.stopping = true
+		return decideRequeue(j.input)
 	}
 	j.input.stopping = s.consumer.handlerCtx.Err() != nil
 	r := j.askHealth(j.classify(j.cause, timedOut))

@@ -30,7 +30,7 @@ var flagGroups = []struct{ title, marker, names string }{
 	{"Requests", "request", "request reply-to"},
 	{"Reports for CI", "junit", "fail-on junit baseline write-baseline"},
 	{"Other libraries", "", "error-header origin-header counter-header payload-field retry-permitted"},
-	{"Logs", "", "log log-level"},
+	{"Logs", "", "log log-level raw-output"},
 	{"Connection", "", "management prometheus password-env password-file"},
 	{"Database", "store", "store schema prefix"},
 	{globalFlags, "", "output yes broker namespace help"},

@@ -18,34 +18,39 @@ import (
 // consumeConfig lists the queues from the flags or the file. docs/sidecar.md has the settings.
 type consumeConfig struct {
 	queues          []*queueFlags
-	secretVariables []string // the variables that the file reads
+	secretVariables []string       // the variables that the file reads
+	program         *parentProgram // nil without --stdio
 }
 
 // config returns the queues, or all mistakes. The file's broker settings apply unless a flag overrides
 // them.
 func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consumeConfig, error) {
-	if f.file == "" {
+	if f.file == "" && !f.stdio {
 		if f.queue.name == "" {
 			return nil, errors.New("which queue? Give --queue, or several in a file with --config")
 		}
 		return &consumeConfig{queues: []*queueFlags{f.queue}}, f.queue.validateAndFill()
 	}
+	conflict := "--config: the file describes each queue"
+	if f.stdio {
+		conflict = "--stdio: it is a setting of each queue"
+	}
 	var mistakes error
 	flags.Visit(func(flag *pflag.Flag) {
 		if flag.Name == "queue" || f.queue.flags.Lookup(flag.Name) != nil {
-			mistakes = errors.Join(mistakes, fmt.Errorf("--%s cannot be used with --config: the file describes each queue", flag.Name))
+			mistakes = errors.Join(mistakes, fmt.Errorf("--%s cannot be used with %s", flag.Name, conflict))
 		}
 	})
-	content, err := settings.Load(f.file)
-	if err != nil {
-		return nil, errors.Join(mistakes, fmt.Errorf("the file in --config cannot be read: %w", err))
-	}
 	c := &consumeConfig{}
-	file := settings.File{Name: f.file, Getenv: func(name string) string {
+	content, err := f.loadSettings(c, r)
+	if err != nil {
+		return nil, errors.Join(mistakes, err)
+	}
+	file := settings.File{Name: cmp.Or(f.file, "the program"), Getenv: func(name string) string {
 		c.secretVariables = append(c.secretVariables, name)
 		return r.Getenv(name)
 	}}
-	err = file.Read(content, settings.Fields{
+	fields := settings.Fields{
 		"queues": c.readQueues,
 		"broker": func(v settings.Value) {
 			v.Fields(settings.Fields{
@@ -54,11 +59,29 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 				"shared_parked": func(v settings.Value) { setUnlessFlagGiven(flags, "shared", &f.shared, v.Bool()) },
 			})
 		},
-	})
+	}
+	if f.stdio {
+		fields["pid"] = func(v settings.Value) { c.program.statedPID = v.NumberText() }
+	}
+	err = file.Read(content, fields)
 	if len(c.queues) == 0 && !errors.Is(err, settings.ErrSyntax) {
-		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/sidecar.md", f.file))
+		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/sidecar.md", file.Name))
 	}
 	return c, errors.Join(mistakes, err)
+}
+
+func (f *consumeFlags) loadSettings(c *consumeConfig, r *cmdutil.Runtime) (content []byte, err error) {
+	switch {
+	case f.stdio && f.file != "":
+		return nil, errors.New("give either --config or --stdio")
+	case f.stdio:
+		c.program, content, err = connectProgram(r)
+		return content, err
+	}
+	if content, err = settings.Load(f.file); err != nil {
+		return nil, fmt.Errorf("the file in --config cannot be read: %w", err)
+	}
+	return content, nil
 }
 
 func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, flag *T, value T) {
@@ -80,9 +103,13 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 			key.Fail("must have the names of queues, and no URL")
 		}
 		q, fields := newQueueFlags(name), settings.Fields{}
+		q.program = c.program
 		q.flags.VisitAll(func(flag *pflag.Flag) {
 			fields[settingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
 		})
+		if c.program != nil {
+			refuseByName(v, fields)
+		}
 		v.Fields(fields)
 		if err := q.validateAndFill(); err != nil {
 			for line := range strings.Lines(err.Error()) {
@@ -93,6 +120,17 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		c.queues = append(c.queues, q)
 	})
 }
+
+// refuseByName adds a field that fails for each unknown setting. A program's settings have no line to point to.
+func refuseByName(v settings.Value, fields settings.Fields) {
+	v.Each(func(name string, _, _ settings.Value) {
+		if fields[name] == nil && plainName.MatchString(name) {
+			fields[name] = func(v settings.Value) { v.Fail("is not a setting of a queue: see docs/sidecar.md") }
+		}
+	})
+}
+
+var plainName = regexp.MustCompile(`^[a-z_]+$`)
 
 // readSetting sets a flag from the file. After a mistake the flag has its default, so that no other mistake follows from it.
 func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {

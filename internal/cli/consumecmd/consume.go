@@ -30,6 +30,7 @@ const checkTimeout = 30 * time.Second
 type consumeFlags struct {
 	queue     *queueFlags
 	file      string
+	stdio     bool
 	checkOnly bool
 
 	shared     bool
@@ -37,6 +38,7 @@ type consumeFlags struct {
 	healthAddr string
 	untilIdle  time.Duration
 	release    string
+	rawOutput  bool
 	log        daemon.LogFlags
 }
 
@@ -68,6 +70,8 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /ready, /live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
 	flags.StringVar(&f.release, "release", "", "which `RELEASE` of the service this is, recorded with each failure; default $HOLDFAST_RELEASE")
 	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without any work")
+	flags.BoolVar(&f.stdio, "stdio", false, "exchange settings, messages and verdicts with the parent process, as the packages for Python and Node do (docs/worker.md)")
+	flags.BoolVar(&f.rawOutput, "raw-output", false, "write the output of workers to stderr as it is, at any --log-level")
 	f.log.Add(cmd)
 	return cmd
 }
@@ -93,10 +97,12 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	}
 	defer m.Shutdown()
 	idle := newIdleWatcher(f.untilIdle)
-	all := consumers{fromFile: f.file != ""}
+	all := consumers{fromFile: f.file != "" || f.stdio}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	defer f.connectQueues(ctx, r, b, c)()
 	var work []func(context.Context) error
 	for _, q := range c.queues {
-		q.token = r.Getenv(sidecar.TokenVariable)
 		cfg, workers, err := q.buildConsumerConfig(c.secretVariables, logger)
 		if err != nil {
 			return cmdutil.AsUsage(err)
@@ -104,6 +110,9 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		cfg.Grace = f.graceOrNone()
 		cfg.Release = f.release
 		cfg.Observer = holdfast.Observers(holdfast.LogObserver(logger), idle, m)
+		if f.stdio {
+			cfg.Observer = holdfast.Observers(cfg.Observer, c.program.observeQueue())
+		}
 		cfg.Tracer = newTracer(m, exporters)
 		consumer, err := holdfast.NewConsumer(b, cfg)
 		if err != nil {
@@ -120,19 +129,36 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	}
 	defer tuneRuntime(c.queues, r.Getenv)()
 	defer logRemovals(ctx, r, c.parkedAndHoldQueues(b), logger)()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
 	health, err := daemon.StartHealth(f.healthAddr, m.Mount(healthHandler(all)), logger)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	defer health.Stop()
 	idle.start(ctx, all, stop)
+	if f.stdio {
+		defer programWatcher{parentProgram: c.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}.start()()
+	}
 	err = daemon.RunUntilOneEnds(ctx, work)
 	if err = cmp.Or(err, printCounters(r, all)); err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
 		return errBraked
 	}
 	return err
+}
+
+// connectQueues gives the queues what they share. Their consumers stop with ctx.
+func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig) (disconnect func()) {
+	publisher := sidecar.NewPublisher(b)
+	for _, q := range c.queues {
+		q.token = r.Getenv(sidecar.TokenVariable)
+		q.publisher = publisher
+		if f.rawOutput {
+			q.rawOutput = r.Stderr
+		}
+	}
+	if f.stdio {
+		c.program.stopping = ctx.Done()
+	}
+	return publisher.Close
 }
 
 // newTracer starts spans only if they are exported. Otherwise the service continues the producer's trace.

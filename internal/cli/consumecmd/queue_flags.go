@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"time"
@@ -40,6 +41,11 @@ var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
 type queueFlags struct {
 	name  string
 	flags *pflag.FlagSet
+
+	// These belong to the process, and may be nil.
+	program   *parentProgram
+	publisher *sidecar.Publisher
+	rawOutput io.Writer
 
 	declare declareFlags
 
@@ -122,9 +128,7 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 		}
 	}
 	given := q.flags.Changed
-	need(given("http") != given("exec"), "give either --http or --exec")
-	need(!q.worker || given("exec"), "--worker needs --exec")
-	need(q.worker || q.batch == 0, "--batch needs --worker")
+	q.checkHandler(need)
 	need(q.batch != 0 || !given("batch-wait"), "--batch-wait needs --batch")
 	need(0 <= q.batch && q.batch <= maxBatch, "--batch must be 1 to %d, or 0 for none, not %d", maxBatch, q.batch)
 	need(0 <= q.batchWait && q.batchWait <= maxBatchWait, "--batch-wait must be 0s to %v, not %v", maxBatchWait, q.batchWait)
@@ -137,6 +141,20 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 	q.policy.Ladder, err = cmdutil.ParseBackoff(q.backoff, q.request)
 	_, orderErr := sidecar.OrderKey(q.orderBy, nil)
 	return errors.Join(mistakes, err, orderErr, q.declare.validate(), q.checkLimits(), q.checkURL(), q.checkService())
+}
+
+func (q *queueFlags) checkHandler(need func(ok bool, format string, args ...any)) {
+	given := q.flags.Changed
+	if q.program != nil {
+		for _, name := range []string{"http", "exec", "worker", "pass-env"} {
+			need(!given(name), "--%s has no use here, because the program handles the messages itself", name)
+		}
+		need(q.policy.Crashes != 1, "--crashes must be at least 2, or one crash would park all messages that were running")
+		return
+	}
+	need(given("http") != given("exec"), "give either --http or --exec")
+	need(!q.worker || given("exec"), "--worker needs --exec")
+	need(q.worker || q.batch == 0, "--batch needs --worker")
 }
 
 // checkLimits lets the library check its own limits. A consumer leaves its broker alone until it runs.
@@ -195,20 +213,31 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 		})
 		return q.config(handle), nil, err
 	}
+	timeout := cmp.Or(q.policy.Timeout, holdfast.EventPolicy().Timeout)
+	if q.program != nil {
+		return q.configForLines(timeout, q.program.Handler(sidecar.ProgramQueueConfig{
+			Name: q.name, Concurrency: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
+			Timeout: timeout, Reply: q.request, Publisher: q.publisher, Stopping: q.program.stopping,
+		})), nil, nil
+	}
 	command := q.execConfig(secrets)
 	if !q.worker {
 		handle, err := sidecar.Exec(command)
 		return q.config(handle), nil, err
 	}
-	longest := holdfast.EventPolicy().Timeout
-	timeout := cmp.Or(q.policy.Timeout, longest)
 	workers, err := sidecar.NewWorkers(sidecar.WorkerConfig{
 		ExecConfig: command, Processes: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
 		Timeout: timeout, StartTimeout: max(timeout, defaultTimeout), Logger: logger.With("queue", q.name),
+		RawOutput: q.rawOutput, Publisher: q.publisher,
 	})
-	cfg := q.config(workers.Handle)
-	cfg.Policy.Timeout = batching.MessageTimeout(timeout, longest, maxTimeout) // the workers time each line
-	return cfg, workers, err
+	return q.configForLines(timeout, workers.Handle), workers, err
+}
+
+// configForLines is for a handler that times each line itself.
+func (q *queueFlags) configForLines(timeout time.Duration, handle sidecar.Handler) holdfast.ConsumerConfig {
+	cfg := q.config(handle)
+	cfg.Policy.Timeout = batching.MessageTimeout(timeout, holdfast.EventPolicy().Timeout, maxTimeout)
+	return cfg
 }
 
 func (q *queueFlags) execConfig(secrets []string) sidecar.ExecConfig {

@@ -33,3 +33,16 @@ func TestEveryQueueSettingIsDocumented(t *testing.T) {
 		}
 	})
 }
+
+func TestWithheldVariablesAreNamed(t *testing.T) {
+	q := newQueueFlags("orders")
+	if err := q.flags.Parse([]string{"--exec", "x", "--pass-env", "PGPASSWORD"}); err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	environ := []string{"DATABASE_URL=secret", "PGPASSWORD=secret", "HOLDFAST_BROKER=secret", "SHOP=secret", "HOME=/"}
+	q.logWithheld(environ, []string{"SHOP"}, slog.New(slog.NewTextHandler(&log, nil)))
+	if !strings.HasSuffix(log.String(), " variables=DATABASE_URL,SHOP\n") {
+		t.Error(log.String())
+	}
+}

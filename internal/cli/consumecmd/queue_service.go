@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
@@ -56,6 +58,8 @@ func (q *queueFlags) service(secrets []string, workers *sidecar.Workers, logger 
 // probe returns a check of the queue's service. workers may be nil.
 func (q *queueFlags) probe(secrets []string, workers *sidecar.Workers) sidecar.Probe {
 	switch {
+	case q.program != nil:
+		return func(context.Context) error { return nil } // it was ready before it started us
 	case workers != nil:
 		return workers.Probe
 	case q.flags.Changed("http"):
@@ -64,12 +68,28 @@ func (q *queueFlags) probe(secrets []string, workers *sidecar.Workers) sidecar.P
 	return sidecar.ExecProbe(q.execConfig(secrets))
 }
 
+// logWithheld names the variables that the command would have without the sidecar, apart from Holdfast's own.
+func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger) {
+	withheld := q.execConfig(secrets).Without
+	var names []string
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if value != "" && withheld(name) && !strings.HasPrefix(name, "HOLDFAST_") {
+			names = append(names, name)
+		}
+	}
+	if q.command != "" && len(names) > 0 {
+		logger.Warn("holdfast: the command does not get these variables; if it needs one, give --pass-env", "queue", q.name, "variables", strings.Join(names, ","))
+	}
+}
+
 // run runs the queue's consumer and its workers, if it has any.
 func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
 	service, err := q.service(secrets, consumer.workers, logger)
 	if err != nil {
 		return err
 	}
+	q.logWithheld(os.Environ(), secrets, logger)
 	if consumer.workers != nil {
 		defer consumer.workers.Start()()
 	}

@@ -1,6 +1,9 @@
 package consumecmd
 
-import "runtime"
+import (
+	"runtime"
+	"slices"
+)
 
 // heapBallast makes collections rarer while the heap is small. A higher GOGC would also multiply a heap of large messages.
 const heapBallast = 16 << 20
@@ -8,7 +11,9 @@ const heapBallast = 16 << 20
 // tuneRuntime fits Go's runtime to a process that mostly waits for another. GOMAXPROCS and GOGC override it.
 func tuneRuntime(queues []*queueFlags, getenv func(string) string) (restore func()) {
 	var ballast []byte
-	if getenv("GOGC") == "" {
+	// Inside a package, memory counts for more: the program's one core sets the rate.
+	inPackage := slices.ContainsFunc(queues, func(q *queueFlags) bool { return q.program != nil })
+	if getenv("GOGC") == "" && !inPackage {
 		ballast = make([]byte, heapBallast)
 	}
 	before := runtime.GOMAXPROCS(0)

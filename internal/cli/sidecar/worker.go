@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"strings"
@@ -41,8 +42,11 @@ type WorkerConfig struct {
 	// The consumer's own timeout should be much longer, because a message also waits for its worker.
 	Timeout, StartTimeout time.Duration
 
-	// Logger gets the workers' output.
-	Logger *slog.Logger
+	// Logger gets the workers' output, unless RawOutput is set. That gets it unchanged.
+	Logger    *slog.Logger
+	RawOutput io.Writer
+
+	Publisher *Publisher
 }
 
 // Workers hands messages to processes that stay alive, and replaces those that end.
@@ -193,7 +197,7 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 			case e.response != nil && e.response.reportsOutage() && c.outages < w.cfg.Processes:
 				c.outages++ // each worker may have a dead connection, and is replaced when it says so
 			case e.response != nil:
-				return c.outcome(e.response, w.cfg.Reply)
+				return c.outcome(e.response, w.cfg.Reply, w.cfg.Publisher)
 			case e.err != nil:
 				return nil, retry.outcome(e.err, 0)
 			}
@@ -212,12 +216,18 @@ func (w *Workers) queueFor(c *call) chan<- *call {
 	return w.calls.Fresh
 }
 
-func (c *call) outcome(resp *workerResponse, replies bool) (*holdfast.Reply, error) {
+func (c *call) outcome(resp *workerResponse, replies bool, publisher *Publisher) (*holdfast.Reply, error) {
 	reply, err := resp.result(c.message, replies)
 	if err != nil && c.shared {
 		return nil, &batching.SharedError{Err: err}
 	}
-	return reply, err
+	if err == nil {
+		err = publisher.publish(c.ctx, c.message, resp.Publish)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return reply, nil
 }
 
 // waitEnded is the error of a call that no worker has answered in time.
@@ -317,7 +327,7 @@ func (w *Workers) supervise(ctx context.Context) {
 
 // run serves one worker to its end. It returns an error if the worker never got to work.
 func (w *Workers) run(ctx context.Context, slot *workerSlot) error {
-	p, err := startProcess(w.cfg.Command, w.env, w.cfg.Logger)
+	p, err := startProcess(w.cfg, w.env)
 	if err != nil {
 		return err
 	}

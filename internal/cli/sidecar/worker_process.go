@@ -41,6 +41,7 @@ type process struct {
 	reportedOutage atomic.Bool
 
 	log  *slog.Logger
+	raw  io.Writer               // gets its output in place of log, unless nil
 	kill context.CancelCauseFunc // kills its whole process group
 
 	// stdin is our end of its stdin. We keep the other end open, too: the bytes left in the pipe after its
@@ -61,7 +62,7 @@ type process struct {
 }
 
 // startProcess starts a worker. The caller must stop it.
-func startProcess(command string, env []string, log *slog.Logger) (*process, error) {
+func startProcess(cfg WorkerConfig, env []string) (*process, error) {
 	var theirs, ours [3]*os.File // stdin, stdout, stderr
 	var err error
 	for i := 0; i < len(ours) && err == nil; i++ {
@@ -71,7 +72,7 @@ func startProcess(command string, env []string, log *slog.Logger) (*process, err
 	defer closeAll(theirs[1:]...)
 
 	alive, kill := context.WithCancelCause(context.Background())
-	cmd := exec.CommandContext(alive, "sh", "-c", command)
+	cmd := exec.CommandContext(alive, "sh", "-c", cfg.Command)
 	cmd.Env = env
 	cmd.Stdin = theirs[0]
 	cmd.Stdout = theirs[1]
@@ -86,7 +87,8 @@ func startProcess(command string, env []string, log *slog.Logger) (*process, err
 		return nil, err
 	}
 	p := &process{
-		log: log.With("pid", cmd.Process.Pid), kill: kill, stdin: ours[0], stdinReadEnd: theirs[0], lines: fastPipe(ours[0]),
+		log: cfg.Logger.With("pid", cmd.Process.Pid), raw: cfg.RawOutput, kill: kill,
+		stdin: ours[0], stdinReadEnd: theirs[0], lines: fastPipe(ours[0]),
 		ready: make(chan struct{}), exited: make(chan struct{}), pending: map[string]*call{},
 	}
 	go p.watch(alive, cmd, ours[1], ours[2])
@@ -156,12 +158,17 @@ func (p *process) readStdout(r io.Reader) {
 	lines.Buffer(nil, maxLine)
 	ready := false
 	for lines.Scan() {
-		switch resp := parseResponse(lines.Bytes()); {
+		output, resp := splitResponse(lines.Bytes())
+		switch {
 		case resp.Ready && !ready:
 			ready = true
 			close(p.ready)
 		case !p.deliver(&resp):
 			p.logOutput("stdout", lines.Bytes())
+			continue
+		}
+		if len(output) > 0 {
+			p.logOutput("stdout", output)
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
@@ -174,21 +181,34 @@ func (p *process) readStdout(r io.Reader) {
 func (p *process) readStderr(r io.Reader) {
 	lines := bufio.NewReaderSize(r, maxLogged)
 	for {
-		line, _, err := lines.ReadLine()
-		if err != nil {
+		line, continues, err := lines.ReadLine()
+		switch {
+		case err != nil:
 			return
+		case continues && p.raw != nil:
+			_, _ = p.raw.Write(line) // a log that fails must not stop the work
+			p.keepOutput(string(line))
+		default:
+			p.logOutput("stderr", line)
 		}
-		p.logOutput("stderr", line)
 	}
 }
 
 // logOutput logs a line that is not a verdict, and keeps it for the error if the worker dies.
 func (p *process) logOutput(stream string, line []byte) {
 	text := broker.CutText(string(line), maxLogged)
-	p.log.Info("holdfast: worker", stream, text)
+	if p.raw == nil {
+		p.log.Info("holdfast: worker", stream, text)
+	} else {
+		_, _ = fmt.Fprintf(p.raw, "%s\n", line)
+	}
+	p.keepOutput(text + "\n")
+}
+
+func (p *process) keepOutput(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, _ = p.output.Write([]byte(text + "\n"))
+	_, _ = p.output.Write([]byte(text))
 }
 
 // deliver gives a verdict to the call whose id it has, and reports whether there is one.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -86,6 +87,13 @@ type workerResponse struct {
 	ContentType string  `json:"content_type"`
 	Type        string  `json:"type"`
 
+	Exception *workerException    `json:"exception"`
+	Publish   []workerPublication `json:"publish"`
+
+	// Only a [Program] sends these.
+	Stop      bool   `json:"stop"`
+	Cancelled string `json:"cancelled"`
+
 	parseErr error // if a field has the wrong type, the others are still set
 }
 
@@ -94,6 +102,30 @@ func parseResponse(line []byte) workerResponse {
 		return workerResponse{ID: string(id), Verdict: string(done)}
 	}
 	return decodeResponse(line)
+}
+
+// maxObjectsBeforeVerdict bounds the search in a long line of other output.
+const maxObjectsBeforeVerdict = 1000
+
+// splitResponse also finds a response at the end of a line, after output that had no line break.
+func splitResponse(line []byte) (output []byte, resp workerResponse) {
+	resp = parseResponse(line)
+	if _, invalid := errors.AsType[*json.SyntaxError](resp.parseErr); !invalid {
+		return nil, resp
+	}
+	at := 0
+	for range maxObjectsBeforeVerdict {
+		next := bytes.IndexByte(line[at:], '{')
+		if next < 0 {
+			break
+		}
+		at += next
+		if json.Valid(line[at:]) {
+			return line[:at], parseResponse(line[at:])
+		}
+		at++
+	}
+	return nil, resp
 }
 
 // cutPlainDone returns the id of {"id":"ID","verdict":"done"}, with or without spaces. Nearly every line is that.
@@ -120,6 +152,18 @@ func (resp *workerResponse) reportsOutage() bool {
 	return v == outage
 }
 
+func (resp *workerResponse) failure(v verdict) error {
+	kind := "worker"
+	text := resp.Error
+	if e := resp.Exception; e != nil {
+		kind = cmp.Or(e.Type, kind)
+		text = cmp.Or(text, e.text())
+	}
+	var said excerpt
+	_, _ = said.Write([]byte(text))
+	return withText(typedError{fmt.Errorf("the worker said %s", v), kind}, said.text())
+}
+
 // result converts the response to the handler's result for m. A response that is partly unreadable is
 // never a success.
 func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast.Reply, error) {
@@ -128,12 +172,9 @@ func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast
 	case err != nil:
 		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/worker.md): %w", err), 0)
 	case v != done:
-		var said excerpt
-		_, _ = said.Write([]byte(resp.Error))
 		const day = 24 * 60 * 60 // the longest wait; much more would overflow
 		wait := time.Duration(min(max(resp.After, 0), day) * float64(time.Second))
-		failure := withText(typedError{fmt.Errorf("the worker said %s", v), "worker"}, said.text())
-		return nil, v.outcome(holdfast.InGroup(failure, resp.Group), wait)
+		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), wait)
 	case !replies || m.ReplyTo == "":
 		return nil, nil
 	case len(resp.Reply) > maxReply:

@@ -1,0 +1,152 @@
+package consumecmd
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+)
+
+const (
+	parentPoll = time.Second
+
+	// After a crash, the other messages get up to crashStopTime to be settled. They are once nothing has moved for crashQuietTime.
+	crashStopTime  = 3 * time.Second
+	crashQuietTime = 300 * time.Millisecond
+)
+
+// parentProgram is the other end of --stdio.
+type parentProgram struct {
+	*sidecar.Program
+	parent     int             // our parent's process id at the start
+	statedPID  string          // the id that the program has given as its own
+	stopping   <-chan struct{} // closed when the consumers are told to stop
+	unattached atomic.Int64
+}
+
+// connectProgram takes over stdout, and returns the program's settings.
+func connectProgram(r *cmdutil.Runtime) (*parentProgram, []byte, error) {
+	parent := os.Getppid()
+	program, settings, err := sidecar.NewProgram(r.Stdin, r.Stdout)
+	r.Stdout = r.Stderr
+	return &parentProgram{Program: program, parent: parent}, settings, err
+}
+
+// attachObserver calls its function when a consumer attaches.
+type attachObserver func()
+
+func (attached attachObserver) Observe(e holdfast.Event) {
+	if e.Kind == holdfast.EventAttached {
+		attached()
+	}
+}
+
+// observeQueue returns the observer of one more queue.
+func (p *parentProgram) observeQueue() holdfast.Observer {
+	p.unattached.Add(1)
+	return attachObserver(sync.OnceFunc(func() {
+		if p.unattached.Add(-1) == 0 {
+			p.ReportAttached()
+		}
+	}))
+}
+
+// programWatcher ends the sidecar with its program.
+type programWatcher struct {
+	*parentProgram
+	consumers consumers
+	grace     time.Duration
+	logger    *slog.Logger
+	stop      func()
+	exit      func(code int)
+}
+
+// start returns a function to call when the consumers have stopped.
+func (w programWatcher) start() (end func()) {
+	cmdutil.CatchSIGPIPE() // for good: the reader of our stderr may have died with the program
+	ctx, cancel := context.WithCancel(context.Background())
+	w.Start(ctx, w.stop)
+	var watching sync.WaitGroup
+	watching.Go(func() { w.watch(ctx) })
+	return func() {
+		cancel()
+		watching.Wait()
+		w.End(context.Canceled)
+	}
+}
+
+func (w programWatcher) watch(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.Ended():
+			w.followProgram()
+			return
+		case <-time.After(parentPoll):
+			if os.Getppid() != w.parent { // a process that it has forked keeps our stdin open
+				w.End(sidecar.ErrProgramEnded)
+			}
+		}
+	}
+}
+
+// followProgram begins an ordinary stop, which puts back the messages that the program did not have. If it had any, the
+// process exits within the grace period, whose end would put those back too, without counting their crash.
+func (w programWatcher) followProgram() {
+	unanswered, why := w.Unanswered()
+	if unanswered == 0 {
+		w.stop()
+		return
+	}
+	w.logger.Error("holdfast: the program has left messages without a verdict; each counts a crash", "messages", unanswered, "error", why)
+	if w.grace > 0 {
+		w.stop()
+		w.awaitOthers(unanswered, time.After(min(w.grace/2, crashStopTime)))
+	}
+	if errors.Is(why, sidecar.ErrProgramStuck) {
+		w.killProgram()
+	}
+	w.exit(1)
+}
+
+func (w programWatcher) awaitOthers(unanswered int, late <-chan time.Time) {
+	for {
+		before := w.consumers.counters()
+		select {
+		case <-late:
+			return
+		case <-time.After(crashQuietTime):
+		}
+		var inFlight, received int64
+		for i, now := range w.consumers.counters() {
+			inFlight += now.InFlight
+			received += now.Received - before[i].Received
+		}
+		if received == 0 && inFlight <= int64(unanswered) {
+			return
+		}
+	}
+}
+
+// killProgram kills only a parent that has named itself, and so no shell or wrapper between us and the program.
+func (w programWatcher) killProgram() {
+	if w.statedPID != strconv.Itoa(os.Getppid()) {
+		return
+	}
+	process, err := os.FindProcess(w.parent)
+	if err == nil {
+		err = process.Kill()
+	}
+	if err != nil {
+		w.logger.Error("holdfast: the program cannot be killed", "error", err)
+	}
+}

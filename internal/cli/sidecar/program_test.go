@@ -1,0 +1,110 @@
+package sidecar
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+// programFixture plays the program.
+type programFixture struct {
+	*Program
+	t      *testing.T
+	lines  *json.Decoder
+	stdout *io.PipeWriter
+}
+
+func newProgramFixture(t *testing.T) programFixture {
+	input, stdout := io.Pipe()
+	stdin, output := io.Pipe()
+	t.Cleanup(func() { _ = errors.Join(stdout.Close(), stdin.Close()) })
+	p, _, err := NewProgram(io.MultiReader(strings.NewReader("{}\n"), input), output)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Start(t.Context(), func() {})
+	return programFixture{Program: p, t: t, lines: json.NewDecoder(stdin), stdout: stdout}
+}
+
+func (f programFixture) begin(ctx context.Context) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := f.Handler(ProgramQueueConfig{Timeout: time.Minute, Stopping: f.Ended()})(ctx, message())
+		result <- err
+	}()
+	return result
+}
+
+// nextID returns the id of the next message, or of the next cancellation.
+func (f programFixture) nextID() string {
+	var line struct {
+		Cancel   string
+		Messages [1]struct{ ID string }
+	}
+	if err := f.lines.Decode(&line); err != nil {
+		f.t.Fatal(err)
+	}
+	return line.Cancel + line.Messages[0].ID
+}
+
+func (f programFixture) say(line, id string) {
+	_, _ = fmt.Fprintln(f.stdout, strings.ReplaceAll(line, "ID", id))
+}
+
+func TestProgram_after_a_timeout_only_a_success_counts(t *testing.T) {
+	for answer, want := range map[string]string{"done": "done", "discard": "retry", "": "retry"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newProgramFixture(t)
+			result := f.begin(t.Context())
+			id := f.nextID()
+			f.say(`{"cancelled":"ID"}`, f.nextID())
+			f.say(`{"id":"ID","verdict":"`+answer+`"}`, id)
+			if err := <-result; verdictOf(err) != want {
+				t.Errorf("after %q: %v", answer, err)
+			}
+			if n, err := f.Unanswered(); n != 0 || err != nil {
+				t.Errorf("%d calls are left, %v", n, err)
+			}
+		})
+	}
+}
+
+func TestProgram_that_is_stuck_leaves_its_message_unsettled_and_gets_no_other(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newProgramFixture(t)
+		result := f.begin(t.Context())
+		id := f.nextID()
+		time.Sleep(time.Hour)
+		if n, err := f.Unanswered(); n != 1 || !errors.Is(err, ErrProgramStuck) || len(result) > 0 {
+			t.Errorf("%d calls are left, %v", n, err)
+		}
+		if err := <-f.begin(t.Context()); !errors.Is(err, handlercall.ErrNotStarted) {
+			t.Errorf("the next message: %v", err)
+		}
+		f.say(`{"id":"ID","verdict":"done"}`, id)
+	})
+}
+
+func TestProgram_runs_a_message_near_the_crash_limit_alone(t *testing.T) {
+	f := newProgramFixture(t)
+	for ctx, shares := range map[context.Context]bool{t.Context(): true, handlercall.AsNearCrashLimit(t.Context()): false} {
+		result := f.begin(ctx)
+		id := f.nextID()
+		if f.isolation.TryRLock() != shares {
+			t.Fatalf("another call may begin: %v", !shares)
+		}
+		if shares {
+			f.isolation.RUnlock()
+		}
+		f.say(`{"id":"ID","verdict":"done"}`, id)
+		<-result
+	}
+}

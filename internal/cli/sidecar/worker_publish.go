@@ -1,0 +1,132 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/inbox"
+)
+
+// maxProducers bounds the open channels of a worker that takes its destinations from its messages.
+const maxProducers = 64
+
+// workerPublication is a message that a worker publishes with its verdict.
+type workerPublication struct {
+	Exchange      string            `json:"exchange"`
+	Queue         string            `json:"queue"`
+	Key           string            `json:"key"`
+	Body          []byte            `json:"body"`
+	Headers       map[string]string `json:"headers"`
+	MessageID     string            `json:"message_id"`
+	OrderingKey   string            `json:"ordering_key"`
+	CorrelationID string            `json:"correlation_id"`
+	ContentType   string            `json:"content_type"`
+	Type          string            `json:"type"`
+}
+
+// Publisher sends what workers publish. It is safe for concurrent use. A nil Publisher sends nothing, for holdfast try.
+type Publisher struct {
+	broker broker.Publisher
+
+	mu        sync.Mutex
+	producers map[holdfast.ProducerConfig]*holdfast.Producer
+}
+
+// NewPublisher opens nothing before the first message.
+func NewPublisher(b broker.Publisher) *Publisher {
+	return &Publisher{broker: b, producers: map[holdfast.ProducerConfig]*holdfast.Producer{}}
+}
+
+// Close leaves the broker open.
+func (p *Publisher) Close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, producer := range p.producers {
+		_ = producer.Close() // each message has had its own result
+	}
+}
+
+// publish sends the messages in order, and returns the handler's error unless all are confirmed.
+func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all []workerPublication) error {
+	if p == nil || len(all) == 0 {
+		return nil
+	}
+	source := sourceDigest(received)
+	for i, out := range all {
+		out.MessageID = cmp.Or(out.MessageID, out.derivedID(source, i))
+		switch err := p.send(ctx, out); {
+		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
+			return outage.outcome(typedError{err, "publish"}, 0)
+		case err != nil:
+			return retry.outcome(typedError{err, "publish"}, 0)
+		}
+	}
+	return nil
+}
+
+func (p *Publisher) send(ctx context.Context, out workerPublication) error {
+	producer, kept, err := p.producerFor(holdfast.ProducerConfig{Exchange: out.Exchange, Queue: out.Queue})
+	if err != nil {
+		return err
+	}
+	if !kept {
+		defer func() { _ = producer.Close() }() // Publish has the result
+	}
+	return producer.Publish(ctx, out.Key, out.message(traceOf(ctx)))
+}
+
+func (p *Publisher) producerFor(cfg holdfast.ProducerConfig) (producer *holdfast.Producer, kept bool, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if known := p.producers[cfg]; known != nil {
+		return known, true, nil
+	}
+	producer, err = holdfast.NewProducer(p.broker, cfg)
+	if err != nil || len(p.producers) >= maxProducers {
+		return producer, false, err
+	}
+	p.producers[cfg] = producer
+	return producer, true, nil
+}
+
+func (out workerPublication) message(trace map[string]string) *holdfast.Message {
+	headers := map[string]any{}
+	if out.Headers["traceparent"] == "" {
+		for name, value := range trace {
+			headers[name] = value
+		}
+	}
+	for name, value := range out.Headers {
+		headers[name] = value
+	}
+	return &holdfast.Message{
+		ID: out.MessageID, Body: out.Body, Headers: headers, OrderingKey: out.OrderingKey,
+		CorrelationID: out.CorrelationID, ContentType: out.ContentType, Type: out.Type,
+	}
+}
+
+// sourceDigest is empty for a message without an id. It includes the body, because some producers give many messages one id.
+func sourceDigest(m *holdfast.Message) string {
+	id := inbox.Of(m).Message
+	if id == "" {
+		return ""
+	}
+	return fmt.Sprintf("%q %q %x", m.Origin.Queue, id, sha256.Sum256(m.Body))
+}
+
+// derivedID is a UUID that is the same in each attempt, so the next service's inbox recognizes a repeat.
+func (out workerPublication) derivedID(source string, position int) string {
+	if source == "" {
+		return ""
+	}
+	b := sha256.Sum256(fmt.Appendf(nil, "%s %d %q", source, position, []string{out.Exchange, out.Queue, out.Key, out.Type, out.OrderingKey}))
+	b[6] = b[6]&0x0f | 0x80 // version 8 of RFC 9562
+	b[8] = b[8]&0x3f | 0x80
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16])
+}

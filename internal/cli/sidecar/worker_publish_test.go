@@ -1,0 +1,38 @@
+//go:build unix
+
+package sidecar
+
+import (
+	"testing"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
+)
+
+func TestWorker_publishes_only_with_done_and_fails_if_that_does(t *testing.T) {
+	t.Parallel()
+	b := membroker.New()
+	defer b.Close()
+	b.DeclareQueue("out")
+	publisher := NewPublisher(b)
+	defer publisher.Close()
+	c := newWorkerFixture(t, `ready; while next; do say "${body% *}" ",\"publish\":[{\"queue\":\"${body#* }\",\"body\":\"eA==\"}]"; done`,
+		func(w *Workers) { w.cfg.Publisher = publisher })
+	c.wants("park out", "park", "")
+	c.wants("done missing", "retry", `publishing to "missing"`)
+	c.wants("done ", "retry", "either an Exchange or a Queue")
+	c.wants("done out", "done", "")
+	if depth, err := b.Depth(t.Context(), "out"); depth.Messages != 1 {
+		t.Errorf("%+v, %v", depth, err)
+	}
+}
+
+func TestPublication_shares_its_id_only_with_its_repeat(t *testing.T) {
+	id := func(received, body string, position int) string {
+		return workerPublication{}.derivedID(sourceDigest(&holdfast.Message{ID: received, Body: []byte(body)}), position)
+	}
+	first := id("1", "a", 0)
+	if first != id("1", "a", 0) || first == id("2", "a", 0) || first == id("1", "b", 0) || first == id("1", "a", 1) || id("", "a", 0) != "" {
+		t.Error("an inbox would drop a new message, or take a repeat")
+	}
+}

@@ -9,7 +9,7 @@ module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo recording screenshots setup services services-stop quick test test-all test-parts integration chaos race fuzz mutations bench scorecard check cli-docs site fmt fmt-check vet lint lint-scripts workflows vulnerabilities build release chart-test release-test clean
+.PHONY: help demo recording screenshots setup services services-stop quick test test-all test-parts integration chaos race fuzz mutations bench scorecard check cli-docs site fmt fmt-check vet lint lint-scripts workflows vulnerabilities build packages release chart-test release-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):[^#]*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -103,6 +103,10 @@ vulnerabilities: ## look for known vulnerabilities; needs the network
 
 build: ## build bin/holdfast
 	go build -ldflags '-X $(module)/internal/cli.version=$(version)' -o bin/holdfast ./cmd/holdfast
+
+packages: ## build the packages for Python and Node, for this machine, into bin/packages
+	rm -rf bin/packages
+	go run ./packages/pack
 
 release: ## build all that people download into dist/; needs VERSION=v1.2.3
 	rm -rf dist

@@ -127,7 +127,7 @@ func (r release) make(targets []target) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(r.archive(p, help), r.sbom(p)); err != nil {
+		if err := errors.Join(r.archive(p, help), r.sbom(p), r.languagePackages(p)); err != nil {
 			return err
 		}
 		if t.os == "linux" {

@@ -74,10 +74,10 @@ func wantContains(t *testing.T, text string, wanted ...string) {
 func TestEveryFileHasItsChecksum(t *testing.T) {
 	dist := dirFromEnv(t, "HOLDFAST_DIST")
 	checked := run(t, "sh", "-c", `cd "$0" && sha256sum --check --strict SHA256SUMS`, dist)
-	files, err := filepath.Glob(filepath.Join(dist, "holdfast_*"))
+	files, err := filepath.Glob(filepath.Join(dist, "holdfast*"))
 	must(t, err)
-	if len(files) != 6+6+4+1 {
-		t.Errorf("want six archives with their SBOMs, four packages and an image: %v", files)
+	if len(files) != 6+6+4+1+6+7 {
+		t.Errorf("want six archives with their SBOMs, four packages, an image, six wheels and seven npm packages: %v", files)
 	}
 	for _, file := range files {
 		wantContains(t, checked, filepath.Base(file)+": OK")

@@ -1,0 +1,161 @@
+/// <reference types="node" />
+
+type Value = string | number | boolean | readonly string[] | undefined;
+type Hook = () => unknown;
+
+/** The part of Standard Schema that is used. Zod, Valibot and ArkType have it. */
+interface Schema<Output = unknown> {
+  readonly "~standard": {
+    readonly validate: (value: unknown) => Validation<Output> | Promise<Validation<Output>>;
+  };
+}
+
+type Validation<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly { readonly message: string; readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined }[] };
+
+type Format = Schema | "json" | "text" | "bytes";
+type Body<F> = F extends Schema<infer Output> ? Output : F extends "text" ? string : F extends "bytes" ? Buffer : unknown;
+
+/** The flags of `holdfast consume` for the whole process, in camel case. Durations are texts, such as "20s". */
+export interface AppOptions {
+  /** Defaults to $HOLDFAST_BROKER. */
+  broker?: string | undefined;
+  listen?: string;
+  grace?: string;
+  [flag: string]: Value;
+}
+
+/** The flags of `holdfast consume` for one queue, in camel case. */
+export interface QueueOptions<F extends Format = Format> {
+  /** A Standard Schema for a JSON body, or a format. A body that fails it is malformed. Defaults to "json". */
+  body?: F;
+  concurrency?: number;
+  orderBy?: string;
+  strictOrder?: boolean;
+  ladder?: readonly string[];
+  timeout?: string;
+  rate?: number;
+  declare?: boolean;
+  bind?: readonly string[];
+  request?: boolean;
+  [flag: string]: Value | Schema;
+}
+
+/** Give either `exchange` or `queue`. */
+export interface PublishOptions {
+  exchange?: string;
+  queue?: string;
+  key?: string;
+  headers?: Record<string, string>;
+  id?: string;
+  type?: string;
+  orderingKey?: string | number;
+  correlationId?: string;
+  contentType?: string;
+}
+
+/** A received message. A text that it lacks is empty. */
+export interface Message {
+  readonly body: Buffer;
+  readonly id: string;
+  readonly queue: string;
+  readonly exchange: string;
+  readonly key: string;
+  readonly type: string;
+  readonly orderingKey: string;
+  readonly correlationId: string;
+  readonly replyTo: string;
+  readonly contentType: string;
+  readonly contentEncoding: string;
+  readonly appId: string;
+  readonly timestamp: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly trace: Readonly<Record<string, string>>;
+  readonly attempt: number;
+  readonly lap: number;
+  readonly redelivered: boolean;
+  readonly tombstone: boolean;
+  /** Aborts at the timeout, and at the end of the grace period. */
+  readonly signal: AbortSignal;
+  /** Sends `body` if the handler succeeds. The broker confirms it before this message is acknowledged. */
+  publish(body: unknown, options: PublishOptions): void;
+}
+
+/** What a handler has made of a message. */
+export interface Result {
+  verdict: "done" | "retry" | "busy" | "outage" | "hold" | "park" | "malformed" | "discard";
+  error?: unknown;
+  published: (PublishOptions & { body: Buffer })[];
+  reply?: { body: Buffer; contentType: string };
+}
+
+export class App {
+  constructor(options?: AppOptions);
+  handler(queue: string, handle: (body: unknown, message: Message) => unknown): this;
+  handler<F extends Format = "json">(queue: string, options: QueueOptions<F> & { batch?: undefined }, handle: (body: Body<F>, message: Message) => unknown): this;
+  /** A handler of batches may return an array with one entry for each message. An Error there fails only that one. */
+  handler<F extends Format = "json">(queue: string, options: QueueOptions<F> & { batch: number }, handle: (bodies: Body<F>[], messages: Message[]) => unknown): this;
+  /** Runs before the first message. If it fails, the app does not start. */
+  onStart(hook: Hook): this;
+  /** Runs after the last message. The last one registered runs first. */
+  onStop(hook: Hook): this;
+  /** Runs after each call of a handler, however that has ended. Its failure is logged, and changes no verdict. */
+  afterMessage(hook: Hook): this;
+  /** Consumes until SIGINT or SIGTERM, and then ends the process with the binary's exit code. */
+  run(): Promise<never>;
+  /** Resolves once all queues are attached, and leaves signals to the program. If the binary ends before `stop`, so does the process. */
+  start(): Promise<void>;
+  /** Lets running handlers finish. It may be called early, or twice. */
+  stop(): Promise<void>;
+  /** Gives one message to a handler, without a broker. */
+  test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">>): Promise<Result>;
+}
+
+declare class Verdict extends Error {
+  /** `group` names the failure's group. */
+  constructor(reason?: string, options?: { cause?: unknown; group?: string });
+  readonly group: string;
+}
+
+declare class DelayingVerdict extends Verdict {
+  /** `after` is the least wait, in seconds. */
+  constructor(reason?: string, options?: { cause?: unknown; group?: string; after?: number });
+  readonly after: number;
+}
+
+/** Spends an attempt, as any other error does. */
+export class Retry extends DelayingVerdict {}
+/** A rate limit, an overload, or one tenant's dependency. The message gets a later turn at no attempt. */
+export class Busy extends DelayingVerdict {}
+/** A dependency of all messages is down. They wait, and spend no attempts. */
+export class Outage extends Verdict {}
+/** The message waits for ten minutes by default, and spends a lap. */
+export class Hold extends Verdict {}
+/** No retry can help. The message waits for a person. */
+export class Park extends Verdict {}
+/** Parks the message so that a plain replay leaves it. */
+export class Malformed extends Verdict {}
+/** Drops the message for good. */
+export class Discard extends Verdict {}
+
+/** A client of node-postgres after BEGIN, or anything with such a method. */
+export interface Transaction {
+  query(sql: string, values: unknown[]): Promise<{ rows: Record<string, unknown>[] } | Record<string, unknown>[]>;
+}
+
+export interface OutboxOptions extends Omit<PublishOptions, "exchange" | "queue" | "key"> {
+  replyTo?: string;
+  notBefore?: Date;
+  expiresAt?: Date;
+  leave?: boolean;
+  schema?: string;
+}
+
+/** Records a message, or an id, in the inbox. It resolves to true if that is new. */
+export function once(transaction: Transaction, consumer: string, message: Message | string, options?: { schema?: string }): Promise<boolean>;
+
+/** Adds a message for the relay, and resolves to its id. */
+export function addToOutbox(transaction: Transaction, destination: string, key: string, body: unknown, options?: OutboxOptions): Promise<string>;
+
+export {};

@@ -1,0 +1,7 @@
+"use strict";
+
+const { App } = require("./app");
+const { addToOutbox, once } = require("./sql");
+const { Busy, Discard, Hold, Malformed, Outage, Park, Retry } = require("./verdicts");
+
+module.exports = { App, Busy, Discard, Hold, Malformed, Outage, Park, Retry, addToOutbox, once };

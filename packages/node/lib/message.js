@@ -1,0 +1,66 @@
+"use strict";
+
+const { encode } = require("./body");
+const { withTrace } = require("./trace");
+
+/** @import { Message, PublishOptions, Result } from "../index" */
+
+const publishOptions = new Set(["exchange", "queue", "key", "headers", "id", "type", "orderingKey", "correlationId", "contentType"]);
+
+/** @implements {Message} */
+class ReceivedMessage {
+  #cancellation;
+  /** @type {Result["published"] | undefined} */
+  #published = [];
+
+  /**
+   * @param {Record<string, any>} request as in the worker protocol
+   * @param {AbortController} cancellation
+   */
+  constructor(request, cancellation) {
+    this.#cancellation = cancellation;
+    this.body = Buffer.from(request.body, "base64");
+    this.id = request.message_id ?? "";
+    this.queue = request.queue ?? "";
+    this.exchange = request.exchange ?? "";
+    this.key = request.key ?? "";
+    this.type = request.type ?? "";
+    this.orderingKey = request.ordering_key ?? "";
+    this.correlationId = request.correlation_id ?? "";
+    this.replyTo = request.reply_to ?? "";
+    this.contentType = request.content_type ?? "";
+    this.contentEncoding = request.content_encoding ?? "";
+    this.appId = request.app_id ?? "";
+    this.timestamp = request.timestamp ?? "";
+    this.headers = request.headers ?? {};
+    this.trace = request.trace ?? {};
+    this.attempt = request.attempt ?? 1;
+    this.lap = request.lap ?? 0;
+    this.redelivered = request.redelivered ?? false;
+    this.tombstone = request.tombstone ?? false;
+  }
+
+  // A getter, because Node makes the signal at its first use, and that is slow.
+  get signal() {
+    return this.#cancellation.signal;
+  }
+
+  /** @type {(body: unknown, options: PublishOptions) => void} */
+  publish = (body, options) => {
+    if (!this.#published) throw new Error("the handler of this message has ended, so it can publish no more");
+    if (!options?.exchange === !options?.queue) throw new TypeError("publish takes either an exchange or a queue");
+    const unknown = Object.keys(options).find((name) => !publishOptions.has(name));
+    if (unknown) throw new TypeError(`publish has no option ${unknown}`);
+    const encoded = encode(body);
+    this.#published.push({ ...options, body: encoded.body, contentType: options.contentType ?? encoded.contentType, headers: withTrace(options.headers) });
+  };
+
+  /** @param {ReceivedMessage} message */
+  static takePublished(message) {
+    const published = message.#published ?? [];
+    message.#published = undefined;
+    return published;
+  }
+}
+
+module.exports = { ReceivedMessage };

@@ -1,0 +1,55 @@
+"""Converts between bodies and the program's values."""
+
+import dataclasses
+import json
+from collections.abc import Callable
+from typing import Any, get_args, get_origin
+from uuid import UUID
+
+
+def encode(value: object) -> tuple[bytes, str]:
+    """Returns the body and its content type."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value), "application/octet-stream"
+    if isinstance(value, str):
+        return value.encode(), "text/plain"
+    text = json.dumps(value, default=_to_json, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+    return text.encode(), "application/json"
+
+
+def _to_json(value: Any) -> object:
+    if hasattr(value, "model_dump"):
+        return value.model_dump(mode="json", by_alias=True)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    if hasattr(value, "isoformat"):
+        return value.isoformat()
+    if isinstance(value, UUID):
+        return str(value)
+    raise TypeError(f"a {type(value).__name__} cannot be sent as JSON")
+
+
+def decoder(annotation: Any) -> Callable[[bytes], Any]:
+    """Returns a function that raises ValueError for a malformed body."""
+    if annotation is bytes:
+        return bytes
+    if annotation is str:
+        return bytes.decode
+    if annotation in (Any, object):
+        return json.loads
+    container = get_origin(annotation) or annotation
+    if container in (dict, list) and get_args(annotation) in ((), (Any,), (str, Any)):
+        return lambda body: _load_container(body, container)
+    try:
+        from pydantic import TypeAdapter
+    except ImportError as error:
+        raise TypeError(f"checking a body against {annotation} needs Pydantic 2: pip install pydantic") from error
+    validate: Callable[[bytes], Any] = TypeAdapter(annotation).validate_json
+    return validate
+
+
+def _load_container(body: bytes, container: type) -> object:
+    value = json.loads(body)
+    if type(value) is not container:
+        raise ValueError(f"the body is a {type(value).__name__}, and the handler takes a {container.__name__}")
+    return value

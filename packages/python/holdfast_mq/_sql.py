@@ -1,0 +1,99 @@
+"""The inbox and the outbox: calls of their SQL functions on PostgreSQL, in the program's transaction."""
+
+import inspect
+import json
+from typing import Any
+
+from ._body import encode
+from ._message import Message
+from ._trace import with_trace
+
+# A statement has a {name} for each of its parameters.
+Statement = tuple[str, dict[str, Any]]
+
+
+def once(transaction: Any, consumer: str, message: Message | str, *, schema: str = "holdfast") -> bool:
+    """Records a message, or an id, and returns True if it is new.
+
+    transaction is a connection of Django or psycopg, or a session or connection of SQLAlchemy.
+    """
+    return bool(_select(transaction, _once(schema, consumer, message)))
+
+
+async def once_async(transaction: Any, consumer: str, message: Message | str, *, schema: str = "holdfast") -> bool:
+    """Like once, for asyncpg and the async classes of SQLAlchemy and psycopg."""
+    return bool(await _select_async(transaction, _once(schema, consumer, message)))
+
+
+def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: Any) -> str:
+    """Adds a message for the relay, and returns its id. options are the named arguments of holdfast.add, such as ordering_key."""
+    return str(_select(transaction, _add(schema, destination, key, body, options)))
+
+
+async def add_to_outbox_async(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: Any) -> str:
+    """Like add_to_outbox, for asyncpg and the async classes of SQLAlchemy and psycopg."""
+    return str(await _select_async(transaction, _add(schema, destination, key, body, options)))
+
+
+def _quoted(name: str) -> str:
+    if not name.isidentifier():
+        raise ValueError(f"{name!r} is not a name in SQL")
+    return f'"{name}"'
+
+
+def _once(schema: str, consumer: str, message: Message | str) -> Statement:
+    message_id = message.id if isinstance(message, Message) else message
+    # Without casts, because the function notices a missing transaction only in this plain form.
+    return f"SELECT {_quoted(schema)}.once({{consumer}}, {{id}})", {"consumer": consumer, "id": message_id}
+
+
+def _add(schema: str, destination: str, key: str, body: object, options: dict[str, Any]) -> Statement:
+    content, content_type = encode(body)
+    binary = content_type == "application/octet-stream"
+    values = {"destination": destination, "key": key, "payload": content if binary else content.decode(), "content_type": content_type}
+    values |= {name: str(value) for name, value in options.items() if value is not None and name != "headers"}
+    if headers := with_trace(options.get("headers")):
+        values["headers"] = json.dumps(headers)
+    types = {"headers": "jsonb", "id": "uuid", "not_before": "timestamptz", "expires_at": "timestamptz", "leave": "boolean"}
+    arguments = []
+    for name, value in values.items():
+        sent_as = "bytea" if isinstance(value, bytes) else "text"  # which all drivers send alike
+        arguments.append(f"{_quoted(name)} => CAST(CAST({{{name}}} AS {sent_as}) AS {types.get(name, sent_as)})")
+    return f"SELECT {_quoted(schema)}.add({', '.join(arguments)})", values
+
+
+def _for_sqlalchemy(sql: str, values: dict[str, Any]) -> tuple[Any, dict[str, Any]]:
+    from sqlalchemy import text
+
+    return text(sql.format_map({name: f":{name}" for name in values})), values
+
+
+def _for_cursor(sql: str, values: dict[str, Any]) -> tuple[str, list[Any]]:
+    return sql.format_map(dict.fromkeys(values, "%s")), list(values.values())
+
+
+def _first_column(row: Any) -> Any:
+    return next(iter(row.values())) if isinstance(row, dict) else row[0]
+
+
+def _select(transaction: Any, statement: Statement) -> Any:
+    if hasattr(transaction, "fetchval") or inspect.iscoroutinefunction(getattr(transaction, "execute", None)):
+        raise TypeError("this connection is async: await once_async or add_to_outbox_async")
+    if hasattr(transaction, "scalar"):
+        return transaction.scalar(*_for_sqlalchemy(*statement))
+    with transaction.cursor() as cursor:
+        cursor.execute(*_for_cursor(*statement))
+        return _first_column(cursor.fetchone())
+
+
+async def _select_async(transaction: Any, statement: Statement) -> Any:
+    if hasattr(transaction, "acquire"):
+        raise TypeError("a pool commits each statement by itself: give the connection of your transaction")
+    if hasattr(transaction, "scalar"):
+        return await transaction.scalar(*_for_sqlalchemy(*statement))
+    if hasattr(transaction, "fetchval"):
+        sql, values = statement
+        return await transaction.fetchval(sql.format_map({name: f"${n}" for n, name in enumerate(values, 1)}), *values.values())
+    async with transaction.cursor() as cursor:
+        await cursor.execute(*_for_cursor(*statement))
+        return _first_column(await cursor.fetchone())

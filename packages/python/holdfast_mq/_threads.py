@@ -1,0 +1,42 @@
+"""Threads for handlers that block."""
+
+import asyncio
+import contextvars
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from queue import SimpleQueue
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+class Threads:
+    """Grows as needed. Unlike in a ThreadPoolExecutor, a handler that hangs blocks neither later calls nor the exit."""
+
+    def __init__(self) -> None:
+        self._work: SimpleQueue[tuple[Callable[[], Any], Future[Any]]] = SimpleQueue()
+        self._idle = threading.Semaphore(0)
+
+    async def run(self, function: Callable[[], T]) -> T:
+        if not self._idle.acquire(blocking=False):
+            threading.Thread(target=self._serve, name="holdfast-handler", daemon=True).start()
+        future: Future[T] = Future()
+        future.set_running_or_notify_cancel()
+        context = contextvars.copy_context()
+        self._work.put((lambda: context.run(function), future))
+        return await asyncio.wrap_future(future)
+
+    def _serve(self) -> None:
+        while True:
+            self._call(*self._work.get())
+
+    def _call(self, function: Callable[[], T], future: Future[T]) -> None:
+        try:
+            value = function()
+        except BaseException as error:  # noqa: BLE001 - run raises it
+            self._idle.release()
+            future.set_exception(error)
+        else:
+            self._idle.release()  # first, or the next call would start another thread
+            future.set_result(value)

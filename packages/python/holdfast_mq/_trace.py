@@ -1,0 +1,29 @@
+"""Continues traces, if the program has imported OpenTelemetry."""
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+
+@contextmanager
+def continue_trace(fields: Mapping[str, str]) -> Iterator[None]:
+    if not fields or "opentelemetry.trace" not in sys.modules:
+        yield
+        return
+    from opentelemetry import context, propagate
+
+    token = context.attach(propagate.extract(fields))
+    try:
+        yield
+    finally:
+        context.detach(token)
+
+
+def with_trace(headers: Mapping[str, str] | None) -> dict[str, str]:
+    """Returns the headers of an outgoing message."""
+    fields: dict[str, str] = {}
+    if "opentelemetry.trace" in sys.modules:
+        from opentelemetry import propagate
+
+        propagate.inject(fields)
+    return fields | dict(headers or {})

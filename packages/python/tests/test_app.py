@@ -1,0 +1,111 @@
+"""These need no binary and no library. test/packages has the rest."""
+
+import asyncio
+import json
+import sys
+import threading
+import unittest
+from datetime import timedelta
+
+import holdfast_mq as mq
+from holdfast_mq._protocol import verdict_line
+
+
+def app_with(function, **settings):
+    app = mq.App()
+    app.handler("q", **settings)(function)
+    return app
+
+
+def raising(error):
+    def handle(_body, message):
+        message.publish("never", queue="out")
+        raise error
+
+    return app_with(handle).test("q", {})
+
+
+def run_batch(function, *bodies):
+    handler = app_with(function, batch=9)._handlers["q"]
+    return [result.verdict for result in handler.run_blocking([mq.Message(body=body) for body in bodies])]
+
+
+class AppTest(unittest.TestCase):
+    def test_exceptions_are_verdicts_and_cancel_what_was_published(self):
+        for kind in (mq.Retry, mq.Busy, mq.Outage, mq.Hold, mq.Park, mq.Malformed, mq.Discard):
+            result = raising(kind("why"))
+            self.assertEqual((result.verdict, result.published), (kind.__name__.lower(), []))
+        for error in (ValueError(), SystemExit(0), StopIteration(), asyncio.CancelledError()):
+            self.assertEqual(raising(error).verdict, "retry")
+
+    def test_an_error_becomes_data(self):
+        error = mq.Busy("slow down", after=timedelta(minutes=1), group="mail")
+        error.__cause__ = KeyError("x")
+        error.__cause__.__cause__ = error
+        line = json.loads(verdict_line("A", raising(error)))
+        self.assertEqual((line["after"], line["group"]), (60, "mail"))
+        self.assertEqual(line["exception"]["cause"]["type"], "KeyError")
+        self.assertEqual(line["exception"]["frames"][0]["source"], "raise error")
+
+    def test_an_unprintable_error_has_a_verdict(self):
+        class Unprintable(Exception):
+            __str__ = None
+
+        self.assertEqual(json.loads(verdict_line("A", raising(Unprintable())))["verdict"], "retry")
+
+    def test_the_annotation_decides_what_is_malformed(self):
+        for annotation, body, verdict in (
+            (bytes, b"\xff", "done"),
+            (str, b"\xff", "malformed"),
+            ("dict", b"{}", "done"),
+            (dict, b"[]", "malformed"),
+            (object, b"{", "malformed"),
+        ):
+
+            def handle(body):
+                return body
+
+            handle.__annotations__["body"] = annotation
+            self.assertEqual(app_with(handle).test("q", body).verdict, verdict, annotation)
+
+    def test_work_that_was_not_awaited_is_no_success(self):
+        work = asyncio.sleep(0)
+        self.addCleanup(work.close)
+        self.assertIsInstance(app_with(lambda _: work).test("q", 1).error, TypeError)
+
+    def test_a_handler_publishes_and_replies_only_while_it_runs(self):
+        seen = []
+
+        async def handle(body, message):
+            seen.append(message)
+            message.publish(body, exchange="shop", ordering_key=7)
+            return [message.attempt]
+
+        result = app_with(handle, request=True).test("q", {"a": 1}, attempt=3)
+        self.assertEqual([(p.body, p.ordering_key) for p in result.published], [(b'{"a":1}', "7")])
+        self.assertEqual(result.reply, b"[3]")
+        self.assertRaises(RuntimeError, seen[0].publish, 1, queue="late")
+
+    def test_a_batch_has_a_verdict_for_each_message(self):
+        self.assertEqual(run_batch(lambda _: [None, mq.Park(), mq.Hold], b"1", b"{", b"2", b"3"), ["done", "malformed", "park", "hold"])
+        self.assertEqual(run_batch(lambda _: [None], b"1", b"2"), ["retry", "retry"])
+        self.assertEqual(run_batch(sys.exit, b"{"), ["malformed"])
+
+    def test_cleanup_runs_in_the_handlers_thread_and_changes_no_verdict(self):
+        threads = []
+        app = app_with(lambda _: threads.append(threading.current_thread()))
+        app.after_message(lambda: 1 / 0)
+        app.after_message(lambda: threads.append(threading.current_thread()))
+        for _ in range(2):
+            with self.assertLogs("holdfast_mq"):
+                self.assertEqual(asyncio.run(app.test_async("q", 1)).verdict, "done")
+        self.assertEqual(threads, [threads[0]] * 4)
+        self.assertIsNot(threads[0], threading.current_thread())
+
+    def test_mistakes_show_at_registration(self):
+        def message_first(message: mq.Message):
+            return message
+
+        for function in (lambda: 0, lambda a, b, c: 0, message_first):
+            self.assertRaises(TypeError, app_with, function)
+        self.assertRaises(ValueError, app_with(lambda _: 0).handler("q"), lambda _: 0)

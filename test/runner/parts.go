@@ -50,10 +50,14 @@ var parts = []part{
 		{packages: "./test/kafka", race: true},
 	}},
 	{name: "scenarios", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/scenario", skip: "^TestLong"},
+		{packages: "./test/scenario", skip: "^TestLong|^TestPackages$"},
 	}},
 	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestLong"},
+	}},
+	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"kafka4", "packages"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/packages"},
+		{packages: "./test/scenario", run: "^TestPackages$"},
 	}},
 	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
 		{packages: "./test/rocketmq"},

@@ -112,7 +112,7 @@ func (s *service) runWorker(ctx context.Context) error {
 	for lines.Scan() {
 		line := lines.Text()
 		go func() {
-			if err := s.answerLine(ctx, line); err != nil {
+			if err := s.answerLine(ctx, line, os.Stdout); err != nil {
 				log.Fatal(err)
 			}
 		}()
@@ -120,7 +120,7 @@ func (s *service) runWorker(ctx context.Context) error {
 	return lines.Err()
 }
 
-func (s *service) answerLine(ctx context.Context, line string) error {
+func (s *service) answerLine(ctx context.Context, line string, out io.Writer) error {
 	handle := s.batch
 	if handle == nil {
 		handle = (*service).allOrNothing
@@ -147,7 +147,7 @@ func (s *service) answerLine(ctx context.Context, line string) error {
 		if listed {
 			err = failed[i]
 		}
-		fmt.Printf("{\"id\":%q,\"verdict\":%q}\n", r.ID, s.answer(err))
+		_, _ = fmt.Fprintf(out, "{\"id\":%q,\"verdict\":%q}\n", r.ID, s.answer(err))
 	}
 	return nil
 }

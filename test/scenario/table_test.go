@@ -112,6 +112,8 @@ var dimensions = []dimension{
 var onlyByName = map[string][]value{
 	"runtime": {
 		{"fastapi", func(p *plan) { p.runtime = (*service).runFastAPISidecar }},
+		{"python", func(p *plan) { p.runtime = withPackage("python3", "-B", "testdata/with_package.py") }},
+		{"node", func(p *plan) { p.runtime = withPackage("node", "testdata/with_package.js") }},
 	},
 	"fault": {
 		{"shared-rows", sharing(func(e event) int { return e.Account })},
@@ -158,10 +160,10 @@ var impossible = []rule{
 	{"replicas=3 queue=classic|existing", "Kafka has no such queues"},
 	{elections + "broker!=rabbitmq", "the cluster is RabbitMQ's"},
 	{troubles + "batch!=off", "the service has these troubles only with single messages"},
-	{troubles + "runtime=worker", "the service has these troubles only in Go and over HTTP"},
+	{troubles + "runtime=worker|python|node", "the service has these troubles only in Go and over HTTP"},
 	{"order=key key=unnamed", "that is no order"},
 	{"runtime!=go batch!=off|separate|whole", "these are forms of a Go handler"},
-	{"runtime=worker batch=whole verdict=discard", "the worker itself discards its whole line"},
+	{"runtime=worker|python|node batch=whole verdict=discard", "the worker itself discards its whole line"},
 	{"runtime!=go inbox=once|sequence|latest", "these are Go functions"},
 	{"runtime!=go verdict=aside|panic", "these exist only in Go"},
 	{"runtime!=go errors=classify", "Classify is a Go function"},
@@ -201,7 +203,7 @@ var limits = []limit{
 	{outOfOrder, unguarded + "order!=strict runtime!=go verdict=hold", metOutage, "guarantees.md: no wait in place outlasts Policy.Hold"},
 	{outOfOrder, unguarded + "order!=strict fault=deploys-in-outage", metOutage, "guarantees.md: the message that hit the outage comes back late"},
 	{outOfOrder, unguarded + "order!=strict batch=whole|upsert|safe-all verdict=hold|retry-after", sharedCallWithFlaw, "batches.md: these apply to all"},
-	{outOfOrder, unguarded + "order!=strict batch=whole runtime=worker", sharedCallWithFlaw, "order.md: the worker has failed its whole line"},
+	{outOfOrder, unguarded + "order!=strict batch=whole runtime=worker|python|node", sharedCallWithFlaw, "order.md: the worker has failed its whole line"},
 	{outOfOrder, unguarded + "order!=strict batch=rollback verdict=trigger errors!=classify", sharedCallWithFlaw, "batches.md: the handler has listed them"},
 	{outOfOrder, unguarded + "order=key broker!=kafka replicas=2", anyEvent, "order.md: each consumer orders only what it gets"},
 	{outOfOrder, unguarded + "order=key broker!=kafka fault!=none|outage", anyEvent, "order.md: prefetched messages come back late"},

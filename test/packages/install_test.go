@@ -1,0 +1,121 @@
+//go:build unix
+
+package packages
+
+import (
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+// home has the built packages, and a project that has installed them.
+var home string
+
+func TestMain(m *testing.M) {
+	var err error
+	if home, err = os.MkdirTemp("", "holdfast-packages"); err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = os.RemoveAll(home) }()
+	m.Run()
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// shell runs a script in the root of the tree, with the test's own environment.
+func shell(t *testing.T, script string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-ec", script, "sh"}, args...)...)
+	cmd.Dir = "../.."
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// installScript takes Go off the PATH before it installs. The other libraries come from the cache, so nothing is downloaded.
+const installScript = `
+	home=$1 binary=$2 python_libraries=$3 node_libraries=$4
+	go run ./packages/pack -version v1.2.3-rc.1 -binary "$binary" -out "$home/dist"
+	mkdir "$home/project" "$home/path"
+	cp examples/python/*.py examples/node/*.?s test/packages/testdata/programs/*.* "$home/project"
+	cd "$home/project"
+	ln -s "$(node -p process.execPath)" "$(command -v npm)" "$home/path"
+	ln -s "$node_libraries/node_modules" "$home"
+	python3 -m venv venv
+	echo "$python_libraries"/venv/lib/*/site-packages >"$(echo venv/lib/*/site-packages)/libraries.pth"
+	echo '{}' >package.json
+	PATH=$home/path
+	venv/bin/pip install --no-index --disable-pip-version-check ../dist/*.whl
+	npm install --offline --ignore-scripts --no-audit --no-fund --cache "$home/npm" ../dist/*.tgz`
+
+var installation sync.Once
+
+func install(t *testing.T) {
+	var libraries []string
+	for _, name := range []string{"python", "node"} {
+		dir := shell(t, `HOLDFAST_LIBRARIES=test/packages/testdata scripts/libraries where "$1"`, name)
+		if _, err := os.Stat(dir); err != nil {
+			testenv.Skip(t, "packages", "their tests' libraries are not in the cache (scripts/setup packages)")
+		}
+		libraries = append(libraries, dir)
+	}
+	installation.Do(func() { shell(t, installScript, home, testenv.Command(t), libraries[0], libraries[1]) })
+}
+
+func TestPipBuildsFromSource(t *testing.T) {
+	root, err := filepath.Abs("../..")
+	must(t, err)
+	for name, source := range map[string]string{"clone": root, "git_URL": "git+file://" + root} {
+		t.Run(name, func(t *testing.T) {
+			out := shell(t, `cd "$1"
+				python3 -m venv venv
+				venv/bin/pip install --quiet --no-index --no-cache-dir --disable-pip-version-check "$2"
+				venv/bin/python -c 'from holdfast_mq import App'
+				venv/bin/holdfast version`, t.TempDir(), source)
+			if !strings.Contains(out, "v0.0.0-dev.0") {
+				t.Errorf("its version is %q", out)
+			}
+		})
+	}
+}
+
+// pip and npm judge the names of the platforms. Any file can stand in for their binaries.
+func TestEachPlatformInstallsItsOwnPackage(t *testing.T) {
+	install(t)
+	dir := t.TempDir()
+	platforms := [][]string{
+		{"linux/amd64", "musllinux_1_1_x86_64", "linux", "x64", "holdfast"},
+		{"linux/arm64", "manylinux2014_aarch64", "linux", "arm64", "holdfast"},
+		{"darwin/amd64", "macosx_14_0_x86_64", "darwin", "x64", "holdfast"},
+		{"darwin/arm64", "macosx_14_0_arm64", "darwin", "arm64", "holdfast"},
+		{"windows/amd64", "win_amd64", "win32", "x64", "holdfast.exe"},
+		{"windows/arm64", "win_arm64", "win32", "arm64", "holdfast.exe"},
+	}
+	for _, p := range platforms {
+		shell(t, `echo "$2" >"$1/binary"; go run ./packages/pack -version v1.2.3 -target "$2" -binary "$1/binary" -out "$1/dist"`, dir, p[0])
+	}
+	shell(t, `cd "$1"; echo '{}' >package.json; npm install --offline --save-optional ./dist/holdfast-mq-*-*.tgz`, dir)
+	for _, p := range platforms {
+		out := shell(t, `cd "$1"
+			"$2/project/venv/bin/pip" install --quiet --no-index --find-links dist --only-binary :all: --platform "$3" --target "$3" holdfast-mq
+			npm ci --silent --offline --os "$4" --cpu "$5"
+			cat "$3/holdfast_mq/bin/$6" node_modules/*/bin/"$6" node_modules/.bin/holdfast`, append([]string{dir, home}, p[1:]...)...)
+		if out+"\n" != strings.Repeat(p[0]+"\n", 3) {
+			t.Errorf("%s has got the binaries of %q", p[0], out)
+		}
+	}
+}

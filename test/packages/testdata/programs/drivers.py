@@ -1,0 +1,47 @@
+"""Uses the inbox and the outbox with each driver that the examples leave out."""
+
+import asyncio
+import os
+from datetime import UTC, datetime
+from unittest import TestCase
+
+import asyncpg
+import psycopg
+from holdfast_mq import add_to_outbox, add_to_outbox_async, once, once_async
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+URL = os.environ["DATABASE_URL"]
+OPTIONS = {"ordering_key": 7, "headers": {"tenant": "acme"}, "not_before": datetime.now(UTC), "leave": False}
+raises = TestCase().assertRaisesRegex
+
+
+async def use(transaction, name):
+    with raises(TypeError, "is async"):
+        once(transaction, name, "1")
+    assert [await once_async(transaction, name, "1") for _ in range(2)] == [True, False]
+    await add_to_outbox_async(transaction, "shop", name, b"\xff", **OPTIONS)
+
+
+async def main():
+    async with asyncpg.create_pool(URL, min_size=1) as pool, pool.acquire() as connection:
+        with raises(TypeError, "a pool"):
+            await add_to_outbox_async(pool, "shop", "pool", {})
+        with raises(asyncpg.PostgresError, "needs a transaction"):
+            await once_async(connection, "asyncpg", "1")
+        async with connection.transaction():
+            await use(connection, "asyncpg")
+    async with await psycopg.AsyncConnection.connect(URL) as connection:
+        await use(connection, "psycopg-async")
+    engine = create_async_engine("postgresql+asyncpg://", async_creator=lambda: asyncpg.connect(URL))
+    async with AsyncSession(engine) as session, session.begin():
+        await use(session, "sqlalchemy-async")
+    await engine.dispose()
+
+
+asyncio.run(main())
+with psycopg.connect(URL, autocommit=True, cursor_factory=psycopg.ClientCursor, row_factory=psycopg.rows.dict_row) as db:
+    with raises(psycopg.Error, "needs a transaction"):
+        once(db, "psycopg", "1")
+    with db.transaction():
+        assert once(db, "psycopg", "1")
+        add_to_outbox(db, "shop", "psycopg", b"\xff", **OPTIONS)

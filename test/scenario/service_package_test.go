@@ -1,0 +1,91 @@
+package scenario
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// withPackages run once in Python, and once in Node.
+var withPackages = []string{
+	"order=key,inbox=sql,verdict=crash",
+	"order=strict,inbox=sql,verdict=crash,replicas=2",
+	"batch=separate,verdict=malformed,replicas=2,fault=deploy",
+	"order=strict,inbox=sql,verdict=park,brake=on,fault=kill",
+	"queue=classic,batch=separate,inbox=sql,verdict=crash",
+	"broker=kafka,batch=separate,order=key,inbox=sql,verdict=crash",
+	"broker=kafka,order=strict,key=body,inbox=sql,verdict=retry,replicas=2,fault=cut",
+	"broker=kafka,inbox=sql,verdict=discard,fault=outage-then-deploy",
+	"broker=jetstream,source=outbox,batch=separate,order=key,inbox=sql,verdict=hold,fault=outage",
+	"broker=jetstream,inbox=sql,verdict=crash",
+}
+
+func TestPackages(t *testing.T) {
+	var names []string
+	for _, name := range withPackages {
+		names = append(names, "runtime=python,"+name, "runtime=node,"+name)
+	}
+	playNamed(t, names)
+}
+
+// packageSettings are the sidecar's flags, as the settings of a handler.
+func (s *service) packageSettings() string {
+	settings := map[string]any{}
+	for _, flag := range strings.Split(strings.Join(s.sidecar().Args[1:], " "), " --")[1:] {
+		name, value, _ := strings.Cut(flag, " ")
+		name = strings.ReplaceAll(name, "-", "_")
+		switch {
+		case name == "ladder":
+			settings[name] = strings.Split(value, ",")
+		case value == "":
+			settings[name] = true
+		default:
+			settings[name] = value
+		}
+	}
+	text, _ := json.Marshal(settings) // texts cannot fail
+	return string(text)
+}
+
+// withPackage runs a program whose handler lets this process do the work, so that all runtimes share their flaws and their
+// log of calls. A crash kills only that program, and its binary must follow.
+func withPackage(interpreter string, args ...string) func(*service, context.Context) error {
+	return func(s *service, ctx context.Context) error {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(s.serveLine))
+		app := s.config.command(interpreter, append(args, "http://"+server.Listener.Addr().String(), s.packageSettings())...)
+		app.Env = append(app.Env, "HOLDFAST_BINARY="+s.config.Command, "PYTHONPATH=../../packages/python")
+		app.Stderr = io.MultiWriter(os.Stdout) // a pipe, so Wait also waits for the binary
+		if err := app.Start(); err != nil {
+			return err
+		}
+		ended := make(chan struct{})
+		s.exit = func() {
+			exiting.Lock()
+			_ = app.Process.Kill() // it may have ended
+			<-ended
+			crash()
+		}
+		server.Start()
+		defer context.AfterFunc(ctx, func() { _ = app.Process.Signal(syscall.SIGTERM) })()
+		err := app.Wait()
+		close(ended)
+		exiting.Lock()
+		return err
+	}
+}
+
+func (s *service) serveLine(w http.ResponseWriter, r *http.Request) {
+	line, err := io.ReadAll(r.Body)
+	if err == nil {
+		err = s.answerLine(r.Context(), string(line), w)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	}
+}

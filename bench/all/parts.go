@@ -29,6 +29,13 @@ var parts = []part{
 		details:  `at a restart`,
 	},
 	{
+		Name: "packages", Title: "The packages for Python and Node",
+		About: "An async handler waits for 10 ms, with 64 messages at once, on RabbitMQ at a round trip of 2 ms. " +
+			"The peers limit their concurrency by a prefetch of 64. Holdfast keeps its default prefetch, which is then 128.",
+		needs:    []string{"rabbitmq4"},
+		commands: []string{"run -C bench/network . -packages"},
+	},
+	{
 		Name: "rabbitmq", Title: "Consuming from RabbitMQ",
 		About: "An empty handler with a fixed prefetch, on a quorum queue of RabbitMQ 4. The loops use the same client as Holdfast. A consumer gets at most its prefetch of messages in each round trip. " +
 			"To park or retry, Holdfast needs a confirmed copy with failure headers before each ack.",

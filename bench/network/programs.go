@@ -20,7 +20,8 @@ type programs struct {
 	dir      string
 	holdfast func() (string, error) // the command
 	python   func() (string, error) // the folder of the Python programs
-	deadline *time.Timer            // of the current case, which does not pay for a build
+	install  func(services, language string) (folder string, err error)
+	deadline *time.Timer // of the current case, which does not pay for a build
 }
 
 func newPrograms(ctx context.Context, dir string) *programs {
@@ -30,7 +31,6 @@ func newPrograms(ctx context.Context, dir string) *programs {
 		defer p.deadline.Reset(*timeout)
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir = "../.."
-		cmd.Env = append(os.Environ(), "HOLDFAST_LIBRARIES=bench/sidecar/services")
 		return output(cmd)
 	}
 	p.holdfast = sync.OnceValues(func() (string, error) {
@@ -41,12 +41,13 @@ func newPrograms(ctx context.Context, dir string) *programs {
 		_, err := inRoot("go", "build", "-o", file, "./cmd/holdfast")
 		return file, err
 	})
-	p.python = sync.OnceValues(func() (string, error) {
-		if _, err := inRoot("scripts/libraries"); err != nil {
+	p.install = func(services, language string) (string, error) {
+		if _, err := inRoot("env", "HOLDFAST_LIBRARIES="+services, "scripts/libraries"); err != nil {
 			return "", err
 		}
-		return inRoot("scripts/libraries", "where", "python")
-	})
+		return inRoot("env", "HOLDFAST_LIBRARIES="+services, "scripts/libraries", "where", language)
+	}
+	p.python = sync.OnceValues(func() (string, error) { return p.install("bench/sidecar/services", "python") })
 	return p
 }
 

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A package is run whole by one step, or by two of which one skips exactly what the other selects.
+// A package is run whole by one step, or by several of which one skips exactly what one or all of the others select.
 func TestMakeTestAllLeavesOutNoTest(t *testing.T) {
 	t.Chdir("../..")
 	list := func(s step) []string {
@@ -42,8 +42,14 @@ func TestMakeTestAllLeavesOutNoTest(t *testing.T) {
 }
 
 func runWhole(steps []step) bool {
+	var selected []string
+	for _, s := range steps {
+		if s.skip == "" {
+			selected = append(selected, s.run)
+		}
+	}
 	return slices.ContainsFunc(steps, func(first step) bool {
-		return first.run == "" && slices.ContainsFunc(steps, func(rest step) bool { return rest.run == first.skip && rest.skip == "" })
+		return first.run == "" && (slices.Contains(selected, first.skip) || strings.Join(selected, "|") == first.skip)
 	})
 }
 

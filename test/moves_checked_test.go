@@ -25,7 +25,8 @@ var mayUse = map[string]string{
 	"failures/plan_risks.go":     ".action",                         // in checkedAction
 	"failures/plan_publisher.go": ".OpenCourier",                    // it has only the actions of checkedAction
 
-	"internal/cli/publishcmd/publish.go": ".Publish", // new messages
+	"internal/cli/publishcmd/publish.go":     ".Publish", // new messages
+	"internal/cli/sidecar/worker_publish.go": ".Publish", // new messages
 }
 
 // TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/operations/moves.

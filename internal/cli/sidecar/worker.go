@@ -222,7 +222,7 @@ func (c *call) outcome(resp *workerResponse, replies bool, publisher *Publisher)
 		return nil, &batching.SharedError{Err: err}
 	}
 	if err == nil {
-		err = publisher.publish(c.ctx, c.message, resp.Publish)
+		err = publisher.publish(c.ctx, c.message, resp.Publications)
 	}
 	if err != nil {
 		return nil, err

@@ -87,8 +87,8 @@ type workerResponse struct {
 	ContentType string  `json:"content_type"`
 	Type        string  `json:"type"`
 
-	Exception *workerException    `json:"exception"`
-	Publish   []workerPublication `json:"publish"`
+	Exception    *workerException    `json:"exception"`
+	Publications []workerPublication `json:"publish"`
 
 	// Only a [Program] sends these.
 	Stop      bool   `json:"stop"`

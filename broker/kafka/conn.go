@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
@@ -42,12 +43,20 @@ func newCluster(ctx context.Context, conf *Config) (c *cluster, err error) {
 	return c, nil
 }
 
+// maxVersions keeps the names of topics in a group's offsets. Later answers have only ids, which the client looks up in a
+// cache. If that has just dropped one, the topic's commits seem not to exist.
+func maxVersions() *kversion.Versions {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.OffsetFetch.Int16(), 9)
+	return versions
+}
+
 // newClient makes a client that does not connect yet. The caller closes it.
 func (c *cluster) newClient(options ...kgo.Opt) (*kgo.Client, error) {
 	client, err := kgo.NewClient(slices.Concat(c.conf.connectOptions(), []kgo.Opt{
 		kgo.WithContext(c.ctx), kgo.ClientID(c.conf.Name), kgo.DisableClientMetrics(),
 		kgo.RetryBackoffFn(backoff), kgo.MetadataMinAge(250 * time.Millisecond),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.MaxVersions(maxVersions()),
 	}, options)...)
 	if err != nil {
 		return nil, fmt.Errorf("%w: kafka: %w", broker.ErrConfig, err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -26,7 +27,30 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.Fail
 		return nil, err
 	}
 	found, err := b.failureQueuesAmong(ctx, topics, queue)
+	b.addHashedSources(ctx, found)
 	return found, errors.Join(err, b.checkRelatedQueues(ctx, topics, queue))
+}
+
+// addHashedSources finds the queues of the topics whose names have a hash, as they do if the source has a dot.
+func (b *Broker) addHashedSources(ctx context.Context, found []broker.FailureQueue) {
+	if !slices.ContainsFunc(found, func(q broker.FailureQueue) bool { return !q.ByName && len(q.Sources) == 0 }) {
+		return
+	}
+	commits, _ := b.cluster.allCommits(ctx) // such a topic is listed without its source too
+	sources := map[string][]string{}
+	for group, topics := range commits {
+		for _, topic := range append(slices.Collect(maps.Keys(topics)), groupTopics) {
+			src := source{topic, group}
+			for _, kind := range ownKinds {
+				sources[b.names.topic(src, kind)] = []string{src.String()}
+			}
+		}
+	}
+	for i, q := range found {
+		if len(q.Sources) == 0 {
+			found[i].Sources = sources[q.Queue]
+		}
+	}
 }
 
 // checkRelatedQueues returns an error if failures of the same topic and group wait under another name: those of a list

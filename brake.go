@@ -39,6 +39,9 @@ func (b *brakeCounter) record(machine *condition.Machine, m *Message, fate broke
 	if machine.Halts().BrakedBy != "" {
 		return b.recordWhileTripped(machine, m, fate)
 	}
+	if machine.PassesBrake(now) {
+		return r
+	}
 	b.history.add(fate, began, now)
 	switch fate {
 	case broker.FateDone, broker.FateDiscard:
@@ -75,8 +78,9 @@ func (b *brakeCounter) recordWhileTripped(machine *condition.Machine, m *Message
 
 // brakeSign returns what a message that is parked now says about the brake: see [broker.Capture].
 func (c *Consumer) brakeSign() string {
-	return askCondition(c, func(m *condition.Machine, _ time.Time) string {
+	return askCondition(c, func(m *condition.Machine, now time.Time) string {
 		switch {
+		case m.PassesBrake(now):
 		case m.Halts().BrakedBy != "":
 			return broker.BrakeOn
 		case c.brake != nil && c.brake.window.Near():
@@ -115,7 +119,7 @@ func (j *job) applyBrake() {
 	if r.tripped {
 		ev := j.newEvent(EventBraked, b.cfg.Probe, j.cause)
 		ev.Fingerprint = r.fingerprint
-		ev.Text = "most messages would be parked, most often with this fingerprint: the consumer takes no more messages; deploy a fix, or restart it without the brake to park the rest"
+		ev.Text = "most messages would be parked, most often with this fingerprint: the consumer takes no more messages; deploy a fix, or park the rest with holdfast queue pass-brake or a restart without the brake"
 		j.session.consumer.emit(ev)
 	}
 	if r.withheld {

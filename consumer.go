@@ -125,6 +125,9 @@ type ConsumerConfig struct {
 	// Name is shown to operators beside the consumer, if the broker shows one. If it is
 	// empty, the driver chooses.
 	Name string
+
+	// Serve lets people see and pause this consumer in the console. The zero value reports nothing.
+	Serve ServeConfig
 }
 
 func (c ConsumerConfig) withDefaults() ConsumerConfig {
@@ -203,6 +206,7 @@ type Consumer struct {
 	condition        *serviceCondition
 	brake            *brakeCounter // nil without a brake; the lock of condition guards it
 	rate             rateLimit
+	serve            serveLink
 	healthyUntil     atomic.Pointer[time.Time]
 	defaultLog       defaultLog
 	counts           deliveryCounts
@@ -240,7 +244,8 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 	prefetchIsDefault := cfg.Prefetch == 0
 	cfg = cfg.withDefaults()
 	secrets, err := cfg.secretRule(b)
-	err = errors.Join(cfg.validate(), err)
+	serveClient, serveErr := cfg.Serve.client()
+	err = errors.Join(cfg.validate(), err, serveErr)
 	if b == nil {
 		err = errors.Join(err, errors.New("consumer: the broker must not be nil"))
 	}
@@ -253,6 +258,7 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 		c.keys = newKeyQueues()
 	}
 	c.prefetchIsDefault = prefetchIsDefault
+	c.serve.client = serveClient
 	c.condition = newServiceCondition(cfg)
 	c.counts.stuckCopies = c.copies.notWorthWaiting
 	if cfg.Brake.On() {

@@ -99,3 +99,10 @@ func (s *consumerSession) awaitReturn(ctx context.Context) error {
 		}
 	}
 }
+
+// joinsWhilePaused reports whether a replica that starts in an operator's pause must join its group. After a rollout the
+// group would otherwise be empty, and its offsets would expire.
+func (s *consumerSession) joinsWhilePaused() bool {
+	_, owns := s.driver.(optional.Member)
+	return owns && s.consumer.pausedByOperator()
+}

@@ -7,6 +7,7 @@ package holdfast
 //   - Each running handler has a goroutine. With Concurrency 1, that is usually the dispatcher's.
 //   - enforceTimeouts cancels handlers that run for too long.
 //   - watchIdleHealth asks the service, if the sidecar has its health URL.
+//   - A report.Reporter talks to serve, if the consumer has its URL.
 //   - The driver calls job.onSettled and consumerSession.onNotice, which must not block.
 //   - Short-lived ones retry settlements, probe a dependency in an outage, and requeue messages at a stop.
 
@@ -63,6 +64,8 @@ func (c *Consumer) Run(ctx context.Context) error {
 	})()
 	c.service = handlercall.ServiceOf(ctx)
 	c.withCondition(func(m *condition.Machine, _ time.Time) { m.SetRate(c.service.Rate) })
+	c.rate.set(c.service.Rate)
+	defer c.startReports(ctx)()
 	go c.enforceTimeouts(c.shutdownCtx)
 	if c.service.Healthy != nil {
 		go c.watchIdleHealth(c.handlerCtx)

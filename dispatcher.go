@@ -28,13 +28,15 @@ type dispatcher struct {
 	session  *consumerSession
 
 	// Owned by the goroutine that calls run. At the stop of a single active consumer, runLastDelivery takes them over.
-	mode         flowMode
-	pending      pendingJobs
-	crashes      crashTracker
-	adaptive     *adaptivePrefetch
-	slotRequests int             // how many messages have asked for a slot, up to Concurrency
-	slotWait     time.Duration   // how long those have waited in total
-	receiveCtx   context.Context // bounds the wait for a delivery; wakeDispatcher cancels it
+	mode           flowMode
+	pending        pendingJobs
+	crashes        crashTracker
+	adaptive       *adaptivePrefetch
+	prefetch       int             // of the current flow
+	wantedPrefetch int             // what it would be without an operator's limit
+	slotRequests   int             // how many messages have asked for a slot, up to Concurrency
+	slotWait       time.Duration   // how long those have waited in total
+	receiveCtx     context.Context // bounds the wait for a delivery; wakeDispatcher cancels it
 }
 
 func newDispatcher(s *consumerSession) *dispatcher {
@@ -83,7 +85,7 @@ func (d *dispatcher) reportAttached() {
 
 // startConsuming starts the flow of a new session. Even a halted consumer must keep its queue from expiring.
 func (d *dispatcher) startConsuming(ctx context.Context) error {
-	if d.session.caps.Expires > 0 && d.consumer.halted() {
+	if d.session.caps.Expires > 0 && d.consumer.halted() || d.session.joinsWhilePaused() {
 		d.setMode(flowPaused)
 		return d.keepQueueAlive(ctx)
 	}
@@ -93,7 +95,7 @@ func (d *dispatcher) startConsuming(ctx context.Context) error {
 // receiveNext dispatches one delivery, pending or new. It returns without one if the flow has to change first.
 func (d *dispatcher) receiveNext(ctx context.Context) error {
 	switch {
-	case d.consumer.halted():
+	case d.consumer.halted(), d.rateNeedsNewFlow():
 		d.setMode(flowPaused)
 		return nil
 	case d.consumer.keys.hasStalled():

@@ -93,6 +93,18 @@ func (d *dispatcher) receive(ctx context.Context) (broker.Delivery, error) {
 
 // choosePrefetch returns the prefetch for a flow that is about to start in the current mode.
 func (d *dispatcher) choosePrefetch() int {
+	d.wantedPrefetch = d.unlimitedPrefetch()
+	d.prefetch = min(d.wantedPrefetch, d.consumer.prefetchLimit())
+	return d.prefetch
+}
+
+// rateNeedsNewFlow reports whether an operator's limit has changed so much that the prefetch no longer fits it.
+func (d *dispatcher) rateNeedsNewFlow() bool {
+	fitting := min(d.wantedPrefetch, d.consumer.prefetchLimit())
+	return d.prefetch > 2*fitting || fitting > 2*d.prefetch
+}
+
+func (d *dispatcher) unlimitedPrefetch() int {
 	a := d.adaptive
 	switch {
 	case d.mode == flowNoPrefetch:

@@ -68,7 +68,7 @@ type Health struct {
 	Refused int64 `json:"refused,omitempty"`
 
 	// PausedSince is when [Consumer.Pause] was called; zero if the consumer is not
-	// paused.
+	// paused. An operator's pause shows only in Condition, and leaves the consumer ready, so that a fix can roll out.
 	PausedSince time.Time `json:"paused_since,omitzero"`
 
 	// Braked is the fingerprint for which the brake is on, and BrakedSince is when it

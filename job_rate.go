@@ -1,7 +1,10 @@
 package holdfast
 
 import (
+	"cmp"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
@@ -9,35 +12,105 @@ import (
 
 // rateLimit spaces the calls of all handlers evenly. It allows no burst, which a service's own limit might refuse.
 type rateLimit struct {
-	mu      sync.Mutex
-	limiter wait.Limiter
+	perSecond atomic.Uint64 // the bits of a float64; 0 is no limit
+
+	mu        sync.Mutex
+	limiter   wait.Limiter
+	cancelled chan struct{} // closed when the reservations no longer hold
 }
 
-// timerSlack is the lateness that the next calls make up for. Without it, a high rate would not be reached.
-const timerSlack = 2 * time.Millisecond
+const (
+	// timerSlack is the lateness that the next calls make up for. Without it, a high rate would not be reached.
+	timerSlack = 2 * time.Millisecond
 
-// reserveCall returns how long the caller must wait.
-func (c *Consumer) reserveCall() time.Duration {
-	if c.service.Rate == 0 {
-		return 0
+	// maxRateWait is how long an operator's limit may keep a delivery waiting. A broker takes back those that wait much longer.
+	maxRateWait = 10 * time.Minute
+)
+
+func (r *rateLimit) get() float64 { return math.Float64frombits(r.perSecond.Load()) }
+
+func (r *rateLimit) set(perSecond float64) { r.perSecond.Store(math.Float64bits(perSecond)) }
+
+// reserve returns how long the caller must wait.
+func (r *rateLimit) reserve() (delay time.Duration, cancelled <-chan struct{}) {
+	rate := r.get()
+	if rate == 0 {
+		return 0, nil
 	}
-	c.rate.mu.Lock()
-	defer c.rate.mu.Unlock()
-	delay := c.rate.limiter.Delay(c.service.Rate)
-	c.rate.limiter.Take(1, c.service.Rate, timerSlack)
-	return max(delay, 0)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cancelled == nil {
+		r.cancelled = make(chan struct{})
+	}
+	delay = r.limiter.Delay(rate)
+	r.limiter.Take(1, rate, timerSlack)
+	return max(delay, 0), r.cancelled
+}
+
+// cancelReservations wakes the handlers that wait, so that a new setting acts at once.
+func (r *rateLimit) cancelReservations() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.cancelled != nil {
+		close(r.cancelled)
+		r.cancelled = nil
+		r.limiter.Restart()
+	}
+}
+
+// limitedRate combines an operator's limit with the consumer's own.
+func (c *Consumer) limitedRate(limit float64) float64 {
+	if limit == 0 {
+		return c.service.Rate
+	}
+	kept := c.cfg.Concurrency
+	if c.cfg.StrictOrder || c.cfg.OrderBy != nil { // giving messages back could change their order
+		kept = c.cfg.Prefetch
+	}
+	limit = max(limit, float64(kept)/maxRateWait.Seconds())
+	return min(limit, cmp.Or(c.service.Rate, limit))
+}
+
+// prefetchLimit is how many deliveries an operator's limit lets the consumer finish in time.
+func (c *Consumer) prefetchLimit() int {
+	rate := c.rate.get()
+	if rate == c.service.Rate {
+		return maxPrefetch
+	}
+	return int(min(math.Ceil(rate*maxRateWait.Seconds()), maxPrefetch))
+}
+
+// awaitReservation returns the rest of the wait if it was interrupted.
+func (s *consumerSession) awaitReservation() (left time.Duration, waited bool) {
+	for {
+		delay, cancelled := s.consumer.rate.reserve()
+		if delay == 0 {
+			return 0, true
+		}
+		due := time.Now().Add(delay)
+		select {
+		case <-time.After(delay):
+			return 0, true
+		case <-cancelled:
+			cfg := &s.consumer.cfg
+			if !s.consumer.pausedByOperator() || cfg.StrictOrder || cfg.OrderBy != nil {
+				continue
+			}
+		case <-s.stopCtx.Done():
+		case <-s.driver.Done():
+		}
+		return time.Until(due), false
+	}
 }
 
 // awaitRate waits for the first call of j, before its timeout begins. If it returns false, the message has gone back.
 func (j *job) awaitRate() bool {
 	s := j.session
-	delay := s.consumer.reserveCall()
-	if delay == 0 {
+	if s.consumer.rate.get() == 0 {
 		return true
 	}
-	due := time.Now().Add(delay)
-	waited := s.sleepBetweenTries(delay)
-	if left := time.Until(due); !waited && s.driver.Err() == nil && left < s.consumer.cfg.Grace/4 {
+	left, waited := s.awaitReservation()
+	if !waited && s.driver.Err() == nil && left < s.consumer.cfg.Grace/4 {
 		waited = wait.Sleep(s.consumer.handlerCtx, left) // going back could cost it its position
 	}
 	switch {
@@ -54,6 +127,6 @@ func (j *job) awaitRate() bool {
 }
 
 func (s *consumerSession) awaitRateBetweenTries() bool {
-	delay := s.consumer.reserveCall()
+	delay, _ := s.consumer.rate.reserve()
 	return delay == 0 || s.sleepBetweenTries(delay)
 }

@@ -209,6 +209,7 @@ func (j *job) emitFate() {
 	ev.Settling = ev.Time.Sub(j.settleStart)
 	if fateKeepsCopy[j.decision.fate] && j.cause != nil {
 		ev.Fingerprint = fingerprintOf(j.cause)
+		j.session.consumer.serve.countFailure(&ev)
 	}
 	if ev.Kind == EventDiscarded && ev.Reason != "" {
 		ev.Text = "the message matches the sensitive keys, so it was not parked"

@@ -52,7 +52,7 @@ func (d *dispatcher) runStrict(ctx context.Context) {
 	defer s.queue.close()
 	d.resetReceiveCtx(ctx)
 	err := s.awaitEarlierHandlers(ctx)
-	if err == nil && !d.consumer.halted() {
+	if err == nil && (!d.consumer.halted() || d.session.joinsWhilePaused()) {
 		err = s.ensureFlow(ctx)
 	}
 	if err == nil {

@@ -34,6 +34,7 @@ var forms = map[string][]string{
 	"management": {"http://svc:PW@127.0.0.1:1", "https://svc:PW@127.0.0.1:1/x", "svc:PW@127.0.0.1:1"},
 	"prometheus": {"http://svc:PW@127.0.0.1:1", "http://127.0.0.1:1/?token=PW", "svc:PW@127.0.0.1:1"},
 	"http":       {"http://svc:PW@127.0.0.1:1/orders", "svc:PW@127.0.0.1:1"},
+	"serve":      {"http://svc:PW@127.0.0.1:1", "http://127.0.0.1:1/?token=PW"},
 	"health-url": {"http://svc:PW@127.0.0.1:1/orders", "svc:PW@127.0.0.1:1"},
 }
 

@@ -35,6 +35,7 @@ type processConfig struct {
 
 	BrokerURL, ManagementURL, Queue string
 	DatabaseURL, CallLogURL         string
+	ServeURL                        string
 }
 
 func TestMain(m *testing.M) {

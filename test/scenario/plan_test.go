@@ -17,6 +17,8 @@ const (
 
 // plan is the meaning of a combination. The test and each of its processes build it from the combination's name.
 type plan struct {
+	steered bool // its replicas report to a serve
+
 	combination
 
 	broker        brokerKind

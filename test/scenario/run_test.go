@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +42,8 @@ type run struct {
 	running       []*supervise.Supervisor // the replicas
 	firstNode     string                  // on a cluster, the address that replica 1 tries first
 
+	paused atomic.Bool // by an operator
+
 	send     func([]event)
 	rounds   int
 	evidence evidence
@@ -59,6 +62,9 @@ func newRun(t *testing.T, scenario string) *run {
 		r.config.Command = testenv.Command(t)
 	}
 	r.broker.create(r)
+	if r.steered {
+		r.startServe()
+	}
 	t.Cleanup(r.explainFailure)
 	return r
 }

@@ -40,6 +40,9 @@ func (s *service) sidecar(target ...string) *exec.Cmd {
 	if s.key.flag != "" {
 		args = append(args, "--order-by", s.key.flag)
 	}
+	if s.config.ServeURL != "" {
+		args = append(args, "--serve", s.config.ServeURL)
+	}
 	if s.strict {
 		args = append(args, "--strict-order")
 	}

@@ -67,6 +67,7 @@ func (s *service) runConsumer(ctx context.Context) error {
 	defer b.Close()
 	cfg := holdfast.ConsumerConfig{
 		Queue: s.config.Queue, Concurrency: concurrency, OrderBy: s.key.of, StrictOrder: s.strict, Policy: s.policy, Brake: s.brake,
+		Serve:    holdfast.ServeConfig{URL: s.config.ServeURL},
 		Observer: holdfast.LogObserver(slog.New(slog.NewTextHandler(os.Stdout, nil))),
 	}
 	if s.classify {

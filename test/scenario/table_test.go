@@ -119,6 +119,10 @@ var onlyByName = map[string][]value{
 		{"shared-rows", sharing(func(e event) int { return e.Account })},
 		{"shared-rows-across-keys", sharing(func(e event) int { return (e.Account*e.N + e.N/2) % accounts })},
 		{"long-outage", lasting(longOutage)},
+		{"deploy-in-pause", func(p *plan) {
+			p.steered = true
+			p.faults = []fault{deployInPause}
+		}},
 		{"rate-limit", lasting(rateLimit)},
 		{"sick-tenant", lasting(sickTenant)},
 		{"replica-500", lasting(sickReplica(http.StatusInternalServerError))},

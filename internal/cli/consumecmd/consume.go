@@ -40,6 +40,7 @@ type consumeFlags struct {
 	release    string
 	rawOutput  bool
 	log        daemon.LogFlags
+	serve      serveFlags
 }
 
 // NewConsume returns the command holdfast consume.
@@ -73,6 +74,7 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.stdio, "stdio", false, "exchange settings, messages and verdicts with the parent process, as the packages for Python and Node do (docs/worker.md)")
 	flags.BoolVar(&f.rawOutput, "raw-output", false, "write the output of workers to stderr as it is, at any --log-level")
 	f.log.Add(cmd)
+	f.serve.add(flags)
 	return cmd
 }
 
@@ -109,6 +111,8 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		}
 		cfg.Grace = f.graceOrNone()
 		cfg.Release = f.release
+		cfg.Serve = f.serve.config(r)
+		q.brokerID = string(app.BrokerIDOf(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)))
 		cfg.Observer = holdfast.Observers(holdfast.LogObserver(logger), idle, m)
 		if f.stdio {
 			cfg.Observer = holdfast.Observers(cfg.Observer, c.program.observeQueue())

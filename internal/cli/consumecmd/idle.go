@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 )
 
 // idleWatcher stops consumers once nothing happened for a while. The zero
@@ -41,7 +42,7 @@ func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 				return
 			case <-w.event:
 			case <-quiet.C:
-				if !c.any(func(h holdfast.Health) bool { return !h.Ready() && h.Braked == "" || h.Books.InFlight > 0 }) {
+				if !c.any(hasWorkAhead) {
 					stop()
 					return
 				}
@@ -49,4 +50,8 @@ func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
 			quiet.Reset(w.after)
 		}
 	}()
+}
+
+func hasWorkAhead(h holdfast.Health) bool {
+	return !h.Ready() && h.Braked == "" || h.Books.InFlight > 0 || h.Condition == string(condition.Paused)
 }

@@ -58,6 +58,7 @@ type queueFlags struct {
 
 	healthURL string
 	rate      float64
+	brokerID  string
 
 	worker    bool
 	batch     int

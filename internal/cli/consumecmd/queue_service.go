@@ -48,7 +48,7 @@ func (q *queueFlags) checkService() (mistakes error) {
 
 // service describes the queue's service to its consumer. workers may be nil.
 func (q *queueFlags) service(secrets []string, workers *sidecar.Workers, logger *slog.Logger) (s handlercall.Service, err error) {
-	s = handlercall.Service{Reachable: q.probe(secrets, workers), Rate: q.rate}
+	s = handlercall.Service{Reachable: q.probe(secrets, workers), Rate: q.rate, BrokerID: q.brokerID}
 	if q.healthURL != "" {
 		s.Healthy, err = sidecar.HealthProbe(q.healthURL, logger.With("queue", q.name))
 	}

@@ -10,7 +10,7 @@ type State string
 // The states. The first that applies wins. Failing and Busy are guesses, and never stop the flow.
 const (
 	Outage  State = "outage"  // a probe fails
-	Paused  State = "paused"  // by its owner
+	Paused  State = "paused"  // by its owner or an operator
 	Braked  State = "braked"  // most messages would be parked
 	Waiting State = "waiting" // messages wait inside the consumer for a dependency
 	Failing State = "failing" // most calls fail or hang
@@ -23,11 +23,12 @@ func States() []State { return []State{Outage, Paused, Braked, Waiting, Failing,
 
 // Halts are the reasons for which the consumer takes no messages. Each ends on its own, and its fields are then zero.
 type Halts struct {
-	OutageSince time.Time
-	OutageError string
-	PausedSince time.Time
-	BrakedSince time.Time
-	BrakedBy    string // the fingerprint
+	OutageSince        time.Time
+	OutageError        string
+	PausedSince        time.Time
+	OperatorPauseSince time.Time
+	BrakedSince        time.Time
+	BrakedBy           string // the fingerprint
 }
 
 // Any reports whether the consumer is halted.
@@ -43,19 +44,20 @@ type Config struct {
 
 // Machine lasts across the consumer's sessions.
 type Machine struct {
-	cfg         Config
-	rate        float64
-	halts       Halts
-	outageEnded bool
-	successes   successes
-	refusals    refusals
-	failures    failureRun
-	share       failureShare
-	lastFailure time.Time
-	tickedAt    time.Time
-	calendar    calendar
-	inPlace     inPlaceWait
-	handover    handover
+	cfg           Config
+	rate          float64
+	halts         Halts
+	outageEnded   bool
+	brakeOffUntil time.Time
+	successes     successes
+	refusals      refusals
+	failures      failureRun
+	share         failureShare
+	lastFailure   time.Time
+	tickedAt      time.Time
+	calendar      calendar
+	inPlace       inPlaceWait
+	handover      handover
 }
 
 // New returns a machine in the state Well.
@@ -68,7 +70,7 @@ func (m *Machine) State() State {
 	switch {
 	case !m.halts.OutageSince.IsZero():
 		return Outage
-	case !m.halts.PausedSince.IsZero():
+	case !m.halts.PausedSince.IsZero(), !m.halts.OperatorPauseSince.IsZero():
 		return Paused
 	case m.halts.BrakedBy != "":
 		return Braked
@@ -105,6 +107,29 @@ func (m *Machine) Resume() bool {
 	m.halts.PausedSince = time.Time{}
 	return paused
 }
+
+// SetOperatorPause reports whether the pause has begun or ended. The calls before it say nothing about the time after a fix.
+func (m *Machine) SetOperatorPause(paused bool, now time.Time) bool {
+	if paused != m.halts.OperatorPauseSince.IsZero() {
+		return false
+	}
+	m.halts.OperatorPauseSince = now
+	if !paused {
+		m.halts.OperatorPauseSince = time.Time{}
+		m.failures = failureRun{}
+		m.share = failureShare{}
+	}
+	return true
+}
+
+// PassBrakeUntil keeps the brake from tripping until then.
+func (m *Machine) PassBrakeUntil(end time.Time) { m.brakeOffUntil = end }
+
+// PassesBrake reports whether an operator lets failing messages through.
+func (m *Machine) PassesBrake(now time.Time) bool { return now.Before(m.brakeOffUntil) }
+
+// LastSuccess is zero before the first.
+func (m *Machine) LastSuccess() time.Time { return m.successes.last }
 
 // ProbeFailed reports whether an outage has begun.
 func (m *Machine) ProbeFailed(errorText string, now time.Time) bool {

@@ -12,6 +12,9 @@ type Service struct {
 
 	// Rate is the most calls of the handler in a second.
 	Rate float64
+
+	// BrokerID lets serve tell this queue from one of the same name on another broker.
+	BrokerID string
 }
 
 type serviceKey struct{}

@@ -1,0 +1,83 @@
+package report
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"unicode"
+)
+
+// Client posts reports to one serve.
+type Client struct {
+	url, broker, token string
+	http               *http.Client
+}
+
+// NewClient checks its arguments, and quotes neither.
+func NewClient(address, token string) (*Client, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Hostname() == "" || strings.Contains(address, "@") || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, errors.New("serve's URL must be that of its console, such as https://ops.example.com/holdfast, without a login")
+	}
+	query := u.Query()
+	brokerName := query.Get("broker")
+	query.Del("broker")
+	if len(query) > 0 {
+		return nil, errors.New("serve's URL takes only the parameter broker")
+	}
+	token = strings.TrimSpace(token)
+	if strings.ContainsFunc(token, unicode.IsControl) {
+		return nil, errors.New("serve's token must be one line of text")
+	}
+	u.RawQuery = ""
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return &Client{url: u.JoinPath(Path).String(), broker: brokerName, token: token, http: &http.Client{CheckRedirect: noRedirects}}, nil
+}
+
+// Post sends one report.
+func (c *Client) Post(ctx context.Context, r Report) (Answer, error) {
+	r.Broker = c.broker
+	body, err := json.Marshal(r)
+	if err != nil {
+		return Answer{}, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(body))
+	if err != nil {
+		return Answer{}, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if c.token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	response, err := c.http.Do(request)
+	if err != nil {
+		return Answer{}, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	return readAnswer(response)
+}
+
+// readAnswer insists on an interval, so that a proxy's empty 200 cannot end a pause.
+func readAnswer(response *http.Response) (Answer, error) {
+	var answer struct {
+		Answer
+		Error string `json:"error"`
+	}
+	err := json.NewDecoder(io.LimitReader(response.Body, MaxBytes)).Decode(&answer)
+	switch {
+	case response.StatusCode == http.StatusUnauthorized:
+		return Answer{}, errors.New("serve does not know this consumer's token")
+	case response.StatusCode != http.StatusOK:
+		return Answer{}, fmt.Errorf("serve answered with status %d: %.300s", response.StatusCode, cmp.Or(answer.Error, "check its URL"))
+	case err != nil || answer.IntervalSeconds <= 0 || answer.Rate < 0:
+		return Answer{}, errors.New("the answer is not that of holdfast serve: check its URL")
+	}
+	return answer.Answer, nil
+}

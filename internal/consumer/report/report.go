@@ -1,0 +1,126 @@
+// Package report is the exchange between a consumer and serve: the consumer's condition goes up, and what an operator wants
+// comes down. A report has no error text, since only the message could say which of its words are hidden.
+package report
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"time"
+)
+
+const (
+	// Path is relative to the console.
+	Path = "api/v1/consumers"
+
+	// A consumer reports every Interval. After a change it does so sooner, but not within MinInterval.
+	Interval    = 5 * time.Second
+	MinInterval = time.Second
+
+	// MaxBytes limits a report, and its answer.
+	MaxBytes = 8 << 10
+
+	// MaxCauses is how many causes a report may name.
+	MaxCauses = 5
+
+	// MaxName limits a host, a release and the type of an error, in bytes.
+	MaxName = 128
+
+	maxCount = 1 << 50
+)
+
+// Report describes one consumer of one queue. It has ages instead of times, because clocks differ.
+type Report struct {
+	Queue    string `json:"queue"`
+	Broker   string `json:"broker,omitempty"`    // serve's name for it
+	BrokerID string `json:"broker_id,omitempty"` // hashes of its address
+	Consumer
+}
+
+// Consumer is the part of a report that serve keeps.
+type Consumer struct {
+	Instance string `json:"instance"`
+	Host     string `json:"host,omitempty"`
+	Release  string `json:"release,omitempty"`
+
+	Condition        string `json:"condition"`
+	ConditionSeconds int64  `json:"condition_seconds,omitempty"`
+	BrakedBy         string `json:"braked_by,omitempty"`
+	Detached         bool   `json:"detached,omitempty"`
+	HandedOver       bool   `json:"handed_over,omitempty"`
+	Stopped          bool   `json:"stopped,omitempty"`
+	Active           bool   `json:"active,omitempty"` // it has had messages since its last report
+
+	// Done and Failed count attempts since its start.
+	Done   int64 `json:"done"`
+	Failed int64 `json:"failed"`
+
+	// These count the last minute.
+	RecentDone   int64 `json:"recent_done"`
+	RecentFailed int64 `json:"recent_failed"`
+
+	// The ages are 0 for never.
+	SuccessSeconds int64 `json:"success_seconds,omitempty"`
+	FailureSeconds int64 `json:"failure_seconds,omitempty"`
+	TimeoutSeconds int64 `json:"timeout_seconds,omitempty"` // only if its owner has chosen one
+
+	Causes  []Cause `json:"causes,omitempty"`
+	Applied int64   `json:"applied,omitempty"` // the version of its [Answer]
+}
+
+// Cause counts the recent failures of one group.
+type Cause struct {
+	Group string `json:"group"`
+	Type  string `json:"type,omitempty"`
+	Count int64  `json:"count"`
+}
+
+// Answer is a state and no command, so a lost or repeated one does no harm.
+type Answer struct {
+	Version          int64   `json:"version"`
+	Paused           bool    `json:"paused"`
+	Rate             float64 `json:"rate"` // this consumer's share, in calls a second; 0 is no limit
+	PassBrakeSeconds int64   `json:"pass_brake_seconds"`
+	IntervalSeconds  int64   `json:"interval_seconds"`
+}
+
+var (
+	wordPattern = regexp.MustCompile(`^[\w-]{0,64}$`)
+	typePattern = regexp.MustCompile(`^(\*?[A-Za-z_][\w.:$\\]*|(HTTP|exit) \d+|worker crash)$`)
+)
+
+// Check refuses what no consumer sends. It quotes nothing.
+func (r *Report) Check() error {
+	switch {
+	case r.Queue == "" || r.Instance == "" || r.Condition == "":
+		return errors.New("a report needs queue, instance and condition")
+	case len(r.Causes) > MaxCauses:
+		return fmt.Errorf("a report has at most %d causes", MaxCauses)
+	}
+	words := []string{r.Instance, r.Condition, r.BrakedBy}
+	longest := max(len(r.Host), len(r.Release))
+	counts := []int64{r.Done, r.Failed, r.RecentDone, r.RecentFailed, r.ConditionSeconds, r.SuccessSeconds, r.FailureSeconds, r.TimeoutSeconds}
+	for _, c := range r.Causes {
+		words = append(words, c.Group)
+		longest = max(longest, len(c.Type))
+		counts = append(counts, c.Count)
+	}
+	switch {
+	case slices.ContainsFunc(words, func(word string) bool { return !wordPattern.MatchString(word) }):
+		return errors.New("instance, condition and groups have at most 64 letters, digits, - and _")
+	case longest > MaxName:
+		return fmt.Errorf("host, release and types have at most %d bytes", MaxName)
+	case slices.Min(counts) < 0 || slices.Max(counts) > maxCount:
+		return errors.New("a count is negative or too large")
+	}
+	return nil
+}
+
+// Age returns the seconds since t: at least 1, or 0 if t is zero.
+func Age(t, now time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return max(int64(now.Sub(t).Seconds()), 1)
+}

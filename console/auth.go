@@ -204,6 +204,9 @@ func signIn(rc *requestContext) (actionResult, error) {
 		rc.Logger.Warn("holdfast: somebody tried a wrong token on the console", "from", rc.r.RemoteAddr)
 		return actionResult{}, httpErrorf(http.StatusUnauthorized, "this token is not known")
 	}
+	if p.isReporter() {
+		return actionResult{}, errOnlyReports
+	}
 	return rc.startSession(id, session{Name: p.Name, Proof: tokenProof(id, secret)}, viaToken, rc.params.text("back"))
 }
 

@@ -26,9 +26,12 @@ const (
 	Admin    // also exports messages, skips trials, replays to other queues and ends sessions
 )
 
+// Reporter is for the token of a consumer. It can only report, and includes no other role.
+const Reporter Role = -2
+
 // String returns the name of the role.
 func (r Role) String() string {
-	return cmp.Or(map[Role]string{anyone: "anyone", Reader: "reader", Operator: "operator", Admin: "admin"}[r], "no role")
+	return cmp.Or(map[Role]string{anyone: "anyone", Reporter: "reporter", Reader: "reader", Operator: "operator", Admin: "admin"}[r], "no role")
 }
 
 // MarshalText implements [encoding.TextMarshaler].
@@ -36,12 +39,12 @@ func (r Role) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
 // ParseRole reads the name of a role.
 func ParseRole(name string) (Role, error) {
-	for r := Reader; r <= Admin; r++ {
+	for _, r := range []Role{Reader, Operator, Admin, Reporter} {
 		if r.String() == name {
 			return r, nil
 		}
 	}
-	return signedIn, errors.New("a role is reader, operator or admin")
+	return signedIn, errors.New("a role is reader, operator or admin, or reporter for a consumer")
 }
 
 // Access says who may use a console. Once it names a way to sign in, everybody must sign in, even on this machine.
@@ -122,7 +125,7 @@ func (a *Access) Check() error {
 		m.require(validName(t.Name) && !names[strings.ToLower(t.Name)], "token %d needs a name of its own, of up to 128 bytes", i+1)
 		m.require(len(t.Secret) >= minTokenLength && !secrets[t.Secret],
 			"token %d needs a secret of its own with at least %d characters: make one with openssl rand -hex 24", i+1, minTokenLength)
-		m.require(t.valid(), "token %d needs a role: reader, operator or admin", i+1)
+		m.require(t.valid() || t.Role == Reporter, "token %d needs a role: reader, operator or admin, or reporter for a consumer", i+1)
 		names[strings.ToLower(t.Name)] = true
 		secrets[t.Secret] = true
 	}
@@ -242,6 +245,10 @@ func (p *principal) queues(role Role) (patterns []string) {
 		}
 	}
 	return patterns
+}
+
+func (p *principal) isReporter() bool {
+	return len(p.Permissions) == 1 && p.Permissions[0].Role == Reporter
 }
 
 // Role returns the highest that the person has for any queue.

@@ -96,6 +96,7 @@ type console struct {
 	poller   *queuePoller
 	notifier *changeNotifier
 	searches runningSearches
+	reports  *reportReceiver
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.
@@ -117,6 +118,7 @@ func Handler(config Config) (http.Handler, error) {
 	c.teams = c.Access.indexTeams(&configErrors{})
 	c.warnOfReach()
 	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, failing: map[queueKey]bool{}}
+	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
 	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror}
 
 	mux, served := http.NewServeMux(), routes()

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // streamCSV sends a list. An error after its header breaks the connection, so that the download fails.
@@ -113,7 +115,7 @@ func auditCSV(rc *requestContext) (rawResponse, error) {
 func queuesCSV(rc *requestContext) (rawResponse, error) {
 	page, err := showQueues(rc)
 	return streamMessageCSV(rc, "queues.csv", func(w *csvlist.Writer) error {
-		w.Header("broker", "queue", "failed", "oldest", "held", "ready", "consumers", "releases", "trouble")
+		w.Header("broker", "queue", "failed", "oldest", "held", "ready", "consumers", "releases", "trouble", "state")
 		for _, warning := range page.Warnings {
 			w.AddGap(warning)
 		}
@@ -121,7 +123,7 @@ func queuesCSV(rc *requestContext) (rawResponse, error) {
 			if q.Undated {
 				q.Oldest = time.Time{}
 			}
-			if err := w.Row(q.Broker, q.Name, q.Waiting, q.Oldest, q.Hold.Held, ifKnown(q.Ready), ifKnown(q.Consumers), strings.Join(q.Releases, ", "), q.Trouble); err != nil {
+			if err := w.Row(q.Broker, q.Name, q.Waiting, q.Oldest, q.Hold.Held, ifKnown(q.Ready), ifKnown(q.Consumers), strings.Join(q.Releases, ", "), q.Trouble, string(cmp.Or(q.Status, &queuestate.Status{}).State)); err != nil {
 				return err
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
@@ -76,6 +77,9 @@ var parameters = map[string][2]string{
 	"hash":            {"string", "The hash of the plan or preview that you have read"},
 	"broker":          {"string", "The name of a broker"},
 	"queue":           {"string", "The name of a queue"},
+	"hours":           {"integer", "How many hours of history: 1 to 24. The default is 1"},
+	"duration":        {"string", "For how long, up to 24h. The default is 1h, and 0s ends it"},
+	"state":           {"strings", "no_consumer, stuck or falling_behind. Without any, all are announced again"},
 	"row":             {"strings", "The id of a row in the outbox"},
 	"actor":           {"string", "Only what this person did"},
 	"since":           {"string", "An age such as 90m or 3d, a date, or an RFC 3339 time"},
@@ -146,6 +150,9 @@ func (s schemaRegistry) operation(r route) jsonObject {
 		body := jsonObject{"type": "object", "properties": fields, "additionalProperties": false}
 		setRequired(body, r.spec().required)
 		op["requestBody"] = jsonObject{"content": asJSON(body), "required": len(r.spec().required) > 0}
+	}
+	if r.takesReport {
+		op["requestBody"] = jsonObject{"content": asJSON(s.schemaFor(reflect.TypeFor[report.Report]())), "required": true}
 	}
 	return op
 }

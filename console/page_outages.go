@@ -67,7 +67,7 @@ type outagesPage struct {
 	// Braked are the queues whose consumer the brake has stopped.
 	Braked []queueStatus `json:"braked,omitempty"`
 
-	// Retrying is how many messages wait in delay queues. It is only known on RabbitMQ.
+	// Retrying is how many messages wait in delay queues.
 	Retrying int64 `json:"retrying,omitempty"`
 
 	Warnings []string `json:"warnings,omitempty"`
@@ -88,10 +88,10 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 		return page, err
 	}
 	// A notification leads here, so the page must know of a brake before the brokers have answered.
-	if _, err := loadIncidents(rc, s.queues); err != nil {
+	if _, err := s.loadStates(rc); err != nil {
 		return page, err
 	}
-	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: rc.countDelayed(), Warnings: staleWarnings(s.queues), Resumed: rc.params.number("resumed"), May: map[string]bool{}}
+	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: staleWarnings(s.queues), Resumed: rc.params.number("resumed"), May: map[string]bool{}}
 	for _, q := range s.queues {
 		page.Held += q.Hold.Held
 		page.May[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
@@ -108,6 +108,16 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 		}
 	}
 	return page, nil
+}
+
+// countRetrying also counts the queues that no server follows, if the doctor sees them.
+func (s *snapshot) countRetrying(rc *requestContext) (n int64) {
+	for _, q := range s.queues {
+		if q.Status != nil {
+			n += max(q.Status.Retrying, 0)
+		}
+	}
+	return max(n, rc.countDelayed())
 }
 
 // countDelayed counts the messages that wait for another attempt. It only knows them on RabbitMQ, and only for all queues together.

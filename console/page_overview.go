@@ -7,6 +7,8 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 type overviewPage struct {
@@ -26,7 +28,7 @@ type overviewPage struct {
 	// Recurring is the largest old group with a new message within 24 hours, if there is no Top.
 	Recurring *advisedGroup `json:"recurring,omitempty"`
 
-	// Retrying is how many messages wait in delay queues. It is only known on RabbitMQ.
+	// Retrying is how many messages wait in delay queues.
 	Retrying int64 `json:"retrying,omitempty"`
 
 	// Untaken are the failed messages that stay on the brokers.
@@ -35,22 +37,44 @@ type overviewPage struct {
 	// LastFailure is set if nothing waits.
 	LastFailure time.Time `json:"last_failure,omitzero"`
 
-	Whole bool `json:"-"`
+	Whole    bool      `json:"-"`
+	Headline *headline `json:"-"`
 }
 
-// Rows returns the incidents that are not shown as a group or an outage.
-func (page overviewPage) Rows() []incident.Incident {
-	return slices.DeleteFunc(slices.Clone(page.Incidents), func(in incident.Incident) bool {
-		return in.OfGroup() || in.Kind == incident.Held && !in.Unchecked
-	})
-}
+// maxFindingRows keeps a broker's many findings from burying the failures.
+const maxFindingRows = 5
 
-// Braked returns the largest queue that a brake has stopped, or nil.
-func (page overviewPage) Braked() *incident.Incident {
-	if len(page.Incidents) == 0 || page.Incidents[0].Kind != incident.Braked {
-		return nil
+// Rows returns the incidents that are not shown as a group or an outage. The urgent ones stand above those.
+func (page overviewPage) Rows(urgent bool) (rows []incident.Incident) {
+	findings := 0
+	for _, in := range page.Incidents {
+		if in.Kind == incident.Finding && in.Muted {
+			findings++
+		}
+		elsewhere := in.OfGroup() || in.Kind == incident.Held && !in.Unchecked
+		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row incident.Incident) bool { return row.Text == in.Text })
+		if !elsewhere && !repeated && in.Muted != urgent && (in.Kind != incident.Finding || !in.Muted || findings <= maxFindingRows) {
+			rows = append(rows, in)
+		}
 	}
-	return &page.Incidents[0]
+	return rows
+}
+
+// Findings counts those of the doctor.
+func (page overviewPage) Findings() int {
+	return len(slices.DeleteFunc(slices.Clone(page.Incidents), func(in incident.Incident) bool { return in.Kind != incident.Finding }))
+}
+
+// Unknown returns the queues whose state is not known.
+func (page overviewPage) Unknown() []queueStatus {
+	return slices.DeleteFunc(slices.Clone(page.Queues), func(q queueStatus) bool { return q.Status == nil || q.Status.State != queuestate.Unknown })
+}
+
+func (f advisedGroup) sources() (all []incident.Source) {
+	for in := range f.Spans {
+		all = append(all, incident.Source(in))
+	}
+	return all
 }
 
 func showOverview(rc *requestContext) (page overviewPage, err error) {
@@ -59,31 +83,42 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 		return page, err
 	}
 	troubles := append(status.Troubles(), staleWarnings(s.queues)...)
-	page = overviewPage{Outages: groupOutages(s.queues, status.At), Queues: s.queues, Troubles: troubles, Status: status, Retrying: rc.countDelayed(), Whole: rc.scoped.Whole()}
-	page.Incidents, err = loadIncidents(rc, s.queues)
+	page = overviewPage{Outages: groupOutages(s.queues, status.At), Troubles: troubles, Status: status, Whole: rc.scoped.Whole()}
+	page.Incidents, err = s.loadStates(rc)
 	if err != nil {
 		return page, err
 	}
+	page.Queues = s.queues
+	page.Retrying = s.countRetrying(rc)
 	page.Untaken = rc.poller.untaken(rc.scoped)
 	for _, o := range page.Outages {
 		page.Held += o.Held
 	}
 	page.Idle = slices.DeleteFunc(slices.Clone(s.queues), func(q queueStatus) bool { return !q.stalled() })
 	slices.SortStableFunc(page.Idle, func(a, b queueStatus) int { return cmp.Compare(b.Ready, a.Ready) })
+	err = page.addGroups(rc, s.advisor)
+	page.Headline = page.chooseHeadline(teamDistance(rc))
+	return page, err
+}
+
+func (page *overviewPage) addGroups(rc *requestContext, advisor *advice.Advisor) error {
 	const considered, shown = 50, 10 // one that is back or growing may be small
 	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, "", considered)
 	if err != nil {
-		return page, err
+		return err
 	}
-	page.groupList = newGroupList(s.advisor, "", groups)
-	slices.SortStableFunc(page.Failures, func(a, b advisedGroup) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.Count, a.Count)) })
+	page.groupList = newGroupList(advisor, "", groups)
+	distance := teamDistance(rc)
+	slices.SortStableFunc(page.Failures, func(a, b advisedGroup) int {
+		return cmp.Or(b.urgency()-a.urgency(), distance(a.sources()...)-distance(b.sources()...), cmp.Compare(b.Count, a.Count))
+	})
 	page.Failures = page.Failures[:min(len(page.Failures), shown)]
 	if page.Total == 0 {
 		last, err := rc.scoped.Messages.List(rc.ctx, "state:all", failures.Paging{Size: 1})
 		for _, m := range last.Items {
 			page.LastFailure = m.FailedAt
 		}
-		return page, err
+		return err
 	}
 	rc.showSplitValues(page.Failures)
 	switch first := &page.Failures[0]; first.urgency() {
@@ -92,7 +127,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	case urgencyRecurring:
 		page.Recurring = first
 	}
-	return page, nil
+	return nil
 }
 
 // The urgencies order the groups of the overview.

@@ -40,7 +40,7 @@ func TestAnEmptyOverviewMentionsRetries(t *testing.T) {
 	t.Parallel()
 	for _, removed := range []int64{0, 1} {
 		page := overviewPage{Retrying: 200, Status: failures.Status{Books: failures.Books{Removed: removed}}}
-		if got, want := renderMain(t, "overview", page), "200 messages have failed, and wait for another attempt"; !strings.Contains(got, want) {
+		if got, want := renderMain(t, "overview", page), "200 messages are retrying"; !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
 		}
 	}

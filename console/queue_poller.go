@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -46,11 +47,18 @@ type queueStatus struct {
 	// open.
 	AnsweredAt time.Time `json:"answered_at,omitzero"`
 
+	// Status is nil for a name that is no queue, such as that of a topic.
+	Status *queuestate.Status `json:"status,omitempty"`
+
 	releasesAt time.Time // for Releases
+	trouble    incident.Trouble
+	configured bool
 }
 
-// stalled reports whether the queue has messages and no consumer.
-func (q queueStatus) stalled() bool { return q.numbers().Stalled() }
+// stalled reports whether the queue has messages and no consumer, unless it is paused.
+func (q queueStatus) stalled() bool {
+	return q.numbers().Stalled() && (q.Status == nil || q.Status.State != queuestate.Paused)
+}
 
 // staleWarnings warns if a page has not waited for the brokers, and shows what they said long ago.
 func staleWarnings(queues []queueStatus) []string {
@@ -180,7 +188,8 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
 				q := b.pollQueue(ctx, name)
-				if i < len(sources) && q.Trouble == "" {
+				q.configured = i < len(sources)
+				if q.configured && q.Trouble == "" {
 					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, errorLine)
 				}
 				if q.Hold.counted {
@@ -237,6 +246,7 @@ func (b *Broker) pollQueue(ctx context.Context, name string) queueStatus {
 	q := unknownQueue(queueKey{b.Name, name})
 	depth, err := b.Driver.Depth(ctx, name)
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
+	q.trouble = incident.TroubleOf(err)
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		q.Trouble = err.Error()
 	}

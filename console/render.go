@@ -61,6 +61,7 @@ type templateData struct {
 
 	// These count for the navigation.
 	Failures, Outages, Findings int
+	AllQueues, HasOutbox        bool
 
 	Copy *copyBanner // nil unless the store is a temporary copy
 }
@@ -150,6 +151,8 @@ func addNavigationCounts(rc *requestContext, f *templateData) {
 	scoped := rc.storeFor(Reader)
 	f.Failures, f.Outages = rc.countFailures(), len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
 	if scoped.Whole() {
+		f.AllQueues = true
+		f.HasOutbox = rc.Outbox != nil
 		f.Findings = rc.poller.countFindings()
 	}
 }

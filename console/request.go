@@ -65,7 +65,7 @@ func (c *console) serve(r route, api bool) http.HandlerFunc {
 		if err == nil {
 			err = rc.writeResult(r, result)
 		}
-		if err != nil {
+		if err != nil && !askAboutPause(rc, err) {
 			rc.writeError(err)
 		}
 	}
@@ -74,6 +74,9 @@ func (c *console) serve(r route, api bool) http.HandlerFunc {
 func (rc *requestContext) handle(r route) (result any, err error) {
 	if err := rc.authorize(r); err != nil {
 		return nil, err
+	}
+	if r.takesReport {
+		return r.run(rc)
 	}
 	rc.r.Body = http.MaxBytesReader(rc.w, rc.r.Body, r.maxBody())
 	if rc.params.form, err = readForm(rc.r, r.maxBody()); err != nil {
@@ -115,6 +118,12 @@ func (rc *requestContext) authorize(r route) (err error) {
 	}
 	if rc.user, err = rc.auth.authenticate(rc.r); err != nil {
 		return err
+	}
+	if rc.user.isReporter() {
+		if !r.takesReport {
+			return errOnlyReports
+		}
+		rc.user.Permissions[0].Role = r.role
 	}
 	rc.scoped = rc.storeFor(r.role)
 	return rc.checkRole(r)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // route is one endpoint of the console. The table of routes makes the mux, the checks of roles, the OpenAPI document
@@ -20,6 +21,9 @@ type route struct {
 	// needsAllQueues, these must be all queues.
 	role           Role
 	needsAllQueues bool
+
+	// takesReport admits a [Reporter]. Such a route reads its own body, which newer consumers may add fields to.
+	takesReport bool
 
 	servesHTML, servesAPI bool
 	page                  string // the template that shows the result
@@ -52,6 +56,7 @@ func newRoute[T any](pattern string, role Role, run func(*requestContext) (T, er
 
 func (r route) withPage(page string) route { r.page = page; return r }
 func (r route) allQueues() route           { r.needsAllQueues = true; return r }
+func (r route) forReports() route          { r.takesReport = true; return r.onlyAPI() }
 func (r route) noAPI() route               { r.servesAPI = false; return r }
 func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 
@@ -113,6 +118,13 @@ func routes() []route {
 
 		newRoute("GET /queues", Reader, showQueues, "The queues, their consumers and their failures").withPage("queues"),
 		newRoute("GET /queues.csv", Reader, queuesCSV, "All queues as CSV"),
+		newRoute("GET /queue", Reader, showQueue, "One queue: its state, its replicas and its history", "broker", "queue", "hours").withPage("queue"),
+		newRoute("POST /queue/pause", Operator, steerQueue(queuestate.Pause), "Pause the consumers of a queue", "broker", "queue", "why", "accept_risk"),
+		newRoute("POST /queue/resume", Operator, steerQueue(queuestate.Resume), "End that pause", "broker", "queue", "why"),
+		newRoute("POST /queue/limit", Operator, steerQueue(queuestate.Limit), "Limit the rate of all its consumers together", "broker", "queue", "rate", "why"),
+		newRoute("POST /queue/pass-brake", Operator, steerQueue(queuestate.PassBrake), "Let its failing messages pass the brake for a while", "broker", "queue", "duration", "why"),
+		newRoute("POST /queue/mute", Operator, steerQueue(queuestate.Mute), "Name the states that are normal for a queue", "broker", "queue", "state", "why"),
+		newRoute("POST /consumers", Operator, receiveReport, "For consumers, also with the role reporter: report, and get the queue's settings").forReports(),
 		newRoute("GET /outages", Reader, showOutages, "Held messages, and queues that nobody consumes").withPage("outages"),
 		newRoute("POST /outages/resume", Operator, resumeHold, "End a hold early", "broker", "queue", "why", "accept_risk"),
 		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").allQueues(),

@@ -31,12 +31,14 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 }
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
-	if err := markBraked(rc, queues); err != nil {
+	s := &snapshot{queues: queues}
+	if err := s.markBraked(rc); err != nil {
 		return nil, err
 	}
 	advisor, err := advice.Load(rc.ctx, rc.scoped, status)
-	advisor.Queues = adviceQueues(queues)
-	return &snapshot{queues: queues, advisor: &advisor}, err
+	advisor.Queues = adviceQueues(s.queues)
+	s.advisor = &advisor
+	return s, err
 }
 
 func adviceQueues(queues []queueStatus) []advice.Queue {

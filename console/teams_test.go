@@ -72,7 +72,7 @@ func newTeamSite(t *testing.T) *teamSite {
 	s.must(s.store.SetPolicy(t.Context(), failures.Policy{Teams: s.config.Access.Teams, Hide: hidePolicy.Hide}, tester))
 	s.config.Brokers = []Broker{s.newBroker("north", "tasks"), s.newBroker("south", "tasks", "otter.jobs")}
 	for _, team := range s.teams {
-		for _, role := range []Role{Reader, Admin} {
+		for _, role := range []Role{Reader, Admin, Reporter} {
 			name := team.name + " " + role.String()
 			s.config.Access.Tokens = append(s.config.Access.Tokens, Token{Name: name, Secret: secretOf(name), Permission: Permission{Role: role, Team: team.name}})
 		}
@@ -84,6 +84,7 @@ func newTeamSite(t *testing.T) *teamSite {
 	}
 	for _, team := range s.teams {
 		s.work(team)
+		s.addReplica(team)
 	}
 	testenv.Eventually(t, time.Minute, "the brokers have answered", func() bool { // advice depends on that
 		return strings.Contains(s.ask("root", http.MethodGet, apiPrefix+"queues", nil).Body.String(), "answered_at")

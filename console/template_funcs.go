@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -36,6 +37,7 @@ var templateFuncs = template.FuncMap{
 	"differ":    splitAtDifference,
 	"stageName": advice.StageName,
 	"words":     func(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") },
+	"kind":      incident.Label,
 	"reason":    reasonLabel,
 	"ordinal":   ordinal,
 	"capital":   func(text any) string { return capitalize(fmt.Sprint(text)) },

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // incidentState is the stored list and the signs of brakes, as one transaction has them.
@@ -86,8 +87,11 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 	}
 }
 
-func (s *incidentState) observeQueues(t *tx, seen incident.Survey, now time.Time) (judged map[string]bool) {
-	return s.Observe(seen, s.brakes, func(in incident.Source) string { return t.teamOf(Source(in)) }, now)
+func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourceRecords, now time.Time) (statuses []queuestate.Status, judged map[string]bool) {
+	statuses, verdicts := sources.judge(t, s.brakes, now)
+	judged = s.Observe(seen, verdicts, func(in incident.Source) string { return t.teamOf(Source(in)) }, now)
+	s.brakes.Forget(&s.List, judged, now)
+	return statuses, judged
 }
 
 // observePlansAndTeams raises and clears the incidents that are about neither a group nor a queue.
@@ -96,6 +100,9 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 	for _, p := range openPlans(t) {
 		if p.Stage == Stopped {
 			all = append(all, p.stopNotification(t))
+		}
+		if p.Stage == Asked {
+			all = append(all, p.approvalNotification(t))
 		}
 	}
 	raised := map[string]bool{}
@@ -115,7 +122,7 @@ func (s *incidentState) observePlansAndTeams(t *tx, now time.Time) {
 		s.Raise(key, n.ID, in, now)
 	}
 	for key, e := range s.Open {
-		if !e.OfGroup() && !e.OfQueue() && !raised[key] {
+		if !e.OfGroup() && !e.OfQueue() && e.Kind != incident.WebhookFailing && !raised[key] {
 			s.Clear(key, now)
 		}
 	}
@@ -142,9 +149,7 @@ func incidentSources(sources []Source) (all []incident.Source) {
 	for _, in := range sources {
 		all = append(all, incident.Source(in))
 	}
-	slices.SortFunc(all, func(a, b incident.Source) int {
-		return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Broker, b.Broker))
-	})
+	slices.SortFunc(all, compareSources)
 	return slices.Compact(all)
 }
 
@@ -158,23 +163,26 @@ func sourcesOfIncident(in *incident.Incident) (all []Source) {
 // Incidents returns what needs a person, the most urgent first. It is the list that a [Server] announces, brought up to
 // date with what the caller has seen on the brokers. It is for package console, and stores nothing.
 func (s *Store) Incidents(ctx context.Context, seen incident.Survey) (all []incident.Incident, err error) {
-	err = s.db.read(ctx, "listing incidents", func(t *tx) error {
-		all = nil
-		state := loadIncidents(t)
-		judged := state.observeQueues(t, seen, t.Now)
-		for _, e := range state.Entries() {
-			visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
-			if visible && e.ClearSince.IsZero() && !e.IsReport() {
-				e.Unchecked = e.OfQueue() && !judged[e.Key]
-				if e.Since.Equal(t.Now) { // no server has seen it, so it may be much older
-					e.Since = time.Time{}
-				}
-				all = append(all, e.Incident)
-			}
+	o, err := s.SourceQueues().Overview(ctx, seen)
+	return o.Incidents, err
+}
+
+// visible returns the open incidents of the transaction's scope.
+func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.Incident) {
+	for _, e := range s.Entries() {
+		if e.Kind == incident.BrokerLost || e.Kind == incident.WebhookFailing { // their texts name no queue
+			e.Sources = slices.DeleteFunc(e.Sources, func(in incident.Source) bool { return !t.scope.has(Source(in)) })
 		}
-		return nil
-	})
-	return all, err
+		visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
+		if visible && e.ClearSince.IsZero() && !e.IsReport() {
+			e.Unchecked = e.OfQueue() && !judged[e.Key]
+			if e.Since.Equal(t.Now) { // no server has seen it, so it may be much older
+				e.Since = time.Time{}
+			}
+			all = append(all, e.Incident)
+		}
+	}
+	return all
 }
 
 // brakeSigns has the newest sign of each queue's brake in a batch of messages.

@@ -32,7 +32,7 @@ func TestIncident_whose_replays_have_no_news_claims_no_success(t *testing.T) {
 			s.fail(1, "no rate")
 			s.expect("back")
 			s.discardAll()
-			s.expectText("over", "None of its messages waits")
+			s.expectText("over", "no failed messages left")
 		})
 	}
 }

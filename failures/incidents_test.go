@@ -131,7 +131,7 @@ func TestIncident_of_a_group_is_new_grows_ends_and_is_back(t *testing.T) {
 	const text = "(sqlite3.IntegrityError) order 4711 has no postcode"
 	s.fail(1, text)
 	first := s.expect("new")[0]
-	if want := "production: orders: (sqlite3.IntegrityError) order # has no postcode | The failure is new, with 1 message, in release 1.0"; first.Text != want {
+	if want := "NEW production: orders: (sqlite3.IntegrityError) order # has no postcode | The failure is new, with 1 message, in release 1.0"; first.Text != want {
 		t.Errorf("the text is %q", first.Text)
 	}
 	s.fail(19, text)
@@ -196,11 +196,11 @@ func TestIncident_of_a_queue_ends_only_when_it_is_seen_to_be_well(t *testing.T) 
 		kind, sign string
 		ill, well  [3]int64
 	}{
-		"stalled":                  {"stalled", "", [3]int64{400, 0, 0}, [3]int64{400, 1, 0}},
+		"stalled":                  {"stalled", "", [3]int64{400, 0, 0}, [3]int64{0, 1, 0}},
 		"stalled by an outage":     {"stalled", "", [3]int64{400, 0, 1}, [3]int64{0, 1, 0}},
 		"held":                     {"held", "", [3]int64{0, unknown, 40}, [3]int64{0, unknown, 0}},
-		"braked":                   {"braked", broker.BrakeNear, [3]int64{4981, 0, 0}, [3]int64{4981, 1, 0}},
-		"braked on a blind broker": {"braked", broker.BrakeOn, [3]int64{4981, unknown, 0}, [3]int64{3000, unknown, 0}},
+		"braked":                   {"braked", broker.BrakeNear, [3]int64{4981, 0, 0}, [3]int64{0, 1, 0}},
+		"braked on a blind broker": {"braked", broker.BrakeOn, [3]int64{4981, unknown, 0}, [3]int64{0, unknown, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newIncidentSite(t)
@@ -264,4 +264,41 @@ func TestGroup_begins_with_the_first_failure_that_had_its_error(t *testing.T) {
 	if got := s.group().FirstAt; !got.Equal(first) {
 		t.Errorf("since %v, want %v", got, first)
 	}
+}
+
+type halfWorkingHook struct{ recordingHook }
+
+func (h *halfWorkingHook) Notify(_ context.Context, d failures.Digest) error {
+	h.events = append(h.events, d.Events[0])
+	if len(d.Events) == 1 {
+		return nil
+	}
+	return &incident.DeliveryError{Err: errors.New("status 429"), Delivered: []string{d.Events[0].ID}}
+}
+
+func TestWebhook_that_fails_midway_is_an_incident_and_gets_nothing_twice(t *testing.T) {
+	s := newIncidentSite(t)
+	hook := &halfWorkingHook{}
+	s.policy.Teams[0].Notifier = hook
+	s.fail(1, "no rate", func(c *broker.Capture) { c.Origin.Queue = "payroll" })
+	s.look()
+	s.look()
+	if text := s.expect("webhook_failing", "over")[0].Text; !strings.Contains(text, "team hr are not delivered: status 429") {
+		t.Errorf("the text is %q", text)
+	}
+	s.heard(&hook.recordingHook, "team_full", "new")
+}
+
+func TestPlan_that_needs_approval_is_an_incident(t *testing.T) {
+	s := newIncidentSite(t)
+	s.policy.Approval = true
+	check(s.store.SetPolicy(t.Context(), s.policy, onCall))
+	s.fail(3, "no rate")
+	s.expect("new")
+	plan, err := s.store.Plans.New(t.Context(), failures.Request{Kind: failures.Discard, Filter: "state:waiting"}, onCall)
+	check(err)
+	check(s.store.Plans.Start(t.Context(), plan.ID, onCall))
+	s.expect("approval")
+	check(s.store.Plans.Cancel(t.Context(), plan.ID, onCall))
+	s.expect("over")
 }

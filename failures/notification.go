@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 // Notification says that a group, a queue, a plan or a team needs a person, or no longer does.
@@ -75,4 +76,12 @@ func (p *planRecord) stopNotification(t *tx) Notification {
 		Text:  fmt.Sprintf("Plan %d, started by %s, has stopped with %s to go", p.ID, p.Starter, textfmt.Amount(p.ToGo(), "message")),
 		Owner: joinOwners(owners), Link: fmt.Sprint("plans/", p.ID), Team: t.teamOfAll(sources),
 	}.about(sources)
+}
+
+func (p *planRecord) approvalNotification(t *tx) Notification {
+	n := p.stopNotification(t)
+	n.ID = fmt.Sprint(incident.Approval, "/", p.ID)
+	n.Kind = incident.Approval
+	n.Text = fmt.Sprintf("Plan %d by %s needs a second person, to %s %s", p.ID, p.Author, p.Kind, textfmt.Amount(p.Total, "message"))
+	return n
 }

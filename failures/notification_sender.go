@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -24,14 +25,16 @@ const (
 // notificationRecord is what all servers know about one receiver. Sent has the events of the last day, for servers of an
 // earlier release, which know no list of incidents.
 type notificationRecord struct {
-	Sent   map[string]time.Time
-	NextAt time.Time
+	Sent    map[string]time.Time
+	NextAt  time.Time
+	Failure string `json:",omitempty"` // of the last delivery
 }
 
 // notificationSender announces incidents to one receiver, once for all servers of a store.
 type notificationSender struct {
 	watcher *incidentWatcher
 	key     string // of its record
+	team    string // empty unless it is a team's own
 	to      Notifier
 	hears   func(team string) bool
 	logger  *slog.Logger
@@ -45,7 +48,7 @@ func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker,
 	w := &incidentWatcher{db: db, texts: &notificationTexts{db, brokers, c.Site, c.ConsoleURL}, clock: func(t *tx) time.Time { return t.Now }}
 	add := func(name, team string, to Notifier, hears func(string) bool) {
 		if to != nil {
-			w.receivers = append(w.receivers, &notificationSender{w, receiverKey(name, team), to, hears, withTeam(logger, team)})
+			w.receivers = append(w.receivers, &notificationSender{watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team)})
 		}
 	}
 	hasOwn := map[string]bool{}
@@ -63,11 +66,19 @@ func (s *Server) SetDefaultConsoleURL(url string) {
 	s.incidents.texts.consoleURL = cmp.Or(s.incidents.texts.consoleURL, url)
 }
 
+// concerns sends the failure of a team's webhook to the common one, and never to itself.
+func (s *notificationSender) concerns(e *incident.Entry) bool {
+	if e.Kind == incident.WebhookFailing {
+		return s.team == "" && e.Key != incident.WebhookFailing+"/"+s.key
+	}
+	return s.hears(e.Team)
+}
+
 // subscribe adds the receiver to its open incidents. What a server of an earlier release has sent counts as told.
 func (s *notificationSender) subscribe(l *incident.List, r notificationRecord) {
 	for key, e := range l.Open {
 		told := e.Told[s.key]
-		if !s.hears(e.Team) || told.Event == e.Event {
+		if !s.concerns(e) || told.Event == e.Event {
 			continue
 		}
 		_, sent := r.Sent[e.Event]
@@ -88,7 +99,7 @@ type announcement struct {
 func (s *notificationSender) due(entries []*incident.Entry) (due []announcement) {
 	for _, e := range entries {
 		for _, change := range e.Due(s.key) {
-			if s.hears(e.Team) || change.Told.Over && e.Told[s.key].Event != "" {
+			if s.concerns(e) || change.Told.Over && e.Told[s.key].Event != "" {
 				due = append(due, announcement{change, e})
 			}
 		}
@@ -139,15 +150,23 @@ func (s *notificationSender) send(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
-	if err := s.to.Notify(limited, Digest{Events: events, More: len(due) - len(included)}); err != nil {
-		s.logger.Warn("a notification was not delivered; trying again in a minute", "error", err)
-		return nil // a chat that is down must not make serve unhealthy
+	err = s.to.Notify(limited, Digest{Events: events, More: len(due) - len(included)})
+	if err == nil {
+		return s.recordSent(ctx, included, "")
 	}
-	return s.recordSent(ctx, included)
+	// A chat that is down must not make serve unhealthy.
+	s.logger.Warn("a notification was not delivered; trying again in a minute", "error", err)
+	failure, printable := errors.AsType[*incident.DeliveryError](err)
+	if !printable {
+		return s.recordSent(ctx, nil, "the log of serve says why")
+	}
+	delivered := slices.DeleteFunc(included, func(a announcement) bool { return !slices.Contains(failure.Delivered, a.ID) })
+	return s.recordSent(ctx, delivered, failure.Error())
 }
 
-func (s *notificationSender) recordSent(ctx context.Context, sent []announcement) error {
+func (s *notificationSender) recordSent(ctx context.Context, sent []announcement, failure string) error {
 	return s.update(ctx, func(l *incident.List, r *notificationRecord, now time.Time) {
+		r.Failure = failure
 		maps.DeleteFunc(r.Sent, func(_ string, at time.Time) bool { return now.Sub(at) > day })
 		byID := map[string]*incident.Entry{}
 		for _, e := range l.Entries() {
@@ -158,7 +177,7 @@ func (s *notificationSender) recordSent(ctx context.Context, sent []announcement
 				delete(r.Sent, e.Told[s.key].Event)
 				e.Tell(s.key, a.Told)
 			}
-			if !a.Told.Over && !a.of.OfQueue() {
+			if !a.Told.Over && !a.of.OfQueue() && a.of.Kind != incident.WebhookFailing {
 				r.Sent[a.Told.Event] = now
 			}
 		}

@@ -78,13 +78,10 @@ func (nt *notificationTexts) notification(a announcement, title string) Notifica
 		in.Kind = incident.Growing
 	}
 	news := joinPresent(". ", in.Summary(), in.Remedy())
-	switch a.Kind {
-	case incident.Over:
-		news = "Over. " + in.Ending()
-	case incident.NoNews:
+	if a.Told.Over {
 		news = in.Ending()
 	}
-	n.Text = joinPresent(": ", nt.site, where, joinPresent(" | ", title, news))
+	n.Text = strings.ToUpper(incident.Label(a.Kind)) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", title, news))
 	return n
 }
 

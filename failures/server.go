@@ -181,6 +181,7 @@ func (s *Server) Run(ctx context.Context) error {
 		every(failuredb.MaxStandbyWait/2, "looking at the standbys", s.standbyLogger())
 	}
 	every(time.Hour, "removing old messages", s.store.Prune)
+	every(time.Hour, "removing the old history of queues", func(ctx context.Context) error { return pruneSources(ctx, s.store.db) })
 	every(heartbeatInterval, "reporting to the store", func(ctx context.Context) error {
 		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
 		return s.heartbeat(ctx, true)

@@ -3,11 +3,13 @@ package failures
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
@@ -17,14 +19,15 @@ type incidentWatcher struct {
 	receivers []*notificationSender
 	texts     *notificationTexts
 
-	look     func(context.Context, []incident.Source) incident.Survey // may be nil
-	troubled atomic.Pointer[[]incident.Source]                        // the queues of the open incidents
+	look    func(context.Context, []incident.Source) incident.Survey // may be nil
+	known   atomic.Pointer[[]incident.Source]                        // see sourcesOfFailures
+	watched atomic.Pointer[[]incident.Source]                        // those that have a state
 
 	// clock returns the time of a transaction.
 	clock func(*tx) time.Time
 }
 
-// WatchQueues has the server announce stalled, braked, held and untaken queues. look should also ask about the queues
+// WatchQueues has the server follow and announce the states of queues. look should also ask about the queues
 // that it is given. It is for holdfast serve. Call it before [Server.Run].
 func (s *Server) WatchQueues(look func(ctx context.Context, troubled []incident.Source) incident.Survey) {
 	s.incidents.look = look
@@ -35,16 +38,55 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	if w.look == nil {
 		return nil
 	}
-	var troubled []incident.Source
-	if known := w.troubled.Load(); known != nil {
-		troubled = *known
+	if w.known.Load() == nil {
+		if _, err := w.record(ctx, nil); err != nil {
+			return err
+		}
 	}
-	seen := w.look(ctx, troubled)
+	seen := w.look(ctx, *w.known.Load())
+	sources, err := w.record(ctx, &seen)
+	if err != nil {
+		return err
+	}
+	unwatched := sources.dropUnwatched()
 	return updateIncidents(ctx, w.db, func(t *tx, s *incidentState) error {
-		s.observeQueues(t, seen, w.clock(t))
+		for _, in := range unwatched {
+			s.Withdraw(in, w.clock(t))
+		}
+		s.observeQueues(t, seen, sources, w.clock(t))
 		w.subscribe(t, s)
 		return nil
 	})
+}
+
+// record stores a look, if there is one, and notes what the next must ask about.
+func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (sources sourceRecords, err error) {
+	err = w.db.writeWithLock(ctx, failuredb.LockSources, "recording the states of queues", func(t *tx) error {
+		now := w.clock(t)
+		sources = loadSources(t, now)
+		if seen != nil {
+			sources.save(t, sources.observe(t, *seen, now), now)
+		}
+		w.known.Store(new(sourcesOfFailures(t)))
+		w.watched.Store(new(slices.SortedFunc(maps.Keys(sources), compareSources)))
+		return nil
+	})
+	return sources, err
+}
+
+// sourcesOfFailures returns the queues whose failures have come through a queue that is drained now.
+func sourcesOfFailures(t *tx) (all []incident.Source) {
+	const most = 200 // producers can make up the names of queues
+	drained := map[int64]bool{}
+	for _, p := range loadDrainedQueues(t) {
+		drained[p.id] = p.Drained
+	}
+	for _, known := range t.knownSources() {
+		if in := incident.Source(known.Source); drained[known.place] && in.Queue != "" && len(all) < most && !slices.Contains(all, in) {
+			all = append(all, in)
+		}
+	}
+	return all
 }
 
 // announce serves the receivers side by side, so that one that hangs does not keep this digest from the others.
@@ -56,7 +98,6 @@ func (w *incidentWatcher) announce(ctx context.Context) error {
 		s.observePlansAndTeams(t, now)
 		err := s.observeGroups(t, now)
 		due = w.subscribe(t, s)
-		w.rememberTroubled(s)
 		return err
 	})
 	if err != nil {
@@ -82,6 +123,8 @@ func (w *incidentWatcher) subscribe(t *tx, s *incidentState) (due []*notificatio
 		keys = append(keys, receiver.key)
 	}
 	records := loadSettings[notificationRecord](t, keys...)
+	w.observeReceivers(t, s, records)
+	entries = s.Entries()
 	for _, receiver := range w.receivers {
 		record := records[receiver.key]
 		receiver.subscribe(&s.List, record)
@@ -92,15 +135,37 @@ func (w *incidentWatcher) subscribe(t *tx, s *incidentState) (due []*notificatio
 	return due
 }
 
-func (w *incidentWatcher) rememberTroubled(s *incidentState) {
-	const most = 200 // producers can make up the names of queues
-	var troubled []incident.Source
-	for _, e := range s.Entries() {
-		for _, in := range e.Sources {
-			if e.Kind != incident.Untaken && in.Queue != "" && len(troubled) < most && !slices.Contains(troubled, in) {
-				troubled = append(troubled, in)
-			}
+// observeReceivers keeps an incident for each webhook whose last delivery has failed.
+func (w *incidentWatcher) observeReceivers(t *tx, s *incidentState, records map[string]notificationRecord) {
+	raised := map[string]bool{}
+	for _, receiver := range w.receivers {
+		record := records[receiver.key]
+		if record.Failure == "" || len(receiver.due(s.Entries())) == 0 {
+			continue
+		}
+		in := incident.Incident{Kind: incident.WebhookFailing, Team: receiver.team, Owner: receiver.team, Sources: w.sourcesOf(t, receiver)}
+		in.Text = joinPresent(" for team ", "Notifications", receiver.team) + " are not delivered: " + record.Failure
+		key := incident.WebhookFailing + "/" + receiver.key
+		raised[key] = true
+		s.Raise(key, key, in, w.clock(t))
+	}
+	for key, e := range s.Open {
+		if e.Kind == incident.WebhookFailing && !raised[key] {
+			s.Clear(key, w.clock(t))
 		}
 	}
-	w.troubled.Store(&troubled)
+}
+
+// sourcesOf returns the queues whose people rely on a receiver.
+func (w *incidentWatcher) sourcesOf(t *tx, receiver *notificationSender) []incident.Source {
+	var all []Source
+	for _, known := range t.knownSources() {
+		all = append(all, known.Source)
+	}
+	if watched := w.watched.Load(); watched != nil {
+		for _, in := range *watched {
+			all = append(all, Source(in))
+		}
+	}
+	return incidentSources(slices.DeleteFunc(all, func(in Source) bool { return !receiver.hears(t.teamOf(in)) }))
 }

@@ -62,7 +62,7 @@ type Status struct {
 	// MigrationPending is true until a role that may create tables calls [Store.Migrate]. The store works meanwhile.
 	MigrationPending bool `json:"migration_pending,omitempty"`
 
-	// QueueIncidents has a sentence for each queue that a server has last found braked, stalled or with held messages.
+	// QueueIncidents has a sentence for each queue that a server has last found in trouble, and for each lost broker.
 	QueueIncidents []string `json:"queue_incidents,omitempty"`
 
 	Places   []Place   `json:"places"`
@@ -172,7 +172,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 // query.
 func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 	err = s.db.read(ctx, "looking for changes", func(t *tx) error {
-		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters[failuredb.CounterAudit]
+		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters[counterSourceChanges] + t.Counters[failuredb.CounterAudit]
 		return nil
 	})
 	return n, err
@@ -270,8 +270,8 @@ func queueIncidentTexts(t *tx) (all []string) {
 		return []string{"the list of incidents is damaged, so stalled queues are not shown"}
 	}
 	for _, e := range list.Entries() {
-		if e.OfQueue() && e.Kind != incident.Untaken && e.ClearSince.IsZero() && t.scope.has(Source(e.Sources[0])) {
-			all = append(all, fmt.Sprintf("%s on %s: %s. %s", e.Where(), e.Sources[0].Broker, e.Summary(), e.Remedy()))
+		if e.OfQueue() && e.Kind != incident.Untaken && !e.Muted && e.ClearSince.IsZero() && t.scope.has(Source(e.Sources[0])) {
+			all = append(all, joinPresent(" on ", e.Where(), e.Sources[0].Broker)+": "+joinPresent(". ", e.Summary(), e.Remedy()))
 		}
 	}
 	return all

@@ -123,15 +123,16 @@ func (d database) writeWithLock(ctx context.Context, lock, operation string, fn 
 const (
 	counterArrived = failuredb.CounterArrived
 
-	counterGrouped     = "grouped"   // the number up to which messages have a group and a state
-	counterReread      = "reread"    // the number up to which they were read again
-	counterRereadTo    = "reread_to" // and up to which they should be
-	counterRemoved     = "removed"   // how many messages retention has removed
-	counterExpiring    = "expiring"  // how many waiting messages it will remove soon
-	counterSparedTo    = "spared_to" // the time before which it removes none of them
-	counterServedAt    = failuredb.CounterServedAt
-	counterPlanSaves   = "steps"   // how often a plan, or what is known of its queues, was saved
-	counterHideChanges = "hidings" // how often the policy has changed what is hidden
+	counterGrouped       = "grouped"   // the number up to which messages have a group and a state
+	counterReread        = "reread"    // the number up to which they were read again
+	counterRereadTo      = "reread_to" // and up to which they should be
+	counterRemoved       = "removed"   // how many messages retention has removed
+	counterExpiring      = "expiring"  // how many waiting messages it will remove soon
+	counterSparedTo      = "spared_to" // the time before which it removes none of them
+	counterServedAt      = failuredb.CounterServedAt
+	counterPlanSaves     = "steps"          // how often a plan, or what is known of its queues, was saved
+	counterSourceChanges = "source_changes" // how often a source queue or a replica has changed its state
+	counterHideChanges   = "hidings"        // how often the policy has changed what is hidden
 )
 
 // tx is a transaction of a [database].

@@ -172,6 +172,12 @@ var parts = []part{
 		commands: []string{"test -C test/console -run ^$ -benchtime 1x -timeout 0 -bench Company"},
 	},
 	{
+		Name: "states", Title: "Seeing and steering a queue",
+		About:    "Two serves on PostgreSQL, on their defaults. The announced services do not report; the paused ones have two reporting sidecars. Each case runs once.",
+		needs:    []string{"rabbitmq4", "kafka4", "postgres"},
+		commands: []string{"test -C test/console -run ^$ -benchtime 1x -timeout 0 -bench QueueStates"},
+	},
+	{
 		Name: "search", Title: "Searching the failure store",
 		About:    "The same queries on a store with 1,000,000 messages of 1 KB, and on one with 1,000 as the peer.",
 		needs:    []string{"postgres"},

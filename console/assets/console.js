@@ -114,7 +114,7 @@ function putBack(old) {
 
 // live fetches the page again when the server's pulse has changed. A hidden tab keeps no connection.
 const live = {
-  paused: false, source: null, timer: 0, fetching: false, pulse: "", heard: new Date(),
+  paused: false, source: null, timer: 0, fetching: false, pulse: "", heard: new Date(), fetchedAt: Date.now(),
   possible: () => live.pulse !== "" && !one("[data-still]"),
 
   connect() {
@@ -125,7 +125,9 @@ const live = {
     live.source = new EventSource(document.body.dataset.root + "events");
     live.source.onmessage = (event) => {
       live.expect(8000);
-      if (event.data === live.pulse) live.well();
+      // The numbers of a queue change all the time, and are not part of the pulse.
+      const outdated = one("[data-ticking]") && Date.now() - live.fetchedAt > 5000;
+      if (event.data === live.pulse && !outdated) live.well();
       else live.update(event.data);
     };
     live.source.onerror = () => live.expect(live.source.readyState === EventSource.CLOSED ? 1000 : 3000, true);
@@ -158,6 +160,7 @@ const live = {
       if (focused.isConnected && focused !== document.activeElement) focused.focus({ preventScroll: true });
       document.title = page.title;
       live.pulse = pulse;
+      live.fetchedAt = Date.now();
       live.well();
       dress();
     } catch {

@@ -29,11 +29,12 @@ type queueFinder struct {
 
 // foundQueues is the result of a scan.
 type foundQueues struct {
-	matched    map[string]matchedQueue // by name
-	untaken    []console.Untaken       // only those with messages
-	namespaces []string                // other than serve's, whose consumers park in a queue that it takes
-	err        error                   // why queues may be missing
-	blind      bool                    // because of err, the scan has seen no queue
+	matched           map[string]matchedQueue // by name
+	deadLetterSources []string                // of the queues that it takes
+	untaken           []console.Untaken       // only those with messages
+	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
+	err               error                   // why queues may be missing
+	blind             bool                    // because of err, the scan has seen no queue
 }
 
 // matchedQueue is a queue that serve takes because of a pattern. A dead-letter queue has no source.
@@ -64,6 +65,9 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 	for _, q := range listed {
 		taker, match := f.takerOf(ctx, catalog, q)
 		_, draining := found.matched[q.Name]
+		if q.Role == queues.RoleDead && (taker == f || draining) {
+			found.deadLetterSources = append(found.deadLetterSources, q.Sources...)
+		}
 		switch {
 		case taker == nil && !draining:
 			f.countUntaken(ctx, q, found)
@@ -79,8 +83,24 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 	if err != nil {
 		f.addLiteralNames(ctx, found)
 	}
+	found.deadLetterSources = f.completeSources(found)
 	f.latest.Store(found)
 	return found
+}
+
+// completeSources adds the sources that the names of the queues suggest, and those of earlier scans. A list may be
+// incomplete, and the watch drops a queue that does not exist.
+func (f *queueFinder) completeSources(found *foundQueues) []string {
+	all := found.deadLetterSources
+	for _, name := range slices.Concat(f.named, found.names()) {
+		if source := queuename.Source(name); source != "" && source != name && queues.ParkedSource(f.driver, name) == "" {
+			all = append(all, source)
+		}
+	}
+	if found.err != nil {
+		all = append(all, f.current().deadLetterSources...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(all)))
 }
 
 // stillMatched returns the queues of the last scan, except those that are certainly gone or in use. A list may be

@@ -1,7 +1,17 @@
 package app
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/webhook"
 )
 
@@ -16,4 +26,41 @@ func readWebhook(v settings.Value) (hook webhook.Hook) {
 		v.Fail("%v", err)
 	}
 	return hook
+}
+
+// SendTestNotifications gives each webhook an incident that begins and ends, so that it leaves no alert open.
+func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(format string, args ...any)) (all error) {
+	receivers := slices.Concat([]failures.Team{{Notifier: c.Webhook}}, c.Policy.Teams)
+	receivers = slices.DeleteFunc(receivers, func(team failures.Team) bool { return team.Notifier == nil })
+	if len(receivers) == 0 {
+		return fmt.Errorf("%w: the configuration has no webhook: see docs/notifications.md", broker.ErrConfig)
+	}
+	for _, team := range receivers {
+		name := "the common webhook"
+		if team.Name != "" {
+			name = "the webhook of team " + team.Name
+		}
+		if err := c.sendTest(ctx, team, name); err != nil {
+			all = errors.Join(all, fmt.Errorf("%s: %w", name, err))
+			continue
+		}
+		note("%s took the test", name)
+	}
+	return all
+}
+
+func (c *ServeConfig) sendTest(ctx context.Context, team failures.Team, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	id := fmt.Sprint("test/", time.Now().UnixMicro())
+	site := cmp.Or(c.Console.Name, "Holdfast")
+	begin := failures.Notification{
+		ID: id, Incident: id, Kind: "test", Team: team.Name, Site: c.Console.Name, Link: c.Console.Access.PublicURL,
+		Text: "TEST " + site + ": This is " + name + ". Nothing is wrong",
+	}
+	end := begin
+	end.ID = incident.Over + "/" + id
+	end.Kind = incident.Over
+	end.Text = "OVER " + site + ": The test has ended"
+	return team.Notifier.Notify(ctx, failures.Digest{Events: []failures.Notification{begin, end}})
 }

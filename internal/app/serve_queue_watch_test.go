@@ -3,7 +3,6 @@ package app
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
@@ -21,27 +20,30 @@ func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing
 		t.Fatal(err)
 	}
 	facts := &doctor.Facts{RabbitMQ: &management.Snapshot{Queues: []management.Queue{
-		{Name: "down", State: "down"},
-		{Name: "expiring", State: "running", Ready: 7, Arguments: management.Arguments{"x-expires": int64(60000)}},
+		{VHost: "/", Name: "down", State: "down"},
+		{VHost: "/", Name: "expiring", State: "running", Ready: 7, Arguments: management.Arguments{"x-expires": int64(60000)}},
 	}}}
 	current := console.Look{Facts: facts}
 	outdated := console.Look{Facts: facts, Err: errors.New("no answer")}
 	for i, c := range []struct {
-		queue string
-		look  console.Look
-		ready int64
+		queue   string
+		look    console.Look
+		ready   int64
+		trouble incident.Trouble
 	}{
-		{"orders", console.Look{}, 1},
-		{"deleted", current, 0},
-		{"deleted", outdated, incident.Unknown},
-		{"deleted", console.Look{}, incident.Unknown},
-		{"down", current, incident.Unknown},
-		{"expiring", current, 7},
-		{"expiring", outdated, incident.Unknown},
+		{"orders", console.Look{}, 1, ""},
+		{"deleted", current, incident.Unknown, incident.Deleted},
+		{"deleted", outdated, incident.Unknown, incident.Missing},
+		{"deleted", console.Look{}, incident.Unknown, incident.Missing},
+		{"down", current, incident.Unknown, incident.Missing},
+		{"expiring", current, 7, ""},
+		{"expiring", outdated, incident.Unknown, ""},
 	} {
-		w := &queueWatch{Broker: console.Broker{Name: "main", Driver: b}, nextAt: map[string]time.Time{}}
+		c.look.VHost = "/"
+		c.look.Sources = []string{c.queue}
+		w := newQueueWatch(console.Broker{Name: "main", Driver: b})
 		got := w.poll(t.Context(), c.look, []incident.Source{{Broker: "main", Queue: c.queue}, {Broker: "other", Queue: "x"}})
-		if len(got) != 1 || got[0].Ready != c.ready {
+		if len(got) != 1 || got[0].Ready != c.ready || got[0].Trouble != c.trouble {
 			t.Errorf("case %d: %+v, want %d ready", i, got, c.ready)
 		}
 	}

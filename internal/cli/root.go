@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/outboxcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/publishcmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
@@ -93,7 +94,7 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 		browsecmd.NewPeek(r), browsecmd.NewShow(r), browsecmd.NewTry(r), movecmd.NewReplay(r), movecmd.NewEdit(r), movecmd.NewAnswer(r),
 		movecmd.NewResume(r), movecmd.NewDiscard(r), movecmd.NewExport(r), movecmd.NewImport(r))
 	group("store", "Use the failure store and the web console:",
-		servecmd.NewServe(r), logincmd.NewLogin(r), logincmd.NewLogout(r), searchcmd.NewGroups(r), searchcmd.NewMessages(r), plancmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
+		servecmd.NewServe(r), logincmd.NewLogin(r), logincmd.NewLogout(r), queuecmd.NewQueue(r), searchcmd.NewGroups(r), searchcmd.NewMessages(r), plancmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
 	group("outbox", "Run an outbox or an inbox:",
 		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewInbox(r), outboxcmd.NewSetAside(r))
 	group("monitor", "Monitor and test:",

@@ -62,9 +62,10 @@ func (b Brakes) Observe(q Queue, now time.Time) (group string, braked bool) {
 	return s.Group, true
 }
 
-// forget drops the sign of a queue that is well, so that its next stall is not taken for the brake.
-func (b Brakes) forget(in Source, now time.Time) {
-	if s := b[in.key()]; s != nil && (s.Peak > 0 || now.Sub(s.At) > detachTime) {
-		delete(b, in.key())
-	}
+// Forget drops the signs of the queues that are well, so that their next stall is not taken for the brake.
+func (b Brakes) Forget(l *List, judged map[string]bool, now time.Time) {
+	maps.DeleteFunc(b, func(queue string, s *BrakeSign) bool {
+		key := consumerPrefix + queue
+		return judged[key] && l.Open[key] == nil && (s.Peak > 0 || now.Sub(s.At) > detachTime)
+	})
 }

@@ -3,7 +3,10 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -11,16 +14,24 @@ import (
 
 // The kinds of incident. Notifications have these too, and one of the two ends.
 const (
-	New         = "new"
-	Back        = "back"
-	Growing     = "growing"
-	Braked      = "braked"
-	Stalled     = "stalled"
-	Held        = "held"
-	Untaken     = "untaken"
-	TeamFull    = "team_full"
-	PlanStopped = "plan_stopped"
-	Restored    = "restored"
+	New            = "new"
+	Back           = "back"
+	Growing        = "growing"
+	Braked         = "braked"
+	Stalled        = "stalled"
+	Held           = "held"
+	Untaken        = "untaken"
+	TeamFull       = "team_full"
+	PlanStopped    = "plan_stopped"
+	Restored       = "restored"
+	Stuck          = "stuck"
+	Failing        = "failing"
+	FallingBehind  = "falling_behind"
+	Paused         = "paused"
+	BrokerLost     = "broker_lost"
+	Finding        = "finding"
+	WebhookFailing = "webhook_failing"
+	Approval       = "approval"
 
 	Over   = "over"
 	NoNews = "no_news" // nothing waits, but that is no all-clear
@@ -44,7 +55,7 @@ type Incident struct {
 	Release string    `json:"release,omitempty"`
 	Plan    int64     `json:"plan,omitempty"`
 	Place   string    `json:"place,omitempty"` // the queue that the store does not take
-	Text    string    `json:"text,omitempty"`  // for a plan or a team
+	Text    string    `json:"text,omitempty"`  // unless the kind says it all
 	Link    string    `json:"link"`            // relative to the console
 	Muted   bool      `json:"muted,omitempty"`
 
@@ -65,18 +76,35 @@ func (in Incident) OfGroup() bool { return in.Kind == New || in.Kind == Back || 
 
 // OfQueue reports whether only a broker can tell how the incident stands.
 func (in Incident) OfQueue() bool {
-	return in.Kind == Braked || in.Kind == Stalled || in.Kind == Held || in.Kind == Untaken
+	return in.OfConsumer() || slices.Contains([]string{Held, Untaken, BrokerLost, Finding}, in.Kind)
 }
 
+// OfConsumer reports whether the incident is the state of one queue.
+func (in Incident) OfConsumer() bool {
+	return slices.Contains([]string{Braked, Stalled, Stuck, Failing, FallingBehind, Paused}, in.Kind)
+}
+
+// StopsWork reports whether messages are not processed now, or nobody can tell.
+func (in Incident) StopsWork() bool {
+	return in.OfConsumer() && in.Kind != FallingBehind || in.Kind == BrokerLost
+}
+
+var labels = map[string]string{Stalled: "no consumer", Approval: "needs approval", WebhookFailing: "webhook fails"}
+
+// Label names a kind for people.
+func Label(kind string) string { return cmp.Or(labels[kind], strings.ReplaceAll(kind, "_", " ")) }
+
 // IsReport is true for the result of a plan, which is announced but has no end.
-func (in Incident) IsReport() bool { return in.Plan != 0 && in.Kind != PlanStopped }
+func (in Incident) IsReport() bool {
+	return in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
+}
 
 // Where names the queue, or one of several.
 func (in Incident) Where() string {
 	switch {
 	case in.Place != "":
 		return in.Place
-	case len(in.Sources) == 0 || in.Kind == TeamFull:
+	case len(in.Sources) == 0 || in.Kind == TeamFull || in.Kind == BrokerLost || in.Kind == WebhookFailing:
 		return ""
 	case len(in.Sources) == 1:
 		return in.Sources[0].Queue
@@ -109,8 +137,18 @@ func (in Incident) Summary() string {
 func (in Incident) Remedy() string {
 	switch in.Kind {
 	case Braked:
-		return "Deploy a fix. If the messages are wrong, restart it with --brake 0 and edit them"
-	case Stalled:
+		return "Deploy a fix. If the messages are wrong, let them pass the brake and edit them"
+	case Failing:
+		return "Check the service, or roll it back"
+	case FallingBehind:
+		return "Add consumers, or find what slows them"
+	case Paused:
+		return "Resume it once the service is fixed"
+	case BrokerLost:
+		return "Check the broker, and serve's connection to it"
+	case WebhookFailing:
+		return "Check its URL in the file of serve"
+	case Stalled, Stuck:
 		return "Check the consumer of " + in.Where()
 	case Held:
 		return "Check what the consumer depends on"
@@ -127,23 +165,36 @@ func (in Incident) endKind() string {
 	return Over
 }
 
+var endings = map[string]string{
+	Braked:         "The brake no longer holds up the queue. Its failed messages may still need a replay",
+	Stalled:        "The queue is consumed again, or has no messages left",
+	Stuck:          "Messages are finished again, or the queue has none left",
+	Failing:        "Most attempts no longer fail, or there are none. Failed messages may still need a replay",
+	FallingBehind:  "The backlog no longer grows",
+	Paused:         "The queue is no longer paused",
+	BrokerLost:     "The broker answers again",
+	Finding:        "The doctor no longer finds this",
+	WebhookFailing: "The webhook takes notifications again, or was removed",
+	Held:           "No message is held any more. They went back to the queue, or were removed",
+	Untaken:        "The queue is empty, or the store takes it now",
+	Restored:       "The warning of a restore was dismissed, or is a week old. Lost failures have not come back",
+}
+
 // Ending says why the incident has ended, and claims no more than was seen.
 func (in Incident) Ending() string {
+	if in.Unchecked {
+		return "The queue was deleted, or serve no longer watches it"
+	}
+	if text, fixed := endings[in.Kind]; fixed {
+		return text
+	}
 	switch in.Kind {
-	case Braked:
-		return "The brake no longer holds up the queue. Parked messages may still wait"
-	case Stalled:
-		return "The queue is consumed again, or has no messages left"
-	case Held:
-		return "No message is held any more. They went back to the queue, or were removed"
-	case Untaken:
-		return "The queue is empty, or the store takes it now"
 	case TeamFull:
 		return "Team " + in.Team + " is no longer at its size limit"
-	case Restored:
-		return "The warning of a restore was dismissed, or is a week old. Lost failures have not come back"
 	case PlanStopped:
 		return fmt.Sprintf("Plan %d was started again or has ended", in.Plan)
+	case Approval:
+		return fmt.Sprintf("Plan %d was approved or has ended", in.Plan)
 	}
 	switch {
 	case in.Resolved:
@@ -154,5 +205,14 @@ func (in Incident) Ending() string {
 	case in.Quiet > 0:
 		return textfmt.Amount(in.Quiet, "replayed message") + " left the queue without a new failure, but nothing confirms success"
 	}
-	return "None of its messages waits any more"
+	return "It has no failed messages left"
 }
+
+// DeliveryError is a receiver's error whose text has no secret, so that it can be stored and shown.
+type DeliveryError struct {
+	Err       error
+	Delivered []string // the ids of the notifications that arrived before it
+}
+
+// Error implements error.
+func (e *DeliveryError) Error() string { return e.Err.Error() }

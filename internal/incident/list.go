@@ -12,6 +12,9 @@ const (
 	// queueDelay outlasts a deploy, and a dependency's restart.
 	queueDelay = 2 * time.Minute
 
+	// brokerDelay outlasts the restart of a node.
+	brokerDelay = time.Minute
+
 	// endDelay outlasts a brake's probe, and a message's way back into the store.
 	endDelay = 30 * time.Second
 
@@ -66,7 +69,7 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 	}
 	e := l.Open[key]
 	// A worker that polls is no consumer to its broker, but the backlog shrinks.
-	if e == nil || e.Pending && in.Kind == Stalled && in.Count < e.Count {
+	if e == nil || e.Pending && in.Kind == Stalled && (in.Count < e.Count || e.Kind != Stalled) {
 		e = &Entry{Incident: Incident{Since: now}, Key: key, Pending: in.OfQueue()}
 		l.Open[key] = e
 	}
@@ -74,10 +77,21 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 	e.Incident = in
 	e.Event = event
 	e.ClearSince = time.Time{}
-	e.Pending = e.Pending && in.Kind != Braked && now.Sub(e.Since) < queueDelay
+	e.Pending = e.Pending && !e.isOldEnough(now)
 	if in.OfQueue() {
 		e.SeenAt = now.Truncate(time.Hour) // so that the list is not written at each look
 	}
+}
+
+// isOldEnough is false for the kinds whose [Verdict] says when they are due.
+func (e *Entry) isOldEnough(now time.Time) bool {
+	switch e.Kind {
+	case Stuck, Failing, FallingBehind, Paused:
+		return false
+	case BrokerLost:
+		return now.Sub(e.Since) >= brokerDelay
+	}
+	return e.Kind == Braked || now.Sub(e.Since) >= queueDelay
 }
 
 // Clear notes that a subject was seen to be well, and reports whether that ends its incident. Nothing else ends one.
@@ -181,6 +195,8 @@ func (l *List) Entries() []*Entry {
 	return slices.Concat(before, open, after)
 }
 
-var urgency = []string{Braked, Stalled, TeamFull, PlanStopped, Held, Back, New, Growing, Untaken}
+var urgency = []string{
+	BrokerLost, Braked, Failing, Stuck, Stalled, Paused, WebhookFailing, TeamFull, PlanStopped, Held, FallingBehind, Back, New, Growing, Approval, Untaken, Finding,
+}
 
 func (e *Entry) rank() int { return slices.Index(urgency, e.Kind) }

@@ -1,11 +1,13 @@
 package incident
 
 import (
-	"cmp"
+	"errors"
 	"net/url"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Unknown stands for a number that a broker has not given.
@@ -15,6 +17,42 @@ const Unknown = -1
 type Queue struct {
 	Source
 	Ready, Consumers, Held int64
+
+	// Totals is nil if the broker gives none. They were counted TotalsAge ago.
+	Totals    *optional.Totals
+	TotalsAge time.Duration
+
+	Trouble Trouble       // why Ready is unknown; empty if the broker was not asked
+	Every   time.Duration // how often it is asked, if that is unusually seldom
+	Guessed bool          // it may never have had a service
+	Limits  *queues.Rules // nil unless they were looked up now
+}
+
+// Trouble says why a broker gives no numbers.
+type Trouble string
+
+// The troubles.
+const (
+	Unreachable Trouble = "unreachable"
+	Missing     Trouble = "missing"
+	Deleted     Trouble = "deleted" // it is missing, and nobody expects it any more
+	Refused     Trouble = "refused"
+	Uncounted   Trouble = "uncounted"
+)
+
+// TroubleOf classifies the error of a question about a queue.
+func TroubleOf(err error) Trouble {
+	switch {
+	case err == nil:
+		return ""
+	case errors.Is(err, broker.ErrMissing):
+		return Missing
+	case errors.Is(err, broker.ErrUnsupported):
+		return Uncounted
+	case errors.Is(err, broker.ErrPermission), errors.Is(err, broker.ErrConfig):
+		return Refused
+	}
+	return Unreachable
 }
 
 // Numbers returns the backlog and the consumers, as far as a depth tells them.
@@ -58,82 +96,24 @@ func ListingOf[Q ~FailureQueue](brokerName string, untaken []Q, err error) Listi
 type Survey struct {
 	Queues   []Queue
 	Listings []Listing
+
+	// Findings has those of the doctor, for each broker on which its last run has succeeded.
+	Findings map[string][]DoctorFinding
+
+	// Unreachable says of each broker whether a server has lost it. Others leave it empty.
+	Unreachable map[string]bool
+}
+
+// DoctorFinding is a finding in short. Queue is empty if it is about something else. Only an Acute one is announced.
+type DoctorFinding struct {
+	ID, Subject, Queue, Summary string
+	Acute                       bool
+	OfState                     bool // the state of a watched queue says the same
 }
 
 func (in Source) key() string { return url.PathEscape(in.Broker) + "/" + in.Queue }
 
-// Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
-func (l *List) Observe(s Survey, brakes Brakes, teamOf func(Source) string, now time.Time) (judged map[string]bool) {
-	o := observer{l, teamOf, now, map[string]bool{}}
-	for _, q := range s.Queues {
-		o.observeConsumer(q, brakes)
-		o.observeHold(q)
-	}
-	for _, listing := range s.Listings {
-		o.observeListing(listing)
-	}
-	return o.judged
-}
-
-type observer struct {
-	list   *List
-	teamOf func(Source) string
-	now    time.Time
-	judged map[string]bool
-}
-
-func (o observer) raise(key string, at Source, in Incident) {
-	in.Sources = []Source{at}
-	in.Team = o.teamOf(at)
-	in.Owner = in.Team
-	o.judged[key] = true
-	o.list.Raise(key, in.Kind+"/"+Source{at.Broker, cmp.Or(in.Place, at.Queue)}.key(), in, o.now)
-}
-
-func (o observer) clear(key string) {
-	o.judged[key] = true
-	o.list.Clear(key, o.now)
-}
-
-func (o observer) observeConsumer(q Queue, brakes Brakes) {
-	key := "consumer/" + q.key()
-	if q.Ready == Unknown {
-		return
-	}
-	switch group, braked := brakes.Observe(q, o.now); {
-	case braked:
-		o.raise(key, q.Source, Incident{Kind: Braked, Count: q.Ready, Group: group, Link: "outages#braked"})
-	case q.Stalled():
-		o.raise(key, q.Source, Incident{Kind: Stalled, Count: q.Ready, Link: "outages#idle"})
-	default:
-		o.clear(key)
-		if o.list.Open[key] == nil {
-			brakes.forget(q.Source, o.now)
-		}
-	}
-}
-
-func (o observer) observeHold(q Queue) {
-	key := "hold/" + q.key()
-	switch e := o.list.Open[key]; {
-	case q.Held == Unknown:
-	case q.Held == 0:
-		o.clear(key)
-	case q.Stalled() && (e == nil || e.Pending): // one outage is one incident
-		delete(o.list.Open, key)
-	default:
-		o.raise(key, q.Source, Incident{Kind: Held, Count: q.Held, Link: "outages"})
-	}
-}
-
-func (o observer) observeListing(listing Listing) {
-	for _, q := range listing.Untaken {
-		owner := Source{listing.Broker, cmp.Or(q.Source, q.Queue)}
-		o.raise("untaken/"+Source{listing.Broker, q.Queue}.key(), owner, Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"})
-	}
-	for key, e := range o.list.Open {
-		if listing.Complete && e.Kind == Untaken && e.Sources[0].Broker == listing.Broker && !o.judged[key] {
-			o.clear(key)
-		}
-	}
+// Link leads to the queue's page, from the top of the console.
+func (in Source) Link() string {
+	return "queue?" + url.Values{"broker": {in.Broker}, "queue": {in.Queue}}.Encode()
 }

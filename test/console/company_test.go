@@ -62,7 +62,7 @@ func (c *company) received(path string) string {
 func (c *company) command(args ...string) *exec.Cmd {
 	cmd := exec.Command(testenv.Command(c), args...)
 	cmd.Dir = c.dir
-	cmd.Env = []string{"HOLDFAST_MANAGEMENT=" + testenv.Need(c, "rabbitmq4").ManagementURL}
+	cmd.Env = []string{"HOLDFAST_MANAGEMENT=" + testenv.Need(c, "rabbitmq4").ManagementURL, "HOLDFAST_SERVE_TOKEN=" + secretOf("pods")}
 	return cmd
 }
 

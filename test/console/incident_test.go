@@ -153,7 +153,7 @@ func TestAnIncident(t *testing.T) {
 	s.publish(246, "orders.billing", "plain", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.awaitText("1,131 of 1,612 waiting messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 waiting, 142 held",
+	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 waiting, 142 held",
 		"Nothing: they return by themselves at")
 	b.screenshot("overview")
 	s.visitBrokerPages(b)

@@ -24,7 +24,7 @@ func TestTheOverviewExplainsWhatIsWrong(t *testing.T) {
 	b := newTab(t, w.url)
 	b.size(1280, 620)
 	b.open("")
-	b.awaitText("1,200 of 1,201 waiting messages failed with one error in 12 queues in the last", "since release 1.43.0", "Fix it first")
+	b.awaitText("1,200 of 1,201 messages failed with one error in 12 queues in the last", "since release 1.43.0", "Fix it first")
 	const row = `document.querySelector("#wrong tbody tr")`
 	b.until(row + `.innerText.replace(/\s+/g, " ").startsWith("NEW order #: bank answered 400 12 queues 1,200")`)
 	b.until(row + `.getBoundingClientRect().bottom < innerHeight && ` + row + `.offsetHeight < 40 && document.querySelectorAll("#wrong tbody tr").length == 2`)

@@ -49,7 +49,7 @@ func TestEveryPage(t *testing.T) {
 	b := w.signIn("ada")
 	for _, page := range append([]string{
 		"failures/" + nasty, "failures/" + broker.Fingerprint(long+" 7"), "messages/1", "messages/2", "messages/6", "messages/1/edit", "messages/3/edit",
-		"plans/1", "plans/2", "plans/new?kind=replay", "messages?q=nosuch:field", "messages?q=absent", "no/such/page",
+		"plans/1", "plans/2", "plans/new?kind=replay", "messages?q=nosuch:field", "messages?q=absent", "no/such/page", "queue?broker=main&queue=payroll",
 	}, lists...) {
 		b.open(page)
 		if found := b.value(`[document.scripts.length, document.images.length, document.querySelectorAll("a[href^=javascript]").length,
@@ -82,7 +82,7 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 		return err == nil && len(status.Places) == len(queues)
 	})
 	for i, text := range []string{
-		"Nothing has arrived yet", "No failed messages in the store", "No failed messages in the store", "No plans yet", "No queue has failed messages", "No message is held",
+		"no queue needs attention", "No failed messages in the store", "No failed messages in the store", "No plans yet", "No queue has failed messages", "No message is held",
 		"This database has no outbox", "has not run yet", "queue added", "You are ada, admin",
 	} {
 		c.want(http.StatusOK, "GET "+lists[i], text, "As a command")
@@ -93,7 +93,7 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 	c.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","q":"bank","why":"tests"}`)
 	c.want(http.StatusOK, "POST api/v1/plans/1/start")
 	w.await(failures.Discarded, 41)
-	c.want(http.StatusOK, "GET ", "Nothing waits", "The last message failed", "41 discarded", "Every message is accounted for")
+	c.want(http.StatusOK, "GET ", "No failed messages", "The last message failed", "41 discarded", "Every message is accounted for")
 	c.want(http.StatusOK, "GET messages?q=bank", "In all states: 41")
 }
 
@@ -427,9 +427,9 @@ func TestTheDatabaseIsDown(t *testing.T) {
 	w := newTestEnv(t, envConfig{})
 	b := newTab(t, w.url)
 	b.open("")
-	b.awaitText("Nothing has arrived yet")
+	b.awaitText("no queue needs attention")
 	w.db.Close()
-	b.awaitText("This page shows how things were at", "Nothing has arrived yet")
+	b.awaitText("This page shows how things were at", "no queue needs attention")
 }
 
 func TestTheOutbox(t *testing.T) {

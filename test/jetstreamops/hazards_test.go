@@ -19,7 +19,7 @@ func TestExhausted_messages_without_a_record_give_no_all_clear(t *testing.T) {
 		s.run(1, "doctor", "HF121", "at least 3 messages")
 		c := s.startConsole()
 		c.await("/api/v1/copy", "reached MaxDeliver")
-		if page := c.await("/", "Some queues were not read"); strings.Contains(page, "Nothing waits") {
+		if page := c.await("/", "Some queues were not read"); strings.Contains(page, "No failed messages") {
 			s.Error("the console gives an all-clear")
 		}
 	})

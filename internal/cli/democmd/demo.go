@@ -87,11 +87,6 @@ func (f *demoFlags) run(ctx context.Context, r *cmdutil.Runtime) (err error) {
 	}
 	defer db.Close()
 	show := &demoRun{Runtime: r, flags: f, dir: dir}
-	play, err := demo.New(stage, show.config(failures.New(db)))
-	if err != nil {
-		return cmdutil.AsUsage(err)
-	}
-	defer func() { err = errors.Join(err, play.Close()) }()
 	if f.keep {
 		web, err := startConsole(r, stage, failures.New(db))
 		if err != nil {
@@ -100,13 +95,18 @@ func (f *demoFlags) run(ctx context.Context, r *cmdutil.Runtime) (err error) {
 		defer web.Stop()
 		show.console = web.URL
 	}
+	play, err := demo.New(stage, show.config(failures.New(db)))
+	if err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	defer func() { err = errors.Join(err, play.Close()) }()
 	return show.run(ctx, play)
 }
 
 func startConsole(r *cmdutil.Runtime, stage *demo.Embedded, store *failures.Store) (*daemon.Server, error) {
 	pages, err := console.Handler(console.Config{
 		Store: store, Name: "demo", Access: console.Access{Local: r.LocalUserName()},
-		Brokers: []console.Broker{{Name: demo.BrokerName, Driver: stage, Queues: []string{stage.Queue()}}},
+		Brokers: []console.Broker{demo.ConsoleBroker(stage)},
 	})
 	if err != nil {
 		return nil, err

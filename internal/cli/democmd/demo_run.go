@@ -24,7 +24,7 @@ type demoRun struct {
 }
 
 func (s *demoRun) config(store *failures.Store) demo.Config {
-	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, Pace: demo.ScriptPace(), OnStep: s.printLine}
+	cfg := demo.Config{Orders: s.flags.orders, Ledger: demo.LedgerIn(s.dir), Store: store, ConsoleURL: s.console, Pace: demo.ScriptPace(), OnStep: s.printLine}
 	if s.StdoutTerminal && !s.flags.json {
 		cfg.Pace = demo.InteractivePace()
 		cfg.OnExample = s.printLine

@@ -31,14 +31,15 @@ const (
 )
 
 type serveFlags struct {
-	address     string
-	console     string
-	allowRemote bool
-	every       time.Duration
-	checkOnly   bool
-	config      daemon.ConfigFlags
-	monitor     monitorFlags
-	log         daemon.LogFlags
+	address      string
+	console      string
+	allowRemote  bool
+	every        time.Duration
+	checkOnly    bool
+	testWebhooks bool
+	config       daemon.ConfigFlags
+	monitor      monitorFlags
+	log          daemon.LogFlags
 }
 
 // NewServe returns the command holdfast serve.
@@ -77,6 +78,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	flags.DurationVar(&f.every, "every", defaultServeEvery, "how often to poll: 1s to 1h")
 	flags.StringArrayVar(&f.config.Ingest, "ingest", nil, "move the parked messages of this source `QUEUE` into the failure store (repeatable)")
 	flags.BoolVar(&f.checkOnly, "check", false, "check the configuration and connect to everything that it names, then exit; changes nothing")
+	flags.BoolVar(&f.testWebhooks, "test-webhooks", false, "send a test notification to each webhook of the configuration, then exit")
 	f.config.AddFile(cmd)
 	f.monitor.add(cmd)
 	f.log.Add(cmd)
@@ -86,7 +88,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	logger, mistakes := f.log.Logger(r)
 	mistakes = errors.Join(mistakes, f.checkTimes(), f.checkAddress())
-	if f.config.IsSet(r) || !f.monitor.isSet(r) {
+	if f.config.IsSet(r) || f.testWebhooks || !f.monitor.isSet(r) {
 		k, err := f.config.Load(r, f.monitor.store, f.monitor.management.URL)
 		if err == nil {
 			err = f.checkConsole(&k.Config.Console.Access)
@@ -112,6 +114,9 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 }
 
 func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, logger *slog.Logger) error {
+	if f.testWebhooks {
+		return k.Config.SendTestNotifications(ctx, r.Notef)
+	}
 	if f.checkOnly {
 		return daemon.ReportCheck(r, errors.Join(k.Check(ctx, f.monitor.timeout, r.Notef), app.CheckReachable(ctx, f.monitor.baseConfig(r))))
 	}

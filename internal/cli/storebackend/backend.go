@@ -19,6 +19,7 @@ type Backend struct {
 	Plans    Plans
 	Payloads Payloads
 	Holds    *Holds // only a console has brokers
+	Sources  Sources
 }
 
 // Records has what concerns the whole store.

@@ -15,7 +15,7 @@ import (
 
 // Remote works through the routes of a console, which decides what the user may see and do.
 func Remote(api *consoleapi.Client) Backend {
-	return Backend{remoteRecords{api}, remoteMessages{api}, remoteGroups{api}, remotePlans{api}, remotePayloads{api}, &Holds{api}}
+	return Backend{remoteRecords{api}, remoteMessages{api}, remoteGroups{api}, remotePlans{api}, remotePayloads{api}, &Holds{api}, remoteSources{api}}
 }
 
 // params returns the parameters of a request from names and values. It leaves out those that are zero.

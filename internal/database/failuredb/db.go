@@ -16,10 +16,12 @@ import (
 // ErrNoStore is returned if the database has no failure store.
 var ErrNoStore = errors.New("this database has no failure store: holdfast serve creates it")
 
-// There are two locks. Ingests are serialized, so that messages are numbered in the order of their commits. All other
+// There are three locks. Ingests are serialized, so that messages are numbered in the order of their commits. So are the looks at source
+// queues, which change nothing else. All other
 // writes are serialized, too. So no count can be wrong and nobody can deadlock, as long as each transaction is short.
 const (
 	LockArrivals = "arrivals"
+	LockSources  = "sources"
 	LockStates   = "states"
 )
 

@@ -16,8 +16,9 @@ const Version = 1
 // that. Code that needs a revision must also work without it, because a role may not be allowed to migrate.
 const (
 	revisionServerCommits = 2
+	revisionSourceQueues  = 3
 
-	latestRevision = revisionServerCommits
+	latestRevision = revisionSourceQueues
 )
 
 const (
@@ -26,13 +27,16 @@ const (
 )
 
 // PendingMigration tells a person what to do if [Tx.Migrated] stays false.
-const PendingMigration = "the failure store lacks a table of this release, so with several serves a failover's loss may go unnoticed: " +
+const PendingMigration = "the failure store lacks a table of this release, so queues cannot be followed or paused, and with several serves a failover's loss may go unnoticed: " +
 	"run holdfast store migrate with a role that may create tables"
 
 func (t *Tx) has(revision int64) bool { return t.Counters[counterRevision] >= revision }
 
 // Migrated reports whether the store has all migrations of this program.
 func (t *Tx) Migrated() bool { return t.has(latestRevision) }
+
+// HasSourceQueues reports whether the store has the tables for the states, controls and replicas of source queues.
+func (t *Tx) HasSourceQueues() bool { return t.has(revisionSourceQueues) }
 
 type versionError int64
 

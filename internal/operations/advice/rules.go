@@ -259,7 +259,7 @@ func (e evidence) adviseIdle() Advice {
 	if e.idleQueue.Braked {
 		return Advice{
 			Do:      fix + ": the brake has stopped " + e.idleQueue.Name,
-			Because: "Most messages failed. If they are wrong themselves, restart the consumer with --brake 0 to park the rest, and replay them with an edit.",
+			Because: "Most messages failed. If they are wrong themselves, let them pass the brake to park the rest, and replay them with an edit.",
 		}
 	}
 	a := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused, or stopped by its brake because most of them failed."}

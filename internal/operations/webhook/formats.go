@@ -152,7 +152,10 @@ func teamsBody(d failures.Digest) object {
 	return body
 }
 
-var severities = map[string]string{incident.Braked: "critical", incident.Stalled: "critical", incident.Held: "warning", incident.Untaken: "warning"}
+var severities = map[string]string{
+	incident.Braked: "critical", incident.Stalled: "critical", incident.Stuck: "critical", incident.Failing: "critical", incident.BrokerLost: "critical",
+	incident.Held: "warning", incident.Untaken: "warning", incident.FallingBehind: "warning", incident.Paused: "warning", incident.Approval: "info",
+}
 
 // pagerDutyRequests gives each incident an alert, which its over resolves.
 func pagerDutyRequests(d failures.Digest, routingKey string) (all []request) {

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 // Hook is a receiver. All fields but Format are secrets. Without a Secret, requests are not signed.
@@ -44,9 +45,13 @@ var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) er
 
 // Notify posts a digest, in several requests if the receiver needs that. Its errors never contain the URL.
 func (h Hook) Notify(ctx context.Context, d failures.Digest) error {
+	var delivered []string
 	for _, r := range h.requests(d) {
 		if err := h.post(ctx, r); err != nil {
-			return err
+			return &incident.DeliveryError{Err: err, Delivered: delivered}
+		}
+		for _, n := range r.events {
+			delivered = append(delivered, n.ID)
 		}
 	}
 	return nil

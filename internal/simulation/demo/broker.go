@@ -11,6 +11,7 @@ import (
 type Backend interface {
 	broker.Broker
 	broker.Places
+	broker.Sifter
 
 	// Its Depth of the parked queue includes a drain's unacknowledged messages.
 	failures.Driver

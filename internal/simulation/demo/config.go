@@ -25,6 +25,9 @@ type Config struct {
 	// Store takes the parked orders. The demo creates its tables.
 	Store *failures.Store
 
+	// ConsoleURL is where the consumer reports. If it is set, the server also follows the queue.
+	ConsoleURL string
+
 	// Pace sets the speed.
 	Pace Pace
 

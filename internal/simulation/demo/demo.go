@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
 // The consumer of the demo: the production code with short waits.
@@ -52,6 +54,9 @@ func New(stage Backend, cfg Config) (*Demo, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.ConsoleURL != "" {
+		app.WatchQueues(server, cfg.Store, ConsoleBroker(stage))
+	}
 	l, err := openLedger(cfg.Ledger, cfg.Orders)
 	if err != nil {
 		return nil, err
@@ -65,12 +70,17 @@ func New(stage Backend, cfg Config) (*Demo, error) {
 	p.consumer, err = holdfast.NewConsumer(stage, holdfast.ConsumerConfig{
 		Queue: stage.Queue(), Handler: p.service.handler(), Observer: p.events, Name: "holdfast demo", Release: "v1.4",
 		Policy:   holdfast.Policy{Ladder: backoffSchedule(), Hold: hold},
-		Prefetch: prefetch, Concurrency: concurrency, Grace: time.Second,
+		Prefetch: prefetch, Concurrency: concurrency, Grace: time.Second, Serve: holdfast.ServeConfig{URL: cfg.ConsoleURL},
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.close())
 	}
 	return p, nil
+}
+
+// ConsoleBroker describes the demo's broker to a console.
+func ConsoleBroker(stage Backend) console.Broker {
+	return console.Broker{Name: BrokerName, Driver: stage, Queues: []string{stage.Queue()}}
 }
 
 // Close stops the consumer and the server, and waits for them. It may be called

@@ -1,0 +1,65 @@
+package console
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+// headline is the incident with which the overview begins.
+type headline struct {
+	incident.Incident
+	Title string
+	Queue *queuestate.Status // nil unless the incident is its state
+}
+
+var headlineTitles = map[string]string{
+	incident.Braked:         "The brake has stopped {queue}, and {messages} {wait} in it",
+	incident.Stalled:        "Nobody consumes {queue}, and {messages} {wait} in it",
+	incident.Stuck:          "{queue} is stuck, and {messages} {wait} in it",
+	incident.Paused:         "{queue} is paused, and {messages} {wait} in it",
+	incident.FallingBehind:  "{queue} is falling behind, and {messages} {wait} in it",
+	incident.Failing:        "{queue} is failing",
+	incident.BrokerLost:     "A broker does not answer",
+	incident.WebhookFailing: "Notifications are not delivered",
+	incident.Approval:       "A plan needs approval",
+	incident.Restored:       "The store may have lost failures",
+	incident.Untaken:        "{messages} in {queue} failed, and the store does not take that queue",
+}
+
+// chooseHeadline returns nil if a new group or an outage is worse than every other incident, or closer to the person.
+func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) *headline {
+	rows := page.Rows(true)
+	if len(rows) == 0 {
+		return nil
+	}
+	in := rows[0]
+	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing
+	if page.Top != nil {
+		closer := distance(in.Sources...) - distance(page.Top.sources()...)
+		if closer > 0 || closer == 0 && minor {
+			return nil
+		}
+	}
+	if minor && len(page.Outages) > 0 {
+		return nil
+	}
+	return page.headlineOf(in)
+}
+
+func (page *overviewPage) headlineOf(in incident.Incident) *headline {
+	h := &headline{Incident: in}
+	h.Title = strings.NewReplacer(
+		"{queue}", cmp.Or(short(60, in.Where()), in.Team, "A broker"), "{messages}", textfmt.Amount(in.Count, "message"),
+		"{wait}", map[bool]string{true: "waits", false: "wait"}[in.Count == 1],
+	).Replace(cmp.Or(headlineTitles[in.Kind], "{queue} needs attention"))
+	for _, q := range page.Queues {
+		if in.OfConsumer() && q.source() == in.Sources[0] {
+			h.Queue = q.Status
+		}
+	}
+	return h
+}

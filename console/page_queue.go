@@ -1,0 +1,124 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+type queuePage struct {
+	queuestate.Detail
+
+	// Failed is how many of its messages the store has for a person.
+	Failed int64 `json:"failed"`
+
+	// Incidents are those beside its state, such as the doctor's findings.
+	Incidents []incident.Incident `json:"incidents,omitempty"`
+
+	Chart *historyChart `json:"-"`
+	Hours int64         `json:"-"`
+	May   bool          `json:"-"`
+}
+
+// Mutable is for the form.
+func (queuePage) Mutable() []queuestate.State { return queuestate.Mutable() }
+
+// Mutes reports whether a state is not announced.
+func (page queuePage) Mutes(s queuestate.State) bool { return slices.Contains(page.Control.Muted, s) }
+
+func (p *params) source() incident.Source {
+	return incident.Source{Broker: p.text("broker"), Queue: p.text("queue")}
+}
+
+func showQueue(rc *requestContext) (page queuePage, err error) {
+	in := rc.params.source()
+	page.Hours = min(cmp.Or(rc.params.number("hours"), 1), int64(queuestate.HistoryLength.Hours()))
+	length := time.Duration(page.Hours) * time.Hour
+	status, err := rc.scoped.Status(rc.ctx)
+	if err != nil {
+		return page, err
+	}
+	seen := rc.poller.survey(rc.poller.queues(status.Backlogs, rc.scoped))
+	page.Detail, err = rc.scoped.SourceQueues().Detail(rc.ctx, seen, in, length)
+	if err != nil {
+		return page, err
+	}
+	for _, b := range status.Backlogs {
+		if b.Broker == in.Broker && b.Queue == in.Queue {
+			page.Failed += b.Waiting
+		}
+	}
+	page.Chart = newHistoryChart(page.History, status.At, length)
+	page.May = rc.canOperate(in.Broker, in.Queue)
+	overview, err := rc.scoped.SourceQueues().Overview(rc.ctx, seen, in.Queue)
+	page.Incidents = slices.DeleteFunc(overview.Incidents, func(other incident.Incident) bool {
+		return other.OfConsumer() || other.OfGroup() || !slices.Contains(other.Sources, in)
+	})
+	return page, err
+}
+
+func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, error) {
+	return func(rc *requestContext) (actionResult, error) {
+		in := rc.params.source()
+		change, err := readChange(rc, action)
+		if err != nil {
+			return actionResult{}, err
+		}
+		i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
+		if action == queuestate.Pause && i >= 0 && rc.canOperate(in.Broker, in.Queue) {
+			ctx, cancel := context.WithTimeout(rc.ctx, pollTimeout)
+			defer cancel()
+			change.Limits = queues.GatherForPause(ctx, rc.Brokers[i].Driver, rc.Brokers[i].Rules, in.Queue)
+		}
+		warnings, err := rc.scoped.SourceQueues().Steer(rc.ctx, in, change)
+		if err != nil {
+			return actionResult{}, err
+		}
+		_, _ = rc.reports.currentDirectory(rc.ctx, 0) // so that the next report hears of it
+		return actionResult{Location: in.Link(), Warnings: warnings}, nil
+	}
+}
+
+func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
+	p := &rc.params
+	c = queuestate.Change{Action: action, By: rc.act().By, Why: rc.act().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
+	if p.text("duration") != "" {
+		c.For = parseParam(p, "duration", "a time such as 30m", time.ParseDuration)
+	}
+	for _, state := range p.form["state"] {
+		c.States = append(c.States, queuestate.State(state))
+	}
+	c.Accepted, err = queues.ParseCodes(p.form["accept_risk"])
+	switch {
+	case err != nil:
+		return c, httpErrorf(http.StatusBadRequest, "%v", err)
+	case action == queuestate.Limit && p.text("rate") == "":
+		return c, httpErrorf(http.StatusBadRequest, "give a rate, or 0 for no limit")
+	case rc.Mirror != nil:
+		return c, httpErrorf(http.StatusConflict, "a temporary console cannot steer queues: use holdfast serve")
+	}
+	return c, p.err
+}
+
+// pauseQuestion asks a person to accept the risks of a pause.
+type pauseQuestion struct {
+	incident.Source
+	Why   string
+	Risks []queues.Risk
+}
+
+// askAboutPause reports whether it has shown err as that question.
+func askAboutPause(rc *requestContext, err error) bool {
+	refused, is := errors.AsType[*queuestate.RiskError](err)
+	if !is || rc.api {
+		return false
+	}
+	return rc.render(http.StatusConflict, "pause", pauseQuestion{Source: rc.params.source(), Why: rc.params.text("why"), Risks: refused.Risks}) == nil
+}

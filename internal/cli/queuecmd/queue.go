@@ -1,0 +1,171 @@
+// Package queuecmd has holdfast queue, which shows and steers the queues that services consume.
+package queuecmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+type queueFlags struct {
+	db storesession.Flags
+	on string
+}
+
+// NewQueue returns the command holdfast queue.
+func NewQueue(r *cmdutil.Runtime) *cobra.Command {
+	var f queueFlags
+	cmd := &cobra.Command{
+		Use:     "queue",
+		Aliases: []string{"queues"},
+		Short:   "List the state of each queue; pause, resume or limit its consumers",
+		Long: "Queue lists the queues that holdfast serve watches, the worst first. Each is flowing, idle, falling\n" +
+			"behind, failing, stuck, paused, unknown, or has no consumer.\n\n" +
+			"The commands below it steer the consumers that report to serve. See docs/steering.md.",
+		Example: "  holdfast queue\n  holdfast queue pause orders --why 'bad deploy'",
+		Args:    cmdutil.NoArgs,
+		RunE:    f.db.RunE(r, f.list),
+	}
+	f.db.Add(cmd)
+	cmd.PersistentFlags().StringVar(&f.on, "on", "", "only the queues on the broker with this `NAME` in the file of serve")
+	cmd.AddCommand(&cobra.Command{
+		Use:     "show QUEUE",
+		Short:   "Show the state of one queue, with its recent errors and its replicas",
+		Example: "  holdfast queue show orders",
+		Args:    storesession.ExactArgs(1),
+		RunE:    f.db.RunE(r, f.show),
+	}, f.newPause(r), f.newResume(r), f.newLimit(r), f.newPassBrake(r), f.newMute(r))
+	return cmd
+}
+
+func (f *queueFlags) statuses(ctx context.Context, d *storesession.Session) ([]queuestate.Status, error) {
+	if d.BrokerURL != "" {
+		return nil, cmdutil.Usagef("this command asks the failure store, and takes no --broker: choose a broker with --on NAME")
+	}
+	all, err := d.Sources.List(ctx)
+	return slices.DeleteFunc(all, func(s queuestate.Status) bool { return f.on != "" && s.Broker != f.on }), err
+}
+
+func (f *queueFlags) find(ctx context.Context, d *storesession.Session, name string) (incident.Source, error) {
+	all, err := f.statuses(ctx, d)
+	if err != nil {
+		return incident.Source{}, err
+	}
+	var brokers []string
+	for _, s := range all {
+		if s.Queue == name {
+			brokers = append(brokers, s.Broker)
+		}
+	}
+	switch len(brokers) {
+	case 0:
+		return incident.Source{}, cmdutil.Usagef("serve watches no such queue of yours: holdfast queue lists them")
+	case 1:
+		return incident.Source{Broker: brokers[0], Queue: name}, nil
+	}
+	return incident.Source{}, cmdutil.Usagef("several brokers have this queue: add --on with %s", textfmt.Or(brokers))
+}
+
+func known(count int64) string {
+	if count < 0 {
+		return "?"
+	}
+	return textfmt.Number(count)
+}
+
+func stateText(s *queuestate.Status) string {
+	if s.Muted {
+		return s.State.Label() + " (muted)"
+	}
+	return s.State.Label()
+}
+
+func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []string) error {
+	all, err := f.statuses(ctx, d)
+	if err != nil {
+		return err
+	}
+	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAITING", "DONE/MIN", "FAILURES/MIN", "WHY"}}
+	for _, s := range all {
+		why := slices.Concat(s.Warnings, s.Control.Settings())
+		if !s.State.Well() {
+			why = []string{s.Reason}
+		}
+		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), known(s.Backlog), known(s.DonePerMinute), known(s.FailedPerMinute), strings.Join(why, "; "))
+		d.EmitIfJSON(struct {
+			storesession.LineType
+			queuestate.Status
+		}{LineType: storesession.LineType{Type: "queue"}, Status: s})
+	}
+	d.PrintRows(table, "WHY")
+	if !d.Snapshot.Served {
+		d.Warnf("no holdfast serve is running, so nothing follows the queues")
+	}
+	if d.Snapshot.MigrationPending {
+		d.Warnf("%s", failuredb.PendingMigration)
+	}
+	if len(all) == 0 {
+		return cmdutil.Incomplete("no state is known: no serve of this release has looked at such a queue yet")
+	}
+	return nil
+}
+
+func (f *queueFlags) show(ctx context.Context, d *storesession.Session, args []string) error {
+	in, err := f.find(ctx, d, args[0])
+	if err != nil {
+		return err
+	}
+	q, err := d.Sources.Get(ctx, in)
+	if err != nil {
+		return err
+	}
+	if d.JSON() {
+		return d.EmitJSON(struct {
+			storesession.LineType
+			queuestate.Detail
+		}{LineType: storesession.LineType{Type: "queue"}, Detail: q})
+	}
+	printStatus(d, &q.Status)
+	table := render.Table{Headers: []string{"REPLICA", "RELEASE", "CONDITION", "DONE/MIN", "FAILURES/MIN", "REPORTED"}}
+	for _, r := range q.Replicas {
+		table.AddRow(r.Host, r.Release, r.Label(), known(r.RecentDone), known(r.RecentFailed), d.Ago(r.At))
+	}
+	d.PrintRows(table)
+	return nil
+}
+
+func printStatus(d *storesession.Session, s *queuestate.Status) {
+	d.PrintTitle(fmt.Sprintf("%s on %s: %s", s.Queue, s.Broker, stateText(s)))
+	d.Printf("%s.", s.Reason)
+	d.Printf("messages:     %s waiting, %s retrying, %s held", known(s.Backlog), known(s.Retrying), known(s.Held))
+	d.Printf("each minute:  %s done, %s failures", known(s.DonePerMinute), known(s.FailedPerMinute))
+	if s.EmptyInSeconds > 0 {
+		d.Printf("empty in:     about %s", textfmt.Age(s.EmptyIn()))
+	}
+	if !s.LastSuccess.IsZero() {
+		d.Printf("last success: %s", d.Ago(s.LastSuccess))
+	}
+	if settings := s.Control.Settings(); len(settings) > 0 {
+		d.Printf("settings:     %s. %s", strings.Join(settings, ", "), s.Confirmation())
+	}
+	for _, muted := range s.Control.Muted {
+		d.Printf("muted:        %s", muted.Label())
+	}
+	for _, c := range s.Causes {
+		d.Printf("recent error: %s (%s)", c.Name(), textfmt.Amount(c.Count, "attempt"))
+	}
+	for _, warning := range s.Warnings {
+		d.Warnf("%s", warning)
+	}
+}

@@ -1,0 +1,150 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+// confirmTimeout is how long a command waits for the replicas.
+const confirmTimeout = 20 * time.Second
+
+// steering completes a command whose first operand is a queue. read fills in the change from the others, and may be nil.
+func (f *queueFlags) steering(r *cmdutil.Runtime, cmd *cobra.Command, read func(c *queuestate.Change, operands []string) error) *cobra.Command {
+	var why string
+	cmdutil.AddWhy(cmd, &why)
+	cmd.RunE = f.db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
+		change := queuestate.Change{Action: queuestate.Action(cmd.Name()), By: d.AuditAction(why).By, Why: why}
+		if read != nil {
+			if err := read(&change, args[1:]); err != nil {
+				return cmdutil.AsUsage(err)
+			}
+		}
+		in, err := f.find(ctx, d, args[0])
+		if err != nil {
+			return err
+		}
+		return steer(ctx, d, in, change)
+	})
+	return cmd
+}
+
+func steer(ctx context.Context, d *storesession.Session, in incident.Source, change queuestate.Change) error {
+	d.NoteConsole()
+	if change.Action == queuestate.PassBrake && change.For > 0 {
+		if err := d.Confirm(ctx, "Park all failing messages of %s, and discard those with sensitive keys?", in.Queue); err != nil {
+			return err
+		}
+	}
+	warnings, err := d.Sources.Steer(ctx, in, change)
+	if err != nil {
+		return err
+	}
+	for _, warning := range warnings {
+		d.Warnf("%s", warning)
+	}
+	if change.Action == queuestate.Mute {
+		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s has %s muted", in.Queue, textfmt.Count(len(change.States), "state")))
+	}
+	s, err := awaitReplicas(ctx, d, in)
+	if err != nil {
+		return fmt.Errorf("the setting is saved, but its replicas could not be read: %w", err)
+	}
+	settings := strings.Join(s.Control.Settings(), ", ")
+	if s.Confirmed < s.Reporting || s.Reporting == 0 && settings != "" {
+		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", s.Confirmation(), textfmt.ShellOperands(in.Queue)))
+	}
+	return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s is %s. %s", in.Queue, cmp.Or(settings, "not paused or limited"), s.Confirmation()))
+}
+
+func awaitReplicas(ctx context.Context, d *storesession.Session, in incident.Source) (queuestate.Status, error) {
+	for began := time.Now(); ; {
+		q, err := d.Sources.Get(ctx, in)
+		if err != nil || q.Confirmed == q.Reporting || time.Since(began) > confirmTimeout {
+			return q.Status, err
+		}
+		wait.Sleep(ctx, time.Second)
+	}
+}
+
+func (f *queueFlags) newPause(r *cmdutil.Runtime) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "pause QUEUE",
+		Short:   "Pause all consumers of a queue, also those that start later; they stay ready",
+		Example: "  holdfast queue pause orders --why 'bad deploy'",
+		Args:    storesession.ExactArgs(1),
+	}
+	risks := cmd.Flags().StringSlice("accept-risk", nil, "pause despite the risk with this `CODE`: expiry, overflow or unknown-limits")
+	return f.steering(r, cmd, func(c *queuestate.Change, _ []string) (err error) {
+		c.Accepted, err = queues.ParseCodes(*risks)
+		return err
+	})
+}
+
+func (f *queueFlags) newResume(r *cmdutil.Runtime) *cobra.Command {
+	return f.steering(r, &cobra.Command{
+		Use:     "resume QUEUE",
+		Short:   "End the pause of a queue",
+		Example: "  holdfast queue resume orders",
+		Args:    storesession.ExactArgs(1),
+	}, nil)
+}
+
+func (f *queueFlags) newLimit(r *cmdutil.Runtime) *cobra.Command {
+	return f.steering(r, &cobra.Command{
+		Use:     "limit QUEUE RATE",
+		Short:   "Limit all consumers of a queue to RATE messages a second together; 0 ends the limit",
+		Example: "  holdfast queue limit orders 20",
+		Args:    storesession.ExactArgs(2),
+	}, func(c *queuestate.Change, operands []string) (err error) {
+		c.Rate, err = strconv.ParseFloat(operands[0], 64)
+		if err != nil {
+			return errors.New("the rate must be a number of messages a second")
+		}
+		return nil
+	})
+}
+
+func (f *queueFlags) newPassBrake(r *cmdutil.Runtime) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "pass-brake QUEUE",
+		Short:   "Release the brake for a while, so that failing messages are parked and the good ones run",
+		Example: "  holdfast queue pass-brake orders --for 30m",
+		Args:    storesession.ExactArgs(1),
+	}
+	duration := cmd.Flags().Duration("for", queuestate.DefaultPassBrake, "for how long, up to 24h; 0s ends it")
+	return f.steering(r, cmd, func(c *queuestate.Change, _ []string) error {
+		c.For = *duration
+		return nil
+	})
+}
+
+func (f *queueFlags) newMute(r *cmdutil.Runtime) *cobra.Command {
+	return f.steering(r, &cobra.Command{
+		Use:     "mute QUEUE STATES",
+		Short:   "Stop announcing what is normal for a queue: no_consumer, stuck, falling_behind, or none",
+		Example: "  holdfast queue mute reports no_consumer,falling_behind",
+		Args:    storesession.ExactArgs(2),
+	}, func(c *queuestate.Change, operands []string) error {
+		for word := range strings.SplitSeq(strings.NewReplacer("-", "_", ", ", ",", " ", "_").Replace(operands[0]), ",") {
+			if word != "none" {
+				c.States = append(c.States, queuestate.State(word))
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,235 @@
+package incident
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Verdict is what the state of a queue means for the list.
+type Verdict struct {
+	Source
+	Held int64 // may be [Unknown]
+
+	// Incident has no Kind if the queue is well, or Undecided.
+	Incident  Incident
+	Undecided bool
+	Due       bool   // it has lasted long enough to be announced
+	Reminder  string // a new value announces it again
+
+	Answered, Unreachable bool // about its broker
+}
+
+// Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
+func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string, now time.Time) (judged map[string]bool) {
+	o := observer{list: l, teamOf: teamOf, now: now, judged: map[string]bool{}}
+	for _, v := range verdicts {
+		o.observeConsumer(v)
+		o.observeHold(v)
+	}
+	o.observeBrokers(s, verdicts)
+	for _, listing := range s.Listings {
+		o.observeListing(listing)
+	}
+	for name, findings := range s.Findings {
+		o.observeFindings(name, findings, verdicts)
+	}
+	return o.judged
+}
+
+type observer struct {
+	list   *List
+	teamOf func(Source) string
+	now    time.Time
+	judged map[string]bool
+}
+
+func (o observer) raise(key string, at Source, in Incident) {
+	in.Sources = []Source{at}
+	in.Team = o.teamOf(at)
+	in.Owner = in.Team
+	o.judged[key] = true
+	o.list.Raise(key, in.Kind+"/"+Source{at.Broker, cmp.Or(in.Place, at.Queue)}.key(), in, o.now)
+}
+
+func (o observer) clear(key string) {
+	o.judged[key] = true
+	o.list.Clear(key, o.now)
+}
+
+func (o observer) clearOthers(prefix string) {
+	for key := range o.list.Open {
+		if strings.HasPrefix(key, prefix) && !o.judged[key] {
+			o.clear(key)
+		}
+	}
+}
+
+// announced returns an entry that is past its delay, or nil.
+func (o observer) announced(key string) *Entry {
+	if e := o.list.Open[key]; e != nil && !e.Pending {
+		return e
+	}
+	return nil
+}
+
+const consumerPrefix = "consumer/"
+
+func (in Source) consumerKey() string { return consumerPrefix + in.key() }
+
+func (in Source) holdKey() string { return "hold/" + in.key() }
+
+func (o observer) observeConsumer(v Verdict) {
+	key := v.consumerKey()
+	switch {
+	case v.Incident.Kind != "":
+		o.raiseConsumer(v)
+	case !v.Undecided:
+		o.clear(key)
+	case o.announced(key) == nil:
+		delete(o.list.Open, key)
+	}
+}
+
+// raiseConsumer announces one outage once, whichever forms it takes.
+func (o observer) raiseConsumer(v Verdict) {
+	key := v.consumerKey()
+	if e := o.list.Open[key]; e != nil && e.Muted && e.Kind != v.Incident.Kind && !e.wasTold() {
+		delete(o.list.Open, key)
+	}
+	event := ""
+	if e := o.announced(key); e != nil && !v.isNewsAfter(e.Event) {
+		event = e.Event
+	}
+	o.raise(key, v.Source, v.Incident)
+	e := o.list.Open[key]
+	e.Event = cmp.Or(event, e.Event+v.Reminder)
+	if v.Due && !e.isPartOf(o.list.Open[v.holdKey()]) {
+		e.Pending = false
+	}
+}
+
+// isPartOf reports whether a hold has begun at about the same time. Its notification says more, since it has the error.
+func (e *Entry) isPartOf(hold *Entry) bool {
+	if hold == nil || e.Kind != Failing && e.Kind != Stuck {
+		return false
+	}
+	return hold.Since.After(e.Since.Add(-queueDelay)) && hold.Since.Before(e.Since.Add(time.Minute))
+}
+
+func (e *Entry) wasTold() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(e.Told)), func(told Told) bool { return told.Event != "" })
+}
+
+func (v Verdict) isNewsAfter(event string) bool {
+	earlier, _, _ := strings.Cut(event, "/")
+	kind := v.Incident.Kind
+	return v.Due && (kind == Braked || kind == Paused || earlier == Paused || earlier == FallingBehind)
+}
+
+func (o observer) observeHold(v Verdict) {
+	key := v.holdKey()
+	toldOtherwise := v.Incident.Kind == Stalled || v.Incident.StopsWork() && o.announced(v.consumerKey()) != nil
+	switch {
+	case v.Held == Unknown:
+	case v.Held == 0:
+		o.clear(key)
+	case (toldOtherwise && !v.Incident.Muted || v.Incident.Kind == Paused) && o.announced(key) == nil:
+		delete(o.list.Open, key)
+	default:
+		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages"})
+	}
+}
+
+// observeBrokers takes a broker for lost only if no server has had an answer about any of its queues.
+func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
+	answered := map[string]bool{}
+	silent := map[string][]Source{}
+	for _, v := range verdicts {
+		answered[v.Broker] = answered[v.Broker] || v.Answered
+		if v.Unreachable {
+			silent[v.Broker] = append(silent[v.Broker], v.Source)
+		}
+	}
+	for name, lost := range s.Unreachable {
+		if len(silent[name]) == 0 && !answered[name] {
+			answered[name] = !lost
+			silent[name] = nil
+		}
+	}
+	for name, sources := range silent {
+		if !answered[name] {
+			o.raiseLostBroker(name, sources)
+		}
+	}
+	for name, works := range answered {
+		if works {
+			o.clearOthers(BrokerLost + "/" + Source{Broker: name}.key())
+		}
+	}
+}
+
+func (o observer) raiseLostBroker(name string, sources []Source) {
+	if len(sources) == 0 {
+		sources = []Source{{Broker: name}}
+	}
+	byTeam := map[string][]Source{}
+	for _, in := range sources {
+		team := o.teamOf(in)
+		byTeam[team] = append(byTeam[team], in)
+	}
+	for team, own := range byTeam {
+		key := BrokerLost + "/" + Source{Broker: name, Queue: team}.key()
+		text := "Serve cannot reach the broker " + name + ", so the state of its queues is unknown"
+		o.judged[key] = true
+		o.list.Raise(key, key, Incident{Kind: BrokerLost, Sources: own, Team: team, Owner: team, Text: text, Link: "queues"}, o.now)
+	}
+}
+
+func (o observer) observeFindings(brokerName string, findings []DoctorFinding, watched []Verdict) {
+	prefix := Finding + "/" + Source{Broker: brokerName}.key()
+	for _, f := range findings {
+		at := Source{Broker: brokerName, Queue: f.Queue}
+		key := prefix + f.ID + "/" + f.Subject
+		isWatched := slices.ContainsFunc(watched, func(v Verdict) bool { return v.Source == at })
+		if f.OfState && isWatched || f.Acute && o.list.Open[at.consumerKey()] != nil && o.announced(key) == nil {
+			continue
+		}
+		in := Incident{Kind: Finding, Text: f.ID + ": " + f.Summary, Link: at.Link(), Sources: []Source{at}, Team: o.teamOf(at)}
+		in.Owner = in.Team
+		in.Muted = !f.Acute || f.Queue != "" && !isWatched
+		if f.Queue == "" {
+			in.Text = f.ID + ", " + f.Subject + ": " + f.Summary
+		}
+		if !isWatched {
+			in.Link = "doctor"
+		}
+		o.judged[key] = true
+		o.list.Raise(key, key, in, o.now)
+	}
+	o.clearOthers(prefix)
+}
+
+// Withdraw ends the incidents of a queue that was deleted, or is no longer watched.
+func (l *List) Withdraw(in Source, now time.Time) {
+	for _, key := range []string{in.consumerKey(), in.holdKey()} {
+		if e := l.Open[key]; e != nil {
+			e.Unchecked = true
+			l.Clear(key, now)
+		}
+	}
+}
+
+func (o observer) observeListing(listing Listing) {
+	for _, q := range listing.Untaken {
+		owner := Source{listing.Broker, cmp.Or(q.Source, q.Queue)}
+		o.raise("untaken/"+Source{listing.Broker, q.Queue}.key(), owner, Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"})
+	}
+	for key, e := range o.list.Open {
+		if listing.Complete && e.Kind == Untaken && e.Sources[0].Broker == listing.Broker && !o.judged[key] {
+			o.clear(key)
+		}
+	}
+}

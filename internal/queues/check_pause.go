@@ -1,0 +1,82 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+// CheckPause returns what the broker may do to the messages of a queue that nobody consumes for a while, the gravest
+// first. The Detail of each risk is its whole text.
+func CheckPause(rules Rules, accepted []Code) []Risk {
+	var risks []Risk
+	add := func(code Code, level Level, format string, args ...any) {
+		if slices.Contains(accepted, code) {
+			level = Note
+		}
+		risks = append(risks, Risk{Code: code, Level: level, Detail: fmt.Sprintf(format, args...)})
+	}
+	level, removes := Refuse, "deletes"
+	if len(rules.DeadLetters) > 0 {
+		level, removes = Note, "dead-letters"
+	}
+	switch {
+	case rules.DropsOldest():
+		add(Overflow, level, "the broker %s the oldest messages above %s", removes, rules.capacity())
+	case rules.capacity() != "" && rules.RefusesWhenFull:
+		add(Limit, Note, "the broker refuses publishers above %s", rules.capacity())
+	}
+	if rules.TTL != nil {
+		if *rules.TTL >= safeTTL {
+			level = Note
+		}
+		add(Expiry, level, "the broker %s a message that has waited for %s", removes, textfmt.Age(*rules.TTL))
+	}
+	if rules.Expires != nil {
+		add(Limit, Note, "the broker deletes the queue if no replica runs for %s", textfmt.Age(*rules.Expires))
+	}
+	if rules.Unknown != "" {
+		add(UnknownLimits, Ask, "serve cannot tell whether the broker deletes waiting messages: %s", rules.Unknown)
+	}
+	for _, rule := range rules.Others {
+		add(OtherRule, Note, "%s", rule)
+	}
+	slices.SortStableFunc(risks, func(a, b Risk) int { return cmp.Compare(b.Level, a.Level) })
+	return risks
+}
+
+// GatherForPause looks up the rules for [CheckPause].
+func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue string) *Rules {
+	target, err := Gather(ctx, driver, rules, queue)
+	if err != nil {
+		return &Rules{Unknown: "the broker does not answer"}
+	}
+	target.Guarded = false // that only stops copies, and no publisher
+	if surveyor, can := driver.(broker.Surveyor); can && target.Detour {
+		target.useSourceRules(ctx, surveyor)
+	}
+	return &target.Rules
+}
+
+// useSourceRules replaces the rules for copies, which wait beside the queue, by those for its own messages.
+func (t *Target) useSourceRules(ctx context.Context, surveyor broker.Surveyor) {
+	survey, err := surveyor.Survey(ctx, []string{t.Name})
+	for _, source := range survey.Sources {
+		err = cmp.Or(err, source.Err)
+		t.TTL = nil
+		if source.Retention > 0 {
+			t.TTL = &source.Retention
+		}
+	}
+	t.Detour = false
+	if describer, can := surveyor.(TargetDescriber); can {
+		err = cmp.Or(err, describer.DescribeTarget(ctx, t))
+	}
+	if err != nil {
+		t.Unknown = err.Error()
+	}
+}

@@ -1,0 +1,186 @@
+package queuestate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/consumer/report"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// Control is what operators want of a queue. Version is the number of its last change in the audit log.
+type Control struct {
+	Version int64  `json:"version,omitempty"`
+	By      string `json:"by,omitempty"`
+
+	PausedAt       time.Time `json:"paused_at,omitzero"`
+	PausedBy       string    `json:"paused_by,omitempty"`
+	ResumedAt      time.Time `json:"resumed_at,omitzero"`
+	Rate           float64   `json:"rate,omitempty"` // of all replicas together, in messages a second
+	PassBrakeUntil time.Time `json:"pass_brake_until,omitzero"`
+	Muted          []State   `json:"muted,omitempty"`
+}
+
+// Paused reports whether a pause is in force.
+func (c Control) Paused() bool { return !c.PausedAt.IsZero() }
+
+// Settings describes what consumers are asked to do.
+func (c Control) Settings() (all []string) {
+	if c.Paused() {
+		all = append(all, "paused")
+	}
+	if c.Rate > 0 {
+		all = append(all, fmt.Sprintf("limited to %v a second", c.Rate))
+	}
+	if !c.PassBrakeUntil.IsZero() {
+		all = append(all, "passing the brake")
+	}
+	return all
+}
+
+// Action is a way to steer a queue. Commands and routes have these names.
+type Action string
+
+// The actions.
+const (
+	Pause     Action = "pause"
+	Resume    Action = "resume"
+	Limit     Action = "limit"
+	PassBrake Action = "pass-brake"
+	Mute      Action = "mute"
+)
+
+// The bounds of a [Change].
+const (
+	DefaultPassBrake = time.Hour
+	maxPassBrake     = 24 * time.Hour
+	minRate          = 0.1
+	maxRate          = 1_000_000
+)
+
+// Change is one action. A zero Rate, For or States ends that setting.
+type Change struct {
+	Action  Action
+	By, Why string
+
+	Rate   float64
+	For    time.Duration
+	States []State
+
+	// Limits replaces those that a server has last seen, for the check of a pause.
+	Limits   *queues.Rules
+	Accepted []queues.Code
+}
+
+// Check refuses a change that can never work.
+func (c Change) Check() error {
+	switch {
+	case math.IsNaN(c.Rate), c.Rate != 0 && c.Rate < minRate, c.Rate > maxRate:
+		return fmt.Errorf("the rate must be %v to %d messages a second, or 0 for no limit", minRate, maxRate)
+	case c.For < 0 || c.For > maxPassBrake:
+		return errors.New("the brake can be passed for up to 24h, and 0s ends that")
+	case slices.ContainsFunc(c.States, func(s State) bool { return !slices.Contains(Mutable(), s) }):
+		return fmt.Errorf("you can mute %s", textfmt.Or(Mutable()))
+	}
+	return nil
+}
+
+// Apply makes the change, and describes it for the audit log.
+func (c *Control) Apply(change Change, now time.Time) (action, detail string) {
+	c.By = change.By
+	switch change.Action {
+	case Pause:
+		c.PausedAt = earlier(c.PausedAt, now)
+		c.PausedBy = change.By
+		return "queue paused", ""
+	case Resume:
+		if c.Paused() {
+			c.ResumedAt = now
+		}
+		c.PausedAt = time.Time{}
+		c.PausedBy = ""
+		return "queue resumed", ""
+	case Limit:
+		c.Rate = change.Rate
+		if c.Rate == 0 {
+			return "queue limit removed", ""
+		}
+		return "queue limited", fmt.Sprintf("%v a second", c.Rate)
+	case PassBrake:
+		c.PassBrakeUntil = now.Add(change.For)
+		return "brake passed", "for " + change.For.String()
+	default:
+		c.Muted = slices.Compact(slices.Sorted(slices.Values(change.States)))
+		return "queue muted", cmp.Or(strings.Trim(fmt.Sprint(c.Muted), "[]"), "nothing")
+	}
+}
+
+// PassBrakeWarning says what passing the brake can lose.
+const PassBrakeWarning = "failing messages are now parked, however many they are. Those that match the consumer's sensitive keys are discarded instead"
+
+// RiskError refuses a pause.
+type RiskError struct{ Risks []queues.Risk }
+
+// Error implements error.
+func (e *RiskError) Error() string {
+	var texts, codes []string
+	for _, r := range e.Risks {
+		texts = append(texts, r.Detail)
+		codes = append(codes, string(r.Code))
+	}
+	return "nothing was paused, because " + strings.Join(texts, ", and ") + ". To pause anyway: --accept-risk " + strings.Join(codes, ",") + ", or accept_risk in the API"
+}
+
+// Warnings returns what a person should know of a change, or a [*RiskError].
+func (q *Queue) Warnings(c Change) (warnings []string, err error) {
+	if c.Action == PassBrake && c.For > 0 {
+		return []string{PassBrakeWarning}, nil
+	}
+	if c.Action != Pause {
+		return nil, nil
+	}
+	var refused RiskError
+	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: "it has not looked yet"})
+	for _, r := range queues.CheckPause(*limits, c.Accepted) {
+		warnings = append(warnings, r.Detail)
+		if r.Level >= queues.Ask {
+			refused.Risks = append(refused.Risks, r)
+		}
+	}
+	if len(refused.Risks) > 0 {
+		return nil, &refused
+	}
+	return warnings, nil
+}
+
+// Directory is what a console needs to answer reports.
+type Directory struct {
+	At        time.Time
+	Queues    map[incident.Source]Listing
+	BrokerIDs map[string]queues.BrokerID
+}
+
+// Listing is one queue of a [Directory].
+type Listing struct {
+	Control
+	Replicas, Active int64
+}
+
+// Answer divides the rate among the replicas that have work. The others get an equal share, since a burst may reach them all.
+func (l Listing) Answer(active bool, now time.Time) report.Answer {
+	sharers := l.Replicas
+	if active {
+		sharers = cmp.Or(l.Active, sharers)
+	}
+	return report.Answer{
+		Version: l.Version, Paused: l.Paused(), Rate: l.Rate / float64(max(sharers, 1)),
+		PassBrakeSeconds: int64(max(l.PassBrakeUntil.Sub(now), 0).Seconds()), IntervalSeconds: int64(report.Interval.Seconds()),
+	}
+}

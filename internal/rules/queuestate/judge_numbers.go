@@ -1,0 +1,93 @@
+package queuestate
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// describe fills in all of the status but the state.
+func (j *judge) describe(brakes incident.Brakes) {
+	const unknown = incident.Unknown
+	j.status = Status{
+		Source: j.Source, Backlog: unknown, Retrying: unknown, Held: unknown, Consumers: unknown, DonePerMinute: unknown, FailedPerMinute: unknown,
+		LastSuccess: j.Track.Progress.LastSuccess, Control: j.Control,
+	}
+	if j.fresh {
+		j.describeCounters(brakes)
+	}
+	j.describeReports()
+	j.describeControl()
+}
+
+func (j *judge) describeCounters(brakes incident.Brakes) {
+	s, t := &j.status, &j.Track
+	s.Backlog = t.backlog()
+	s.Consumers = t.Consumers
+	s.Held = t.Held
+	if s.Backlog > 0 {
+		s.EmptyInSeconds = int64(t.Progress.emptyIn().Seconds())
+	}
+	if t.Baseline != nil {
+		s.Retrying = max(t.Baseline.Aside-max(t.Held, 0), 0)
+		s.DonePerMinute, s.FailedPerMinute = t.Progress.perMinute()
+	}
+	if len(j.reporting) == 0 {
+		s.BrakedBy, _ = brakes.Observe(incident.Queue{Source: j.Source, Ready: t.Ready, Consumers: t.Consumers}, j.now)
+	}
+}
+
+func (j *judge) describeReports() {
+	s := &j.status
+	s.Reporting = len(j.reporting)
+	s.Silent = len(j.Replicas.that(func(r Replica) bool { return r.Silent && !r.Stopped }))
+	s.Releases = j.reporting.releases()
+	s.Causes = j.reporting.causes()
+	if consuming := len(j.reporting.that(Replica.consumes)); consuming > 0 {
+		s.Consumers = max(s.Consumers, int64(consuming))
+	}
+	var done, failed int64
+	var lastSuccess time.Time
+	for _, r := range j.reporting {
+		done += r.RecentDone
+		failed += r.RecentFailed
+		lastSuccess = later(lastSuccess, r.LastSuccess())
+		s.BrakedBy = cmp.Or(s.BrakedBy, r.BrakedBy)
+		if r.Applied == j.Control.Version {
+			s.Confirmed++
+		}
+	}
+	s.LastSuccess = later(s.LastSuccess, lastSuccess)
+	if j.reportsCover() {
+		s.DonePerMinute = done
+		s.FailedPerMinute = failed
+		s.LastSuccess = cmp.Or(lastSuccess, s.LastSuccess)
+	}
+}
+
+func (j *judge) describeControl() {
+	s := &j.status
+	if !j.now.Before(s.Control.PassBrakeUntil) {
+		s.Control.PassBrakeUntil = time.Time{}
+	}
+	if s.Silent > 0 {
+		s.Warnings = append(s.Warnings, "the condition of "+textfmt.Count(s.Silent, "silent replica")+" is unknown")
+	}
+	if s.BrakedBy != "" && s.Consumers == 0 { // what it gave back was acknowledged too
+		s.DonePerMinute = 0
+	}
+	if !s.Control.Paused() {
+		return
+	}
+	if !j.pauseHolds(j.now) {
+		s.Warnings = append(s.Warnings, "the pause does not stop this queue: it has consumers that do not report to serve")
+	}
+	if j.Track.Limits != nil {
+		for _, r := range queues.CheckPause(*j.Track.Limits, nil) {
+			s.Warnings = append(s.Warnings, r.Detail)
+		}
+	}
+}

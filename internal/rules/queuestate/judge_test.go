@@ -1,0 +1,278 @@
+package queuestate
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// site simulates a queue second by second, with a server that looks at it as it does on RabbitMQ.
+type site struct {
+	second, ready, consumers, deadLetters int64
+	totals, snapshot                      optional.Totals
+	phase                                 int64 // of the snapshots
+	down, uncounted                       bool
+	random                                *rand.Rand
+
+	queue     Queue
+	list      incident.List
+	status    Status
+	announced []string
+	firstAt   int64
+}
+
+const faultAt = 300
+
+// finish acknowledges up to n messages.
+func (s *site) finish(n int64) {
+	n = min(n, s.ready)
+	s.ready -= n
+	s.totals.Delivered += n
+	s.totals.Finished += n
+}
+
+// retry acknowledges a message, whose copy goes behind the backlog.
+func (s *site) retry() {
+	s.finish(1)
+	s.totals.Copies++
+	s.ready++
+}
+
+func (s *site) now() time.Time { return time.Unix(1_800_000_000+s.second, 0) }
+
+func (s *site) run(seconds int64, act func(*site)) {
+	for ; s.second < seconds; s.second++ {
+		act(s)
+		age := (s.second + s.phase) % 30
+		if age == 0 {
+			s.snapshot = s.totals
+		}
+		if s.second%15 == 0 {
+			s.look(s.snapshot, time.Duration(age)*time.Second)
+		}
+	}
+}
+
+func (s *site) look(snapshot optional.Totals, age time.Duration) {
+	seen := incident.Queue{Ready: s.ready, Consumers: s.consumers, Totals: &snapshot, TotalsAge: age}
+	if s.uncounted {
+		seen.Totals = nil
+	}
+	if s.down {
+		seen = incident.Queue{Ready: incident.Unknown, Trouble: incident.Unreachable}
+	}
+	s.queue.Observe(seen, s.deadLetters, s.now())
+	var verdict incident.Verdict
+	s.status, verdict = s.queue.Judge(nil, s.now())
+	s.list.Observe(incident.Survey{}, []incident.Verdict{verdict}, func(incident.Source) string { return "" }, s.now())
+	for _, e := range s.list.Entries() {
+		e.Tell("hook", e.Told["hook"])
+		for _, change := range e.Due("hook") {
+			e.Tell("hook", change.Told)
+			s.announced = append(s.announced, change.Kind)
+			s.firstAt = cmp.Or(s.firstAt, s.second)
+		}
+	}
+}
+
+func eachSeed(t *testing.T, test func(*site)) {
+	for seed := range uint64(20) {
+		test(&site{consumers: 1, phase: int64(seed * 7), random: rand.New(rand.NewPCG(seed, 0))})
+		if t.Failed() {
+			t.Fatalf("seed %d", seed)
+		}
+	}
+}
+
+var faults = map[string]struct {
+	act   func(*site)
+	state State
+	kind  string
+}{
+	"a hang": {func(*site) {}, Stuck, "stuck"},
+	"a hang with an unlimited prefetch": {func(s *site) {
+		s.totals.Delivered += s.ready
+		s.totals.Unsettled += s.ready
+		s.ready = 0
+	}, Stuck, "stuck"},
+	"each call times out": {func(s *site) {
+		if s.second%60 == 59 {
+			s.retry()
+		}
+	}, Failing, "stuck"},
+	"each call times out, and is committed long after its copy": {func(s *site) {
+		s.totals.Copies += s.second % 90 / 89
+		if s.second%90 == 35 && s.totals.Copies > 0 {
+			s.finish(1)
+		}
+	}, Failing, "stuck"},
+	"a dead consumer":            {func(s *site) { s.consumers = 0 }, NoConsumer, "stalled"},
+	"a consumer in a crash loop": {func(s *site) { s.consumers = s.second / 20 % 2 }, "", ""},
+	"each message is retried":    {(*site).retry, Failing, "failing"},
+	"each message is rejected": {func(s *site) {
+		s.totals.Delivered += s.ready
+		s.deadLetters += s.ready
+		s.ready = 0
+	}, Failing, "failing"},
+	"each message is requeued": {func(s *site) {
+		s.totals.Delivered += 100
+		s.totals.Redelivered += 100
+	}, Failing, "failing"},
+	"a lost broker": {func(s *site) { s.down = true }, Unknown, "broker_lost"},
+}
+
+func TestAFaultIsAnnouncedOnceAndThenItsEnd(t *testing.T) {
+	for name, c := range faults {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, func(s *site) {
+				well := func(s *site) {
+					s.ready += 2 + s.totals.Unsettled
+					s.totals.Unsettled = 0
+					s.consumers = 1
+					s.down = false
+					s.finish(50)
+				}
+				s.run(faultAt, well)
+				s.run(1800, func(s *site) {
+					s.ready += 2
+					c.act(s)
+				})
+				if len(s.announced) != 1 || c.kind != "" && (s.announced[0] != c.kind || s.status.State != c.state) || s.firstAt > faultAt+165 {
+					t.Errorf("%v after %d s: %+v", s.announced, s.firstAt-faultAt, s.status)
+				}
+				s.run(2400, well)
+				if len(s.announced) != 2 || s.announced[1] != incident.Over || s.status.State != Flowing {
+					t.Errorf("after the recovery: %v, %+v", s.announced, s.status)
+				}
+			})
+		})
+	}
+}
+
+func bursts(s *site) {
+	if s.random.IntN(200) == 0 && s.ready < 1000 {
+		s.ready += s.random.Int64N(5000)
+	}
+	s.ready += s.random.Int64N(4)
+	s.finish(20)
+}
+
+var healthy = map[string]func(*site){
+	"bursts": bursts,
+	"bursts without counters": func(s *site) {
+		s.uncounted = true
+		bursts(s)
+	},
+	"one attempt in three fails": func(s *site) {
+		s.ready += 2
+		s.retry()
+		s.finish(2)
+	},
+	"a deploy every five minutes": func(s *site) {
+		s.ready += 2
+		s.consumers = min(s.second%300/45, 1)
+		s.finish(20 * s.consumers)
+	},
+	"single jobs of twenty minutes": func(s *site) {
+		s.totals.Unsettled = 1 - s.second%1500/1200
+		s.totals.Finished = (s.second + 300) / 1500
+	},
+	"a worker that polls": func(s *site) {
+		s.consumers = 0
+		s.finish(2)
+		s.ready += 2
+	},
+	"old dead letters reach the store": func(s *site) { s.deadLetters += 500 },
+	"a muted consumer that runs now and then": func(s *site) {
+		s.queue.Control.Muted = []State{NoConsumer}
+		s.ready++
+		s.consumers = s.second % 1500 / 1200
+		s.finish(20 * s.consumers)
+	},
+}
+
+func TestAnHourOfHealthyTrafficAnnouncesNothing(t *testing.T) {
+	for name, act := range healthy {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, func(s *site) {
+				s.run(3600, act)
+				if len(s.announced) > 0 {
+					t.Errorf("%v after %d s", s.announced, s.firstAt)
+				}
+			})
+		})
+	}
+}
+
+func TestABacklogOfLongJobsIsAnnouncedOnlyUntilOneHasEnded(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.ready = 100
+		s.run(7200, func(s *site) { s.finish(s.second % 600 / 599) })
+		if !slices.Equal(s.announced, []string{"stuck", "over"}) || s.status.State != Flowing {
+			t.Errorf("%v: %+v", s.announced, s.status)
+		}
+	})
+}
+
+func TestTooFewConsumersFallBehindAndThenCatchUp(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(1800, func(s *site) {
+			s.ready += 12
+			s.finish(10)
+		})
+		s.run(2400, func(s *site) { s.finish(2) })
+		if !slices.Equal(s.announced, []string{"falling_behind", "over"}) || s.status.EmptyIn().Round(5*time.Minute) != 20*time.Minute {
+			t.Errorf("%v: %+v", s.announced, s.status)
+		}
+	})
+}
+
+func TestAPauseRemindsAndHidesNoConsumerThatIgnoresIt(t *testing.T) {
+	for consumers, want := range [][]string{{"paused", "paused"}, {"stuck"}} {
+		eachSeed(t, func(s *site) {
+			s.queue.Control.Apply(Change{Action: Pause, By: "oncall"}, s.now())
+			s.consumers = int64(consumers)
+			s.run(7200, func(s *site) { s.ready++ })
+			if !slices.Equal(s.announced, want) || len(s.status.Warnings) != consumers {
+				t.Errorf("%v: %+v", s.announced, s.status)
+			}
+		})
+	}
+}
+
+func TestOldNumbersAreNoEvidence(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(600, bursts)
+		if status, _ := s.queue.Judge(nil, s.now().Add(2*time.Minute)); status.State != Unknown || status.Backlog != incident.Unknown {
+			t.Errorf("%+v", status)
+		}
+	})
+}
+
+func TestAPauseIsRefusedOnlyIfItMayLoseMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		rules queues.Rules
+		risk  queues.Code
+	}{
+		"no limit":                {},
+		"a TTL":                   {queues.Rules{TTL: new(time.Hour)}, queues.Expiry},
+		"a TTL with dead letters": {rules: queues.Rules{TTL: new(time.Hour), DeadLetters: []string{"dlq"}}},
+		"a week of retention":     {rules: queues.Rules{TTL: new(168 * time.Hour), Retention: true}},
+		"a length":                {queues.Rules{MaxLength: new(int64(9))}, queues.Overflow},
+		"a length that refuses":   {rules: queues.Rules{MaxLength: new(int64(9)), RefusesWhenFull: true}},
+		"unknown limits":          {queues.Rules{Unknown: "no API"}, queues.UnknownLimits},
+	} {
+		q := Queue{Track: Track{Limits: &c.rules}}
+		_, refusal := q.Warnings(Change{Action: Pause})
+		_, accepted := q.Warnings(Change{Action: Pause, Accepted: []queues.Code{c.risk}})
+		if (refusal != nil) != (c.risk != "") || accepted != nil {
+			t.Errorf("%s: %v, and once accepted: %v", name, refusal, accepted)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package queuestate
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
+	"github.com/holdfast-mq/holdfast/internal/consumer/report"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+const (
+	// A replica is silent after SilentAfter without a report, and forgotten after ForgetAfter.
+	SilentAfter = 4 * report.Interval
+	ForgetAfter = 5 * time.Minute
+
+	// failureLasts outlasts the longest delay of the default backoff schedule. A consumer itself stays failing until a success.
+	failureLasts = 100 * time.Second
+)
+
+// Replica is the last report of one consumer.
+type Replica struct {
+	Source incident.Source `json:"-"`
+	report.Consumer
+	At     time.Time `json:"at"`
+	Silent bool      `json:"silent,omitempty"`
+}
+
+func (r Replica) before(seconds int64) time.Time {
+	if seconds == 0 {
+		return time.Time{}
+	}
+	return r.At.Add(-time.Duration(seconds) * time.Second)
+}
+
+// LastSuccess is zero if it has had none.
+func (r Replica) LastSuccess() time.Time { return r.before(r.SuccessSeconds) }
+
+// Label is its condition for people.
+func (r Replica) Label() string {
+	switch {
+	case r.Silent:
+		return "unknown"
+	case r.Detached && r.is(condition.Well):
+		return "not attached"
+	case r.is(condition.Waiting):
+		return "holding"
+	}
+	return r.Condition
+}
+
+func (r Replica) is(states ...condition.State) bool {
+	return slices.Contains(states, condition.State(r.Condition))
+}
+
+func (r Replica) fails() bool {
+	lately := r.FailureSeconds < int64(failureLasts.Seconds()) || r.Active || r.HandedOver
+	return r.is(condition.Failing) && lately
+}
+
+func (r Replica) waitsForDependency() bool { return r.is(condition.Outage, condition.Waiting) }
+
+func (r Replica) consumes() bool {
+	return !r.Detached && !r.is(condition.Outage, condition.Paused, condition.Braked)
+}
+
+type replicas []Replica
+
+func (all replicas) that(match func(Replica) bool) (some replicas) {
+	for _, r := range all {
+		if match(r) {
+			some = append(some, r)
+		}
+	}
+	return some
+}
+
+func (all replicas) reporting() replicas {
+	return all.that(func(r Replica) bool { return !r.Silent && !r.Stopped })
+}
+
+// conditionSince is that of the one which has been in its condition for longest.
+func (all replicas) conditionSince(now time.Time) time.Time {
+	for _, r := range all {
+		now = earlier(now, r.before(r.ConditionSeconds))
+	}
+	return now
+}
+
+func (all replicas) releases() (names []string) {
+	for _, r := range all {
+		if r.Release != "" && r.Release != "unknown" && !slices.Contains(names, r.Release) {
+			names = append(names, r.Release)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (all replicas) causes() (largest []Cause) {
+	sums := map[string]report.Cause{}
+	for _, r := range all {
+		for _, c := range r.Causes {
+			c.Count += sums[c.Group].Count
+			sums[c.Group] = c
+		}
+	}
+	for _, c := range report.Largest(slices.Collect(maps.Values(sums))) {
+		largest = append(largest, Cause{Cause: c})
+	}
+	return largest
+}
+
+// earlier ignores a zero time.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

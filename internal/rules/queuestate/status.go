@@ -1,0 +1,132 @@
+package queuestate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/consumer/report"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// State is how a queue does, in one word.
+type State string
+
+// The states.
+const (
+	Failing       State = "failing"
+	Stuck         State = "stuck"
+	NoConsumer    State = "no_consumer"
+	Paused        State = "paused"
+	FallingBehind State = "falling_behind"
+	Unknown       State = "unknown"
+	Flowing       State = "flowing"
+	Idle          State = "idle"
+)
+
+var worstFirst = []State{Failing, Stuck, NoConsumer, Paused, FallingBehind, Unknown, Flowing, Idle}
+
+// Rank is lower for a worse state.
+func (s State) Rank() int { return slices.Index(worstFirst, s) }
+
+// Well reports whether nothing is wrong, on fresh evidence.
+func (s State) Well() bool { return s == Flowing || s == Idle }
+
+// Label is the state for people.
+func (s State) Label() string { return strings.ReplaceAll(string(s), "_", " ") }
+
+// Mutable returns the states that are normal for some services.
+func Mutable() []State { return []State{NoConsumer, Stuck, FallingBehind} }
+
+// Status is a queue as people see it. A count is -1 if it is not known.
+type Status struct {
+	incident.Source
+	Team string `json:"team,omitempty"`
+
+	State    State     `json:"state"`
+	Since    time.Time `json:"since,omitzero"`
+	Reason   string    `json:"reason"`
+	Muted    bool      `json:"muted,omitempty"`
+	BrakedBy string    `json:"braked_by,omitempty"`
+	Warnings []string  `json:"warnings,omitempty"`
+
+	Backlog         int64     `json:"backlog"`
+	Retrying        int64     `json:"retrying"`
+	Held            int64     `json:"held"`
+	Consumers       int64     `json:"consumers"`
+	DonePerMinute   int64     `json:"done_per_minute"`
+	FailedPerMinute int64     `json:"failed_per_minute"`
+	LastSuccess     time.Time `json:"last_success,omitzero"`
+	EmptyInSeconds  int64     `json:"empty_in_seconds,omitempty"` // only while the backlog shrinks
+
+	// Of the replicas that are Reporting, Confirmed obey the current Control.
+	Control   Control  `json:"control,omitzero"`
+	Reporting int      `json:"reporting"`
+	Confirmed int      `json:"confirmed"`
+	Silent    int      `json:"silent,omitempty"`
+	Releases  []string `json:"releases,omitempty"`
+	Causes    []Cause  `json:"causes,omitempty"`
+}
+
+// EmptyIn is EmptyInSeconds as a duration.
+func (s Status) EmptyIn() time.Duration { return time.Duration(s.EmptyInSeconds) * time.Second }
+
+// Confirmation says how far a setting has got.
+func (s Status) Confirmation() string {
+	if s.Reporting+s.Silent == 0 {
+		return "No replica reports to serve, so none obeys yet"
+	}
+	return fmt.Sprintf("Confirmed by %d of %s", s.Confirmed, textfmt.Count(s.Reporting+s.Silent, "replica"))
+}
+
+// Cause is a group of recent failures. It has a Title once the store has one of the queue's messages in that group.
+type Cause struct {
+	report.Cause
+	Title string `json:"title,omitempty"`
+}
+
+// Name is the best that is known of the cause.
+func (c Cause) Name() string { return cmp.Or(c.Title, c.Type, "group "+c.Group) }
+
+// Point is one minute of a queue. Release is one that has first reported in it.
+type Point struct {
+	At      time.Time `json:"at"`
+	Done    int64     `json:"done"`
+	Failed  int64     `json:"failed"`
+	Backlog int64     `json:"backlog"`
+	Release string    `json:"release,omitempty"`
+}
+
+// HistoryLength is how long points are kept.
+const HistoryLength = 24 * time.Hour
+
+// Detail is all that is known of one queue. Minutes in which nothing was seen have no point.
+type Detail struct {
+	Status
+	Why      string    `json:"why,omitempty"` // of Control
+	Replicas []Replica `json:"replicas"`
+	History  []Point   `json:"history"`
+}
+
+// Overview has the queues and the incidents that a person may see, each with the worst first.
+type Overview struct {
+	Queues    []Status
+	Incidents []incident.Incident
+}
+
+// Store is the failure store's part. seen is what the caller has just heard from the brokers, and may be empty.
+type Store interface {
+	// Overview covers only the queues with these names, if there are any.
+	Overview(ctx context.Context, seen incident.Survey, names ...string) (Overview, error)
+	Detail(ctx context.Context, seen incident.Survey, in incident.Source, history time.Duration) (Detail, error)
+	Steer(ctx context.Context, in incident.Source, c Change) (warnings []string, err error)
+
+	Directory(ctx context.Context) (Directory, error)
+
+	// SaveReplicas takes their times by this machine's clock. If changed is true, open pages are updated.
+	SaveReplicas(ctx context.Context, replicas []Replica, changed bool) error
+}

@@ -24,6 +24,30 @@ const (
 	neededInterval = time.Second
 )
 
+// DescribeBacklog is for Holdfast's own check before a pause.
+func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
+	ref, ok := parseQueueRef(t.Name)
+	if !ok {
+		return missingQueueError(t.Name)
+	}
+	c, err := b.connection(ctx)
+	if err != nil {
+		return err
+	}
+	cfg, err := c.streamConfig(ctx, ref.source.stream)
+	if cfg.MaxMsgs > 0 {
+		t.MaxLength = &cfg.MaxMsgs
+	}
+	if cfg.MaxBytes > 0 {
+		t.MaxBytes = &cfg.MaxBytes
+	}
+	if cfg.MaxMsgsPerSubject > 0 {
+		t.Others = append(t.Others, fmt.Sprintf("the stream keeps at most %d of each subject", cfg.MaxMsgsPerSubject))
+	}
+	t.RefusesWhenFull = cfg.Discard == jetstream.DiscardNew
+	return err
+}
+
 // InspectMessages is for Holdfast's own check before a move.
 func (b *Broker) InspectMessages() queues.InspectFunc {
 	i := &copyInspector{router: router{broker: b}, needed: map[string]neededFrom{}}

@@ -33,6 +33,20 @@ func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 	return nil
 }
 
+// DescribeBacklog is for Holdfast's own check before a pause.
+func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
+	topic, _, _ := strings.Cut(t.Name, "/")
+	if (source{topic: topic}).several() {
+		t.Others = append(t.Others, "retention.bytes of its topics was not read")
+		return nil
+	}
+	settings, err := b.cluster.topicSettings(ctx, topic)
+	if limit := retentionOf(settings).bytes; limit > 0 {
+		t.MaxBytes = &limit
+	}
+	return err
+}
+
 // InspectMessages is for Holdfast's own check before a move.
 func (b *Broker) InspectMessages() queues.InspectFunc {
 	i := &copyInspector{broker: b, copies: copyBuilder{broker: b}, compacted: map[string]*compactedTopic{}, sources: map[string]*recentRecords{}}

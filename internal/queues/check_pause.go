@@ -49,15 +49,25 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 	return risks
 }
 
+// BacklogDescriber is a driver whose logs have size limits that a backlog can reach.
+type BacklogDescriber interface {
+	// DescribeBacklog adds those limits to t.
+	DescribeBacklog(ctx context.Context, t *Target) error
+}
+
 // GatherForPause looks up the rules for [CheckPause].
 func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue string) *Rules {
 	target, err := Gather(ctx, driver, rules, queue)
 	if err != nil {
 		return &Rules{Unknown: "the broker does not answer"}
 	}
-	target.Guarded = false // that only stops copies, and no publisher
 	if surveyor, can := driver.(broker.Surveyor); can && target.Detour {
 		target.useSourceRules(ctx, surveyor)
+	}
+	if describer, can := driver.(BacklogDescriber); can {
+		if err := describer.DescribeBacklog(ctx, &target); err != nil {
+			target.Unknown = err.Error()
+		}
 	}
 	return &target.Rules
 }
@@ -71,10 +81,6 @@ func (t *Target) useSourceRules(ctx context.Context, surveyor broker.Surveyor) {
 		if source.Retention > 0 {
 			t.TTL = &source.Retention
 		}
-	}
-	t.Detour = false
-	if describer, can := surveyor.(TargetDescriber); can {
-		err = cmp.Or(err, describer.DescribeTarget(ctx, t))
 	}
 	if err != nil {
 		t.Unknown = err.Error()

@@ -214,7 +214,7 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 	case b.Kind == Discard:
 		return broker.Action{Verb: broker.VerbDrop}, ""
 	case b.Kind != Answer && moves.IsSecret(b.secrets, m.Stored):
-		return a, sensitive.Refusal
+		return a, queues.Secret.Refusef(sensitive.Refusal)
 	case b.Kind == GiveBack:
 		return broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: m.Queue}}, ""
 	case b.Kind == Answer && m.Message.ReplyTo == "":

@@ -51,6 +51,9 @@ func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
 func (b *Broker) InspectMessages() queues.InspectFunc {
 	i := &copyInspector{broker: b, copies: copyBuilder{broker: b}, compacted: map[string]*compactedTopic{}, sources: map[string]*recentRecords{}}
 	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
+		if to.Queue != "" && to.Queue == m.Queue { // it only returns to its failure queue
+			return nil
+		}
 		facts.Rehashed = i.rehashed(ctx, m, to)
 		facts.ReadBy, err = i.readBy(ctx, m)
 		if facts.ReadBy != "" {

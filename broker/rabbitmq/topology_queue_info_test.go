@@ -60,7 +60,7 @@ func TestArgumentProbe(t *testing.T) {
 			isQuorum,
 			answer("x-delivery-limit", "'x'", "'7'"),
 			answer("x-message-ttl", "'x'", "'70000'"),
-		}, queueInfo{queueType: queueQuorum, autoDelete: true, singleActive: true, expires: time.Minute, ttl: 70 * time.Second, deliveryLimit: 8}, 4},
+		}, queueInfo{queueType: queueQuorum, autoDelete: true, singleActive: true, expires: time.Minute, ttl: 70 * time.Second, deliveryLimit: 8, deadLetters: true}, 4},
 	} {
 		q := newArgumentProbe(serverVersion{major: c.version})
 		done := false

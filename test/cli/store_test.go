@@ -181,8 +181,8 @@ func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
 func TestStore_a_fix_that_is_not_out_costs_one_message(t *testing.T) {
 	s := newStoreFixture(t)
 	s.fail(30)
-	s.deploy(func(string) error { return errBank }) // the plan does not wait for the backoff schedule
-	s.runLine("plan new bank --why 'is the bank back?'", 0)
+	s.deploy(func(string) error { return errBank }) // the plan waits for a retry only as long as its patience
+	s.runLine("plan new bank --patience 10s --why 'is the bank back?'", 0)
 	stopped := s.runLine("plan start 1 --watch", 4, "stopped by itself: 1 of 1 failed again: bank answered 503", "to go 29", "release 1.43, the same")
 	s.wantCalls(1)
 	s.deploy(func(string) error { return library.Park(errors.New("no such account")) })

@@ -164,9 +164,10 @@ func reportGiveBack(ctx context.Context, r *cmdutil.Runtime, s *failures.Store, 
 // advice says what to do about the messages that still wait. Another run cannot return secret ones.
 func (g *giveBackResult) advice() string {
 	const again = "some messages were not returned: keep the database, and run the same command again"
+	secret := queues.Secret.Refusef(sensitive.Refusal)
 	var secrets int64
 	for i := range g.Plans { // each plan meets the same ones again
-		secrets = max(secrets, g.Plans[i].Refused[sensitive.Refusal]+g.Plans[i].Skipped[sensitive.Refusal])
+		secrets = max(secrets, g.Plans[i].Refused[secret]+g.Plans[i].Skipped[secret])
 	}
 	switch {
 	case secrets == 0:
@@ -182,7 +183,7 @@ func (g *giveBackResult) advice() string {
 func warnNotReturned(r *cmdutil.Runtime, p *failures.Plan) {
 	for _, reasons := range []map[string]int64{p.Refused, p.Skipped} {
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
-			r.Warnf("%s stayed: %s", textfmt.Count(int(reasons[why]), "message"), why)
+			r.Warnf("%s stayed: %s", textfmt.Count(int(reasons[why]), "message"), cmdutil.WordRefusals(why))
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.Taken)) {

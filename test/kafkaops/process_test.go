@@ -103,7 +103,7 @@ func (s *site) serve(sources string, n int) (stop func()) {
 	s.env = append(s.env, "HOLDFAST_STORE=sqlite:store.db")
 	s.eventually("the store has read them", func() bool {
 		out, _ := s.try("messages --output json")
-		ofOtherTests := strings.Count(out, "in queues that the store does not take") // they share the cluster
+		ofOtherTests := strings.Count(out, "warning: this leaves out") // they share the cluster
 		return strings.Count(out, `"type":"stored"`) == n && strings.Count(out, "warning") == ofOtherTests
 	})
 	return stop

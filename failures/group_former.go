@@ -2,8 +2,12 @@ package failures
 
 import "github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 
-// previousRules are those of release be28898d, the first that joined groups by patterns.
-const previousRules = currentRules - 1
+const (
+	previousRules = currentRules - 1
+
+	// firstJoiningRules are those of release be28898d, the first that joined groups by patterns.
+	firstJoiningRules = 1
+)
 
 // storedBy returns the group that a version of the rules has stored for this error under another id, or nil.
 func (mg *messageGrouper) storedBy(version int, r *parsedMessage) (*groupRecord, fingerprint.Group) {
@@ -22,29 +26,39 @@ func (mg *messageGrouper) formerGroup(r *parsedMessage) (g *groupRecord, former 
 	return g, former
 }
 
-// formerPattern returns the pattern to which the previous release would have joined this error, or nil.
+// formerPattern returns the pattern to which a former release would have joined this error, or nil.
 func (mg *messageGrouper) formerPattern(r *parsedMessage) *groupRecord {
-	former := fingerprint.ByRules(previousRules, r.errorText)
-	if former.ID == r.entry.Group {
-		return nil
-	}
-	if g := mg.storedPattern(former.Title); g != nil && g.Rules <= previousRules {
-		return g
+	for version := previousRules; version >= firstJoiningRules; version-- {
+		former := fingerprint.ByRules(version, r.errorText)
+		if former.ID == r.entry.Group {
+			continue
+		}
+		if g := mg.storedPattern(former.Title); g != nil && g.Rules <= version {
+			return g
+		}
 	}
 	return nil
 }
 
 // otherFormerGroup matters where the current rules make one group of several stored ones. own can be joined to only one
 // of them, but each may have an owner or a mute, and so keeps getting its failures.
-func (mg *messageGrouper) otherFormerGroup(r *parsedMessage, own *groupRecord) (*groupRecord, fingerprint.Group) {
+func (mg *messageGrouper) otherFormerGroup(r *parsedMessage, own *groupRecord) (other *groupRecord, as fingerprint.Group) {
 	if r.keptInFormerGroup || !fingerprint.MayHaveMoved(r.errorText) {
-		return nil, r.group
+		return nil, as
 	}
-	g, former := mg.storedBy(previousRules, r)
-	if g == nil || g.ID == own.Former || g.Root == own.Root && g.Split == 0 {
-		return nil, r.group
+	later := own
+	for version := previousRules; version >= firstJoiningRules; version-- {
+		g, former := mg.storedBy(version, r)
+		if g == nil || g.ID == later.ID {
+			continue
+		}
+		if g.ID != later.Former && (g.Root != later.Root || g.Split > 0) {
+			other = g
+			as = former
+		}
+		later = g
 	}
-	return g, former
+	return other, as
 }
 
 // keepFormerGroups keeps messages that are read again in the groups that a former release gave them.

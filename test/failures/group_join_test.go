@@ -69,3 +69,20 @@ func TestErase_takes_a_value_out_of_a_group_of_former_rules(t *testing.T) {
 		equal(s, "the erased value's count", s.groups("")[0].Blanks[0].Values["471108"], int64(0))
 	})
 }
+
+func TestGroups_that_the_previous_rules_kept_apart_go_on(t *testing.T) {
+	onBothDatabases(t, func(s *testStore) {
+		texts := []string{"no rate for {'id': 1, 'vat': None}", "no rate for {'id': 2, 'vat': 19}"}
+		for _, text := range texts {
+			former := fingerprint.ByRules(2, text)
+			record := fmt.Sprintf(`{"ID":%q,"Root":%[1]q,"Title":%q,"Rules":2}`, former.ID, former.Title)
+			must(s, s.execSQL(`INSERT INTO {groups} (id, root, record) VALUES ($1, $1, $2)`, former.ID, record))
+		}
+		for _, text := range append(texts, texts...) {
+			s.ingestAndGroup(parked("orders", text, ""))
+		}
+		for _, text := range texts {
+			equal(s, text, s.count(failures.Filter("group:"+fingerprint.ByRules(2, text).ID)), 2)
+		}
+	})
+}

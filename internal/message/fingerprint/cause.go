@@ -24,7 +24,7 @@ type cause struct {
 func Line(text string) string {
 	text, _ = cutRecordedTitles(text)
 	name, text := cutName(text)
-	return cmp.Or(currentRules.read(text).line, name)
+	return cmp.Or(readCurrent(text).line, name)
 }
 
 // RaisedLine is like [Line], but for Python it is the exception that was raised last, not its cause.
@@ -42,6 +42,17 @@ type rules struct {
 }
 
 var currentRules = rules{readLine: withViolations, readTrace: readTrace}
+
+// assignedCause matches an error that Node prints as an ordinary property, because it was not given to the constructor.
+var assignedCause = regexp.MustCompile(`((?:\n|\\n)  +)cause: ([\w.]*(?:rror|xception)[\w \[\]]*: )`)
+
+// readCurrent adds to the steps that are shared with release dedfd39e.
+func readCurrent(text string) cause {
+	if strings.Contains(text, "  cause: ") {
+		text = assignedCause.ReplaceAllString(text, "${1}[cause]: $2")
+	}
+	return currentRules.read(text)
+}
 
 func (r rules) read(text string) cause {
 	if strings.HasPrefix(text, "the worker said ") {

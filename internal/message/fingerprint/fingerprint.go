@@ -50,7 +50,7 @@ func Title(text string) string { return groupOf(text, nil).Title }
 
 func groupOf(text string, values []Value) Group {
 	text, recorded := cutRecordedTitles(text)
-	return groupBy(CurrentRules, text, values).withTitle(recorded[CurrentRules])
+	return groupBy(CurrentRules, text, values).withTitle(recorded.of(CurrentRules))
 }
 
 // groupBy applies one version of the rules.
@@ -71,13 +71,18 @@ func groupBy(version int, text string, values []Value) Group {
 		return g
 	}
 	if version == secondRules {
-		return formerRules.read(text).group(values, maxTitle)
+		return formerRules.read(text).group(scanner{values: values}, maxTitle)
 	}
-	return currentRules.read(text).group(values, maxTracedTitle)
+	if version == thirdRules {
+		return currentRules.read(text).group(scanner{values: values}, maxTracedTitle)
+	}
+	c := readCurrent(text)
+	c.line = withoutRecords(c.line) + nameBelow(c.line, text)
+	return c.group(scanner{values: values, current: true}, maxTracedTitle)
 }
 
-func (c cause) group(values []Value, most int) Group {
-	s := scanner{in: c.line + labelled(outerMark, c.outer), values: values}
+func (c cause) group(s scanner, most int) Group {
+	s.in = c.line + labelled(outerMark, c.outer)
 	return s.group(labelled(placeMark, c.place), most)
 }
 

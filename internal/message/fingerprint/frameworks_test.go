@@ -10,7 +10,7 @@ import (
 )
 
 // frameworkError is an answer of a real framework, with a model-labelled cause and the ids that releases computed for it.
-type frameworkError struct{ Cause, Trace, Be28898d, E3ab7eb string }
+type frameworkError struct{ Cause, Trace, Dedfd39e, Be28898d, E3ab7eb string }
 
 func frameworkErrors(t *testing.T) (all []frameworkError) {
 	t.Helper()
@@ -55,7 +55,7 @@ func TestFrameworks_each_cause_is_one_group_after_the_cut(t *testing.T) {
 func TestFrameworks_former_rules_give_the_released_ids(t *testing.T) {
 	t.Parallel()
 	for _, e := range frameworkErrors(t) {
-		for version, want := range []string{e.E3ab7eb, e.Be28898d} {
+		for version, want := range []string{e.E3ab7eb, e.Be28898d, e.Dedfd39e} {
 			if got := ByRules(version, e.Trace); got.ID != want {
 				t.Errorf("%s: the rules %d give %s (%q), want %s", e.Cause, version, got.ID, got.Title, want)
 			}

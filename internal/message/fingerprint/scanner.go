@@ -25,7 +25,8 @@ type scanner struct {
 	// closingQuote is the index of the quote that ends a quoted text which is kept.
 	closingQuote int
 
-	former bool // leaves out the rules of scanner_values.go
+	former  bool // leaves out the rules of scanner_values.go
+	current bool // adds those that release dedfd39e lacks
 
 	values []Value // nil unless somebody asks for them
 }
@@ -125,7 +126,7 @@ func (s *scanner) readWord() {
 		s.readURL(n + len("://"))
 		return
 	}
-	if n := emailLength(s.in[s.pos:]); n > 0 {
+	if n := s.emailLength(s.in[s.pos:]); n > 0 {
 		s.mask(s.beforeWide(s.in[s.pos : s.pos+n]))
 		return
 	}
@@ -350,16 +351,17 @@ func isShortName(word string) bool {
 }
 
 // emailLength is the length of the mail address that text begins with, or 0.
-func emailLength(text string) int {
+func (s *scanner) emailLength(text string) int {
+	inWord := func(c byte) bool { return isWordByte(c) || c == '-' && s.current }
 	name := 0
-	for name < len(text) && (isWordByte(text[name]) || strings.IndexByte(".+%", text[name]) >= 0) {
+	for name < len(text) && (inWord(text[name]) || strings.IndexByte(".+%", text[name]) >= 0) {
 		name++
 	}
 	if name == len(text) || text[name] != '@' {
 		return 0
 	}
 	host := name + 1
-	for host < len(text) && (isWordByte(text[host]) || text[host] == '.') {
+	for host < len(text) && (inWord(text[host]) || text[host] == '.') {
 		host++
 	}
 	host = len(strings.TrimRight(text[:host], "."))

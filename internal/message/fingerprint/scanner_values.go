@@ -126,7 +126,7 @@ func (s *scanner) keepsQuote(n int) bool {
 	case strings.HasSuffix(s.in[:s.pos], "[") && isComplaint(quoted), strings.HasSuffix(s.in[:s.pos], "at path "):
 		return true
 	}
-	return s.keepsQuotedText() || keepQuoteAlsoAfter[s.adjacentWord()] || s.afterWideFieldWord()
+	return s.keepsQuotedText() || keepQuoteAlsoAfter[s.adjacentWord()] || s.afterWideFieldWord() || s.current && s.isProgramName(quoted, rest)
 }
 
 // isComplaint reports whether a quoted text reads like a validator's message.

@@ -9,24 +9,28 @@ import (
 const (
 	firstRules   = 0 // release e3ab7eb
 	secondRules  = 1 // release be28898d
-	CurrentRules = 2
+	thirdRules   = 2 // release dedfd39e
+	CurrentRules = 3
 )
 
 // ByRules returns the group that a version of the rules gives to this text. Stores and scripts still have the former ids.
 func ByRules(version int, text string) Group {
 	text, recorded := cutRecordedTitles(text)
-	return groupBy(version, text, []Value{}).withTitle(recorded[version])
+	return groupBy(version, text, []Value{}).withTitle(recorded.of(version))
 }
 
-// MayHaveMoved is false for a text that surely has the same group as in release be28898d. It is much faster than [ByRules].
+// MayHaveMoved is false for a text that surely has the same group as in the releases since be28898d. It is much faster than [ByRules].
 func MayHaveMoved(text string) bool {
-	return strings.ContainsAny(text, "\n\\,;[") || strings.Contains(text, ". ")
+	return strings.ContainsAny(text, "\n\\,;[{@'\"`") || strings.Contains(text, ". ")
 }
 
 // SameGroup reports whether a later error has the group of an earlier one, which a former release may have cut.
 func SameGroup(earlier, later string) bool {
 	const formerCut = 2<<10 - 3 // at a character boundary
 	lostFrames := strings.Contains(earlier, cutMark) || len(earlier) >= formerCut && len(earlier) <= 2<<10
+	if strings.Contains(earlier, foldedFrames) && ByRules(thirdRules, earlier).ID == ByRules(thirdRules, later).ID {
+		return true
+	}
 	return ID(earlier) == ID(later) || lostFrames && ByRules(secondRules, earlier).ID == ByRules(secondRules, later).ID
 }
 
@@ -34,7 +38,15 @@ func SameGroup(earlier, later string) bool {
 // the text no longer gives it.
 type recordedTitles [CurrentRules + 1]string
 
-var titleMarks = recordedTitles{"\n[grouped by e3ab7eb as: ", "\n[grouped by be28898d as: ", "\n[grouped as: "}
+var titleMarks = recordedTitles{"\n[grouped by e3ab7eb as: ", "\n[grouped by be28898d as: ", "\n[grouped as: ", "\n[now grouped as: "}
+
+// of returns the title of a version. The latest two mostly agree, and then share the line that release dedfd39e can read.
+func (r recordedTitles) of(version int) string {
+	if version == CurrentRules && r[version] == "" {
+		return r[thirdRules]
+	}
+	return r[version]
+}
 
 func (r recordedTitles) String() string {
 	var lines strings.Builder

@@ -26,9 +26,10 @@ import (
 //	queue:   the queue whose consumer has failed; * and ? are wildcards
 //	place:   the queue from which the store took the message; likewise
 //	broker:  the name of its broker; likewise
+//	team:    the [Team] that owns its queue
 //	group:   the id of a group, or at least four characters of it
 //	reason:  a [broker.Reason], dead_lettered, unreadable or other
-//	state:   a [State], or all; without it, waiting
+//	state:   a [State], or all; without it, waiting, which is also called failed
 //	number:  the number of a message in the store
 //	upto:    the highest number
 //	after:   only higher numbers

@@ -288,22 +288,32 @@ func removeMessages(t *tx, messages []messageState) {
 	for _, m := range messages {
 		seqs = append(seqs, m.seq)
 	}
-	taken, policy, change := owningPlans(t, seqs), loadPolicy(t), bucketCounts{}
-	seqs = nil
-	samples := map[int64]int64{} // by bin
+	taken := owningPlans(t, seqs)
+	policy := loadPolicy(t)
 	sources := sourcesOfBins(t, messages)
+	var due []messageState
 	var kept time.Duration // the same for all, unless the policy has just changed
 	for _, m := range messages {
 		keep := policy.forTeam(t.teamOf(sources[m.bin])).retentionFor(m.state)
 		if taken[m.seq] == nil && keep > 0 && t.Now.Sub(m.changedAt) >= keep {
 			kept = keep
-			seqs = append(seqs, m.seq)
-			change[m.stateBucket]--
-			samples[m.bin] = m.seq
+			due = append(due, m)
 		}
 	}
-	if len(seqs) == 0 {
-		return
+	if len(due) > 0 {
+		removeAndLog(t, due, systemActf("retention: %s for more than %s", due[0].state, formatPeriod(kept)))
+	}
+}
+
+// removeAndLog needs at least one message.
+func removeAndLog(t *tx, messages []messageState, by Act) {
+	var seqs []int64
+	change := bucketCounts{}
+	samples := map[int64]int64{} // by bin
+	for _, m := range messages {
+		seqs = append(seqs, m.seq)
+		change[m.stateBucket]--
+		samples[m.bin] = m.seq
 	}
 	quotes := readQuotes(t, slices.Collect(maps.Values(samples)), false)
 	for _, table := range []string{"{messages}", "{facts}", "{states}", "{edits}"} {
@@ -313,9 +323,7 @@ func removeMessages(t *tx, messages []messageState) {
 	change.apply(t)
 	forgetQuotes(t, quotes)
 	t.SetCounter(counterRemoved, t.Counters[counterRemoved]+int64(len(seqs)))
-	state := messages[0].state
-	systemActf("retention: %s for more than %s", state, formatPeriod(kept)).
-		audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
+	by.audit(t, Event{Action: "removed", Count: int64(len(seqs)), Detail: fmt.Sprintf("numbers between %d and %d", seqs[0], seqs[len(seqs)-1])})
 }
 
 func removeGroups(t *tx) {
@@ -331,8 +339,8 @@ func removeGroups(t *tx) {
 	}
 }
 
-// Expire stops waiting for outcomes that are overdue, and cancels plans that nobody uses. A [Server] does this once a
-// minute.
+// Expire stops waiting for outcomes that are overdue, cancels plans that nobody uses, and removes finished messages of
+// a [Team] that is at its size limit. A [Server] does this once a minute.
 func (s *Store) Expire(ctx context.Context) error {
 	for _, state := range []State{Sent, Retrying} {
 		if err := forEachOverdue(ctx, s.db, state, outcomeTimeout, markNoNews); err != nil {
@@ -358,7 +366,7 @@ func (s *Store) Expire(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		err = measureSizes(ctx, s.db)
+		err = makeRoom(ctx, s.db)
 	}
 	if err != nil || warned == nil {
 		return err

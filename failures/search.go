@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
 // namedBin is a bin with the names of its root group, its broker and its drained queue.
@@ -36,6 +37,8 @@ type messageSearch struct {
 	indexCursor     int64
 	segmentsPerRead int
 	lastBatchMissed bool // none of the last candidates has matched
+
+	teams *teams.Index // nil unless the filter names a team, and the store has some
 
 	onProgress func() // may be nil
 }
@@ -92,7 +95,28 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
 	}
-	return s, nil
+	return s, s.loadTeams(t)
+}
+
+// loadTeams refuses a mistyped name, which would look like a team without failures. A scoped store does not tell which teams exist.
+func (s *messageSearch) loadTeams(t *tx) error {
+	for c := range s.root.Conditions() {
+		if !c.Is("team") {
+			continue
+		}
+		s.teams = t.rules().teams.index
+		if t.scope == nil && c.Value != "" && !c.Matches(loadPolicy(t).teamNames()...) {
+			return errorf(ErrInvalid, "there is no team %.60q", c.Value)
+		}
+	}
+	return nil
+}
+
+func (s *messageSearch) teamOf(in Source) string {
+	if s.teams == nil {
+		return ""
+	}
+	return s.teams.Of(in.Broker, in.Queue)
 }
 
 func descending(seqs []int64) []int64 {

@@ -131,7 +131,7 @@ func (s *messageSearch) lookUp(t *tx) (found []int64, from int64) {
 	return found, from
 }
 
-var binFields = []string{"queue", "place", "broker", "group", "reason"}
+var binFields = []string{"queue", "place", "broker", "team", "group", "reason"}
 
 // binMatches tests a condition on one of binFields.
 func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
@@ -142,6 +142,8 @@ func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
 		return c.Matches(b.drainedQueue)
 	case "broker":
 		return c.Matches(b.broker)
+	case "team":
+		return c.Matches(s.teamOf(b.source()))
 	case "reason":
 		return c.Value == b.reason
 	}

@@ -25,8 +25,8 @@ type Team struct {
 	KeepClosed  time.Duration `json:"keep_closed_ns,omitempty"`
 	KeepWaiting time.Duration `json:"keep_waiting_ns,omitempty"`
 
-	// MaxBytes limits the headers and bodies of its stored messages, in all states. At the limit, a [Server] leaves new
-	// ones on the broker. 0 means no limit.
+	// MaxBytes limits the headers and bodies of its stored messages, in all states. At the limit, a [Server] removes finished
+	// ones, and until there is room leaves new ones on the broker. 0 means no limit.
 	MaxBytes int64 `json:"max_bytes,omitempty"`
 
 	// Notifier gets its notifications instead of [ServerConfig].Notifier. It may be nil, and is not stored.

@@ -130,7 +130,7 @@ func (u teamUsage) atLimit(team Team) bool {
 	return team.MaxBytes > 0 && u.bytes[team.Name] >= team.MaxBytes
 }
 
-const limitRemedy = "raise its max_size, or discard messages and shorten its retention"
+const limitRemedy = "raise its max_size, or replay or discard messages"
 
 // checkTeamLimit returns an error if the queue has only the messages of a team that is at its limit. A drain then ends.
 // If it held its batch instead, the broker's timeout would requeue that again and again, up to a delivery limit.

@@ -28,7 +28,7 @@ func ParseFilter(text string, now time.Time) (Filter, error) {
 	}
 	for c := range root.Conditions() {
 		switch {
-		case c.Is("broker", "state", "number", "upto", "after"):
+		case c.Is("broker", "team", "state", "number", "upto", "after"):
 			return Filter{}, fmt.Errorf("%.60s needs a failure store, and a filter alone: name a queue in it as queue:NAME", c.Text)
 		case c.Is("group") && !isGroupPrefix(c.Value):
 			return Filter{}, fmt.Errorf("group %.60q is not 4 to %d hexadecimal digits", c.Value, groupDigits)

@@ -40,6 +40,7 @@ func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say fun
 			try(func(ctx context.Context) error { return b.checkFound(ctx, say) })
 		}
 	}
+	try(func(ctx context.Context) error { return k.Config.checkTeams(ctx, say) })
 	return all
 }
 

@@ -2,6 +2,7 @@ package failures
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -235,5 +236,26 @@ func TestSharedRead_has_one_snapshot_of_a_part(t *testing.T) {
 		equal(s, "later", [][2]int64{count(s.ctx, "hr"), count(shared, "hr")}, [][2]int64{{2, 2}, {1, 1}})
 		must(s, end())
 		equal(s, "after its end", count(shared, "hr"), [2]int64{2, 2})
+	})
+}
+
+func TestTeam_at_its_limit_loses_its_oldest_finished_messages(t *testing.T) {
+	onBothDatabases(t, func(s *testStore) {
+		teams := twoTeams()
+		teams[0].MaxBytes = 390_000
+		must(s, s.SetPolicy(s.ctx, failures.Policy{Teams: teams}, anna))
+		for _, name := range []string{"hr", "shop", "shop", "shop", "shop"} {
+			s.ingestOn(name, parked("tasks", timeout, strings.Repeat("x", 100_000)))
+		}
+		must(s, s.Expire(s.ctx))
+		equal(s, "the failed ones", []int64{s.count("team:shop state:failed"), s.count("-team:shop"), s.count("team:shop team:hr")}, []int64{4, 1, 5})
+		s.discard("number:1 number:3 number:4")
+		must(s, s.Expire(s.ctx))
+		left, err := s.Messages.Numbers(s.ctx, "state:all", 0)
+		must(s, err)
+		equal(s, "what is left", left, []int64{1, 2, 4, 5})
+		equal(s, "the counters add up", s.status().Books.Balanced(), true)
+		_, err = s.Messages.Count(s.ctx, "team:shpo")
+		equal(s, "a mistyped team is refused", errors.Is(err, failures.ErrInvalid), true)
 	})
 }

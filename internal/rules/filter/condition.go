@@ -262,8 +262,11 @@ func (n *Node) checkWords() error {
 
 func (n *Node) checkField(now time.Time) (err error) {
 	switch {
+	case n.Is("team"): // it is not among fieldNames, so team=x stays a comparison
+	case n.Is("state") && n.Value == "failed":
+		n.Value = "waiting"
 	case !n.Is(fieldNames...):
-		return fmt.Errorf("a filter has no field %.60q: use %s, or NAME=VALUE for a header or a field of the body. %s", n.Name, strings.Join(fieldNames, ", "), quoteHint)
+		return fmt.Errorf("a filter has no field %.60q: use %s, team, or NAME=VALUE for a header or a field of the body. %s", n.Name, strings.Join(fieldNames, ", "), quoteHint)
 	case n.Is("since", "before"):
 		n.Time, err = ParseTime(n.Value, now)
 	case n.Is("number", "upto", "after"):
@@ -274,10 +277,14 @@ func (n *Node) checkField(now time.Time) (err error) {
 		n.Value = strconv.FormatUint(number, 10)
 	case n.Is("error") && n.Value == "":
 		return fmt.Errorf("%s would match every message: give a text", n.Text)
-	case n.Is("reason") && !broker.Reason(n.Value).Valid() && !slices.Contains([]string{"dead_lettered", "unreadable", "other"}, n.Value):
+	case n.Is("reason") && !isReason(n.Value):
 		return fmt.Errorf("a reason is one of %s, dead_lettered, unreadable or other, not %.60q", broker.ReasonList(), n.Value)
 	}
 	return err
+}
+
+func isReason(value string) bool {
+	return broker.Reason(value).Valid() || slices.Contains([]string{"dead_lettered", "unreadable", "other"}, value)
 }
 
 // ParseTime reads an age, or a date with or without a time.

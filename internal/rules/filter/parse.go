@@ -121,7 +121,7 @@ func (n *Node) mergeRepeated() error {
 		switch first := seen[c.Name]; {
 		case n.hasSmallKeyword(i):
 			return fmt.Errorf("write %s in capitals. %s", strings.ToUpper(c.Text), quoteHint)
-		case c.Is("queue", "place", "broker", "group", "reason", "state", "number"):
+		case c.Is("queue", "place", "broker", "team", "group", "reason", "state", "number"):
 			if first != nil {
 				first.Children = append(first.Children, c)
 				continue

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/operations/pasted"
+	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
@@ -58,6 +59,10 @@ type messageList struct {
 	Warnings []string `json:"warnings,omitempty"`
 
 	Scope coverage.Scope `json:"scope,omitzero"`
+
+	// Returning is set if the filter looks for a certain message, which may be held or retrying.
+	Returning   *returning.Matches `json:"returning,omitempty"`
+	NotSearched []string           `json:"-"` // the gaps of Scope that no warning names
 
 	// Wider lists broader filters that find something, if this one does not.
 	Wider []filterSuggestion `json:"wider,omitempty"`
@@ -204,6 +209,14 @@ func showMessages(rc *requestContext) (messageList, error) {
 	ofSearch := l.Scope.NotRead
 	l.Scope = rc.listScope(&status)
 	l.Scope.AddGap(ofSearch...)
+	if err != nil || rc.params.flag("exact") { // the command sends many such requests for one list
+		return l, err
+	}
+	l.Returning = rc.searchReturning(l.Filter, &status.Policy)
+	if l.Returning != nil {
+		l.NotSearched = slices.Concat(l.Returning.NotSearched, coverage.Hidden(&status.Policy))
+		l.Scope.AddGap(l.NotSearched...)
+	}
 	return l, err
 }
 
@@ -216,7 +229,7 @@ const groupIDLength = 12
 // quickSearch takes whatever somebody has pasted. If that is not a filter, it is a text to search for.
 func quickSearch(rc *requestContext) (actionResult, error) {
 	f, found, err := rc.searchPasted()
-	if err == nil && len(found.Items) == 1 && found.Next == 0 && !comparisonLeftOut(f, found) {
+	if err == nil && len(found.Items) == 1 && found.Next == 0 && !comparisonLeftOut(f, found) && !rc.alsoReturning(f) {
 		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
 	}
 	// Only a whole id counts: its first four characters may be an order number.

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -370,7 +371,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	for id := range p.Groups {
 		g, _ := rc.scoped.Groups.Get(rc.ctx, id) // retention may have removed it, and then the id has to do
 		rc.showSplitValue(&g)
-		page.Titles[id] = cmp.Or(g.Label(), id)
+		page.Titles[id] = cmp.Or(fingerprint.ShortTitle(g.Label()), id)
 	}
 	history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
 	items, failed := rc.scoped.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())

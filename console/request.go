@@ -242,8 +242,18 @@ type errorResponse struct {
 	Status int    `json:"status"`
 }
 
+// withinOwnQueues is for a link from another team. It says the same whether the thing exists or not.
+func (rc *requestContext) withinOwnQueues(err error) error {
+	linked := rc.r.PathValue("group")+rc.r.PathValue("number")+rc.r.PathValue("plan") != ""
+	if !linked || rc.r.Method != http.MethodGet || !errors.Is(err, failures.ErrNotFound) || rc.scoped == nil || rc.scoped.Whole() {
+		return err
+	}
+	missing, _, _ := strings.Cut(err.Error(), ": ")
+	return httpErrorf(http.StatusNotFound, "%s in your queues. If it belongs to another team, ask %s", missing, rc.whomToAsk())
+}
+
 func (rc *requestContext) writeError(err error) {
-	r := refusalOf(err)
+	r := refusalOf(rc.withinOwnQueues(err))
 	if r.cause != nil && rc.r.Context().Err() == nil {
 		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", r.cause)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"html/template"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// templateFuncs are the functions of the templates. Those that return HTML put only numbers and times into it.
+// templateFuncs are the functions of the templates. Those that return HTML put only numbers, times and escaped text into it.
 var templateFuncs = template.FuncMap{
 	"figure":    func(n any) string { return textfmt.Number(toInt64(n)) },
 	"amount":    func(n any, noun string) string { return textfmt.Amount(toInt64(n), noun) },
@@ -43,6 +44,9 @@ var templateFuncs = template.FuncMap{
 	"capital":   func(text any) string { return capitalize(fmt.Sprint(text)) },
 	"excerpt":   fingerprint.Excerpt,
 	"short":     short,
+	"brief":     fingerprint.ShortTitle,
+	"place":     fingerprint.Place,
+	"zoned":     withTimeElements,
 	"release":   advice.KnownRelease,
 	"join":      strings.Join,
 	"begins":    strings.HasPrefix,
@@ -134,6 +138,25 @@ func clockTime(t time.Time) template.HTML {
 		return timeElement(t, t.UTC().Format(time.TimeOnly))
 	}
 	return timeElement(t, t.UTC().Format("2 Jan 15:04"))
+}
+
+// spokenTime matches a time in one of our own sentences, which terminals and webhooks get in UTC.
+var spokenTime = regexp.MustCompile(`(?:\d{4}-\d\d-\d\d |\d\d? [A-Z][a-z]{2} )?\d\d:\d\d(?::\d\d)? UTC`)
+
+// withTimeElements lets the script show the times of a sentence in the page's zone. A missing day or year is the present one.
+func withTimeElements(sentence string) template.HTML {
+	now := time.Now().UTC()
+	today := now.Format(time.DateOnly) + " "
+	missing := map[string]string{time.DateTime: today, "2006-01-02 15:04": today, "2006 2 Jan 15:04": now.Format("2006 ")}
+	return template.HTML(spokenTime.ReplaceAllStringFunc(template.HTMLEscapeString(sentence), func(spoken string) string {
+		text := strings.TrimSuffix(spoken, " UTC")
+		for layout, start := range missing {
+			if at, err := time.Parse(layout, start+text); err == nil {
+				return string(timeElement(at, text))
+			}
+		}
+		return spoken // a full date is a filter's bound, which must stay exact
+	}))
 }
 
 const sparklineStep = 5 // minutes

@@ -125,8 +125,8 @@ func notifiedTitle(t *tx, id string) string {
 	g.Title = plainTitle(g.Title)
 	g.maskTitle(rules, sample)
 	if !g.hasOneValue() {
-		return g.Title
+		return fingerprint.ShortTitle(g.Title)
 	}
 	row, _ := newest.fieldValues(rules)
-	return g.titleWithValues(row)
+	return fingerprint.ShortTitle(g.titleWithValues(row))
 }

@@ -171,7 +171,7 @@ const live = {
   },
 
   well() { live.heard = new Date(); live.say(""); },
-  stale(why) { live.say(`${why} This page shows how things were at ${live.heard.toISOString().slice(11, 19)} UTC, and updates itself as soon as it can.`); },
+  stale(why) { live.say(`${why} This page shows how things were at ${live.heard.toTimeString().slice(0, 8)}, and updates itself as soon as it can.`); },
   say(text) { if (one("#link").textContent !== text) one("#link").textContent = text; },
   toggle() { live.paused = !live.paused; live.say(""); live.connect(); dress(); },
 };

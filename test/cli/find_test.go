@@ -45,10 +45,10 @@ func TestFind(t *testing.T) {
 			return r
 		}
 		found := find(0, []string{
-			"14 messages, 2 groups, 3 queues", "12  bank down", "2  x.BankException: card 4711 was declined — in x.Z",
+			"14 messages, 2 groups, 3 queues", "12  bank down", "2  BankException: card 4711 was declined",
 			"billing-service.bills + billing-service.refunds, (dead: rejected)", "letters (dead letters)", parked,
 		}, "parked")
-		id := regexp.MustCompile(`was declined — in x.Z ← x.Y, raised as ChargeException\n +group ([0-9a-f]{12})`).FindStringSubmatch(found.out.String())
+		id := regexp.MustCompile(`was declined\n +in x.Z ← x.Y, raised as ChargeException\n +group ([0-9a-f]{12})`).FindStringSubmatch(found.out.String())
 		if id == nil {
 			t.Fatalf("no group of the dead letters:\n%s", &found.out)
 		}

@@ -171,7 +171,7 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 
 		look := []string{"--from", dlq, "--accept-charge"}
 		s.want(s.holdfast(append([]string{"parked", queue}, look...)...), 0,
-			"4 messages, 2 groups", "3  no error was recorded: rejected, from "+queue, "1  nothing says why it is here", "orders.invited")
+			"4 messages, 2 groups", "3  no error was recorded: rejected, from "+queue, "1  no error was recognised", "orders.invited")
 		s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), 0, `rejected from queue "billing-service.orders", 1 times`, `key "orders.created"`)
 		refuse := append([]string{"replay", queue, "--refuse-keys", "orders.invited"}, look...)
 		if s.name == "rabbitmq3" { // it believes an x-death that a producer sends

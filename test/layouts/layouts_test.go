@@ -217,6 +217,7 @@ func (s *site) wantServed() {
 		}
 	}
 	if s.dead == "" {
+		s.wantSearched()
 		return
 	}
 	if s.live != "" { // as somebody may list it by mistake
@@ -226,6 +227,20 @@ func (s *site) wantServed() {
 	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), "2 messages wait") })
 	s.eventually("serve refuses live work", func() bool { return s.live == "" || strings.Contains(get(address, "/health/ready"), "live work") })
 	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, "2 messages")
+}
+
+// wantSearched looks for one order that is held or retrying.
+func (s *site) wantSearched() {
+	address := s.serve(fmt.Sprintf("store: {url: 'sqlite:failures.db'}\nbrokers: {default: {queues: [%q]}}\n", s.source))
+	s.eventually("the console finds it", func() bool { return strings.Contains(get(address, "/find?q=ORD-1"), "1 message is held or retrying") })
+	s.eventually("the command finds it through the console", func() bool {
+		out, _ := s.run("messages", "ORD-1", "--store", "http://"+address)
+		return strings.Contains(out, "Held or retrying: 1 message")
+	})
+	if out, _ := s.run("messages", "ORD-1", "--store", "sqlite:failures.db"); !strings.Contains(out, "Held or retrying: 1") && !strings.Contains(out, "not searched") {
+		s.Error("a false all-clear on the database")
+	}
+	s.wantListed("parked", s.source)
 }
 
 func body(i int, live bool) []byte { return fmt.Appendf(nil, `{"order":"ORD-%d","live":%t}`, i, live) }

@@ -207,7 +207,7 @@ func (l *parkedListing) printQueueTable() error {
 	return t.Write(l.Stdout, l.TextWidth(), l.Heading)
 }
 
-// printGroups gives each group two lines: there is no room for an error beside its figures.
+// printGroups gives each group several lines: there is no room for an error beside its figures.
 func (l *parkedListing) printGroups(groups []*triage.Group) {
 	const indent = "          "
 	for i, g := range groups {
@@ -219,7 +219,10 @@ func (l *parkedListing) printGroups(groups []*triage.Group) {
 		if when := l.ageRange(g); when != "" {
 			about = append(about, when)
 		}
-		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, render.Truncate(render.Printable(g.Headline), max(l.TextWidth()-len(indent), 0)))
+		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, render.Truncate(render.Printable(fingerprint.ShortTitle(g.Headline)), max(l.TextWidth()-len(indent), 0)))
+		if place := fingerprint.Place(g.Headline); place != "" {
+			fmt.Fprintln(l.Stdout, l.Dim(render.Truncate(indent+render.Printable(place), l.TextWidth())))
+		}
 		fmt.Fprintln(l.Stdout, render.Truncate(indent+strings.Join(about, ", "), l.TextWidth()))
 		if g.Hint != "" {
 			fmt.Fprintln(l.Stdout, indent+strings.ReplaceAll(g.Hint, "\n", "\n"+indent))

@@ -88,11 +88,11 @@ func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show tri
 			*text = fingerprint.Excerpt(*text, traceLines)
 		}
 	}
+	v.Body(e, show)
 	v.Failure(e, r.Now())
 	if show.Headers {
 		v.Headers(r.Hiding().Stored(m).Message.Headers)
 	}
-	v.Body(e, show)
 	return nil
 }
 

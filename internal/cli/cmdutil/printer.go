@@ -42,6 +42,7 @@ func (s *Printer) EmitJSON(v any) error {
 const (
 	Bold       = "\x1b[1m"
 	Yellow     = "\x1b[33m"
+	faint      = "\x1b[2m"
 	ResetStyle = "\x1b[0m"
 )
 
@@ -60,6 +61,14 @@ func (s *Printer) Heading(text string) string {
 		return text
 	}
 	return Bold + text + ResetStyle
+}
+
+// Dim makes text on stdout grey, where [Printer.Heading] makes it bold.
+func (s *Printer) Dim(text string) string {
+	if !s.StdoutTerminal || s.Getenv("NO_COLOR") != "" {
+		return text
+	}
+	return faint + text + ResetStyle
 }
 
 // errDeclined ends a command whose question the user answered with no.

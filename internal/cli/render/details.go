@@ -14,7 +14,11 @@ import (
 )
 
 // Details writes the labelled fields of one message, row or plan.
-type Details struct{ W io.Writer }
+type Details struct {
+	W io.Writer
+
+	traces map[string]string // the name under which each text of several lines was written
+}
 
 // Field writes one escaped line, unless value is empty.
 func (v *Details) Field(name, value string) {
@@ -38,6 +42,7 @@ func (v *Details) Lines(name, text string) {
 	if text == "" {
 		return
 	}
+	text = v.once(name, text)
 	if short := fingerprint.Shorten(text, maxValueBytes); !strings.HasPrefix(text, short) { // a folded trace
 		text = short
 	}
@@ -46,6 +51,22 @@ func (v *Details) Lines(name, text string) {
 	if many {
 		fmt.Fprint(v.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", 15)))
 	}
+}
+
+// once replaces a text of several lines that was written before, as a stack trace is among the headers.
+func (v *Details) once(name, text string) string {
+	trace := strings.TrimSpace(text)
+	if !strings.Contains(trace, "\n") {
+		return text
+	}
+	if earlier, written := v.traces[trace]; written {
+		return "(see " + earlier + " above)"
+	}
+	if v.traces == nil {
+		v.traces = map[string]string{}
+	}
+	v.traces[trace] = name
+	return text
 }
 
 // Time writes a timestamp and its age, unless t is zero.
@@ -125,7 +146,7 @@ func (v *Details) Headers(headers map[string]any) {
 	}
 	fmt.Fprintln(v.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(triage.Text(headers[name]))))
+		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(v.once(name, triage.Text(headers[name])))))
 	}
 }
 

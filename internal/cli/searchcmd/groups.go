@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -157,7 +158,7 @@ func releaseSuffix(release string) string {
 	return render.UnlessZero(", with release ", release)
 }
 
-// printGroups gives each group two lines, as parked does.
+// printGroups gives each group several lines, as parked does.
 func (o overview) printGroups(l failures.GroupList) {
 	for _, g := range l.Groups {
 		where := textfmt.Count(len(g.Queues), "queue")
@@ -166,7 +167,10 @@ func (o overview) printGroups(l failures.GroupList) {
 		}
 		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.failedAgo(g, g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.failedAgo(g, g.LastAt))
 		o.Printf("")
-		o.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), g.Headline)), o.TextWidth()))
+		o.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), fingerprint.ShortTitle(g.Headline))), o.TextWidth()))
+		if place := fingerprint.Place(g.Headline); place != "" {
+			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(strings.Repeat(" ", 11)+render.Printable(place), o.TextWidth())))
+		}
 		for _, line := range []string{about, o.notes(g.Notes)} {
 			if line != "" {
 				o.Printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
@@ -288,7 +292,10 @@ func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {
 }
 
 func (o overview) printDetails(g failures.Group) {
-	o.PrintTitle(groupBadges(g) + g.Label())
+	o.PrintTitle(groupBadges(g) + fingerprint.ShortTitle(g.Label()))
+	if place := fingerprint.Place(g.Label()); place != "" {
+		fmt.Fprintln(o.Stdout, o.Dim(render.Printable(place)))
+	}
 	if g.Hint != "" {
 		for line := range strings.SplitSeq("\n"+g.Hint+"\n", "\n") {
 			o.Printf("%s", strings.ReplaceAll(line, "\t", "    "))

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -33,7 +34,7 @@ func NewMessages(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "messages [FILTER]",
 		Short:   "Find messages in the failure store by any id or word",
-		Long:    "Messages lists the stored messages that match, the newest first.\n\n" + storesession.FilterHelp,
+		Long:    "Messages lists the stored messages that match, the newest first. A word or an id is also searched\namong held and retrying messages.\n\n" + storesession.FilterHelp,
 		Example: "  holdfast messages ORD-10023\n  holdfast messages group:5b0c since:2h\n  holdfast messages state:all '\"no funds\"'",
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
 			names, err := columns.Parse(chosen...)
@@ -68,6 +69,8 @@ type searchLine struct {
 	Unreadable int64            `json:"unreadable_bodies,omitempty"`
 	Unchecked  triage.Unchecked `json:"unchecked,omitzero"`
 	Scope      coverage.Scope   `json:"scope"`
+
+	Returning *returning.Matches `json:"returning,omitempty"`
 }
 
 func listMessages(ctx context.Context, d *storesession.Session, f failures.Filter, page storesession.PageFlags, chosen ...string) error {
@@ -90,23 +93,29 @@ func listMessages(ctx context.Context, d *storesession.Session, f failures.Filte
 	}
 	found.Unchecked = triage.Unchecked(left.Count())
 	total.N = max(total.N, int64(len(found.Items))) // a count may run out of time
+	beyond := searchBeyondStore(ctx, d, f, page.Paging)
+	beyond.printMatches(d)
 	if err := listWithColumns(ctx, d, found.Items, f.Has("state"), chosen); err != nil {
 		return err
 	}
 	scope := coverage.OfStore(&d.Snapshot.Status, d.Snapshot.Whole)
 	scope.AddSearch(&found)
+	scope.AddGap(beyond.notSearched...)
 	d.EmitIfJSON(searchLine{
 		LineType: storesession.LineType{Type: "summary"}, Matching: total, Filter: seen, Unread: d.Snapshot.Books.Unread,
 		SearchedTo: found.SearchedTo, LongBodies: found.LongBodies, Unreadable: found.UnreadableBodies, Unchecked: found.Unchecked, Scope: scope,
+		Returning: beyond.matches,
 	})
 	switch {
 	case d.JSON():
+	case len(found.Items) == 0 && beyond.found():
 	case total == failures.Count{} && found.Next == 0:
 		err = explainEmpty(ctx, d, f, scope)
 	default:
 		adviseMessages(d, found.Items, total, seen)
 	}
 	page.SuggestNextPage(d, found.Next, "messages", seen, cmdutil.FlagArgs("columns", strings.Join(chosen, ","))...)
+	beyond.printGaps(d)
 	reportSearchLimits(d, found)
 	reportJoinedGroups(ctx, d, f)
 	return err
@@ -224,8 +233,23 @@ func ResolveMessage(ctx context.Context, d *storesession.Session, ref string) (i
 	others, err := d.Messages.Count(ctx, byID)
 	if others.N > 0 {
 		d.Warnf("%d is taken as a number in the store, but it is an id, too: %s", n, d.Command("messages", byID))
+	} else {
+		warnIfInOthers(ctx, d, ref)
 	}
 	return n, err
+}
+
+// warnIfInOthers is for somebody who means an order's number. Short numbers occur in most messages.
+func warnIfInOthers(ctx context.Context, d *storesession.Session, number string) {
+	const minDigits = 3
+	if len(number) < minDigits {
+		return
+	}
+	byWord := failures.Filter("state:all").And("", number)
+	found, _ := d.Messages.Search(ctx, byWord, failures.Paging{Size: 2}) // it is only for a warning
+	if slices.ContainsFunc(found.Items, func(m failures.Summary) bool { return fmt.Sprint(m.Number) != number }) {
+		d.Warnf("%s is taken as a number in the store, but other messages contain it: %s", number, d.Command("messages", byWord))
+	}
 }
 
 // ShowFrom shows a message that the store has taken from p.
@@ -276,10 +300,12 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 	d.PrintTitle(fmt.Sprintf("message %d, %s: %s", m.Number, storesession.DisplayName(m.State), m.Error))
 	v := render.Details{W: d.Stdout}
 	printStoreFields(&v, m.Message)
+	if m.Stored != nil {
+		v.Body(e, detail)
+	}
 	v.Failure(e, d.Now())
 	if m.Stored != nil {
 		v.Headers(m.Stored.Message.Headers)
-		v.Body(e, detail)
 	}
 	d.PrintHistory(m.History)
 	if e.BodyCut {

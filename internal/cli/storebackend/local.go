@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
@@ -111,7 +112,7 @@ func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot)
 	d = PlanDetails{Warnings: p.Warnings(&s.Status), Titles: map[string]string{}}
 	for id := range p.Groups {
 		g, _ := localGroups{ps.store.Groups, ps.store}.Get(ctx, id) // retention may have removed it, and then the id has to do
-		d.Titles[id] = g.Label()
+		d.Titles[id] = fingerprint.ShortTitle(g.Label())
 	}
 	if d.Changes, err = ps.editDiff(ctx, p); err != nil || !Unstarted(p) {
 		return d, err

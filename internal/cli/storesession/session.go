@@ -43,7 +43,8 @@ type Session struct {
 	Scope    BrokerScope
 	Close    func()
 
-	database *failures.Store // nil for a console
+	database *failures.Store    // nil for a console
+	api      *consoleapi.Client // nil for a database
 }
 
 // Resolve finds the store's address. DATABASE_URL comes last, because it is often a service's own
@@ -109,6 +110,7 @@ func (d *Session) connect(ctx context.Context, at app.StoreConfig) error {
 	if err != nil {
 		return err
 	}
+	d.api = api
 	d.consoleURL = api.URL
 	d.Backend = storebackend.Remote(api)
 	return nil

@@ -52,3 +52,11 @@ func (s *Scope) AddSearch(found *failures.Found) {
 	s.AddGapIf(found.UnreadableBodies > 0, "some bodies could not be decoded")
 	s.AddGapIf(found.LongBodies, "only the beginning of long bodies is searched")
 }
+
+// Hidden returns the gap of a search in a store that hides values, or none.
+func Hidden(policy *failures.Policy) []string {
+	if len(policy.Hide.Headers)+len(policy.Hide.Fields) == 0 {
+		return nil
+	}
+	return []string{"hidden values"}
+}

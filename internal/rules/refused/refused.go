@@ -70,6 +70,14 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 	return found, nil
 }
 
+// DelayQueues returns the queues in which a source's retries may be. listed is as for [Finder.Find].
+func DelayQueues(driver broker.Sifter, source string, listed []string) (names []string) {
+	for _, p := range places(driver, source, listed) {
+		names = append(names, p.name)
+	}
+	return names
+}
+
 // places returns the longest delay first.
 func places(driver broker.Sifter, source string, listed []string) (all []place) {
 	placer, copies := driver.(optional.RetryPlacer)

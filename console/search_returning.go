@@ -1,0 +1,86 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/operations/returning"
+)
+
+// searchReturning searches the person's held and retrying messages. It returns nil if f does not ask for them. A temporary copy
+// reports them as not read.
+func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Policy) *returning.Matches {
+	if !returning.Wanted(f) || rc.Mirror != nil {
+		return nil
+	}
+	if len(rc.Brokers) == 0 {
+		return returning.Unsearched("this console has no broker")
+	}
+	if !rc.lockHoldQueues() {
+		return returning.Unsearched("somebody else is reading them; search again")
+	}
+	defer rc.poller.holdQueueMu.Unlock()
+	found := returning.Search(rc.ctx, f, policy, rc.returningSources())
+	if found.Searched > 0 {
+		rc.changeToken = "" // each update would browse them again
+	}
+	return found
+}
+
+// lockHoldQueues gives up after the time of one search, because a resume may take minutes.
+func (rc *requestContext) lockHoldQueues() bool {
+	ctx, cancel := context.WithTimeout(rc.ctx, returning.Timeout)
+	defer cancel()
+	for !rc.poller.holdQueueMu.TryLock() {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}
+
+func (rc *requestContext) returningSources() (all []returning.Source) {
+	for _, b := range rc.Brokers {
+		listed := b.listedQueues()
+		unacked := b.unackedByQueue()
+		for _, queue := range b.sources() {
+			if rc.scoped.HasSource(failures.Source{Broker: b.Name, Queue: queue}) {
+				all = append(all, returning.Source{
+					Broker: b.Name, Queue: queue, Team: rc.teams.Of(b.Name, queue), Driver: b.Driver,
+					Listed: listed, Unacked: unacked, Bodies: rc.canOperate(b.Name, queue),
+				})
+			}
+		}
+	}
+	return all
+}
+
+// unackedByQueue returns what RabbitMQ's management API has last said.
+func (b *Broker) unackedByQueue() map[string]int {
+	if b.Look == nil {
+		return nil
+	}
+	look := b.Look()
+	if look.Facts == nil || look.Facts.RabbitMQ == nil {
+		return nil
+	}
+	unacked := map[string]int{}
+	for i := range look.Facts.RabbitMQ.Queues {
+		if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost && q.Unacked > 0 {
+			unacked[q.Name] = int(q.Unacked)
+		}
+	}
+	return unacked
+}
+
+// alsoReturning reports whether a search that has found one stored message has a match on a broker, too.
+func (rc *requestContext) alsoReturning(f failures.Filter) bool {
+	status, err := rc.scoped.BriefStatus(rc.ctx)
+	if err != nil {
+		return true // the list reports it
+	}
+	found := rc.searchReturning(f, &status.Policy)
+	return found != nil && found.Count > 0
+}

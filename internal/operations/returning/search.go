@@ -1,0 +1,262 @@
+package returning
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/refused"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// On RabbitMQ a message cannot return while a search has it, so a search is short.
+const (
+	Timeout = 3 * time.Second
+
+	maxRead       = 1000 // of each queue
+	maxListed     = 50
+	maxConcurrent = 8
+	maxErrorBytes = 512
+)
+
+// The states of a [Match].
+const (
+	held     = "held"
+	retrying = "retrying"
+)
+
+// Source is a queue that a service consumes, and that the person may see.
+type Source struct {
+	Broker, Queue, Team string
+	Driver              queues.Driver
+
+	// Listed has all queues of a RabbitMQ, and Unacked their messages that consumers have. Both may be nil.
+	Listed  []string
+	Unacked map[string]int
+
+	// Bodies is true if the person may read its payloads.
+	Bodies bool
+}
+
+// Match is a held or retrying message, without its payload and its hidden values.
+type Match struct {
+	State    string    `json:"state"` // held or retrying
+	Broker   string    `json:"broker"`
+	Queue    string    `json:"queue"`
+	Place    string    `json:"place"` // its hold or delay queue
+	ID       string    `json:"id"`
+	Error    string    `json:"error"`
+	FailedAt time.Time `json:"failed_at,omitzero"`
+}
+
+// Matches is the result of a search.
+type Matches struct {
+	Messages    []Match  `json:"messages,omitempty"` // the latest failures first
+	Count       int      `json:"count"`              // also of those that are not listed
+	Searched    int      `json:"searched"`
+	NotSearched []string `json:"not_searched,omitempty"`
+}
+
+// Unsearched is the result where nothing could be searched.
+func Unsearched(why string) *Matches {
+	return &Matches{NotSearched: []string{"held and retrying messages (" + why + ")"}}
+}
+
+// Search browses the holds and delay queues of the sources, where that has no side effects.
+func Search(ctx context.Context, f failures.Filter, policy *failures.Policy, sources []Source) *Matches {
+	q, err := newQuery(f, policy)
+	if err != nil {
+		return Unsearched("this filter works only in the store")
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	s := &search{query: q, skipped: map[gap]int{}}
+	slots := make(chan struct{}, maxConcurrent)
+	var running sync.WaitGroup
+	for _, source := range sources {
+		if q.covers(&source) {
+			slots <- struct{}{}
+			running.Go(func() {
+				s.readSource(ctx, &source)
+				<-slots
+			})
+		}
+	}
+	running.Wait()
+	for g, n := range s.skipped {
+		s.found.NotSearched = append(s.found.NotSearched, g.describe(n))
+	}
+	slices.Sort(s.found.NotSearched)
+	slices.SortStableFunc(s.found.Messages, func(a, b Match) int { return b.FailedAt.Compare(a.FailedAt) })
+	return &s.found
+}
+
+// gap counts messages, or source queues if their messages cannot be counted.
+type gap struct {
+	state, why string
+	uncounted  bool
+}
+
+func (g gap) describe(n int) string {
+	if g.uncounted {
+		return fmt.Sprintf("%s messages of %s (%s)", g.state, textfmt.Count(n, "queue"), g.why)
+	}
+	return fmt.Sprintf("%s (%s)", textfmt.Count(n, g.state+" message"), g.why)
+}
+
+type search struct {
+	query
+
+	mu      sync.Mutex
+	found   Matches
+	skipped map[gap]int
+}
+
+func (s *search) skip(g gap, n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n > 0 {
+		s.skipped[g] += n
+	}
+}
+
+func (s *search) readSource(ctx context.Context, source *Source) {
+	s.readQueues(ctx, source, held, source.Driver.HoldPlace(source.Queue))
+	delays := refused.DelayQueues(source.Driver, source.Queue, source.Listed)
+	switch {
+	case len(delays) == 0:
+		s.skip(gap{state: retrying, why: notShown, uncounted: true}, 1)
+	case len(delays) > 1 && source.Listed == nil:
+		s.skip(gap{state: retrying, why: "without the management API, only the default delays are known", uncounted: true}, 1)
+	}
+	s.readQueues(ctx, source, retrying, delays...)
+}
+
+const notShown = "this broker does not show them"
+
+// readQueues does not pass on a broker's error, which may name what the person must not see.
+func (s *search) readQueues(ctx context.Context, source *Source, state string, names ...string) {
+	why := ""
+	for _, name := range names {
+		switch err := s.readQueue(ctx, source, state, name); {
+		case err == nil, errors.Is(err, broker.ErrMissing):
+		case errors.Is(err, broker.ErrUnsupported):
+			why = notShown
+		case errors.Is(err, broker.ErrPermission):
+			why = "the broker's user may not read them"
+		default:
+			why = "they could not all be read in time"
+		}
+	}
+	if why != "" {
+		s.skip(gap{state: state, why: why, uncounted: true}, 1)
+	}
+}
+
+func (s *search) readQueue(ctx context.Context, source *Source, state, name string) error {
+	if source.Listed != nil && !slices.Contains(source.Listed, name) { // RabbitMQ would log an error
+		return nil
+	}
+	depth, err := source.Driver.Depth(ctx, name)
+	if err != nil {
+		return err
+	}
+	s.skip(gap{state: state, why: "a consumer has them now"}, source.Unacked[name])
+	if depth.Empty() {
+		return nil
+	}
+	if why := s.obstacle(source, depth); why != "" {
+		s.skip(gap{state: state, why: why, uncounted: depth.Messages == 0}, max(depth.Messages, 1))
+		return nil
+	}
+	return s.browse(ctx, source, state, name, depth)
+}
+
+func (s *search) obstacle(source *Source, depth broker.Depth) string {
+	switch {
+	case depth.Charge != "":
+		return "browsing them would count as a delivery"
+	case s.readsValues && !source.Bodies:
+		return "this filter needs the role operator"
+	}
+	return ""
+}
+
+func (s *search) browse(ctx context.Context, source *Source, state, name string, depth broker.Depth) error {
+	view := &maskedView{Sifter: source.Driver, query: &s.query, brokerName: source.Broker}
+	options := triage.ListOptions{Select: triage.Selection{Filter: s.ofMessages}, Look: maxRead, Window: triage.WindowOf(depth)}
+	outcome, err := triage.List(ctx, view, triage.Place{Queue: name}, options, func(m *broker.Stored) error {
+		s.add(Match{
+			State: state, Broker: source.Broker, Queue: source.Queue, Place: name,
+			ID: triage.Name(m), Error: broker.CutText(view.errorLine(), maxErrorBytes), FailedAt: triage.FailedAt(m),
+		})
+		return nil
+	})
+	s.mu.Lock()
+	s.found.Searched += view.seen - view.withheld
+	s.mu.Unlock()
+	s.skip(gap{state: state, why: "they match sensitive_keys"}, view.withheld)
+	s.skip(gap{state: state, why: "the filter could not check them"}, outcome.Unchecked.Count)
+	switch {
+	case err != nil:
+		return err
+	case view.seen >= maxRead:
+		s.skip(gap{state: state, why: "a search reads " + textfmt.Number(maxRead) + " in each queue"}, depth.Messages-view.seen)
+	case outcome.Incomplete != "":
+		return errors.New(outcome.Incomplete)
+	case !depth.Approximate:
+		s.skip(gap{state: state, why: "they moved during the search"}, depth.Messages-view.seen)
+	}
+	return nil
+}
+
+func (s *search) add(m Match) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.found.Count++
+	if len(s.found.Messages) < maxListed {
+		s.found.Messages = append(s.found.Messages, m)
+	}
+}
+
+// maskedView gives a filter only what the store would show, so that no result depends on a hidden value.
+type maskedView struct {
+	broker.Sifter
+	query      *query
+	brokerName string
+
+	seen, withheld int
+	errorLine      func() string // of the latest message
+}
+
+// Sift implements [broker.Sifter].
+func (v *maskedView) Sift(
+	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (broker.Sifted, error) {
+	return v.Sifter.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
+		v.seen++
+		m.Message.Broker = v.brokerName // another broker's registry would give hidden fields other names
+		if moves.IsSecret(v.query.secrets, m) {
+			v.withheld++
+			return broker.Action{Verb: broker.VerbKeep}, nil
+		}
+		shown := masked.Of(v.query.hide, m)
+		v.errorLine = func() string { return shown.Line(triage.Failure(m)) }
+		visible := shown.Stored()
+		if !bytes.Equal(visible.Message.Body, m.Message.Body) { // it is decoded now
+			visible.Message.ContentType = ""
+			visible.Message.ContentEncoding = ""
+		}
+		return pick(ctx, visible)
+	})
+}

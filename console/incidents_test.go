@@ -56,7 +56,7 @@ func TestThePagesOfABrakedQueueSayWhatHappenedAndHowToGoOn(t *testing.T) {
 		"outages":                            "holdfast replay group:" + group + " --set",
 		"queues":                             ">braked<",
 		"failures":                           "the brake has stopped billing",
-		"failures/" + group:                  "<h1>(sqlite3.IntegrityError) field currency: not an allowed value",
+		"failures/" + group:                  "<h1>(IntegrityError) field currency: not an allowed value",
 		"plans/new?kind=replay&q=queue:bil*": "body.order_id is ORD-1",
 	} {
 		if got := page(path); !strings.Contains(got, want) || strings.Contains(got, madeUpID) {

@@ -43,7 +43,7 @@ func (rc *requestContext) copyBanner() *copyBanner {
 // rewordForCopy corrects the meanings that speak of a store.
 func rewordForCopy(outcomes []planOutcome) {
 	meanings := map[string]string{
-		"failed again": "it waits on the broker again, as a new message",
+		"failed again": "it is on the broker again, as a new message",
 		"discarded":    "it was removed from the broker for good",
 		"no news yet":  "the broker has it; only Holdfast's consumers report a success",
 		"no news":      "it was not seen to fail again",

@@ -40,7 +40,7 @@ type editPage struct {
 func editableMessage(rc *requestContext) (loadedMessage, error) {
 	m, err := rc.requestedMessage()
 	if err == nil && m.State != failures.Waiting {
-		err = httpErrorf(http.StatusConflict, "message %d no longer waits: plan %d has dealt with it", m.Number, m.Plan)
+		err = httpErrorf(http.StatusConflict, "message %d is no longer failed: plan %d has dealt with it", m.Number, m.Plan)
 	}
 	if err != nil {
 		return m, err

@@ -161,7 +161,7 @@ func makePlan(rc *requestContext) (actionResult, error) { return rc.createPlan(f
 func filterRequest(rc *requestContext) (failures.Request, error) {
 	r := planRequest(rc)
 	if len(r.Filter.Parts()) == 0 {
-		return r, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:waiting takes all")
+		return r, httpErrorf(http.StatusBadRequest, "which messages? Give a filter as q, such as group:5b0c; state:failed takes all")
 	}
 	r.Changes = changeLines(rc)
 	if wantsEdit(rc) && len(r.Changes) == 0 {
@@ -405,7 +405,7 @@ func planOutcomes(p *failures.Plan) []planOutcome {
 	rest := planOutcome{"to go", p.ToGo(), "oldest first", ""}
 	if p.Stage.Final() {
 		rest.Name = "not reached"
-		rest.Meaning = "they still wait"
+		rest.Meaning = "they stay failed"
 	}
 	return slices.DeleteFunc([]planOutcome{
 		{"done", p.Fates[failures.Done], "a consumer has processed it, or has dropped it on purpose", "good"},
@@ -416,7 +416,7 @@ func planOutcomes(p *failures.Plan) []planOutcome {
 		{"discarded", p.Fates[failures.Discarded], "it stays in the store until retention removes it", "dim"},
 		{"answered", p.Fates[failures.Answered], "the caller got a reply", "good"},
 		{"returned", p.Fates[failures.Returned], "it is back in the queue from which the store took it", "dim"},
-		{"undone", p.Fates[failures.Waiting], "it waits again", "dim"},
+		{"undone", p.Fates[failures.Waiting], "it is back among the failed", "dim"},
 		{"not sent", countSkipped(p), "no copy has arrived; the list below says why", "warn"},
 		{"in doubt", p.InDoubt, "nobody knows whether its copy has arrived", "warn"},
 		{"sent without a confirm", p.Unconfirmed, "its copy may have arrived", "warn"},

@@ -26,7 +26,7 @@ func renderMain(t *testing.T, page string, view any) string {
 
 func TestACancelledPlanDoesNotClaimThatAllAreSent(t *testing.T) {
 	t.Parallel()
-	for total, want := range map[int64]string{120: "It has not reached 119, which still wait. It waits for news of 1.", 1: "All are sent. It waits for news of 1."} {
+	for total, want := range map[int64]string{120: "It has not reached 119, which stay failed. It expects news of 1.", 1: "All are sent. It expects news of 1."} {
 		p := &failures.Plan{Stage: failures.Cancelled}
 		p.Kind, p.Total, p.Fates = failures.Replay, total, map[failures.State]int64{failures.Retrying: 1}
 		if got := renderMain(t, "plan", planPage{Plan: p, Status: &failures.Status{}, May: true}); !strings.Contains(got, want) {

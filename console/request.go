@@ -231,7 +231,7 @@ func refusalOf(err error) *refusal {
 	}
 	for _, class := range []error{store.ErrUnreachable, store.ErrBusy, store.ErrFull, store.ErrSchema, context.DeadlineExceeded} {
 		if errors.Is(err, class) {
-			return &refusal{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures wait in their queues meanwhile", class), err}
+			return &refusal{http.StatusServiceUnavailable, fmt.Sprintf("the database does not work now (%v); new failures stay in their queues meanwhile", class), err}
 		}
 	}
 	return &refusal{http.StatusInternalServerError, "something went wrong; the console's log says what", err}

@@ -36,6 +36,7 @@ var templateFuncs = template.FuncMap{
 	"chart":     newBarChart,
 	"progress":  progressSegments,
 	"differ":    splitAtDifference,
+	"stateName": func(name any) string { return advice.StateName(fmt.Sprint(name)) },
 	"stageName": advice.StageName,
 	"words":     func(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") },
 	"kind":      incident.Label,

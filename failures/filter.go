@@ -117,11 +117,11 @@ func (f Filter) Describe(now time.Time) string {
 	case err != nil:
 		return "messages that match " + string(f)
 	case len(root.Children) == 0:
-		return "all waiting messages"
+		return "all failed messages"
 	case f.Has("state"):
 		return "messages where " + root.Describe()
 	default:
-		return "waiting messages where " + root.Describe()
+		return "failed messages where " + root.Describe()
 	}
 }
 

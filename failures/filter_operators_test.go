@@ -43,7 +43,7 @@ func TestFilter_takes_pasted_text(t *testing.T) {
 		if field, value, _ := strings.Cut(text, ":"); field == "id" || field == "release" {
 			want = fmt.Sprintf("the %s is %q", field, value)
 		}
-		if got := Filter(text).Describe(time.Now()); got != "waiting messages where "+cmp.Or(special[text], want) {
+		if got := Filter(text).Describe(time.Now()); got != "failed messages where "+cmp.Or(special[text], want) {
 			t.Errorf("%s means: %s", text, got)
 		}
 	}
@@ -56,7 +56,7 @@ func TestFilter_keeps_its_meaning_when_it_is_changed(t *testing.T) {
 	for got, want := range map[string]string{
 		string(f.Without("queue")):          `a OR queue:b -since:2026-12-27T08:00:00Z body."first name"="A*" upto:7`,
 		strings.Join(f.Values("queue"), ""): "",
-		Filter("since:2026-12-27 08:00 -(a OR qty>1)").Describe(now): `waiting messages where the failure is at or after 2026-12-27 08:00:00 UTC and ` +
+		Filter("since:2026-12-27 08:00 -(a OR qty>1)").Describe(now): `failed messages where the failure is at or after 2026-12-27 08:00:00 UTC and ` +
 			`(the text does not contain "a" and the body field or header qty is missing or not above 1)`,
 	} {
 		if got != want {

@@ -131,7 +131,7 @@ func TestIncident_of_a_group_is_new_grows_ends_and_is_back(t *testing.T) {
 	const text = "(sqlite3.IntegrityError) order 4711 has no postcode"
 	s.fail(1, text)
 	first := s.expect("new")[0]
-	if want := "NEW production: orders: (sqlite3.IntegrityError) order # has no postcode | The failure is new, with 1 message, in release 1.0"; first.Text != want {
+	if want := "NEW production: orders: (IntegrityError) order # has no postcode | The failure is new, with 1 message, in release 1.0"; first.Text != want {
 		t.Errorf("the text is %q", first.Text)
 	}
 	s.fail(19, text)

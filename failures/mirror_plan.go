@@ -181,7 +181,7 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 		s.setOutcomes(s.picked, nil)
 	} else { // the driver does not say which
 		s.gate.ForgetSent()
-		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which still wait: %v", removed, s.expected, q.queue, err))
+		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which are left: %v", removed, s.expected, q.queue, err))
 	}
 	switch {
 	case err != nil: // its class is about other messages

@@ -22,7 +22,7 @@ func (ps Plans) Get(ctx context.Context, id int64) (found Plan, err error) {
 		found.Targets = withQueueStatus(t, p.Targets)
 		if other := p.blockingPlan(t, openPlans(t)); other != nil && p.Stage.Active() {
 			found.blocked = true
-			found.Note = fmt.Sprint("waits for plan ", other.ID, ", which sends to the same queue")
+			found.Note = fmt.Sprint("is scheduled after plan ", other.ID, ", which sends to the same queue")
 		}
 		if s, err := newSearch(t, p.Filter.Without("upto")); err == nil && p.Beyond == 0 { // retention may have removed its group
 			found.Newer = p.countNewer(t, s)
@@ -76,7 +76,7 @@ func (ps Plans) change(ctx context.Context, id int64, by Act, verb string, stage
 func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 	return ps.change(ctx, id, by, "start", []Stage{Ready, Asked, Paused, Stopped}, func(t *tx, p *planRecord) error {
 		if p.Stage == Asked && loadPolicy(t).Approval { // otherwise the policy has changed since
-			return errorf(ErrConflict, "you cannot start plan %d, because it waits for the approval of a second person", id)
+			return errorf(ErrConflict, "you cannot start plan %d, because it needs the approval of a second person", id)
 		}
 		p.AwaitsRelease = false
 		if p.Retry != nil && (p.Retry.AfterRelease || t.Now.After(p.Retry.Until)) {
@@ -96,7 +96,7 @@ func (ps Plans) Start(ctx context.Context, id int64, by Act) error {
 func (p *planRecord) start(t *tx, by Act, happened string) {
 	if p.AwaitsRelease {
 		p.enterStage(t, Paused, by, happened)
-		p.Note = "waits for the next release"
+		p.Note = "is scheduled for the next release"
 		return
 	}
 	p.RoomChecked = false

@@ -181,7 +181,7 @@ func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
 	case broker.Permanent(e.stopErr) && !unknown, !e.publisher.sender.fromStore(): // on the broker, each new try may count as a delivery
 		p.enterStage(t, Stopped, systemActf("%v", e.stopErr), "stopped")
 	default:
-		p.Note = sanitize("waits for the broker: "+e.stopErr.Error(), maxNote)
+		p.Note = sanitize("needs the broker: "+e.stopErr.Error(), maxNote)
 		p.Until = t.Now.Add(brokerRetryDelay)
 	}
 }

@@ -40,7 +40,7 @@ func (p retrySchedule) retryAfterEachRelease(t *tx) {
 // awaitAnotherRelease follows a trial that has failed.
 func (p retrySchedule) awaitAnotherRelease() {
 	p.AwaitsRelease = true
-	p.Note = "release " + p.Release + " fails in the same way, so it waits for the next one"
+	p.Note = "release " + p.Release + " fails in the same way, so it is scheduled for the next one"
 	for i := range p.Releases {
 		w := &p.Releases[i]
 		old := slices.Concat(w.Old, w.Running, []string{w.Announced, p.Targets[i].FailedIn})
@@ -105,7 +105,7 @@ func (p retrySchedule) startIfReleased(t *tx) {
 		names = append(names, release)
 	}
 	if p.Retry != nil && (p.Cursor >= p.Last || p.awaitsCopies() && t.Now.Sub(p.ChangedAt) < returnTimeout) {
-		p.Note = "waits for the message of its last trial"
+		p.Note = "needs the result of its last trial"
 		return
 	}
 	p.retryAfterEachRelease(t) // an older server may have scheduled it
@@ -190,7 +190,7 @@ func (w *releaseWatch) observe(running []string, err error, failedIn string) {
 func (w *releaseWatch) verdict(queue string) (release, waitsFor string) {
 	for _, r := range w.Running {
 		if r != "" && slices.Contains(w.Old, r) {
-			return "", fmt.Sprintf("waits until a new release has replaced %s on all consumers of %s%s", r, queue, w.Trouble)
+			return "", fmt.Sprintf("starts once a new release has replaced %s on all consumers of %s%s", r, queue, w.Trouble)
 		}
 	}
 	switch {
@@ -199,13 +199,13 @@ func (w *releaseWatch) verdict(queue string) (release, waitsFor string) {
 	case len(w.Running) > 0 && !slices.Contains(w.Running, ""):
 		return w.Running[0], ""
 	}
-	return "", fmt.Sprintf("waits for a release, but cannot see which one consumes %s%s. After the deploy, run: holdfast plan deployed QUEUE RELEASE", queue, w.Trouble)
+	return "", fmt.Sprintf("is scheduled for a release, but cannot see which one consumes %s%s. After the deploy, run: holdfast plan deployed QUEUE RELEASE", queue, w.Trouble)
 }
 
 // watchReleases looks after the plans that wait, for a release or for their next trial.
 func (s *planScheduler) watchReleases(ctx context.Context) error {
 	var open []*planRecord
-	err := s.db.read(ctx, "looking for waiting plans", func(t *tx) error {
+	err := s.db.read(ctx, "looking for scheduled plans", func(t *tx) error {
 		open = openPlans(t)
 		return nil
 	})

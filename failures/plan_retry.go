@@ -126,8 +126,8 @@ func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
 	then := "keeps trying"
 	if afterRelease {
 		p.Releases = make([]releaseWatch, len(p.Targets))
-		happened = "waits for a release"
-		then = "waits for the next release"
+		happened = "is scheduled for a release"
+		then = "is scheduled for the next release"
 	}
 	if loadPolicy(t).Approval && p.Approver == "" {
 		p.enterStage(t, Asked, by, "needs approval")
@@ -200,9 +200,9 @@ func (p retrySchedule) waitingNote() string {
 	case p.Cursor < p.Last:
 		return "tries again at " + p.Retry.NextAt.Format(time.TimeOnly) + " UTC"
 	case p.Awaited() > 0 || p.awaitsCopies():
-		return "waits for the results of its copies"
+		return "expects the results of its copies"
 	}
-	return "has nothing to send, and waits for new failures"
+	return "has nothing to send, and watches for new failures"
 }
 
 // advanceWaiting ends a waiting plan, or starts its next trial.

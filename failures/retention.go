@@ -69,7 +69,7 @@ func (p Policy) String() string {
 	if len(p.SensitiveKeys) > 0 {
 		approval += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ")
 	}
-	return fmt.Sprintf("waiting messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
+	return fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
 }
 
 func formatPeriod(d time.Duration) string {

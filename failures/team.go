@@ -159,7 +159,7 @@ func saveTeams(t *tx, p Policy, by Act) {
 func (team Team) describe() string {
 	text := fmt.Sprintf("%s owns %s", team.Name, team.Owns)
 	if team.KeepWaiting > 0 {
-		text += ", keeps waiting messages for " + formatPeriod(team.KeepWaiting)
+		text += ", keeps failed messages for " + formatPeriod(team.KeepWaiting)
 	}
 	if team.KeepClosed > 0 {
 		text += ", keeps closed messages for " + formatPeriod(team.KeepClosed)

@@ -177,7 +177,7 @@ func (p trialView) passStep(t *tx) {
 func (p trialView) silenceElapsed(t *tx) bool {
 	r := &p.Trial
 	if why := p.whySilenceIsInconclusive(t); why != "" {
-		p.Note = "waits for news: " + why
+		p.Note = "expects news: " + why
 		r.QuietAt = time.Time{}
 		return false
 	}
@@ -185,7 +185,7 @@ func (p trialView) silenceElapsed(t *tx) bool {
 		r.QuietAt = t.Now
 	}
 	end := r.QuietAt.Add(p.silence(t))
-	p.Note = fmt.Sprintf("waits for news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
+	p.Note = fmt.Sprintf("expects news; at %s UTC it takes silence for success", end.Format(time.TimeOnly))
 	unread := oldestUnread(t)
 	return t.Now.After(end) && (unread.IsZero() || unread.After(end)) && !p.mayBeRequeued(t)
 }

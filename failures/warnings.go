@@ -35,7 +35,7 @@ func (s *Status) Troubles() (all []string) {
 	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if !s.Served {
 		// On a full or locked database, a serve that runs cannot report either.
-		add("%s, or it cannot write to the database: new failures stay in their queues, and replays wait", noServerWarning)
+		add("%s, or it cannot write to the database: new failures stay in their queues, and replays do not run", noServerWarning)
 	}
 	for _, p := range s.Places {
 		switch {
@@ -49,7 +49,7 @@ func (s *Status) Troubles() (all []string) {
 		add("grouping is %s behind", textfmt.Age(s.At.Sub(s.UnreadSince)))
 	}
 	if s.Expiring > 0 {
-		add("retention will remove %s within %s: replay or export them", textfmt.Amount(s.Expiring, "waiting message"), textfmt.Age(Warning))
+		add("retention will remove %s within %s: replay or export them", textfmt.Amount(s.Expiring, "failed message"), textfmt.Age(Warning))
 	}
 	if !s.Books.Balanced() {
 		add("the counters do not add up: holdfast store status --recount says where")

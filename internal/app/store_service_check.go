@@ -173,7 +173,7 @@ func (c *ServeConfig) reportLostBrokers(status *failures.Status, say func(string
 				remedy = fmt.Sprintf("it is now called %q, so give it its old name again", b.Name)
 			}
 		}
-		say("warning: serve cannot replay %s of the broker %q, which the configuration lacks: %s", textfmt.Amount(waiting[name], "waiting message"), name, remedy)
+		say("warning: serve cannot replay %s of the broker %q, which the configuration lacks: %s", textfmt.Amount(waiting[name], "failed message"), name, remedy)
 	}
 }
 

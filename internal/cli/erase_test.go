@@ -23,7 +23,7 @@ func TestEraseInAScriptKeepsToItsPreview(t *testing.T) {
 		o.want(erase(old), cmdutil.ExitIncomplete, "changed since the preview")
 		o.want(erase(""), cmdutil.ExitUsage, "empty")
 		o.want(erase(preview("erases 2 messages")), cmdutil.ExitOK, "Erased 2 messages")
-		o.runOnDatabase("store status --recount", cmdutil.ExitIncomplete, "waiting 1 + removed 2", "the rows agree") // no serve runs
+		o.runOnDatabase("store status --recount", cmdutil.ExitIncomplete, "failed 1 + removed 2", "the rows agree") // no serve runs
 	})
 }
 

@@ -144,7 +144,7 @@ func TestGroups_gives_the_overview(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.runLine("groups", cmdutil.ExitOK, "Nothing has arrived yet. To begin")
 		bank, _ := o.storeUsualFailures()
-		r := o.runLine("groups", cmdutil.ExitOK, "Waiting: 4 messages in 2 groups. The first has 3", "with release 1.43", "3  NEW  bank # is down", "arrived 4 = waiting 4. The counters add up.", "no holdfast serve runs on this store")
+		r := o.runLine("groups", cmdutil.ExitOK, "Failed: 4 messages in 2 groups. The first has 3", "with release 1.43", "3  NEW  bank # is down", "arrived 4 = failed 4. The counters add up.", "no holdfast serve runs on this store")
 		o.runLine("groups --limit 1", cmdutil.ExitOK, "and 1 smaller group")
 		o.runLine("groups set "+bank[:4]+" --resolved --owner payments --why fixed", cmdutil.ExitOK)
 		o.storeFailures(strings.Fields(strings.Repeat("x ", 10))...)
@@ -172,8 +172,8 @@ func TestGroups_are_joined_parted_and_split(t *testing.T) {
 		o.runLine("groups split "+bank+" 1", cmdutil.ExitOK)
 		o.runOnDatabase("store reread", cmdutil.ExitOK)
 		split := strings.TrimPrefix(o.suggestedCommand(o.runLine("groups", cmdutil.ExitOK), "groups show"), "groups show ")
-		o.runLine("replay --group "+split, cmdutil.ExitIncomplete, "the failure store has 2 waiting messages")
-		o.runLine("parked --group "+split, cmdutil.ExitOK, "the failure store has 2 waiting messages")
+		o.runLine("replay --group "+split, cmdutil.ExitIncomplete, "the failure store has 2 failed messages")
+		o.runLine("parked --group "+split, cmdutil.ExitOK, "the failure store has 2 failed messages")
 		o.runLine("groups", cmdutil.ExitOK, "4 messages in 3 groups")
 		o.runLine(o.suggestedCommand(o.runLine("audit --actor anna --limit 1", cmdutil.ExitOK, "reread started"), "audit"), cmdutil.ExitOK, "group split")
 	})
@@ -204,7 +204,7 @@ func TestShow_finds_a_stored_message_by_any_name(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.storeUsualFailures()
 		for _, ref := range []string{"2", "#2", "c0000002", "c0000002-cap", "m-c0000002-capture", "orders c0000002", "orders #2"} {
-			o.runLine("show "+ref, cmdutil.ExitOK, "message 2, waiting", "ORD-2")
+			o.runLine("show "+ref, cmdutil.ExitOK, "message 2, failed", "ORD-2")
 		}
 		o.runLine("show c0000002-x", cmdutil.ExitIncomplete, "no such message")
 		o.runLine(o.suggestedCommand(o.runLine("show ORD-3", cmdutil.ExitIncomplete), "messages"), cmdutil.ExitOK, "bank 4")
@@ -257,7 +257,7 @@ func TestPlan_warns_of_what_a_serve_sees(t *testing.T) {
 		o.waitUntil("plan show 2", "nobody consumes orders")
 		o.runLine("plan show 2", cmdutil.ExitOK, "max-length 5")
 		o.runLine("plan start 2", cmdutil.ExitOK)
-		o.waitUntil("plan show 2", "sent, waits for news")
+		o.waitUntil("plan show 2", "sent, expects news")
 		o.runLine("plan show 2 --watch=1ms", cmdutil.ExitNoNews, "no news yet 3")
 		o.waitUntil("groups", "new failures in typo on main do not reach the store")
 	})
@@ -270,7 +270,7 @@ func TestPlan_shows_an_edit_to_its_approver(t *testing.T) {
 		edit := strings.Fields("plan new number:1 --body - --set-header tenant=globex --why typo")
 		o.want(o.runWith(`{"order":`, edit...), cmdutil.ExitUsage, "not JSON")
 		o.want(o.runWith(`{"order":"ORD-9","odd":1}`, edit...), cmdutil.ExitOK)
-		o.runLine("plan start 1", cmdutil.ExitOK, "waits for the approval")
+		o.runLine("plan start 1", cmdutil.ExitOK, "needs the approval")
 		approve := o.suggestedCommand(o.runLine("plan approve 1 --yes", cmdutil.ExitUsage, `-   "order": "ORD-1"`, `+   "order": "ORD-9"`, "+ tenant: globex"), "plan approve")
 		o.runLine(approve, cmdutil.ExitIncomplete, "somebody else")
 		o.vars["HOLDFAST_ACTOR"] = "ben"
@@ -278,7 +278,7 @@ func TestPlan_shows_an_edit_to_its_approver(t *testing.T) {
 		o.runLine(approve, cmdutil.ExitOK, "approved by ben")
 
 		o.runLine("plan new file --discard --why x", cmdutil.ExitOK)
-		o.runLine("plan start 2", cmdutil.ExitOK, "waits for the approval")
+		o.runLine("plan start 2", cmdutil.ExitOK, "needs the approval")
 		o.vars["HOLDFAST_ACTOR"], o.env.StdinTerminal = "anna", true
 		o.want(o.runWith("n\n", "plan", "approve", "2"), cmdutil.ExitIncomplete)
 		o.want(o.runWith("y\n", "plan", "approve", "2"), cmdutil.ExitOK, "discarded 1")

@@ -121,7 +121,7 @@ func TestStrayOperand_changes_nothing(t *testing.T) {
 			}
 		}
 		o.runLine("discard orders bank --yes --why x", cmdutil.ExitUsage, "nothing was done", "--filter")
-		o.runLine("groups", cmdutil.ExitOK, "Waiting: 4 messages")
+		o.runLine("groups", cmdutil.ExitOK, "Failed: 4 messages")
 		o.runLine("discard orders --id c0000002 --yes --why x", cmdutil.ExitOK, "discarded 1")
 	})
 }

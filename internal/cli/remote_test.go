@@ -146,7 +146,7 @@ func TestRemote_prints_what_the_database_gives(t *testing.T) {
 	o.storeUsualFailures()
 	o.runLine("discard 4 --yes --why x", cmdutil.ExitOK)
 	o.runLine("plan undo 1", cmdutil.ExitOK, "brought back 1 message")
-	o.runLine("plan deployed orders 1.44", cmdutil.ExitOK, "0 waiting plans")
+	o.runLine("plan deployed orders 1.44", cmdutil.ExitOK, "0 scheduled plans")
 	for _, line := range []string{"messages state:all --columns body.order", "show 2", "plan list", "plan show 1", "plan show 1 --messages", "audit --since 1h", "audit --limit 1 --next 3"} {
 		line += " --output json"
 		if remote, local := o.runLine(line, cmdutil.ExitOK), o.runLine(line+" --store "+o.databaseURL, cmdutil.ExitOK); remote.out != local.out || local.out == "" {

@@ -28,7 +28,7 @@ func TestReplay(t *testing.T) {
 	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "dry run: would replay 12 of 12")
 	f.wantDepth("orders.parked", 12)
 	f.want(f.run("replay", "orders", "--limit", "2"), cmdutil.ExitOK,
-		"orders.parked: replaying 2 of 12 waiting messages to queue orders", "nobody consumes orders",
+		"orders.parked: replaying 2 of 12 failed messages to queue orders", "nobody consumes orders",
 		"replayed 2, kept 10 (not reached 10), failed 0; replay id ")
 	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 10, kept 0, failed 0")
 	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 0, kept 0, failed 0")

@@ -206,5 +206,5 @@ func TestServe_check_warns_of_a_renamed_broker(t *testing.T) {
 	if err := os.WriteFile(renamed, []byte("brokers: {shop: {url: '"+env["HOLDFAST_BROKER"]+"'}}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("serve", "--check", "--config", renamed), cmdutil.ExitOK, `cannot replay 2 waiting messages of the broker "default"`, `now called "shop"`)
+	f.want(f.run("serve", "--check", "--config", renamed), cmdutil.ExitOK, `cannot replay 2 failed messages of the broker "default"`, `now called "shop"`)
 }

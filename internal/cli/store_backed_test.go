@@ -112,7 +112,7 @@ func TestDrained_verbs_suggest_a_plan_of_the_same_messages(t *testing.T) {
 		o.want(o.run("plan", "cancel", fmt.Sprint(i+1)), cmdutil.ExitOK)
 	}
 	o.runLine("replay orders --to origin", cmdutil.ExitIncomplete, "queues only")
-	o.runLine("discard orders --error ORD", cmdutil.ExitIncomplete, "no waiting message fits")
+	o.runLine("discard orders --error ORD", cmdutil.ExitIncomplete, "no failed message fits")
 	o.runLine("replay orders --output json", cmdutil.ExitIncomplete, `"type":"result"`)
 }
 

@@ -47,8 +47,8 @@ func TestPlan_deployed_keeps_to_the_broker_that_is_named(t *testing.T) {
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.storeUsualFailures()
 		o.runLine("plan new bank --why x", cmdutil.ExitOK)
-		o.runLine("plan start 1 --after-release", cmdutil.ExitOK, "waits for the next release")
+		o.runLine("plan start 1 --after-release", cmdutil.ExitOK, "is scheduled for the next release")
 		o.runLine("plan deployed orders 1.44 --broker amqp://staging/", cmdutil.ExitIncomplete, "nothing was done")
-		o.runLine("plan deployed orders 1.44", cmdutil.ExitOK, "new for 1 waiting plan")
+		o.runLine("plan deployed orders 1.44", cmdutil.ExitOK, "new for 1 scheduled plan")
 	})
 }

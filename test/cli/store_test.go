@@ -175,7 +175,7 @@ func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
 	preview := s.runLine(suggestion(seen, "plan new"), 0, "replay of 500 messages", "300 newer ones are not part of this")
 	s.runLine(suggestion(preview, "plan start"), 0, "done 500")
 	s.wantCalls(500)
-	s.runLine("groups", 0, `arrived 800 = waiting 300 \+ done 500. The counters add up`)
+	s.runLine("groups", 0, `arrived 800 = failed 300 \+ done 500. The counters add up`)
 }
 
 func TestStore_a_fix_that_is_not_out_costs_one_message(t *testing.T) {

@@ -124,7 +124,7 @@ func TestOneCommandLeadsToAReplayedMessage(t *testing.T) {
 		t.Errorf("replayed: %s", replayed.Body)
 	}
 	must(t, replayed.Reject(false))
-	b.awaitText("it waits on the broker again")
+	b.awaitText("it is on the broker again")
 }
 
 func TestLookingLeavesDepthOrderAndDeathsUnchanged(t *testing.T) {

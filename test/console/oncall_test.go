@@ -75,7 +75,7 @@ func TestAReplayBeforeTheFixStopsAfterOneMessage(t *testing.T) {
 	b.open("failures/" + bankGroup)
 	b.plan("Replay 200…", "I think it is fixed")
 	b.click("Start")
-	b.awaitText("has stopped by itself", "1 of 1 failed again: order 1: bank answered 400", "The other 199 still wait")
+	b.awaitText("has stopped by itself", "1 of 1 failed again: order 1: bank answered 400", "The other 199 stay failed")
 	if got := len(w.received()); got != 1 {
 		t.Errorf("%d were sent", got)
 	}
@@ -161,7 +161,7 @@ func TestAReplayWorksOnAPhone(t *testing.T) {
 			prepare(b)
 			b.open("")
 			b.click("Open the group")
-			b.awaitText("8 messages wait")
+			b.awaitText("8 failed messages")
 			b.checkFitsScreen()
 			b.until(`(document.querySelector("#m3 input").click(), true)`)
 			b.click("Replay " + map[string]string{"with_scripts": "1…", "without_scripts": "ticked…"}[name])
@@ -185,10 +185,10 @@ func TestAReplayWorksOnAPhone(t *testing.T) {
 		for _, step := range [][2]string{
 			{"?", "No key changes anything"},
 			{kb.Escape + "gg", "1 group, with 8 messages"},
-			{"j" + kb.Enter, "8 messages wait"},
+			{"j" + kb.Enter, "8 failed messages"},
 			{"jj" + kb.Enter, "order 7: bank"},
 			{"j", "order 6: bank"},
-			{"u", "8 messages wait"},
+			{"u", "8 failed messages"},
 			{"jjxjjXkx", "Replay 2…"},
 			{"r", "Replay 2 messages"},
 		} {
@@ -222,7 +222,7 @@ func TestTheAuditLogSaysWhoActedAndWhy(t *testing.T) {
 	anna.awaitText("Owner anna")
 	anna.plan("Replay 3…", "bank is back, INC-2291")
 	anna.click("Ask for approval")
-	anna.awaitText("waits for approval")
+	anna.awaitText("needs approval")
 	anna.until(`document.querySelector("[name=hash]").disabled`)
 
 	w.as("anna").want(http.StatusConflict, `POST api/v1/plans/1/rate {"rate":0}`) // ben approves what he has read

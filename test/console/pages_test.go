@@ -114,7 +114,7 @@ func TestLiveUpdatesDoNotDisturbTheUser(t *testing.T) {
 		t.Fatal(before)
 	}
 	w.fail("orders.billing", 61, 12)
-	b.awaitText("72 messages wait", "12 newer", "Replay all 60…")
+	b.awaitText("72 failed messages", "12 newer", "Replay all 60…")
 	if after := b.value(state); after != before {
 		t.Errorf("before the update %s, after it %s", before, after)
 	}
@@ -123,7 +123,7 @@ func TestLiveUpdatesDoNotDisturbTheUser(t *testing.T) {
 	w.fail("payroll", 1000, 1)
 	b.awaitText("They wait while you have text selected")
 	b.value("getSelection().empty()")
-	b.awaitText("73 messages wait")
+	b.awaitText("73 failed messages")
 	b.press(".")
 	b.awaitText("Updates are paused")
 	b.until("live.source.readyState == EventSource.CLOSED")
@@ -147,7 +147,7 @@ func TestTheFormCountsWhatThePlanWillTake(t *testing.T) {
 		c.want(http.StatusOK, "GET plans/new?kind=discard&"+query, says)
 	}
 	c.want(http.StatusOK, "GET plans/new?kind=replay&q=state:no_news+state:waiting", "may have processed them already")
-	c.want(http.StatusConflict, "GET messages/9/edit", "no longer waits")
+	c.want(http.StatusConflict, "GET messages/9/edit", "no longer failed")
 }
 
 func TestTwoPeopleAtOnce(t *testing.T) {
@@ -257,9 +257,9 @@ func TestNotesJoinAndSplit(t *testing.T) {
 	b.awaitText("RESOLVED", "Resolved by local")
 	b.click("Add a note")
 	b.submit("to", versions)
-	b.awaitText("version # is unknown", "3 messages wait")
+	b.awaitText("version # is unknown", "3 failed messages")
 	b.click("separate it again")
-	b.awaitText("2 messages wait")
+	b.awaitText("2 failed messages")
 	b.click("stands for 2 values")
 	b.click("Split into 2 groups")
 	b.awaitText("3 groups, with 3 messages", "version 4 is unknown")
@@ -273,7 +273,7 @@ func TestASplitGroupKeepsItsNotesAndSaysWhereItsMessagesAre(t *testing.T) {
 	anna, whole := w.as("anna"), "failures/"+broker.Fingerprint("version 3 is unknown")
 	anna.want(http.StatusOK, "POST api/v1/"+whole+`/notes {"owner":"ben","note":"do not replay"}`)
 	anna.want(http.StatusOK, "POST api/v1/"+whole+`/split {"blank":1}`)
-	anna.want(http.StatusOK, "GET "+whole, "It was split", "!None of its messages waits", "!Split into")
+	anna.want(http.StatusOK, "GET "+whole, "It was split", "!no failed messages left", "!Split into")
 	anna.want(http.StatusOK, "GET api/v1/failures", "version 4 is unknown", `"ben"`, "do not replay")
 }
 
@@ -514,7 +514,7 @@ func TestAdviceNamesAPlanOnlyForItsOwnMessages(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1001, 5)
-	anna, named := w.as("anna"), "Plan 1 waits for its start"
+	anna, named := w.as("anna"), "Plan 1 is ready to start"
 	anna.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","q":"group:`+bankGroup+`","why":"fixed"}`)
 	w.fail("payroll", 1006, 1)
 	for _, page := range []string{"", "failures", "failures?q=queue:payroll", "failures/" + bankGroup, "messages/1"} {
@@ -527,8 +527,8 @@ func TestAdviceNamesAPlanOnlyForItsOwnMessages(t *testing.T) {
 	// A plan need not have half of a failure to matter for its own message.
 	w.fail("payroll", 1007, 5)
 	anna.want(http.StatusOK, `POST api/v1/plans {"kind":"discard","q":"number:6","why":"a test order"}`)
-	anna.want(http.StatusOK, "GET messages/6", "Plan 2 waits for its start")
-	anna.want(http.StatusOK, "GET failures?q=number:6", "Plan 2 waits for its start")
+	anna.want(http.StatusOK, "GET messages/6", "Plan 2 is ready to start")
+	anna.want(http.StatusOK, "GET failures?q=number:6", "Plan 2 is ready to start")
 }
 
 // The browser's Back shows the form with its old key.

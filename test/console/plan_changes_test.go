@@ -19,5 +19,5 @@ func TestAGroupIsEditedAndKeepsTrying(t *testing.T) {
 	b.checkAccessibility()
 	w.fixed.Store(true)
 	b.click("Try now")
-	b.awaitText("20 done", "waits for new failures")
+	b.awaitText("20 done", "watches for new failures")
 }

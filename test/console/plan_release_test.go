@@ -24,7 +24,7 @@ func TestAPlanWaitsForAReleaseAndContinuesDespiteFailures(t *testing.T) {
 	for _, page := range []string{"", "plans", "plans/1"} {
 		ada.want(http.StatusOK, "GET "+page, "cannot see which one", "!paused<")
 	}
-	ada.want(http.StatusOK, "GET failures", "Plan 1 waits for a release")
+	ada.want(http.StatusOK, "GET failures", "Plan 1 is scheduled for a release")
 	ada.want(http.StatusOK, `POST api/v1/releases {"queue":"deleted","release":"next"}`)
 	await("Continue despite failures")
 	ada.want(http.StatusOK, `POST api/v1/plans/1/start {"no_trial":true}`)

@@ -73,7 +73,7 @@ func TestKeepTrying_sends_all_once_a_trial_succeeds(t *testing.T) {
 			parkedAt(time.Now().Add(-2*day), "orders", failure, "too old"))
 		service.fixed.Store(true)
 		s.awaitFates(id, fates{failures.Done: 9})
-		p := s.awaitNote(id, "waits for new failures")
+		p := s.awaitNote(id, "watches for new failures")
 		equal(s, "handled", service.bodies(), upTo(9))
 		equal(s, "total, to go, given up, waiting", []int64{p.Total, p.ToGo(), p.GaveUp, s.count("")}, []int64{9, 0, 1, 3})
 		equal(s, "its queues", p.Sources, map[string]bool{"orders": true})

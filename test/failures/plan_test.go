@@ -242,7 +242,7 @@ func TestTrial_in_another_queue_listens_where_that_one_fails(t *testing.T) {
 		stop := s.serve()
 		s.consume(succeed)
 		id := s.start(failures.Request{Kind: failures.Replay, Filter: "queue:old", Queue: "orders", Patience: time.Millisecond})
-		const deaf = "waits for news: nobody takes failures out of orders.parked now, so a new one would go unnoticed"
+		const deaf = "expects news: nobody takes failures out of orders.parked now, so a new one would go unnoticed"
 		p := s.await(id, "it waits or ends", func(p failures.Plan) bool { return p.Note == deaf || p.Stage.Final() })
 		equal(s, "sent", p.Fates, fates{failures.Sent: 1})
 		stop()
@@ -573,7 +573,7 @@ func TestPlan_obeys_rate_pause_and_cancel(t *testing.T) {
 		slow := s.start(failures.Request{Kind: failures.Replay, NoTrial: true, Rate: 0.001, Limit: 10})
 		s.awaitFates(slow, fates{failures.Sent: 1})
 		next := s.start(failures.Request{Kind: failures.Replay, NoTrial: true, Rate: 0.001})
-		s.awaitNote(next, "waits for plan 1")
+		s.awaitNote(next, "is scheduled after plan 1")
 		must(s, s.Plans.Pause(s.ctx, slow, ben))
 		s.awaitFates(next, fates{failures.Sent: 1})
 		must(s, s.Plans.SetRate(s.ctx, slow, 0, ben))
@@ -675,7 +675,7 @@ func TestPlan_waits_for_the_broker_and_marks_what_it_repeats(t *testing.T) {
 		s.broker.Stop()
 		s.serve()
 		id := s.start(blindly)
-		s.awaitNote(id, "waits for the broker")
+		s.awaitNote(id, "needs the broker")
 		s.broker.LoseConfirms(1)
 		s.broker.Start()
 		p := s.awaitStage(id, failures.Finished)

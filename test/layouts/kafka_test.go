@@ -85,7 +85,7 @@ func (s *kafkaSite) emptyRetriesAfterRollback() {
 	<-joined
 	replay := []string{"replay", "--from", s.returning, "--to-queue", s.topic, "--yes"}
 	s.says(append(replay, "--limit", "1"), "replayed 1")
-	s.says([]string{"parked", s.source}, "2 messages waiting for a retry")
+	s.says([]string{"parked", s.source}, "2 messages retrying")
 	s.says(replay, "replayed 2")
 	s.says([]string{"parked", s.source}, "no failed messages")
 	if s.count(s.topic) != 2*letters || s.count(s.returning) != 0 {

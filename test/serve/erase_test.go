@@ -33,7 +33,7 @@ func TestEraseThroughTheCommand(t *testing.T) {
 			if left := run(0, "audit", "erased") + run(0, "plan show 1", "body.customer.id=***"); strings.Contains(left, "c9@") {
 				t.Error(left)
 			}
-			run(1, "store status --recount", "waiting 1 + removed 2", "the rows agree") // no serve runs
+			run(1, "store status --recount", "failed 1 + removed 2", "the rows agree") // no serve runs
 		})
 	}
 }

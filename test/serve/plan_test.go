@@ -73,7 +73,7 @@ func TestAPlanWaitsForTheNextReleaseAcrossARestart(t *testing.T) {
 	s.run(0, "plan new --all --why fixed")
 	s.run(0, "plan start 1 --after-release", "check on it")
 	testenv.Eventually(t, patience, "serve sees the old release", func() bool { return strings.Contains(s.plan(1).Note, "has replaced 1.43") })
-	s.run(0, "plan list", "waits for a release", "has replaced 1.43 on all consumers of billing")
+	s.run(0, "plan list", "is scheduled for a release", "has replaced 1.43 on all consumers of billing")
 	p.stop()
 
 	s.deploy("1.44")
@@ -92,8 +92,8 @@ func TestAPlanWaitsUntilADeployNamesItsRelease(t *testing.T) {
 	s.await(failures.Waiting)
 	s.run(0, "plan new --all --why fixed")
 	s.run(0, "plan start 1 --after-release")
-	s.run(0, "plan deployed mail 1.44", "new for 0 waiting plans")
-	s.run(0, "plan list", "waits for a release", "0 of 3")
-	s.run(0, "plan deployed orders 1.44", "new for 1 waiting plan")
+	s.run(0, "plan deployed mail 1.44", "new for 0 scheduled plans")
+	s.run(0, "plan list", "is scheduled for a release", "0 of 3")
+	s.run(0, "plan deployed orders 1.44", "new for 1 scheduled plan")
 	s.await(failures.Done)
 }

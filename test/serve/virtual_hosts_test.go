@@ -152,7 +152,7 @@ func TestServeFindsVirtualHosts(t *testing.T) {
 	p.stop()
 
 	c.configure(c.entry("own", own.url, `dead_letters: [mail.dlq]`))
-	c.run(0, "serve --check", `cannot replay 1 waiting message of the broker "all.`+name)
+	c.run(0, "serve --check", `cannot replay 1 failed message of the broker "all.`+name)
 	c.run(0, "store give-back --yes broker:all."+c.prefix+"eu-west*", "returned 1 message")
 	if odd.deadLetters() != 1 || unmatched.deadLetters() != 1 {
 		t.Error("a message was not given back, or was taken from a host that does not match")

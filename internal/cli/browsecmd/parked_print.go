@@ -74,7 +74,7 @@ func (l *parkedListing) heading(groups int) string {
 		retries += q.Messages
 	}
 	if retries > 0 {
-		parts = append(parts, textfmt.Count(retries, "message")+" waiting for a retry")
+		parts = append(parts, textfmt.Count(retries, "message")+" retrying")
 	}
 	switch {
 	case len(parts) == 0:
@@ -199,7 +199,7 @@ func (l *parkedListing) printQueueTable() error {
 			render.Printable(s.queue.Queue)+roleLabels[s.queue.Found.Role])
 	}
 	for _, q := range l.returning {
-		t.AddRow(render.Printable(cmp.Or(onlySource(q), "(unknown)")), fmt.Sprintf("%8d", q.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(q.Name)+" (waiting for a retry)")
+		t.AddRow(render.Printable(cmp.Or(onlySource(q), "(unknown)")), fmt.Sprintf("%8d", q.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(q.Name)+" (retrying)")
 	}
 	for _, c := range l.skipped {
 		t.AddRow("(not looked at)", fmt.Sprintf("%8d", c.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(c.Queue)+roleLabels[c.Found.Role])

@@ -310,7 +310,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		if err := v.countStep(ctx, b, f, depth, &s); err != nil {
 			return nil, 0, err
 		}
-		v.Notef("%s: %s %s waiting messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, s.Bounds))
+		v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, s.Bounds))
 		steps = append(steps, s)
 		goal = goal + s.expected
 	}

@@ -366,7 +366,7 @@ func (v *replayRun) checkTarget(ctx context.Context, s broker.Sifter, queue stri
 		return nil
 	}
 	if v.from == queue {
-		return cmdutil.Usagef("%s is where the messages wait: name another queue to replay them to", queue)
+		return cmdutil.Usagef("%s is where the messages are: name another queue to replay them to", queue)
 	}
 	if _, err := broker.DescribeQueue(ctx, s, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) { // some brokers cannot count; the first copy tells then
 		if errors.Is(err, broker.ErrMissing) {
@@ -429,7 +429,7 @@ func (v *replayRun) confirmReplay(ctx context.Context, found triage.Outcome, dep
 		v.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
 			"This queue gets them only if it is bound with the keys below")
 	}
-	v.Notef("%s: replaying %s waiting messages %s", v.source.Queue, share(found, depth, v.options.Bounds), to)
+	v.Notef("%s: replaying %s failed messages %s", v.source.Queue, share(found, depth, v.options.Bounds), to)
 	for _, line := range v.targets.lines() {
 		v.Notef("%s", line)
 	}

@@ -39,7 +39,7 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 	v.db.Add(cmd)
 	cmd.AddCommand(newPlanNew(r, &v.db), v.list(), v.show(), v.start(), v.edit(), v.approve(), v.rate(), v.undo(), v.deployed(),
 		v.stopCommand("pause PLAN", "Pause a plan within a second; start continues it", storebackend.Plans.Pause),
-		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached keep waiting", storebackend.Plans.Cancel))
+		v.stopCommand("cancel PLAN", "End a plan within a second; messages that it has not reached stay failed", storebackend.Plans.Cancel))
 	return cmd
 }
 
@@ -168,7 +168,7 @@ func (p *View) acceptsOverflow() bool {
 
 func (v *planCommands) deployed() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "deployed QUEUE RELEASE", Short: "Tell waiting plans that the consumer of a queue runs a new release", Args: storesession.ExactArgs(2),
+		Use: "deployed QUEUE RELEASE", Short: "Tell scheduled plans that the consumer of a queue runs a new release", Args: storesession.ExactArgs(2),
 		RunE: v.db.RunE(v.r, func(ctx context.Context, d *storesession.Session, args []string) error {
 			return announceRelease(ctx, d, args[0], args[1])
 		}),
@@ -194,7 +194,7 @@ func announceRelease(ctx context.Context, d *storesession.Session, queue, releas
 		}
 		plans += n
 	}
-	d.Notef("this release is new for %s", textfmt.Amount(plans, "waiting plan"))
+	d.Notef("this release is new for %s", textfmt.Amount(plans, "scheduled plan"))
 	return nil
 }
 
@@ -247,7 +247,7 @@ func (v *planCommands) rate() *cobra.Command {
 }
 
 func (v *planCommands) undo() *cobra.Command {
-	return v.withWhyFlag(v.commandOnPlan("undo PLAN", "Undo a discard: its messages wait again", func(ctx context.Context, p *View, _ []string) error {
+	return v.withWhyFlag(v.commandOnPlan("undo PLAN", "Undo a discard: its messages can be replayed again", func(ctx context.Context, p *View, _ []string) error {
 		n, err := p.Plans.Undo(ctx, p.Plan.ID, p.AuditAction(v.why))
 		if err != nil {
 			return err

@@ -16,7 +16,7 @@ import (
 // AddScheduleFlags registers the flags that fill s.
 func AddScheduleFlags(cmd *cobra.Command, s *storebackend.Schedule) {
 	flags := cmd.Flags()
-	flags.BoolVar(&s.AfterRelease, "after-release", false, "let a replay wait for the next release of its consumer, and for another if that fails in the same way")
+	flags.BoolVar(&s.AfterRelease, "after-release", false, "schedule a replay for the next release of its consumer, and for another if that fails in the same way")
 	flags.BoolVar(&s.KeepTrying, "keep-trying", false, "try one message at growing intervals, and send the rest when that succeeds; later failures that match join the plan")
 	flags.DurationVar(&s.For, "for", 0, "with --keep-trying, give up after this `TIME`; default 24h")
 	flags.IntVar(&s.Tries, "tries", 0, "with --keep-trying, give up on a message after `N` replays; default 10")

@@ -89,7 +89,7 @@ func (p *View) printPreview(v *render.Details, details *storebackend.PlanDetails
 	plan := &p.Plan
 	v.Field("why", plan.Why)
 	v.Field("made by", p.people())
-	v.Field("filter", cmp.Or(string(plan.Filter), "all waiting messages"))
+	v.Field("filter", cmp.Or(string(plan.Filter), "all failed messages"))
 	if storebackend.Unstarted(plan) {
 		printSelection(v, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
 	}
@@ -113,7 +113,7 @@ func (p *View) people() string {
 func stageText(p *failures.Plan) string {
 	name := advice.StageName(*p)
 	more := map[string]string{
-		"sent": ", waits for news", "ready": ", not started", "asked": ", waits for the approval of a second person",
+		"sent": ", expects news", "ready": ", not started", "asked": ", needs the approval of a second person",
 		"trial": fmt.Sprint(", step ", p.Trial.Step), "stopped": " by itself",
 	}
 	return name + more[name] + render.UnlessZero(": ", cmdutil.WordRefusals(p.Note))
@@ -153,7 +153,7 @@ func printPlanOptions(v *render.Details, p *failures.Plan) {
 	}
 	v.Field("tries", advice.RetryTerms(p))
 	if p.LeaveDoubtful {
-		v.Field("in doubt", "such a message goes on waiting, and is not sent again")
+		v.Field("in doubt", "such a message stays failed, and is not sent again")
 	}
 }
 

@@ -107,7 +107,7 @@ func (p *View) watch(ctx context.Context, patience time.Duration) error {
 		}
 		stage := stageText(&p.Plan)
 		if !p.Snapshot.Served {
-			stage = "waits, because no holdfast serve runs on this store"
+			stage = "does not run, because no holdfast serve runs on this store"
 		}
 		line.Draw(func(time.Time) string { return render.Printable(counts + "; " + stage) })
 		if !p.StderrTerminal && stage != told && time.Since(said) > time.Second {

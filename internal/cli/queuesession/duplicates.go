@@ -42,7 +42,7 @@ func (c *DuplicateQueues) Add(m *broker.Stored) {
 
 // Advice says how to replay each message only once.
 func (c *DuplicateQueues) Advice() string {
-	return fmt.Sprintf("the same messages wait in %s: replay them from one queue, such as --from %s, and then discard the copies in the others",
+	return fmt.Sprintf("the same messages are in %s: replay them from one queue, such as --from %s, and then discard the copies in the others",
 		render.Printable(strings.Join(slices.Sorted(maps.Keys(c.queues)), ", ")), textfmt.ShellWord(c.Preferred))
 }
 

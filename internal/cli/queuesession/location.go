@@ -328,7 +328,7 @@ func (f *Location) missingHint(ctx context.Context, r *cmdutil.Runtime, place st
 		return "\non Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet, or see --namespace. Without a name, holdfast parked lists the queues"
 	}
 	if slices.ContainsFunc(f.Named.Listings, func(l queues.Listing) bool { return len(l.Gaps) > 0 }) {
-		return "\nits failed messages may wait in a queue that was not read: see --from, --shared and --namespace"
+		return "\nits failed messages may be in a queue that was not read: see --from, --shared and --namespace"
 	}
 	return "\nnothing was parked there yet, or it has another name: see --from, --shared and --namespace. Without a name, holdfast parked lists the queues"
 }

@@ -321,7 +321,7 @@ func warnOfMissingNumbers(ctx context.Context, d *storesession.Session, selected
 	found, err := d.Messages.Numbers(ctx, selected, 0) // the command itself reports an error
 	for _, n := range numbers {
 		if err == nil && !slices.Contains(found, n) {
-			d.Warnf("message %d is left out, because it does not wait or does not match: %s", n, d.Command(fmt.Sprint("show ", n), ""))
+			d.Warnf("message %d is left out, because a plan has dealt with it, or it does not match: %s", n, d.Command(fmt.Sprint("show ", n), ""))
 		}
 	}
 }

@@ -234,7 +234,7 @@ func (v *Broker) WarnIfGroupInStore(ctx context.Context, groups []string) (found
 	for _, id := range groups {
 		f := failures.Filter("").And("group", id)
 		if n, err := v.Store.Messages.Count(ctx, f); err == nil && n.N > 0 {
-			v.Runtime.Warnf("the failure store has %s in group %s: %s", textfmt.Amount(n.N, "waiting message"), id, v.Store.Command("messages", f))
+			v.Runtime.Warnf("the failure store has %s in group %s: %s", textfmt.Amount(n.N, "failed message"), id, v.Store.Command("messages", f))
 			found = true
 		}
 	}

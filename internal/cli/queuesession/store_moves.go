@@ -164,7 +164,7 @@ func (v *Broker) equivalentPlan(ctx context.Context, places []triage.Place, numb
 	case w.NoPlanReason != "":
 		return "", w.NoPlanReason
 	case len(numbers) == 0:
-		return "", "no waiting message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
+		return "", "no failed message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
 	}
 	own := v.ownQueues(w)
 	doubtful := v.masked && readsContent(s) // then the store, which knows what is hidden, must agree

@@ -77,7 +77,7 @@ func printCommon(d *storesession.Session, c *columns.Common, group string) {
 	}
 	if len(c.Shared) > 0 {
 		d.Printf("")
-		d.Printf("Of the waiting messages, %s have", c.Subject())
+		d.Printf("Of the failed messages, %s have", c.Subject())
 	}
 	for _, f := range c.Shared {
 		d.Printf("  %s", render.Printable(f.Name+": "+f.Values[0].Value))

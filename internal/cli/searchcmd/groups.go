@@ -118,7 +118,7 @@ func (o overview) warnOfQueues() {
 }
 
 func (o overview) headline(l failures.GroupList) string {
-	g, head := l.Groups[0], "Waiting"
+	g, head := l.Groups[0], "Failed"
 	if o.filter != "" {
 		head = "Matching"
 	}
@@ -210,7 +210,7 @@ func (o overview) printQueues() {
 	}
 	all := o.Snapshot.Backlogs
 	several := slices.ContainsFunc(all, func(b failures.Backlog) bool { return b.Broker != all[0].Broker })
-	t := render.Table{Headers: []string{"QUEUE", "WAITING", "OLDEST", "TAKEN FROM"}}
+	t := render.Table{Headers: []string{"QUEUE", " FAILED", "OLDEST", "TAKEN FROM"}}
 	for _, b := range all[:min(len(all), render.ShortList)] {
 		if several {
 			b.Place += " on " + b.Broker
@@ -252,7 +252,7 @@ func suggestReplay(d *storesession.Session, purpose string, f failures.Filter, m
 		flags = []string{"--malformed"}
 	}
 	if f.Has("state") {
-		purpose = "those waiting"
+		purpose = "the failed"
 		f = f.Without("state")
 	}
 	d.Suggest(purpose, d.PlanCommand(f, flags...))

@@ -143,7 +143,7 @@ func showStatus(d *storesession.Session, troubles []string) {
 	if d.Snapshot.Served {
 		d.Printf("holdfast serve last reported %s.", d.Ago(d.Snapshot.ServedAt)) // it may have stopped since
 	}
-	t := render.Table{Headers: []string{"BROKER", "TAKEN FROM", "WAITING", "INGEST"}}
+	t := render.Table{Headers: []string{"BROKER", "TAKEN FROM", " FAILED", "INGEST"}}
 	for _, p := range d.Snapshot.Places {
 		ingest := "off"
 		if p.Drained {

@@ -39,11 +39,11 @@ func newGiveBack(r *cmdutil.Runtime) *cobra.Command {
 	var f giveBackFlags
 	cmd := &cobra.Command{
 		Use:   "give-back [FILTER]",
-		Short: "Return waiting messages to the queues from which the store took them",
-		Long: "Give-back returns the waiting messages of the failure store to their parked and dead-letter\n" +
+		Short: "Return failed messages to the queues from which the store took them",
+		Long: "Give-back returns the failed messages of the failure store to their parked and dead-letter\n" +
 			"queues. It replays nothing. It reads the same configuration as holdfast serve. First stop serve,\n" +
 			"or restart it without these queues. If give-back is interrupted, run it again.\n\n" +
-			"The exit code is 1 if messages that match still wait in the store.",
+			"The exit code is 1 if messages that match are still in the store.",
 		Example: "  holdfast store give-back\n  holdfast store give-back queue:orders --config serve.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.run(cmd.Context(), r, storebackend.FilterFromArgs(args))
@@ -58,7 +58,7 @@ func newGiveBack(r *cmdutil.Runtime) *cobra.Command {
 
 func (f *giveBackFlags) run(ctx context.Context, r *cmdutil.Runtime, filter failures.Filter) error {
 	if filter.Has("state") {
-		return cmdutil.Usagef("only waiting messages can be given back: remove state: from the filter")
+		return cmdutil.Usagef("only failed messages can be given back: remove state: from the filter")
 	}
 	k, err := f.config.Load(r, f.store, "")
 	if err != nil {
@@ -114,7 +114,7 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, k *app.
 			return fmt.Errorf("nothing was returned: %w\nto return only the messages of other queues, give place:QUEUE", err)
 		}
 	}
-	return r.Confirm(ctx, "Return the waiting messages to the queues from which the store took them?")
+	return r.Confirm(ctx, "Return the failed messages to the queues from which the store took them?")
 }
 
 // giveBackResult is the result. Waiting messages match the filter; Stored counts all messages.

@@ -33,8 +33,8 @@ func newRescue(r *cmdutil.Runtime) *cobra.Command {
 	var f rescueFlags
 	cmd := &cobra.Command{
 		Use:   "rescue FILE FOLDER",
-		Short: "Get the waiting messages out of a damaged SQLite file",
-		Long: "Rescue reads the waiting messages of a damaged failure store, and goes around the damage. It\n" +
+		Short: "Get the failed messages out of a damaged SQLite file",
+		Long: "Rescue reads the failed messages of a damaged failure store, and goes around the damage. It\n" +
 			"writes them into a new FOLDER, with one file for each broker. holdfast import puts them back\n" +
 			"into their queues. Rescue changes no message in the store, and needs no broker.\n\n" +
 			"The exit code is 1 if some messages or their states cannot be read.",

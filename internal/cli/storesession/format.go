@@ -1,10 +1,9 @@
 package storesession
 
 import (
-	"strings"
-
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 )
 
 // FormatCount writes a count that may be a lower bound.
@@ -16,7 +15,7 @@ func FormatCount(c failures.Count, noun string) string {
 }
 
 // DisplayName writes a state or a mark for people.
-func DisplayName[T ~string](name T) string { return strings.ReplaceAll(string(name), "_", " ") }
+func DisplayName[T ~string](name T) string { return advice.StateName(string(name)) }
 
 // StateCounts names each state that has messages, with its count.
 func StateCounts(counts map[failures.State]int64) (parts []string) {

@@ -44,7 +44,7 @@ func (d *Session) SelectsExactly(ctx context.Context, f failures.Filter, numbers
 // FilterHelp explains filters in the help of a command.
 const FilterHelp = "A FILTER is words and fields, and a message must match all of them. Words are found in the error,\n" +
 	"the headers and the body. The fields are queue, place, broker, team, group, reason, state, number, upto, after,\n" +
-	"since, before, id, host, release, key, type, library and replay. Without state, only waiting messages match.\n" +
+	"since, before, id, host, release, key, type, library and replay. Without state, only failed messages match.\n" +
 	"It also takes -word, a OR b, parentheses, INV-10*, error:TEXT, body.qty>1 and header.tenant=acme.\n" +
 	"Quote it for the shell, and write NOT for a minus at its start. A text in double quotes has no operators."
 

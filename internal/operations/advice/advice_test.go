@@ -48,7 +48,7 @@ func TestLookupNeedsOnlyTheStore(t *testing.T) {
 	by := failures.Act{By: "oncall", Why: "test order"}
 	plan, err := store.Plans.New(ctx, failures.Request{Kind: failures.Discard}, by)
 	must(err)
-	want("", "Plan 1 waits for its start")
+	want("", "Plan 1 is ready to start")
 
 	must(store.Plans.Start(ctx, plan.ID, by))
 	server, err := failures.NewServer(store, failures.ServerConfig{})

@@ -2,16 +2,25 @@ package advice
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// StateName is what people read for the state of a message, or for its mark in a plan. Only a queue's backlog waits.
+func StateName(name string) string {
+	if name == string(failures.Waiting) {
+		return "failed"
+	}
+	return strings.ReplaceAll(name, "_", " ")
+}
+
 // StageName is the one word for the stage of a plan, in lists, pages and commands.
 func StageName(p failures.Plan) string {
 	switch {
 	case p.Waits():
-		return "waiting"
+		return "scheduled"
 	case p.Stage != failures.Finished:
 		return string(p.Stage)
 	case p.Awaited() > 0 && !p.Quiet:

@@ -72,7 +72,7 @@ func planCovers(p *failures.Plan, g *failures.Group) bool {
 // StagePhrase describes the stage of an open plan, as in "is paused". It is empty for a final stage.
 func StagePhrase(p *failures.Plan) string {
 	if p.PausedForRelease() {
-		return "waits for a release"
+		return "is scheduled for a release"
 	}
 	if p.Waits() {
 		return "keeps trying"
@@ -81,7 +81,7 @@ func StagePhrase(p *failures.Plan) string {
 }
 
 var stagePhrases = map[failures.Stage]string{
-	failures.Choosing: "is being made", failures.Ready: "waits for its start", failures.Asked: "waits for approval", failures.Trying: "is on trial",
+	failures.Choosing: "is being made", failures.Ready: "is ready to start", failures.Asked: "needs approval", failures.Trying: "is on trial",
 	failures.Running: "is running", failures.Paused: "is paused", failures.Stopped: "has stopped by itself",
 }
 

@@ -49,7 +49,7 @@ func (g *Gate) RemoveCopies(ctx context.Context) (removed map[string]int, all er
 			removed[queue] = sum.Dropped
 		}
 		if err != nil {
-			all = errors.Join(all, fmt.Errorf("copies of the replayed messages may still wait in %s, so do not replay those: %w", queue, err))
+			all = errors.Join(all, fmt.Errorf("copies of the replayed messages may still be in %s, so do not replay those: %w", queue, err))
 		}
 	}
 	return removed, all

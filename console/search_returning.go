@@ -44,12 +44,12 @@ func (rc *requestContext) lockHoldQueues() bool {
 func (rc *requestContext) returningSources() (all []returning.Source) {
 	for _, b := range rc.Brokers {
 		listed := b.listedQueues()
-		unacked := b.unackedByQueue()
+		counted := b.countedByQueue()
 		for _, queue := range b.sources() {
 			if rc.scoped.HasSource(failures.Source{Broker: b.Name, Queue: queue}) {
 				all = append(all, returning.Source{
 					Broker: b.Name, Queue: queue, Team: rc.teams.Of(b.Name, queue), Driver: b.Driver,
-					Listed: listed, Unacked: unacked, Bodies: rc.canOperate(b.Name, queue),
+					Listed: listed, Counted: counted, Bodies: rc.canOperate(b.Name, queue),
 				})
 			}
 		}
@@ -57,8 +57,8 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 	return all
 }
 
-// unackedByQueue returns what RabbitMQ's management API has last said.
-func (b *Broker) unackedByQueue() map[string]int {
+// countedByQueue returns what RabbitMQ's management API has last said.
+func (b *Broker) countedByQueue() map[string]int {
 	if b.Look == nil {
 		return nil
 	}
@@ -66,13 +66,13 @@ func (b *Broker) unackedByQueue() map[string]int {
 	if look.Facts == nil || look.Facts.RabbitMQ == nil {
 		return nil
 	}
-	unacked := map[string]int{}
+	counted := map[string]int{}
 	for i := range look.Facts.RabbitMQ.Queues {
-		if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost && q.Unacked > 0 {
-			unacked[q.Name] = int(q.Unacked)
+		if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost && q.Messages > 0 {
+			counted[q.Name] = int(q.Messages)
 		}
 	}
-	return unacked
+	return counted
 }
 
 // alsoReturning reports whether a search that has found one stored message has a match on a broker, too.

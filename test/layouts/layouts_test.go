@@ -240,7 +240,9 @@ func (s *site) wantSearched() {
 	if out, _ := s.run("messages", "ORD-1", "--store", "sqlite:failures.db"); !strings.Contains(out, "Held or retrying: 1") && !strings.Contains(out, "not searched") {
 		s.Error("a false all-clear on the database")
 	}
-	s.wantListed("parked", s.source)
+	s.eventually("they are still there", func() bool {
+		return slices.Contains(s.lines("parked", s.source, "--no-store"), line{Type: "summary", Queue: s.returning, Waiting: letters})
+	})
 }
 
 func body(i int, live bool) []byte { return fmt.Appendf(nil, `{"order":"ORD-%d","live":%t}`, i, live) }

@@ -63,12 +63,12 @@ func (d *Session) searchBroker(ctx context.Context, f failures.Filter) (found *r
 
 // returningSources returns the queues on the command's broker that park in the store. It may return some with an error.
 func (d *Session) returningSources(ctx context.Context, b app.Broker, at, brokerName string) (all []returning.Source, err error) {
-	common := returning.Source{Broker: brokerName, Driver: b, Bodies: true, Unacked: map[string]int{}}
+	common := returning.Source{Broker: brokerName, Driver: b, Bodies: true, Counted: map[string]int{}}
 	catalog := app.NewCatalog(b, at, func(ctx context.Context) ([]queues.FailureQueue, error) {
 		listed, err := d.listRabbitMQ(ctx, at)
 		for _, q := range listed {
 			common.Listed = append(common.Listed, q.Name)
-			common.Unacked[q.Name] = q.Unacked
+			common.Counted[q.Name] = q.Messages
 		}
 		return listed, err
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -22,6 +23,9 @@ import (
 // On RabbitMQ a message cannot return while a search has it, so a search is short.
 const (
 	Timeout = 3 * time.Second
+
+	// otherReaderPause lets serve finish a look at a queue, during which RabbitMQ hides its messages.
+	otherReaderPause = 300 * time.Millisecond
 
 	maxRead       = 1000 // of each queue
 	maxListed     = 50
@@ -40,9 +44,10 @@ type Source struct {
 	Broker, Queue, Team string
 	Driver              queues.Driver
 
-	// Listed has all queues of a RabbitMQ, and Unacked their messages that consumers have. Both may be nil.
+	// Listed has all queues of a RabbitMQ, and Counted their messages some seconds ago, with the unacknowledged ones.
+	// Both may be nil.
 	Listed  []string
-	Unacked map[string]int
+	Counted map[string]int
 
 	// Bodies is true if the person may read its payloads.
 	Bodies bool
@@ -168,10 +173,16 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 		return nil
 	}
 	depth, err := source.Driver.Depth(ctx, name)
+	if err == nil && (depth.Consumers > 0 || depth.Messages < source.Counted[name]) && wait.Sleep(ctx, otherReaderPause) {
+		depth, err = source.Driver.Depth(ctx, name)
+	}
 	if err != nil {
 		return err
 	}
-	s.skip(gap{state: state, why: "a consumer has them now"}, source.Unacked[name])
+	s.skip(gap{state: state, why: "they have just returned, or another client has them"}, source.Counted[name]-depth.Messages)
+	if state == retrying && depth.Consumers > 0 {
+		s.skip(gap{state: state, why: "another client is reading them; search again", uncounted: true}, 1)
+	}
 	if depth.Empty() {
 		return nil
 	}

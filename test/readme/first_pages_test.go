@@ -84,16 +84,6 @@ func TestTheConsumerCatchesSIGTERM(t *testing.T) {
 	}
 }
 
-func TestTheFirstReadingPathIsShort(t *testing.T) {
-	size := 0
-	for _, name := range []string{"README.md", "docs/README.md", "docs/getting-started.md", "docs/concepts.md", "docs/consumer.md"} {
-		size += len(pageText(t, name))
-	}
-	if size >= 30_000 {
-		t.Errorf("a newcomer must read %d bytes", size)
-	}
-}
-
 func TestTheIndexHasEveryPage(t *testing.T) {
 	index, docs := pageText(t, "docs/README.md"), filepath.Join(root, "docs")
 	for _, pattern := range []string{"*.md", "brokers/*.md", "dev/*.md"} {

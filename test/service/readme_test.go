@@ -51,7 +51,7 @@ func TestTheREADMELeadsFromAnEmptyBrokerToAParkedMessage(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(tree, "README.md"))
 	f.must(err)
 	f.hostModule(tree)
-	f.env = append(f.env, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"))
+	f.env = append(f.env, "CLONE="+tree, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"))
 	t.Chdir(t.TempDir())
 	_, steps, _ := strings.Cut(string(readme), "\n## Use it\n")
 	var last string
@@ -71,5 +71,8 @@ func TestTheREADMELeadsFromAnEmptyBrokerToAParkedMessage(t *testing.T) {
 		}
 	}
 	f.wantText(last, "negative amount", "holdfast replay")
+
+	// The README uses a clone. The same must build from a published module, which has fewer files.
+	f.shell(`go mod edit -dropreplace "$MODULE" -droprequire "$MODULE"; go mod tidy; go build; go install "$MODULE/cmd/holdfast@latest"`)
 	f.shell(`grep "$MODULE $VERSION" go.mod; go version -m "$GOBIN/holdfast" | grep "$VERSION"`)
 }

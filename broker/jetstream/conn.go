@@ -35,6 +35,9 @@ type conn struct {
 
 	watchers, receipts outcomePublisher
 
+	advisoriesMu sync.Mutex
+	advisories   map[string]*advisoryCounter // by subject
+
 	mu     sync.Mutex
 	err    error                    // once dead is closed
 	denied map[*denialListener]bool // listeners for permission errors
@@ -43,6 +46,7 @@ type conn struct {
 
 func dial(conf Config) (*conn, error) {
 	c := &conn{params: conf.params, callTimeout: conf.CallTimeout, dead: make(chan struct{}), denied: map[*denialListener]bool{}}
+	c.advisories = map[string]*advisoryCounter{}
 	n := names{ns: conf.Namespace}
 	c.watchers.prefix, c.receipts.prefix = n.watch(""), n.receiptSubject("")
 	fromFiles, err := conf.params.options()

@@ -34,6 +34,13 @@ func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
 	if err != nil {
 		return err
 	}
+	consumer, err := c.consumerInfo(ctx, ref.source)
+	if err != nil {
+		return err
+	}
+	if consumer.Config.InactiveThreshold > 0 {
+		t.Expires = &consumer.Config.InactiveThreshold
+	}
 	cfg, err := c.streamConfig(ctx, ref.source.stream)
 	if cfg.MaxMsgs > 0 {
 		t.MaxLength = &cfg.MaxMsgs

@@ -26,7 +26,11 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		Unsettled: int64(info.NumAckPending), FirstAttempts: true,
 	}
 	_, back, err := b.recordedClient(ctx, c, info)
-	if err != nil || back == nil {
+	if err != nil {
+		return totals, err
+	}
+	if back == nil {
+		err = c.addAdvisories(ctx, &totals, p.source.advisorySubject(anyAdvisoryPrefix), info)
 		return totals, err
 	}
 	totals.Unsettled += int64(back.NumAckPending)

@@ -138,8 +138,10 @@ func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, steere
 }
 
 func (w *queueWatch) poll(ctx context.Context, look console.Look, known []incident.Source) []incident.Queue {
-	maps.DeleteFunc(w.nextAt, func(_ string, at time.Time) bool { return time.Now().After(at) })
 	listed := listedQueues(look)
+	maps.DeleteFunc(w.nextAt, func(name string, at time.Time) bool {
+		return time.Now().After(at) || listed[name] != nil && listed[name].State == "running"
+	})
 	watched := w.choose(ctx, look, listed, known)
 	names := slices.Collect(maps.Keys(listed))
 	totals := rabbitMQTotals(look, listed)
@@ -248,7 +250,7 @@ func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
 	pause := w.pause
-	if q.Trouble == incident.Missing {
+	if q.Trouble == incident.Missing && w.Look().VHost != "" {
 		pause = max(pause, missingQueuePause)
 	}
 	w.mu.Lock()

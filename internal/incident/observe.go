@@ -20,6 +20,9 @@ type Verdict struct {
 	Reminder  string // a new value announces it again
 
 	Answered, Unreachable bool // about its broker
+
+	// PartitionsMayWait says that the queue has long jobs, or works off a backlog.
+	PartitionsMayWait bool
 }
 
 // Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
@@ -193,8 +196,9 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 	for _, f := range findings {
 		at := Source{Broker: brokerName, Queue: f.Queue}
 		key := prefix + f.ID + "/" + f.Subject
-		isWatched := slices.ContainsFunc(watched, func(v Verdict) bool { return v.Source == at })
-		if f.OfState && isWatched || f.Acute && o.list.Open[at.consumerKey()] != nil && o.announced(key) == nil {
+		i := slices.IndexFunc(watched, func(v Verdict) bool { return v.Source == at })
+		isWatched := i >= 0
+		if isWatched && (f.OfState || o.explains(watched[i], f) && o.announced(key) == nil) {
 			continue
 		}
 		in := Incident{Kind: Finding, Text: f.ID + ": " + f.Summary, Link: at.Link(), Sources: []Source{at}, Team: o.teamOf(at)}
@@ -210,6 +214,12 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 		o.list.Raise(key, key, in, o.now)
 	}
 	o.clearOthers(prefix)
+}
+
+// explains reports whether a queue's state makes a finding no news.
+func (o observer) explains(v Verdict, f DoctorFinding) bool {
+	e := o.list.Open[v.consumerKey()]
+	return f.Acute && e != nil && e.Kind != FallingBehind || f.ID == StuckPartition && v.PartitionsMayWait
 }
 
 // Withdraw ends the incidents of a queue that was deleted, or is no longer watched.

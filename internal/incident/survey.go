@@ -104,6 +104,9 @@ type Survey struct {
 	Unreachable map[string]bool
 }
 
+// StuckPartition is the doctor's check for one partition that stands still.
+const StuckPartition = "HF135"
+
 // DoctorFinding is a finding in short. Queue is empty if it is about something else. Only an Acute one is announced.
 type DoctorFinding struct {
 	ID, Subject, Queue, Summary string

@@ -59,7 +59,7 @@ type BacklogDescriber interface {
 func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue string) *Rules {
 	target, err := Gather(ctx, driver, rules, queue)
 	if err != nil {
-		return &Rules{Unknown: "the broker does not answer"}
+		return &Rules{Unknown: "the broker does not answer, or has no such queue"}
 	}
 	if surveyor, can := driver.(broker.Surveyor); can && target.Detour {
 		target.useSourceRules(ctx, surveyor)

@@ -1,6 +1,9 @@
 package optional
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // TotalsCounter is a driver whose broker counts what the consumers of a source have done, whoever wrote them.
 type TotalsCounter interface {
@@ -25,4 +28,10 @@ type Totals struct {
 
 	// FirstAttempts says that Finished leaves out the attempts of copies.
 	FirstAttempts bool `json:",omitempty"`
+
+	// Recent counts the failures that a broker announces without counting them. It may be nil.
+	Recent func(within time.Duration) (repeated, abandoned int64) `json:"-"`
+
+	// Warning says which failures cannot be seen.
+	Warning string `json:",omitempty"`
 }

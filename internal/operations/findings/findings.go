@@ -18,7 +18,7 @@ var (
 	ofStore = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
 
 	// acute checks find work that has stopped, or is being lost. The others find what may go wrong one day.
-	acute = strings.Fields("HF034 HF039 HF040 HF042 HF047 HF049 HF129 HF131 HF132 HF135")
+	acute = strings.Fields("HF034 HF039 HF040 HF042 HF047 HF049 HF129 HF131 HF132")
 )
 
 // Of returns the warnings and errors of a report. vhost is that of the broker, on RabbitMQ.
@@ -29,9 +29,10 @@ func Of(r doctor.Report, vhost string) (all []incident.DoctorFinding) {
 		}
 		queue := QueueOf(f, vhost)
 		elsewhere := queue == "" && strings.HasPrefix(f.Subject, "queue ")
+		isAcute := f.Severity == doctor.Error && slices.Contains(acute, f.ID) || f.ID == incident.StuckPartition
 		all = append(all, incident.DoctorFinding{
 			ID: f.ID, Subject: f.Subject, Queue: queue, Summary: f.Summary,
-			Acute: f.Severity == doctor.Error && slices.Contains(acute, f.ID) && !elsewhere, OfState: slices.Contains(ofState, f.ID),
+			Acute: isAcute && !elsewhere, OfState: slices.Contains(ofState, f.ID),
 		})
 	}
 	return all

@@ -53,7 +53,7 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	j := &judge{Queue: q, now: now, fresh: q.Track.fresh(now), reporting: q.Replicas.reporting()}
 	j.describe(brakes)
 	var f finding
-	for _, rule := range []func() finding{j.paused, j.braked, j.reportedSick, j.unseen, j.unattended, j.failing, j.stuck, j.behind, j.well} {
+	for _, rule := range []func() finding{j.vanished, j.paused, j.braked, j.reportedSick, j.unseen, j.unattended, j.failing, j.stuck, j.behind, j.well} {
 		f = rule()
 		if f.state != "" {
 			break
@@ -71,6 +71,7 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	return s, incident.Verdict{
 		Source: q.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: f.due, Reminder: f.reminder,
 		Answered: j.fresh || q.Track.Trouble == incident.Uncounted, Unreachable: !j.fresh && q.Track.Trouble == incident.Unreachable,
+		PartitionsMayWait: q.Track.Progress.isDraining() || q.Track.UsualGap > stuckAfter || slices.Contains(q.Control.Muted, Stuck),
 	}
 }
 
@@ -80,6 +81,16 @@ func (j *judge) lasted(since time.Time, d time.Duration) bool {
 
 func (j *judge) waiting() string { return textfmt.Amount(j.status.Backlog, "message") }
 
+// vanished is for a queue that serve has seen, and still expects.
+func (j *judge) vanished() finding {
+	t := &j.Track
+	if j.fresh || t.Trouble != incident.Missing || t.AnsweredAt.IsZero() {
+		return finding{}
+	}
+	const reason = "Its broker no longer has the queue, or the queue's node is down"
+	return finding{state: NoConsumer, kind: incident.Stalled, since: t.AnsweredAt, reason: reason, due: j.lasted(t.AnsweredAt, outageDelay)}
+}
+
 // pauseHolds is false if the queue has consumers that ignore its pause. The pause must not hide their state.
 func (q *Queue) pauseHolds(now time.Time) bool {
 	if !q.Control.Paused() {
@@ -88,7 +99,8 @@ func (q *Queue) pauseHolds(now time.Time) bool {
 	t := &q.Track
 	unheard := len(q.Replicas.reporting()) == 0 && t.Consumers != 0
 	moves := t.MovedAfter.After(q.Control.PausedAt.Add(settleTime)) && now.Sub(t.MovedAfter) < maxGap
-	return !unheard && !moves
+	keptAlive := t.Limits != nil && t.Limits.Expires != nil && t.Consumers == 0 // replicas take a message and give it back
+	return !unheard && (!moves || keptAlive)
 }
 
 func (j *judge) paused() finding {
@@ -152,7 +164,7 @@ func (j *judge) reportedSick() finding {
 
 var troubleTexts = map[incident.Trouble]string{
 	incident.Unreachable: "Its broker does not answer",
-	incident.Missing:     "Its broker has no such queue, or the queue's node is down",
+	incident.Missing:     "Its broker has no such queue, its node is down, or its Kafka group has committed nothing yet",
 	incident.Refused:     "Its broker refuses to say how it does",
 	incident.Uncounted:   "Its broker gives no numbers, and no consumer reports",
 }
@@ -250,6 +262,8 @@ func (j *judge) well() finding {
 	switch {
 	case s.DonePerMinute > 0:
 		return finding{state: Flowing, reason: "Its consumers finish messages"}
+	case s.FailedPerMinute >= minFailures:
+		return finding{state: Failing, kind: incident.Failing, reason: "Every attempt of the last minute has failed"}
 	case s.Backlog > 0 && s.LastSuccess.IsZero():
 		return finding{state: Unknown, reason: "It has " + j.waiting() + ", and none has been seen to succeed yet"}
 	case s.Backlog > 0:

@@ -34,6 +34,9 @@ func (j *judge) describeCounters(brakes incident.Brakes) {
 	if t.Baseline != nil {
 		s.Retrying = max(t.Baseline.Aside-max(t.Held, 0), 0)
 		s.DonePerMinute, s.FailedPerMinute = t.Progress.perMinute()
+		if t.Baseline.Warning != "" {
+			s.Warnings = append(s.Warnings, t.Baseline.Warning)
+		}
 	}
 	if len(j.reporting) == 0 {
 		s.BrakedBy, _ = brakes.Observe(incident.Queue{Source: j.Source, Ready: t.Ready, Consumers: t.Consumers}, j.now)

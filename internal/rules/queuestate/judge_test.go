@@ -17,7 +17,8 @@ type site struct {
 	second, ready, consumers, deadLetters int64
 	totals, snapshot                      optional.Totals
 	phase                                 int64 // of the snapshots
-	down, uncounted                       bool
+	uncounted                             bool
+	trouble                               incident.Trouble
 	random                                *rand.Rand
 
 	queue     Queue
@@ -64,8 +65,8 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 	if s.uncounted {
 		seen.Totals = nil
 	}
-	if s.down {
-		seen = incident.Queue{Ready: incident.Unknown, Trouble: incident.Unreachable}
+	if s.trouble != "" {
+		seen = incident.Queue{Ready: incident.Unknown, Trouble: s.trouble}
 	}
 	s.queue.Observe(seen, s.deadLetters, s.now())
 	var verdict incident.Verdict
@@ -120,11 +121,16 @@ var faults = map[string]struct {
 		s.deadLetters += s.ready
 		s.ready = 0
 	}, Failing, "failing"},
+	"each message is rejected into another library's delay queue": {func(s *site) {
+		s.totals.Delivered += s.ready
+		s.ready = 0
+	}, Failing, "failing"},
 	"each message is requeued": {func(s *site) {
 		s.totals.Delivered += 100
 		s.totals.Redelivered += 100
 	}, Failing, "failing"},
-	"a lost broker": {func(s *site) { s.down = true }, Unknown, "broker_lost"},
+	"a lost broker":   {func(s *site) { s.trouble = incident.Unreachable }, Unknown, "broker_lost"},
+	"a deleted queue": {func(s *site) { s.trouble = incident.Missing }, NoConsumer, "stalled"},
 }
 
 func TestAFaultIsAnnouncedOnceAndThenItsEnd(t *testing.T) {
@@ -135,7 +141,7 @@ func TestAFaultIsAnnouncedOnceAndThenItsEnd(t *testing.T) {
 					s.ready += 2 + s.totals.Unsettled
 					s.totals.Unsettled = 0
 					s.consumers = 1
-					s.down = false
+					s.trouble = ""
 					s.finish(50)
 				}
 				s.run(faultAt, well)
@@ -244,6 +250,22 @@ func TestAPauseRemindsAndHidesNoConsumerThatIgnoresIt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestKeepingAQueueAliveDoesNotEndItsPause(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.queue.Control.Apply(Change{Action: Pause, By: "oncall"}, s.now())
+		s.queue.Track.Limits = &queues.Rules{Expires: new(2 * time.Minute)}
+		s.consumers = 0
+		s.run(600, func(s *site) {
+			s.ready++
+			s.totals.Delivered = s.second / 40
+			s.totals.Redelivered = s.second / 40
+		})
+		if s.status.State != Paused || len(s.announced) > 0 {
+			t.Errorf("%v: %+v", s.announced, s.status)
+		}
+	})
 }
 
 func TestOldNumbersAreNoEvidence(t *testing.T) {

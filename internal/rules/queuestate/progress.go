@@ -35,15 +35,33 @@ type step struct {
 type baseline struct {
 	optional.Totals
 	At               time.Time
-	DeadLetters      int64 `json:",omitempty"`
-	EarlyDeadLetters int64 `json:",omitempty"` // the store had them before the broker counted their deliveries
-	LastTaken        int64 `json:",omitempty"`
-	Owed             int64 `json:",omitempty"`
+	DeadLetters      int64     `json:",omitempty"`
+	EarlyDeadLetters int64     `json:",omitempty"` // the store had them before the broker counted their deliveries
+	LastTaken        int64     `json:",omitempty"`
+	Owed             int64     `json:",omitempty"`
+	DroppedAt        time.Time `json:",omitzero"`
+}
+
+func grown(from, to int64) int64 { return max(to-from, 0) }
+
+// droppedUntil counts deliveries that were neither acknowledged nor kept. A few come from counters that were read at
+// different times, and a single batch from a restart, so they count only if they are most, and not the first.
+func (b *baseline) droppedUntil(next *baseline) int64 {
+	delivered := grown(b.Delivered, next.Delivered)
+	explained := max(grown(b.Finished, next.Finished)+next.Unsettled-b.Unsettled, 0)
+	next.DroppedAt = b.DroppedAt
+	if delivered <= 2*explained {
+		return 0
+	}
+	next.DroppedAt = next.At
+	if next.At.Sub(b.DroppedAt) > maxGap {
+		return 0
+	}
+	return delivered - explained
 }
 
 // stepTo tells successes from failures. An acknowledgement alone is no success, since it also follows a retry's copy.
 func (b *baseline) stepTo(next *baseline) step {
-	grown := func(from, to int64) int64 { return max(to-from, 0) }
 	finished := grown(b.Finished, next.Finished)
 	rejected := grown(finished, next.Delivered-b.Delivered)
 	if next.FirstAttempts {
@@ -51,11 +69,17 @@ func (b *baseline) stepTo(next *baseline) step {
 	}
 	arrived := grown(b.DeadLetters, next.DeadLetters)
 	dead := arrived + b.EarlyDeadLetters
-	looping := min(grown(b.Redelivered, next.Redelivered), rejected)
+	repeats := grown(b.Repeats, next.Repeats)
+	if next.Recent != nil {
+		repeated, abandoned := next.Recent(next.At.Sub(b.At))
+		repeats = max(repeats, min(repeated, finished))
+		dead = max(dead, abandoned)
+	}
+	looping := min(max(grown(b.Redelivered, next.Redelivered), b.droppedUntil(next)-dead), rejected)
 	taken := finished + min(rejected, dead+looping)
 	copied := grown(b.Copies, next.Copies)
 	// Only copies are sure to be new failures. The store also gets old dead letters, and a replay also waits aside.
-	suspected := grown(copied, next.Aside-b.Aside) + dead + looping + grown(b.Repeats, next.Repeats)
+	suspected := grown(copied, next.Aside-b.Aside) + dead + looping + repeats
 	confirmed := min(suspected, taken+b.LastTaken)
 	failed := copied + confirmed
 	done := taken - failed - b.Owed
@@ -152,6 +176,11 @@ func (p *progress) emptyIn() time.Duration {
 	}
 	const year = 365 * 24 * time.Hour
 	return time.Duration(min(float64(last.At.Sub(peak.At))*float64(last.Backlog)/float64(peak.Backlog-last.Backlog), float64(year)))
+}
+
+func (p *progress) isDraining() bool {
+	n := len(p.Lows)
+	return n >= 2 && p.Lows[n-1] < p.Lows[n-2]
 }
 
 // addLow compares the lowest backlogs of three spans of two minutes, so that bursts which drain do not count.

@@ -1,0 +1,109 @@
+package jetstream
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+const (
+	anyAdvisoryPrefix = advisoryPrefix + "CONSUMER.*."
+	nakPrefix         = advisoryPrefix + "CONSUMER.MSG_NAKED."
+
+	advisoryHistory = 2 * time.Minute
+)
+
+// advisoryCounter counts the recent failures of a consumer. In its info, an exhausted or terminated message looks
+// like an acknowledged one.
+type advisoryCounter struct {
+	denied bool
+
+	mu      sync.Mutex
+	seconds []advisorySecond
+	hasNaks bool
+}
+
+type advisorySecond struct {
+	at              time.Time
+	naks, abandoned int64
+}
+
+// advisoryCounterOf subscribes for as long as the connection lasts.
+func (c *conn) advisoryCounterOf(ctx context.Context, subject string) (*advisoryCounter, error) {
+	c.advisoriesMu.Lock()
+	defer c.advisoriesMu.Unlock()
+	if known := c.advisories[subject]; known != nil {
+		return known, nil
+	}
+	counter := &advisoryCounter{}
+	subscription, err := c.nc.Subscribe(subject, counter.add)
+	if err != nil {
+		return nil, classify("subscribe to advisories", err)
+	}
+	err = c.checkSubscribePermission(ctx, subject)
+	counter.denied = errors.Is(err, broker.ErrPermission)
+	if err != nil && !counter.denied {
+		_ = subscription.Unsubscribe()
+		return nil, err
+	}
+	c.advisories[subject] = counter
+	return counter, nil
+}
+
+func (a *advisoryCounter) add(m *nats.Msg) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.seconds) == 0 || time.Since(a.seconds[len(a.seconds)-1].at) >= time.Second {
+		a.seconds = slices.DeleteFunc(a.seconds, func(s advisorySecond) bool { return time.Since(s.at) > advisoryHistory })
+		a.seconds = append(a.seconds, advisorySecond{at: time.Now()})
+	}
+	last := &a.seconds[len(a.seconds)-1]
+	switch {
+	case strings.HasPrefix(m.Subject, nakPrefix):
+		last.naks++
+		a.hasNaks = true
+	case strings.HasPrefix(m.Subject, maxDeliveriesPrefix), strings.HasPrefix(m.Subject, terminatedPrefix):
+		last.abandoned++
+	}
+}
+
+func (a *advisoryCounter) count(info *jetstream.ConsumerInfo, end time.Time, within time.Duration) (repeated, abandoned int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, s := range a.seconds {
+		if age := end.Sub(s.at); age >= 0 && age < within+time.Second {
+			repeated += s.naks
+			abandoned += s.abandoned
+		}
+	}
+	// A timeout has no advisory, and a filter hides it among the sequences. Each message that stays comes once in AckWait.
+	if cfg := info.Config; !a.hasNaks && !a.denied && len(cfg.BackOff) == 0 && cfg.AckWait > 0 {
+		looping := min(info.NumRedelivered, info.NumAckPending)
+		repeated = int64(math.Ceil(float64(looping) * within.Seconds() / cfg.AckWait.Seconds()))
+	}
+	return repeated, abandoned
+}
+
+// addAdvisories is for a consumer that uses another client.
+func (c *conn) addAdvisories(ctx context.Context, totals *optional.Totals, subject string, info *jetstream.ConsumerInfo) error {
+	counter, err := c.advisoryCounterOf(ctx, subject)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	totals.Recent = func(within time.Duration) (int64, int64) { return counter.count(info, now, within) }
+	if counter.denied {
+		totals.Warning = "failures may count as done, because serve may not subscribe to " + subject
+	}
+	return nil
+}

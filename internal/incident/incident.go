@@ -172,7 +172,6 @@ var endings = map[string]string{
 	Failing:        "Most attempts no longer fail, or there are none. Failed messages may still need a replay",
 	FallingBehind:  "The backlog no longer grows",
 	Paused:         "The queue is no longer paused",
-	BrokerLost:     "The broker answers again",
 	Finding:        "The doctor no longer finds this",
 	WebhookFailing: "The webhook takes notifications again, or was removed",
 	Held:           "No message is held any more. They went back to the queue, or were removed",
@@ -189,6 +188,8 @@ func (in Incident) Ending() string {
 		return text
 	}
 	switch in.Kind {
+	case BrokerLost:
+		return "The broker " + cmp.Or(in.Sources...).Broker + " answers again"
 	case TeamFull:
 		return "Team " + in.Team + " is no longer at its size limit"
 	case PlanStopped:

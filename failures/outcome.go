@@ -35,12 +35,12 @@ func outcomesFromArrivals(t *tx, parsed []*parsedMessage) (all []replayOutcome) 
 	awaited := sync.OnceValue(func() []string {
 		return queryColumn[string](t, `SELECT DISTINCT queue FROM {tallies} t JOIN {bins} b ON b.id = t.bin WHERE state IN ('sent', 'no_news') AND n > 0`)
 	})
-	edited := sync.OnceValue(func() map[[2]string]string { return editedTrialCopies(t) })
+	edited := editedCopies{}
 	for _, r := range parsed {
 		e := &r.entry
 		id := r.copyID()
 		if id == "" && e.Reason == "" && oneOf(e.OriginQueue, awaited()...) {
-			id = cmp.Or(edited()[[2]string{e.OriginQueue, outcome.Identity(r.Stored)}], recoverReplayID(t, r))
+			id = cmp.Or(edited.take(t, r), recoverReplayID(t, r))
 		}
 		if id != "" {
 			all = append(all, replayOutcome{broker.News{Copy: id, Queue: e.OriginQueue, Fate: broker.FatePark.String(), Error: r.errorText}, r.seq})

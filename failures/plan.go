@@ -89,7 +89,7 @@ type Preview struct {
 	Twins int64 `json:"twins,omitempty"`
 
 	// FromOriginals is how many of Total are edited copies that have failed. The plan starts from their originals.
-	// KeptEdits are sent with an earlier edit, because the store cannot find their originals.
+	// KeptEdits may be sent with an earlier edit, because the store cannot find their originals.
 	FromOriginals int64 `json:"from_originals,omitempty"`
 	KeptEdits     int64 `json:"kept_edits,omitempty"`
 

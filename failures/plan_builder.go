@@ -105,6 +105,7 @@ type planBuilder struct {
 	patience       time.Duration
 	limit          int
 	tried          map[int64]changeResult // for the current batch
+	earlierEdits   []*planRecord          // nil until a message needs them
 	dry            *dryRun                // if it is set, nothing is written
 }
 
@@ -217,7 +218,7 @@ func (pb *planBuilder) prepare(t *tx, first int64) error {
 		edited := loadMessages(t, []int64{first})
 		pb.findOriginals(t, edited)
 		for _, m := range edited {
-			if err := pb.Edit.check(m.unedited().Message, pb.Kind); err != nil {
+			if err := pb.Edit.check(m.unedited().Stored, pb.Kind); err != nil {
 				return err
 			}
 		}
@@ -351,7 +352,9 @@ func (pb *planBuilder) linkGroups(t *tx, messages []messageState) map[int64]stri
 
 func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat bool) planItem {
 	it := planItem{seq: r.seq, storedBytes: r.storedBytes}
+	size := len(r.Message.Body)
 	a, refusal := pb.action(r.storedMessage)
+	it.storedBytes += max(pb.tried[r.seq].growth, len(r.unedited().Message.Body)-size, 0) // a limit in bytes counts the copy
 	refusal = cmp.Or(refusal, pb.tried[r.seq].refusal)
 	if _, known := pb.targetIndexes[[2]string{pb.brokerNames[r.queueID], sanitize(a.Target.Queue, maxLine)}]; !known && pb.Stage != Choosing {
 		refusal = cmp.Or(refusal, "it would go to a queue that was not in the preview")
@@ -366,7 +369,7 @@ func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat boo
 		return it
 	}
 	pb.Total++
-	pb.countEarlierEdit(r.storedMessage)
+	pb.countEarlierEdit(t, r)
 	pb.Last = max(pb.Last, r.seq)
 	pb.Places[r.queueID] = true
 	pb.hash.Write(binary.AppendVarint(nil, r.seq))

@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -61,27 +60,6 @@ func (pb *planBuilder) tryChanges(parsed []*parsedMessage) {
 		}
 		pb.tried[r.seq] = result
 	}
-}
-
-// editedTrialCopies returns the replay ids of the first copies of each trial with changes, by queue and
-// [outcome.Identity]. The index has only the bodies of their originals.
-func editedTrialCopies(t *tx) map[[2]string]string {
-	const most = 100
-	ids := map[[2]string]string{}
-	for _, p := range openPlans(t) {
-		b, err := newActionBuilder(p)
-		if err != nil || len(p.Changes) == 0 || p.Stage != Trying {
-			continue
-		}
-		for _, it := range p.items(t, `seq > $2 AND seq <= $3 AND mark <> $4 ORDER BY seq LIMIT $5`, p.Trial.After, p.Reserved, string(Refused), most) {
-			for _, m := range b.loadPlanned(t, []int64{it.seq}) {
-				if sent, why := b.changed(m.unedited().Stored); why == "" && outcome.Identity(sent) != "" {
-					ids[[2]string{p.Targets[it.target].Queue, outcome.Identity(sent)}] = b.replayIDFor(m)
-				}
-			}
-		}
-	}
-	return ids
 }
 
 // SampleDiff shows what [Request].Changes do to the first few messages of a plan, without hidden values. Removed and

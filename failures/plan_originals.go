@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -9,7 +8,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -118,34 +116,26 @@ func (f *originalFinder) find(t *tx, messages []storedMessage, except int64, gen
 // hasMade reports whether m is the plan's copy of parent. Its headers alone do not prove that, because a handler may
 // pass them on to new messages.
 func (p *planRecord) hasMade(m *broker.Stored, parent storedMessage) bool {
-	got := triage.AsReplayed(m)
+	got := outcome.ValuesWithoutNotes(triage.AsReplayed(m))
 	for _, from := range []*broker.Stored{parent.unedited().Stored, parent.Stored} { // earlier releases edited the copy
-		sent, err := p.parsedChanges().Apply(from, redact.Rules{})
-		if err != nil {
-			continue
-		}
-		if p.Edit != nil {
-			sent = new(*from)
-			sent.Message = content.Edited(from.Message, p.Edit.Body, p.Edit.Headers)
-		}
-		if sameValues(got, triage.AsReplayed(sent)) {
+		if sent := p.copyOf(from); sent != nil && outcome.ValuesWithoutNotes(sent) == got {
 			return true
 		}
 	}
 	return false
 }
 
-// sameValues allows for a consumer that has parsed the body, and written it again.
-func sameValues(a, b *broker.Message) bool {
-	if bytes.Equal(a.Body, b.Body) {
-		return true
+// copyOf returns what the consumer gets for m, or nil if the changes do not fit.
+func (p *planRecord) copyOf(m *broker.Stored) *broker.Message {
+	sent, err := p.parsedChanges().Apply(m, redact.Rules{})
+	if err != nil {
+		return nil
 	}
-	if id := dlqformat.MessageID(nil, a.Body); id != "" { // its library counts attempts in the body
-		return id == dlqformat.MessageID(nil, b.Body)
+	if p.Edit != nil {
+		sent = new(*m)
+		sent.Message = content.Edited(m.Message, p.Edit.Body, p.Edit.Headers)
 	}
-	one, _ := content.Decode(a).Tree()
-	other, _ := content.Decode(b).Tree()
-	return one != nil && other != nil && one.String() == other.String()
+	return triage.AsReplayed(sent)
 }
 
 // unedited returns the message from which a replay of m starts.
@@ -211,11 +201,11 @@ func (p *planRecord) keepsEdit(m storedMessage) bool {
 	return p.Kind == Replay && isEdited(m.unedited().Stored) && !p.hasSent(m.Stored)
 }
 
-func (pb *planBuilder) countEarlierEdit(m storedMessage) {
+func (pb *planBuilder) countEarlierEdit(t *tx, m *parsedMessage) {
 	if m.original != nil {
 		pb.FromOriginals++
 	}
-	if pb.keepsEdit(m) {
+	if pb.keepsEdit(m.storedMessage) || pb.mayKeepEdit(t, m) {
 		pb.KeptEdits++
 	}
 }
@@ -225,7 +215,8 @@ func (p *Plan) earlierEditWarnings() (all []string) {
 		all = append(all, "an earlier edit of "+textfmt.Amount(p.FromOriginals, "message")+" has failed: this plan starts from the original, without that edit")
 	}
 	if p.KeptEdits > 0 {
-		all = append(all, "an earlier edit stays in "+textfmt.Amount(p.KeptEdits, "message")+", whose original the store cannot find: see the header "+broker.HeaderEdited)
+		all = append(all, "an earlier edit may still be in "+textfmt.Amount(p.KeptEdits, "message")+
+			" that failed after an edited copy was sent: the store cannot tell the original, so check the values before you start")
 	}
 	return all
 }

@@ -148,7 +148,8 @@ func (r *Request) check() error {
 }
 
 // check refuses an edit of m that is too long, that contradicts its encoding, or that breaks its JSON.
-func (e *Edit) check(m *broker.Message, kind Kind) error {
+func (e *Edit) check(stored *broker.Stored, kind Kind) error {
+	m := stored.Message
 	if len(e.Body) > MaxEdit && !bytes.Equal(e.Body, m.Body) {
 		return errorf(ErrInvalid, "an edited body has at most %d bytes, not %d", MaxEdit, len(e.Body))
 	}
@@ -159,6 +160,9 @@ func (e *Edit) check(m *broker.Message, kind Kind) error {
 	err := content.Check(m, edited)
 	if err == nil && kind != Answer && edited.ContentType == m.ContentType {
 		err = content.CheckEncoded(m, e.Body, e.Headers)
+	}
+	if err == nil && kind != Answer {
+		err = content.CheckWrapper(stored, e.Body)
 	}
 	if err == nil && edited.ContentType == "" && json.Valid(m.Body) {
 		err = content.CheckJSON(e.Body)

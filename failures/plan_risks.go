@@ -185,6 +185,7 @@ func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, 
 		bp.changes.Stamp(m.Message, a, bp.Author)
 	}
 	if why == "" && bp.Kind != Answer {
+		bp.gate(brokerName).Measure(checked, out.Message)
 		why, err = bp.gate(brokerName).AdmitMessage(ctx, checked, a)
 	}
 	if why != "" {

@@ -117,8 +117,23 @@ func (p *planRecord) advanceStage(t *tx) {
 	case (r.Sent-r.Heard+r.Failed)*sentPerToleratedFailure <= r.Sent: // even if all others fail
 		p.trial().passStep(t)
 	case p.trial().silenceElapsed(t):
-		p.trial().assumeSuccess(t)
-		p.trial().passStep(t)
+		p.trial().endSilence(t)
+	}
+}
+
+// endSilence passes the step, unless the copies may have failed without being recognised.
+func (p trialView) endSilence(t *tx) {
+	queue, n := p.unexplainedFailures(t, p.ChangedAt)
+	why := systemActf("%s had %s during the trial, more than usual: its consumer reports nothing, so check whether the copies have failed",
+		queue, textfmt.Amount(n, "new failure"))
+	switch {
+	case n == 0:
+		p.assumeSuccess(t)
+		p.passStep(t)
+	case p.Retry != nil && !p.Retry.AfterRelease && !p.edits():
+		p.retries().awaitNextTrial(t, why, "failed its trial")
+	default:
+		p.enterStage(t, Stopped, why, "stopped")
 	}
 }
 

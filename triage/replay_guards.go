@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -103,6 +104,9 @@ func safeEdit(m *broker.Stored, change func(*broker.Stored) (Edit, error)) (Edit
 	e, err := change(m)
 	if err != nil {
 		return e, err
+	}
+	if err := content.CheckWrapper(m, e.Body); err != nil {
+		return e, fmt.Errorf("triage: the edit is refused: %w", err)
 	}
 	changed := &broker.Message{Type: m.Message.Type, Headers: e.Headers, Body: e.Body}
 	if why := Unreplayable(&broker.Stored{Message: changed, Capture: m.Capture, DeadLettered: m.DeadLettered}); why != "" {

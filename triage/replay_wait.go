@@ -159,6 +159,7 @@ type sighting struct {
 func (w *replayWait) scan(ctx context.Context, place string) error {
 	w.scans++
 	var marked, alike []sighting
+	var newestMayBeCopy bool
 	arrived := -w.kept[place] // without the headers of this replay
 	result, err := List(ctx, w.sifter, Place{Queue: place}, ListOptions{}, func(m *broker.Stored) error {
 		if ReplayID(m) == w.replayID {
@@ -166,6 +167,7 @@ func (w *replayWait) scan(ctx context.Context, place string) error {
 			return nil
 		}
 		arrived++
+		newestMayBeCopy = w.mayBeUnknownCopy(m)
 		if id := outcome.Identity(m); w.byIdentity[id] != nil {
 			alike = append(alike, sighting{id, latestError(m), originOf(m)})
 		}
@@ -176,6 +178,14 @@ func (w *replayWait) scan(ctx context.Context, place string) error {
 	for _, s := range marked {
 		w.recordSighting(s.key, place, s)
 	}
+	if w.matchAlike(place, alike, arrived) > 0 && newestMayBeCopy { // that is not silence
+		w.watched[place] = false
+	}
+	return err
+}
+
+// matchAlike returns how many of the arrivals are still unexplained.
+func (w *replayWait) matchAlike(place string, alike []sighting, arrived int) int {
 	matched := map[string]int{}
 	for _, s := range slices.Backward(alike) { // an earlier one may have been there all along
 		names := w.byIdentity[s.key][matched[s.key]:]
@@ -184,7 +194,16 @@ func (w *replayWait) scan(ctx context.Context, place string) error {
 			arrived--
 		}
 	}
-	return err
+	return arrived
+}
+
+// mayBeUnknownCopy reports whether m may be a copy whose consumer has changed its body, and dropped its headers.
+func (w *replayWait) mayBeUnknownCopy(m *broker.Stored) bool {
+	if !outcome.MayBeUnmarkedCopy(m) {
+		return false
+	}
+	source := Source(m)
+	return source == "" || w.targets[source] != nil
 }
 
 // recordSighting reports false for a message that has certainly failed in another queue than the copy went to.

@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 func sampleCapture() *broker.Capture {
@@ -303,5 +304,19 @@ func TestADeadLetterAmongTheParkedCannotBringItsOwnCapture(t *testing.T) {
 	m := parkedView(t, l)
 	if m.Message.Origin.Queue != "orders" || m.Capture.Origin.Queue != "orders" || m.Message.Headers[broker.HeaderQueue] != "orders" {
 		t.Errorf("it is from %q, and an export says %q", m.Message.Origin.Queue, m.Message.Headers[broker.HeaderQueue])
+	}
+}
+
+func TestARemovedHeaderLeavesTheEnvelope(t *testing.T) {
+	defer dlqformat.Use(dlqformat.Custom{Remove: []string{"tags"}})()
+	const tags = `,"tags":{"Type":"String","Value":"a"}`
+	body := `{"Type":"Notification","MessageId":"1","TopicArn":"arn:t","Message":"m","MessageAttributes":{"n":{"Type":"Number","Value":"7"}` + tags + `}}`
+	l := parseRawMessage(types.Message{Body: &body}, false)
+	forms, err := new(Broker).copiesForAction(l, &broker.Stored{Message: new(l.decode())}, broker.Action{Fresh: true}, "orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := forms[0].body; got != strings.Replace(body, tags, "", 1) {
+		t.Errorf("the copy is %s", got)
 	}
 }

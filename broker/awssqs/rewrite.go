@@ -5,11 +5,13 @@ import (
 	"encoding/base64"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // hasOwnForm reports whether l would change if it were decoded and published again.
@@ -42,7 +44,7 @@ func (l *rawMessage) rewrite(body []byte, was, now attributes) {
 		if outside {
 			changeAttribute(l.attributes, name, now)
 		}
-		if stays && !outside || !stays && !broker.FailureField(name) { // a replay leaves those in an envelope
+		if stays && !outside || !stays && !staysInEnvelope(name) {
 			changeAttribute(inner, name, now)
 		}
 	}
@@ -52,6 +54,30 @@ func (l *rawMessage) rewrite(body []byte, was, now attributes) {
 	}
 	l.body = l.sns.rewrite(l.body, text, inner)
 	l.sns = parseSNSEnvelope(l.body)
+}
+
+// staysInEnvelope is true for the records of a failure, unless a person has asked to remove them.
+func staysInEnvelope(name string) bool {
+	return broker.FailureField(name) && !slices.Contains(dlqformat.InUse().Remove, name)
+}
+
+// withoutRemovedHeaders applies [dlqformat.Custom].Remove to the envelope of l, if it has one.
+func (l *rawMessage) withoutRemovedHeaders() *rawMessage {
+	names := dlqformat.InUse().Remove
+	if len(names) == 0 {
+		return l
+	}
+	e := parseSNSEnvelope(l.body)
+	if e == nil {
+		return l
+	}
+	inner := e.attributes()
+	for _, name := range names {
+		delete(inner, name)
+	}
+	fresh := *l
+	fresh.body = e.rewrite(l.body, *e.Message, inner)
+	return &fresh
 }
 
 func changedNames(was, now attributes) (names []string) {

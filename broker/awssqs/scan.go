@@ -182,6 +182,7 @@ func (b *Broker) copiesForAction(l *rawMessage, stored *broker.Stored, a broker.
 	own, notes := l.attributes, []map[string]any{}
 	if a.Fresh {
 		l, own = freshMessage(l, stored)
+		l = l.withoutRemovedHeaders()
 		notes = append(notes, fieldsOf(stored.History(a.Target)), nil)
 	} else {
 		notes = append(notes, l.packed.stamps())

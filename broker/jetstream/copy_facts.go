@@ -63,7 +63,7 @@ func (b *Broker) InspectMessages() queues.InspectFunc {
 		if err != nil {
 			return err
 		}
-		facts.Capacities, err = i.capacities(ctx, m, to)
+		facts.Capacities, err = i.capacities(ctx, m, to, facts.Growth)
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 			facts.Unreachable = unreachable.why
 		}
@@ -86,7 +86,7 @@ type neededFrom struct {
 }
 
 // capacities returns the limits at which a user's stream would delete a message for the copy of m.
-func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target broker.Target) (all []queues.Capacity, err error) {
+func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target broker.Target, growth int64) (all []queues.Capacity, err error) {
 	to, err := i.redirect(ctx, target, m)
 	if err != nil || to.Queue != "" || !validName(to.Exchange) {
 		return nil, err
@@ -111,7 +111,7 @@ func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target
 	if cfg.Discard == jetstream.DiscardOld {
 		size := 2*len(to.Key) + headersSize(encodeHeaders(m.Message)) + len(m.Message.Body) + copyOverhead
 		add("messages", cfg.MaxMsgs, 1, func(_ context.Context, r *sequenceRange) (int64, error) { return r.mostMessages(), nil })
-		add("bytes", cfg.MaxBytes, int64(size), neededBytes)
+		add("bytes", cfg.MaxBytes, int64(size)+growth, neededBytes)
 	}
 	if !cfg.DiscardNewPerSubject {
 		add("of the subject "+to.Key, cfg.MaxMsgsPerSubject, 1, func(ctx context.Context, r *sequenceRange) (int64, error) {

@@ -79,3 +79,14 @@ func TestConfiguration_gives_each_broker_its_registry(t *testing.T) {
 	o.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) { m.Body = body })
 	o.runLine("peek orders", cmdutil.ExitOK, `"city"`)
 }
+
+func TestConfiguration_keeps_secrets_from_try(t *testing.T) {
+	o := newStoreFixture(t)
+	o.park("orders.parked", "a", func(*broker.Capture, *broker.Message) {})
+	o.configure("sensitive_keys: ['queue:orders']")
+	service := newRecordingService(t, "never")
+	o.runLine("try orders --http "+service.URL, cmdutil.ExitIncomplete, "left out 1 message")
+	if got := service.take(); got != "" {
+		t.Errorf("the service gets %s", got)
+	}
+}

@@ -115,6 +115,59 @@ func TestFailedEdit_does_not_replace_a_message_that_only_has_its_headers(t *test
 	o.serve()
 	o.runLine("replay number:1 --set body.odd=7 --why x --yes", cmdutil.ExitOK)
 	o.failCopy(func(m *broker.Message) { m.Body = []byte(`{"next":"step"}`) })
-	o.runLine("replay number:2 --why x --yes", cmdutil.ExitOK, "an earlier edit stays")
+	o.runLine("replay number:2 --why x --yes", cmdutil.ExitOK, "an earlier edit may still be")
 	o.wantFailedCopy(`{"next":"step"}`)
+}
+
+// republish dead-letters a body as a site's own code does, with fresh headers.
+func (o *storeFixture) republish(body string) {
+	in, err := o.store.Intake(o.t.Context(), "main", "orders.parked")
+	o.must(err)
+	m := &broker.Message{Body: []byte(body), Headers: map[string]any{"x-error": "bad qty", "x-original-queue": "orders"}}
+	o.must(in.Keep(o.t.Context(), []*broker.Stored{{Queue: "orders.parked", Message: m}}))
+	o.must(o.store.CatchUp(o.t.Context()))
+}
+
+func TestFailedEdit_without_its_headers(t *testing.T) {
+	for name, tc := range map[string]struct{ command, back, want string }{
+		"written_again": {"replay queue:orders", `{"total": 0.0, "id": 1}`, "starts from the original"},
+		"edited_alone":  {"edit 1 --to-queue orders", `{"total": 0, "id": 1}`, "starts from the original"},
+		"changed":       {"replay queue:orders", `{"id":1,"total":0,"seen":2}`, "an earlier edit may still be in 1 message"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newStoreFixture(t)
+			o.republish(`{"id":1,"total":50}`)
+			o.serve()
+			o.runLine(tc.command+" --set body.total=0 --why x --yes", cmdutil.ExitOK)
+			o.waitUntil("plan show 1", "no news yet 1")
+			o.republish(tc.back)
+			o.runLine("replay queue:orders --dry-run", cmdutil.ExitOK, tc.want)
+		})
+	}
+}
+
+func TestFailedEdit_with_its_headers_and_a_note(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeFailures("no tax code")
+	o.serve()
+	o.runLine("replay number:1 --set body.odd=7 --why x --yes", cmdutil.ExitOK)
+	o.failCopy(func(m *broker.Message) { m.Body = []byte(`{"order":"ORD-1","odd":7,"failedAt":5}`) })
+	o.runLine("replay number:2 --dry-run", cmdutil.ExitOK, "starts from the original")
+}
+
+func TestTrial_stops_at_failures_that_may_be_its_copies(t *testing.T) {
+	o := newStoreFixture(t)
+	o.republish(`{"id":1}`)
+	o.republish(`{"id":2}`)
+	o.serve("orders.parked")
+	o.runLine("plan new queue:orders --patience 1s --why x", cmdutil.ExitOK)
+	o.runLine("plan start 1 --yes", cmdutil.ExitOK)
+	o.waitUntil("plan show 1", "no news yet 1")
+	o.republish(`{"id":1,"seen":2}`)
+	_, err := o.Sift(t.Context(), "orders", broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) {
+		return broker.Action{Verb: broker.VerbDrop}, nil
+	})
+	o.must(err)
+	o.waitUntil("plan show 1", "1 new failure during the trial")
+	o.runLine("plan show 1", cmdutil.ExitOK, "to go 1", "--despite-failures")
 }

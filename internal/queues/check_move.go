@@ -79,6 +79,9 @@ type Message struct {
 	// Rehashed says that a partitioner which nobody has chosen decides on the partition of its copy.
 	Rehashed bool
 
+	// Growth is how many bytes an edit adds to its copy.
+	Growth int64
+
 	// Capacities are the limits that depend on the route of its copy.
 	Capacities []Capacity
 

@@ -50,6 +50,7 @@ type trySample struct {
 	fields   cmdutil.PatchFlags
 	changes  patch.Patch
 	misfits  int // messages that the changes do not fit
+	secrets  int // messages that are never sent again
 
 	messages []*broker.Stored
 	bytes    int
@@ -114,28 +115,32 @@ func (s *trySample) run(ctx context.Context, target consumecmd.ServiceFlags, rea
 		return err
 	}
 	if len(s.messages) == 0 {
-		return cmp.Or(s.checkFit(), cmdutil.Incomplete("nothing was tried: no matching message was found"))
+		return cmp.Or(s.checkLeftOut(), cmdutil.Incomplete("nothing was tried: no matching message was found"))
 	}
 	report := tryEach(ctx, s.Runtime, service, s.messages)
-	report.Selected += s.misfits
-	report.NotTried += s.misfits
+	report.Selected += s.misfits + s.secrets
+	report.NotTried += s.misfits + s.secrets
 	report.More = s.more
 	stop()
 	if !s.more {
 		s.selector.Limit = 0 // so each id should have been found
 	}
-	return errors.Join(report.print(s.Runtime), s.checkFit(), s.selector.CheckAllFound(), s.location.CheckComplete())
+	return errors.Join(report.print(s.Runtime), s.checkLeftOut(), s.selector.CheckAllFound(), s.location.CheckComplete())
 }
 
 // add calls load only for a message that will be tried, because it may reveal hidden values.
 func (s *trySample) add(position int, load func() (*broker.Stored, error)) error {
-	if s.selector.Limit > 0 && len(s.messages)+s.misfits == s.selector.Limit {
+	if s.selector.Limit > 0 && len(s.messages)+s.misfits+s.secrets == s.selector.Limit {
 		s.more = true
 		return errSampleFull
 	}
 	m, err := load()
 	if err != nil {
 		return err
+	}
+	if s.Hiding().MayBeSecret(m) {
+		s.secrets++
+		return nil
 	}
 	m, fits := s.edited(position, m)
 	if !fits {
@@ -168,11 +173,18 @@ func (s *trySample) edited(position int, m *broker.Stored) (_ *broker.Stored, fi
 	return edited, err == nil
 }
 
-func (s *trySample) checkFit() error {
-	if s.misfits == 0 {
+func (s *trySample) checkLeftOut() error {
+	var reasons []string
+	if s.misfits > 0 {
+		reasons = append(reasons, "the changes do not fit "+textfmt.Count(s.misfits, "message"))
+	}
+	if s.secrets > 0 {
+		reasons = append(reasons, "left out "+textfmt.Count(s.secrets, "message")+": what may match sensitive_keys is never sent again")
+	}
+	if reasons == nil {
 		return nil
 	}
-	return cmdutil.Incomplete("the changes do not fit " + textfmt.Count(s.misfits, "message"))
+	return cmdutil.Incomplete(strings.Join(reasons, "; "))
 }
 
 // lookAhead is the limit of a search that also tells whether there are more.
@@ -180,7 +192,7 @@ func (s *trySample) lookAhead() int {
 	if s.selector.Limit == 0 {
 		return 0
 	}
-	return s.selector.Limit - len(s.messages) - s.misfits + 1
+	return s.selector.Limit - len(s.messages) - s.misfits - s.secrets + 1
 }
 
 func (s *trySample) readStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {

@@ -52,12 +52,13 @@ func (r *Runtime) Hiding() *Hiding {
 	return r.hiding
 }
 
-func (h *Hiding) hidesAll(m *broker.Stored) bool { return h.broken || moves.IsSecret(h.secrets, m) }
+// MayBeSecret reports whether m matches sensitive_keys, or these cannot be read.
+func (h *Hiding) MayBeSecret(m *broker.Stored) bool { return h.broken || moves.IsSecret(h.secrets, m) }
 
 // view returns nil if m has nothing to hide.
 func (h *Hiding) view(m *broker.Stored, versions ...*broker.Message) *masked.Message {
 	switch {
-	case h.hidesAll(m):
+	case h.MayBeSecret(m):
 		return masked.Entirely(m)
 	case h.Rules.Empty():
 		return nil
@@ -104,7 +105,7 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 		return triage.NewEntry(m, show)
 	}
 	e := view.Entry(triage.NewEntry(m, triage.Detail{})) // masks could change what the message says of its failure
-	if h.hidesAll(m) {
+	if h.MayBeSecret(m) {
 		e.Token = ""
 	}
 	if !show.Body && !show.Headers {
@@ -139,7 +140,7 @@ func (h *Hiding) Diff(m *broker.Stored, e triage.Edit) []string {
 
 // PatchDiff is [patch.Patch.Diff].
 func (h *Hiding) PatchDiff(m *broker.Stored, changes patch.Patch) []string {
-	if h.hidesAll(m) {
+	if h.MayBeSecret(m) {
 		return []string{"  " + redact.Mask}
 	}
 	return changes.Diff(m, h.Rules)
@@ -153,7 +154,7 @@ func (h *Hiding) WatchExport() func(*broker.Stored) {
 			secret = true
 			h.printer.Warnf("this export has messages that match sensitive_keys, with their credentials: protect it, and delete it after use")
 		}
-		if !hidden && (h.view(m) != nil && !h.hidesAll(m) || hasCredentialHeader(m)) {
+		if !hidden && (h.view(m) != nil && !h.MayBeSecret(m) || hasCredentialHeader(m)) {
 			hidden = true
 			h.printer.Warnf("this export has hidden values or credentials in the clear, because an import needs whole messages: protect it")
 		}

@@ -263,7 +263,7 @@ func (p *View) advise() {
 }
 
 func (p *View) adviseAfterFailures() {
-	if plan := &p.Plan; plan.Stage == failures.Stopped && plan.Kind == failures.Replay && !plan.NoTrial && plan.Trial.Failed > 0 {
+	if plan := &p.Plan; plan.Stage == failures.Stopped && plan.Kind == failures.Replay && !plan.NoTrial && (plan.Trial.Failed > 0 || plan.Trial.Heard < plan.Trial.Sent) {
 		p.Suggest("after a fix", p.subcommand("start", "--after-release"))
 		p.Suggest("in an outage", p.subcommand("start", "--keep-trying"))
 		p.Suggest("send anyway", p.subcommand("start", "--despite-failures"))

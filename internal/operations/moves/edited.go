@@ -95,6 +95,11 @@ func (s *editingScan) corrected(sum broker.Sifted) broker.Sifted {
 	return sum
 }
 
+// Measure tells the gate what is sent in the place of m, the next message that it checks. Limits in bytes count that.
+func (g *Gate) Measure(m *broker.Stored, sent *broker.Message) {
+	g.growth = int64(len(sent.Body) - len(m.Message.Body))
+}
+
 // withChange refuses what [Config].Change does not fit. The check gets the original, by which it knows other copies.
 func (g *Gate) withChange(check triage.Veto, replace bool) triage.Veto {
 	if g.Change == nil {
@@ -105,6 +110,7 @@ func (g *Gate) withChange(check triage.Veto, replace bool) triage.Veto {
 		if why != "" {
 			return queues.UnfitChange.Refusef("%s", why), nil
 		}
+		g.Measure(m, edited)
 		why, err := check(m, a)
 		if replace && why == "" && err == nil {
 			m.Message = edited

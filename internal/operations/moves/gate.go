@@ -61,6 +61,7 @@ type Gate struct {
 	room    queues.Room
 	warned  map[warning]bool
 	refusal queues.Code // of a whole dry run
+	growth  int64       // see [Gate.Measure]
 }
 
 // target is a queue, and the part of the move that goes there.
@@ -182,6 +183,7 @@ func (g *Gate) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) 
 func (g *Gate) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
 	from := g.source(ctx, m.Queue)
 	facts := FactsOf(m, a, g.Secrets)
+	facts.Growth = g.growth
 	facts.Unrecorded = from.Evidence.NeedsRecord() && g.Unrecorded(m)
 	if a.Verb == broker.VerbCopy {
 		if err := g.lookUp(ctx, m, a, t, &facts); err != nil {
@@ -197,7 +199,7 @@ func (g *Gate) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, 
 	}
 	t.ours = t.ours || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
 	t.seen++
-	t.seenBytes += int64(len(m.Message.Body))
+	t.seenBytes += int64(len(m.Message.Body)) + facts.Growth
 	if t.CountsHeaders {
 		t.seenBytes += int64(len(envelope.Append(nil, m)))
 	}

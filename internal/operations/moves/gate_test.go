@@ -146,3 +146,20 @@ func TestALetterThatFailedAgainIsNoCopyOfTheFirst(t *testing.T) {
 		t.Error("only the letters of one delivery must share an original")
 	}
 }
+
+func TestALimitInBytesCountsTheEditedCopies(t *testing.T) {
+	s := newSlowSite(t, letters)
+	large := make([]byte, 200)
+	c := Config{Move: queues.Move{Kind: queues.Replay}, Driver: s, Yes: true}
+	c.Rules = func(context.Context, string) queues.Rules { return queues.Rules{MaxBytes: new(int64(100))} }
+	o := triage.ReplayOptions{Queue: "orders"}
+	compose := func(*broker.Stored) (triage.Edit, error) { return triage.Edit{Body: large}, nil }
+	_, _, ofEdit := New(c).Edit(t.Context(), s, parked, "old-0", o, compose, func() error { return nil })
+	c.Change = func(*broker.Stored, broker.Action) (*broker.Message, string) { return &broker.Message{Body: large}, "" }
+	_, _, ofReplay := New(c).Replay(t.Context(), s, parked, o)
+	for i, err := range []error{ofEdit, ofReplay} {
+		if refused, is := errors.AsType[*RefusedError](err); !is || refused.Code != queues.Overflow {
+			t.Errorf("move %d: %v", i, err)
+		}
+	}
+}

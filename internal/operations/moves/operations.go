@@ -96,6 +96,9 @@ func (g *Gate) Edit(
 	m, err = triage.EditAndReplay(queues.WithOwnCheck(ctx), b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
 		edit, err := compose(m)
 		if err == nil {
+			for _, t := range g.targets { // it has measured the original
+				t.seenBytes += t.seen * int64(len(edit.Body)-len(m.Message.Body))
+			}
 			err = g.Expect(ctx, o.Queue, 1)
 		}
 		if err == nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
@@ -20,10 +21,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-var (
-	errReveals        = errors.New("that could reveal a hidden value")
-	errOutsidePayload = errors.New("that is part of a library's report, and a replay sends only the message inside")
-)
+var errReveals = errors.New("that could reveal a hidden value")
 
 // Apply returns a changed copy of m, or says why the patch does not fit. What the rules hide in m is hidden in the copy.
 func (p Patch) Apply(m *broker.Stored, rules redact.Rules) (*broker.Stored, error) {
@@ -68,16 +66,39 @@ func StampEdit(m *broker.Message, a broker.Action, what, by string) {
 func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err error) {
 	now.Message.Body, err = c.Apply(was.Message)
 	switch {
+	case err != nil && content.HasEncodedPayload(was):
+		return fmt.Errorf("%w. Its wrapper holds the message in encoded form, which no path reaches: replace the whole body with the corrected message", err)
 	case err != nil:
 		return err
 	case (c.Verb == content.Rename || c.Verb == content.Move) && !staysHidden(was.Message, now.Message, rules):
 		return errReveals
 	case !rules.Empty() && content.Decode(was.Message).Form() != content.Decode(now.Message).Form(): // an envelope is no longer opened
 		return errReveals
-	case !bytes.Equal(was.Message.Body, now.Message.Body) && bytes.Equal(was.FreshBody(), now.FreshBody()):
-		return errOutsidePayload
+	case c.leavesPayload(was, now):
+		return dlqformat.ErrOutsidePayload
 	}
-	return nil
+	return content.CheckWrapper(was, now.Message.Body)
+}
+
+// leavesPayload reports whether the change has written to a part of the body that a replay does not send.
+func (c *change) leavesPayload(was, now *broker.Stored) bool {
+	before := was.FreshBody()
+	after := now.FreshBody()
+	if bytes.Equal(before, after) {
+		return !bytes.Equal(was.Message.Body, now.Message.Body)
+	}
+	return c.Verb == content.Move && !bytes.Equal(after, now.Message.Body) && countValues(after) < countValues(before)
+}
+
+func countValues(body []byte) (n int) {
+	if tree, _ := content.Decode(&broker.Message{Body: body}).Tree(); tree != nil {
+		tree.Walk(func(v *content.Value) {
+			if v.Kind != content.Object && v.Kind != content.Null {
+				n++
+			}
+		})
+	}
+	return n
 }
 
 func staysHidden(was, now *broker.Message, rules redact.Rules) bool {
@@ -118,7 +139,7 @@ func headerName(m *broker.Message, name string) string {
 
 func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) error {
 	if inner, _ := was.Unwrapped(); inner != was.Message {
-		return errOutsidePayload
+		return dlqformat.ErrOutsidePayload
 	}
 	m := now.Message
 	m.Headers = make(map[string]any, len(m.Headers)+1)

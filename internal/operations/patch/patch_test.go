@@ -176,3 +176,20 @@ func TestApply_converts_a_header(t *testing.T) {
 		t.Errorf("%+v, %v", m, err)
 	}
 }
+
+func TestAnEditStaysInsideTheWrappedMessage(t *testing.T) {
+	const wrapper = `{"originalQueue":"w","error":"bad","originalMessage":{"qty":"3","zip":"1"}}`
+	for _, tc := range []struct{ body, changes, refusal string }{
+		{wrapper, "move body.originalMessage.zip=body.originalMessage.address.zip", ""},
+		{wrapper, "move body.originalMessage.zip=body.address.zip", "only the message inside"},
+		{wrapper, "remove body.error", "no longer be recognised"},
+		{`{"originalQueue":"w","error":"bad","payload":{}}`, "body.qty=4", "only the message inside"},
+		{`{"originalQueue":"w","payload":{}}`, "body.error=none", "pass for a wrapper"},
+		{`{"originalQueue":"w","error":"bad","payload":"eyJhIjoxfQ=="}`, "remove body.payload.a", "encoded form"},
+	} {
+		_, err := apply(&broker.Message{Body: []byte(tc.body)}, tc.changes)
+		if (err == nil) != (tc.refusal == "") || err != nil && !strings.Contains(err.Error(), tc.refusal) {
+			t.Errorf("%s: %v", tc.changes, err)
+		}
+	}
+}

@@ -48,7 +48,7 @@ func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) 
 		return DryRun{}, err
 	}
 	pb.ID = -1 // no message names it as its plan
-	d := &dryRun{builder: pb, storedBytes: map[int]int64{}}
+	d := &dryRun{builder: pb, storedBytes: map[int]int64{}, missing: map[int]bool{}}
 	d.publisher = &batchPublisher{
 		actionBuilder: pb.actionBuilder, sender: storeSender{}, db: ps.db, brokers: map[string]*Broker{}, gates: map[string]*moves.Gate{},
 		dryWarn: func(r Risk) { d.warn(r.Text()) },
@@ -74,6 +74,7 @@ type dryRun struct {
 	publisher   *batchPublisher
 	sample      []planItem
 	storedBytes map[int]int64 // by target
+	missing     map[int]bool  // by target
 	result      DryRun
 }
 
@@ -113,6 +114,9 @@ func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 			continue
 		}
 		_, _, err := d.publisher.checkedAction(ctx, name, m, m.Stored)
+		if err == nil {
+			err = d.checkExists(ctx, it.target)
+		}
 		if why, refused := errors.AsType[refusal](err); refused {
 			d.result.Moved--
 			countText(&d.builder.Refused, sanitize(why.Error(), maxLine))
@@ -120,6 +124,19 @@ func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
 			d.warn(sanitize(err.Error(), maxLine))
 			delete(d.publisher.brokers, name)
 		}
+	}
+	return nil
+}
+
+// checkExists refuses what a plan would only learn from its first copy.
+func (d *dryRun) checkExists(ctx context.Context, i int) error {
+	target := d.builder.Targets[i]
+	if _, asked := d.missing[i]; !asked {
+		_, err := d.publisher.brokers[target.Broker].unwrapped().Depth(ctx, target.Queue)
+		d.missing[i] = errors.Is(err, broker.ErrMissing)
+	}
+	if d.missing[i] {
+		return refusal(queues.UnknownQueue.Refusef("queue %s does not exist", target.Queue))
 	}
 	return nil
 }

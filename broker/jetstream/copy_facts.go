@@ -118,7 +118,22 @@ func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target
 			return neededOfSubject(ctx, r, to.Key, m)
 		})
 	}
-	return all, nil
+	return append(all, i.rejectingLimit(cfg)...), nil
+}
+
+// rejectingLimit returns the length of a stream that takes no more, and in which no consumer makes room.
+func (i *copyInspector) rejectingLimit(cfg jetstream.StreamConfig) []queues.Capacity {
+	if cfg.Discard != jetstream.DiscardNew || cfg.Retention != jetstream.LimitsPolicy || cfg.MaxMsgs <= 0 || cfg.MaxMsgsPerSubject > 0 {
+		return nil
+	}
+	free := func(ctx context.Context) (int64, error) {
+		stream, err := i.conn.stream(ctx, cfg.Name)
+		if err != nil {
+			return 0, err
+		}
+		return cfg.MaxMsgs - int64(stream.CachedInfo().State.Msgs), nil
+	}
+	return []queues.Capacity{{Queue: "stream " + cfg.Name, Limit: fmt.Sprint(cfg.MaxMsgs, " messages"), Cost: 1, Free: free, Rejects: true}}
 }
 
 func (r *sequenceRange) mostMessages() int64 {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
@@ -52,4 +53,14 @@ func TestAMoveSaysEachThingOnce(t *testing.T) {
 	}
 	wantTimes("replay --from orders.dlq", cmdutil.ExitIncomplete, "--malformed", 1)
 	wantTimes("replay --from orders.dlq --output json", cmdutil.ExitIncomplete, `"code":"malformed"`, 3)
+}
+
+func TestDryRun_sends_nothing_to_a_missing_queue(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeFailures("no tax code")
+	r := failures.Request{Kind: failures.Replay, Queue: "gone"}
+	got, err := o.store.Plans.DryRun(t.Context(), r, failures.DryRunBroker{Name: "main", Driver: o.Broker})
+	if err != nil || got.Moved != 0 || len(got.Refused) != 1 {
+		t.Errorf("%+v: %v", got, err)
+	}
 }

@@ -35,6 +35,8 @@ func TestUnchecked_messages_are_counted_and_stay_on_the_broker(t *testing.T) {
 		}
 	}
 	f.want(f.run("parked", "--field", "tenant=east"), 0, uncheckedWarning[0], "1 more do not match")
+	f.want(f.run("parked", "orders", "body.tenant=east"), 0, "1 more do not match")
+	f.want(f.run("export", "orders", "body.tenant=east"), 1, "incomplete")
 	f.want(f.run("show", "orders", "capture3"), 0, "not decoded", "HOLDFAST_SCHEMA_REGISTRY")
 	f.env.Stdin = strings.NewReader(`{"tenant":"east"}`)
 	f.want(f.run("edit", "orders", "capture3", "--body", "-", "--yes"), 2, "cannot be encoded")

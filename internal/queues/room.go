@@ -23,6 +23,16 @@ type Capacity struct {
 	// Cost is how much of it one copy takes. Free counts how much can be added before a needed message is deleted.
 	Cost int64
 	Free func(context.Context) (int64, error)
+
+	// Rejects says that the broker refuses the copy instead. That loses nothing, so a move leaves it to the broker.
+	Rejects bool
+}
+
+func (c Capacity) refusal() string {
+	if c.Rejects {
+		return Limit.Refusef("%s is full, and takes no copies above %s", c.Queue, c.Limit)
+	}
+	return Risk{Code: Overflow, Level: Refuse, OfMessage: true, Queue: c.Queue, Detail: c.Limit}.String()
 }
 
 // Room keeps the copies of one move within their capacities, while others publish too.
@@ -31,6 +41,9 @@ type Room struct {
 
 	// DryRun says that no copy is sent. A target's length is then left to the check of the whole move.
 	DryRun bool
+
+	// Predicts also refuses what the broker would reject. It is for a dry run that no move follows.
+	Predicts bool
 
 	uses map[[2]string]*capacityUse
 }
@@ -45,10 +58,7 @@ type capacityUse struct {
 
 // Take makes room for the copy of move.Message, or says why that message stays.
 func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string, err error) {
-	if slices.Contains(move.Accepted, Overflow) {
-		return "", nil
-	}
-	all := slices.Concat(move.Message.Capacities, r.lengthOf(to))
+	all := r.capacities(move, to)
 	// No count includes the copies in flight. So only a paced move may use the room that a service makes meanwhile.
 	keepsUp := move.Paced && to.Consumers > 0
 	var uses []*capacityUse
@@ -58,7 +68,7 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 			return "", fmt.Errorf("cannot tell whether %s has room: %w", c.Queue, err)
 		}
 		if use.atCount < c.Cost || !keepsUp && use.atStart < c.Cost {
-			return Risk{Code: Overflow, Level: Refuse, OfMessage: true, Queue: c.Queue, Detail: c.Limit}.String(), nil
+			return c.refusal(), nil
 		}
 		uses = append(uses, use)
 	}
@@ -72,15 +82,28 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 	return "", nil
 }
 
+func (r *Room) capacities(move Move, to *Target) []Capacity {
+	return slices.DeleteFunc(slices.Concat(move.Message.Capacities, r.lengthOf(to)), func(c Capacity) bool {
+		if c.Rejects {
+			return !r.Predicts
+		}
+		return slices.Contains(move.Accepted, Overflow)
+	})
+}
+
 func (r *Room) lengthOf(to *Target) []Capacity {
-	if r.DryRun || to.MaxLength == nil || to.RefusesWhenFull || to.Ready < 0 {
+	counts := !r.DryRun
+	if to.RefusesWhenFull {
+		counts = to.Consumers == 0 // a consumer makes room meanwhile
+	}
+	if !counts || to.MaxLength == nil || to.Ready < 0 {
 		return nil
 	}
 	free := func(ctx context.Context) (int64, error) {
 		depth, err := r.Driver.Depth(ctx, to.Name)
 		return *to.MaxLength - int64(depth.Messages), err
 	}
-	return []Capacity{{Queue: to.Name, Limit: to.capacity(), Cost: 1, Free: free}}
+	return []Capacity{{Queue: to.Name, Limit: to.capacity(), Cost: 1, Free: free, Rejects: to.RefusesWhenFull}}
 }
 
 func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {

@@ -81,7 +81,10 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			"Without a name it finds the queues itself, except on RocketMQ. On RabbitMQ it asks the management API.",
 		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
 		RunE: func(cmd *cobra.Command, queues []string) error {
-			var err error
+			queues, err := l.selector.SplitOperands(queues)
+			if err != nil {
+				return err
+			}
 			if l.selection, err = l.selector.Selection(); err != nil {
 				return err
 			}

@@ -238,6 +238,7 @@ func (f *exportFlags) exportStored(ctx context.Context, d *storesession.Session,
 
 func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep, goal int) error {
 	if goal == 0 {
+		f.location.Incomplete = f.location.Incomplete || slices.ContainsFunc(steps, func(s moveStep) bool { return s.unchecked })
 		if !f.location.Incomplete {
 			v.Notef("nothing to export")
 		}

@@ -284,6 +284,8 @@ type moveStep struct {
 	triage.Bounds
 	expected int // how many messages it is about to move
 	total    int
+
+	unchecked bool // the filter could not judge every message
 }
 
 // prepareSteps counts and announces the messages to move in each queue. doing is a phrase such as
@@ -336,6 +338,7 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 		return queuesession.AmbiguousIDError("discarded", s.Queue)
 	}
 	s.expected = found.Moved
+	s.unchecked = found.Unchecked.Count > 0
 	s.total = max(s.Window, found.Total)
 	f.WarnIfDoubtful(v.Runtime, s.Queue, found)
 	f.NoteSkipped(v.Runtime, s.Queue, found)

@@ -80,9 +80,10 @@ func (f *Location) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.B
 		}
 	}
 	switch {
-	case found, f.Incomplete:
-	case closed, f.Broker.WarnIfGroupInStore(ctx, pick.Groups):
+	case found:
+	case f.Incomplete, closed, f.Broker.WarnIfGroupInStore(ctx, pick.Groups):
 		f.Incomplete = true // they may be there
+		r.Notef("nothing was selected, but some messages were left out: see the warnings")
 	default:
 		r.Notef("%s; holdfast parked shows what has failed%s", f.Scope("the parked and dead-letter queues").Empty(coverage.Matches), CommaHint(pick))
 	}

@@ -1,6 +1,7 @@
 package redact
 
 import (
+	"bytes"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Message returns the decoded body of m without its hidden values, the names of those, and the values themselves.
@@ -40,7 +42,23 @@ func (r Rules) Message(m *broker.Message) (body content.Body, hidden, values []s
 			values = elements
 		}
 	}
+	if inside := r.hiddenInPayload(text, body.Text); len(inside) > 0 {
+		body.Text = []byte(Mask)
+		return body, []string{WholeBody}, slices.Concat(values, inside)
+	}
 	return body, hidden, values
+}
+
+// hiddenInPayload returns the hidden values that shown still has in the encoded payload of a site's own wrapper.
+func (r Rules) hiddenInPayload(text, shown []byte) (values []string) {
+	if len(r.fields) == 0 {
+		return nil
+	}
+	payload := dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: shown})
+	if payload != nil && bytes.Equal(payload, dlqformat.EncodedPayload(dlqformat.DeadLetter{Body: text})) {
+		_, _, values = r.Message(&broker.Message{Body: payload})
+	}
+	return values
 }
 
 // redactXML masks elements. It returns nothing if a field's name also occurs elsewhere, such as in an attribute.

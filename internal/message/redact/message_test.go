@@ -98,3 +98,12 @@ func TestAGuessedSchemaRevealsNothing(t *testing.T) {
 		t.Errorf("a message that names its schema: %v", shown.Problem)
 	}
 }
+
+func TestAWrapperDoesNotShowAHiddenFieldInBase64(t *testing.T) {
+	const wrapper = `{"originalQueue":"s","error":"bad","payload":"eyJlbWFpbCI6IngifQ=="}`
+	for field, want := range map[string]string{"email": Mask, "iban": wrapper} {
+		if body, _, _ := New(nil, []string{field}).Message(&broker.Message{Body: []byte(wrapper)}); string(body.Text) != want {
+			t.Errorf("without %s, it shows %s", field, body.Text)
+		}
+	}
+}

@@ -90,7 +90,7 @@ func (e *RefusedError) Error() string { return e.Text() }
 func New(c Config) *Gate {
 	g := &Gate{Config: c, began: time.Now(), targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
 	g.gone = map[string]bool{"": true}
-	g.room = queues.Room{Driver: c.Driver, DryRun: c.DryRun}
+	g.room = queues.Room{Driver: c.Driver, DryRun: c.DryRun, Predicts: c.DryRun}
 	g.copies = newCopyTracker(g)
 	if inspector, can := c.Driver.(queues.MessageInspector); can {
 		g.inspect = inspector.InspectMessages()
@@ -276,7 +276,7 @@ func (g *Gate) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *
 // countOnly is for a pass that sends nothing. The room that it takes is free again after end.
 func (g *Gate) countOnly() (end func()) {
 	before := g.room
-	g.room = queues.Room{Driver: g.Driver, DryRun: true}
+	g.room = queues.Room{Driver: g.Driver, DryRun: true, Predicts: g.DryRun}
 	return func() { g.room = before }
 }
 

@@ -163,3 +163,15 @@ func TestALimitInBytesCountsTheEditedCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestADryRunCountsWhatAFullQueueRejects(t *testing.T) {
+	s := newSlowSite(t, letters)
+	c := Config{Move: queues.Move{Kind: queues.Replay}, Driver: s, DryRun: true}
+	c.Rules = func(context.Context, string) queues.Rules {
+		return queues.Rules{MaxLength: new(int64(7)), RefusesWhenFull: true}
+	}
+	got, err := New(c).Rehearse(t.Context(), s, parked, triage.ReplayOptions{Queue: "orders"}, func(*broker.Stored) {})
+	if err != nil || got.Moved != 7 {
+		t.Errorf("it would replay %d: %v", got.Moved, err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/doctor"
@@ -115,11 +116,20 @@ func (d *doctorRun) examine(ctx context.Context, t *app.GatherTarget) (doctor.Re
 	rep := doctor.Run(facts, d.checks)
 	for i := range rep.Findings {
 		rep.Findings[i].Subject = prefix + rep.Findings[i].Subject
+		rep.Findings[i].Remedy = onBroker(t.Name, rep.Findings[i].Remedy)
 	}
 	for i := range rep.Blind {
 		rep.Blind[i] = prefix + rep.Blind[i]
 	}
 	return rep, nil
+}
+
+// onBroker says which broker the commands of a remedy need. Its URL may have a password.
+func onBroker(name string, remedy []string) []string {
+	if name == "" || !slices.ContainsFunc(remedy, func(line string) bool { return strings.HasPrefix(line, "holdfast ") }) {
+		return remedy
+	}
+	return append(slices.Clone(remedy), fmt.Sprintf("First set HOLDFAST_BROKER to the URL of the broker %q.", name))
 }
 
 func mergeReports(checks []doctor.Check, reports []doctor.Report) doctor.Report {

@@ -31,6 +31,8 @@ func TestID_ignores_data_that_the_former_rules_kept(t *testing.T) {
 		{withAssignedCause("($1)", "bad uuid"), withAssignedCause("($1), ($2)", "bad uuid")},
 		{"no mailbox anna-lena@my-shop.example", "no mailbox bo@shop.example"},
 		{"ValueError: cannot book {'id': 1, 'note': None} today", "ValueError: cannot book {'id': 2, 'note': 'a } b', 'tags': {'a': 1}} today"},
+		{"IllegalStateException: refused Parcel(to=Anna Berg, paid=false)", "IllegalStateException: refused Parcel(to=Li Wei, paid=true)"},
+		{"cannot ship Parcel[id=1, to=Address[city=Bonn]]", "cannot ship Parcel[id=2, to=Address[city=Graz]]"},
 		{`no rate for {"id":"A-1","vat":null}`, `no rate for {"id":"A-2","vat":19}`},
 	} {
 		if ID(pair[0]) != ID(pair[1]) || ByRules(thirdRules, pair[0]).ID == ByRules(thirdRules, pair[1]).ID || !MayHaveMoved(pair[0]) {
@@ -42,6 +44,7 @@ func TestID_ignores_data_that_the_former_rules_kept(t *testing.T) {
 func TestID_stays_for_reports_and_values(t *testing.T) {
 	for _, text := range []string{
 		`the bank said {"id":7,"error":"no funds"}`, `HTTP 400 Bad Request: {"id":7,"type":"expired"}`,
+		`the bank said Result(id=7, reason=no funds)`, `the bank raised BankError(id=7, kind=frozen)`,
 		`bad input for order {'qty': 'too small', 'sku': 'too long'}`, `no user named 'anna'`, `task 'a81f' is gone`,
 	} {
 		if ID(text) != ByRules(thirdRules, text).ID {

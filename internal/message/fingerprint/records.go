@@ -16,14 +16,38 @@ var (
 )
 
 // withoutRecords replaces the first record that an error quotes. Its fields and nulls differ between messages of one cause.
-func withoutRecords(line string) string {
+func withoutRecords(line string) string { return withoutObject(withoutJavaRecord(line)) }
+
+// javaRecord matches the toString of Lombok, Kotlin and Java's records, with one level of nesting. Its texts have no quotes.
+var javaRecord = regexp.MustCompile(`\b([A-Z]\w*)[(\[](\w+=(?:[^()\[\]'"]|[(\[][^()\[\]'"]*[)\]])*)[)\]]`)
+
+func withoutJavaRecord(line string) string {
+	if !strings.Contains(line, "=") {
+		return line
+	}
+	at := javaRecord.FindStringSubmatchIndex(cut(line, maxJoined))
+	if at == nil || !strings.HasSuffix(line[:at[0]], " ") || !hasOwnWords(line[:at[3]]) {
+		return line
+	}
+	name, fields := line[at[2]:at[3]], "{"+line[at[4]:at[5]]+"}"
+	if !hasDataFields(fields) || reportKey.MatchString("{"+name+"=") {
+		return line
+	}
+	return line[:at[4]] + "…" + line[at[5]:]
+}
+
+func hasDataFields(object string) bool {
+	return len(objectKey.FindAllString(object, 2)) == 2 && !reportKey.MatchString(object) && !isComplaint(object)
+}
+
+func withoutObject(line string) string {
 	start := strings.IndexByte(line, '{')
 	if start < 0 || !hasOwnWords(line[:start]) {
 		return line
 	}
 	object := line[start : start+objectLength(line[start:])]
 	head := cut(object, maxJoined)
-	if len(objectKey.FindAllString(head, 2)) < 2 || reportKey.MatchString(head) || isComplaint(head) || !dataValue.MatchString(head) {
+	if !hasDataFields(head) || !dataValue.MatchString(head) {
 		return line
 	}
 	return line[:start] + "{…}" + line[start+len(object):]

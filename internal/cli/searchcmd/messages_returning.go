@@ -35,7 +35,11 @@ func (b beyondStore) printMatches(d *storesession.Session) {
 	}
 	d.PrintTitle("Held or retrying: " + textfmt.Count(b.matches.Count, "message") + ", still on the broker")
 	t := render.Table{Headers: []string{"STATE", "QUEUE", "ID", "FAILED", "ERROR"}}
+	severalBrokers := slices.ContainsFunc(b.matches.Messages, func(m returning.Match) bool { return m.Broker != b.matches.Messages[0].Broker })
 	for _, m := range b.matches.Messages {
+		if severalBrokers {
+			m.Queue += " on " + m.Broker
+		}
 		t.AddRow(m.State, m.Queue, m.ID, d.Ago(m.FailedAt), m.Error)
 	}
 	d.PrintRows(t, "QUEUE")

@@ -16,7 +16,8 @@ import (
 // Wanted reports whether a filter looks for a certain message, wherever it is.
 func Wanted(f failures.Filter) bool {
 	root, err := filter.Parse(string(f), time.Now())
-	if err != nil || f.Has("number") || f.Has("state") && !slices.Contains(f.Values("state"), "all") {
+	otherStates := f.Has("state") && !slices.Contains(f.Values("state"), "all") && !slices.Contains(f.Values("state"), retrying)
+	if err != nil || f.Has("number") || otherStates {
 		return false
 	}
 	return root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Words || c.Kind == filter.Comparison || c.Is("id") })

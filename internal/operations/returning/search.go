@@ -145,6 +145,9 @@ func (s *search) readSource(ctx context.Context, source *Source) {
 		s.skip(gap{state: retrying, why: "without the management API, only the default delays are known", uncounted: true}, 1)
 	}
 	s.readQueues(ctx, source, retrying, delays...)
+	if depth, err := source.Driver.Depth(ctx, source.Queue); err == nil && !depth.Retained {
+		s.skip(gap{state: "waiting", why: "a search leaves backlogs alone"}, depth.Messages)
+	}
 }
 
 const notShown = "this broker does not show them"

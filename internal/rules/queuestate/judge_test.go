@@ -268,6 +268,17 @@ func TestKeepingAQueueAliveDoesNotEndItsPause(t *testing.T) {
 	})
 }
 
+func TestAcknowledgementsThatAreCountedLateAreNoRejections(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(900, func(s *site) {
+			s.totals = optional.Totals{Delivered: s.second, Unsettled: s.second % 60, Finished: max(s.second-10, 0) / 60 * 60}
+			if s.status.FailedPerMinute > 0 {
+				t.Fatalf("after %d s: %+v", s.second, s.status)
+			}
+		})
+	})
+}
+
 func TestOldNumbersAreNoEvidence(t *testing.T) {
 	eachSeed(t, func(s *site) {
 		s.run(600, bursts)

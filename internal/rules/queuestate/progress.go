@@ -45,11 +45,13 @@ type baseline struct {
 func grown(from, to int64) int64 { return max(to-from, 0) }
 
 // droppedUntil counts deliveries that were neither acknowledged nor kept. A few come from counters that were read at
-// different times, and a single batch from a restart, so they count only if they are most, and not the first.
+// different times, and a single batch from a restart, so they count only if they are most, twice in a row.
 func (b *baseline) droppedUntil(next *baseline) int64 {
 	delivered := grown(b.Delivered, next.Delivered)
 	explained := max(grown(b.Finished, next.Finished)+next.Unsettled-b.Unsettled, 0)
-	next.DroppedAt = b.DroppedAt
+	if explained == 0 {
+		next.DroppedAt = b.DroppedAt
+	}
 	if delivered <= 2*explained {
 		return 0
 	}

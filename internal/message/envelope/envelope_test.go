@@ -54,6 +54,8 @@ func TestSample_has_every_field_that_outlives_a_delivery(t *testing.T) {
 		"OtherNamespace": true, // compared with the namespace of whoever read it
 		"Priority":       true, // kept in Native
 		"OrderingKey":    true, // kept in its header
+		"Wire":           true, // kept in Native
+		"Broker":         true, // the store knows it from the message's place
 	}
 	for _, v := range []any{*sample(), *sample().Message} {
 		for field, value := range reflect.ValueOf(v).Fields() {

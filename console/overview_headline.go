@@ -52,10 +52,14 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 
 func (page *overviewPage) headlineOf(in incident.Incident) *headline {
 	h := &headline{Incident: in}
+	title := cmp.Or(headlineTitles[in.Kind], "{queue} needs attention")
+	if in.Count == 0 {
+		title = strings.TrimSuffix(title, ", and {messages} {wait} in it")
+	}
 	h.Title = strings.NewReplacer(
 		"{queue}", cmp.Or(short(60, in.Where()), in.Team, "A broker"), "{messages}", textfmt.Amount(in.Count, "message"),
 		"{wait}", map[bool]string{true: "waits", false: "wait"}[in.Count == 1],
-	).Replace(cmp.Or(headlineTitles[in.Kind], "{queue} needs attention"))
+	).Replace(title)
 	for _, q := range page.Queues {
 		if in.OfConsumer() && q.source() == in.Sources[0] {
 			h.Queue = q.Status

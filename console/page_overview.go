@@ -51,13 +51,31 @@ func (page overviewPage) Rows(urgent bool) (rows []incident.Incident) {
 		if in.Kind == incident.Finding && in.Muted {
 			findings++
 		}
-		elsewhere := in.OfGroup() || in.Kind == incident.Held && !in.Unchecked
 		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row incident.Incident) bool { return row.Text == in.Text })
-		if !elsewhere && !repeated && in.Muted != urgent && (in.Kind != incident.Finding || !in.Muted || findings <= maxFindingRows) {
+		if !page.showsElsewhere(in) && !repeated && in.Muted != urgent && (in.Kind != incident.Finding || !in.Muted || findings <= maxFindingRows) {
 			rows = append(rows, in)
 		}
 	}
 	return rows
+}
+
+func (page overviewPage) showsElsewhere(in incident.Incident) bool {
+	return in.OfGroup() || in.Kind == incident.Held && !in.Unchecked || in.Kind == incident.Failing && page.showsCauseOf(in)
+}
+
+// showsCauseOf reports whether a group or an outage says why a queue fails. One whose consumers report keeps its own
+// row, which leads to its pause.
+func (page overviewPage) showsCauseOf(in incident.Incident) bool {
+	const minMessages = 10
+	at := in.Sources[0]
+	i := slices.IndexFunc(page.Queues, func(q queueStatus) bool { return q.source() == at && q.Status != nil && q.Status.Reporting == 0 })
+	if i < 0 {
+		return false
+	}
+	return page.Queues[i].Status.Held >= minMessages || slices.ContainsFunc(page.Failures, func(f advisedGroup) bool {
+		current := f.Spans[failures.Source(at)].LastAt.After(in.Since.Add(-time.Minute))
+		return current && f.urgency() == urgencyHigh && f.Queues[at.Queue] >= minMessages
+	})
 }
 
 // Findings counts those of the doctor.

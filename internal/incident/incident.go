@@ -124,7 +124,7 @@ func (in Incident) Summary() string {
 	case Braked:
 		return "The brake has stopped the consumer, with " + messages + " in the queue"
 	case Stalled:
-		return "Nobody consumes the queue, which has " + messages
+		return cmp.Or(in.Text, "Nobody consumes the queue, which has "+messages) // an older serve stores no text
 	case Held:
 		return "An outage holds up " + messages
 	case Untaken:

@@ -70,7 +70,7 @@ func TestColumnsAndSplitsRespectRolesAndHiding(t *testing.T) {
 	anna.want(http.StatusOK, split+"body.currency")
 	anna.want(http.StatusConflict, split+"header.tenant", "already split")
 	w.put(vagueOrder(30, "SEK"), vagueOrder(31, "NOK"))
-	anna.want(http.StatusOK, "GET ", "21 of 26 waiting messages", "body.currency: NOK")
+	anna.want(http.StatusOK, "GET ", "21 of 26 messages", "body.currency: NOK")
 	rita.want(http.StatusOK, "GET api/v1/failures", "body.currency, value 3", "!SEK", "!NOK")
 	anna.want(http.StatusOK, "GET plans/new?kind=replay&q=number:1", "[body.currency: SEK]")
 	anna.want(http.StatusOK, `POST api/v1/plans {"kind":"replay","number":1,"why":"fixed"}`)

@@ -153,7 +153,7 @@ func TestAnIncident(t *testing.T) {
 	s.publish(246, "orders.billing", "plain", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 waiting, 142 held",
+	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 failed, 142 held",
 		"Nothing: they return by themselves at")
 	b.screenshot("overview")
 	s.visitBrokerPages(b)
@@ -169,7 +169,7 @@ func TestAnIncident(t *testing.T) {
 	b.awaitText("Replay of 1,204 messages is ready", "408 refused")
 	b.click("Start")
 	b.awaitText("1,204 done, none failed again")
-	b.click("Outages")
+	b.click("Held messages")
 	b.click("Resume 14")
 	b.submit("why", "payments is back")
 	b.awaitText("message is held") // none, or the one that the consumer keeps unacknowledged
@@ -178,7 +178,7 @@ func TestAnIncident(t *testing.T) {
 	b.click("Start: discard 408")
 	b.awaitText("is done")
 	b.click("Overview")
-	b.awaitText("1,612 arrived = 0 waiting + 1,204 done + 408 discarded. Every message is accounted for.")
+	b.awaitText("1,612 arrived = 0 failed + 1,204 done + 408 discarded. Every message is accounted for.")
 	t.Logf("done with %d clicks and three reasons, in %v", b.clicks, time.Since(began).Round(100*time.Millisecond))
 
 	s.awaitProcessed(2000 - 408 - 1)
@@ -196,7 +196,7 @@ func (s *incidentEnv) visitBrokerPages(b *tab) {
 		{"Groups", "failures", "4 groups, with 1,612 messages"},
 		{"Messages", "messages", "1,612 messages"},
 		{"Queues", "queues", "1 on release 1.43.0"},
-		{"Outages", "outages", "next return at about"},
+		{"Held messages", "outages", "next return at about"},
 		{"Findings", "findings", "to the store"},
 		{"anna, admin", "permissions", "What you may do"},
 	} {

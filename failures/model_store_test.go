@@ -173,7 +173,7 @@ func (m *model) planSteps(from *storeState) []*planStep {
 	default:
 		steer("the operator starts the plan again", p.Stage == Stopped, Plans.Start)
 	}
-	if p.trial().allowance() <= 0 {
+	if p.Stage == Trying && p.trial().allowance() <= 0 {
 		add(planStep{what: "the trial takes silence for success"}, func(d *storeState) error { return d.edit(func(p *planRecord, t *tx) { p.trial().passStep(t) }) })
 	}
 	what, held := "a server takes the plan", slices.ContainsFunc(from.carriers, func(c *planExecutor) bool { return c.token == p.Token })

@@ -356,7 +356,7 @@ func TestASmallNewGroupComesBeforeLargeOldOnes(t *testing.T) {
 	}
 	w.put(old...)
 	c := w.as("anna")
-	c.want(http.StatusOK, "GET ", "120 messages wait, nothing new")
+	c.want(http.StatusOK, "GET ", "120 failed messages, nothing new")
 	w.fail("payroll", 1, 1)
 	c.want(http.StatusOK, "GET ", "<h1>1 of ", "failed with one error in the last")
 
@@ -383,10 +383,10 @@ func TestTheOverviewNamesAnOldGroupWithNewMessages(t *testing.T) {
 	put(1, "deadlock detected", 48*time.Hour)
 	put(2, "deadlock detected", 5*time.Hour)
 	c, id := w.as("anna"), broker.Fingerprint("deadlock detected")
-	c.want(http.StatusOK, "GET ", "8 messages wait: an old group has new messages", "“deadlock detected” had 2 messages in the last 24 hours", "Try a replay")
+	c.want(http.StatusOK, "GET ", "8 failed messages: an old group has new messages", "“deadlock detected” had 2 messages in the last 24 hours", "Try a replay")
 
 	must(t, w.store.Groups.Annotate(t.Context(), id, failures.Annotation{Resolved: new(true)}, failures.Act{By: "anna"}))
-	c.want(http.StatusOK, "GET ", "8 messages wait, nothing new")
+	c.want(http.StatusOK, "GET ", "8 failed messages, nothing new")
 }
 
 // The overview only considers some of the groups, and a team that tidies up seldom has more.

@@ -41,7 +41,7 @@ func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
 	if consumer.Config.InactiveThreshold > 0 {
 		t.Expires = &consumer.Config.InactiveThreshold
 	}
-	cfg, err := c.streamConfig(ctx, ref.source.stream)
+	cfg, err := c.streamConfig(ctx, ref.stream)
 	if cfg.MaxMsgs > 0 {
 		t.MaxLength = &cfg.MaxMsgs
 	}

@@ -30,7 +30,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		return totals, err
 	}
 	if back == nil {
-		err = c.addAdvisories(ctx, &totals, p.source.advisorySubject(anyAdvisoryPrefix), info)
+		err = c.addAdvisories(ctx, &totals, p.advisorySubject(anyAdvisoryPrefix), info)
 		return totals, err
 	}
 	totals.Unsettled += int64(back.NumAckPending)

@@ -39,7 +39,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 				return err
 			} else if d != nil {
 				defer d.Close()
-				return resumeOnConsole(ctx, d, q, acceptRisks, !selection.Empty() || pick.Limit > 0 || rate > 0)
+				return resumeOnConsole(ctx, d, q, acceptRisks, triage.Bounds{Select: selection, Limit: pick.Limit, Rate: rate})
 			}
 			defer cmdutil.CatchSIGPIPE()()
 			return r.WithBroker(ctx, false, func(b app.Broker) error {
@@ -85,8 +85,8 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string, acceptRisks []string, partly bool) error {
-	if partly {
+func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string, acceptRisks []string, bounds triage.Bounds) error {
+	if !bounds.Select.Empty() || bounds.Limit > 0 || bounds.Rate > 0 {
 		return cmdutil.Usagef("a console resumes a whole hold at once: for a filter, --limit or --rate, set HOLDFAST_BROKER")
 	}
 	d.NoteConsole()

@@ -105,6 +105,8 @@ func TestProgram_runs_a_message_near_the_crash_limit_alone(t *testing.T) {
 			f.isolation.RUnlock()
 		}
 		f.say(`{"id":"ID","verdict":"done"}`, id)
-		<-result
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
 	}
 }

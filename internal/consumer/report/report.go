@@ -14,8 +14,10 @@ const (
 	// Path is relative to the console.
 	Path = "api/v1/consumers"
 
-	// A consumer reports every Interval. After a change it does so sooner, but not within MinInterval.
-	Interval    = 5 * time.Second
+	// Interval is the time between two reports.
+	Interval = 5 * time.Second
+
+	// MinInterval is how soon a consumer may report a change.
 	MinInterval = time.Second
 
 	// MaxBytes limits a report, and its answer.

@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// A replica is silent after SilentAfter without a report, and forgotten after ForgetAfter.
+	// SilentAfter is how long a report counts.
 	SilentAfter = 4 * report.Interval
+
+	// ForgetAfter is how long a silent replica is listed.
 	ForgetAfter = 5 * time.Minute
 
 	// failureLasts outlasts the longest delay of the default backoff schedule. A consumer itself stays failing until a success.

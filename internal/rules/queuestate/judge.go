@@ -69,10 +69,16 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 		in.Text += ". Note that " + strings.Join(s.Warnings, ", and ")
 	}
 	return s, incident.Verdict{
-		Source: q.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: f.due, Reminder: f.reminder,
+		Source: q.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: f.due && !j.isOnlyItsHold(f), Reminder: f.reminder,
 		Answered: j.fresh || q.Track.Trouble == incident.Uncounted, Unreachable: !j.fresh && q.Track.Trouble == incident.Unreachable,
 		PartitionsMayWait: q.Track.Progress.isDraining() || q.Track.UsualGap > stuckAfter || slices.Contains(q.Control.Muted, Stuck),
 	}
+}
+
+// isOnlyItsHold is true for a quiet queue whose few held messages fail at each turn. The hold has its own notification.
+func (j *judge) isOnlyItsHold(f finding) bool {
+	s := &j.status
+	return f.kind == incident.Failing && s.Held > 0 && s.Held+s.Retrying+s.Backlog < minFailures
 }
 
 func (j *judge) lasted(since time.Time, d time.Duration) bool {

@@ -16,6 +16,7 @@ import (
 type site struct {
 	second, ready, consumers, deadLetters int64
 	totals, snapshot                      optional.Totals
+	held                                  int64
 	phase                                 int64 // of the snapshots
 	uncounted                             bool
 	trouble                               incident.Trouble
@@ -61,7 +62,7 @@ func (s *site) run(seconds int64, act func(*site)) {
 }
 
 func (s *site) look(snapshot optional.Totals, age time.Duration) {
-	seen := incident.Queue{Ready: s.ready, Consumers: s.consumers, Totals: &snapshot, TotalsAge: age}
+	seen := incident.Queue{Ready: s.ready, Consumers: s.consumers, Held: s.held, Totals: &snapshot, TotalsAge: age}
 	if s.uncounted {
 		seen.Totals = nil
 	}
@@ -276,6 +277,19 @@ func TestAcknowledgementsThatAreCountedLateAreNoRejections(t *testing.T) {
 				t.Fatalf("after %d s: %+v", s.second, s.status)
 			}
 		})
+	})
+}
+
+func TestTheTurnsOfOneHeldMessageAreAnnouncedOnce(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.held = 1
+		s.run(3600, func(s *site) {
+			turns := s.second / 60
+			s.totals = optional.Totals{Delivered: turns, Finished: turns, Copies: turns, Aside: 1}
+		})
+		if !slices.Equal(s.announced, []string{"held"}) {
+			t.Error(s.announced)
+		}
 	})
 }
 

@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
 func TestTry_counts_headers_towards_its_bound(t *testing.T) {
-	s := trySample{bytes: maxTryBytes - 30<<10}
+	env := cmdutil.Env{Getenv: func(string) string { return "" }}
+	s := trySample{Runtime: &cmdutil.Runtime{Printer: cmdutil.Printer{Env: env}}, bytes: maxTryBytes - 30<<10}
 	load := func() (*broker.Stored, error) {
 		return &broker.Stored{Message: &broker.Message{Headers: map[string]any{"trace": strings.Repeat("x", 20<<10)}}}, nil
 	}

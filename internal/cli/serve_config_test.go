@@ -244,7 +244,7 @@ func TestServe_has_the_console(t *testing.T) {
 	f, _ := newFakeWithConfig(t, "console: {name: staging}")
 	f.park("orders.parked", "a", nil)
 	await := f.startServe("--ingest", "orders")
-	await("/", http.StatusOK, "1 message waits · Holdfast staging")
+	await("/", http.StatusOK, "1 failed message · Holdfast staging")
 	await("/doctor", http.StatusOK, "orders.parked")
 
 	f, _ = newFakeWithConfig(t, "console: {tokens: [{name: a, role: reader, secret: 0123456789abcdef01234567}]}")

@@ -76,7 +76,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	}
 	f.park("hr.payroll.parked", "a", nil)
 	list.set(nil, parkedQueueOf("hr.payroll"))
-	if page := await("/", http.StatusOK, "1 failed message is in queues that the store does not take"); strings.Contains(page, "accounted for") {
+	if page := await("/", http.StatusOK, "The store does not take 1 failed message"); strings.Contains(page, "accounted for") {
 		t.Error("the overview gives an all-clear")
 	}
 	await("/metrics", http.StatusOK, `holdfast_store_untaken{broker="default",queue="hr.payroll.parked"} 1`)
@@ -93,7 +93,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	list.set(nil, parkedQueueOf("hr.payroll"), parkedQueueOf("shop.orders"), parkedQueueOf("shop.cars"),
 		broker.FailureQueue{Queue: "mail.dlq", ByName: true}, broker.FailureQueue{Queue: "payment.failed", ByName: true})
 	await("/metrics", http.StatusOK, `holdfast_store_untaken{broker="default",queue="payment.failed"} 1`)
-	await("/", http.StatusOK, "2 messages wait")
+	await("/", http.StatusOK, ">2 failed")
 	await("/health", http.StatusOK, "shop.cars.parked, which seems to have live work")
 	for queue, want := range map[string]int{"hr.payroll.parked": 1, "payment.failed": 1, "shop.cars.parked": 1} {
 		f.wantDepth(queue, want)
@@ -103,7 +103,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	await("/", http.StatusOK, "Other queues on default may have failed messages: the list is down")
 	await("/health", http.StatusOK, "finding the queues of default: the list is down")
 	f.park("shop.orders.parked", "d", nil)
-	await("/", http.StatusOK, "3 messages wait")
+	await("/", http.StatusOK, ">3 failed")
 }
 
 func TestServe_watches_each_broker_and_stays_ready_without_one(t *testing.T) {
@@ -201,7 +201,7 @@ func TestServe_check_warns_of_a_renamed_broker(t *testing.T) {
 	t.Parallel()
 	f, env := newFakeWithConfig(t, "brokers: {default: {queues: [orders]}}")
 	f.parkMany(2)
-	f.startServe()("/", http.StatusOK, "2 messages wait")
+	f.startServe()("/", http.StatusOK, ">2 failed")
 	renamed := filepath.Join(t.TempDir(), "renamed.yaml")
 	if err := os.WriteFile(renamed, []byte("brokers: {shop: {url: '"+env["HOLDFAST_BROKER"]+"'}}"), 0o600); err != nil {
 		t.Fatal(err)

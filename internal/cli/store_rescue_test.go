@@ -32,7 +32,7 @@ func (o *storeFixture) damagedCopy(tables ...string) string {
 		holes = nil
 		for _, table := range tables {
 			var page, size int
-			o.must(db.QueryRow(`SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE type = 'table' AND name LIKE '%' || $1`, table).Scan(&page, &size))
+			o.must(db.QueryRow(`SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE type = 'table' AND name LIKE '%' || $1 ORDER BY length(name)`, table).Scan(&page, &size))
 			holes = append(holes, [2]int{(page - 1) * size, size})
 		}
 		o.must(db.Close())

@@ -224,7 +224,7 @@ func (s *site) wantServed() {
 		config = strings.Replace(config, "dead_letters:\n", fmt.Sprintf("dead_letters:\n      - %q\n", s.live), 1)
 	}
 	address := s.serve(config)
-	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), "2 messages wait") })
+	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), ">2 failed") })
 	s.eventually("serve refuses live work", func() bool { return s.live == "" || strings.Contains(get(address, "/health/ready"), "live work") })
 	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, "2 messages")
 }

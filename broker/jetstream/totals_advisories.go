@@ -72,7 +72,10 @@ func (a *advisoryCounter) add(m *nats.Msg) {
 	case strings.HasPrefix(m.Subject, nakPrefix):
 		last.naks++
 		a.hasNaks = true
-	case strings.HasPrefix(m.Subject, maxDeliveriesPrefix), strings.HasPrefix(m.Subject, terminatedPrefix):
+	case strings.HasPrefix(m.Subject, maxDeliveriesPrefix):
+		last.naks-- // the last one repeats nothing
+		last.abandoned++
+	case strings.HasPrefix(m.Subject, terminatedPrefix):
 		last.abandoned++
 	}
 }
@@ -91,7 +94,7 @@ func (a *advisoryCounter) count(info *jetstream.ConsumerInfo, end time.Time, wit
 		looping := min(info.NumRedelivered, info.NumAckPending)
 		repeated = int64(math.Ceil(float64(looping) * within.Seconds() / cfg.AckWait.Seconds()))
 	}
-	return repeated, abandoned
+	return max(repeated, 0), abandoned
 }
 
 // addAdvisories is for a consumer that uses another client.

@@ -63,7 +63,7 @@ func TestNotificationsOfAGrowingAndAReturningGroup(t *testing.T) {
 			equal(s, "events", len(events), 1)
 			n := events[0]
 			title, _, _ := strings.Cut(n.Text, " | ")
-			equal(s, "event", []string{n.Kind, n.Owner, n.Link, title}, []string{kind, "billing", "http://localhost:1/failures/" + id, "orders: card # refused"})
+			equal(s, "event", []string{n.Kind, n.Owner, n.Link, title}, []string{kind, "billing", "http://localhost:1/failures/" + id, strings.ToUpper(kind) + " orders: card # refused"})
 			must(s, s.Groups.Annotate(s.ctx, id, failures.Annotation{Resolved: new(true)}, anna))
 			fail(time.Now())
 		}

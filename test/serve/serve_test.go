@@ -98,6 +98,7 @@ func TestGiveBackAsksBeforeAQueueMayDeleteMessages(t *testing.T) {
 	for queue, overflow := range map[string]string{"drops": "drop-head", "refuses": "reject-publish"} {
 		_, err := s.channel.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-max-length-bytes": 10, "x-overflow": overflow})
 		must(t, err)
+		must(t, s.channel.Publish("", queue, false, false, amqp.Publishing{Body: []byte("of a size")})) // that the check cannot know
 		in, err := s.store.Intake(t.Context(), "default", queue)
 		must(t, err)
 		must(t, in.Keep(t.Context(), []*broker.Stored{{Queue: queue, Message: &broker.Message{Body: []byte("x")}}}))

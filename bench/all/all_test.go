@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -62,5 +63,25 @@ func TestBusyCores(t *testing.T) {
 	}
 	if _, err := busyCores(before, before); err == nil {
 		t.Error("counters that stand still pass for a quiet machine")
+	}
+}
+
+func TestFiguresNeedACommittedTree(t *testing.T) {
+	for file, refused := range map[string]bool{pageFile: false, parts[0].file(): false, "bench/new.go": true} {
+		t.Chdir(t.TempDir())
+		for _, args := range []string{"init", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit --allow-empty -m first"} {
+			if _, err := output("git", strings.Fields(args)...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if commit, err := findCommit(); (err != nil) != refused {
+			t.Errorf("with a change to %s: got %q, %v", file, commit, err)
+		}
 	}
 }

@@ -40,8 +40,7 @@ func run(names string, busy bool, extra []string) error {
 	if err != nil {
 		return err
 	}
-	commit, err := findCommit()
-	if err != nil {
+	if _, err := findCommit(); err != nil {
 		return err
 	}
 	if !busy {
@@ -52,7 +51,7 @@ func run(names string, busy bool, extra []string) error {
 	var rows []figure.Row
 	var errs []error
 	for _, p := range chosen {
-		r := record{Commit: commit, Machine: describeMachine(), Versions: p.versions(versions)}
+		r := record{Machine: describeMachine(), Versions: p.versions(versions)}
 		if err := p.measure(&r, extra); err != nil {
 			errs = append(errs, fmt.Errorf("%s was not measured, and keeps its old rows: %w", p.Name, err))
 			continue
@@ -84,6 +83,10 @@ func selectParts(names string) ([]part, error) {
 // measure fills in the rows, and the conditions under which they were measured.
 func (p part) measure(r *record, extra []string) (err error) {
 	before, loadErr := awaitQuiet()
+	// The tree may have changed during an earlier part.
+	if r.Commit, err = findCommit(); err != nil {
+		return err
+	}
 	began := time.Now()
 	during := watchLoad()
 	defer func() {

@@ -88,17 +88,17 @@ func postgres() (string, error) {
 	return version, err
 }
 
-// findCommit does not count the results and the page as changes, so that parts can be measured one after the other.
+// findCommit fails if the tree has uncommitted changes. The results and the page do not count, so that parts can be measured
+// one after the other.
 func findCommit() (string, error) {
-	commit, err := output("git", "rev-parse", "--short", "HEAD")
+	changes, err := output("git", "status", "--porcelain", "--untracked-files=all", "--", ":!"+resultsDir, ":!"+pageFile)
 	if err != nil {
 		return "", err
 	}
-	changes, err := output("git", "status", "--porcelain", "--", ":!"+resultsDir, ":!"+pageFile)
 	if changes != "" {
-		commit += " with uncommitted changes"
+		return "", fmt.Errorf("figures must come from a commit; commit these changes, or run a command of bench/all/parts.go directly:\n%s", changes)
 	}
-	return commit, err
+	return output("git", "rev-parse", "--short", "HEAD")
 }
 
 func describeMachine() string {

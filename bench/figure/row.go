@@ -23,6 +23,11 @@ type Row struct {
 	// Limit says what bounds a ratio that has no target.
 	Limit string `json:"limit,omitempty"`
 
+	// Reference names a variant that does only the unavoidable work, and ReferenceRatio is what it
+	// reached against the same peer in the same run.
+	Reference      string  `json:"reference,omitempty"`
+	ReferenceRatio float64 `json:"reference_ratio,omitempty"`
+
 	// Group is the heading of the row's table, if its part has several.
 	Group string `json:"group,omitempty"`
 }
@@ -81,6 +86,14 @@ func (r Row) Most(ratio float64) Row { r.AtMost = ratio; return r }
 
 // LimitedBy says what bounds the ratio.
 func (r Row) LimitedBy(limit string) Row { r.Limit = limit; return r }
+
+// MeasuredLimit records the ratio that a reference reached in our place. A table shows it beside a
+// missed target, as in "a loop that only commits reaches 0.62".
+func (r Row) MeasuredLimit(reference string, ratio float64) Row {
+	r.Reference = reference
+	r.ReferenceRatio = ratio
+	return r
+}
 
 // In puts the row into a group.
 func (r Row) In(group string) Row { r.Group = group; return r }

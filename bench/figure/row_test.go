@@ -39,3 +39,15 @@ func TestTheTableSaysWhetherATargetIsMet(t *testing.T) {
 		}
 	}
 }
+
+func TestTheTableShowsTheMeasuredLimitBesideAMiss(t *testing.T) {
+	for ratio, want := range map[float64]string{
+		0.5: "| >= 0.8, **missed**; a bare loop reaches 0.62 |",
+		0.9: "| >= 0.8, met |",
+	} {
+		row := Row{Ratio: ratio}.Least(0.8).MeasuredLimit("a bare loop", 0.617)
+		if got := Table([]Row{row}); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("%+v should end with %q:\n%s", row, want, got)
+		}
+	}
+}

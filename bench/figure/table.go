@@ -55,6 +55,9 @@ func (r Row) verdict() string {
 	met := "met"
 	if r.Missed() {
 		met = "**missed**"
+		if r.Reference != "" {
+			met += fmt.Sprintf("; %s reaches %.2f", r.Reference, r.ReferenceRatio)
+		}
 	}
 	switch {
 	case r.AtLeast > 0:

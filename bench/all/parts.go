@@ -20,7 +20,13 @@ const (
 
 var parts = []part{
 	{
-		Name: "headline", Title: "Over a network",
+		Name: "headline", Title: "A transaction for each message",
+		About:    "The handler does one PostgreSQL transaction, and 1 % of the messages fail. A proxy adds 2 ms to each round trip.",
+		needs:    []string{"rabbitmq4", "postgres", "kafka4"},
+		commands: []string{"run -C bench/network . -headline"},
+	},
+	{
+		Name: "network", Title: "Over a network",
 		About: "A proxy adds 2 or 20 ms to each round trip. Consumers work on a backlog of 256-byte messages with an empty handler. " +
 			"Here the ratio is the median of the rounds' ratios. An A/A row compares Holdfast with itself, so its distance from 1 is the noise of that case.",
 		needs:    []string{"rabbitmq4", "postgres", "kafka4"},

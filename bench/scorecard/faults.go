@@ -21,10 +21,10 @@ type fault struct {
 	name, title, text string
 	explanations      map[string]string // another library has a better figure than Holdfast
 
-	specialKind   kind // of three of the messages
-	restarts      bool // it starts processes again and again, so each library needs a core
-	cluster       bool
-	dirtiesBroker bool // it can leave the broker changed, so the next trial gets a new one
+	specialKind kind // of three of the messages
+	restarts    bool // it starts processes again and again, so each library needs a core
+	cluster     bool
+	ownBroker   bool // it reaches every virtual host, so no other trial may use its broker
 
 	prepare      action // before the consumers start
 	beforeOrders action
@@ -63,12 +63,12 @@ var faults = []fault{
 	{
 		name: "restart", title: "Broker restarted", text: "The broker gets SIGTERM and starts again. The fault ends when it accepts connections.",
 		explanations: explain(letsFinish, "twice"),
-		inject:       steps(brokerCommand("stop"), startBroker),
+		ownBroker:    true, inject: steps(brokerCommand("stop"), startBroker),
 	},
 	{
 		name: "broker-kill", title: "Broker killed", text: "The broker gets SIGKILL and starts again. The fault ends when it accepts connections.",
 		explanations: explain(letsFinish, "twice"),
-		inject:       steps(brokerCommand("kill"), startBroker),
+		ownBroker:    true, inject: steps(brokerCommand("kill"), startBroker),
 	},
 	{
 		name: "silence", title: "Silent connection",
@@ -81,8 +81,8 @@ var faults = []fault{
 	},
 	{
 		name: "alarm", title: "Memory alarm", text: "The broker blocks all publishers for 20 s, and for as long as `rabbitmqctl` needs to end that.",
-		dirtiesBroker: true,
-		inject:        during(brokerCommand("ctl", "set_vm_memory_high_watermark", "absolute", "1MB"), brokerCommand("ctl", "set_vm_memory_high_watermark", "0.6")),
+		ownBroker: true,
+		inject:    during(brokerCommand("ctl", "set_vm_memory_high_watermark", "absolute", "1MB"), brokerCommand("ctl", "set_vm_memory_high_watermark", "0.6")),
 	},
 	{
 		name: "dead-queue", title: "Dead-letter queue deleted",
@@ -95,7 +95,7 @@ var faults = []fault{
 		text: "One of three nodes gets SIGKILL and stays away. It leads the queue, and the consumer is connected to it. " +
 			"A policy frees the messages of that node's consumers after 10 s. With the default of 60 s, whoever finishes first would seem to pause.",
 		explanations: explain(letsFinish, "twice"),
-		cluster:      true, dirtiesBroker: true, prepare: setPolicy(object{"consumer-disconnected-timeout": 10_000}), inject: killLeader,
+		cluster:      true, ownBroker: true, prepare: setPolicy(object{"consumer-disconnected-timeout": 10_000}), inject: killLeader,
 	},
 	{
 		name: "timeout", title: "Consumer timeout exceeded",
@@ -114,8 +114,8 @@ var faults = []fault{
 	},
 	{
 		name: "size", title: "Message above the size limit",
-		text:          "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
-		dirtiesBroker: true, prepare: pickLargeOrders, inject: lowerSizeLimit,
+		text:      "Three flaky and three bad messages have 128 KiB. While they wait, the broker's limit is lowered to 64 KiB.",
+		ownBroker: true, prepare: pickLargeOrders, inject: lowerSizeLimit,
 	},
 	{
 		name: "full", title: "Full queue", text: "For 20 s, the source queue is above its length limit and refuses new messages, including retries.",

@@ -40,7 +40,7 @@ var libraries = []library{
 	},
 	{
 		name: "sidecar", title: "Holdfast sidecar", ours: true, arguments: quorum, envelope: plain,
-		command: strings.Fields("./holdfast-command consume --queue orders --exec ./worker --worker --concurrency 10 --prefetch 10 --ladder 1s,1s,1s,1s,1s --hold 30s"),
+		command: strings.Fields("./holdfast-command consume --queue orders --exec ./worker --worker --concurrency 10 --ladder 1s,1s,1s,1s,1s --hold 30s"),
 		settings: "`holdfast consume --worker` with ten worker processes, so a crash ends only one of them. " +
 			"The other settings are those of the library. The brake is on, which is the default.",
 		sources: []string{"[The sidecar](sidecar.md)", "[Workers](worker.md)"},
@@ -155,16 +155,31 @@ func (l *library) locate(ctx context.Context) error {
 	return err
 }
 
-// ourVersion is the last commit that changed the consumer, its driver or the sidecar. Other commits do not make the results old.
+// ourVersion is the last commit that changed the consumer, its drivers or the sidecar. Other commits do not make the results old.
 func ourVersion(ctx context.Context) (string, error) {
-	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq brake internal/cli/sidecar internal/cli/consumecmd :!*_test.go")
+	code := strings.Fields("-- :(glob)*.go :(glob)broker/*.go broker/rabbitmq broker/kafka brake internal/consumer internal/cli/sidecar internal/cli/consumecmd :!*_test.go")
 	commit, err := runCommand(ctx, nil, append([]string{"git", "log", "-1", "--format=%h"}, code...)...)
 	if err != nil {
 		return "", err
 	}
-	changes, err := runCommand(ctx, nil, append([]string{"git", "status", "--porcelain"}, code...)...)
+	return markDirty(ctx, commit, code...)
+}
+
+// treeCommit names the tree that is measured. What the scorecard itself writes does not make it dirty.
+func treeCommit(ctx context.Context) (string, error) {
+	commit, err := runCommand(ctx, nil, "git", "log", "-1", "--format=%h")
+	if err != nil {
+		return "", err
+	}
+	return markDirty(ctx, commit, "--", ":!*.md", ":!bench/scorecard/results.jsonl")
+}
+
+const dirty = "-dirty"
+
+func markDirty(ctx context.Context, commit string, paths ...string) (string, error) {
+	changes, err := runCommand(ctx, nil, append([]string{"git", "status", "--porcelain"}, paths...)...)
 	if changes != "" {
-		commit += "-dirty"
+		commit += dirty
 	}
 	return commit, err
 }

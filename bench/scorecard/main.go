@@ -18,10 +18,13 @@ import (
 type options struct {
 	runs, messages        int
 	together, restarting  int
+	parallel              int
 	seed                  uint64
 	results, out          string
 	page, readme          string
 	onlyFaults, onlyNames string
+
+	commit string // of the tree
 }
 
 func main() {
@@ -30,6 +33,7 @@ func main() {
 	flag.IntVar(&o.messages, "messages", 2000, "messages in a run, at least 500")
 	flag.IntVar(&o.together, "together", 8, "libraries side by side")
 	flag.IntVar(&o.restarting, "restarting", 2, "the same under faults that restart processes; at most one for each core")
+	flag.IntVar(&o.parallel, "parallel", 1, "trials at once")
 	flag.Uint64Var(&o.seed, "seed", 1, "decides the order of the runs and of the messages")
 	flag.StringVar(&o.results, "results", "bench/scorecard/results.jsonl", "the results so far; new ones are appended")
 	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for the logs")
@@ -47,8 +51,8 @@ func main() {
 }
 
 func scorecard(ctx context.Context, o options) error {
-	if o.messages < 500 || min(o.together, o.restarting) < 1 {
-		return errors.New("-messages must be at least 500, and -together and -restarting at least 1")
+	if o.messages < 500 || min(o.together, o.restarting, o.parallel) < 1 {
+		return errors.New("-messages must be at least 500, and -together, -restarting and -parallel at least 1")
 	}
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
@@ -88,29 +92,6 @@ func scorecard(ctx context.Context, o options) error {
 		err = replaceTable(o.readme, readmeTable(faults, libraries, results))
 	}
 	return errors.Join(failed, err)
-}
-
-// measure goes on after a trial that has failed, so that one mishap does not waste a night.
-func measure(ctx context.Context, o options, trials []plannedTrial, j *resultsFile) error {
-	failed := 0
-	for i, next := range trials {
-		log.Printf("trial %d of %d: %s, run %d, seed %d", i+1, len(trials), next.fault.name, next.number, o.seed)
-		err := (&trial{plannedTrial: next, options: o}).run(ctx, func(r result) error {
-			log.Printf("  %s %s: %+v exits %d %s", r.Fault, r.Library, r.score, r.Exits, r.Person)
-			return j.add(r)
-		})
-		if ctx.Err() != nil {
-			return errors.New("interrupted: the same command goes on from here")
-		}
-		if err != nil {
-			failed++
-			log.Print("  not measured: ", err)
-		}
-	}
-	if failed > 0 {
-		return fmt.Errorf("%d trials failed: the same command repeats them", failed)
-	}
-	return nil
 }
 
 // choose returns the named ones, or all if there are no names.

@@ -63,7 +63,7 @@ func TestThePageShowsTheCommittedResults(t *testing.T) {
 	dir := t.TempDir()
 	stored, err := os.ReadFile("results.jsonl")
 	must(t, err)
-	o := options{messages: 2000, together: 1, restarting: 1, out: dir, results: filepath.Join(dir, "results"), page: filepath.Join(dir, "page")}
+	o := options{messages: 2000, together: 1, restarting: 1, parallel: 1, out: dir, results: filepath.Join(dir, "results"), page: filepath.Join(dir, "page")}
 	must(t, os.WriteFile(o.results, stored, 0o600))
 	must(t, scorecard(t.Context(), o))
 	want, err := os.ReadFile(o.page)

@@ -53,6 +53,18 @@ func (n *node) start(ctx context.Context) error {
 	return n.api(ctx, "GET", "overview", nil, n)
 }
 
+// startNodes starts the broker that the fault needs. Most faults share one.
+func startNodes(ctx context.Context, f fault) ([]*node, error) {
+	if f.cluster {
+		return startCluster(ctx)
+	}
+	n := &node{set: "scorecard"}
+	if f.ownBroker {
+		n.set = "scorecard-1"
+	}
+	return []*node{n}, n.start(ctx)
+}
+
 // startCluster starts three new nodes and joins them.
 func startCluster(ctx context.Context) ([]*node, error) {
 	first := &node{set: "scorecard-1"}

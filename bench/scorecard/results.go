@@ -24,6 +24,7 @@ type result struct {
 	Exits  int    `json:"exits"`
 
 	Version  string    `json:"version"`
+	Commit   string    `json:"commit,omitempty"` // of the tree; the oldest results have none
 	Broker   string    `json:"broker"`
 	Messages int       `json:"messages"`
 	Seed     uint64    `json:"seed"`

@@ -5,7 +5,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func must(t *testing.T, err error) {
@@ -65,6 +68,34 @@ func TestAnInterruptedMeasurementGoesOnWhereItStopped(t *testing.T) {
 	if got := cellsOf(planTrials(o, faults, libraries, j.results)); !slices.Equal(got, cells[4:]) { // the second trial lacks one of its four
 		t.Errorf("got %v, want %v", got, cells[4:])
 	}
+}
+
+func TestTrialsRunAtOnceButOnlyOneBreaksABroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		trials := planTrials(options{runs: 2, together: 8, restarting: 8}, faults, libraries, nil)
+		var mu sync.Mutex
+		var ran []plannedTrial
+		running := map[bool]int{}
+		most, mostOwn := 0, 0
+		runTrials(t.Context(), trials, 3, func(p plannedTrial) {
+			mu.Lock()
+			running[p.fault.ownBroker]++
+			most = max(most, running[true]+running[false])
+			mostOwn = max(mostOwn, running[true])
+			mu.Unlock()
+			time.Sleep(time.Minute)
+			mu.Lock()
+			running[p.fault.ownBroker]--
+			ran = append(ran, p)
+			mu.Unlock()
+		})
+		if most != 3 || mostOwn != 1 {
+			t.Errorf("%d ran at once, and %d with a broker of their own", most, mostOwn)
+		}
+		if got, want := slices.Sorted(slices.Values(cellsOf(ran))), slices.Sorted(slices.Values(cellsOf(trials))); !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
 }
 
 func TestADamagedResultsFileIsRefused(t *testing.T) {

@@ -54,6 +54,7 @@ func (t *trial) run(ctx context.Context, record func(result) error) error {
 		r.Fault = t.fault.name
 		r.Run = t.number
 		r.Seed = t.seed
+		r.Commit = t.commit
 		r.Beside = len(t.libraryRuns) - 1
 		r.Broker = t.nodes[0].Version
 		return record(r)
@@ -81,12 +82,7 @@ func each(do func(context.Context, *libraryRun) error) action {
 }
 
 func (t *trial) setUp(ctx context.Context) (err error) {
-	if t.fault.cluster {
-		t.nodes, err = startCluster(ctx)
-	} else {
-		t.nodes = []*node{{set: "scorecard"}}
-		err = t.nodes[0].start(ctx)
-	}
+	t.nodes, err = startNodes(ctx, t.fault)
 	if err != nil {
 		return err
 	}
@@ -96,8 +92,8 @@ func (t *trial) setUp(ctx context.Context) (err error) {
 	}
 	orders := newOrders(t.messages, t.fault.specialKind, rand.New(rand.NewPCG(t.seed, uint64(t.number))))
 	for _, l := range t.libraries {
-		s := &libraryRun{library: l, vhost: t.fault.name + "-" + l.name, node: t.nodes[0], observations: observations{orders: orders}}
-		file, err := os.Create(filepath.Join(t.out, fmt.Sprintf("%s-%d.log", s.vhost, t.number)))
+		s := &libraryRun{library: l, vhost: t.nameFor(l), node: t.nodes[0], observations: observations{orders: orders}}
+		file, err := os.Create(filepath.Join(t.out, s.vhost+".log"))
 		if err != nil {
 			return err
 		}
@@ -106,11 +102,16 @@ func (t *trial) setUp(ctx context.Context) (err error) {
 		}
 		s.program = &program{
 			dir: l.dir, args: l.command, log: file, ledger: newLedger(callTime(t.messages), file),
-			env: []string{"AMQP_URL=" + amqpURL(s.vhost, s.proxy.listener.Addr().String(), s.vhost)},
+			env: []string{"AMQP_URL=" + amqpURL(s.vhost, s.proxy.listener.Addr().String(), s.vhost), "HOLDFAST_MANAGEMENT=" + s.node.httpURL},
 		}
 		t.libraryRuns = append(t.libraryRuns, s)
 	}
 	return each(func(ctx context.Context, s *libraryRun) error { return s.provision(ctx) })(ctx, t)
+}
+
+// nameFor is unique among the trials that run at once.
+func (t *trial) nameFor(l library) string {
+	return fmt.Sprintf("%s-%s-%d", t.fault.name, l.name, t.number)
 }
 
 func startConsumer(ctx context.Context, s *libraryRun) error {
@@ -237,11 +238,11 @@ func (t *trial) tearDown(ctx context.Context) {
 		}
 		s.proxy.close()
 		errs = append(errs, s.program.log.Close())
-		if !t.fault.dirtiesBroker {
+		if !t.fault.ownBroker {
 			errs = append(errs, s.node.api(ctx, "DELETE", "vhosts/"+s.vhost, nil, nil))
 		}
 	}
-	if t.fault.dirtiesBroker {
+	if t.fault.ownBroker {
 		for _, n := range slices.Backward(t.nodes) {
 			_ = n.control(ctx, "kill") // it may be dead already. A cluster's last node would need a minute to stop.
 			errs = append(errs, n.control(ctx, "remove"))

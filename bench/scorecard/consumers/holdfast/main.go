@@ -27,7 +27,6 @@ func main() {
 		Handler:     func(_ context.Context, m *holdfast.Message) error { return work.Do(m.Body, m.Redelivered) },
 		Policy:      holdfast.Policy{Ladder: slices.Repeat([]time.Duration{time.Second}, 5), Hold: 30 * time.Second},
 		Concurrency: 10,
-		Prefetch:    10,
 	})
 	if err != nil {
 		log.Fatal(err)

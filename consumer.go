@@ -219,9 +219,11 @@ type Consumer struct {
 	badCaptureEvents eventLimiter
 	orderWarnings    eventLimiter
 	limitWarnings    eventLimiter
-	started          atomic.Bool    // Run was called
 	warnOnce         sync.Once      // for warnUnsupported
 	wg               sync.WaitGroup // dispatchers, handlers and settlement retries; Run waits for them
+
+	// Stored once, by Run or Start.
+	run atomic.Pointer[consumerRun]
 
 	// Stored by Run's goroutine: the current or last session.
 	session atomic.Pointer[consumerSession]

@@ -42,12 +42,18 @@ const shutdownMargin = time.Second
 // arguments. Failing to start is better than failing at night. Once it has been
 // attached, it retries after every error.
 //
-// Run may be called once. It returns an error if handlers were still running after the
+// Either Run or [Consumer.Start] may be called, once. Run returns an error if handlers were still running after the
 // grace period. Their messages went back to the broker.
 func (c *Consumer) Run(ctx context.Context) error {
-	if !c.started.CompareAndSwap(false, true) {
-		return errors.New("holdfast: Run was called before; make a new consumer")
+	run, err := c.claimRun(ctx)
+	if err != nil {
+		return err
 	}
+	run.execute()
+	return run.err
+}
+
+func (c *Consumer) consume(ctx context.Context) error {
 	c.prefetchIsDefault = c.prefetchIsDefault || prefetch.IsDefault(ctx)
 	var cancelHandlers, cancelShutdown context.CancelFunc
 	c.handlerCtx, cancelHandlers = context.WithCancel(handlercall.WithAttemptLimit(context.WithoutCancel(ctx), c.timeouts.attemptLimit))

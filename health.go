@@ -168,9 +168,10 @@ func (h Health) hanging(now time.Time) bool {
 
 // healthState guards the part of Health that the session reports.
 type healthState struct {
-	mu       sync.Mutex
-	health   Health
-	attached bool
+	mu         sync.Mutex
+	health     Health
+	attached   bool
+	onAttached func() // may be nil
 }
 
 func (s *healthState) update(f func(h *Health)) {
@@ -194,12 +195,24 @@ func (s *healthState) set(state State, err error) {
 		}
 		if state == StateAttached {
 			s.attached = true
+			if s.onAttached != nil {
+				s.onAttached()
+			}
 			h.ProvenAt = time.Now()
 		} else {
 			h.Blocked = ""
 			h.OneAtATime = false
 		}
 	})
+}
+
+// whenAttached returns a channel that is closed at the first attachment. Call it before the consumer runs.
+func (s *healthState) whenAttached() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	attached := make(chan struct{})
+	s.onAttached = sync.OnceFunc(func() { close(attached) })
+	return attached
 }
 
 func (s *healthState) attachedOnce() bool {

@@ -14,7 +14,8 @@ import (
 // Message is a message as a handler sees it. Do not change its body or its headers:
 // retried and parked copies are made from them. Its main fields are:
 //
-//   - Body ([]byte) and Headers (map[string]any), as they were published.
+//   - Body ([]byte), as it was published.
+//   - Headers (map[string]any), with those that a retry adds. The method TextHeaders returns only the producer's.
 //   - ID, Type, OrderingKey, ContentType and Timestamp, if the producer has set them.
 //   - CorrelationID and ReplyTo, for requests.
 //   - Origin: where it was first published.

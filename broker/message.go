@@ -13,7 +13,7 @@ type Message struct {
 
 	// Headers are the message's headers (or attributes, or properties), with the
 	// broker's own value types. They include those of Holdfast and of the broker.
-	// Headers may be nil. Do not change it.
+	// Headers may be nil. Do not change it. [Message.TextHeaders] has only the producer's.
 	Headers map[string]any
 
 	// ID is the message id from the producer, if there is one.

@@ -76,6 +76,13 @@ func (s *fixture) wantSame(where string, got, want *broker.Message) {
 	}
 }
 
+func (s *fixture) wantSameTextHeaders(later, first *broker.Message) {
+	s.Helper()
+	if got, want := later.TextHeaders(), first.TextHeaders(); !maps.Equal(got, want) {
+		s.Errorf("a later call has the text headers %q, and the first had %q", got, want)
+	}
+}
+
 func properties(m *broker.Message) [7]string {
 	return [7]string{m.ID, m.CorrelationID, m.ReplyTo, m.ContentType, m.ContentEncoding, m.Type, m.AppID}
 }
@@ -174,6 +181,7 @@ func retriedAsPublished(s *fixture) {
 	parked := s.awaitOneParked()
 	for _, call := range r.handlerCalls() {
 		s.wantSame("in the handler", &call.m, m)
+		s.wantSameTextHeaders(&call.m, &r.handlerCalls()[0].m)
 	}
 	s.wantSame("parked", parked.Message, m)
 	r.stop()
@@ -190,6 +198,7 @@ func heldAsPublished(s *fixture) {
 	})
 	parked := s.awaitOneParked()
 	s.wantSame("after the hold", &r.awaitCalls(2)[1].m, m)
+	s.wantSameTextHeaders(&r.handlerCalls()[1].m, &r.handlerCalls()[0].m)
 	s.wantSame("parked", parked.Message, m)
 	r.stop()
 }

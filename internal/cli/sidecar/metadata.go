@@ -3,7 +3,6 @@ package sidecar
 import (
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -80,7 +79,7 @@ func headersOf(m *holdfast.Message, carries func(value string) bool) []metadataF
 		if strings.HasPrefix(strings.ToLower(name), broker.HeaderPrefix) {
 			continue
 		}
-		value, isText := headerText(m.Headers[name])
+		value, isText := typed.Text(m.Headers[name])
 		switch {
 		case isText && carries(value):
 			out = append(out, metadataField{name, value})
@@ -103,30 +102,4 @@ func headerJSON(v any) (string, bool) {
 	}
 	text, err := json.Marshal(v)
 	return string(text), err == nil
-}
-
-var decimalType = reflect.TypeFor[typed.Decimal]()
-
-// headerText returns false for a value that is not text, with its bytes if it is binary.
-func headerText(v any) (string, bool) {
-	switch v := v.(type) {
-	case string:
-		return v, utf8.ValidString(v)
-	case []byte:
-		return string(v), utf8.Valid(v)
-	case time.Time:
-		return v.UTC().Format(time.RFC3339), true
-	}
-	switch r := reflect.ValueOf(v); {
-	case !r.IsValid():
-		return "", false
-	case r.Kind() == reflect.String: // an SQS Number
-		return headerText(r.String())
-	case r.CanConvert(decimalType):
-		return fmt.Sprint(r.Convert(decimalType)), true
-	case r.Kind() == reflect.Bool, r.CanInt(), r.CanUint(), r.CanFloat():
-		return fmt.Sprint(v), true
-	default:
-		return "", false
-	}
 }

@@ -1,0 +1,37 @@
+package broker
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/typed"
+)
+
+// TextHeaders returns the producer's headers as strings, in a new map. It leaves out what Holdfast and the broker
+// record about deliveries, so a retry has the same ones as the first attempt. Use it for a tracer, or to pass
+// headers on to another message.
+//
+// Numbers and booleans are written out, times are in RFC 3339, and bytes stay as they are. Lists, tables and
+// null values are only in [Message].Headers.
+func (m *Message) TextHeaders() map[string]string {
+	headers := make(map[string]string, len(m.Headers))
+	for name, value := range m.Headers {
+		if isBookkeeping(name) {
+			continue
+		}
+		if text, isText := typed.Text(value); isText || text != "" {
+			headers[name] = text
+		}
+	}
+	return headers
+}
+
+var bookkeepingPrefixes = []string{HeaderPrefix, "x-first-death-", "x-last-death-", "CloudPubSubDeadLetterSource"}
+
+func isBookkeeping(name string) bool {
+	switch name {
+	case "x-death", "x-delivery-count", "x-acquired-count", "x-sqs-message-id", "x-pubsub-message-id", "googclient_deliveryattempt":
+		return true
+	}
+	return slices.ContainsFunc(bookkeepingPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}

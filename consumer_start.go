@@ -1,0 +1,71 @@
+package holdfast
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+)
+
+// consumerRun is the one run of a consumer.
+type consumerRun struct {
+	execute func()
+	stop    context.CancelFunc
+	ended   chan struct{}
+	err     error // set before ended is closed
+}
+
+func (c *Consumer) claimRun(ctx context.Context) (*consumerRun, error) {
+	ctx, stop := context.WithCancel(ctx)
+	run := &consumerRun{stop: stop, ended: make(chan struct{})}
+	run.execute = func() {
+		defer close(run.ended)
+		defer stop()
+		run.err = c.consume(ctx)
+	}
+	if !c.run.CompareAndSwap(nil, run) {
+		stop()
+		return nil, errors.New("holdfast: Run was called before, or Start; make a new consumer")
+	}
+	return run, nil
+}
+
+// Start runs the consumer in the background until [Consumer.Stop], and returns once it is attached to its queue.
+//
+// ctx limits only the start, as in the hooks of fx. Handlers get its values. Start fails at once where
+// [Consumer.Run] does, and otherwise tries to connect until ctx ends. After an error, the consumer has stopped.
+func (c *Consumer) Start(ctx context.Context) error {
+	run, err := c.claimRun(context.WithoutCancel(ctx))
+	if err != nil {
+		return err
+	}
+	attached := c.status.whenAttached()
+	go run.execute()
+	select {
+	case <-attached:
+		return nil
+	case <-run.ended:
+		return cmp.Or(run.err, fmt.Errorf("holdfast: consumer of %q was stopped before it was attached", c.cfg.Queue))
+	case <-ctx.Done():
+	}
+	reason := cmp.Or(c.status.snapshot().Err, "the broker has not answered")
+	run.stop()
+	<-run.ended
+	return fmt.Errorf("holdfast: consumer of %q is not attached: %w: %s", c.cfg.Queue, ctx.Err(), reason)
+}
+
+// Stop ends the consumer, as the end of its context ends [Consumer.Run], and returns what Run does. If ctx ends
+// first, Stop returns that error, and the consumer goes on stopping. Stop does nothing before the start.
+func (c *Consumer) Stop(ctx context.Context) error {
+	run := c.run.Load()
+	if run == nil {
+		return nil
+	}
+	run.stop()
+	select {
+	case <-run.ended:
+		return run.err
+	case <-ctx.Done():
+		return fmt.Errorf("holdfast: consumer of %q is still stopping: %w", c.cfg.Queue, ctx.Err())
+	}
+}

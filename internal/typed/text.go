@@ -1,0 +1,32 @@
+package typed
+
+import (
+	"fmt"
+	"reflect"
+	"time"
+	"unicode/utf8"
+)
+
+// Text writes a header's value as text. It returns false for a value that is not text, with its bytes if it is binary.
+func Text(v any) (string, bool) {
+	switch v := v.(type) {
+	case string:
+		return v, utf8.ValidString(v)
+	case []byte:
+		return string(v), utf8.Valid(v)
+	case time.Time:
+		return v.UTC().Format(time.RFC3339), true
+	}
+	switch r := reflect.ValueOf(v); {
+	case !r.IsValid():
+		return "", false
+	case r.Kind() == reflect.String: // an SQS Number
+		return Text(r.String())
+	case r.CanConvert(decimalType):
+		return fmt.Sprint(r.Convert(decimalType)), true
+	case r.Kind() == reflect.Bool, r.CanInt(), r.CanUint(), r.CanFloat():
+		return fmt.Sprint(v), true
+	default:
+		return "", false
+	}
+}

@@ -90,7 +90,7 @@ vet:
 
 lint:
 	go run $(golangci) run
-	code=0; for module in test/*/go.mod; do go run -C "$${module%/*}" $(golangci) run || code=1; done; exit $$code
+	code=0; for module in contrib/*/go.mod test/*/go.mod; do go run -C "$${module%/*}" $(golangci) run || code=1; done; exit $$code
 
 lint-scripts:
 	scripts/lint

@@ -19,7 +19,7 @@ type tree struct {
 	binary   string // the command, with testdata/describe
 }
 
-var notShipped = regexp.MustCompile(`^(\.[^/]+|bench|bin|deploy|dist|docs|examples|release|scripts|test|internal/testenv)$|testdata$`)
+var notShipped = regexp.MustCompile(`^(\.[^/]+|bench|bin|contrib|deploy|dist|docs|examples|release|scripts|test|internal/testenv)$|testdata$`)
 
 func loadTree(t *testing.T, dir string) *tree {
 	dir, err := filepath.Abs(dir)

@@ -6,6 +6,7 @@ import (
 )
 
 // ErrNotStarted puts a message back with all its counts. A handler returns it unwrapped, and only while its consumer stops.
+// The module contrib/hfwatermill uses it with later versions of this one, so it must not move.
 var ErrNotStarted = errors.New("the service did not get the message")
 
 type nearCrashLimitKey struct{}

@@ -1,0 +1,151 @@
+// Package hfwatermill lets a Watermill router consume through Holdfast. The router, its middleware, CQRS and the
+// publishers stay as they are. A failed message is retried, held or parked, and handlers can return Holdfast's verdicts.
+//
+// Give the router a [Subscriber], and add [Middleware] before all other middleware.
+package hfwatermill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Config configures a [Subscriber].
+type Config struct {
+	// Consumer returns the configuration for a topic, without a handler. If Consumer is nil or leaves Queue
+	// empty, the topic is the queue's name.
+	Consumer func(topic string) holdfast.ConsumerConfig
+
+	// Unmarshal makes a new Watermill message for each call of the handler. If it fails, the message is parked as
+	// malformed. If it is nil, the body is the payload and the headers are the metadata, as with Watermill's default marshalers.
+	Unmarshal func(m *holdfast.Message) (*message.Message, error)
+}
+
+// Subscriber runs a Holdfast consumer for each subscription. Its methods may be called concurrently.
+type Subscriber struct {
+	broker    broker.Broker
+	cfg       Config
+	open      context.Context // ends with Close
+	cancelAll context.CancelFunc
+	running   sync.WaitGroup
+
+	mu        sync.Mutex
+	consumers []*holdfast.Consumer
+	stopErr   error
+}
+
+var (
+	_ message.Subscriber           = (*Subscriber)(nil)
+	_ message.SubscribeInitializer = (*Subscriber)(nil)
+)
+
+// NewSubscriber makes a subscriber on b. Several subscribers can share b. Close it after the router has ended.
+func NewSubscriber(b broker.Broker, cfg Config) *Subscriber {
+	open, cancelAll := context.WithCancel(context.Background())
+	return &Subscriber{broker: b, cfg: cfg, open: open, cancelAll: cancelAll}
+}
+
+// Subscribe returns once the consumer is attached: see [holdfast.Consumer.Start]. When ctx ends, the messages that
+// were handed out get the consumer's grace period, and then the channel is closed.
+func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	cfg := s.consumerConfig(topic)
+	if cfg.Handler != nil || cfg.Answer != nil || cfg.Batch.Handler != nil {
+		return nil, fmt.Errorf("hfwatermill: %w: the consumer of %q must have no handler, since the router's runs", broker.ErrConfig, topic)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	sub := &subscription{unmarshal: s.cfg.Unmarshal, stopping: ctx.Done(), messages: make(chan *message.Message)}
+	cfg.Handler = sub.handle
+	consumer, err := s.addConsumer(cfg)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	if sub.unmarshal == nil {
+		product := sync.OnceValue(func() string { return consumer.Health().Broker })
+		sub.unmarshal = func(m *holdfast.Message) (*message.Message, error) { return unmarshal(m, product()), nil }
+	}
+	unlink := context.AfterFunc(s.open, cancel)
+	finish := func(stopErr error) {
+		unlink()
+		cancel()
+		sub.close()
+		s.removeConsumer(consumer, stopErr)
+	}
+	if err := consumer.Start(ctx); err != nil {
+		finish(nil)
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { finish(consumer.Stop(context.Background())) })
+	return sub.messages, nil
+}
+
+// SubscribeInitialize creates the topic's queue, if its configuration has Declare. Subscribe does that too.
+func (s *Subscriber) SubscribeInitialize(topic string) error {
+	cfg := s.consumerConfig(topic)
+	if cfg.Declare == nil {
+		return nil
+	}
+	declarer, ok := s.broker.(broker.Declarer)
+	if !ok {
+		return fmt.Errorf("hfwatermill: %w: create the queue of %q with the broker's own tools", broker.ErrUnsupported, topic)
+	}
+	declaration := *cfg.Declare
+	declaration.Ordered = declaration.Ordered || cfg.StrictOrder
+	return declarer.Declare(s.open, cfg.Queue, declaration)
+}
+
+// Consumers returns the consumers of the current subscriptions, for health checks, metrics and pausing.
+func (s *Subscriber) Consumers() []*holdfast.Consumer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.consumers)
+}
+
+// Close ends all subscriptions, and waits for them. It leaves the broker open.
+func (s *Subscriber) Close() error {
+	s.mu.Lock()
+	s.cancelAll()
+	s.mu.Unlock()
+	s.running.Wait()
+	return s.stopErr
+}
+
+func (s *Subscriber) consumerConfig(topic string) holdfast.ConsumerConfig {
+	var cfg holdfast.ConsumerConfig
+	if s.cfg.Consumer != nil {
+		cfg = s.cfg.Consumer(topic)
+	}
+	cfg.Queue = cmp.Or(cfg.Queue, topic)
+	return cfg
+}
+
+func (s *Subscriber) addConsumer(cfg holdfast.ConsumerConfig) (*holdfast.Consumer, error) {
+	consumer, err := holdfast.NewConsumer(s.broker, cfg)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open.Err() != nil {
+		return nil, errors.New("hfwatermill: the subscriber is closed")
+	}
+	s.consumers = append(s.consumers, consumer)
+	s.running.Add(1)
+	return consumer, nil
+}
+
+func (s *Subscriber) removeConsumer(consumer *holdfast.Consumer, stopErr error) {
+	defer s.running.Done()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.consumers = slices.DeleteFunc(s.consumers, func(c *holdfast.Consumer) bool { return c == consumer })
+	s.stopErr = errors.Join(s.stopErr, stopErr)
+}

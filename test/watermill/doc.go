@@ -1,0 +1,2 @@
+// Package watermill tests contrib/hfwatermill on real brokers, with Watermill's own publishers and suite.
+package watermill

@@ -23,6 +23,10 @@ rabbitmq4_root=$cache/rabbitmq4-$rabbitmq4_suite
 # A Debian system that has no Go, in which make release-test installs the packages.
 debian_root=$cache/debian-bookworm
 
+# Go's programs do not start under the Wine of Debian 12.
+wine_suite=trixie
+wine_root=$cache/wine-$wine_suite
+
 say() { printf '%s\n' "$*" >&2; }
 die() { say "$(basename "$0"): $*"; exit 1; }
 

@@ -1,4 +1,5 @@
-# make test and the chart for every change. Each night and before a release, every part of make test-all runs
+# make test, the chart, and the first commands on Windows and macOS for every change.
+# Each night and before a release, every part of make test-all runs
 # as a job of its own. The mutations run each night.
 # lint.yml has the rest of .ci/run.
 name: Test
@@ -40,6 +41,26 @@ jobs:
         with:
           name: test-logs
           path: test-logs/
+
+  platform:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2025, macos-15]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: go build -o bin/holdfast.exe ./cmd/holdfast
+      - run: go test -count=1 ./test/platform ./internal/cli/editor
+        env:
+          HOLDFAST_BINARY: ${{ github.workspace }}/bin/holdfast.exe
 
   list-parts:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 
 	_ "modernc.org/sqlite" // the driver
 
@@ -160,6 +161,9 @@ func dsn(path string, relaxed bool) string {
 // plainDSN escapes the path, since a question mark in it would begin the options.
 func plainDSN(path string) string {
 	u := url.URL{Scheme: "file", Path: filepath.ToSlash(absolutePath(path))}
+	if !strings.HasPrefix(u.Path, "/") {
+		u.OmitHost = true // or SQLite takes the drive of C:/… for a host
+	}
 	return fmt.Sprintf("%s?_pragma=busy_timeout(%d)", u.String(), busyTimeout)
 }
 

@@ -59,6 +59,13 @@ var parts = []part{
 		{packages: "./test/packages"},
 		{packages: "./test/scenario", run: "^TestPackages$"},
 	}},
+	{name: "watermill", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
+		{dir: "contrib/hfwatermill", packages: "./...", race: true},
+		{dir: "test/watermill", packages: "./..."},
+	}},
+	{name: "platform", in: makeTestAll, cores: 2, needs: []string{"wine"}, steps: []step{
+		{packages: "./test/platform"},
+	}},
 	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
 		{packages: "./test/rocketmq"},
 	}},
@@ -129,6 +136,7 @@ var parts = []part{
 		{packages: "./...", except: "./test/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages},
 		{packages: slowPackages, skip: slowTests},
 		{packages: "./test/consumer", run: consumerSimulations},
+		{dir: "contrib/hfwatermill", packages: "./..."},
 		{packages: "./test ./test/runner ./test/mutations ./test/conformance/ledger"},
 	}},
 	{name: "unit-slow", in: makeTestAll, steps: []step{

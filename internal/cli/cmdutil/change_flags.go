@@ -7,19 +7,17 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/editor"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
@@ -180,16 +178,10 @@ func (f *ChangeFlags) newBody(ctx context.Context, r *Runtime, m *broker.Stored)
 	return f.runEditor(ctx, r, m.Message.Body)
 }
 
-// editorGrace is how long an editor may take to save after SIGTERM.
-const editorGrace = 5 * time.Second
-
 // runEditor opens body in the user's editor, in a file that only the user can read.
 func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([]byte, error) {
-	editor := r.Getenv("VISUAL")
-	if editor == "" {
-		editor = r.Getenv("EDITOR")
-	}
-	if editor == "" {
+	chosen := editor.Choose(r.Getenv)
+	if chosen == "" {
 		return nil, Usagef("which editor? Set EDITOR, or give --body")
 	}
 	dir, err := os.MkdirTemp("", "holdfast-edit-")
@@ -200,10 +192,7 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 	if err := os.WriteFile(path, body, 0o600); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	// A shell reads it, since it may have flags.
-	cmd := exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", path)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it may save what it has
-	cmd.WaitDelay = editorGrace
+	cmd := editor.Command(ctx, chosen, path)
 	cmd.Stdout = r.Stdout
 	cmd.Stderr = r.Stderr
 	if terminal, ok := r.Stdin.(*os.File); ok { // anything else would be read empty
@@ -221,10 +210,7 @@ func (f *ChangeFlags) runEditor(ctx context.Context, r *Runtime, body []byte) ([
 		}
 		return nil, errors.Join(fmt.Errorf("the editor ended with an error, and nothing was changed: %w", ended), err)
 	}
-	if !bytes.HasSuffix(body, []byte("\n")) { // many editors add one
-		edited = bytes.TrimSuffix(edited, []byte("\n"))
-	}
-	return edited, err
+	return editor.WithoutAdditions(edited, body), err
 }
 
 func authorOrCurrentUser(by string) string {

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 )
 
 // CreatePrivateFile creates a new file that only its owner may read. It syncs the directory, too:
@@ -16,6 +17,9 @@ func CreatePrivateFile(path string) (*os.File, error) {
 		return nil, Usagef("%s exists: give another name", path)
 	case err != nil:
 		return nil, AsUsage(err)
+	}
+	if runtime.GOOS == "windows" { // it refuses to sync a directory; syncing the file covers its name there
+		return out, nil
 	}
 	dir, err := os.Open(filepath.Dir(path))
 	if err == nil {

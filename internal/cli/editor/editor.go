@@ -1,0 +1,46 @@
+// Package editor starts the user's text editor.
+package editor
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"os/exec"
+	"syscall"
+	"time"
+)
+
+// grace is how long an editor may take to save after SIGTERM.
+const grace = 5 * time.Second
+
+// Choose returns the editor's command line, or "" if there is none.
+func Choose(getenv func(string) string) string {
+	return cmp.Or(getenv("VISUAL"), getenv("EDITOR"), systemEditor)
+}
+
+// Command opens path with editor. A shell reads editor, since it may have flags.
+func Command(ctx context.Context, editor, path string) *exec.Cmd {
+	cmd := shellCommand(ctx, editor, path)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it may save what it has
+	cmd.WaitDelay = grace
+	return cmd
+}
+
+func unixShellCommand(ctx context.Context, editor, path string) *exec.Cmd {
+	return exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", path)
+}
+
+// WithoutAdditions removes the byte order mark and the final line break that editors add, unless the original had them.
+func WithoutAdditions(edited, original []byte) []byte {
+	if mark := []byte("\ufeff"); !bytes.HasPrefix(original, mark) {
+		edited = bytes.TrimPrefix(edited, mark)
+	}
+	if bytes.HasSuffix(original, []byte("\n")) {
+		return edited
+	}
+	edited, hadBreak := bytes.CutSuffix(edited, []byte("\n"))
+	if hadBreak && !bytes.HasSuffix(original, []byte("\r")) {
+		return bytes.TrimSuffix(edited, []byte("\r"))
+	}
+	return edited
+}

@@ -1,0 +1,7 @@
+//go:build !windows
+
+package editor
+
+const systemEditor = ""
+
+var shellCommand = unixShellCommand

@@ -61,7 +61,7 @@ mutations: ## break the code on purpose, and check that a test fails each time; 
 bench: ## measure, and write docs/benchmarks.md; two hours on a quiet machine, or four minutes with PARTS=headline; needs make services
 	go run ./bench/all -parts '$(PARTS)' $(if $(BUSY),-busy) -- $(ARGS)
 
-scorecard: setup ## break things under eight consumers, and write docs/scorecard.md; takes hours; ARGS are its flags
+scorecard: setup ## break things under ten consumers, and write docs/scorecard.md; takes hours; ARGS are its flags
 	go test -C bench/scorecard ./...
 	scripts/scorecard $(ARGS)
 

@@ -26,9 +26,19 @@ type fault struct {
 	cluster     bool
 	ownBroker   bool // it reaches every virtual host, so no other trial may use its broker
 
+	sickness sickness // of the service. Such a fault has no actions
+	kafka    bool
+
 	prepare      action // before the consumers start
 	beforeOrders action
 	inject       action // while the consumers work
+}
+
+func (f fault) ofService() bool { return f.sickness != well }
+
+// among returns the libraries that run on the fault's broker.
+func (f fault) among(libraries []library) []library {
+	return slices.DeleteFunc(slices.Clone(libraries), func(l library) bool { return !l.ours && l.kafka != f.kafka })
 }
 
 // Reasons that hold for several faults or figures.
@@ -42,7 +52,9 @@ const (
 		"Celery is set to terminate them, and a terminated call does not count. That does not explain the other libraries' lead."
 )
 
-var faults = []fault{
+var faults = slices.Concat(processAndBrokerFaults, serviceFaults)
+
+var processAndBrokerFaults = []fault{
 	{name: "none", title: "No fault", text: "Nothing breaks."},
 	{
 		name: "crash", title: "Messages crash the process",
@@ -263,7 +275,7 @@ func pickLargeOrders(_ context.Context, t *trial) error {
 
 func lowerSizeLimit(ctx context.Context, t *trial) error {
 	inTime := each(func(_ context.Context, s *libraryRun) error {
-		if s.program.ledger.snapshot().seen > slices.Index(s.orders, t.large[len(t.large)-1]) {
+		if s.ledger.snapshot().seen > slices.Index(s.orders, t.large[len(t.large)-1]) {
 			return errTooLate
 		}
 		return nil

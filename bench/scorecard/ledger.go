@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -36,6 +37,10 @@ const maxUsefulCalls = 25
 
 func newLedger(work time.Duration, log io.Writer) *ledger {
 	return &ledger{callTime: work, log: log, calls: map[order]int{}, failures: map[order]int{}}
+}
+
+func (l *ledger) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	_, _ = io.WriteString(w, l.call(r.Context(), order(r.URL.Path[1:]), r.FormValue("again") == "true"))
 }
 
 // call answers "ok", "fail" or "die". If the caller dies first, nothing takes effect, as with a transaction.

@@ -13,37 +13,46 @@ import (
 
 // A library is a column of the scorecard.
 type library struct {
-	name, title   string
-	ours          bool
-	language      string // its folder in consumers, if scripts/libraries installs it
-	command       []string
-	versionSource [2]string // a file, and a pattern that finds the version in it
+	name, title    string
+	ours           bool
+	kafka          bool   // another library runs either there or on RabbitMQ
+	language       string // its folder in consumers, if scripts/libraries installs it
+	command        []string
+	serviceCommand []string  // under a fault of the service, if it differs
+	versionSource  [2]string // a file, and a pattern that finds the version in it
 
 	arguments amqp.Table // of the source queue
 	exchange  string
 	envelope  func(o order, body string) amqp.Publishing
 
 	settings string
+	reaction string // to a sick service
 	sources  []string
 
 	dir, version string // found by locate
 }
 
+func (l library) String() string { return l.name }
+
 var quorum = amqp.Table{"x-queue-type": "quorum"}
 
 var libraries = []library{
 	{
-		name: "holdfast", title: "Holdfast", ours: true, command: []string{"./holdfast"}, arguments: quorum, envelope: plain,
-		settings: "The defaults, except for the ladder, the concurrency and the prefetch, which are the same for all. " +
+		name: "holdfast", title: "Holdfast", ours: true, command: []string{"./holdfast", "-short-delays"}, serviceCommand: []string{"./holdfast"},
+		arguments: quorum, envelope: plain,
+		settings: "The defaults, except for the backoff schedule and the concurrency, which are the same for all. " +
 			"A hold lasts 30 s instead of 10 minutes, so that a held message comes back within the run.",
-		sources: []string{"[Guarantees](guarantees.md)", "[RabbitMQ](brokers/rabbitmq.md)"},
+		reaction: "The handler returns `Await` with the health check for `down`, and `Busy` for `busy`. All settings but the concurrency are defaults, also the backoff schedule and the hold.",
+		sources:  []string{"[Guarantees](guarantees.md)", "[RabbitMQ](brokers/rabbitmq.md)", "[Kafka](brokers/kafka.md)", "[When the service is sick](condition.md)"},
 	},
 	{
 		name: "sidecar", title: "Holdfast sidecar", ours: true, arguments: quorum, envelope: plain,
-		command: strings.Fields("./holdfast-command consume --queue orders --exec ./worker --worker --concurrency 10 --ladder 1s,1s,1s,1s,1s --hold 30s"),
+		command:        strings.Fields("./holdfast-command consume --queue orders --exec ./worker --worker --concurrency 10 --ladder 1s,1s,1s,1s,1s --hold 30s"),
+		serviceCommand: strings.Fields("./holdfast-command consume --queue $QUEUE --exec ./worker --worker --concurrency 10 --health-url $LEDGER" + healthPath),
 		settings: "`holdfast consume --worker` with ten worker processes, so a crash ends only one of them. " +
 			"The other settings are those of the library. The brake is on, which is the default.",
-		sources: []string{"[The sidecar](sidecar.md)", "[Workers](worker.md)"},
+		reaction: "`--health-url`, and the verdict `busy`. The worker reports `down` like any other error. All other settings but the concurrency are defaults.",
+		sources:  []string{"[The sidecar](sidecar.md)", "[Workers](worker.md)"},
 	},
 	{
 		name: "amqp091", title: "amqp091-go", command: []string{"./amqp091"}, versionSource: [2]string{"go.mod", `amqp091-go v(\S+)`}, envelope: plain,
@@ -53,6 +62,7 @@ var libraries = []library{
 		},
 		settings: "A plain loop that leaves retries to RabbitMQ 4.3: `basic.reject` with requeue, a delayed retry of 1 s and a delivery limit of 5. " +
 			"It reconnects at once, and then every 5 s, like the client in the examples. It does not use `Config.Recovery`.",
+		reaction: "The handler waits a second, and requeues with `basic.nack`, which RabbitMQ 4.3 does not count towards the delivery limit.",
 		sources: []string{
 			"[the example client](https://github.com/rabbitmq/amqp091-go/tree/main/_examples/client)",
 			"[RabbitMQ 4.3.0](https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/4.3.0.md)",
@@ -61,12 +71,13 @@ var libraries = []library{
 	},
 	{
 		name: "watermill", title: "Watermill", command: []string{"./watermill"}, versionSource: [2]string{"go.mod", `watermill(?:-amqp/v3)? v(\S+)`},
-		arguments: quorum, envelope: forWatermill,
+		serviceCommand: []string{"./watermill", "-requeue"}, arguments: quorum, envelope: forWatermill,
 		settings: "`NewDurableQueueConfig`, the `Retry` and `Recoverer` middleware, and `NoRequeueOnNack`, so that the broker dead-letters. " +
 			"We do not use `PoisonQueue`, because the publisher does not notice a returned message. " +
 			"A small marshaler drops the numeric headers of a redelivery, which the default one refuses, and copies the redelivered flag. " +
 			"SIGTERM cancels the router's context, and messages in hand finish their retries.",
-		sources: []string{"[AMQP](https://watermill.io/pubsubs/amqp/)", "[middleware](https://watermill.io/docs/middlewares/)"},
+		reaction: "The handler waits a second, and its nack requeues the message. So here `NoRequeueOnNack` is off, and `PoisonQueueWithFilter` dead-letters the other errors.",
+		sources:  []string{"[AMQP](https://watermill.io/pubsubs/amqp/)", "[middleware](https://watermill.io/docs/middlewares/)"},
 	},
 	{
 		name: "rascal", title: "rascal", language: "node", command: []string{"node", "consumer.js"},
@@ -74,8 +85,9 @@ var libraries = []library{
 		settings: "`withDefaultConfig`, the `nack` strategy with requeue, the `inMemory` counter with a limit of 5, and `unsubscribeAll` before `shutdown`. " +
 			"Its README advises that counter only for tests, because a crash erases it. So only the broker's delivery limit stops a message that crashes the process. " +
 			"We have not measured `inMemoryCluster`, which the README advises for production, and which needs Node's cluster module. " +
-			"We do not use `republish`, because it dead-lettered innocents whenever the broker refused the copy.",
-		sources: []string{"[README](https://github.com/onebeyond/rascal#readme)"},
+			"We do not use `republish` for bad messages, because it dead-lettered innocents whenever the broker refused the copy.",
+		reaction: "`republish`, deferred by a second, with no limit on the attempts. A `nack` would count towards the limit on redeliveries.",
+		sources:  []string{"[README](https://github.com/onebeyond/rascal#readme)"},
 	},
 	{
 		name: "celery", title: "Celery", language: "python", versionSource: [2]string{"consumers/python/requirements.txt", `celery==(.*)`},
@@ -85,6 +97,7 @@ var libraries = []library{
 			"`confirm_publish` with a timeout of 30 s, and retries without end after connection and channel errors. " +
 			"Running tasks are terminated when the connection is lost. " +
 			"Events are off, because a worker can wait for ever for an event's confirm on a silent connection. Remote control is off, too.",
+		reaction: "`Task.retry` with no limit, and an exponential backoff with jitter from 1 to 30 s.",
 		sources: []string{
 			"[Using RabbitMQ](https://docs.celeryq.dev/en/stable/getting-started/backends-and-brokers/rabbitmq.html)",
 			"[Tasks](https://docs.celeryq.dev/en/stable/userguide/tasks.html)",
@@ -97,14 +110,35 @@ var libraries = []library{
 		arguments: amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders.XQ"}, envelope: forDramatiq,
 		settings: "One process with ten threads, `confirm_delivery`, and the default middleware with `CurrentMessage`. " +
 			"dramatiq names no queue type, so the virtual host's default gives it quorum queues.",
-		sources: []string{"[RabbitmqBroker](https://dramatiq.io/reference.html)", "[Advanced Topics](https://dramatiq.io/advanced.html)"},
+		reaction: "The `Retry` exception with the same backoff as Celery. `retry_when` lifts the limit for it.",
+		sources:  []string{"[RabbitmqBroker](https://dramatiq.io/reference.html)", "[Advanced Topics](https://dramatiq.io/advanced.html)"},
 	},
 	{
 		name: "spring", title: "Spring AMQP", language: "java", command: strings.Fields("java -XX:TieredStopAtLevel=1 -cp .:jars/* Service"),
 		versionSource: [2]string{"consumers/java/pom.xml", `spring-rabbit</artifactId>\s*<version>(.*)<`}, arguments: quorum, envelope: plain,
 		settings: "`SimpleMessageListenerContainer` with ten consumers and `channelTransacted`, stateless retry with `RejectAndDontRequeueRecoverer`, " +
 			"and a `RabbitAdmin`. Neither a missing queue nor a refused login is fatal.",
-		sources: []string{"[Resilience](https://docs.spring.io/spring-amqp/reference/amqp/resilience-recovering-from-errors-and-broker-failures.html)"},
+		reaction: "The listener waits a second, and throws `ImmediateRequeueAmqpException`, which the retry policy leaves out.",
+		sources: []string{
+			"[Resilience](https://docs.spring.io/spring-amqp/reference/amqp/resilience-recovering-from-errors-and-broker-failures.html)",
+			"[ImmediateRequeueAmqpException](https://docs.spring.io/spring-amqp/api/org/springframework/amqp/ImmediateRequeueAmqpException.html)",
+		},
+	},
+	{
+		name: "watermill-kafka", title: "Watermill on Kafka", kafka: true, command: []string{"./watermill", "-kafka"},
+		versionSource: [2]string{"go.mod", `watermill(?:-kafka/v3)? v(\S+)`},
+		settings:      "A consumer group with `DefaultSaramaSubscriberConfig`, which runs one handler for each partition. The `PoisonQueueWithFilter`, `Retry` and `Recoverer` middleware.",
+		reaction:      "The record is nacked, and runs again in place after a `NackResendSleep` of a second. We found no middleware that gives up partitions, so a sick replica keeps them.",
+		sources:       []string{"[Kafka](https://watermill.io/pubsubs/kafka/)", "[middleware](https://watermill.io/docs/middlewares/)"},
+	},
+	{
+		name: "spring-kafka", title: "Spring Kafka", kafka: true, language: "java", command: strings.Fields("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp .:jars/* KafkaService"),
+		versionSource: [2]string{"consumers/java/pom.xml", `spring-kafka</artifactId>\s*<version>(.*)<`},
+		settings: "`ConcurrentMessageListenerContainer` with ten consumers, and `DefaultErrorHandler` with `DeadLetterPublishingRecoverer`. " +
+			"`max.poll.records` is 1, so that a rebalance does not wait for a batch of slow calls.",
+		reaction: "For `busy`, blocking retries a second apart, with no limit. For `down`, `CommonContainerStoppingErrorHandler`, which gives up the partitions. " +
+			"A loop of ours asks the health URL each second, and starts the container again. With blocking retries alone, a sick replica would keep its partitions.",
+		sources: []string{"[Handling Exceptions](https://docs.spring.io/spring-kafka/reference/kafka/annotation-error-handling.html)"},
 	},
 }
 

@@ -17,6 +17,7 @@ type libraryRun struct {
 	vhost      string // and the user's name and password
 	node       *node  // through which the harness queries the broker
 	proxy      *proxy
+	ledger     *ledger
 	program    *program
 	supervisor *supervisor
 	producer   *amqp.Connection
@@ -54,6 +55,12 @@ func (s *libraryRun) provision(ctx context.Context) error {
 	return errors.Join(s.declareDead(ctx), s.channel.Confirm(false))
 }
 
+// environment is that of a consumer that connects to address. It overrides a broker in the harness's own.
+func (s *libraryRun) environment(address string) []string {
+	url := amqpURL(s.vhost, address, s.vhost)
+	return []string{"AMQP_URL=" + url, "HOLDFAST_BROKER=" + url, "HOLDFAST_MANAGEMENT=" + s.node.httpURL}
+}
+
 func (s *libraryRun) dial() (*amqp.Connection, *amqp.Channel, error) {
 	conn, err := amqp.Dial(amqpURL("guest", s.node.address, s.vhost))
 	if err != nil {
@@ -83,7 +90,7 @@ func (s *libraryRun) setPolicy(ctx context.Context, more object) error {
 
 // publish returns when the broker has confirmed every order. So an order that is missing later was lost after that.
 func (s *libraryRun) publish(ctx context.Context, orders, large []order) error {
-	returned := s.channel.NotifyReturn(make(chan amqp.Return, len(s.orders)))
+	returned := s.channel.NotifyReturn(make(chan amqp.Return, len(orders)))
 	var confirms []*amqp.DeferredConfirmation
 	for _, o := range orders {
 		m := s.envelope(o, body(o, slices.Contains(large, o)))
@@ -127,6 +134,11 @@ func (s *libraryRun) source(ctx context.Context) (q queue, err error) {
 	return q, err
 }
 
+func (s *libraryRun) hasConsumer(ctx context.Context) bool {
+	q, err := s.source(ctx)
+	return err == nil && q.Consumers > 0
+}
+
 // outstanding counts the messages outside the dead-letter queues. The figure is up to five seconds old.
 func (s *libraryRun) outstanding(ctx context.Context) (n int, err error) {
 	queues, err := s.queues(ctx)
@@ -149,9 +161,7 @@ func (s *libraryRun) collect(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	s.dead = map[order]bool{}
-	s.deadTwice = map[order]bool{}
-	s.waiting = map[order]bool{}
+	s.clearQueued()
 	for poll := 1; ; poll++ {
 		unreadable, unknown := s.outstanding(ctx)
 		if err := s.drain(ctx, ch); err != nil {

@@ -29,8 +29,8 @@ type options struct {
 
 func main() {
 	var o options
-	flag.IntVar(&o.runs, "runs", fullRuns, "runs for each library and fault; 0 only writes the page")
-	flag.IntVar(&o.messages, "messages", 2000, "messages in a run, at least 500")
+	flag.IntVar(&o.runs, "runs", 5, "runs for each library and fault; 0 only writes the page")
+	flag.IntVar(&o.messages, "messages", 2000, "messages in a run, at least 500; the faults of the service have a fixed number")
 	flag.IntVar(&o.together, "together", 8, "libraries side by side")
 	flag.IntVar(&o.restarting, "restarting", 2, "the same under faults that restart processes; at most one for each core")
 	flag.IntVar(&o.parallel, "parallel", 1, "trials at once")
@@ -38,7 +38,7 @@ func main() {
 	flag.StringVar(&o.results, "results", "bench/scorecard/results.jsonl", "the results so far; new ones are appended")
 	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for the logs")
 	flag.StringVar(&o.page, "page", "docs/scorecard.md", "the page to write")
-	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced once every cell has its runs; empty for none")
+	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced once every cell has a run; empty for none")
 	flag.StringVar(&o.onlyFaults, "faults", "", "run only these faults, separated by commas")
 	flag.StringVar(&o.onlyNames, "libraries", "", "run only these libraries, separated by commas")
 	flag.Parse()
@@ -62,15 +62,11 @@ func scorecard(ctx context.Context, o options) error {
 		return err
 	}
 	defer j.file.Close()
-	for i := range libraries {
-		l := &libraries[i]
-		if o.runs == 0 {
-			// The tree may be newer than the results, and the page would then lose them.
-			l.version = measuredVersion(j.results, l.name, o.messages)
-			continue
-		}
-		if err := l.locate(ctx); err != nil {
-			return err
+	if o.runs > 0 {
+		for i := range libraries {
+			if err := libraries[i].locate(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	someFaults, unknownFault := choose(faults, o.onlyFaults, func(f fault) string { return f.name })
@@ -80,15 +76,15 @@ func scorecard(ctx context.Context, o options) error {
 	}
 
 	failed := measure(ctx, o, planTrials(o, someFaults, someLibraries, currentResults(j.results, libraries, o.messages)), j)
-	results := currentResults(j.results, libraries, o.messages)
+	results := latestResults(j.results, o.messages)
 	if len(results) == 0 {
 		return errors.Join(failed, errors.New("there are no results for a page"))
 	}
-	text, err := renderPage(faults, libraries, results)
+	text, err := renderPage(faults, libraries, results, o.messages)
 	if err == nil {
 		err = os.WriteFile(o.page, []byte(text), 0o644)
 	}
-	if err == nil && o.readme != "" && fewestRuns(faults, libraries, results) >= fullRuns {
+	if err == nil && o.readme != "" && fewestRuns(faults, libraries, results) > 0 {
 		err = replaceTable(o.readme, readmeTable(faults, libraries, results))
 	}
 	return errors.Join(failed, err)

@@ -28,6 +28,8 @@ var orderPattern = regexp.MustCompile(`order-\d+-[a-z]+`)
 
 func (o order) kind() kind { return kind(o[strings.LastIndex(string(o), "-")+1:]) }
 
+func newOrder(number int, k kind) order { return order(fmt.Sprintf("order-%04d-%s", number, k)) }
+
 // newOrders makes n orders, of which one in twenty is bad and one in twenty flaky.
 // If special is set, three good ones become that kind. They lie far apart, so that each is an event of its own.
 func newOrders(n int, special kind, random *rand.Rand) []order {
@@ -49,7 +51,7 @@ func newOrders(n int, special kind, random *rand.Rand) []order {
 			k = special
 			placed++
 		}
-		orders[i] = order(fmt.Sprintf("order-%04d-%s", i, k))
+		orders[i] = newOrder(i, k)
 	}
 	return orders
 }

@@ -12,14 +12,10 @@ import (
 	"strconv"
 	"strings"
 	"text/template"
-	"time"
 )
 
 //go:embed page.tmpl
 var pageText string
-
-// fullRuns is how many runs each cell needs before the README may quote the page.
-const fullRuns = 5
 
 // A metric is a column of a fault's table. Less is always better.
 type metric struct {
@@ -33,12 +29,15 @@ var (
 	lost      = metric{name: "lost", worstRunCounts: true, of: func(r result) float64 { return float64(r.Lost) }}
 	stuck     = metric{name: "stuck", worstRunCounts: true, of: func(r result) float64 { return float64(r.Stuck) }}
 	innocents = metric{name: "innocents", worstRunCounts: true, of: func(r result) float64 { return float64(r.Innocents) }}
+	doneTime  = metric{name: "done", of: func(r result) float64 { return r.Done }, noise: 1}
 )
 
 // summaryMetrics are the figures that the summary shows.
 var summaryMetrics = []metric{lost, stuck, innocents}
 
 var metrics = append(slices.Clone(summaryMetrics),
+	doneTime,
+	metric{name: "refused", of: func(r result) float64 { return float64(r.Refused) }},
 	metric{name: "twice", of: func(r result) float64 { return float64(r.Twice) }},
 	metric{name: "unmarked", of: func(r result) float64 { return float64(r.Unmarked) }},
 	metric{name: "dead twice", of: func(r result) float64 { return float64(r.DeadTwice) }},
@@ -132,7 +131,7 @@ func summary(faults []fault, libraries []library, results []result) string {
 		if slices.ContainsFunc(cells[1:], func(text string) bool { return text != noHarm }) {
 			table += row(cells...)
 		} else {
-			harmless = append(harmless, strings.ToLower(f.title))
+			harmless = append(harmless, strings.ToLower(f.title[:1])+f.title[1:])
 		}
 	}
 	if len(harmless) > 0 {
@@ -148,13 +147,10 @@ type column struct {
 }
 
 // shownColumns leaves out the figures that say nothing under this fault.
-func shownColumns(f fault, libraries []library, results []result) (shown []column) {
+func shownColumns(f fault, results []result) (shown []column) {
 	runs := cell(slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Fault != f.name }))
 	if len(runs) == 0 {
 		return nil
-	}
-	if fewestRuns([]fault{f}, libraries, results) < fullRuns {
-		shown = append(shown, column{"runs", func(c cell) string { return strconv.Itoa(len(c)) }})
 	}
 	for _, m := range metrics {
 		if spreadOf(runs, m.of).high <= m.noise || m.name == "back" && runs.hasOnePause() {
@@ -170,10 +166,11 @@ func shownColumns(f fault, libraries []library, results []result) (shown []colum
 
 // details is a fault's table, or empty if it has no columns. Libraries with equal figures share a row.
 func details(f fault, libraries []library, results []result) string {
-	shown := shownColumns(f, libraries, results)
+	shown := shownColumns(f, results)
 	if len(shown) == 0 {
 		return ""
 	}
+	shown = slices.Insert(shown, 0, column{"runs", func(c cell) string { return strconv.Itoa(len(c)) }})
 	var rows [][]string
 	for _, l := range libraries {
 		c := cellOf(results, f, l)
@@ -207,7 +204,10 @@ func betterTables(faults []fault, libraries []library, results []result) string 
 	rows := map[string]string{}
 	for _, f := range faults {
 		for _, metric := range append(slices.Clone(metrics), neededPerson) {
-			why := cmp.Or(f.explanations[metric.name], "We do not know the reason yet.")
+			if metric.name == doneTime.name {
+				continue // the table of times has it
+			}
+			why := f.explanation(metric)
 			for _, l := range libraries {
 				ours := cellOf(results, f, l)
 				if !l.ours || len(ours) == 0 || metric.name == "back" && ours.hasOnePause() {
@@ -227,6 +227,10 @@ func betterTables(faults []fault, libraries []library, results []result) string 
 	return cmp.Or(strings.TrimSuffix(text, "\n"), "Nowhere in the cells that were run.\n")
 }
 
+func (f fault) explanation(m metric) string {
+	return cmp.Or(f.explanations[m.name], "We do not know the reason yet.")
+}
+
 // bound returns the value that another library must stay below to beat these runs of ours.
 func (f metric) bound(ours spread) float64 {
 	if f.worstRunCounts {
@@ -244,7 +248,7 @@ func (c cell) hasOnePause() bool {
 func fewestRuns(faults []fault, libraries []library, results []result) int {
 	fewest := len(results)
 	for _, f := range faults {
-		for _, l := range libraries {
+		for _, l := range f.among(libraries) {
 			fewest = min(fewest, len(cellOf(results, f, l)))
 		}
 	}
@@ -253,7 +257,7 @@ func fewestRuns(faults []fault, libraries []library, results []result) int {
 
 // readmeTable is the README's table. It counts the faults under which any run of a library has shown a harm.
 func readmeTable(faults []fault, libraries []library, results []result) string {
-	table := tableHeader("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in")
+	table := tableHeader("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in", "runs of each", "measured")
 	for _, l := range libraries {
 		cells := []string{l.title}
 		for _, of := range []func(result) float64{func(result) float64 { return 1 }, lost.of, innocents.of, neededPerson.of} {
@@ -265,6 +269,8 @@ func readmeTable(faults []fault, libraries []library, results []result) string {
 			}
 			cells = append(cells, strconv.Itoa(n))
 		}
+		own, runs := resultsOf(l, faults, results)
+		cells = append(cells, runs, dates(own))
 		table += row(cells...)
 	}
 	return table
@@ -296,37 +302,42 @@ func librariesBelow(bound float64, metric metric, f fault, libraries []library, 
 }
 
 // renderPage writes docs/scorecard.md from one result or more.
-func renderPage(faults []fault, libraries []library, results []result) (string, error) {
+func renderPage(faults []fault, libraries []library, results []result, messages int) (string, error) {
 	var sections []object
-	var cells []cell
 	for _, f := range faults {
 		sections = append(sections, object{"Title": f.title, "Text": f.text, "Table": details(f, libraries, results)})
-		for _, l := range libraries {
-			cells = append(cells, cellOf(results, f, l))
-		}
 	}
-	settings := tableHeader("library", "version", "settings", "sources")
+	settings := tableHeader("library", "settings", "sources")
+	reactions := tableHeader("library", "when the service is sick")
 	for _, l := range libraries {
-		settings += row(l.title, l.version, l.settings, strings.Join(l.sources, ", "))
+		settings += row(l.title, l.settings, strings.Join(l.sources, ", "))
+		reactions += row(l.title, l.reaction)
 	}
-	days := distinct(results, func(r result) string { return r.Time.Format(time.DateOnly) })
-	dates := "on " + days[0]
-	if len(days) > 1 {
-		dates = "from " + days[0] + " to " + days[len(days)-1]
-	}
+	onKafka, onRabbitMQ := split(faults, func(f fault) bool { return f.kafka })
 	var text strings.Builder
 	err := template.Must(template.New("page").Option("missingkey=error").Parse(pageText)).Execute(&text, object{
-		"Dates":    dates,
-		"Brokers":  strings.Join(distinct(results, func(r result) string { return r.Broker }), " and "),
-		"Runs":     spreadOf(cells, func(c cell) float64 { return float64(len(c)) }),
-		"Load":     spreadOf(results, func(r result) float64 { return r.Load }),
-		"Partial":  fewestRuns(faults, libraries, results) < fullRuns,
-		"Messages": results[0].Messages,
-		"Work":     callTime(results[0].Messages),
-		"Summary":  summary(faults, libraries, results),
-		"Better":   betterTables(faults, libraries, results),
-		"Faults":   sections,
-		"Settings": strings.TrimSpace(settings),
+		"Load":      spreadOf(results, func(r result) float64 { return r.Load }),
+		"Messages":  messages,
+		"Work":      callTime(messages),
+		"RabbitMQ":  summary(onRabbitMQ, fault{}.among(libraries), results),
+		"Kafka":     summary(onKafka, fault{kafka: true}.among(libraries), results),
+		"Times":     timesTable(faults, libraries, results),
+		"Measured":  measuredTable(faults, libraries, results),
+		"Better":    betterTables(faults, libraries, results),
+		"Faults":    sections,
+		"Settings":  settings,
+		"Reactions": strings.TrimSpace(reactions),
 	})
 	return text.String(), err
+}
+
+func split(faults []fault, by func(fault) bool) (with, without []fault) {
+	for _, f := range faults {
+		if by(f) {
+			with = append(with, f)
+		} else {
+			without = append(without, f)
+		}
+	}
+	return with, without
 }

@@ -11,8 +11,8 @@ import (
 func TestThePage(t *testing.T) {
 	someFaults := []fault{{name: "kill", title: "Killed", text: "It is killed.", explanations: explain("Ours is careful.", "back")}, {name: "full", title: "Full"}}
 	someLibraries := []library{
-		{name: "ours", title: "Ours", ours: true, version: "abc"},
-		{name: "other", title: "Other", version: "1.2", settings: "Careful ones.", sources: []string{"its manual"}},
+		{name: "ours", title: "Ours", ours: true},
+		{name: "other", title: "Other", settings: "Careful ones.", sources: []string{"its manual"}},
 	}
 	results := []result{
 		{Library: "ours", score: score{Twice: 9, Unmarked: 1, Pause: 1.5, Back: 5}},
@@ -23,12 +23,13 @@ func TestThePage(t *testing.T) {
 	}
 	for i := range results {
 		r := &results[i]
+		r.Version = "1.2"
 		r.Fault, r.Broker, r.Messages, r.Time = "kill", "4.3.6", 2000, time.Date(2027, 1, 2, 22+i, 0, 0, 0, time.UTC)
 	}
-	text, err := renderPage(someFaults, someLibraries, results)
+	text, err := renderPage(someFaults, someLibraries, results, 2000)
 	must(t, err)
 	for _, want := range []string{
-		"Measured from 2027-01-02 to 2027-01-03, on RabbitMQ 4.3.6. Runs for each cell: 1 (0–3). Messages in each run: 2000.",
+		"| process and broker | Other | 1.2 | 4.3.6 | 0 to 3 | 2027-01-03 |  |\n",
 		"| Killed | innocents 1.5 (0–3) | lost 0 (0–80), needs a person |\n| Full | not run | not run |\n", // a median must not hide a loss
 		"| library | runs | lost | innocents | twice | unmarked | pause | back | person |\n",               // the others are 0 in every run
 		"| Ours | 2 | 0 | 1.5 (0–3) | 5.5 (2–9) | 1 | 1.5 | 5.5 (5–6) | no |\n",
@@ -37,8 +38,7 @@ func TestThePage(t *testing.T) {
 		"Ours is careful.\n\n| fault | figure | ours | better |\n|---|---|---|---|\n| Killed | back | Ours 5.5 (5–6) | Other 1 (1–2) |\n\nWe",
 		// A reason covers only the figures that it names. One run with innocents is enough.
 		"reason yet.\n\n| fault | figure | ours | better |\n|---|---|---|---|\n| Killed | innocents | Ours 1.5 (0–3) | Other 0 |\n| Killed | unmarked | Ours 1 | Other 0 |\n\n#",
-		"This measurement is not complete",
-		"| Other | 1.2 | Careful ones. | its manual |\n",
+		"| Other | Careful ones. | its manual |\n",
 		"A call takes 200ms.",
 	} {
 		if !strings.Contains(text, want) {
@@ -54,8 +54,28 @@ func TestThePage(t *testing.T) {
 	must(t, replaceTable(readme, readmeTable(someFaults, someLibraries, results)))
 	got, err := os.ReadFile(readme)
 	must(t, err)
-	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 1 | 0 |\n| Other | 1 | 1 | 0 | 1 |\n\nStays.\n") {
+	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 1 | 0 | 0 to 2 | 2027-01-02 |\n| Other | 1 | 1 | 0 | 1 | 0 to 3 | 2027-01-03 |\n\nStays.\n") {
 		t.Error(s)
+	}
+}
+
+func TestOurTimeIsComparedWithTheFastestPeerWithoutHarm(t *testing.T) {
+	f := fault{title: "Hang", sickness: hanging, explanations: explain("Ours waits.", "done")}
+	someLibraries := []library{{name: "ours", title: "Ours", ours: true}, {name: "a", title: "A"}, {name: "b", title: "B"}}
+	for want, scores := range map[string][3]score{
+		"| 60 | B 60 | 1.00 | met |  |":                   {{Done: 60}, {Done: 80}, {Done: 60}},
+		"| 61 | B 60 | 1.02 | **missed** | Ours waits. |": {{Done: 61}, {Done: 80}, {Done: 60}},
+		"| 60 | A 80 | 0.75 | met |  |":                   {{Done: 60}, {Done: 80}, {Done: 5, Innocents: 1}},
+		"| 30 | B 60 | 0.50 | **missed** | lost 1 |":      {{Done: 30, Lost: 1}, {Done: 80}, {Done: 60}},
+		"| 60 | none |  | no peer |  |":                   {{Done: 60}, {Done: 5, Lost: 1}, {Done: 5, Stuck: 1}},
+	} {
+		var results []result
+		for i, l := range someLibraries {
+			results = append(results, result{Library: l.name, score: scores[i]})
+		}
+		if got := timesTable([]fault{f}, someLibraries, results); !strings.HasSuffix(got, "| Hang | Ours | 1 "+want+"\n") {
+			t.Errorf("want %s in\n%s", want, got)
+		}
 	}
 }
 
@@ -63,6 +83,9 @@ func TestThePageShowsTheCommittedResults(t *testing.T) {
 	dir := t.TempDir()
 	stored, err := os.ReadFile("results.jsonl")
 	must(t, err)
+	if strings.Contains(string(stored), dirty) {
+		t.Error("a result comes from a tree that was not committed")
+	}
 	o := options{messages: 2000, together: 1, restarting: 1, parallel: 1, out: dir, results: filepath.Join(dir, "results"), page: filepath.Join(dir, "page")}
 	must(t, os.WriteFile(o.results, stored, 0o600))
 	must(t, scorecard(t.Context(), o))

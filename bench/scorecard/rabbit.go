@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// sharedSet is the HOLDFAST_SET of the brokers that several trials use at once.
+const sharedSet = "scorecard"
+
 // A node is a RabbitMQ server of scripts/services.
 type node struct {
 	set, peer        string // HOLDFAST_SET and HOLDFAST_PEER
@@ -58,7 +61,7 @@ func startNodes(ctx context.Context, f fault) ([]*node, error) {
 	if f.cluster {
 		return startCluster(ctx)
 	}
-	n := &node{set: "scorecard"}
+	n := &node{set: sharedSet}
 	if f.ownBroker {
 		n.set = "scorecard-1"
 	}

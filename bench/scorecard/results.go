@@ -87,21 +87,25 @@ func (j *resultsFile) add(r result) error {
 // keeps the last.
 func currentResults(results []result, libraries []library, messages int) (kept []result) {
 	for _, r := range results {
-		if r.Messages == messages && slices.ContainsFunc(libraries, func(l library) bool { return l.name == r.Library && l.version == r.Version }) {
+		if r.Messages == messagesOf(r.Fault, messages) && slices.ContainsFunc(libraries, func(l library) bool { return l.name == r.Library && l.version == r.Version }) {
 			kept = append(slices.DeleteFunc(kept, func(old result) bool { return old.is(r.Run, r.Fault, r.Library) }), r)
 		}
 	}
 	return kept
 }
 
-// measuredVersion is the version in a library's last result with this many messages, or empty if it has none.
-func measuredVersion(results []result, library string, messages int) string {
-	for _, r := range slices.Backward(results) {
-		if r.Library == library && r.Messages == messages {
-			return r.Version
+// latestResults keeps, for each library and fault, the runs of the version that was measured last. The tree may be newer.
+func latestResults(results []result, messages int) (kept []result) {
+	for _, r := range results {
+		if r.Messages != messagesOf(r.Fault, messages) {
+			continue
 		}
+		kept = slices.DeleteFunc(kept, func(old result) bool {
+			return old.Fault == r.Fault && old.Library == r.Library && (old.Run == r.Run || old.Version != r.Version)
+		})
+		kept = append(kept, r)
 	}
-	return ""
+	return kept
 }
 
 func (r result) is(run int, fault, library string) bool {
@@ -124,7 +128,7 @@ func planTrials(o options, faults []fault, libraries []library, done []result) [
 	for number := 1; number <= o.runs; number++ {
 		var trials []plannedTrial
 		for _, f := range faults {
-			drawn, size := slices.Clone(libraries), o.together
+			drawn, size := f.among(libraries), o.together
 			random.Shuffle(len(drawn), func(i, j int) { drawn[i], drawn[j] = drawn[j], drawn[i] })
 			if f.restarts {
 				size = o.restarting

@@ -31,7 +31,8 @@ func TestAPlanHasEveryRunOnceInTheOrderOfItsSeed(t *testing.T) {
 	o := options{runs: 5, together: 3, restarting: 1, seed: 1}
 	trials := planTrials(o, faults, libraries, nil)
 	cells := cellsOf(trials)
-	if want := 5 * len(faults) * len(libraries); len(cells) != want || len(slices.Compact(slices.Sorted(slices.Values(cells)))) != want {
+	const onRabbitMQ, onKafka = 20 * 8, 4 * 4 // faults times libraries
+	if want := 5 * (onRabbitMQ + onKafka); len(cells) != want || len(slices.Compact(slices.Sorted(slices.Values(cells)))) != want {
 		t.Errorf("want %d different runs, got %v", want, cells)
 	}
 	for _, planned := range trials {
@@ -115,6 +116,20 @@ func TestOnlyTheLastResultOfThisVersionAndSizeCounts(t *testing.T) {
 		{Library: "a", Version: "2", Messages: 2000},
 	}
 	if got := currentResults(results, []library{{name: "a", version: "2"}}, 2000); !slices.Equal(got, results[4:]) {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestANewVersionReplacesOnlyTheCellsThatItHasRun(t *testing.T) {
+	results := []result{
+		{Fault: "kill", Library: "a", Version: "1", Run: 2, Messages: 2000},
+		{Fault: "kill", Library: "a", Version: "2", Run: 1, Messages: 2000, Exits: 1},
+		{Fault: "full", Library: "a", Version: "1", Run: 1, Messages: 2000},
+		{Fault: "kill", Library: "a", Version: "2", Run: 1, Messages: 2000},
+		{Fault: "hang", Library: "a", Version: "2", Run: 1, Messages: serviceMessages},
+		{Fault: "kill", Library: "a", Version: "3", Run: 1, Messages: serviceMessages},
+	}
+	if got := latestResults(results, 2000); !slices.Equal(got, results[2:5]) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -17,6 +17,12 @@ type observations struct {
 	faultBegan, faultEnded, runEnded time.Time
 }
 
+func (e *observations) clearQueued() {
+	e.dead = map[order]bool{}
+	e.deadTwice = map[order]bool{}
+	e.waiting = map[order]bool{}
+}
+
 // recordQueued notes a message that was in a queue at the end.
 func (e observations) recordQueued(o order, dead bool) {
 	switch {
@@ -39,9 +45,21 @@ type score struct {
 	Innocents int     `json:"innocents"`
 	Pause     float64 `json:"pause_seconds"`
 	Back      float64 `json:"back_seconds"`
+
+	// Only under a fault of the service.
+	Done    float64 `json:"done_seconds,omitempty"`
+	Refused int     `json:"refused,omitempty"`
 }
 
 func (e observations) score() score {
+	s := e.counts()
+	s.Pause = e.longestPause(e.faultBegan)
+	s.Back = e.longestPause(e.faultEnded)
+	return s
+}
+
+// counts is the score without its times.
+func (e observations) counts() score {
 	s := score{DeadTwice: len(e.deadTwice)}
 	handled := map[order][]success{}
 	for _, c := range e.successes {
@@ -70,7 +88,6 @@ func (e observations) score() score {
 	excused := min(s.Lost, e.unreadable)
 	s.Lost = s.Lost - excused
 	s.Stuck = s.Stuck + excused
-	s.Pause, s.Back = e.longestPause(e.faultBegan), e.longestPause(e.faultEnded)
 	return s
 }
 

@@ -117,7 +117,7 @@ func TestOrdersHaveTheStatedMix(t *testing.T) {
 }
 
 func TestAnOrderIsFoundInEveryEnvelope(t *testing.T) {
-	for _, l := range libraries {
+	for _, l := range (fault{}).among(libraries) {
 		if got := order(orderPattern.Find(l.envelope(flaky1, body(flaky1, true)).Body)); got != flaky1 {
 			t.Errorf("%s: found %q", l.name, got)
 		}

@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -21,11 +21,11 @@ const (
 
 // A program is how to run a consumer.
 type program struct {
-	dir       string
-	args, env []string
-	log       *os.File
-	ledger    *ledger
-	exits     atomic.Int64 // how often a process ended by itself
+	dir        string
+	args, env  []string
+	log        *os.File
+	dependency http.Handler // what its handlers call; $LEDGER in args is the URL
+	exits      atomic.Int64 // how often a process ended by itself
 }
 
 // A supervisor keeps one process of a program alive.
@@ -59,17 +59,21 @@ func (p *program) runOnce(ctx, wanted context.Context, in *supervisor) error {
 	// a call.
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		in.working.Store(true)
-		_, _ = io.WriteString(w, p.ledger.call(r.Context(), order(r.URL.Path[1:]), r.FormValue("again") == "true"))
+		p.dependency.ServeHTTP(w, r)
 	}))
 	defer endpoint.Close()
 	defer endpoint.CloseClientConnections()
 
-	cmd := exec.CommandContext(wanted, p.args[0], p.args[1:]...)
+	cmd := exec.CommandContext(wanted, p.args[0])
+	for _, arg := range p.args[1:] {
+		cmd.Args = append(cmd.Args, strings.ReplaceAll(arg, "$LEDGER", endpoint.URL))
+	}
 	cmd.Dir = p.dir
 	cmd.Stdout = p.log
 	cmd.Stderr = p.log
 	cmd.Env = append(append(os.Environ(), p.env...), "LEDGER="+endpoint.URL)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	// Linux shares the CPU between sessions, so a consumer with many busy processes does not starve the one beside it.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = stopGrace
 	if err := cmd.Start(); err != nil {

@@ -35,6 +35,9 @@ type trial struct {
 
 // run hands each library's result to record. An error means that the harness failed: it says nothing about a library.
 func (t *trial) run(ctx context.Context, record func(result) error) error {
+	if t.fault.ofService() {
+		return t.runServiceFault(ctx, record)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
@@ -51,14 +54,24 @@ func (t *trial) run(ctx context.Context, record func(result) error) error {
 		if err != nil {
 			return err
 		}
-		r.Fault = t.fault.name
-		r.Run = t.number
-		r.Seed = t.seed
-		r.Commit = t.commit
-		r.Beside = len(t.libraryRuns) - 1
 		r.Broker = t.nodes[0].Version
-		return record(r)
+		return record(t.label(r, s.library))
 	})(ctx, t)
+}
+
+// label adds what was measured, and when.
+func (t *trial) label(r result, l library) result {
+	r.Fault = t.fault.name
+	r.Library = l.name
+	r.Run = t.number
+	r.Version = l.version
+	r.Commit = t.commit
+	r.Messages = messagesOf(t.fault.name, t.messages)
+	r.Seed = t.seed
+	r.Beside = len(t.libraries) - 1
+	r.Load = loadPerCore()
+	r.Time = time.Now().UTC().Truncate(time.Second)
+	return r
 }
 
 // An action is a step of a trial.
@@ -67,18 +80,23 @@ type action func(context.Context, *trial) error
 // each runs do for all libraries at once.
 func each(do func(context.Context, *libraryRun) error) action {
 	return func(ctx context.Context, t *trial) error {
-		errs := make([]error, len(t.libraryRuns))
-		var running sync.WaitGroup
-		for i, s := range t.libraryRuns {
-			running.Go(func() {
-				if err := do(ctx, s); err != nil {
-					errs[i] = fmt.Errorf("%s: %w", s.name, err)
-				}
-			})
-		}
-		running.Wait()
-		return errors.Join(errs...)
+		return atOnce(t.libraryRuns, func(s *libraryRun) error { return do(ctx, s) })
 	}
+}
+
+// atOnce names the run in each error.
+func atOnce[T fmt.Stringer](runs []T, do func(T) error) error {
+	errs := make([]error, len(runs))
+	var running sync.WaitGroup
+	for i, s := range runs {
+		running.Go(func() {
+			if err := do(s); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", s, err)
+			}
+		})
+	}
+	running.Wait()
+	return errors.Join(errs...)
 }
 
 func (t *trial) setUp(ctx context.Context) (err error) {
@@ -100,9 +118,10 @@ func (t *trial) setUp(ctx context.Context) (err error) {
 		if s.proxy, err = newProxy(addresses); err != nil {
 			return errors.Join(err, file.Close())
 		}
+		s.ledger = newLedger(callTime(t.messages), file)
 		s.program = &program{
-			dir: l.dir, args: l.command, log: file, ledger: newLedger(callTime(t.messages), file),
-			env: []string{"AMQP_URL=" + amqpURL(s.vhost, s.proxy.listener.Addr().String(), s.vhost), "HOLDFAST_MANAGEMENT=" + s.node.httpURL},
+			dir: l.dir, args: l.command, log: file, dependency: s.ledger,
+			env: s.environment(s.proxy.listener.Addr().String()),
 		}
 		t.libraryRuns = append(t.libraryRuns, s)
 	}
@@ -116,10 +135,7 @@ func (t *trial) nameFor(l library) string {
 
 func startConsumer(ctx context.Context, s *libraryRun) error {
 	s.supervisor = s.program.start(ctx)
-	return await(ctx, setupTimeout, "the consumer to attach", func() bool {
-		q, err := s.source(ctx)
-		return err == nil && q.Consumers > 0
-	})
+	return await(ctx, setupTimeout, "the consumer to attach", func() bool { return s.hasConsumer(ctx) })
 }
 
 // publishOrders publishes in two parts. The first waits for the slowest library to get going, so that the others do not run ahead.
@@ -130,7 +146,7 @@ func publishOrders(ctx context.Context, t *trial) error {
 			if err := s.publish(ctx, s.orders[from:to], t.large); err != nil {
 				return err
 			}
-			return await(ctx, setupTimeout, "the first calls", func() bool { return s.program.ledger.snapshot().seen >= from+few })
+			return await(ctx, setupTimeout, "the first calls", func() bool { return s.ledger.snapshot().seen >= from+few })
 		})
 	}
 	return steps(feed(0, few), feed(few, t.messages))(ctx, t)
@@ -144,7 +160,7 @@ func markFaultStart(_ context.Context, s *libraryRun) error {
 }
 
 func (s *libraryRun) checkWorkLeft() error {
-	if s.program.ledger.snapshot().seen > len(s.orders)*19/20 {
+	if s.ledger.snapshot().seen > len(s.orders)*19/20 {
 		return errTooLate
 	}
 	return nil
@@ -170,10 +186,8 @@ func (s *libraryRun) finish(ctx context.Context) (r result, err error) {
 	if err := s.collect(ctx); err != nil {
 		return r, err
 	}
-	s.successes = s.program.ledger.history()
+	s.successes = s.ledger.history()
 	r.score, r.Exits = s.score(), int(s.program.exits.Load())
-	r.Library, r.Version, r.Messages, r.Time = s.name, s.version, len(s.orders), time.Now().UTC().Truncate(time.Second)
-	r.Load = loadPerCore()
 	return r, nil
 }
 
@@ -185,7 +199,7 @@ func (s *libraryRun) awaitIdle(ctx context.Context) (bool, error) {
 			return false, err
 		}
 		n, err := s.outstanding(ctx)
-		g := s.program.ledger.snapshot()
+		g := s.ledger.snapshot()
 		if err == nil && n == 0 && g.running == 0 {
 			if min(time.Since(busy), time.Since(g.lastCall)) > idlePeriod {
 				return true, nil

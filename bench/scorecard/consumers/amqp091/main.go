@@ -75,7 +75,12 @@ func consume(ctx context.Context) error {
 }
 
 func handle(d amqp.Delivery) error {
-	if work.Do(d.Body, d.Redelivered) != nil {
+	err := work.Do(d.Body, d.Redelivered)
+	if work.ServiceIsSick(err) {
+		time.Sleep(work.RetryAfter)
+		return d.Nack(false, true)
+	}
+	if err != nil {
 		return d.Reject(true) // RabbitMQ 4.3 does not count a nack towards the delivery limit
 	}
 	return d.Ack(false)

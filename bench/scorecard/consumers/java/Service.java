@@ -1,8 +1,7 @@
 // Spring AMQP. libraries.go explains the settings.
-import java.io.IOException;
-import java.io.UncheckedIOException;
-import java.net.HttpURLConnection;
 import java.net.URI;
+import java.time.Duration;
+import org.springframework.amqp.ImmediateRequeueAmqpException;
 import org.springframework.amqp.core.Message;
 import org.springframework.amqp.core.Queue;
 import org.springframework.amqp.core.QueueBuilder;
@@ -12,6 +11,7 @@ import org.springframework.amqp.rabbit.core.RabbitAdmin;
 import org.springframework.amqp.rabbit.listener.SimpleMessageListenerContainer;
 import org.springframework.amqp.rabbit.retry.RejectAndDontRequeueRecoverer;
 import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.core.NestedExceptionUtils;
 
 public class Service {
   public static void main(String[] args) {
@@ -28,9 +28,8 @@ public class Service {
     listener.setMessageListener(Service::work);
     listener.setAdviceChain(
         RetryInterceptorBuilder.stateless()
-            .maxRetries(5)
-            .backOffOptions(200, 1, 200)
-            .recoverer(new RejectAndDontRequeueRecoverer())
+            .configureRetryPolicy(policy -> policy.maxRetries(5).delay(Duration.ofMillis(200)).excludes(ImmediateRequeueAmqpException.class))
+            .recoverer(Service::recover)
             .build());
 
     var context = new GenericApplicationContext();
@@ -44,17 +43,16 @@ public class Service {
 
   static void work(Message order) {
     var properties = order.getMessageProperties();
-    var url = System.getenv("LEDGER") + "/" + properties.getMessageId() + "?again=" + properties.isRedelivered();
     try {
-      var request = (HttpURLConnection) URI.create(url).toURL().openConnection();
-      request.setRequestMethod("POST");
-      try (var response = request.getInputStream()) {
-        var answer = new String(response.readAllBytes());
-        if (answer.equals("die")) Runtime.getRuntime().halt(137);
-        if (!answer.equals("ok")) throw new IllegalStateException("the order is bad");
-      }
-    } catch (IOException e) {
-      throw new UncheckedIOException(e);
+      Ledger.work(properties.getMessageId(), properties.isRedelivered());
+    } catch (Ledger.DownException | Ledger.BusyException e) {
+      Ledger.waitASecond();
+      throw new ImmediateRequeueAmqpException("the service is sick");
     }
+  }
+
+  static void recover(Message order, Throwable failure) {
+    if (NestedExceptionUtils.getMostSpecificCause(failure) instanceof ImmediateRequeueAmqpException requeue) throw requeue;
+    new RejectAndDontRequeueRecoverer().recover(order, failure);
   }
 }

@@ -1,4 +1,4 @@
-<!-- Names the jars that Service.java needs. scripts/libraries copies them into the cache. -->
+<!-- Names the jars that both consumers need. scripts/libraries copies them into the cache. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast.scorecard</groupId>
@@ -8,6 +8,11 @@
     <dependency>
       <groupId>org.springframework.amqp</groupId>
       <artifactId>spring-rabbit</artifactId>
+      <version>4.2.1</version>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.kafka</groupId>
+      <artifactId>spring-kafka</artifactId>
       <version>4.2.1</version>
     </dependency>
   </dependencies>

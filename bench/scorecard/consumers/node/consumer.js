@@ -2,12 +2,18 @@
 const { BrokerAsPromised, withDefaultConfig } = require('rascal')
 
 const recovery = { strategy: 'nack', requeue: true, defer: 200 }
+const later = [{ strategy: 'republish', defer: 1000 }, recovery]
 const quorum = { options: { arguments: { 'x-queue-type': 'quorum' } } }
 
+class SickError extends Error {}
+
+const recoveryFor = (error) => error instanceof SickError || error.name === 'TimeoutError' ? later : recovery
+
 async function work (message, order) {
-  const response = await fetch(`${process.env.LEDGER}/${order.id}?again=${message.fields.redelivered}`, { method: 'POST' })
+  const response = await fetch(`${process.env.LEDGER}/${order.id}?again=${message.fields.redelivered}`, { method: 'POST', signal: AbortSignal.timeout(30000) })
   const answer = await response.text()
   if (answer === 'die') process.kill(process.pid, 'SIGKILL')
+  if (answer === 'down' || answer === 'busy') throw new SickError(`the ledger is ${answer}`)
   if (answer !== 'ok') throw new Error('the order is bad')
 }
 
@@ -25,7 +31,7 @@ async function main () {
   broker.on('error', (error) => console.error('broker:', error.message))
   const subscription = await broker.subscribe('orders')
   subscription
-    .on('message', (message, order, settle) => work(message, order).then(() => settle(), (error) => settle(error, recovery)))
+    .on('message', (message, order, settle) => work(message, order).then(() => settle(), (error) => settle(error, recoveryFor(error))))
     .on('redeliveries_exceeded', (error, message, settle) => settle(error))
     .on('invalid_content', (error, message, settle) => settle(error))
     .on('error', (error) => console.error('subscription:', error.message))

@@ -1,5 +1,6 @@
 """Celery. libraries.go explains the settings."""
 import os
+import sys
 
 from celery import Celery
 from celery.signals import worker_ready
@@ -40,4 +41,7 @@ def declare_dead_letter_queue(**_):
     name="work", bind=True, autoretry_for=(Exception,), max_retries=5, default_retry_delay=1, retry_kwargs={"confirm_timeout": 30}
 )
 def work(task, order):
-    ledger.work(order, task.request.delivery_info["redelivered"] or task.request.retries)
+    try:
+        ledger.work(order, task.request.delivery_info["redelivered"] or task.request.retries)
+    except ledger.SickError as error:
+        raise task.retry(countdown=ledger.backoff(task.request.retries), max_retries=sys.maxsize, confirm_timeout=30) from error

@@ -12,7 +12,15 @@ broker.add_middleware(CurrentMessage())
 dramatiq.set_broker(broker)
 
 
-@dramatiq.actor(queue_name="orders", max_retries=5, min_backoff=1000, max_backoff=1000)
+def should_retry(retries: int, error: BaseException) -> bool:
+    return isinstance(error, dramatiq.Retry) or retries < 5
+
+
+@dramatiq.actor(queue_name="orders", retry_when=should_retry, min_backoff=1000, max_backoff=1000)
 def work(order):
     message = CurrentMessage.get_current_message()
-    ledger.work(order, message.redelivered or message.options.get("retries"))
+    retries = message.options.get("retries", 0)
+    try:
+        ledger.work(order, message.redelivered or retries)
+    except ledger.SickError as error:
+        raise dramatiq.Retry(delay=1000 * ledger.backoff(retries)) from error

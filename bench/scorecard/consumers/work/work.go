@@ -2,6 +2,7 @@
 package work
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,7 +10,39 @@ import (
 	"net/http"
 	"os"
 	"syscall"
+	"time"
 )
+
+// RetryAfter is the wait that a busy ledger asks for.
+const RetryAfter = time.Second
+
+// These errors are no fault of the message.
+var (
+	ErrDown = errors.New("the ledger is down")
+	ErrBusy = errors.New("the ledger is busy")
+)
+
+var client = http.Client{Timeout: 30 * time.Second}
+
+// ServiceIsSick reports whether err is [ErrDown] or [ErrBusy].
+func ServiceIsSick(err error) bool { return errors.Is(err, ErrDown) || errors.Is(err, ErrBusy) }
+
+// Ping asks the ledger's health URL.
+func Ping(ctx context.Context) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, os.Getenv("LEDGER")+"/health", nil)
+	if err != nil {
+		return err
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return ErrDown
+	}
+	return nil
+}
 
 // Do handles one order. again says that the library has marked the message as one that may have run before.
 func Do(body []byte, again bool) error {
@@ -17,7 +50,10 @@ func Do(body []byte, again bool) error {
 	if err := json.Unmarshal(body, &order); err != nil {
 		return err
 	}
-	response, err := http.Post(fmt.Sprintf("%s/%s?again=%t", os.Getenv("LEDGER"), order.ID, again), "", nil)
+	response, err := client.Post(fmt.Sprintf("%s/%s?again=%t", os.Getenv("LEDGER"), order.ID, again), "", nil)
+	if os.IsTimeout(err) {
+		return ErrDown
+	}
 	if err != nil {
 		return err
 	}
@@ -28,6 +64,10 @@ func Do(body []byte, again bool) error {
 		return err
 	case string(answer) == "ok":
 		return nil
+	case string(answer) == "down":
+		return ErrDown
+	case string(answer) == "busy":
+		return ErrBusy
 	case string(answer) == "die":
 		return syscall.Kill(os.Getpid(), syscall.SIGKILL)
 	}

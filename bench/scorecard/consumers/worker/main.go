@@ -3,6 +3,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"log"
 	"os"
 
@@ -26,9 +27,12 @@ func main() {
 		if lines.Decode(&m) != nil {
 			return
 		}
-		if err := work.Do(m.Body, m.Redelivered); err != nil {
+		switch err := work.Do(m.Body, m.Redelivered); {
+		case errors.Is(err, work.ErrBusy):
+			say(map[string]any{"id": m.ID, "verdict": "busy", "error": err.Error(), "after": work.RetryAfter.Seconds()})
+		case err != nil:
 			say(map[string]any{"id": m.ID, "verdict": "retry", "error": err.Error()})
-		} else {
+		default:
 			say(map[string]any{"id": m.ID, "verdict": "done"})
 		}
 	}

@@ -1,0 +1,46 @@
+package main
+
+import "slices"
+
+var serviceFaults = []fault{
+	{
+		name: "failover", title: "Failover", sickness: failingOver,
+		text: "For 60 s, every call is answered with `down`, and the health URL fails.",
+	},
+	{
+		name: "rate-limit", title: "Rate limit", sickness: rateLimited,
+		text: "The service takes ten calls a second from all replicas together, with a burst of ten, and answers the others with `busy`. No consumer can be done in less than 54 s.",
+	},
+	{
+		name: "hang", title: "Hang", sickness: hanging,
+		text: "For 75 s, neither a call nor the health URL is answered, so calls time out. Those that still wait at the end go on, as behind a lock.",
+	},
+	{
+		name: "sick-replica", title: "One sick replica", sickness: oneReplicaDown,
+		text: "In one replica of three, every call is answered with `down`, and the health URL fails. That lasts until a person helps.",
+	},
+	{
+		name: "kafka-failover", title: "Failover on Kafka", sickness: failingOver, kafka: true,
+		text: "The same [failover](#failover).",
+	},
+	{
+		name: "kafka-rate-limit", title: "Rate limit on Kafka", sickness: rateLimited, kafka: true,
+		text: "The same [rate limit](#rate-limit).",
+	},
+	{
+		name: "kafka-hang", title: "Hang on Kafka", sickness: hanging, kafka: true,
+		text: "The same [hang](#hang).",
+	},
+	{
+		name: "kafka-sick-replica", title: "One sick replica on Kafka", sickness: oneReplicaDown, kafka: true,
+		text: "The same [sick replica](#one-sick-replica). It owns a third of the partitions.",
+	},
+}
+
+// messagesOf is how many messages a run of the fault has, given the flag -messages.
+func messagesOf(faultName string, messages int) int {
+	if slices.ContainsFunc(serviceFaults, func(f fault) bool { return f.name == faultName }) {
+		return serviceMessages
+	}
+	return messages
+}

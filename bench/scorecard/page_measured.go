@@ -33,12 +33,11 @@ func measuredRows(title string, faults []fault, libraries []library, results []r
 	return rows
 }
 
-// resultsOf returns a library's results under these faults, and how many runs its cells have.
+// resultsOf returns a library's results under these faults, and how many runs the measured cells have.
 func resultsOf(l library, faults []fault, results []result) (own []result, runs string) {
 	var counts []int
 	for _, f := range faults {
-		if len(f.among([]library{l})) > 0 {
-			c := cellOf(results, f, l)
+		if c := cellOf(results, f, l); len(c) > 0 {
 			own = append(own, c...)
 			counts = append(counts, len(c))
 		}

@@ -2,13 +2,23 @@ package main
 
 import "slices"
 
+var (
+	givesTurns = map[string]string{
+		"done": "A refused message leaves the consumer for a later turn, so that one refused tenant stalls nobody. The turns come unevenly, so some seconds use little of the limit. " +
+			"The peer keeps its handlers waiting instead. If you know the limit, give the sidecar `--rate`.",
+		"refused": "After `busy`, Holdfast goes on with the next message, since the limit may concern only one tenant. The others let the handler wait a second, so they make fewer calls.",
+	}
+	joinsAgain = explain("Replicas that cannot work hand over their partitions, and must join again after the recovery. "+
+		"Watermill keeps its partitions, and so needs a person if only one replica is sick.", "done")
+)
+
 var serviceFaults = []fault{
 	{
 		name: "failover", title: "Failover", sickness: failingOver,
 		text: "For 60 s, every call is answered with `down`, and the health URL fails.",
 	},
 	{
-		name: "rate-limit", title: "Rate limit", sickness: rateLimited,
+		name: "rate-limit", title: "Rate limit", sickness: rateLimited, explanations: givesTurns,
 		text: "The service takes ten calls a second from all replicas together, with a burst of ten, and answers the others with `busy`. No consumer can be done in less than 54 s.",
 	},
 	{
@@ -20,15 +30,15 @@ var serviceFaults = []fault{
 		text: "In one replica of three, every call is answered with `down`, and the health URL fails. That lasts until a person helps.",
 	},
 	{
-		name: "kafka-failover", title: "Failover on Kafka", sickness: failingOver, kafka: true,
+		name: "kafka-failover", title: "Failover on Kafka", sickness: failingOver, kafka: true, explanations: joinsAgain,
 		text: "The same [failover](#failover).",
 	},
 	{
-		name: "kafka-rate-limit", title: "Rate limit on Kafka", sickness: rateLimited, kafka: true,
+		name: "kafka-rate-limit", title: "Rate limit on Kafka", sickness: rateLimited, kafka: true, explanations: givesTurns,
 		text: "The same [rate limit](#rate-limit).",
 	},
 	{
-		name: "kafka-hang", title: "Hang on Kafka", sickness: hanging, kafka: true,
+		name: "kafka-hang", title: "Hang on Kafka", sickness: hanging, kafka: true, explanations: joinsAgain,
 		text: "The same [hang](#hang).",
 	},
 	{

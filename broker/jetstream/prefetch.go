@@ -246,10 +246,18 @@ func (s *session) freeSlotsLocked() int {
 	return max(s.limit()-s.prefetchUsed-s.requested, 0)
 }
 
-// worthPulling reports whether n free slots justify a pull. They must be a quarter of the prefetch and no fewer than are
-// already requested, unless the session is idle. The lock is held.
+// worthPulling reports whether n free slots justify a pull. The lock is held.
 func (s *session) worthPulling(n int) bool {
-	return n > 0 && (s.idle() || n >= max((s.prefetch+3)/4, s.requested))
+	switch {
+	case n == 0:
+		return false
+	case s.idle():
+		return true
+	case s.grown(): // handlers wait for the network, so free slots must not wait for earlier requests
+		return n*grownPulls >= s.prefetch
+	default:
+		return n >= max((s.prefetch+3)/4, s.requested)
+	}
 }
 
 // idle reports whether no pull is pending, every delivery is being settled, and too few copies are under way to fill a batch

@@ -2,6 +2,9 @@ package jetstream
 
 import "github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 
+// grownPulls is how many requests share a grown prefetch.
+const grownPulls = 5
+
 var (
 	_ prefetch.Adaptive = (*session)(nil)
 	_ prefetch.Resizer  = (*session)(nil)
@@ -28,12 +31,14 @@ func (s *session) Resize(size, base int) {
 	}
 }
 
-// pendingElsewhere subtracts the most that this session can have from the source's unacknowledged messages.
-func (s *session) pendingElsewhere(pending int) int {
+// maxOwnPending is the most unacknowledged messages that this session can have. It exceeds a prefetch that has just shrunk.
+func (s *session) maxOwnPending() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(pending-s.prefetch, 0)
+	return max(s.prefetch, s.prefetchUsed+s.requested)
 }
+
+func (w *prefetchWindow) grown() bool { return w.prefetch > w.basePrefetch }
 
 // limit is the prefetch, without its growth while bodies are large.
 func (w *prefetchWindow) limit() int {
@@ -45,11 +50,14 @@ func (w *prefetchWindow) limit() int {
 
 // maxPullBytes bounds a request of a grown prefetch, whose messages may be larger than those before. Any one message fits.
 // It is 0 for no bound. The lock is held.
-func (s *session) maxPullBytes() int {
-	if s.prefetch <= s.basePrefetch {
+func (s *session) maxPullBytes(batch int) int {
+	if !s.grown() {
 		return 0
 	}
 	n := max(prefetch.MaxBytes, 2*s.maxPayload)
+	if batch*grownPulls < 2*s.prefetch {
+		n = n / grownPulls * 3 // all pending requests together stay within three times the bound
+	}
 	if allowed := s.current.Load().maxBytes; allowed > 0 && allowed < n {
 		return 0 // the server would refuse the request
 	}

@@ -59,3 +59,27 @@ func TestSession_batches_acks_and_pulls_behind_many_copies(t *testing.T) {
 		}
 	}
 }
+
+func TestSession_keeps_a_grown_prefetch_requested_within_a_bound_in_bytes(t *testing.T) {
+	t.Parallel()
+	for _, maxPayload := range []int{1 << 20, 64 << 20} {
+		s := &session{prefetchWindow: prefetchWindow{prefetch: 500, basePrefetch: 100, prefetchUsed: 500}, unsettled: unsettledList{n: 500}, maxPayload: maxPayload}
+		s.current.Store(&sourceInfo{})
+		p := &puller{session: s}
+		bytes := 0
+		for s.prefetchUsed > 0 {
+			s.prefetchUsed -= min(ackBatch, s.prefetchUsed)
+			if _, enough := s.freeSlots(); !enough {
+				continue
+			}
+			request := p.reserveSlots(feedSource, pullRequest{})
+			if request.maxBytes <= maxPayload {
+				t.Errorf("a message of %d bytes does not fit into a request for %d", maxPayload, request.maxBytes)
+			}
+			bytes += request.maxBytes
+		}
+		if s.requested != 500 || bytes > max(24<<20, 6*maxPayload) {
+			t.Errorf("it has asked for %d of 500 messages, and for %d bytes", s.requested, bytes)
+		}
+	}
+}

@@ -238,7 +238,7 @@ func (p *puller) reserveSlots(from feed, request pullRequest) pullRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	request.batch = s.freeSlotsLocked()
-	request.maxBytes = s.maxPullBytes()
+	request.maxBytes = s.maxPullBytes(request.batch)
 	terms := s.current.Load()
 	if from == feedSource && terms.maxBatch > 0 {
 		request.batch = min(request.batch, terms.maxBatch)

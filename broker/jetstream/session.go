@@ -149,6 +149,7 @@ func (s *session) Probe(ctx context.Context) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
+	ownBefore := s.maxOwnPending()
 	f, err := s.conn.describeSource(ctx, s.source.source)
 	switch {
 	case errors.Is(err, broker.ErrMissing), errors.Is(err, broker.ErrMismatch):
@@ -161,7 +162,8 @@ func (s *session) Probe(ctx context.Context) error {
 		return fmt.Errorf("jetstream: consumer %v was changed in a way that affects holds: %w", s.source.source, broker.ErrDetached)
 	}
 	s.clock.set(f.serverTime, f.localTime)
-	f.pendingElsewhere = s.pendingElsewhere(f.pendingElsewhere)
+	own := max(ownBefore, s.maxOwnPending()) // the server has counted at some time between the two
+	f.pendingElsewhere = max(f.pendingElsewhere-own, 0)
 	return s.applyChanges(ctx, f)
 }
 

@@ -58,3 +58,20 @@ func TestAGrownPrefetchIsBoundedInBytes(t *testing.T) {
 		p.mustSettle(d, broker.Settlement{Fate: broker.FateDone})
 	}
 }
+
+func TestAShrunkPrefetchDoesNotCountItsOwnMessagesAsThoseOfOthers(t *testing.T) {
+	t.Parallel()
+	const grown = 500
+	p := newTestEnv(t)
+	queue := p.queue(withAckWait(time.Minute))
+	p.publish(make([]string, grown)...)
+	s := p.consuming(p.open(), queue, grown)
+	for range grown {
+		p.receive(s)
+	}
+	s.(prefetch.Resizer).Resize(100, 100)
+	p.must(s.Probe(t.Context()))
+	if ceiling := s.(prefetch.Adaptive).Link().Ceiling; ceiling != grown {
+		t.Errorf("the only session may grow to %d, want %d", ceiling, grown)
+	}
+}

@@ -84,16 +84,16 @@ func (s *Sizer) Review(now time.Time, link func() Link) bool {
 		wanted = max(wanted, min(s.size*s.growth(elapsed, l.RoundTrip), l.Ceiling))
 	}
 	s.period = period{began: now}
-	return s.moveTo(wanted, now)
+	return s.moveTo(wanted, l.Ceiling, now)
 }
 
-func (s *Sizer) moveTo(wanted int, now time.Time) (changed bool) {
+func (s *Sizer) moveTo(wanted, ceiling int, now time.Time) (changed bool) {
 	if wanted < s.size {
 		s.size = wanted
 		return true
 	}
 	wanted = min(wanted, s.fitting())
-	worthwhile := 4*wanted >= 5*s.size || wanted == s.initial && wanted > s.size
+	worthwhile := 4*wanted >= 5*s.size || wanted > s.size && (wanted == s.initial || wanted == ceiling)
 	if !worthwhile || now.Sub(s.shrunkAt) < maxPeriod {
 		return false
 	}

@@ -41,3 +41,23 @@ func TestRecoveryPrefetchesNothingForSlowHandlersOrHugeBodies(t *testing.T) {
 		t.Errorf("%d for huge bodies", n)
 	}
 }
+
+func TestAPrefetchReturnsToItsCeilingAfterASmallDip(t *testing.T) {
+	const gap = 100 * time.Microsecond
+	now := time.Now()
+	s := NewSizer(100, 1)
+	size := s.Begin(now)
+	for _, ceiling := range []int{500, 420, 500} {
+		for range 5000 {
+			now = now.Add(gap)
+			s.Starved(gap)
+			s.Received(256)
+			if s.Review(now, func() Link { return Link{RoundTrip: 20 * time.Millisecond, Ceiling: ceiling} }) {
+				size = s.Begin(now)
+			}
+		}
+		if size != ceiling {
+			t.Errorf("the prefetch is %d under a ceiling of %d", size, ceiling)
+		}
+	}
+}

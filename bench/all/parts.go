@@ -21,7 +21,10 @@ const (
 var parts = []part{
 	{
 		Name: "headline", Title: "A transaction for each message",
-		About:    "The handler does one PostgreSQL transaction, and 1 % of the messages fail. A proxy adds 2 ms to each round trip.",
+		About: "The handler does one PostgreSQL transaction, and 1 % of the messages fail once. A proxy adds 2 ms to each round trip, to the broker and to the database. " +
+			"Each side has 16 handlers and a prefetch of 128. With deduplication the prefetch is 1,600: Holdfast writes batches of 50, and the peers keep a transaction for each message. " +
+			"On defaults each side has one handler, except that Watermill has one for each of Kafka's 16 partitions. " +
+			"The ratio is the median of the rounds' ratios, and an A/A row compares Holdfast with itself to show the noise.",
 		needs:    []string{"rabbitmq4", "postgres", "kafka4"},
 		commands: []string{"run -C bench/network . -headline"},
 	},

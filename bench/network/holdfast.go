@@ -21,23 +21,27 @@ var (
 
 func holdfastWith(settings holdfast.ConsumerConfig) consumer {
 	return func(ctx context.Context, c *contestant) error {
-		b, err := openDriver(ctx, c.url)
-		if err != nil {
-			return err
-		}
-		defer b.Close()
 		conf := settings
 		conf.Queue = c.queue
 		conf.Handler = func(context.Context, *holdfast.Message) error {
 			c.handle()
 			return nil
 		}
-		running, err := holdfast.NewConsumer(b, conf)
-		if err != nil {
-			return err
-		}
-		return running.Run(ctx)
+		return runHoldfast(ctx, c.url, conf)
 	}
+}
+
+func runHoldfast(ctx context.Context, url string, conf holdfast.ConsumerConfig) error {
+	b, err := openDriver(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer b.Close()
+	running, err := holdfast.NewConsumer(b, conf)
+	if err != nil {
+		return err
+	}
+	return running.Run(ctx)
 }
 
 type driver interface {

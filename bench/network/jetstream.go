@@ -31,7 +31,7 @@ func compareJetStream(roundTrip time.Duration) measurement {
 		return []figure.Row{
 			r.row(onDefaults, "Holdfast / nats.go's `Consume`", 0, 1).Least(1),
 			r.row(tuned, "Holdfast / `Consume`, both with a prefetch of 1,000", 2, 3),
-			r.noise(),
+			r.noise().Least(0.9).Most(1.1),
 		}, nil
 	}
 }
@@ -89,8 +89,17 @@ type jetStreamServer struct {
 	published int
 }
 
-// newJetStream starts a process, so that the server shares no scheduler and no heap with its clients.
 func newJetStream(b *testbed) (server, error) {
+	s, err := startJetStream(b)
+	if err != nil {
+		return nil, err
+	}
+	_, err = s.js.CreateStream(b.ctx, jetstream.StreamConfig{Name: stream})
+	return s, err
+}
+
+// startJetStream starts a process, so that the server shares no scheduler and no heap with its clients.
+func startJetStream(b *testbed) (*jetStreamServer, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -112,8 +121,7 @@ func newJetStream(b *testbed) (server, error) {
 		return nil, err
 	}
 	b.cleanup(s.js.Conn().Close)
-	_, err = s.js.CreateStream(b.ctx, jetstream.StreamConfig{Name: stream})
-	return s, err
+	return s, nil
 }
 
 func (s *jetStreamServer) url() string { return s.address }

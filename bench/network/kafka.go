@@ -62,13 +62,17 @@ func compareSlowHandlers(b *testbed) ([]figure.Row, error) {
 	}, nil
 }
 
-func watermillRouter(ctx context.Context, c *contestant) error {
-	topic, group, _ := strings.Cut(c.queue, "/")
+func watermillKafkaConfig(url, group string) kafka.SubscriberConfig {
 	conf := kafka.DefaultSaramaSubscriberConfig()
 	conf.Consumer.Offsets.Initial = sarama.OffsetOldest
-	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{
-		Brokers: []string{strings.TrimPrefix(c.url, kafkaScheme)}, ConsumerGroup: group, OverwriteSaramaConfig: conf, Unmarshaler: kafka.DefaultMarshaler{},
-	}, watermill.NopLogger{})
+	return kafka.SubscriberConfig{
+		Brokers: []string{strings.TrimPrefix(url, kafkaScheme)}, ConsumerGroup: group, OverwriteSaramaConfig: conf, Unmarshaler: kafka.DefaultMarshaler{},
+	}
+}
+
+func watermillRouter(ctx context.Context, c *contestant) error {
+	topic, group, _ := strings.Cut(c.queue, "/")
+	subscriber, err := kafka.NewSubscriber(watermillKafkaConfig(c.url, group), watermill.NopLogger{})
 	if err != nil {
 		return err
 	}
@@ -105,19 +109,28 @@ type kafkaServer struct {
 	published      int
 }
 
-func newKafka(b *testbed) (_ server, err error) {
+func newKafka(b *testbed) (server, error) {
+	s, err := connectKafka(b)
+	if err != nil {
+		return nil, err
+	}
+	_, err = kadm.NewClient(s.client).CreateTopic(b.ctx, partitions, -1, nil, s.topic)
+	return s, err
+}
+
+func connectKafka(b *testbed, options ...kgo.Opt) (_ *kafkaServer, err error) {
 	s := &kafkaServer{ctx: b.ctx, address: host.Setting("HOLDFAST_KAFKA4_PLAINTEXT"), topic: uniqueName()}
 	if s.address == "" {
 		return nil, errors.New("no Kafka runs: scripts/services start kafka4")
 	}
-	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.address), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(50),
+	options = append(options, kgo.SeedBrokers(s.address), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(50),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(128<<10), kgo.DisableIdempotentWrite())
+	s.client, err = kgo.NewClient(options...)
 	if err != nil {
 		return nil, err
 	}
 	b.cleanup(s.close)
-	_, err = kadm.NewClient(s.client).CreateTopic(b.ctx, partitions, -1, nil, s.topic)
-	return s, err
+	return s, nil
 }
 
 func (s *kafkaServer) close() {

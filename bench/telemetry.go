@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"math/rand/v2"
 	"net/http/httptest"
 	"time"
 
@@ -31,10 +32,24 @@ func telemetryScenarios(messages int) []scenario {
 			target: target,
 		}
 	}
+	traces := against("traces", telemetryTarget, newInstrumentation(100))
+	traces.reference = &variant{name: "a handler that only makes those spans", run: runHoldfast(openRabbitMQ, source, happyPrefetch, bareSpans(100))}
 	return []scenario{
 		against("metrics", telemetryTarget, newInstrumentation(0)),
-		against("traces", telemetryTarget, newInstrumentation(100)),
+		traces,
 		against("traces-of-all", 0, newInstrumentation(1)),
+	}
+}
+
+// bareSpans returns a handler that makes a span without attributes for one call in oneIn.
+func bareSpans(oneIn int) func() error {
+	tracer := sdktrace.NewTracerProvider(sdktrace.WithBatcher(discardExporter{})).Tracer("bench")
+	return func() error {
+		if rand.N(oneIn) == 0 {
+			_, span := tracer.Start(context.Background(), "process")
+			span.End()
+		}
+		return nil
 	}
 }
 

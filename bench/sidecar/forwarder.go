@@ -11,29 +11,37 @@ import (
 
 // forward posts each body, and acknowledges it. It sends no metadata, and ends at the first failure.
 func forward(url string) error {
-	const concurrency, prefetch = 8, 100
-	conn, err := amqp.Dial(os.Getenv("AMQP_URL"))
+	const concurrency = 8
+	conn, deliveries, err := subscribe()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	ch, err := conn.Channel()
-	if err != nil {
-		return err
-	}
-	if err := ch.Qos(prefetch, 0, false); err != nil {
-		return err
-	}
-	deliveries, err := ch.Consume(os.Getenv("QUEUE"), "", false, false, false, false, nil)
-	if err != nil {
-		return err
-	}
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: concurrency}}
 	ended := make(chan error, concurrency)
 	for range concurrency {
 		go func() { ended <- postEach(client, url, deliveries) }()
 	}
 	return <-ended
+}
+
+func subscribe() (conn *amqp.Connection, deliveries <-chan amqp.Delivery, err error) {
+	const prefetch = 100
+	conn, err = amqp.Dial(os.Getenv("AMQP_URL"))
+	if err != nil {
+		return nil, nil, err
+	}
+	ch, err := conn.Channel()
+	if err == nil {
+		err = ch.Qos(prefetch, 0, false)
+	}
+	if err == nil {
+		deliveries, err = ch.Consume(os.Getenv("QUEUE"), "", false, false, false, false, nil)
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, conn.Close())
+	}
+	return conn, deliveries, nil
 }
 
 func postEach(client *http.Client, url string, deliveries <-chan amqp.Delivery) error {

@@ -28,11 +28,15 @@ func main() {
 	flag.StringVar(&o.only, "only", "", "run only these `variants`, with commas")
 	flag.StringVar(&o.command, "command", "", "measure this holdfast `binary` instead of building one")
 	url := flag.String("forward", "", "be the bare forwarder to this `URL`; the benchmark starts it")
+	fed := flag.String("feed", "", "be the bare feeder of this worker `command`; the benchmark starts it")
 	flag.Parse()
 	var err error
-	if *url != "" {
+	switch {
+	case *url != "":
 		err = forward(*url)
-	} else {
+	case *fed != "":
+		err = feed(*fed)
+	default:
 		err = run(o)
 	}
 	if err != nil {
@@ -58,7 +62,7 @@ func run(o options) error {
 		return err
 	}
 	results, err := figure.Rounds(o.rounds, chosen, func(round int, v variant) (float64, error) {
-		rate, err := bed.measure(ctx, v, o.messages/max(v.fewer, 1))
+		rate, err := bed.measure(ctx, v, o.messages/max(v.fewer, 1)/batchSize*batchSize) // the feeder sends only full batches
 		fmt.Fprintf(os.Stderr, "round %d: %s: %.0f/s\n", round, v.name, rate)
 		return rate, err
 	})
@@ -72,7 +76,7 @@ func run(o options) error {
 	var rows []figure.Row
 	for _, c := range comparisons {
 		if rates[c.ours] != nil && rates[c.peer] != nil {
-			rows = append(rows, figure.Compare(c.name, "msg/s", rates[c.ours], rates[c.peer]).Least(c.target))
+			rows = append(rows, c.row(rates))
 		}
 	}
 	return figure.Report(rows)

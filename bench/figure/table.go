@@ -60,6 +60,8 @@ func (r Row) verdict() string {
 		}
 	}
 	switch {
+	case r.AtLeast > 0 && r.AtMost > 0:
+		return fmt.Sprintf("%g to %g, %s", r.AtLeast, r.AtMost, met)
 	case r.AtLeast > 0:
 		return fmt.Sprintf(">= %g, %s", r.AtLeast, met)
 	case r.AtMost > 0:

@@ -49,14 +49,19 @@ func get(t *testing.T, url string, into any) error {
 // installed returns the folder with the installed service, or skips the test.
 func installed(t *testing.T, language string) string {
 	t.Helper()
-	sources, err := filepath.Abs("testdata")
+	return installedFrom(t, "testdata", language)
+}
+
+func installedFrom(t *testing.T, folder, language string) string {
+	t.Helper()
+	sources, err := filepath.Abs(folder)
 	must(t, err)
 	cmd := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", language)
 	cmd.Env = append(os.Environ(), "HOLDFAST_LIBRARIES="+sources)
 	out, err := cmd.Output()
 	home := strings.TrimSpace(string(out))
 	if _, missing := os.Stat(home); cmp.Or(err, missing) != nil {
-		testenv.Skip(t, "libraries for "+language, "they are not in the cache (HOLDFAST_LIBRARIES=$PWD/test/neighbours/testdata scripts/libraries)")
+		testenv.Skip(t, "libraries for "+language, "they are not in the cache (scripts/setup libraries)")
 	}
 	return home
 }

@@ -41,6 +41,7 @@ func (l Layout) Tx(tx pgx.Tx) *Tx { return &Tx{layout: l, conn: pgxTx{tx}} }
 
 // SQLTx wraps the caller's transaction over database/sql, with pgx's driver or lib/pq.
 // It accepts a *sql.Tx, or an ORM's wrapper of one, such as GORM's tx.Statement.ConnPool.
+// With bun, pass tx.Tx, because bun's own methods do not pass arguments on to the driver.
 // Outside a transaction, as on a pool, every write fails with [store.ErrConfig].
 func (l Layout) SQLTx(tx Execer) *Tx { return &Tx{layout: l, conn: sqlTx{tx}} }
 

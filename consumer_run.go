@@ -125,7 +125,7 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 	c.copies.setBlocked(false) // a block applied only to the last session
 	sub := c.subscription(s.onNotice)
 	sub.Reattach = c.status.attachedOnce()
-	if err := declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration()); sub.Reattach && errors.Is(err, broker.ErrPermission) {
+	if err := c.declareQueue(ctx); sub.Reattach && errors.Is(err, broker.ErrPermission) {
 		c.emit(Event{Kind: EventWarning, Err: err, Text: "the queue and its bindings cannot be declared again for now; the consumer uses them as they are"})
 		sessionCtx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -162,7 +162,7 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 // declareWhenPermitted repeats a refused declaration until it succeeds or ctx ends.
 func (c *Consumer) declareWhenPermitted(ctx context.Context) {
 	for wait.Sleep(ctx, maxUnavailableBackoff) {
-		if declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration()) == nil {
+		if c.declareQueue(ctx) == nil {
 			return
 		}
 	}

@@ -3,12 +3,14 @@ package holdfast
 import (
 	"context"
 	"fmt"
+	"log/slog"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 )
 
 // Declaration describes a queue that Holdfast creates if it is missing. Its fields are
-// Bindings and, for RabbitMQ, Arguments. See [broker.Declaration].
+// Bindings and, for RabbitMQ, Arguments and Exact. See [broker.Declaration].
 type Declaration = broker.Declaration
 
 // Binding routes the messages of an Exchange that match a Key to a queue. See [broker.Binding].
@@ -22,6 +24,30 @@ func (c ConsumerConfig) declaration() *Declaration {
 	d := *c.Declare
 	d.Ordered = true
 	return &d
+}
+
+// declareQueue makes the consumer's declaration. Its warnings are not repeated after a reconnect.
+func (c *Consumer) declareQueue(ctx context.Context) error {
+	ctx = declarelog.With(ctx, declarelog.Log{
+		Created: func(text string) { c.emit(Event{Kind: EventDeclared, Text: text}) },
+		Warning: func(text string) {
+			if !c.status.attachedOnce() {
+				c.emit(Event{Kind: EventWarning, Text: text})
+			}
+		},
+	})
+	return declare(ctx, c.broker, c.cfg.Queue, c.cfg.declaration())
+}
+
+// declareDestination makes the producer's declaration. It uses the default logger, because a producer has no observer.
+func (s *producerSender) declareDestination(ctx context.Context) error {
+	logAs := func(kind EventKind) func(string) {
+		return func(text string) {
+			LogObserver(slog.Default()).Observe(Event{Kind: kind, Queue: s.cfg.Queue, Text: text})
+		}
+	}
+	ctx = declarelog.With(ctx, declarelog.Log{Created: logAs(EventDeclared), Warning: logAs(EventWarning)})
+	return declare(ctx, s.broker, s.cfg.Queue, s.cfg.declaration())
 }
 
 // declare creates what is missing of d, unless d is nil.

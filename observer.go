@@ -14,6 +14,7 @@ type EventKind string
 // The kinds of event.
 const (
 	EventAttached     EventKind = "attached"      // the consumer is attached to its queue
+	EventDeclared     EventKind = "declared"      // the consumer has created its queue; Text has the settings
 	EventDetached     EventKind = "detached"      // the session ended; Err says why, Wait is the time until the next try
 	EventDone         EventKind = "done"          // the handler succeeded and the broker was told
 	EventDelayed      EventKind = "delayed"       // the attempt failed; a copy waits in a delay queue
@@ -190,7 +191,7 @@ func (c *Consumer) emit(ev Event) {
 
 // wantsEvent says whether anybody gets events of this kind. Without an observer, a success costs no event.
 func (c *Consumer) wantsEvent(kind EventKind) bool {
-	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn || kind == EventStopped || isPassingFailure(kind)
+	return c.cfg.Observer != nil || logLevel(kind) >= slog.LevelWarn || kind == EventStopped || kind == EventDeclared || isPassingFailure(kind)
 }
 
 func (c *Consumer) observer() Observer {

@@ -29,7 +29,7 @@ func isPassingFailure(kind EventKind) bool {
 // Observe looks up the default logger each time, because a program may set it after NewConsumer.
 func (l *defaultLog) Observe(e Event) {
 	switch {
-	case e.level() >= slog.LevelWarn:
+	case e.level() >= slog.LevelWarn, e.Kind == EventDeclared:
 		e.log(slog.Default(), e.level())
 	case isPassingFailure(e.Kind) && e.Err != nil && l.isNewCause(e):
 		e.Text = "further failures with this cause are not logged for ten minutes, unless they are parked"

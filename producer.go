@@ -32,6 +32,10 @@ type ProducerConfig struct {
 
 	// Timeout limits one call, with all its reconnects. 0 means 30 s.
 	Timeout time.Duration
+
+	// Declaration replaces the defaults of Declare, as when other clients declare the Queue too. With an Exchange,
+	// only the exchanges of its bindings are created. It needs Declare, and excludes ExchangeType.
+	Declaration *Declaration
 }
 
 func (c ProducerConfig) validate() error {
@@ -41,6 +45,12 @@ func (c ProducerConfig) validate() error {
 	}
 	if c.ExchangeType != "" && (!c.Declare || c.Exchange == "") {
 		errs = append(errs, errors.New("producer: ExchangeType needs an Exchange and Declare"))
+	}
+	if c.Declaration != nil && (!c.Declare || c.ExchangeType != "") {
+		errs = append(errs, errors.New("producer: Declaration needs Declare, and excludes ExchangeType"))
+	}
+	if c.Declaration != nil && c.Exchange != "" && !slices.ContainsFunc(c.Declaration.Bindings, func(b Binding) bool { return b.Exchange == c.Exchange }) {
+		errs = append(errs, errors.New("producer: Declaration needs a binding that names the Exchange"))
 	}
 	if c.Timeout < 0 {
 		errs = append(errs, fmt.Errorf("producer: Timeout must be positive, not %v", c.Timeout))
@@ -53,6 +63,8 @@ func (c ProducerConfig) declaration() *Declaration {
 	switch {
 	case !c.Declare:
 		return nil
+	case c.Declaration != nil:
+		return c.Declaration
 	case c.Queue != "":
 		return &Declaration{}
 	}

@@ -64,7 +64,7 @@ func (s *producerSender) open(ctx context.Context) (broker.Outlet, error) {
 		s.declared.Store(false)
 	}
 	if !s.declared.Swap(true) {
-		if err := declare(ctx, s.broker, s.cfg.Queue, s.cfg.declaration()); err != nil {
+		if err := s.declareDestination(ctx); err != nil {
 			s.declared.Store(false)
 			return nil, err
 		}

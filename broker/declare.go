@@ -10,17 +10,26 @@ type Declarer interface {
 	Declare(ctx context.Context, queue string, d Declaration) error
 }
 
-// Declaration describes a durable queue. The zero value is a queue without bindings.
+// Declaration describes a queue. The zero value is a durable queue without bindings.
 type Declaration struct {
 	// Bindings say which messages the queue gets.
 	Bindings []Binding
 
-	// Arguments are those of a new RabbitMQ queue. Without x-queue-type, it is a quorum queue.
+	// Arguments are those of a new RabbitMQ queue. Without x-queue-type, it is a quorum queue, unless Exact is set.
 	Arguments map[string]any
 
 	// Ordered makes a new queue keep its order with several consumers: a single active consumer on
 	// RabbitMQ, and one pending message on JetStream. A consumer with StrictOrder sets it.
 	Ordered bool
+
+	// Exact gives a new RabbitMQ queue its Arguments and no others: no type, no delivery limit, and nothing for
+	// Ordered. Set it if another client declares the queue too, because RabbitMQ refuses a declaration that differs.
+	// The queue then has the broker's defaults, such as a delivery limit. Other brokers ignore Exact.
+	Exact bool
+
+	// Transient makes a new RabbitMQ queue not durable, so that a restart of the broker deletes it with its
+	// messages. It needs Exact. Other brokers ignore it.
+	Transient bool
 }
 
 // Binding routes the messages of an exchange to a queue.
@@ -38,4 +47,7 @@ type Binding struct {
 
 	// Arguments are the headers to match, for a headers exchange.
 	Arguments map[string]any
+
+	// TransientExchange makes a new RabbitMQ exchange not durable, for other clients that declare it so.
+	TransientExchange bool
 }

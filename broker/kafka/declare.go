@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 )
 
 var _ broker.Declarer = (*Broker)(nil)
@@ -100,6 +101,9 @@ func (b *Broker) commitFirstOffsets(ctx context.Context, src source) error {
 	}
 	results, err := b.cluster.admin.CommitOffsets(ctx, src.group, starts)
 	err = cmp.Or(err, results.Error())
+	if err == nil {
+		declarelog.Createdf(ctx, "the offsets of %v, with start=%s", src, cmp.Or(b.conf.Start, StartEarliest))
+	}
 	if isMembersOnly(err) { // one of them was faster, or they read other topics
 		b.cluster.declared.Store(src, true)
 		return nil

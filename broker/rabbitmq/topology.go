@@ -143,22 +143,28 @@ func (d *declarer) bind(b topology.Binding) error {
 	})
 }
 
-// declareQueue declares a queue that never drops a message. From RabbitMQ 4 on that must be asked for; before, asking for
-// it dropped a message at its first requeue.
-func (d *declarer) declareQueue(q topology.Queue) error {
-	args := amqp.Table{topology.ArgQueueType: q.Type}
+// losslessArguments returns the arguments with which q never drops a message. From RabbitMQ 4 on that must be asked for;
+// before, asking for it dropped a message at its first requeue.
+func (d *declarer) losslessArguments(q topology.Queue) (args amqp.Table, liftsLimit bool) {
+	args = amqp.Table{topology.ArgQueueType: q.Type}
 	maps.Copy(args, q.Arguments)
 	_, passes := args[topology.ArgDeadLetterExchange]
 	_, hasLimit := args[topology.ArgDeliveryLimit]
 	if q.Type != amqp.QueueTypeQuorum || passes || hasLimit || !d.server.hasDefaultDeliveryLimit() {
-		return d.declareQueueWith(q, args)
+		return args, false
 	}
-	limited := maps.Clone(args)
 	args[topology.ArgDeliveryLimit] = int32(-1)
+	return args, true
+}
+
+// declareQueue declares a queue that never drops a message.
+func (d *declarer) declareQueue(q topology.Queue) error {
+	args, liftsLimit := d.losslessArguments(q)
 	err := d.declareQueueWith(q, args)
 	var wrong *declareError
-	if errors.As(err, &wrong) && wrong.argument == topology.ArgDeliveryLimit {
-		return d.acceptPreUpgradeQueue(q, limited, err)
+	if liftsLimit && errors.As(err, &wrong) && wrong.argument == topology.ArgDeliveryLimit {
+		delete(args, topology.ArgDeliveryLimit)
+		return d.acceptPreUpgradeQueue(q, args, err)
 	}
 	return err
 }

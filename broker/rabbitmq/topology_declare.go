@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -20,7 +23,7 @@ var _ broker.Declarer = (*Broker)(nil)
 var exchangeTypes = []string{amqp.ExchangeDirect, amqp.ExchangeFanout, amqp.ExchangeHeaders, amqp.ExchangeTopic}
 
 // Declare implements [broker.Declarer]. A new quorum queue has no delivery limit, unless
-// its arguments set one or name a dead-letter exchange.
+// its arguments set one or name a dead-letter exchange, or the declaration is exact.
 func (b *Broker) Declare(ctx context.Context, queue string, want broker.Declaration) error {
 	t, err := declaredTopology(queue, want)
 	if err != nil {
@@ -39,8 +42,24 @@ func (b *Broker) Declare(ctx context.Context, queue string, want broker.Declarat
 	return b.declareSlots.run(ctx, func() error {
 		d := &declarer{layout: layout{queue: queue, server: c.server}, ctx: ctx, conn: c}
 		defer d.close()
-		return d.declareMissing(t)
+		if err := d.declareMissing(t, want.Exact); err != nil || !want.Exact || queue == "" {
+			return err
+		}
+		found, err := b.queueInfos.get(ctx, c, queue) // the virtual host's default may have chosen the type
+		warnOfLosses(ctx, queue, found)
+		return err
 	})
+}
+
+// warnOfLosses reports how a queue can lose messages that one with Holdfast's arguments would keep.
+func warnOfLosses(ctx context.Context, queue string, found queueInfo) {
+	if found.transient {
+		declarelog.Warnf(ctx, "queue %q is not durable: a restart of the broker deletes it with its messages", queue)
+	}
+	if found.deliveryLimit > 0 && !found.deadLetters {
+		declarelog.Warnf(ctx, "queue %q drops a message after %d deliveries, unless a policy says otherwise. Holdfast parks it before that, "+
+			"but other clients do not, and nothing can be parked during an alarm: add a dead-letter exchange to the queue's policy", queue, found.deliveryLimit)
+	}
 }
 
 // declaredTopology checks a declaration and fills in its defaults.
@@ -59,17 +78,23 @@ func declaredTopology(queue string, want broker.Declaration) (t topology.Topolog
 		case !slices.Contains(exchangeTypes, kind):
 			return t, fmt.Errorf("an exchange's type must be direct, fanout, headers or topic, not %.40q", kind)
 		}
-		t.Exchanges = append(t.Exchanges, topology.Exchange{Name: b.Exchange, Type: kind, Durable: true})
+		t.Exchanges = append(t.Exchanges, topology.Exchange{Name: b.Exchange, Type: kind, Durable: !b.TransientExchange})
 		t.Bindings = append(t.Bindings, topology.Binding{Source: b.Exchange, Destination: queue, Key: b.Key, Arguments: args})
 	}
 	if queue == "" {
 		return topology.Topology{Exchanges: t.Exchanges}, nil
 	}
+	q, err := declaredQueue(queue, want)
+	t.Queues = []topology.Queue{q}
+	return t, err
+}
+
+func declaredQueue(name string, want broker.Declaration) (q topology.Queue, err error) {
 	args, err := wire.ToTable(want.Arguments)
 	if err != nil {
-		return t, err
+		return q, err
 	}
-	if _, given := args[argSingleActive]; want.Ordered && !given {
+	if _, given := args[argSingleActive]; want.Ordered && !want.Exact && !given {
 		args[argSingleActive] = true
 	}
 	kind := amqp.QueueTypeQuorum
@@ -77,24 +102,49 @@ func declaredTopology(queue string, want broker.Declaration) (t topology.Topolog
 		kind = fmt.Sprint(given)
 	}
 	if kind != amqp.QueueTypeQuorum && kind != amqp.QueueTypeClassic {
-		return t, fmt.Errorf("a queue's type must be quorum or classic, not %.40q", kind)
+		return q, fmt.Errorf("a queue's type must be quorum or classic, not %.40q", kind)
 	}
-	t.Queues = []topology.Queue{{Name: queue, Type: kind, Durable: true, Arguments: args}}
-	return t, nil
+	if want.Transient && (!want.Exact || args[topology.ArgQueueType] == amqp.QueueTypeQuorum) {
+		return q, errors.New("only a classic queue with an exact declaration can be transient")
+	}
+	return topology.Queue{Name: name, Type: kind, Durable: !want.Transient, Arguments: args}, nil
 }
 
-func (d *declarer) declareMissing(t topology.Topology) error {
+func (d *declarer) declareMissing(t topology.Topology, exact bool) error {
 	for _, x := range t.Exchanges {
 		if err := createIfMissing(func() error { return d.checkExchangeExists(x.Name, x.Needs()) }, func() error { return d.declareExchange(x) }); err != nil {
 			return err
 		}
 	}
 	for _, q := range t.Queues {
-		if err := createIfMissing(d.checkQueueExists, func() error { return d.declareQueue(q) }); err != nil {
+		if err := createIfMissing(d.checkQueueExists, func() error { return d.createSource(q, exact) }); err != nil {
 			return err
 		}
 	}
 	return d.declareTopology(topology.Topology{Bindings: t.Bindings})
+}
+
+func (d *declarer) createSource(q topology.Queue, exact bool) error {
+	args := amqp.Table(q.Arguments)
+	if !exact {
+		args, _ = d.losslessArguments(q)
+	}
+	err := d.declareQueueWith(q, args)
+	switch {
+	case err == nil:
+		declarelog.Createdf(d.ctx, "queue %s with %s; RabbitMQ refuses a client that declares it differently", q.Name, describeSettings(q.Durable, args))
+	case strings.Contains(err.Error(), "transient_nonexcl_queues"): // it has the code of an internal error, which would be retried
+		return classified(broker.ErrConfig, "queue %q must be durable, because the broker does not permit the feature transient_nonexcl_queues", q.Name)
+	}
+	return err
+}
+
+func describeSettings(durable bool, args amqp.Table) string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(args)) {
+		pairs = append(pairs, fmt.Sprintf("%s=%v", name, args[name]))
+	}
+	return fmt.Sprintf("durable=%t and %s", durable, cmp.Or(strings.Join(pairs, ", "), "no arguments"))
 }
 
 // createIfMissing looks first, because declaring something that exists fails if its settings differ.

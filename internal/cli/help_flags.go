@@ -26,7 +26,7 @@ var flagGroups = []struct{ title, marker, names string }{
 	{"Retries", "laps", "ladder timeout tries hold laps crashes exhausted shared sensitive-keys"},
 	{"Brake", "brake", "brake brake-min brake-window brake-probe"},
 	{"Throughput and order", "prefetch", "concurrency prefetch batch batch-wait order-by strict-order"},
-	{"Create the queue", "bind", "declare bind exchange-type queue-type"},
+	{"Create the queue", "declare", "declare exact queue-type queue-arg transient-queue bind exchange-type transient-exchange"},
 	{"Requests", "request", "request reply-to"},
 	{"Reports for CI", "junit", "fail-on junit baseline write-baseline"},
 	{"Other libraries", "", "error-header origin-header counter-header payload-field retry-permitted"},

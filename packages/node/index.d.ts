@@ -37,6 +37,11 @@ export interface QueueOptions<F extends Format = Format> {
   timeout?: string;
   rate?: number;
   declare?: boolean;
+  /** Gives a new RabbitMQ queue no type or argument but yours, so that other clients can declare it too. */
+  exact?: boolean;
+  queueType?: "quorum" | "classic";
+  /** Each is "NAME=VALUE". */
+  queueArg?: readonly string[];
   bind?: readonly string[];
   request?: boolean;
   [flag: string]: Value | Schema;

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 )
 
 type publishFlags struct {
@@ -25,6 +26,7 @@ type publishFlags struct {
 	key      string
 	headers  []string
 	body     cmdutil.BodyFlags
+	newQueue cmdutil.NewQueueFlags
 }
 
 // NewPublish returns the command holdfast publish.
@@ -57,6 +59,7 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.message.CorrelationID, "correlation-id", "", "the correlation `ID`")
 	flags.StringVar(&f.message.ContentType, "content-type", "", "the content `TYPE`; default application/json if the body is JSON")
 	flags.StringVar(&f.message.ContentEncoding, "content-encoding", "", "the `ENCODING` that the body already has, such as gzip")
+	f.newQueue.Add(flags)
 	f.body.Add(cmd, "message")
 	return cmd
 }
@@ -71,6 +74,9 @@ func (f *publishFlags) readMessage(r *cmdutil.Runtime) (err error) {
 	}
 	if f.producer.Timeout <= 0 {
 		return cmdutil.Usagef("--timeout must be positive, not %v", f.producer.Timeout)
+	}
+	if f.producer.Declaration, err = f.newQueue.Declaration(f.producer.Declare); err != nil {
+		return cmdutil.AsUsage(err)
 	}
 	m := &f.message
 	if m.Headers, err = parseHeaders(f.headers); err != nil {
@@ -110,6 +116,10 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		return err
 	}
 	defer p.Close()
+	ctx = declarelog.With(ctx, declarelog.Log{
+		Created: func(text string) { r.Notef("%s", text) },
+		Warning: func(text string) { r.Warnf("%s", text) },
+	})
 	if err := p.Publish(ctx, f.key, &f.message); err != nil {
 		return f.explain(err)
 	}

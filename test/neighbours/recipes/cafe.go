@@ -26,11 +26,11 @@ type Cafe struct {
 func (c *Cafe) Run(ctx context.Context, b broker.Broker) error {
 	return holdfast.Consume(ctx, b, holdfast.ConsumerConfig{
 		Queue:   "bar",
-		Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "drink.ordered"}}},
+		Declare: &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "drink.ordered"}}},
 		Handler: holdfast.JSON(c.makeDrink), Concurrency: 4,
 	}, holdfast.ConsumerConfig{
 		Queue:   "till",
-		Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "*.ready"}}},
+		Declare: &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "*.ready"}}},
 		Handler: holdfast.Route(holdfast.ByType, map[string]holdfast.Handler{
 			"drink-ready": Named("drink", holdfast.JSON(c.Serve)),
 			"food-ready":  Named("food", holdfast.JSON(c.Serve)),

@@ -30,7 +30,7 @@ func (h *Hotel) Run(ctx context.Context, b *rabbitmq.Broker) (err error) {
 		return err
 	}
 	defer h.events.Close()
-	commands := &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "book", ExchangeType: "fanout"}}}
+	commands := &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "book", ExchangeType: "fanout"}}}
 	byName := holdfast.Route(holdfast.ByHeader("name"), map[string]holdfast.Handler{"Book": Protobuf(h.book)})
 	return holdfast.Consume(ctx, b,
 		holdfast.ConsumerConfig{Queue: "book", Declare: commands, Handler: byName},

@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 )
 
 var _ broker.Declarer = (*Broker)(nil)
@@ -107,11 +109,17 @@ func (c *conn) declareStream(ctx context.Context, name string, subjects []string
 func (c *conn) declareConsumer(ctx context.Context, src source, subjects []string, maxPending int) error {
 	info, err := c.consumerInfo(ctx, src)
 	if errors.Is(err, broker.ErrMissing) {
+		if err := c.checkNoTakeover(ctx, src); err != nil {
+			return err
+		}
 		_, err = request(ctx, c, "make consumer "+src.String(), "CONSUMER.CREATE."+src.stream+"."+src.consumer, func(ctx context.Context) (jetstream.Consumer, error) {
 			return c.js.CreateConsumer(ctx, src.stream, jetstream.ConsumerConfig{
 				Durable: src.consumer, FilterSubjects: subjects, AckPolicy: jetstream.AckExplicitPolicy, MaxDeliver: -1, MaxAckPending: maxPending,
 			})
 		})
+		if err == nil {
+			declarelog.Createdf(ctx, "the pull consumer %v, which reads %s from the stream's first message", src, cmp.Or(strings.Join(subjects, ", "), "every subject"))
+		}
 		if !errors.Is(err, jetstream.ErrConsumerExists) {
 			return err
 		}

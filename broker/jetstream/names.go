@@ -40,6 +40,7 @@ const (
 	parkedSuffix    = ".parked"
 	holdSuffix      = ".hold"
 	retrySuffix     = ".retry"
+	dueSuffix       = ".due"
 	exhaustedSuffix = ".exhausted"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// queueRef names a source, its parked queue, its hold queue or its waiting retries.
+// queueRef names a source, its parked queue, its hold queue, its waiting retries, or its copies that are due.
 type queueRef struct {
 	source
 	kind queueKind
@@ -26,9 +26,10 @@ const (
 	kindParked
 	kindHold
 	kindRetry
+	kindDue // also part of the source; by itself, for a service that has gone back to another client
 )
 
-var kindSuffixes = [...]string{kindParked: parkedSuffix, kindHold: holdSuffix, kindRetry: retrySuffix}
+var kindSuffixes = [...]string{kindParked: parkedSuffix, kindHold: holdSuffix, kindRetry: retrySuffix, kindDue: dueSuffix}
 
 // parseQueueRef parses the name of a source, or of one of Holdfast's queues for it.
 func parseQueueRef(name string) (queueRef, bool) {
@@ -60,7 +61,7 @@ func (p queueRef) subject(n names) (subject, stream string) {
 
 // prepareTarget creates the streams that a copy for p needs, and refuses a queue that nobody would read.
 func (p queueRef) prepareTarget(ctx context.Context, b *Broker, c *conn) error {
-	if p.scheduled() {
+	if p.scheduled() || p.kind == kindDue {
 		return unsupported("a copy into a hold or a delay: send it to the source queue instead")
 	}
 	info, err := c.consumerInfo(ctx, p.source)
@@ -143,6 +144,8 @@ func (p queueRef) ranges(ctx context.Context, n names, c *conn) ([]*sequenceRang
 		return p.ownStreamRanges(ctx, n, c, n.workStream(), n.wait(p.source, waitHold, "*"))
 	case kindRetry:
 		return p.ownStreamRanges(ctx, n, c, n.workStream(), n.wait(p.source, waitRetry, "*"))
+	case kindDue:
+		return p.ownStreamRanges(ctx, n, c, n.workStream(), n.back(p.source))
 	}
 	fresh, err := c.undelivered(ctx, p.source)
 	if err != nil {

@@ -56,6 +56,9 @@ func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error)
 func (c *conn) existingConsumer(ctx context.Context, s source) (*jetstream.ConsumerInfo, error) {
 	info, err := c.consumerInfo(ctx, s)
 	if errors.Is(err, broker.ErrMissing) {
+		if interrupted := c.checkNoTakeover(ctx, s); errors.Is(interrupted, broker.ErrMismatch) {
+			return nil, interrupted
+		}
 		err = fmt.Errorf("%w; ask its owner to create it: nats consumer add %s %s --pull --ack explicit", err, s.stream, s.consumer)
 	}
 	return info, err
@@ -68,7 +71,8 @@ func checkConsumable(s source, cfg jetstream.ConsumerConfig) error {
 	}
 	switch {
 	case cfg.DeliverSubject != "":
-		return refuse("is a push consumer; make a pull consumer")
+		return fmt.Errorf("jetstream: consumer %v is a push consumer: %w; do not delete it, or its position is lost. "+
+			"To make a pull consumer at that position, run: holdfast takeover %v", s, broker.ErrMismatch, s)
 	case cfg.AckPolicy != jetstream.AckExplicitPolicy:
 		return refuse("does not acknowledge each message by itself; it needs the ack policy explicit")
 	case cfg.HeadersOnly:

@@ -15,15 +15,17 @@ const (
 )
 
 func checkVersion(version string) error {
+	if versionAtLeast(version, minMajorVersion, minMinorVersion) {
+		return nil
+	}
+	return fmt.Errorf("%w: this is NATS %.20s, and scheduled messages need %d.%d or later", broker.ErrUnsupported, version, minMajorVersion, minMinorVersion)
+}
+
+// versionAtLeast is also true of a custom build, whose answers will show what it supports.
+func versionAtLeast(version string, wantMajor, wantMinor int) bool {
 	major, rest, _ := strings.Cut(version, ".")
 	minor, _, _ := strings.Cut(rest, ".")
 	a, errA := strconv.Atoi(major)
 	b, errB := strconv.Atoi(minor)
-	switch {
-	case errA != nil || errB != nil:
-		return nil // a custom build: creating the streams will show what it supports
-	case a > minMajorVersion || a == minMajorVersion && b >= minMinorVersion:
-		return nil
-	}
-	return fmt.Errorf("%w: this is NATS %.20s, and scheduled messages need %d.%d or later", broker.ErrUnsupported, version, minMajorVersion, minMinorVersion)
+	return errA != nil || errB != nil || a > wantMajor || a == wantMajor && b >= wantMinor
 }

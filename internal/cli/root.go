@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/takeovercmd"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
@@ -99,7 +100,7 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 		outboxcmd.NewMigrate(r), outboxcmd.NewRelay(r), outboxcmd.NewOutbox(r), outboxcmd.NewInbox(r), outboxcmd.NewSetAside(r))
 	group("monitor", "Monitor and test:",
 		servecmd.NewHealth(r), doctorcmd.NewRules(r), doctorcmd.NewTopology(r), doctorcmd.NewProvision(r), publishcmd.NewPublish(r), democmd.NewChaos(r))
-	group("other", "Other commands:", newVersion(r))
+	group("other", "Other commands:", takeovercmd.NewTakeover(r), newVersion(r))
 	root.SetHelpCommandGroupID("other")
 	root.SetCompletionCommandGroupID("other")
 }

@@ -43,7 +43,7 @@ var needed = map[string]string{
 	"answer": "orders x --body y", "consume": "--queue orders --ladder none", "discard": "orders --all", "export": "orders", "parked": "orders", "peek": "orders",
 	"replay": "orders", "resume": "orders", "show": "orders x", "outbox show": "x", "outbox rearm": "x", "outbox prune": "--older-than 1h",
 	"setaside show": "x", "setaside drop": "x", "setaside replay": "x", "topology export": "--service x", "topology check": "gone.json", "topology diff": "gone.json",
-	"doctor": "--observe 0",
+	"doctor": "--observe 0", "takeover": "orders/billing",
 }
 
 // TestNoCommandPrintsAPassword gives every flag that takes a URL, of every

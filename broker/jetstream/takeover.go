@@ -1,0 +1,258 @@
+package jetstream
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Takeover is a plan to replace a durable push consumer with a pull consumer of the same name, filter and position, or
+// to undo that. The name stays, so that an old release fails to start, and does not create its consumer anew.
+// The fields describe the plan. It is not safe for concurrent use.
+type Takeover struct {
+	// Done means that the consumer is of the wanted kind already.
+	Done bool
+
+	// Start is the stream sequence from which the new consumer reads.
+	Start uint64
+
+	// MaxRepeats is how many finished messages may run again. The server does not say which ones were
+	// acknowledged after the first that was not.
+	MaxRepeats uint64
+
+	// Warnings should be shown before the plan is applied.
+	Warnings []string
+
+	conn     *conn
+	source   source
+	undo     bool
+	stream   *jetstream.StreamInfo
+	current  *jetstream.ConsumerInfo // nil if an interrupted takeover has deleted it
+	bookmark bookmark
+	resumed  bool // the bookmark is that of an interrupted takeover
+	method   startMethod
+}
+
+// PlanTakeover plans the takeover of queue, or with undo the way back. It changes nothing. If the consumer is in use,
+// the error is [broker.ErrMismatch].
+func (b *Broker) PlanTakeover(ctx context.Context, queue string, undo bool) (*Takeover, error) {
+	s, err := parseSource(queue)
+	if err != nil {
+		return nil, err
+	}
+	c, err := b.connection(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkVersion(c.nc.ConnectedServerVersion()); err != nil { // Holdfast could not consume afterwards
+		return nil, err
+	}
+	stream, err := c.stream(ctx, s.stream)
+	if err != nil {
+		return nil, err
+	}
+	t := &Takeover{conn: c, source: s, undo: undo, stream: stream.CachedInfo()}
+	if err := t.locate(ctx); err != nil {
+		return nil, err
+	}
+	if t.Done {
+		return t, nil
+	}
+	if err := t.checkUnused(t.current); err != nil {
+		return nil, err
+	}
+	t.Start = t.bookmark.Start
+	t.method = t.chooseStartMethod()
+	t.addWarnings()
+	return t, nil
+}
+
+// locate finds the position and the push consumer's settings, in the consumer or in a bookmark that was left behind.
+func (t *Takeover) locate(ctx context.Context) error {
+	left, found, err := t.conn.readBookmark(ctx, t.source)
+	if err != nil {
+		return err
+	}
+	t.current, err = t.conn.consumerInfo(ctx, t.source)
+	missing := errors.Is(err, broker.ErrMissing)
+	switch {
+	case missing && !found:
+		return fmt.Errorf("%w; there is no position to take over, and a new consumer would read all that the stream has", err)
+	case missing:
+		t.current = nil
+	case err != nil:
+		return err
+	case !found, t.current.Created.Equal(left.Replaces), wasTakenOver(t.current.Config):
+		return t.locateInConsumer()
+	default: // half made, or made by a client that found none
+		t.MaxRepeats = min(minus(t.current.Delivered.Stream+1, left.Start), t.current.Delivered.Consumer)
+	}
+	t.bookmark = left
+	t.resumed = true
+	return nil
+}
+
+func (t *Takeover) locateInConsumer() (err error) {
+	cfg := t.current.Config
+	switch {
+	case isPush(cfg) == t.undo:
+		t.Done = true
+		return nil
+	case cfg.Durable == "":
+		return t.refuse("is not durable, so it ends with its subscriber")
+	case t.undo && !wasTakenOver(cfg):
+		return t.refuse("was not taken over, so there is no push consumer to restore")
+	}
+	t.bookmark.Replaces = t.current.Created
+	t.bookmark.Start, t.MaxRepeats = resumePosition(t.current, t.stream)
+	t.bookmark.Push, err = originalPushConfig(cfg)
+	return err
+}
+
+// resumePosition returns the latest sequence from which a new consumer skips nothing.
+func resumePosition(info *jetstream.ConsumerInfo, stream *jetstream.StreamInfo) (start, maxRepeats uint64) {
+	first := max(stream.State.FirstSeq, info.Config.OptStartSeq, 1)
+	next := max(info.Delivered.Stream+1, first)
+	pending := uint64(info.NumAckPending)
+	switch {
+	case stream.Config.Retention == jetstream.WorkQueuePolicy: // it keeps no finished message
+		return first, 0
+	case stream.Config.Retention == jetstream.InterestPolicy && mayHaveStranded(info): // a later start would delete them
+		return first, minus(min(next-first, minus(stream.State.Msgs, info.NumPending)), pending)
+	case pending == 0:
+		return next, 0
+	}
+	start = max(info.AckFloor.Stream+1, first)
+	delivered := minus(next, start)
+	if info.AckFloor.Stream > 0 || info.Config.DeliverPolicy == jetstream.DeliverAllPolicy { // otherwise it may have begun after start
+		delivered = min(delivered, minus(info.Delivered.Consumer, info.AckFloor.Consumer))
+	}
+	return start, minus(delivered, pending)
+}
+
+// mayHaveStranded reports whether a message may have reached MaxDeliver. At a limit of 1, the server shows no count.
+func mayHaveStranded(info *jetstream.ConsumerInfo) bool {
+	limit := info.Config.MaxDeliver
+	return limit == 1 || limit > 1 && (info.NumRedelivered > 0 || countStranded(info) > 0)
+}
+
+// minus subtracts, but not below zero.
+func minus(a, b uint64) uint64 { return a - min(a, b) }
+
+func (t *Takeover) checkUnused(info *jetstream.ConsumerInfo) error {
+	switch {
+	case info == nil:
+	case info.PushBound:
+		return t.refuse("still has a subscriber. Stop every process that uses it. " +
+			"If one has created the consumer and calls Unsubscribe or Drain, kill that one, because those calls can delete the consumer")
+	case info.NumWaiting > 0:
+		return t.refuse("is still being read. Stop every process that uses it")
+	}
+	return nil
+}
+
+func (t *Takeover) refuse(why string) error {
+	return fmt.Errorf("jetstream: %w: consumer %v %s", broker.ErrMismatch, t.source, why)
+}
+
+func (t *Takeover) addWarnings() {
+	push := t.bookmark.Push
+	if t.resumed {
+		t.warnf("an earlier takeover was interrupted; the position comes from its consumer %v", bookmarkOf(t.source))
+	}
+	if t.isWorkQueue() {
+		t.warnf("a work queue allows no second consumer as a bookmark. If the takeover is interrupted, the messages stay, "+
+			"but you may have to create the consumer again from these settings: %s", jsonText(push))
+	}
+	if t.undo && t.method == startBySequence {
+		t.warnOfDeliverPolicy()
+	}
+	if !t.undo && push.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy {
+		t.warnf("the pull consumer gets every message from its start on, and not only the last of each subject")
+	}
+	if !t.undo && !t.isWorkQueue() && !t.canReset() {
+		t.warnf("the way back may have to change the deliver policy %s, and a client that asks for that policy would then not start", jsonText(push.DeliverPolicy))
+	}
+}
+
+func (t *Takeover) warnOfDeliverPolicy() {
+	t.warnf("to skip and repeat nothing, the push consumer starts by sequence, and not with its old deliver policy %s. "+
+		"A client that asks for that policy will not start: let it bind to the consumer instead", jsonText(t.bookmark.Push.DeliverPolicy))
+}
+
+func (t *Takeover) warnf(format string, args ...any) {
+	t.Warnings = append(t.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (t *Takeover) isWorkQueue() bool { return t.stream.Config.Retention == jetstream.WorkQueuePolicy }
+
+// replaceTimeout bounds the steps that a cancelled context must not interrupt.
+const replaceTimeout = time.Minute
+
+// Apply carries out the plan, and may add to its Warnings. After an error, a new plan continues the work.
+func (t *Takeover) Apply(ctx context.Context) error {
+	if t.Done {
+		return t.conn.removeConsumer(ctx, bookmarkOf(t.source))
+	}
+	if err := t.prepare(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTimeout)
+	defer cancel()
+	if err := t.replace(ctx); err != nil {
+		return fmt.Errorf("%w; the takeover is incomplete: run it again before you start any consumer", err)
+	}
+	return nil
+}
+
+// prepare does all that can fail without harm.
+func (t *Takeover) prepare(ctx context.Context) error {
+	if t.current == nil {
+		return nil
+	}
+	info, err := t.conn.consumerInfo(ctx, t.source)
+	if err != nil {
+		return err
+	}
+	if err := t.checkUnused(info); err != nil {
+		return err
+	}
+	if !info.Created.Equal(t.current.Created) || info.Delivered.Consumer != t.current.Delivered.Consumer || info.NumAckPending != t.current.NumAckPending {
+		return t.refuse("has moved on meanwhile. Stop every process that uses it")
+	}
+	// Creating what exists changes nothing, and shows whether we may create its successor.
+	if err := t.conn.addConsumer(ctx, t.source, info.Config); errors.Is(err, broker.ErrPermission) {
+		return err
+	}
+	if t.resumed || t.isWorkQueue() {
+		return nil
+	}
+	return t.conn.writeBookmark(ctx, t.source, t.bookmark)
+}
+
+func (t *Takeover) replace(ctx context.Context) error {
+	if t.current != nil {
+		if err := t.conn.removeConsumer(ctx, t.source); err != nil {
+			return err
+		}
+	}
+	err := t.createSuccessor(ctx)
+	switch {
+	case err == nil:
+		return t.conn.removeConsumer(ctx, bookmarkOf(t.source))
+	case t.isWorkQueue() && t.current != nil: // no bookmark has its settings
+		return errors.Join(err, t.conn.addConsumer(ctx, t.source, t.current.Config))
+	}
+	return err
+}
+
+func jsonText(v any) string {
+	text, _ := json.Marshal(v) // these values came as JSON
+	return string(text)
+}

@@ -1,0 +1,165 @@
+package jetstream
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// pushConfigKey is the metadata in which a successor keeps the settings of the original push consumer.
+const pushConfigKey = "holdfast.push_consumer"
+
+// startMethod is how the successor gets to its position. The way back keeps the deliver policy where it can, because
+// clients compare it with their own.
+type startMethod uint8
+
+const (
+	startBySequence startMethod = iota
+	startUnchanged              // a work queue has only unfinished messages
+	startByReset
+	startAtEnd // the policy is "new", and no message waits
+)
+
+func (t *Takeover) chooseStartMethod() startMethod {
+	caughtUp := t.current != nil && t.current.NumPending == 0 && t.current.NumAckPending == 0
+	switch {
+	case t.isWorkQueue():
+		return startUnchanged
+	case t.undo && t.canReset():
+		return startByReset
+	case t.undo && caughtUp && t.bookmark.Push.DeliverPolicy == jetstream.DeliverNewPolicy:
+		return startAtEnd
+	}
+	return startBySequence
+}
+
+// canReset reports whether the server can move the push consumer to a sequence.
+func (t *Takeover) canReset() bool {
+	policies := []jetstream.DeliverPolicy{jetstream.DeliverAllPolicy, jetstream.DeliverByStartSequencePolicy, jetstream.DeliverByStartTimePolicy}
+	return versionAtLeast(t.conn.nc.ConnectedServerVersion(), 2, 14) && slices.Contains(policies, t.bookmark.Push.DeliverPolicy)
+}
+
+func (t *Takeover) createSuccessor(ctx context.Context) error {
+	cfg := t.bookmark.Push
+	if !t.undo {
+		cfg = pullConfig(cfg)
+	}
+	switch t.method {
+	case startUnchanged:
+		return t.conn.addConsumer(ctx, t.source, cfg)
+	case startByReset:
+		return t.createAndReset(ctx, cfg)
+	case startAtEnd:
+		return t.createAtEnd(ctx, cfg)
+	default:
+		return t.createBySequence(ctx, cfg)
+	}
+}
+
+func (t *Takeover) createBySequence(ctx context.Context, cfg jetstream.ConsumerConfig) error {
+	cfg.Metadata = metadataWithConfig(t.bookmark.Push)
+	return t.conn.addConsumer(ctx, t.source, startingAt(t.bookmark.Start, cfg))
+}
+
+// createAndReset keeps the consumer paused until it is at its position, or an early subscriber would get the history.
+func (t *Takeover) createAndReset(ctx context.Context, cfg jetstream.ConsumerConfig) error {
+	c, s := t.conn, t.source
+	cfg.PauseUntil = new(time.Now().AddDate(100, 0, 0))
+	if err := c.addConsumer(ctx, s, cfg); err != nil {
+		return err
+	}
+	_, err := request(ctx, c, "reset consumer "+s.String(), "CONSUMER.RESET."+s.stream+"."+s.consumer, func(ctx context.Context) (any, error) {
+		return c.js.ResetConsumerToSequence(ctx, s.stream, s.consumer, t.bookmark.Start)
+	})
+	if err != nil {
+		return err
+	}
+	_, err = request(ctx, c, "resume consumer "+s.String(), "CONSUMER.PAUSE."+s.stream+"."+s.consumer, func(ctx context.Context) (any, error) {
+		if until := t.bookmark.Push.PauseUntil; until != nil { // its owner's pause
+			return c.js.PauseConsumer(ctx, s.stream, s.consumer, *until)
+		}
+		return c.js.ResumeConsumer(ctx, s.stream, s.consumer)
+	})
+	return err
+}
+
+// createAtEnd starts by sequence after all if a message has arrived since the plan, because it might be skipped.
+func (t *Takeover) createAtEnd(ctx context.Context, cfg jetstream.ConsumerConfig) error {
+	if err := t.conn.addConsumer(ctx, t.source, cfg); err != nil {
+		return err
+	}
+	info, err := t.conn.consumerInfo(ctx, bookmarkOf(t.source))
+	if err != nil || info.NumPending == 0 {
+		return err
+	}
+	if err := t.conn.removeConsumer(ctx, t.source); err != nil {
+		return err
+	}
+	t.warnOfDeliverPolicy()
+	return t.createBySequence(ctx, cfg)
+}
+
+// pullConfig leaves out the settings that only a push consumer may have, and those that would strand messages.
+func pullConfig(push jetstream.ConsumerConfig) jetstream.ConsumerConfig {
+	cfg := jetstream.ConsumerConfig{
+		Durable: push.Durable, Description: push.Description, FilterSubject: push.FilterSubject, FilterSubjects: push.FilterSubjects,
+		AckPolicy: jetstream.AckExplicitPolicy, MaxDeliver: -1, MaxAckPending: push.MaxAckPending, SampleFrequency: push.SampleFrequency,
+		Replicas: push.Replicas, MemoryStorage: push.MemoryStorage, PauseUntil: push.PauseUntil, Metadata: metadataWithConfig(push),
+	}
+	if len(push.BackOff) == 0 { // otherwise the server has replaced it with the first delay
+		cfg.AckWait = push.AckWait
+	}
+	return cfg
+}
+
+func startingAt(sequence uint64, cfg jetstream.ConsumerConfig) jetstream.ConsumerConfig {
+	cfg.DeliverPolicy = jetstream.DeliverByStartSequencePolicy
+	cfg.OptStartSeq = sequence
+	cfg.OptStartTime = nil
+	return cfg
+}
+
+func metadataWithConfig(push jetstream.ConsumerConfig) map[string]string {
+	metadata := map[string]string{pushConfigKey: jsonText(push)}
+	maps.Copy(metadata, push.Metadata)
+	return metadata
+}
+
+// originalPushConfig returns the settings that the way back gives to the consumer that now has cfg.
+func originalPushConfig(cfg jetstream.ConsumerConfig) (jetstream.ConsumerConfig, error) {
+	text, replaced := cfg.Metadata[pushConfigKey]
+	cfg.Metadata = maps.Clone(cfg.Metadata)
+	maps.DeleteFunc(cfg.Metadata, func(key, _ string) bool { return key == pushConfigKey || strings.HasPrefix(key, "_nats.") })
+	if !replaced {
+		return cfg, nil
+	}
+	var saved jetstream.ConsumerConfig
+	if json.Unmarshal([]byte(text), &saved) != nil || !isPush(saved) || saved.Durable != cfg.Durable {
+		return cfg, fmt.Errorf("jetstream: the metadata %s of consumer %s does not describe its push consumer: %w", pushConfigKey, cfg.Durable, broker.ErrMismatch)
+	}
+	if isPush(cfg) { // an earlier way back had to change its start
+		cfg.DeliverPolicy = saved.DeliverPolicy
+		cfg.OptStartSeq = saved.OptStartSeq
+		cfg.OptStartTime = saved.OptStartTime
+		return cfg, nil
+	}
+	// The owner may have changed these since. With its old filter, an interest stream would drop messages.
+	saved.FilterSubject = cfg.FilterSubject
+	saved.FilterSubjects = cfg.FilterSubjects
+	saved.PauseUntil = cfg.PauseUntil
+	return saved, nil
+}
+
+func isPush(cfg jetstream.ConsumerConfig) bool { return cfg.DeliverSubject != "" }
+
+func wasTakenOver(cfg jetstream.ConsumerConfig) bool {
+	return !isPush(cfg) && cfg.Metadata[pushConfigKey] != ""
+}

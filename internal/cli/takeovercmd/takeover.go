@@ -1,0 +1,109 @@
+// Package takeovercmd has the command holdfast takeover.
+package takeovercmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+)
+
+type takeover struct {
+	*cmdutil.Runtime
+	queue                      string
+	undo, dryRun, allowRepeats bool
+}
+
+// NewTakeover returns the command holdfast takeover.
+func NewTakeover(r *cmdutil.Runtime) *cobra.Command {
+	t := &takeover{Runtime: r}
+	cmd := &cobra.Command{
+		Use:   "takeover STREAM/CONSUMER",
+		Short: "Turn a JetStream push consumer into a pull consumer at the same position, or back",
+		Long: "Takeover replaces a durable push consumer with a pull consumer of the same name, filter and\n" +
+			"position. It refuses a consumer that is in use. Producers may go on. If it is interrupted, run\n" +
+			"it again. See docs/moving-in.md.",
+		Example: "  holdfast takeover orders/billing --dry-run\n  holdfast takeover orders/billing\n  holdfast takeover orders/billing --undo",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return cmdutil.Usagef("takeover needs one queue, as STREAM/CONSUMER")
+			}
+			t.queue = args[0]
+			return r.WithBroker(cmd.Context(), false, func(b app.Broker) error { return t.run(cmd.Context(), b) })
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&t.dryRun, "dry-run", false, "show the position, and change nothing")
+	flags.BoolVar(&t.undo, "undo", false, "restore the push consumer, at the position that the pull consumer has reached")
+	flags.BoolVar(&t.allowRepeats, "allow-repeats", false, "go ahead even if finished messages may run again, because an earlier one is unacknowledged")
+	return cmd
+}
+
+func (t *takeover) run(ctx context.Context, b app.Broker) error {
+	planner, ok := b.(app.TakeoverPlanner)
+	if !ok {
+		return cmdutil.Usagef("takeover is for JetStream's push consumers: on this broker, consume the queue as it is")
+	}
+	plan, err := planner.PlanTakeover(ctx, t.queue, t.undo)
+	if err != nil {
+		return err
+	}
+	t.flushWarnings(plan)
+	if plan.MaxRepeats > 0 && !t.allowRepeats {
+		return cmdutil.Usagef("nothing was changed: to skip no unacknowledged message, the new consumer must start at sequence %d, and would repeat up to %d finished ones. "+
+			"Let the last release finish its messages first, or give --allow-repeats", plan.Start, plan.MaxRepeats)
+	}
+	if !t.dryRun {
+		if err := t.apply(ctx, plan); err != nil {
+			return err
+		}
+	}
+	return t.report(plan)
+}
+
+func (t *takeover) apply(ctx context.Context, plan *app.Takeover) error {
+	if !plan.Done {
+		if err := t.Confirm(ctx, "Replace %s with a %s consumer that starts at sequence %d?", t.queue, t.kind(), plan.Start); err != nil {
+			return err
+		}
+	}
+	defer t.flushWarnings(plan)
+	return plan.Apply(ctx)
+}
+
+func (t *takeover) flushWarnings(plan *app.Takeover) {
+	for _, text := range plan.Warnings {
+		t.Warnf("%s", text)
+	}
+	plan.Warnings = nil
+}
+
+func (t *takeover) kind() string {
+	if t.undo {
+		return "push"
+	}
+	return "pull"
+}
+
+func (t *takeover) report(plan *app.Takeover) error {
+	if t.JSON() {
+		return t.EmitJSON(map[string]any{
+			"type": "result", "queue": t.queue, "kind": t.kind(), "changed": !plan.Done && !t.dryRun, "start": plan.Start, "max_repeats": plan.MaxRepeats,
+		})
+	}
+	text := fmt.Sprintf("is now a %s consumer that starts at sequence %d", t.kind(), plan.Start)
+	switch {
+	case plan.Done:
+		text = fmt.Sprintf("is a %s consumer already", t.kind())
+	case t.dryRun:
+		text = fmt.Sprintf("would become a %s consumer that starts at sequence %d", t.kind(), plan.Start)
+	case t.undo:
+		defer t.Notef("%s", cmdutil.LinkDocs("it does not read Holdfast's retries, holds and parked messages: to send them back, see docs/moving-in.md"))
+	}
+	_, err := fmt.Fprintln(t.Stdout, render.Printable(t.queue), text)
+	return err
+}

@@ -188,6 +188,9 @@ var parts = []part{
 	{name: "compatibility-slow", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/upgrade", run: slowUpgrades},
 	}},
+	{name: "moving-in", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQs...), steps: []step{
+		{packages: "./test/movingin"},
+	}},
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/moves"},
 	}},

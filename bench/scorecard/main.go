@@ -38,7 +38,7 @@ func main() {
 	flag.StringVar(&o.results, "results", "bench/scorecard/results.jsonl", "the results so far; new ones are appended")
 	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for the logs")
 	flag.StringVar(&o.page, "page", "docs/scorecard.md", "the page to write")
-	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced once every cell has a run; empty for none")
+	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced; empty for none")
 	flag.StringVar(&o.onlyFaults, "faults", "", "run only these faults, separated by commas")
 	flag.StringVar(&o.onlyNames, "libraries", "", "run only these libraries, separated by commas")
 	flag.Parse()
@@ -84,7 +84,7 @@ func scorecard(ctx context.Context, o options) error {
 	if err == nil {
 		err = os.WriteFile(o.page, []byte(text), 0o644)
 	}
-	if err == nil && o.readme != "" && fewestRuns(faults, libraries, results) > 0 {
+	if err == nil && o.readme != "" {
 		err = replaceTable(o.readme, readmeTable(faults, libraries, results))
 	}
 	return errors.Join(failed, err)

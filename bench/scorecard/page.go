@@ -244,17 +244,6 @@ func (c cell) hasOnePause() bool {
 	return !slices.ContainsFunc(c, func(r result) bool { return r.Back != r.Pause })
 }
 
-// fewestRuns is how many runs the emptiest cell has.
-func fewestRuns(faults []fault, libraries []library, results []result) int {
-	fewest := len(results)
-	for _, f := range faults {
-		for _, l := range f.among(libraries) {
-			fewest = min(fewest, len(cellOf(results, f, l)))
-		}
-	}
-	return fewest
-}
-
 // readmeTable is the README's table. It counts the faults under which any run of a library has shown a harm.
 func readmeTable(faults []fault, libraries []library, results []result) string {
 	table := tableHeader("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in", "runs of each", "measured")

@@ -11,7 +11,7 @@ import (
 func measuredTable(faults []fault, libraries []library, results []result) string {
 	ofService, others := split(faults, fault.ofService)
 	onKafka, onRabbitMQ := split(ofService, func(f fault) bool { return f.kafka })
-	return tableHeader("faults", "library", "version", "broker", "runs of each", "date", "commit") +
+	return tableHeader("faults", "library", "version", "broker", "runs of each", "date", "commit", "load per core") +
 		measuredRows("process and broker", others, libraries, results) +
 		measuredRows("service, on RabbitMQ", onRabbitMQ, libraries, results) +
 		measuredRows("service, on Kafka", onKafka, libraries, results)
@@ -27,7 +27,8 @@ func measuredRows(title string, faults []fault, libraries []library, results []r
 		versions := list(func(r result) string { return r.Version })
 		brokers := list(func(r result) string { return r.Broker })
 		commits := list(func(r result) string { return r.Commit })
-		rows += row(title, l.title, versions, brokers, runs, dates(own), commits)
+		load := spreadOf(own, func(r result) float64 { return r.Load })
+		rows += row(title, l.title, versions, brokers, runs, dates(own), commits, load.String())
 	}
 	return rows
 }

@@ -29,7 +29,7 @@ func TestThePage(t *testing.T) {
 	text, err := renderPage(someFaults, someLibraries, results, 2000)
 	must(t, err)
 	for _, want := range []string{
-		"| process and broker | Other | 1.2 | 4.3.6 | 0 to 3 | 2027-01-03 |  |\n",
+		"| process and broker | Other | 1.2 | 4.3.6 | 0 to 3 | 2027-01-03 |  | 0 |\n",
 		"| Killed | innocents 1.5 (0–3) | lost 0 (0–80), needs a person |\n| Full | not run | not run |\n", // a median must not hide a loss
 		"| library | runs | lost | innocents | twice | unmarked | pause | back | person |\n",               // the others are 0 in every run
 		"| Ours | 2 | 0 | 1.5 (0–3) | 5.5 (2–9) | 1 | 1.5 | 5.5 (5–6) | no |\n",

@@ -173,6 +173,9 @@ func (s *serviceRun) progress() (left int, at time.Time) {
 
 func (s *serviceRun) measure(ctx context.Context, with sickness) (r result, err error) {
 	warmUpOrders := len(s.orders)
+	for _, p := range s.programs {
+		p.exits.Store(0)
+	}
 	s.service.sickenAfter(serviceMessages/10, with)
 	if err := s.sendOrders(ctx, serviceMessages); err != nil {
 		return r, err

@@ -48,7 +48,14 @@ func (k *kafkaSource) create(ctx context.Context) (address sourceAddress, err er
 	_, noDeadTopic := k.admin.CreateTopic(ctx, 1, -1, nil, k.topic+deadTopicSuffix)
 	address.queue = k.topic + "/" + k.topic
 	address.env = []string{"KAFKA=" + k.server, "TOPIC=" + k.topic, "HOLDFAST_BROKER=kafka://" + k.server + "?start=earliest"}
-	return address, errors.Join(noSource, noDeadTopic)
+	if err := errors.Join(noSource, noDeadTopic); err != nil {
+		return address, err
+	}
+	// A busy broker serves a topic long after the controller has created it.
+	return address, await(ctx, setupTimeout, "the topic", func() bool {
+		ends, err := k.admin.ListEndOffsets(ctx, k.topic)
+		return err == nil && ends.Error() == nil && len(ends[k.topic]) == allHandlers
+	})
 }
 
 func (k *kafkaSource) hasConsumer(ctx context.Context) bool {

@@ -11,7 +11,7 @@ const (
 
 // storedBy returns the group that a version of the rules has stored for this error under another id, or nil.
 func (mg *messageGrouper) storedBy(version int, r *parsedMessage) (*groupRecord, fingerprint.Group) {
-	former := fingerprint.ByRules(version, r.errorText)
+	former := r.reading.Group(version)
 	if g := mg.group(former.ID); g != nil && g.Rules <= version && former.ID != r.entry.Group {
 		return g, former
 	}
@@ -29,7 +29,7 @@ func (mg *messageGrouper) formerGroup(r *parsedMessage) (g *groupRecord, former 
 // formerPattern returns the pattern to which a former release would have joined this error, or nil.
 func (mg *messageGrouper) formerPattern(r *parsedMessage) *groupRecord {
 	for version := previousRules; version >= firstJoiningRules; version-- {
-		former := fingerprint.ByRules(version, r.errorText)
+		former := r.reading.Group(version)
 		if former.ID == r.entry.Group {
 			continue
 		}
@@ -89,7 +89,7 @@ func (mg *messageGrouper) keepFormerGroup(r *parsedMessage, present string) {
 // countedGroups returns the groups that may have counted the values of a message that is now in the present one.
 func (r *parsedMessage) countedGroups(present string) (groups []fingerprint.Group) {
 	for version := currentRules; version >= 0; version-- {
-		g := fingerprint.ByRules(version, r.errorText)
+		g := r.reading.Group(version)
 		if g.ID == present {
 			return []fingerprint.Group{g}
 		}

@@ -18,13 +18,16 @@ import (
 
 // CatchUp groups and indexes messages until none is unread. A [Server] does this by itself.
 // It is a step of its own, so that a message that is hard to read never holds up a broker.
-func (s *Store) CatchUp(ctx context.Context) error {
+func (s *Store) CatchUp(ctx context.Context) error { return s.catchUp(ctx, func() {}) }
+
+// catchUp calls afterBatch whenever it has written a batch.
+func (s *Store) catchUp(ctx context.Context, afterBatch func()) error {
 	for {
-		fresh, err := groupBatches(ctx, s.db, counterGrouped, counterArrived)
+		fresh, err := groupBatches(ctx, s.db, counterGrouped, counterArrived, afterBatch)
 		if err != nil {
 			return err
 		}
-		old, err := groupBatches(ctx, s.db, counterReread, counterRereadTo)
+		old, err := groupBatches(ctx, s.db, counterReread, counterRereadTo, afterBatch)
 		if err != nil || !fresh && !old {
 			return err
 		}
@@ -51,7 +54,7 @@ const batchesPerTurn = 16
 
 // groupBatches moves one counter towards another, and reports whether there was something to do. It parses the next
 // batch while the database writes this one.
-func groupBatches(ctx context.Context, db database, cursor, end string) (bool, error) {
+func groupBatches(ctx context.Context, db database, cursor, end string, afterBatch func()) (bool, error) {
 	batch, err := parseBatch(ctx, db, cursor, end, 0)
 	found := batch != nil
 	for n := 1; batch != nil && err == nil; n++ {
@@ -62,6 +65,7 @@ func groupBatches(ctx context.Context, db database, cursor, end string) (bool, e
 		}
 		saved, saveErr := batch.save(ctx, db, cursor)
 		if saveErr == nil {
+			afterBatch()
 			saveErr = mergeSegments(ctx, db)
 		}
 		parsing.Wait()
@@ -149,6 +153,7 @@ type parsedMessage struct {
 	storedMessage
 	entry     triage.Entry
 	errorText string
+	reading   *fingerprint.Reading // of the unmasked error; shared by the messages of a batch that have the same
 	group     fingerprint.Group
 	failedAt  time.Time // before its arrival, or equal to that if the message does not say
 
@@ -160,9 +165,15 @@ type parsedMessage struct {
 
 func parseMessages(messages []storedMessage) []*parsedMessage {
 	all := make([]*parsedMessage, len(messages))
+	readings := map[string]*fingerprint.Reading{}
 	for i, m := range messages {
 		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
-		r.group = fingerprint.Of(r.errorText)
+		r.reading = readings[r.errorText]
+		if r.reading == nil {
+			r.reading = fingerprint.Read(r.errorText)
+			readings[r.errorText] = r.reading
+		}
+		r.group = r.reading.Group(currentRules)
 		r.entry.Group = r.group.ID
 		if at := r.entry.FailedAt; at.Unix() > 0 {
 			r.failedAt = slices.MinFunc([]time.Time{at, m.arrivedAt.Add(-time.Microsecond)}, time.Time.Compare)

@@ -153,7 +153,7 @@ type maskedError struct {
 // mask returns the message as people see it, and sets r.masked.
 func (r *parsedMessage) mask(rules redact.Rules) *masked.Message {
 	shown := masked.Of(rules, r.Stored)
-	r.masked = maskedError{line: sanitize(shown.Line(r.errorText), maxLine), hasHidden: !shown.Empty()}
+	r.masked = maskedError{line: sanitize(shown.Mask(r.reading.Line()), maxLine), hasHidden: !shown.Empty()}
 	if r.masked.hasHidden {
 		r.masked.quoted = shown.Quoted(r.errorText)
 	}

@@ -171,7 +171,8 @@ func (s *Server) Run(ctx context.Context) error {
 		s.trackOutcomes(ctx, &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}, &running, &receiptQueues)
 	}
 	running.Go(func() {
-		s.whileDue(ctx, task{name: "grouping messages"}, groupingPollInterval, func(w pendingWork) bool { return w.ungrouped }, s.store.CatchUp)
+		group := func(ctx context.Context) error { return s.store.catchUp(ctx, s.work.pollNow) } // drains wait for its progress
+		s.whileDue(ctx, task{name: "grouping messages"}, groupingPollInterval, func(w pendingWork) bool { return w.ungrouped }, group)
 	})
 	every(notifyPollInterval, "announcing incidents", s.incidents.announce)
 	every(queuePollInterval, "watching the source queues", s.incidents.watchQueues)

@@ -21,11 +21,7 @@ type cause struct {
 }
 
 // Line finds the line that names the cause, with its values.
-func Line(text string) string {
-	text, _ = cutRecordedTitles(text)
-	name, text := cutName(text)
-	return cmp.Or(readCurrent(text).line, name)
-}
+func Line(text string) string { return Read(text).Line() }
 
 // RaisedLine is like [Line], but for Python it is the exception that was raised last, not its cause.
 func RaisedLine(text string) string { return basicLine(text) }
@@ -43,12 +39,14 @@ type rules struct {
 
 var currentRules = rules{readLine: withViolations, readTrace: readTrace}
 
+const assignedCauseMark = "  cause: "
+
 // assignedCause matches an error that Node prints as an ordinary property, because it was not given to the constructor.
 var assignedCause = regexp.MustCompile(`((?:\n|\\n)  +)cause: ([\w.]*(?:rror|xception)[\w \[\]]*: )`)
 
 // readCurrent adds to the steps that are shared with release dedfd39e.
 func readCurrent(text string) cause {
-	if strings.Contains(text, "  cause: ") {
+	if strings.Contains(text, assignedCauseMark) {
 		text = assignedCause.ReplaceAllString(text, "${1}[cause]: $2")
 	}
 	return currentRules.read(text)

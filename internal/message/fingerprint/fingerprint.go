@@ -55,6 +55,11 @@ func groupOf(text string, values []Value) Group {
 
 // groupBy applies one version of the rules.
 func groupBy(version int, text string, values []Value) Group {
+	return (&parsedText{text: text}).groupBy(version, values)
+}
+
+func (p *parsedText) groupBy(version int, values []Value) Group {
+	text := p.text
 	if name, _ := cutName(text); name != "" {
 		return Group{ID: hash(nameDomain + name), Title: name, Exact: true}
 	}
@@ -74,9 +79,9 @@ func groupBy(version int, text string, values []Value) Group {
 		return formerRules.read(text).group(scanner{values: values}, maxTitle)
 	}
 	if version == thirdRules {
-		return currentRules.read(text).group(scanner{values: values}, maxTracedTitle)
+		return p.thirdCause().group(scanner{values: values}, maxTracedTitle)
 	}
-	c := readCurrent(text)
+	c := p.currentCause()
 	c.line = withoutRecords(c.line) + nameBelow(c.line, text)
 	return c.group(scanner{values: values, current: true}, maxTracedTitle)
 }

@@ -12,7 +12,7 @@ import (
 // frameworkError is an answer of a real framework, with a model-labelled cause and the ids that releases computed for it.
 type frameworkError struct{ Cause, Trace, Dedfd39e, Be28898d, E3ab7eb string }
 
-func frameworkErrors(t *testing.T) (all []frameworkError) {
+func frameworkErrors(t testing.TB) (all []frameworkError) {
 	t.Helper()
 	packed, err := os.ReadFile("testdata/frameworks.jsonl.gz")
 	if err != nil {

@@ -14,10 +14,7 @@ const (
 )
 
 // ByRules returns the group that a version of the rules gives to this text. Stores and scripts still have the former ids.
-func ByRules(version int, text string) Group {
-	text, recorded := cutRecordedTitles(text)
-	return groupBy(version, text, []Value{}).withTitle(recorded.of(version))
-}
+func ByRules(version int, text string) Group { return Read(text).Group(version) }
 
 // MayHaveMoved is false for a text that surely has the same group as in the releases since be28898d. It is much faster than [ByRules].
 func MayHaveMoved(text string) bool {

@@ -143,35 +143,54 @@ var parts = []part{
 		Name: "relay", Title: "The relay",
 		About:    "A backlog of rows of 256 bytes, from PostgreSQL to a classic queue on RabbitMQ, with confirms.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{"run -C bench/outbox . -parts relay -rows 100000 -only bare,small,large"},
+		commands: []string{"run -C bench/outbox . -parts relay -only bare,large,bare-large -rounds 2"},
 	},
 	{
 		Name: "stuck", Title: "The relay beside stuck rows",
 		About:    "Single rows, 20 a second, while a backlog for a missing exchange waits in the same table.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{"run -C bench/outbox . -parts waiting -beside missing -waiting 1600000 -singles 1200 -rounds 2"},
+		commands: []string{"run -C bench/outbox . -parts waiting -beside missing -waiting 1600000 -singles 1200 -rounds 1"},
 		omit:     ` for a missing exchange`,
 	},
 	{
 		Name: "outbox", Title: "The outbox",
 		About: "The rows and the queue are the same as for the relay.",
 		needs: []string{"rabbitmq4", "postgres"},
-		commands: []string{"run -C bench/outbox . -rows 100000 -published 5000000 -beside unrouted,held,snapshot,writer " +
+		commands: []string{"run -C bench/outbox . -parts relay,waiting -rows 100000 -published 5000000 -beside unrouted,held,snapshot,writer " +
 			"-only watermill,published,keys-all,keys-1000,key-1,key-1-100,sqlite"},
-		series: []string{"^latency", "^database CPU", "round trips"},
+		series: []string{"^latency", "^database CPU"},
+	},
+	{
+		Name: "add", Title: "Adding to the outbox",
+		About:    "Transactions on PostgreSQL that write one row of 256 bytes, with and without a message of that size.",
+		needs:    []string{"rabbitmq4", "postgres"},
+		commands: []string{"run -C bench/outbox . -parts add"},
+		series:   []string{"round trips"},
 	},
 	{
 		Name: "store", Title: "The failure store",
-		About:    "Messages of 1 KB, from and to quorum queues on RabbitMQ. The peer of ingest takes the messages without storing them.",
+		About:    "Messages of 1 KB, from quorum queues on RabbitMQ. The peer of ingest takes the messages without storing them.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{failureStore + "Ingest", failureStore + "Standby", failureStore + "Plan"},
+		commands: []string{failureStore + "Ingest -moved 30000"},
 		omit:     ` without storing them`,
+	},
+	{
+		Name: "standby", Title: "Ingest that is safe in a failover",
+		About:    "The same messages, into a PostgreSQL with and without a standby.",
+		needs:    []string{"rabbitmq4", "postgres"},
+		commands: []string{failureStore + "Standby -moved 20000"},
+	},
+	{
+		Name: "plans", Title: "A replay by a plan",
+		About:    "Messages of 1 KB, from the failure store to a quorum queue on RabbitMQ.",
+		needs:    []string{"rabbitmq4", "postgres"},
+		commands: []string{failureStore + "Plan"},
 	},
 	{
 		Name: "edit", Title: "A plan that edits",
 		About:    "A replay that sets one field in each JSON message of 1 KB, to a quorum queue on RabbitMQ.",
 		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{failureStore + "Edit"},
+		commands: []string{failureStore + "Edit -moved 50000"},
 		series:   []string{"live heap", "edits JSON"},
 	},
 	{
@@ -196,6 +215,12 @@ var parts = []part{
 		details:  `live heap`,
 	},
 	{
+		Name: "count", Title: "Counting a common word",
+		About:    "A count stops at 10,000 matches, so any large store checks ten times as many as the peer. This short run shows that limit.",
+		needs:    []string{"postgres"},
+		commands: []string{failureStore + "Count -large 50000"},
+	},
+	{
 		Name: "csv", Title: "A list as CSV",
 		About:    "The command `holdfast messages` with three chosen fields, on stored messages of 1 KB.",
 		needs:    []string{"postgres"},
@@ -205,6 +230,11 @@ var parts = []part{
 		Name: "pubsub", Title: "A replay on Pub/Sub",
 		About:    "Dead letters on the emulator pstest, with 80 ms added to each call, until the last acknowledgement. Only Holdfast counts them first, and checks after each batch that the target subscription still exists.",
 		commands: []string{"test ./test/gcppubsub -run ^$ -benchtime 1x -timeout 0 -bench Replay"},
+	},
+	{
+		Name: "pubsub-batch", Title: "Large batches on Pub/Sub",
+		About:    "The same replay with `replay_batch=1000`. It is so short that the count takes a large part of its time.",
+		commands: []string{"test ./test/gcppubsub -run ^$ -benchtime 1x -timeout 0 -bench Replay -batch 1000"},
 	},
 	{
 		Name: "console", Title: "The console",

@@ -27,6 +27,8 @@ const (
 	meanRowGap   = 10 * time.Millisecond
 )
 
+const tunedPoll = 10 * time.Millisecond
+
 // schema is a name in PostgreSQL that is dropped after the case.
 type schema struct {
 	name, url string
@@ -67,7 +69,14 @@ func compareRelay(b *testbed) ([]figure.Row, error) {
 	}
 	s.arguments = nil
 	var runs []*relayRun
-	for _, start := range []func(*relayRun) error{(*relayRun).startHoldfast, (*relayRun).startLoop, (*relayRun).startHoldfast} {
+	const ours, loop, oursAgain, oursTuned, pacedLoop = 0, 1, 2, 3, 4
+	for _, start := range []func(*relayRun) error{
+		ours:      func(r *relayRun) error { return r.startHoldfast(outbox.DefaultRelayPoll) },
+		loop:      func(r *relayRun) error { return r.startLoop(false) },
+		oursAgain: func(r *relayRun) error { return r.startHoldfast(outbox.DefaultRelayPoll) },
+		oursTuned: func(r *relayRun) error { return r.startHoldfast(tunedPoll) },
+		pacedLoop: func(r *relayRun) error { return r.startLoop(true) },
+	} {
 		r, err := newRelayRun(b, s)
 		if err != nil {
 			return nil, err
@@ -87,9 +96,11 @@ func compareRelay(b *testbed) ([]figure.Row, error) {
 		return sorted[len(sorted)*p/100]
 	}
 	return []figure.Row{
-		figure.Once("the relay, 2 ms: median latency / a bare loop", "ms", percentile(0, 50), percentile(1, 50)).In(onDefaults),
-		figure.Once("the relay, 2 ms: p99 latency / a bare loop", "ms", percentile(0, 99), percentile(1, 99)).Most(2).In(onDefaults),
-		figure.Once("the relay, 2 ms: p99 latency, A/A", "ms", percentile(2, 99), percentile(0, 99)).RatioOnly().In(noise),
+		figure.Once("the relay, 2 ms: median latency / a bare loop", "ms", percentile(ours, 50), percentile(loop, 50)).Most(1.5).In(onDefaults).
+			MeasuredLimit("a bare loop that also polls only every 50 ms", percentile(pacedLoop, 50)/percentile(loop, 50)),
+		figure.Once("the relay, 2 ms: median latency with a poll every 10 ms / a bare loop", "ms", percentile(oursTuned, 50), percentile(loop, 50)).Most(1.5).In(tuned),
+		figure.Once("the relay, 2 ms: p99 latency / a bare loop", "ms", percentile(ours, 99), percentile(loop, 99)).Most(2).In(onDefaults),
+		figure.Once("the relay, 2 ms: p99 latency, A/A", "ms", percentile(oursAgain, 99), percentile(ours, 99)).RatioOnly().In(noise),
 	}, nil
 }
 
@@ -145,7 +156,7 @@ func (r *relayRun) slice() (latencies []float64, err error) {
 	return latencies, nil
 }
 
-func (r *relayRun) startHoldfast() error {
+func (r *relayRun) startHoldfast(poll time.Duration) error {
 	rows, err := postgres.Open(r.ctx, postgres.Config{URL: r.databaseURL, Layout: postgres.Layout{Schema: r.name}})
 	if err != nil {
 		return err
@@ -163,7 +174,7 @@ func (r *relayRun) startHoldfast() error {
 			return err
 		}
 		defer b.Close()
-		relay, err := outbox.NewRelay(outbox.RelayConfig{Outbox: rows, Broker: b})
+		relay, err := outbox.NewRelay(outbox.RelayConfig{Outbox: rows, Broker: b, Poll: poll})
 		if err != nil {
 			return err
 		}
@@ -172,7 +183,7 @@ func (r *relayRun) startHoldfast() error {
 	return nil
 }
 
-func (r *relayRun) startLoop() error {
+func (r *relayRun) startLoop(paced bool) error {
 	_, err := r.pool.Exec(r.ctx, "CREATE SCHEMA "+r.name+" CREATE TABLE plain (id bigserial PRIMARY KEY, body bytea, sent bool) CREATE INDEX ON plain (id) WHERE sent IS NULL")
 	if err != nil {
 		return err
@@ -181,12 +192,13 @@ func (r *relayRun) startLoop() error {
 		_, err := tx.Exec(r.ctx, "INSERT INTO "+r.name+".plain (body) VALUES ($1)", body)
 		return err
 	}
-	r.background(r.loop)
+	r.background(func(ctx context.Context) error { return r.loop(ctx, paced) })
 	return nil
 }
 
 // loop pauses only after a poll that has found nothing, and then for the relay's default.
-func (r *relayRun) loop(ctx context.Context) error {
+// If it is paced, it always polls at that interval, as the relay does.
+func (r *relayRun) loop(ctx context.Context, paced bool) error {
 	db, err := pgx.Connect(ctx, r.databaseURL)
 	if err != nil {
 		return err
@@ -198,12 +210,15 @@ func (r *relayRun) loop(ctx context.Context) error {
 	}
 	defer conn.Close()
 	for err == nil {
+		began := time.Now()
 		var ids []int64
 		err = pgx.BeginFunc(ctx, db, func(tx pgx.Tx) (err error) {
 			ids, err = r.publishRows(ctx, tx, ch)
 			return err
 		})
-		if len(ids) == 0 {
+		if paced {
+			wait.Sleep(ctx, outbox.DefaultRelayPoll-time.Since(began))
+		} else if len(ids) == 0 {
 			wait.Sleep(ctx, outbox.DefaultRelayPoll)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/figure"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
 )
 
 const (
@@ -69,11 +70,12 @@ func scenarioNames() []string {
 	return n
 }
 
-// insert adds n rows for one destination and key.
+// insert adds n rows for one destination and key. Their ids ascend, as those of outbox.Add do.
 func (s *schema) insert(ctx context.Context, destination, key string, n int) error {
 	_, err := s.testbed.pool.Exec(ctx, fmt.Sprintf(`
 		INSERT INTO %s.outbox (id, lane, destination, keys, payload)
-		SELECT gen_random_uuid(), n %% 64, $1, ARRAY[$2], decode(repeat('2a', %d), 'hex') FROM generate_series(1, $3) n`, s.name, bodySize), destination, key, n)
+		SELECT (left($4, 28) || lpad(to_hex(n), 8, '0'))::uuid, n %% 64, $1, ARRAY[$2], decode(repeat('2a', %d), 'hex')
+		FROM generate_series(1, $3) n`, s.name, bodySize), destination, key, n, store.NewID())
 	return err
 }
 
@@ -104,6 +106,7 @@ type singleRowResult struct {
 	latency  float64
 	firstCPU float64 // of the database's connections, during firstRows
 	wholeCPU float64 // of its connections and workers, during all rows
+	countCPU float64 // of its connections, for one bare count of the waiting rows; not divided by the rows
 }
 
 // measureWaiting measures a single row's latency and database CPU in each scenario, against the first.
@@ -126,18 +129,25 @@ func measureWaiting(ctx context.Context, g *testbed) ([]figure.Row, error) {
 	}
 	var rows []figure.Row
 	for i, sc := range all[1:] {
-		line := func(what, unit string, most float64, by func(singleRowResult) float64) {
-			if by(results[0][0]) > 0 {
-				rows = append(rows, figure.CompareBy(what+" beside "+sc.title+" / an empty table", unit, results[i+1], results[0], by).Most(most))
-			}
-		}
-		line("latency of a row", "ms", 2, func(r singleRowResult) float64 { return r.latency })
-		line("database CPU for a row", "ms/row", 1.3, func(r singleRowResult) float64 { return r.firstCPU })
-		if g.singles > firstRows {
-			line(fmt.Sprintf("database CPU over %d rows", g.singles), "ms/row", 1.3, func(r singleRowResult) float64 { return r.wholeCPU })
-		}
+		rows = append(rows, compareWithEmpty(sc, g.singles, results[i+1], results[0])...)
 	}
 	return rows, nil
+}
+
+func compareWithEmpty(sc backlogScenario, singles int, beside, empty []singleRowResult) []figure.Row {
+	title := " beside " + sc.title + " / an empty table"
+	rows := []figure.Row{figure.CompareBy("latency of a row"+title, "ms", beside, empty, func(r singleRowResult) float64 { return r.latency }).Most(2)}
+	count := figure.Median(figure.Values(beside, func(r singleRowResult) float64 { return r.countCPU }))
+	addCPU := func(what string, n int, by func(singleRowResult) float64) {
+		if row := figure.CompareBy(what+title, "ms/row", beside, empty, by); by(empty[0]) > 0 {
+			rows = append(rows, row.Most(1.3).MeasuredLimit("an empty table plus one bare count of the backlog", 1+count/float64(n)/row.Peer))
+		}
+	}
+	addCPU("database CPU for a row", min(firstRows, singles), func(r singleRowResult) float64 { return r.firstCPU })
+	if singles > firstRows {
+		addCPU(fmt.Sprintf("database CPU over %d rows", singles), singles, func(r singleRowResult) float64 { return r.wholeCPU })
+	}
+	return rows
 }
 
 func measureBacklog(ctx context.Context, g *testbed, sc backlogScenario) (singleRowResult, error) {
@@ -171,13 +181,23 @@ func measureBacklog(ctx context.Context, g *testbed, sc backlogScenario) (single
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(running) }()
-	timed, err := g.timeSingleRows(ctx, s, queue)
+	singles := g.singles
+	if sc.name == emptyTable { // it has no rare count to wait for
+		singles = min(singles, 2*firstRows)
+	}
+	timed, err := g.timeSingleRows(ctx, s, queue, singles)
 	stop()
-	return timed, errors.Join(err, <-ended)
+	if err := errors.Join(err, <-ended); err != nil {
+		return timed, err
+	}
+	before := g.backendCPU(ctx)
+	_, err = g.pool.Exec(ctx, "SET LOCAL jit = off; SELECT count(*) FROM "+s.name+".outbox WHERE state = 'pending' AND due_at IS NULL")
+	timed.countCPU = g.backendCPU(ctx).connectionsSince(before).Seconds() * 1000
+	return timed, err
 }
 
 // timeSingleRows adds rows one by one, each when the last one has arrived, after some that are not counted.
-func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (singleRowResult, error) {
+func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string, singles int) (singleRowResult, error) {
 	arrivals, err := g.ch.ConsumeWithContext(ctx, queue, "", true, false, false, false, nil)
 	if err != nil {
 		return singleRowResult{}, err
@@ -192,7 +212,7 @@ func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (
 	}
 	var waits []float64
 	var before, first databaseCPU
-	for n := range warmUp + g.singles {
+	for n := range warmUp + singles {
 		if n == warmUp {
 			before = g.backendCPU(ctx)
 		}
@@ -208,7 +228,7 @@ func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (
 			waits = append(waits, float64(time.Since(start).Microseconds())/1000)
 		}
 		time.Sleep(rowInterval)
-		if len(waits) == min(firstRows, g.singles) {
+		if len(waits) == min(firstRows, singles) {
 			first = g.backendCPU(ctx)
 		}
 	}
@@ -216,8 +236,8 @@ func (g *testbed) timeSingleRows(ctx context.Context, s *schema, queue string) (
 	perRow := func(used time.Duration, rows int) float64 { return used.Seconds() * 1000 / float64(rows) }
 	return singleRowResult{
 		latency:  figure.Median(waits),
-		firstCPU: perRow(first.connectionsSince(before), min(firstRows, g.singles)),
-		wholeCPU: perRow(last.connectionsSince(before)+last.ended-before.ended, g.singles),
+		firstCPU: perRow(first.connectionsSince(before), min(firstRows, singles)),
+		wholeCPU: perRow(last.connectionsSince(before)+last.ended-before.ended, singles),
 	}, nil
 }
 

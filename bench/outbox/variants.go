@@ -32,8 +32,8 @@ func variants() []variant {
 	return []variant{
 		{name: baseline, prepare: relay(relaySetup{})},
 		{name: "bare", prepare: bareLoop},
-		{name: "small", prepare: relay(relaySetup{}), divisor: smallDivisor},
 		{name: "large", prepare: relay(relaySetup{}), factor: largeFactor},
+		{name: "bare-large", prepare: bareLoop, factor: largeFactor},
 		{name: "watermill", prepare: watermillForwarder, divisor: 10},
 		{name: "published", prepare: relay(relaySetup{aged: true})},
 		{name: "keys-all", prepare: relay(relaySetup{keys: everyRow})},
@@ -44,11 +44,7 @@ func variants() []variant {
 	}
 }
 
-// The large backlog has ten times the rows of the small one.
-const (
-	smallDivisor = 5
-	largeFactor  = 2
-)
+const largeFactor = 10
 
 // baseline is the variant that the others are compared with.
 const baseline = "holdfast"
@@ -130,7 +126,14 @@ func report(g *testbed, results map[string][]result) (rows []figure.Row) {
 	line(" / Watermill's SQL forwarder", "rows/s", baseline, "watermill", rate, 5)
 	line(" / a bare loop", "rows/s", baseline, "bare", rate, 0)
 	line(" / a bare loop, client CPU", "us/row", baseline, "bare", cpu, 0)
-	line(fmt.Sprintf(", %d rows / %d rows", g.rows*largeFactor, g.rows/smallDivisor), "rows/s", "large", "small", rate, 0.95)
+	line(fmt.Sprintf(" / a bare loop, both with %d rows", g.rows*largeFactor), "rows/s", "large", "bare-large", rate, 0)
+	if large, small := results["large"], results[baseline]; len(large) > 0 && len(small) > 0 {
+		row := figure.CompareBy(fmt.Sprintf("relay, %d rows / %d rows", g.rows*largeFactor, g.rows), "rows/s", large, small, rate).Least(0.95)
+		if large, small := results["bare-large"], results["bare"]; len(large) > 0 && len(small) > 0 {
+			row = row.MeasuredLimit("a bare loop on both backlogs", figure.CompareBy("", "", large, small, rate).Ratio)
+		}
+		rows = append(rows, row)
+	}
 	line(fmt.Sprintf(", %d published rows / none", g.published), "rows/s", "published", baseline, rate, 0.9)
 	line(fmt.Sprintf(", %d ordering keys / none", g.rows), "rows/s", "keys-all", baseline, rate, 0.7)
 	line(", 1000 ordering keys / none", "rows/s", "keys-1000", baseline, rate, 0)

@@ -47,12 +47,14 @@ type location struct{ url, schema, size string }
 type benchResults struct {
 	rows       []figure.Row // their names, units and targets
 	ours, peer map[string][]float64
+	limits     map[string][]float64 // the ratios of references
 }
 
 func (t *benchResults) add(row figure.Row, ours, peer float64) {
 	if t.ours[row.Name] == nil {
 		t.rows = append(t.rows, row)
 	}
+	t.limits[row.Name] = append(t.limits[row.Name], row.ReferenceRatio)
 	t.ours[row.Name], t.peer[row.Name] = append(t.ours[row.Name], ours), append(t.peer[row.Name], peer)
 }
 
@@ -60,10 +62,11 @@ func (t *benchResults) add(row figure.Row, ours, peer float64) {
 func benchBoth(b *testing.B, run func(*testing.B, opener, *benchResults)) {
 	var rows []figure.Row
 	on := func(database string, open func(*testing.B) (*testStore, location)) {
-		t := &benchResults{ours: map[string][]float64{}, peer: map[string][]float64{}}
+		t := &benchResults{ours: map[string][]float64{}, peer: map[string][]float64{}, limits: map[string][]float64{}}
 		b.Run(database, func(b *testing.B) { run(b, func() (*testStore, location) { return open(b) }, t) })
 		for _, r := range t.rows {
-			rows = append(rows, figure.Compare(database+": "+r.Name, r.Unit, t.ours[r.Name], t.peer[r.Name]).Least(r.AtLeast).Most(r.AtMost))
+			row := figure.Compare(database+": "+r.Name, r.Unit, t.ours[r.Name], t.peer[r.Name])
+			rows = append(rows, row.Least(r.AtLeast).Most(r.AtMost).MeasuredLimit(r.Reference, figure.Median(t.limits[r.Name])))
 		}
 	}
 	on("SQLite", func(b *testing.B) (*testStore, location) {
@@ -82,6 +85,18 @@ func benchBoth(b *testing.B, run func(*testing.B, opener, *benchResults)) {
 // rates adds a row from the seconds that two contestants took for the same messages.
 func (t *benchResults) rates(name string, least, ours, peer float64) {
 	t.add(figure.Row{Name: name, Unit: "msg/s", AtLeast: least}, float64(*moved)/ours, float64(*moved)/peer)
+}
+
+// reference is a variant that does only the unavoidable work.
+type reference struct {
+	name    string
+	seconds float64
+}
+
+// limitedRates is rates with a measured limit.
+func (t *benchResults) limitedRates(name string, least, ours, peer float64, limit reference) {
+	row := figure.Row{Name: name, Unit: "msg/s", AtLeast: least}.MeasuredLimit(limit.name, peer/limit.seconds)
+	t.add(row, float64(*moved)/ours, float64(*moved)/peer)
 }
 
 // typicalMessage is a parked order with 1 KB of JSON, four ids of its own, and one of six errors.
@@ -164,20 +179,19 @@ func BenchmarkLarge(b *testing.B) {
 		}
 	}
 	questions := map[string]func(*testStore){
-		"list of all":                   list(""),
-		"list by queue":                 list("queue:orders3"),
-		"list by a word that all have":  list("bank"),
-		"list by age":                   list("since:2h"),
-		"list by group":                 list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
-		"list of groups":                func(s *testStore) { s.groups("") },
-		"search by id":                  list("ORD-1000123"),
-		"search by either of two ids":   list("ORD-1000123 OR ORD-1000124"),
-		"search by id and a negation":   list("ORD-1000123 -globex header.tenant!=globex"),
-		"list without a queue":          list("-queue:orders3"),
-		"count by queue":                func(s *testStore) { s.count("queue:orders3") },
-		"count by a word that all have": func(s *testStore) { s.count("bank") },
-		"status":                        func(s *testStore) { s.status() },
-		"one message":                   func(s *testStore) { s.message(123) },
+		"list of all":                  list(""),
+		"list by queue":                list("queue:orders3"),
+		"list by a word that all have": list("bank"),
+		"list by age":                  list("since:2h"),
+		"list by group":                list(failures.Filter("").And("group", broker.Fingerprint("order 1: bank answered 503"))),
+		"list of groups":               func(s *testStore) { s.groups("") },
+		"search by id":                 list("ORD-1000123"),
+		"search by either of two ids":  list("ORD-1000123 OR ORD-1000124"),
+		"search by id and a negation":  list("ORD-1000123 -globex header.tenant!=globex"),
+		"list without a queue":         list("-queue:orders3"),
+		"count by queue":               func(s *testStore) { s.count("queue:orders3") },
+		"status":                       func(s *testStore) { s.status() },
+		"one message":                  func(s *testStore) { s.message(123) },
 	}
 	sizes := fmt.Sprintf(", %d stored / 1000 stored", *large)
 	binary := testenv.Command(b)
@@ -198,11 +212,34 @@ func BenchmarkLarge(b *testing.B) {
 				t.add(figure.Row{Name: name + sizes, Unit: "ms", AtMost: 3}, many*1e3, few*1e3)
 			}
 		}
+		compareCounts(t, small, big)
 		for range 3 {
 			t.add(figure.Row{Name: "resident memory of serve" + sizes, Unit: "MiB", AtMost: 1.1}, servingMemory(b, binary, bigAt), servingMemory(b, binary, smallAt))
 		}
 		t.add(figure.Row{Name: "live heap of a filter that scans" + sizes, Unit: "MiB", AtMost: 1.5}, scanningMemory(big), scanningMemory(small))
 	})
+}
+
+// BenchmarkCount has the one row of BenchmarkLarge whose work grows tenfold, up to [failures.MaxCounted].
+func BenchmarkCount(b *testing.B) {
+	benchBoth(b, func(_ *testing.B, open opener, t *benchResults) {
+		small, _ := open()
+		small.fill(1000, 12)
+		big, _ := open()
+		big.fill(*large, 12)
+		compareCounts(t, small, big)
+	})
+}
+
+func compareCounts(t *benchResults, small, big *testStore) {
+	row := figure.Row{Name: fmt.Sprintf("count by a word that all have, %d stored / 1000 stored", *large), Unit: "ms", AtMost: 3}
+	for range 31 {
+		few := timed(func() { small.count("bank") })
+		many := timed(func() { big.count("bank") })
+		bareFew := timed(func() { small.countStates(1000) })
+		bareMany := timed(func() { big.countStates(min(*large, failures.MaxCounted)) })
+		t.add(row.MeasuredLimit("the peer plus a bare count of the further matches", (few+bareMany-bareFew)/few), many*1e3, few*1e3)
+	}
 }
 
 // scanningMemory returns the largest live heap, in MiB, while a filter reads every message.
@@ -248,10 +285,13 @@ func newRabbit(b *testing.B, queues ...string) *rabbit {
 		must(b, ch.QueueBind(queue, queue, "amq.direct", false, nil))
 	}
 	for i := range *moved {
-		m := typicalMessage("orders0", i).Message
-		r.messages = append(r.messages, amqp.Publishing{Headers: m.Headers, Body: m.Body, MessageId: m.ID, ContentType: m.ContentType, DeliveryMode: amqp.Persistent})
+		r.messages = append(r.messages, publishingOf(typicalMessage("orders0", i).Message))
 	}
 	return r
+}
+
+func publishingOf(m *broker.Message) amqp.Publishing {
+	return amqp.Publishing{Headers: m.Headers, Body: m.Body, MessageId: m.ID, ContentType: m.ContentType, DeliveryMode: amqp.Persistent}
 }
 
 func (r *rabbit) channel() *amqp.Channel {
@@ -262,6 +302,10 @@ func (r *rabbit) channel() *amqp.Channel {
 
 // publish is the bare loop. It has as many messages in flight as a plan of 100,000.
 func (r *rabbit) publish(queue string) {
+	r.publishEach(queue, func(i int) amqp.Publishing { return r.messages[i] })
+}
+
+func (r *rabbit) publishEach(queue string, message func(i int) amqp.Publishing) {
 	const window = 1000
 	ch := r.channel()
 	defer ch.Close()
@@ -271,7 +315,7 @@ func (r *rabbit) publish(queue string) {
 		if i >= window && !(<-confirms).Ack {
 			r.Fatal("a message was refused")
 		}
-		if i < len(r.messages) && ch.Publish("amq.direct", queue, true, false, r.messages[i]) != nil {
+		if i < len(r.messages) && ch.Publish("amq.direct", queue, true, false, message(i)) != nil {
 			r.Fatal("the channel is closed")
 		}
 	}
@@ -301,9 +345,17 @@ func until(ok func() bool) {
 // BenchmarkIngest measures ingest alone, and then a whole server, which also groups.
 func BenchmarkIngest(b *testing.B) {
 	benchBoth(b, func(b *testing.B, open opener, t *benchResults) {
-		r := newRabbit(b, "a.parked", "b.parked", "c.parked")
+		r := newRabbit(b, "a.parked", "b.parked", "c.parked", "committed", "described")
 		r.publish("a.parked")
 		bare := timed(func() { r.take("a.parked") })
+
+		commit := func(queue string, describe bool) float64 {
+			r.publish(queue)
+			s, _ := open()
+			return timed(func() { r.takeAndCommit(queue, s, describe) })
+		}
+		committing := reference{name: "a loop that only commits them", seconds: commit("committed", false)}
+		describing := reference{name: "a loop that only commits them with their groups and words", seconds: commit("described", true)}
 
 		r.publish("b.parked")
 		s, _ := open()
@@ -326,16 +378,16 @@ func BenchmarkIngest(b *testing.B) {
 		defer (&brokerEnv{testStore: s, config: failures.ServerConfig{Brokers: []failures.Broker{{Name: "main", Driver: r.driver, Queues: []string{"c.parked"}}}}}).serve()()
 		served := timed(func() { until(func() bool { return s.status().Books.Arrived == int64(*moved) }) })
 		behind := timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) })
-		t.rates("ingest / taking messages without storing them", 0.8, alone, bare)
+		t.limitedRates("ingest / taking messages without storing them", 0.8, alone, bare, committing)
 		t.rates("grouping / ingest, each alone", 1, grouping, alone)
-		t.rates("ingest while the server also groups / taking messages without storing them", 0.7, served, bare)
+		t.limitedRates("ingest while the server also groups / taking messages without storing them", 0.7, served, bare, describing)
 		t.rates("grouping / ingest, both at once", 0, served+behind, served)
 	})
 }
 
 func BenchmarkPlan(b *testing.B) {
 	benchBoth(b, func(b *testing.B, open opener, t *benchResults) {
-		r := newRabbit(b, "bare", "shovelled", "orders0")
+		r := newRabbit(b, "bare", "shovelled", "orders0", "stored")
 		r.server.Ctl(b, "eval", "rabbit:start_apps([amqp10_client, rabbitmq_shovel]).")
 		s, _ := open()
 		s.fill(*moved, 1)
@@ -361,7 +413,8 @@ func BenchmarkPlan(b *testing.B) {
 			}}, nil)
 			until(full("shovelled"))
 		})
-		t.rates("replay by a plan / a bare pipelined loop", 0.8, plan, bare)
-		t.rates("replay by a plan / a shovel with confirms", 1, plan, shovel)
+		limit := reference{name: "a loop that only reads, marks and publishes them", seconds: timed(func() { r.publishFromStore("stored", s) })}
+		t.limitedRates("replay by a plan / a bare pipelined loop", 0.8, plan, bare, limit)
+		t.limitedRates("replay by a plan / a shovel with confirms", 1, plan, shovel, limit)
 	})
 }

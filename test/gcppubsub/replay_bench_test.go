@@ -3,17 +3,22 @@ package gcppubsub
 import (
 	"flag"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/bench/figure"
+	"github.com/holdfast-mq/holdfast/broker"
 	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-var benchMessages = flag.Int("messages", 10_000, "how many dead letters BenchmarkReplay moves")
+var (
+	benchMessages = flag.Int("messages", 10_000, "how many dead letters BenchmarkReplay moves")
+	benchBatch    = flag.Int("batch", 64, "how many of them it moves at a time")
+)
 
 // BenchmarkReplay times each side until its last acknowledgement. The loop is told how many messages there are, while a
 // replay goes on pulling until it is sure.
@@ -30,21 +35,57 @@ func BenchmarkReplay(b *testing.B) {
 		must(b, s.subs.DeleteSubscription(b.Context(), &pubsubpb.DeleteSubscriptionRequest{Subscription: subName("orders")})) // pstest works on a backlog all the time
 		return float64(n) / s.front.contract.lastAck.Sub(began).Seconds()
 	}
-	var rows []figure.Row
-	for _, batch := range []int{64, 1000} {
-		ours := rate(func(s *testEnv) {
-			d := s.openDriver(b, func(c *driver.Config) { c.ReplayBatch = batch })
-			_, _, err := triage.Replay(b.Context(), d, triage.Place{Queue: "orders-dead"}, triage.ReplayOptions{Queue: "orders"})
+	replay := func(window int) float64 {
+		return rate(func(s *testEnv) {
+			d := s.openDriver(b, func(c *driver.Config) { c.ReplayBatch = *benchBatch })
+			_, _, err := triage.Replay(b.Context(), d, triage.Place{Queue: "orders-dead"}, triage.ReplayOptions{Queue: "orders", Bounds: triage.Bounds{Window: window}})
 			must(b, err)
 		})
-		peer := rate(func(s *testEnv) {
-			for left := n; left > 0; {
-				left -= s.moveBatch(b, batch)
+	}
+	loop := func(s *testEnv) {
+		for left := n; left > 0; {
+			left -= s.moveBatch(b, *benchBatch)
+		}
+	}
+	peer := rate(loop)
+	row := figure.Once(fmt.Sprintf("replay of %d / loop on the SDK, both in batches of %d", n, *benchBatch), "msg/s", replay(0), peer).Least(0.8)
+	if !row.Missed() {
+		must(b, figure.Report([]figure.Row{row}))
+		return
+	}
+	limit := rate(func(s *testEnv) {
+		s.pullAndRelease(b, min(n, 10_000))
+		loop(s)
+	})
+	uncounted := replay(triage.WindowOf(broker.Depth{Messages: n, Approximate: true}))
+	must(b, figure.Report([]figure.Row{
+		row.MeasuredLimit("a loop that also counts them first", limit/peer),
+		figure.Once("the same replay after the count / the loop", "msg/s", uncounted, peer),
+	}))
+}
+
+// pullAndRelease is the only way to count messages through Pub/Sub's API.
+func (s *testEnv) pullAndRelease(b *testing.B, n int) {
+	var releases []*pubsubpb.ModifyAckDeadlineRequest
+	for n > 0 {
+		got, err := s.subs.Pull(b.Context(), &pubsubpb.PullRequest{Subscription: subName("orders-dead"), MaxMessages: 1000})
+		must(b, err)
+		release := &pubsubpb.ModifyAckDeadlineRequest{Subscription: subName("orders-dead")}
+		for _, m := range got.GetReceivedMessages() {
+			release.AckIds = append(release.AckIds, m.GetAckId())
+		}
+		releases = append(releases, release)
+		n -= len(release.GetAckIds())
+	}
+	var all sync.WaitGroup
+	for _, release := range releases {
+		all.Go(func() {
+			if err := s.subs.ModifyAckDeadline(b.Context(), release); err != nil {
+				b.Error(err)
 			}
 		})
-		rows = append(rows, figure.Once(fmt.Sprintf("replay of %d / loop on the SDK, both in batches of %d", n, batch), "msg/s", ours, peer).Least(0.8))
 	}
-	must(b, figure.Report(rows))
+	all.Wait()
 }
 
 func (s *testEnv) moveBatch(b *testing.B, most int) int {

@@ -1,10 +1,10 @@
-// The handler of both Java consumers. It asks the harness's ledger what happens to a message.
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.HttpURLConnection;
 import java.net.SocketTimeoutException;
 import java.net.URI;
 
+/** The handler of both Java consumers. It asks the harness's ledger what happens to a message. */
 class Ledger {
   static class DownException extends RuntimeException {}
 
@@ -35,7 +35,7 @@ class Ledger {
     }
   }
 
-  static void waitASecond() {
+  static void waitOneSecond() {
     try {
       Thread.sleep(1000);
     } catch (InterruptedException e) {
@@ -44,7 +44,8 @@ class Ledger {
   }
 
   private static String call(String method, String path) throws IOException {
-    var request = (HttpURLConnection) URI.create(System.getenv("LEDGER") + path).toURL().openConnection();
+    var request =
+        (HttpURLConnection) URI.create(System.getenv("LEDGER") + path).toURL().openConnection();
     request.setRequestMethod(method);
     request.setReadTimeout(30_000);
     try (var response = request.getInputStream()) {

@@ -46,7 +46,7 @@ public class Service {
     try {
       Ledger.work(properties.getMessageId(), properties.isRedelivered());
     } catch (Ledger.DownException | Ledger.BusyException e) {
-      Ledger.waitASecond();
+      Ledger.waitOneSecond();
       throw new ImmediateRequeueAmqpException("the service is sick");
     }
   }

@@ -65,7 +65,7 @@ func (s *testStore) commitAndAck(rows [][]any, last amqp.Delivery) error {
 	return last.Ack(true)
 }
 
-// publishFromStore publishes the stored messages as they are. Meanwhile it reads the next batch, and writes its states.
+// publishFromStore publishes the stored messages as they are. Meanwhile it reads the next batch, and puts its states in upper case.
 func (r *rabbit) publishFromStore(queue string, s *testStore) {
 	loaded := make(chan amqp.Publishing, referenceBatch)
 	var err error
@@ -97,7 +97,7 @@ func (s *testStore) readAndMark(after int) (batch []amqp.Publishing, err error) 
 				batch = append(batch, publishingOf(stored.Message))
 			}
 		})
-		tx.Exec(`UPDATE {states} SET state = 'measured' WHERE seq > $1 AND seq <= $2`, span...)
+		tx.Exec(`UPDATE {states} SET state = upper(state) WHERE seq > $1 AND seq <= $2`, span...)
 		return nil
 	})
 	if err != nil {

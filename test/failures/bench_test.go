@@ -414,6 +414,7 @@ func BenchmarkPlan(b *testing.B) {
 			until(full("shovelled"))
 		})
 		limit := reference{name: "a loop that only reads, marks and publishes them", seconds: timed(func() { r.publishFromStore("stored", s) })}
+		must(b, s.execSQL(`UPDATE {states} SET state = lower(state)`)) // so that the counters add up again
 		t.limitedRates("replay by a plan / a bare pipelined loop", 0.8, plan, bare, limit)
 		t.limitedRates("replay by a plan / a shovel with confirms", 1, plan, shovel, limit)
 	})

@@ -95,3 +95,15 @@ func isAny(err error, targets ...error) bool {
 func unsupported(format string, args ...any) error {
 	return fmt.Errorf("jetstream: %s: %w", fmt.Sprintf(format, args...), broker.ErrUnsupported)
 }
+
+// consumerStateError is a [broker.ErrMismatch] without that error's text, which is about arguments.
+type consumerStateError struct {
+	source source
+	state  string
+}
+
+func (e *consumerStateError) Error() string {
+	return fmt.Sprintf("jetstream: consumer %v %s", e.source, e.state)
+}
+
+func (e *consumerStateError) Unwrap() error { return broker.ErrMismatch }

@@ -158,7 +158,7 @@ func (t *Takeover) checkUnused(info *jetstream.ConsumerInfo) error {
 }
 
 func (t *Takeover) refuse(why string) error {
-	return fmt.Errorf("jetstream: %w: consumer %v %s", broker.ErrMismatch, t.source, why)
+	return &consumerStateError{source: t.source, state: why}
 }
 
 func (t *Takeover) addWarnings() {

@@ -59,7 +59,7 @@ func (c *conn) checkNoTakeover(ctx context.Context, s source) error {
 	_, found, err := c.readBookmark(ctx, s)
 	switch {
 	case found:
-		return fmt.Errorf("jetstream: the takeover of consumer %v is incomplete: %w; run: holdfast takeover %v", s, broker.ErrMismatch, s)
+		return &consumerStateError{source: s, state: "is missing, because its takeover is incomplete; run: holdfast takeover " + s.String()}
 	case errors.Is(err, broker.ErrPermission): // a service may be limited to its own consumer
 		return nil
 	}

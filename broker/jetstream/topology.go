@@ -71,8 +71,8 @@ func checkConsumable(s source, cfg jetstream.ConsumerConfig) error {
 	}
 	switch {
 	case cfg.DeliverSubject != "":
-		return fmt.Errorf("jetstream: consumer %v is a push consumer: %w; do not delete it, or its position is lost. "+
-			"To make a pull consumer at that position, run: holdfast takeover %v", s, broker.ErrMismatch, s)
+		return &consumerStateError{source: s, state: "is a push consumer. Do not delete it, or its position is lost. " +
+			"To make a pull consumer at that position, run: holdfast takeover " + s.String()}
 	case cfg.AckPolicy != jetstream.AckExplicitPolicy:
 		return refuse("does not acknowledge each message by itself; it needs the ack policy explicit")
 	case cfg.HeadersOnly:

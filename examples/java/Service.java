@@ -10,6 +10,7 @@ import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.http.ResponseEntity;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PostMapping;
@@ -57,6 +58,14 @@ public class Service {
   })
   ResponseEntity<String> outage(Exception e) {
     return ResponseEntity.status(503).header("Holdfast-Verdict", "outage").body(e.toString());
+  }
+
+  @ExceptionHandler(TransactionSystemException.class)
+  ResponseEntity<String> failedRollback(TransactionSystemException e) {
+    if (e.getApplicationException() instanceof DataAccessResourceFailureException lost) {
+      return outage(lost);
+    }
+    throw e;
   }
 
   /** Starts the web server. */

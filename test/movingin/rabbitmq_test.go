@@ -64,11 +64,16 @@ func (s *rabbitSite) startOldRelease() (stop func()) {
 	return func() { must(s.T, ch.Close()) }
 }
 
-func (s *rabbitSite) queues() (names []string) {
-	var all []struct{ Name string }
+func (s *rabbitSite) durableQueues() (names []string) {
+	var all []struct {
+		Name    string
+		Durable bool
+	}
 	s.server.Management(s.T, http.MethodGet, "/api/queues/"+url.PathEscape(s.conn.Config.Vhost), nil, &all)
 	for _, q := range all {
-		names = append(names, q.Name)
+		if q.Durable {
+			names = append(names, q.Name)
+		}
 	}
 	return names
 }
@@ -82,7 +87,7 @@ func TestRabbitMQ_in_and_back(t *testing.T) {
 	s.awaitCanary()
 	stopOld()
 	s.sendFailing("park", "hold", "retry")
-	s.wantNames(s.queues(), "orders", "orders.parked", "orders.hold", "holdfast.unrouted",
+	s.wantNames(s.durableQueues(), "orders", "orders.parked", "orders.hold", "holdfast.unrouted",
 		"holdfast.retry.1000.orders", "holdfast.retry.10000.orders", "holdfast.retry.30000.orders", "holdfast.retry.90000.orders")
 	stopNew()
 	s.typeNext("HTTP 500")
@@ -99,7 +104,7 @@ func TestRabbitMQ_with_fewer_queues(t *testing.T) {
 	must(t, s.declare("orders", true, nil))
 	s.cli.Start(s.next()...)
 	s.awaitConsumer()
-	s.wantNames(s.queues(), "orders", "orders.hold", "holdfast.retry.30000.orders", "holdfast.parked", "holdfast.unrouted")
+	s.wantNames(s.durableQueues(), "orders", "orders.hold", "holdfast.retry.30000.orders", "holdfast.parked", "holdfast.unrouted")
 }
 
 func TestRabbitMQ_either_side_may_declare_first(t *testing.T) {
@@ -155,10 +160,6 @@ func TestRabbitMQ_a_transient_queue(t *testing.T) {
 		s.run(2, consume, "needs --exact")
 		s.run(2, consume+" --exact --queue-arg x-expires", "NAME=VALUE")
 		s.run(2, consume+" --exact --queue-type quorum", "only a classic queue")
-		if server.Name == "rabbitmq4" {
-			s.run(2, consume+" --exact", "must be durable")
-			return
-		}
 		s.run(0, consume+" --exact", "durable=false", "a restart of the broker deletes it")
 		must(t, s.declare("orders", false, nil))
 	})

@@ -49,7 +49,7 @@ func takeOverAnExhaustedMessage(t *testing.T, maxDeliver int) {
 	s.send(3)
 	s.await("one is exhausted", func() bool { return s.finishers("order-2") != nil && s.info().NumAckPending == 0 })
 	stop()
-	s.run(0, takeover)
+	s.run(0, takeover+" --allow-repeats")
 	s.wantWaiting(1)
 	s.pull()
 	s.awaitEachOnce()

@@ -104,6 +104,9 @@ func (c StoreConfig) postgres() storeBackend {
 	}
 }
 
+// SQLiteURL returns the URL of the store in a file.
+func SQLiteURL(path string) string { return "sqlite:" + strings.ReplaceAll(path, "%", "%25") }
+
 func (c StoreConfig) sqlite(file string) (storeBackend, error) {
 	if c.Schema != "" {
 		return storeBackend{}, fmt.Errorf("%w: SQLite has no schemas: name the tables by a prefix", store.ErrConfig)

@@ -72,7 +72,7 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 		return fmt.Errorf("cannot make a temporary copy: %w: set TMPDIR to a folder that you may write to", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	k, err := f.load(r, "sqlite:"+filepath.Join(folder, "copy.db"))
+	k, err := f.load(r, app.SQLiteURL(filepath.Join(folder, "copy.db")))
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ func (r *run) openStoreServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	url, file := "sqlite:"+strings.ReplaceAll(filepath.Join(dir, "store.db"), "%", "%25"), filepath.Join(dir, "serve.yaml")
+	url, file := app.SQLiteURL(filepath.Join(dir, "store.db")), filepath.Join(dir, "serve.yaml")
 	db, err := app.OpenStore(ctx, app.StoreConfig{URL: url})
 	if err != nil {
 		return err

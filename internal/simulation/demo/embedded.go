@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 )
 
@@ -41,7 +41,7 @@ func LedgerIn(dir string) string { return filepath.Join(dir, "ledger") }
 
 // StoreIn is the URL of the failure store in a demo's folder.
 func StoreIn(dir string) string {
-	return "sqlite:" + strings.ReplaceAll(filepath.Join(dir, "store.db"), "%", "%25")
+	return app.SQLiteURL(filepath.Join(dir, "store.db"))
 }
 
 // BrokerIn is the folder of the embedded broker in a demo's folder.

@@ -11,6 +11,7 @@ import (
 var tests = map[string]string{
 	"embedded": "TestEmbedded", "everybroker": "TestEverybroker", "orders": "TestOrders", "rabbitmq": "TestRabbitMQ", "sidecar": "TestSidecar", "unittest": "its own",
 	"tutorial": "TestTheTutorialWorksAsTyped in test/readme", "workers": "TestWorkers",
+	"python": "test/packages", "node": "test/packages", "java": "TestTheSpringBootControllerBillsEachOrderOnce in test/neighbours",
 }
 
 func TestEachExample_is_run_by_a_test(t *testing.T) {

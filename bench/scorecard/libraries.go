@@ -128,7 +128,7 @@ var libraries = []library{
 		name: "watermill-kafka", title: "Watermill on Kafka", kafka: true, command: []string{"./watermill", "-kafka"},
 		versionSource: [2]string{"go.mod", `watermill(?:-kafka/v3)? v(\S+)`},
 		settings:      "A consumer group with `DefaultSaramaSubscriberConfig`, which runs one handler for each partition. The `PoisonQueueWithFilter`, `Retry` and `Recoverer` middleware.",
-		reaction:      "The record is nacked, and runs again in place after a `NackResendSleep` of a second. We found no middleware that gives up partitions, so a sick replica keeps them.",
+		reaction:      "The record is nacked, and runs again in place after a `NackResendSleep` of a second. We know of no middleware that gives up partitions, so a sick replica keeps them.",
 		sources:       []string{"[Kafka](https://watermill.io/pubsubs/kafka/)", "[middleware](https://watermill.io/docs/middlewares/)"},
 	},
 	{

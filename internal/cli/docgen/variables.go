@@ -34,6 +34,7 @@ var meanings = map[string]string{
 	"HOLDFAST_PAYLOAD_FIELD":   "default of `--payload-field`",
 	"VISUAL":                   "the editor for a message's body",
 	"EDITOR":                   "used if `VISUAL` is not set",
+	"ComSpec":                  "the shell that starts the editor on Windows",
 	"NO_COLOR":                 "turns colours off. Colours and progress appear only on terminals",
 	"XDG_CONFIG_HOME":          "the folder under which logins are saved",
 	"APPDATA":                  "used if `XDG_CONFIG_HOME` is not set",

@@ -102,7 +102,7 @@ func (b *Broker) commitFirstOffsets(ctx context.Context, src source) error {
 	results, err := b.cluster.admin.CommitOffsets(ctx, src.group, starts)
 	err = cmp.Or(err, results.Error())
 	if err == nil {
-		declarelog.Createdf(ctx, "the offsets of %v, with start=%s", src, cmp.Or(b.conf.Start, StartEarliest))
+		declarelog.Createdf(ctx, "the offsets of %v, which had none", src)
 	}
 	if isMembersOnly(err) { // one of them was faster, or they read other topics
 		b.cluster.declared.Store(src, true)

@@ -10,24 +10,14 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// Takeover is a plan to replace a durable push consumer with a pull consumer of the same name, filter and position, or
-// to undo that. The name stays, so that an old release fails to start, and does not create its consumer anew.
-// The fields describe the plan. It is not safe for concurrent use.
-type Takeover struct {
-	// Done means that the consumer is of the wanted kind already.
-	Done bool
+var _ optional.TakeoverPlanner = (*Broker)(nil)
 
-	// Start is the stream sequence from which the new consumer reads.
-	Start uint64
-
-	// MaxRepeats is how many finished messages may run again. The server does not say which ones were
-	// acknowledged after the first that was not.
-	MaxRepeats uint64
-
-	// Warnings should be shown before the plan is applied.
-	Warnings []string
+// takeover keeps the consumer's name, so that an old release fails to start, and does not create its consumer anew.
+type takeover struct {
+	optional.Takeover
 
 	conn     *conn
 	source   source
@@ -39,9 +29,8 @@ type Takeover struct {
 	method   startMethod
 }
 
-// PlanTakeover plans the takeover of queue, or with undo the way back. It changes nothing. If the consumer is in use,
-// the error is [broker.ErrMismatch].
-func (b *Broker) PlanTakeover(ctx context.Context, queue string, undo bool) (*Takeover, error) {
+// PlanTakeover is for the command holdfast takeover. If the consumer is in use, the error is [broker.ErrMismatch].
+func (b *Broker) PlanTakeover(ctx context.Context, queue string, undo bool) (*optional.Takeover, error) {
 	s, err := parseSource(queue)
 	if err != nil {
 		return nil, err
@@ -57,12 +46,13 @@ func (b *Broker) PlanTakeover(ctx context.Context, queue string, undo bool) (*Ta
 	if err != nil {
 		return nil, err
 	}
-	t := &Takeover{conn: c, source: s, undo: undo, stream: stream.CachedInfo()}
+	t := &takeover{conn: c, source: s, undo: undo, stream: stream.CachedInfo()}
+	t.Apply = t.apply
 	if err := t.locate(ctx); err != nil {
 		return nil, err
 	}
 	if t.Done {
-		return t, nil
+		return &t.Takeover, nil
 	}
 	if err := t.checkUnused(t.current); err != nil {
 		return nil, err
@@ -70,11 +60,11 @@ func (b *Broker) PlanTakeover(ctx context.Context, queue string, undo bool) (*Ta
 	t.Start = t.bookmark.Start
 	t.method = t.chooseStartMethod()
 	t.addWarnings()
-	return t, nil
+	return &t.Takeover, nil
 }
 
 // locate finds the position and the push consumer's settings, in the consumer or in a bookmark that was left behind.
-func (t *Takeover) locate(ctx context.Context) error {
+func (t *takeover) locate(ctx context.Context) error {
 	left, found, err := t.conn.readBookmark(ctx, t.source)
 	if err != nil {
 		return err
@@ -98,7 +88,7 @@ func (t *Takeover) locate(ctx context.Context) error {
 	return nil
 }
 
-func (t *Takeover) locateInConsumer() (err error) {
+func (t *takeover) locateInConsumer() (err error) {
 	cfg := t.current.Config
 	switch {
 	case isPush(cfg) == t.undo:
@@ -145,7 +135,7 @@ func mayHaveStranded(info *jetstream.ConsumerInfo) bool {
 // minus subtracts, but not below zero.
 func minus(a, b uint64) uint64 { return a - min(a, b) }
 
-func (t *Takeover) checkUnused(info *jetstream.ConsumerInfo) error {
+func (t *takeover) checkUnused(info *jetstream.ConsumerInfo) error {
 	switch {
 	case info == nil:
 	case info.PushBound:
@@ -157,11 +147,11 @@ func (t *Takeover) checkUnused(info *jetstream.ConsumerInfo) error {
 	return nil
 }
 
-func (t *Takeover) refuse(why string) error {
+func (t *takeover) refuse(why string) error {
 	return &consumerStateError{source: t.source, state: why}
 }
 
-func (t *Takeover) addWarnings() {
+func (t *takeover) addWarnings() {
 	push := t.bookmark.Push
 	if t.resumed {
 		t.warnf("an earlier takeover was interrupted; the position comes from its consumer %v", bookmarkOf(t.source))
@@ -181,22 +171,21 @@ func (t *Takeover) addWarnings() {
 	}
 }
 
-func (t *Takeover) warnOfDeliverPolicy() {
+func (t *takeover) warnOfDeliverPolicy() {
 	t.warnf("to skip and repeat nothing, the push consumer starts by sequence, and not with its old deliver policy %s. "+
 		"A client that asks for that policy will not start: let it bind to the consumer instead", jsonText(t.bookmark.Push.DeliverPolicy))
 }
 
-func (t *Takeover) warnf(format string, args ...any) {
+func (t *takeover) warnf(format string, args ...any) {
 	t.Warnings = append(t.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (t *Takeover) isWorkQueue() bool { return t.stream.Config.Retention == jetstream.WorkQueuePolicy }
+func (t *takeover) isWorkQueue() bool { return t.stream.Config.Retention == jetstream.WorkQueuePolicy }
 
 // replaceTimeout bounds the steps that a cancelled context must not interrupt.
 const replaceTimeout = time.Minute
 
-// Apply carries out the plan, and may add to its Warnings. After an error, a new plan continues the work.
-func (t *Takeover) Apply(ctx context.Context) error {
+func (t *takeover) apply(ctx context.Context) error {
 	if t.Done {
 		return t.conn.removeConsumer(ctx, bookmarkOf(t.source))
 	}
@@ -212,7 +201,7 @@ func (t *Takeover) Apply(ctx context.Context) error {
 }
 
 // prepare does all that can fail without harm.
-func (t *Takeover) prepare(ctx context.Context) error {
+func (t *takeover) prepare(ctx context.Context) error {
 	if t.current == nil {
 		return nil
 	}
@@ -236,7 +225,7 @@ func (t *Takeover) prepare(ctx context.Context) error {
 	return t.conn.writeBookmark(ctx, t.source, t.bookmark)
 }
 
-func (t *Takeover) replace(ctx context.Context) error {
+func (t *takeover) replace(ctx context.Context) error {
 	if t.current != nil {
 		if err := t.conn.removeConsumer(ctx, t.source); err != nil {
 			return err

@@ -28,7 +28,7 @@ const (
 	startAtEnd // the policy is "new", and no message waits
 )
 
-func (t *Takeover) chooseStartMethod() startMethod {
+func (t *takeover) chooseStartMethod() startMethod {
 	caughtUp := t.current != nil && t.current.NumPending == 0 && t.current.NumAckPending == 0
 	switch {
 	case t.isWorkQueue():
@@ -42,12 +42,12 @@ func (t *Takeover) chooseStartMethod() startMethod {
 }
 
 // canReset reports whether the server can move the push consumer to a sequence.
-func (t *Takeover) canReset() bool {
+func (t *takeover) canReset() bool {
 	policies := []jetstream.DeliverPolicy{jetstream.DeliverAllPolicy, jetstream.DeliverByStartSequencePolicy, jetstream.DeliverByStartTimePolicy}
 	return versionAtLeast(t.conn.nc.ConnectedServerVersion(), 2, 14) && slices.Contains(policies, t.bookmark.Push.DeliverPolicy)
 }
 
-func (t *Takeover) createSuccessor(ctx context.Context) error {
+func (t *takeover) createSuccessor(ctx context.Context) error {
 	cfg := t.bookmark.Push
 	if !t.undo {
 		cfg = pullConfig(cfg)
@@ -64,13 +64,13 @@ func (t *Takeover) createSuccessor(ctx context.Context) error {
 	}
 }
 
-func (t *Takeover) createBySequence(ctx context.Context, cfg jetstream.ConsumerConfig) error {
+func (t *takeover) createBySequence(ctx context.Context, cfg jetstream.ConsumerConfig) error {
 	cfg.Metadata = metadataWithConfig(t.bookmark.Push)
 	return t.conn.addConsumer(ctx, t.source, startingAt(t.bookmark.Start, cfg))
 }
 
 // createAndReset keeps the consumer paused until it is at its position, or an early subscriber would get the history.
-func (t *Takeover) createAndReset(ctx context.Context, cfg jetstream.ConsumerConfig) error {
+func (t *takeover) createAndReset(ctx context.Context, cfg jetstream.ConsumerConfig) error {
 	c, s := t.conn, t.source
 	cfg.PauseUntil = new(time.Now().AddDate(100, 0, 0))
 	if err := c.addConsumer(ctx, s, cfg); err != nil {
@@ -92,7 +92,7 @@ func (t *Takeover) createAndReset(ctx context.Context, cfg jetstream.ConsumerCon
 }
 
 // createAtEnd starts by sequence after all if a message has arrived since the plan, because it might be skipped.
-func (t *Takeover) createAtEnd(ctx context.Context, cfg jetstream.ConsumerConfig) error {
+func (t *takeover) createAtEnd(ctx context.Context, cfg jetstream.ConsumerConfig) error {
 	if err := t.conn.addConsumer(ctx, t.source, cfg); err != nil {
 		return err
 	}

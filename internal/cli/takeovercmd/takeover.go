@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 type takeover struct {
@@ -44,7 +45,7 @@ func NewTakeover(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func (t *takeover) run(ctx context.Context, b app.Broker) error {
-	planner, ok := b.(app.TakeoverPlanner)
+	planner, ok := b.(optional.TakeoverPlanner)
 	if !ok {
 		return cmdutil.Usagef("takeover is for JetStream's push consumers: on this broker, consume the queue as it is")
 	}
@@ -65,7 +66,7 @@ func (t *takeover) run(ctx context.Context, b app.Broker) error {
 	return t.report(plan)
 }
 
-func (t *takeover) apply(ctx context.Context, plan *app.Takeover) error {
+func (t *takeover) apply(ctx context.Context, plan *optional.Takeover) error {
 	if !plan.Done {
 		if err := t.Confirm(ctx, "Replace %s with a %s consumer that starts at sequence %d?", t.queue, t.kind(), plan.Start); err != nil {
 			return err
@@ -75,7 +76,7 @@ func (t *takeover) apply(ctx context.Context, plan *app.Takeover) error {
 	return plan.Apply(ctx)
 }
 
-func (t *takeover) flushWarnings(plan *app.Takeover) {
+func (t *takeover) flushWarnings(plan *optional.Takeover) {
 	for _, text := range plan.Warnings {
 		t.Warnf("%s", text)
 	}
@@ -89,7 +90,7 @@ func (t *takeover) kind() string {
 	return "pull"
 }
 
-func (t *takeover) report(plan *app.Takeover) error {
+func (t *takeover) report(plan *optional.Takeover) error {
 	if t.JSON() {
 		return t.EmitJSON(map[string]any{
 			"type": "result", "queue": t.queue, "kind": t.kind(), "changed": !plan.Done && !t.dryRun, "start": plan.Start, "max_repeats": plan.MaxRepeats,

@@ -17,6 +17,7 @@ const (
 	returnSuffix   = ".return"
 	unroutedSuffix = ".unrouted"
 	retryInfix     = ".retry."
+	keyedInfix     = "-keyed."
 	replayInfix    = ".replay."
 	receiptsInfix  = ".receipts."
 	crashesInfix   = ".crashes."
@@ -47,6 +48,16 @@ func (n Namespace) Strays() string { return string(n) + unroutedSuffix }
 // another delay is another queue and a rolling deploy never declares one name with two arguments.
 func (n Namespace) Rung(source string, d time.Duration) string {
 	return nameOrHash(n.SharedRung(d)+".", source)
+}
+
+// KeyedRung names the delay queue, and its exchange, that take the place of [Namespace.Rung] with [Source.KeepKey].
+func (n Namespace) KeyedRung(source string, d time.Duration) string {
+	return nameOrHash(n.SharedRung(d)+keyedInfix, source)
+}
+
+// KeyedReturn is the exchange that leads back to a source with [Source.KeepKey].
+func (n Namespace) KeyedReturn(source string) string {
+	return nameOrHash(n.Return()+keyedInfix, source)
 }
 
 // SharedRung names the delay queue, and its exchange, that all server-named sources share.
@@ -149,7 +160,7 @@ func (n Namespace) Place(name string) Place {
 	case !ours:
 	case rest == "":
 		return PlaceExchange
-	case rest == returnSuffix:
+	case rest == returnSuffix, strings.HasPrefix(rest, returnSuffix+keyedInfix):
 		return PlaceReturn
 	case rest == unroutedSuffix:
 		return PlaceStrays
@@ -185,6 +196,10 @@ func (n Namespace) Leads(exchange, source string) bool {
 		return true
 	case strings.HasPrefix(rest, replayInfix):
 		return exchange == n.Replay(source)
+	case strings.HasPrefix(rest, returnSuffix+keyedInfix):
+		return exchange == n.KeyedReturn(source) || source == n.Strays()
+	case exchange == source && strings.HasPrefix(rest, retryInfix): // a keyed delay queue has an exchange of its name
+		return strings.Contains(rest, keyedInfix)
 	default:
 		delay, rung := strings.CutPrefix(rest, retryInfix)
 		return rung && delay != "" && strings.Trim(delay, "0123456789") == ""
@@ -204,7 +219,7 @@ func (n Namespace) Declares() Topology {
 	}
 }
 
-// WayBack is the return binding, the only thing that Holdfast adds to a source queue.
+// WayBack is the binding by which copies return to a source queue.
 func (n Namespace) WayBack(source string) Binding {
 	return Binding{Source: n.Return(), Destination: source, Key: source}
 }
@@ -216,13 +231,30 @@ type Source struct {
 	QuorumRungs  bool
 	Hold         bool // messages can be held for it
 	SharedParked bool
+
+	// KeepKey makes copies return with the routing key of their original, for other clients that read the queue.
+	// Otherwise their key is the queue's name. It has no effect on a server-named queue.
+	KeepKey bool
+}
+
+func (s Source) keepsKey() bool { return s.KeepKey && !ServerNamed(s.Queue) }
+
+// DeclaresWayBack returns the part of [Namespace.DeclaresFor] that leads back to the source.
+func (n Namespace) DeclaresWayBack(s Source) Topology {
+	t := n.Declares()
+	t.Bindings = append(t.Bindings, n.WayBack(s.Queue)) // also with KeepKey, for the copies of consumers without it
+	if s.keepsKey() {
+		name := n.KeyedReturn(s.Queue)
+		t.Exchanges = append(t.Exchanges, Exchange{Name: name, Type: "fanout", Durable: true, Arguments: map[string]any{ArgAlternate: n.Strays()}})
+		t.Bindings = append(t.Bindings, Binding{Source: name, Destination: s.Queue, Key: s.Queue})
+	}
+	return t
 }
 
 // DeclaresFor returns the topology that a consumer of the source declares at startup. The source
 // itself must exist.
 func (n Namespace) DeclaresFor(s Source) Topology {
-	t := n.Declares()
-	t.Bindings = append(t.Bindings, n.WayBack(s.Queue))
+	t := n.DeclaresWayBack(s)
 	for _, d := range s.Rungs {
 		n.addDelayQueue(&t, s, d)
 	}
@@ -243,7 +275,7 @@ func (n Namespace) DeclaresFor(s Source) Topology {
 //
 // Server-named sources share theirs all the same: they are gone with their client, and would leave
 // queues behind. The exchange is a fanout then, which ignores the key, so that the key can name the
-// source until the message returns.
+// source until the message returns. With KeepKey, fanout exchanges on both sides leave the key to the message.
 func (n Namespace) addDelayQueue(t *Topology, s Source, d time.Duration) {
 	q := Queue{Type: "classic", Durable: true, Arguments: map[string]any{ArgMessageTTL: d.Milliseconds(), ArgDeadLetterExchange: n.Return()}}
 	if s.QuorumRungs {
@@ -252,12 +284,19 @@ func (n Namespace) addDelayQueue(t *Topology, s Source, d time.Duration) {
 	}
 	exchange := n.Exchange()
 	q.Name = n.Rung(s.Queue, d)
-	if ServerNamed(s.Queue) {
+	switch {
+	case ServerNamed(s.Queue):
 		q.Name = n.SharedRung(d)
 		exchange = q.Name
-		t.Exchanges = append(t.Exchanges, Exchange{Name: exchange, Type: "fanout", Durable: true})
-	} else {
+	case s.keepsKey():
+		q.Name = n.KeyedRung(s.Queue, d)
+		q.Arguments[ArgDeadLetterExchange] = n.KeyedReturn(s.Queue)
+		exchange = q.Name
+	default:
 		q.Arguments[ArgDeadLetterKey] = s.Queue
+	}
+	if exchange == q.Name {
+		t.Exchanges = append(t.Exchanges, Exchange{Name: exchange, Type: "fanout", Durable: true})
 	}
 	t.Queues = append(t.Queues, q)
 	t.Bindings = append(t.Bindings, Binding{Source: exchange, Destination: q.Name, Key: q.Name})

@@ -68,7 +68,10 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 
 // sentByHoldfast reports whether Holdfast had sent m to the queue of d, for its consumer.
 func sentByHoldfast(m *broker.Stored, d Death) bool {
-	return m.Capture != nil && !expiry.IsDelay(d.Queue) && (strings.HasSuffix(d.Exchange, ".replay."+d.Queue) || strings.HasSuffix(d.Exchange, ".return"))
+	ours := slices.ContainsFunc([]string{".replay." + d.Queue, ".return-keyed." + d.Queue, ".return"}, func(suffix string) bool {
+		return strings.HasSuffix(d.Exchange, suffix)
+	})
+	return m.Capture != nil && !expiry.IsDelay(d.Queue) && ours
 }
 
 // endedADelay reports whether an expiry in queue was the end of a delay, given a route that does not lead

@@ -189,7 +189,7 @@ func (b *Broker) declareLayout(ctx context.Context, c *conn, l layout) (found de
 func (b *Broker) layout(c *conn, sub broker.Subscription) layout {
 	n := namesOf(b.conf.Namespace)
 	return layout{
-		names: n, queue: sub.Queue, delays: sub.Rungs, delayQueueType: b.conf.Rungs,
+		names: n, queue: sub.Queue, delays: sub.Rungs, delayQueueType: b.conf.Rungs, keepKey: b.endpoint.url.KeepRoutingKey,
 		sharedParked: b.conf.SharedParked, parked: n.Parked(sub.Queue, b.conf.SharedParked), server: c.server,
 	}
 }
@@ -207,7 +207,8 @@ func (b *Broker) HoldPlace(queue string) string { return topology.Hold(queue) }
 
 // RetryPlace returns where the retries of queue wait for that delay. It does not ask the broker.
 func (b *Broker) RetryPlace(queue string, delay time.Duration) string {
-	return namesOf(b.conf.Namespace).Rung(queue, delay)
+	l := layout{names: namesOf(b.conf.Namespace), queue: queue, keepKey: b.endpoint.url.KeepRoutingKey}
+	return l.returnPath().delayQueue(delay)
 }
 
 // Close implements [broker.Broker]. It takes [broker.Parting] at most, whatever the broker does. Publishes that are not

@@ -51,7 +51,7 @@ type Config struct {
 	// URL is amqp://user:password@host:port/vhost, or amqps. Reserved
 	// characters in user, password and vhost are percent-encoded. The query
 	// may carry heartbeat, connection_timeout, channel_max, auth_mechanism,
-	// cacertfile, certfile, keyfile, verify and server_name_indication; a field
+	// cacertfile, certfile, keyfile, verify, server_name_indication and keep_routing_key; a field
 	// that is set takes precedence. For the nodes of a cluster, join hosts or
 	// whole URLs by commas. Required.
 	URL string

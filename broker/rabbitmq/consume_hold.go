@@ -152,7 +152,8 @@ func (r *holdReturner) publishReturn(_ context.Context, l *rawMessage, _ broker.
 	if l.capture != nil {
 		id = l.capture.ID
 	}
-	s.copies.publish(&publishRequest{exchange: s.names.Return(), key: s.sub.Queue, msg: m, size: size + len(m.Body), done: func(err error) {
+	key := s.returnPath.key(l.msg.Origin.Key)
+	s.copies.publish(&publishRequest{exchange: s.returnPath.exchange(), key: key, msg: m, size: size + len(m.Body), done: func(err error) {
 		switch {
 		case err == nil:
 			s.notify(broker.Notice{Kind: broker.NoticeReturned, Text: id})

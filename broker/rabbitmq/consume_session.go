@@ -34,6 +34,7 @@ type session struct {
 	settling           inflightCounter
 	receipts           receiptPublisher
 	replayOutcomeBytes atomic.Int64 // of the replay outcomes that wait among the copies
+	returnPath         returnPath
 	returnRoute        returnRoute
 
 	clockSync inflightCounter // see [brokerClock.startSync]
@@ -84,7 +85,7 @@ func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscr
 	}
 	source, holds := l.source.queueType, l.source.supportsHold(sub.Queue)
 	s := &session{
-		broker: b, conns: over, conn: c, ch: ch, sub: sub, queueType: source, names: l.names, parked: l.parked,
+		broker: b, conns: over, conn: c, ch: ch, sub: sub, queueType: source, names: l.names, parked: l.parked, returnPath: l.returnPath(),
 		rpc: make(chan struct{}, 1), stopped: make(chan struct{}), paused: true, changed: make(chan struct{}),
 		capabilities: broker.Capabilities{
 			Broker: c.server.String(), Delay: true, Hold: holds, Replies: sub.Replies, Stamp: true, MaxHeaders: transitHeaderLimit,

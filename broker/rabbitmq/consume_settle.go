@@ -45,7 +45,7 @@ func (d *delivery) settle(what broker.Settlement, done func(error)) {
 			d.onSettled(classified(broker.ErrUnsupported, "no delay queue of %v was declared", what.Delay), done)
 			return
 		}
-		exchange, key := s.delayRoute(what.Delay)
+		exchange, key := s.returnPath.toDelayQueue(what.Delay, d.msg.Origin.Key)
 		d.copyThenAck(what.Capture, exchange, key, done)
 	case broker.FateHold:
 		if !s.capabilities.Hold {
@@ -58,14 +58,6 @@ func (d *delivery) settle(what broker.Settlement, done func(error)) {
 	default:
 		d.onSettled(classified(broker.ErrUnsupported, "no such fate: %d", what.Fate), done)
 	}
-}
-
-// delayRoute is where a copy that waits for delay is published to.
-func (s *session) delayRoute(delay time.Duration) (exchange, key string) {
-	if topology.ServerNamed(s.sub.Queue) {
-		return s.names.SharedRung(delay), s.sub.Queue
-	}
-	return s.names.Exchange(), s.names.Rung(s.sub.Queue, delay)
 }
 
 // withBrokerTime returns c with its failure time corrected to the broker's clock. The hold is timed from it.
@@ -88,7 +80,7 @@ func (d *delivery) requeueAsCopy(c *broker.Capture, done func(error)) {
 	if d.nearDeliveryLimit(c.Crashes) {
 		through = s.urgentCopies
 	}
-	d.publishCopy(through.publishWhole, c, s.names.Return(), s.sub.Queue, transitHeaderLimit, func(err error) {
+	d.publishCopy(through.publishWhole, c, s.returnPath.exchange(), s.returnPath.key(d.msg.Origin.Key), transitHeaderLimit, func(err error) {
 		if errors.Is(err, broker.ErrRefused) && s.capabilities.Hold {
 			due := *c
 			due.FailedAt = time.Time{}

@@ -12,7 +12,9 @@
 //	<queue>.hold              held messages
 //	<queue>.parked            parked messages, or one shared <ns>.parked
 //
+// A copy returns with the queue's name as its routing key. With keep_routing_key=true in the URL it has its original key,
+// and takes the way through <ns>.retry.<ms>-keyed.<queue> and <ns>.return-keyed.<queue>.
+//
 // The default exchange is used for replies, and for an outlet without a
-// destination. Nothing is added to a source queue but its binding to
-// <ns>.return.
+// destination. Nothing is added to a source queue but bindings.
 package rabbitmq

@@ -150,9 +150,11 @@ func (t *copyRouter) route(ctx context.Context, a broker.Action) (exchange, key 
 		}
 		t.routes[w] = exchange
 	}
-	if !a.Fresh || w.direct {
-		// As from a delay queue or a hold: the key says which queue.
+	if w.direct {
 		return exchange, to.Queue, nil
+	}
+	if !a.Fresh { // as from a delay queue or a hold
+		return exchange, t.layoutOf(to.Queue).returnPath().key(to.Key), nil
 	}
 	return exchange, to.Key, checkShortStrings(to.Key)
 }
@@ -175,10 +177,15 @@ func checkShortStrings(texts ...string) error {
 	return nil
 }
 
+func (t *copyRouter) layoutOf(queue string) layout {
+	l := t.layout
+	l.queue = queue
+	return l
+}
+
 // declareRoute makes sure that the queue is there, and declares the route to it.
 func (t *copyRouter) declareRoute(ctx context.Context, w routeKey) (exchange string, err error) {
-	l := t.layout
-	l.queue = w.queue
+	l := t.layoutOf(w.queue)
 	d := &declarer{layout: l, ctx: ctx, conn: t.conn}
 	defer d.close()
 	if err := d.checkQueueExists(); err != nil {
@@ -193,10 +200,8 @@ func (t *copyRouter) declareRoute(ctx context.Context, w routeKey) (exchange str
 	if w.fresh {
 		return l.Replay(w.queue), d.declareReplayExchange()
 	}
-	if err := d.declareTopology(l.Declares()); err != nil {
-		return "", err
-	}
-	return l.Return(), d.bind(l.WayBack(w.queue))
+	path := l.returnPath()
+	return path.exchange(), d.declareTopology(path.topology())
 }
 
 // declareReplayExchange declares the exchange that leads to this queue alone. A delivery shows the

@@ -31,6 +31,7 @@ type layout struct {
 	delays         []time.Duration
 	delayQueueType RungType
 	sharedParked   bool // the parked queue
+	keepKey        bool // see [topology.Source.KeepKey]
 	parked         string
 	source         queueInfo
 	server         serverVersion
@@ -94,6 +95,7 @@ func (d *declarer) close() {
 func (l layout) stages() [][]declareStep {
 	t := l.DeclaresFor(topology.Source{
 		Queue: l.queue, Rungs: l.delays, QuorumRungs: l.delayQueueType == RungQuorum, Hold: l.source.supportsHold(l.queue), SharedParked: l.sharedParked,
+		KeepKey: l.keepKey,
 	})
 	stages := topologyStages(t)
 	last := len(stages) - 1

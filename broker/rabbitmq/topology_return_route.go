@@ -68,13 +68,18 @@ func (r *returnRoute) repair(ctx context.Context) error {
 	}
 	d := &declarer{ctx: ctx, conn: s.conn}
 	defer d.close()
-	if err := d.bind(s.names.WayBack(s.sub.Queue)); err != nil {
-		return err
+	for _, b := range s.returnPath.topology().Bindings {
+		if b.Destination != s.sub.Queue {
+			continue
+		}
+		if err := d.bind(b); err != nil {
+			return err
+		}
 	}
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf(
 		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q; "+
 			"queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
-		s.names.Strays(), q.Messages, s.names.Return(), s.sub.Queue)})
+		s.names.Strays(), q.Messages, s.returnPath.exchange(), s.sub.Queue)})
 	return nil
 }
 
@@ -83,7 +88,7 @@ func (r *returnRoute) deletedExchange(ctx context.Context) string {
 	s := r.session
 	d := &declarer{ctx: ctx, conn: s.conn}
 	defer d.close()
-	for _, name := range []string{s.names.Return(), s.names.Strays()} {
+	for _, name := range []string{s.returnPath.exchange(), s.names.Strays()} {
 		switch err := d.request(name, nil, func(ch *amqp.Channel) error {
 			return ch.ExchangeDeclarePassive(name, amqp.ExchangeDirect, true, false, false, false, nil)
 		}); {
@@ -103,9 +108,7 @@ func (r *returnRoute) redeclare(ctx context.Context, deleted string) error {
 	s := r.session
 	d := &declarer{layout: s.broker.layout(s.conn, s.sub), ctx: ctx, conn: s.conn}
 	defer d.close()
-	t := s.names.Declares()
-	t.Bindings = append(t.Bindings, s.names.WayBack(s.sub.Queue))
-	if err := d.declareTopology(t); err != nil {
+	if err := d.declareTopology(s.returnPath.topology()); err != nil {
 		return err
 	}
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: deleted + " was deleted, and is declared again; " +

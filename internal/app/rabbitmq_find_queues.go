@@ -88,6 +88,9 @@ func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []stri
 	source, known := topology.KeptFor(q.Name)
 	if role == queues.RoleRetry {
 		source, known = q.Arguments.Text(topology.ArgDeadLetterKey)
+		if !known {
+			_, source, known = strings.Cut(q.Name, "-keyed.")
+		}
 	}
 	if !known {
 		return nil

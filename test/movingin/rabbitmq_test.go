@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -18,15 +19,38 @@ type rabbitSite struct {
 	conn   *amqp.Connection
 }
 
+// orderKey is the only routing key that the old release knows.
+const orderKey = "order.created"
+
 func newRabbitSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
+	return newRabbitSiteWith(t, server, "")
+}
+
+// newPageSite has the parameters of the page's URL.
+func newPageSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
+	export := regexp.MustCompile(`export HOLDFAST_BROKER='[^?]*(\?.*)'`).FindStringSubmatch(section(t, "RabbitMQ"))
+	if export == nil {
+		t.Fatal("the page has no URL with parameters")
+	}
+	return newRabbitSiteWith(t, server, export[1])
+}
+
+// newSharedQueueSite also has the old release's queue.
+func newSharedQueueSite(t *testing.T, server testenv.RabbitMQ) *rabbitSite {
+	s := newPageSite(t, server)
+	s.declareAsOldRelease()
+	return s
+}
+
+func newRabbitSiteWith(t *testing.T, server testenv.RabbitMQ, query string) *rabbitSite {
 	address := server.VHost(t)
 	conn, err := amqp.Dial(address)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	s := &rabbitSite{site: newSite(t, "HOLDFAST_BROKER="+address, "HOLDFAST_MANAGEMENT="+server.ManagementURL), server: server, conn: conn}
+	s := &rabbitSite{site: newSite(t, "HOLDFAST_BROKER="+address+query, "HOLDFAST_MANAGEMENT="+server.ManagementURL), server: server, conn: conn}
 	ch := s.channel()
 	s.publish = func(body string) {
-		must(t, ch.Publish("", "orders", false, false, amqp.Publishing{Body: []byte(body)}))
+		must(t, ch.Publish("amq.topic", orderKey, false, false, amqp.Publishing{Body: []byte(body)}))
 	}
 	return s
 }
@@ -51,13 +75,31 @@ func (s *rabbitSite) awaitConsumer() {
 	})
 }
 
-func (s *rabbitSite) startOldRelease() (stop func()) {
+func (s *rabbitSite) awaitMessages(queue string, n int) {
+	s.await(queue+" has its messages", func() bool {
+		ch := s.channel()
+		defer ch.Close()
+		q, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
+		return err == nil && q.Messages == n
+	})
+}
+
+func (s *rabbitSite) declareAsOldRelease() {
 	must(s.T, s.declare("orders", true, nil))
+	must(s.T, s.channel().QueueBind("orders", "order.*", "amq.topic", false, nil))
+}
+
+// startOldRelease chooses its handler by routing key.
+func (s *rabbitSite) startOldRelease() (stop func()) {
+	s.declareAsOldRelease()
 	ch := s.channel()
 	deliveries, err := ch.Consume("orders", "", true, false, false, false, nil)
 	must(s.T, err)
 	go func() {
 		for d := range deliveries {
+			if d.RoutingKey != orderKey {
+				s.Errorf("the old release drops %s, because its key is %q", d.Body, d.RoutingKey)
+			}
 			s.finish("old", d.Body)
 		}
 	}()
@@ -79,7 +121,7 @@ func (s *rabbitSite) durableQueues() (names []string) {
 }
 
 func TestRabbitMQ_in_and_back(t *testing.T) {
-	s := newRabbitSite(t, testenv.Need(t, "rabbitmq4"))
+	s := newPageSite(t, testenv.Need(t, "rabbitmq4"))
 	s.follow("RabbitMQ")
 	stopNew := s.cli.Start(s.next()...) // first, as in a new environment
 	s.awaitConsumer()
@@ -88,7 +130,7 @@ func TestRabbitMQ_in_and_back(t *testing.T) {
 	stopOld()
 	s.sendFailing("park", "hold", "retry")
 	s.wantNames(s.durableQueues(), "orders", "orders.parked", "orders.hold", "holdfast.unrouted",
-		"holdfast.retry.1000.orders", "holdfast.retry.10000.orders", "holdfast.retry.30000.orders", "holdfast.retry.90000.orders")
+		"holdfast.retry.1000-keyed.orders", "holdfast.retry.10000-keyed.orders", "holdfast.retry.30000-keyed.orders", "holdfast.retry.90000-keyed.orders")
 	stopNew()
 	s.typeNext("HTTP 500")
 	s.send(3)

@@ -26,6 +26,8 @@ type URL struct {
 	ChannelMax  uint16
 	TLS         url.Values // for package tlsfiles
 
+	KeepRoutingKey bool // retries and holds return with their original key
+
 	Warnings []string // about parameters that have no effect or are unsafe
 }
 

@@ -33,7 +33,7 @@ var harmless = strings.Fields(`framemax failifnopeercert depth locale name conne
 	prefetch prefetchcount qosprefetchcount publisherconfirms autosetup exchange queues delay`)
 
 var errUnknown = errors.New("is not supported: remove it. Holdfast reads heartbeat, connection_timeout, channel_max, auth_mechanism, " +
-	"cacertfile, certfile, keyfile, verify and server_name_indication")
+	"cacertfile, certfile, keyfile, verify, server_name_indication and keep_routing_key")
 
 // readParameters refuses unknown parameters: one may be a misspelled certificate, or ask for encryption.
 func (a *URL) readParameters(query url.Values) error {
@@ -59,6 +59,8 @@ func (a *URL) set(name string, values []string) error {
 		return a.setNumber(name, values[0])
 	case "authmechanism":
 		return a.setMechanisms(values)
+	case "keeproutingkey":
+		return a.setKeepRoutingKey(values[0])
 	case tlsfiles.Verify:
 		return a.setVerify(values[0])
 	case tlsfiles.CA, tlsfiles.Cert, tlsfiles.Key, tlsfiles.ServerName:
@@ -106,6 +108,15 @@ func (a *URL) setMechanisms(values []string) error {
 	if len(a.Mechanisms) == 1 && a.External() && !a.Secure {
 		return errors.New("asks for a login by certificate, which needs amqps:// with certfile and keyfile")
 	}
+	return nil
+}
+
+func (a *URL) setKeepRoutingKey(value string) error {
+	keep, err := strconv.ParseBool(value)
+	if err != nil {
+		return errors.New("must be true or false")
+	}
+	a.KeepRoutingKey = keep
 	return nil
 }
 

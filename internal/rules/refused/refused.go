@@ -88,7 +88,7 @@ func places(driver broker.Sifter, source string, listed []string) (all []place) 
 	for _, name := range listed {
 		if stem, ours := strings.CutSuffix(name, suffix); ours {
 			_, number, _ := strings.Cut(stem, ".retry.")
-			if ms, err := strconv.Atoi(number); err == nil {
+			if ms, err := strconv.Atoi(strings.TrimSuffix(number, "-keyed")); err == nil {
 				all = append(all, place{name, time.Duration(ms) * time.Millisecond})
 			}
 		}

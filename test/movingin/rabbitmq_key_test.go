@@ -1,0 +1,62 @@
+package movingin
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+func TestRabbitMQ_copies_return_with_their_key(t *testing.T) {
+	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
+		for name, c := range map[string]struct {
+			body, flags, command string
+			canaryStays          bool // only a consumer returns a hold
+		}{
+			"a retry":        {body: "retry", flags: "--ladder 3s"},
+			"a held message": {body: "hold", flags: "--ladder 3s --hold 1s --laps 100", canaryStays: true},
+			"a resumed one":  {body: "hold", flags: "--ladder 3s", command: "resume orders"},
+		} {
+			t.Run(name, func(t *testing.T) {
+				s := newSharedQueueSite(t, server)
+				stop := s.cli.Start(strings.Fields("consume --queue orders --http " + s.endpoint + " " + c.flags)...)
+				s.sendFailing(c.body)
+				if !c.canaryStays {
+					stop()
+				}
+				s.startOldRelease()
+				if c.command != "" {
+					s.run(0, c.command)
+				}
+				s.awaitEachOnce()
+			})
+		}
+	})
+}
+
+func TestRabbitMQ_keyed_copies_keep_their_count_and_origin(t *testing.T) {
+	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
+		s := newSharedQueueSite(t, server)
+		s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "100ms,100ms,1h")
+		s.sendFailing("retry")
+		s.awaitMessages("holdfast.retry.3600000-keyed.orders", 1)
+		s.run(0, "peek --from holdfast.retry.3600000-keyed.orders -o json", `"key":"`+orderKey+`"`, `"attempt":4`)
+		s.run(0, "doctor", "!holdfast.re")
+	})
+}
+
+func TestRabbitMQ_a_keyed_copy_survives_its_queue(t *testing.T) {
+	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
+		s := newSharedQueueSite(t, server)
+		stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "3s")
+		s.sendFailing("retry")
+		s.awaitMessages("holdfast.retry.3000-keyed.orders", 1)
+		_, err := s.channel().QueueDelete("orders", false, false, false)
+		must(t, err)
+		stop()
+		s.awaitMessages("holdfast.unrouted", 1)
+		s.startOldRelease()
+		s.run(0, "replay --from holdfast.unrouted", "replayed 1")
+		s.awaitEachOnce()
+	})
+}

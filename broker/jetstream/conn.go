@@ -32,6 +32,7 @@ type conn struct {
 	dead        chan struct{}
 	params      urlParams
 	limit       workLimit
+	subjects    streamSubjects
 
 	watchers, receipts outcomePublisher
 

@@ -129,6 +129,7 @@ func (o *outlet) Publish(key string, m *broker.Message, done func(error)) {
 		o.finish(p, fmt.Errorf("jetstream: publish to %s: %w", o.stream, broker.ErrClosed))
 		return
 	}
+	o.conn.subjects.omitStreamCheck(out, o.stream)
 	o.conn.requests.send(out, o.conn.callTimeout, func(answer *nats.Msg, err error) { o.onResponse(p, answer, err) })
 }
 
@@ -154,6 +155,9 @@ func (o *outlet) onResponse(p *pendingPublish, answer *nats.Msg, err error) {
 			o.addUnrouted(p)
 			return
 		}
+	}
+	if errors.Is(err, errOtherStream) {
+		o.conn.subjects.forget(o.stream)
 	}
 	if errors.Is(err, broker.ErrPermission) {
 		o.stopAccepting(err)

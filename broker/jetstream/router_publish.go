@@ -24,6 +24,8 @@ func (r *router) publish(ctx context.Context, m outgoing, queue, stream string) 
 	list := []outgoing{m}
 	if at, ok := parseQueueRef(queue); ok {
 		list = r.broker.names.splitIntoParts(m, at.source, stream, r.conn.nc.MaxPayload())
+	} else {
+		r.conn.subjects.omitStreamCheck(m, stream)
 	}
 	outcome = sync.OnceValue(r.conn.publishAsync(ctx, list, stream))
 	// The next copy would overtake one in parts. For a limited work stream, it would spend its timeout in a line.

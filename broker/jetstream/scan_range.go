@@ -12,9 +12,13 @@ import (
 )
 
 func (c *conn) stream(ctx context.Context, name string) (jetstream.Stream, error) {
-	return request(ctx, c, "stream "+name, "STREAM.INFO."+name, retryOnTimeout(func(ctx context.Context) (jetstream.Stream, error) {
+	stream, err := request(ctx, c, "stream "+name, "STREAM.INFO."+name, retryOnTimeout(func(ctx context.Context) (jetstream.Stream, error) {
 		return c.js.Stream(ctx, name)
 	}))
+	if err == nil {
+		c.subjects.remember(name, stream.CachedInfo().Config.Subjects)
+	}
+	return stream, err
 }
 
 // undelivered returns the messages that a consumer has not delivered yet. It excludes those that await an ack or a

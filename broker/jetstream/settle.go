@@ -215,8 +215,10 @@ func publishResult(answer *nats.Msg, stream string, err error) error {
 		return fmt.Errorf("jetstream: the PubAck cannot be read: %w: %w", broker.ErrUnknown, err)
 	case ack.Error != nil:
 		return fmt.Errorf("jetstream: stream %s did not take the copy: %w: %w", stream, broker.ErrRefused, ack.Error)
-	case ack.Sequence == 0 || ack.Stream != stream:
+	case ack.Sequence == 0:
 		return fmt.Errorf("jetstream: the answer to a copy for %s is not a PubAck of that stream: %w", stream, broker.ErrUnknown)
+	case ack.Stream != stream:
+		return fmt.Errorf("jetstream: the copy is for %s, but %w: %w", stream, errOtherStream, broker.ErrUnknown)
 	}
 	return nil
 }

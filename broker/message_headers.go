@@ -12,7 +12,8 @@ import (
 // headers on to another message.
 //
 // Numbers and booleans are written out, times are in RFC 3339, and bytes stay as they are. Lists, tables and
-// null values are only in [Message].Headers.
+// null values are only in [Message].Headers. Properties such as ID and ContentType are only in their fields, even
+// if the broker carries them as headers.
 func (m *Message) TextHeaders() map[string]string {
 	headers := make(map[string]string, len(m.Headers))
 	for name, value := range m.Headers {

@@ -39,12 +39,34 @@ func (b *Broker) BlindSpots(ctx context.Context, queue string) (map[string][]str
 			found[why] = append(found[why], sourceOf(info).String())
 		}
 	}
+	err = errors.Join(err, f.addUnreadCopies(ctx, b, consumers, found))
 	for _, info := range f.streams {
 		if name := info.Config.Name; hasTooManySubjects(info) && f.wants(name) && !queuename.ForFailures(name) {
 			found[tooManySubjects] = append(found[tooManySubjects], name)
 		}
 	}
 	return found, err
+}
+
+func (f *failureFinder) addUnreadCopies(ctx context.Context, b *Broker, consumers []*jetstream.ConsumerInfo, found map[string][]string) error {
+	copies := b.newUnreadCopyFinder(ctx, f.conn)
+	if copies.err != nil {
+		return nil // FailureQueues reports that it cannot read this stream
+	}
+	for _, info := range consumers {
+		queue := sourceOf(info).String()
+		if !f.wants(queue) {
+			continue
+		}
+		why, err := copies.describe(ctx, info)
+		if err != nil {
+			return err
+		}
+		if why != "" {
+			found[why] = []string{queue}
+		}
+	}
+	return nil
 }
 
 func (f *failureFinder) blindSpotsOf(ctx context.Context, info *jetstream.ConsumerInfo) (reasons []string) {

@@ -18,6 +18,7 @@ type survey struct {
 	broker      *Broker
 	conn        *conn
 	account     *accountIndex
+	copies      *unreadCopyFinder
 	streams     map[string]streamLookup // each is looked up once
 	writeTested map[string]bool         // our streams that were tested with a write
 	result      broker.Survey
@@ -37,6 +38,7 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 		return broker.Survey{}, err
 	}
 	v := &survey{broker: b, conn: c, account: b.newAccountIndex(c), streams: map[string]streamLookup{}, writeTested: map[string]bool{}}
+	v.copies = b.newUnreadCopyFinder(ctx, c)
 	v.result.Product = "NATS JetStream " + c.nc.ConnectedServerVersion()
 	v.inspectStorage(ctx)
 	for _, queue := range queues {
@@ -222,18 +224,26 @@ func (v *survey) inspectClient(ctx context.Context, s *broker.SourceSurvey, info
 		return nil
 	}
 	s.OtherClient = client != clientHoldfast
+	if s.OtherClient {
+		v.findUnreadCopies(ctx, s, info)
+	}
 	if back == nil {
 		return nil
 	}
 	s.Ready += int(back.NumPending)
 	s.Unsettled += back.NumAckPending
-	if client == clientReplaced && back.NumPending > 0 {
-		s.Unread = v.broker.names.unreadCopies(sourceOf(info))
-	}
 	if info.PushBound || info.NumWaiting > 0 { // some client can use it
 		return nil
 	}
 	return checkConsumable(sourceOf(info), info.Config)
+}
+
+func (v *survey) findUnreadCopies(ctx context.Context, s *broker.SourceSurvey, info *jetstream.ConsumerInfo) {
+	unread, err := v.copies.describe(ctx, info)
+	s.Unread = unread
+	if err != nil && v.copies.err == nil { // inspectOwnQueues reports a stream that cannot be read
+		s.Unknown = append(s.Unknown, "whether retries were left behind: "+err.Error())
+	}
 }
 
 func (v *survey) inspectDeadLetters(ctx context.Context, s *broker.SourceSurvey) error {

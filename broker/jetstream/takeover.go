@@ -173,7 +173,8 @@ func (t *takeover) addWarnings() {
 
 func (t *takeover) warnOfDeliverPolicy() {
 	t.warnf("to skip and repeat nothing, the push consumer starts by sequence, and not with its old deliver policy %s. "+
-		"A client that asks for that policy will not start: let it bind to the consumer instead", jsonText(t.bookmark.Push.DeliverPolicy))
+		"A client that asks for that policy will not start: let it bind to the consumer instead. "+
+		"The policy \"new\" comes back if no message waits: for that, take the consumer over again, let Holdfast finish the messages, and then undo", jsonText(t.bookmark.Push.DeliverPolicy))
 }
 
 func (t *takeover) warnf(format string, args ...any) {

@@ -53,6 +53,9 @@ func (s *natsSite) info() *nats.ConsumerInfo {
 }
 
 func (s *natsSite) oldHandler(m *nats.Msg) {
+	if stream := m.Header.Get(nats.ExpectedStreamHdr); stream != "" {
+		s.Errorf("the old release cannot pass the headers of %s on: they are only for stream %s", m.Data, stream)
+	}
 	if m.AckSync() == nil {
 		s.finish("old", m.Data)
 	}
@@ -105,11 +108,15 @@ func (s *natsSite) leaveCopies(stopNew func()) {
 	s.typeNext("HTTP 500")
 }
 
+const unreadCopies = "in stream holdfast-work will not be tried again"
+
 func (s *natsSite) sendCopiesBack() {
+	s.run(0, "parked orders/billing", "3 messages "+unreadCopies, "--from orders/billing.due --to origin")
 	for range 4 {
 		s.typeNext("replayed 1")
 	}
 	s.awaitEachOnce()
+	s.typeNext("nothing was found", "!"+unreadCopies)
 	for _, stream := range []string{"holdfast-work", "holdfast-parked"} {
 		info, err := s.js.StreamInfo(stream)
 		must(s.T, err)
@@ -171,4 +178,39 @@ func TestJetStream_a_pull_consumer_with_a_canary(t *testing.T) {
 	s.run(2, strings.Join(s.next(), " "), "was not taken over")
 	s.pull()
 	s.sendCopiesBack()
+}
+
+func TestJetStream_copies_that_a_rollback_has_left_are_found(t *testing.T) {
+	s := newNATSSite(t, nats.LimitsPolicy)
+	s.subscribe(s.oldHandler)()
+	s.run(0, takeover)
+	stop := s.cli.Start("consume", "--queue", "orders/billing", "--http", s.endpoint)
+	s.sendFailing("hold", "wait")
+	stop()
+	s.run(0, "parked", "!"+unreadCopies)
+	s.run(0, takeover+" --undo", "holdfast parked orders/billing")
+	s.subscribe(s.oldHandler)
+	must(t, s.js.DeleteConsumer("holdfast-work", "orders+billing"))
+	for _, command := range []string{"parked", "doctor --fail-on never"} {
+		s.run(0, command, "2 messages "+unreadCopies, "--from orders/billing.retry --to origin", "--from orders/billing.hold --to origin")
+	}
+	s.run(0, "doctor --fail-on never", "HF136")
+}
+
+func TestJetStream_a_neighbour_can_pass_our_headers_on(t *testing.T) {
+	s := newNATSSite(t, nats.LimitsPolicy)
+	_, err := s.js.AddStream(&nats.StreamConfig{Name: "mail", Subjects: []string{"mail.*"}})
+	must(t, err)
+	s.run(0, "publish --exchange orders --key "+subject+" --body x")
+	stored, err := s.js.GetLastMsg("orders", subject)
+	must(t, err)
+	_, err = s.js.PublishMsg(&nats.Msg{Subject: "mail.send", Header: stored.Header})
+	must(t, err)
+
+	if _, code := s.cli.Try("publish", "--exchange", "orders", "--key", "mail.other", "--body", "x"); code == 0 {
+		t.Error("a subject of another stream was accepted")
+	}
+	if _, err := s.js.GetLastMsg("mail", "mail.other"); err == nil {
+		t.Error("the other stream has stored the message")
+	}
 }

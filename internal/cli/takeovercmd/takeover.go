@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
@@ -103,7 +104,7 @@ func (t *takeover) report(plan *optional.Takeover) error {
 	case t.dryRun:
 		text = fmt.Sprintf("would become a %s consumer that starts at sequence %d", t.kind(), plan.Start)
 	case t.undo:
-		defer t.Notef("%s", cmdutil.LinkDocs("it does not read Holdfast's retries, holds and parked messages: to send them back, see docs/moving-in.md"))
+		defer t.Notef("%s", "it does not read Holdfast's retries, holds and parked messages. To see them, and how to send them back: holdfast parked "+textfmt.ShellWord(t.queue))
 	}
 	_, err := fmt.Fprintln(t.Stdout, render.Printable(t.queue), text)
 	return err

@@ -72,6 +72,7 @@ func TestKafka_in_and_back(t *testing.T) {
 		s.typeNext("replayed 1")
 	}
 	s.awaitEachOnce()
+	s.typeNext("no failed messages", "!retrying")
 
 	topics, err := admin.ListTopics(t.Context())
 	must(t, err)

@@ -170,6 +170,9 @@ func servingMemory(b *testing.B, binary string, at location) float64 {
 	return figure.Median(samples)
 }
 
+// fillsPageCaches is a number of messages whose indexes outgrow SQLite's cache of 2 MB for each connection.
+const fillsPageCaches = 30_000
+
 // BenchmarkLarge compares questions to a large store with the same ones to a small store.
 func BenchmarkLarge(b *testing.B) {
 	list := func(f failures.Filter) func(*testStore) {
@@ -213,8 +216,13 @@ func BenchmarkLarge(b *testing.B) {
 			}
 		}
 		compareCounts(t, small, big)
+		cached, cachedAt := open()
+		cached.fill(fillsPageCaches, 12)
 		for range 3 {
-			t.add(figure.Row{Name: "resident memory of serve" + sizes, Unit: "MiB", AtMost: 1.1}, servingMemory(b, binary, bigAt), servingMemory(b, binary, smallAt))
+			few := servingMemory(b, binary, smallAt)
+			row := figure.Row{Name: "resident memory of serve" + sizes, Unit: "MiB", AtMost: 1.1}
+			row = row.MeasuredLimit(fmt.Sprintf("a store of %d, which also fills the page caches,", fillsPageCaches), servingMemory(b, binary, cachedAt)/few)
+			t.add(row, servingMemory(b, binary, bigAt), few)
 		}
 		t.add(figure.Row{Name: "live heap of a filter that scans" + sizes, Unit: "MiB", AtMost: 1.5}, scanningMemory(big), scanningMemory(small))
 	})

@@ -112,5 +112,5 @@ func (g groupMembers) unreadRetries(src source, retry string) string {
 		return ""
 	}
 	return fmt.Sprintf("group %q uses another client, and no member reads its copies in topic %s. "+
-		"Start a consumer of Holdfast, or replay with --to-queue %s, which reaches every group", src.group, retry, src.topic)
+		"Start a consumer of Holdfast, or replay with --to origin, which reaches every group of each message's topic", src.group, retry)
 }

@@ -192,6 +192,9 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 			if owner := s.members.ownerOf(h.partitionID); owner != "" {
 				text += "; its owner is " + owner
 			}
+			if _, committed := s.group.commits.Lookup(h.topic, h.index); !committed {
+				text += ". The group has no offset there, so this is harmless if its client starts at the latest record"
+			}
 			s.Stuck = append(s.Stuck, text)
 		}
 	}

@@ -54,6 +54,21 @@ func TestList_works_with_the_commands(t *testing.T) {
 	})
 }
 
+func TestList_the_advice_after_a_rollback_keeps_each_record_in_its_topic(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.readList()
+		v := s.startService(http.StatusInternalServerError)
+		s.awaitDepth(s.parked, 6)
+		v.stop()
+		s.produce(orders(s.topic, 1)...)
+		s.must(s.newClient(kgo.ConsumerGroup(s.group), kgo.ConsumeTopics(s.topic, s.topic+"-eu")).PollFetches(s.Context()).Err())
+		s.run(2, "replay $Q --yes", "replay with --to origin", "!--to-queue")
+		s.run(0, "replay $Q --to origin --yes", "replayed 6")
+		s.records(s.topic, 7)
+		s.records(s.topic+"-eu", 6)
+	})
+}
+
 func TestList_works_with_the_store(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.readList()

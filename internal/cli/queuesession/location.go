@@ -327,6 +327,9 @@ func (f *Location) missingHint(ctx context.Context, r *cmdutil.Runtime, place st
 		}
 		return "\non Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet, or see --namespace. Without a name, holdfast parked lists the queues"
 	}
+	if f.From != "" {
+		return "\nits messages may wait under another name, or in another namespace. Without --from, holdfast parked lists the queues"
+	}
 	if slices.ContainsFunc(f.Named.Listings, func(l queues.Listing) bool { return len(l.Gaps) > 0 }) {
 		return "\nits failed messages may be in a queue that was not read: see --from, --shared and --namespace"
 	}

@@ -58,6 +58,8 @@ export interface PublishOptions {
   orderingKey?: string | number;
   correlationId?: string;
   contentType?: string;
+  /** By default, the attempt fails if no queue takes the message. false is for an event that may have no subscriber. */
+  mandatory?: boolean;
 }
 
 /** A received message. A text that it lacks is empty. */

@@ -28,6 +28,12 @@ type workerPublication struct {
 	CorrelationID string            `json:"correlation_id"`
 	ContentType   string            `json:"content_type"`
 	Type          string            `json:"type"`
+	Mandatory     *bool             `json:"mandatory"` // nil means true
+}
+
+// mayBeUnrouted reports whether it is an event that needs no subscriber.
+func (out workerPublication) mayBeUnrouted() bool {
+	return out.Exchange != "" && out.Mandatory != nil && !*out.Mandatory
 }
 
 // Publisher sends what workers publish. It is safe for concurrent use. A nil Publisher sends nothing, for holdfast try.
@@ -63,6 +69,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 		switch err := p.send(ctx, out); {
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
 			return outage.outcome(typedError{err, "publish"}, 0)
+		case errors.Is(err, broker.ErrUnrouted) && out.mayBeUnrouted():
 		case err != nil:
 			return retry.outcome(typedError{err, "publish"}, 0)
 		}

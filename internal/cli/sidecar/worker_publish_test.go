@@ -3,6 +3,7 @@
 package sidecar
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast"
@@ -24,6 +25,30 @@ func TestWorker_publishes_only_with_done_and_fails_if_that_does(t *testing.T) {
 	c.wants("done out", "done", "")
 	if depth, err := b.Depth(t.Context(), "out"); depth.Messages != 1 {
 		t.Errorf("%+v, %v", depth, err)
+	}
+}
+
+func TestPublisher_lets_only_an_optional_event_go_unrouted(t *testing.T) {
+	b := membroker.New()
+	defer b.Close()
+	b.DeclareQueue("out")
+	b.Bind("shop", "order.paid", "out")
+	publisher := NewPublisher(b)
+	defer publisher.Close()
+	for line, succeeds := range map[string]bool{
+		`{"exchange":"shop","key":"order.seen"}`:                   false,
+		`{"exchange":"shop","key":"order.seen","mandatory":true}`:  false,
+		`{"exchange":"shop","key":"order.seen","mandatory":false}`: true,
+		`{"exchange":"shpo","key":"order.paid","mandatory":false}`: false,
+		`{"queue":"missing","mandatory":false}`:                    false,
+	} {
+		var out workerPublication
+		if err := json.Unmarshal([]byte(line), &out); err != nil {
+			t.Fatal(err)
+		}
+		if err := publisher.publish(t.Context(), &holdfast.Message{}, []workerPublication{out}); succeeds != (err == nil) {
+			t.Errorf("%s: %v", line, err)
+		}
 	}
 }
 

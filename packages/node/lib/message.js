@@ -5,7 +5,7 @@ const { withTrace } = require("./trace");
 
 /** @import { Message, PublishOptions, Result } from "../index" */
 
-const publishOptions = new Set(["exchange", "queue", "key", "headers", "id", "type", "orderingKey", "correlationId", "contentType"]);
+const publishOptions = new Set(["exchange", "queue", "key", "headers", "id", "type", "orderingKey", "correlationId", "contentType", "mandatory"]);
 
 /** @implements {Message} */
 class ReceivedMessage {

@@ -31,9 +31,9 @@ function verdictLine(id, { verdict, error, published, reply }) {
 }
 
 /** @param {Result["published"][number]} published */
-function publication({ id, body, headers = {}, ...rest }) {
+function publication({ id, body, headers = {}, mandatory, ...rest }) {
   const given = Object.entries(headers).filter(([, value]) => value !== undefined);
-  return { ...texts(snakeCaseEntries({ ...rest, messageId: id })), body: body.toString("base64"), headers: texts(given) };
+  return { ...texts(snakeCaseEntries({ ...rest, messageId: id })), body: body.toString("base64"), headers: texts(given), mandatory: mandatory !== false };
 }
 
 /** @param {unknown} error */

@@ -4,6 +4,7 @@
 const { encode } = require("./body");
 const { snakeCaseEntries } = require("./protocol");
 const { withTrace } = require("./trace");
+const { Park } = require("./verdicts");
 
 /** @import * as declared from "../index" */
 
@@ -25,7 +26,9 @@ async function select(transaction, call, values) {
 
 /** @type {typeof declared.once} */
 async function once(transaction, consumer, message, { schema = "holdfast" } = {}) {
-  const isNew = await select(transaction, `${quoted(schema)}.once($1, $2)`, [consumer, typeof message === "object" ? message.id : message]);
+  const id = typeof message === "object" ? message?.id : message;
+  if ((id ?? "") === "") throw new Park("the message has no id for the inbox: let its producer set one, or give once an id from the body");
+  const isNew = await select(transaction, `${quoted(schema)}.once($1, $2)`, [consumer, id]);
   // Taking an answer that we cannot read for a duplicate would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");
   return isNew;

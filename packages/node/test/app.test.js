@@ -71,6 +71,20 @@ test("a handler publishes and replies only while it runs", async () => {
   assert.throws(() => seen.publish(1, { queue: "late" }), /has ended/);
 });
 
+test("an event may have no subscriber", async () => {
+  const handle = (body, message) => {
+    message.publish(body, { exchange: "shop" });
+    message.publish(body, { exchange: "shop", mandatory: false });
+  };
+  const line = verdictLine("A", await appWith(handle).test("q", {}));
+  assert.deepEqual(line.publish.map((entry) => entry.mandatory), [true, false]);
+});
+
+test("the inbox parks a message without an id", async () => {
+  const { verdict } = await appWith((_, message) => mq.once({ query: assert.fail }, "billing", message)).test("q", {}, { id: "" });
+  assert.equal(verdict, "park");
+});
+
 test("a batch has a verdict for each message", async () => {
   assert.deepEqual(await runBatch(() => [null, new mq.Park(), Promise.reject(new mq.Hold())], "1", "{", "2", "3"), ["done", "malformed", "park", "hold"]);
   assert.deepEqual(await runBatch(() => Promise.allSettled([1, Promise.reject("no")]), "1", "2"), ["done", "retry"]);

@@ -21,6 +21,7 @@ class Publication:
     ordering_key: str
     correlation_id: str
     content_type: str
+    mandatory: bool
 
 
 @dataclass(kw_only=True, eq=False)
@@ -61,8 +62,12 @@ class Message:
         ordering_key: str | int = "",
         correlation_id: str = "",
         content_type: str = "",
+        mandatory: bool = True,
     ) -> None:
-        """Sends body if the handler succeeds. The broker confirms it before this message is acknowledged."""
+        """Sends body if the handler succeeds. The broker confirms it before this message is acknowledged.
+
+        If no queue takes it, the attempt has failed. For an event that may have no subscriber, pass mandatory=False.
+        """
         if self._published is None:
             raise RuntimeError("the handler of this message has ended, so it can publish no more")
         if bool(exchange) == bool(queue):
@@ -80,6 +85,7 @@ class Message:
                 ordering_key=str(ordering_key),
                 correlation_id=correlation_id,
                 content_type=content_type or usual_type,
+                mandatory=bool(mandatory),
             )
         )
 

@@ -7,6 +7,7 @@ from typing import Any
 from ._body import encode
 from ._message import Message
 from ._trace import with_trace
+from ._verdicts import Park
 
 # A statement has a {name} for each of its parameters.
 Statement = tuple[str, dict[str, Any]]
@@ -43,6 +44,8 @@ def _quoted(name: str) -> str:
 
 def _once(schema: str, consumer: str, message: Message | str) -> Statement:
     message_id = message.id if isinstance(message, Message) else message
+    if message_id in ("", None):
+        raise Park("the message has no id for the inbox: let its producer set one, or give once an id from the body")
     # Without casts, because the function notices a missing transaction only in this plain form.
     return f"SELECT {_quoted(schema)}.once({{consumer}}, {{id}})", {"consumer": consumer, "id": message_id}
 

@@ -86,6 +86,18 @@ class AppTest(unittest.TestCase):
         self.assertEqual(result.reply, b"[3]")
         self.assertRaises(RuntimeError, seen[0].publish, 1, queue="late")
 
+    def test_an_event_may_have_no_subscriber(self):
+        def handle(body, message):
+            message.publish(body, exchange="shop")
+            message.publish(body, exchange="shop", mandatory=False)
+
+        line = json.loads(verdict_line("A", app_with(handle).test("q", {})))
+        self.assertEqual([p["mandatory"] for p in line["publish"]], [True, False])
+
+    def test_the_inbox_parks_a_message_without_an_id(self):
+        result = app_with(lambda _, message: mq.once(None, "billing", message)).test("q", {}, id="")
+        self.assertEqual(result.verdict, "park")
+
     def test_a_batch_has_a_verdict_for_each_message(self):
         self.assertEqual(run_batch(lambda _: [None, mq.Park(), mq.Hold], b"1", b"{", b"2", b"3"), ["done", "malformed", "park", "hold"])
         self.assertEqual(run_batch(lambda _: [None], b"1", b"2"), ["retry", "retry"])

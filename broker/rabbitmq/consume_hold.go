@@ -37,6 +37,8 @@ type holdReturner struct {
 	// the first message is due.
 	pollsAreCounted bool
 
+	path *returnPath // nil until the first message returns
+
 	foreignSeen int // how many messages of somebody else the last pass has met
 	warnForeign sync.Once
 
@@ -142,8 +144,12 @@ func (r *holdReturner) remaining(c *broker.Capture, now time.Time) time.Duration
 }
 
 // publishReturn sends a held message back to its source, with its failure headers unchanged.
-func (r *holdReturner) publishReturn(_ context.Context, l *rawMessage, _ broker.Action, done func(error)) error {
+func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, _ broker.Action, done func(error)) error {
 	s := r.session
+	path, err := r.pathFor(ctx, l.msg.Origin.Key)
+	if err != nil {
+		return err
+	}
 	if l.capture == nil {
 		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: noCaptureWarning(r.queue, l.captureErr)})
 	}
@@ -152,8 +158,7 @@ func (r *holdReturner) publishReturn(_ context.Context, l *rawMessage, _ broker.
 	if l.capture != nil {
 		id = l.capture.ID
 	}
-	key := s.returnPath.key(l.msg.Origin.Key)
-	s.copies.publish(&publishRequest{exchange: s.returnPath.exchange(), key: key, msg: m, size: size + len(m.Body), done: func(err error) {
+	s.copies.publish(&publishRequest{exchange: path.exchange(), key: path.key(l.msg.Origin.Key), msg: m, size: size + len(m.Body), done: func(err error) {
 		switch {
 		case err == nil:
 			s.notify(broker.Notice{Kind: broker.NoticeReturned, Text: id})
@@ -166,6 +171,23 @@ func (r *holdReturner) publishReturn(_ context.Context, l *rawMessage, _ broker.
 		done(err)
 	}})
 	return nil
+}
+
+func (r *holdReturner) pathFor(ctx context.Context, originalKey string) (returnPath, error) {
+	s := r.session
+	if originalKey == s.sub.Queue { // every path keeps this key
+		return s.returnPath, nil
+	}
+	if r.path == nil {
+		d := &declarer{layout: s.broker.layout(s.conn, s.sub), ctx: ctx, conn: s.conn}
+		defer d.close()
+		path, err := d.findReturnPath()
+		if err != nil {
+			return path, err
+		}
+		r.path = &path
+	}
+	return *r.path, nil
 }
 
 // park takes a message out of the hold that has become too large to return. Many of them would stop the others.

@@ -154,7 +154,8 @@ func (t *copyRouter) route(ctx context.Context, a broker.Action) (exchange, key 
 		return exchange, to.Queue, nil
 	}
 	if !a.Fresh { // as from a delay queue or a hold
-		return exchange, t.layoutOf(to.Queue).returnPath().key(to.Key), nil
+		path := returnPath{queue: to.Queue, keepKey: exchange != t.layout.Return()}
+		return exchange, path.key(to.Key), nil
 	}
 	return exchange, to.Key, checkShortStrings(to.Key)
 }
@@ -177,15 +178,10 @@ func checkShortStrings(texts ...string) error {
 	return nil
 }
 
-func (t *copyRouter) layoutOf(queue string) layout {
-	l := t.layout
-	l.queue = queue
-	return l
-}
-
 // declareRoute makes sure that the queue is there, and declares the route to it.
 func (t *copyRouter) declareRoute(ctx context.Context, w routeKey) (exchange string, err error) {
-	l := t.layoutOf(w.queue)
+	l := t.layout
+	l.queue = w.queue
 	d := &declarer{layout: l, ctx: ctx, conn: t.conn}
 	defer d.close()
 	if err := d.checkQueueExists(); err != nil {
@@ -200,7 +196,10 @@ func (t *copyRouter) declareRoute(ctx context.Context, w routeKey) (exchange str
 	if w.fresh {
 		return l.Replay(w.queue), d.declareReplayExchange()
 	}
-	path := l.returnPath()
+	path, err := d.findReturnPath()
+	if err != nil {
+		return "", err
+	}
 	return path.exchange(), d.declareTopology(path.topology())
 }
 

@@ -1,8 +1,10 @@
 package rabbitmq
 
 import (
+	"errors"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -55,4 +57,26 @@ func (p returnPath) key(originalKey string) string {
 		return originalKey
 	}
 	return p.queue
+}
+
+// findReturnPath also keeps the key if only some other consumer of the queue has asked for that: an operator's URL may
+// lack the setting. The broker logs the question, so it is asked only when a held message returns.
+func (d *declarer) findReturnPath() (returnPath, error) {
+	configured := d.returnPath()
+	if configured.keepKey || topology.ServerNamed(d.queue) {
+		return configured, nil
+	}
+	keyed := configured
+	keyed.keepKey = true
+	err := d.checkExchangeExists(keyed.exchange(), nil)
+	if err == nil {
+		err = d.declareTopology(keyed.topology())
+	}
+	if err == nil {
+		err = d.mayPublish(keyed.exchange())
+	}
+	if errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrPermission) {
+		return configured, nil
+	}
+	return keyed, err
 }

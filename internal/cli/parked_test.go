@@ -61,7 +61,7 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 		"orders         8  1h               +0  orders.parked",
 		"bills          1  3m               +1  bills.parked",
 		"bills          1  2h               +0  orders.dlq (dead letters)",
-		"orders         1  1m               +1  orders.hold (held: they come back by themselves)",
+		"orders         1  1m               +1  orders.hold (held: a Holdfast consumer returns them)",
 		"9  KeyError: 'no rate for order #'\n          group "+vat+", orders + bills, exhausted, 1h to 3m ago",
 		"3  dial tcp #:5432: connect: connection refused\n          group "+refused+", orders + bills, exhausted + (held), 2h to 1m ago",
 		"holdfast parked --group "+vat+" --messages", "holdfast replay --group "+vat+" --dry-run")

@@ -50,7 +50,7 @@ func (s *fixture) consume() *commandRun {
 func (s *fixture) checkBrowsing() {
 	s.t.Helper()
 	for range 2 {
-		s.want(s.holdfast("parked", queue), 0, "9 messages, 3 groups, 1 queue", parked, queue+".hold (held: they come back by themselves)",
+		s.want(s.holdfast("parked", queue), 0, "9 messages, 3 groups, 1 queue", parked, queue+".hold (held: a Holdfast consumer returns them)",
 			"3  no such customer", "3  boom", "3  bank down", ", "+queue+", exhausted, ", ", "+queue+", verdict, ", ", "+queue+", (held), ", "orders.created")
 	}
 	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--accept-charge"), 0, "3 messages, 1 group", "bank down")

@@ -60,3 +60,23 @@ func TestRabbitMQ_a_keyed_copy_survives_its_queue(t *testing.T) {
 		s.awaitEachOnce()
 	})
 }
+
+func TestRabbitMQ_a_hold_keeps_its_key_without_the_setting(t *testing.T) {
+	testenv.EachRabbitMQ(t, func(t *testing.T, server testenv.RabbitMQ) {
+		for _, returner := range []string{"resume", "another replica"} {
+			t.Run(returner, func(t *testing.T) {
+				s := newSharedQueueSite(t, server)
+				stop := s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "3s")
+				s.sendFailing("hold")
+				stop()
+				s.startOldRelease()
+				if returner == "resume" {
+					s.run(0, "resume orders --broker "+s.plainURL)
+				} else {
+					s.cli.Start(strings.Fields("consume --queue orders --ladder 3s --hold 1s --laps 100 --http " + s.endpoint + " --broker " + s.plainURL)...)
+				}
+				s.awaitEachOnce()
+			})
+		}
+	})
+}

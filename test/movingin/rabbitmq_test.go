@@ -17,6 +17,8 @@ type rabbitSite struct {
 	*site
 	server testenv.RabbitMQ
 	conn   *amqp.Connection
+
+	plainURL string // without parameters
 }
 
 // orderKey is the only routing key that the old release knows.
@@ -48,6 +50,7 @@ func newRabbitSiteWith(t *testing.T, server testenv.RabbitMQ, query string) *rab
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	s := &rabbitSite{site: newSite(t, "HOLDFAST_BROKER="+address+query, "HOLDFAST_MANAGEMENT="+server.ManagementURL), server: server, conn: conn}
+	s.plainURL = address
 	ch := s.channel()
 	s.publish = func(body string) {
 		must(t, ch.Publish("amq.topic", orderKey, false, false, amqp.Publishing{Body: []byte(body)}))
@@ -138,6 +141,7 @@ func TestRabbitMQ_in_and_back(t *testing.T) {
 	s.typeNext("resumed 1")
 	s.typeNext("replayed 1")
 	s.awaitEachOnce()
+	s.typeNext("!MESSAGES")
 }
 
 func TestRabbitMQ_with_fewer_queues(t *testing.T) {

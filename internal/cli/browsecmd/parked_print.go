@@ -184,7 +184,7 @@ func (l *parkedListing) sources() map[string]bool {
 
 // roleLabels explain queues whose role is not clear from their name.
 var roleLabels = map[queues.Role]string{
-	queues.RoleHold: " (held: they come back by themselves)", queues.RoleDead: " (dead letters)", queues.RoleStrays: " (their queue is gone)",
+	queues.RoleHold: " (held: a Holdfast consumer returns them)", queues.RoleDead: " (dead letters)", queues.RoleStrays: " (their queue is gone)",
 }
 
 func (l *parkedListing) printQueueTable() error {

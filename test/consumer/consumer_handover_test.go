@@ -311,6 +311,8 @@ func TestHandover_of_a_pod_without_progress(t *testing.T) {
 			withPods(t, func(*pod) error { return err }, withoutProbes, func(g *podGroup) {
 				sick := g.pods[0]
 				g.setSick(true, sick)
+				// New messages must not tie with a retry: one message that hangs twice says nothing about the service.
+				<-time.After(time.Second / 2)
 				g.traffic(within)
 				if c := sick.consumer.Check(); sick.isMember() || g.memberCount() != 2 || c.Reason != "failing" || !c.Reason.Ready() {
 					g.Fatalf("%d members; the sick one has %+v", g.memberCount(), c)

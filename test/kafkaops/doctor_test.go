@@ -40,7 +40,19 @@ func TestDoctor_tells_a_stuck_partition_from_a_slow_one(t *testing.T) {
 				_ = member.CommitRecords(s.Context(), &kgo.Record{Topic: s.topic, Offset: offset}, &kgo.Record{Topic: s.topic, Partition: 2, Offset: 9999})
 			}
 		}()
-		s.run(1, doctor, "HF135", "partition 1 stays at offset 0", `its owner is "kgo" on 127.0.0.1`, "has no offset there", "!partition 0", "!partition 2")
+		s.run(1, doctor, "HF135", "partition 1 stays at offset 0", `its owner is "kgo" on 127.0.0.1`, "!has no offset there", "!partition 0", "!partition 2")
+	})
+}
+
+func TestDoctor_says_that_a_quiet_partition_has_no_offset(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produceOld(time.Hour, 3)
+		group := s.group + "-new"
+		s.queue = s.topic + "/" + group
+		member := s.newClient(kgo.ConsumerGroup(group), kgo.ConsumeTopics(s.topic), kgo.DisableAutoCommit())
+		s.must(member.PollFetches(s.Context()).Err())
+		s.must(member.CommitRecords(s.Context(), &kgo.Record{Topic: s.topic}))
+		s.run(1, doctor, "HF135", "has no offset there", "!partition 0")
 	})
 }
 

@@ -102,6 +102,11 @@ func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {
 			if slices.Sort(done); fmt.Sprint(done) != "[a=1 b=2 c=3]" || s.depth(l.delay)+s.depth(l.dead) != 0 {
 				s.t.Errorf("%+v has processed %v, or has left messages behind", l, done)
 			}
+			// For some seconds, the management API would show the next case these queues with their old messages.
+			for _, queue := range []string{l.work, l.delay, l.dead} {
+				_, err := s.ch.QueueDelete(queue, false, false, false)
+				s.must(err)
+			}
 		}
 	})
 }

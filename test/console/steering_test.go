@@ -44,7 +44,9 @@ func TestEachIncidentIsTheHeadlineAndIsAnnouncedOnce(t *testing.T) {
 	for team, c := range cases {
 		// The messages of a bad deploy go on to trip the brake, and to form a group.
 		got := slices.DeleteFunc(s.announced(team), func(kind string) bool { return kind == "braked" || kind == "new" })
-		if strings.Join(got, " ") != c.kind {
+		// Failures are announced after up to two minutes. A brake that trips sooner is announced in their place.
+		brakedFirst := c.kind == "failing" && len(got) == 0 && s.announced(team)[0] == "braked"
+		if strings.Join(got, " ") != c.kind && !brakedFirst {
 			t.Errorf("%s has heard %s", team, s.received("/webhook/"+team))
 		}
 	}

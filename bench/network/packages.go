@@ -54,20 +54,39 @@ func (p packageContest) measure(b *testbed) ([]figure.Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	ours, ourErr := peakWithChild(int(ourPID.Load()))
-	peer, peerErr := host.PeakResident(int(peerPID.Load()))
+	childPID, childErr := childOf(int(ourPID.Load()))
+	ours, ourErr := peakOf(int(ourPID.Load()), childPID)
+	peer, peerErr := peakOf(int(peerPID.Load()))
+	name := " / that of " + p.peer + " plus 60 MiB"
 	return []figure.Row{
 		r.row(onDefaults, "holdfast-mq / "+p.peer, 0, 1).Least(p.target),
-		figure.Once(p.language+": peak memory of both processes / that of "+p.peer+" plus 60 MiB", "MiB", ours/1024, peer/1024+maxExtraMiB).Most(1).In(onDefaults),
+		figure.Once(p.language+": peak memory of both processes"+name, "MiB", ours.all, peer.all+maxExtraMiB).Most(1).In(onDefaults).
+			MeasuredLimit("the same without pages of files, on both sides,", ours.private/(peer.private+maxExtraMiB)),
+		figure.Once(p.language+": that peak without pages of files / that of "+p.peer, "MiB", ours.private, peer.private).In(onDefaults),
 		r.noise(),
-	}, errors.Join(ourErr, peerErr)
+	}, errors.Join(childErr, ourErr, peerErr)
 }
 
-// peakWithChild returns KiB.
-func peakWithChild(pid int) (float64, error) {
-	text, findErr := output(exec.Command("pgrep", "-P", strconv.Itoa(pid)))
-	childPID, numberErr := strconv.Atoi(text)
-	own, ownErr := host.PeakResident(pid)
-	child, childErr := host.PeakResident(childPID)
-	return own + child, errors.Join(findErr, numberErr, ownErr, childErr)
+func childOf(pid int) (int, error) {
+	text, err := output(exec.Command("pgrep", "-P", strconv.Itoa(pid)))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(text)
+}
+
+// peakMemory is in MiB.
+type peakMemory struct{ all, private float64 }
+
+func peakOf(pids ...int) (sum peakMemory, _ error) {
+	for _, pid := range pids {
+		peak, peakErr := host.PeakResident(pid)
+		files, filesErr := host.ResidentFiles(pid)
+		if err := errors.Join(peakErr, filesErr); err != nil {
+			return sum, err
+		}
+		sum.all += peak / 1024
+		sum.private += (peak - files) / 1024
+	}
+	return sum, nil
 }

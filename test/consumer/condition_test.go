@@ -35,6 +35,17 @@ func TestBusy_behind_a_rate_limit_spends_nothing(t *testing.T) {
 	}
 }
 
+func TestBusy_uses_the_rate_limit_until_a_long_backlog_is_done(t *testing.T) {
+	t.Parallel()
+	f := &fleet{answer: takesPerSecond(10), replicas: 2, config: holdfast.ConsumerConfig{Concurrency: 32}}
+	f.run(t, func() {
+		f.send(3000, "")
+		if r := f.wantDone(3000, 320*time.Second); r.charged > 0 || r.failed > 3*3000 || f.copies() > 15*3000 {
+			f.Error("the refusals have cost too much")
+		}
+	})
+}
+
 func TestRate_avoids_refusals(t *testing.T) {
 	t.Parallel()
 	eachDispatcher(t, func(t *testing.T, with dispatcherOption) {

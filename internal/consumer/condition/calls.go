@@ -74,14 +74,17 @@ func (s *successes) add(took time.Duration, now time.Time) {
 	bucket.count++
 }
 
+// perSecond leaves out the idle seconds before the first recent success: a backlog gets its turns as soon as it meets a limit.
 func (s *successes) perSecond(now time.Time) float64 {
 	var sum int64
+	seconds := int64(1)
 	for _, bucket := range s.bySecond {
-		if now.Unix()-bucket.second < rateSeconds {
+		if age := now.Unix() - bucket.second; age < rateSeconds {
 			sum += bucket.count
+			seconds = max(seconds, age+1)
 		}
 	}
-	return float64(sum) / rateSeconds
+	return float64(sum) / float64(seconds)
 }
 
 // refusals decides whether the service is busy.
@@ -177,6 +180,9 @@ func (m *Machine) Record(call Call, now time.Time) {
 			m.refusals = refusals{} // they were those of an outage
 		}
 		m.successes.add(call.Took, now)
+		if call.HadTurn {
+			m.turnSuccesses.add(call.Took, now)
+		}
 		m.failures = failureRun{}
 		m.inPlace.succeeded(call, now)
 		if !m.share.mostly {

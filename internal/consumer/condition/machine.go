@@ -50,6 +50,7 @@ type Machine struct {
 	outageEnded   bool
 	brakeOffUntil time.Time
 	successes     successes
+	turnSuccesses successes // of messages that were refused before
 	refusals      refusals
 	failures      failureRun
 	share         failureShare

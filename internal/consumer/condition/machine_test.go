@@ -85,6 +85,23 @@ func TestTurns_leave_time_for_new_messages(t *testing.T) {
 	}
 }
 
+func TestTurns_follow_a_limit_from_its_first_second(t *testing.T) {
+	const limit, backlog = 100, 3000
+	m := New(defaults)
+	for range limit {
+		m.Record(Call{Outcome: Succeeded}, start)
+	}
+	var last time.Duration
+	for range backlog {
+		m.Record(Call{Outcome: Throttled}, start)
+		wait, _ := m.Turn(Refusal{}, start)
+		last = max(last, wait)
+	}
+	if last > backlog/limit*time.Second {
+		t.Errorf("the last turn is after %v, when the service has long been idle", last)
+	}
+}
+
 func TestGuesses_never_halt_and_turns_keep_their_bounds(t *testing.T) {
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -113,7 +113,8 @@ func (m *Machine) chooseWait(r Refusal, now time.Time) time.Duration {
 		c.routes[r.Exact] = m.cfg.routes(r.Exact)
 	}
 	routes := c.routes[r.Exact]
-	earliest := max(r.AtLeast, min(m.backoff(r.Age), horizon/2))
+	patience := m.patience(now)
+	earliest := max(r.AtLeast, min(m.backoff(r.Age), horizon/2, patience))
 	from := slices.IndexFunc(routes, func(r route) bool { return r.wait >= earliest })
 	switch {
 	case from < 0:
@@ -121,7 +122,7 @@ func (m *Machine) chooseWait(r Refusal, now time.Time) time.Duration {
 	case m.failures.failing && r.Age >= outageHorizon/2 && !r.Exact: // its first turns have spread it out already
 		return cheapest(routes[from:], horizon)
 	}
-	return c.choose(routes[from:], horizon, m.turnsPerSecond(now), now)
+	return c.choose(routes[from:], horizon, patience, m.turnsPerSecond(now), now)
 }
 
 // cheapest returns the longest of the waits that need the fewest copies for their length.
@@ -145,6 +146,17 @@ func (m *Machine) backoff(age time.Duration) time.Duration {
 		return age
 	}
 	return max(age/10, age-2*time.Minute)
+}
+
+// patience is the longest that a message waits although an earlier second has room. While turns succeed, the service works off
+// a backlog, and a message that waits beyond its end would leave the service idle.
+func (m *Machine) patience(now time.Time) time.Duration {
+	perSecond := m.turnSuccesses.perSecond(now)
+	if perSecond == 0 {
+		return maxHorizon
+	}
+	backlog := time.Duration(float64(m.calendar.pending) / perSecond * float64(time.Second))
+	return backlog / 2 // it may be refused once more
 }
 
 func (m *Machine) horizon(now time.Time) time.Duration {
@@ -171,13 +183,14 @@ func (m *Machine) affordable(turns float64) float64 {
 }
 
 // choose returns the first wait whose second has room, or a cheaper one soon after it. If all are full, it takes the emptiest.
-func (c *calendar) choose(routes []route, horizon time.Duration, room float64, now time.Time) time.Duration {
+func (c *calendar) choose(routes []route, horizon, patience time.Duration, room float64, now time.Time) time.Duration {
 	load := func(r route) float64 { return float64(c.booked[now.Add(r.wait).Unix()]) }
 	best := routes[0]
 	for _, r := range routes[1:] {
 		hasRoom := load(best) < room
 		if hasRoom {
-			horizon = min(horizon, best.wait+min(2*best.wait, max(minSlack, best.wait/6)))
+			slack := min(2*best.wait, max(minSlack, best.wait/6))
+			horizon = min(horizon, best.wait+slack, max(best.wait, patience))
 		}
 		if r.wait > horizon {
 			break

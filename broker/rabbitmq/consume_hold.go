@@ -147,6 +147,10 @@ func (r *holdReturner) remaining(c *broker.Capture, now time.Time) time.Duration
 func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, _ broker.Action, done func(error)) error {
 	s := r.session
 	path, err := r.pathFor(ctx, l.msg.Origin.Key)
+	if errors.Is(err, broker.ErrPermission) { // ending the session would also stop the work
+		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: "a held message cannot return with its routing key: " + unprefixedText(err)})
+		return classified(broker.ErrRefused, "%s", unprefixedText(err))
+	}
 	if err != nil {
 		return err
 	}

@@ -69,14 +69,14 @@ func (d *declarer) findReturnPath() (returnPath, error) {
 	keyed := configured
 	keyed.keepKey = true
 	err := d.checkExchangeExists(keyed.exchange(), nil)
-	if err == nil {
-		err = d.declareTopology(keyed.topology())
-	}
-	if err == nil {
-		err = d.mayPublish(keyed.exchange())
-	}
-	if errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrPermission) {
+	if errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrPermission) { // grants from before the setting may not cover the question
 		return configured, nil
 	}
-	return keyed, err
+	if err != nil {
+		return keyed, err
+	}
+	if err := d.declareTopology(keyed.topology()); err != nil {
+		return keyed, err
+	}
+	return keyed, d.mayPublish(keyed.exchange())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/expiry"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // originOf returns where m comes from. All operations and the failure store use it.
@@ -68,7 +69,8 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 
 // sentByHoldfast reports whether Holdfast had sent m to the queue of d, for its consumer.
 func sentByHoldfast(m *broker.Stored, d Death) bool {
-	ours := slices.ContainsFunc([]string{".replay." + d.Queue, ".return-keyed." + d.Queue, ".return"}, func(suffix string) bool {
+	var unknown topology.Namespace // so the names are suffixes
+	ours := slices.ContainsFunc([]string{unknown.Replay(d.Queue), unknown.KeyedReturn(d.Queue), unknown.Return()}, func(suffix string) bool {
 		return strings.HasSuffix(d.Exchange, suffix)
 	})
 	return m.Capture != nil && !expiry.IsDelay(d.Queue) && ours

@@ -89,7 +89,8 @@ func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []stri
 	if role == queues.RoleRetry {
 		source, known = q.Arguments.Text(topology.ArgDeadLetterKey)
 		if !known {
-			_, source, known = strings.Cut(q.Name, "-keyed.")
+			exchange, _ := q.Arguments.Text(topology.ArgDeadLetterExchange)
+			_, source, known = strings.Cut(exchange, topology.Namespace("").KeyedReturn(""))
 		}
 	}
 	if !known {

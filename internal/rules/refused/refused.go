@@ -11,9 +11,11 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/topology"
 )
 
 const (
@@ -84,13 +86,9 @@ func places(driver broker.Sifter, source string, listed []string) (all []place) 
 	if !copies {
 		return nil // its turns are in the hold queue
 	}
-	suffix := "." + source
 	for _, name := range listed {
-		if stem, ours := strings.CutSuffix(name, suffix); ours {
-			_, number, _ := strings.Cut(stem, ".retry.")
-			if ms, err := strconv.Atoi(strings.TrimSuffix(number, "-keyed")); err == nil {
-				all = append(all, place{name, time.Duration(ms) * time.Millisecond})
-			}
+		if delay, ours := delayOf(name, source); ours {
+			all = append(all, place{name, delay})
 		}
 	}
 	if len(all) == 0 {
@@ -100,6 +98,19 @@ func places(driver broker.Sifter, source string, listed []string) (all []place) 
 	}
 	slices.SortFunc(all, func(a, b place) int { return cmp.Compare(b.delay, a.delay) })
 	return slices.CompactFunc(all, func(a, b place) bool { return a.name == b.name })
+}
+
+// delayOf reports whether name is a delay queue of source, in any namespace.
+func delayOf(name, source string) (time.Duration, bool) {
+	var unknown topology.Namespace // so the names are suffixes
+	for _, number := range strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsDigit(r) }) {
+		ms, err := strconv.Atoi(number)
+		delay := time.Duration(ms) * time.Millisecond
+		if err == nil && (strings.HasSuffix(name, unknown.Rung(source, delay)) || strings.HasSuffix(name, unknown.KeyedRung(source, delay))) {
+			return delay, true
+		}
+	}
+	return 0, false
 }
 
 func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) (broker.Depth, error) {

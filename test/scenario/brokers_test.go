@@ -100,7 +100,7 @@ func (r *run) createInVirtualHost(vhost string) {
 		_, err = ch.QueueDeclare(consumerName, true, false, false, false, amqp.Table{"x-queue-type": r.existingQueue})
 		must(r.t, err)
 	}
-	r.declare(vhost, consumerName)
+	r.declare(vhost+r.urlQuery, consumerName)
 }
 
 func createOnJetStream(r *run) {

@@ -24,6 +24,7 @@ type plan struct {
 	broker        brokerKind
 	existingQueue string // its type on RabbitMQ; empty if Holdfast declares the queue
 	moreTopics    int    // on Kafka, beside the first
+	urlQuery      string // on RabbitMQ
 	source        func(*run) (send func([]event))
 	replicas      int
 	faults        []fault

@@ -73,6 +73,9 @@ var long = []string{
 	"runtime=http,fault=sick-tenant",
 	"broker=kafka,replicas=2,fault=sick-tenant",
 	"batch=safe-each,inbox=once,errors=classify,replicas=2,fault=shared-rows-across-keys",
+	"queue=keeps-routing-key,batch=safe-each,inbox=once,verdict=retry-after,replicas=2,fault=kill",
+	"queue=keeps-routing-key,order=strict,inbox=once,verdict=park,replicas=2,fault=outage",
+	"queue=keeps-routing-key,runtime=http,inbox=sql,verdict=hold,fault=deploy",
 }
 
 // onCluster take turns on three RabbitMQ nodes, in make test-all.

@@ -110,6 +110,9 @@ var dimensions = []dimension{
 
 // onlyByName are further values. Their pairs would take hours, so they run only in scenarios that name them.
 var onlyByName = map[string][]value{
+	"queue": {
+		{"keeps-routing-key", func(p *plan) { p.urlQuery = "?keep_routing_key=true" }},
+	},
 	"runtime": {
 		{"fastapi", func(p *plan) { p.runtime = (*service).runFastAPISidecar }},
 		{"python", func(p *plan) { p.runtime = withPackage("python3", "-B", "testdata/with_package.py") }},
@@ -158,6 +161,7 @@ var holds = []struct {
 // impossible combinations cannot be written, or are a bug of the service that Holdfast cannot see.
 var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
+	{"queue=keeps-routing-key broker!=rabbitmq", "only RabbitMQ has routing keys"},
 	{"queue=list broker!=kafka", "only Kafka has lists of topics"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},

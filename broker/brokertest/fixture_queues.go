@@ -37,14 +37,20 @@ func (s *fixture) depth(queue string) int {
 // because some brokers requeue asynchronously.
 func (s *fixture) browse(queue string) []*broker.Stored {
 	s.Helper()
-	var list []*broker.Stored
-	_, err := s.sifter().Sift(s.ctx(), queue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	list, _ := s.browseWithDoubt(queue)
+	return list
+}
+
+// browseWithDoubt also returns the driver's reason to think that it has missed messages.
+func (s *fixture) browseWithDoubt(queue string) (list []*broker.Stored, doubt string) {
+	s.Helper()
+	sum, err := s.sifter().Sift(s.ctx(), queue, broker.SiftOptions{}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		list = append(list, m)
 		return broker.Action{}, nil
 	})
 	s.must(err)
 	s.eventually("the browsed messages are back", func() bool { return s.depth(queue) >= len(list) })
-	return list
+	return list, sum.Incomplete
 }
 
 // awaitParked waits until n messages are parked and returns them.
@@ -52,9 +58,12 @@ func (s *fixture) awaitParked(n int) []*broker.Stored {
 	s.Helper()
 	parked := s.env.Parked(s.queue)
 	s.eventually(fmt.Sprintf("%d parked in %s", n, parked), func() bool { return s.parks.confirms(n) && s.depth(parked) >= n })
-	list := s.browse(parked)
+	list, doubt := s.browseWithDoubt(parked)
+	if len(list) < n && doubt != "" && s.env.Starves { // the scan has said so, as it must
+		list, doubt = s.browseWithDoubt(parked)
+	}
 	if len(list) != n {
-		s.Fatalf("%d messages are parked, not %d", len(list), n)
+		s.Fatalf("%d messages are parked, not %d. The scan's doubt: %q", len(list), n, doubt)
 	}
 	return list
 }

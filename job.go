@@ -196,7 +196,12 @@ func (j *job) decide(timedOut bool) decision {
 	if j.keepsPlaceInPartition(r) {
 		j.input.stopping = true
 	}
-	if j.retriesThroughFailover(r) {
+	switch {
+	case !j.waitsThroughFailover(r):
+	case s.consumer.halted():
+		j.input.stopping = true // it waits in its queue instead
+	default:
+		j.beginOutageWait()
 		return decision{run: true, wait: wait.Backoff(j.input.try-1, initialBackoff, outageProbeWait)}
 	}
 	return j.decideFailure(r)

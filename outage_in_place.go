@@ -33,21 +33,20 @@ func (j *job) endOutageWait() {
 	}
 }
 
-// retriesThroughFailover reports whether the handler should be called again instead of a hold. A strict order has early runs for that.
-func (j *job) retriesThroughFailover(r handlerResult) bool {
+// waitsThroughFailover reports whether the message keeps its position instead of a hold. A strict order has early runs for that.
+func (j *job) waitsThroughFailover(r handlerResult) bool {
 	c := j.session.consumer
-	if r.hint != handlercall.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime || c.halted() {
+	if r.hint != handlercall.Outage || c.cfg.StrictOrder || j.input.stopping || j.input.outOfTime {
+		return false
+	}
+	if c.halted() && j.input.brokerCounts { // going back would cost it an attempt
 		return false
 	}
 	e := condition.OutageError{Key: j.key, Ordered: j.isOrdered()}
 	if j.hadTurn() || j.input.lap > 0 {
 		e.RefusedAt = j.lastFailedAt()
 	}
-	if !askCondition(c, func(m *condition.Machine, now time.Time) bool { return m.MayRetryInPlace(e, now) }) {
-		return false
-	}
-	j.beginOutageWait()
-	return true
+	return askCondition(c, func(m *condition.Machine, now time.Time) bool { return m.MayRetryInPlace(e, now) })
 }
 
 // isOrdered reports whether OrderBy or the broker's own key gives the message a position.

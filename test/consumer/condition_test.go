@@ -180,6 +180,23 @@ func TestFailover_keeps_the_order(t *testing.T) {
 	}
 }
 
+func TestDeclaredOutage_a_pause_gives_waiting_messages_back(t *testing.T) {
+	t.Parallel()
+	for _, policy := range []holdfast.Policy{{}, {Hold: time.Hour}, {Ladder: []time.Duration{100 * time.Millisecond}}} {
+		f := &fleet{answer: failsUntil(10*time.Second, errOutage), config: holdfast.ConsumerConfig{Concurrency: 4, Policy: policy}}
+		f.run(t, func() {
+			f.send(20, "")
+			f.advance(5 * time.Second)
+			f.consumer.Pause()
+			f.advance(10 * time.Second)
+			f.consumer.Resume()
+			if r := f.wantDone(20, time.Second); r.charged > 0 {
+				f.Errorf("%+v: messages have paid for the pause", policy)
+			}
+		})
+	}
+}
+
 func TestDeclaredOutage_outlasts_the_brokers_timeout(t *testing.T) {
 	t.Parallel()
 	for _, timeout := range []time.Duration{time.Minute, 30 * time.Minute} {

@@ -41,6 +41,7 @@ var regressions = []string{
 	"batch=rollback,order=key,inbox=once,errors=classify,verdict=trigger",
 	"broker=jetstream,batch=whole,order=strict,key=unnamed,inbox=sequence,verdict=park,replicas=2",
 	"batch=safe-each,inbox=once,errors=classify,replicas=2,fault=shared-rows",
+	"broker=jetstream,batch=safe-all,order=key,inbox=sql,errors=classify,verdict=park,brake=on,replicas=2,fault=outage",
 }
 
 // samples add the features and faults that the regressions lack.

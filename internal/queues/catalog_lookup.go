@@ -199,6 +199,7 @@ func (c *Catalog) Search(ctx context.Context, l *Listing) {
 	listed, _ := c.list(ctx) // Of has reported the error
 	c.addItself(ctx, l)
 	c.addGapsOfGroups(ctx, l, listed)
+	c.addGapsOfUnrouted(ctx, l, listed)
 	for _, q := range listed {
 		_, hasOwner := c.byName[queuename.Source(q.Name)]
 		if q.Role != RoleDead || len(q.Sources) > 0 || hasOwner || l.has(q.Name) {
@@ -237,6 +238,26 @@ func (c *Catalog) addGapsOfGroups(ctx context.Context, l *Listing, listed []Fail
 		}
 		if i := slices.IndexFunc(sources, ofTopic); i >= 0 && c.HasMessages(ctx, q.Name) {
 			l.addGap(q.Name, fmt.Errorf("it has messages of %s: name that queue", sources[i]))
+		}
+	}
+}
+
+// addGapsOfUnrouted is for the retries that could not return. They stay out of l, or a discard of dead letters could take them.
+func (c *Catalog) addGapsOfUnrouted(ctx context.Context, l *Listing, listed []FailureQueue) {
+	for _, q := range listed {
+		if q.Role != RoleStrays || l.has(q.Name) {
+			continue
+		}
+		s, err := c.sample(ctx, q, searchSize)
+		command := "holdfast parked --from " + textfmt.ShellWord(q.Name) + " " + textfmt.ShellOperands(l.Source)
+		switch {
+		case s.hasMessagesOf(l.Source), c.storedSources(q.Name)[l.Source] > 0:
+			l.addGap(q.Name, fmt.Errorf("it has retries of %s that could not return: %s", l.Source, command))
+		case errors.Is(err, broker.ErrMissing), errors.Is(err, broker.ErrPermission) && q.Messages == 0:
+		case err != nil:
+			l.addGap(q.Name, err)
+		case !s.whole && !c.stored(q.Name):
+			l.addGap(q.Name, fmt.Errorf("it may have retries of %s that could not return: %s", l.Source, command))
 		}
 	}
 }

@@ -15,6 +15,7 @@ func TestDeadLetterAccumulation(t *testing.T) {
 	const page = "dead-letter-accumulation.md"
 	d := newFixture(t)
 	d.env["DEAD_EXCHANGE"], d.env["DEAD_QUEUE"] = "orders.dlx", "orders.dlq"
+	d.env["DEAD_KEY"] = "dead-letter"
 	d.exchange("orders.dlx", "direct")
 	d.source(amqp.Table{"x-dead-letter-exchange": "orders.dlx", "x-dead-letter-routing-key": "dead-letter"})
 	d.want(page, "Detection", 0, 1, "orders.dlx")
@@ -61,12 +62,19 @@ func TestRetriesThatCouldNotReturn(t *testing.T) {
 		d.publish("", name, name, name)
 	}
 	d.eventually("both retries are strays", func() bool { return d.depth(strays) == 2 })
+	const notClear = "but not everything was read"
+	if r := d.shell(`holdfast parked "$QUEUE"`); !strings.Contains(r.out, strays) || !strings.Contains(r.out, notClear) {
+		t.Errorf("a false all-clear: %v", r)
+	}
 
 	d.want("dead-letter-accumulation.md", "Recovery", 4, 0)
 	d.eventually("the stray is handled", func() bool { return done.count(queue) == 1 })
 	d.eventually("the other queue's stray stays", func() bool { return d.depth(strays) == 1 })
 	if done.count(other) != 0 {
 		t.Error("the other queue's stray was replayed too")
+	}
+	if r := d.shell(`holdfast parked "$QUEUE"`); r.code != 0 || strings.Contains(r.out, notClear) {
+		t.Errorf("the other queue's stray prevents an all-clear: %v", r)
 	}
 }
 

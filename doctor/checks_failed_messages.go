@@ -124,7 +124,7 @@ func browseCommand(queue string, role Role, from []string) string {
 		return "holdfast parked " + textfmt.ShellOperands(source)
 	}
 	text := "holdfast parked --from " + textfmt.ShellWord(queue)
-	if len(from) == 1 {
+	if len(from) == 1 && role != RoleStrays { // those come through a delay queue, but belong to its source
 		text += " " + textfmt.ShellOperands(from[0])
 	}
 	return text

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, run holdfast serve, whose store keeps the parked messages"
+	removalsRemedy  = "change the policy's pattern so that it leaves out Holdfast's queues. If your hosting plan sets it, holdfast serve can save the parked messages, but not those that are held or wait for a retry"
 	removalsUnknown = "cannot tell whether a policy deletes parked messages: set HOLDFAST_MANAGEMENT, or run holdfast doctor --queue"
 )
 

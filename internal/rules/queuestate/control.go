@@ -147,7 +147,7 @@ func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 		return nil, nil
 	}
 	var refused RiskError
-	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: "it has not looked yet"})
+	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: "it has not looked yet, so try again shortly"})
 	for _, r := range queues.CheckPause(*limits, c.Accepted) {
 		warnings = append(warnings, r.Detail)
 		if r.Level >= queues.Ask {

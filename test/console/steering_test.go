@@ -35,7 +35,9 @@ func TestEachIncidentIsTheHeadlineAndIsAnnouncedOnce(t *testing.T) {
 	b := newTab(t, s.serves[0].url)
 	b.open("")
 	for team, c := range cases {
-		testenv.Eventually(t, announceWithin, team+" is notified", func() bool { return c.kind == "" || len(s.announced(team)) > 0 })
+		testenv.Eventually(t, announceWithin, team+" is notified", func() bool {
+			return c.kind == "" || slices.ContainsFunc(s.announced(team), func(kind string) bool { return kind != "new" })
+		})
 		b.submit("token", secretOf(team))
 		b.until(`document.querySelector("h1").innerText.includes($?)`, c.headline)
 		b.open("permissions")
@@ -45,7 +47,7 @@ func TestEachIncidentIsTheHeadlineAndIsAnnouncedOnce(t *testing.T) {
 		// The messages of a bad deploy go on to trip the brake, and to form a group.
 		got := slices.DeleteFunc(s.announced(team), func(kind string) bool { return kind == "braked" || kind == "new" })
 		// Failures are announced after up to two minutes. A brake that trips sooner is announced in their place.
-		brakedFirst := c.kind == "failing" && len(got) == 0 && s.announced(team)[0] == "braked"
+		brakedFirst := c.kind == "failing" && len(got) == 0 && slices.Contains(s.announced(team), "braked")
 		if strings.Join(got, " ") != c.kind && !brakedFirst {
 			t.Errorf("%s has heard %s", team, s.received("/webhook/"+team))
 		}

@@ -58,7 +58,7 @@ fuzz: ## fuzz every parser for 20 s (FUZZTIME)
 mutations: ## break the code on purpose, and check that a test fails each time; needs make services
 	@go run ./test/mutations
 
-bench: ## measure, and write docs/benchmarks.md; two hours on a quiet machine, or four minutes with PARTS=headline; needs make services
+bench: ## measure, and write docs/benchmarks.md; two hours on a quiet machine, or ten minutes with PARTS=headline; needs make services
 	go run ./bench/all -parts '$(PARTS)' $(if $(BUSY),-busy) -- $(ARGS)
 
 scorecard: setup ## break things under ten consumers, and write docs/scorecard.md; takes hours; ARGS are its flags

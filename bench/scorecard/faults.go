@@ -50,9 +50,6 @@ const (
 		"and Holdfast starts ten at once after a restart, so they also end together. Consumers whose calls drift apart have more of them interrupted instead."
 	wholePrefetch = "Until a missed heartbeat shows that the connection is dead, Holdfast works through its default prefetch of 100, and no acknowledgement arrives. " +
 		"Those messages come again, marked as redelivered. The others have prefetched ten. A lower `Prefetch` repeats fewer."
-	brokerStart   = "The pause includes the broker's own start, which took about 50 s on the busy machine of our run, and about 7 s in the others' runs."
-	waitedTooLong = "Near the end, only failing messages were left, and the sidecar replaced many workers on a busy machine. " +
-		"The broker's timeout of 10 s then took back messages that had waited in the prefetch, so they ran again."
 	letsFinish = "Holdfast lets running handlers finish when the connection is lost, and their messages come again, marked as redelivered. " +
 		"Celery is set to terminate them, and a terminated call does not count. That does not explain the other libraries' lead."
 )
@@ -79,12 +76,12 @@ var processAndBrokerFaults = []fault{
 	},
 	{
 		name: "restart", title: "Broker restarted", text: "The broker gets SIGTERM and starts again. The fault ends when it accepts connections.",
-		explanations: map[string]string{"twice": letsFinish, "pause": brokerStart},
+		explanations: explain(letsFinish, "twice"),
 		ownBroker:    true, inject: steps(brokerCommand("stop"), startBroker),
 	},
 	{
 		name: "broker-kill", title: "Broker killed", text: "The broker gets SIGKILL and starts again. The fault ends when it accepts connections.",
-		explanations: map[string]string{"twice": letsFinish, "pause": brokerStart},
+		explanations: explain(letsFinish, "twice"),
 		ownBroker:    true, inject: steps(brokerCommand("kill"), startBroker),
 	},
 	{
@@ -119,11 +116,8 @@ var processAndBrokerFaults = []fault{
 	{
 		name: "timeout", title: "Consumer timeout exceeded",
 		text: "A policy sets the consumer timeout to 10 s. The first call of three messages takes 25 s. No library is told of the limit.",
-		explanations: map[string]string{
-			"dead twice": waitedTooLong,
-			"twice": "The three slow calls ignore their context, and Go cannot end them. So each still succeeds, as does its repeat. " +
-				"Celery and Holdfast's sidecar end the process that runs such a call. The sidecar's repeats probably have the cause that is given for its \"dead twice\".",
-		},
+		explanations: explain("The three slow calls ignore their context, and Go cannot end them. So each still succeeds, as does its repeat. "+
+			"Celery and Holdfast's sidecar end the process that runs such a call.", "twice"),
 		specialKind: slow, prepare: setPolicy(object{"consumer-timeout": consumerTimeout.Milliseconds()}),
 	},
 	{

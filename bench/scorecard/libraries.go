@@ -118,7 +118,8 @@ var libraries = []library{
 		versionSource: [2]string{"consumers/java/pom.xml", `spring-rabbit</artifactId>\s*<version>(.*)<`}, arguments: quorum, envelope: plain,
 		settings: "`SimpleMessageListenerContainer` with ten consumers and `channelTransacted`, stateless retry with `RejectAndDontRequeueRecoverer`, " +
 			"and a `RabbitAdmin`. Neither a missing queue nor a refused login is fatal.",
-		reaction: "The listener waits a second, and throws `ImmediateRequeueAmqpException`, which the retry policy leaves out.",
+		reaction: "The listener waits a second, and throws `ImmediateRequeueAmqpException`, which the retry policy leaves out. " +
+			"Its innocents were dead-lettered after 15 refusals or fewer. We suspect the broker's default delivery limit of 20, so a higher one may avoid that.",
 		sources: []string{
 			"[Resilience](https://docs.spring.io/spring-amqp/reference/amqp/resilience-recovering-from-errors-and-broker-failures.html)",
 			"[ImmediateRequeueAmqpException](https://docs.spring.io/spring-amqp/api/org/springframework/amqp/ImmediateRequeueAmqpException.html)",

@@ -4,8 +4,8 @@ import "slices"
 
 var (
 	givesTurns = map[string]string{
-		"done": "A refused message leaves the consumer for a later turn, so that one refused tenant stalls nobody. The turns come unevenly, so some seconds use little of the limit. " +
-			"The peer keeps its handlers waiting instead. If you know the limit, give the sidecar `--rate`.",
+		"done": "The limit allows no less than 54 s. A refused message leaves the consumer for a later turn, so that one refused tenant stalls nobody, and the last ones wait a second or two. " +
+			"The peer keeps its handlers waiting instead.",
 		"refused": "After `busy`, Holdfast goes on with the next message, since the limit may concern only one tenant. The others let the handler wait a second, so they make fewer calls.",
 	}
 	joinsAgain = explain("Replicas that cannot work hand over their partitions, and must join again after the recovery. "+
@@ -23,7 +23,8 @@ var serviceFaults = []fault{
 	},
 	{
 		name: "hang", title: "Hang", sickness: hanging,
-		text: "For 75 s, neither a call nor the health URL is answered, so calls time out. Those that still wait at the end go on, as behind a lock.",
+		explanations: explain("The service allows no less than 93 s, and all eight consumers were within two seconds of each other.", "done"),
+		text:         "For 75 s, neither a call nor the health URL is answered, so calls time out. Those that still wait at the end go on, as behind a lock.",
 	},
 	{
 		name: "sick-replica", title: "One sick replica", sickness: oneReplicaDown,

@@ -187,6 +187,7 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 // check is consume --check. It gives no all-clear for what only a session can find out, because opening one declares queues.
 func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker) error {
 	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b)))
+	r.Notef("not checked: whether this login may create and use Holdfast's own queues. See docs/permissions.md")
 	complete := true
 	for _, q := range c.queues {
 		if q.strictOrder {

@@ -18,7 +18,11 @@ func TestCredentialDrift(t *testing.T) {
 	u, err := url.Parse(theirs)
 	d.must(err)
 	password, _ := u.User.Password()
-	d.env["HOLDFAST_BROKER"], d.env["SERVICE_USER"] = theirs, u.User.Username()
+	password += `\n"9` // JSON must escape these
+	d.rmq.Management(t, http.MethodPut, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": ""}, nil)
+	u.User = url.UserPassword(u.User.Username(), password)
+	d.env["TAGS"] = ""
+	d.env["HOLDFAST_BROKER"], d.env["SERVICE_USER"] = u.String(), u.User.Username()
 	d.env["PASSWORD_FILE"] = filepath.Join(t.TempDir(), "password")
 	d.must(os.WriteFile(d.env["PASSWORD_FILE"], []byte(password), 0o600))
 	done := d.effects()

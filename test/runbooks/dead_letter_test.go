@@ -1,7 +1,6 @@
 package runbooks
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -33,17 +32,18 @@ func TestDeadLetterAccumulation(t *testing.T) {
 	d.eventually("rejected messages are kept", func() bool { return d.depth("orders.dlq") == 2 })
 	d.want(page, "Recovery", 1, 0, "2 messages", "rejected")
 
+	d.publish("orders.dlx", "dead-letter", "3", "the producer's defect")
+	d.env["ID"] = "3"
+	r := d.shell("cd " + t.TempDir() + "\n" + block(t, page, "Recovery", 2) + "\ncat dead-letters.jsonl")
+	if r.code != 0 || !strings.Contains(r.out, `"3"`) {
+		t.Errorf("it was not exported: %v", r)
+	}
+	d.eventually("only it was removed", func() bool { return d.depth("orders.dlq") == 2 })
+
 	done := d.effects()
 	d.consume(done.handler())
-	d.want(page, "Recovery", 2, 0)
+	d.want(page, "Recovery", 3, 0)
 	d.eventually("what was replayed is handled", func() bool { return done.count("order") == 2 })
-
-	d.publish("orders.dlx", "dead-letter", "3", "the producer's defect")
-	r := d.shell("cd " + t.TempDir() + "\n" + block(t, page, "Recovery", 3) + "\ncat dead-letters.jsonl")
-	if r.code != 0 || !strings.Contains(r.out, `"3"`) || d.depth("orders.dlq") != 0 {
-		t.Errorf("it was not exported and removed: %v", r)
-	}
-	_ = os.Remove("dead-letters.jsonl")
 }
 
 // Queues share the place for their strays, and the page's command is for one queue.

@@ -64,6 +64,7 @@ bench: ## measure, and write docs/benchmarks.md; two hours on a quiet machine, o
 scorecard: setup ## break things under ten consumers, and write docs/scorecard.md; takes hours; ARGS are its flags
 	go test -C bench/scorecard -skip TestThePageShowsTheCommittedResults ./...
 	scripts/scorecard $(ARGS)
+	go test -C bench/scorecard -run TestThePageShowsTheCommittedResults .
 
 check: fmt-check vet lint lint-scripts workflows ## formatting, vet and lint, also of scripts and the GitHub workflows
 

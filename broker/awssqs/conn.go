@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/connection/awsclient"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
@@ -64,6 +65,7 @@ func newClient(ctx context.Context, c Config) (*client, error) {
 		if h, ok := o.HTTPClient.(*awshttp.BuildableClient); ok {
 			o.HTTPClient = h.WithTransportOptions(func(t *http.Transport) { t.MaxIdleConnsPerHost = max(t.MaxIdleConnsPerHost, idleConnections) })
 		}
+		o.HTTPClient = awsclient.Wrap(o.HTTPClient)
 		o.Retryer = retry.AddWithMaxAttempts(retry.NewStandard(), c.Attempts)
 	})
 	if api.Options().Region == "" {

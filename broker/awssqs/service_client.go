@@ -47,7 +47,7 @@ func (c *client) serviceConfig(attempts int) aws.Config {
 	conf := c.base.Copy()
 	conf.Region = o.Region
 	conf.Credentials = o.Credentials
-	conf.HTTPClient = sharedHTTPClient{o.HTTPClient}
+	conf.HTTPClient = o.HTTPClient // wrapped, so the SDK does not give each client connections of its own
 	conf.Retryer = func() aws.Retryer {
 		return retry.NewStandard(func(o *retry.StandardOptions) {
 			o.MaxAttempts = attempts
@@ -65,9 +65,6 @@ func serviceBackoff(_ int, err error) (time.Duration, error) {
 	}
 	return quotaPeriod, nil
 }
-
-// sharedHTTPClient keeps the SDK from giving each client connections of its own.
-type sharedHTTPClient struct{ aws.HTTPClient }
 
 // The clients are cheap, and made when they are needed. As fields of client, they would link all their operations into
 // any program that uses templates.

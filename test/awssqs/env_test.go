@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/awssqs"
+	"github.com/holdfast-mq/holdfast/internal/connection/awsclient"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
@@ -62,6 +64,12 @@ func dummyCredentials() aws.CredentialsProvider {
 	return credentials.NewStaticCredentialsProvider("test", "test", "")
 }
 
+func plainHTTPClient() aws.HTTPClient { return awsclient.Wrap(awshttp.NewBuildableClient()) }
+
+func plainClient(url string) *sqs.Client {
+	return sqs.New(sqs.Options{Region: "eu-west-1", BaseEndpoint: &url, Credentials: dummyCredentials(), HTTPClient: plainHTTPClient()})
+}
+
 func settings(url string) awssqs.Config {
 	return awssqs.Config{
 		AWS: &aws.Config{}, Region: "eu-west-1", Endpoint: url, Credentials: dummyCredentials(), Lease: lease, Wait: time.Second, Attempts: 1,
@@ -71,7 +79,7 @@ func settings(url string) awssqs.Config {
 func newTestEnv(t *testing.T, url string, fifo bool) *testEnv {
 	t.Helper()
 	s := &testEnv{url: url, fifo: fifo, lease: lease, names: &queueNames, cuts: map[broker.Broker]func(){}}
-	s.plain = sqs.New(sqs.Options{Region: "eu-west-1", BaseEndpoint: &url, Credentials: dummyCredentials()})
+	s.plain = plainClient(url)
 	b, err := awssqs.Open(t.Context(), settings(url))
 	if err != nil {
 		t.Fatal(err)

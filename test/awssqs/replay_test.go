@@ -30,10 +30,6 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-func plainClient(url string) *sqs.Client {
-	return sqs.New(sqs.Options{Region: "eu-west-1", BaseEndpoint: &url, Credentials: dummyCredentials()})
-}
-
 // openPatient has limits that a busy machine does not reach.
 func openPatient(t testing.TB, url string) *awssqs.Broker {
 	conf := settings(url)

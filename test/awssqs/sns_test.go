@@ -47,7 +47,7 @@ type topic struct {
 
 func newTopic(t *testing.T, s *testEnv) topic {
 	t.Helper()
-	c := sns.New(sns.Options{Region: "eu-west-1", BaseEndpoint: &s.url, Credentials: dummyCredentials()})
+	c := sns.New(sns.Options{Region: "eu-west-1", BaseEndpoint: &s.url, Credentials: dummyCredentials(), HTTPClient: plainHTTPClient()})
 	made, err := c.CreateTopic(t.Context(), &sns.CreateTopicInput{Name: aws.String(fmt.Sprintf("topic%d", s.names.Add(1)))})
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
+	"github.com/aws/smithy-go/middleware"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/connection/awsclient"
@@ -157,6 +159,9 @@ type receiveRequest struct {
 	visibility  time.Duration // the visibility timeout
 	wait        time.Duration
 	attemptID   string // identifies a FIFO receive, so that a retry returns the same messages
+
+	// onLostResponse is optional. It is called if the receive succeeds after a try that may have hidden messages.
+	onLostResponse func()
 }
 
 // receive returns messages and the minimum time since SQS handed them out: the process may have stalled meanwhile.
@@ -170,12 +175,23 @@ func (c *client) receive(ctx context.Context, a receiveRequest) (list []types.Me
 	began := time.Now()
 	err = c.callWithTimeout(ctx, a.wait, "receive from "+nameOf(a.url), "ReceiveMessage", func(ctx context.Context) error {
 		out, err := c.api.ReceiveMessage(ctx, in)
-		if err == nil {
-			list, age = out.Messages, c.clock.observeResponse(out.ResultMetadata, began)
+		if err != nil {
+			return err
 		}
-		return err
+		list = out.Messages
+		age = c.clock.observeResponse(out.ResultMetadata, began)
+		if a.onLostResponse != nil && hasLostResponse(out.ResultMetadata) {
+			a.onLostResponse()
+		}
+		return nil
 	})
 	return list, age, err
+}
+
+// hasLostResponse reports whether the SDK has repeated a request that SQS may have carried out.
+func hasLostResponse(call middleware.Metadata) bool {
+	tries, _ := retry.GetAttemptResults(call)
+	return slices.ContainsFunc(tries.Results, func(try retry.AttemptResult) bool { return try.Err != nil && !hadNoEffect(try.Err) })
 }
 
 // ceilSeconds rounds up: a message never comes back sooner than asked.

@@ -75,7 +75,7 @@ type drainReader struct {
 }
 
 func (b *Broker) newDrainReader(queue, url string) *drainReader {
-	q := &leaseQueue{storedReader{broker: b, queue: queue}, url}
+	q := &leaseQueue{storedReader: storedReader{broker: b, queue: queue}, url: url}
 	return &drainReader{&q.storedReader, sift.NewLeases(q, b.conf.Lease, maxBatch)}
 }
 

@@ -123,19 +123,28 @@ func notSent(err error) bool {
 	return errors.As(err, &failed) && failed.Op == "dial"
 }
 
+// hadNoEffect reports whether a failed request was rejected or never sent. A success whose body was cut off is neither.
+func hadNoEffect(err error) bool {
+	status := statusOf(err)
+	if status == 0 {
+		return codeOf(err) != "" || notSent(err)
+	}
+	return status >= http.StatusMultipleChoices && status < http.StatusInternalServerError
+}
+
 // classifySend classifies the error of a send. Any response that rejects the message is a refusal, whatever its reason.
-// Without a response the outcome is unknown.
+// Without a whole response the outcome is unknown.
 func classifySend(queue string, err error) error {
 	if err == nil {
 		return nil
 	}
 	err = classify("send to "+nameOf(queue), "SendMessage", err)
-	switch answered := statusOf(err) > 0 && statusOf(err) < http.StatusInternalServerError || codeOf(err) != "" && statusOf(err) == 0; {
+	switch {
 	case errors.Is(err, broker.ErrMissing):
 		return fmt.Errorf("%w: %w", broker.ErrUnrouted, err)
 	case errors.Is(err, broker.ErrRefused):
 		return err
-	case answered, notSent(err), errors.Is(err, broker.ErrCredentials):
+	case hadNoEffect(err), errors.Is(err, broker.ErrCredentials):
 		return fmt.Errorf("%w: %w", broker.ErrRefused, err)
 	default:
 		return fmt.Errorf("%w: %w", broker.ErrUnknown, err)

@@ -71,7 +71,7 @@ func (b *Broker) Sift(
 		return broker.Sifted{}, err
 	}
 	grouped := isFIFO(queue) && !b.names.isCompanion(queue, b.names.parked)
-	source := &scanSource{leaseQueue{storedReader{broker: b, queue: queue}, url}, readyCount(a) + inFlightCount(a), grouped}
+	source := &scanSource{leaseQueue{storedReader: storedReader{broker: b, queue: queue}, url: url}, readyCount(a) + inFlightCount(a), grouped}
 	run := &sift.Run{Options: opts, Pick: pick}
 	_, err = sift.Scan(ctx, run, source, sift.ScanConfig{
 		Lease: b.conf.Lease, Wait: pollWait, MaxBatch: maxBatch, Parallel: scanWindow / maxBatch, Window: scanWindow,

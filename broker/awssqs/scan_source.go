@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -18,7 +19,8 @@ type (
 // leaseQueue implements [sift.LeaseQueue].
 type leaseQueue struct {
 	storedReader
-	url string
+	url          string
+	lostResponse atomic.Bool // of a receive that the SDK then repeated, so that no error shows it
 }
 
 func (q *leaseQueue) Receive(ctx context.Context, most int, wait time.Duration) (list []received, err error) {
@@ -26,7 +28,10 @@ func (q *leaseQueue) Receive(ctx context.Context, most int, wait time.Duration) 
 	if err := b.checkOpen(); err != nil {
 		return nil, err
 	}
-	got, age, err := b.client.receive(ctx, receiveRequest{url: q.url, maxMessages: most, visibility: b.conf.Lease, wait: wait})
+	got, age, err := b.client.receive(ctx, receiveRequest{
+		url: q.url, maxMessages: most, visibility: b.conf.Lease, wait: wait,
+		onLostResponse: func() { q.lostResponse.Store(true) },
+	})
 	for _, raw := range got {
 		l := parseRawMessage(raw, b.conf.KeepEnvelopes)
 		b.client.clock.observe(l.sent)
@@ -76,8 +81,11 @@ const (
 	quietPatience     = 5 * pollWait
 )
 
+// matchesCount does not trust a count of zero, which a queue keeps for a while after its first messages.
+func (s *scanSource) matchesCount(q sift.Quiet) bool { return q.Found > 0 && q.Found == s.counted }
+
 func (s *scanSource) quietEnough(q sift.Quiet) bool {
-	confirmed := q.Found > 0 && q.Found == s.counted && q.Empty >= confirmingEmpties
+	confirmed := s.matchesCount(q) && q.Empty >= confirmingEmpties
 	return confirmed || q.Empty >= 2*confirmingEmpties || q.For >= quietPatience && q.Rounds >= confirmingEmpties
 }
 
@@ -95,14 +103,15 @@ func (s *scanSource) Exhausted(ctx context.Context, q sift.Quiet) (over bool, do
 	missing := min(left, max(s.counted, left)-q.Found)
 	doubt = fmt.Sprintf("SQS counts about %d more than it handed out: ", missing)
 	blocked := s.grouped && q.Leased > 0
+	lostResponse := q.LostResponse || s.lostResponse.Load()
 	switch hidden := inFlightCount(a) > q.Leased; {
 	case missing <= 0 && q.Empty == 0:
 		return true, "new messages kept arriving, and may have crowded out older ones", nil
-	case missing <= 0 && q.LostResponse && q.Found != s.counted:
+	case missing <= 0 && lostResponse && !s.matchesCount(q):
 		return true, "an answer of SQS was lost, and its messages stay hidden for a while", nil
 	case missing <= 0:
 		return true, "", nil
-	case hidden && (q.LostResponse || s.broker.names.isOurs(s.queue)): // a hold poller hides them for two leases
+	case hidden && (lostResponse || s.broker.names.isOurs(s.queue)): // a hold poller hides them for two leases
 		return q.For > 2*(s.broker.conf.Lease+pollWait), doubt + "another client has them", nil
 	case blocked:
 		return true, doubt + "a FIFO queue shows ten messages of a group at most, until those are removed", nil

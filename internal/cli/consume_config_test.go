@@ -233,7 +233,7 @@ func TestConsume_check(t *testing.T) {
 		return open(ctx, cfg)
 	}
 	file := queuesFile(t, "broker: {url: 'amqp://file', namespace: shop, shared_parked: true}\nqueues: {orders: {exec: exit 0}}")
-	f.want(f.run("consume", "--config", file, "--check"), cmdutil.ExitOK, "orders exists; messages there now: 2", "not checked: whether this login may", "the configuration works")
+	f.want(f.run("consume", "--config", file, "--check"), cmdutil.ExitOK, "orders exists; messages there now: 2", "not checked: whether this login may", "the other checks have passed")
 	if want := (app.Config{URL: "amqp://file", Namespace: "shop", SharedParked: true}); opened != want {
 		t.Errorf("the file does not override the variable: %+v", opened)
 	}

@@ -188,19 +188,16 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker) error {
 	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b)))
 	r.Notef("not checked: whether this login may create and use Holdfast's own queues. See docs/permissions.md")
-	complete := true
 	for _, q := range c.queues {
 		if q.strictOrder {
 			r.Warnf("not checked: whether %s can keep a strict order. If not, the start fails: see docs/order.md", q.name)
-			complete = false
 		}
 		if q.request {
 			r.Warnf("not checked: whether the broker of %s carries replies. Only RabbitMQ and Pub/Sub do", q.name)
-			complete = false
 		}
 	}
-	if complete || err != nil {
-		return daemon.ReportCheck(r, err)
+	if err != nil {
+		return err
 	}
 	r.Notef("the other checks have passed; nothing was changed")
 	return nil

@@ -21,7 +21,6 @@ func TestCredentialDrift(t *testing.T) {
 	password += `\n"9` // JSON must escape these
 	d.rmq.Management(t, http.MethodPut, "/api/users/"+u.User.Username(), map[string]string{"password": password, "tags": ""}, nil)
 	u.User = url.UserPassword(u.User.Username(), password)
-	d.env["TAGS"] = ""
 	d.env["HOLDFAST_BROKER"], d.env["SERVICE_USER"] = u.String(), u.User.Username()
 	d.env["PASSWORD_FILE"] = filepath.Join(t.TempDir(), "password")
 	d.must(os.WriteFile(d.env["PASSWORD_FILE"], []byte(password), 0o600))
@@ -38,6 +37,17 @@ func TestCredentialDrift(t *testing.T) {
 		t.Errorf("a password is printed: %v", r)
 	}
 
+	asTyped := "set +eu +o pipefail\n" + block(t, page, "Recovery", 0) // a person's shell goes on after an error
+	if r := d.shell(asTyped); r.code == 0 {
+		t.Errorf("without TAGS, the user loses its tags: %v", r)
+	}
+	d.env["TAGS"] = ""
+	passwordFile := d.env["PASSWORD_FILE"]
+	d.env["PASSWORD_FILE"] += ".missing"
+	if r := d.shell(asTyped); r.code == 0 {
+		t.Errorf("without the file, the user loses its password: %v", r)
+	}
+	d.env["PASSWORD_FILE"] = passwordFile
 	d.want(page, "Recovery", 0, 0)
 	d.becomes(page, "Recovery", 1, 0)
 	restarted := d.consume(done.handler())

@@ -7,14 +7,17 @@ package awsclient
 import (
 	"io"
 	"net/http"
-
-	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// Wrap returns a client that hides WriteTo from net/http.
-func Wrap(next aws.HTTPClient) aws.HTTPClient { return client{next} }
+// HTTPClient matches the SDK's interface, which only drivers may import.
+type HTTPClient interface {
+	Do(*http.Request) (*http.Response, error)
+}
 
-type client struct{ next aws.HTTPClient }
+// Wrap returns a client that hides WriteTo from net/http.
+func Wrap(next HTTPClient) HTTPClient { return client{next} }
+
+type client struct{ next HTTPClient }
 
 func (c client) Do(r *http.Request) (*http.Response, error) {
 	if r.Body == nil || r.Body == http.NoBody {

@@ -1,6 +1,7 @@
 package runbooks
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,4 +51,25 @@ func TestBindingNothingPublishes(t *testing.T) {
 	done := d.effects()
 	d.consume(done.handler())
 	d.eventually("the order has come", func() bool { return done.count("order") == 1 })
+}
+
+// In a URL, these characters would cut the key short, and name the other binding.
+func TestBindingNothingPublishes_deletes_only_the_wrong_key(t *testing.T) {
+	d := newFixture(t)
+	d.source(nil)
+	d.exchange("shop", "topic")
+	d.env["EXCHANGE"] = "shop"
+	d.bind(queue, "order.", "shop")
+	for _, key := range []string{"order.#", "order.?", "order./eu", "order.*"} {
+		d.bind(queue, key, "shop")
+		d.env["WRONG_KEY"] = key
+		d.want("binding-nothing-publishes.md", "Recovery", 1, 0)
+		var left []struct {
+			Key string `json:"routing_key"`
+		}
+		d.rmq.Management(t, http.MethodGet, "/api/bindings/"+d.env["VHOST"]+"/e/shop/q/"+queue, nil, &left)
+		if len(left) != 1 || left[0].Key != "order." {
+			t.Fatalf("after deleting %s, the bindings are %v", key, left)
+		}
+	}
 }

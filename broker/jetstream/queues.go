@@ -81,6 +81,7 @@ func (p queueRef) prepareTarget(ctx context.Context, b *Broker, c *conn) error {
 	if err := checkConsumable(p.source, info.Config); err != nil {
 		return err
 	}
+	f.onlySending = true
 	return c.ensureTopology(ctx, b.names, &f, b.conf.Replicas)
 }
 

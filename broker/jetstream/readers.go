@@ -19,7 +19,7 @@ type clientKind uint8
 
 const (
 	clientNone     clientKind = iota // nobody has read it yet
-	clientExpected                   // nobody has read it yet, and Holdfast has declared it
+	clientExpected                   // nobody has read it yet, and Holdfast has declared it or keeps messages for it
 	clientHoldfast                   // now, or when it last ran
 	clientOther
 	clientReplaced // another client has taken over from Holdfast
@@ -39,26 +39,32 @@ type clientSighting struct {
 	at   time.Time
 }
 
-// recordedClient goes by the consumer for returned copies, which the first session creates. back is nil without one.
+// recordedClient goes by the consumer for returned copies, which the first session marks as read. back is nil without one.
 func (b *Broker) recordedClient(ctx context.Context, c *conn, info *jetstream.ConsumerInfo) (kind clientKind, back *jetstream.ConsumerInfo, err error) {
 	s := sourceOf(info)
 	consumable := checkVersion(c.nc.ConnectedServerVersion()) == nil && checkConsumable(s, info.Config) == nil
 	back, err = c.consumerInfo(ctx, source{b.names.workStream(), s.backConsumer()})
+	hadSession := wasReadBySession(back)
 	switch {
-	case err == nil && consumable:
+	case hadSession && consumable:
 		return clientHoldfast, back, nil
-	case err == nil:
+	case hadSession:
 		return clientReplaced, back, nil
 	case !consumable:
-		return clientOther, nil, nil
-	case !errors.Is(err, broker.ErrMissing):
+		return clientOther, back, nil
+	case err != nil && !errors.Is(err, broker.ErrMissing):
 		return clientNone, nil, err
 	case info.Delivered.Consumer > 0 || info.NumWaiting > 0:
-		return clientOther, nil, nil
-	case info.Config.Description == declaredDescription:
-		return clientExpected, nil, nil
+		return clientOther, back, nil
+	case back != nil, info.Config.Description == declaredDescription:
+		return clientExpected, back, nil
 	}
 	return clientNone, nil, nil
+}
+
+// wasReadBySession also knows the sessions of older releases, which leave the description as it is.
+func wasReadBySession(back *jetstream.ConsumerInfo) bool {
+	return back != nil && (back.Config.Description != unreadBackDescription || back.Delivered.Consumer > 0)
 }
 
 // currentClient also notices a service that has gone back to its own client, if that is waiting for messages.

@@ -24,7 +24,7 @@ func (r *router) redirectPublication(ctx context.Context, t broker.Target) (brok
 		return t, err
 	}
 	to, err := r.redirectAlone(ctx, t, reader, cmp.Or(t.Key, reader.defaultSubject(p.consumer)))
-	if to.Queue != "" { // this message marks the queue as Holdfast's, so later ones do not warn
+	if to.Queue != "" { // Holdfast is expected from now on, so later messages do not warn
 		slog.WarnContext(ctx, "holdfast: nobody has read this queue yet, and no subject reaches it alone, so only a consumer of Holdfast will get its messages", "queue", t.Queue)
 	}
 	return to, err

@@ -33,6 +33,7 @@ type sourceInfo struct {
 	localTime         clockReading  // our time at that moment
 	offlineStreams    []string      // streams of ours that do not answer
 	warnings          []string
+	onlySending       bool // the caller does not read it
 }
 
 // transient reports whether the source may be gone when a hold ends.
@@ -285,14 +286,21 @@ func checkLossless(have, want jetstream.StreamConfig) error {
 	return nil
 }
 
+// unreadBackDescription marks a consumer for returned copies that a sender has created. It says nothing about the queue's client.
+const unreadBackDescription = "Holdfast: messages that wait for the first start of a consumer"
+
 // backConfig is the consumer for returned copies. It has the source's ack wait, so the owner needs to set only one.
 func backConfig(n names, f sourceInfo) jetstream.ConsumerConfig {
 	maxAckPending := -1
 	if f.maxAckPending == 1 { // the source keeps an order, so its replays must too
 		maxAckPending = 1
 	}
+	description := "Holdfast: messages that have come back for " + f.String()
+	if f.onlySending {
+		description = unreadBackDescription
+	}
 	return jetstream.ConsumerConfig{
-		Durable: f.backConsumer(), Description: "Holdfast: messages that have come back for " + f.String(),
+		Durable: f.backConsumer(), Description: description,
 		FilterSubject: n.back(f.source), AckPolicy: jetstream.AckExplicitPolicy, AckWait: f.ackWait,
 		MaxDeliver: -1, MaxAckPending: maxAckPending,
 	}
@@ -305,7 +313,7 @@ func (c *conn) ensureBackConsumer(ctx context.Context, n names, f sourceInfo) er
 	case err == nil && info.Config.FilterSubject != want.FilterSubject:
 		return fmt.Errorf("jetstream: consumer %v reads %q and not %q, it is another queue's: %w; rename the consumer of one of the two",
 			at, info.Config.FilterSubject, want.FilterSubject, broker.ErrMismatch)
-	case err == nil && matchesBackConfig(info.Config, want):
+	case err == nil && f.onlySending, err == nil && matchesBackConfig(info.Config, want) && info.Config.Description != unreadBackDescription:
 		return nil
 	case err != nil && !errors.Is(err, broker.ErrMissing):
 		return err

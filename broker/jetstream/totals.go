@@ -25,11 +25,11 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 		Finished: deliveries - int64(info.NumAckPending), Repeats: deliveries - int64(info.Delivered.Stream),
 		Unsettled: int64(info.NumAckPending), FirstAttempts: true,
 	}
-	_, back, err := b.recordedClient(ctx, c, info)
+	client, back, err := b.recordedClient(ctx, c, info)
 	if err != nil {
 		return totals, err
 	}
-	if back == nil {
+	if back == nil || client == clientOther {
 		err = c.addAdvisories(ctx, &totals, p.advisorySubject(anyAdvisoryPrefix), info)
 		return totals, err
 	}

@@ -2,6 +2,7 @@ package jetstreamops
 
 import (
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -74,4 +75,20 @@ func TestPlainReader_is_warned_of_before_the_first_start_on_a_shared_subject(t *
 	s.consumer("mail", nats.ConsumerConfig{})
 	s.run(0, publishOrder, "only a consumer of Holdfast will get")
 	s.wantStored(0)
+}
+
+func TestPlainReader_is_not_taken_for_Holdfast_after_an_early_publication(t *testing.T) {
+	s := emptyOrders(t)
+	s.consumer("mail", nats.ConsumerConfig{FilterSubject: "orders.billing"})
+	s.run(0, publishOrder, "only a consumer of Holdfast will get")
+	_, err := s.js.Publish("orders.new", nil)
+	s.must(err)
+	reader, err := s.js.PullSubscribe("orders.*", "billing", nats.Bind("ORDERS", "billing"))
+	s.must(err)
+	_, err = reader.Fetch(1, nats.MaxWait(time.Minute)) // it is busy from now on, so no request shows it
+	s.must(err)
+
+	s.run(1, publishOrder, `"mail"`)
+	s.run(0, publishOrder+" --key orders.new")
+	s.wantStored(2)
 }

@@ -92,7 +92,7 @@ type Entry struct {
 	FarTimestamp int64 `json:"far_timestamp,omitempty"`
 
 	// Binary has the exact bytes of those properties that are not UTF-8, by their names in
-	// JSON. A JSON string cannot hold them.
+	// JSON. A JSON string cannot hold them. It also has a Kafka key that is empty, but not null.
 	Binary map[string][]byte `json:"binary,omitempty"`
 
 	Headers map[string]Value `json:"headers,omitempty"`
@@ -168,6 +168,9 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	}
 	if show.Headers {
 		e.Headers, e.Binary = typed.Table(m.Message.Headers), e.binaryProperties()
+		if e.Key == "" && m.Native[dlqformat.KafkaEmptyKey] != "" {
+			e.Binary["key"] = []byte{}
+		}
 	}
 	if show.Body {
 		e.setBody(m.Message.Body, show)

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/typed"
 )
@@ -167,10 +168,11 @@ func messageKeyOf(e Entry, m *broker.Message) messageKey {
 
 // has reports whether the message of a line is already in the queue. Each message matches only one line, because two may
 // be equal. A message that the export removed counts as absent, unless a mark or an id distinguishes it from an equal
-// one.
-func (idx *queueIndex) has(mark string, e Entry, m *broker.Message) bool {
+// one. In a live queue only a mark counts: a topic still has the original, which its readers have passed.
+func (idx *queueIndex) has(mark string, e Entry, m *broker.Message, queue string) bool {
+	keepsLetters := queue == e.Queue || queuename.ForFailures(queue)
 	return idx.marks[mark] || slices.ContainsFunc(idx.returned[mark], idx.take) ||
-		(e.ID != "" || e.Removal == "") && idx.take(messageKeyOf(e, m))
+		keepsLetters && (e.ID != "" || e.Removal == "") && idx.take(messageKeyOf(e, m))
 }
 
 func (i *importRun) beginLine(ctx context.Context, line []byte) importedLine {
@@ -199,7 +201,7 @@ func (i *importRun) beginLine(ctx context.Context, line []byte) importedLine {
 	l.index, l.err = i.indexQueue(ctx, queue, e.OriginQueue)
 	switch {
 	case l.err != nil:
-	case l.index.has(mark, e, m):
+	case l.index.has(mark, e, m, queue):
 		l.there = true
 	default:
 		l.confirm, l.err = i.send(original, a, m)

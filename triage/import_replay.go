@@ -18,6 +18,9 @@ func importedCopy(e Entry, m *broker.Message, queue string) (*broker.Message, br
 	stored := &broker.Stored{Message: m, Hearsay: e.OriginHearsay}
 	stored.Capture, _ = broker.ReadCapture(func(name string) (any, bool) { v, there := m.Headers[name]; return v, there }, "")
 	a := broker.Action{Verb: broker.VerbCopy, Target: broker.Target{Queue: queue, Key: e.Key}}
+	if exact, there := e.Binary["key"]; there && len(exact) == 0 {
+		a.Target.Key = dlqformat.BinaryKeyPrefix
+	}
 	if !returnsToSource(e, m, queue) {
 		if queue != e.Queue && !queuename.ForFailures(queue) && !parkedByHoldfast(stored) && dlqformat.IsReencoded(letterOf(storedOf(e, m))) {
 			return nil, a, errReencoded

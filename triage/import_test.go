@@ -475,3 +475,21 @@ func TestImport_publishes_no_mask_of_a_console(t *testing.T) {
 		t.Errorf("%+v, %v", done, err)
 	}
 }
+
+// A topic keeps the original of a dead letter, which its reader has long passed.
+func TestImport_takes_no_equal_message_in_a_live_queue_for_its_own(t *testing.T) {
+	d := newFixture(t)
+	for _, queue := range []string{source, parked} {
+		d.put(queue, nil, func(m *broker.Message) { m.ID = "order-1" })
+	}
+	var file bytes.Buffer
+	if _, err := triage.Export(t.Context(), d, place, triage.Bounds{}, &file, false); err != nil {
+		t.Fatal(err)
+	}
+	for _, moved := range []int{1, 0} {
+		done, err := triage.Import(t.Context(), d, bytes.NewReader(file.Bytes()), triage.ImportOptions{Queue: source})
+		if err != nil || done.Moved != moved {
+			t.Errorf("%+v, %v; want %d moved", done, err, moved)
+		}
+	}
+}

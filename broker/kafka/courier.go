@@ -172,7 +172,7 @@ func (c *copyBuilder) Return(ctx context.Context, m *broker.Stored, mark string)
 
 // The keys of [broker.Stored].Native.
 const (
-	nativeEmptyKey    = "empty-key"    // the key is not null
+	nativeEmptyKey    = dlqformat.KafkaEmptyKey
 	nativeHome        = "home"         // see headerHome
 	nativeHeaderOrder = "header-order" // the names of the producer's headers, escaped and separated by spaces
 )

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 const headerID = "message-id"
@@ -161,21 +162,13 @@ func appendRepeated[T any](headers []kgo.RecordHeader, name string, values []T) 
 	return headers
 }
 
-// binaryKeyPrefix marks a key that is not text. Origin.Key goes into logs, JSON and databases, which would damage it.
-const binaryKeyPrefix = "base64:"
-
-func keyText(key []byte) string {
-	if isText(key) && !bytes.HasPrefix(key, []byte(binaryKeyPrefix)) {
-		return string(key)
-	}
-	return binaryKeyPrefix + base64.StdEncoding.EncodeToString(key)
-}
+func keyText(key []byte) string { return dlqformat.KafkaKeyText(string(key)) }
 
 func keyBytes(text string) []byte {
 	if text == "" {
 		return nil
 	}
-	if encoded, ok := strings.CutPrefix(text, binaryKeyPrefix); ok {
+	if encoded, ok := strings.CutPrefix(text, dlqformat.BinaryKeyPrefix); ok {
 		if key, err := base64.StdEncoding.DecodeString(encoded); err == nil {
 			return key
 		}

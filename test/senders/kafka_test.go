@@ -38,6 +38,7 @@ func TestKafka(t *testing.T) {
 			Name: "tombstone", NewQueue: queueWith("", springLetter), Message: Message{Key: record.Key, Partition: record.Partition, Tombstone: true},
 			Delivered: Moves, Untested: onlyMoves,
 		},
+		Row{Name: "empty_key", NewQueue: queueWith("", springLetter), Message: Message{Body: BinaryBody}, Delivered: Moves, Untested: onlyMoves},
 		Row{Name: "wrapper", NewQueue: queueWith("", wrappedLetter), Message: record, Delivered: Moves, Untested: onlyMoves},
 		Row{
 			Name: "encoded_again", NewQueue: queueWith("", reencodedLetter), Message: record,
@@ -168,6 +169,9 @@ func (k *kafka) read() (all []Message) {
 		must(k.t, fetched.Err())
 		for _, r := range fetched.Records() {
 			k.taken++
+			if r.Key == nil {
+				k.t.Error("the record has lost its key")
+			}
 			all = append(all, Message{Body: string(r.Value), Key: string(r.Key), Partition: r.Partition, Tombstone: r.Value == nil})
 			for _, h := range r.Headers {
 				if h.Key == "__TypeId__" || strings.HasPrefix(h.Key, "kafka_dlt-") {

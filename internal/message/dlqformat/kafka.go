@@ -104,7 +104,7 @@ func (c Claim) OnKafka(l DeadLetter) Claim {
 	if c != (Claim{}) && IsKafkaRecord(l.Headers) {
 		c.topic, _, _ = strings.Cut(c.Queue, "/")
 		c.Exchange = cmp.Or(c.topic, c.Exchange)
-		c.Key = cmp.Or(c.recordKey, l.Key)
+		c.Key = cmp.Or(KafkaKeyText(c.recordKey), l.Key)
 	}
 	return c
 }

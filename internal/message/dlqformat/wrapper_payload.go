@@ -209,7 +209,7 @@ func (m *wrapped) restoreKey(saved json.RawMessage, own string, encoded bool) {
 	key, _ := payloadField{value: saved, encoding: asText}.decode()
 	decoded, err := base64.StdEncoding.AppendDecode(nil, key)
 	switch {
-	case len(key) == 0, string(key) == own, err == nil && string(decoded) == own, strings.HasPrefix(own, "base64:"):
+	case len(key) == 0, string(key) == own, err == nil && string(decoded) == own, strings.HasPrefix(own, BinaryKeyPrefix):
 	case encoded && err == nil, bytes.ContainsRune(key, utf8.RuneError), len(key) > MaxRoute:
 		m.Dropped = append(m.Dropped, "the key in its wrapper")
 	default:

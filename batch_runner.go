@@ -241,10 +241,12 @@ func (r *batchRunner) concernsAll(ctx context.Context, err error) bool {
 // call calls the handler on a goroutine of its own, which it leaves behind if the handler ignores its timeout.
 func (r *batchRunner) call(ctx context.Context, calls []*batchCall) batchResult {
 	result := batchResult{inbox: &batching.InboxLog{Shared: len(calls) > 1}}
-	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, result.inbox), new(handlercall.Memo))
+	memo := new(handlercall.Memo)
+	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, result.inbox), memo)
 	batch := make([]*Message, len(calls))
 	for i, c := range calls {
 		batch[i] = new(c.message)
+		memo.JoinBatch(batch[i])
 		c.message.Redelivered = true
 	}
 	defer result.inbox.Watch(batch)()

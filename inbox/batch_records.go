@@ -71,16 +71,18 @@ type batchScopeKey struct{}
 // tell which that is, so it fails, and the consumer splits the batch.
 func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn func(context.Context) error) error {
 	scope := &batchScope{}
+	memo := new(handlercall.Memo)
 	keys := make([]reservation, len(items))
 	for i, item := range items {
 		keys[i] = reservation{item.record.Consumer, item.record.ID}
 		scope.recorded.Store(keys[i], nil)
+		memo.JoinBatch(item.message)
 	}
 	ctx, call, end := beginCall(ctx, keys...)
 	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1}
 	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
-	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), new(handlercall.Memo))
+	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), memo)
 	err := fn(ctx)
 	aside := call.aside.Load()
 	outOfOrder := scope.outOfOrder.Load()

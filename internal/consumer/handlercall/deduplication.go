@@ -1,18 +1,21 @@
 package handlercall
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// operatorHeaders mark a message that a person has sent again.
+var operatorHeaders = []string{broker.HeaderReplayID, broker.HeaderReplays, broker.HeaderImported, broker.HeaderEdited, broker.HeaderOutboxRepublished}
+
 // sendingHeaders tell apart the sendings of one message. A retry or a hold changes none of them.
-var sendingHeaders = []string{
-	broker.HeaderReplayID, broker.HeaderReplays, broker.HeaderImported, broker.HeaderEdited, broker.HeaderOutboxRepublished, "x-sqs-message-id",
-}
+var sendingHeaders = slices.Concat(operatorHeaders, []string{"x-sqs-message-id"})
 
 // ReserveDeduplicationID names a publication by its content and by the message that the handler has received. A broker
 // confirms and drops a repeated id, so an equal publication in the same call gets another. The id is empty outside a
@@ -69,3 +72,14 @@ func publicationDigest(received *broker.Message, to broker.Target, out *broker.M
 	sum.Write(out.Body)
 	return sum.Sum(nil)[:16]
 }
+
+// JoinBatch adds a message to the call of a batch, whose publications belong to no single message. If an operator has sent
+// it, none of them counts as a repeat.
+func (m *Memo) JoinBatch(received *broker.Message) {
+	if slices.ContainsFunc(operatorHeaders, func(name string) bool { return received.Headers[name] != nil }) {
+		m.received.Store(uniqueSending())
+	}
+}
+
+// uniqueSending stands in for a message whose sendings cannot be told apart. A duplicate is better than a loss.
+func uniqueSending() *broker.Message { return &broker.Message{ID: rand.Text()} }

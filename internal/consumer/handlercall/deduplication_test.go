@@ -17,6 +17,7 @@ func TestDeduplicationID_differs_for_each_sending_of_the_received_message(t *tes
 		"replayed":          {Headers: map[string]any{broker.HeaderReplayID: "1"}},
 		"replayed again":    {Headers: map[string]any{broker.HeaderReplayID: "2"}},
 		"imported":          {Headers: map[string]any{broker.HeaderImported: "1"}},
+		"imported again":    {Headers: map[string]any{broker.HeaderImported: "1"}},
 		"republished":       {Headers: map[string]any{broker.HeaderOutboxRepublished: "1"}},
 		"sent again to SQS": {Headers: map[string]any{"x-sqs-message-id": "2"}},
 	} {
@@ -36,5 +37,21 @@ func TestDeduplicationID_is_used_again_after_a_failure(t *testing.T) {
 	memo.ReleaseDeduplicationID(first)
 	if second := memo.ReserveDeduplicationID(broker.Target{}, &broker.Message{}); second != first {
 		t.Errorf("%s became %s", first, second)
+	}
+}
+
+func TestDeduplicationID_of_a_batch_is_new_after_a_replay(t *testing.T) {
+	idWith := func(headers map[string]any) string {
+		var memo Memo
+		memo.JoinBatch(&broker.Message{Headers: headers})
+		memo.JoinBatch(&broker.Message{})
+		return memo.ReserveDeduplicationID(broker.Target{}, &broker.Message{ID: "invoice"})
+	}
+	first := idWith(nil)
+	if retried := idWith(nil); retried != first {
+		t.Errorf("a retry has changed %q to %q", first, retried)
+	}
+	if idWith(map[string]any{broker.HeaderReplayID: "1"}) == first {
+		t.Error("the broker would drop what a replay publishes")
 	}
 }

@@ -12,7 +12,7 @@ import (
 // It is safe for concurrent use. A nil Memo remembers nothing.
 type Memo struct {
 	note      atomic.Pointer[any]
-	received  atomic.Pointer[broker.Message] // nil in a batch
+	received  atomic.Pointer[broker.Message] // nil in most batches
 	published atomic.Pointer[sync.Map]       // has the deduplication ids in use; nil until the first
 }
 
@@ -49,6 +49,9 @@ func (m *Memo) Get() any {
 
 // Begin empties the memo for a call with that message.
 func (m *Memo) Begin(received *broker.Message) {
+	if received != nil && received.Headers[broker.HeaderImported] != nil { // a second import has the same mark
+		received = uniqueSending()
+	}
 	m.received.Store(received)
 	if m.published.Load() != nil {
 		m.published.Store(nil)

@@ -58,10 +58,23 @@ func (s *session) Renew(ctx context.Context) error {
 	return classifyRefusal(fmt.Sprintf("queue %q", s.sub.Queue), []grant{{Right: "read", Kind: "queue", Name: s.sub.Queue}}, err)
 }
 
-// attachIdleConsumer starts a consumer that takes nothing, and ends it. RabbitMQ 4 has no consumers
+// attachIdleConsumer stops waiting when ctx ends, but its requests go on until they are answered or the connection is
+// dropped. A consumer that nobody cancels would take a message, and keep it.
+func attachIdleConsumer(ctx context.Context, c *conn, queue string) error {
+	ended := make(chan error, 1)
+	go func() { ended <- runIdleConsumer(context.WithoutCancel(ctx), c, queue) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// runIdleConsumer starts a consumer that takes nothing, and ends it. RabbitMQ 4 has no consumers
 // without credit, so there it uses the lowest priority. Such a consumer gets a message only if no
 // other has room, and the calling session does have room.
-func attachIdleConsumer(ctx context.Context, c *conn, queue string) error {
+func runIdleConsumer(ctx context.Context, c *conn, queue string) error {
 	ch, err := openChannel(ctx, c)
 	if err != nil {
 		return err

@@ -20,6 +20,9 @@ const (
 	// maxProbes is how many probes may be unanswered at once. Probes sent while the network dropped packets stay unanswered
 	// after it recovers.
 	maxProbes = 10
+
+	// slowHealthWait is the pause while a health check is unanswered. More calls would keep an overloaded service down.
+	slowHealthWait = 6 * time.Second
 )
 
 // probe carries out [decide.Probe] or [decide.ProbeInPlace].
@@ -97,6 +100,10 @@ func (c *Consumer) probeOutage(ctx context.Context, ready func(context.Context) 
 	answers := make(chan bool, maxProbes)
 	open := 0
 	for n := 0; ; n++ {
+		pause := wait.Backoff(n, firstProbeWait, outageProbeWait)
+		if open > 0 && c.cfg.HealthCheck != nil {
+			pause = slowHealthWait
+		}
 		select {
 		case up := <-answers:
 			if up {
@@ -104,7 +111,7 @@ func (c *Consumer) probeOutage(ctx context.Context, ready func(context.Context) 
 				return
 			}
 			open--
-		case <-time.After(wait.Backoff(n, firstProbeWait, outageProbeWait)):
+		case <-time.After(pause):
 			if open < maxProbes {
 				open++
 				go probeDependency(ctx, ready, answers)

@@ -388,3 +388,33 @@ func TestAnOutageEndsDuringAnAlarm(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowHealthCheckIsNotCalledAgainMeanwhile(t *testing.T) {
+	t.Parallel()
+	var d database
+	var running, overlaps atomic.Int32
+	d.down.Store(true)
+	cfg := holdfast.ConsumerConfig{Handler: d.handle, HealthCheck: func(ctx context.Context) error {
+		if !d.down.Load() {
+			return nil
+		}
+		if running.Add(1) > 1 {
+			overlaps.Add(1)
+		}
+		defer running.Add(-1)
+		select {
+		case <-time.After(5 * time.Second):
+		case <-ctx.Done():
+		}
+		return errRefused
+	}}
+	withConsumerAfter(t, cfg, func(*fixture) {}, func(tr *fixture) {
+		tr.publish(bodies(10)...)
+		tr.advance(time.Minute)
+		d.down.Store(false)
+		tr.advance(10 * time.Second)
+		if b := tr.consumer.Books(); b.Done != 10 || overlaps.Load() > 0 {
+			tr.Errorf("%d checks overlapped; books: %+v", overlaps.Load(), b)
+		}
+	})
+}

@@ -98,13 +98,17 @@ var withDefaults = []string{
 	"broker=kafka,runtime=http,inbox=sql,errors=plain,fault=broken-replica",
 	"broker=rabbitmq,runtime=python,inbox=sql,errors=plain,fault=broken-replica",
 	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=broken-replica",
+	"broker=rabbitmq,runtime=http,inbox=sql,errors=plain,fault=bad-deploy",
+	"broker=kafka,runtime=python,inbox=sql,errors=plain,fault=bad-deploy",
+	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=bad-deploy",
+}
+
+// withBadEvents also keep the defaults. They begin with a backlog, which the others would leave no processor for.
+var withBadEvents = []string{
 	"broker=jetstream,runtime=go,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=kafka,runtime=http,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=rabbitmq,runtime=python,inbox=sql,errors=plain,fault=bad-burst",
 	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=bad-burst",
-	"broker=rabbitmq,runtime=http,inbox=sql,errors=plain,fault=bad-deploy",
-	"broker=kafka,runtime=python,inbox=sql,errors=plain,fault=bad-deploy",
-	"broker=jetstream,runtime=node,inbox=sql,errors=plain,fault=bad-deploy",
 	"broker=kafka,runtime=go,inbox=sql,errors=plain,fault=poison",
 	"broker=jetstream,runtime=http,inbox=sql,errors=plain,fault=poison",
 	"broker=jetstream,runtime=python,inbox=sql,errors=plain,fault=poison",
@@ -119,9 +123,10 @@ var onCluster = []string{
 	"order=strict,inbox=once,replicas=2,fault=election-kills-own-node",
 }
 
-// TestDefaults runs all its scenarios at once, because each waits for five minutes or more.
+// TestDefaults runs many scenarios at once, because each waits for five minutes or more.
 func TestDefaults(t *testing.T) {
-	playAll(t, parseAll(t, withDefaults), len(withDefaults))
+	t.Run("outages", func(t *testing.T) { playAll(t, parseAll(t, withDefaults), len(withDefaults)) })
+	t.Run("bad_events", func(t *testing.T) { playAll(t, parseAll(t, withBadEvents), len(withBadEvents)) })
 }
 
 func TestLong(t *testing.T) {

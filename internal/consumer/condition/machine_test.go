@@ -133,3 +133,14 @@ func TestAServiceThatFailsOnMostMessagesIsNeverWell(t *testing.T) {
 		}
 	}
 }
+
+// Replicas get deliveries in turn, so a wait of two delays would bring a lone message back to the one that refuses it.
+func TestTurns_of_a_failing_replica_take_one_delay(t *testing.T) {
+	m := New(defaults)
+	m.failures.failing = true
+	for age := time.Duration(0); age < 10*time.Minute; age += 10 * time.Second {
+		if wait, _ := m.Turn(Refusal{Age: age}, start); !slices.Contains(defaults.Ladder, wait) {
+			t.Errorf("after %v, it waits for %v", age, wait)
+		}
+	}
+}

@@ -139,7 +139,7 @@ func (m *Machine) outageWait(routes []route, horizon, age time.Duration) time.Du
 	switch {
 	case horizon > outageHorizon, m.failures.timedOut: // a large backlog or slow calls keep the copies few
 	case age < longOutage:
-		horizon = min(horizon, max(outageHorizon/2, age))
+		horizon = min(horizon, outageHorizon/2) // after two delays, two replicas that take turns would give it to this one again
 	default:
 		horizon = min(longOutageHorizon, m.cfg.Hold)
 	}

@@ -53,3 +53,9 @@ func TestParked_counts_held_messages_that_it_has_not_read(t *testing.T) {
 	}
 	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "5 held messages", "5  (not looked at", "may be only samples", "no permission")
 }
+
+func TestParked_names_a_backlog_in_which_nothing_has_failed(t *testing.T) {
+	f := newFake(t)
+	f.publishWork("orders")
+	f.want(f.run("parked", "orders", "--no-store"), cmdutil.ExitOK, "orders itself has 1 waiting message")
+}

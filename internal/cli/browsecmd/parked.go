@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -144,6 +145,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	l.warnOfRemovals(ctx, looked)
 	if l.seen == 0 {
 		l.noteUnacknowledged(ctx)
+		l.noteBacklogs(ctx, b)
 		defer l.location.Broker.WarnIfGroupInStore(ctx, l.selection.Groups)
 	}
 	return errors.Join(append(errs, l.print(looked))...)
@@ -415,6 +417,18 @@ func (l *parkedListing) noteUnacknowledged(ctx context.Context) {
 	for _, source := range l.queues {
 		if n := l.location.APIInfo(ctx, l.Runtime, source).Unacked; n > 0 {
 			l.notes = append(l.notes, fmt.Sprintf("the consumers of %s have %s: with a strict order, retries and holds are among those", source, textfmt.Count(n, "unacknowledged message")))
+		}
+	}
+}
+
+// noteBacklogs is for an outage with a health check, in which messages wait and none fails.
+func (l *parkedListing) noteBacklogs(ctx context.Context, b app.Broker) {
+	for _, source := range l.queues {
+		if queuename.ForFailures(source) || !l.selection.Empty() {
+			continue
+		}
+		if depth, err := b.Depth(ctx, source); err == nil && depth.Messages > 0 && !depth.Retained {
+			l.notes = append(l.notes, fmt.Sprintf("%s itself has %s. A consumer takes none while it is paused or its health check fails", source, textfmt.Count(depth.Messages, "waiting message")))
 		}
 	}
 }

@@ -2,6 +2,14 @@ package main
 
 var sqsMutations = []mutation{
 	{
+		name: "sqs-resend-repeats-the-first", part: sqs,
+		harm: "After SQS refuses a whole batch for one message, only the first is sent again, and all count as stored.",
+		file: "broker/awssqs/conn_batch.go",
+		from: "list[i:i+1])[0]",
+		to:   "list[:1])[0]",
+		pkg:  "test/awssqs", test: "TestNoLoss/refused/a_replay_keeps_the_parked_message",
+	},
+	{
 		name: "sqs-failed-entry-is-stored", part: sqs,
 		harm: "It takes a failed entry of a batch for stored.",
 		file: "broker/awssqs/conn_batch.go",

@@ -2,6 +2,14 @@ package main
 
 var pubSubMutations = []mutation{
 	{
+		name: "pubsub-unsent-half-confirmed", part: pubSub,
+		harm: "When the first half of a split request fails, the second half is confirmed without being sent.",
+		file: "broker/gcppubsub/conn_publish.go",
+		from: "indexes = indexes[half:]",
+		to:   "indexes = indexes[:half]",
+		pkg:  "broker/gcppubsub", test: "TestSplitRequest_confirms_no_unsent_message",
+	},
+	{
 		name: "pubsub-unknown-is-stored", part: pubSub,
 		harm: "It takes a publication without an answer for stored.",
 		file: "broker/gcppubsub/errors.go",

@@ -67,8 +67,30 @@ func readReport(rc *requestContext) (r report.Report, err error) {
 
 // sourceOfReport finds the broker. It never guesses, or a pause could stop the wrong service.
 func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.Directory) (incident.Source, error) {
-	var same, possible []incident.Source
-	for _, in := range watchedAs(rc, r.Queue, directory) {
+	possible, certain := onItsBroker(r, watchedAs(rc, r.Queue, directory), directory)
+	if !certain { // a queue that reports is watched from then on
+		var anywhere []incident.Source
+		for _, b := range rc.Brokers {
+			anywhere = append(anywhere, incident.Source{Broker: b.Name, Queue: r.Queue})
+		}
+		if unwatched, sure := onItsBroker(r, anywhere, directory); sure || len(possible) == 0 {
+			possible = unwatched
+		}
+	}
+	possible = slices.DeleteFunc(possible, func(in incident.Source) bool { return !rc.scoped.HasSource(failures.Source(in)) })
+	switch len(possible) {
+	case 0:
+		return incident.Source{}, httpErrorf(http.StatusNotFound, "it does not watch this broker, or the token does not cover the queue: check the file of serve")
+	case 1:
+		return possible[0], nil
+	}
+	return incident.Source{}, httpErrorf(http.StatusConflict, "several brokers have a queue of this name: add ?broker=NAME to serve's URL")
+}
+
+// onItsBroker returns the sources that a report may be about.
+func onItsBroker(r *report.Report, all []incident.Source, directory queuestate.Directory) (possible []incident.Source, certain bool) {
+	var same []incident.Source
+	for _, in := range all {
 		switch match := queues.BrokerID(r.BrokerID).Match(directory.BrokerIDs[in.Broker]); {
 		case r.Broker == in.Broker, r.Broker == "" && match == queues.SameBroker:
 			same = append(same, in)
@@ -77,16 +99,9 @@ func sourceOfReport(rc *requestContext, r *report.Report, directory queuestate.D
 		}
 	}
 	if len(same) > 0 {
-		possible = same
+		return same, true
 	}
-	possible = slices.DeleteFunc(possible, func(in incident.Source) bool { return !rc.scoped.HasSource(failures.Source(in)) })
-	switch len(possible) {
-	case 0:
-		return incident.Source{}, httpErrorf(http.StatusNotFound, "it does not watch this queue yet, or the token does not cover it: check queues in the file of serve")
-	case 1:
-		return possible[0], nil
-	}
-	return incident.Source{}, httpErrorf(http.StatusConflict, "several brokers have a queue of this name: add ?broker=NAME to serve's URL")
+	return possible, false
 }
 
 // watchedAs returns the watched queues with a name. A serve that has just started may not have stored them yet.

@@ -81,6 +81,10 @@ type Look struct {
 	Sources  []string
 	Untaken  []Untaken
 	Unlisted error
+
+	// Unwatched tells people which queues have no state. OnlyWatches is true if the store is meant to take no queue.
+	Unwatched   []string
+	OnlyWatches bool
 }
 
 // Outbox is a *postgres.Store or a *sqlite.Store.

@@ -20,6 +20,7 @@ type incidentState struct {
 	stored map[string]string
 
 	emptied []emptiedGroup // not saved yet
+	busy    map[incident.Source]bool
 }
 
 func (s *incidentState) records() map[string]any {
@@ -90,6 +91,11 @@ func updateIncidents(ctx context.Context, db database, change func(*tx, *inciden
 func (s *incidentState) observeQueues(t *tx, seen incident.Survey, sources sourceRecords, now time.Time) (statuses []queuestate.Status, judged map[string]bool) {
 	statuses, verdicts := sources.judge(t, s.brakes, now)
 	judged = s.Observe(seen, verdicts, func(in incident.Source) string { return t.teamOf(Source(in)) }, now)
+	s.busy = map[incident.Source]bool{}
+	for _, v := range verdicts {
+		s.busy[v.Source] = v.Busy
+	}
+	s.Combine(s.busy, now)
 	s.brakes.Forget(&s.List, judged, now)
 	return statuses, judged
 }
@@ -175,6 +181,8 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 		}
 		visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
 		if visible && e.ClearSince.IsZero() && !e.IsReport() {
+			e.NotDue = e.Pending
+			e.IsEvidence = e.PartOf != ""
 			e.Unchecked = e.OfQueue() && !judged[e.Key]
 			if e.Since.Equal(t.Now) { // no server has seen it, so it may be much older
 				e.Since = time.Time{}

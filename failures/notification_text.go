@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -44,8 +45,8 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 	ctx, cancel := context.WithTimeout(ctx, heldTitleTimeout)
 	defer cancel()
 	for i, a := range due {
-		if a.Kind == incident.Held {
-			titles[i] = nt.heldTitle(ctx, a.of.Sources[0], rules)
+		if a.Kind == incident.Held || a.Kind == incident.Failing && titles[i] == "" {
+			titles[i] = cmp.Or(nt.heldTitle(ctx, a.of.Sources[0], rules), titles[i])
 		}
 		all = append(all, nt.notification(a, titles[i]))
 	}
@@ -77,7 +78,7 @@ func (nt *notificationTexts) notification(a announcement, title string) Notifica
 	if a.Kind == incident.Growing && in.OfGroup() {
 		in.Kind = incident.Growing
 	}
-	news := joinPresent(". ", in.Summary(), in.Remedy())
+	news := joinPresent(". ", in.Summary(), strings.Join(in.Evidence, ". "), in.Remedy())
 	if a.Told.Over {
 		news = in.Ending()
 	}

@@ -39,6 +39,9 @@ type Broker struct {
 	// Drain is called instead of the driver's Drain, so that it can refuse a queue or a batch. It may be nil.
 	Drain func(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error
 
+	// NoReceipts keeps the server from creating a receipt queue. It is for a store that has no messages.
+	NoReceipts bool
+
 	// Inboxes show which copies were processed where receipts are missing.
 	Inboxes []Inbox
 
@@ -258,7 +261,7 @@ func (s *Server) trackOutcomes(ctx context.Context, o *outcomeTracker, running, 
 		start(task{name: "searching the inboxes of " + o.Name, ownDatabase: true}, periodic.MaxRetryDelay,
 			func(w pendingWork) bool { return w.awaited || w.noNews }, o.inboxReader(awaitingOutcome, "state:no_news"))
 	}
-	if _, can := o.Driver.(broker.Collector); can {
+	if _, can := o.Driver.(broker.Collector); can && !o.NoReceipts {
 		receiptQueues.Add(1)
 		o.signalReady = sync.OnceFunc(receiptQueues.Done)
 		running.Go(func() { s.tasks.Repeat(ctx, o.collectTask(), 0, o.collectReceipts) })

@@ -1,6 +1,7 @@
 package failures
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -22,6 +23,7 @@ type incidentWatcher struct {
 	look    func(context.Context, []incident.Source) incident.Survey // may be nil
 	known   atomic.Pointer[[]incident.Source]                        // see sourcesOfFailures
 	watched atomic.Pointer[[]incident.Source]                        // those that have a state
+	busy    atomic.Pointer[map[incident.Source]bool]
 
 	// clock returns the time of a transaction.
 	clock func(*tx) time.Time
@@ -54,6 +56,7 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 			s.Withdraw(in, w.clock(t))
 		}
 		s.observeQueues(t, seen, sources, w.clock(t))
+		w.busy.Store(&s.busy)
 		w.subscribe(t, s)
 		return nil
 	})
@@ -97,6 +100,7 @@ func (w *incidentWatcher) announce(ctx context.Context) error {
 		s.Prune(now)
 		s.observePlansAndTeams(t, now)
 		err := s.observeGroups(t, now)
+		s.Combine(*cmp.Or(w.busy.Load(), &s.busy), now)
 		due = w.subscribe(t, s)
 		return err
 	})

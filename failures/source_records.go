@@ -126,9 +126,6 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 		}
 	}
 	for _, numbers := range seen.Queues {
-		if numbers.Guessed && numbers.Consumers <= 0 && all[numbers.Source] == nil {
-			continue
-		}
 		if p := all.of(numbers.Source).Observe(numbers, deadLetters[numbers.Source], now); !p.IsEmpty() {
 			minutes = append(minutes, []any{microsOf(p.At), p.Done, p.Failed, p.Backlog, numbers.Queue, numbers.Broker, sanitize(p.Release, maxName)})
 		}
@@ -149,7 +146,7 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 			continue
 		}
 		status, _ := q.Judge(nil, now)
-		changed = changed || status.State.Well() != q.Track.Shown.Well() || !status.State.Well() && status.State != q.Track.Shown
+		changed = changed || status.State.Well() != q.Track.Shown.Well() || !status.State.Well() && status.State != q.Track.Shown || q.Track.Alarm.Since.Equal(now)
 		q.Track.Shown = status.State
 		rows = append(rows, []any{in.Queue, in.Broker, t.EncodeRecord(q.Track)})
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +29,9 @@ func currentSources(t *tx, seen incident.Survey, names ...string) sourceRecords 
 		if numbers.Guessed && slices.Contains(dropped, numbers.Source) {
 			continue
 		}
+		if q := all[numbers.Source]; q != nil && numbers.Consumers == incident.Unknown && q.Track.Baseline != nil && t.Now.Sub(q.Track.AnsweredAt) < time.Minute {
+			continue // the depth of such a broker includes delayed messages
+		}
 		if len(names) == 0 || slices.Contains(names, numbers.Queue) {
 			all.of(numbers.Source).Glance(numbers, t.Now)
 		}
@@ -49,6 +51,12 @@ func (s sourceQueues) Overview(ctx context.Context, seen incident.Survey, names 
 	return o, err
 }
 
+func (s sourceQueues) Record(ctx context.Context, seen incident.Survey) error {
+	w := incidentWatcher{db: s.db, clock: func(t *tx) time.Time { return t.Now }}
+	_, err := w.record(ctx, &seen)
+	return err
+}
+
 func unknownSource(in incident.Source) error {
 	return errorf(ErrNotFound, "serve watches no queue %.60q of yours on the broker %.60q", in.Queue, in.Broker)
 }
@@ -64,6 +72,7 @@ func (s sourceQueues) Detail(ctx context.Context, seen incident.Survey, in incid
 			return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Instance, b.Instance))
 		})
 		d.Status, _ = q.Judge(loadIncidents(t).brakes, t.Now)
+		d.Partitions = q.Partitions()
 		d.Team = t.teamOf(Source(in))
 		d.History = loadHistory(t, q, history)
 		d.Why = queryValue[string](t, `SELECT why FROM {audit} WHERE seq = $1 AND queue = $2`, q.Control.Version, in.Queue)
@@ -127,19 +136,20 @@ func (s sourceQueues) Directory(ctx context.Context) (d queuestate.Directory, er
 		d = queuestate.Directory{At: t.Now, Queues: map[incident.Source]queuestate.Listing{}, BrokerIDs: map[string]queues.BrokerID{}}
 		var in incident.Source
 		var control string
-		var running, active int64
-		keys := map[string]bool{}
-		t.Each(`SELECT broker, queue, '', CAST(sum(running) AS bigint), CAST(sum(active) AS bigint) FROM {replicas} WHERE at > $1 GROUP BY broker, queue
-			UNION ALL SELECT broker, queue, record, 0, 0 FROM {source_controls} UNION ALL SELECT broker, queue, '', 0, 0 FROM {source_states}`,
-			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))}, sqlArgs{&in.Broker, &in.Queue, &control, &running, &active}, func() {
+		var running, active, reported int64
+		t.Each(`SELECT broker, queue, '', CAST(sum(running) AS bigint), CAST(sum(active) AS bigint), 1 FROM {replicas} WHERE at > $1 GROUP BY broker, queue
+			UNION ALL SELECT broker, queue, record, 0, 0, 0 FROM {source_controls}
+			UNION ALL SELECT broker, queue, '', 0, 0, CASE WHEN record LIKE '%"ReportedAt"%' THEN 1 ELSE 0 END FROM {source_states}`,
+			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))}, sqlArgs{&in.Broker, &in.Queue, &control, &running, &active, &reported}, func() {
 				l := d.Queues[in]
 				l.Replicas += running
 				l.Active += active
+				l.HasReported = l.HasReported || reported > 0
 				t.noteDamage("of a source queue", json.Unmarshal([]byte(cmp.Or(control, "{}")), &l.Control))
 				d.Queues[in] = l
-				keys[brokerIDKey(in.Broker)] = true
 			})
-		for key, id := range t.SettingTexts(slices.Collect(maps.Keys(keys))...) {
+		keys := queryColumn[string](t, `SELECT name FROM {settings} WHERE name LIKE $1`, failuredb.PrefixBrokerID+"%")
+		for key, id := range t.SettingTexts(keys...) {
 			d.BrokerIDs[strings.TrimPrefix(key, failuredb.PrefixBrokerID)] = queues.BrokerID(id)
 		}
 		return nil

@@ -170,7 +170,7 @@ func (c *client) receive(ctx context.Context, a receiveRequest) (list []types.Me
 		QueueUrl: &a.url, MaxNumberOfMessages: int32(a.maxMessages), VisibilityTimeout: ceilSeconds(a.visibility), WaitTimeSeconds: ceilSeconds(a.wait),
 		MessageAttributeNames:       []string{"All"},
 		MessageSystemAttributeNames: []types.MessageSystemAttributeName{types.MessageSystemAttributeNameAll},
-		ReceiveRequestAttemptId:     optional(a.attemptID),
+		ReceiveRequestAttemptId:     unlessEmpty(a.attemptID),
 	}
 	began := time.Now()
 	err = c.callWithTimeout(ctx, a.wait, "receive from "+nameOf(a.url), "ReceiveMessage", func(ctx context.Context) error {

@@ -101,10 +101,10 @@ func (c *client) sendToQueue(ctx context.Context, url string, list []*outgoing) 
 	for i, o := range list {
 		entry := types.SendMessageBatchRequestEntry{
 			Id: aws.String(strconv.Itoa(i)), MessageBody: aws.String(o.body), MessageAttributes: withoutEmpty(o.attributes),
-			MessageGroupId: optional(o.group), MessageSystemAttributes: o.systemAttributes(),
+			MessageGroupId: unlessEmpty(o.group), MessageSystemAttributes: o.systemAttributes(),
 		}
 		if fifo {
-			entry.MessageDeduplicationId = optional(o.dedup)
+			entry.MessageDeduplicationId = unlessEmpty(o.dedup)
 		}
 		in.Entries = append(in.Entries, entry)
 	}

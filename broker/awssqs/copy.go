@@ -152,7 +152,7 @@ func (o *outgoing) systemAttributes() map[string]types.MessageSystemAttributeVal
 	}
 }
 
-func optional(s string) *string {
+func unlessEmpty(s string) *string {
 	if s == "" {
 		return nil
 	}

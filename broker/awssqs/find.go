@@ -94,19 +94,26 @@ func (s *queueSearch) followRedrive(ctx context.Context, source string) error {
 	return err
 }
 
-func (s *queueSearch) queues(ctx context.Context) error {
-	var names []string
-	for pages := sqs.NewListQueuesPaginator(s.client.api, &sqs.ListQueuesInput{MaxResults: new(int32(1000))}); pages.HasMorePages(); {
-		if err := s.client.callWithTimeout(ctx, 0, "the account", "ListQueues", func(ctx context.Context) error {
+func (b *Broker) listQueues(ctx context.Context) (names []string, err error) {
+	for pages := sqs.NewListQueuesPaginator(b.client.api, &sqs.ListQueuesInput{MaxResults: new(int32(1000))}); pages.HasMorePages(); {
+		if err := b.client.callWithTimeout(ctx, 0, "the account", "ListQueues", func(ctx context.Context) error {
 			page, err := pages.NextPage(ctx)
 			for _, url := range cmp.Or(page, &sqs.ListQueuesOutput{}).QueueUrls {
-				s.cacheURL(nameOf(url), url)
+				b.cacheURL(nameOf(url), url)
 				names = append(names, nameOf(url))
 			}
 			return err
 		}); err != nil {
-			return err
+			return nil, err
 		}
+	}
+	return names, nil
+}
+
+func (s *queueSearch) queues(ctx context.Context) error {
+	names, err := s.listQueues(ctx)
+	if err != nil {
+		return err
 	}
 	s.listed = names
 	errs, slots := make([]error, len(names)), make(chan struct{}, maxLookups)

@@ -28,7 +28,7 @@ const (
 // eachPage calls get until it returns no further token. One error does not hide the other pages.
 func eachPage(get func(token *string) (next *string, err error)) (first error) {
 	for token := ""; ; {
-		next, err := get(optional(token))
+		next, err := get(unlessEmpty(token))
 		first = cmp.Or(first, err)
 		if aws.ToString(next) == "" || *next == token {
 			return first

@@ -139,7 +139,7 @@ func (c *client) publishToTopic(ctx context.Context, topic string, o *outgoing) 
 	a := withoutEmpty(o.attributes)
 	if e := parseSNSEnvelope(o.body); e != nil { // SNS wraps it again
 		in.Message = e.Message
-		in.Subject = optional(e.Subject)
+		in.Subject = unlessEmpty(e.Subject)
 		a = e.attributes()
 		if stamp, has := o.attributes[packedName]; has && len(a) < maxAttributes {
 			a[packedName] = stamp
@@ -172,7 +172,7 @@ func (c *client) putEvent(ctx context.Context, bus string, o *outgoing) error {
 	}
 	in := &eventbridge.PutEventsInput{Entries: []eventtypes.PutEventsRequestEntry{{
 		EventBusName: &bus, Source: &e.Source, DetailType: &e.Type, Detail: new(string(e.Detail)),
-		Resources: e.Resources, Time: new(cmp.Or(e.Time, time.Now())), TraceHeader: optional(o.trace),
+		Resources: e.Resources, Time: new(cmp.Or(e.Time, time.Now())), TraceHeader: unlessEmpty(o.trace),
 	}}}
 	err := c.putEntry(ctx, in)
 	for attempt := 1; attempt < c.attempts && errors.Is(err, errEntryNotTaken) && wait.Sleep(ctx, quotaPeriod); attempt++ {

@@ -22,7 +22,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	}
 	deliveries := int64(info.Delivered.Consumer)
 	totals = optional.Totals{
-		Finished: deliveries - int64(info.NumAckPending), Repeats: deliveries - int64(info.Delivered.Stream),
+		Finished: optional.Counted(deliveries - int64(info.NumAckPending)), Repeats: deliveries - int64(info.Delivered.Stream),
 		Unsettled: int64(info.NumAckPending), FirstAttempts: true,
 	}
 	client, back, err := b.recordedClient(ctx, c, info)

@@ -2,31 +2,84 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// Totals counts what a group has settled and copied. It is for holdfast serve.
+// Totals counts what a group has settled and copied, and what waits in each partition. It is for holdfast serve.
 func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Totals, err error) {
-	src, err := parseSource(queue)
+	q, err := b.groupBacklog(ctx, queue)
 	if err != nil {
 		return totals, err
 	}
-	group, err := b.cluster.describeSource(ctx, src)
-	if err != nil {
-		return totals, err
-	}
-	own := []string{b.names.topic(src, retryTopic), b.names.topic(src, holdTopic)}
-	for _, topic := range slices.Concat(group.topicNames(), own) {
-		for partition := range group.commits[topic] {
-			addLedger(&totals, group.ledger(topic, partition))
+	own := []string{b.names.topic(q.group.source, retryTopic), b.names.topic(q.group.source, holdTopic)}
+	var finished int64
+	for _, topic := range slices.Concat(q.group.topicNames(), own) {
+		for partition := range q.group.commits[topic] {
+			finished += q.group.ledger(topic, partition).countSettled()
 		}
 	}
+	totals.Finished = optional.Counted(finished)
+	totals.Consumers = optional.Counted(int64(len(q.members)))
+	totals.Unsettled = int64(q.unsettled)
+	if err := b.addPartitions(ctx, &totals, q); err != nil || !q.detour {
+		return totals, err
+	}
+	err = b.addCopies(ctx, &totals, q.group, own)
+	return totals, err
+}
+
+func (l ledger) countSettled() int64 { return l.next - int64(len(l.open)) }
+
+func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *backlog) error {
+	var ready int64
+	for _, p := range q.logs {
+		waiting, err := b.logs.estimateWaiting(ctx, p)
+		if err != nil {
+			return err
+		}
+		ready += waiting
+		totals.Partitions = append(totals.Partitions, q.describePartition(p, waiting))
+	}
+	totals.Ready = optional.Counted(ready)
+	return nil
+}
+
+// estimateWaiting reads only a few records, enough to tell a backlog from the markers of transactions.
+func (l logReader) estimateWaiting(ctx context.Context, p *partitionLog) (int64, error) {
+	const maxRead = 100
+	if offsets := p.gone.missing(p.offsetRange); offsets > maxRead {
+		return offsets, nil
+	}
+	n, _, err := l.countWaiting(ctx, []*partitionLog{p})
+	return int64(n), err
+}
+
+func (q *backlog) describePartition(p *partitionLog, waiting int64) optional.Partition {
+	out := optional.Partition{Name: fmt.Sprint(p.topic, "/", p.partition), Backlog: waiting, End: p.to}
+	if _, committed := q.group.commits.Lookup(p.topic, p.partition); !committed && p.kind == foreignTopic {
+		return out
+	}
+	l := q.group.ledger(p.topic, p.partition)
+	first := l.next
+	for _, o := range l.open {
+		first = min(first, o.offset)
+		if o.deliveries > 0 && len(q.members) > 0 {
+			out.Backlog++
+		}
+	}
+	out.Offset = optional.Counted(max(first, p.from))
+	out.Finished = optional.Counted(l.countSettled())
+	return out
+}
+
+func (b *Broker) addCopies(ctx context.Context, totals *optional.Totals, group *sourceInfo, own []string) error {
 	for _, topic := range own {
 		logs, err := b.logs.list(ctx, topic)
 		if err != nil && !isAbsent(err) {
-			return totals, err
+			return err
 		}
 		for _, p := range logs {
 			if p.kind == holdTopic || p.partition != replayPartition {
@@ -36,14 +89,5 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 			}
 		}
 	}
-	return totals, nil
-}
-
-func addLedger(totals *optional.Totals, l ledger) {
-	totals.Finished += l.next - int64(len(l.open))
-	for _, o := range l.open {
-		if o.deliveries > 0 {
-			totals.Unsettled++
-		}
-	}
+	return nil
 }

@@ -3,17 +3,11 @@ package app
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
-
-// sourceLister is a driver that can list the queues that have consumers, and count any queue without side effects.
-type sourceLister interface {
-	Sources(ctx context.Context) ([]string, error)
-}
 
 // surveyedQueues returns the named queues, or else all that the driver can list. gap says why some may be missing.
 func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, gap string) {
@@ -21,7 +15,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 	if len(c.Service.Queues) > 0 {
 		return c.Service.Queues, ""
 	}
-	lister, can := b.(sourceLister)
+	lister, can := b.(optional.SourceLister)
 	if !can && len(c.KnownQueues) > 0 {
 		return c.KnownQueues, "only those that the configuration names were examined"
 	}
@@ -29,10 +23,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		return nil, advice
 	}
 	names, err := lister.Sources(ctx)
-	names = slices.DeleteFunc(names, func(queue string) bool { // a redrive job is no service that has stopped
-		topic, _, _ := strings.Cut(queue, "/")
-		return queuename.Unmistakable(topic)
-	})
+	names = slices.DeleteFunc(names, readsFailures)
 	switch {
 	case err != nil:
 		return names, err.Error() + "; " + advice
@@ -44,7 +35,7 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 
 // countDeadLetters adds the dead letters of the named queues, or all, to a survey.
 func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *broker.Survey) {
-	if _, can := b.(sourceLister); !can || !c.Discover {
+	if _, can := b.(optional.SourceLister); !can || !c.Discover {
 		return
 	}
 	catalog := NewCatalog(b, c.Broker.URL, nil)

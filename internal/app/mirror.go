@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -36,15 +39,51 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 		AcceptCharge: acceptCharge, Policy: k.Config.Policy, Logger: logger,
 	})
 	k.Config.Console.Mirror = m
-	k.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load()) }
+	k.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load(), len(names) == 0) }
+	k.store = failures.New(db)
+	b.watch = sources.newWatch(k.consoleBrokers[0])
 	return m, err
 }
 
+func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
+	w := newQueueWatch(b)
+	w.settings = s.served.watchSettings
+	w.failureSources = func() failureSources { return s.latest.Load().failureSources }
+	w.drainedSources = func() []string { return slices.Concat(w.failureSources().parking, w.failureSources().deadLettering) }
+	w.matches = s.served.watchesByPattern
+	if len(s.names) > 0 {
+		w.matches = func(queue string) bool { return slices.Contains(s.names, queue) }
+	}
+	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
+		w.holdPause = minCostlyScanInterval
+	}
+	return w
+}
+
+// WatchForMirror gives a mirror's console the states that serve would show, until ctx ends.
+func (k *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
+	b := k.Config.Watched()
+	b.watch.Look = func() console.Look { return monitor.look(b) }
+	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
+		survey := surveyQueues(ctx, k.store, []*queueWatch{b.watch}, nil)
+		_ = k.store.SourceQueues().Record(ctx, survey) // the states then become unknown
+	}
+	return nil
+}
+
 // serveConfig returns a file for serve. It has no URL, because that may have a password.
-func (b *ServedBroker) serveConfig(found *mirrorListing) string {
+func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
 	text := "# holdfast serve --config serve.yaml\n# It moves the messages of these queues into the store.\n" +
 		"# It takes the broker's URL from HOLDFAST_BROKER.\nstore:\n  url: sqlite:failures.db\nbrokers:\n  " + DefaultBroker + ":\n" +
 		fmt.Sprintf("    namespace: %q\n", b.Config.Namespace)
+	if whole {
+		text += "    queues: [\"*\"] # watches every queue, and takes what Holdfast's consumers park\n"
+	} else if len(found.consumed) > 0 {
+		text += "    queues:\n"
+		for _, queue := range found.consumed {
+			text += fmt.Sprintf("      - %q\n", queue)
+		}
+	}
 	if len(found.drainable) > 0 {
 		text += "    dead_letters:\n"
 	}

@@ -23,8 +23,9 @@ type mirrorSources struct {
 
 // mirrorListing is what the last search has found beside the queues to copy.
 type mirrorListing struct {
-	drainable, doubtful []string // for serve
-	gaps                []queues.Gap
+	consumed, drainable, doubtful []string // for serve
+	gaps                          []queues.Gap
+	failureSources
 }
 
 func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSource, err error) {
@@ -38,9 +39,14 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 		source := mirrorSource(q)
 		source.Free = catalog.FreeToBrowse(ctx, q)
 		sources = append(sources, source)
-		if q.InUse != "" || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q) {
+		found.addSourcesOf(q, s.broker)
+		parkedFor := queues.ParkedSource(s.broker, q.Name)
+		switch {
+		case q.InUse != "" || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q):
 			found.doubtful = append(found.doubtful, q.Name)
-		} else {
+		case parkedFor != "" && parkedFor != s.served.Config.Namespace && q.Role == queues.RoleParked:
+			found.consumed = append(found.consumed, parkedFor)
+		default:
 			found.drainable = append(found.drainable, q.Name)
 		}
 	}

@@ -33,6 +33,9 @@ const (
 	// LocalFile is the file of LocalStore.
 	LocalFile = localFolder + "/store.db"
 
+	// WatchStore has what a serve that only watches has learnt. In LocalStore, it could take the plans of the embedded broker.
+	WatchStore = "sqlite:" + localFolder + "/watch.db"
+
 	localFolder = "holdfast-data"
 )
 
@@ -75,6 +78,8 @@ type ServedBroker struct {
 	// Complete moves the entries with a * here.
 	queuePatterns, deadLetterPatterns []queuePattern
 
+	watchSettings
+
 	// An entry with virtual_hosts has a pattern and a list. A broker that it has found has only foundHost.
 	hostPattern triage.Glob
 	hostList    *virtualHostList
@@ -83,6 +88,7 @@ type ServedBroker struct {
 	// These are set when the broker is opened.
 	guard  *drainGuard
 	finder *queueFinder
+	watch  *queueWatch
 }
 
 // ServedInbox is the inbox of a queue's consumer. Without a URL, it is in the store's database.
@@ -171,6 +177,8 @@ func (b *ServedBroker) read(v settings.Value) {
 		"shared_parked":   func(v settings.Value) { b.Config.SharedParked = v.Bool() },
 		"queues":          func(v settings.Value) { b.Queues = readQueues(v) },
 		"dead_letters":    func(v settings.Value) { b.DeadLetters = readQueues(v) },
+		"ignore":          b.readIgnored,
+		"max_wait":        b.readMaxWaits,
 		"schema_registry": b.readRegistry,
 		"virtual_hosts":   b.readVirtualHosts,
 		"inboxes": func(v settings.Value) {
@@ -238,6 +246,9 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		}
 		seen[b.Config] = b.Where
 		mistakes = errors.Join(mistakes, b.complete(), b.checkQueues(c.sourcesAt(b.Config.URL)))
+	}
+	if external && c.OnlyWatches() {
+		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
 	}
 	if c.Store.URL == "" && external {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+storeForms))
@@ -313,17 +324,21 @@ func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	return mistakes
 }
 
-// Surveyed returns the sources that the doctor would not find by itself. On RabbitMQ it finds all.
+// Surveyed returns the watched queues for the doctor. On RabbitMQ it finds all by itself.
 func (b *ServedBroker) Surveyed() (queues []string) {
-	if _, isRabbit := parseAMQP(b.Config.URL); !isRabbit {
-		for _, q := range b.Queues {
-			queues = append(queues, q.Name)
-		}
-		if b.finder != nil {
-			queues = append(queues, b.finder.current().sources()...)
-		}
+	if _, isRabbit := parseAMQP(b.Config.URL); isRabbit {
+		return nil
 	}
-	return queues
+	for _, q := range b.Queues {
+		queues = append(queues, q.Name)
+	}
+	if b.finder != nil {
+		queues = append(queues, b.finder.current().sources()...) // the watch may not have looked yet
+	}
+	if b.watch != nil {
+		queues = append(queues, b.watch.current().examined...)
+	}
+	return slices.DeleteFunc(queues, func(name string) bool { return matchesAny(b.ignored, name) })
 }
 
 // consumes reports whether the entry says that a service consumes queue.

@@ -31,6 +31,7 @@ type queueFinder struct {
 type foundQueues struct {
 	matched           map[string]matchedQueue // by name
 	deadLetterSources []string                // of the queues that it takes
+	failureSources                            // of all queues
 	untaken           []console.Untaken       // only those with messages
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
 	err               error                   // why queues may be missing
@@ -63,6 +64,7 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 	listed, err := catalog.Known(ctx)
 	found := &foundQueues{matched: f.stillMatched(ctx, catalog), err: err, blind: err != nil && len(listed) == 0}
 	for _, q := range listed {
+		found.addSourcesOf(q, f.driver)
 		taker, match := f.takerOf(ctx, catalog, q)
 		_, draining := found.matched[q.Name]
 		if q.Role == queues.RoleDead && (taker == f || draining) {

@@ -28,12 +28,20 @@ func readWebhook(v settings.Value) (hook webhook.Hook) {
 	return hook
 }
 
+// SetWebhookURL keeps the other settings of the file's webhook.
+func (c *ServeConfig) SetWebhookURL(url string) error {
+	hook, _ := c.Webhook.(webhook.Hook)
+	hook.URL = url
+	c.Webhook = hook
+	return hook.Check()
+}
+
 // SendTestNotifications gives each webhook an incident that begins and ends, so that it leaves no alert open.
 func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(format string, args ...any)) (all error) {
-	receivers := slices.Concat([]failures.Team{{Notifier: c.Webhook}}, c.Policy.Teams)
+	receivers := slices.Concat([]failures.Team{{Notifier: c.Webhook}}, cmp.Or(c.Policy, &failures.Policy{}).Teams)
 	receivers = slices.DeleteFunc(receivers, func(team failures.Team) bool { return team.Notifier == nil })
 	if len(receivers) == 0 {
-		return fmt.Errorf("%w: the configuration has no webhook: see docs/notifications.md", broker.ErrConfig)
+		return fmt.Errorf("%w: the configuration has no webhook: pass --webhook, or see docs/notifications.md", broker.ErrConfig)
 	}
 	for _, team := range receivers {
 		name := "the common webhook"

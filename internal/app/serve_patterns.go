@@ -39,8 +39,10 @@ func (b *ServedBroker) splitPatterns() (mistakes error) {
 func (b *ServedBroker) HasPatterns() bool { return len(b.queuePatterns)+len(b.deadLetterPatterns) > 0 }
 
 func matchesAny(patterns []queuePattern, name string) bool {
-	return slices.ContainsFunc(patterns, func(p queuePattern) bool { return p.glob.Match(name) })
+	return slices.ContainsFunc(patterns, func(p queuePattern) bool { return p.matches(name) })
 }
+
+func (p queuePattern) matches(name string) bool { return p.Name == name || p.glob.Match(name) }
 
 func (b *ServedBroker) matchOf(queue string) (match matchedQueue, found bool) {
 	if b.finder != nil {

@@ -1,61 +1,196 @@
 package app
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
+
+// maxWatchedQueues holds for each broker.
+const maxWatchedQueues = 2000
 
 // watchReason is why serve asks about a queue. A greater one outranks a smaller one.
 type watchReason int
 
 const (
 	mayHaveService watchReason = iota + 1 // so it counts only once it has had a consumer
-	hasDeadLetters
-	matchesPattern // from here on, it may have a hold
+	hasService
+	usesHoldfast // from here on, it may have a hold
 	isNamed
 )
 
-// choose returns the source of each failure queue that serve takes.
-func (w *queueWatch) choose(ctx context.Context, look console.Look, listed map[string]*management.Queue, known []incident.Source) map[string]watchReason {
-	watched := map[string]watchReason{}
-	add := func(why watchReason, names ...string) {
-		for _, name := range names {
-			watched[name] = max(watched[name], why)
+// watchList is the one list of queues for states and doctor.
+type watchList map[string]watchReason
+
+func (l watchList) add(why watchReason, names ...string) {
+	for _, name := range names {
+		l[name] = max(l[name], why)
+	}
+}
+
+// ranked begins with the queues that matter most.
+func (l watchList) ranked() []string {
+	return slices.SortedFunc(maps.Keys(l), func(a, b string) int { return cmp.Or(cmp.Compare(l[b], l[a]), cmp.Compare(a, b)) })
+}
+
+// failureSources are the queues that have a parked or a dead-letter queue.
+type failureSources struct{ parking, deadLettering []string }
+
+func (s *failureSources) addSourcesOf(q queues.FailureQueue, names Broker) {
+	if q.Role == queues.RoleDead {
+		s.deadLettering = append(s.deadLettering, q.Sources...)
+	} else if source := queues.ParkedSource(names, q.Name); source != "" {
+		s.parking = append(s.parking, source)
+	} else if q.Role == queues.RoleParked {
+		s.parking = append(s.parking, q.Sources...)
+	}
+}
+
+// storedQueues is what the store knows of one broker's queues.
+type storedQueues struct {
+	failed  []string // their failures have reached it
+	steered []string // they report, or are paused
+	tracked []string
+
+	reported []string // they have reported at some time
+}
+
+// choose returns the queues that the file names or matches, those that report, and the sources of what serve takes.
+func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored storedQueues) watchList {
+	watched := watchList{}
+	for name, why := range w.discover(ctx, view, stored.tracked) {
+		if w.matches(name) {
+			watched.add(why, name)
 		}
 	}
-	var sources []string
-	if w.deadLetterSources != nil {
-		sources = slices.Clone(w.deadLetterSources())
+	for _, name := range slices.Concat(w.drainedSources(), stored.failed) {
+		w.addFailureSource(ctx, watched, name, view)
 	}
-	for _, in := range known {
-		if in.Broker == w.Name {
-			sources = append(sources, in.Queue)
-		}
-	}
-	for _, name := range sources {
-		if q := listed[name]; q != nil && !isConsumed(look.Facts, q) {
-			if q.Type != "stream" && !look.Facts.RoleOf(q).Kept() {
-				add(mayHaveService, name)
-			}
-			continue
-		}
-		add(hasDeadLetters, name)
-		groups := w.groups.of(ctx, w.Driver, name)
-		add(mayHaveService, groups...)
-		if len(groups) == 1 {
-			add(hasDeadLetters, groups...)
-		}
-	}
-	add(matchesPattern, look.Sources...)
-	add(isNamed, w.Queues...)
+	watched.add(usesHoldfast, slices.Concat(view.Sources, stored.reported)...)
+	watched.add(isNamed, w.Queues...)
+	maps.DeleteFunc(watched, func(name string, _ watchReason) bool { return matchesAny(w.settings.ignored, name) })
+	watched.add(usesHoldfast, stored.steered...)
 	return watched
+}
+
+func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name string, view *brokerView) {
+	if q := view.listed[name]; q != nil && !isConsumed(view.Facts, q) {
+		if q.Type != "stream" && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
+			to.add(mayHaveService, name)
+		}
+		return
+	}
+	groups := w.names.groupsOf(ctx, w.Driver, name)
+	to.add(mayHaveService, groups...)
+	switch len(groups) {
+	case 0:
+		to.add(hasService, name)
+	case 1:
+		to.add(hasService, groups...)
+	}
+}
+
+// discover returns all queues of the broker that may have a service. While it cannot list them, it keeps those that it had.
+func (w *queueWatch) discover(ctx context.Context, view *brokerView, tracked []string) watchList {
+	all := watchList{}
+	if w.matches == nil {
+		return all
+	}
+	for name, q := range view.listed {
+		switch {
+		case q.Exclusive, !isConsumed(view.Facts, q):
+		case q.Totals.Finished() > q.Totals.Redelivered:
+			all.add(hasService, name)
+		default:
+			all.add(mayHaveService, name)
+		}
+	}
+	all.add(mayHaveService, w.names.current(ctx, w.Driver)...)
+	sources := w.failureSources()
+	all.add(usesHoldfast, sources.parking...)
+	if view.VHost == "" && !w.names.listable {
+		all.add(mayHaveService, sources.deadLettering...)
+	}
+	for _, name := range tracked {
+		if q := view.listed[name]; w.whyUnlisted(view) != nil || q != nil && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
+			all.add(mayHaveService, name)
+		}
+	}
+	return all
+}
+
+var errNoQueueList = errors.New("this broker does not list them: name them under queues, or let their consumers report")
+
+// whyUnlisted says why queues that match may be missing.
+func (w *queueWatch) whyUnlisted(view *brokerView) error {
+	switch {
+	case w.names.listable:
+		return w.names.err
+	case view.VHost == "":
+		return errNoQueueList
+	case view.Facts == nil && view.Err == nil:
+		return errNotScanned
+	case view.Err != nil || view.Facts.RabbitMQ == nil:
+		return errors.New("RabbitMQ's management API does not answer: check --management")
+	}
+	return nil
+}
+
+// queueNameCache has the queues of a broker whose driver lists them.
+type queueNameCache struct {
+	listable bool
+	queues   []string
+	err      error
+	at       time.Time
+}
+
+func (c *queueNameCache) current(ctx context.Context, driver any) []string {
+	var list func(context.Context) ([]string, error)
+	switch lister := driver.(type) {
+	case optional.SourceLister:
+		list = lister.Sources
+	case optional.QueueLister:
+		list = lister.QueueNames
+	default:
+		return nil
+	}
+	c.listable = true
+	if time.Since(c.at) < time.Minute {
+		return c.queues
+	}
+	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
+	defer cancel()
+	found, err := list(ctx)
+	c.at = time.Now()
+	c.err = err
+	if err == nil || len(found) > len(c.queues) {
+		c.queues = slices.DeleteFunc(found, readsFailures)
+	}
+	return c.queues
+}
+
+// readsFailures is true for a redrive job, which is no service that has stopped.
+func readsFailures(queue string) bool {
+	topic, _, _ := strings.Cut(queue, "/")
+	return queuename.Unmistakable(topic)
+}
+
+// groupsOf is for a broker on which queues are named TOPIC/GROUP.
+func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string) []string {
+	if _, hasGroups := driver.(optional.SourceLister); !hasGroups || strings.Contains(topic, "/") {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.current(ctx, driver)), func(queue string) bool { return !strings.HasPrefix(queue, topic+"/") })
 }
 
 // isConsumed is false for a queue whose messages seem meant to lie there. A work queue with a TTL looks like a delay
@@ -63,30 +198,6 @@ func (w *queueWatch) choose(ctx context.Context, look console.Look, listed map[s
 func isConsumed(facts *doctor.Facts, q *management.Queue) bool {
 	role := facts.RoleOf(q)
 	return q.Type != "stream" && (role == doctor.RoleSource || role == doctor.RoleFetched || role == doctor.RoleLatest)
-}
-
-// groupCache has the queues of a broker on which they are named TOPIC/GROUP.
-type groupCache struct {
-	queues []string
-	at     time.Time
-}
-
-func (c *groupCache) of(ctx context.Context, driver any, topic string) []string {
-	lister, can := driver.(interface {
-		Sources(context.Context) ([]string, error)
-	})
-	if !can || strings.Contains(topic, "/") {
-		return nil
-	}
-	if time.Since(c.at) > time.Minute {
-		ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/3)
-		defer cancel()
-		c.at = time.Now()
-		if found, err := lister.Sources(ctx); err == nil || len(found) > len(c.queues) {
-			c.queues = found
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(c.queues), func(queue string) bool { return !strings.HasPrefix(queue, topic+"/") })
 }
 
 // deadLetterSources also asks the doctor's facts, because RabbitMQ's list leaves out an empty queue that serve consumes.

@@ -1,7 +1,8 @@
 package app
 
 import (
-	"context"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -9,49 +10,82 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // maxTotalsAge is how old the doctor's snapshot may be. Older counters would hide a hang.
 const maxTotalsAge = 90 * time.Second
 
-// addTotals leaves them out after an error. The queue is then judged by its backlog.
-func (w *queueWatch) addTotals(ctx context.Context, q *incident.Queue, look console.Look, listed map[string]*optional.Totals) {
-	if q.Ready == incident.Unknown {
-		return
-	}
-	if totals := listed[q.Queue]; totals != nil {
-		q.Totals = totals
-		q.TotalsAge = time.Since(look.Facts.RabbitMQ.AskedAt)
-	}
-	if counter, can := w.Driver.(optional.TotalsCounter); can {
-		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
-			q.Totals = &totals
-		}
-	}
+// brokerView is the doctor's last look. On RabbitMQ it has the counters of all queues, which cost the broker nothing more.
+type brokerView struct {
+	console.Look
+	listed map[string]*management.Queue
+	totals map[string]*optional.Totals // empty if they are too old
+
+	// leadsToService has the delay queues of other libraries.
+	leadsToService map[string]bool
 }
 
-// rabbitMQTotals reads the doctor's last snapshot, and so costs the broker nothing.
-func rabbitMQTotals(look console.Look, listed map[string]*management.Queue) map[string]*optional.Totals {
-	if len(listed) == 0 || time.Since(look.Facts.RabbitMQ.AskedAt) > maxTotalsAge {
-		return nil
-	}
-	all := map[string]*optional.Totals{}
-	for name, q := range listed {
-		if t := q.Totals; !q.Brief {
-			all[name] = &optional.Totals{Finished: t.Finished(), Delivered: t.Delivered + t.Automatic, Redelivered: t.Redelivered, Unsettled: q.Unacked}
+func newBrokerView(look console.Look) *brokerView {
+	v := &brokerView{Look: look, listed: listedQueues(look), totals: map[string]*optional.Totals{}, leadsToService: map[string]bool{}}
+	targets := map[string]int{}
+	for name, q := range v.listed {
+		v.totals[name] = totalsOf(q)
+		for _, from := range look.Facts.DeadLetterSources(look.VHost, name) {
+			targets[from]++
 		}
 	}
-	for _, q := range listed {
-		if source := all[returnsTo(look.Facts, q)]; source != nil {
+	for name, q := range v.listed {
+		if source := v.totals[returnsTo(look.Facts, q)]; source != nil {
 			source.Aside += q.Messages
-			if !q.Brief {
-				source.Copies += q.Totals.Published
-			}
+			source.Overdue += q.DeadLetter
+			source.Copies += q.Totals.Published
+		}
+		if isConsumed(look.Facts, q) {
+			v.addDelayQueues(name, targets)
 		}
 	}
-	return all
+	if len(v.listed) > 0 && time.Since(look.Facts.RabbitMQ.AskedAt) > maxTotalsAge {
+		clear(v.totals)
+	}
+	return v
+}
+
+// totalsOf has no count of acknowledgements without one of deliveries: RabbitMQ counts neither for AMQP 1.0.
+func totalsOf(q *management.Queue) *optional.Totals {
+	t := q.Totals
+	totals := &optional.Totals{Delivered: t.Delivered + t.Automatic, Redelivered: t.Redelivered, Unsettled: q.Unacked, Published: t.Published}
+	if !q.Brief && t.Finished()+t.Delivered > 0 {
+		totals.Finished = optional.Counted(t.Finished())
+	}
+	return totals
+}
+
+var retryQueueName = regexp.MustCompile(`(?i)retry|retries|backoff|redeliver|requeue`)
+
+// addDelayQueues counts the queues of other libraries whose messages expire into source.
+func (v *brokerView) addDelayQueues(source string, targets map[string]int) {
+	totals := v.totals[source]
+	for _, name := range v.Facts.DeadLetterSources(v.VHost, source) {
+		q := v.listed[name]
+		if q == nil || v.Facts.RoleOf(q) != doctor.RoleWaiting {
+			continue
+		}
+		v.leadsToService[name] = true
+		if targets[name] > 1 { // its messages may be another queue's
+			continue
+		}
+		totals.Overdue += q.DeadLetter
+		if retryQueueName.MatchString(strings.Replace(name, source, "", 1)) {
+			totals.Copies += q.Totals.Published
+			totals.Retrying += q.Messages
+			continue
+		}
+		totals.Delayed += q.Totals.Published
+		if slices.Contains(v.Facts.DeadLetterSources(v.VHost, name), source) {
+			totals.Retrying += q.Messages
+		}
+	}
 }
 
 // returnsTo returns the source of a delay or hold queue, or "".
@@ -66,4 +100,17 @@ func returnsTo(facts *doctor.Facts, q *management.Queue) string {
 	default:
 		return ""
 	}
+}
+
+// listedQueues returns what RabbitMQ's management API has last said, by queue.
+func listedQueues(look console.Look) map[string]*management.Queue {
+	listed := map[string]*management.Queue{}
+	if look.Facts != nil && look.Facts.RabbitMQ != nil {
+		for i := range look.Facts.RabbitMQ.Queues {
+			if q := &look.Facts.RabbitMQ.Queues[i]; q.VHost == look.VHost {
+				listed[q.Name] = q
+			}
+		}
+	}
+	return listed
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing.T) {
@@ -42,7 +43,7 @@ func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing
 		c.look.VHost = "/"
 		c.look.Sources = []string{c.queue}
 		w := newQueueWatch(console.Broker{Name: "main", Driver: b})
-		got := w.poll(t.Context(), c.look, []incident.Source{{Broker: "main", Queue: c.queue}, {Broker: "other", Queue: "x"}})
+		got := w.poll(t.Context(), c.look, storedOn("main", queuestate.Directory{}, []incident.Source{{Broker: "main", Queue: c.queue}, {Broker: "other", Queue: "x"}}))
 		if len(got) != 1 || got[0].Ready != c.ready || got[0].Trouble != c.trouble {
 			t.Errorf("case %d: %+v, want %d ready", i, got, c.ready)
 		}

@@ -249,6 +249,12 @@ func (b *siteBroker) look() console.Look {
 	look := b.monitor.look(b.ServedBroker)
 	found := b.finder.current()
 	look.Sources = found.sources()
+	if b.watch.onlyWatches {
+		look.Sources = slices.Clone(found.parking)
+	}
+	look.Sources = slices.DeleteFunc(look.Sources, func(name string) bool { return matchesAny(b.ignored, name) })
+	look.Unwatched = b.watch.current().gaps
+	look.OnlyWatches = b.watch.onlyWatches
 	look.Untaken = found.untaken
 	look.Unlisted = found.err
 	return look

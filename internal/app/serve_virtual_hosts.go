@@ -96,6 +96,7 @@ func (b *ServedBroker) unopened() *ServedBroker {
 	copied := *b
 	copied.guard = nil
 	copied.finder = nil
+	copied.watch = nil
 	return &copied
 }
 

@@ -104,7 +104,7 @@ func (k *StoreService) Store(ctx context.Context) (*failures.Store, error) {
 
 // Server returns a server that does not run yet. Databases and brokers may be down.
 func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failures.Server, error) {
-	if k.Config.Store.URL == LocalStore {
+	if k.Config.Store.URL == LocalStore || k.Config.Store.URL == WatchStore {
 		if err := os.MkdirAll(localFolder, 0o700); err != nil {
 			return nil, fmt.Errorf("%w: start serve in a folder that it may write to, or set HOLDFAST_STORE", err)
 		}
@@ -129,6 +129,10 @@ func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failur
 	server, err := failures.NewServer(k.store, c)
 	if err != nil {
 		return nil, err
+	}
+	if k.Config.OnlyWatches() {
+		logger.Info("holdfast: watching all queues, and moving no message", "database", k.Config.Store.displayName())
+		return server, nil
 	}
 	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", k.Config.Store.displayName())
 	for i, b := range c.Brokers {
@@ -164,6 +168,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Rules: shown.Rules, Releases: b.releases()}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
+	out.NoReceipts = k.Config.Store.URL == WatchStore
 	out.Drain = b.guard.drain
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))

@@ -59,6 +59,18 @@ type Incident struct {
 	Link    string    `json:"link"`            // relative to the console
 	Muted   bool      `json:"muted,omitempty"`
 
+	// Advice replaces the remedy of the kind. Evidence has the doctor's findings about the same queue.
+	Advice   string   `json:"advice,omitempty"`
+	Evidence []string `json:"evidence,omitempty"`
+	Snoozed  bool     `json:"snoozed,omitempty"`
+
+	// NotDue is true while it may still be normal. IsEvidence is true if another incident of its queue was announced instead.
+	NotDue     bool `json:"not_due,omitempty"`
+	IsEvidence bool `json:"is_evidence,omitempty"`
+
+	// Dismissal says how a person has ended the alert of a queue.
+	Dismissal string `json:"dismissal,omitempty"`
+
 	// Resolved is true if a person has ended it.
 	Resolved bool `json:"resolved,omitempty"`
 
@@ -122,19 +134,25 @@ func (in Incident) Summary() string {
 		}
 		return fmt.Sprintf("The failure is %s, with %s", in.Kind, messages)
 	case Braked:
+		if in.Count == 0 { // its broker may not count them
+			return "The brake has stopped the consumer"
+		}
 		return "The brake has stopped the consumer, with " + messages + " in the queue"
 	case Stalled:
 		return cmp.Or(in.Text, "Nobody consumes the queue, which has "+messages) // an older serve stores no text
 	case Held:
 		return "The consumer holds " + messages + ", and will try again"
 	case Untaken:
-		return "The store does not take this queue, which has " + textfmt.Amount(in.Count, "failed message")
+		return cmp.Or(in.Text, "The store does not take this queue, which has "+textfmt.Amount(in.Count, "failed message"))
 	}
 	return in.Text
 }
 
 // Remedy says what to do. It is empty where that depends on more than the kind.
 func (in Incident) Remedy() string {
+	if in.Advice != "" {
+		return in.Advice
+	}
 	switch in.Kind {
 	case Braked:
 		return "Deploy a fix. If the messages are wrong, let them pass the brake and edit them"
@@ -165,12 +183,14 @@ func (in Incident) endKind() string {
 	return Over
 }
 
+const caughtUp = "The queue has caught up"
+
 var endings = map[string]string{
 	Braked:         "The brake no longer holds up the queue. Its failed messages may still need a replay",
-	Stalled:        "The queue is consumed again, or has no messages left",
-	Stuck:          "Messages are finished again, or the queue has none left",
-	Failing:        "Most attempts no longer fail, or there are none. Failed messages may still need a replay",
-	FallingBehind:  "The backlog no longer grows",
+	Stalled:        caughtUp,
+	Stuck:          caughtUp,
+	Failing:        "Most attempts no longer fail, and the queue has caught up. Failed messages may still need a replay",
+	FallingBehind:  caughtUp,
 	Paused:         "The queue is no longer paused",
 	Finding:        "The doctor no longer finds this",
 	WebhookFailing: "The webhook takes notifications again, or was removed",
@@ -181,10 +201,16 @@ var endings = map[string]string{
 
 // Ending says why the incident has ended, and claims no more than was seen.
 func (in Incident) Ending() string {
+	if in.Dismissal != "" {
+		return in.Dismissal
+	}
 	if in.Unchecked {
 		return "The queue was deleted, or serve no longer watches it"
 	}
 	if text, fixed := endings[in.Kind]; fixed {
+		if text == caughtUp && in.Group != "" {
+			text += ". Its failed messages still need a replay"
+		}
 		return text
 	}
 	switch in.Kind {

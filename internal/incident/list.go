@@ -49,6 +49,12 @@ type Entry struct {
 	ClearSince time.Time `json:",omitzero"`
 	EndedAt    time.Time `json:",omitzero"`
 
+	// PartOf is the id of the incident that was announced instead. JoinedCount is the last count that this has covered.
+	PartOf      string `json:",omitempty"`
+	JoinedCount int64  `json:",omitempty"`
+	Deferred    bool   `json:",omitempty"` // its queue may be about to have an incident
+	SteadyFor   int64  `json:",omitempty"` // minutes in which it may have grown at its first rate
+
 	Told map[string]Told `json:",omitempty"` // by receiver
 }
 
@@ -68,8 +74,7 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 		l.Open = map[string]*Entry{}
 	}
 	e := l.Open[key]
-	// A worker that polls is no consumer to its broker, but the backlog shrinks.
-	if e == nil || e.Pending && in.Kind == Stalled && (in.Count < e.Count || e.Kind != Stalled) {
+	if e == nil {
 		e = &Entry{Incident: Incident{Since: now}, Key: key, Pending: in.OfQueue()}
 		l.Open[key] = e
 	}
@@ -86,7 +91,7 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 // isOldEnough is false for the kinds whose [Verdict] says when they are due.
 func (e *Entry) isOldEnough(now time.Time) bool {
 	switch e.Kind {
-	case Stuck, Failing, FallingBehind, Paused:
+	case Stuck, Stalled, Failing, FallingBehind, Paused:
 		return false
 	case BrokerLost:
 		return now.Sub(e.Since) >= brokerDelay
@@ -104,12 +109,16 @@ func (l *List) Clear(key string, now time.Time) (ended bool) {
 	case e.ClearSince.IsZero():
 		e.ClearSince = now
 	case now.Sub(e.ClearSince) >= e.endDelay():
-		delete(l.Open, key)
-		e.EndedAt = now
-		l.Ended = append(l.Ended, e)
+		l.end(e, now)
 		return true
 	}
 	return false
+}
+
+func (l *List) end(e *Entry, now time.Time) {
+	delete(l.Open, e.Key)
+	e.EndedAt = now
+	l.Ended = append(l.Ended, e)
 }
 
 func (e *Entry) endDelay() time.Duration {
@@ -146,7 +155,7 @@ func (e *Entry) Due(receiver string) (due []Change) {
 	}
 	current := Told{Event: e.Event, Count: e.Count}
 	switch {
-	case e.Muted:
+	case e.Muted, e.Snoozed, e.PartOf != "", e.Deferred && e.EndedAt.IsZero():
 	case told.Event != e.Event:
 		due = append(due, Change{e.eventID(), e.Kind, current})
 	case e.grownFrom(told.Count):
@@ -160,7 +169,7 @@ func (e *Entry) Due(receiver string) (due []Change) {
 
 // grownFrom leaves out backlogs, which are expected to grow while nobody consumes them.
 func (e *Entry) grownFrom(count int64) bool {
-	return (e.OfGroup() || e.Kind == Untaken) && e.ClearSince.IsZero() && e.Count >= max(minGrown, growthFactor*count)
+	return (e.OfGroup() || e.Kind == Untaken) && e.ClearSince.IsZero() && e.Count >= max(minGrown, growthFactor*count*max(e.SteadyFor, 1))
 }
 
 // eventID adds the time to an event that can happen twice.

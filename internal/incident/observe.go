@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // Verdict is what the state of a queue means for the list.
@@ -21,8 +23,9 @@ type Verdict struct {
 
 	Answered, Unreachable bool // about its broker
 
-	// PartitionsMayWait says that the queue has long jobs, or works off a backlog.
-	PartitionsMayWait bool
+	Dismissal string // if it is set, an alert ends at once
+	Unwatched bool
+	Busy      bool // its consumers have had messages lately
 }
 
 // Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
@@ -52,7 +55,7 @@ type observer struct {
 func (o observer) raise(key string, at Source, in Incident) {
 	in.Sources = []Source{at}
 	in.Team = o.teamOf(at)
-	in.Owner = in.Team
+	in.Owner = cmp.Or(in.Owner, in.Team)
 	o.judged[key] = true
 	o.list.Raise(key, in.Kind+"/"+Source{at.Broker, cmp.Or(in.Place, at.Queue)}.key(), in, o.now)
 }
@@ -86,8 +89,13 @@ func (in Source) holdKey() string { return "hold/" + in.key() }
 
 func (o observer) observeConsumer(v Verdict) {
 	key := v.consumerKey()
+	o.dismiss(key, v.Dismissal)
+	e := o.announced(key)
+	caughtUp := e != nil && !v.Due && e.Kind != Paused && v.Incident.Kind != Paused && v.Incident.Kind != Failing
 	switch {
-	case v.Incident.Kind != "":
+	case v.Unwatched:
+		delete(o.list.Open, key)
+	case v.Incident.Kind != "" && !caughtUp:
 		o.raiseConsumer(v)
 	case !v.Undecided:
 		o.clear(key)
@@ -96,14 +104,19 @@ func (o observer) observeConsumer(v Verdict) {
 	}
 }
 
+func (o observer) dismiss(key, why string) {
+	if e := o.announced(key); e != nil && why != "" {
+		e.Dismissal = why
+		e.Muted = true // whoever has not heard of it need not
+		o.list.end(e, o.now)
+	}
+}
+
 // raiseConsumer announces one outage once, whichever forms it takes.
 func (o observer) raiseConsumer(v Verdict) {
 	key := v.consumerKey()
-	if e := o.list.Open[key]; e != nil && e.Muted && e.Kind != v.Incident.Kind && !e.wasTold() {
-		delete(o.list.Open, key)
-	}
 	event := ""
-	if e := o.announced(key); e != nil && !v.isNewsAfter(e.Event) {
+	if e := o.announced(key); e != nil && !v.isNewsAfter(e, o.now) {
 		event = e.Event
 	}
 	o.raise(key, v.Source, v.Incident)
@@ -126,23 +139,27 @@ func (e *Entry) wasTold() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(e.Told)), func(told Told) bool { return told.Event != "" })
 }
 
-func (v Verdict) isNewsAfter(event string) bool {
-	earlier, _, _ := strings.Cut(event, "/")
-	kind := v.Incident.Kind
-	return v.Due && (kind == Braked || kind == Paused || earlier == Paused || earlier == FallingBehind)
+// isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm.
+func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
+	earlier, _, _ := strings.Cut(e.Event, "/")
+	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
+	return v.Due && (hasStopped || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
 }
 
 func (o observer) observeHold(v Verdict) {
 	key := v.holdKey()
-	toldOtherwise := v.Incident.Kind == Stalled || v.Incident.StopsWork() && o.announced(v.consumerKey()) != nil
+	toldOtherwise := v.Incident.Kind == Stalled && v.Due || v.Incident.Kind != "" && o.announced(v.consumerKey()) != nil
 	switch {
+	case v.Unwatched:
+		o.dismiss(key, v.Dismissal)
+		delete(o.list.Open, key)
 	case v.Held == Unknown:
 	case v.Held == 0:
 		o.clear(key)
 	case (toldOtherwise && !v.Incident.Muted || v.Incident.Kind == Paused) && o.announced(key) == nil:
 		delete(o.list.Open, key)
 	default:
-		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages"})
+		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages", Snoozed: v.Incident.Snoozed})
 	}
 }
 
@@ -196,9 +213,9 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 	for _, f := range findings {
 		at := Source{Broker: brokerName, Queue: f.Queue}
 		key := prefix + f.ID + "/" + f.Subject
-		i := slices.IndexFunc(watched, func(v Verdict) bool { return v.Source == at })
-		isWatched := i >= 0
-		if isWatched && (f.OfState || o.explains(watched[i], f) && o.announced(key) == nil) {
+		isWatched := slices.ContainsFunc(watched, func(v Verdict) bool { return v.Source == at && !v.Unwatched })
+		if isWatched && f.OfState {
+			o.addEvidence(at, f)
 			continue
 		}
 		in := Incident{Kind: Finding, Text: f.ID + ": " + f.Summary, Link: at.Link(), Sources: []Source{at}, Team: o.teamOf(at)}
@@ -216,10 +233,11 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 	o.clearOthers(prefix)
 }
 
-// explains reports whether a queue's state makes a finding no news.
-func (o observer) explains(v Verdict, f DoctorFinding) bool {
-	e := o.list.Open[v.consumerKey()]
-	return f.Acute && e != nil && e.Kind != FallingBehind || f.ID == StuckPartition && v.PartitionsMayWait
+// addEvidence is for a finding that a queue's state outranks, since that knows what is normal there.
+func (o observer) addEvidence(at Source, f DoctorFinding) {
+	if e := o.list.Open[at.consumerKey()]; e != nil {
+		e.addEvidence(f.ID + ": " + f.Summary)
+	}
 }
 
 // Withdraw ends the incidents of a queue that was deleted, or is no longer watched.
@@ -235,7 +253,16 @@ func (l *List) Withdraw(in Source, now time.Time) {
 func (o observer) observeListing(listing Listing) {
 	for _, q := range listing.Untaken {
 		owner := Source{listing.Broker, cmp.Or(q.Source, q.Queue)}
-		o.raise("untaken/"+Source{listing.Broker, q.Queue}.key(), owner, Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"})
+		key := "untaken/" + Source{listing.Broker, q.Queue}.key()
+		in := Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"}
+		if listing.Old != nil {
+			in.Count -= listing.Old[q.Queue]
+			in.Text = "It gets new dead letters, and has " + textfmt.Amount(q.Messages, "message")
+			in.Advice = "See why with: holdfast parked --from " + textfmt.ShellWord(q.Queue)
+		}
+		if in.Count > 0 || o.list.Open[key] != nil {
+			o.raise(key, owner, in)
+		}
 	}
 	for key, e := range o.list.Open {
 		if listing.Complete && e.Kind == Untaken && e.Sources[0].Broker == listing.Broker && !o.judged[key] {

@@ -25,6 +25,8 @@ type Queue struct {
 	Trouble Trouble       // why Ready is unknown; empty if the broker was not asked
 	Every   time.Duration // how often it is asked, if that is unusually seldom
 	Guessed bool          // it may never have had a service
+	Ignored bool          // serve's file takes it out, but its consumers report
+	MaxWait time.Duration // from serve's file
 	Limits  *queues.Rules // nil unless they were looked up now
 }
 
@@ -81,6 +83,9 @@ type Listing struct {
 	Broker   string
 	Untaken  []FailureQueue
 	Complete bool
+
+	// Old is set by a serve that only watches. It has the messages that each queue had at first, which are no news.
+	Old map[string]int64
 }
 
 // ListingOf returns the listing of a scan that has ended with err.
@@ -103,9 +108,6 @@ type Survey struct {
 	// Unreachable says of each broker whether a server has lost it. Others leave it empty.
 	Unreachable map[string]bool
 }
-
-// StuckPartition is the doctor's check for one partition that stands still.
-const StuckPartition = "HF135"
 
 // DoctorFinding is a finding in short. Queue is empty if it is about something else. Only an Acute one is announced.
 type DoctorFinding struct {

@@ -23,6 +23,7 @@ var (
 	StoreVariables      = Variables{"HOLDFAST_STORE", "DATABASE_URL"}
 	ManagementVariables = Variables{"HOLDFAST_MANAGEMENT"}
 	PrometheusVariables = Variables{"HOLDFAST_PROMETHEUS"}
+	WebhookVariables    = Variables{"HOLDFAST_WEBHOOK"}
 	ConfigVariables     = Variables{"HOLDFAST_CONFIG"}
 )
 
@@ -39,7 +40,7 @@ var credentialVariables = Variables{
 // DATABASE_URL_FILE and AMQP_URL_FILE may be meant for another program, and are not read.
 func (e *Env) ReadURLFiles() (mistakes error) {
 	getenv, urls := e.Getenv, map[string]string{}
-	for _, from := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables} {
+	for _, from := range []Variables{BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables} {
 		url, err := e.urlInFile(from[0])
 		urls[from[0]] = url
 		mistakes = errors.Join(mistakes, err)
@@ -95,7 +96,7 @@ func (e Env) FlagOrEnv(flag string, from Variables) string {
 // uses. A command that handles messages gets none of them unless it is told to.
 func IsSecretVariable(name string) bool {
 	return strings.HasPrefix(name, "HOLDFAST_") ||
-		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, credentialVariables), name)
+		slices.Contains(slices.Concat(BrokerVariables, StoreVariables, ManagementVariables, PrometheusVariables, WebhookVariables, credentialVariables), name)
 }
 
 // ListenVariable names the address on which a long-running command serves its health.

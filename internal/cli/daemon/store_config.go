@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -17,8 +18,9 @@ import (
 // ConfigFlags describe a failure store and its brokers. A flag counts more than the file, and
 // the file more than a variable: DATABASE_URL may be set for another program.
 type ConfigFlags struct {
-	file   string
-	Ingest []string
+	file    string
+	Ingest  []string
+	Webhook string
 }
 
 // AddFile registers --config.
@@ -52,10 +54,16 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 			return nil, files, cmdutil.AsUsage(mistakes)
 		}
 	}
+	hasOwnStore := c.Store.URL != "" || !db.Guessed(r)
+	hasOwnWebhook := c.Webhook != nil
 	c.Store = app.StoreConfig{
 		URL: r.FlagOrEnv(cmp.Or(db.URL, c.Store.URL), cmdutil.StoreVariables), Schema: cmp.Or(db.Schema, c.Store.Schema), Prefix: cmp.Or(db.Prefix, c.Store.Prefix),
 	}
 	f.addDefaultBroker(r, c)
+	mistakes = errors.Join(mistakes, f.addWebhook(r, c))
+	if !hasOwnStore && !hasOwnWebhook && c.OnlyWatches() {
+		c.Store.URL = "" // DATABASE_URL may be another program's
+	}
 	watched := c.Watched()
 	watched.Management = r.FlagOrEnv(cmp.Or(management, watched.Management), cmdutil.ManagementVariables)
 	for _, b := range c.Brokers {
@@ -68,6 +76,21 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	}
 	content.UseBrokerRegistries(c.Registries(watched.Config.URL))
 	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(c.Headers)}, files, nil
+}
+
+// HasWebhook reports whether a flag or a variable asks for notifications.
+func (f *ConfigFlags) HasWebhook(r *cmdutil.Runtime) bool {
+	return r.FlagOrEnv(f.Webhook, cmdutil.WebhookVariables) != ""
+}
+
+func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
+	if !f.HasWebhook(r) || f.Webhook == "" && c.Webhook != nil {
+		return nil
+	}
+	if err := c.SetWebhookURL(r.FlagOrEnv(f.Webhook, cmdutil.WebhookVariables)); err != nil {
+		return fmt.Errorf("the webhook of --webhook or HOLDFAST_WEBHOOK %w", err)
+	}
+	return nil
 }
 
 func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {

@@ -151,5 +151,6 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, k *app.Sto
 	if err := printValue(r, "url", web.URL); err != nil {
 		return err
 	}
-	return daemon.RunUntilOneEnds(ctx, []func(context.Context) error{mirror.Run, monitor.Run})
+	watch := func(ctx context.Context) error { return k.WatchForMirror(ctx, monitor) }
+	return daemon.RunUntilOneEnds(ctx, []func(context.Context) error{mirror.Run, monitor.Run, watch})
 }

@@ -48,7 +48,9 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run the failure store and its web console, and serve metrics, health and findings",
-		Long: "With --config, HOLDFAST_CONFIG or --ingest, serve moves the failed messages of the queues that you\n" +
+		Long: "With --webhook and a broker, serve watches every queue, announces those whose messages wait too\n" +
+			"long, and shows the console. It moves no message, and keeps what it learns in ./holdfast-data.\n\n" +
+			"With --config, HOLDFAST_CONFIG or --ingest, serve moves the failed messages of the queues that you\n" +
 			"name into a database, groups them and carries out plans. If you configure nothing at all, it uses\n" +
 			"SQLite and an embedded broker in ./holdfast-data. Otherwise it only watches.\n\n" +
 			"List dead-letter queues under dead_letters in the file. holdfast console shows them without moving\n" +
@@ -66,7 +68,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 			"With a failure store, it also serves the web console at /. On any address but localhost, the\n" +
 			"console needs tokens, OpenID Connect or a proxy in the file: see docs/console.md.\n\n" +
 			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
-		Example: "  holdfast serve\n  holdfast serve --ingest orders --store sqlite:failures.db\n  holdfast serve --config serve.yaml --check\n" +
+		Example: "  holdfast serve\n  holdfast serve --webhook https://hooks.example.com/holdfast\n  holdfast serve --ingest orders --store sqlite:failures.db\n  holdfast serve --config serve.yaml --check\n" +
 			"  holdfast serve --prometheus http://prometheus:9090 --listen 127.0.0.1:9500",
 		Args: cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
@@ -77,6 +79,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.allowRemote, "allow-remote", false, "listen on an address that other machines can reach; there is no authentication, and responses reveal queue names")
 	flags.DurationVar(&f.every, "every", defaultServeEvery, "how often to poll: 1s to 1h")
 	flags.StringArrayVar(&f.config.Ingest, "ingest", nil, "move the parked messages of this source `QUEUE` into the failure store (repeatable)")
+	flags.StringVar(&f.config.Webhook, "webhook", "", "announce incidents to this `URL`, such as Slack's; default $HOLDFAST_WEBHOOK")
 	flags.BoolVar(&f.checkOnly, "check", false, "check the configuration and connect to everything that it names, then exit; changes nothing")
 	flags.BoolVar(&f.testWebhooks, "test-webhooks", false, "send a test notification to each webhook of the configuration, then exit")
 	f.config.AddFile(cmd)
@@ -88,7 +91,10 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	logger, mistakes := f.log.Logger(r)
 	mistakes = errors.Join(mistakes, f.checkTimes(), f.checkAddress())
-	if f.config.IsSet(r) || f.testWebhooks || !f.monitor.isSet(r) {
+	if _, err := r.BrokerConfig(false); f.config.HasWebhook(r) && !f.config.IsSet(r) && !f.testWebhooks {
+		mistakes = errors.Join(mistakes, err) // an embedded broker would pass for the one that was forgotten
+	}
+	if f.config.IsSet(r) || f.config.HasWebhook(r) || f.testWebhooks || !f.monitor.isSet(r) {
 		k, err := f.config.Load(r, f.monitor.store, f.monitor.management.URL)
 		if err == nil {
 			err = f.checkConsole(&k.Config.Console.Access)
@@ -106,7 +112,7 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 	if err := errors.Join(mistakes, err); err != nil {
 		return err
 	}
-	logger.Info("holdfast: only watching; pass --ingest or --config to run a failure store, or see dead letters with holdfast console")
+	logger.Info("holdfast: only watching; pass --webhook for alarms and the console, --ingest or --config to run a failure store, or see dead letters with holdfast console")
 	if f.checkOnly {
 		return daemon.ReportCheck(r, app.CheckReachable(ctx, cfg))
 	}
@@ -169,6 +175,7 @@ func watchDatabase(r *cmdutil.Runtime, m *daemon.Metrics, c app.StoreConfig, tro
 
 func explainNoConsole(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "This holdfast serve only watches: see /findings, /metrics and /health.\n\n"+
+		"For alarms and the console: holdfast serve --webhook URL\n"+
 		"To see dead letters and leave them where they are: holdfast console\n"+
 		"To move them into a failure store, list them under dead_letters: holdfast console --print-config", http.StatusNotFound)
 }

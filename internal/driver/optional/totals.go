@@ -10,11 +10,11 @@ type TotalsCounter interface {
 	Totals(ctx context.Context, queue string) (Totals, error)
 }
 
-// Totals are a source's counters. Only their differences mean something. One that a broker lacks stays 0.
+// Totals are a source's counters. Only their differences mean something. A plain number counts only what is seen, so its 0 proves nothing.
 // Failure stores keep them as JSON.
 type Totals struct {
 	// Finished counts acknowledgements, which also follow a failure. Repeats and Copies count such failures.
-	Finished int64 `json:",omitempty"`
+	Finished Count `json:",omitzero"`
 	Repeats  int64 `json:",omitempty"`
 	Copies   int64 `json:",omitempty"`
 
@@ -26,6 +26,20 @@ type Totals struct {
 	Unsettled int64 `json:",omitempty"`
 	Aside     int64 `json:",omitempty"`
 
+	// Published counts what was sent to the source, and Delayed what was sent to other libraries' delay queues for it. Those
+	// may be retries, or a producer's scheduled messages. Retrying is how many wait in queues that are known to be for retries.
+	Published int64 `json:",omitempty"`
+	Delayed   int64 `json:",omitempty"`
+	Retrying  int64 `json:",omitempty"`
+
+	// Overdue is how many retries should have returned by now.
+	Overdue int64 `json:",omitempty"`
+
+	// If Ready is present, it and Consumers replace those of the source's depth.
+	Ready      Count       `json:"-"`
+	Consumers  Count       `json:"-"`
+	Partitions []Partition `json:"-"`
+
 	// FirstAttempts says that Finished leaves out the attempts of copies.
 	FirstAttempts bool `json:",omitempty"`
 
@@ -34,4 +48,24 @@ type Totals struct {
 
 	// Warning says which failures cannot be seen.
 	Warning string `json:",omitempty"`
+}
+
+// Partition is a part of a source that can stand still by itself.
+type Partition struct {
+	Name    string
+	Backlog int64 // its unfinished messages
+	End     int64 // the offset of its next message
+
+	// Offset is that of the first unfinished message, and Finished counts those that are done. Both are absent without a commit.
+	Offset, Finished Count
+}
+
+// SourceLister is a driver that can list the queues which services may consume, without side effects.
+type SourceLister interface {
+	Sources(ctx context.Context) ([]string, error)
+}
+
+// QueueLister is a driver that can list its queues, but does not know which have consumers.
+type QueueLister interface {
+	QueueNames(ctx context.Context) ([]string, error)
 }

@@ -12,7 +12,7 @@ import (
 
 var (
 	// ofState are the checks whose findings the state of a queue also shows.
-	ofState = strings.Fields("HF020 HF022 HF037 HF038 HF045 HF120 HF130 HF137")
+	ofState = strings.Fields("HF020 HF022 HF037 HF038 HF045 HF120 HF130 HF135 HF137")
 
 	// ofStore are shown as groups, or as warnings of the store.
 	ofStore = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
@@ -29,7 +29,7 @@ func Of(r doctor.Report, vhost string) (all []incident.DoctorFinding) {
 		}
 		queue := QueueOf(f, vhost)
 		elsewhere := queue == "" && strings.HasPrefix(f.Subject, "queue ")
-		isAcute := f.Severity == doctor.Error && slices.Contains(acute, f.ID) || f.ID == incident.StuckPartition
+		isAcute := f.Severity == doctor.Error && slices.Contains(acute, f.ID)
 		all = append(all, incident.DoctorFinding{
 			ID: f.ID, Subject: f.Subject, Queue: queue, Summary: f.Summary,
 			Acute: isAcute && !elsewhere, OfState: slices.Contains(ofState, f.ID),

@@ -26,6 +26,13 @@ type Control struct {
 	Rate           float64   `json:"rate,omitempty"` // of all replicas together, in messages a second
 	PassBrakeUntil time.Time `json:"pass_brake_until,omitzero"`
 	Muted          []State   `json:"muted,omitempty"`
+
+	MaxWaitSeconds int64     `json:"max_wait_seconds,omitempty"`
+	AcceptedAt     time.Time `json:"accepted_at,omitzero"`
+	Unwatched      bool      `json:"unwatched,omitempty"`
+	TakenBy        string    `json:"taken_by,omitempty"`
+	TakenAt        time.Time `json:"taken_at,omitzero"`
+	SnoozedUntil   time.Time `json:"snoozed_until,omitzero"`
 }
 
 // Paused reports whether a pause is in force.
@@ -55,12 +62,22 @@ const (
 	Limit     Action = "limit"
 	PassBrake Action = "pass-brake"
 	Mute      Action = "mute"
+
+	Accept  Action = "accept"   // the wait of the last alarm is normal
+	MaxWait Action = "max-wait" // without a time, the limit is learnt anew
+	Unwatch Action = "unwatch"
+	Watch   Action = "watch"
+	Take    Action = "take"
+	Snooze  Action = "snooze"
 )
 
 // The bounds of a [Change].
 const (
 	DefaultPassBrake = time.Hour
 	maxPassBrake     = 24 * time.Hour
+	LeastMaxWait     = 30 * time.Second
+	MostMaxWait      = 31 * 24 * time.Hour
+	maxSnooze        = 7 * 24 * time.Hour
 	minRate          = 0.1
 	maxRate          = 1_000_000
 )
@@ -84,10 +101,21 @@ func (c Change) Check() error {
 	switch {
 	case math.IsNaN(c.Rate), c.Rate != 0 && c.Rate < minRate, c.Rate > maxRate:
 		return fmt.Errorf("the rate must be %v to %d messages a second, or 0 for no limit", minRate, maxRate)
-	case c.For < 0 || c.For > maxPassBrake:
-		return errors.New("the brake can be passed for up to 24h, and 0s ends that")
 	case slices.ContainsFunc(c.States, func(s State) bool { return !slices.Contains(Mutable(), s) }):
 		return fmt.Errorf("you can mute %s", textfmt.Or(Mutable()))
+	}
+	return c.checkDuration()
+}
+
+func (c Change) checkDuration() error {
+	outside := func(least, most time.Duration) bool { return c.For != 0 && (c.For < least || c.For > most) }
+	switch {
+	case c.Action == PassBrake && outside(0, maxPassBrake):
+		return errors.New("the brake can be passed for up to 24h, and 0s ends that")
+	case c.Action == Snooze && outside(0, maxSnooze):
+		return errors.New("an incident can be snoozed for up to 7 days, and 0s ends that")
+	case c.Action == MaxWait && outside(LeastMaxWait, MostMaxWait):
+		return errors.New("the limit must be 30s to 31 days, or 0s to learn it anew")
 	}
 	return nil
 }
@@ -117,6 +145,34 @@ func (c *Control) Apply(change Change, now time.Time) (action, detail string) {
 		c.PassBrakeUntil = now.Add(change.For)
 		return "brake passed", "for " + change.For.String()
 	default:
+		return c.applyToAlarms(change, now)
+	}
+}
+
+// applyToAlarms makes a change that consumers do not notice.
+func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail string) {
+	switch change.Action {
+	case Accept:
+		c.AcceptedAt = now
+		return "wait accepted", ""
+	case MaxWait:
+		c.MaxWaitSeconds = int64(change.For.Seconds())
+		if change.For == 0 {
+			c.AcceptedAt = time.Time{}
+			return "max wait removed", ""
+		}
+		return "max wait set", change.For.String()
+	case Unwatch, Watch:
+		c.Unwatched = change.Action == Unwatch
+		return "queue " + string(change.Action) + "ed", ""
+	case Take:
+		c.TakenBy = change.By
+		c.TakenAt = now
+		return "incident taken", ""
+	case Snooze:
+		c.SnoozedUntil = now.Add(change.For)
+		return "incident snoozed", "for " + change.For.String()
+	default:
 		c.Muted = slices.Compact(slices.Sorted(slices.Values(change.States)))
 		return "queue muted", cmp.Or(strings.Trim(fmt.Sprint(c.Muted), "[]"), "nothing")
 	}
@@ -143,11 +199,18 @@ func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 	if c.Action == PassBrake && c.For > 0 {
 		return []string{PassBrakeWarning}, nil
 	}
+	if c.Action == Accept && !q.isAcceptable() {
+		return nil, errors.New("there is no wait to accept: the queue has not passed a learnt limit. Set its max wait instead")
+	}
 	if c.Action != Pause {
 		return nil, nil
 	}
+	unknown := "it has not looked yet, so try again shortly"
+	if len(q.Replicas.reporting()) == 0 {
+		unknown = "no replica reports to serve, so it does not look, and no consumer would obey"
+	}
 	var refused RiskError
-	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: "it has not looked yet, so try again shortly"})
+	limits := cmp.Or(c.Limits, q.Track.Limits, &queues.Rules{Unknown: unknown})
 	for _, r := range queues.CheckPause(*limits, c.Accepted) {
 		warnings = append(warnings, r.Detail)
 		if r.Level >= queues.Ask {
@@ -171,6 +234,7 @@ type Directory struct {
 type Listing struct {
 	Control
 	Replicas, Active int64
+	HasReported      bool
 }
 
 // Answer divides the rate among the replicas that have work. The others get an equal share, since a burst may reach them all.

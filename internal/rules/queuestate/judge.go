@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -12,17 +11,12 @@ import (
 )
 
 const (
-	// stuckAfter outlasts a commit interval of a minute. With nothing behind it, a message may take loneJobTime.
-	stuckAfter  = 75 * time.Second
-	loneJobTime = 30 * time.Minute
-
 	minFailures = 10
 
-	// A state is announced once it has lasted this long. Each delay outlasts a deploy or a burst.
-	stuckDelay    = 100 * time.Second
-	failingDelay  = 75 * time.Second
-	outageDelay   = 2 * time.Minute
-	behindDelay   = 10 * time.Minute
+	// Failures and outages are announced once they have lasted this long, even if no message waits.
+	failingDelay = 75 * time.Second
+	outageDelay  = 2 * time.Minute
+
 	firstReminder = 15 * time.Minute
 
 	// settleTime is how long replicas and counters may take to follow a pause or its end.
@@ -35,6 +29,7 @@ type finding struct {
 	kind     string // of its incident
 	since    time.Time
 	reason   string
+	advice   string // unless that of the kind will do
 	due      bool
 	reminder string
 }
@@ -46,33 +41,24 @@ type judge struct {
 	fresh     bool
 	reporting replicas
 	status    Status
+	limit     time.Duration
 }
 
-// Judge returns the queue's status, and what that means for the list of incidents.
-func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.Verdict) {
+func (q *Queue) newJudge(brakes incident.Brakes, now time.Time) *judge {
 	j := &judge{Queue: q, now: now, fresh: q.Track.fresh(now), reporting: q.Replicas.reporting()}
 	j.describe(brakes)
-	var f finding
-	for _, rule := range []func() finding{j.vanished, j.paused, j.braked, j.reportedSick, j.unseen, j.unattended, j.failing, j.stuck, j.behind, j.well} {
+	return j
+}
+
+func (j *judge) find() (f finding) {
+	for _, rule := range []func() finding{j.vanished, j.paused, j.braked, j.reportedSick, j.unseen, j.unattended, j.requeued, j.failing, j.delayed, j.well} {
 		f = rule()
 		if f.state != "" {
 			break
 		}
 	}
-	s := j.status
-	s.State = f.state
-	s.Since = f.since
-	s.Reason = f.reason
-	s.Muted = slices.Contains(q.Control.Muted, f.state)
-	in := incident.Incident{Kind: f.kind, Count: max(s.Backlog, 0), Text: f.reason, Group: s.BrakedBy, Link: q.Link(), Muted: s.Muted}
-	if f.state == Paused && len(s.Warnings) > 0 {
-		in.Text += ". Note that " + strings.Join(s.Warnings, ", and ")
-	}
-	return s, incident.Verdict{
-		Source: q.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: f.due && !j.isOnlyItsHold(f), Reminder: f.reminder,
-		Answered: j.fresh || q.Track.Trouble == incident.Uncounted, Unreachable: !j.fresh && q.Track.Trouble == incident.Unreachable,
-		PartitionsMayWait: q.Track.Progress.isDraining() || q.Track.UsualGap > stuckAfter || slices.Contains(q.Control.Muted, Stuck),
-	}
+	f.due = f.due && !j.isOnlyItsHold(f)
+	return f
 }
 
 // isOnlyItsHold is true for a quiet queue whose few held messages fail at each turn. The hold has its own notification.
@@ -165,7 +151,21 @@ func (j *judge) reportedSick() finding {
 		return finding{}
 	}
 	since := sick.conditionSince(j.now)
-	return finding{state: Failing, kind: incident.Failing, since: since, reason: reason + j.where(sick), due: j.lasted(since, delay) || j.stuck().due}
+	return finding{state: Failing, kind: incident.Failing, since: since, reason: reason + j.where(sick), advice: j.adviceFor(sick), due: j.lasted(since, delay) || j.isLate()}
+}
+
+func (j *judge) adviceFor(sick replicas) string {
+	well := j.reporting.that(func(r Replica) bool { return r.RecentDone > 0 && !r.fails() && !r.waitsForDependency() })
+	bad, good := sick.releases(), well.releases()
+	switch {
+	case len(bad) == 1 && len(good) > 0 && !slices.Contains(good, bad[0]):
+		return "Release " + good[0] + " works, so replace " + bad[0]
+	case len(well) > 0:
+		return "Other replicas work, so restart those that do not"
+	case !slices.ContainsFunc(sick, Replica.fails):
+		return "Check what the service depends on. The messages wait for it"
+	}
+	return ""
 }
 
 var troubleTexts = map[incident.Trouble]string{
@@ -179,6 +179,8 @@ func (j *judge) unseen() finding {
 	switch {
 	case j.fresh:
 		return finding{}
+	case j.Track.Trouble == incident.Uncounted && j.replicasAreGone() && j.isFollowed():
+		return finding{state: NoConsumer, kind: incident.Stalled, since: j.Track.ReportedAt, reason: "All its replicas have gone. Its broker does not tell the backlog", due: j.isLate()}
 	case j.Track.Trouble == incident.Uncounted && len(j.reporting.that(Replica.consumes)) > 0:
 		return j.byReportsAlone()
 	}
@@ -195,18 +197,6 @@ func (j *judge) byReportsAlone() finding {
 	return finding{state: Idle, reason: "Its consumers get no messages"}
 }
 
-func (j *judge) unattended() finding {
-	p := &j.Track.Progress
-	polled := !p.PolledAt.IsZero() && !j.lasted(p.PolledAt, stuckAfter)
-	if j.status.Consumers != 0 || j.Track.Ready == 0 || polled || j.now.Sub(j.Control.ResumedAt) < settleTime {
-		return finding{}
-	}
-	since := later(p.UnattendedSince, p.PolledAt)
-	// Kafka counts a dead member until its session ends.
-	due := j.lasted(since, outageDelay) || j.lasted(since, settleTime) && j.lasted(p.QueuedSince, max(outageDelay, j.patience()))
-	return finding{state: NoConsumer, kind: incident.Stalled, since: since, reason: "Nobody consumes the queue, which has " + j.waiting(), due: due}
-}
-
 func (j *judge) failing() finding {
 	run := &j.Track.Progress.Run
 	recovered := j.reportsCover() && j.status.DonePerMinute*failuresPerSuccess > j.status.FailedPerMinute
@@ -214,72 +204,36 @@ func (j *judge) failing() finding {
 		return finding{}
 	}
 	reason := "Most attempts fail: " + textfmt.Number(run.Failed) + " so far"
-	return finding{state: Failing, kind: incident.Failing, since: run.Since, reason: reason, due: run.Last.Sub(run.Since) >= failingDelay || j.stuck().due}
-}
-
-// patience is how long a healthy consumer may finish nothing.
-func (j *judge) patience() time.Duration {
-	patience := max(stuckAfter, 2*j.Track.UsualGap, 2*j.Track.Every)
-	for _, r := range j.reporting {
-		patience = max(patience, time.Duration(r.TimeoutSeconds)*time.Second)
-	}
-	return patience
-}
-
-// stuck measures up to the last count, since nothing is known of the time after it.
-func (j *judge) stuck() finding {
-	t := &j.Track
-	since, patience := t.Progress.QueuedSince, j.patience()
-	if since.IsZero() {
-		since, patience = t.Progress.OccupiedSince, max(patience, loneJobTime)
-	}
-	if since.IsZero() || j.status.Backlog <= 0 {
-		return finding{}
-	}
-	since = later(since, j.status.LastSuccess)
-	until := t.AnsweredAt
-	if t.Baseline != nil {
-		until = t.Baseline.At
-	} else if len(j.reporting) == 0 {
-		since = later(since, t.SteadySince) // a growing backlog may hide progress
-	}
-	if until.Sub(since) < patience {
-		return finding{}
-	}
-	reason := fmt.Sprintf("Nothing has succeeded for %s, although the queue has %s", textfmt.Age(j.now.Sub(since)), j.waiting())
-	return finding{state: Stuck, kind: incident.Stuck, since: since, reason: reason, due: j.lasted(since, stuckDelay)}
-}
-
-func (j *judge) behind() finding {
-	p := &j.Track.Progress
-	since, reason := p.GrowingSince, "The backlog keeps growing, and has "+j.waiting()
-	if j.status.DonePerMinute == incident.Unknown && j.lasted(p.QueuedSince, j.patience()) {
-		since = p.QueuedSince
-		reason += ". Its broker does not say whether any are finished"
-	}
-	if since.IsZero() || j.status.Backlog == 0 {
-		return finding{}
-	}
-	return finding{state: FallingBehind, kind: incident.FallingBehind, since: since, reason: reason, due: j.lasted(since, behindDelay)}
+	return finding{state: Failing, kind: incident.Failing, since: run.Since, reason: reason, due: run.hasLasted() || j.isLate()}
 }
 
 func (j *judge) well() finding {
 	s := &j.status
 	switch {
+	case s.DonePerMinute > 0 && s.Acknowledged:
+		return finding{state: Flowing, reason: "Its consumers acknowledge messages"}
 	case s.DonePerMinute > 0:
 		return finding{state: Flowing, reason: "Its consumers finish messages"}
 	case s.FailedPerMinute >= minFailures:
 		return finding{state: Failing, kind: incident.Failing, reason: "Every attempt of the last minute has failed"}
-	case s.Backlog > 0 && s.LastSuccess.IsZero():
-		return finding{state: Unknown, reason: "It has " + j.waiting() + ", and none has been seen to succeed yet"}
 	case s.Backlog > 0:
-		return finding{state: Flowing, reason: "The last success was " + textfmt.Age(j.now.Sub(s.LastSuccess)) + " ago"}
+		return j.wellWithBacklog()
 	case s.Retrying > 0 || s.Held > 0:
 		return finding{state: Idle, reason: "It has only messages that are retrying or held"}
 	case s.Consumers == 0:
 		return finding{state: Idle, reason: "It is empty, and has no consumer"}
-	case j.Track.Baseline == nil && len(j.reporting) == 0:
-		return finding{state: Idle, reason: "It has no backlog. Messages that its consumers have are not counted"}
+	case !j.Track.countsAcknowledgements() && len(j.reporting) == 0:
+		return finding{state: Idle, reason: "It has no backlog. Nothing says whether its messages succeed"}
 	}
 	return finding{state: Idle, reason: "It is empty"}
+}
+
+func (j *judge) wellWithBacklog() finding {
+	switch s := &j.status; {
+	case !s.LastSuccess.IsZero():
+		return finding{state: Flowing, reason: "A message was last " + s.DoneLabel() + " " + textfmt.Age(j.now.Sub(s.LastSuccess)) + " ago"}
+	case j.Track.Waits.Queue.MovedAt > 0 && j.isFollowed():
+		return finding{state: Flowing, reason: "Messages leave the queue. Nothing says whether they succeed"}
+	}
+	return finding{state: Unknown, reason: "It has " + j.waiting() + ", and none has been seen to leave yet"}
 }

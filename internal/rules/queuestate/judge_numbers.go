@@ -14,10 +14,14 @@ func (j *judge) describe(brakes incident.Brakes) {
 	const unknown = incident.Unknown
 	j.status = Status{
 		Source: j.Source, Backlog: unknown, Retrying: unknown, Held: unknown, Consumers: unknown, DonePerMinute: unknown, FailedPerMinute: unknown,
-		LastSuccess: j.Track.Progress.LastSuccess, Control: j.Control,
+		ArrivedPerMinute: unknown, WaitSeconds: unknown, LastSuccess: j.Track.Progress.LastSuccess, Control: j.Control,
+		Watched: !j.Control.Unwatched && !j.Track.Ignored, Acknowledged: !j.reportsCover(),
 	}
+	j.limit, j.status.MaxWaitOrigin = j.Queue.limit()
+	j.status.MaxWaitSeconds = int64(j.limit.Seconds())
 	if j.fresh {
 		j.describeCounters(brakes)
+		j.describeWaits()
 	}
 	j.describeReports()
 	j.describeControl()
@@ -31,9 +35,14 @@ func (j *judge) describeCounters(brakes incident.Brakes) {
 	if s.Backlog > 0 {
 		s.EmptyInSeconds = int64(t.Progress.emptyIn().Seconds())
 	}
-	if t.Baseline != nil {
-		s.Retrying = max(t.Baseline.Aside-max(t.Held, 0), 0)
-		s.DonePerMinute, s.FailedPerMinute = t.Progress.perMinute()
+	if s.Consumers == incident.Unknown && j.replicasAreGone() {
+		s.Consumers = 0
+	}
+	if t.countsAcknowledgements() {
+		s.Retrying = max(t.Baseline.Aside-max(t.Held, 0), 0) + t.Baseline.Retrying
+		s.DonePerMinute = t.Progress.perMinute(func(s step) int64 { return s.Done })
+		s.FailedPerMinute = t.Progress.perMinute(func(s step) int64 { return s.Failed })
+		s.ArrivedPerMinute = t.Progress.perMinute(func(s step) int64 { return s.Arrived })
 		if t.Baseline.Warning != "" {
 			s.Warnings = append(s.Warnings, t.Baseline.Warning)
 		}
@@ -41,6 +50,27 @@ func (j *judge) describeCounters(brakes incident.Brakes) {
 	if len(j.reporting) == 0 {
 		s.BrakedBy, _ = brakes.Observe(incident.Queue{Source: j.Source, Ready: t.Ready, Consumers: t.Consumers}, j.now)
 	}
+}
+
+func (j *judge) describeWaits() {
+	s, w := &j.status, &j.Track.Waits
+	if j.Track.NeverConsumed {
+		s.Warnings = append(s.Warnings, "serve has never seen a consumer of this queue, and announces nothing until it does")
+	}
+	if !j.isFollowed() {
+		return
+	}
+	s.WaitSeconds = int64(w.longest().Seconds())
+	s.RecentWaits = j.Track.RecentWaits
+}
+
+// Partitions returns those of a queue on Kafka, as of the last count.
+func (q *Queue) Partitions() (all []Partition) {
+	w := &q.Track.Waits
+	for _, p := range w.Partitions {
+		all = append(all, Partition{Name: p.Name, Offset: p.Offset.Or(incident.Unknown), Backlog: p.size(), WaitSeconds: int64(p.wait(w.CountedAt).Seconds())})
+	}
+	return all
 }
 
 func (j *judge) describeReports() {
@@ -75,6 +105,9 @@ func (j *judge) describeControl() {
 	s := &j.status
 	if !j.now.Before(s.Control.PassBrakeUntil) {
 		s.Control.PassBrakeUntil = time.Time{}
+	}
+	if !j.now.Before(s.Control.SnoozedUntil) {
+		s.Control.SnoozedUntil = time.Time{}
 	}
 	if s.Silent > 0 {
 		s.Warnings = append(s.Warnings, "the condition of "+textfmt.Count(s.Silent, "silent replica")+" is unknown")

@@ -16,9 +16,6 @@ const (
 
 	// maxOwed bounds the failures that were counted apart from their acknowledgements, and so offset later successes.
 	maxOwed = 32
-
-	maxUsualGap = 6 * time.Hour
-	fastStep    = 10 // successes between two looks
 )
 
 // step is what consumers have done between two looks.
@@ -28,7 +25,9 @@ type step struct {
 	Done, Failed int64 `json:",omitempty"`
 	Backlog      int64 `json:",omitempty"`
 
-	deadLetters int64 // among Failed
+	Arrived int64 `json:",omitempty"`
+
+	deadLetters, requeued int64 // among Failed
 }
 
 // baseline is the broker's counters at the last look.
@@ -48,7 +47,7 @@ func grown(from, to int64) int64 { return max(to-from, 0) }
 // different times, and a single batch from a restart, so they count only if they are most, twice in a row.
 func (b *baseline) droppedUntil(next *baseline) int64 {
 	delivered := grown(b.Delivered, next.Delivered)
-	explained := max(grown(b.Finished, next.Finished)+next.Unsettled-b.Unsettled, 0)
+	explained := max(next.Finished.Since(b.Finished).Or(0)+next.Unsettled-b.Unsettled, 0)
 	if explained == 0 {
 		next.DroppedAt = b.DroppedAt
 	}
@@ -64,7 +63,7 @@ func (b *baseline) droppedUntil(next *baseline) int64 {
 
 // stepTo tells successes from failures. An acknowledgement alone is no success, since it also follows a retry's copy.
 func (b *baseline) stepTo(next *baseline) step {
-	finished := grown(b.Finished, next.Finished)
+	finished := next.Finished.Since(b.Finished).Or(0)
 	rejected := grown(finished, next.Delivered-b.Delivered)
 	if next.FirstAttempts {
 		finished += grown(next.Aside, b.Aside)
@@ -88,25 +87,31 @@ func (b *baseline) stepTo(next *baseline) step {
 	next.EarlyDeadLetters = min(suspected-confirmed, arrived)
 	next.LastTaken = taken
 	next.Owed = min(max(-done, 0), max(maxOwed, copied))
-	return step{At: next.At, Took: next.At.Sub(b.At), Done: max(done, 0), Failed: failed, deadLetters: min(dead, failed)}
+	return step{At: next.At, Took: next.At.Sub(b.At), Done: max(done, 0), Failed: failed, deadLetters: min(dead, failed), requeued: min(grown(b.Redelivered, next.Redelivered), rejected)}
 }
 
-// progress has the clocks of a queue. It starts anew whenever earlier looks say nothing about the present.
+// progress is what the consumers of a queue have done lately. It starts anew whenever earlier looks say nothing about the present.
 type progress struct {
-	LastSuccess time.Time `json:",omitzero"`
+	LastSuccess time.Time  `json:",omitzero"`
+	Run         failureRun `json:",omitzero"`
+	Steps       []step     `json:",omitempty"` // of the last rateWindow
+	Circle      circle     `json:",omitzero"`
+}
 
-	// Since then nothing has succeeded, while there were messages, or more of them than consumers.
-	OccupiedSince time.Time `json:",omitzero"`
-	QueuedSince   time.Time `json:",omitzero"`
+// circle sums the looks in a row at which a delay queue has got as many messages as were acknowledged.
+type circle struct{ Finished, Delayed, Published int64 }
 
-	// Since then it has had a backlog and no consumer. A worker that polls, or a brake that probes, has last taken messages at PolledAt.
-	UnattendedSince time.Time `json:",omitzero"`
-	PolledAt        time.Time `json:",omitzero"`
-
-	Run          failureRun `json:",omitzero"`
-	Steps        []step     `json:",omitempty"` // of the last rateWindow
-	Lows         []int64    `json:",omitempty"` // the smallest backlog of each of the last minutes
-	GrowingSince time.Time  `json:",omitzero"`
+// add reports whether the service sends all its messages round. A producer's delays would leave room for the new messages.
+func (c *circle) add(s step, delayed, published int64) bool {
+	const minPublished = 20
+	c.Finished += s.Done
+	c.Delayed += delayed
+	c.Published += published
+	gap := max(c.Finished-c.Delayed, c.Delayed-c.Finished)
+	if c.Delayed == 0 || gap > max(2, s.Done/3) {
+		*c = circle{}
+	}
+	return c.Published >= max(minPublished, 2*gap) && c.Finished >= 2*c.Published
 }
 
 // failureRun is the looks in a row at which most attempts had failed.
@@ -117,7 +122,7 @@ type failureRun struct {
 
 func (r *failureRun) add(s step) {
 	mostly := s.Failed >= failuresPerSuccess*s.Done || s.deadLetters >= s.Done
-	if !mostly || s.At.Sub(r.Last) > failureLasts+s.Took {
+	if !mostly || s.At.Sub(r.Last) > failureLasts+s.Took && !r.hasLasted() { // silence is no recovery
 		*r = failureRun{}
 	}
 	if mostly && s.Failed > 0 {
@@ -127,12 +132,8 @@ func (r *failureRun) add(s step) {
 	}
 }
 
-// sinceWhen keeps the start of something that holds now.
-func sinceWhen(holds bool, since, now time.Time) time.Time {
-	if !holds {
-		return time.Time{}
-	}
-	return earlier(since, now)
+func (r *failureRun) hasLasted() bool {
+	return r.Failed >= minFailures && r.Last.Sub(r.Since) >= failingDelay
 }
 
 const rateWindow = time.Minute
@@ -140,31 +141,22 @@ const rateWindow = time.Minute
 func (p *progress) addStep(s step) {
 	p.Run.add(s)
 	p.Steps = slices.DeleteFunc(append(p.Steps, s), func(old step) bool { return s.At.Sub(old.At) >= rateWindow })
-	const statisticsLag = 10 * time.Second
-	wasTaken := s.Done > 0 || s.Failed > s.deadLetters // the broker makes dead letters without a consumer
-	if wasTaken && !p.UnattendedSince.IsZero() && s.At.Add(-s.Took).Sub(p.UnattendedSince) >= statisticsLag {
-		p.PolledAt = s.At
+	if s.Done > 0 {
+		p.LastSuccess = s.At
 	}
-	if s.Done == 0 {
-		return
-	}
-	p.LastSuccess = s.At
-	p.OccupiedSince = time.Time{}
-	p.QueuedSince = time.Time{}
 }
 
-func (p *progress) perMinute() (done, failed int64) {
+func (p *progress) perMinute(of func(step) int64) int64 {
 	var took time.Duration
+	var sum int64
 	for _, s := range p.Steps {
 		took += s.Took
-		done += s.Done
-		failed += s.Failed
+		sum += of(s)
 	}
-	scale := func(n int64) int64 { return int64(math.Ceil(float64(n) / took.Minutes())) }
 	if took <= 0 {
-		return incident.Unknown, incident.Unknown
+		return incident.Unknown
 	}
-	return scale(done), scale(failed)
+	return max(int64(math.Ceil(float64(sum)/took.Minutes())), 0)
 }
 
 // emptyIn is 0 unless the backlog has shrunk since its recent peak.
@@ -179,24 +171,4 @@ func (p *progress) emptyIn() time.Duration {
 	}
 	const year = 365 * 24 * time.Hour
 	return time.Duration(min(float64(last.At.Sub(peak.At))*float64(last.Backlog)/float64(peak.Backlog-last.Backlog), float64(year)))
-}
-
-func (p *progress) isDraining() bool {
-	n := len(p.Lows)
-	return n >= 2 && p.Lows[n-1] < p.Lows[n-2]
-}
-
-// addLow compares the lowest backlogs of three spans of two minutes, so that bursts which drain do not count.
-func (p *progress) addLow(low int64, now time.Time) {
-	const span = 2
-	p.Lows = append(p.Lows, low)
-	if len(p.Lows) < 3*span {
-		return
-	}
-	p.Lows = p.Lows[len(p.Lows)-3*span:]
-	first, second, third := slices.Min(p.Lows[:span]), slices.Min(p.Lows[span:2*span]), slices.Min(p.Lows[2*span:])
-	done, _ := p.perMinute()
-	steadily := first > 0 && first < second && second < third && third > done
-	still := !p.GrowingSince.IsZero() && third > first
-	p.GrowingSince = sinceWhen(steadily || still, p.GrowingSince, now)
 }

@@ -54,6 +54,23 @@ type Status struct {
 	BrakedBy string    `json:"braked_by,omitempty"`
 	Warnings []string  `json:"warnings,omitempty"`
 
+	// Due is true while the state is an incident. Until then, it may be normal for the queue.
+	Due     bool   `json:"due"`
+	Advice  string `json:"advice,omitempty"`
+	TakenBy string `json:"taken_by,omitempty"`
+	Watched bool   `json:"watched"`
+
+	// WaitSeconds is how long the oldest unfinished message has waited. RecentWaits has its peak in each of the last 60 minutes.
+	WaitSeconds    int64       `json:"wait_seconds"`
+	RecentWaits    []int64     `json:"recent_waits,omitempty"`
+	MaxWaitSeconds int64       `json:"max_wait_seconds"`
+	MaxWaitOrigin  LimitOrigin `json:"max_wait_origin"`
+	Acceptable     bool        `json:"acceptable,omitempty"` // the wait of its last alarm can be accepted as normal
+
+	// Acknowledged says that DonePerMinute and LastSuccess are about acknowledgements, which prove no success.
+	Acknowledged     bool  `json:"acknowledged,omitempty"`
+	ArrivedPerMinute int64 `json:"arrived_per_minute"`
+
 	Backlog         int64     `json:"backlog"`
 	Retrying        int64     `json:"retrying"`
 	Held            int64     `json:"held"`
@@ -70,6 +87,38 @@ type Status struct {
 	Silent    int      `json:"silent,omitempty"`
 	Releases  []string `json:"releases,omitempty"`
 	Causes    []Cause  `json:"causes,omitempty"`
+}
+
+// LimitOrigin says where the limit for a queue's wait comes from.
+type LimitOrigin string
+
+// The origins. A later one outranks an earlier one.
+const (
+	Learnt    LimitOrigin = "learnt"
+	SetInFile LimitOrigin = "file"
+	SetOnPage LimitOrigin = "page"
+)
+
+// Wait is WaitSeconds as a duration.
+func (s Status) Wait() time.Duration { return time.Duration(s.WaitSeconds) * time.Second }
+
+// MaxWait is MaxWaitSeconds as a duration.
+func (s Status) MaxWait() time.Duration { return time.Duration(s.MaxWaitSeconds) * time.Second }
+
+// DoneLabel claims no more than is known of the messages in DonePerMinute.
+func (s Status) DoneLabel() string {
+	if s.Acknowledged {
+		return "acknowledged"
+	}
+	return "done"
+}
+
+// Partition is one partition of a queue. Offset is that of its first unfinished record, or -1 without a commit.
+type Partition struct {
+	Name        string `json:"name"`
+	Offset      int64  `json:"offset"`
+	Backlog     int64  `json:"backlog"`
+	WaitSeconds int64  `json:"wait_seconds"`
 }
 
 // EmptyIn is EmptyInSeconds as a duration.
@@ -110,6 +159,8 @@ type Detail struct {
 	Why      string    `json:"why,omitempty"` // of Control
 	Replicas []Replica `json:"replicas"`
 	History  []Point   `json:"history"`
+
+	Partitions []Partition `json:"partitions,omitempty"`
 }
 
 // Overview has the queues and the incidents that a person may see, each with the worst first.
@@ -126,6 +177,9 @@ type Store interface {
 	Steer(ctx context.Context, in incident.Source, c Change) (warnings []string, err error)
 
 	Directory(ctx context.Context) (Directory, error)
+
+	// Record follows the queues of a store that has no server.
+	Record(ctx context.Context, seen incident.Survey) error
 
 	// SaveReplicas takes their times by this machine's clock. If changed is true, open pages are updated.
 	SaveReplicas(ctx context.Context, replicas []Replica, changed bool) error

@@ -14,11 +14,13 @@ const (
 	freshFor    = 75 * time.Second
 	troubledFor = 20 * time.Second
 
-	// maxGap is the longest time between two looks that the clocks outlast.
+	// maxGap is the longest time between two looks whose counters are compared.
 	maxGap = 2 * time.Minute
 
 	// minStep skips a look that another server has just made.
 	minStep = 5 * time.Second
+
+	recentMinutes = 60
 )
 
 // Track is what the servers of a store remember of a queue. Its fields are stored as JSON.
@@ -27,21 +29,32 @@ type Track struct {
 	Trouble incident.Trouble `json:",omitempty"`
 	Every   time.Duration    `json:",omitempty"`
 	Limits  *queues.Rules    `json:",omitempty"`
+	MaxWait time.Duration    `json:",omitempty"` // from serve's file
+	Ignored bool             `json:",omitempty"` // likewise
 
-	// These are the broker's last answer. Ready has had its value since SteadySince.
+	// NeverConsumed is true until a queue that may have no service is seen to have one.
+	NeverConsumed bool `json:",omitempty"`
+
+	// These are the broker's last answer. Nobody waits for Passed of Ready.
 	AnsweredAt             time.Time `json:",omitzero"`
 	Ready, Consumers, Held int64
-	SteadySince            time.Time `json:",omitzero"`
+	Passed                 int64     `json:",omitempty"`
 	Baseline               *baseline `json:",omitempty"`
 
 	Progress   progress
-	MovedAfter time.Time     `json:",omitzero"`  // a consumer has had a message after then
-	UsualGap   time.Duration `json:",omitempty"` // between two successes, if its jobs are long
+	MovedAfter time.Time `json:",omitzero"` // a consumer has had a message after then
 
-	Reported  map[string][2]int64 `json:",omitempty"` // done and failed, by instance
-	Releases  []string            `json:",omitempty"`
-	Minute    Point               `json:",omitzero"`
-	MinuteLow int64               `json:",omitempty"`
+	Waits     waits     `json:",omitzero"`
+	Habit     habit     `json:",omitzero"`
+	Alarm     alarm     `json:",omitzero"`
+	WellAt    time.Time `json:",omitzero"` // its last incident has ended by then
+	ExcusedAt time.Time `json:",omitzero"` // it was last paused or muted, so the wait until then does not count
+
+	Reported    map[string][2]int64 `json:",omitempty"` // done and failed, by instance
+	ReportedAt  time.Time           `json:",omitzero"`
+	Releases    []string            `json:",omitempty"`
+	Minute      Point               `json:",omitzero"`
+	RecentWaits []int64             `json:",omitempty"` // see [Status]
 
 	Shown State `json:",omitempty"` // open pages are updated when it changes
 }
@@ -60,13 +73,19 @@ func (t *Track) fresh(now time.Time) bool {
 }
 
 func (t *Track) backlog() int64 {
-	if t.Baseline == nil {
-		return t.Ready
+	n := grown(t.Passed, t.Ready)
+	if t.Baseline != nil {
+		n += t.Baseline.Unsettled + t.Baseline.Overdue
 	}
-	return t.Ready + t.Baseline.Unsettled
+	return n
 }
 
-// Glance takes current numbers from somebody who has not followed the queue, and so leaves its clocks alone.
+// countsAcknowledgements is false if only the size of the backlog tells of progress.
+func (t *Track) countsAcknowledgements() bool {
+	return t.Baseline != nil && t.Baseline.Finished.Known()
+}
+
+// Glance takes current numbers from somebody who has not followed the queue, and so leaves its waits alone.
 func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t := &q.Track
 	if seen.Ready == incident.Unknown {
@@ -74,15 +93,7 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 		return
 	}
 	if now.Sub(t.AnsweredAt) > maxGap+t.Every {
-		t.Progress = progress{}
-		t.Baseline = nil
-		t.SteadySince = now
-	}
-	if seen.Ready != t.Ready {
-		t.SteadySince = now
-	}
-	if p := &t.Progress; seen.Consumers != 0 && !p.UnattendedSince.IsZero() && now.Sub(p.UnattendedSince) > time.Minute {
-		*p = progress{} // a consumer that has just started is not stuck
+		t.forgetCounters()
 	}
 	t.Trouble = ""
 	t.AnsweredAt = now
@@ -91,86 +102,50 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t.Held = seen.Held
 }
 
+// forgetCounters keeps what an alarm rests on: a gap is no recovery.
+func (t *Track) forgetCounters() {
+	t.Baseline = nil
+	t.Progress.Steps = nil
+	if !t.Alarm.isOn() {
+		t.Progress = progress{}
+		t.Waits.Queue = backlog{}
+		t.Waits.Overdue = backlog{}
+		t.Waits.Requeued = backlog{}
+	}
+}
+
 // Observe takes a server's look. deadLetters counts the queue's failed messages so far. It returns a minute that has ended.
 func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (ended Point) {
 	t := &q.Track
+	mayHaveNoService := seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero())
 	t.AskedAt = now
 	t.Every = seen.Every
+	t.MaxWait = seen.MaxWait
+	t.Ignored = seen.Ignored
 	t.Limits = cmp.Or(seen.Limits, t.Limits)
-	before := *t
+	sizeBefore := t.backlog()
+	q.obeyAcceptance()
 	q.Glance(seen, now)
+	if t.Trouble == incident.Deleted {
+		t.ReportedAt = time.Time{}
+	}
 	ended = t.turnMinute(now)
+	reported := q.takeReported(now)
 	var counted step
-	if seen.Ready != incident.Unknown {
-		counted = t.advance(&before, seen, deadLetters, now)
-		if q.pauseHolds(now) {
-			t.Progress = progress{}
-		}
-	}
-	q.addToMinute(counted, now)
-	return ended
-}
-
-func (t *Track) advance(before *Track, seen incident.Queue, deadLetters int64, now time.Time) (counted step) {
-	p := &t.Progress
-	shrunk := before.fresh(now) && t.Ready < before.Ready
-	if seen.Totals != nil {
-		counted = t.count(&baseline{Totals: *seen.Totals, At: now.Add(-seen.TotalsAge), DeadLetters: deadLetters})
-	} else if t.Baseline == nil || now.Sub(t.Baseline.At) > maxGap {
-		t.Baseline = nil
-		t.estimate(before, now)
-	}
-	if shrunk && before.Consumers == 0 && t.Consumers == 0 && t.Baseline == nil {
-		p.PolledAt = now
-	}
-	p.UnattendedSince = sinceWhen(t.Consumers == 0 && t.Ready > 0, p.UnattendedSince, now)
-	since := now
-	if counted.Done > 0 {
-		since = counted.At
-	}
-	p.OccupiedSince = sinceWhen(t.backlog() > 0, p.OccupiedSince, since)
-	p.QueuedSince = sinceWhen(t.backlog() > max(t.Consumers, 1), p.QueuedSince, since)
-	return counted
-}
-
-// estimate is for a broker without counters, on which only a shrinking backlog shows progress.
-func (t *Track) estimate(before *Track, now time.Time) {
-	if before.fresh(now) {
-		t.addStep(step{At: now, Took: now.Sub(before.AnsweredAt), Done: max(before.Ready-t.Ready, 0)})
-	}
-}
-
-func (t *Track) count(next *baseline) (s step) {
-	last := t.Baseline
-	if last != nil && next.At.Sub(last.At) < minStep {
-		return s
-	}
-	t.Baseline = next
-	if last == nil {
-		return s
-	}
-	if t.Progress.Run.Failed == 0 {
-		last.Owed = 0
-	}
-	s = last.stepTo(next)
-	if next.LastTaken > 0 {
-		t.MovedAfter = last.At
-	}
-	t.addStep(s)
-	return s
-}
-
-// addStep also learns how long jobs take. A long job ends alone, while the end of a hang finishes many messages.
-func (t *Track) addStep(s step) {
-	p := &t.Progress
 	switch {
-	case s.Done >= fastStep*max(t.Consumers, 1):
-		t.UsualGap = 0
-	case s.Done > 0 && !p.OccupiedSince.IsZero() && p.Run.Failed == 0:
-		t.UsualGap = min(max(s.At.Sub(p.OccupiedSince)-s.Took/2, t.UsualGap*9/10), maxUsualGap)
+	case seen.Ready != incident.Unknown:
+		counted = q.advance(seen, deadLetters, reported)
+	case t.Trouble == incident.Uncounted:
+		q.waitForReplicas(now)
 	}
-	s.Backlog = t.backlog()
-	p.addStep(s)
+	shrunk := seen.Consumers == incident.Unknown && t.backlog() < sizeBefore
+	t.NeverConsumed = mayHaveNoService && seen.Consumers <= 0 && counted.Done == 0 && !shrunk
+	if q.pauseHolds(now) {
+		t.Progress = progress{}
+	}
+	q.follow(now)
+	q.addToMinute(counted, reported, now)
+	return ended
 }
 
 func (t *Track) turnMinute(now time.Time) (ended Point) {
@@ -179,16 +154,16 @@ func (t *Track) turnMinute(now time.Time) (ended Point) {
 		return ended
 	}
 	ended = t.Minute
-	t.Progress.addLow(t.MinuteLow, now)
 	t.Minute = Point{At: minute}
-	t.MinuteLow = t.backlog()
+	passed := int(min(minute.Sub(ended.At)/time.Minute, recentMinutes))
+	t.RecentWaits = append(t.RecentWaits, slices.Repeat([]int64{incident.Unknown}, passed)...)
+	t.RecentWaits = t.RecentWaits[max(len(t.RecentWaits)-recentMinutes, 0):]
 	return ended
 }
 
 // addToMinute prefers the reports, which are exact, unless the queue has other consumers too.
-func (q *Queue) addToMinute(counted step, now time.Time) {
+func (q *Queue) addToMinute(counted, reported step, now time.Time) {
 	t := &q.Track
-	reported := q.takeReported(now)
 	if q.reportsCover() {
 		counted = reported
 	}
@@ -196,7 +171,9 @@ func (q *Queue) addToMinute(counted step, now time.Time) {
 	t.Minute.Failed += counted.Failed
 	if t.fresh(now) {
 		t.Minute.Backlog = t.backlog()
-		t.MinuteLow = min(t.MinuteLow, t.backlog())
+		if last := len(t.RecentWaits) - 1; last >= 0 {
+			t.RecentWaits[last] = max(t.RecentWaits[last], int64(t.Waits.longest().Seconds()))
+		}
 	}
 	if running := q.Replicas.reporting().releases(); len(running) > 0 {
 		if i := slices.IndexFunc(running, func(name string) bool { return !slices.Contains(t.Releases, name) }); i >= 0 {
@@ -208,7 +185,7 @@ func (q *Queue) addToMinute(counted step, now time.Time) {
 
 func (q *Queue) reportsCover() bool {
 	n := int64(len(q.Replicas.reporting()))
-	return n > 0 && (n >= q.Track.Consumers || q.Track.Baseline == nil)
+	return n > 0 && (n >= q.Track.Consumers || !q.Track.countsAcknowledgements())
 }
 
 // takeReported returns what the replicas have done since the last call. Of a new one, only its last minute counts.
@@ -225,6 +202,9 @@ func (q *Queue) takeReported(now time.Time) step {
 		totals[r.Instance] = [2]int64{r.Done, r.Failed}
 	}
 	q.Track.Reported = totals
+	if len(q.Replicas.reporting()) > 0 {
+		q.Track.ReportedAt = now
+	}
 	return sum
 }
 

@@ -1,0 +1,220 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/console"
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+const (
+	queueWatchCalls = 4 // at a time
+
+	// maxAskedQueues bounds the questions of one look. More queues take turns.
+	maxAskedQueues = 200
+
+	// missingQueuePause spares RabbitMQ's log, which gets an error for each question about a missing queue.
+	missingQueuePause = 2 * time.Minute
+)
+
+// answer is what is kept of the last question about a queue.
+type answer struct {
+	at     time.Time
+	exists bool
+	held   optional.Count
+}
+
+func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQueues) []incident.Queue {
+	view := newBrokerView(look)
+	maps.DeleteFunc(w.nextAt, func(name string, at time.Time) bool {
+		return time.Now().After(at) || view.listed[name] != nil && view.listed[name].State == "running"
+	})
+	watched := w.choose(ctx, view, stored)
+	maps.DeleteFunc(w.answers, func(name string, _ answer) bool { return watched[name] == 0 })
+	ranked := watched.ranked()
+	all := make([]incident.Queue, min(len(ranked), maxWatchedQueues))
+	var toAsk []*incident.Queue
+	for i := range all {
+		q, name := &all[i], ranked[i]
+		*q = uncountedQueue
+		q.Source = incident.Source{Broker: w.Name, Queue: name}
+		q.Guessed = watched[name] == mayHaveService
+		q.MaxWait = w.settings.maxWaitOf(name)
+		q.Ignored = matchesAny(w.settings.ignored, name)
+		view.describe(q)
+		if q.Ready == incident.Unknown || watched[name] >= usesHoldfast {
+			toAsk = append(toAsk, q)
+		}
+	}
+	w.askInTurn(ctx, toAsk, watched, view)
+	w.noteCoverage(ranked, view)
+	return all
+}
+
+// describe adds what the management API has said.
+func (v *brokerView) describe(q *incident.Queue) {
+	listed := v.listed[q.Queue]
+	if listed == nil || listed.State != "running" && listed.State != "idle" {
+		return
+	}
+	q.Totals = v.totals[q.Queue]
+	if q.Totals != nil {
+		q.TotalsAge = time.Since(v.Facts.RabbitMQ.AskedAt)
+	}
+	if v.Err == nil && (q.Totals != nil || expires(listed)) {
+		q.Ready = listed.Ready
+		q.Consumers = listed.Consumers
+	}
+}
+
+// askInTurn begins with the queues that have waited longest for their question.
+func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watched watchList, view *brokerView) {
+	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout)
+	defer cancel()
+	slices.SortStableFunc(all, func(a, b *incident.Queue) int { return w.answers[a.Queue].at.Compare(w.answers[b.Queue].at) })
+	skippedLooks := time.Duration((len(all) - 1) / maxAskedQueues)
+	names := slices.Collect(maps.Keys(view.listed))
+	semaphore := make(chan struct{}, queueWatchCalls)
+	var asking sync.WaitGroup
+	for i, q := range all {
+		if q.Ready == incident.Unknown {
+			q.Every = skippedLooks * (queueWatchInterval + queueWatchTimeout/3)
+		}
+		if i >= maxAskedQueues {
+			continue
+		}
+		semaphore <- struct{}{}
+		asking.Go(func() {
+			defer func() { <-semaphore }()
+			w.askSource(ctx, q, watched[q.Queue], view)
+			if watched[q.Queue] >= usesHoldfast {
+				w.askHold(ctx, q, view, names)
+			}
+		})
+	}
+	asking.Wait()
+}
+
+func (v *brokerView) lacks(queue string) bool {
+	return v.Err == nil && len(v.listed) > 0 && v.listed[queue] == nil
+}
+
+func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watchReason, view *brokerView) {
+	listed := view.listed[q.Queue]
+	late := ctx.Err() != nil
+	if listed == nil || !expires(listed) { // a question over AMQP would keep the queue from expiring
+		w.countSource(ctx, q)
+	}
+	// RabbitMQ also calls a queue missing while its node is down.
+	gone := view.lacks(q.Queue) || listed == nil && (view.VHost == "" || why < usesHoldfast)
+	if q.Trouble == incident.Missing && why != isNamed && gone {
+		q.Trouble = incident.Deleted
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !late {
+		w.answers[q.Queue] = answer{time.Now(), q.Trouble != incident.Deleted && q.Trouble != incident.Missing, w.answers[q.Queue].held}
+	}
+}
+
+// countSource leaves out the totals after an error. The queue is then judged by its depth.
+func (w *queueWatch) countSource(ctx context.Context, q *incident.Queue) {
+	if counter, can := w.Driver.(optional.TotalsCounter); can {
+		if totals, err := counter.Totals(ctx, q.Queue); err == nil {
+			q.Totals = &totals
+		}
+	}
+	if q.Totals != nil && q.Totals.Ready.Known() {
+		q.Ready = q.Totals.Ready.Or(incident.Unknown)
+		q.Consumers = q.Totals.Consumers.Or(incident.Unknown)
+		return
+	}
+	counted := w.count(ctx, q.Queue, 0)
+	q.Ready = counted.Ready
+	q.Consumers = counted.Consumers
+	q.Trouble = counted.Trouble
+}
+
+func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, names []string) {
+	hold := w.Driver.HoldPlace(q.Queue)
+	counted := w.count(ctx, hold, w.holdPause)
+	q.Held = w.lastHeld(q.Queue, counted)
+	if counted.Trouble == incident.Missing && view.lacks(hold) {
+		q.Held = 0
+	}
+	listed := view.listed[hold]
+	if listed != nil && q.Held != incident.Unknown {
+		q.Held += min(listed.Unacked, max(q.Consumers, 0)) // a consumer takes the first held message for a moment, to see if it is due
+	}
+	if counted.Ready != incident.Unknown && (len(view.listed) == 0 || listed != nil) { // otherwise another library consumes it
+		w.addRefused(ctx, q, names)
+	}
+}
+
+// lastHeld repeats the last count of a hold that is seldom asked about.
+func (w *queueWatch) lastHeld(queue string, counted incident.Queue) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	last := w.answers[queue]
+	if counted.Ready != incident.Unknown || counted.Trouble != "" {
+		last.held = optional.Counted(counted.Ready)
+		w.answers[queue] = last
+	}
+	return last.held.Or(incident.Unknown)
+}
+
+// addRefused counts messages that wait for a turn as held.
+func (w *queueWatch) addRefused(ctx context.Context, q *incident.Queue, listed []string) {
+	if q.Held == incident.Unknown {
+		return
+	}
+	found, err := w.refused.Find(ctx, w.Driver, q.Queue, listed)
+	q.Held += found.Messages
+	if err != nil && q.Held == 0 && !errors.Is(err, broker.ErrPermission) { // or no hold would ever be over
+		q.Held = incident.Unknown
+	}
+}
+
+func expires(q *management.Queue) bool {
+	_, has := q.InForce().Number(topology.ArgExpires)
+	return has
+}
+
+var uncountedQueue = incident.Queue{Ready: incident.Unknown, Consumers: incident.Unknown, Held: incident.Unknown}
+
+func (w *queueWatch) count(ctx context.Context, queue string, pause time.Duration) incident.Queue {
+	q := uncountedQueue
+	w.mu.Lock()
+	_, paused := w.nextAt[queue]
+	w.mu.Unlock()
+	if paused {
+		return q
+	}
+	depth, err := w.Driver.Depth(ctx, queue)
+	if depth.Retained { // a topic is nobody's queue
+		err = broker.ErrMissing
+	}
+	q.Ready, q.Consumers = incident.Numbers(depth, err)
+	q.Trouble = incident.TroubleOf(err)
+	switch {
+	case q.Trouble == incident.Missing && w.Look().VHost != "":
+		pause = max(pause, missingQueuePause)
+	case q.Trouble == incident.Uncounted:
+		pause = w.holdPause
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if q.Trouble != incident.Unreachable {
+		w.nextAt[queue] = time.Now().Add(pause)
+	}
+	return q
+}

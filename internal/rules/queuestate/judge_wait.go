@@ -1,0 +1,104 @@
+package queuestate
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// The wait says whether a queue is late. The rules here say why.
+
+// stuckAfter outlasts a commit interval of a minute.
+const stuckAfter = 75 * time.Second
+
+// isFollowed reports whether a server has measured the waits lately.
+func (j *judge) isFollowed() bool { return j.now.Sub(j.Track.Waits.CountedAt) <= maxGap+j.Track.Every }
+
+// lateness is the part of a wait that counts against the limit. Unless a person has set that, a burst gets time to be worked off.
+func (j *judge) lateness(p place) time.Duration {
+	t := &j.Track
+	wait := min(p.wait(t.Waits.CountedAt), t.Waits.CountedAt.Sub(t.ExcusedAt))
+	if j.status.MaxWaitOrigin == Learnt && wait < maxDrainTime {
+		return min(wait, t.Waits.CountedAt.Sub(time.Unix(p.DrainedAt, 0)))
+	}
+	return wait
+}
+
+func (j *judge) latest() place {
+	at := j.Track.Waits.CountedAt
+	return slices.MaxFunc(j.Track.Waits.places(), func(a, b place) int {
+		return cmp.Or(cmp.Compare(j.lateness(a), j.lateness(b)), cmp.Compare(a.wait(at), b.wait(at)))
+	})
+}
+
+func (j *judge) isLate() bool { return j.isFollowed() && j.lateness(j.latest()) >= j.limit }
+
+// stands reports whether nothing has left p for longer than is usual.
+func (j *judge) stands(p place) bool {
+	return j.isFollowed() && p.size() > 0 && j.Track.Waits.CountedAt.Sub(p.standsSince()) >= min(j.limit, max(stuckAfter, j.limit*2/3))
+}
+
+func (j *judge) oldest() string {
+	if j.status.WaitSeconds <= 0 {
+		return ""
+	}
+	return ". The oldest has waited " + textfmt.Age(j.status.Wait())
+}
+
+// unattended lets a worker pass that polls, which is no consumer to its broker.
+func (j *judge) unattended() finding {
+	p := j.latest()
+	polled := p.MovedAt > 0 && !j.lasted(p.standsSince(), stuckAfter)
+	if j.status.Consumers != 0 || j.status.Backlog <= 0 || polled || j.now.Sub(j.Control.ResumedAt) < settleTime {
+		return finding{}
+	}
+	reason := "Nobody consumes the queue, which has " + j.waiting() + j.oldest()
+	return finding{state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason, due: j.isLate()}
+}
+
+func (j *judge) requeued() finding {
+	circling := place{backlog: &j.Track.Waits.Requeued}
+	if len(j.reporting) > 0 || circling.size() == 0 || !j.stands(circling) && j.Track.Progress.Run.Failed < minFailures {
+		return finding{}
+	}
+	return finding{
+		state: Failing, kind: incident.Failing, since: circling.since(), due: j.isLate() || j.Track.Progress.Run.hasLasted(),
+		reason: fmt.Sprintf("Messages are requeued again and again: %s times a minute", textfmt.Number(max(j.status.FailedPerMinute, 0))),
+		advice: "Find the message that the consumer rejects: a restart does not remove it",
+	}
+}
+
+func (j *judge) delayed() finding {
+	p := j.latest()
+	switch {
+	case j.status.Backlog <= 0:
+	case j.stands(p):
+		return j.stuck(p)
+	case j.status.Wait() >= j.limit:
+		reason := "It has " + j.waiting() + j.oldest() + ", and the limit is " + textfmt.Age(j.limit)
+		return finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), reason: reason, due: j.isLate()}
+	}
+	return finding{}
+}
+
+func (j *judge) stuck(p place) finding {
+	f := finding{state: Stuck, kind: incident.Stuck, since: p.standsSince(), due: j.isLate()}
+	age, messages := textfmt.Age(j.now.Sub(f.since)), textfmt.Amount(p.size(), "message")
+	switch {
+	case p.backlog == &j.Track.Waits.Overdue:
+		f.reason = fmt.Sprintf("The broker has not returned %s from its delay queues for %s", messages, age)
+		f.advice = "Run holdfast doctor: the consumer is not at fault"
+	case p.partition != nil && j.status.LastSuccess.After(f.since.Add(settleTime)):
+		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, p.partition.Offset.Or(p.partition.FirstEnd), age, messages)
+		f.advice = "Check that record and the member that has the partition: more consumers do not help"
+	case j.status.DonePerMinute == incident.Unknown:
+		f.reason = fmt.Sprintf("Its backlog of %s has not shrunk for %s. Nothing says whether any are finished", j.waiting(), age)
+	default:
+		f.reason = fmt.Sprintf("Nothing has been finished for %s, although the queue has %s", age, j.waiting())
+	}
+	return f
+}

@@ -1,0 +1,96 @@
+package queuestate
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+// advance updates the waits, unless the broker's counters are still those of the last look.
+func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) step {
+	t, now := &q.Track, reported.At
+	last := t.Baseline
+	switch countedAt := now.Add(-seen.TotalsAge); {
+	case last != nil && seen.Totals == nil && now.Sub(last.At) <= maxGap, last != nil && countedAt.Sub(last.At) < minStep:
+		return step{}
+	case seen.Totals == nil:
+		t.Baseline = nil
+	default:
+		t.Baseline = &baseline{Totals: *seen.Totals, At: countedAt, DeadLetters: deadLetters}
+	}
+	r := reading{now: now, took: now.Sub(t.Waits.CountedAt), alarmed: t.Alarm.isOn()}
+	s, finished := t.stepSince(last, r)
+	if !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0 {
+		finished = optional.Counted(reported.Done)
+		s.Done = reported.Done
+	}
+	t.updateWaits(s, finished, r)
+	s.Backlog = t.backlog()
+	if steps := t.Progress.Steps; len(steps) > 0 {
+		s.Arrived = s.Backlog - steps[len(steps)-1].Backlog
+	}
+	s.Arrived += s.Done + s.deadLetters
+	if last != nil && t.Baseline != nil {
+		s.Arrived += t.Baseline.Aside + t.Baseline.Retrying - last.Aside - last.Retrying
+	}
+	if finished.Known() || !t.countsAcknowledgements() {
+		t.Progress.addStep(s)
+	}
+	return s
+}
+
+// stepSince also returns how many messages have left the queue for good.
+func (t *Track) stepSince(last *baseline, r reading) (step, optional.Count) {
+	next := t.Baseline
+	if last == nil || next == nil || !next.Finished.Since(last.Finished).Known() {
+		return step{At: r.now, Took: min(r.took, maxGap)}, optional.Count{}
+	}
+	if t.Progress.Run.Failed == 0 {
+		last.Owed = 0
+	}
+	s := last.stepTo(next)
+	if next.LastTaken > 0 {
+		t.MovedAfter = last.At
+	}
+	circles := t.Progress.Circle.add(s, grown(last.Delayed, next.Delayed), grown(last.Published, next.Published))
+	if circles {
+		s.Failed += s.Done
+		s.Done = 0
+	}
+	return s, optional.Counted(s.Done + s.deadLetters)
+}
+
+func (t *Track) updateWaits(s step, finished optional.Count, r reading) {
+	w, totals := &t.Waits, cmp.Or(t.Baseline, &baseline{})
+	if w.CountedAt.IsZero() {
+		w.UnsettledAtSuccess = totals.Unsettled
+	}
+	w.CountedAt = r.now
+	t.Passed = w.updatePartitions(totals.Partitions, r)
+	if len(w.Partitions) > 0 {
+		w.Queue = backlog{}
+		return
+	}
+	w.noteOvertaken(t.Ready, totals.Unsettled, s, r.alarmed)
+	w.Queue.update(t.Ready+totals.Unsettled-w.Overtaken, finished, r)
+	w.Overdue.update(totals.Overdue, optional.Count{}, r)
+	if finished.Known() || !t.countsAcknowledgements() {
+		w.noteRequeues(s, r)
+	}
+}
+
+// waitForReplicas is for a broker that gives no numbers. A message may have waited since the last replica went.
+func (q *Queue) waitForReplicas(now time.Time) {
+	var possible int64
+	if q.replicasAreGone() {
+		possible = 1
+	}
+	q.Track.Waits.CountedAt = now
+	q.Track.Waits.Queue.update(possible, optional.Counted(0), reading{now: now})
+}
+
+func (q *Queue) replicasAreGone() bool {
+	return !q.Track.ReportedAt.IsZero() && len(q.Replicas.reporting()) == 0
+}

@@ -1,0 +1,100 @@
+package queuestate
+
+import (
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+// waits has the places in which the messages of a queue can wait.
+type waits struct {
+	CountedAt time.Time `json:",omitzero"`
+
+	Queue      backlog     `json:",omitzero"` // unless it has partitions
+	Partitions []partition `json:",omitempty"`
+	Overdue    backlog     `json:",omitzero"` // retries that the broker has not returned
+	Requeued   backlog     `json:",omitzero"` // stands for the messages that circle beside healthy ones
+
+	// Overtaken is how many messages consumers keep while they finish later ones, as Celery keeps scheduled tasks.
+	Overtaken          int64 `json:",omitempty"`
+	UnsettledAtSuccess int64 `json:",omitempty"`
+}
+
+type partition struct {
+	backlog
+	Name             string
+	Offset, Finished optional.Count `json:",omitzero"`
+	FirstEnd         int64          `json:",omitempty"`
+}
+
+// place is one of the backlogs of a queue. partition may be nil.
+type place struct {
+	*backlog
+	partition *partition
+}
+
+func (w *waits) places() []place {
+	all := []place{{backlog: &w.Queue}, {backlog: &w.Overdue}, {backlog: &w.Requeued}}
+	for i := range w.Partitions {
+		all = append(all, place{&w.Partitions[i].backlog, &w.Partitions[i]})
+	}
+	return all
+}
+
+// longest is the wait of the oldest unfinished message. It ends at the last count, since nothing is known of the time after it.
+func (w *waits) longest() (wait time.Duration) {
+	for _, p := range w.places() {
+		wait = max(wait, p.wait(w.CountedAt))
+	}
+	return wait
+}
+
+// updatePartitions returns how many old records it has left out. A group that has no commit in a partition may have started
+// at its end, so only what has arrived since the first look counts there.
+func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed int64) {
+	before := map[string]partition{}
+	for _, p := range w.Partitions {
+		before[p.Name] = p
+	}
+	w.Partitions = nil
+	for _, now := range seen {
+		p, known := before[now.Name]
+		if !known {
+			p = partition{Name: now.Name, FirstEnd: now.End}
+		}
+		size := now.Backlog
+		if !now.Finished.Known() {
+			size = min(size, grown(p.FirstEnd, now.End))
+		}
+		passed += now.Backlog - size
+		p.update(size, now.Finished.Since(p.Finished), r)
+		p.Finished = now.Finished
+		p.Offset = now.Offset
+		w.Partitions = append(w.Partitions, p)
+	}
+	return passed
+}
+
+// noteOvertaken needs two successes that leave the same number of messages. A slow consumer with a large prefetch has more each time.
+func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
+	w.Overtaken = min(w.Overtaken, unsettled)
+	if s.Done == 0 {
+		return
+	}
+	if ready == 0 && unsettled == w.UnsettledAtSuccess {
+		w.Overtaken = unsettled
+	}
+	if !alarmed || unsettled < w.UnsettledAtSuccess {
+		w.UnsettledAtSuccess = unsettled
+	}
+}
+
+// noteRequeues takes more redeliveries than successes for a message that never ends.
+func (w *waits) noteRequeues(s step, r reading) {
+	var circling int64
+	goesOn := w.Requeued.size() > 0 && 4*s.requeued >= max(s.Done, minFailures)
+	if goesOn || s.requeued >= max(s.Done, minFailures) {
+		circling = 1
+	}
+	w.Requeued.update(circling, optional.Counted(0), r)
+}

@@ -78,7 +78,7 @@ var parameters = map[string][2]string{
 	"broker":          {"string", "The name of a broker"},
 	"queue":           {"string", "The name of a queue"},
 	"hours":           {"integer", "How many hours of history: 1 to 24. The default is 1"},
-	"duration":        {"string", "For how long, up to 24h. The default is 1h, and 0s ends it"},
+	"duration":        {"string", "A time such as 30m; 0s ends the setting. Up to 24h for the brake and 168h for a snooze, by default 1h. A max wait is 30s to 744h"},
 	"state":           {"strings", "no_consumer, stuck or falling_behind. Without any, all are announced again"},
 	"row":             {"strings", "The id of a row in the outbox"},
 	"actor":           {"string", "Only what this person did"},

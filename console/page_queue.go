@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/incident"
@@ -89,7 +90,8 @@ func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, e
 func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Change, err error) {
 	p := &rc.params
 	c = queuestate.Change{Action: action, By: rc.act().By, Why: rc.act().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
-	if p.text("duration") != "" {
+	hasDuration := strings.TrimSpace(p.text("duration")) != ""
+	if hasDuration {
 		c.For = parseParam(p, "duration", "a time such as 30m", time.ParseDuration)
 	}
 	for _, state := range p.form["state"] {
@@ -101,6 +103,8 @@ func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Chan
 		return c, httpErrorf(http.StatusBadRequest, "%v", err)
 	case action == queuestate.Limit && p.text("rate") == "":
 		return c, httpErrorf(http.StatusBadRequest, "give a rate, or 0 for no limit")
+	case action == queuestate.MaxWait && !hasDuration:
+		return c, httpErrorf(http.StatusBadRequest, "give a duration such as 30m, or 0s to learn the limit anew")
 	case rc.Mirror != nil:
 		return c, httpErrorf(http.StatusConflict, "a temporary console cannot steer queues: use holdfast serve")
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
@@ -42,6 +43,7 @@ type incidentSite struct {
 	policy     failures.Policy
 	hook, ofHR recordingHook
 	seen       incident.Survey
+	totals     optional.Totals
 	ahead      time.Duration
 }
 
@@ -223,7 +225,7 @@ func TestIncident_of_a_queue_ends_only_when_it_is_seen_to_be_well(t *testing.T) 
 
 func TestIncident_is_not_raised_by_a_deploy_or_a_polling_worker(t *testing.T) {
 	s := newIncidentSite(t)
-	for _, numbers := range [][2]int64{{5, 0}, {9, 0}, {9, 1}, {9, 0}, {8, 0}, {7, 0}, {6, 0}, {0, 0}} {
+	for _, numbers := range [][2]int64{{5, 0}, {9, 0}, {0, 1}, {9, 0}, {8, 0}, {7, 0}, {6, 0}, {0, 0}} {
 		s.see(numbers[0], numbers[1], 0)
 		s.look()
 	}
@@ -301,4 +303,58 @@ func TestPlan_that_needs_approval_is_an_incident(t *testing.T) {
 	s.expect("approval")
 	check(s.store.Plans.Cancel(t.Context(), plan.ID, onCall))
 	s.expect("over")
+}
+
+// work has the consumer of orders acknowledge so many messages, and copy so many for a retry, in each of three minutes.
+func (s *incidentSite) work(finished, copied int64, each func()) {
+	for range 3 {
+		s.totals.Finished = optional.Counted(s.totals.Finished.Or(0) + finished)
+		s.totals.Copies += copied
+		s.see(0, 1, 0)
+		s.seen.Queues[0].Totals = &s.totals
+		each()
+		s.look()
+	}
+}
+
+func TestIncident_of_a_bad_deploy_is_one_alarm_with_its_error(t *testing.T) {
+	s := newIncidentSite(t)
+	s.work(600, 0, func() {})
+	for range 2 {
+		s.work(600, 550, func() {
+			s.fail(40, "no rate")
+			s.fail(10, "the bank says no")
+		})
+	}
+	if alarm := s.heard(&s.hook, "failing")[0]; !strings.Contains(alarm.Text, "no rate") || alarm.Group != s.group().ID {
+		t.Errorf("%+v", alarm)
+	}
+	s.work(600, 0, func() {})
+	s.work(600, 0, func() {})
+	s.heard(&s.hook, "over")
+	s.work(600, 0, func() { s.fail(10, "the bank says no") })
+	s.heard(&s.hook, "new")
+}
+
+func TestIncident_of_a_steady_share_of_failures_hides_no_hang(t *testing.T) {
+	s := newIncidentSite(t)
+	s.work(100, 0, func() {})
+	for range 8 {
+		s.work(100, 0, func() { s.fail(5, "no rate") })
+	}
+	s.heard(&s.hook, "new")
+	s.totals.Unsettled = 10
+	s.work(0, 0, func() {})
+	s.heard(&s.hook, "stuck")
+}
+
+func TestIncident_of_dead_letters_that_are_only_watched_needs_new_ones(t *testing.T) {
+	s := newIncidentSite(t)
+	letters := []incident.FailureQueue{{Queue: "dead", Source: "orders", Messages: 200}}
+	s.seen.Listings = []incident.Listing{{Broker: "main", Untaken: letters, Complete: true, Old: map[string]int64{"dead": 200}}}
+	s.expect()
+	letters[0].Messages = 205
+	s.expect("untaken")
+	s.seen.Listings[0].Old["dead"] = 205 // after a restart
+	s.expect()
 }

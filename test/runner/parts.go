@@ -24,11 +24,11 @@ const (
 
 // make test leaves out these slow tests, which need no server. The part unit-slow runs them.
 const (
-	slowPackages = "./console ./doctor ./failures ./internal/cli ./internal/simulation/demo ./test/readme ./test/mutations"
+	slowPackages = "./console ./doctor ./failures ./internal/cli ./internal/simulation/demo ./test/readme ./test/mutations ./internal/rules/queuestate"
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
 		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|^TestFailedEdit_changes_nothing$|" +
-		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again|^TestOnlyAFailureThatTheMutationCausesCounts$"
+		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again|^TestOnlyAFailureThatTheMutationCausesCounts$|^TestAWeekOf"
 )
 
 // slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.

@@ -1,8 +1,6 @@
 package queuestate
 
 import (
-	"cmp"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -11,86 +9,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
-
-// site simulates a queue second by second, with a server that looks at it as it does on RabbitMQ.
-type site struct {
-	second, ready, consumers, deadLetters int64
-	totals, snapshot                      optional.Totals
-	held                                  int64
-	phase                                 int64 // of the snapshots
-	uncounted                             bool
-	trouble                               incident.Trouble
-	random                                *rand.Rand
-
-	queue     Queue
-	list      incident.List
-	status    Status
-	announced []string
-	firstAt   int64
-}
-
-const faultAt = 300
-
-// finish acknowledges up to n messages.
-func (s *site) finish(n int64) {
-	n = min(n, s.ready)
-	s.ready -= n
-	s.totals.Delivered += n
-	s.totals.Finished += n
-}
-
-// retry acknowledges a message, whose copy goes behind the backlog.
-func (s *site) retry() {
-	s.finish(1)
-	s.totals.Copies++
-	s.ready++
-}
-
-func (s *site) now() time.Time { return time.Unix(1_800_000_000+s.second, 0) }
-
-func (s *site) run(seconds int64, act func(*site)) {
-	for ; s.second < seconds; s.second++ {
-		act(s)
-		age := (s.second + s.phase) % 30
-		if age == 0 {
-			s.snapshot = s.totals
-		}
-		if s.second%15 == 0 {
-			s.look(s.snapshot, time.Duration(age)*time.Second)
-		}
-	}
-}
-
-func (s *site) look(snapshot optional.Totals, age time.Duration) {
-	seen := incident.Queue{Ready: s.ready, Consumers: s.consumers, Held: s.held, Totals: &snapshot, TotalsAge: age}
-	if s.uncounted {
-		seen.Totals = nil
-	}
-	if s.trouble != "" {
-		seen = incident.Queue{Ready: incident.Unknown, Trouble: s.trouble}
-	}
-	s.queue.Observe(seen, s.deadLetters, s.now())
-	var verdict incident.Verdict
-	s.status, verdict = s.queue.Judge(nil, s.now())
-	s.list.Observe(incident.Survey{}, []incident.Verdict{verdict}, func(incident.Source) string { return "" }, s.now())
-	for _, e := range s.list.Entries() {
-		e.Tell("hook", e.Told["hook"])
-		for _, change := range e.Due("hook") {
-			e.Tell("hook", change.Told)
-			s.announced = append(s.announced, change.Kind)
-			s.firstAt = cmp.Or(s.firstAt, s.second)
-		}
-	}
-}
-
-func eachSeed(t *testing.T, test func(*site)) {
-	for seed := range uint64(20) {
-		test(&site{consumers: 1, phase: int64(seed * 7), random: rand.New(rand.NewPCG(seed, 0))})
-		if t.Failed() {
-			t.Fatalf("seed %d", seed)
-		}
-	}
-}
 
 var faults = map[string]struct {
 	act   func(*site)
@@ -195,9 +113,10 @@ var healthy = map[string]func(*site){
 		s.consumers = min(s.second%300/45, 1)
 		s.finish(20 * s.consumers)
 	},
-	"single jobs of twenty minutes": func(s *site) {
+	"single jobs of twenty minutes, within max_wait": func(s *site) {
+		s.maxWait = 30 * time.Minute
 		s.totals.Unsettled = 1 - s.second%1500/1200
-		s.totals.Finished = (s.second + 300) / 1500
+		s.finished = (s.second + 300) / 1500
 	},
 	"a worker that polls": func(s *site) {
 		s.consumers = 0
@@ -226,13 +145,15 @@ func TestAnHourOfHealthyTrafficAnnouncesNothing(t *testing.T) {
 	}
 }
 
-func TestABacklogOfLongJobsIsAnnouncedOnlyUntilOneHasEnded(t *testing.T) {
+func TestABacklogOfLongJobsIsAnnouncedUntilItIsAccepted(t *testing.T) {
 	eachSeed(t, func(s *site) {
 		s.ready = 100
-		s.run(7200, func(s *site) { s.finish(s.second % 600 / 599) })
-		if !slices.Equal(s.announced, []string{"stuck", "over"}) || s.status.State != Flowing {
-			t.Errorf("%v: %+v", s.announced, s.status)
-		}
+		work := func(s *site) { s.finish(s.second % 600 / 599) }
+		s.run(3600, work)
+		s.want(t, "stuck")
+		s.steer(t, Change{Action: Accept})
+		s.run(7200, work)
+		s.want(t, "stuck", "over")
 	})
 }
 
@@ -243,9 +164,11 @@ func TestTooFewConsumersFallBehindAndThenCatchUp(t *testing.T) {
 			s.finish(10)
 		})
 		s.run(2400, func(s *site) { s.finish(2) })
-		if !slices.Equal(s.announced, []string{"falling_behind", "over"}) || s.status.EmptyIn().Round(5*time.Minute) != 20*time.Minute {
+		if !slices.Equal(s.announced, []string{"falling_behind"}) || s.status.EmptyIn().Round(5*time.Minute) != 20*time.Minute {
 			t.Errorf("%v: %+v", s.announced, s.status)
 		}
+		s.run(3800, func(s *site) { s.finish(2) })
+		s.want(t, "falling_behind", "over")
 	})
 }
 
@@ -281,7 +204,8 @@ func TestKeepingAQueueAliveDoesNotEndItsPause(t *testing.T) {
 func TestAcknowledgementsThatAreCountedLateAreNoRejections(t *testing.T) {
 	eachSeed(t, func(s *site) {
 		s.run(900, func(s *site) {
-			s.totals = optional.Totals{Delivered: s.second, Unsettled: s.second % 60, Finished: max(s.second-10, 0) / 60 * 60}
+			s.totals = optional.Totals{Delivered: s.second, Unsettled: s.second % 60}
+			s.finished = max(s.second-10, 0) / 60 * 60
 			if s.status.FailedPerMinute > 0 {
 				t.Fatalf("after %d s: %+v", s.second, s.status)
 			}
@@ -294,7 +218,8 @@ func TestTheTurnsOfOneHeldMessageAreAnnouncedOnce(t *testing.T) {
 		s.held = 1
 		s.run(3600, func(s *site) {
 			turns := s.second / 60
-			s.totals = optional.Totals{Delivered: turns, Finished: turns, Copies: turns, Aside: 1}
+			s.totals = optional.Totals{Delivered: turns, Copies: turns, Aside: 1}
+			s.finished = turns
 		})
 		if !slices.Equal(s.announced, []string{"held"}) {
 			t.Error(s.announced)

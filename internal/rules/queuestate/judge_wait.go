@@ -49,11 +49,12 @@ func (j *judge) oldest() string {
 	return ". The oldest has waited " + textfmt.Age(j.status.Wait())
 }
 
-// unattended lets a worker pass that polls, which is no consumer to its broker.
+// unattended lets a worker pass that polls, or a brake that probes. Neither is a consumer to its broker.
 func (j *judge) unattended() finding {
 	p := j.latest()
 	polled := p.MovedAt > 0 && !j.lasted(p.standsSince(), stuckAfter)
-	if j.status.Consumers != 0 || j.status.Backlog <= 0 || polled || j.now.Sub(j.Control.ResumedAt) < settleTime {
+	probed := j.Track.Progress.Run.Failed >= minFailures && !j.lasted(j.Track.MovedAfter, maxGap)
+	if j.status.Consumers != 0 || j.status.Backlog <= 0 || polled || probed || j.now.Sub(j.Control.ResumedAt) < settleTime {
 		return finding{}
 	}
 	reason := "Nobody consumes the queue, which has " + j.waiting() + j.oldest()

@@ -88,7 +88,7 @@ func (h *habit) learn(p peak) {
 type alarm struct {
 	Since, DueAt time.Time     `json:",omitzero"`
 	EndedAt      time.Time     `json:",omitzero"`
-	Peak         time.Duration `json:",omitempty"`
+	Peak, Limit  time.Duration `json:",omitempty"`
 	Repeats      int           `json:",omitempty"`
 }
 
@@ -161,6 +161,7 @@ func (q *Queue) follow(now time.Time) {
 		t.Alarm.Repeats = 0
 	case f.due:
 		t.Alarm.raise(now)
+		t.Alarm.Limit = j.limit
 	case j.hasCaughtUp(f):
 		t.Alarm.end(now)
 	}

@@ -74,7 +74,11 @@ func (t *Track) updateWaits(s step, finished optional.Count, r reading) {
 		return
 	}
 	w.noteOvertaken(t.Ready, totals.Unsettled, s, r.alarmed)
-	w.Queue.update(t.Ready+totals.Unsettled-w.Overtaken, finished, r)
+	size, before := t.Ready+totals.Unsettled-w.Overtaken, w.Queue.size()
+	if !t.countsAcknowledgements() && t.Ready == 0 && (size < before || size > before && !r.alarmed) {
+		finished = optional.Counted(before) // consumers take all that comes, and nothing says that they still have the same
+	}
+	w.Queue.update(size, finished, r)
 	w.Overdue.update(totals.Overdue, optional.Count{}, r)
 	if finished.Known() || !t.countsAcknowledgements() {
 		w.noteRequeues(s, r)

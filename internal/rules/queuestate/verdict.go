@@ -66,6 +66,8 @@ func (j *judge) dismissal(f finding) string {
 		return "Somebody has muted this state. The queue has not caught up"
 	case !f.due && j.Track.Habit.Accepting:
 		return "Somebody has accepted this wait as normal"
+	case !f.due && j.Track.Alarm.Limit > 0 && j.Track.Alarm.Limit < j.limit && j.status.Wait() >= j.Track.Alarm.Limit:
+		return "Its limit was raised, and the wait is within it"
 	}
 	return ""
 }
@@ -79,7 +81,7 @@ func (q *Queue) isAcceptable() bool {
 func (j *judge) hasCaughtUp(f finding) bool {
 	returning := j.status.Held > 0 && !j.lasted(j.Track.Alarm.DueAt, heldReturnTime)
 	seen := f.state != Unknown || j.fresh
-	return seen && f.state != Failing && !returning && j.status.Wait() <= j.limit/2
+	return seen && f.state != Failing && !returning && (j.status.Wait() <= j.limit/2 || j.limit > j.Track.Alarm.Limit && j.status.Wait() < j.limit)
 }
 
 // untilCaughtUp keeps an alarm on after its cause has gone.

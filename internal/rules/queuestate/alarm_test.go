@@ -1,0 +1,169 @@
+package queuestate
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/report"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+func piling(s *site) { s.ready++ }
+
+func TestAnIncidentWithSomeSuccessesHasNoFalseEnd(t *testing.T) {
+	for name, c := range map[string]struct {
+		act    func(*site)
+		reason string
+	}{
+		"a third of the work": {func(s *site) { s.finish(s.second % 3 / 2) }, "the limit is"},
+		"a crash loop": {func(s *site) {
+			s.consumers = 0
+			s.finish(3 * (s.second % 308 / 307))
+		}, "Nobody consumes"},
+		"a dead consumer, and a TTL": {func(s *site) {
+			s.consumers = 0
+			s.ready = min(s.ready, 40+s.random.Int64N(20))
+		}, "Nobody consumes"},
+		"one message circles": {func(s *site) {
+			s.totals.Unsettled = 1
+			s.totals.Delivered += 2
+			s.totals.Redelivered += 2
+			s.work(true)
+		}, "requeued"},
+		"overdue retries": {func(s *site) {
+			s.totals.Overdue = 3
+			s.work(true)
+		}, "delay queues"},
+		"all go round through a delay queue": {func(s *site) {
+			s.ready += (s.second - faultAt) / 60
+			s.totals.Delayed += s.ready
+			s.work(true)
+		}, "Most attempts fail"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, func(s *site) {
+				s.run(faultAt, prompt(1))
+				s.run(1800, func(s *site) {
+					s.arrive(1.2, 1)
+					c.act(s)
+				})
+				if len(s.announced) != 1 || s.firstAt > faultAt+330 || !strings.Contains(s.status.Reason, c.reason) {
+					t.Errorf("%v after %d s: %+v", s.announced, s.firstAt-faultAt, s.status)
+				}
+			})
+		})
+	}
+}
+
+func TestAPersonCanEndAnAlert(t *testing.T) {
+	for _, c := range []Change{{Action: Mute, States: []State{Stuck}}, {Action: Unwatch}, {Action: Accept}, {Action: MaxWait, For: 3 * time.Hour}} {
+		eachSeed(t, func(s *site) {
+			s.run(600, piling)
+			s.steer(t, c)
+			s.run(hour, piling)
+			s.want(t, "stuck", "over")
+			if ending := s.list.Ended[0].Ending(); strings.Contains(ending, "has caught up") {
+				t.Errorf("%s: %s", c.Action, ending)
+			}
+		})
+	}
+}
+
+func TestAnAcceptedCronIsStillMissed(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		cron := inBatches(5, 300, 0)
+		s.run(250, cron)
+		s.steer(t, Change{Action: Accept})
+		s.run(hour, cron)
+		s.want(t, "stalled", "over")
+		s.run(hour+1800, piling)
+		s.want(t, "stalled", "over", "stalled")
+	})
+}
+
+func TestAHabitThatNobodyAcceptsStopsAlarming(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(4*hour, inBatches(2, 300, 1))
+		s.want(t, "stuck", "over", "stuck", "over", "stuck")
+	})
+}
+
+func TestASnoozedIncidentIsAnnouncedAgainAndKeepsItsOwner(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(600, piling)
+		s.steer(t, Change{Action: Take, By: "oncall"})
+		s.steer(t, Change{Action: Snooze, For: time.Hour})
+		s.run(hour, piling)
+		s.want(t, "stuck")
+		s.run(2*hour, piling)
+		s.want(t, "stuck", "stuck")
+		first := s.status.TakenBy
+		s.run(3*hour, prompt(1))
+		s.run(4*hour, piling)
+		s.want(t, "stuck", "stuck", "over", "stuck")
+		if first != "oncall" || s.status.TakenBy != "" {
+			t.Errorf("the incidents belong to %q and %q", first, s.status.TakenBy)
+		}
+	})
+}
+
+// reportsAtFirst has one replica, which is killed.
+func reportsAtFirst(s *site) {
+	s.consumers = incident.Unknown
+	s.queue.Replicas = replicas{{Consumer: report.Consumer{Instance: "a", Condition: "well"}, At: s.now(), Silent: s.second > faultAt}}
+}
+
+func TestAnAbsentCounterIsNotZero(t *testing.T) {
+	for name, c := range map[string]struct {
+		act    func(*site)
+		kinds  []string
+		reason string
+	}{
+		"a backlog falls": {func(s *site) { s.ready = 1500 - s.second }, nil, "Nothing says whether they succeed"},
+		"all fail unseen": {func(s *site) { s.uncounted = true }, nil, "Nothing says whether its messages succeed"},
+		"the last replica goes, on a broker without numbers": {func(s *site) {
+			s.trouble = incident.Uncounted
+			reportsAtFirst(s)
+		}, []string{"stalled"}, "replicas have gone"},
+		"the last replica goes, with a backlog": {func(s *site) {
+			s.ready = 232 * min(s.second/faultAt, 1)
+			reportsAtFirst(s)
+		}, []string{"stalled"}, "232 messages"},
+		"all are in flight, and hang": {func(s *site) {
+			s.consumers = incident.Unknown
+			s.totals.Unsettled = 10 * min(s.second/faultAt, 1)
+		}, []string{"stuck"}, "10 messages"},
+		"another library dies": {func(s *site) {
+			s.consumers = incident.Unknown
+			s.ready = max(s.second-faultAt, 0)
+		}, []string{"stuck"}, "has not shrunk"},
+		"a busy queue always has some in flight": {func(s *site) {
+			s.consumers = incident.Unknown
+			s.totals.Unsettled = 500 + s.random.Int64N(50)
+		}, nil, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, func(s *site) {
+				s.noAcknowledgements = true
+				s.run(faultAt+180, c.act)
+				s.want(t, c.kinds...)
+				s.run(1400, c.act)
+				s.want(t, c.kinds...)
+				if !strings.Contains(s.status.Reason, c.reason) || s.status.DonePerMinute != incident.Unknown || !s.status.LastSuccess.IsZero() {
+					t.Errorf("%+v", s.status)
+				}
+			})
+		})
+	}
+}
+
+func TestABrakeClaimsNoBacklogThatWasNotCounted(t *testing.T) {
+	s := &site{trouble: incident.Uncounted}
+	s.queue.Replicas = replicas{{Consumer: report.Consumer{BrakedBy: "group"}}}
+	s.run(60, func(*site) {})
+	s.want(t, "braked")
+	if text := s.list.Entries()[0].Summary(); strings.Contains(text, "messages") {
+		t.Error(text)
+	}
+}

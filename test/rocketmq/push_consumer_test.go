@@ -48,9 +48,10 @@ func TestReplay_refuses_a_group_with_a_push_consumer(t *testing.T) {
 		cmd.Env = []string{"HOLDFAST_BROKER=" + s.server.URL()}
 		return cmd
 	}
+	reason := "uses a push consumer"
 	wantRefusal := func(line string) {
 		t.Helper()
-		if out, err := command(line).CombinedOutput(); err == nil || !strings.Contains(string(out), "uses a push consumer") {
+		if out, err := command(line).CombinedOutput(); err == nil || !strings.Contains(string(out), reason) {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
@@ -75,6 +76,7 @@ func TestReplay_refuses_a_group_with_a_push_consumer(t *testing.T) {
 		return strings.Contains(string(out), "processed order")
 	})
 	stop()
+	reason = "does not read Holdfast's copies" // until it commits in its retry topic, a stopped client does not show its kind
 	wantRefusal(replay)
 
 	const store = " --store sqlite:store.db"

@@ -91,7 +91,7 @@ var parts = []part{
 		{packages: "./test/postgres ./test/failures", race: true},
 	}},
 	{name: "rabbitmq-suite", in: makeTestAll, needs: rabbitMQs, steps: []step{
-		{packages: "./test/conformance", run: "^TestRabbitMQ$", race: true},
+		{packages: "./test/conformance", run: "^TestRabbitMQ$|^TestNoLossOnRabbitMQ$", race: true},
 	}},
 	{name: "runbooks", in: makeTestAll, cores: 0.5, needs: append([]string{"prometheus"}, allServers...), steps: []step{
 		{packages: "./test/runbooks ./test/alerts ./test/telemetry"},
@@ -128,7 +128,7 @@ var parts = []part{
 	}},
 	{name: "jetstream", in: makeTestAll, cores: 0.5, steps: []step{
 		{packages: "./test/jetstream ./test/natsserver", race: true},
-		{packages: "./test/conformance", skip: "^TestRabbitMQ$", race: true},
+		{packages: "./test/conformance", skip: "^TestRabbitMQ$|^TestNoLossOnRabbitMQ$", race: true},
 	}},
 	{name: "jetstream-operations", in: makeTestAll, cores: 0.5, needs: []string{"nats2.9", "nats2.10"}, steps: []step{
 		{packages: "./test/jetstreamops"},

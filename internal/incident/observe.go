@@ -235,7 +235,7 @@ func (o observer) observeFindings(brokerName string, findings []DoctorFinding, w
 
 // addEvidence is for a finding that a queue's state outranks, since that knows what is normal there.
 func (o observer) addEvidence(at Source, f DoctorFinding) {
-	if e := o.list.Open[at.consumerKey()]; e != nil {
+	if e := o.list.Open[at.consumerKey()]; e != nil && e.Kind != Stalled { // the doctor would say the same
 		e.addEvidence(f.ID + ": " + f.Summary)
 	}
 }

@@ -102,15 +102,19 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t.Held = seen.Held
 }
 
-// forgetCounters keeps what an alarm rests on: a gap is no recovery.
+// forgetCounters keeps a long wait, and what an alarm rests on: a gap is no recovery.
 func (t *Track) forgetCounters() {
+	w := &t.Waits
 	t.Baseline = nil
 	t.Progress.Steps = nil
-	if !t.Alarm.isOn() {
-		t.Progress = progress{}
-		t.Waits.Queue = backlog{}
-		t.Waits.Overdue = backlog{}
-		t.Waits.Requeued = backlog{}
+	if t.Alarm.isOn() {
+		return
+	}
+	t.Progress = progress{}
+	w.Overdue = backlog{}
+	w.Requeued = backlog{}
+	if w.Queue.wait(w.CountedAt) < maxDrainTime && !t.Habit.Accepting {
+		w.Queue = backlog{}
 	}
 }
 

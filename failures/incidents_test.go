@@ -358,3 +358,19 @@ func TestIncident_of_dead_letters_that_are_only_watched_needs_new_ones(t *testin
 	s.seen.Listings[0].Old["dead"] = 205 // after a restart
 	s.expect()
 }
+
+func TestIncident_of_a_hold_and_its_parked_samples_is_one_alarm(t *testing.T) {
+	s := newIncidentSite(t)
+	s.work(100, 0, func() {})
+	s.fail(1, "no rate")
+	for range 2 {
+		s.work(100, 0, func() { s.seen.Queues[0].Held = 23 })
+	}
+	s.heard(&s.hook, "held")
+	for range 2 {
+		s.work(100, 0, func() {})
+	}
+	if over := s.heard(&s.hook, "over")[0]; !strings.Contains(over.Text, "need a replay") {
+		t.Errorf("the text is %q", over.Text)
+	}
+}

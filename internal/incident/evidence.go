@@ -42,7 +42,7 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	for _, e := range others {
 		at := e.Sources[0]
 		e.join(leaders[at], now)
-		e.pace(l.Open[at.consumerKey()], busy[at], now)
+		e.pace(leaders[at], busy[at], now)
 		if e.OfGroup() && e.PartOf == "" && !e.Deferred && busy[at] {
 			leaders[at] = append(leaders[at], e)
 		}
@@ -88,16 +88,18 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 // outlastLeader makes news of evidence that goes on. Failed messages that only stay were mentioned at the end of their queue's incident.
 func (e *Entry) outlastLeader() {
 	const stragglers = 10
-	wasMentioned := strings.HasPrefix(e.PartOf, consumerPrefix) && e.Kind != Finding
+	wasMentioned := (strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, holdPrefix)) && e.Kind != Finding
 	if e.ClearSince.IsZero() && (!wasMentioned || e.Count >= e.JoinedCount+stragglers) {
 		e.PartOf = ""
 	}
 }
 
 // pace keeps a busy queue's failures from being announced just before the queue is, and again for growing at a steady rate.
-func (e *Entry) pace(ofQueue *Entry, busy bool, now time.Time) {
+func (e *Entry) pace(leaders []*Entry, busy bool, now time.Time) {
 	age := now.Sub(e.Since)
-	aboutToBeDue := ofQueue != nil && ofQueue.Pending && !ofQueue.Muted && (ofQueue.Kind == Failing || e.Kind == Finding)
+	aboutToBeDue := slices.ContainsFunc(leaders, func(leader *Entry) bool {
+		return leader.Pending && !leader.Muted && (leader.Kind == Failing || leader.Kind == Held && busy || e.Kind == Finding)
+	})
 	e.Deferred = !e.wasTold() && (busy && age < groupDelay || aboutToBeDue && age < maxGroupDelay)
 	if busy {
 		e.SteadyFor = min(int64(age.Minutes()), maxSteadyMinutes)

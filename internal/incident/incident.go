@@ -208,7 +208,7 @@ func (in Incident) Ending() string {
 		return "The queue was deleted, or serve no longer watches it"
 	}
 	if text, fixed := endings[in.Kind]; fixed {
-		if text == caughtUp && in.Group != "" {
+		if (text == caughtUp || in.Kind == Held) && in.Group != "" {
 			text += ". Its failed messages still need a replay"
 		}
 		return text

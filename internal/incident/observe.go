@@ -81,11 +81,14 @@ func (o observer) announced(key string) *Entry {
 	return nil
 }
 
-const consumerPrefix = "consumer/"
+const (
+	consumerPrefix = "consumer/"
+	holdPrefix     = "hold/"
+)
 
 func (in Source) consumerKey() string { return consumerPrefix + in.key() }
 
-func (in Source) holdKey() string { return "hold/" + in.key() }
+func (in Source) holdKey() string { return holdPrefix + in.key() }
 
 func (o observer) observeConsumer(v Verdict) {
 	key := v.consumerKey()

@@ -226,20 +226,56 @@ func stuckDeadLetters(before, now *managementQueue) bool {
 	return still || before.DeadLetter > deadLettersInFlight
 }
 
+// overdueRetries finds even one: a delay queue has expired messages in both snapshots, and nothing has left it.
+func (v *vhost) overdueRetries(now *managementQueue) bool {
+	before := v.before[now.Name]
+	if role := v.roles[now.Name]; role != RoleRung && role != RoleWaiting {
+		return false
+	}
+	if before == nil || before.DeadLetter == 0 || now.DeadLetter < before.DeadLetter {
+		return false
+	}
+	arrived := now.Totals.Published - before.Totals.Published
+	return now.Messages-before.Messages == arrived && (arrived > 0 || now.Ready == 0)
+}
+
+// whyUndeliverable blames the broker only if the route and the targets are in order.
+func (v *vhost) whyUndeliverable(q *managementQueue) (evidence, remedy string) {
+	const soon = " RabbitMQ delivers them within 3 minutes."
+	targets := v.certainTargets[q.Name]
+	for _, name := range targets {
+		switch target := v.byName[name]; {
+		case target == nil:
+		case !slices.Contains([]string{"running", "idle", "flow", ""}, target.State):
+			return fmt.Sprintf("they go to queue %q, whose state is %s", name, target.State), "Start the nodes of that queue." + soon
+		case target.Ready > 0 && v.hasLengthLimit(name) && v.index.Queue(name).RefusesWhenFull():
+			return fmt.Sprintf("they go to queue %q, which refuses messages while it is full", name), "Make room in that queue." + soon
+		}
+	}
+	exchange, _ := v.index.Queue(q.Name).DeadLetter()
+	hasFixedKey := v.index.Queue(q.Name).Text(topology.ArgDeadLetterKey) != ""
+	if len(targets) == 0 || !hasFixedKey && v.roles[q.Name] != RoleRung {
+		return fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange), "Bind a queue to the exchange, or make room in the one that is full." + soon
+	}
+	return fmt.Sprintf("their route to %s is in order", quoteList(targets)),
+		fmt.Sprintf("RabbitMQ tries again within 3 minutes. If they stay longer, its dead-letter worker has stopped: restart the node %s.", cmp.Or(q.Node, "that leads this queue"))
+}
+
 func findUndeliverable(f *Facts) (found []Finding) {
 	for _, v := range f.vhosts() {
 		for i := range v.queues {
 			q := &v.queues[i]
-			if !stuckDeadLetters(v.before[q.Name], q) || len(v.possibleTargets[q.Name]) == 0 {
+			stuck := stuckDeadLetters(v.before[q.Name], q) || v.overdueRetries(q)
+			if !stuck || len(v.possibleTargets[q.Name]) == 0 {
 				continue // where nothing can take them is HF001 or HF003
 			}
-			exchange, _ := v.index.Queue(q.Name).DeadLetter()
+			evidence, remedy := v.whyUndeliverable(q)
 			found = append(found, Finding{
 				Severity: Error, Subject: v.subject("queue", q.Name),
 				Summary:  fmt.Sprintf("RabbitMQ cannot deliver %s of this queue, and keeps trying", count(q.DeadLetter, "dead letter")),
-				Evidence: []string{fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange)},
+				Evidence: []string{evidence},
 				Notice:   "rejected or delayed messages neither come back nor appear in a dead-letter queue",
-				Remedy:   []string{"Bind a queue to the exchange, or make room in the one that is full. RabbitMQ delivers them within 3 minutes."},
+				Remedy:   []string{remedy},
 			})
 		}
 	}

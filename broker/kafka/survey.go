@@ -143,6 +143,7 @@ func (s *queueSurvey) findDeadLetters(ctx context.Context) error {
 }
 
 func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
+	uncommitted := 0
 	for _, p := range logs {
 		unsettled := *p
 		unsettled.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
@@ -150,10 +151,18 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 		if err != nil {
 			return err
 		}
+		late := head.age > stuckAge && s.Consumers > 0
+		if _, committed := s.group.commits.Lookup(p.topic, p.partition); late && !committed {
+			uncommitted++
+			continue
+		}
 		s.Oldest = max(s.Oldest, head.age)
-		if head.age > stuckAge && s.Consumers > 0 {
+		if late {
 			s.late = append(s.late, head)
 		}
+	}
+	if uncommitted > 0 {
+		s.Unknown = append(s.Unknown, "whether old records wait in "+textfmt.Count(uncommitted, "partition")+": the group has no offset there, and may have started at the latest record")
 	}
 	return nil
 }
@@ -191,9 +200,6 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 			text := fmt.Sprintf("%s stays at offset %d, whose record is %s old", s.namePartition(h.partitionID), h.offset, textfmt.Age(h.age))
 			if owner := s.members.ownerOf(h.partitionID); owner != "" {
 				text += "; its owner is " + owner
-			}
-			if _, committed := s.group.commits.Lookup(h.topic, h.index); !committed {
-				text += ". The group has no offset there, so this is harmless if its client starts at the latest record"
 			}
 			s.Stuck = append(s.Stuck, text)
 		}

@@ -52,7 +52,7 @@ func TestDoctor_says_that_a_quiet_partition_has_no_offset(t *testing.T) {
 		member := s.newClient(kgo.ConsumerGroup(group), kgo.ConsumeTopics(s.topic), kgo.DisableAutoCommit())
 		s.must(member.PollFetches(s.Context()).Err())
 		s.must(member.CommitRecords(s.Context(), &kgo.Record{Topic: s.topic}))
-		s.run(1, doctor, "HF135", "has no offset there", "!partition 0")
+		s.run(0, doctor, "!HF135", "2 partitions: the group has no offset there")
 	})
 }
 

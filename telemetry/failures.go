@@ -15,6 +15,7 @@ type StoreLook struct {
 	States map[string]int64
 	Queues []StoredLook
 	Owners []OwnerLook
+	Waits  []WaitLook
 
 	// Unread messages have no group yet. Retention will soon remove the Expiring ones.
 	Unread, Expiring int64
@@ -33,6 +34,12 @@ type StoredLook struct {
 type OwnerLook struct {
 	Broker, Queue, Owner string
 	Waiting              int64
+}
+
+// WaitLook says how long the oldest unfinished message of a watched queue has waited. Wait is negative if that is unknown.
+type WaitLook struct {
+	Broker, Queue string
+	Wait, MaxWait time.Duration
 }
 
 type failureStore struct {
@@ -56,6 +63,8 @@ func (t *Telemetry) observeFailures(m *instrumentBuilder) {
 	expiring := m.gauge("holdfast.store.expiring", "{message}", "Waiting messages that retention will remove within three days.")
 	stopped := m.gauge("holdfast.store.plans_stopped", "{plan}", "Plans that have stopped by themselves.")
 	trouble := m.gauge("holdfast.store.trouble", "", "1 while this server cannot read the failure store, or some of its work fails.")
+	wait := m.secondsGauge("holdfast.queue.wait", "How long the oldest unfinished message of a watched queue has waited; absent if unknown.")
+	maxWait := m.secondsGauge("holdfast.queue.max_wait", "The limit for that wait, whether learnt or set.")
 	m.callback(func(ctx context.Context, o metric.Observer) error {
 		for _, s := range t.watched.stores.list() {
 			snapshot, err := s.get(ctx, t.cfg.Refresh)
@@ -76,10 +85,17 @@ func (t *Telemetry) observeFailures(m *instrumentBuilder) {
 			for _, q := range snapshot.Owners {
 				o.ObserveInt64(owned, q.Waiting, labels(keyBroker.String(q.Broker), keyQueue.String(q.Queue), attribute.String("owner", q.Owner)))
 			}
+			for _, q := range snapshot.Waits {
+				set := labels(keyBroker.String(q.Broker), keyQueue.String(q.Queue))
+				o.ObserveFloat64(maxWait, q.MaxWait.Seconds(), set)
+				if q.Wait >= 0 {
+					o.ObserveFloat64(wait, q.Wait.Seconds(), set)
+				}
+			}
 			o.ObserveInt64(unread, snapshot.Unread)
 			o.ObserveInt64(expiring, snapshot.Expiring)
 			o.ObserveInt64(stopped, snapshot.StoppedPlans)
 		}
 		return nil
-	}, messages, waiting, oldest, owned, unread, expiring, stopped, trouble)
+	}, messages, waiting, oldest, owned, unread, expiring, stopped, trouble, wait, maxWait)
 }

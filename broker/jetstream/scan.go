@@ -46,18 +46,23 @@ func (b *Broker) sourceDepth(ctx context.Context, c *conn, s source) (broker.Dep
 	}
 	client, back, _ := b.currentClient(ctx, c, info) // the count does not depend on it, and a copy asks again
 	d := b.describeRoute(ctx, c, info, client)
-	d.Messages = int(info.NumPending)
-	d.Consumers = max(info.NumWaiting, min(info.NumAckPending, 1))
-	if info.PushBound {
-		d.Consumers = 1
-	}
-	if back != nil {
-		d.Messages += int(back.NumPending)
-	}
+	d.Messages, d.Consumers = countSource(info, back)
 	if !d.Detour {
 		d.Redelivers = redeliveryTime(info.Config)
 	}
 	return d, nil
+}
+
+// countSource includes the copies that have returned to back, which may be nil.
+func countSource(info, back *jetstream.ConsumerInfo) (messages, consumers int) {
+	messages = int(info.NumPending)
+	if back != nil {
+		messages += int(back.NumPending)
+	}
+	if info.PushBound {
+		return messages, 1
+	}
+	return messages, max(info.NumWaiting, min(info.NumAckPending, 1))
 }
 
 // redeliveryTime is how long the server goes on delivering a message that is never acknowledged, or 0 for ever.

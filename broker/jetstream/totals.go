@@ -29,6 +29,9 @@ func (b *Broker) Totals(ctx context.Context, queue string) (totals optional.Tota
 	if err != nil {
 		return totals, err
 	}
+	ready, consumers := countSource(info, back) // a depth would also list all consumers of the stream
+	totals.Ready = optional.Counted(int64(ready))
+	totals.Consumers = optional.Counted(int64(consumers))
 	if back == nil || client == clientOther {
 		err = c.addAdvisories(ctx, &totals, p.advisorySubject(anyAdvisoryPrefix), info)
 		return totals, err

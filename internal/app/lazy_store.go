@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/database/schema"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
@@ -67,8 +68,17 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	}
 	metrics := storeMetrics(&status)
 	owners, err := failures.New(s).Groups.Owners(ctx)
+	if err != nil {
+		return metrics, err
+	}
 	for o, n := range owners {
 		metrics.Owners = append(metrics.Owners, telemetry.OwnerLook{Broker: o.Broker, Queue: o.Queue, Owner: o.Owner, Waiting: n})
+	}
+	overview, err := failures.New(s).SourceQueues().Overview(ctx, incident.Survey{})
+	for _, q := range overview.Queues {
+		if q.Watched {
+			metrics.Waits = append(metrics.Waits, telemetry.WaitLook{Broker: q.Broker, Queue: q.Queue, Wait: q.Wait(), MaxWait: q.MaxWait()})
+		}
 	}
 	return metrics, err
 }

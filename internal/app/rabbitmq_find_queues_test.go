@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -116,5 +117,16 @@ func TestCatalog_lists_a_thousand_queues_without_a_call_for_each(t *testing.T) {
 	few := callsFor(2)
 	if many := callsFor(1000); many != few {
 		t.Errorf("%d calls for 1,000 queues, and %d for two", many, few)
+	}
+}
+
+func TestListRabbitMQ_counts_overdue_retries_as_waiting(t *testing.T) {
+	const delay = "holdfast.retry.1000.orders"
+	facts := lookAtRabbitMQ(management.Queue{Name: delay, Messages: 3, DeadLetter: 3}).Facts
+	list := rabbitMQList{facts: facts}
+	listing := queues.Listing{Queues: []queues.FailureQueue{list.describe(&facts.RabbitMQ.Queues[0])}}
+	catalog := queues.Catalog{Driver: newListingBroker(t, delay)} // AMQP does not count them
+	if found := catalog.Returning(t.Context(), &listing, queues.RoleRetry); len(found) != 1 || found[0].Messages != 3 {
+		t.Errorf("%+v", found)
 	}
 }

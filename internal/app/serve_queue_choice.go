@@ -44,11 +44,17 @@ func (l watchList) ranked() []string {
 }
 
 // failureSources are the queues that have a parked or a dead-letter queue.
-type failureSources struct{ parking, deadLettering []string }
+type failureSources struct {
+	parking, deadLettering []string
+	deadLetterQueues       []string
+}
 
 func (s *failureSources) addSourcesOf(q queues.FailureQueue, names Broker) {
 	if q.Role == queues.RoleDead {
 		s.deadLettering = append(s.deadLettering, q.Sources...)
+		if !q.Doubtful() {
+			s.deadLetterQueues = append(s.deadLetterQueues, q.Name)
+		}
 	} else if source := queues.ParkedSource(names, q.Name); source != "" {
 		s.parking = append(s.parking, source)
 	} else if q.Role == queues.RoleParked {
@@ -68,6 +74,7 @@ type storedQueues struct {
 // choose returns the queues that the file names or matches, those that report, and the sources of what serve takes.
 func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	watched := watchList{}
+	w.names.forgetFailure()
 	for name, why := range w.discover(ctx, view, stored.tracked) {
 		if w.matches(name) {
 			watched.add(why, name)
@@ -109,7 +116,7 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, tracked []s
 	for name, q := range view.listed {
 		switch {
 		case q.Exclusive, !isConsumed(view.Facts, q):
-		case q.Totals.Finished() > q.Totals.Redelivered:
+		case q.Consumers > q.Passing, q.Totals.Finished() > q.Totals.Redelivered:
 			all.add(hasService, name)
 		default:
 			all.add(mayHaveService, name)
@@ -117,16 +124,27 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, tracked []s
 	}
 	all.add(mayHaveService, w.names.current(ctx, w.Driver)...)
 	sources := w.failureSources()
+	if _, listsAll := w.Driver.(optional.QueueLister); listsAll {
+		for _, name := range sources.deadLetterQueues {
+			delete(all, name)
+		}
+	}
 	all.add(usesHoldfast, sources.parking...)
 	if view.VHost == "" && !w.names.listable {
 		all.add(mayHaveService, sources.deadLettering...)
 	}
-	for _, name := range tracked {
-		if q := view.listed[name]; w.whyUnlisted(view) != nil || q != nil && !view.Facts.RoleOf(q).Kept() && !view.leadsToService[name] {
-			all.add(mayHaveService, name)
-		}
-	}
+	all.add(mayHaveService, w.stillTracked(view, tracked)...)
 	return all
+}
+
+func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
+	if w.whyUnlisted(view) != nil {
+		return tracked
+	}
+	return slices.DeleteFunc(slices.Clone(tracked), func(name string) bool {
+		q := view.listed[name]
+		return q == nil || view.Facts.RoleOf(q).Kept() || view.leadsToService[name]
+	})
 }
 
 var errNoQueueList = errors.New("this broker does not list them: name them under queues, or let their consumers report")
@@ -177,6 +195,13 @@ func (c *queueNameCache) current(ctx context.Context, driver any) []string {
 		c.queues = slices.DeleteFunc(found, readsFailures)
 	}
 	return c.queues
+}
+
+// forgetFailure lets a new look try again, if there has never been a list.
+func (c *queueNameCache) forgetFailure() {
+	if c.err != nil && len(c.queues) == 0 {
+		c.at = time.Time{}
+	}
 }
 
 // readsFailures is true for a redrive job, which is no service that has stopped.

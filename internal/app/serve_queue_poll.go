@@ -22,6 +22,9 @@ const (
 	// maxAskedQueues bounds the questions of one look. More queues take turns.
 	maxAskedQueues = 200
 
+	// askingTime is how long a look begins new questions. Each has its own timeout, so none fails for having come last.
+	askingTime = 10 * time.Second
+
 	// missingQueuePause spares RabbitMQ's log, which gets an error for each question about a missing queue.
 	missingQueuePause = 2 * time.Minute
 )
@@ -70,31 +73,46 @@ func (v *brokerView) describe(q *incident.Queue) {
 	if q.Totals != nil {
 		q.TotalsAge = time.Since(v.Facts.RabbitMQ.AskedAt)
 	}
-	if v.Err == nil && (q.Totals != nil || expires(listed)) {
+	countsConsumers := !listed.Brief || v.Facts.RabbitMQ.ListsClients()
+	if v.Err == nil && (q.Totals != nil && countsConsumers || expires(listed)) {
 		q.Ready = listed.Ready
-		q.Consumers = listed.Consumers
+		if countsConsumers {
+			q.Consumers = listed.Consumers
+		}
 	}
 }
 
-// askInTurn begins with the queues that have waited longest for their question.
+// askingPace is how far the last look has got in which the broker answered.
+type askingPace struct {
+	queues int
+	took   time.Duration
+}
+
+// extraWait is how much longer than usual each of n queues waits for its question.
+func (p askingPace) extraWait(n int) time.Duration {
+	skippedLooks := time.Duration((n - 1) / p.queues)
+	return skippedLooks * (queueWatchInterval + max(p.took, askingTime/2))
+}
+
+// askInTurn begins with the queues that have waited longest for their question. Those that it does not reach stay as they are.
 func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watched watchList, view *brokerView) {
-	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout)
-	defer cancel()
 	slices.SortStableFunc(all, func(a, b *incident.Queue) int { return w.answers[a.Queue].at.Compare(w.answers[b.Queue].at) })
-	skippedLooks := time.Duration((len(all) - 1) / maxAskedQueues)
+	unlisted := slices.DeleteFunc(slices.Clone(all), func(q *incident.Queue) bool { return q.Ready != incident.Unknown })
 	names := slices.Collect(maps.Keys(view.listed))
 	semaphore := make(chan struct{}, queueWatchCalls)
 	var asking sync.WaitGroup
-	for i, q := range all {
-		if q.Ready == incident.Unknown {
-			q.Every = skippedLooks * (queueWatchInterval + queueWatchTimeout/3)
-		}
-		if i >= maxAskedQueues {
-			continue
-		}
+	began := time.Now()
+	reached := maxAskedQueues
+	for i, q := range all[:min(len(all), maxAskedQueues)] {
 		semaphore <- struct{}{}
+		if i > 0 && time.Since(began) >= askingTime {
+			reached = i
+			break
+		}
 		asking.Go(func() {
 			defer func() { <-semaphore }()
+			ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout)
+			defer cancel()
 			w.askSource(ctx, q, watched[q.Queue], view)
 			if watched[q.Queue] >= usesHoldfast {
 				w.askHold(ctx, q, view, names)
@@ -102,6 +120,12 @@ func (w *queueWatch) askInTurn(ctx context.Context, all []*incident.Queue, watch
 		})
 	}
 	asking.Wait()
+	if !slices.ContainsFunc(all, func(q *incident.Queue) bool { return q.Trouble == incident.Unreachable }) {
+		w.pace = askingPace{reached, time.Since(began)}
+	}
+	for _, q := range unlisted {
+		q.Every = w.pace.extraWait(len(all))
+	}
 }
 
 func (v *brokerView) lacks(queue string) bool {
@@ -110,7 +134,6 @@ func (v *brokerView) lacks(queue string) bool {
 
 func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watchReason, view *brokerView) {
 	listed := view.listed[q.Queue]
-	late := ctx.Err() != nil
 	if listed == nil || !expires(listed) { // a question over AMQP would keep the queue from expiring
 		w.countSource(ctx, q)
 	}
@@ -121,9 +144,7 @@ func (w *queueWatch) askSource(ctx context.Context, q *incident.Queue, why watch
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !late {
-		w.answers[q.Queue] = answer{time.Now(), q.Trouble != incident.Deleted && q.Trouble != incident.Missing, w.answers[q.Queue].held}
-	}
+	w.answers[q.Queue] = answer{time.Now(), q.Trouble != incident.Deleted && q.Trouble != incident.Missing, w.answers[q.Queue].held}
 }
 
 // countSource leaves out the totals after an error. The queue is then judged by its depth.

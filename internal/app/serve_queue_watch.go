@@ -47,6 +47,7 @@ type queueWatch struct {
 
 	holdPause time.Duration // between two questions about a hold, where those are costly
 
+	pace     askingPace
 	refused  refused.Finder
 	names    queueNameCache
 	limitsAt map[string]time.Time // by queue
@@ -68,10 +69,20 @@ func newQueueWatch(b console.Broker) *queueWatch {
 		b.Look = func() console.Look { return console.Look{} }
 	}
 	return &queueWatch{
-		Broker: b, logger: slog.New(slog.DiscardHandler),
+		Broker: b, pace: askingPace{queues: maxAskedQueues}, logger: slog.New(slog.DiscardHandler),
 		drainedSources: func() []string { return nil }, failureSources: func() failureSources { return failureSources{} },
 		nextAt: map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
 	}
+}
+
+func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queueWatch {
+	w := newQueueWatch(shown)
+	w.settings = b.watchSettings
+	w.onlyWatches = c.OnlyWatches()
+	if c.namesNoQueue() || len(b.queuePatterns) > 0 {
+		w.matches = b.watchesByPattern
+	}
+	return w
 }
 
 func (w *queueWatch) current() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
@@ -87,15 +98,10 @@ func (s *Site) watchQueues() {
 	for _, b := range s.brokers {
 		shown, _ := s.Service.Opened(b.Name) // the server has opened each
 		shown.Look = b.look
-		w := newQueueWatch(shown)
-		w.settings = b.watchSettings
+		w := s.Service.Config.newQueueWatch(b.ServedBroker, shown)
 		w.logger = s.logger
-		w.onlyWatches = s.Service.Config.OnlyWatches()
 		w.drainedSources = b.deadLetterSources
 		w.failureSources = func() failureSources { return b.finder.current().failureSources }
-		if b.namesNoQueue() || len(b.queuePatterns) > 0 {
-			w.matches = b.watchesByPattern
-		}
 		if b.guard.newCatalog().CostlyList {
 			w.holdPause = minCostlyScanInterval
 		}
@@ -145,7 +151,7 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 		if all, examined := survey.Findings[w.Name]; examined {
 			survey.Findings[w.Name] = slices.DeleteFunc(all, func(f incident.DoctorFinding) bool {
 				isEvidence := f.OfState && slices.ContainsFunc(found[i], func(q incident.Queue) bool { return q.Queue == f.Queue })
-				return !f.Acute && !isEvidence
+				return !f.Acute && !isEvidence || f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
 			})
 		}
 	}

@@ -49,7 +49,7 @@ func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	return limit
 }
 
-// namesNoQueue reports whether serve takes nothing from the broker. It then watches all its queues.
+// namesNoQueue reports whether serve takes nothing from the broker.
 func (b *ServedBroker) namesNoQueue() bool {
 	return len(b.Queues)+len(b.DeadLetters) == 0 && !b.HasPatterns()
 }
@@ -60,5 +60,13 @@ func (b *ServedBroker) watchesByPattern(queue string) bool {
 
 // OnlyWatches reports whether serve is there to announce, and takes no message from any broker.
 func (c *ServeConfig) OnlyWatches() bool {
-	return c.Webhook != nil && !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return !b.namesNoQueue() })
+	return c.Webhook != nil && c.namesNoQueue()
 }
+
+// namesNoQueue reports whether serve watches all queues.
+func (c *ServeConfig) namesNoQueue() bool {
+	return !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return !b.namesNoQueue() })
+}
+
+// needsReceipts is false if the store can have no message to replay.
+func (c *ServeConfig) needsReceipts() bool { return c.Store.URL != WatchStore || !c.OnlyWatches() }

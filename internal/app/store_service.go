@@ -168,7 +168,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	FollowExpiries(opened, b.Management, VHostOf(b.Config.URL))
 	out = failures.Broker{Name: b.Name, Driver: driver, Rules: shown.Rules, Releases: b.releases()}
 	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
-	out.NoReceipts = k.Config.Store.URL == WatchStore
+	out.NoReceipts = !k.Config.needsReceipts()
 	out.Drain = b.guard.drain
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))

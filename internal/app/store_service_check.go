@@ -36,7 +36,11 @@ func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say fun
 	}
 	k.Config.linkFinders()
 	for _, b := range k.Config.Brokers {
-		if b.finder != nil {
+		switch {
+		case b.finder == nil:
+		case k.Config.OnlyWatches():
+			try(func(ctx context.Context) error { return b.checkWatched(ctx, say) })
+		default:
 			try(func(ctx context.Context) error { return b.checkFound(ctx, say) })
 		}
 	}
@@ -46,7 +50,7 @@ func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say fun
 
 func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any)) error {
 	c := k.Config.Store
-	if gone, ok := errors.AsType[*os.PathError](c.checkExists()); ok && c.URL != LocalStore {
+	if gone, ok := errors.AsType[*os.PathError](c.checkExists()); ok && c.URL != LocalStore && c.URL != WatchStore {
 		if _, err := os.Stat(filepath.Dir(gone.Path)); err != nil {
 			return fmt.Errorf("%w: create the folder of the database: %w", store.ErrConfig, err)
 		}
@@ -132,6 +136,21 @@ func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say fun
 	return all
 }
 
+// checkWatched fails if a serve that only watches could not list the queues.
+func (b *ServedBroker) checkWatched(ctx context.Context, say func(string, ...any)) error {
+	var names queueNameCache
+	names.current(ctx, b.guard.broker)
+	switch {
+	case names.err != nil:
+		return b.errorf("watching needs a list of the queues: %w", names.err)
+	case !names.listable && VHostOf(b.Config.URL) == "":
+		say("warning: some queues of the broker %q will not be watched: %v", b.Name, errNoQueueList)
+	default:
+		say("serve will watch the queues of the broker %q, and move no message", b.Name)
+	}
+	return nil
+}
+
 // checkFound says which queues the patterns match, and which failed messages serve leaves on the broker.
 func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any)) error {
 	found := b.finder.scan(ctx, b.guard.catalog())
@@ -179,7 +198,7 @@ func (c *ServeConfig) reportLostBrokers(status *failures.Status, say func(string
 
 func (k *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened failures.Broker) error {
 	grants, can := opened.Driver.(broker.GrantChecker)
-	if !can {
+	if !can || !k.Config.needsReceipts() {
 		return nil
 	}
 	box := k.Config.ReceiptQueue

@@ -70,7 +70,7 @@ func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found [
 		depth, err := c.Driver.Depth(ctx, q.Name)
 		switch {
 		case err == nil:
-			q.Messages = depth.Messages + q.TakenBeside(depth)
+			q.Messages = depth.Messages + q.TakenBeside(depth) + q.Overdue
 		case errors.Is(err, broker.ErrMissing):
 			continue
 		case !q.Counted:

@@ -69,6 +69,9 @@ type FailureQueue struct {
 	Unacked  int
 	Counted  bool
 
+	// Overdue is how many of Messages have expired, but have not reached their next queue. A depth leaves them out.
+	Overdue int
+
 	// FreeToBrowse is true if browsing is known not to count towards a delivery limit.
 	FreeToBrowse bool
 

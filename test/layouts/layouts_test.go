@@ -211,8 +211,9 @@ func (s *site) wantDiscarded() {
 
 func (s *site) wantServed() {
 	config, _ := s.run("console", s.source, "--print-config")
+	_, emptied, _ := strings.Cut(config, "dead_letters:")
 	for _, queue := range []string{s.source, s.live, s.returning} {
-		if strings.Contains(config, fmt.Sprintf("- %q", queue)) {
+		if strings.Contains(emptied, fmt.Sprintf("- %q", queue)) {
 			s.Fatalf("serve would empty %s", queue)
 		}
 	}

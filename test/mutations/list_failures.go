@@ -82,6 +82,14 @@ var failureStoreMutations = []mutation{
 		pkg:  "internal/app", test: "TestDrainGuard_leaves_what_was_not_stored",
 	},
 	{
+		name: "absent-counter-is-zero", part: store,
+		harm: "Serve calls a healthy consumer of AMQP 1.0 stuck.",
+		file: "internal/app/serve_queue_totals.go",
+		from: "if !q.Brief && t.Finished()+t.Delivered > 0 {",
+		to:   "if !q.Brief {",
+		pkg:  "internal/app", test: "TestQueueWatch_takes_no_absent_counter_for_zero",
+	},
+	{
 		name: "guard-hides-error", part: store,
 		harm: "Serve acknowledges a batch that the store has not taken.",
 		file: "internal/app/serve_drain_guard.go",

@@ -20,7 +20,15 @@ import (
 type ConfigFlags struct {
 	file    string
 	Ingest  []string
-	Webhook string
+	webhook string
+
+	notifies bool // other commands than serve ignore HOLDFAST_WEBHOOK
+}
+
+// AddWebhook registers --webhook.
+func (f *ConfigFlags) AddWebhook(cmd *cobra.Command) {
+	f.notifies = true
+	cmd.Flags().StringVar(&f.webhook, "webhook", "", "announce incidents to this `URL`, such as Slack's; default $HOLDFAST_WEBHOOK")
 }
 
 // AddFile registers --config.
@@ -80,14 +88,14 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 
 // HasWebhook reports whether a flag or a variable asks for notifications.
 func (f *ConfigFlags) HasWebhook(r *cmdutil.Runtime) bool {
-	return r.FlagOrEnv(f.Webhook, cmdutil.WebhookVariables) != ""
+	return f.notifies && r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables) != ""
 }
 
 func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {
-	if !f.HasWebhook(r) || f.Webhook == "" && c.Webhook != nil {
+	if !f.HasWebhook(r) || f.webhook == "" && c.Webhook != nil {
 		return nil
 	}
-	if err := c.SetWebhookURL(r.FlagOrEnv(f.Webhook, cmdutil.WebhookVariables)); err != nil {
+	if err := c.SetWebhookURL(r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables)); err != nil {
 		return fmt.Errorf("the webhook of --webhook or HOLDFAST_WEBHOOK %w", err)
 	}
 	return nil

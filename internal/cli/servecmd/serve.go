@@ -79,7 +79,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.allowRemote, "allow-remote", false, "listen on an address that other machines can reach; there is no authentication, and responses reveal queue names")
 	flags.DurationVar(&f.every, "every", defaultServeEvery, "how often to poll: 1s to 1h")
 	flags.StringArrayVar(&f.config.Ingest, "ingest", nil, "move the parked messages of this source `QUEUE` into the failure store (repeatable)")
-	flags.StringVar(&f.config.Webhook, "webhook", "", "announce incidents to this `URL`, such as Slack's; default $HOLDFAST_WEBHOOK")
+	f.config.AddWebhook(cmd)
 	flags.BoolVar(&f.checkOnly, "check", false, "check the configuration and connect to everything that it names, then exit; changes nothing")
 	flags.BoolVar(&f.testWebhooks, "test-webhooks", false, "send a test notification to each webhook of the configuration, then exit")
 	f.config.AddFile(cmd)

@@ -1,0 +1,100 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	natsserver "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/bench/figure"
+	benchhost "github.com/holdfast-mq/holdfast/bench/host"
+)
+
+// startJetStreamWithQueues makes n consumers, 20 to a stream. Each has finished one message, and has another waiting.
+func startJetStreamWithQueues(t testing.TB, n int) *natsserver.Server {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	server, err := natsserver.NewServer(&natsserver.Options{Host: "127.0.0.1", Port: natsserver.RANDOM_PORT, JetStream: true, StoreDir: t.TempDir(), NoSigs: true})
+	check(err)
+	server.Start()
+	t.Cleanup(server.Shutdown)
+	if !server.ReadyForConnections(patience) {
+		t.Fatal("NATS has not started")
+	}
+	conn, err := nats.Connect(server.ClientURL(), nats.Timeout(patience))
+	check(err)
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(patience))
+	check(err)
+	for i := range n {
+		stream := fmt.Sprint("S", i/20)
+		if i%20 == 0 {
+			_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: stream, Storage: jetstream.MemoryStorage})
+			check(errors.Join(err, conn.Publish(stream, nil), conn.Publish(stream, nil)))
+		}
+		consumer, err := js.CreateConsumer(t.Context(), stream, jetstream.ConsumerConfig{Durable: fmt.Sprint("c", i)})
+		check(err)
+		m, err := consumer.Next()
+		check(err)
+		check(m.Ack())
+	}
+	check(conn.Flush())
+	return server
+}
+
+// countRequests leaves out the first connection, which has made the queues.
+func countRequests(b *testing.B, server *natsserver.Server) (n int64) {
+	all, err := server.Connz(&natsserver.ConnzOptions{State: natsserver.ConnAll, Sort: natsserver.ByCid})
+	if err != nil {
+		b.Fatal(err)
+	}
+	for _, c := range all.Conns[1:] {
+		n += c.InMsgs
+	}
+	return n
+}
+
+func BenchmarkWatch(b *testing.B) {
+	const queues = 2000
+	start := func(server *natsserver.Server) watchProcess {
+		s := newWatchSite(b, "HOLDFAST_BROKER="+server.ClientURL())
+		return s.start("serve", "--webhook", s.webhook)
+	}
+	server := startJetStreamWithQueues(b, queues)
+	small := start(startJetStreamWithQueues(b, 1))
+	large := start(server)
+	began := time.Now()
+	for range time.Tick(5 * time.Second) {
+		small.get("/metrics")
+		known := strings.Count(large.get("/metrics"), "holdfast_queue_wait_seconds{")
+		if known == queues {
+			break
+		}
+		if time.Since(began) > 2*patience {
+			b.Errorf("only %d queues have a wait", known)
+			break
+		}
+	}
+	took := time.Since(began).Seconds()
+	withOne, errOne := benchhost.PeakResident(small.pid)
+	withAll, errAll := benchhost.PeakResident(large.pid)
+	if err := errors.Join(errOne, errAll); err != nil {
+		b.Fatal(err)
+	}
+	if err := figure.Report([]figure.Row{
+		figure.Once("more memory than with one queue / the target", "MiB", (withAll-withOne)/1024, 100).Most(1),
+		figure.Once("requests to the broker / the target", "requests/s", float64(countRequests(b, server))/took, 100).Most(1),
+		figure.Once("until each queue has a wait / ten looks", "s", took, 150).LimitedBy("200 queues at each look"),
+	}); err != nil {
+		b.Fatal(err)
+	}
+}

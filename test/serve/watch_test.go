@@ -1,0 +1,160 @@
+package serve
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+const webhookSecret = "/s3cret"
+
+// watchSite is an empty folder and a webhook.
+type watchSite struct {
+	testenv.CLI
+	dir, webhook  string
+	env           []string
+	notifications atomic.Int64
+}
+
+func newWatchSite(t testing.TB, env ...string) *watchSite {
+	s := &watchSite{dir: t.TempDir(), env: env}
+	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.notifications.Add(1) }))
+	t.Cleanup(receiver.Close)
+	s.webhook = receiver.URL + webhookSecret
+	s.CLI = testenv.CLI{T: t, Patience: patience, Command: func(ctx context.Context, args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, binary, args...)
+		cmd.Dir = s.dir
+		cmd.Env = append([]string{"HOME=" + s.dir, "TMPDIR=" + s.dir}, s.env...)
+		return cmd
+	}}
+	return s
+}
+
+// watchProcess is a serve or a console.
+type watchProcess struct {
+	t       testing.TB
+	pid     int
+	address string
+}
+
+func (s *watchSite) start(args ...string) watchProcess {
+	address := testenv.FreeAddress(s.T)
+	cmd := s.Command(s.T.Context(), append(args, "--listen", address)...)
+	var output strings.Builder
+	cmd.Stdout = &output
+	cmd.Stderr = &output
+	if err := cmd.Start(); err != nil {
+		s.T.Fatal(err)
+	}
+	s.T.Cleanup(func() {
+		_ = cmd.Wait() // it was killed
+		if s.T.Failed() || strings.Contains(output.String(), webhookSecret) {
+			s.T.Errorf("%s has printed:\n%s", args[0], &output)
+		}
+	})
+	return watchProcess{s.T, cmd.Process.Pid, address}
+}
+
+// get returns "" while the process does not answer.
+func (p watchProcess) get(path string) string {
+	resp, err := http.Get("http://" + p.address + path)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, _ := io.ReadAll(resp.Body)
+	return string(body)
+}
+
+func (p watchProcess) await(path, text string) (body string) {
+	p.t.Helper()
+	testenv.Eventually(p.t, patience, path+" has "+text, func() bool {
+		body = p.get(path)
+		return strings.Contains(body, text)
+	})
+	return body
+}
+
+func TestWatch_needs_only_a_webhook_and_changes_nothing(t *testing.T) {
+	t.Parallel()
+	r := testenv.Need(t, "rabbitmq4")
+	brokerURL := r.VHost(t)
+	vhost := url.PathEscape(brokerURL[strings.LastIndex(brokerURL, "/")+1:])
+	for _, queue := range []string{"orders", "orders.dlq", "mail"} {
+		r.Management(t, "PUT", "/api/queues/"+vhost+"/"+queue, json.RawMessage(`{"durable": true}`), nil)
+		message := fmt.Sprintf(`{"routing_key": %q, "properties": {}, "payload": "x", "payload_encoding": "string"}`, queue)
+		r.Management(t, "POST", "/api/exchanges/"+vhost+"/amq.default/publish", json.RawMessage(message), nil)
+	}
+	declared := func() []struct{ Name string } {
+		var queues, exchanges []struct{ Name string }
+		r.Management(t, "GET", "/api/queues/"+vhost+"?sort=name", nil, &queues)
+		r.Management(t, "GET", "/api/exchanges/"+vhost+"?sort=name", nil, &exchanges)
+		return append(queues, exchanges...)
+	}
+	before := declared()
+	s := newWatchSite(t, "HOLDFAST_BROKER="+brokerURL, "HOLDFAST_MANAGEMENT="+r.ManagementURL, "DATABASE_URL=sqlite:other.db")
+	s.Run(0, []string{"serve", "--webhook", s.webhook, "--check"}, "move no message", "!"+webhookSecret, "!other.db")
+	serve := s.start("serve", "--webhook", s.webhook)
+	for _, queue := range []string{"orders", "mail"} {
+		serve.await("/metrics", `holdfast_queue_wait_seconds{broker="default",queue="`+queue+`"}`)
+	}
+	for _, queue := range []string{"orders", "orders.dlq", "mail"} {
+		var got []struct{ Redelivered bool }
+		r.Management(t, "POST", "/api/queues/"+vhost+"/"+queue+"/get", json.RawMessage(`{"count": 5, "ackmode": "ack_requeue_true", "encoding": "auto"}`), &got)
+		if len(got) != 1 || got[0].Redelivered {
+			t.Errorf("%s has %+v", queue, got)
+		}
+	}
+	if after := declared(); !slices.Equal(before, after) {
+		t.Errorf("the broker had %v, and has %v", before, after)
+	}
+	if _, err := os.Stat(filepath.Join(s.dir, "other.db")); err == nil {
+		t.Error("serve has used DATABASE_URL")
+	}
+	for _, p := range []watchProcess{serve, s.start("console")} {
+		p.await("/api/v1/queues", `"mail"`)
+		p.await("/api/v1/queues", `"orders"`)
+	}
+}
+
+func TestWatch_takes_the_webhook_from_a_flag_or_a_variable(t *testing.T) {
+	t.Parallel()
+	s := newWatchSite(t)
+	const hidden = "!" + webhookSecret
+	s.Run(2, []string{"serve", "--webhook", s.webhook}, "HOLDFAST_BROKER", hidden)
+	s.Run(2, []string{"serve", "--test-webhooks", "--webhook", "localhost" + webhookSecret}, "--webhook", hidden)
+	s.Run(0, []string{"serve", "--test-webhooks", "--webhook", s.webhook}, hidden)
+	byFlag := s.notifications.Swap(0)
+	s.env = []string{"HOLDFAST_WEBHOOK=" + s.webhook}
+	s.Run(0, []string{"serve", "--test-webhooks"}, hidden)
+	if byVariable := s.notifications.Load(); byFlag == 0 || byVariable != byFlag {
+		t.Errorf("%d notifications by the flag, and %d by the variable", byFlag, byVariable)
+	}
+}
+
+func TestWatch_metrics_have_no_wait_that_is_unknown(t *testing.T) {
+	t.Parallel()
+	s := newWatchSite(t, "HOLDFAST_BROKER="+startJetStreamWithQueues(t, 2).ClientURL(), "HOLDFAST_STORE=sqlite:store.db")
+	config := `brokers: {default: {queues: ["*", S0/missing], ignore: [S0/c1], max_wait: {"S0/*": 1h}}}`
+	if err := os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	metrics := s.start("serve", "--config", "serve.yaml").await("/metrics", `holdfast_queue_wait_seconds{broker="default",queue="S0/c0"}`)
+	hasLimit := strings.Contains(metrics, `holdfast_queue_max_wait_seconds{broker="default",queue="S0/missing"} 3600`)
+	if !hasLimit || strings.Count(metrics, "holdfast_queue_wait_seconds{") != 1 {
+		t.Error(metrics)
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // Advice recommends the next step for a group or an outage. Do is short enough for a row of a table, and Because names the facts.
@@ -58,6 +60,9 @@ type Advisor struct {
 
 	// hasEarlier reports whether a queue's service is known to have had a release before this one. It may be nil.
 	hasEarlier func(in failures.Source, release string) bool
+
+	// detail returns a queue with its history, as far as the store has it. It may be nil.
+	detail func(failures.Source) *queuestate.Detail
 }
 
 // Lookup returns the advice for the messages of one group that match f, using only the store. The group replaces any
@@ -85,7 +90,14 @@ func Load(ctx context.Context, store *failures.Store, status *failures.Status) (
 		found, err := store.Groups.HasEarlierRelease(ctx, in, release)
 		return err == nil && found
 	}
-	return Advisor{Now: status.At, Plans: status.Plans, retrying: retrying.Groups, inherited: inheritedCheck(ctx, store, status), hasEarlier: hasEarlier}, err
+	detail := func(in failures.Source) *queuestate.Detail {
+		d, _ := store.SourceQueues().Detail(ctx, incident.Survey{}, incident.Source(in), queuestate.HistoryLength) // the advice then goes by the other facts
+		return &d
+	}
+	return Advisor{
+		Now: status.At, Plans: status.Plans, retrying: retrying.Groups,
+		inherited: inheritedCheck(ctx, store, status), hasEarlier: hasEarlier, detail: detail,
+	}, err
 }
 
 // ForGroup returns the advice for a group. It is zero unless all messages that g counts are waiting.

@@ -48,7 +48,15 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 			Because: "It has " + textfmt.Amount(q.Held, "held message") + ", so these may be samples of a failure that goes on. Replay them once it is over.",
 		}
 	}
-	return e.advise()
+	return a.withHistory(e, g).advise()
+}
+
+// withHistory reads it only if the advice would be a rollback.
+func (a *Advisor) withHistory(e evidence, g *failures.Group) evidence {
+	if e.beganInRelease && e.canRollBack && e.sinceLastFailure <= ongoingWindow && a.detail != nil {
+		e.againstRollback = againstRollback(a.detail(e.failingSource), e.failingRelease, g.Count)
+	}
+	return e
 }
 
 func (e evidence) mayBeQuietSample() bool {
@@ -124,6 +132,10 @@ type evidence struct {
 	// canRollBack is true if a release before failingRelease is known.
 	canRollBack bool
 
+	// failingSource is where failingRelease still runs. againstRollback says why it may not be to blame.
+	failingSource   failures.Source
+	againstRollback string
+
 	// newReleases have replaced the releases that failed: in all queues, or else in fixedQueues, which have most of
 	// the messages.
 	newReleases []string
@@ -164,6 +176,7 @@ func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
 		case slices.Contains(q.Releases, failed):
 			if g.Queues[q.Name] == most {
 				e.failingRelease, e.beganInRelease = failed, span.FirstRelease == failed && a.Now.Sub(span.FirstAt) < 24*time.Hour
+				e.failingSource = failures.Source{Broker: q.Broker, Queue: q.Name}
 				e.canRollBack = a.canRollBack(&q, failed)
 			}
 		case q.ReleasesAt.After(span.LastAt): // an older poll may not know of the release that fails
@@ -250,6 +263,8 @@ func (e evidence) adviseOngoing(last string) Advice {
 	case e.transient:
 		return Advice{Do: keepTrying, Because: last + ". The error says that another service is down or slow. " +
 			"With holdfast serve, a replay can keep trying until it is back."}
+	case e.againstRollback != "":
+		return Advice{Do: "Fix the messages or the service first", Because: last + ", in " + e.failingRelease + ". " + e.againstRollback, Futile: true}
 	case e.beganInRelease && e.canRollBack:
 		return Advice{Do: fmt.Sprintf("Roll back %s first: a replay would fail", e.failingRelease), Because: last + ". It began in that release, which still runs.", Futile: true}
 	case e.failingRelease != "":

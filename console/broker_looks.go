@@ -35,6 +35,21 @@ func (p *queuePoller) countFindings() (n int) {
 	return n
 }
 
+// unwatched says which queues have no state. The texts name queues, so only those who see all get them.
+func (p *queuePoller) unwatched(part *failures.Store) (texts []string) {
+	if !part.Whole() {
+		return nil
+	}
+	for _, l := range p.looks() {
+		texts = append(texts, l.Unwatched...)
+	}
+	return texts
+}
+
+func (p *queuePoller) onlyWatches() bool {
+	return slices.ContainsFunc(p.looks(), func(l Look) bool { return l.OnlyWatches })
+}
+
 // sources returns the queues that services consume: those of the configuration, and those that were found.
 func (b *Broker) sources() []string {
 	if b.Look == nil {

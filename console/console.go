@@ -101,6 +101,7 @@ type console struct {
 	notifier *changeNotifier
 	searches runningSearches
 	reports  *reportReceiver
+	retrying retryingCache
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.

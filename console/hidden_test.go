@@ -213,6 +213,10 @@ func (s *hidingSite) checkRoutes() {
 		_, text := s.request(h, http.MethodGet, "outages", nil)
 		return strings.Contains(text, "the bank is down")
 	})
+	_, queuePage := s.request(h, http.MethodGet, "queue", url.Values{"broker": {"main"}, "queue": {"orders"}, "retrying": {"true"}})
+	if !strings.Contains(queuePage, "the bank is down for (hidden)") || strings.Contains(queuePage, iban) {
+		s.Errorf("the queue's page does not mask the error of a held message: %s", queuePage)
+	}
 	arguments := map[string]string{
 		"q": "declined", "why": "test", "kind": "replay", "value": "7712",
 		"columns": "body,body.error,header.rascal,header.x-holdfast-error,header.x-exception-message",

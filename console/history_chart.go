@@ -2,67 +2,200 @@ package console
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// The chart is drawn in these units, and stretched to the page.
 const (
-	chartColumns = 60
-	chartHeight  = 100
+	chartColumns     = 60
+	chartTicks       = 4
+	maxReleaseLabels = 6
 )
 
-// historyChart has bars for done and failed attempts, and the backlog below them.
+// percent is a length in a chart. The content security policy allows no styles, and a stretched drawing would distort its labels.
+type percent float64
+
+func (p percent) String() string { return fmt.Sprintf("%.4g%%", float64(p)) }
+
+// historyChart has several plots above one axis of time.
 type historyChart struct {
-	From, To          time.Time
-	Step              time.Duration
-	Peak, BacklogPeak int64
-	Columns           []chartColumn
+	from time.Time
+	step time.Duration
+
+	Plots                   []chartPlot
+	Ticks, Releases, Pauses []chartMark
 }
 
+type chartPlot struct {
+	Title       string
+	Top, Middle string  // the labels of its axis
+	Limit       percent // from the top; 0 if it is not drawn
+	Columns     []chartColumn
+}
+
+// chartColumn has a bar from Y down, whose part from FailedY down is red.
 type chartColumn struct {
-	queuestate.Point
-	X                                       int
-	DoneHeight, FailedHeight, BacklogHeight int64
+	chartMark
+	Y, FailedY percent
 }
 
-// newHistoryChart returns nil if nothing has happened.
-func newHistoryChart(points []queuestate.Point, now time.Time, length time.Duration) *historyChart {
-	c := &historyChart{Step: length / chartColumns}
-	c.To = now.Truncate(c.Step)
-	c.From = c.To.Add(c.Step - length)
-	for _, p := range points {
-		x := int(p.At.Sub(c.From) / c.Step)
-		if p.At.Before(c.From) || x >= chartColumns {
-			continue
-		}
-		if n := len(c.Columns); n == 0 || c.Columns[n-1].X != x {
-			c.Columns = append(c.Columns, chartColumn{Point: queuestate.Point{At: p.At}, X: x})
-		}
-		column := &c.Columns[len(c.Columns)-1]
-		column.Done += p.Done
-		column.Failed += p.Failed
-		column.Backlog = max(column.Backlog, p.Backlog)
-		column.Release = cmp.Or(p.Release, column.Release)
-		c.Peak = max(c.Peak, column.Done+column.Failed)
-		c.BacklogPeak = max(c.BacklogPeak, column.Backlog)
+// Height is that of the bar.
+func (c chartColumn) Height() percent { return 100 - c.Y }
+
+// FailedHeight is that of its red part.
+func (c chartColumn) FailedHeight() percent { return 100 - c.FailedY }
+
+type chartMark struct {
+	At       time.Time
+	Text     string
+	X, Width percent
+}
+
+// IsLate is true if a label has more room on the left of the mark.
+func (m chartMark) IsLate() bool { return m.X > 50 }
+
+type timeSpan struct{ from, to time.Time }
+
+// newHistoryChart returns nil if nothing is known.
+func newHistoryChart(d *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
+	c := &historyChart{step: length / chartColumns}
+	c.from = now.Truncate(c.step).Add(c.step - length)
+	if c.step == time.Minute {
+		c.plotWaits(&d.Status)
 	}
-	if len(c.Columns) == 0 {
+	if points := c.sumByColumn(d.History); len(points) > 0 {
+		c.plotBacklog(points)
+		c.plotAttempts(&d.Status, points)
+	}
+	if len(c.Plots) == 0 {
 		return nil
 	}
-	for i := range c.Columns {
-		column := &c.Columns[i]
-		column.DoneHeight = barHeight(column.Done, c.Peak)
-		column.FailedHeight = barHeight(column.Failed, c.Peak)
-		column.BacklogHeight = barHeight(column.Backlog, c.BacklogPeak)
+	for i := range time.Duration(chartTicks) {
+		at := c.from.Add(i * length / chartTicks)
+		c.Ticks = append(c.Ticks, chartMark{At: at, X: c.position(at)})
+	}
+	for _, p := range d.History {
+		if p.Release != "" && !p.At.Before(c.from) {
+			c.Releases = append(c.Releases, chartMark{At: p.At, Text: p.Release, X: c.position(p.At)})
+		}
+	}
+	for _, p := range pauses {
+		if p.to.After(c.from) {
+			c.Pauses = append(c.Pauses, chartMark{At: p.from, X: c.position(p.from), Width: max(c.position(p.to)-c.position(p.from), 0.3)})
+		}
 	}
 	return c
 }
 
-func barHeight(n, peak int64) int64 {
-	if n == 0 {
-		return 0
+// LabelledReleases returns the newest. The others have only their lines.
+func (c *historyChart) LabelledReleases() []chartMark {
+	return c.Releases[max(len(c.Releases)-maxReleaseLabels, 0):]
+}
+
+func (c *historyChart) position(at time.Time) percent {
+	return max(100*percent(at.Sub(c.from))/percent(c.step*chartColumns), 0)
+}
+
+func (c *historyChart) sumByColumn(minutes []queuestate.Point) (sums []queuestate.Point) {
+	for _, p := range minutes {
+		at := p.At.Truncate(c.step)
+		if at.Before(c.from) || c.position(at) >= 100 {
+			continue
+		}
+		if len(sums) == 0 || !sums[len(sums)-1].At.Equal(at) {
+			sums = append(sums, queuestate.Point{At: at})
+		}
+		sum := &sums[len(sums)-1]
+		sum.Done += p.Done
+		sum.Failed += p.Failed
+		sum.Backlog = max(sum.Backlog, p.Backlog)
 	}
-	return max(n*chartHeight/peak, 2)
+	return sums
+}
+
+func (c *historyChart) column(at time.Time, text string, value, failed, top int64) chartColumn {
+	return chartColumn{chartMark: chartMark{At: at, Text: text, X: c.position(at)}, Y: barTop(value, top), FailedY: barTop(failed, top)}
+}
+
+func (c *historyChart) plotWaits(s *queuestate.Status) {
+	if len(s.RecentWaits) == 0 || slices.Max(s.RecentWaits) < 0 {
+		return
+	}
+	peak := max(slices.Max(s.RecentWaits), s.MaxWaitSeconds+1)
+	unit, name := waitUnit(peak)
+	units := axisTop((peak + unit - 1) / unit)
+	top := units * unit
+	plot := chartPlot{Title: "Longest wait", Top: fmt.Sprint(units, name), Middle: fmt.Sprint(units/2, name), Limit: barTop(s.MaxWaitSeconds, top)}
+	for i, wait := range s.RecentWaits {
+		at := c.from.Add(time.Duration(chartColumns-len(s.RecentWaits)+i) * c.step)
+		plot.Columns = append(plot.Columns, c.column(at, formatWait(wait), wait, 0, top))
+	}
+	c.Plots = append(c.Plots, plot)
+}
+
+func waitUnit(peak int64) (seconds int64, name string) {
+	if peak > 2*3600 {
+		return 3600, " h"
+	}
+	return 60, " min"
+}
+
+func (c *historyChart) plotBacklog(points []queuestate.Point) {
+	peak := slices.MaxFunc(points, func(a, b queuestate.Point) int { return cmp.Compare(a.Backlog, b.Backlog) }).Backlog
+	if peak == 0 { // its broker may not tell
+		return
+	}
+	top := axisTop(peak)
+	plot := countPlot("Waiting messages", top)
+	for _, p := range points {
+		plot.Columns = append(plot.Columns, c.column(p.At, textfmt.Number(p.Backlog)+" waiting", p.Backlog, 0, top))
+	}
+	c.Plots = append(c.Plots, plot)
+}
+
+func (c *historyChart) plotAttempts(s *queuestate.Status, points []queuestate.Point) {
+	var peak int64
+	for _, p := range points {
+		peak = max(peak, p.Done+p.Failed)
+	}
+	if peak == 0 && s.DonePerMinute < 0 {
+		return
+	}
+	top := axisTop(peak)
+	plot := countPlot(fmt.Sprintf("Attempts in %.0f min: %s, and failed in colour", c.step.Minutes(), s.DoneLabel()), top)
+	for _, p := range points {
+		text := fmt.Sprintf("%s %s, %s failed", textfmt.Number(p.Done), s.DoneLabel(), textfmt.Number(p.Failed))
+		plot.Columns = append(plot.Columns, c.column(p.At, text, p.Done+p.Failed, p.Failed, top))
+	}
+	c.Plots = append(c.Plots, plot)
+}
+
+func countPlot(title string, top int64) chartPlot {
+	label := func(n int64) string {
+		if n >= 1e6 {
+			return fmt.Sprint(n/1e6, " M")
+		}
+		return textfmt.Number(n)
+	}
+	return chartPlot{Title: title, Top: label(top), Middle: label(top / 2)}
+}
+
+// axisTop rounds up to a number whose half is round, too.
+func axisTop(peak int64) int64 {
+	step := int64(2)
+	for (peak-1)/5 >= step {
+		step *= 10
+	}
+	return (max(peak-1, 0)/step + 1) * step
+}
+
+func barTop(n, top int64) percent {
+	if n <= 0 {
+		return 100
+	}
+	return 100 - max(100*percent(n)/percent(top), 2)
 }

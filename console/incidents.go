@@ -35,12 +35,24 @@ func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 		}
 	}
 	for _, l := range p.looks() {
-		seen.Listings = append(seen.Listings, incident.ListingOf(l.Broker, l.Untaken, l.Unlisted))
+		seen.Listings = append(seen.Listings, l.listing())
 		if l.Facts != nil && l.Err == nil {
 			seen.Findings[l.Broker] = findings.Of(l.Report, l.VHost)
 		}
 	}
 	return seen
+}
+
+// listing calls all dead letters old if serve only watches: only the server knows which are new.
+func (l Look) listing() incident.Listing {
+	listing := incident.ListingOf(l.Broker, l.Untaken, l.Unlisted)
+	if l.OnlyWatches {
+		listing.Old = map[string]int64{}
+		for _, q := range l.Untaken {
+			listing.Old[q.Queue] = q.Messages
+		}
+	}
+	return listing
 }
 
 // loadStates gives the snapshot's queues their states, adds those that only a server knows, and returns the incidents.
@@ -55,9 +67,17 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		i, polled := position[state.Source]
 		if !polled {
 			i = len(s.queues)
-			s.queues = append(s.queues, queueStatus{Broker: state.Broker, Name: state.Queue, Consumers: state.Consumers, Ready: state.Backlog})
+			s.queues = append(s.queues, queueStatus{Broker: state.Broker, Name: state.Queue})
+			position[state.Source] = i
 		}
 		q := &s.queues[i]
+		if q.AnsweredAt.IsZero() {
+			q.Consumers = state.Consumers
+			q.Ready = state.Backlog
+			q.Hold.Held = max(state.Held, 0)
+		}
+		rc.poller.noteHolding(&state)
+		q.incidents = nil
 		q.Status = &state
 		q.BrakedBy = state.BrakedBy
 		if len(state.Releases) > 0 && int64(state.Reporting) >= state.Consumers {
@@ -65,20 +85,50 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			q.releasesAt = time.Now().Add(-queuestate.SilentAfter)
 		}
 	}
+	s.placeIncidents(overview.Incidents, position)
 	distance := teamDistance(rc)
 	slices.SortStableFunc(s.queues, func(a, b queueStatus) int {
-		return cmp.Or(distance(a.source())-distance(b.source()), a.rank()-b.rank())
+		return cmp.Or(distance(a.source())-distance(b.source()), compareUrgency(&a, &b))
 	})
 	slices.SortStableFunc(overview.Incidents, func(a, b incident.Incident) int { return distance(a.Sources...) - distance(b.Sources...) })
 	return overview.Incidents, err
 }
 
-// rank leaves the order of the queues that are well to their failures.
-func (q queueStatus) rank() int {
-	if q.Status == nil || q.Status.Muted {
-		return queuestate.Flowing.Rank()
+// placedIncident is an incident as the overview shows it.
+type placedIncident struct {
+	incident.Incident
+	Due   bool
+	inRow bool // the row of its queue shows it
+}
+
+// placeIncidents gives each queue its own. Without a server nothing would ever become due, so then all counts at once.
+func (s *snapshot) placeIncidents(all []incident.Incident, position map[incident.Source]int) {
+	followed := slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Status != nil && q.Status.WaitSeconds >= 0 })
+	s.incidents = nil
+	for _, in := range all {
+		placed := placedIncident{Incident: in, Due: !in.Muted && (!in.NotDue || !followed && in.Since.IsZero())}
+		q := s.queueOf(&in, position)
+		switch {
+		case q == nil:
+		case in.OfConsumer() && !in.Unchecked:
+			placed.Due = needsPerson(q.Status)
+		case placed.Due:
+			q.incidents = append(q.incidents, in)
+		}
+		placed.inRow = q != nil
+		s.incidents = append(s.incidents, placed)
 	}
-	return min(q.Status.State.Rank(), queuestate.Flowing.Rank())
+}
+
+// queueOf returns nil unless the incident is about one queue that has a state.
+func (s *snapshot) queueOf(in *incident.Incident, position map[incident.Source]int) *queueStatus {
+	if !in.OfQueue() || in.Kind == incident.BrokerLost || len(in.Sources) != 1 {
+		return nil
+	}
+	if i, listed := position[in.Sources[0]]; listed && s.queues[i].Status != nil {
+		return &s.queues[i]
+	}
+	return nil
 }
 
 // teamDistance returns a function that gives 1 if all sources are other teams', and 0 otherwise.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -32,11 +33,11 @@ var headlineTitles = map[string]string{
 
 // chooseHeadline returns nil if a new group or an outage is worse than every other incident, or closer to the person.
 func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) *headline {
-	rows := page.Rows(true)
-	if len(rows) == 0 {
+	i := slices.IndexFunc(page.placed, page.canLead)
+	if i < 0 {
 		return nil
 	}
-	in := rows[0]
+	in := page.placed[i].Incident
 	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing
 	if page.Top != nil {
 		closer := distance(in.Sources...) - distance(page.Top.sources()...)
@@ -44,15 +45,24 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 			return nil
 		}
 	}
-	if minor && len(page.Outages) > 0 {
+	if minor && len(page.DueOutages()) > 0 {
 		return nil
 	}
 	return page.headlineOf(in)
 }
 
+// canLead is false for an incident that is not due, or that a group or an outage describes better.
+func (page *overviewPage) canLead(in placedIncident) bool {
+	isOutage := in.Kind == incident.Held && !in.Unchecked
+	return in.Due && !in.OfGroup() && !isOutage && (in.Kind != incident.Failing || !page.showsCauseOf(in.Incident))
+}
+
 func (page *overviewPage) headlineOf(in incident.Incident) *headline {
 	h := &headline{Incident: in}
 	title := cmp.Or(headlineTitles[in.Kind], "{queue} needs attention")
+	if in.Kind == incident.Untaken && page.OnlyWatches {
+		title = "{queue} gets new dead letters"
+	}
 	if in.Count == 0 {
 		title = strings.TrimSuffix(title, ", and {messages} {wait} in it")
 	}

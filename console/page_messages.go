@@ -230,7 +230,7 @@ const groupIDLength = 12
 func quickSearch(rc *requestContext) (actionResult, error) {
 	f, found, err := rc.searchPasted()
 	if err == nil && len(found.Items) == 1 && found.Next == 0 && !comparisonLeftOut(f, found) && !rc.alsoReturning(f) {
-		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number)}, nil
+		return actionResult{Location: fmt.Sprint("messages/", found.Items[0].Number, "?found=", url.QueryEscape(string(f)))}, nil
 	}
 	// Only a whole id counts: its first four characters may be an order number.
 	if id := strings.TrimSpace(string(rc.params.filter())); len(found.Items) == 0 && len(id) == groupIDLength {
@@ -259,6 +259,9 @@ type messagePage struct {
 
 	// Payload is only for operators.
 	Payload *payload `json:"payload,omitempty"`
+
+	// Matched names the fields that have the words of the search which has led here.
+	Matched []string `json:"-"`
 
 	traceURL TraceURL
 }
@@ -387,6 +390,7 @@ func buildMessagePage(rc *requestContext, prepare func(*loadedMessage) error) (p
 	}
 	page = messagePage{Message: m.Message, Record: m.entry, Failure: fingerprint.Shorten(m.failure, maxShownBytes), traceURL: rc.TraceURL}
 	page.Record.DeletedBy = ""
+	page.Matched = matchedFields(rc.params.text("found"), &m, &status.Policy, rc.canOperate(m.Broker, m.Queue))
 	if rc.canOperate(m.Broker, m.Queue) {
 		page.Payload = payloadOf(&m, rc.params.flag("raw"))
 		if rc.params.flag("typed") {

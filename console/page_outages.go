@@ -77,6 +77,11 @@ type outagesPage struct {
 	May     map[string]bool `json:"-"` // by broker/queue
 }
 
+// UnseenList is for the table.
+func (page outagesPage) UnseenList() queueList {
+	return queueList{Rows: page.Unseen, ShowsBrokers: true}
+}
+
 // Stalled returns the idle queues that are not braked.
 func (page outagesPage) Stalled() []queueStatus {
 	return slices.DeleteFunc(slices.Clone(page.Idle), func(q queueStatus) bool { return q.BrakedBy != "" })

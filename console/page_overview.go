@@ -37,34 +37,62 @@ type overviewPage struct {
 	// LastFailure is set if nothing waits.
 	LastFailure time.Time `json:"last_failure,omitzero"`
 
-	Whole    bool      `json:"-"`
-	Headline *headline `json:"-"`
+	// Unwatched says which queues have no state. It is only for those who see all queues.
+	Unwatched []string `json:"unwatched,omitempty"`
+
+	List        queueList `json:"-"`
+	OnlyWatches bool      `json:"-"`
+	Whole       bool      `json:"-"`
+	Headline    *headline `json:"-"`
+
+	placed []placedIncident
 }
 
 // maxFindingRows keeps a broker's many findings from burying the failures.
 const maxFindingRows = 5
 
-// Rows returns the incidents that are not shown as a group or an outage. The urgent ones stand above those.
-func (page overviewPage) Rows(urgent bool) (rows []incident.Incident) {
+// Rows returns the incidents that are shown neither as a queue nor as a group. Those that are due stand above the groups.
+func (page overviewPage) Rows(due bool) (rows []placedIncident) {
 	findings := 0
-	for _, in := range page.Incidents {
-		if in.Kind == incident.Finding && in.Muted {
+	for _, in := range page.placed {
+		if in.inRow || in.OfGroup() || in.Due != due {
+			continue
+		}
+		minor := in.Kind == incident.Finding && !due
+		if minor {
 			findings++
 		}
-		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row incident.Incident) bool { return row.Text == in.Text })
-		if !page.showsElsewhere(in) && !repeated && in.Muted != urgent && (in.Kind != incident.Finding || !in.Muted || findings <= maxFindingRows) {
+		repeated := in.Kind == incident.BrokerLost && slices.ContainsFunc(rows, func(row placedIncident) bool { return row.Text == in.Text })
+		if !repeated && (!minor || findings <= maxFindingRows) {
 			rows = append(rows, in)
 		}
 	}
 	return rows
 }
 
-func (page overviewPage) showsElsewhere(in incident.Incident) bool {
-	return in.OfGroup() || in.Kind == incident.Held && !in.Unchecked || in.Kind == incident.Failing && page.showsCauseOf(in)
+// Unwell counts the queues that need a person.
+func (page overviewPage) Unwell() int { return countRanked(page.Queues, rankDue, rankOtherIncident) }
+
+// NotDue counts the queues that may soon need one.
+func (page overviewPage) NotDue() int { return countRanked(page.Queues, rankNotDue) }
+
+// Watched counts the queues whose incidents are announced.
+func (page overviewPage) Watched() int {
+	return len(page.Queues) - countRanked(page.Queues, rankUnwatched)
+}
+
+// QueuesLead is false if no queue needs a person, and something else does.
+func (page overviewPage) QueuesLead() bool {
+	return page.Unwell() > 0 || page.Top == nil && len(page.Rows(true)) == 0
+}
+
+// DueOutages leaves out those that may still be a restart.
+func (page overviewPage) DueOutages() []outage {
+	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool { return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 })
 }
 
 // showsCauseOf reports whether a group or an outage says why a queue fails. One whose consumers report keeps its own
-// row, which leads to its pause.
+// headline, which leads to its pause.
 func (page overviewPage) showsCauseOf(in incident.Incident) bool {
 	const minMessages = 10
 	at := in.Sources[0]
@@ -72,7 +100,7 @@ func (page overviewPage) showsCauseOf(in incident.Incident) bool {
 	if i < 0 {
 		return false
 	}
-	return page.Queues[i].Status.Held >= minMessages || slices.ContainsFunc(page.Failures, func(f advisedGroup) bool {
+	return page.Queues[i].Hold.Held >= minMessages || slices.ContainsFunc(page.Failures, func(f advisedGroup) bool {
 		current := f.Spans[failures.Source(at)].LastAt.After(in.Since.Add(-time.Minute))
 		return current && f.urgency() == urgencyHigh && f.Queues[at.Queue] >= minMessages
 	})
@@ -85,7 +113,7 @@ func (page overviewPage) Findings() int {
 
 // Unknown returns the queues whose state is not known.
 func (page overviewPage) Unknown() []queueStatus {
-	return slices.DeleteFunc(slices.Clone(page.Queues), func(q queueStatus) bool { return q.Status == nil || q.Status.State != queuestate.Unknown })
+	return slices.DeleteFunc(slices.Clone(page.Queues), func(q queueStatus) bool { return q.Status == nil || !isUnseen(q.Status) })
 }
 
 func (f advisedGroup) sources() (all []incident.Source) {
@@ -101,12 +129,16 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 		return page, err
 	}
 	troubles := append(status.Troubles(), staleWarnings(s.queues)...)
-	page = overviewPage{Outages: groupOutages(s.queues, status.At), Troubles: troubles, Status: status, Whole: rc.scoped.Whole()}
+	page = overviewPage{Troubles: troubles, Status: status, Whole: rc.scoped.Whole()}
 	page.Incidents, err = s.loadStates(rc)
 	if err != nil {
 		return page, err
 	}
 	page.Queues = s.queues
+	page.placed = s.incidents
+	page.Outages = groupOutages(s.queues, status.At)
+	page.Unwatched = rc.poller.unwatched(rc.scoped)
+	page.OnlyWatches = rc.poller.onlyWatches()
 	page.Retrying = s.countRetrying(rc)
 	page.Untaken = rc.poller.untaken(rc.scoped)
 	for _, o := range page.Outages {
@@ -116,7 +148,24 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	slices.SortStableFunc(page.Idle, func(a, b queueStatus) int { return cmp.Compare(b.Ready, a.Ready) })
 	err = page.addGroups(rc, s.advisor)
 	page.Headline = page.chooseHeadline(teamDistance(rc))
+	page.nameNewGroups()
+	page.List = newQueueList(&rc.params, page.Queues).shortened()
 	return page, err
+}
+
+// nameNewGroups gives the row of each failing queue its most urgent group.
+func (page *overviewPage) nameNewGroups() {
+	for i := range page.Queues {
+		q := &page.Queues[i]
+		if q.Status == nil || q.Status.State != queuestate.Failing {
+			continue
+		}
+		for _, g := range page.Failures {
+			if _, there := g.Spans[failures.Source(q.source())]; there && g.urgency() == urgencyHigh {
+				q.newGroup = cmp.Or(q.newGroup, g.Label())
+			}
+		}
+	}
 }
 
 func (page *overviewPage) addGroups(rc *requestContext, advisor *advice.Advisor) error {

@@ -23,10 +23,22 @@ type queuePage struct {
 	// Incidents are those beside its state, such as the doctor's findings.
 	Incidents []incident.Incident `json:"incidents,omitempty"`
 
-	Chart *historyChart `json:"-"`
-	Hours int64         `json:"-"`
-	May   bool          `json:"-"`
+	// Evidence has the findings that explain its state, unless Incidents has them.
+	Evidence []string `json:"evidence,omitempty"`
+
+	Groups      groupList         `json:"-"`
+	Returning   *retryingMessages `json:"-"`
+	OnlyWatches bool              `json:"-"`
+	Chart       *historyChart     `json:"-"`
+	Hours       int64             `json:"-"`
+	May         bool              `json:"-"`
 }
+
+// NeedsPerson reports whether its state gets advice.
+func (page queuePage) NeedsPerson() bool { return needsPerson(&page.Status) }
+
+// LooksUnwell reports whether its state is an incident, or may become one.
+func (page queuePage) LooksUnwell() bool { return looksUnwell(&page.Status) }
 
 // Mutable is for the form.
 func (queuePage) Mutable() []queuestate.State { return queuestate.Mutable() }
@@ -46,7 +58,8 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	if err != nil {
 		return page, err
 	}
-	seen := rc.poller.survey(rc.poller.queues(status.Backlogs, rc.scoped))
+	polled := rc.poller.queues(status.Backlogs, rc.scoped)
+	seen := rc.poller.survey(polled)
 	page.Detail, err = rc.scoped.SourceQueues().Detail(rc.ctx, seen, in, length)
 	if err != nil {
 		return page, err
@@ -56,12 +69,23 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 			page.Failed += b.Waiting
 		}
 	}
-	page.Chart = newHistoryChart(page.History, status.At, length)
 	page.May = rc.canOperate(in.Broker, in.Queue)
+	page.OnlyWatches = rc.poller.onlyWatches()
 	overview, err := rc.scoped.SourceQueues().Overview(rc.ctx, seen, in.Queue)
-	page.Incidents = slices.DeleteFunc(overview.Incidents, func(other incident.Incident) bool {
-		return other.OfConsumer() || other.OfGroup() || !slices.Contains(other.Sources, in)
-	})
+	page.addIncidents(overview.Incidents)
+	if err != nil || rc.api {
+		return page, err
+	}
+	pauses, err := loadPauses(rc, &page.Status, timeSpan{status.At.Add(-length), status.At})
+	if err != nil {
+		return page, err
+	}
+	page.Chart = newHistoryChart(&page.Detail, pauses, status.At, length)
+	if rc.params.flag("retrying") || page.lacksErrorText() {
+		page.Returning = findRetrying(rc, in, &status.Policy)
+	}
+	slices.SortStableFunc(page.Partitions, func(a, b queuestate.Partition) int { return cmp.Compare(b.WaitSeconds, a.WaitSeconds) })
+	err = page.addGroups(rc, &status, polled)
 	return page, err
 }
 

@@ -2,15 +2,16 @@ package console
 
 import (
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 type queuesPage struct {
-	Queues   []queueStatus    `json:"queues"`
-	Places   []failures.Place `json:"places"`
-	Warnings []string         `json:"warnings,omitempty"`
-	Unwell   int              `json:"-"`
-	Troubled int              `json:"-"`
+	Queues      []queueStatus    `json:"queues"`
+	Places      []failures.Place `json:"places"`
+	Warnings    []string         `json:"warnings,omitempty"`
+	List        queueList        `json:"-"`
+	OnlyWatches bool             `json:"-"`
+	Unwell      int              `json:"-"`
+	Troubled    int              `json:"-"`
 }
 
 func showQueues(rc *requestContext) (page queuesPage, err error) {
@@ -21,13 +22,13 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	if _, err := s.loadStates(rc); err != nil {
 		return page, err
 	}
-	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: staleWarnings(s.queues)}
+	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: append(staleWarnings(s.queues), rc.poller.unwatched(rc.scoped)...)}
+	page.List = newQueueList(&rc.params, s.queues)
+	page.OnlyWatches = rc.poller.onlyWatches()
+	page.Unwell = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)
 	for _, q := range s.queues {
 		if q.Waiting > 0 {
 			page.Troubled++
-		}
-		if q.rank() < queuestate.Flowing.Rank() {
-			page.Unwell++
 		}
 	}
 	return page, nil

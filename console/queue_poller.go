@@ -53,6 +53,9 @@ type queueStatus struct {
 	releasesAt time.Time // for Releases
 	trouble    incident.Trouble
 	configured bool
+
+	incidents []incident.Incident // those beside its state that are due
+	newGroup  string              // the title of a group that is new, back or growing
 }
 
 // stalled reports whether the queue has messages and no consumer, unless it is paused.
@@ -104,11 +107,15 @@ const (
 
 	// maxUnconfiguredQueues bounds the queues that are not configured: producers can make their names up.
 	maxUnconfiguredQueues = 200
+
+	// maxPolledQueues bounds the questions to one broker. Its other queues have the numbers that a server has stored.
+	maxPolledQueues = 2 * maxUnconfiguredQueues
 )
 
 // queuePoller polls the brokers for the state of their queues, but only while pages are requested.
 type queuePoller struct {
 	refusedFinders sync.Map // of *refused.Finder, by broker
+	holding        sync.Map // has the queueKey of each queue whose stored state has held messages
 
 	store        *failures.Store
 	brokers      []Broker
@@ -184,11 +191,11 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
 		listed := b.listedQueues()
-		for i, name := range queuesToPoll(b.Name, sources, failing) {
+		for _, name := range p.queuesToPoll(b.Name, sources, failing) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
 				q := b.pollQueue(ctx, name)
-				q.configured = i < len(sources)
+				q.configured = slices.Contains(sources, name)
 				if q.configured && q.Trouble == "" {
 					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, errorLine)
 				}
@@ -227,15 +234,34 @@ func (p *queuePoller) errorLines(ctx context.Context) func(*broker.Stored) strin
 	}
 }
 
-// queuesToPoll returns the configured queues, and then others that have failures.
-func queuesToPoll(brokerName string, sources []string, failing map[queueKey]bool) []string {
+// queuesToPoll returns the configured queues, and others that have failures. Of too many, it prefers those with held or failed messages.
+func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing map[queueKey]bool) []string {
 	names := slices.Clone(sources)
 	for at := range failing {
 		if at.broker == brokerName && !slices.Contains(sources, at.name) {
 			names = append(names, at.name)
 		}
 	}
-	return names
+	priority := func(name string) int {
+		at := queueKey{brokerName, name}
+		switch _, holds := p.holding.Load(at); {
+		case holds:
+			return 0
+		case failing[at]:
+			return 1
+		}
+		return 2
+	}
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(priority(a)-priority(b), cmp.Compare(a, b)) })
+	return names[:min(len(names), maxPolledQueues)]
+}
+
+func (p *queuePoller) noteHolding(s *queuestate.Status) {
+	if at := (queueKey{s.Broker, s.Queue}); s.Held > 0 {
+		p.holding.Store(at, true)
+	} else {
+		p.holding.Delete(at)
+	}
 }
 
 func unknownQueue(at queueKey) queueStatus {
@@ -355,8 +381,9 @@ func (l Look) annotateQueue(q queueStatus, findings bool) queueStatus {
 
 func (l Look) addConsumers(q *queueStatus) {
 	q.releasesAt = l.Facts.RabbitMQ.AskedAt
-	for _, c := range l.Facts.RabbitMQ.Consumers {
-		if c.VHost != l.VHost || c.Queue != q.Name {
+	for i := range l.Facts.RabbitMQ.Consumers {
+		c := &l.Facts.RabbitMQ.Consumers[i]
+		if c.Queue != q.Name || c.VHost != l.VHost {
 			continue
 		}
 		q.Releases = append(q.Releases, advice.KnownRelease(c.Release))
@@ -364,10 +391,11 @@ func (l Look) addConsumers(q *queueStatus) {
 			q.Hold.Returns = q.Hold.lapStartedAt.Add(c.Hold)
 		}
 	}
-	for i := range l.Facts.RabbitMQ.Queues {
+	hold := topology.Hold(q.Name)
+	for i := 0; q.Consumers > 0 && i < len(l.Facts.RabbitMQ.Queues); i++ {
 		// A consumer takes the first held message for a moment, to see if it is due.
-		if other := &l.Facts.RabbitMQ.Queues[i]; other.VHost == l.VHost && other.Name == topology.Hold(q.Name) {
-			q.Hold.Held += min(other.Unacked, max(q.Consumers, 0))
+		if other := &l.Facts.RabbitMQ.Queues[i]; other.VHost == l.VHost && other.Name == hold {
+			q.Hold.Held += min(other.Unacked, q.Consumers)
 		}
 	}
 	slices.Sort(q.Releases)

@@ -9,6 +9,8 @@ import (
 type snapshot struct {
 	queues  []queueStatus
 	advisor *advice.Advisor
+
+	incidents []placedIncident // set by loadStates
 }
 
 // loadSnapshot also returns the store's status, from which the snapshot is built.

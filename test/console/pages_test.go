@@ -302,7 +302,7 @@ func TestResumeAHold(t *testing.T) {
 	b.awaitText("3 messages are held in an outage", "Fix the cause: they return by themselves", "payments refuses connections")
 	w.as("otto").want(http.StatusNotFound, `POST api/v1/outages/resume {"broker":"main","queue":"payroll"}`)
 	w.down.Store(false)
-	b.click("payments refuses")
+	b.click("Open the outage")
 	b.click("Resume 3…")
 	b.checkAccessibility()
 	b.fill("why", "payments is")

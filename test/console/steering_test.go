@@ -66,9 +66,14 @@ func TestABadDeployIsPausedFromAPhoneFixedAndResumed(t *testing.T) {
 		b := s.signIn(v.name)
 		v.status.Store(http.StatusInternalServerError)
 		v.send(100)
-		b.awaitText("is failing", "on release 1.43.0")
+		b.awaitText("FAILING", "on release 1.43.0") // in its row, before it is due
 		b.size(390, 740)
-		b.click("Open the queue")
+		b.until(`(document.querySelector("#queues .row").click(), true)`)
+		b.awaitText("is failing")
+		if v.broker == "rabbit" {
+			b.until(`document.querySelector("#incidents").innerText.includes("500")`) // of a retrying message
+			b.screenshot("failing-queue")
+		}
 		b.fill("why", "bad deploy")
 		b.click("Pause")
 		b.awaitText("is paused", "Confirmed by 2 of 2 replicas")
@@ -91,6 +96,7 @@ func TestABadDeployIsPausedFromAPhoneFixedAndResumed(t *testing.T) {
 		b.click("Resume")
 		v.awaitAllDone()
 		b.awaitText("is flowing")
+		b.until(`document.querySelector(".plot .paused")`)
 		s.serves[1].as(v.name).want(http.StatusOK, "GET api/v1/messages?q=state:all", `"n":0`)
 		s.serves[1].as(v.name).want(http.StatusOK, "GET api/v1/audit", "queue paused", "bad deploy", "queue resumed")
 		s.await(v.name, "GET api/v1/"+v.page(), `"held":0`) // a pattern matches, although the topic's name has a hash

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,7 +32,8 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 		Aliases: []string{"queues"},
 		Short:   "List the state of each queue; pause, resume or limit its consumers",
 		Long: "Queue lists the queues that holdfast serve watches, the worst first. Each is flowing, idle, falling\n" +
-			"behind, failing, stuck, paused, unknown, or has no consumer.\n\n" +
+			"behind, failing, stuck, paused, unknown, or has no consumer. WAIT is that of its oldest unfinished\n" +
+			"message. A state is due once it is an incident, usually because the wait has passed its LIMIT.\n\n" +
 			"The commands below it steer the consumers that report to serve. See docs/steering.md.",
 		Example: "  holdfast queue\n  holdfast queue pause orders --why 'bad deploy'",
 		Args:    cmdutil.NoArgs,
@@ -41,11 +43,11 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 	cmd.PersistentFlags().StringVar(&f.on, "on", "", "only the queues on the broker with this `NAME` in the file of serve")
 	cmd.AddCommand(&cobra.Command{
 		Use:     "show QUEUE",
-		Short:   "Show the state of one queue, with its recent errors and its replicas",
+		Short:   "Show the state of one queue, with its wait, recent errors, partitions and replicas",
 		Example: "  holdfast queue show orders",
 		Args:    storesession.ExactArgs(1),
 		RunE:    f.db.RunE(r, f.show),
-	}, f.newPause(r), f.newResume(r), f.newLimit(r), f.newPassBrake(r), f.newMute(r))
+	}, f.newPause(r), f.newResume(r), f.newLimit(r), f.newPassBrake(r), f.newMute(r), f.newAccept(r))
 	return cmd
 }
 
@@ -84,11 +86,28 @@ func known(count int64) string {
 	return textfmt.Number(count)
 }
 
+func knownWait(seconds int64) string {
+	if seconds < 0 {
+		return "?"
+	}
+	return textfmt.Age(time.Duration(seconds) * time.Second)
+}
+
 func stateText(s *queuestate.Status) string {
-	if s.Muted {
+	switch {
+	case !s.Watched:
+		return s.State.Label() + " (not watched)"
+	case s.Muted:
 		return s.State.Label() + " (muted)"
+	case s.Due:
+		return s.State.Label() + " (due)"
 	}
 	return s.State.Label()
+}
+
+func dueFirst(a, b queuestate.Status) int {
+	rank := map[bool]int{false: 1}
+	return rank[a.Due] - rank[b.Due]
 }
 
 func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []string) error {
@@ -96,13 +115,18 @@ func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []stri
 	if err != nil {
 		return err
 	}
-	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAITING", "DONE/MIN", "FAILURES/MIN", "WHY"}}
+	slices.SortStableFunc(all, dueFirst)
+	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAIT", "LIMIT", "WAITING", "DONE/MIN", "FAILURES/MIN", "WHY"}}
 	for _, s := range all {
 		why := slices.Concat(s.Warnings, s.Control.Settings())
 		if !s.State.Well() {
 			why = []string{s.Reason}
 		}
-		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), known(s.Backlog), known(s.DonePerMinute), known(s.FailedPerMinute), strings.Join(why, "; "))
+		if s.Due && s.Advice != "" {
+			why = []string{s.Reason + ". " + s.Advice}
+		}
+		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), knownWait(s.WaitSeconds), knownWait(s.MaxWaitSeconds),
+			known(s.Backlog), known(s.DonePerMinute), known(s.FailedPerMinute), strings.Join(why, "; "))
 		d.EmitIfJSON(struct {
 			storesession.LineType
 			queuestate.Status
@@ -137,6 +161,7 @@ func (f *queueFlags) show(ctx context.Context, d *storesession.Session, args []s
 		}{LineType: storesession.LineType{Type: "queue"}, Detail: q})
 	}
 	printStatus(d, &q.Status)
+	printPartitions(d, q.Partitions)
 	table := render.Table{Headers: []string{"REPLICA", "RELEASE", "CONDITION", "DONE/MIN", "FAILURES/MIN", "REPORTED"}}
 	for _, r := range q.Replicas {
 		table.AddRow(r.Host, r.Release, r.Label(), known(r.RecentDone), known(r.RecentFailed), d.Ago(r.At))
@@ -145,16 +170,53 @@ func (f *queueFlags) show(ctx context.Context, d *storesession.Session, args []s
 	return nil
 }
 
+func printPartitions(d *storesession.Session, all []queuestate.Partition) {
+	table := render.Table{Headers: []string{"PARTITION", "WAIT", "WAITING", "OFFSET"}}
+	for _, p := range all {
+		offset := "no commit"
+		if p.Offset >= 0 {
+			offset = fmt.Sprint(p.Offset)
+		}
+		table.AddRow(p.Name, knownWait(p.WaitSeconds), known(p.Backlog), offset)
+	}
+	d.PrintRows(table)
+}
+
+var limitOrigins = map[queuestate.LimitOrigin]string{
+	queuestate.Learnt: " (learnt)", queuestate.SetInFile: " (from the file of serve)", queuestate.SetOnPage: " (set on its page)",
+}
+
+func printIncident(d *storesession.Session, s *queuestate.Status) {
+	if s.Due && s.Advice != "" {
+		d.Printf("advice:       %s", s.Advice)
+	}
+	if s.TakenBy != "" {
+		d.Printf("taken by:     %s", s.TakenBy)
+	}
+	if until := s.Control.SnoozedUntil; !until.IsZero() {
+		d.Printf("snoozed:      until %s", until.UTC().Format(time.RFC3339))
+	}
+	d.Printf("wait:         %s, with a limit of %s%s", knownWait(s.WaitSeconds), knownWait(s.MaxWaitSeconds), limitOrigins[s.MaxWaitOrigin])
+	if s.Acceptable {
+		d.Printf("              if the wait of its last alarm is normal: holdfast queue accept %s", textfmt.ShellOperands(s.Queue))
+	}
+}
+
 func printStatus(d *storesession.Session, s *queuestate.Status) {
 	d.PrintTitle(fmt.Sprintf("%s on %s: %s", s.Queue, s.Broker, stateText(s)))
 	d.Printf("%s.", s.Reason)
+	printIncident(d, s)
 	d.Printf("messages:     %s waiting, %s retrying, %s held", known(s.Backlog), known(s.Retrying), known(s.Held))
-	d.Printf("each minute:  %s done, %s failures", known(s.DonePerMinute), known(s.FailedPerMinute))
+	d.Printf("each minute:  %s arrived, %s %s, %s failures", known(s.ArrivedPerMinute), known(s.DonePerMinute), s.DoneLabel(), known(s.FailedPerMinute))
 	if s.EmptyInSeconds > 0 {
 		d.Printf("empty in:     about %s", textfmt.Age(s.EmptyIn()))
 	}
 	if !s.LastSuccess.IsZero() {
-		d.Printf("last success: %s", d.Ago(s.LastSuccess))
+		label := "last success"
+		if s.Acknowledged {
+			label = s.DoneLabel()
+		}
+		d.Printf("%s: %s", label, d.Ago(s.LastSuccess))
 	}
 	if settings := s.Control.Settings(); len(settings) > 0 {
 		d.Printf("settings:     %s. %s", strings.Join(settings, ", "), s.Confirmation())

@@ -60,6 +60,9 @@ func steer(ctx context.Context, d *storesession.Session, in incident.Source, cha
 	if change.Action == queuestate.Mute {
 		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s has %s muted", in.Queue, textfmt.Count(len(change.States), "state")))
 	}
+	if change.Action == queuestate.Accept {
+		return d.ReportAction(string(change.Action), in.Queue, "the wait of the last alarm is now normal for "+in.Queue)
+	}
 	s, err := awaitReplicas(ctx, d, in)
 	if err != nil {
 		return fmt.Errorf("the setting is saved, but its replicas could not be read: %w", err)
@@ -131,6 +134,15 @@ func (f *queueFlags) newPassBrake(r *cmdutil.Runtime) *cobra.Command {
 		c.For = *duration
 		return nil
 	})
+}
+
+func (f *queueFlags) newAccept(r *cmdutil.Runtime) *cobra.Command {
+	return f.steering(r, &cobra.Command{
+		Use:     "accept QUEUE",
+		Short:   "Accept the wait of a queue's last alarm as normal, which raises its limit",
+		Example: "  holdfast queue accept reports --why 'it runs hourly'",
+		Args:    storesession.ExactArgs(1),
+	}, nil)
 }
 
 func (f *queueFlags) newMute(r *cmdutil.Runtime) *cobra.Command {

@@ -37,7 +37,7 @@ func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err e
 	err = s.api.Get(ctx, "queues", nil, &page)
 	for _, q := range page.Queues {
 		if q.Status != nil {
-			all = append(all, *q.Status)
+			all = append(all, withoutMissingWaits(*q.Status))
 		}
 	}
 	return all, err
@@ -45,7 +45,19 @@ func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err e
 
 func (s remoteSources) Get(ctx context.Context, in incident.Source) (d queuestate.Detail, err error) {
 	err = s.api.Get(ctx, "queue", params("broker", in.Broker, "queue", in.Queue), &d)
+	d.Status = withoutMissingWaits(d.Status)
 	return d, err
+}
+
+// withoutMissingWaits keeps what an older serve does not send from being read as 0.
+func withoutMissingWaits(s queuestate.Status) queuestate.Status {
+	if s.MaxWaitOrigin == "" {
+		s.WaitSeconds = incident.Unknown
+		s.MaxWaitSeconds = incident.Unknown
+		s.ArrivedPerMinute = incident.Unknown
+		s.Watched = true
+	}
+	return s
 }
 
 func (s remoteSources) Steer(ctx context.Context, in incident.Source, c queuestate.Change) ([]string, error) {

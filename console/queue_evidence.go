@@ -1,0 +1,152 @@
+package console
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/operations/returning"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+const (
+	maxQueueGroups    = 5
+	maxRetryingErrors = 3
+
+	// retryingLifetime keeps an open page from browsing delay queues at each update, which delays retries on RabbitMQ.
+	retryingLifetime = time.Minute
+)
+
+// addIncidents picks the queue's own from the list.
+func (page *queuePage) addIncidents(all []incident.Incident) {
+	for _, in := range all {
+		switch {
+		case in.OfGroup(), !slices.Contains(in.Sources, page.Source):
+		case in.OfConsumer():
+			page.Evidence = slices.Clone(in.Evidence)
+		default:
+			page.Incidents = append(page.Incidents, in)
+		}
+	}
+	page.Evidence = slices.DeleteFunc(page.Evidence, func(text string) bool {
+		return slices.ContainsFunc(page.Incidents, func(in incident.Incident) bool { return in.Text == text })
+	})
+}
+
+func filterOfQueue(in incident.Source) failures.Filter {
+	return failures.Filter("").And("queue", in.Queue).And("broker", in.Broker)
+}
+
+func (page *queuePage) addGroups(rc *requestContext, status *failures.Status, polled []queueStatus) error {
+	if page.Failed == 0 {
+		return nil
+	}
+	s, err := newSnapshot(rc, status, slices.DeleteFunc(polled, func(q queueStatus) bool { return q.source() != page.Source }))
+	if err != nil {
+		return err
+	}
+	f := filterOfQueue(page.Source)
+	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, f, maxQueueGroups)
+	page.Groups = newGroupList(s.advisor, f, groups)
+	rc.showSplitValues(page.Groups.Failures)
+	return err
+}
+
+// lacksErrorText is true if messages fail, and only those on the broker may say why.
+func (page *queuePage) lacksErrorText() bool {
+	untitled := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" })
+	return page.State == queuestate.Failing || !page.State.Well() && (untitled || page.Retrying > 0 || page.Held > 0)
+}
+
+// retryingMessages is what a search has found of one queue. It has no payloads, so it is the same for every role.
+type retryingMessages struct {
+	*returning.Matches
+	At    time.Time
+	rules string // by which its errors were masked
+}
+
+// Errors returns an example of each of the latest errors.
+func (r retryingMessages) Errors() (examples []string) {
+	seen := map[string]bool{}
+	for _, m := range r.Messages {
+		if id := fingerprint.ID(m.Error); m.Error != "" && !seen[id] && len(examples) < maxRetryingErrors {
+			seen[id] = true
+			examples = append(examples, m.Error)
+		}
+	}
+	return examples
+}
+
+type retryingCache struct {
+	mu      sync.Mutex
+	byQueue map[incident.Source]*retryingMessages
+}
+
+func (c *retryingCache) get(in incident.Source, rules string) *retryingMessages {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.byQueue, func(_ incident.Source, r *retryingMessages) bool {
+		return r.rules != rules || time.Since(r.At) > retryingLifetime
+	})
+	return c.byQueue[in]
+}
+
+func (c *retryingCache) put(in incident.Source, r *retryingMessages) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byQueue == nil {
+		c.byQueue = map[incident.Source]*retryingMessages{}
+	}
+	c.byQueue[in] = r
+}
+
+// findRetrying needs a queue that the person may see.
+func findRetrying(rc *requestContext, in incident.Source, policy *failures.Policy) *retryingMessages {
+	rules := fmt.Sprintf("%q %q %q", policy.Hide.Headers, policy.Hide.Fields, policy.SensitiveKeys)
+	if found := rc.retrying.get(in, rules); found != nil {
+		return found
+	}
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
+	if i < 0 || rc.Mirror != nil {
+		return &retryingMessages{Matches: returning.Unsearched("this console does not read them")}
+	}
+	if !rc.lockHoldQueues() {
+		return &retryingMessages{Matches: returning.Unsearched("somebody else is reading them")}
+	}
+	defer rc.poller.holdQueueMu.Unlock()
+	b := &rc.Brokers[i]
+	source := returning.Source{Broker: in.Broker, Queue: in.Queue, Driver: b.Driver, Listed: b.listedQueues(), Counted: b.countedByQueue()}
+	found := &retryingMessages{Matches: returning.Search(rc.ctx, filterOfQueue(in), policy, []returning.Source{source}), At: time.Now(), rules: rules}
+	if rc.ctx.Err() == nil {
+		rc.retrying.put(in, found)
+	}
+	return found
+}
+
+// loadPauses takes those that have ended from the audit log, since a control forgets when they began.
+func loadPauses(rc *requestContext, s *queuestate.Status, shown timeSpan) (all []timeSpan, err error) {
+	if s.Control.Paused() {
+		all = append(all, timeSpan{s.Control.PausedAt, shown.to})
+	}
+	if !s.Control.ResumedAt.After(shown.from) {
+		return all, nil
+	}
+	events, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Since: shown.from.AddDate(0, 0, -7)}, failures.Paging{Size: maxPageSize})
+	var began time.Time
+	for _, e := range slices.Backward(events.Items) {
+		switch {
+		case e.Queue != s.Queue || e.Broker != s.Broker:
+		case e.Action == "queue paused" && began.IsZero():
+			began = e.At
+		case e.Action == "queue resumed" && !began.IsZero():
+			all = append(all, timeSpan{began, e.At})
+			began = time.Time{}
+		}
+	}
+	return all, err
+}

@@ -1,0 +1,178 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"html/template"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+// isUnfollowed is true if the broker gives numbers, but no server measures the wait. Such a queue would never become due.
+func isUnfollowed(s *queuestate.Status) bool { return s.WaitSeconds < 0 && s.Backlog >= 0 }
+
+// looksUnwell reports whether the state could be an incident, now or later.
+func looksUnwell(s *queuestate.Status) bool {
+	return !s.Muted && !s.State.Well() && s.State != queuestate.Unknown
+}
+
+func needsPerson(s *queuestate.Status) bool { return s.Due || looksUnwell(s) && isUnfollowed(s) }
+
+func isUnseen(s *queuestate.Status) bool {
+	return s.State == queuestate.Unknown && s.Watched && s.WaitSeconds < 0
+}
+
+// stateTone is the colour of a state. Only one that is due is red.
+func stateTone(s queuestate.Status) string {
+	switch {
+	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind:
+		return "bad"
+	case needsPerson(&s), isUnseen(&s), s.State == queuestate.Paused:
+		return "warn"
+	case s.State == queuestate.Flowing && s.Watched:
+		return "good"
+	}
+	return "dim"
+}
+
+// The ranks order the rows.
+const (
+	rankDue = iota
+	rankOtherIncident
+	rankPausedOrUnseen
+	rankNotDue
+	rankWell
+	rankUnwatched
+)
+
+func (q queueStatus) rank() int {
+	switch s := q.Status; {
+	case s == nil:
+		return rankWell
+	case !s.Watched:
+		return rankUnwatched
+	case needsPerson(s):
+		return rankDue
+	case len(q.incidents) > 0:
+		return rankOtherIncident
+	case s.State == queuestate.Paused, isUnseen(s):
+		return rankPausedOrUnseen
+	case looksUnwell(s), q.Hold.Held > 0:
+		return rankNotDue
+	}
+	return rankWell
+}
+
+// compareUrgency leaves the order of the queues that are well to their failures.
+func compareUrgency(a, b *queueStatus) int {
+	if a.rank() != b.rank() || a.rank() >= rankWell {
+		return a.rank() - b.rank()
+	}
+	return cmp.Or(a.Status.State.Rank()-b.Status.State.Rank(), cmp.Compare(b.Status.WaitSeconds, a.Status.WaitSeconds))
+}
+
+// rowCause is what a queue's row says of it. It is grey unless it is Due.
+type rowCause struct {
+	Label, Tone         string
+	Text, Error, Advice string
+	Due                 bool
+}
+
+// Cause picks the most important thing that is known of the queue.
+func (q queueStatus) Cause() rowCause {
+	s := q.Status
+	switch {
+	case s == nil:
+		return rowCause{Text: short(200, q.Trouble)}
+	case !s.Watched:
+		return rowCause{Label: "not watched", Tone: "dim"}
+	case needsPerson(s):
+		return q.causeOfState()
+	case q.Hold.Held > 0 && s.State != queuestate.Paused:
+		return q.causeOfHold()
+	case len(q.incidents) > 0:
+		in := q.incidents[0]
+		return rowCause{Label: incident.Label(in.Kind), Tone: "warn", Text: incidentText(in), Due: true}
+	}
+	return q.causeOfState()
+}
+
+func (q queueStatus) causeOfState() rowCause {
+	s := q.Status
+	c := rowCause{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Reason, Error: cmp.Or(q.newGroup, q.Hold.Error), Due: needsPerson(s)}
+	if s.BrakedBy != "" {
+		c.Label = incident.Braked
+	}
+	if s.State == queuestate.Failing && len(s.Causes) > 0 {
+		c.Error = cmp.Or(c.Error, s.Causes[0].Type)
+	}
+	switch {
+	case s.State.Well():
+		c.Text = capitalize(cmp.Or(short(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
+	case s.Muted:
+		c.Text += " (muted)"
+	case s.State == queuestate.NoConsumer && s.Backlog > 0: // the other columns say it all
+		c.Text = ""
+	}
+	return c
+}
+
+func (q queueStatus) causeOfHold() rowCause {
+	c := rowCause{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
+	c.Advice = advice.ForOutage(q.Hold.Held, adviceQueues([]queueStatus{q}), time.Now()).Do
+	if s := q.Status; looksUnwell(s) {
+		c.Label = s.State.Label()
+		c.Text = s.Reason + ". It has " + c.Text
+	}
+	if c.Due {
+		c.Tone = "warn"
+	}
+	return c
+}
+
+// incidentText is the summary of an incident, for a place that names only the source queue.
+func incidentText(in incident.Incident) string {
+	text := in.Summary()
+	if in.Place != "" {
+		text = in.Place + ": " + text
+	}
+	if in.Unchecked {
+		return "Last known: " + text
+	}
+	return text
+}
+
+func formatWait(seconds int64) string {
+	if seconds < 0 {
+		return "unknown"
+	}
+	return advice.FormatDuration(time.Duration(seconds) * time.Second)
+}
+
+// waitTrend draws the waits of the last hour. Its scale reaches the limit, so that a harmless wait looks flat. An unknown minute is a gap.
+func waitTrend(s *queuestate.Status) template.HTML {
+	if !slices.ContainsFunc(s.RecentWaits, func(wait int64) bool { return wait >= 0 }) {
+		return ""
+	}
+	peak := slices.Max(s.RecentWaits)
+	top := max(peak, s.MaxWaitSeconds, 1)
+	var path strings.Builder
+	for i, wait := range s.RecentWaits {
+		x := 2 * (chartColumns - len(s.RecentWaits) + i)
+		y := 17 - 16*wait/top
+		switch {
+		case wait < 0:
+		case i == 0 || s.RecentWaits[i-1] < 0:
+			fmt.Fprintf(&path, "M%d %d %d %[2]d", x, y, x+1)
+		default:
+			fmt.Fprintf(&path, " %d %d", x+1, y)
+		}
+	}
+	return template.HTML(fmt.Sprintf(`<svg class="trend" viewBox="0 0 120 18" role="img" aria-label="Waits of up to %s in the last hour"><path d="%s"/></svg>`, formatWait(peak), path.String()))
+}

@@ -206,6 +206,12 @@ var parts = []part{
 		commands: []string{"test -C test/console -run ^$ -benchtime 1x -timeout 0 -bench QueueStates"},
 	},
 	{
+		Name: "watch", Title: "Watching 2,000 queues",
+		About: "`holdfast serve --webhook` on SQLite, with 2,000 consumers of JetStream, until its metrics have the wait of each. " +
+			"Its peak memory is compared with that of a serve with one queue. The NATS server counts the requests, including the doctor's.",
+		commands: []string{"test ./test/serve -run ^$ -benchtime 1x -timeout 0 -bench Watch"},
+	},
+	{
 		Name: "search", Title: "Searching the failure store",
 		About:    "The same queries on a store with 1,000,000 messages of 1 KB, and on one with 1,000 as the peer.",
 		needs:    []string{"postgres"},

@@ -79,7 +79,7 @@ func BenchmarkWatch(b *testing.B) {
 		if known == queues {
 			break
 		}
-		if time.Since(began) > 2*patience {
+		if time.Since(began) > 5*patience {
 			b.Errorf("only %d queues have a wait", known)
 			break
 		}

@@ -20,6 +20,9 @@ const (
 
 	// retryingLifetime keeps an open page from browsing delay queues at each update, which delays retries on RabbitMQ.
 	retryingLifetime = time.Minute
+
+	// emptyLifetime is short, because the first failures may be on their way to a delay queue.
+	emptyLifetime = 5 * time.Second
 )
 
 // addIncidents picks the queue's own from the list.
@@ -91,7 +94,8 @@ func (c *retryingCache) get(in incident.Source, rules string) *retryingMessages 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.byQueue, func(_ incident.Source, r *retryingMessages) bool {
-		return r.rules != rules || time.Since(r.At) > retryingLifetime
+		age := time.Since(r.At)
+		return r.rules != rules || age > retryingLifetime || r.Searched == 0 && age > emptyLifetime
 	})
 	return c.byQueue[in]
 }

@@ -182,7 +182,7 @@ func (s *incidentState) visible(t *tx, judged map[string]bool) (all []incident.I
 		visible := t.scope == nil || len(e.Sources) > 0 && t.scope.hasAll(sourcesOfIncident(&e.Incident))
 		if visible && e.ClearSince.IsZero() && !e.IsReport() {
 			e.NotDue = e.Pending
-			e.IsEvidence = e.PartOf != ""
+			e.IsEvidence = e.PartOf != "" && !e.OfConsumer()
 			e.Unchecked = e.OfQueue() && !judged[e.Key]
 			if e.Since.Equal(t.Now) { // no server has seen it, so it may be much older
 				e.Since = time.Time{}

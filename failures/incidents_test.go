@@ -374,3 +374,17 @@ func TestIncident_of_a_hold_and_its_parked_samples_is_one_alarm(t *testing.T) {
 		t.Errorf("the text is %q", over.Text)
 	}
 }
+
+func TestIncident_of_a_quiet_queue_that_fails_everything_is_one_alarm(t *testing.T) {
+	s := newIncidentSite(t)
+	s.work(1, 0, func() {})
+	for range 5 {
+		s.work(1, 0, func() { s.fail(1, "no rate") })
+	}
+	s.heard(&s.hook, "new")
+	s.totals.Unsettled = 10
+	for range 2 {
+		s.work(0, 0, func() { s.seen.Queues[0].Consumers = 0 })
+	}
+	s.heard(&s.hook, "stalled")
+}

@@ -31,6 +31,7 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 		case e.OfGroup(), e.Kind == Untaken, e.Kind == Finding:
 			others = append(others, e)
 		case e.OfConsumer(), e.Kind == Held:
+			e.PartOf = ""
 			leaders[e.Sources[0]] = append(leaders[e.Sources[0]], e)
 		}
 		if len(e.Sources) > 1 { // it has spread, which no alarm has said
@@ -41,11 +42,22 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	slices.SortStableFunc(others, func(a, b *Entry) int { return a.Since.Compare(b.Since) })
 	for _, e := range others {
 		at := e.Sources[0]
+		e.standFor(l.Open[at.consumerKey()])
 		e.join(leaders[at], now)
 		e.pace(leaders[at], busy[at], now)
 		if e.OfGroup() && e.PartOf == "" && !e.Deferred && busy[at] {
 			leaders[at] = append(leaders[at], e)
 		}
+	}
+}
+
+// standFor is for a quiet queue, whose first failure is announced long before it is seen to fail everything.
+func (e *Entry) standFor(state *Entry) {
+	if state == nil || state.Kind != Failing || state.wasTold() || !e.wasTold() || e.Muted || e.Kind == Finding {
+		return
+	}
+	if e.Since.After(state.Began.Add(-groupDelay)) && !state.Began.IsZero() && state.Count < minGrown {
+		state.PartOf = e.ID()
 	}
 }
 
@@ -75,7 +87,7 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 // covers reports whether the alarm of e also stands for other.
 func (e *Entry) covers(other *Entry, now time.Time) bool {
 	switch {
-	case e.Pending, e.Muted, other.Muted, e.Kind == Paused:
+	case e.Pending, e.PartOf != "", e.Muted, other.Muted, e.Kind == Paused:
 		return false
 	case e.Kind == Failing, e.Kind == Braked:
 		return true

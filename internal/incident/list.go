@@ -50,10 +50,11 @@ type Entry struct {
 	EndedAt    time.Time `json:",omitzero"`
 
 	// PartOf is the id of the incident that was announced instead. JoinedCount is the last count that this has covered.
-	PartOf      string `json:",omitempty"`
-	JoinedCount int64  `json:",omitempty"`
-	Deferred    bool   `json:",omitempty"` // its queue may be about to have an incident
-	SteadyFor   int64  `json:",omitempty"` // minutes in which it may have grown at its first rate
+	PartOf      string    `json:",omitempty"`
+	JoinedCount int64     `json:",omitempty"`
+	Began       time.Time `json:",omitzero"`  // a queue's trouble, which may be before anybody could tell
+	Deferred    bool      `json:",omitempty"` // its queue may be about to have an incident
+	SteadyFor   int64     `json:",omitempty"` // minutes in which it may have grown at its first rate
 
 	Told map[string]Told `json:",omitempty"` // by receiver
 }

@@ -23,6 +23,7 @@ type Verdict struct {
 
 	Answered, Unreachable bool // about its broker
 
+	Began     time.Time
 	Dismissal string // if it is set, an alert ends at once
 	Unwatched bool
 	Busy      bool // its consumers have had messages lately
@@ -119,12 +120,13 @@ func (o observer) dismiss(key, why string) {
 func (o observer) raiseConsumer(v Verdict) {
 	key := v.consumerKey()
 	event := ""
-	if e := o.announced(key); e != nil && !v.isNewsAfter(e, o.now) {
+	if e := o.announced(key); e != nil && e.PartOf == "" && !v.isNewsAfter(e, o.now) {
 		event = e.Event
 	}
 	o.raise(key, v.Source, v.Incident)
 	e := o.list.Open[key]
 	e.Event = cmp.Or(event, e.Event+v.Reminder)
+	e.Began = cmp.Or(e.Began, v.Began)
 	if v.Due && !e.isPartOf(o.list.Open[v.holdKey()]) {
 		e.Pending = false
 	}
@@ -132,7 +134,7 @@ func (o observer) raiseConsumer(v Verdict) {
 
 // isPartOf reports whether a hold has begun at about the same time. Its notification says more, since it has the error.
 func (e *Entry) isPartOf(hold *Entry) bool {
-	if hold == nil || e.Kind != Failing && e.Kind != Stuck {
+	if hold == nil || e.Kind != Failing && e.Kind != Stuck && e.Kind != FallingBehind {
 		return false
 	}
 	return hold.Since.After(e.Since.Add(-queueDelay)) && hold.Since.Before(e.Since.Add(time.Minute))

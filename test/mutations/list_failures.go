@@ -82,6 +82,22 @@ var failureStoreMutations = []mutation{
 		pkg:  "internal/app", test: "TestDrainGuard_leaves_what_was_not_stored",
 	},
 	{
+		name: "incident-is-learnt", part: store,
+		harm: "Serve learns a hang as normal, and misses a later one.",
+		file: "internal/rules/queuestate/limit.go",
+		from: "h.Tainted = h.Tainted || abnormal",
+		to:   "h.Tainted = false",
+		pkg:  "internal/rules/queuestate", test: "TestAStoppageIsAnnouncedWithinFourMinutesEachTime",
+	},
+	{
+		name: "one-success-ends-the-wait", part: store,
+		harm: "Serve calls a crash loop over when one message succeeds.",
+		file: "internal/rules/queuestate/backlog.go",
+		from: "if !finished.Known() && shrunk > 0 && !r.alarmed {",
+		to:   "if gone > 0 {",
+		pkg:  "internal/rules/queuestate", test: "TestAnIncidentWithSomeSuccessesHasNoFalseEnd/a_crash_loop",
+	},
+	{
 		name: "absent-counter-is-zero", part: store,
 		harm: "Serve calls a healthy consumer of AMQP 1.0 stuck.",
 		file: "internal/app/serve_queue_totals.go",

@@ -17,6 +17,7 @@ var meanings = map[string]string{
 	"HOLDFAST_STORE":           "default of `--store`",
 	"DATABASE_URL":             "used if nothing else names a database",
 	"HOLDFAST_MANAGEMENT":      "default of `--management`",
+	"HOLDFAST_WEBHOOK":         "default of `serve --webhook`",
 	"HOLDFAST_PROMETHEUS":      "default of `--prometheus`",
 	"HOLDFAST_CONFIG":          "the configuration file of `serve`. Commands that read the failure store find it there too, and `doctor` checks its brokers",
 	"HOLDFAST_LISTEN":          "default of `--listen`",

@@ -167,3 +167,52 @@ func TestABrakeClaimsNoBacklogThatWasNotCounted(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestOneStaleCountDoesNotEndALoop(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(1800, func(s *site) {
+			if s.second%600 < 540 {
+				s.totals.Delivered += 2
+				s.totals.Redelivered += 2
+				prompt(1)(s)
+			}
+		})
+		s.want(t, "failing")
+	})
+}
+
+func TestAConsumerThatServeHasNeverSeenIsMissedIfItLeftLately(t *testing.T) {
+	for name, c := range map[string]struct {
+		log   []partitionLog
+		kinds []string
+	}{
+		"a group that has just left":                                  {[]partitionLog{{end: 530, commit: 500}}, []string{"stalled"}},
+		"a group that left long ago":                                  {[]partitionLog{{end: 90_000, commit: 500}}, nil},
+		"a queue that was empty, on a broker that shows no consumers": {nil, []string{"stuck"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(name)
+			s.guessed = true
+			s.noAcknowledgements = true
+			s.partitions = c.log
+			s.consumers = map[bool]int64{true: incident.Unknown}[c.log == nil]
+			s.run(180, func(s *site) { s.arrive(2, 1) })
+			s.want(t, c.kinds...)
+		})
+	}
+}
+
+func TestTheRecoveryFromAHoldIsNoSecondAlarm(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, prompt(1))
+		s.held = 40
+		s.run(900, func(s *site) {
+			s.ready++
+			s.retry()
+		})
+		s.run(1000, prompt(1))
+		s.held = 0
+		s.run(1500, prompt(1))
+		s.want(t, "held", "over")
+	})
+}

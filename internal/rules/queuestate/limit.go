@@ -155,6 +155,7 @@ func (q *Queue) follow(now time.Time) {
 	wait := t.Waits.longest()
 	excused := f.state == Paused || j.isSilenced(f)
 	switch {
+	case t.NeverConsumed: // its wait counts if it turns out to have a service
 	case excused:
 		t.ExcusedAt = now
 		t.Alarm.end(now)

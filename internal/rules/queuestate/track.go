@@ -33,7 +33,8 @@ type Track struct {
 	Ignored bool             `json:",omitempty"` // likewise
 
 	// NeverConsumed is true until a queue that may have no service is seen to have one.
-	NeverConsumed bool `json:",omitempty"`
+	NeverConsumed bool  `json:",omitempty"`
+	FirstBacklog  int64 `json:",omitempty"`
 
 	// These are the broker's last answer. Nobody waits for Passed of Ready.
 	AnsweredAt             time.Time `json:",omitzero"`
@@ -128,6 +129,7 @@ func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (
 	t.Ignored = seen.Ignored
 	t.Limits = cmp.Or(seen.Limits, t.Limits)
 	sizeBefore := t.backlog()
+	isFirstAnswer := t.AnsweredAt.IsZero()
 	q.obeyAcceptance()
 	q.Glance(seen, now)
 	if t.Trouble == incident.Deleted {
@@ -142,14 +144,24 @@ func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (
 	case t.Trouble == incident.Uncounted:
 		q.waitForReplicas(now)
 	}
-	shrunk := seen.Consumers == incident.Unknown && t.backlog() < sizeBefore
-	t.NeverConsumed = mayHaveNoService && seen.Consumers <= 0 && counted.Done == 0 && !shrunk
+	if isFirstAnswer {
+		t.FirstBacklog = t.backlog()
+	}
+	t.NeverConsumed = mayHaveNoService && seen.Consumers <= 0 && counted.Done == 0 && !t.suggestsService(sizeBefore)
 	if q.pauseHolds(now) {
 		t.Progress = progress{}
 	}
 	q.follow(now)
 	q.addToMinute(counted, reported, now)
 	return ended
+}
+
+// suggestsService is for a queue on which no consumer shows. If its backlog doubles soon, somebody has emptied it lately.
+func (t *Track) suggestsService(sizeBefore int64) bool {
+	blind := t.Consumers == incident.Unknown
+	wasConsumed := t.Baseline != nil && t.Baseline.Finished.Or(0) > t.Baseline.Redelivered
+	doubled := t.backlog() > 2*t.FirstBacklog && t.Waits.longest() < time.Hour
+	return blind && t.backlog() < sizeBefore || (blind || wasConsumed) && doubled
 }
 
 func (t *Track) turnMinute(now time.Time) (ended Point) {

@@ -49,7 +49,7 @@ func (j *judge) verdict(f finding) incident.Verdict {
 	return incident.Verdict{
 		Source: j.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: s.Due, Reminder: f.reminder,
 		Answered: j.fresh || t.Trouble == incident.Uncounted, Unreachable: !j.fresh && t.Trouble == incident.Unreachable,
-		Dismissal: j.dismissal(f), Unwatched: !s.Watched, Busy: j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
+		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Busy: j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
 	}
 }
 

@@ -15,6 +15,8 @@ type waits struct {
 	Overdue    backlog     `json:",omitzero"` // retries that the broker has not returned
 	Requeued   backlog     `json:",omitzero"` // stands for the messages that circle beside healthy ones
 
+	RequeuedAt time.Time `json:",omitzero"`
+
 	// Overtaken is how many messages consumers keep while they finish later ones, as Celery keeps scheduled tasks.
 	Overtaken          int64 `json:",omitempty"`
 	UnsettledAtSuccess int64 `json:",omitempty"`
@@ -94,6 +96,9 @@ func (w *waits) noteRequeues(s step, r reading) {
 	var circling int64
 	goesOn := w.Requeued.size() > 0 && 4*s.requeued >= max(s.Done, minFailures)
 	if goesOn || s.requeued >= max(s.Done, minFailures) {
+		w.RequeuedAt = r.now
+	}
+	if quiet := r.now.Sub(w.RequeuedAt); quiet == 0 || r.alarmed && quiet < stuckAfter { // a busy broker repeats old statistics
 		circling = 1
 	}
 	w.Requeued.update(circling, optional.Counted(0), r)

@@ -141,13 +141,17 @@ func habits() map[string]func(*site) {
 			s.arrive(8*hour, 2000)
 			s.finish(2)
 		},
-		"standbys":                inBatches(3, 1, 3),
-		"a twentieth fail once":   withRetries(20),
-		"automatic commits":       onKafka(inBatches(1, 5, 1)),
-		"quiet transactions":      onKafka(prompt(480)),
-		"commits every 5 min":     onKafka(inBatches(2, 300, 1)),
-		"no membership":           onKafka(inBatches(2, 180, 0)),
-		"abandoned long ago":      onKafka(runsWhile(3, func(int64) bool { return false })),
+		"standbys":              inBatches(3, 1, 3),
+		"a twentieth fail once": withRetries(20),
+		"automatic commits":     onKafka(inBatches(1, 5, 1)),
+		"quiet transactions":    onKafka(prompt(480)),
+		"commits every 5 min":   onKafka(inBatches(2, 300, 1)),
+		"no membership":         onKafka(inBatches(2, 180, 0)),
+		"abandoned long ago": onKafka(func(s *site) {
+			s.partitions[0] = partitionLog{end: 90_000, commit: 500}
+			s.consumers = 0
+			s.arrive(3, 1)
+		}),
 		"retired: replaced":       onKafka(runsWhile(3, func(second int64) bool { return second < day })),
 		"retired: passing":        onKafka(runsWhile(1, func(second int64) bool { return second/90 == 7 })),
 		"a rebalance every 5 min": onKafka(runsWhile(2, func(second int64) bool { return second%300 >= 30 })),

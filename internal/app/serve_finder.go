@@ -32,6 +32,7 @@ type foundQueues struct {
 	matched           map[string]matchedQueue // by name
 	deadLetterSources []string                // of the queues that it takes
 	failureSources                            // of all queues
+	left              []queues.FailureQueue   // all that it does not take
 	untaken           []console.Untaken       // only those with messages
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
 	err               error                   // why queues may be missing
@@ -72,6 +73,7 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 		}
 		switch {
 		case taker == nil && !draining:
+			found.left = append(found.left, q)
 			f.countUntaken(ctx, q, found)
 		case taker == f:
 			if !slices.Contains(f.named, q.Name) {
@@ -88,6 +90,17 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 	found.deadLetterSources = f.completeSources(found)
 	f.latest.Store(found)
 	return found
+}
+
+// recount renews the numbers of the last scan, without its list.
+func (f *queueFinder) recount(ctx context.Context) {
+	found := *f.current()
+	found.untaken = nil
+	for _, q := range found.left {
+		q.Counted = false
+		f.countUntaken(ctx, q, &found)
+	}
+	f.latest.Store(&found)
 }
 
 // completeSources adds the sources that the names of the queues suggest, and those of earlier scans. A list may be

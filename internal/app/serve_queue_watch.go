@@ -163,7 +163,8 @@ func (w *queueWatch) listing(look console.Look) incident.Listing {
 	l.Untaken = slices.DeleteFunc(l.Untaken, func(q incident.FailureQueue) bool {
 		return matchesAny(w.settings.ignored, q.Queue) || q.Source != "" && matchesAny(w.settings.ignored, q.Source)
 	})
-	if !w.onlyWatches || !l.Complete && len(l.Untaken) == 0 {
+	sawNothing := !l.Complete && len(l.Untaken)+len(w.failureSources().deadLetterQueues) == 0
+	if !w.onlyWatches || sawNothing || errors.Is(look.Unlisted, errNotScanned) {
 		return l
 	}
 	l.Old = map[string]int64{}

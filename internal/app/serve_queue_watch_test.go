@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -47,5 +48,28 @@ func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing
 		if len(got) != 1 || got[0].Ready != c.ready || got[0].Trouble != c.trouble {
 			t.Errorf("case %d: %+v, want %d ready", i, got, c.ready)
 		}
+	}
+}
+
+func TestQueueWatch_notices_new_dead_letters_between_two_incomplete_lists(t *testing.T) {
+	b := membroker.New()
+	t.Cleanup(func() { _ = b.Close() })
+	b.DeclareQueue("orders-dlq")
+	finder := &queueFinder{driver: b}
+	finder.neighbours = []*queueFinder{finder}
+	finder.latest.Store(&foundQueues{left: []queues.FailureQueue{{Name: "orders-dlq"}}, err: errors.New("no permission to list functions")})
+	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
+	w.onlyWatches = true
+	w.failureSources = func() failureSources { return failureSources{deadLetterQueues: []string{"orders-dlq"}} }
+	list := func() incident.Listing {
+		finder.recount(t.Context())
+		return w.listing(console.Look{Untaken: finder.current().untaken, Unlisted: finder.current().err})
+	}
+	list()
+	if err := b.Publish(t.Context(), broker.Target{Queue: "orders-dlq"}, &broker.Message{}); err != nil {
+		t.Fatal(err)
+	}
+	if l := list(); len(l.Untaken) != 1 || l.Old["orders-dlq"] != 0 {
+		t.Errorf("%+v", l)
 	}
 }

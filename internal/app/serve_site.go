@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // minCostlyScanInterval is for brokers on which a list takes paid calls for each queue.
@@ -141,9 +142,21 @@ func (s *Site) follow(ctx context.Context, b *siteBroker) {
 		for recorder.record(ctx, found, pause+b.monitor.cfg.Timeout) != nil && time.Now().Before(next) && ctx.Err() == nil {
 			wait.Sleep(ctx, time.Second)
 		}
+		b.recountUntil(ctx, next)
 		if !wait.Sleep(ctx, time.Until(next)) || ctx.Err() != nil {
 			return
 		}
+	}
+}
+
+// recountUntil is for SQS, where only new dead letters show that a service fails. A list is costly there, but a count is not.
+func (b *siteBroker) recountUntil(ctx context.Context, end time.Time) {
+	_, countsCheaply := b.finder.driver.(optional.TotalsCounter)
+	pause := max(b.monitor.cfg.Every, queueWatchInterval)
+	for countsCheaply && time.Until(end) > pause && wait.Sleep(ctx, pause) {
+		limited, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
+		b.finder.recount(limited)
+		cancel()
 	}
 }
 

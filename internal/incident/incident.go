@@ -205,7 +205,7 @@ func (in Incident) Ending() string {
 		return in.Dismissal
 	}
 	if in.Unchecked {
-		return "The queue was deleted, or serve no longer watches it"
+		return "The queue was deleted, or serve no longer watches it. Its messages may not have been processed"
 	}
 	if text, fixed := endings[in.Kind]; fixed {
 		if (text == caughtUp || in.Kind == Held) && in.Group != "" {

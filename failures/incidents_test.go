@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 var onCall = failures.Act{By: "oncall", Why: "test"}
@@ -387,4 +388,17 @@ func TestIncident_of_a_quiet_queue_that_fails_everything_is_one_alarm(t *testing
 		s.work(0, 0, func() { s.seen.Queues[0].Consumers = 0 })
 	}
 	s.heard(&s.hook, "stalled")
+}
+
+func TestQueue_takes_no_old_dead_letters_for_new_after_a_failed_list(t *testing.T) {
+	s := newIncidentSite(t)
+	listed := incident.Listing{Broker: "main", Untaken: []incident.FailureQueue{{Queue: "dead", Source: "orders", Messages: 78}}, Complete: true}
+	for _, l := range []incident.Listing{listed, {Broker: "main"}, listed} {
+		s.seen.Listings = []incident.Listing{l}
+		s.work(60, 0, func() {})
+	}
+	d, err := s.store.SourceQueues().Detail(t.Context(), incident.Survey{}, s.seen.Queues[0].Source, time.Hour)
+	if err != nil || len(d.History) == 0 || slices.ContainsFunc(d.History, func(p queuestate.Point) bool { return p.Failed > 0 }) {
+		t.Errorf("%+v, %v", d.History, err)
+	}
 }

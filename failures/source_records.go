@@ -119,6 +119,10 @@ func countDeadLetters(t *tx, listings []incident.Listing) map[incident.Source]in
 func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (minutes [][]any) {
 	deadLetters := countDeadLetters(t, seen.Listings)
 	for in, q := range all {
+		unlisted := func(l incident.Listing) bool { return l.Broker == in.Broker && !l.Complete && len(l.Untaken) == 0 }
+		if slices.ContainsFunc(seen.Listings, unlisted) { // or the old dead letters would be new in the next list
+			deadLetters[in] = max(deadLetters[in], q.Track.DeadLetters)
+		}
 		// A server that starts while its broker is down finds no queues to ask about.
 		if seen.Unreachable[in.Broker] && !q.Track.AskedAt.IsZero() && q.Track.Trouble != incident.Deleted {
 			q.Track.AskedAt = now

@@ -143,8 +143,16 @@ func (w *queueWatch) stillTracked(view *brokerView, tracked []string) []string {
 	}
 	return slices.DeleteFunc(slices.Clone(tracked), func(name string) bool {
 		q := view.listed[name]
-		return q == nil || view.Facts.RoleOf(q).Kept() || view.leadsToService[name]
+		return q == nil || view.keepsFailures(q) || view.leadsToService[name]
 	})
+}
+
+// keepsFailures is false for a work queue such as payment.failed, which looks like dead letters once its consumer has died.
+func (v *brokerView) keepsFailures(q *management.Queue) bool {
+	role := v.Facts.RoleOf(q)
+	exists := func(name string) bool { return v.listed[name] != nil }
+	onlyByName := role == doctor.RoleDead && !queuename.Conventional(q.Name, exists) && len(v.Facts.DeadLetterSources(v.VHost, q.Name)) == 0
+	return role.Kept() && !onlyByName
 }
 
 var errNoQueueList = errors.New("this broker does not list them: name them under queues, or let their consumers report")

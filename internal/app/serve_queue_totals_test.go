@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
@@ -63,5 +64,13 @@ func TestQueueWatch_asks_over_AMQP_if_the_broker_has_no_statistics(t *testing.T)
 	b := newListingBroker(t, "orders")
 	if q := watchOf(t, `default: {}`, b).poll(t.Context(), look, storedQueues{})[0]; q.Stalled() || b.questions.Load() != 1 {
 		t.Errorf("%+v after %d questions", q, b.questions.Load())
+	}
+}
+
+func TestQueueWatch_keeps_a_work_queue_that_is_named_for_failures(t *testing.T) {
+	look := lookAtRabbitMQ(management.Queue{Name: "client.errors", Ready: 9}, management.Queue{Name: "orders.dlq", Ready: 9})
+	w := watchOf(t, `default: {queues: ["*"]}`, membroker.New())
+	if got := namesOf(w.poll(t.Context(), look, storedQueues{tracked: []string{"client.errors", "orders.dlq"}})); got != "client.errors" {
+		t.Errorf("it watches %q", got)
 	}
 }

@@ -148,9 +148,15 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 	asking.Wait()
 	survey.Queues = slices.Concat(found...)
 	for i, w := range watches {
+		isWatched := func(name string) bool {
+			return slices.ContainsFunc(found[i], func(q incident.Queue) bool { return q.Queue == name })
+		}
+		if listing := &survey.Listings[i]; w.onlyWatches { // its state says more
+			listing.Untaken = slices.DeleteFunc(listing.Untaken, func(q incident.FailureQueue) bool { return isWatched(q.Queue) })
+		}
 		if all, examined := survey.Findings[w.Name]; examined {
 			survey.Findings[w.Name] = slices.DeleteFunc(all, func(f incident.DoctorFinding) bool {
-				isEvidence := f.OfState && slices.ContainsFunc(found[i], func(q incident.Queue) bool { return q.Queue == f.Queue })
+				isEvidence := f.OfState && isWatched(f.Queue)
 				return !f.Acute && !isEvidence || f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
 			})
 		}

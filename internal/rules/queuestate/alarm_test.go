@@ -134,6 +134,10 @@ func TestAnAbsentCounterIsNotZero(t *testing.T) {
 			s.consumers = incident.Unknown
 			s.totals.Unsettled = 10 * min(s.second/faultAt, 1)
 		}, []string{"stuck"}, "10 messages"},
+		"all are received, and none is deleted": {func(s *site) {
+			s.consumers = incident.Unknown
+			s.totals.Unsettled = max(s.second-faultAt, 0) / 5
+		}, []string{"stuck"}, "has not shrunk"},
 		"another library dies": {func(s *site) {
 			s.consumers = incident.Unknown
 			s.ready = max(s.second-faultAt, 0)
@@ -215,4 +219,29 @@ func TestTheRecoveryFromAHoldIsNoSecondAlarm(t *testing.T) {
 		s.run(1500, prompt(1))
 		s.want(t, "held", "over")
 	})
+}
+
+func TestMessagesThatVanishAreNoRecovery(t *testing.T) {
+	for name, act := range map[string]func(*site){
+		"they are purged": func(s *site) { s.consumers = 0 },
+		"they become dead letters, on a broker without counters": func(s *site) {
+			s.consumers = incident.Unknown
+			s.noAcknowledgements = true
+			s.deadLetters = s.second / 10
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, func(s *site) {
+				s.run(1200, func(s *site) {
+					s.ready = max(1-s.second/faultAt, 0) * 50
+					act(s)
+				})
+				if len(s.announced) != 1 {
+					t.Errorf("%v: %+v", s.announced, s.status)
+				}
+				s.run(1800, prompt(1))
+				s.want(t, s.announced[0], "over")
+			})
+		})
+	}
 }

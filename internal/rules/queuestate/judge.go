@@ -216,6 +216,8 @@ func (j *judge) well() finding {
 		return finding{state: Flowing, reason: "Its consumers finish messages"}
 	case s.FailedPerMinute >= minFailures:
 		return finding{state: Failing, kind: incident.Failing, reason: "Every attempt of the last minute has failed"}
+	case j.onlyFailuresShow():
+		return finding{state: Unknown, reason: onlyFailuresText}
 	case s.Backlog > 0:
 		return j.wellWithBacklog()
 	case s.Retrying > 0 || s.Held > 0:

@@ -42,6 +42,9 @@ type Track struct {
 	Passed                 int64     `json:",omitempty"`
 	Baseline               *baseline `json:",omitempty"`
 
+	DeadLetters  int64     `json:",omitempty"`
+	DeadLetterAt time.Time `json:",omitzero"`
+
 	Progress   progress
 	MovedAfter time.Time `json:",omitzero"` // a consumer has had a message after then
 
@@ -130,6 +133,7 @@ func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (
 	t.Limits = cmp.Or(seen.Limits, t.Limits)
 	sizeBefore := t.backlog()
 	isFirstAnswer := t.AnsweredAt.IsZero()
+	t.noteDeadLetters(deadLetters, now)
 	q.obeyAcceptance()
 	q.Glance(seen, now)
 	if t.Trouble == incident.Deleted {
@@ -154,6 +158,13 @@ func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (
 	q.follow(now)
 	q.addToMinute(counted, reported, now)
 	return ended
+}
+
+func (t *Track) noteDeadLetters(n int64, now time.Time) {
+	if n > t.DeadLetters && !t.AnsweredAt.IsZero() {
+		t.DeadLetterAt = now
+	}
+	t.DeadLetters = n
 }
 
 // suggestsService is for a queue on which no consumer shows. If its backlog doubles soon, somebody has emptied it lately.

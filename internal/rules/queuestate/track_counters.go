@@ -66,6 +66,7 @@ func (t *Track) updateWaits(s step, finished optional.Count, r reading) {
 	w, totals := &t.Waits, cmp.Or(t.Baseline, &baseline{})
 	if w.CountedAt.IsZero() {
 		w.UnsettledAtSuccess = totals.Unsettled
+		w.UsualInFlight = totals.Unsettled
 	}
 	w.CountedAt = r.now
 	t.Passed = w.updatePartitions(totals.Partitions, r)
@@ -74,9 +75,9 @@ func (t *Track) updateWaits(s step, finished optional.Count, r reading) {
 		return
 	}
 	w.noteOvertaken(t.Ready, totals.Unsettled, s, r.alarmed)
-	size, before := t.Ready+totals.Unsettled-w.Overtaken, w.Queue.size()
-	if !t.countsAcknowledgements() && t.Ready == 0 && (size < before || size > before && !r.alarmed) {
-		finished = optional.Counted(before) // consumers take all that comes, and nothing says that they still have the same
+	size := t.Ready + totals.Unsettled - w.Overtaken
+	if !t.countsAcknowledgements() && t.Ready == 0 {
+		finished = cmp.Or(w.guessTurnover(size, r.alarmed), finished)
 	}
 	w.Queue.update(size, finished, r)
 	w.Overdue.update(totals.Overdue, optional.Count{}, r)

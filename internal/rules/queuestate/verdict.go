@@ -81,7 +81,7 @@ func (q *Queue) isAcceptable() bool {
 func (j *judge) hasCaughtUp(f finding) bool {
 	returning := j.status.Held > 0 && !j.lasted(j.Track.Alarm.DueAt, heldReturnTime)
 	seen := f.state != Unknown || j.fresh
-	return seen && f.state != Failing && !returning && (j.status.Wait() <= j.limit/2 || j.limit > j.Track.Alarm.Limit && j.status.Wait() < j.limit)
+	return seen && f.state != Failing && !returning && j.vanishing().state == "" && (j.status.Wait() <= j.limit/2 || j.limit > j.Track.Alarm.Limit && j.status.Wait() < j.limit)
 }
 
 // untilCaughtUp keeps an alarm on after its cause has gone.
@@ -104,7 +104,28 @@ func (j *judge) untilCaughtUp(f finding) finding {
 	return f
 }
 
+// vanishing is for a wait that has ended without a sign of work.
+func (j *judge) vanishing() finding {
+	t, s := &j.Track, &j.status
+	switch {
+	case t.countsAcknowledgements() && s.Consumers == 0 && s.LastSuccess.Before(t.Alarm.Since.Add(-settleTime)) && j.limit <= t.Alarm.Limit:
+		return finding{state: NoConsumer, kind: incident.Stalled, since: t.Alarm.Since, reason: "Its messages have gone unfinished, and still nobody consumes it"}
+	case j.onlyFailuresShow():
+		return finding{state: Failing, kind: incident.Failing, since: t.Alarm.Since, reason: onlyFailuresText}
+	}
+	return finding{}
+}
+
+const onlyFailuresText = "Messages become dead letters. Nothing says whether others succeed"
+
+func (j *judge) onlyFailuresShow() bool {
+	return j.Track.Baseline != nil && !j.Track.countsAcknowledgements() && len(j.reporting) == 0 && j.now.Sub(j.Track.DeadLetterAt) < 2*maxGap
+}
+
 func (j *judge) catchingUp() finding {
+	if f := j.vanishing(); f.state != "" {
+		return f
+	}
 	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: j.Track.Alarm.Since, advice: "Wait until it has caught up"}
 	f.reason = "It works again, and still has " + j.waiting() + j.oldest()
 	if j.status.Held > 0 {

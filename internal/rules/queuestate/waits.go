@@ -17,6 +17,8 @@ type waits struct {
 
 	RequeuedAt time.Time `json:",omitzero"`
 
+	UsualInFlight int64 `json:",omitempty"` // on a broker that counts no acknowledgements
+
 	// Overtaken is how many messages consumers keep while they finish later ones, as Celery keeps scheduled tasks.
 	Overtaken          int64 `json:",omitempty"`
 	UnsettledAtSuccess int64 `json:",omitempty"`
@@ -89,6 +91,18 @@ func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {
 	if !alarmed || unsettled < w.UnsettledAtSuccess {
 		w.UnsettledAtSuccess = unsettled
 	}
+}
+
+// guessTurnover is for consumers that take all that comes. While the number in flight varies as usual, they have other messages each time.
+func (w *waits) guessTurnover(inFlight int64, alarmed bool) optional.Count {
+	before := w.Queue.size()
+	if inFlight < before && !alarmed {
+		w.UsualInFlight = max(before, w.UsualInFlight*9/10)
+	}
+	if inFlight == before || alarmed && inFlight > before || inFlight > w.UsualInFlight*5/4 {
+		return optional.Count{}
+	}
+	return optional.Counted(before)
 }
 
 // noteRequeues takes more redeliveries than successes for a message that never ends.

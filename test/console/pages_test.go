@@ -79,7 +79,7 @@ func TestEmptyPagesSayWhatToDo(t *testing.T) {
 	testenv.Eventually(t, patience, "the broker's numbers", func() bool { return strings.Contains(c.do("GET outages").body, "watches 3 queues") })
 	testenv.Eventually(t, patience, "the server has started", func() bool {
 		status, err := w.store.Status(t.Context())
-		return err == nil && len(status.Places) == len(queues)
+		return err == nil && len(status.Places) == len(queues) && len(status.Troubles()) == 0
 	})
 	for i, text := range []string{
 		"no queue needs attention", "No failed messages in the store", "No failed messages in the store", "No plans yet", "No queue has failed messages", "No message is held",

@@ -23,7 +23,7 @@ func Of(err error) (text, cause string) {
 			cause = ""
 		}
 	}()
-	return fingerprint.Named(GroupName(err), err.Error()), causeText(err)
+	return fingerprint.Named(GroupName(err), WithoutPasswords(err.Error())), WithoutPasswords(causeText(err))
 }
 
 // causeText returns the first text in err's chain that differs from err's own, such as the cause of a verdict's cause.

@@ -116,3 +116,19 @@ func TestInGroup(t *testing.T) {
 		t.Error("the name has changed the result")
 	}
 }
+
+func TestOf_masks_the_password_of_a_URL_and_keeps_the_group(t *testing.T) {
+	for raw, want := range map[string]string{
+		"no answer from postgres://app:s3@cret@db/shop": "no answer from postgres://app:xxxxx@db/shop",
+		"redis://:secret@cache:6379 is down":            "redis://:xxxxx@cache:6379 is down",
+		"GET http://api:8080/users/a@example.com: 404":  "GET http://api:8080/users/a@example.com: 404",
+	} {
+		err := fmt.Errorf("saving: %w", errors.New(raw))
+		if text, cause := errortext.Of(err); text != "saving: "+want || cause != want {
+			t.Errorf("%q, caused by %q", text, cause)
+		}
+		if errortext.Fingerprint(err) != broker.Fingerprint(err.Error()) {
+			t.Errorf("%q has changed its group", raw)
+		}
+	}
+}

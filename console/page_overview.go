@@ -100,7 +100,8 @@ func (page overviewPage) showsCauseOf(in incident.Incident) bool {
 	if i < 0 {
 		return false
 	}
-	return page.Queues[i].Hold.Held >= minMessages || slices.ContainsFunc(page.Failures, func(f advisedGroup) bool {
+	outageLeads := page.Top == nil && page.Queues[i].Hold.Held >= minMessages // a parked sample would lead in its place
+	return outageLeads || slices.ContainsFunc(page.Failures, func(f advisedGroup) bool {
 		current := f.Spans[failures.Source(at)].LastAt.After(in.Since.Add(-time.Minute))
 		return current && f.urgency() == urgencyHigh && f.Queues[at.Queue] >= minMessages
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -60,7 +61,9 @@ func (r route) forReports() route          { r.takesReport = true; return r.only
 func (r route) noAPI() route               { r.servesAPI = false; return r }
 func (r route) onlyAPI() route             { r.servesHTML = false; return r }
 
-func routes() []route {
+func routes() []route { return slices.Concat(messageRoutes(), queueRoutes(), siteRoutes()) }
+
+func messageRoutes() []route {
 	list := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
 	options := []string{"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk", "patience", "leave_doubtful", "refuse_key", "expiration"}
 	planned := append([]string{"kind", "q", "number", "limit", "change"}, options...)
@@ -115,7 +118,11 @@ func routes() []route {
 		newRoute("POST /plans/{plan}/cancel", Operator, cancelPlan, "Cancel a plan", "why"),
 		newRoute("POST /plans/{plan}/rate", Operator, setRate, "Change the rate of a plan", "rate", "why"),
 		newRoute("POST /plans/{plan}/undo", Operator, undoPlan, "Undo a discard", "why"),
+	}
+}
 
+func queueRoutes() []route {
+	return []route{
 		newRoute("GET /queues", Reader, showQueues, "The queues, their consumers and their failures").withPage("queues"),
 		newRoute("GET /queues.csv", Reader, queuesCSV, "All queues as CSV"),
 		newRoute("GET /queue", Reader, showQueue, "One queue: its state, its replicas and its history", "broker", "queue", "hours").withPage("queue"),
@@ -133,6 +140,11 @@ func routes() []route {
 		newRoute("POST /consumers", Operator, receiveReport, "For consumers, also with the role reporter: report, and get the queue's settings").forReports(),
 		newRoute("GET /outages", Reader, showOutages, "Held messages, and queues that nobody consumes").withPage("outages"),
 		newRoute("POST /outages/resume", Operator, resumeHold, "End a hold early", "broker", "queue", "why", "accept_risk"),
+	}
+}
+
+func siteRoutes() []route {
+	return []route{
 		newRoute("GET /outbox", Reader, showOutbox, "The outbox, and the messages that are set aside").withPage("outbox").allQueues(),
 		newRoute("POST /outbox/rearm", Operator, rearmOutboxRows, "Publish failed rows of the outbox again", "row", "why").allQueues(),
 		newRoute("GET /doctor", Reader, showFindings, "The doctor's findings, and the map of the queues", "queue").withPage("findings").allQueues(),

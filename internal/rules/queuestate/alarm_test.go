@@ -1,6 +1,8 @@
 package queuestate
 
 import (
+	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -244,4 +246,20 @@ func TestMessagesThatVanishAreNoRecovery(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAnIncidentOfAnEarlierReleaseGoesOn(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.finished = 70
+		s.run(600, piling)
+		stored := fmt.Sprintf(`{"AskedAt":%[1]q,"AnsweredAt":%[1]q,"Ready":600,"Consumers":1,"Baseline":{"Finished":70,"At":%[1]q},"Progress":{"LastSuccess":%[2]q,"OccupiedSince":%[2]q}}`,
+			s.now().Add(-time.Minute).Format(time.RFC3339), s.now().Add(-10*time.Minute).Format(time.RFC3339))
+		s.queue.Track = Track{}
+		err := json.Unmarshal([]byte(stored), &s.queue.Track)
+		if written, _ := json.Marshal(s.queue.Track); err != nil || !strings.Contains(string(written), `"Finished":70,`) {
+			t.Fatalf("%s, %v", written, err)
+		}
+		s.run(1200, piling)
+		s.want(t, "stuck")
+	})
 }

@@ -96,6 +96,9 @@ type progress struct {
 	Run         failureRun `json:",omitzero"`
 	Steps       []step     `json:",omitempty"` // of the last rateWindow
 	Circle      circle     `json:",omitzero"`
+
+	// These are the clocks of release 0.0.5. The first wait begins with them, so that an upgrade ends no alert.
+	OccupiedSince, QueuedSince, UnattendedSince, GrowingSince time.Time `json:",omitzero"`
 }
 
 // circle sums the looks in a row at which a delay queue has got as many messages as were acknowledged.
@@ -137,6 +140,15 @@ func (r *failureRun) hasLasted() bool {
 }
 
 const rateWindow = time.Minute
+
+// takeOldClocks returns since when release 0.0.5 has seen messages wait, or zero.
+func (p *progress) takeOldClocks() (since time.Time) {
+	for _, clock := range []*time.Time{&p.OccupiedSince, &p.QueuedSince, &p.UnattendedSince, &p.GrowingSince} {
+		since = earlier(since, *clock)
+		*clock = time.Time{}
+	}
+	return since
+}
 
 func (p *progress) addStep(s step) {
 	p.Run.add(s)

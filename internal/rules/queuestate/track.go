@@ -134,6 +134,7 @@ func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (
 	sizeBefore := t.backlog()
 	isFirstAnswer := t.AnsweredAt.IsZero()
 	t.noteDeadLetters(deadLetters, now)
+	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, t.Progress.takeOldClocks())
 	q.obeyAcceptance()
 	q.Glance(seen, now)
 	if t.Trouble == incident.Deleted {

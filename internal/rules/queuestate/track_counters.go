@@ -27,6 +27,7 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 		s.Done = reported.Done
 	}
 	t.updateWaits(s, finished, r)
+	t.Waits.applyInherited()
 	s.Backlog = t.backlog()
 	if steps := t.Progress.Steps; len(steps) > 0 {
 		s.Arrived = s.Backlog - steps[len(steps)-1].Backlog

@@ -9,6 +9,7 @@ import (
 // waits has the places in which the messages of a queue can wait.
 type waits struct {
 	CountedAt time.Time `json:",omitzero"`
+	Inherited time.Time `json:",omitzero"` // the messages of the next count have waited since then
 
 	Queue      backlog     `json:",omitzero"` // unless it has partitions
 	Partitions []partition `json:",omitempty"`
@@ -51,6 +52,18 @@ func (w *waits) longest() (wait time.Duration) {
 		wait = max(wait, p.wait(w.CountedAt))
 	}
 	return wait
+}
+
+func (w *waits) applyInherited() {
+	if w.Inherited.IsZero() {
+		return
+	}
+	for _, p := range w.places() {
+		if len(p.Arrivals) > 0 {
+			p.Arrivals[0].At = w.Inherited.Unix()
+		}
+	}
+	w.Inherited = time.Time{}
 }
 
 // updatePartitions returns how many old records it has left out. A group that has no commit in a partition may have started

@@ -35,6 +35,7 @@ var forms = map[string][]string{
 	"prometheus": {"http://svc:PW@127.0.0.1:1", "http://127.0.0.1:1/?token=PW", "svc:PW@127.0.0.1:1"},
 	"http":       {"http://svc:PW@127.0.0.1:1/orders", "svc:PW@127.0.0.1:1"},
 	"serve":      {"http://svc:PW@127.0.0.1:1", "http://127.0.0.1:1/?token=PW"},
+	"webhook":    {"http://127.0.0.1:1/services/PW", "http://127.0.0.1:1/?sig=PW", "svc:PW@127.0.0.1:1"},
 	"health-url": {"http://svc:PW@127.0.0.1:1/orders", "svc:PW@127.0.0.1:1"},
 }
 
@@ -83,6 +84,9 @@ func tryPasswordsInFlags(t *testing.T, sample bool) {
 					tried[flag.Name]++
 					given := strings.ReplaceAll(form, "PW", password)
 					args := slices.Concat(strings.Fields(name), strings.Fields(needed[name]), []string{"--" + flag.Name, given})
+					if flag.Name == "webhook" {
+						args = append(args, "--test-webhooks")
+					}
 					wantNoPassword(t, args, nil)
 				}
 			}

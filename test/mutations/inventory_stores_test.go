@@ -42,6 +42,7 @@ var storeInventory = inventory{
 		"failures/restore_servers.go serverHistory.followOlder": onlyServers,
 		"failures/server_incidents.go incidentWatcher.announce": "it prunes incidents, which hold no message",
 		"failures/source_records.go sourceRecords.save":         onlyMeasurements,
+		"console/queue_poller.go queuePoller.noteHolding":       onlyMeasurements,
 		"failures/source_records.go pruneSources":               onlyMeasurements,
 		"failures/source_states.go sourceQueues.SaveReplicas":   onlyMeasurements,
 

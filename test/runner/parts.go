@@ -28,7 +28,8 @@ const (
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
 		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|^TestFailedEdit_changes_nothing$|" +
-		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again|^TestOnlyAFailureThatTheMutationCausesCounts$|^TestAWeekOf"
+		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again|^TestOnlyAFailureThatTheMutationCausesCounts$|^TestAWeekOf|" +
+		"^TestTheConsumerGuideCompiles|^TestServe_webhook_has_a_link_|^TestEveryFaultOfTheWiring"
 )
 
 // slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.

@@ -54,6 +54,9 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.MaxWait = w.settings.maxWaitOf(name)
 		q.Ignored = matchesAny(w.settings.ignored, name)
 		view.describe(q)
+		if w.lost {
+			q.Ready = incident.Unknown
+		}
 		if q.Ready == incident.Unknown || watched[name] >= usesHoldfast {
 			toAsk = append(toAsk, q)
 		}

@@ -45,6 +45,7 @@ type queueWatch struct {
 	onlyWatches bool
 	oldLetters  map[string]int64
 
+	lost      bool          // the server cannot connect, whatever the management API says
 	holdPause time.Duration // between two questions about a hold, where those are costly
 
 	pace     askingPace
@@ -113,10 +114,13 @@ func (s *Site) watchQueues() {
 
 func watchWith(server *failures.Server, store *failures.Store, watches []*queueWatch) {
 	server.WatchQueues(func(ctx context.Context, failed []incident.Source) incident.Survey {
+		for _, w := range watches {
+			w.lost = hasLost(server, w.Name)
+		}
 		survey := surveyQueues(ctx, store, watches, failed)
 		for _, w := range watches {
 			answered := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool { return q.Broker == w.Name && q.Ready != incident.Unknown })
-			survey.Unreachable[w.Name] = !answered && (hasLost(server, w.Name) || w.isBlind())
+			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind())
 		}
 		return survey
 	})

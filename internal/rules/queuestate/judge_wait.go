@@ -39,7 +39,15 @@ func (j *judge) isLate() bool { return j.isFollowed() && j.lateness(j.latest()) 
 
 // stands reports whether nothing has left p for longer than is usual.
 func (j *judge) stands(p place) bool {
-	return j.isFollowed() && p.size() > 0 && j.Track.Waits.CountedAt.Sub(p.standsSince()) >= min(j.limit, max(stuckAfter, j.limit*2/3))
+	return j.isFollowed() && p.size() > 0 && j.Track.Waits.CountedAt.Sub(j.standsSince(p)) >= min(j.limit, max(stuckAfter, j.limit*2/3))
+}
+
+// standsSince ignores commits that only follow the copy for a retry.
+func (j *judge) standsSince(p place) time.Time {
+	if p.partition == nil {
+		return p.standsSince()
+	}
+	return earlier(p.standsSince(), later(p.since(), j.status.LastSuccess))
 }
 
 func (j *judge) oldest() string {
@@ -87,7 +95,7 @@ func (j *judge) delayed() finding {
 }
 
 func (j *judge) stuck(p place) finding {
-	f := finding{state: Stuck, kind: incident.Stuck, since: p.standsSince(), due: j.isLate()}
+	f := finding{state: Stuck, kind: incident.Stuck, since: j.standsSince(p), due: j.isLate()}
 	age, messages := textfmt.Age(j.now.Sub(f.since)), textfmt.Amount(p.size(), "message")
 	switch {
 	case p.backlog == &j.Track.Waits.Overdue:

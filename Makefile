@@ -105,9 +105,10 @@ vulnerabilities: ## look for known vulnerabilities; needs the network
 build: ## build bin/holdfast
 	go build -ldflags '-X $(module)/internal/cli.version=$(version)' -o bin/holdfast ./cmd/holdfast
 
-packages: ## build the packages for Python and Node, for this machine, into bin/packages
+packages: ## build the packages for Python and Node, for this machine, into bin/packages; TARGETS=linux/amd64 adds platforms
 	rm -rf bin/packages
 	go run ./packages/pack
+	for target in $(TARGETS); do go run ./packages/pack -target $$target || exit; done
 
 release: ## build all that people download into dist/; needs VERSION=v1.2.3
 	rm -rf dist

@@ -70,6 +70,7 @@ func (j *job) onSettled(err error) {
 	case err == nil:
 		s.consumer.timeouts.recordSettled(j.facts.Took)
 		j.reportReplayOutcome() // first, because the session may end once nothing is in flight
+		j.reportParked()
 		j.recordFate(j.decision.Fate)
 		j.emitFate()
 	case errors.Is(err, broker.ErrRefused), errors.Is(err, broker.ErrUnrouted):
@@ -234,6 +235,12 @@ func (j *job) emitFate() {
 	}
 	j.session.consumer.emit(ev)
 	j.span.end(ev)
+}
+
+func (j *job) reportParked() {
+	if c := j.session.consumer; j.decision.Fate == broker.FatePark && c.service.OnParked != nil {
+		c.service.OnParked(j.delivery.Message(), j.decision.Reason, j.err)
+	}
 }
 
 // maxWatched bounds the name of a watched copy: a producer may have chosen it, and each outcome report repeats it.

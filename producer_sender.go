@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // maxUnconfirmed limits the messages in a producer's outlet. Calls that time out leave theirs
@@ -101,6 +102,9 @@ func (s *producerSender) sendSerially(ctx context.Context, key string, messages 
 		if ctx.Err() != nil {
 			return
 		}
+		if m.message.OrderingKey == "" { // here, an order costs a round trip for each message
+			handlercall.ReportSending(ctx)
+		}
 		err := s.broker.Publish(ctx, broker.Target{Queue: s.cfg.Queue, Exchange: s.cfg.Exchange, Key: key}, &m.message)
 		m.inDoubt = m.inDoubt || ctx.Err() != nil // the request was cut off
 		s.record(m, err)
@@ -127,6 +131,7 @@ func (s *producerSender) sendPipelined(ctx context.Context, outlet broker.Outlet
 			confirms <- confirm{m, err}
 		})
 	}
+	handlercall.ReportSending(ctx)
 	for waiting > 0 && (len(confirms) > 0 || ctx.Err() == nil) {
 		select {
 		case c := <-confirms:

@@ -40,7 +40,7 @@ type Symptom string
 const (
 	// Only a restart helps.
 	Hanging Symptom = "hanging" // its own loop no longer runs
-	Failed  Symptom = "failed"  // Run has returned an error
+	Failed  Symptom = "failed"  // Run has returned an error, or the program of a sidecar is broken
 
 	// No work can be done for now.
 	Credentials     Symptom = "credentials_refused" // the broker refuses the credentials

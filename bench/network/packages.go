@@ -16,41 +16,102 @@ import (
 
 const maxExtraMiB = 60
 
+var (
+	pythonPackage = packageContest{language: "Python", interpreter: python, extension: ".py", peer: "FastStream", publisher: "aio-pika", target: 1}
+	nodePackage   = packageContest{language: "Node", interpreter: "node", extension: ".js", peer: "amqplib", publisher: "amqplib", target: 0.9}
+)
+
 var packageCases = []benchCase{
-	{"python", packageContest{language: "Python", interpreter: python, extension: ".py", peer: "FastStream", target: 1}.measure},
-	{"node", packageContest{language: "Node", interpreter: "node", extension: ".js", peer: "amqplib", target: 0.9}.measure},
+	{"python", pythonPackage.measure},
+	{"python-middleware", pythonPackage.measureMiddleware},
+	{"python-publish-64", pythonPackage.publishing(64, 1)},
+	{"python-publish-1", pythonPackage.publishing(1, 0.8)},
+	{"node", nodePackage.measure},
+	{"node-middleware", nodePackage.measureMiddleware},
+	{"node-publish-64", nodePackage.publishing(64, 0.9)},
+	{"node-publish-1", nodePackage.publishing(1, 0.8)},
 }
 
-// packageContest compares the two programs of a folder in services.
+// packageContest compares the programs of a folder in services.
 type packageContest struct {
-	language, interpreter, extension, peer string
-	target                                 float64
+	language, interpreter, extension string
+	peer, publisher                  string // the other libraries
+	target                           float64
+
+	dir, binary, sources string // set by prepare
+}
+
+func (p packageContest) prepare(b *testbed) (packageContest, contest, error) {
+	var buildErr, installErr, pathErr error
+	p.binary, buildErr = b.holdfast()
+	p.dir, installErr = b.install("bench/network/services", strings.ToLower(p.language))
+	p.sources, pathErr = filepath.Abs("../../packages")
+	server, serverErr := newVirtualHost(b)
+	return p, contest{testbed: b, title: p.language, server: server, roundTrip: near, processes: true}, errors.Join(buildErr, installErr, pathErr, serverErr)
+}
+
+// program stores its process id in pid, unless that is nil.
+func (p packageContest) program(name string, pid *atomic.Int64, env ...string) consumer {
+	return func(ctx context.Context, c *contestant) error {
+		cmd := process(ctx, p.dir, append([]string{
+			"AMQP_URL=" + c.url, "QUEUE=" + c.queue, "COUNTER=" + c.counter.Name(),
+			"HOLDFAST_BINARY=" + p.binary, "PYTHONPATH=" + p.sources + "/python", "NODE_PACKAGE=" + p.sources + "/node",
+		}, env...), p.interpreter, strings.ReplaceAll(strings.ToLower(name), "-", "_")+p.extension)
+		cmd.Stderr = os.Stderr
+		if err := cmd.Start(); err != nil {
+			return err
+		}
+		if pid != nil {
+			pid.Store(int64(cmd.Process.Pid))
+		}
+		return cmd.Wait()
+	}
+}
+
+func (p packageContest) publishing(atOnce int, target float64) func(*testbed) ([]figure.Row, error) {
+	return func(b *testbed) ([]figure.Row, error) {
+		p, t, err := p.prepare(b)
+		if err != nil {
+			return nil, err
+		}
+		t.publishes = true
+		t.title += ", confirmed publishing, " + strconv.Itoa(atOnce) + " at a time"
+		env := "AT_ONCE=" + strconv.Itoa(atOnce)
+		r, err := t.run(p.program("publish_holdfast", nil, env), p.program("publish_"+p.publisher, nil, env))
+		if err != nil {
+			return nil, err
+		}
+		return []figure.Row{r.row(onDefaults, "holdfast-mq / "+p.publisher, 0, 1).Least(target), r.noise()}, nil
+	}
+}
+
+func (p packageContest) measureMiddleware(b *testbed) ([]figure.Row, error) {
+	p, t, err := p.prepare(b)
+	if err != nil {
+		return nil, err
+	}
+	without := p
+	name := "with / without"
+	if *earlier != "" {
+		without.binary = filepath.Join(*earlier, "bin", "holdfast")
+		without.sources = filepath.Join(*earlier, "packages")
+		name = "with / an earlier release without"
+	}
+	t.title += ", one middleware"
+	r, err := t.run(p.program("with_middleware", nil), without.program("with_holdfast", nil))
+	if err != nil {
+		return nil, err
+	}
+	return []figure.Row{r.row(onDefaults, name, 0, 1).Least(0.95), r.noise()}, nil
 }
 
 func (p packageContest) measure(b *testbed) ([]figure.Row, error) {
-	binary, buildErr := b.holdfast()
-	dir, installErr := b.install("bench/network/services", strings.ToLower(p.language))
-	sources, pathErr := filepath.Abs("../../packages")
-	server, serverErr := newVirtualHost(b)
-	if err := errors.Join(buildErr, installErr, pathErr, serverErr); err != nil {
+	p, t, err := p.prepare(b)
+	if err != nil {
 		return nil, err
 	}
-	program := func(library string, pid *atomic.Int64) consumer {
-		return func(ctx context.Context, c *contestant) error {
-			cmd := process(ctx, dir, []string{
-				"AMQP_URL=" + c.url, "QUEUE=" + c.queue, "COUNTER=" + c.counter.Name(),
-				"HOLDFAST_BINARY=" + binary, "PYTHONPATH=" + sources + "/python", "NODE_PACKAGE=" + sources + "/node",
-			}, p.interpreter, "with_"+strings.ToLower(library)+p.extension)
-			cmd.Stderr = os.Stderr
-			if err := cmd.Start(); err != nil {
-				return err
-			}
-			pid.Store(int64(cmd.Process.Pid))
-			return cmd.Wait()
-		}
-	}
 	var ourPID, peerPID atomic.Int64
-	r, err := contest{testbed: b, title: p.language, server: server, roundTrip: near, processes: true}.run(program("Holdfast", &ourPID), program(p.peer, &peerPID))
+	r, err := t.run(p.program("with_holdfast", &ourPID), p.program("with_"+p.peer, &peerPID))
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,6 +60,7 @@ type contest struct {
 	work      time.Duration
 	brief     bool // no A/A row, and the fewest rounds
 	processes bool // the handlers run in other processes
+	publishes bool // the contestants count their confirms, and need no backlog
 }
 
 // results has the rate of each consumer in each round. The last is a second instance of the first.
@@ -152,8 +154,7 @@ func (t contest) newContestant(consume consumer) (c *contestant, err error) {
 func (t contest) turn(c *contestant) (float64, error) {
 	for {
 		before := c.handled()
-		c.published = max(c.published, before+c.backlog)
-		if err := t.server.fill(c.queue, c.published); err != nil {
+		if err := t.refill(c); err != nil {
 			return 0, err
 		}
 		c.proxy.Freeze(false)
@@ -168,6 +169,15 @@ func (t contest) turn(c *contestant) (float64, error) {
 		}
 		c.backlog *= 2
 	}
+}
+
+func (t contest) refill(c *contestant) error {
+	if t.publishes {
+		c.published = math.MaxInt
+		return nil
+	}
+	c.published = max(c.published, c.handled()+c.backlog)
+	return t.server.fill(c.queue, c.published)
 }
 
 // rate watches c for d, or until its next message if it stalls.

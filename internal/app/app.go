@@ -17,10 +17,8 @@ const DefaultNamespace = "holdfast"
 // Config says which broker, and how its queues are named.
 type Config struct {
 	// URL is the broker's address with its credentials. It is never printed.
-	// embedded:DIR is a broker in this process that keeps everything in the
-	// folder DIR; with ?listen=127.0.0.1:4222 other processes of this machine can
-	// use it by the same embedded:DIR, and with ?sync=always a power loss costs
-	// nothing.
+	// embedded:DIR is a broker that keeps everything in the folder DIR, and runs in one
+	// of the processes that use it. With ?sync=always a power loss costs nothing.
 	URL string
 
 	// Namespace is [DefaultNamespace] when empty.

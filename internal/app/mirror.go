@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -17,8 +18,8 @@ import (
 // Each name is a queue or its dead-letter queue. Without names, it finds the queues.
 func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
 	b := k.Config.Watched()
-	if err := b.Config.checkExists(); err != nil {
-		return nil, err
+	if b.Config.checkExists() != nil { // the path may be mistyped
+		cmp.Or(logger, slog.Default()).Warn("holdfast: the folder of the embedded broker does not exist, and is created empty")
 	}
 	opened, err := k.openDriver(ctx, b.Config)
 	if err != nil {

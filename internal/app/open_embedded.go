@@ -7,7 +7,10 @@ import (
 	"log/slog"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
@@ -18,10 +21,11 @@ import (
 // again after a kill.
 const embeddedStartTimeout = time.Minute
 
-// embeddedBroker is the driver together with its in-process server.
+// embeddedBroker is the driver together with the server of its folder.
 type embeddedBroker struct {
 	*jetstream.Broker
-	server *embedded.Server
+	server    *embedded.Shared
+	fullNames sync.Map // by plain name
 }
 
 // Close ends the driver's connections before their server.
@@ -29,8 +33,7 @@ func (b *embeddedBroker) Close() error {
 	return errors.Join(b.Broker.Close(), b.server.Close())
 }
 
-// openEmbedded starts the broker of a folder, or connects to the process that has
-// it already and listens.
+// openEmbedded starts the broker of a folder, or connects to the process that has it.
 func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 	dir, o, err := ParseEmbedded(cfg.URL)
 	if err != nil {
@@ -38,25 +41,16 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 	}
 	o.Wait = embeddedStartTimeout
 	o.Logger = slog.Default()
-	server, err := embedded.Start(dir, o)
-	var in *embedded.InUseError
-	if errors.As(err, &in) && in.URL != "" {
-		cfg.URL = in.Login()
-		b, err := openJetStream(ctx, cfg, nil)
-		if err != nil {
-			return nil, err // avoid a typed nil in the interface
-		}
-		return b, nil
-	}
+	server, err := embedded.Share(ctx, dir, o)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
 	}
 	cfg.URL = ""
-	b, err := openJetStream(ctx, cfg, server)
+	b, err := openJetStream(ctx, cfg, server, nats.TokenHandler(server.Token))
 	if err != nil {
 		return nil, errors.Join(err, server.Close())
 	}
-	return &embeddedBroker{b, server}, nil
+	return &embeddedBroker{Broker: b, server: server}, nil
 }
 
 // ParseEmbedded reads embedded:DIR?listen=127.0.0.1:4222&sync=always. It is no
@@ -85,13 +79,4 @@ func ParseEmbedded(address string) (dir string, o embedded.Options, err error) {
 		}
 	}
 	return dir, o, o.Check()
-}
-
-// withListener gives an embedded broker a listener, so that other processes can use it.
-func withListener(address string) string {
-	if _, o, err := ParseEmbedded(address); schemeOf(address) != "embedded" || err != nil || o.Listen != "" {
-		return address
-	}
-	folder, options, _ := strings.Cut(address, "?")
-	return folder + "?listen=127.0.0.1:0&" + options
 }

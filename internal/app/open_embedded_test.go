@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 )
@@ -50,9 +53,79 @@ func TestEmbedded_listens_when_asked(t *testing.T) {
 	}
 }
 
-func TestEmbedded_without_a_listener_serves_one_process(t *testing.T) {
-	dir := t.TempDir()
+func openFolder(t *testing.T, dir string) Broker {
 	b, err := Open(t.Context(), Config{URL: "embedded:" + dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = b.Close() })
+	return b
+}
+
+func publishTo(t *testing.T, b Broker, queue string) {
+	t.Helper()
+	p, err := holdfast.NewProducer(b, holdfast.ProducerConfig{Queue: queue, Declare: true})
+	if err == nil {
+		err = errors.Join(p.Publish(t.Context(), "", &holdfast.Message{}), p.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEmbedded_is_shared_and_outlives_each_owner(t *testing.T) {
+	dir := t.TempDir()
+	all := []Broker{openFolder(t, dir), openFolder(t, dir), openFolder(t, dir)}
+	for i, owner := range all {
+		for _, b := range all[i:] {
+			publishTo(t, b, "orders")
+		}
+		if err := owner.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if depth, err := openFolder(t, dir).Depth(t.Context(), "orders/orders"); depth.Messages != 6 {
+		t.Errorf("%d messages, %v", depth.Messages, err)
+	}
+}
+
+func TestEmbedded_admits_nobody_without_the_token_of_its_folder(t *testing.T) {
+	dir := t.TempDir()
+	openFolder(t, dir)
+	_, err := embedded.Start(dir, embedded.Options{})
+	owner, ok := errors.AsType[*embedded.InUseError](err)
+	if !ok || !strings.HasPrefix(owner.URL, "nats://127.0.0.1:") {
+		t.Fatal(err)
+	}
+	if _, err := nats.Connect(owner.URL); !errors.Is(err, nats.ErrAuthorization) {
+		t.Errorf("a client without the token: %v", err)
+	}
+}
+
+func TestEmbedded_completes_plain_names(t *testing.T) {
+	b := openFolder(t, t.TempDir())
+	bound := broker.Declaration{Bindings: []broker.Binding{{Exchange: "shop", Key: "order.*"}}}
+	if err := b.(broker.Declarer).Declare(t.Context(), "billing", bound); err != nil {
+		t.Fatal(err)
+	}
+	for _, queue := range []string{"billing", "mail.out", "a/twice", "b/twice", "a/shop"} {
+		publishTo(t, b, queue)
+	}
+	for name, want := range map[string]string{
+		"billing": "shop/billing", "billing.parked": "shop/billing.parked", "mail.out": "mail_out/mail_out", "shop": "shop", "twice": "twice",
+	} {
+		if got := broker.QueueName(t.Context(), b, name); got != want {
+			t.Errorf("%s is %s, want %s", name, got, want)
+		}
+	}
+	if name, err := FullQueueName(t.Context(), b, "twice", nil); !errors.Is(err, broker.ErrConfig) {
+		t.Errorf("it has guessed %q, %v", name, err)
+	}
+}
+
+func TestEmbedded_names_an_owner_that_does_not_listen(t *testing.T) {
+	dir := t.TempDir()
+	b, err := embedded.Start(dir, embedded.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -269,7 +269,6 @@ func (b *ServedBroker) complete() (err error) {
 	case openerOf(url) == nil:
 		return b.errorf("a broker URL begins with one of %s", URLForms())
 	}
-	b.Config.URL = withListener(b.Config.URL)
 	b.Config.Name = "holdfast serve"
 	if b.Management, err = ManagementURL(b.Management, b.Config.URL); err == nil && b.Management != "" {
 		_, err = management.New(management.Config{URL: b.Management})
@@ -293,7 +292,7 @@ var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its 
 func (c *ServeConfig) sourcesAt(url string) map[string]string {
 	sources := map[string]string{}
 	for _, b := range c.Brokers {
-		if withListener(b.Config.URL) != url {
+		if b.Config.URL != url {
 			continue
 		}
 		for _, in := range b.Inboxes {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"archive/zip"
 	"bytes"
 	"os"
 	"path/filepath"
@@ -13,6 +14,23 @@ func TestPythonVersion(t *testing.T) {
 	} {
 		if got := pythonVersion(version); got != want {
 			t.Errorf("%s is %s, want %s", version, got, want)
+		}
+	}
+}
+
+func TestTheWheelHasNoDataDescriptors(t *testing.T) {
+	content, err := zipped([]file{{name: "bin/holdfast", content: []byte("binary"), executable: true}, {name: "py.typed"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := zip.NewReader(bytes.NewReader(content), int64(len(content)))
+	if err != nil || len(r.File) != 2 {
+		t.Fatal(r, err)
+	}
+	const hasDataDescriptor = 1 << 3
+	for _, f := range r.File {
+		if f.Flags&hasDataDescriptor != 0 || !f.Modified.Equal(fileTime) {
+			t.Errorf("%s has the flags %b and the time %v", f.Name, f.Flags, f.Modified)
 		}
 	}
 }

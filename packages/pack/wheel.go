@@ -4,9 +4,12 @@ import (
 	"archive/zip"
 	"bytes"
 	"cmp"
+	"compress/flate"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"hash/crc32"
 	"regexp"
 	"slices"
 	"strings"
@@ -71,16 +74,32 @@ func zipped(files []file) ([]byte, error) {
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
 	for _, f := range files {
-		h := &zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: fileTime}
-		h.SetMode(f.mode())
-		part, err := w.CreateHeader(h)
-		if err != nil {
-			return nil, err
-		}
-		if _, err := part.Write(f.content); err != nil {
+		if err := addEntry(w, f); err != nil {
 			return nil, err
 		}
 	}
 	err := w.Close()
 	return b.Bytes(), err
+}
+
+// addEntry writes the sizes before the content. CreateHeader would put them into a data descriptor, which PyPI refuses.
+func addEntry(w *zip.Writer, f file) error {
+	var compressed bytes.Buffer
+	deflater, _ := flate.NewWriter(&compressed, flate.DefaultCompression) // only a wrong level fails
+	_, err := deflater.Write(f.content)
+	if err := errors.Join(err, deflater.Close()); err != nil {
+		return err
+	}
+	const versionWithDeflate = 20
+	h := &zip.FileHeader{
+		Name: f.name, Method: zip.Deflate, CreatorVersion: versionWithDeflate, ReaderVersion: versionWithDeflate,
+		CRC32: crc32.ChecksumIEEE(f.content), CompressedSize64: uint64(compressed.Len()), UncompressedSize64: uint64(len(f.content)),
+	}
+	h.SetModTime(fileTime) //nolint:staticcheck // CreateRaw ignores the field Modified
+	h.SetMode(f.mode())
+	part, err := w.CreateRaw(h)
+	if err == nil {
+		_, err = compressed.WriteTo(part)
+	}
+	return err
 }

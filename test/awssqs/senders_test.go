@@ -29,11 +29,11 @@ func TestSenders(t *testing.T) {
 			Name: "key_that_is_no_group", NewQueue: newPlainQueue, Message: senders.Message{Body: "order", Key: "customer 2"},
 			Arrives:   senders.Message{Body: "order", Key: "holdfast"},
 			Delivered: senders.Producers,
-			Untested:  map[string]string{senders.Moves: "SQS stores no such group", senders.Handlers: "they use a producer", "outbox": "it hashes such a key"},
+			Untested:  map[string]string{senders.Moves: "SQS stores no such group", senders.Packages: "they use a producer", "outbox": "it hashes such a key"},
 		},
 		senders.Row{
 			Name: "binary_key", NewQueue: newPlainQueue, Message: senders.Message{Body: "order", Key: senders.BinaryKey},
-			Refused: map[string]string{senders.Handlers: "only be published on Kafka", senders.Producers + "outbox": "UTF-8"}, Untested: onlyText,
+			Refused: map[string]string{senders.Packages: "only be published on Kafka", senders.Producers + "outbox": "UTF-8"}, Untested: onlyText,
 		},
 	)
 }

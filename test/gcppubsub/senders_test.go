@@ -18,7 +18,7 @@ func TestSenders(t *testing.T) {
 		},
 		senders.Row{
 			Name: "binary_key", NewQueue: newPlainQueue, Message: senders.Message{Body: senders.BinaryBody, Key: senders.BinaryKey},
-			Refused:  map[string]string{senders.Handlers: "only be published on Kafka", senders.Producers + "outbox": "UTF-8"},
+			Refused:  map[string]string{senders.Packages: "only be published on Kafka", senders.Producers + "outbox": "UTF-8"},
 			Untested: map[string]string{senders.Moves: "Pub/Sub stores no such key"},
 		},
 	)

@@ -93,7 +93,7 @@ func TestPipBuildsFromSource(t *testing.T) {
 	}
 }
 
-// pip and npm judge the names of the platforms. Any file can stand in for their binaries.
+// pip and npm judge the names of the platforms. Any file can stand in for their binaries. The lock file is a Mac's.
 func TestEachPlatformInstallsItsOwnPackage(t *testing.T) {
 	install(t)
 	dir := t.TempDir()
@@ -108,7 +108,7 @@ func TestEachPlatformInstallsItsOwnPackage(t *testing.T) {
 	for _, p := range platforms {
 		shell(t, `echo "$2" >"$1/binary"; go run ./packages/pack -version v1.2.3 -target "$2" -binary "$1/binary" -out "$1/dist"`, dir, p[0])
 	}
-	shell(t, `cd "$1"; echo '{}' >package.json; npm install --offline --save-optional ./dist/holdfast-mq-*-*.tgz`, dir)
+	shell(t, `cd "$1"; echo '{}' >package.json; npm install --offline --os darwin --cpu arm64 --save-optional ./dist/holdfast-mq-*-*.tgz`, dir)
 	for _, p := range platforms {
 		out := shell(t, `cd "$1"
 			"$2/project/venv/bin/pip" install --quiet --no-index --find-links dist --only-binary :all: --platform "$3" --target "$3" holdfast-mq

@@ -24,11 +24,11 @@ func TestSenders(t *testing.T) {
 		senders.Row{Name: "to_the_topic", NewQueue: r.newTopic, Message: m, Delivered: senders.Publications + senders.Moves},
 		senders.Row{
 			Name: "to_the_group", NewQueue: r.newQueue, Message: m,
-			Refused: map[string]string{toQueue: "push consumer"}, Untested: map[string]string{"producer outbox" + senders.Handlers: "they name the topic"},
+			Refused: map[string]string{toQueue: "push consumer"}, Untested: map[string]string{"producer outbox" + senders.Packages: "they name the topic"},
 		},
 		senders.Row{
 			Name: "binary_key", NewQueue: r.newTopic, Message: senders.Message{Body: m.Body, Key: senders.BinaryKey},
-			Refused:  map[string]string{senders.Handlers: "only be published on Kafka", senders.Producers + "outbox": "UTF-8"},
+			Refused:  map[string]string{senders.Packages: "only be published on Kafka", senders.Producers + "outbox": "UTF-8"},
 			Untested: map[string]string{senders.Moves: "RocketMQ stores no such tag"},
 		},
 	)

@@ -64,13 +64,15 @@ func (c *cell) command(ctx context.Context, program string, args ...string) *exe
 	return cmd
 }
 
-// holdfast returns all that the command has said, unless its exit code is 0.
-func (c *cell) holdfast(args ...string) error {
+func (c *cell) holdfast(args ...string) error { return c.run(testenv.Command(c), args...) }
+
+// run returns all that the program has said, unless its exit code is 0.
+func (c *cell) run(program string, args ...string) error {
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	defer cancel()
-	said, err := c.command(ctx, testenv.Command(c), args...).CombinedOutput()
+	said, err := c.command(ctx, program, args...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("holdfast %s: %w\n%s", args[0], err, said)
+		return fmt.Errorf("%s: %w\n%s", args[0], err, said)
 	}
 	return nil
 }

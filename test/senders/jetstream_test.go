@@ -16,7 +16,7 @@ func TestJetStream(t *testing.T) {
 		Row{Name: "binary_body", NewQueue: newJetStreamQueue, Message: Message{Body: BinaryBody, Key: "orders.payé"}, Delivered: Publications + Moves},
 		Row{
 			Name: "binary_key", NewQueue: newJetStreamQueue, Message: Message{Body: BinaryBody, Key: "orders." + BinaryKey},
-			Delivered: Producers, Refused: map[string]string{Moves: "not UTF-8", Handlers: "only be published on Kafka", "outbox": "UTF-8"},
+			Delivered: Producers, Refused: map[string]string{Moves: "not UTF-8", Packages: "only be published on Kafka", "outbox": "UTF-8"},
 		},
 	)
 }

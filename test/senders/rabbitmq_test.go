@@ -16,7 +16,7 @@ func TestRabbitMQ(t *testing.T) {
 		Row{Name: "binary_body", NewQueue: newQueue, Message: Message{Body: BinaryBody, Key: "order.payé"}, Delivered: Publications + Moves},
 		Row{
 			Name: "binary_key", NewQueue: newQueue, Message: Message{Body: BinaryBody, Key: BinaryKey},
-			Delivered: Producers + Moves, Refused: map[string]string{Handlers: "only be published on Kafka", "outbox": "UTF-8"},
+			Delivered: Producers + Moves, Refused: map[string]string{Packages: "only be published on Kafka", "outbox": "UTF-8"},
 		},
 	)
 }

@@ -19,8 +19,8 @@ import (
 // Groups of ways, for the cells of a row.
 const (
 	Producers    = " producer producer-to-queue "
-	Handlers     = " python-handler node-handler "
-	Publications = Producers + Handlers + " outbox "
+	Packages     = " python-handler node-handler python-publish node-publish "
+	Publications = Producers + Packages + " outbox "
 	Moves        = " replay edit import plan plan-edit "
 )
 
@@ -35,6 +35,8 @@ var ways = map[string]func(*cell) error{
 	"producer-to-queue": func(c *cell) error { return c.publish("--queue=" + c.queue.Name) },
 	"python-handler":    func(c *cell) error { return c.handle("python3", "handler.py") },
 	"node-handler":      func(c *cell) error { return c.handle("node", "handler.js") },
+	"python-publish":    func(c *cell) error { return c.run("python3", c.scriptArgs("python3", "publisher.py")...) },
+	"node-publish":      func(c *cell) error { return c.run("node", c.scriptArgs("node", "publisher.js")...) },
 	"outbox":            (*cell).relay,
 
 	"replay": func(c *cell) error { return c.move("replay", "--from", c.fail(), "--allow-side-effects") },
@@ -63,6 +65,10 @@ func (c *cell) publish(destination string) error {
 }
 
 func (c *cell) handle(interpreter, script string) error {
+	return c.awaitOutcome(c.start(interpreter, c.scriptArgs(interpreter, script, c.queue.Input())...))
+}
+
+func (c *cell) scriptArgs(interpreter, script string, first ...string) []string {
 	if _, err := exec.LookPath(interpreter); err != nil {
 		testenv.Skip(c, interpreter, "it is not installed")
 	}
@@ -70,7 +76,7 @@ func (c *cell) handle(interpreter, script string) error {
 	must(c.T, err)
 	key := hex.EncodeToString([]byte(c.row.Message.Key))
 	body := hex.EncodeToString([]byte(c.row.Message.Body))
-	return c.awaitOutcome(c.start(interpreter, path, c.queue.Input(), c.queue.Exchange, key, body))
+	return slices.Concat([]string{path}, first, []string{c.queue.Exchange, key, body})
 }
 
 func (c *cell) relay() error {

@@ -18,5 +18,6 @@
 // [ErrInUse] with the process that has it. There is no network listener
 // unless one is asked for, and then on a loopback address only. It asks for a
 // token that is new with each start and lies in the folder's lock file, so that
-// whoever can read the folder can use the server, and nobody else.
+// whoever can read the folder can use the server, and nobody else. [Share]
+// lets several processes use one folder in that way.
 package embedded

@@ -20,12 +20,12 @@ type InUseError struct {
 	// URL is where that process listens; empty where it does not.
 	URL string
 
-	token string
+	owner lockOwner
 }
 
 // Login is URL with the token that a client needs; empty where the process does
 // not listen. It is a secret.
-func (e *InUseError) Login() string { return urlWithToken(e.URL, e.token) }
+func (e *InUseError) Login() string { return urlWithToken(e.URL, e.owner.Token) }
 
 // Is reports whether target is [ErrInUse].
 func (e *InUseError) Is(target error) bool { return target == ErrInUse }

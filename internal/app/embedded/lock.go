@@ -19,7 +19,13 @@ type lockOwner struct {
 	PID   int    `json:"pid"`
 	URL   string `json:"url,omitempty"`
 	Token string `json:"token,omitempty"` // that the listener asks for
+
+	Starting   bool `json:"starting,omitempty"`
+	SyncAlways bool `json:"sync_always,omitempty"`
 }
+
+// isPrivate reports whether the owner's server runs, and has no listener.
+func (o lockOwner) isPrivate() bool { return o.PID != 0 && !o.Starting && o.URL == "" }
 
 // lockDir takes the lock of dir, or returns an [InUseError].
 func lockDir(dir string) (*dirLock, error) {
@@ -34,9 +40,9 @@ func lockDir(dir string) (*dirLock, error) {
 		err = fmt.Errorf("embedded: %s cannot be locked: %w", f.Name(), err)
 	case !free:
 		h := l.readOwner()
-		err = &InUseError{Dir: dir, PID: h.PID, URL: h.URL, token: h.Token}
+		err = &InUseError{Dir: dir, PID: h.PID, URL: h.URL, owner: h}
 	default:
-		err = l.writeOwner("", "")
+		err = l.writeOwner(lockOwner{Starting: true})
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -45,10 +51,10 @@ func lockDir(dir string) (*dirLock, error) {
 }
 
 // writeOwner writes who has the lock, in one write, since others may be reading.
-func (l *dirLock) writeOwner(url, token string) error {
-	h := lockOwner{PID: os.Getpid(), URL: url}
-	if url != "" {
-		h.Token = token
+func (l *dirLock) writeOwner(h lockOwner) error {
+	h.PID = os.Getpid()
+	if h.URL == "" {
+		h.Token = ""
 	}
 	content, err := json.Marshal(h)
 	if err == nil {

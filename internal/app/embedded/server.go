@@ -53,7 +53,7 @@ func Start(dir string, o Options) (*Server, error) {
 		return nil, errors.Join(fmt.Errorf("embedded: the broker on %s: %w", dir, err), l.release())
 	}
 	s.nats.SetLogger(s.log, false, false)
-	if err := s.start(o.wait()); err != nil {
+	if err := s.start(o); err != nil {
 		return nil, err
 	}
 	s.log.forwardTo(o.Logger)
@@ -79,7 +79,8 @@ func makeFolder(dir string) (string, error) {
 
 // start waits until the server is ready and tells the lock file where it
 // listens. When it fails, everything is closed.
-func (s *Server) start(wait time.Duration) error {
+func (s *Server) start(o Options) error {
+	wait := o.wait()
 	started := make(chan struct{})
 	go func() {
 		defer close(started)
@@ -100,7 +101,7 @@ func (s *Server) start(wait time.Duration) error {
 	}
 	err := s.checkStarted()
 	if err == nil {
-		err = s.lock.writeOwner(s.url, s.token)
+		err = s.lock.writeOwner(lockOwner{URL: s.url, Token: s.token, SyncAlways: o.SyncAlways})
 	}
 	if err != nil {
 		return errors.Join(err, s.Close())

@@ -56,7 +56,8 @@ type Env struct {
 
 	Now func() time.Time
 
-	editing *atomic.Bool // an editor has the terminal
+	editing        *atomic.Bool // an editor has the terminal
+	ignoresSignals *atomic.Bool
 }
 
 // SystemEnv is the environment of the running process.

@@ -32,6 +32,7 @@ type Runtime struct {
 // Execute builds the command tree, runs one command line and returns its exit code.
 func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int {
 	env.editing = new(atomic.Bool)
+	env.ignoresSignals = new(atomic.Bool)
 	ctx, stop := withSignals(ctx, env)
 	defer stop()
 	out := &stdoutWriter{w: env.Stdout, stop: ctx.Done()}

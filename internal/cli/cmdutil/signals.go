@@ -43,6 +43,7 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 		for s := range env.Signals {
 			over := ctx.Err() != nil // also without a signal: what is left is the last output
 			switch {
+			case env.ignoresSignals != nil && env.ignoresSignals.Load():
 			case over && s != syscall.SIGHUP && time.Since(stopped) > duplicateSignalWindow:
 				env.Exit(128 + signalNumber(s))
 				return
@@ -54,6 +55,9 @@ func withSignals(ctx context.Context, env Env) (context.Context, context.CancelF
 	}()
 	return ctx, cancel
 }
+
+// IgnoreSignals is for a command whose parent decides when it stops. Ctrl-C and systemd signal both.
+func (e Env) IgnoreSignals() { e.ignoresSignals.Store(true) }
 
 // CatchSIGPIPE makes a write to a closed pipe fail, where it would kill the process, until end is
 // called. A command that feeds head(1) must still requeue its unacknowledged messages.

@@ -61,10 +61,10 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 		},
 	}
 	if f.stdio {
-		fields["pid"] = func(v settings.Value) { c.program.statedPID = v.NumberText() }
+		c.program.addFields(fields)
 	}
 	err = file.Read(content, fields)
-	if len(c.queues) == 0 && !errors.Is(err, settings.ErrSyntax) {
+	if len(c.queues) == 0 && !c.program.hasProtocol2() && !errors.Is(err, settings.ErrSyntax) {
 		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/sidecar.md", file.Name))
 	}
 	return c, errors.Join(mistakes, err)

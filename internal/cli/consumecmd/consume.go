@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -78,14 +80,35 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) error {
+func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	logger, mistakes := f.log.Logger(r)
 	c, err := f.config(cmd.Flags(), r)
+	if f.stdio && mistakes == nil {
+		logError := f.log.CaptureOutput(r, logger)
+		defer func() { err = logError(err) }()
+	}
 	if err := errors.Join(mistakes, err); err != nil {
 		return cmdutil.AsUsage(err)
 	}
+	if c.program.hasProtocol2() {
+		r.IgnoreSignals()
+	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
-	return r.WithBroker(cmd.Context(), f.shared, func(b app.Broker) error { return f.consume(cmd.Context(), r, b, c, logger) })
+	return r.WithBroker(cmd.Context(), f.shared, func(b app.Broker) error {
+		if err := c.completeNames(cmd.Context(), b); err != nil {
+			return err
+		}
+		return f.consume(cmd.Context(), r, b, c, logger)
+	})
+}
+
+func (c *consumeConfig) completeNames(ctx context.Context, b app.Broker) (err error) {
+	for _, q := range c.queues {
+		if q.name, err = app.FullQueueName(ctx, b, q.name, q.declare.declaration()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig, logger *slog.Logger) error {
@@ -103,7 +126,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer f.connectQueues(ctx, r, b, c)()
-	var work []func(context.Context) error
+	work := []func(context.Context) error{awaitStop}
 	for _, q := range c.queues {
 		cfg, workers, err := q.buildConsumerConfig(c.secretVariables, logger)
 		if err != nil {
@@ -123,9 +146,10 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 			return cmdutil.AsUsage(err)
 		}
 		m.Watch(consumer)
-		all.list = append(all.list, queueConsumer{consumer, workers})
+		one := queueConsumer{consumer, workers, q.programQueue}
+		all.list = append(all.list, one)
 		work = append(work, func(ctx context.Context) error {
-			return q.run(ctx, queueConsumer{consumer, workers}, c.secretVariables, logger)
+			return q.run(ctx, one, c.secretVariables, logger)
 		})
 	}
 	if f.checkOnly {
@@ -133,11 +157,11 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	}
 	defer tuneRuntime(c.queues, r.Getenv)()
 	defer logRemovals(ctx, r, c.parkedAndHoldQueues(b), logger)()
-	health, err := daemon.StartHealth(f.healthAddr, m.Mount(healthHandler(all)), logger)
+	stopHealth, err := f.serveHealth(c, m.Mount(healthHandler(all)), logger)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
-	defer health.Stop()
+	defer stopHealth()
 	idle.start(ctx, all, stop)
 	if f.stdio {
 		defer programWatcher{parentProgram: c.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}.start()()
@@ -149,9 +173,27 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	return err
 }
 
+// awaitStop keeps a sidecar running that only publishes.
+func awaitStop(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
+
+func (f *consumeFlags) serveHealth(c *consumeConfig, handler http.Handler, logger *slog.Logger) (stop func(), err error) {
+	switch {
+	case len(c.queues) == 0:
+		return func() {}, nil
+	case c.program.hasProtocol2(): // each worker of a web server has the same settings
+		return daemon.StartHealthWhenFree(f.healthAddr, handler, logger)
+	}
+	server, err := daemon.StartHealth(f.healthAddr, handler, logger)
+	return server.Stop, err
+}
+
 // connectQueues gives the queues what they share. Their consumers stop with ctx.
 func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig) (disconnect func()) {
 	publisher := sidecar.NewPublisher(b)
+	publisher.BinaryKeys = strings.HasPrefix(strings.ToLower(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)), "kafka")
 	for _, q := range c.queues {
 		q.token = r.Getenv(sidecar.TokenVariable)
 		q.publisher = publisher
@@ -161,6 +203,7 @@ func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b 
 	}
 	if f.stdio {
 		c.program.stopping = ctx.Done()
+		c.program.publisher = publisher
 	}
 	return publisher.Close
 }

@@ -17,6 +17,15 @@ import (
 type queueConsumer struct {
 	*holdfast.Consumer
 	workers *sidecar.Workers
+	program *sidecar.ProgramQueue // nil without --stdio
+}
+
+// broken returns why the queue's program needs a restart, or "".
+func (q queueConsumer) broken() string {
+	if q.program == nil {
+		return ""
+	}
+	return q.program.Broken()
 }
 
 func (q queueConsumer) workersDownSince() time.Time {
@@ -26,14 +35,29 @@ func (q queueConsumer) workersDownSince() time.Time {
 	return q.workers.AwaySince()
 }
 
-// Check is the consumer's, with an outage while the workers are away.
+// Check is the consumer's, with an outage while the workers are away, and a failure while the program is broken.
 func (q queueConsumer) Check() health.Check {
 	c := q.Consumer.Check()
 	if since := q.workersDownSince(); !since.IsZero() && c.Reason.Ready() {
 		c.Reason = health.Outage
 		c.Since = since
 	}
+	if q.broken() != "" {
+		c.Reason = health.Failed
+	}
 	return c
+}
+
+// programHealth is what /live and /ready say, with the reason of the worst queue.
+func (c consumers) programHealth() sidecar.ProgramHealth {
+	all := sidecar.ProgramHealth{Live: true, Ready: true}
+	for _, one := range c.list {
+		check := one.Check()
+		if all.Live && !check.Reason.Ready() {
+			all = sidecar.ProgramHealth{Live: check.Reason.Alive(), Reason: check.Name + ": " + cmp.Or(one.broken(), string(check.Reason))}
+		}
+	}
+	return all
 }
 
 // healthHandler serves no error texts, because its callers may not be allowed to read them. The log
@@ -52,7 +76,7 @@ func healthHandler(c consumers) http.Handler {
 				h.Condition = string(condition.Outage)
 				h.ConditionSince = h.OutageSince
 			}
-			if !h.Ready() {
+			if !h.Ready() || c.list[i].broken() != "" {
 				code = http.StatusServiceUnavailable
 			}
 		}

@@ -30,7 +30,7 @@ func (w *idleWatcher) Observe(holdfast.Event) {
 // start calls stop once all consumers were attached, without work and without events for w.after. It
 // waits out an outage, which ends by itself, but not the brake, which may not. It ends with ctx.
 func (w *idleWatcher) start(ctx context.Context, c consumers, stop func()) {
-	if w.after <= 0 {
+	if w.after <= 0 || len(c.list) == 0 {
 		return
 	}
 	go func() {

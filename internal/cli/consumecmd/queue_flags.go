@@ -39,13 +39,18 @@ var defaultBrake = brake.Config{Share: 0.5, Probe: time.Minute}.WithDefaults()
 
 // queueFlags say how one queue is consumed. In the file of --config, each flag is a setting of a queue.
 type queueFlags struct {
-	name  string
-	flags *pflag.FlagSet
+	name      string
+	givenName string // in the settings; the embedded broker completes a plain name
+	flags     *pflag.FlagSet
 
 	// These belong to the process, and may be nil.
 	program   *parentProgram
 	publisher *sidecar.Publisher
 	rawOutput io.Writer
+
+	// Set by buildConsumerConfig, and nil if the queue has none.
+	healthCheck  sidecar.Probe
+	programQueue *sidecar.ProgramQueue
 
 	declare declareFlags
 
@@ -79,7 +84,7 @@ type queueFlags struct {
 
 func newQueueFlags(name string) *queueFlags {
 	flags := pflag.NewFlagSet("queue", pflag.ContinueOnError)
-	q := &queueFlags{name: name, flags: flags}
+	q := &queueFlags{name: name, givenName: name, flags: flags}
 	flags.StringVar(&q.http, "http", "", "POST each message to this `URL`")
 	flags.StringVar(&q.command, "exec", "", "run this `COMMAND` with sh -c for each message, with the body on stdin")
 	flags.StringVar(&q.healthURL, "health-url", "", "the service's own health check: while a GET of this `URL` gives no 2xx, messages wait and spend no attempts")
@@ -204,12 +209,13 @@ func (q *queueFlags) buildConsumerConfig(secrets []string, logger *slog.Logger) 
 	if err != nil {
 		return holdfast.ConsumerConfig{}, nil, err
 	}
+	if q.healthCheck, err = q.newHealthCheck(logger); err != nil {
+		return holdfast.ConsumerConfig{}, nil, err
+	}
 	cfg, workers, err := q.configWithHandler(secrets, logger)
 	cfg.OrderBy = orderBy
 	cfg.StrictOrder = q.strictOrder
-	if err == nil && q.healthURL != "" {
-		cfg.HealthCheck, err = sidecar.HealthProbe(q.healthURL, logger.With("queue", q.name))
-	}
+	cfg.HealthCheck = q.healthCheck
 	return cfg, workers, err
 }
 
@@ -222,10 +228,11 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 	}
 	timeout := cmp.Or(q.policy.Timeout, holdfast.EventPolicy().Timeout)
 	if q.program != nil {
-		return q.configForLines(timeout, q.program.Handler(sidecar.ProgramQueueConfig{
-			Name: q.name, Concurrency: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
-			Timeout: timeout, Reply: q.request, Publisher: q.publisher, Stopping: q.program.stopping,
-		})), nil, nil
+		q.programQueue = q.program.Queue(sidecar.ProgramQueueConfig{
+			Name: q.givenName, Concurrency: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
+			Timeout: timeout, Reply: q.request, Publisher: q.publisher, Stopping: q.program.stopping, HealthCheck: q.healthCheck,
+		})
+		return q.configForLines(timeout, q.programQueue.Handle), nil, nil
 	}
 	command := q.execConfig(secrets)
 	if !q.worker {

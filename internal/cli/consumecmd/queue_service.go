@@ -29,6 +29,17 @@ func (q *queueFlags) checkHealthURL() error {
 	return nil
 }
 
+// newHealthCheck prefers the queue's own URL to the function of its program. It returns nil without either.
+func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) {
+	switch {
+	case q.healthURL != "":
+		return sidecar.HealthProbe(q.healthURL, logger.With("queue", q.name))
+	case q.program != nil && q.program.hasHealthCheck:
+		return q.program.CheckHealth, nil
+	}
+	return nil, nil
+}
+
 // choosesParking reports whether a setting says when messages are parked. If none does, the library decides that by the evidence.
 func (q *queueFlags) choosesParking() bool {
 	return q.backoff != "" || slices.ContainsFunc([]string{"exhausted", "brake", "brake-min", "brake-window", "brake-probe"}, q.flags.Changed)
@@ -65,6 +76,9 @@ func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger)
 // run runs the queue's consumer and its workers, if it has any.
 func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
 	service := handlercall.Service{Reachable: q.probe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesParking(), BrokerID: q.brokerID}
+	if q.program != nil && q.program.wantsParked {
+		service.OnParked = q.programQueue.ReportParked
+	}
 	q.logWithheld(os.Environ(), secrets, logger)
 	if consumer.workers != nil {
 		defer consumer.workers.Start()()

@@ -36,6 +36,9 @@ func checkRemovals(ctx context.Context, r *cmdutil.Runtime, places []string) (al
 
 // logRemovals works in the background, so that a slow management API delays no message.
 func logRemovals(ctx context.Context, r *cmdutil.Runtime, places []string, logger *slog.Logger) (stop func()) {
+	if len(places) == 0 {
+		return func() {}
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {

@@ -12,7 +12,7 @@ const heapBallast = 16 << 20
 func tuneRuntime(queues []*queueFlags, getenv func(string) string) (restore func()) {
 	var ballast []byte
 	// Inside a package, memory counts for more: the program's one core sets the rate.
-	inPackage := slices.ContainsFunc(queues, func(q *queueFlags) bool { return q.program != nil })
+	inPackage := len(queues) == 0 || slices.ContainsFunc(queues, func(q *queueFlags) bool { return q.program != nil })
 	if getenv("GOGC") == "" && !inPackage {
 		ballast = make([]byte, heapBallast)
 	}
@@ -33,5 +33,5 @@ func usefulCores(queues []*queueFlags, cores int) int {
 	for _, q := range queues {
 		calls += max(q.concurrency, 1)
 	}
-	return min(calls, (cores+1)/2)
+	return min(max(calls, 1), (cores+1)/2)
 }

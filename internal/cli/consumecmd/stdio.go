@@ -14,10 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
 const (
 	parentPoll = time.Second
+
+	// awayAfter is how long a program's start waits for a broker that neither answers nor refuses.
+	awayAfter = 5 * time.Second
 
 	// After a crash, the other messages get up to crashStopTime to be settled. They are once nothing has moved for crashQuietTime.
 	crashStopTime  = 3 * time.Second
@@ -28,17 +32,47 @@ const (
 type parentProgram struct {
 	*sidecar.Program
 	parent        int             // our parent's process id at the start
-	statedPID     string          // the id that the program has given as its own
 	stopping      <-chan struct{} // closed when the consumers are told to stop
 	awaitedEvents atomic.Int64
+	awayOnce      sync.Once
+	publisher     *sidecar.Publisher
+
+	// From its first line.
+	statedPID      string
+	protocol       string
+	hasHealthCheck bool
+	wantsParked    bool
+}
+
+// addFields adds the settings that only a program has.
+func (p *parentProgram) addFields(fields settings.Fields) {
+	fields["pid"] = func(v settings.Value) { p.statedPID = v.NumberText() }
+	fields["health_check"] = func(v settings.Value) { p.hasHealthCheck = v.Bool() }
+	fields["parked"] = func(v settings.Value) { p.wantsParked = v.Bool() }
+	fields["protocol"] = func(v settings.Value) {
+		p.protocol = v.NumberText()
+		if p.protocol != "1" && p.protocol != "2" {
+			v.Fail("must be 1 or 2: is the package newer than this binary?")
+		}
+	}
+}
+
+// hasProtocol2 is false for a nil p.
+func (p *parentProgram) hasProtocol2() bool { return p != nil && p.protocol == "2" }
+
+// reportAway does nothing once all queues have been attached.
+func (p *parentProgram) reportAway(why error) {
+	if p.hasProtocol2() && p.awaitedEvents.Load() > 0 {
+		p.awayOnce.Do(func() { p.ReportAway(why) })
+	}
 }
 
 // connectProgram takes over stdout, and returns the program's settings.
 func connectProgram(r *cmdutil.Runtime) (*parentProgram, []byte, error) {
 	parent := os.Getppid()
-	program, settings, err := sidecar.NewProgram(r.Stdin, r.Stdout)
+	program, firstLine, err := sidecar.NewProgram(r.Stdin, r.Stdout)
 	r.Stdout = r.Stderr
-	return &parentProgram{Program: program, parent: parent}, settings, err
+	return &parentProgram{Program: program, parent: parent}, firstLine, err
 }
 
 // eventObserver calls its function for some kinds of event.
@@ -55,7 +89,11 @@ func (o eventObserver) Observe(e holdfast.Event) {
 
 // observeQueue returns the observer of one more queue. The first answer of a required serve pauses or resumes its consumer.
 func (p *parentProgram) observeQueue(serveRequired bool) holdfast.Observer {
-	attached := p.awaitEvent(holdfast.EventAttached)
+	attached := holdfast.Observers(p.awaitEvent(holdfast.EventAttached), holdfast.ObserverFunc(func(e holdfast.Event) {
+		if e.Kind == holdfast.EventDetached {
+			p.reportAway(e.Err)
+		}
+	}))
 	if !serveRequired {
 		return attached
 	}
@@ -86,12 +124,21 @@ type programWatcher struct {
 func (w programWatcher) start() (end func()) {
 	cmdutil.CatchSIGPIPE() // for good: the reader of our stderr may have died with the program
 	ctx, cancel := context.WithCancel(context.Background())
-	w.Start(ctx, w.stop)
+	if w.hasProtocol2() {
+		w.ReportStarted()
+	}
+	if len(w.consumers.list) == 0 {
+		w.ReportAttached()
+	}
+	finish := w.Start(sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Stop: w.stop, Health: w.consumers.programHealth})
+	away := time.AfterFunc(awayAfter, func() { w.reportAway(errors.New("not all queues are attached yet")) })
 	var watching sync.WaitGroup
 	watching.Go(func() { w.watch(ctx) })
 	return func() {
 		cancel()
+		away.Stop()
 		watching.Wait()
+		finish()
 		w.End(context.Canceled)
 	}
 }

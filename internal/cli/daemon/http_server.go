@@ -3,13 +3,22 @@ package daemon
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+const (
+	listenPoll            = 500 * time.Millisecond
+	addressInUseOnWindows = syscall.Errno(10048)
 )
 
 // Server is a running HTTP server for health, metrics or the console.
@@ -25,6 +34,27 @@ func StartHealth(addr string, handler http.Handler, logger *slog.Logger) (*Serve
 		return nil, nil
 	}
 	return StartServer("--listen", "/health and /metrics", addr, handler, logger)
+}
+
+// StartHealthWhenFree is [StartHealth] for one of several equal processes. While another has the address, it waits in the background.
+func StartHealthWhenFree(addr string, handler http.Handler, logger *slog.Logger) (stop func(), err error) {
+	server, err := StartHealth(addr, handler, logger)
+	if !errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, addressInUseOnWindows) {
+		return server.Stop, err
+	}
+	logger.Warn("holdfast: another process has the address of listen; this one takes over when it is free", "address", addr)
+	ctx, cancel := context.WithCancel(context.Background())
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		for server == nil && wait.Sleep(ctx, listenPoll) {
+			server, _ = StartHealth(addr, handler, logger) // the warning still holds
+		}
+	})
+	return func() {
+		cancel()
+		waiting.Wait()
+		server.Stop()
+	}, nil
 }
 
 // StartServer serves handler on addr, which flag gave. what names it in the log.

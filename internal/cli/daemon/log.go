@@ -46,6 +46,25 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	}
 }
 
+// CaptureOutput sends all other output to a JSON log, so that each line is JSON. The command passes its result through logError.
+func (f *LogFlags) CaptureOutput(r *cmdutil.Runtime, logger *slog.Logger) (logError func(error) error) {
+	slog.SetDefault(logger) // for producers and the embedded broker
+	if f.format != cmdutil.OutputJSON {
+		return func(err error) error { return err }
+	}
+	if !r.JSON() {
+		r.Stdout = slog.NewLogLogger(logger.Handler(), slog.LevelInfo).Writer()
+	}
+	r.Stderr = slog.NewLogLogger(logger.Handler(), slog.LevelWarn).Writer()
+	return func(err error) error {
+		if err == nil {
+			return nil
+		}
+		cmdutil.PrintError(slog.NewLogLogger(logger.Handler(), slog.LevelError).Writer(), cmdutil.NameFlags(f.cmd, err))
+		return cmdutil.WithExitCode("", cmdutil.CommandExitCode(err))
+	}
+}
+
 func timeInUTC(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) == 0 && a.Key == slog.TimeKey {
 		return slog.Time(a.Key, a.Value.Time().UTC())

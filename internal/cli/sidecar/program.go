@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -31,7 +32,10 @@ type Program struct {
 	input  *bufio.Scanner
 	output io.Writer
 
-	cancelWait, stuckAfter time.Duration
+	// Set by Start.
+	cfg       ProgramConfig
+	startedAt time.Time
+	sender    *programSender
 
 	// isolation is shared by the running calls. A message near the crash limit has it alone.
 	isolation sync.RWMutex
@@ -42,17 +46,18 @@ type Program struct {
 
 	mu      sync.Mutex
 	unsent  []byte
-	pending map[string]pendingCall   // by id
-	cancels map[string]chan struct{} // by id; closed when the program confirms
-	err     error                    // why it has ended
+	pending map[string]pendingCall        // by id
+	cancels map[string]*programLine       // by id, until the program confirms
+	checks  map[string]chan *programInput // by id, until the program answers
+	err     error                         // why it has ended
 }
 
 // NewProgram also returns the program's first line, which has the settings.
 func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte, err error) {
 	p = &Program{
-		input: bufio.NewScanner(input), output: output, cancelWait: exitWait, stuckAfter: stuckAfter,
+		input: bufio.NewScanner(input), output: output,
 		hasUnsent: make(chan struct{}, 1), ended: make(chan struct{}),
-		pending: map[string]pendingCall{}, cancels: map[string]chan struct{}{},
+		pending: map[string]pendingCall{}, cancels: map[string]*programLine{}, checks: map[string]chan *programInput{},
 	}
 	p.input.Buffer(nil, int(inputfile.Line))
 	if !p.input.Scan() {
@@ -61,21 +66,53 @@ func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte,
 	return p, []byte(p.input.Text()), nil
 }
 
-// Start reads until the input ends, and writes until ctx does. It calls stop if the program asks for that.
-func (p *Program) Start(ctx context.Context, stop func()) {
-	go p.read(stop)
-	go p.write(ctx)
+// ProgramConfig has what a [Program] needs to answer its lines.
+type ProgramConfig struct {
+	// AnswersEveryCall says that the program sends a verdict when a cancelled call ends, as in protocol 2.
+	AnswersEveryCall bool
+
+	Publisher *Publisher
+	Stop      func()
+	Health    func() ProgramHealth
 }
 
-func (p *Program) read(stop func()) {
+// Start reads until the input ends. finish waits for the messages that are being published, and writes the last lines.
+func (p *Program) Start(cfg ProgramConfig) (finish func()) {
+	p.cfg = cfg
+	p.startedAt = time.Now()
+	p.sender = &programSender{publisher: cfg.Publisher, answer: p.send, latest: map[sendOrder]chan struct{}{}}
+	ctx, cancel := context.WithCancel(context.Background())
+	written := make(chan struct{})
+	go p.read()
+	go func() {
+		defer close(written)
+		p.write(ctx)
+	}()
+	return func() {
+		p.sender.close()
+		cancel()
+		select {
+		case <-written:
+		case <-time.After(exitWait): // nobody reads
+		}
+	}
+}
+
+func (p *Program) read() {
 	for p.input.Scan() {
-		switch resp := parseResponse(p.input.Bytes()); {
-		case resp.Stop:
-			stop()
-		case resp.Cancelled != "":
-			p.confirmCancel(resp.Cancelled)
-		case resp.Verdict != "":
-			p.deliver(&resp)
+		switch in := parseProgramInput(p.input.Bytes()); {
+		case in.Stop:
+			p.cfg.Stop()
+		case in.Cancelled != "":
+			p.confirmCancel(in)
+		case in.Verdict != "":
+			p.deliver(&in.workerResponse)
+		case in.Send != "":
+			p.sender.begin(in)
+		case in.Health != "":
+			p.send(healthLine{in.Health, p.cfg.Health()})
+		case in.Checked != "":
+			p.endCheck(in.Checked, in)
 		}
 	}
 	p.End(cmp.Or(p.input.Err(), ErrProgramEnded))
@@ -83,18 +120,27 @@ func (p *Program) read(stop func()) {
 
 // write sends all waiting lines at once. Calls never wait for the pipe, so they time out even if nobody reads it.
 func (p *Program) write(ctx context.Context) {
-	for {
+	for last := false; !last; {
 		select {
 		case <-p.hasUnsent:
 		case <-ctx.Done():
-			return
+			last = true
 		}
 		p.mu.Lock()
 		lines := p.unsent
 		p.unsent = nil
 		p.mu.Unlock()
-		_, _ = p.output.Write(lines) // read notices its end, after the last verdicts
+		if len(lines) > 0 {
+			_, _ = p.output.Write(lines) // read notices its end, after the last verdicts
+		}
 	}
+}
+
+func (p *Program) send(line any) {
+	text, _ := json.Marshal(line) // strings, numbers and bytes cannot fail
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sendLocked(text)
 }
 
 func (p *Program) sendLocked(line []byte) {
@@ -103,13 +149,6 @@ func (p *Program) sendLocked(line []byte) {
 	case p.hasUnsent <- struct{}{}:
 	default:
 	}
-}
-
-// ReportAttached tells the program that all its queues are being consumed.
-func (p *Program) ReportAttached() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.sendLocked([]byte(`{"attached":true}`))
 }
 
 // End records that the program will answer no more. The first reason counts.
@@ -129,5 +168,11 @@ func (p *Program) Ended() <-chan struct{} { return p.ended }
 func (p *Program) Unanswered() (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.pending), p.err
+	unanswered := 0
+	for _, c := range p.pending {
+		if !c.line.abandoned {
+			unanswered++
+		}
+	}
+	return unanswered, p.err
 }

@@ -3,9 +3,12 @@ package sidecar
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
@@ -18,20 +21,34 @@ type ProgramQueueConfig struct {
 	Reply              bool
 	Publisher          *Publisher
 
+	// HealthCheck is that of the consumer, or nil.
+	HealthCheck Probe
+
 	// Stopping is closed once the consumer has been told to stop.
 	Stopping <-chan struct{}
 }
 
-type programQueue struct {
-	program *Program
-	cfg     ProgramQueueConfig
-	name    []byte                 // as JSON
-	calls   *batching.Queue[*call] // nil without batches
+// admissionPoll is how often a message that may not run yet asks again.
+const admissionPoll = time.Second
+
+var errStillRunning = errors.New("an earlier call with this message has not ended")
+
+// ProgramQueue passes the messages of one queue to a [Program].
+type ProgramQueue struct {
+	program  *Program
+	cfg      ProgramQueueConfig
+	name     []byte                 // as JSON
+	calls    *batching.Queue[*call] // nil without batches
+	slots    chan struct{}          // has an entry for each call that runs in the program
+	liveness *programLiveness
 }
 
-// Handler returns the handler of a queue, which works until the program has ended.
-func (p *Program) Handler(cfg ProgramQueueConfig) Handler {
-	q := &programQueue{program: p, cfg: cfg}
+// Queue adds a queue, which works until the program has ended.
+func (p *Program) Queue(cfg ProgramQueueConfig) *ProgramQueue {
+	q := &ProgramQueue{
+		program: p, cfg: cfg, slots: make(chan struct{}, cfg.Concurrency),
+		liveness: &programLiveness{program: p, queue: cfg.Name, healthCheck: cfg.HealthCheck},
+	}
 	q.name, _ = json.Marshal(cfg.Name) // a string cannot fail
 	if cfg.Batch > 0 {
 		q.calls = batching.New[*call](cfg.Batch, cfg.BatchWait)
@@ -39,26 +56,36 @@ func (p *Program) Handler(cfg ProgramQueueConfig) Handler {
 			go q.sendBatches()
 		}
 	}
-	return q.handle
+	return q
 }
 
-func (q *programQueue) sendBatches() {
+// Broken returns why a restart could cure the program, or "". It quotes no error.
+func (q *ProgramQueue) Broken() string { return q.liveness.reason() }
+
+func (q *ProgramQueue) sendBatches() {
 	for {
 		calls := q.calls.Next(context.Background(), q.program.ended)
 		if calls == nil {
 			return
 		}
-		q.program.roundTrip(q.name, calls, handlercall.BatchTimeout(calls[0].ctx, q.cfg.Timeout))
+		q.runInSlot(calls, handlercall.BatchTimeout(calls[0].ctx, q.cfg.Timeout))
 	}
 }
 
-func (q *programQueue) handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
+// Handle is the [Handler].
+func (q *ProgramQueue) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 	c := &call{ctx: ctx, message: m, result: make(chan callResult, 1)}
 	for ctx.Err() == nil {
+		if err := q.admit(c); err != nil {
+			return nil, err
+		}
 		c.encode()
 		switch e := q.send(c); {
 		case e.response != nil:
+			q.liveness.record(c, e.response)
 			return c.outcome(e.response, q.cfg.Reply, q.cfg.Publisher)
+		case errors.Is(e.err, handlercall.ErrNotStarted):
+			return nil, e.err
 		case e.err != nil:
 			return nil, retry.outcome(e.err, 0)
 		}
@@ -70,13 +97,64 @@ func (q *programQueue) handle(ctx context.Context, m *holdfast.Message) (*holdfa
 	return nil, hold.outcome(errWorkerWaitEnded, 0)
 }
 
-func (q *programQueue) send(c *call) callResult {
+// admit waits while the program is broken, or still runs the same message. Its error is the handler's.
+func (q *ProgramQueue) admit(c *call) error {
+	for {
+		var earlier <-chan struct{}
+		var hangs bool
+		if c.repeated || c.message.Redelivered || c.message.Try > 1 {
+			earlier, hangs = q.program.earlierCall(q, c.message)
+		}
+		switch {
+		case hangs:
+			return busy.outcome(errStillRunning, 0)
+		case earlier == nil && q.liveness.waitBefore(c) <= 0:
+			return nil
+		}
+		select {
+		case <-earlier:
+		case <-time.After(admissionPoll):
+		case <-q.cfg.Stopping:
+			return handlercall.ErrNotStarted
+		case <-c.ctx.Done():
+			return hold.outcome(errWorkerWaitEnded, 0)
+		}
+	}
+}
+
+// runInSlot waits only if calls that hang have taken slots.
+func (q *ProgramQueue) runInSlot(calls []*call, timeout time.Duration) {
+	stopping := q.cfg.Stopping
+	if len(q.slots) < cap(q.slots) { // a stop lets the calls that have begun finish
+		stopping = nil
+	}
+	var result callResult
+	select {
+	case q.slots <- struct{}{}:
+		q.program.roundTrip(q, calls, timeout)
+		return
+	case <-stopping:
+		result.err = handlercall.ErrNotStarted
+	case <-calls[0].ctx.Done():
+	}
+	for _, c := range calls {
+		c.result <- result
+	}
+}
+
+// hasTimedOut reports whether m's last attempt was cancelled. If its batch hung, only the next process can run it alone.
+func hasTimedOut(m *holdfast.Message) bool {
+	lastError, _ := m.Headers[broker.HeaderError].(string)
+	return strings.Contains(lastError, errTimeout.Error())
+}
+
+func (q *ProgramQueue) send(c *call) callResult {
 	if q.calls == nil {
-		q.program.roundTrip(q.name, []*call{c}, q.cfg.Timeout)
+		q.runInSlot([]*call{c}, q.cfg.Timeout)
 		return <-c.result
 	}
 	queue := q.calls.Fresh
-	if c.repeated || batching.IsAlone(c.ctx) || handlercall.IsNearCrashLimit(c.ctx) {
+	if c.repeated || hasTimedOut(c.message) || batching.IsAlone(c.ctx) || handlercall.IsNearCrashLimit(c.ctx) {
 		queue = q.calls.Repeated
 	}
 	select {

@@ -22,25 +22,34 @@ type programFixture struct {
 	stdout *io.PipeWriter
 }
 
-func newProgramFixture(t *testing.T) programFixture {
+func newProgramFixture(t *testing.T) programFixture { return startProgramFixture(t, ProgramConfig{}) }
+
+func startProgramFixture(t *testing.T, cfg ProgramConfig) programFixture {
 	input, stdout := io.Pipe()
 	stdin, output := io.Pipe()
-	t.Cleanup(func() { _ = errors.Join(stdout.Close(), stdin.Close()) })
 	p, _, err := NewProgram(io.MultiReader(strings.NewReader("{}\n"), input), output)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Start(t.Context(), func() {})
+	t.Cleanup(p.Start(cfg))
+	t.Cleanup(func() { _ = errors.Join(stdout.Close(), stdin.Close()) })
 	return programFixture{Program: p, t: t, lines: json.NewDecoder(stdin), stdout: stdout}
 }
 
 func (f programFixture) begin(ctx context.Context) <-chan error {
 	result := make(chan error, 1)
 	go func() {
-		_, err := f.Handler(ProgramQueueConfig{Timeout: time.Minute, Stopping: f.Ended()})(ctx, message())
+		_, err := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, Stopping: f.Ended()}).Handle(ctx, message())
 		result <- err
 	}()
 	return result
+}
+
+func (f programFixture) next() (line map[string]any) {
+	if err := f.lines.Decode(&line); err != nil {
+		f.t.Fatal(err)
+	}
+	return line
 }
 
 // nextID returns the id of the next message, or of the next cancellation.

@@ -35,6 +35,19 @@ func (e *workerException) text() string {
 	return b.String()
 }
 
+// timeoutText says where a cancelled handler was. It is empty if e is nil or has no frames.
+func (e *workerException) timeoutText() string {
+	if e == nil || len(e.Frames) == 0 {
+		return ""
+	}
+	return (&workerException{Type: "TimeoutError", Message: "the handler took too long", Frames: e.Frames}).text()
+}
+
+// anyInChain reports whether e, which may be nil, or one of its causes matches.
+func (e *workerException) anyInChain(match func(*workerException) bool) bool {
+	return e != nil && (match(e) || cmp.Or(e.Cause, e.Context).anyInChain(match))
+}
+
 func (e *workerException) title() string {
 	if e.Type == "" || e.Message == "" {
 		return e.Type + e.Message

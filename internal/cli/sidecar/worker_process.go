@@ -57,7 +57,7 @@ type process struct {
 	mu       sync.Mutex
 	pending  map[string]*call // the calls that await a verdict, by id
 	answered chan struct{}    // closed when the last of them has one
-	answers  workerAnswers
+	answers  processAnswers
 	output   excerpt // its output since the last line that it got
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // maxLine bounds a line from a worker: the largest reply in base64, and room for the rest.
@@ -39,6 +40,8 @@ type workerRequest struct {
 	AppID           string            `json:"app_id,omitempty"`
 	Timestamp       string            `json:"timestamp,omitempty"`
 	Tombstone       bool              `json:"tombstone,omitempty"`
+	Partition       *int64            `json:"partition,omitempty"`
+	Offset          *int64            `json:"offset,omitempty"`
 	Trace           map[string]string `json:"trace,omitempty"`
 }
 
@@ -54,6 +57,12 @@ func newWorkerRequest(id string, m *holdfast.Message) workerRequest {
 	}
 	if !m.Timestamp.IsZero() {
 		req.Timestamp = m.Timestamp.UTC().Format(time.RFC3339)
+	}
+	if dlqformat.IsKafkaRecord(m.Headers) {
+		if at := dlqformat.KafkaPosition(m.Headers); at.Topic != "" {
+			req.Partition = &at.Partition
+			req.Offset = &at.Offset
+		}
 	}
 	for _, h := range headersOf(m, anyText) {
 		req.Headers[h.name] = h.value
@@ -89,12 +98,39 @@ type workerResponse struct {
 
 	Exception    *workerException    `json:"exception"`
 	Publications []workerPublication `json:"publish"`
-
-	// Only a [Program] sends these.
-	Stop      bool   `json:"stop"`
-	Cancelled string `json:"cancelled"`
+	HTTP         *httpFailure        `json:"http"`
 
 	parseErr error // if a field has the wrong type, the others are still set
+}
+
+// httpFailure is the response behind the error of a handler's HTTP client.
+type httpFailure struct {
+	Status     int    `json:"status"`
+	RetryAfter string `json:"retry_after"`
+}
+
+// programInput is a line from a [Program]: a verdict, or one of the lines that no worker sends.
+type programInput struct {
+	workerResponse
+
+	Stop      bool   `json:"stop"`
+	Cancelled string `json:"cancelled"`
+	Health    string `json:"health"`
+	Checked   string `json:"checked"`
+
+	Send    string            `json:"send"`
+	Message workerPublication `json:"message"`
+	Declare bool              `json:"declare"`
+	Timeout float64           `json:"timeout"`
+}
+
+func parseProgramInput(line []byte) *programInput {
+	if id, ok := cutPlainDone(line); ok {
+		return &programInput{workerResponse: workerResponse{ID: string(id), Verdict: string(done)}}
+	}
+	in := new(programInput)
+	in.parseErr = decodeLine(line, in)
+	return in
 }
 
 func parseResponse(line []byte) workerResponse {
@@ -143,13 +179,37 @@ func cutPlainDone(line []byte) (id []byte, ok bool) {
 }
 
 func decodeResponse(line []byte) (resp workerResponse) {
-	resp.parseErr = json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), &resp) // a StreamWriter of .NET may begin with this mark
+	resp.parseErr = decodeLine(line, &resp)
 	return resp
 }
 
+func decodeLine(line []byte, into any) error {
+	return json.Unmarshal(bytes.TrimPrefix(line, []byte("\ufeff")), into) // a StreamWriter of .NET may begin with this mark
+}
+
 func (resp *workerResponse) reportsOutage() bool {
+	return resp.verdict() == outage
+}
+
+// verdict is empty for an unknown word.
+func (resp *workerResponse) verdict() verdict {
+	if resp.wasRefused() {
+		return busy
+	}
 	v, _ := parseVerdict(resp.Verdict)
-	return v == outage
+	return v
+}
+
+// wasRefused reports whether the handler has failed because a service that it calls is busy.
+func (resp *workerResponse) wasRefused() bool {
+	return resp.HTTP != nil && resp.Verdict == string(retry) && verdictForStatus(resp.HTTP.Status) == busy
+}
+
+// maxWait is the longest time that a line can give. Much more would overflow.
+const maxWait = 24 * time.Hour
+
+func durationOf(seconds float64) time.Duration {
+	return time.Duration(min(max(seconds, 0), maxWait.Seconds()) * float64(time.Second))
 }
 
 func (resp *workerResponse) failure(v verdict) error {
@@ -171,10 +231,14 @@ func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast
 	switch err = cmp.Or(resp.parseErr, err); {
 	case err != nil:
 		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/worker.md): %w", err), 0)
+	case resp.wasRefused():
+		wait, waits := retryAfter(resp.HTTP.RetryAfter, time.Now())
+		if waits {
+			wait = max(wait, time.Millisecond) // 0 would mean that there is no header
+		}
+		return nil, busy.outcome(withStatusHint(holdfast.InGroup(resp.failure(busy), resp.Group), resp.HTTP.Status), wait)
 	case v != done:
-		const day = 24 * 60 * 60 // the longest wait; much more would overflow
-		wait := time.Duration(min(max(resp.After, 0), day) * float64(time.Second))
-		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), wait)
+		return nil, v.outcome(holdfast.InGroup(resp.failure(v), resp.Group), durationOf(resp.After))
 	case !replies || m.ReplyTo == "":
 		return nil, nil
 	case len(resp.Reply) > maxReply:

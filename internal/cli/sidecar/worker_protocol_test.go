@@ -103,3 +103,18 @@ func FuzzAnswer(f *testing.F) {
 		}
 	})
 }
+
+func TestResponse_a_refusal_of_the_handlers_own_request_is_busy(t *testing.T) {
+	for line, want := range map[string]verdict{
+		`{"verdict":"retry","http":{"status":429,"retry_after":"30"}}`: "busy after 30s",
+		`{"verdict":"retry","http":{"status":503}}`:                    busy,
+		`{"verdict":"retry","http":{"status":404}}`:                    retry,
+		`{"verdict":"retry","http":{"status":200}}`:                    retry,
+		`{"verdict":"park","http":{"status":429}}`:                     park,
+	} {
+		resp := parseResponse([]byte(line))
+		if _, err := resp.result(message(), false); verdictOf(err) != string(want) {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
@@ -18,6 +19,9 @@ import (
 
 // maxProducers bounds the open channels of a worker that takes its destinations from its messages.
 const maxProducers = 64
+
+// publishTimeout is for each message of a verdict.
+const publishTimeout = 30 * time.Second
 
 var errBinaryKey = errors.New("a key that is not text can only be published on Kafka")
 
@@ -33,6 +37,7 @@ type workerPublication struct {
 	CorrelationID string            `json:"correlation_id"`
 	ContentType   string            `json:"content_type"`
 	Type          string            `json:"type"`
+	Declare       bool              `json:"declare"`
 	Mandatory     *bool             `json:"mandatory"`  // nil means true
 	BinaryKey     bool              `json:"binary_key"` // Key stands for bytes, and must not arrive as text
 }
@@ -44,6 +49,9 @@ func (out workerPublication) mayBeUnrouted() bool {
 
 // Publisher sends what workers publish. It is safe for concurrent use. A nil Publisher sends nothing, for holdfast try.
 type Publisher struct {
+	// BinaryKeys says that the broker takes keys that are not text. Set it before the first message.
+	BinaryKeys bool
+
 	broker broker.Publisher
 
 	mu        sync.Mutex
@@ -78,10 +86,12 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	source := sourceDigest(received)
 	for i, out := range all {
 		out.MessageID = cmp.Or(out.MessageID, out.derivedID(source, i))
-		switch err := p.send(ctx, out); {
+		sendCtx, cancel := context.WithTimeout(ctx, publishTimeout)
+		err := p.send(sendCtx, out)
+		cancel()
+		switch {
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrUnknown), errors.Is(err, context.DeadlineExceeded):
 			return outage.outcome(typedError{err, "publish"}, 0)
-		case errors.Is(err, broker.ErrUnrouted) && out.mayBeUnrouted():
 		case err != nil:
 			return retry.outcome(typedError{err, "publish"}, 0)
 		}
@@ -89,15 +99,20 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 	return nil
 }
 
+// send tries until ctx ends.
 func (p *Publisher) send(ctx context.Context, out workerPublication) error {
-	producer, kept, err := p.producerFor(holdfast.ProducerConfig{Exchange: out.Exchange, Queue: out.Queue})
+	producer, kept, err := p.producerFor(holdfast.ProducerConfig{Exchange: out.Exchange, Queue: out.Queue, Declare: out.Declare, Timeout: maxWait})
 	if err != nil {
 		return err
 	}
 	if !kept {
 		defer func() { _ = producer.Close() }() // Publish has the result
 	}
-	return producer.Publish(ctx, out.Key, out.message(traceOf(ctx)))
+	err = producer.Publish(ctx, out.Key, out.message(traceOf(ctx)))
+	if errors.Is(err, broker.ErrUnrouted) && out.mayBeUnrouted() {
+		return nil
+	}
+	return err
 }
 
 func (p *Publisher) producerFor(cfg holdfast.ProducerConfig) (producer *holdfast.Producer, kept bool, err error) {

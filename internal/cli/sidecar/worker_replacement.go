@@ -32,8 +32,8 @@ func (c *call) identity() uint64 {
 	return maphash.String(identitySeed, c.message.ID) ^ maphash.Bytes(identitySeed, c.message.Body)*3
 }
 
-// workerAnswers is what one worker has answered.
-type workerAnswers struct {
+// processAnswers is what one worker has answered, or a program for one of its queues.
+type processAnswers struct {
 	count          int
 	firstSucceeded bool
 	curedRetry     bool     // it has succeeded on a message that had failed before
@@ -41,8 +41,8 @@ type workerAnswers struct {
 	failedInRow    []uint64 // the messages that it has asked to retry since its last success, up to maxFailuresInRow
 }
 
-func (a *workerAnswers) add(c *call, resp *workerResponse) {
-	v, _ := parseVerdict(resp.Verdict)
+func (a *processAnswers) add(c *call, resp *workerResponse) {
+	v := resp.verdict()
 	a.count++
 	a.lastFailed = v != done
 	switch {
@@ -55,7 +55,7 @@ func (a *workerAnswers) add(c *call, resp *workerResponse) {
 	}
 }
 
-func (a *workerAnswers) mayBeBrokenFor(c *call) bool {
+func (a *processAnswers) mayBeBrokenFor(c *call) bool {
 	othersFailed := slices.ContainsFunc(a.failedInRow, func(id uint64) bool { return id != c.identity() })
 	return len(a.failedInRow) == maxFailuresInRow || othersFailed && c.message.Attempt >= lateAttempt
 }

@@ -1,6 +1,10 @@
 package handlercall
 
-import "context"
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
 
 // Service is what the sidecar knows about the service behind a consumer. Each field may be zero.
 type Service struct {
@@ -15,6 +19,9 @@ type Service struct {
 
 	// BrokerID lets serve tell this queue from one of the same name on another broker.
 	BrokerID string
+
+	// OnParked is called once the broker has confirmed a parked copy. It must not block.
+	OnParked func(m *broker.Message, reason broker.Reason, err error)
 }
 
 type serviceKey struct{}

@@ -73,7 +73,7 @@ func (r *run) awaitEmbedded(ctx context.Context) error {
 	}
 }
 
-// restartEmbedded also restarts the broker's clients, as docs/serve.md asks for.
+// restartEmbedded also restarts the broker's clients, because their URL has its port and token.
 func (r *run) restartEmbedded(ctx context.Context, gracefully bool) error {
 	r.embeddedBroker.Terminate(gracefully, true)
 	if err := r.awaitEmbedded(ctx); err != nil {

@@ -5,10 +5,14 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const file = openSync(process.env.COUNTER, "r+");
 const counter = new BigUint64Array(1);
 
-async function handle() {
-  await sleep(10);
+function count() {
   counter[0]++;
   writeSync(file, counter, 0, 8, 0);
 }
 
-module.exports = { atOnce: 64, handle };
+async function handle() {
+  await sleep(10);
+  count();
+}
+
+module.exports = { atOnce: 64, count, handle };

@@ -1,0 +1,201 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+const cancelledInCharge = `{"cancelled":"ID","exception":{"frames":[{"file":"app.py","line":7,"function":"charge"}]}}`
+
+// withProgram runs a test on fake time, with a program of protocol 2.
+func withProgram(t *testing.T, test func(*testing.T, programFixture)) {
+	synctest.Test(t, func(t *testing.T) { test(t, startProgramFixture(t, ProgramConfig{AnswersEveryCall: true})) })
+}
+
+func callWith(t *testing.T, q *ProgramQueue, m holdfast.Message) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := q.Handle(t.Context(), &m)
+		result <- err
+	}()
+	return result
+}
+
+// hang returns the id of a call that has outlasted its attempt.
+func (f programFixture) hang(q *ProgramQueue) string {
+	result := callWith(f.t, q, holdfast.Message{ID: "hangs"})
+	id := f.nextID()
+	f.say(cancelledInCharge, f.nextID())
+	if err := <-result; verdictOf(err) != "retry" || !strings.Contains(err.Error(), `"app.py", line 7, in charge`) {
+		f.t.Errorf("the timeout lacks its stack: %v", err)
+	}
+	synctest.Wait()
+	return id
+}
+
+func (f programFixture) wantRunning(want int) {
+	f.t.Helper()
+	synctest.Wait()
+	if n, err := f.Unanswered(); n != want || err != nil {
+		f.t.Fatalf("%d calls await their verdict, want %d; %v", n, want, err)
+	}
+}
+
+func TestProgram_a_slow_call_runs_once_and_its_success_counts(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: 2 * time.Second})
+		result := callWith(t, q, holdfast.Message{})
+		id := f.nextID()
+		f.say(cancelledInCharge, f.nextID())
+		time.Sleep(10 * time.Second)
+		f.say(`{"id":"ID","verdict":"done"}`, id)
+		if err := <-result; err != nil || q.Broken() != "" {
+			t.Errorf("%v, broken: %q", err, q.Broken())
+		}
+	})
+}
+
+func TestProgram_a_hung_call_keeps_its_slot_and_is_not_live(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute})
+		hung := f.hang(q)
+		next := callWith(t, q, holdfast.Message{ID: "next"})
+		f.wantRunning(0)
+		if line := f.next(); q.Broken() == "" || line["broken"] == nil {
+			t.Fatalf("it is live: %v", line)
+		}
+		f.say(`{"id":"ID","verdict":"retry"}`, hung)
+		f.say(`{"id":"ID","verdict":"done"}`, f.nextID())
+		synctest.Wait()
+		if err := <-next; err != nil || q.Broken() != "" {
+			t.Errorf("after its end: %v, broken: %q", err, q.Broken())
+		}
+	})
+}
+
+func TestProgram_never_runs_a_message_twice_at_once(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		q := f.Queue(ProgramQueueConfig{Concurrency: 8, Timeout: time.Minute})
+		callWith(t, q, holdfast.Message{ID: "a"})
+		first := f.nextID()
+		callWith(t, q, holdfast.Message{ID: "a", Redelivered: true}) // as after a reconnect
+		f.wantRunning(1)
+		f.say(`{"id":"ID","verdict":"done"}`, first)
+		f.say(`{"id":"ID","verdict":"done"}`, f.nextID())
+
+		f.hang(q)
+		if err := <-callWith(t, q, holdfast.Message{ID: "hangs", Redelivered: true}); verdictOf(err) != "busy" {
+			t.Errorf("the retry of a call that hangs: %v", err)
+		}
+	})
+}
+
+func TestProgram_that_hangs_in_an_outage_is_live_until_that_ends(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		var recovered atomic.Bool
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, HealthCheck: func(context.Context) error {
+			if recovered.Load() {
+				return nil
+			}
+			return errors.New("no database")
+		}})
+		f.hang(q)
+		for _, want := range []bool{false, true} {
+			recovered.Store(want)
+			time.Sleep(time.Hour)
+			if broken := q.Broken() != ""; broken != want {
+				t.Errorf("recovered %v, broken %v", want, broken)
+			}
+		}
+	})
+}
+
+func TestProgram_a_timeout_waits_for_another_queues_work(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		for _, timeout := range []time.Duration{10 * time.Minute, 5 * time.Second} {
+			callWith(t, f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: timeout}), holdfast.Message{})
+			defer f.say(`{"id":"ID","verdict":"done"}`, f.nextID())
+		}
+		time.Sleep(9 * time.Minute)
+		f.wantRunning(2)
+		time.Sleep(2 * time.Minute)
+		if _, err := f.Unanswered(); !errors.Is(err, ErrProgramStuck) {
+			t.Errorf("once both are late: %v", err)
+		}
+	})
+}
+
+func TestProgram_with_a_broken_pool_costs_later_messages_nothing(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		stopping := make(chan struct{})
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, Stopping: stopping})
+		for _, id := range []string{"a", "b", "c"} {
+			result := callWith(t, q, holdfast.Message{ID: id})
+			f.say(`{"id":"ID","verdict":"retry","exception":{"type":"concurrent.futures.process.BrokenProcessPool"}}`, f.nextID())
+			<-result
+		}
+		result := callWith(t, q, holdfast.Message{ID: "d"})
+		if line := f.next(); line["broken"] == nil {
+			t.Fatalf("the next line is %v", line)
+		}
+		close(stopping)
+		if err := <-result; !errors.Is(err, handlercall.ErrNotStarted) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRestart_needs_evidence_that_a_useless_restart_takes_away(t *testing.T) {
+	answers := map[rune]workerResponse{
+		'.': {Verdict: "done"},
+		'x': {Verdict: "retry", Error: "the session needs a rollback"},
+		'X': {Verdict: "retry", Error: "the session needs a rollback"}, // for a message that another process has left
+		'y': {Verdict: "retry", Error: "no such customer"},
+		'p': {Verdict: "park"},
+		'c': {Verdict: "retry", Exception: &workerException{Type: "Error", Cause: &workerException{Message: "connect ECONNREFUSED"}}},
+		'h': {Verdict: "retry", HTTP: &httpFailure{Status: 500}},
+	}
+	many := func(answer string) string { return strings.Repeat(answer, 100) }
+	for name, c := range map[string]struct {
+		answers  string
+		apart    time.Duration
+		restarts bool
+	}{
+		"it has worked":                {"." + many("x"), time.Second, true},
+		"its first message broke it":   {"y" + many("x"), time.Second, true},
+		"it fails for very long":       {many("x"), time.Minute, true},
+		"it has never worked":          {many("x"), time.Second, false},
+		"two errors from the start":    {many("xy"), time.Second, false},
+		"the last process failed too":  {".XXX" + many("x"), time.Second, false},
+		"the error has passed before":  {".xxx." + many("x"), time.Second, false},
+		"a few bad messages":           {".xxxxx", time.Minute, false},
+		"bad messages among good ones": {many("xx."), time.Hour, false},
+		"a short burst":                {"." + many("x"), time.Millisecond, false},
+		"parked on purpose":            {"." + many("p"), time.Minute, false},
+		"a refused connection":         {"." + many("c"), time.Minute, false},
+		"another service's error":      {"." + many("h"), time.Minute, false},
+	} {
+		var evidence restartEvidence
+		var reasons string
+		for i, letter := range c.answers {
+			next := &call{message: &holdfast.Message{ID: fmt.Sprint(i), Attempt: 1}}
+			if letter == 'X' {
+				next.message.Attempt = 3
+			}
+			reasons += evidence.reasonBefore(next)
+			reasons += evidence.add(next, new(answers[letter]), time.Unix(0, 0).Add(time.Duration(i)*c.apart))
+		}
+		if (reasons != "") != c.restarts {
+			t.Errorf("%s: restarts for %.60q", name, reasons)
+		}
+	}
+}

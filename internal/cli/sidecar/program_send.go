@@ -1,0 +1,126 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+const defaultSendTimeout = 10 * time.Second
+
+// sentLine answers a program's send.
+type sentLine struct {
+	Sent      string `json:"sent"`
+	MessageID string `json:"message_id"`
+	Error     string `json:"error,omitempty"`
+	Unknown   bool   `json:"unknown,omitempty"`
+}
+
+// sendOrder is shared by the messages that go out in the order of their lines.
+type sendOrder struct{ exchange, queue, orderingKey string }
+
+// programSender publishes what a program sends outside its verdicts.
+type programSender struct {
+	publisher *Publisher
+	answer    func(line any)
+
+	mu      sync.Mutex
+	latest  map[sendOrder]chan struct{} // closed when the next message may follow
+	closed  bool
+	running sync.WaitGroup // grows only under mu, before closed is set
+}
+
+// begin does not wait for the broker. Each line gets one answer.
+func (s *programSender) begin(line *programInput) {
+	out := &line.Message
+	out.MessageID = cmp.Or(out.MessageID, holdfast.NewMessageID())
+	out.Declare = out.Declare || line.Declare
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.checkLocked(line, out); err != nil {
+		s.report(line.Send, out, err)
+		return
+	}
+	previous, release := s.enqueueLocked(sendOrder{out.Exchange, out.Queue, out.OrderingKey})
+	s.running.Go(func() {
+		defer release()
+		ctx := handlercall.WithOnSending(context.Background(), release)
+		s.report(line.Send, out, s.sendAfter(ctx, previous, out, cmp.Or(durationOf(line.Timeout), defaultSendTimeout)))
+		if previous != nil {
+			<-previous // after a timeout, the next message must still not overtake it
+		}
+	})
+}
+
+func (s *programSender) checkLocked(line *programInput, out *workerPublication) error {
+	switch {
+	case line.parseErr != nil:
+		return fmt.Errorf("the message cannot be read: %w", line.parseErr)
+	case (out.Exchange == "") == (out.Queue == ""):
+		return errors.New("give either an exchange or a queue")
+	case line.Timeout < 0:
+		return errors.New("the timeout must be positive")
+	case out.BinaryKey && !s.publisher.BinaryKeys:
+		return errBinaryKey
+	case s.closed:
+		return errors.New("the sidecar has stopped")
+	}
+	return nil
+}
+
+// enqueueLocked returns a nil previous if no message is ahead.
+func (s *programSender) enqueueLocked(order sendOrder) (previous <-chan struct{}, release func()) {
+	previous = s.latest[order]
+	released := make(chan struct{})
+	s.latest[order] = released
+	return previous, sync.OnceFunc(func() {
+		close(released)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.latest[order] == released {
+			delete(s.latest, order)
+		}
+	})
+}
+
+func (s *programSender) sendAfter(ctx context.Context, previous <-chan struct{}, out *workerPublication, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if previous != nil {
+		select {
+		case <-previous:
+		case <-ctx.Done():
+			return fmt.Errorf("not sent within %v: an earlier message still waits for the broker", timeout)
+		}
+	}
+	err := s.publisher.send(ctx, *out)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("not confirmed within %v: %w", timeout, err)
+	}
+	return err
+}
+
+func (s *programSender) report(id string, out *workerPublication, err error) {
+	line := sentLine{Sent: id, MessageID: out.MessageID}
+	if err != nil {
+		line.Error = errortext.WithoutPasswords(err.Error())
+		line.Unknown = errors.Is(err, broker.ErrUnknown) || errors.Is(err, broker.ErrPartly)
+	}
+	s.answer(line)
+}
+
+// close refuses new messages, and waits until the others have their answers.
+func (s *programSender) close() {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.running.Wait()
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
@@ -437,6 +438,9 @@ func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
 func payloadOf(m *loadedMessage, raw bool) *payload {
 	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Revealed: len(m.hidden) > 0 && m.redacted == m.Stored, BodyMasked: m.bodyRedacted()}
 	body, headers := m.redacted.Message.Body, m.redacted.Message.Headers
+	if !raw {
+		headers = dlqformat.DecodedHeaders(headers, body)
+	}
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		p.Headers = append(p.Headers, header{name, broker.CutText(triage.Text(headers[name]), maxShownBytes)})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -27,7 +28,7 @@ func matchedFields(search string, m *loadedMessage, policy *failures.Policy, isO
 			names = append(names, name)
 		}
 	}
-	for name, value := range m.redacted.Message.Headers {
+	for name, value := range dlqformat.DecodedHeaders(m.redacted.Message.Headers, nil) {
 		switch {
 		case strings.HasPrefix(name, "x-holdfast-"), !hasSearchedWords(root, triage.Text(value)):
 		case isOperator:

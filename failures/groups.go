@@ -30,9 +30,12 @@ type Group struct {
 	Title string `json:"title"` // the error, with # for what differs between its messages
 
 	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
-	// that answers with a stock error page.
+	// that answers with a stock error page, or from a library that has recorded none.
 	Headline string `json:"headline,omitempty"`
 	Hint     string `json:"hint,omitempty"`
+
+	// Example is the error of one message, without hidden values. It is set only if Headline is mostly #.
+	Example string `json:"example,omitempty"`
 
 	// Count is how many of its messages match the filter. The maps divide that number.
 	Count   int64            `json:"count"`
@@ -82,6 +85,8 @@ type Group struct {
 	emptiedAt time.Time
 	madeAt    time.Time // of its first bin
 	titleOf   string    // the group that gave the title
+
+	visibleBins []int64
 
 	// In a store with teams, byTeam has the part of each team as a group of its own. Those have team.
 	byTeam map[string]*Group
@@ -280,6 +285,7 @@ func (gs Groups) list(ctx context.Context, f Filter, limit int, order func([]Gro
 		l.Groups = append(unmuted, muted...)
 		l.Groups = l.Groups[:min(max(limit, 0), len(l.Groups))]
 		maskTitles(t, l.Groups)
+		addExamples(t, l.Groups)
 		return nil
 	})
 	return l, err
@@ -308,6 +314,8 @@ func (gs Groups) Get(ctx context.Context, id string) (found Group, err error) {
 		one := append(l.Groups, Group{ID: g.Root})[:1]
 		describeGroups(t, one)
 		maskTitles(t, one)
+		addExamples(t, one)
+		one[0].addSettingHint(t)
 		found = one[0]
 		return err
 	})
@@ -495,6 +503,7 @@ func anyUndated(t *tx, ids []string) bool {
 }
 
 func (g *Group) addBin(b *namedBin) {
+	g.visibleBins = append(g.visibleBins, b.id)
 	all := Span{g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease}.extendedBy(&b.bin)
 	g.FirstAt = all.FirstAt
 	g.LastAt = all.LastAt

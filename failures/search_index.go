@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -38,7 +39,7 @@ func (r *parsedMessage) searchableTexts(body []byte) []string {
 	if start := idPrefix(r.id()); len(searchindex.Phrase(start)) == 1 { // "order-20" would add the word 20
 		texts = append(texts, start)
 	}
-	for name, v := range r.Message.Headers {
+	for name, v := range dlqformat.DecodedHeaders(r.Message.Headers, nil) { // body has those of an envelope, masked
 		if r.Capture != nil && broker.CaptureField(name) {
 			continue
 		}

@@ -192,7 +192,7 @@ func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.
 	seen := sync.OnceValue(func() *parsedMessage { return r.asShown(shown()) })
 	return &filter.Message{
 		FailedAt: r.failedAt, Format: triage.Text,
-		Headers: func() any { return shown().Headers },
+		Headers: sync.OnceValue(func() any { return shown().DecodedHeaders() }),
 		Texts:   sync.OnceValue(func() []string { return seen().searchableTexts(body().Text) }),
 		Body:    body, Searched: Searched,
 		Field: func(c *filter.Node) bool {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -54,7 +55,7 @@ func (f Filter) match(m *broker.Stored) (filter.Result, error) {
 		FailedAt: e.FailedAt, Format: Text,
 		Field:   func(c *filter.Node) bool { return matchField(c, m, &e) },
 		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, &e, body().Text) }),
-		Headers: func() any { return m.Message.Headers },
+		Headers: sync.OnceValue(func() any { return dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body) }),
 		Body:    body,
 	}
 	result := f.root.Eval(seen.Test)
@@ -68,7 +69,7 @@ var (
 
 func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
 	texts := append([]string{string(body), Failure(m)}, searchedFields(e)...)
-	for name, v := range m.Message.Headers {
+	for name, v := range dlqformat.DecodedHeaders(m.Message.Headers, nil) { // body has those of an envelope
 		if m.Capture == nil || !broker.CaptureField(name) {
 			texts = append(texts, Text(v))
 		}

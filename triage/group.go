@@ -24,7 +24,7 @@ type Group struct {
 	Count int    `json:"count"`
 
 	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
-	// that answers with a stock error page.
+	// that answers with a stock error page, or from a library that has recorded none.
 	Headline string `json:"headline,omitempty"`
 	Hint     string `json:"hint,omitempty"`
 
@@ -55,6 +55,9 @@ func (all Groups) Add(m *broker.Stored) {
 		g = &Group{ID: own.ID, Title: own.Title, Hint: fingerprint.StockPageHint(own.Title), Queues: map[string]int{}, shared: own.Values, exact: own.Exact}
 		if strings.HasPrefix(Failure(m), fingerprint.Unexplained) {
 			g.Hint = cmp.Or(dlqformat.ErrorHeaderHint(m.Message.Headers), dlqformat.ErrorFieldHint(m.Message.Body))
+		}
+		if g.Hint == "" && !parkedByHoldfast(m) {
+			g.Hint = dlqformat.SettingHint(letterOf(m), m.DeadLettered)
 		}
 		all[own.ID] = g
 	}
@@ -104,7 +107,7 @@ func (all Groups) joined() Groups {
 			joined[id] = g
 			continue
 		}
-		whole := cmp.Or(joined[p.ID()], &Group{ID: p.ID(), Title: string(p), Queues: map[string]int{}})
+		whole := cmp.Or(joined[p.ID()], &Group{ID: p.ID(), Title: string(p), Hint: g.Hint, Queues: map[string]int{}})
 		joined[whole.ID] = whole
 		whole.Count = whole.Count + g.Count
 		whole.Joined = append(whole.Joined, id)
@@ -129,7 +132,7 @@ func failureText(m *broker.Stored, f dlqformat.Record) string {
 		return f.Error
 	case m.DeadLettered != "": // not Source: an id must not depend on whether a route could be looked up
 		text := fmt.Sprintf("%s%s, from ", fingerprint.NoError, m.DeadLettered)
-		if f.Task != "" && f.Library != "Laravel" { // the released ids of Laravel's jobs come from their queue
+		if f.Task != "" && !f.GroupedByQueue {
 			return text + f.Task
 		}
 		return fingerprint.WithMessageType(text+statedOrigin(m).Queue, cmp.Or(f.Task, typeForGroup(m.Message)))

@@ -121,7 +121,7 @@ func (s Selection) match(m *broker.Stored, now time.Time) (bool, error) {
 func (s Selection) matchWithoutBody(m *broker.Stored) bool {
 	return s.matchReason(m) && s.matchKey(m) && s.matchError(m) && s.matchGroup(m) && s.matchID(m) &&
 		(len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))) &&
-		matchAll(s.Headers, m.Message.Headers)
+		(len(s.Headers) == 0 || matchAll(s.Headers, dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body)))
 }
 
 func (s Selection) matchGroup(m *broker.Stored) bool {

@@ -9,7 +9,7 @@ import (
 )
 
 // Death is one entry in RabbitMQ's own dead-letter record (x-death). The broker has moved the message out
-// of Queue Count times, the last time at Time.
+// of Queue Count times, the first time at Time.
 type Death struct {
 	Queue    string    `json:"queue"`
 	Reason   string    `json:"reason"`

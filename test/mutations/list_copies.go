@@ -75,6 +75,14 @@ var copyMutations = []mutation{
 		pkg:  "triage", test: "TestReencodedLetter_is_shown_and_sent_as_its_original",
 	},
 	{
+		name: "replay-keeps-celery-retries", part: verbs,
+		harm: "A replayed Celery task on SQS gets one attempt.",
+		file: "internal/message/dlqformat/replay.go",
+		from: "return renewCeleryEnvelope(renewDramatiq(body))",
+		to:   "return renewDramatiq(body)",
+		pkg:  "internal/cli", test: "TestLetter_in_Celerys_envelope_keeps_its_group_id_and_gets_all_attempts",
+	},
+	{
 		name: "replay-guesses-encoding", part: verbs,
 		harm: "A replay decodes a string that may never have been encoded.",
 		file: "internal/message/dlqformat/spring_serializer.go",

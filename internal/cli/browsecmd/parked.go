@@ -35,6 +35,7 @@ type parkedListing struct {
 	location     queuesession.Location
 	selector     queuesession.Selector
 	listMessages bool // list single messages, however many
+	groupsOnly   bool // with --messages=false
 	queues       []string
 	queueNames   broker.Places
 	csv          *parkedCSV // with --output csv
@@ -48,6 +49,7 @@ type parkedListing struct {
 	groupQueues    map[string]map[string]bool // in which queues each group is
 	unprovenOrigin map[string]bool            // groups in which only its own headers name the queue of a message
 	hiddenWords    groupWords
+	errorLines     map[string]string        // of the first message of each group, masked
 	caveats        map[string]replayCaveats // of each group
 	held           map[string]*heldMessages // by hold queue
 	messages       messageTable
@@ -74,6 +76,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
 	l.location.ReadsAll = true
 	l.unprovenOrigin = map[string]bool{}
+	l.errorLines = map[string]string{}
 	l.held = map[string]*heldMessages{}
 	cmd := &cobra.Command{
 		Use:        "parked [Q…]",
@@ -91,6 +94,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			if l.selection, err = l.selector.Selection(); err != nil {
 				return err
 			}
+			l.groupsOnly = cmd.Flags().Changed("messages") && !l.listMessages
 			if r.CSV() {
 				l.selector.Limit = cmdutil.GivenLimit(cmd, l.selector.Limit)
 			}
@@ -116,7 +120,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	}
 	l.location.AddWithDiscovery(cmd)
 	l.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
-	cmd.Flags().BoolVar(&l.listMessages, "messages", false, fmt.Sprintf("list each message, even if there are more than %d", render.ShortList))
+	cmd.Flags().BoolVar(&l.listMessages, "messages", false, fmt.Sprintf("list each message, even if there are more than %d; --messages=false lists none, and in JSON only the groups", render.ShortList))
 	return cmd
 }
 
@@ -270,7 +274,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	if held := l.heldIn(s.Found); held != nil {
 		held.unread = shut.Messages + max(depth.Messages-outcome.Total-outcome.MoreParts, 0)
 	}
-	if l.JSON() {
+	if l.JSON() && !l.groupsOnly {
 		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.Found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages - live, Closed: shut.Messages, Why: shut.Why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
 	}
 	return nil
@@ -330,6 +334,7 @@ type queueSummaryLine struct {
 type parkedGroupLine struct {
 	Type string `json:"type"` // always "group"
 	*triage.Group
+	Example string `json:"example,omitempty"`
 }
 
 func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.ListedQueue, m *broker.Stored) error {
@@ -349,6 +354,7 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 	l.hiddenWords.add(e.Group, l.Hiding().Quoted(m))
 	if l.groupQueues[e.Group] == nil {
 		l.groupQueues[e.Group] = map[string]bool{}
+		l.errorLines[e.Group] = l.errorLine(m)
 	}
 	l.groupQueues[e.Group][at.Queue] = true
 	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
@@ -358,7 +364,7 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 	if l.CSV() {
 		return l.csv.add(m, e.Group)
 	}
-	if l.JSON() {
+	if l.JSON() && !l.groupsOnly {
 		return l.EmitJSON(e)
 	}
 	if l.reasons[e.Group] == nil {
@@ -370,7 +376,7 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 	if held := l.heldIn(at.Found); held != nil {
 		held.byGroup[e.Group]++
 	}
-	if l.listMessages || l.seen <= render.ShortList {
+	if l.showsMessages() {
 		l.messages.add(l.Runtime, source, e)
 	}
 	return nil

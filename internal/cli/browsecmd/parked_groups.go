@@ -3,6 +3,8 @@ package browsecmd
 import (
 	"maps"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -20,6 +22,7 @@ func (l *parkedListing) sortedGroups() []*triage.Group {
 		l.reasons[g.ID] = map[string]int{}
 		l.groupQueues[g.ID] = map[string]bool{}
 		l.examples[g.ID] = l.examples[g.Joined[0]]
+		l.errorLines[g.ID] = l.errorLines[g.Joined[0]]
 		for _, id := range g.Joined {
 			maps.Copy(l.groupQueues[g.ID], l.groupQueues[id])
 			l.unprovenOrigin[g.ID] = l.unprovenOrigin[g.ID] || l.unprovenOrigin[id]
@@ -29,6 +32,18 @@ func (l *parkedListing) sortedGroups() []*triage.Group {
 		}
 	}
 	return groups
+}
+
+func (l *parkedListing) errorLine(m *broker.Stored) string {
+	return fingerprint.Example(l.Hiding().Text(m, fingerprint.Line(triage.Failure(m))))
+}
+
+// exampleError is empty unless the title of g says too little.
+func (l *parkedListing) exampleError(g *triage.Group) string {
+	if !fingerprint.NeedsExample(g.Headline) {
+		return ""
+	}
+	return l.errorLines[g.ID]
 }
 
 // groupWords has the hidden words that the errors of each group quote.

@@ -30,7 +30,7 @@ func (l *parkedListing) print(looked []queuesession.ListedQueue) error {
 			return err
 		}
 		for _, g := range groups {
-			if err := l.EmitJSON(parkedGroupLine{"group", g}); err != nil {
+			if err := l.EmitJSON(parkedGroupLine{"group", g, l.exampleError(g)}); err != nil {
 				return err
 			}
 		}
@@ -49,7 +49,7 @@ func (l *parkedListing) print(looked []queuesession.ListedQueue) error {
 		return err
 	}
 	l.printGroups(groups)
-	if l.seen > 0 && (l.listMessages || l.seen <= render.ShortList) {
+	if l.seen > 0 && l.showsMessages() {
 		fmt.Fprintln(l.Stdout)
 		if err := l.messages.write(l.Runtime, len(l.sources()) > 1); err != nil {
 			return err
@@ -63,6 +63,10 @@ func (l *parkedListing) print(looked []queuesession.ListedQueue) error {
 		l.advise(groups[0])
 	}
 	return nil
+}
+
+func (l *parkedListing) showsMessages() bool {
+	return l.listMessages || l.seen <= render.ShortList && !l.groupsOnly
 }
 
 func (l *parkedListing) heading(groups int) string {
@@ -111,6 +115,9 @@ func (l *parkedListing) emitGaps() (err error) {
 }
 
 func (l *parkedListing) emitRetries() (err error) {
+	if l.groupsOnly {
+		return nil
+	}
 	for _, q := range l.returning {
 		err = errors.Join(err, l.EmitJSON(queueSummaryLine{Type: "summary", Queue: q.Name, Role: q.Role, Of: onlySource(q), Waiting: q.Messages, Sources: []*sourceSummary{}}))
 	}
@@ -221,6 +228,9 @@ func (l *parkedListing) printGroups(groups []*triage.Group) {
 			about = append(about, when)
 		}
 		fmt.Fprintf(l.Stdout, "\n%8d  %s\n", g.Count, render.Truncate(render.Printable(fingerprint.ShortTitle(g.Headline)), max(l.TextWidth()-len(indent), 0)))
+		if example := l.exampleError(g); example != "" {
+			fmt.Fprintln(l.Stdout, render.Truncate(indent+"for example: "+render.Printable(example), l.TextWidth()))
+		}
 		if place := fingerprint.Place(g.Headline); place != "" {
 			fmt.Fprintln(l.Stdout, l.Dim(render.Truncate(indent+render.Printable(place), l.TextWidth())))
 		}

@@ -91,7 +91,7 @@ func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show tri
 	v.Body(e, show)
 	v.Failure(e, r.Now())
 	if show.Headers {
-		v.Headers(r.Hiding().Stored(m).Message.Headers)
+		v.DecodedHeaders(r.Hiding().Stored(m).Message)
 	}
 	return nil
 }

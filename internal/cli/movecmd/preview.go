@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -56,7 +57,7 @@ func comparedValues(s triage.Selection, m *broker.Stored) string {
 	}
 	seen := filter.Message{
 		Format:  triage.Text,
-		Headers: func() any { return m.Message.Headers },
+		Headers: func() any { return dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body) },
 		Body:    sync.OnceValue(func() content.Body { return content.Decode(m.Message) }),
 	}
 	return render.UnlessZero(", where ", render.Printable(seen.Compared(root)))

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -79,7 +81,7 @@ func (v *Details) Time(name string, t, now time.Time) {
 // Failure writes why, when and where a message failed, and its properties.
 func (v *Details) Failure(e triage.Entry, now time.Time) {
 	v.Field("group", e.Group)
-	v.Field("given up by", e.Library)
+	v.Field(libraryLabel(e), e.Library)
 	v.Field("task", e.Task)
 	switch {
 	case e.Attempt == 0: // nobody has counted
@@ -107,7 +109,7 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 	}
 	v.Field("capture", e.CaptureError)
 	for _, d := range e.Deaths {
-		v.Field("death", fmt.Sprintf("%s from queue %q, %d times, last %s; exchange %q key %q",
+		v.Field("death", fmt.Sprintf("%s from queue %q, %d times, first %s; exchange %q key %q",
 			d.Reason, d.Queue, d.Count, Timestamp(d.Time), d.Exchange, strings.Join(d.Keys, ", ")))
 	}
 	if e.Replays > 0 {
@@ -121,6 +123,14 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 	if !e.Timestamp.IsZero() {
 		v.Field("published", Timestamp(e.Timestamp))
 	}
+}
+
+// libraryLabel claims a failure only if the message shows one. A task that waits for its turn has the same headers.
+func libraryLabel(e triage.Entry) string {
+	if e.Error != "" || e.DeadLettered == "rejected" {
+		return "given up by"
+	}
+	return "library"
 }
 
 func (v *Details) origin(e triage.Entry) {
@@ -137,6 +147,11 @@ func (v *Details) origin(e triage.Entry) {
 		text += " (as it came here: nothing says where it was first published)"
 	}
 	v.Field("origin", text)
+}
+
+// DecodedHeaders writes the headers of m as filters see them.
+func (v *Details) DecodedHeaders(m *broker.Message) {
+	v.Headers(dlqformat.DecodedHeaders(m.Headers, m.Body))
 }
 
 // Headers writes the headers, sorted by name.

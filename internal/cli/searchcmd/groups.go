@@ -171,7 +171,7 @@ func (o overview) printGroups(l failures.GroupList) {
 		if place := fingerprint.Place(g.Headline); place != "" {
 			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(strings.Repeat(" ", 11)+render.Printable(place), o.TextWidth())))
 		}
-		for _, line := range []string{about, o.notes(g.Notes)} {
+		for _, line := range []string{render.UnlessZero("for example: ", g.Example), about, o.notes(g.Notes)} {
 			if line != "" {
 				o.Printf("%s", render.Truncate(render.Printable(strings.Repeat(" ", 11)+line), o.TextWidth()))
 			}
@@ -302,6 +302,7 @@ func (o overview) printDetails(g failures.Group) {
 		}
 	}
 	v := render.Details{W: o.Stdout}
+	v.Field("for example", g.Example)
 	v.Field("group", g.ID)
 	v.Field("split by", g.SplitBy)
 	v.Field("joined", strings.Join(g.Joined, ", "))

@@ -305,7 +305,7 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 	}
 	v.Failure(e, d.Now())
 	if m.Stored != nil {
-		v.Headers(m.Stored.Message.Headers)
+		v.DecodedHeaders(m.Stored.Message)
 	}
 	d.PrintHistory(m.History)
 	if e.BodyCut {

@@ -9,6 +9,7 @@ import (
 	"github.com/linkedin/goavro/v2"
 
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 func loadAvro(path string) ([]schema, error) {
@@ -31,7 +32,7 @@ func parseAvro(text []byte) (schema, error) {
 	if err != nil {
 		return schema{}, err
 	}
-	name, _, _ := member([]byte(codec.CanonicalSchema()), "name")
+	name, _, _ := dlqformat.JSONMember([]byte(codec.CanonicalSchema()), "name")
 	return schema{format: "Avro", name: name, read: avroNames{}.parse(tree, "").readPrefixed}, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // envelope is a JSON object that has another body as the text of a member.
@@ -21,26 +22,6 @@ var envelopes = []envelope{
 	{"SNS", `TopicArn"`, "Message", "", false},
 	{"CloudEvents", `_base64"`, "data_base64", "datacontenttype", true},
 	{"Celery", `body_encoding"`, "body", "content-type", true},
-}
-
-// member returns the text of a member, and where its value is. The end is 0 if there is none.
-func member(object []byte, name string) (text string, start, end int) {
-	d := json.NewDecoder(bytes.NewReader(object))
-	if first, _ := d.Token(); first != json.Delim('{') {
-		return "", 0, 0
-	}
-	for d.More() {
-		var value json.RawMessage
-		key, err := d.Token()
-		if err != nil || d.Decode(&value) != nil {
-			break
-		}
-		if key == name {
-			_ = json.Unmarshal(value, &text) // other values have no text
-			return text, int(d.InputOffset()) - len(value), int(d.InputOffset())
-		}
-	}
-	return "", 0, 0
 }
 
 func (b *Body) openEnvelope(room int) error {
@@ -61,7 +42,7 @@ func (b *Body) openEnvelope(room int) error {
 
 // open puts the decoded payload in the place of its text.
 func (e envelope) open(b *Body, room int) (opened bool, err error) {
-	text, start, end := member(b.Text, e.member)
+	text, start, end := dlqformat.JSONMember(b.Text, e.member)
 	if text == "" {
 		return false, nil
 	}
@@ -70,7 +51,7 @@ func (e envelope) open(b *Body, room int) (opened bool, err error) {
 	}
 	m := &broker.Message{Body: []byte(text), Broker: b.brokerName}
 	if e.base64 {
-		m.ContentType, _, _ = member(b.Text, e.typeMember)
+		m.ContentType, _, _ = dlqformat.JSONMember(b.Text, e.typeMember)
 		if m.Body, err = base64.StdEncoding.DecodeString(text); err != nil {
 			return false, err
 		}
@@ -108,7 +89,7 @@ func (e envelope) joinTrees(b *Body, outer, inner Body) error {
 }
 
 func (e envelope) wrap(text []byte, inner Body) ([]byte, error) {
-	_, start, end := member(text, e.member)
+	_, start, end := dlqformat.JSONMember(text, e.member)
 	if end == 0 || text[start] == '"' {
 		return text, CheckJSON(text)
 	}

@@ -42,6 +42,9 @@ type Record struct {
 	// Republishes is true if the library retries by publishing to the exchange that delivered
 	// the message. It does not wait for the broker's answer.
 	Republishes bool
+
+	// GroupedByQueue is true if a release has grouped such letters by their queue, and not by Task. Those ids must still select them.
+	GroupedByQueue bool
 }
 
 // library describes one library's dead-letter format. Only name and read are required.
@@ -78,7 +81,7 @@ var libraries = []library{
 }
 
 // Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
-// with the size of the payload, except in a report of EasyNetQ, Lambda, old Sneakers or a site's own code.
+// with the size of the payload, except in Celery's envelope and in a report of EasyNetQ, Lambda, old Sneakers or a site's own code.
 func Read(l DeadLetter) Record { return withSQS(withCustom(readLibrary(l), l.Headers), l.Headers) }
 
 func readLibrary(l DeadLetter) Record {

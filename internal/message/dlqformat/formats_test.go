@@ -11,7 +11,7 @@ func TestRead(t *testing.T) {
 	t.Parallel()
 	const declined = "Shop.CardException: declined"
 	for want, l := range map[Record]DeadLetter{
-		{Library: "Laravel", ID: "u", Task: `App\Charge`, Attempts: 3}:                                   {Body: []byte(laravelJob), Headers: table{"laravel": table{"attempts": 2}}},
+		{Library: "Laravel", GroupedByQueue: true, ID: "u", Task: `App\Charge`, Attempts: 3}:             {Body: []byte(laravelJob), Headers: table{"laravel": table{"attempts": 2}}},
 		{Library: "Sneakers", Task: "t", Error: "KeyError: no rate", ErrorType: "KeyError", Attempts: 3}: {Body: []byte(oldSneakers)},
 		{Library: "Rebus", Error: declined, ErrorType: "Shop.CardException", Attempts: 5}: {
 			Headers: table{rebusQueue: "q", rebusError: "System.AggregateException: 5 unhandled exceptions (declined)\n ---> " + declined},

@@ -242,7 +242,7 @@ var shareGroup = library{
 
 func shareGroupRefusal(l DeadLetter) string {
 	if table(l.Headers).has(shareErrors+"topic") && len(l.Body) == 0 && l.Key == "" {
-		return "it only points to the record that failed: the broker has copied neither its key nor its value"
+		return "it only points to the record that failed: the broker has copied neither its key nor its value; for later failures, " + shareGroupSetting
 	}
 	return ""
 }

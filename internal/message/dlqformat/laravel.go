@@ -19,7 +19,7 @@ var laravel = library{
 	name: "Laravel",
 	read: func(l DeadLetter) (Record, bool) {
 		own := table(l.Headers).table("laravel")
-		r := Record{Attempts: own.count("attempts") + 1}
+		r := Record{Attempts: own.count("attempts") + 1, GroupedByQueue: true}
 		found := laravelStart.FindSubmatch(l.Body[:min(len(l.Body), laravelHead)])
 		if found == nil || json.Unmarshal(found[2], &r.Task) != nil {
 			return r, own.has("attempts")

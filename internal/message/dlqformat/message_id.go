@@ -8,7 +8,10 @@ func MessageID(headers map[string]any, body []byte) string {
 	if id := cmp.Or(h.text(watermillID), h.text("NServiceBus.MessageId"), h.text("rbs2-msg-id"), binaryCloudEventID(h)); id != "" {
 		return id
 	}
-	for _, l := range []*library{&celery, &dramatiq, &laravel} { // their tasks look the same before they fail
+	if isCeleryTask(h) {
+		return h.text("id")
+	}
+	for _, l := range []*library{&dramatiq, &laravel} { // their tasks look the same before they fail
 		if r, ok := l.read(DeadLetter{Headers: headers, Body: body}); ok {
 			return r.ID
 		}

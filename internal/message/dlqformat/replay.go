@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// RenewBody returns body without what dramatiq or Symfony Messenger add when a message fails.
+// RenewBody returns body without what Celery, dramatiq or Symfony Messenger add when a message fails.
 // It returns any other body as it is, and never writes to body.
 func RenewBody(body []byte) []byte {
 	if e := parseEnvelope(body, nil); e.failed() {
@@ -18,7 +18,7 @@ func RenewBody(body []byte) []byte {
 			return renewed
 		}
 	}
-	return renewDramatiq(body)
+	return renewCeleryEnvelope(renewDramatiq(body))
 }
 
 // Refusal says why no copy of l would be both the message that failed and safe to fail again, or returns "".

@@ -18,6 +18,29 @@ type cause struct {
 	line  string // what went wrong
 	outer string // the error that wraps it, if line alone says too little
 	place string // where in the application
+
+	unsorted string // line before its lists became sets; empty for a validator's report
+}
+
+// withoutData starts again from the unsorted line, because sorting tears a list from the words around it.
+func (c cause) withoutData() cause {
+	unsorted := cmp.Or(c.unsorted, c.line)
+	switch line := withoutData(unsorted); {
+	case hasStatement(line):
+		c.line = line
+	case line != unsorted:
+		c.line = withSets(line)
+	}
+	c.outer = withoutData(c.outer)
+	return c
+}
+
+// readable undoes the sorting of a statement, whose commas make no list.
+func (c cause) readable() cause {
+	if c.line != c.unsorted && hasStatement(c.unsorted) {
+		c.line = withoutRows(c.unsorted)
+	}
+	return c
 }
 
 // Line finds the line that names the cause, with its values.
@@ -33,11 +56,11 @@ func (c cause) summary(mostPerError int) string {
 
 // rules are the steps of reading an error that differ between releases.
 type rules struct {
-	readLine  func(line, text string) string
+	readLine  func(line, text string) cause
 	readTrace func(text, line string) cause
 }
 
-var currentRules = rules{readLine: withViolations, readTrace: readTrace}
+var currentRules = rules{readLine: readLine, readTrace: readTrace}
 
 const assignedCauseMark = "  cause: "
 
@@ -61,11 +84,11 @@ func (r rules) read(text string) cause {
 		return cause{line: line}
 	}
 	if isOneLine(text) {
-		return cause{line: r.readLine(withoutInput(line), text)}
+		return r.readLine(withoutInput(line), text)
 	}
 	if strings.Contains(text, truncationMarker) && strings.Contains(text, truncationMarker+"\n"+line+"\n"+truncationMarker) { // a summary
 		rest, place, _ := strings.Cut(line, placeMark)
-		return cause{before(rest, outerMark), after(rest, outerMark), oneLine(place, maxPlace)}
+		return cause{line: before(rest, outerMark), outer: after(rest, outerMark), place: oneLine(place, maxPlace)}
 	}
 	text, _ = stripSidecarPrefix(strings.TrimSpace(text))
 	return r.readTrace(plainTrace(text), line)

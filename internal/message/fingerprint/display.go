@@ -3,6 +3,7 @@ package fingerprint
 import (
 	"regexp"
 	"strings"
+	"unicode"
 )
 
 // qualifiedType matches the type of an error with its package. A bare Error keeps the package, which says whose it is.
@@ -23,3 +24,16 @@ func Place(title string) string {
 	text := labelled("in ", place) + labelled(", causing ", ShortTitle(after(line, outerMark)))
 	return strings.TrimPrefix(text, ", ")
 }
+
+// NeedsExample reports whether the message in a title has a # for each of its words, and so says little.
+func NeedsExample(title string) bool {
+	message := ShortTitle(title)
+	if typeName(message) != "" && isErrorLine(message) {
+		message = after(message, ": ")
+	}
+	words := strings.FieldsFunc(message, func(r rune) bool { return !unicode.IsLetter(r) })
+	return strings.Count(message, "#") >= max(len(words), 1)
+}
+
+// Example shortens the [Line] of an error for display below its title. Mask the line first.
+func Example(line string) string { return oneLine(ShortTitle(line), maxTitle) }

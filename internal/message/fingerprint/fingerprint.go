@@ -81,9 +81,27 @@ func (p *parsedText) groupBy(version int, values []Value) Group {
 	if version == thirdRules {
 		return p.thirdCause().group(scanner{values: values}, maxTracedTitle)
 	}
+	return p.recentGroup(version, values)
+}
+
+// recentGroup applies the fourth rules or the current ones. They mostly agree, and then share the work.
+func (p *parsedText) recentGroup(version int, values []Value) Group {
+	if p.unmoved.ID != "" {
+		return p.unmoved
+	}
 	c := p.currentCause()
-	c.line = withoutRecords(c.line) + nameBelow(c.line, text)
-	return c.group(scanner{values: values, current: true}, maxTracedTitle)
+	name := nameBelow(c.line, p.text)
+	latest := version > fourthRules
+	if latest {
+		c = c.withoutData()
+	}
+	unmoved := latest && c == p.cause && !containsAny(p.text, "$.", "$[")
+	c.line = withoutRecords(c.line) + name
+	g := c.group(scanner{values: values, current: true, keepsPaths: latest}, maxTracedTitle)
+	if unmoved {
+		p.unmoved = g
+	}
+	return g
 }
 
 func (c cause) group(s scanner, most int) Group {

@@ -8,7 +8,9 @@ import (
 )
 
 // formerRules are those of release be28898d. They only find the groups that it has stored, so their results must not change.
-var formerRules = rules{readLine: withFirstField, readTrace: readFormerTrace}
+var formerRules = rules{readLine: readFormerLine, readTrace: readFormerTrace}
+
+func readFormerLine(line, text string) cause { return cause{line: withFirstField(line, text)} }
 
 func readFormerTrace(text, line string) cause {
 	c, own := cause{line: line}, text
@@ -113,7 +115,7 @@ func readFormerPython(text, line string) (cause, string) {
 		}
 		t, outer = inner, t.line
 	}
-	c := cause{cmp.Or(t.line, line), outer, t.place}
+	c := cause{line: cmp.Or(t.line, line), outer: outer, place: t.place}
 	if t.inApplication && t.source != "" && !strings.Contains(t.source, "raise ") {
 		c = c.withSource(t.source)
 	}

@@ -17,6 +17,8 @@ func eachPattern(title string, yield func(Pattern, ...span)) {
 	line := before(title, placeMark)
 	words := splitWords(line, line != title)
 	assignmentPattern(title, words, yield)
+	pluralPatterns(title, words, yield)
+	listPatterns(title, words, yield)
 	if line != title {
 		tailPattern(title, line, yield)
 	}

@@ -25,6 +25,11 @@ func (s *scanner) isProgramName(quoted, rest string) bool {
 	return (programNouns[noun] || programNouns[next[:wordLength(next)]] || undefined) && identifier.MatchString(quoted)
 }
 
+// atQuotedPath reports whether the quote at the current position begins the path of a field.
+func (s *scanner) atQuotedPath() bool {
+	return s.keepsPaths && hasAnyPrefix(s.in[s.pos+1:], "$.", "$[")
+}
+
 var (
 	namedPart     = regexp.MustCompile(`(?i)\b(column|constraint|field|parameter|argument|property|attribute)s?:? \(?["'\x60]([A-Za-z_][A-Za-z_.]*)["'\x60]`)
 	namedProperty = regexp.MustCompile(`\n +(column|constraint|field|param|property): '([A-Za-z_][A-Za-z_.]*)',?\n`)

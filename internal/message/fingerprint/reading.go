@@ -30,9 +30,9 @@ func (r *Reading) Group(version int) Group {
 // Line is [Line] for the text.
 func (r *Reading) Line() string {
 	if name, rest := cutName(r.text); rest != r.text {
-		return cmp.Or(readCurrent(rest).line, name)
+		return cmp.Or(readCurrent(rest).readable().line, name)
 	}
-	return r.currentCause().line
+	return r.currentCause().readable().line
 }
 
 // parsedText is a text without recorded titles, and its cause once that was needed.
@@ -40,6 +40,8 @@ type parsedText struct {
 	text   string
 	cause  cause
 	parsed bool
+
+	unmoved Group // its current group, once that is known to be the one of [fourthRules]
 }
 
 func (p *parsedText) currentCause() cause {

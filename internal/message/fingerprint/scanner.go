@@ -28,6 +28,8 @@ type scanner struct {
 	former  bool // leaves out the rules of scanner_values.go
 	current bool // adds those that release dedfd39e lacks
 
+	keepsPaths bool // such as `$.lines[0].qty`, which release bb6f8e85 took for a value
+
 	values []Value // nil unless somebody asks for them
 }
 
@@ -255,7 +257,7 @@ func (s *scanner) readQuote(quote byte) {
 	switch {
 	case end < 0:
 		s.copy(1)
-	case s.closingQuote < s.pos && (s.keepsQuote(end) || s.isJSONKey(end) || strings.Contains(s.in[s.pos:s.pos+end], "://")):
+	case s.closingQuote < s.pos && (s.keepsQuote(end) || s.atQuotedPath() || s.isJSONKey(end) || strings.Contains(s.in[s.pos:s.pos+end], "://")):
 		s.closingQuote = s.pos + 1 + end
 		s.copy(1)
 	default:

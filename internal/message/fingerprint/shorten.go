@@ -34,7 +34,7 @@ func Shorten(text string, n int) string {
 	case trace == nil:
 		return head
 	case n-len(prefix) < minFolded:
-		return cut(prefix+readCurrent(body).summary(maxTitle), max(n, 0))
+		return cut(prefix+readCurrent(body).readable().summary(maxTitle), max(n, 0))
 	}
 	formerly := validText(head)
 	if recorded != (recordedTitles{}) || strings.Contains(body, foldedFrames) { // it was shortened before
@@ -59,7 +59,11 @@ func ShortenOutput(prefix, text string, n int) string {
 
 // titlesOf takes the part of a text from which each version of the rules gets the group.
 func titlesOf(first, second, current string) recordedTitles {
-	return recordedTitles{ByRules(firstRules, first).Title, ByRules(secondRules, second).Title, ByRules(thirdRules, current).Title, Title(current)}
+	r := Read(current)
+	return recordedTitles{
+		ByRules(firstRules, first).Title, ByRules(secondRules, second).Title,
+		r.Group(thirdRules).Title, r.Group(fourthRules).Title, r.Group(CurrentRules).Title,
+	}
 }
 
 // keepingGroups shortens a text, and records each title that it has lost by that, as far as there is room.
@@ -68,10 +72,11 @@ func keepingGroups(prefix string, titles recordedTitles, n int, shorten func(n i
 	for {
 		lines := recorded.String()
 		short := shorten(n - len(lines))
-		for _, version := range []int{thirdRules, CurrentRules, secondRules, firstRules} {
+		parsed := parsedText{text: prefix + short}
+		for _, version := range []int{thirdRules, fourthRules, CurrentRules, secondRules, firstRules} {
 			title := titles[version]
 			fits := n-len(recorded.String())-len(titleMarks[version]+title) > minFolded
-			if fits && recorded[version] == "" && groupBy(version, prefix+short, nil).withTitle(recorded.of(version)).Title != title {
+			if fits && recorded[version] == "" && parsed.groupBy(version, nil).withTitle(recorded.of(version)).Title != title {
 				recorded[version] = title
 			}
 		}
@@ -157,7 +162,7 @@ func CauseWithin(text string, n int) string {
 	}
 	body, _ := cutRecordedTitles(text)
 	name, body := cutName(body)
-	c := readCurrent(body)
+	c := readCurrent(body).readable()
 	if c.place == "" && strings.Contains(text[:n], c.line) {
 		return text
 	}

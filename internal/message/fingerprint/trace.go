@@ -92,19 +92,23 @@ func (e exception) place() string {
 var cappedCount = regexp.MustCompile(`(ed|found|got) (?:more than|over|at least) (\d)`)
 
 func (e exception) cause() cause {
-	line := withViolations(withoutInput(withoutProperties(e.line)), e.report)
-	if containsAny(line, " more than ", " over ", " at least ") && !strings.Contains(line, "xpected") {
-		line = cappedCount.ReplaceAllString(line, "$1 $2")
+	c := readLine(withoutInput(withoutProperties(e.line)), e.report)
+	if containsAny(c.line, " more than ", " over ", " at least ") && !strings.Contains(c.line, "xpected") {
+		c.line = cappedCount.ReplaceAllString(c.line, "$1 $2")
+		c.unsorted = cappedCount.ReplaceAllString(c.unsorted, "$1 $2")
 	}
 	switch {
-	case isShared(line):
-		return cause{line: line}
-	case !isOutage(line):
-		return cause{line: line, outer: e.context, place: e.place()}
+	case isShared(c.line):
+	case !isOutage(c.line):
+		c.outer = e.context
+		c.place = e.place()
 	case address.MatchString(e.outer): // only the outer error says what is down
-		return cause{line: line, outer: e.outer}
+		c.outer = e.outer
+	default:
+		c.outer = e.outer
+		c.place = e.place()
 	}
-	return cause{line: line, outer: e.outer, place: e.place()}
+	return c
 }
 
 func readTrace(text, line string) cause {

@@ -73,6 +73,7 @@ func readAggregate(members []string) cause {
 	all := byLine[keys[0]]
 	for _, key := range keys[1:] {
 		all.line += "; " + byLine[key].line
+		all.unsorted = "" // it has only the first member
 	}
 	return all
 }

@@ -39,16 +39,17 @@ func violation(field, rule string) string {
 	return "field " + fieldPath(field) + ": " + oneLine(rule, maxTitle)
 }
 
-// withViolations replaces the line of a validator's report with the set of its fields and rules.
-func withViolations(line, text string) string {
+// readLine replaces the line of a validator's report with the set of its fields and rules.
+func readLine(line, text string) cause {
 	found := proseViolations(text)
 	if len(found) == 0 {
 		found = listedViolations(text)
 	}
 	if len(found) == 0 {
-		return withSets(withSentencesOnce(withBullets(withNextLine(line, text), text)))
+		line = withSentencesOnce(withBullets(withNextLine(line, text), text))
+		return cause{line: withSets(line), unsorted: line}
 	}
-	return reportClass(line) + ": " + strings.Join(sortedSet(found), "; ")
+	return cause{line: reportClass(line) + ": " + strings.Join(sortedSet(found), "; ")}
 }
 
 func proseViolations(text string) (found []string) {

@@ -10,7 +10,8 @@ const (
 	firstRules   = 0 // release e3ab7eb
 	secondRules  = 1 // release be28898d
 	thirdRules   = 2 // release dedfd39e
-	CurrentRules = 3
+	fourthRules  = 3 // release bb6f8e85
+	CurrentRules = 4
 )
 
 // ByRules returns the group that a version of the rules gives to this text. Stores and scripts still have the former ids.
@@ -18,29 +19,30 @@ func ByRules(version int, text string) Group { return Read(text).Group(version) 
 
 // MayHaveMoved is false for a text that surely has the same group as in the releases since be28898d. It is much faster than [ByRules].
 func MayHaveMoved(text string) bool {
-	return strings.ContainsAny(text, "\n\\,;[{@'\"`") || strings.Contains(text, ". ")
+	return strings.ContainsAny(text, "\n\\,;[{@'\"`") || strings.Contains(text, ". ") || mayHaveData(text)
 }
 
 // SameGroup reports whether a later error has the group of an earlier one, which a former release may have cut.
 func SameGroup(earlier, later string) bool {
 	const formerCut = 2<<10 - 3 // at a character boundary
 	lostFrames := strings.Contains(earlier, cutMark) || len(earlier) >= formerCut && len(earlier) <= 2<<10
-	if strings.Contains(earlier, foldedFrames) && ByRules(thirdRules, earlier).ID == ByRules(thirdRules, later).ID {
+	sameBy := func(version int) bool { return ByRules(version, earlier).ID == ByRules(version, later).ID }
+	if strings.Contains(earlier, foldedFrames) && (sameBy(thirdRules) || sameBy(fourthRules)) {
 		return true
 	}
-	return ID(earlier) == ID(later) || lostFrames && ByRules(secondRules, earlier).ID == ByRules(secondRules, later).ID
+	return ID(earlier) == ID(later) || lostFrames && sameBy(secondRules)
 }
 
 // recordedTitles are the last lines of a shortened text, by version of the rules. A title is recorded only if the rest of
 // the text no longer gives it.
 type recordedTitles [CurrentRules + 1]string
 
-var titleMarks = recordedTitles{"\n[grouped by e3ab7eb as: ", "\n[grouped by be28898d as: ", "\n[grouped as: ", "\n[now grouped as: "}
+var titleMarks = recordedTitles{"\n[grouped by e3ab7eb as: ", "\n[grouped by be28898d as: ", "\n[grouped as: ", "\n[now grouped as: ", "\n[grouped without its data as: "}
 
-// of returns the title of a version. The latest two mostly agree, and then share the line that release dedfd39e can read.
+// of returns the title of a version. The later ones mostly agree, and then share the line that release dedfd39e can read.
 func (r recordedTitles) of(version int) string {
-	if version == CurrentRules && r[version] == "" {
-		return r[thirdRules]
+	if version > thirdRules && r[version] == "" {
+		return r.of(version - 1)
 	}
 	return r[version]
 }

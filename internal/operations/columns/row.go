@@ -33,8 +33,9 @@ func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int)
 		row["body"] = string(body.Text)
 	}
 	size += shown.HiddenBytes
-	for _, name := range slices.Sorted(maps.Keys(shown.Headers)) {
-		row["header."+strings.ToLower(name)] = triage.Text(shown.Headers[name])
+	headers := shown.DecodedHeaders()
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		row["header."+strings.ToLower(name)] = triage.Text(headers[name])
 	}
 	own := *e
 	own.Key = stored.Message.Origin.Key // as the broker has it, not as a library has recorded it

@@ -85,6 +85,23 @@ func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[strin
 	return masks
 }
 
+// DecodedHeaders is [dlqformat.DecodedHeaders] without hidden values. It is read-only.
+func (m *Message) DecodedHeaders() map[string]any {
+	decoded := dlqformat.DecodedHeaders(m.Headers, m.original.Message.Body)
+	if !m.bodyChanged || len(decoded) == len(m.Headers) {
+		return decoded
+	}
+	shown := dlqformat.DecodedHeaders(m.Headers, m.Body.Text)
+	for name := range decoded {
+		value, visible := shown[name]
+		if !visible { // a filter must not take it for missing
+			value = redact.Mask
+		}
+		decoded[name] = value
+	}
+	return decoded
+}
+
 // Failure is [triage.Failure] of the message.
 func (m *Message) Failure() string { return m.Mask(triage.Failure(m.original)) }
 

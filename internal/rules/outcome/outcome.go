@@ -18,7 +18,7 @@ func Identity(m *broker.Stored) string {
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return ""
 	}
-	if id := dlqformat.MessageID(m.Message.Headers, m.Message.Body); id != "" {
+	if id := libraryID(m.Message); id != "" {
 		return id
 	}
 	if m.DeadLettered != "" && !dlqformat.WasDelayed(m.Message.Headers) {
@@ -26,6 +26,10 @@ func Identity(m *broker.Stored) string {
 	}
 	sum := sha256.Sum256(m.FreshBody())
 	return hex.EncodeToString(sum[:16])
+}
+
+func libraryID(m *broker.Message) string {
+	return dlqformat.MessageID(dlqformat.DecodedHeaders(m.Headers, m.Body), m.Body)
 }
 
 // SameCause reports whether two errors belong to one group. A failure without an error shows no other cause.

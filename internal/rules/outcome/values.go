@@ -18,7 +18,7 @@ import (
 // the headers of a replay.
 func MayBeUnmarkedCopy(m *broker.Stored) bool {
 	inner, _ := m.Unwrapped()
-	return inner.Headers[broker.HeaderReplayID] == nil && dlqformat.MessageID(m.Message.Headers, m.Message.Body) == "" && Identity(m) != ""
+	return inner.Headers[broker.HeaderReplayID] == nil && libraryID(m.Message) == "" && Identity(m) != ""
 }
 
 // Values stands for the body of m. It stays the same if a consumer parses the body, and writes it again.

@@ -1,0 +1,42 @@
+package failures
+
+import (
+	"cmp"
+
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// addExamples reads each example anew, so that none outlives its message or misses a new rule for hiding.
+func addExamples(t *tx, groups []Group) {
+	for i := range groups {
+		g := &groups[i]
+		if !fingerprint.NeedsExample(g.Headline) {
+			continue
+		}
+		for _, m := range g.sampleMessage(t) {
+			shown := masked.Of(loadPolicy(t).Hide.rules(), m.Stored)
+			g.Example = fingerprint.Example(shown.Line(triage.Failure(m.Stored)))
+		}
+	}
+}
+
+// addSettingHint says how the library of a group without a stack trace can record more.
+func (g *Group) addSettingHint(t *tx) {
+	if g.Reasons["dead_lettered"]+g.Reasons["other"] == 0 || fingerprint.Place(g.Title) != "" {
+		return
+	}
+	for _, m := range g.sampleMessage(t) {
+		letter := dlqformat.DeadLetter{Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body}
+		g.Hint = cmp.Or(g.Hint, dlqformat.SettingHint(letter, m.DeadLettered))
+	}
+}
+
+// sampleMessage returns at most one recent, small message of the group, from a queue that the reader may see.
+func (g *Group) sampleMessage(t *tx) []storedMessage {
+	newest := queryColumn[int64](t, `SELECT COALESCE((SELECT seq FROM {states} s WHERE s.bin = t.bin AND s.state = t.state ORDER BY -seq LIMIT 1), 0)
+		FROM {tallies} t WHERE t.bin = ANY($1) AND t.state = ANY($2) AND t.n > 0 ORDER BY t.bin DESC LIMIT $3`, g.visibleBins, stateNames(States()), Samples)
+	return loadMessages(t, queryColumn[int64](t, `SELECT seq FROM {messages} WHERE seq = ANY($1) AND weight <= $2 ORDER BY seq DESC LIMIT 1`, newest, maxListedBody))
+}

@@ -1,0 +1,47 @@
+package dlqformat
+
+import "strings"
+
+const (
+	shareGroupSetting = "set errors.deadletterqueue.copy.record.enable=true on the share group"
+	springSetting     = "a RepublishMessageRecoverer with includeStackTrace(true)"
+	brokerHasNoError  = "The broker records no error, so the group may mix several causes."
+)
+
+// errorSettings say how to get the error of a message that a library has only rejected.
+var errorSettings = map[string]string{
+	celery.name:   "Celery puts no error on a task. Set result_backend, and read AsyncResult(ID).traceback, or search the worker's log for the id.",
+	laravel.name:  "Laravel puts no error on a job. It is in the table failed_jobs, under the job's id.",
+	dramatiq.name: "dramatiq records the error when it retries. Give the actor max_retries=1 or more.",
+	rascal.name:   "rascal records the error when it republishes. Recover with {strategy: 'republish', immediateNack: true}.",
+}
+
+// SettingHint names the setting with which a library records the error or the body that l lacks, or returns "".
+// reason is why the broker has dead-lettered l, if it has.
+func SettingHint(l DeadLetter, reason string) string {
+	r := Read(l)
+	h := table(l.Headers)
+	switch {
+	case shareGroupRefusal(l) != "":
+		return "Kafka has copied neither key nor value. For later failures, " + shareGroupSetting + "."
+	case r.Library == spring.name && h.text("x-exception-stacktrace") == "":
+		return "Spring has recorded no stack trace, so the group may mix several causes.\nUse " + springSetting + "."
+	case r.Error != "":
+		return ""
+	case reason != "" && reason != "expired" && reason != "maxlen": // a consumer has failed
+		return rejectionHint(r, h)
+	case r.Library == "" && IsKafkaRecord(h) && strings.Contains(strings.ToLower(l.Queue), "dlq"):
+		return "If Kafka Connect wrote these, errors.deadletterqueue.context.headers.enable=true makes it record the error."
+	}
+	return ""
+}
+
+func rejectionHint(r Record, h table) string {
+	switch {
+	case errorSettings[r.Library] != "":
+		return errorSettings[r.Library]
+	case r.Library == "" && h.has("x-death"): // nothing on a message says which library has rejected it
+		return brokerHasNoError + "\nThe consumer can record it: in Spring AMQP, use " + springSetting + "."
+	}
+	return brokerHasNoError + " Look for it in the consumer's log."
+}

@@ -1,0 +1,115 @@
+package fingerprint
+
+import (
+	"slices"
+	"strings"
+)
+
+// maxItemTokens is the length of the longest item whose repetition is noticed.
+const maxItemTokens = 60
+
+// itemSeparators lack "and", which mostly joins the two sides of a comparison.
+var itemSeparators = []string{", ", ",", "; ", ";", " | ", " or ", " OR ", " -> ", " union all ", " UNION ALL "}
+
+// token is a word, a quoted text, a pair of brackets with its content, a separator or another character.
+type token struct {
+	text      string
+	shape     string // the text with # for whatever may be a value
+	separates bool
+}
+
+type tokens []token
+
+func (all tokens) joined() token {
+	var text, shape strings.Builder
+	for _, t := range all {
+		text.WriteString(t.text)
+		shape.WriteString(t.shape)
+	}
+	return token{text: text.String(), shape: shape.String()}
+}
+
+// withoutRepeats keeps the first of neighbours that differ only in values. Unlike [withSets], it needs no bounds of the list.
+func withoutRepeats(line string) string {
+	if !containsAny(line, itemSeparators...) {
+		return line
+	}
+	return foldRepeats(line, 0).text
+}
+
+func foldRepeats(text string, depth int) token {
+	rest := make(tokens, 0, len(text)/2+1)
+	for at := 0; at < len(text); {
+		t, n := readToken(text, at, depth)
+		rest = append(rest, t)
+		at += n
+	}
+	kept := rest[:0]
+	for len(rest) > 0 {
+		repeated := 0
+		if rest[0].separates {
+			repeated = repeatedLength(kept, rest[1:])
+		}
+		if repeated == 0 {
+			kept = append(kept, rest[0])
+		}
+		rest = rest[1+repeated:]
+	}
+	return kept.joined()
+}
+
+// readToken also returns how many bytes it has read.
+func readToken(text string, at, depth int) (token, int) {
+	rest := text[at:]
+	for _, separator := range itemSeparators {
+		if rest[0] == separator[0] && strings.HasPrefix(rest, separator) {
+			return token{separator, separator, true}, len(separator)
+		}
+	}
+	if strings.IndexByte("([{", rest[0]) >= 0 && depth < maxListDepth {
+		n := bracketLength(rest)
+		inner := foldRepeats(rest[1:n], depth+1)
+		return token{text: rest[:1] + inner.text, shape: rest[:1] + inner.shape}, n
+	}
+	if n := quoteLength(text, at); n > 0 {
+		return token{text: rest[:n], shape: "#"}, n
+	}
+	n := valueLength(rest)
+	if strings.ContainsAny(rest[:n], "0123456789@") {
+		return token{text: rest[:n], shape: "#"}, n
+	}
+	return token{text: rest[:n], shape: rest[:n]}, n
+}
+
+// valueLength keeps a mail address and a number with its sign and fraction in one piece. It is at least 1.
+func valueLength(text string) int {
+	n := 0
+	for n < len(text) && (isWordByte(text[n]) || strings.IndexByte(".@+-", text[n]) >= 0 && n+1 < len(text) && isWordByte(text[n+1])) {
+		n++
+	}
+	return max(n, 1)
+}
+
+// repeatedLength returns how many tokens at the start of next repeat the end of kept.
+func repeatedLength(kept, next tokens) int {
+	for n := min(len(kept), len(next), maxItemTokens); n > 0; n-- {
+		last := kept[len(kept)-n:]
+		if !slices.EqualFunc(last, next[:n], func(a, b token) bool { return a.shape == b.shape }) {
+			continue
+		}
+		if last.isItem() && last.title() == next[:n].title() {
+			return n
+		}
+		break
+	}
+	return 0
+}
+
+// isItem asks for a value and something else. The scanner itself makes one # of bare values.
+func (all tokens) isItem() bool {
+	return slices.ContainsFunc(all, func(t token) bool { return strings.ContainsAny(t.shape, "#?…") }) &&
+		slices.ContainsFunc(all, func(t token) bool { return strings.Trim(t.shape, "#"+separators) != "" })
+}
+
+// title keeps codes and the names of fields, which the scanner knows by the brace before them.
+func (all tokens) title() string { return masked("{" + all.joined().text) }

@@ -12,8 +12,8 @@ import (
 
 func TestUnitTests(t *testing.T) {
 	for dir, args := range map[string][]string{
-		"python": {"python3", "-B", "-m", "unittest", "tests/test_app.py", "tests/test_values.py"},
-		"node":   {"node", "--test", "test/app.test.js", "test/values.test.js"},
+		"python": {"python3", "-B", "-m", "unittest", "tests/test_app.py", "tests/test_service.py", "tests/test_values.py"},
+		"node":   {"node", "--test", "test/app.test.js", "test/service.test.js", "test/values.test.js"},
 	} {
 		t.Run(dir, func(t *testing.T) {
 			if _, err := exec.LookPath(args[0]); err != nil {

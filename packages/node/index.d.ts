@@ -1,6 +1,5 @@
 /// <reference types="node" />
 
-type Value = string | number | boolean | readonly string[] | undefined;
 type Hook = () => unknown;
 
 /** The part of Standard Schema that is used. Zod, Valibot and ArkType have it. */
@@ -23,13 +22,28 @@ export interface AppOptions {
   broker?: string | undefined;
   listen?: string;
   grace?: string;
-  [flag: string]: Value;
+  /** Gets each failure as one text with its stack, at a bounded rate. Defaults to the console. */
+  logger?: { error(text: string): unknown } | undefined;
+  log?: string | undefined;
+  logLevel?: string | undefined;
+  namespace?: string | undefined;
+  release?: string | undefined;
+  serve?: string | undefined;
+  untilIdle?: string | undefined;
+  check?: boolean | undefined;
+  rawOutput?: boolean | undefined;
+  serveRequired?: boolean | undefined;
+  shared?: boolean | undefined;
+  /** A second name of `listen`. */
+  healthAddr?: string | undefined;
 }
 
 /** The flags of `holdfast consume` for one queue, in camel case. */
 export interface QueueOptions<F extends Format = Format> {
   /** A Standard Schema for a JSON body, or a format. A body that fails it is malformed. Defaults to "json". */
   body?: F;
+  /** Takes only the messages of this type, or with this key if they have no type. */
+  type?: string | undefined;
   concurrency?: number;
   orderBy?: string;
   strictOrder?: boolean;
@@ -44,8 +58,34 @@ export interface QueueOptions<F extends Format = Format> {
   queueArg?: readonly string[];
   bind?: readonly string[];
   request?: boolean;
-  [flag: string]: Value | Schema;
+  batch?: number | undefined;
+  brake?: number | undefined;
+  brakeMin?: number | undefined;
+  crashes?: number | undefined;
+  laps?: number | undefined;
+  prefetch?: number | undefined;
+  tries?: number | undefined;
+  batchWait?: string | undefined;
+  brakeProbe?: string | undefined;
+  brakeWindow?: string | undefined;
+  exchangeType?: string | undefined;
+  exhausted?: string | undefined;
+  healthUrl?: string | undefined;
+  hold?: string | undefined;
+  replyTo?: readonly string[] | undefined;
+  sensitiveKeys?: readonly string[] | undefined;
+  transientExchange?: boolean | undefined;
+  transientQueue?: boolean | undefined;
 }
+
+/** A body for which `decoder` throws is malformed, unless it throws a verdict. */
+type DecoderOptions<T> = Omit<QueueOptions, "body"> & { decoder: (body: Buffer) => T | Promise<T> };
+
+/**
+ * Runs around a call, and must call `next` once. It may throw another error, but a failure stays one if it throws none.
+ * For a batch, `message` is the first of `messages`.
+ */
+export type Middleware = (message: Message, next: () => Promise<unknown>, messages: readonly Message[]) => unknown;
 
 /** Give either `exchange` or `queue`. */
 export interface PublishOptions<Key = string> {
@@ -58,8 +98,10 @@ export interface PublishOptions<Key = string> {
   orderingKey?: Key | number;
   correlationId?: string;
   contentType?: string;
-  /** By default, the attempt fails if no queue takes the message. false is for an event that may have no subscriber. */
+  /** By default, publishing fails if no queue takes the message. false is for an event that may have no subscriber. */
   mandatory?: boolean;
+  /** Creates the destination if it is missing. */
+  declare?: boolean;
 }
 
 /** A received message. A text that it lacks is empty. */
@@ -77,6 +119,9 @@ export interface Message {
   readonly contentEncoding: string;
   readonly appId: string;
   readonly timestamp: string;
+  /** On Kafka, where the record was first read. */
+  readonly partition?: number | undefined;
+  readonly offset?: string | undefined;
   readonly headers: Readonly<Record<string, string>>;
   readonly trace: Readonly<Record<string, string>>;
   readonly attempt: number;
@@ -103,6 +148,21 @@ export class App {
   handler<F extends Format = "json">(queue: string, options: QueueOptions<F> & { batch?: undefined }, handle: (body: Body<F>, message: Message) => unknown): this;
   /** A handler of batches may return an array with one entry for each message. An Error there fails only that one. */
   handler<F extends Format = "json">(queue: string, options: QueueOptions<F> & { batch: number }, handle: (bodies: Body<F>[], messages: Message[]) => unknown): this;
+  handler<T>(queue: string, options: DecoderOptions<T> & { batch?: undefined }, handle: (body: T, message: Message) => unknown): this;
+  handler<T>(queue: string, options: DecoderOptions<T> & { batch: number }, handle: (bodies: T[], messages: Message[]) => unknown): this;
+  /** Adds a middleware for all handlers. The first one is the outermost. */
+  use(middleware: Middleware): this;
+  /** Runs once the broker has confirmed a parked message. A crash can lose this call, but not the message. */
+  onParked(hook: (parked: { message: Message; reason: string; error: string }) => unknown): this;
+  /** While `check` throws or returns false, messages wait and spend no attempts. */
+  healthCheck(check: Hook): this;
+  /** `live` is false if a restart could cure the program, and `ready` while it cannot consume. */
+  health(): Promise<{ live: boolean; ready: boolean; reason: string }>;
+  /**
+   * Sends now, and resolves to the message's id once the broker has confirmed it. It needs no handler and no start.
+   * It rejects with a PublishError within `timeout` seconds, 10 by default.
+   */
+  publish(body: unknown, options: PublishOptions<string | Uint8Array> & { timeout?: number }): Promise<string>;
   /** Runs before the first message. If it fails, the app does not start. */
   onStart(hook: Hook): this;
   /** Runs after the last message. The last one registered runs first. */
@@ -111,12 +171,22 @@ export class App {
   afterMessage(hook: Hook): this;
   /** Consumes until SIGINT or SIGTERM, and then ends the process with the binary's exit code. */
   run(): Promise<never>;
-  /** Resolves once all queues are attached, and leaves signals to the program. If the binary ends before `stop`, so does the process. */
+  /** Resolves once all queues are attached or the broker is found to be away, and leaves signals to the program. If the binary ends before `stop`, so does the process. */
   start(): Promise<void>;
   /** Lets running handlers finish. It may be called early, or twice. */
   stop(): Promise<void>;
   /** Gives one message to a handler, without a broker. */
   test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">>): Promise<Result>;
+  /** For tests: while `work` runs, `publish` sends nothing. Resolves to the messages that it was given. */
+  recording(work: () => unknown): Promise<Result["published"]>;
+}
+
+/** The broker has not confirmed a message. */
+export class PublishError extends Error {
+  constructor(reason?: string, options?: { outcomeUnknown?: boolean; messageId?: string; cause?: unknown });
+  /** The message may have arrived. Send it again with `messageId` as its id, so that an inbox sees the repeat. */
+  readonly outcomeUnknown: boolean;
+  readonly messageId: string;
 }
 
 declare class Verdict extends Error {
@@ -151,7 +221,10 @@ export interface Transaction {
   query(sql: string, values: unknown[]): Promise<{ rows: Record<string, unknown>[] } | Record<string, unknown>[]>;
 }
 
-export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "exchange" | "queue" | "key"> {
+type DrizzleTransaction = { _: { session: unknown }; rollback(): unknown };
+type PrismaTransaction = Record<"$queryRawUnsafe", (sql: string, ...values: unknown[]) => PromiseLike<unknown>>;
+
+export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "exchange" | "queue" | "key" | "mandatory" | "declare"> {
   replyTo?: string;
   notBefore?: Date;
   expiresAt?: Date;
@@ -160,9 +233,9 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
 }
 
 /** Records a message, or an id, in the inbox. It resolves to true if that is new. */
-export function once(transaction: Transaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
+export function once(transaction: Transaction | DrizzleTransaction | PrismaTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
 
 /** Adds a message for the relay, and resolves to its id. */
-export function addToOutbox(transaction: Transaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array>): Promise<string>;
+export function addToOutbox(transaction: Transaction | DrizzleTransaction | PrismaTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array>): Promise<string>;
 
 export {};

@@ -12,7 +12,7 @@ import (
 // npmLibrary is the same for all platforms. It does not depend on their packages: while those are unpublished, npm would
 // fetch whatever a stranger has put under their names.
 func npmLibrary(c contents) (file, error) {
-	files, err := readSources("packages/node", "package.json", "index.d.ts", "lib/*.js")
+	files, err := readSources("packages/node", "package.json", "*.d.ts", "lib/*.js")
 	if err != nil {
 		return file{}, err
 	}

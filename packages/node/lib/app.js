@@ -2,104 +2,168 @@
 // The application: its handlers, its hooks and its lifetime.
 
 const { encode } = require("./body");
-const { Handler, runLoggingFailures } = require("./handler");
+const { AsyncLocalStorage } = require("./builtins");
+const { Log } = require("./log");
 const { ReceivedMessage } = require("./message");
-const { Sidecar } = require("./sidecar");
+const { PublishError, outgoing } = require("./outgoing");
+const { publication } = require("./protocol");
+const { Queue } = require("./queue");
+const { flushSentry } = require("./sentry");
+const { Sidecar, exitError } = require("./sidecar");
 
-/** @import { App as DeclaredApp, AppOptions, QueueOptions } from "../index" */
-/** @typedef {() => unknown} Hook */
+/** @import { App as DeclaredApp, AppOptions, Middleware, Result } from "../index" */
+/** @typedef {Record<"start" | "stop" | "cleanup" | "parked" | "health", Function[]> & { middleware: Middleware[] }} Hooks */
 
 // A wrapper such as npm may pass on a signal that the terminal has sent to both.
 const duplicateSignalMs = 1000;
+// In a broken program, a hook may wait for a connection that a hung handler never returns.
+const brokenHooksMs = 10_000;
+const maxPublishSeconds = 3600;
 
-/** @param {number} code */
-function exitError(code) {
-  return new Error(`holdfast has ended with exit code ${code}: see its log on stderr`);
-}
-
-/**
- * Lets the program shut down in its own way after a clean stop, as when a signal has reached both processes.
- * @param {number} code
- */
-function endProgram(code) {
-  if (code !== 0) console.error(exitError(code).message);
-  if (code !== 0 || !process.emit("SIGTERM", "SIGTERM")) process.exit(code);
-}
+/** @type {import("node:async_hooks").AsyncLocalStorage<Result["published"]>} */
+const publishedInTest = new AsyncLocalStorage();
 
 /** @implements {DeclaredApp} */
 class App {
   #options;
-  /** @type {Map<string, Handler>} */
-  #handlers = new Map();
-  /** @type {{ start: Hook[], stop: Hook[], cleanup: Hook[] }} */
-  #hooks = { start: [], stop: [], cleanup: [] };
+  #log;
+  /** @type {Map<string, Queue>} */
+  #queues = new Map();
+  /** @type {Hooks} */
+  #hooks = { start: [], stop: [], cleanup: [], parked: [], health: [], middleware: [] };
   /** @type {{ sidecar: Promise<Sidecar>, ended: Promise<number>, stopping: boolean } | undefined} */
   #running;
+  /** @type {Sidecar | undefined} the one that start or run has made last */
+  #consumer;
+  /** @type {Sidecar | undefined} for publishing while there is no consumer */
+  #publisher;
+  /** @type {Set<Result["published"]>} */
+  #recordings = new Set();
 
   /** @param {AppOptions} options */
   constructor(options = {}) {
     if (typeof options !== "object") throw new TypeError("App takes options: new App({ broker })");
     this.#options = options;
+    this.#log = new Log(options);
   }
 
   /**
-   * @param {string} queue
-   * @param {QueueOptions | Function} options
+   * For the NestJS transport.
+   * @param {App} app
+   */
+  static logOf(app) {
+    return app.#log;
+  }
+
+  /**
+   * @param {string} name
+   * @param {object | Function} options
    * @param {Function} [handle]
    * @returns {this}
    */
-  handler(queue, options, handle) {
-    if (typeof options === "function" && !handle) return this.handler(queue, {}, options);
-    if (typeof queue !== "string" || typeof options !== "object" || "~standard" in options || typeof handle !== "function") {
+  handler(name, options, handle) {
+    if (typeof options === "function" && !handle) return this.handler(name, {}, options);
+    if (typeof name !== "string" || typeof options !== "object" || "~standard" in options || typeof handle !== "function") {
       throw new TypeError("handler takes a queue, options such as { body: schema }, and a function");
     }
     if (this.#running) throw new Error("the app is running: register handlers before it starts");
-    if (this.#handlers.has(queue)) throw new Error(`the queue ${queue} has a handler already`);
-    this.#handlers.set(queue, new Handler(options, handle, this.#hooks.cleanup));
+    const queue = this.#queues.get(name) ?? new Queue(name, this.#hooks, this.#log);
+    queue.add(options, handle);
+    this.#queues.set(name, queue);
     return this;
   }
 
-  /** @param {Hook} hook */
+  /** @param {Middleware} middleware */
+  use(middleware) {
+    return this.#addBeforeStart("use", this.#hooks.middleware, middleware);
+  }
+
+  /** @param {Function} hook */
+  onParked(hook) {
+    return this.#addBeforeStart("onParked", this.#hooks.parked, hook);
+  }
+
+  /** @param {Function} check */
+  healthCheck(check) {
+    return this.#addBeforeStart("healthCheck", this.#hooks.health, check);
+  }
+
+  /** @param {Function} hook */
   onStart(hook) {
     this.#hooks.start.push(hook);
     return this;
   }
 
-  /** @param {Hook} hook */
+  /** @param {Function} hook */
   onStop(hook) {
     this.#hooks.stop.unshift(hook);
     return this;
   }
 
-  /** @param {Hook} hook */
+  /** @param {Function} hook */
   afterMessage(hook) {
     this.#hooks.cleanup.push(hook);
     return this;
   }
 
+  /** @type {DeclaredApp["publish"]} */
+  async publish(body, { timeout, ...options } = {}) {
+    if (timeout !== undefined && !(typeof timeout === "number" && timeout > 0 && timeout <= maxPublishSeconds)) {
+      throw new TypeError(`timeout must be a number of seconds, above 0 and up to ${maxPublishSeconds}`);
+    }
+    const message = outgoing(body, options);
+    message.id = String(message.id ?? "") || crypto.randomUUID(); // made here, so that it is known even if the binary dies
+    const test = publishedInTest.getStore();
+    if (test || this.#recordings.size > 0) {
+      for (const recording of [test, ...this.#recordings]) recording?.push(message);
+      return message.id;
+    }
+    const answer = await this.#sender().ask("send", { message: publication(message), declare: message.declare, timeout });
+    if (answer.error) throw new PublishError(answer.error, { outcomeUnknown: answer.unknown, messageId: message.id });
+    return message.id;
+  }
+
+  async health() {
+    if (!this.#consumer?.answers) return { live: true, ready: false, reason: "the app is not running" };
+    const { live = false, ready = false, reason, error } = await this.#consumer.ask("health", {});
+    return { live, ready, reason: reason ?? error ?? "" };
+  }
+
   async run() {
     const running = this.#begin();
     const sidecar = await running.sidecar;
+    if (this.#queues.size === 0) {
+      this.#log.error("the program names no queue: register a handler before run. Publishing needs no run");
+      await this.stop();
+      return this.#exit(2);
+    }
     for (const signal of ["SIGINT", "SIGTERM"]) {
       process.on(signal, function stop() {
         sidecar.stop();
         setTimeout(() => process.off(signal, stop), duplicateSignalMs);
       });
     }
-    return process.exit(await running.ended);
+    let leastCode = 0;
+    void sidecar.broken.then(async () => {
+      leastCode = 1;
+      sidecar.stop();
+      await sidecar.exited;
+      setTimeout(() => this.#exit(leastCode), brokenHooksMs);
+    });
+    return this.#exit((await running.ended) || leastCode);
   }
 
   async start() {
     const running = this.#begin();
     const sidecar = await running.sidecar;
-    const early = await Promise.race([sidecar.attached, running.ended]);
+    const early = await Promise.race([sidecar.ready, running.ended]);
     if (early !== undefined && !running.stopping) throw exitError(early);
-    void running.ended.then((code) => running.stopping || endProgram(code));
+    void running.ended.then((code) => (running.stopping ? undefined : this.#endProgram(code)));
   }
 
   async stop() {
     const running = this.#running;
-    if (!running) return;
+    if (!running) return this.#stopPublisher();
     running.stopping = true;
     (await running.sidecar).stop();
     const code = await running.ended;
@@ -107,28 +171,86 @@ class App {
   }
 
   /** @type {DeclaredApp["test"]} */
-  async test(queue, body, fields = {}) {
-    const handler = this.#handlers.get(queue);
-    if (!handler) throw new Error(`the queue ${queue} has no handler`);
-    const message = new ReceivedMessage({ queue, body: "", message_id: crypto.randomUUID() }, new AbortController());
-    const [result] = await handler.run([Object.assign(message, encode(body), fields)]);
-    return result;
+  async test(name, body, fields = {}) {
+    const queue = this.#queues.get(name);
+    if (!queue) throw new Error(`the queue ${name} has no handler`);
+    const message = new ReceivedMessage({ queue: name, body: "", message_id: crypto.randomUUID() }, new AbortController());
+    /** @type {Result["published"]} */
+    const published = [];
+    const [result] = await publishedInTest.run(published, () => queue.run([Object.assign(message, encode(body), fields)]));
+    return { ...result, published: [...published, ...result.published] };
+  }
+
+  /** @type {DeclaredApp["recording"]} */
+  async recording(work) {
+    /** @type {Result["published"]} */
+    const published = [];
+    this.#recordings.add(published); // for the whole app, because a test reaches a route through a socket
+    try {
+      await work();
+    } finally {
+      this.#recordings.delete(published);
+    }
+    return published;
+  }
+
+  /** @type {(method: string, hooks: Function[], hook: Function) => this} */
+  #addBeforeStart(method, hooks, hook) {
+    if (typeof hook !== "function") throw new TypeError(`${method} takes a function`);
+    if (this.#consumer?.answers) throw new Error(`the app is running: call ${method} before it starts`);
+    hooks.push(hook);
+    return this;
+  }
+
+  /** Stays with a publisher once there is one, so that messages keep their order. */
+  #sender() {
+    if (this.#publisher?.answers) return this.#publisher;
+    if (this.#consumer?.answers) return this.#consumer;
+    const options = { ...this.#options, untilIdle: undefined, check: undefined };
+    this.#publisher = new Sidecar(options, new Map(), { parked: [], health: [] }, this.#log);
+    return this.#publisher;
+  }
+
+  async #stopPublisher() {
+    this.#publisher?.stop();
+    await this.#publisher?.exited.catch(() => {}); // each publish has had that error
   }
 
   #begin() {
     if (this.#running) throw new Error("the app is running already");
-    const sidecar = this.#startSidecar();
-    const ended = sidecar
-      .then(({ exited }) => exited.finally(() => runLoggingFailures("onStop", this.#hooks.stop)))
-      .finally(() => (this.#running = undefined));
+    const sidecar = this.#startConsumer();
+    const ended = sidecar.then((consumer) => consumer.exited.finally(() => this.#finish(consumer))).finally(() => (this.#running = undefined));
     ended.catch(() => {}); // the caller gets a failed start from sidecar
     this.#running = { sidecar, ended, stopping: false };
     return this.#running;
   }
 
-  async #startSidecar() {
+  async #startConsumer() {
     for (const hook of this.#hooks.start) await hook();
-    return new Sidecar(this.#options, this.#handlers);
+    this.#consumer = new Sidecar(this.#options, this.#queues, this.#hooks, this.#log);
+    return this.#consumer;
+  }
+
+  /** @param {Sidecar} consumer */
+  async #finish(consumer) {
+    await consumer.finishHooks();
+    await this.#log.runHooks("onStop", this.#hooks.stop);
+    await this.#stopPublisher();
+  }
+
+  /**
+   * After a clean end, as with untilIdle, the program may shut down in its own way.
+   * @param {number} code
+   */
+  async #endProgram(code) {
+    if (code !== 0) this.#log.error(exitError(code).message);
+    if (code !== 0 || !process.emit("SIGTERM", "SIGTERM")) await this.#exit(code);
+  }
+
+  /** @param {number} code */
+  async #exit(code) {
+    await flushSentry().catch(() => {}); // the log has the same failures
+    return process.exit(code);
   }
 }
 

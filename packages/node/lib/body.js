@@ -1,9 +1,9 @@
 "use strict";
 // Converts between bodies and the program's values.
 
-const { types } = require("node:util");
+const { types } = require("./builtins");
 const { bytesOf } = require("./text");
-const { Malformed } = require("./verdicts");
+const { Malformed, Verdict } = require("./verdicts");
 
 /** @import { Message, QueueOptions } from "../index" */
 
@@ -64,4 +64,16 @@ function decoder(format = "json") {
   };
 }
 
-module.exports = { decoder, encode, toJSON };
+/** @type {(decode: (body: Buffer) => unknown) => (message: Message) => Promise<unknown>} */
+function ownDecoder(decode) {
+  if (typeof decode !== "function") throw new TypeError("decoder must be a function");
+  return async (message) => {
+    try {
+      return await decode(message.body);
+    } catch (cause) {
+      throw cause instanceof Verdict ? cause : new Malformed("", { cause });
+    }
+  };
+}
+
+module.exports = { decoder, encode, ownDecoder, toJSON };

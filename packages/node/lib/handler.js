@@ -1,40 +1,35 @@
 "use strict";
 // Calls a handler: decodes its bodies, and turns its end into results.
 
-const { types } = require("node:util");
-const { decoder, encode } = require("./body");
+const { programFrames } = require("./awaits");
+const { decoder, encode, ownDecoder } = require("./body");
+const { types } = require("./builtins");
 const { ReceivedMessage } = require("./message");
+const { runMiddleware } = require("./middleware");
 const { continueTrace } = require("./trace");
-const { failed } = require("./verdicts");
+const { failed, isError } = require("./verdicts");
 
-/** @import { QueueOptions, Result } from "../index" */
-
-/** @type {(name: string, hooks: (() => unknown)[]) => Promise<void>} */
-async function runLoggingFailures(name, hooks) {
-  for (const hook of hooks) {
-    try {
-      await hook();
-    } catch (error) {
-      console.error(`holdfast: a hook of ${name} has failed:`, error);
-    }
-  }
-}
+/** @import { Middleware, QueueOptions, Result } from "../index" */
 
 class Handler {
   #handle;
   #decode;
-  #cleanups;
+  #settings;
+  #middleware;
+  registeredAt = programFrames(new Error().stack);
 
   /**
-   * @param {QueueOptions} options
+   * @param {{ body?: QueueOptions["body"], decoder?: (body: Buffer) => unknown }} format
    * @param {Function} handle
-   * @param {(() => unknown)[]} cleanups
+   * @param {{ batch?: number, request?: boolean }} settings
+   * @param {Middleware[]} middleware
    */
-  constructor({ body, ...settings }, handle, cleanups) {
-    this.settings = settings;
-    this.#decode = decoder(body);
+  constructor(format, handle, settings, middleware) {
+    if (format.body && format.decoder) throw new TypeError("give either body or decoder");
+    this.#decode = format.decoder ? ownDecoder(format.decoder) : decoder(format.body);
     this.#handle = handle;
-    this.#cleanups = cleanups;
+    this.#settings = settings;
+    this.#middleware = middleware;
   }
 
   /**
@@ -58,21 +53,15 @@ class Handler {
       const handled = await this.#call(bodies, positions.map((position) => messages[position]));
       positions.forEach((position, i) => (results[position] = handled[i]));
     }
-    if (this.#cleanups.length > 0) await runLoggingFailures("afterMessage", this.#cleanups);
     return results;
   }
 
   /** @type {(bodies: unknown[], messages: ReceivedMessage[]) => Promise<Result[]>} */
   async #call(bodies, messages) {
-    const handle = this.#handle;
     const trace = messages.length === 1 ? messages[0].trace : {};
+    const work = () => this.#settle(bodies, messages);
     try {
-      if (!this.settings.batch) return [this.#result(messages[0], await continueTrace(trace, () => handle(bodies[0], messages[0])))];
-      const returned = (await continueTrace(trace, () => handle(bodies, [...messages]))) ?? messages.map(() => undefined);
-      if (!Array.isArray(returned) || returned.length !== messages.length) {
-        throw new TypeError("a handler of batches returns nothing, or an array with one entry for each message");
-      }
-      const settled = await Promise.allSettled(returned.map(unsettle));
+      const settled = await continueTrace(trace, this.#middleware.length > 0 ? () => runMiddleware(this.#middleware, [...messages], work) : work);
       return settled.map((entry, i) => (entry.status === "fulfilled" ? this.#result(messages[i], entry.value) : failed(entry.reason)));
     } catch (error) {
       messages.forEach(ReceivedMessage.takePublished);
@@ -80,15 +69,30 @@ class Handler {
     }
   }
 
+  /** @type {(bodies: unknown[], messages: ReceivedMessage[]) => Promise<PromiseSettledResult<unknown>[]>} */
+  async #settle(bodies, messages) {
+    const handle = this.#handle;
+    if (!this.#settings.batch) {
+      const value = await handle(bodies[0], messages[0]);
+      if (isError(value)) throw value; // so that middleware sees it
+      return [{ status: "fulfilled", value }];
+    }
+    const returned = (await handle(bodies, [...messages])) ?? messages.map(() => undefined);
+    if (!Array.isArray(returned) || returned.length !== messages.length) {
+      throw new TypeError("a handler of batches returns nothing, or an array with one entry for each message");
+    }
+    return Promise.allSettled(returned.map(unsettle));
+  }
+
   /** @type {(message: ReceivedMessage, value: any) => Result} */
   #result(message, value) {
     const published = ReceivedMessage.takePublished(message);
     if (value === undefined) return { verdict: "done", published };
-    if (value instanceof Error || types.isNativeError(value)) return failed(value);
+    if (isError(value)) return failed(value);
     if (types.isGeneratorObject(value) || (typeof value?.subscribe === "function" && typeof value.pipe === "function")) {
       throw new TypeError("the handler has returned a generator or an Observable, so its work is not done: return a promise");
     }
-    return this.settings.request ? { verdict: "done", published, reply: encode(value) } : { verdict: "done", published };
+    return this.#settings.request ? { verdict: "done", published, reply: encode(value) } : { verdict: "done", published };
   }
 }
 
@@ -101,4 +105,4 @@ function unsettle(entry) {
   return entry?.status === "fulfilled" && "value" in entry ? entry.value : entry;
 }
 
-module.exports = { Handler, runLoggingFailures };
+module.exports = { Handler };

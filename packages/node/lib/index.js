@@ -1,7 +1,8 @@
 "use strict";
 
 const { App } = require("./app");
+const { PublishError } = require("./outgoing");
 const { addToOutbox, once } = require("./sql");
 const { Busy, Discard, Hold, Malformed, Outage, Park, Retry } = require("./verdicts");
 
-module.exports = { App, Busy, Discard, Hold, Malformed, Outage, Park, Retry, addToOutbox, once };
+module.exports = { App, Busy, Discard, Hold, Malformed, Outage, Park, PublishError, Retry, addToOutbox, once };

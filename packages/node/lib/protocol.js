@@ -1,12 +1,11 @@
 "use strict";
 // The lines of the worker protocol.
 
-const { inspect, types } = require("node:util");
-const { Verdict } = require("./verdicts");
+const { describe, httpResponse } = require("./exception");
+const { chosenVerdict } = require("./verdicts");
 
 /** @import { Result } from "../index" */
-
-const maxCauses = 10;
+/** @import { Outgoing } from "./outgoing" */
 
 /**
  * Returns the options that have a value, with their names in snake case.
@@ -18,11 +17,6 @@ function snakeCaseEntries(options) {
     .map(([name, value]) => [name.replace(/[A-Z]+/g, (capitals) => `_${capitals.toLowerCase()}`), value]);
 }
 
-/** @param {[string, unknown][]} entries */
-function texts(entries) {
-  return Object.fromEntries(entries.map(([name, value]) => [name, String(value)]));
-}
-
 /** @type {(id: string, result: Result) => object} */
 function verdictLine(id, { verdict, error, published, reply }) {
   if (verdict !== "done") return { id, verdict, ...failure(error) };
@@ -30,49 +24,30 @@ function verdictLine(id, { verdict, error, published, reply }) {
   return { id, verdict, publish, reply: reply?.body.toString("base64"), content_type: reply?.contentType };
 }
 
-/** @param {Result["published"][number] & { binaryKey?: boolean }} published */
-function publication({ id, body, headers = {}, mandatory, binaryKey, ...rest }) {
+/** @param {Outgoing} message */
+function publication(message) {
+  const headers = Object.entries(message.headers ?? {});
   return {
-    ...texts(snakeCaseEntries({ ...rest, messageId: id })),
-    ...(binaryKey && { binary_key: true }),
-    body: body.toString("base64"),
-    headers: texts(Object.entries(headers)),
-    mandatory: mandatory !== false,
+    exchange: message.exchange?.toString(),
+    queue: message.queue?.toString(),
+    key: message.key?.toString(),
+    binary_key: message.binaryKey,
+    message_id: message.id?.toString(),
+    type: message.type?.toString(),
+    ordering_key: message.orderingKey?.toString(),
+    correlation_id: message.correlationId?.toString(),
+    content_type: message.contentType?.toString(),
+    body: message.body.toString("base64"),
+    headers: headers.length > 0 ? Object.fromEntries(headers.map(([name, value]) => [name, String(value)])) : undefined,
+    mandatory: message.mandatory !== false,
+    declare: message.declare,
   };
 }
 
 /** @param {unknown} error */
 function failure(error) {
-  try {
-    const verdict = error instanceof Verdict ? error : undefined;
-    const shown = verdict?.cause && !verdict.message ? verdict.cause : error;
-    return { after: verdict?.after, group: verdict?.group, exception: exception(shown, maxCauses) };
-  } catch {
-    return { error: "an error that cannot be printed" };
-  }
+  const verdict = chosenVerdict(error);
+  return { after: verdict?.after, group: verdict?.group, exception: describe(error), http: verdict ? undefined : httpResponse(error) };
 }
 
-/**
- * Leaves out an error's other properties: those of an HTTP client have its credentials.
- * @type {(error: unknown, causesLeft: number) => object}
- */
-function exception(error, causesLeft) {
-  if (!(error instanceof Error || types.isNativeError(error))) {
-    return { message: typeof error === "string" ? error : inspect(error, { depth: 0 }) };
-  }
-  const cause = error.cause ?? (error instanceof AggregateError ? error.errors[0] : undefined);
-  return {
-    type: String(/^error$/i.test(error.name) ? error.constructor.name : error.name),
-    message: String(error.message),
-    frames: String(error.stack).split("\n").flatMap(parseFrame),
-    cause: cause !== undefined && causesLeft > 0 ? exception(cause, causesLeft - 1) : undefined,
-  };
-}
-
-/** @param {string} text */
-function parseFrame(text) {
-  const match = /^ {4}at (?:async )?(?:([^(]*) \()?(.+):(\d+):\d+\)?$/.exec(text);
-  return match ? [{ function: match[1], file: match[2], line: Number(match[3]) }] : [];
-}
-
-module.exports = { snakeCaseEntries, verdictLine };
+module.exports = { publication, snakeCaseEntries, verdictLine };

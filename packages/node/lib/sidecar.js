@@ -1,61 +1,137 @@
 "use strict";
-// Runs holdfast consume as a child, and answers its lines.
+// Runs holdfast consume as a child, and exchanges lines with it.
 
-const { spawn } = require("node:child_process");
-const { constants } = require("node:os");
+const { findBinary } = require("./binary");
+const { constants, spawn } = require("./builtins");
+const { Call } = require("./call");
+const { describe } = require("./exception");
 const { ReceivedMessage } = require("./message");
-const { snakeCaseEntries, verdictLine } = require("./protocol");
+const { snakeCaseEntries } = require("./protocol");
 
+/** @import { Socket } from "node:net" */
 /** @import { AppOptions } from "../index" */
-/** @import { Handler } from "./handler" */
+/** @import { Hooks } from "./app" */
+/** @import { Log } from "./log" */
+/** @import { Queue } from "./queue" */
+/** @typedef {Record<string, any>} Line */
 
-function findBinary() {
-  if (process.env.HOLDFAST_BINARY) return process.env.HOLDFAST_BINARY;
-  const name = `holdfast-mq-${process.platform}-${process.arch}`;
-  try {
-    return require.resolve(`${name}/bin/holdfast${process.platform === "win32" ? ".exe" : ""}`);
-  } catch (cause) {
-    throw new Error(`the binary is missing: install the file ${name}-VERSION.tgz, or set HOLDFAST_BINARY to the path of holdfast`, { cause });
-  }
+// With small groups, the binary works on the first messages while the program makes the next.
+const maxUnwrittenLines = 16;
+
+/** @param {AppOptions} options */
+function spawnBinary({ broker, ...options }) {
+  const flags = snakeCaseEntries({ ...options, logger: undefined });
+  const args = flags.flatMap(([name, values]) => [values].flat().map((value) => `--${name.replaceAll("_", "-")}=${value}`));
+  const env = broker ? { ...process.env, HOLDFAST_BROKER: broker } : process.env; // other users can see arguments
+  return spawn(findBinary(), ["consume", "--stdio", ...args], { env, stdio: ["pipe", "pipe", "inherit"] });
 }
 
 class Sidecar {
-  #handlers;
+  #queues;
+  #hooks;
+  #log;
   #child;
-  /** @type {Map<string, AbortController>} */
+  /** @type {Map<string, Call>} */
   #calls = new Map();
+  /** @type {Map<string, (answer: Line) => void>} */
+  #questions = new Map();
+  #lastQuestion = 0;
+  /** @type {Set<Promise<void>>} */
+  #parkedHooks = new Set();
   #partialLine = "";
-  #reportAttached = () => {};
+  /** @type {string[]} */
+  #unwritten = [];
+  #started = false;
+  #stopping = false;
+  #ended = false;
+  #reportReady = () => {};
+  #reportBroken = () => {};
 
   /**
-   * Starts at once.
+   * Starts at once. Without queues it only publishes, and lets the program exit whenever no answer is due.
    * @param {AppOptions} options
-   * @param {Map<string, Handler>} handlers
+   * @param {Map<string, Queue>} queues
+   * @param {Pick<Hooks, "parked" | "health">} hooks
+   * @param {Log} log
    */
-  constructor({ broker, ...flags }, handlers) {
-    const args = snakeCaseEntries(flags).flatMap(([name, values]) => [values].flat().map((value) => `--${name.replaceAll("_", "-")}=${value}`));
-    const env = broker ? { ...process.env, HOLDFAST_BROKER: broker } : process.env; // other users can see arguments
-    this.#handlers = handlers;
-    this.#child = spawn(findBinary(), ["consume", "--stdio", ...args], { env, stdio: ["pipe", "pipe", "inherit"] });
+  constructor(options, queues, hooks, log) {
+    this.#queues = queues;
+    this.#hooks = hooks;
+    this.#log = log;
+    this.#child = spawnBinary(options);
     this.#child.stdin.on("error", () => {}); // it has ended, and its exit code says more
     this.#child.stdout.setEncoding("utf8").on("data", (text) => this.#read(text));
 
-    /** @type {Promise<void>} */
-    this.attached = new Promise((resolve) => (this.#reportAttached = resolve));
+    /** @type {Promise<void>} all queues are attached, or the broker is away */
+    this.ready = new Promise((resolve) => (this.#reportReady = resolve));
+    /** @type {Promise<void>} a restart could cure the program */
+    this.broken = new Promise((resolve) => (this.#reportBroken = resolve));
     /** @type {Promise<number>} its exit code */
     this.exited = new Promise((resolve, reject) => {
-      this.#child.on("error", reject);
+      this.#child.on("error", (error) => {
+        this.#end(error);
+        reject(error);
+      });
       this.#child.on("close", (code, signal) => {
-        this.#calls.forEach((call) => call.abort());
-        resolve(signal ? 128 + constants.signals[signal] : Number(code));
+        const exitCode = signal ? 128 + constants.signals[signal] : Number(code);
+        this.#end(exitError(exitCode));
+        resolve(exitCode);
       });
     });
-    const queues = [...handlers].map(([queue, handler]) => [queue, Object.fromEntries(snakeCaseEntries(handler.settings))]);
-    this.#send({ pid: process.pid, queues: Object.fromEntries(queues) });
+    this.exited.catch(() => {}); // a program that only publishes learns it from its answers
+    this.#send({
+      protocol: 2,
+      pid: process.pid,
+      queues: Object.fromEntries([...queues].map(([name, queue]) => [name, queue.settings])),
+      parked: hooks.parked.length > 0,
+      health_check: hooks.health.length > 0,
+    });
+  }
+
+  /** After a stop, only a running call keeps the binary from exiting before it has read a question. */
+  get answers() {
+    return !this.#ended && (!this.#stopping || this.#calls.size > 0);
+  }
+
+  /**
+   * Never rejects. If the binary ends first, the answer has an error.
+   * @type {(kind: "send" | "health", line: Line) => Promise<Line>}
+   */
+  ask(kind, line) {
+    this.#lastQuestion++;
+    line[kind] = String(this.#lastQuestion);
+    this.#unwritten.push(JSON.stringify(line));
+    if (this.#questions.size === 0 || this.#unwritten.length >= maxUnwrittenLines) this.#send();
+    else if (this.#unwritten.length === 1) void Promise.resolve().then(() => this.#send());
+    return new Promise((resolve) => {
+      this.#questions.set(line[kind], resolve);
+      if (this.#questions.size === 1) this.#holdEventLoop();
+    });
   }
 
   stop() {
+    this.#stopping = true;
+    this.#holdEventLoop();
     this.#send({ stop: true });
+  }
+
+  async finishHooks() {
+    await Promise.all(this.#parkedHooks);
+  }
+
+  #holdEventLoop() {
+    if (this.#queues.size > 0 || this.#ended) return;
+    const action = this.#questions.size > 0 || this.#stopping ? "ref" : "unref";
+    this.#child[action]();
+    /** @type {Socket} */ (this.#child.stdout)[action]();
+  }
+
+  /** @param {Error} error */
+  #end(error) {
+    this.#ended = true;
+    this.#calls.forEach((call) => call.abort());
+    this.#questions.forEach((resolve) => resolve({ error: error.message, unknown: this.#started }));
+    this.#questions.clear();
   }
 
   /** @param {string} text */
@@ -66,27 +142,75 @@ class Sidecar {
     for (const line of lines) this.#receive(JSON.parse(line));
   }
 
-  /** @param {Record<string, any>} line */
+  /** @param {Line} line */
   #receive(line) {
-    const handler = this.#handlers.get(line.queue);
-    if (handler) {
-      void this.#answer(handler, line.messages);
-    } else if (line.cancel) {
-      this.#send({ cancelled: line.cancel });
-      this.#calls.get(line.cancel)?.abort();
-      this.#calls.delete(line.cancel);
-    } else if (line.attached) {
-      this.#reportAttached();
+    const queue = this.#queues.get(line.queue);
+    if (queue) void this.#call(queue, line.messages);
+    else if (line.sent || line.health) this.#answered(line.sent ?? line.health, line);
+    else if (line.cancel) this.#cancel(line.cancel);
+    else if (line.check) void this.#check(line.check);
+    else if (line.parked) void this.#parked(line.parked);
+    else this.#changeState(line);
+  }
+
+  /** @param {Line} line */
+  #changeState({ started, attached, away, broken }) {
+    if (started) {
+      this.#started = true;
+      this.#holdEventLoop();
+    }
+    if (attached || away || (started && this.#queues.size === 0)) this.#reportReady();
+    if (broken) {
+      this.#log.error(`the program needs a restart: ${broken}`);
+      this.#reportBroken();
     }
   }
 
-  /** @type {(handler: Handler, requests: Record<string, any>[]) => Promise<void>} */
-  async #answer(handler, requests) {
-    const cancellation = new AbortController();
-    this.#calls.set(requests[0].id, cancellation);
-    const results = await handler.run(requests.map((request) => new ReceivedMessage(request, cancellation)));
+  /** @type {(queue: Queue, requests: Line[]) => Promise<void>} */
+  async #call(queue, requests) {
+    const call = new Call(queue, requests, this.#log);
+    this.#calls.set(requests[0].id, call);
+    const verdicts = await call.run();
     this.#calls.delete(requests[0].id);
-    this.#send(...results.map((result, i) => verdictLine(requests[i].id, result)));
+    this.#send(...verdicts);
+  }
+
+  /** @type {(id: string, answer: Line) => void} */
+  #answered(id, answer) {
+    this.#questions.get(id)?.(answer);
+    this.#questions.delete(id);
+    if (this.#questions.size === 0) this.#holdEventLoop();
+  }
+
+  /** @param {string} id */
+  #cancel(id) {
+    const call = this.#calls.get(id);
+    this.#send({ cancelled: id, exception: call?.timeOut() });
+    call?.abort();
+    this.#calls.delete(id);
+  }
+
+  /** @param {string} id */
+  async #check(id) {
+    try {
+      for (const check of this.#hooks.health) {
+        const healthy = await check();
+        if (healthy === false) throw new Error("the health check has returned false");
+      }
+      this.#send({ checked: id });
+    } catch (error) {
+      this.#send({ checked: id, error: describe(error).message || "the health check has failed" });
+    }
+  }
+
+  /** @param {Line} parked */
+  async #parked({ queue, message: request, reason = "", error = "" }) {
+    const message = new ReceivedMessage({ queue, body: "", ...request }, new AbortController());
+    ReceivedMessage.takePublished(message); // no verdict would carry what it publishes
+    const running = this.#log.runHooks("onParked", this.#hooks.parked, { message, reason, error });
+    this.#parkedHooks.add(running);
+    await running;
+    this.#parkedHooks.delete(running);
   }
 
   /**
@@ -94,8 +218,16 @@ class Sidecar {
    * @param {object[]} lines
    */
   #send(...lines) {
-    this.#child.stdin.write(lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
+    for (const line of lines) this.#unwritten.push(JSON.stringify(line));
+    if (this.#unwritten.length === 0) return;
+    this.#child.stdin.write(`${this.#unwritten.join("\n")}\n`);
+    this.#unwritten = [];
   }
 }
 
-module.exports = { Sidecar };
+/** @param {number} code */
+function exitError(code) {
+  return new Error(`holdfast has ended with exit code ${code}: see its log on stderr`);
+}
+
+module.exports = { Sidecar, exitError };

@@ -1,8 +1,8 @@
 "use strict";
 // The inbox and the outbox: calls of their SQL functions on PostgreSQL, in the program's transaction.
 
-const { types } = require("node:util");
 const { encode, toJSON } = require("./body");
+const { types } = require("./builtins");
 const { snakeCaseEntries } = require("./protocol");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
@@ -19,10 +19,25 @@ function quoted(name) {
   return `"${name}"`;
 }
 
-/** @type {(transaction: declared.Transaction, call: string, values: unknown[]) => Promise<unknown>} */
-async function select(transaction, call, values) {
+/** @type {(transaction: any, sql: string, values: unknown[]) => ReturnType<declared.Transaction["query"]>} */
+function query(transaction, sql, values) {
   if ("idleCount" in transaction) throw new TypeError("a pool commits each statement by itself: give the client of your transaction");
-  const answer = await transaction.query(`SELECT ${call} AS result`, values);
+  if (typeof transaction.query === "function") return transaction.query(sql, values);
+  if (typeof transaction.$queryRawUnsafe === "function") {
+    if (transaction.$connect) throw new TypeError("Prisma's client commits each statement by itself: give the argument of $transaction's function");
+    return transaction.$queryRawUnsafe(sql, ...values);
+  }
+  if (typeof transaction._?.session?.prepareQuery === "function") {
+    if (!transaction.rollback) throw new TypeError("Drizzle's database commits each statement by itself: give the argument of transaction's function");
+    const params = values.map((value) => (types.isDate(value) ? value.toISOString() : value)); // Drizzle turns off the driver's conversion
+    return transaction._.session.prepareQuery({ sql, params }).execute();
+  }
+  throw new TypeError("give a transaction of node-postgres, TypeORM, Drizzle or Prisma, or an object with query(sql, values)");
+}
+
+/** @type {(transaction: object, call: string, values: unknown[]) => Promise<unknown>} */
+async function select(transaction, call, values) {
+  const answer = await query(transaction, `SELECT ${call} AS result`, values);
   return (Array.isArray(answer) ? answer : answer.rows)[0].result;
 }
 

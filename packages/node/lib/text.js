@@ -1,8 +1,7 @@
 "use strict";
 // Keys, ids and headers travel as text. A value that has no faithful text is refused.
 
-const { isUtf8 } = require("node:buffer");
-const { types } = require("node:util");
+const { isUtf8, types } = require("./builtins");
 
 // The Kafka driver turns a key with this prefix into its bytes again.
 const binaryKeyPrefix = "base64:";
@@ -12,6 +11,7 @@ const binaryKeyPrefix = "base64:";
  * @type {(value: unknown) => Buffer | undefined}
  */
 function bytesOf(value) {
+  if (typeof value !== "object") return undefined; // the checks below are slow
   if (types.isUint8Array(value) || types.isDataView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   return types.isAnyArrayBuffer(value) ? Buffer.from(value) : undefined;
 }
@@ -50,4 +50,12 @@ function asKey(name, value) {
   return isBinaryKey(value) ? binaryKeyPrefix + bytesOf(value)?.toString("base64") : asText(name, value);
 }
 
-module.exports = { asKey, asText, bytesOf, isBinaryKey };
+/**
+ * The reverse of asKey.
+ * @param {string} key
+ */
+function keyBytes(key) {
+  return key.startsWith(binaryKeyPrefix) ? Buffer.from(key.slice(binaryKeyPrefix.length), "base64") : Buffer.from(key);
+}
+
+module.exports = { asKey, asText, bytesOf, isBinaryKey, keyBytes };

@@ -11,7 +11,7 @@ function loadOpenTelemetry() {
 
 const api = loadOpenTelemetry();
 
-/** @type {(fields: Record<string, string>, work: () => unknown) => unknown} */
+/** @type {<T>(fields: Record<string, string>, work: () => T) => T} */
 function continueTrace(fields, work) {
   return api ? api.context.with(api.propagation.extract(api.ROOT_CONTEXT, fields), work) : work();
 }

@@ -1,6 +1,8 @@
 "use strict";
 // The errors with which a handler decides what becomes of a message.
 
+const { types } = require("./builtins");
+
 /** @import { Result } from "../index" */
 
 class Verdict extends Error {
@@ -21,13 +23,36 @@ class Park extends Verdict {}
 class Malformed extends Verdict {}
 class Discard extends Verdict {}
 
-/** @type {[typeof Verdict, Result["verdict"]][]} */
-const words = [[Busy, "busy"], [Outage, "outage"], [Hold, "hold"], [Park, "park"], [Malformed, "malformed"], [Discard, "discard"]];
+/** @type {[typeof Verdict, Result["verdict"]][]} those that keep a message come first */
+const words = [[Outage, "outage"], [Busy, "busy"], [Hold, "hold"], [Retry, "retry"], [Park, "park"], [Malformed, "malformed"], [Discard, "discard"]];
+
+/** @type {(value: unknown) => value is Error} */
+function isError(value) {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+/**
+ * Returns the verdict that the handler has chosen, also inside an AggregateError.
+ * @type {(error: unknown) => Verdict | undefined}
+ */
+function chosenVerdict(error) {
+  const all = new Set([error]);
+  const leaves = [];
+  for (const entry of all) {
+    if (entry instanceof AggregateError && Array.isArray(entry.errors)) entry.errors.forEach((inner) => all.add(inner));
+    else leaves.push(entry);
+  }
+  const verdicts = leaves.filter((leaf) => leaf instanceof Verdict);
+  const chosen = words.map(([kind]) => verdicts.find((verdict) => verdict instanceof kind)).find(Boolean);
+  // Beside another error, a Discard would drop work that has failed.
+  return chosen instanceof Discard && verdicts.length < leaves.length ? undefined : chosen;
+}
 
 /** @type {(error: unknown) => Result} */
 function failed(error) {
-  const verdict = words.find(([kind]) => error instanceof kind)?.[1] ?? "retry";
+  const chosen = chosenVerdict(error);
+  const verdict = words.find(([kind]) => chosen instanceof kind)?.[1] ?? "retry";
   return { verdict, error, published: [] };
 }
 
-module.exports = { Busy, Discard, Hold, Malformed, Outage, Park, Retry, Verdict, failed };
+module.exports = { Busy, Discard, Hold, Malformed, Outage, Park, Retry, Verdict, chosenVerdict, failed, isError };

@@ -19,7 +19,7 @@ function throwing(error) {
 
 async function runBatch(handle, ...bodies) {
   const messages = bodies.map((body) => new ReceivedMessage({ body: btoa(body) }, new AbortController()));
-  return (await new Handler({ batch: 9 }, handle, []).run(messages)).map((result) => result.verdict);
+  return (await new Handler({}, handle, { batch: 9 }, []).run(messages)).map((result) => result.verdict);
 }
 
 test("errors are verdicts, and cancel what was published", async () => {

@@ -1,0 +1,28 @@
+import { type INestApplication, Logger, Module, ValidationPipe } from "@nestjs/common";
+import { NestFactory } from "@nestjs/core";
+import { App } from "holdfast-mq";
+import { HoldfastServer } from "holdfast-mq/nestjs";
+import { BillingController } from "./billing.controller";
+import { Database } from "./database";
+import { MailController } from "./mail.controller";
+import { WebController } from "./web.controller";
+
+@Module({
+  controllers: [BillingController, MailController, WebController],
+  providers: [Database, { provide: App, useFactory: () => new App() }],
+})
+class ShopModule {
+  constructor(app: App, database: Database) {
+    app.healthCheck(() => database.ping());
+    app.onParked(({ message, reason }) => Logger.warn(`${message.type} needs a person: ${reason}`));
+  }
+}
+
+/** Connects to nothing yet, so tests use it too. */
+export async function createShop(): Promise<INestApplication> {
+  const nest = await NestFactory.create(ShopModule);
+  nest.useGlobalPipes(new ValidationPipe({ whitelist: true }));
+  const strategy = new HoldfastServer(nest.get(App), { queue: "shop/events", declare: true, bind: ["shop=#"], concurrency: 8 });
+  nest.connectMicroservice({ strategy }, { inheritAppConfig: true });
+  return nest.init();
+}

@@ -1,0 +1,70 @@
+"use strict";
+// Finds where a call waits. Node keeps no stack for a pending promise, so this records one as each is made. That is slow.
+
+const { AsyncLocalStorage, promiseHooks } = require("./builtins");
+
+const maxStacks = 2000;
+const maxFrames = 30;
+
+/** @type {import("node:async_hooks").AsyncLocalStorage<AwaitTracker>} */
+const current = new AsyncLocalStorage();
+/** @type {WeakMap<Promise<unknown>, { stack?: string, settled: boolean }>} */
+const records = new WeakMap();
+let trackers = 0;
+/** @type {Function | undefined} */
+let removeHooks;
+
+/** @param {Promise<unknown>} promise */
+function init(promise) {
+  const made = current.getStore()?.made;
+  if (!made || made.length >= maxStacks) return;
+  const record = { settled: false };
+  const limit = Error.stackTraceLimit;
+  Reflect.set(Error, "stackTraceLimit", maxFrames); // it may be frozen
+  Error.captureStackTrace(record, init);
+  Reflect.set(Error, "stackTraceLimit", limit);
+  records.set(promise, record);
+  made.push(record);
+}
+
+/** @param {Promise<unknown>} promise */
+function settled(promise) {
+  const record = records.get(promise);
+  if (record) record.settled = true;
+}
+
+/**
+ * Returns the lines of a stack that belong to the program itself.
+ * @param {unknown} stack
+ */
+function programFrames(stack) {
+  return String(stack).split("\n").filter((line) => /^ {4}at .*:\d+\)?$/.test(line) && !/[( ]node:|node_modules/.test(line));
+}
+
+class AwaitTracker {
+  /** @type {{ stack?: string, settled: boolean }[]} */
+  made = [];
+
+  /** @type {<T>(work: () => Promise<T>) => Promise<T>} */
+  async run(work) {
+    if (trackers === 0) removeHooks = promiseHooks.createHook({ init, settled });
+    trackers++;
+    try {
+      return await current.run(this, work);
+    } finally {
+      trackers--;
+      if (trackers === 0) {
+        removeHooks?.();
+        current.disable();
+      }
+    }
+  }
+
+  /** Returns the deepest place where the call waits now, or the newest of equals. */
+  frames() {
+    const pending = this.made.filter((record) => !record.settled).map((record) => programFrames(record.stack));
+    return pending.reduce((deepest, frames) => (frames.length >= deepest.length ? frames : deepest), []);
+  }
+}
+
+module.exports = { AwaitTracker, programFrames };

@@ -1,0 +1,73 @@
+"use strict";
+// One call from the binary, until its handler has really ended.
+
+const { AwaitTracker } = require("./awaits");
+const { describe } = require("./exception");
+const { ReceivedMessage } = require("./message");
+const { verdictLine } = require("./protocol");
+
+/** @import { Log } from "./log" */
+/** @import { Queue } from "./queue" */
+
+const unloggedVerdicts = new Set(["done", "busy", "discard"]);
+
+class Call {
+  #queue;
+  #requests;
+  #log;
+  #messages;
+  #cancellation = new AbortController();
+  #awaits;
+  /** @type {Error | undefined} */
+  #timeout;
+
+  /**
+   * @param {Queue} queue
+   * @param {Record<string, any>[]} requests
+   * @param {Log} log
+   */
+  constructor(queue, requests, log) {
+    this.#queue = queue;
+    this.#requests = requests;
+    this.#log = log;
+    this.#messages = requests.map((request) => new ReceivedMessage(request, this.#cancellation));
+    this.#awaits = requests[0].attempt > 1 ? new AwaitTracker() : undefined; // only a retry pays for it
+  }
+
+  /** Resolves to the verdicts' lines, and never rejects. */
+  async run() {
+    const work = () => this.#queue.run(this.#messages);
+    const results = await (this.#awaits?.run(work) ?? work());
+    return results.map((result, i) => {
+      const { id } = this.#requests[i];
+      // The error of an aborted handler shows who aborted it, and not where it was.
+      if (this.#timeout && result.verdict === "retry") return verdictLine(id, { ...result, error: this.#timeout });
+      if (!unloggedVerdicts.has(result.verdict)) this.#report(this.#messages[i], "has failed", result.error);
+      return verdictLine(id, result);
+    });
+  }
+
+  /** Returns where the handler waits, or else where it was registered. */
+  timeOut() {
+    const [message] = this.#messages;
+    const waiting = this.#awaits?.frames() ?? [];
+    const frames = waiting.length > 0 ? waiting : (this.#queue.handlerOf(message)?.registeredAt ?? []);
+    this.#timeout = Object.assign(new Error("the handler is out of time"), { name: "TimeoutError" });
+    this.#timeout.stack = [String(this.#timeout), ...frames].join("\n");
+    this.#report(message, "is late", this.#timeout); // now, because it may never end
+    return describe(this.#timeout);
+  }
+
+  abort() {
+    this.#cancellation.abort();
+  }
+
+  /** @type {(message: ReceivedMessage, event: string, error: unknown) => void} */
+  #report(message, event, error) {
+    const { name, settings } = this.#queue;
+    const shown = settings.sensitive_keys?.length > 0 ? (describe(error).type ?? "an error") : error; // its text may quote the message
+    this.#log.failure(name, `${message.id ? `message ${JSON.stringify(message.id)}` : "a message"} of ${name} ${event} at attempt ${message.attempt}`, shown);
+  }
+}
+
+module.exports = { Call };

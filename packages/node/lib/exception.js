@@ -1,0 +1,118 @@
+"use strict";
+// Turns what was thrown into data. It reads a fixed list of properties, because an HTTP client's error has its credentials.
+
+const { Verdict, isError } = require("./verdicts");
+
+/** @typedef {{ function: string | undefined, file: string, line: number }} Frame */
+/** @typedef {{ type?: string, message: string, frames: Frame[], cause?: Exception | undefined }} Exception */
+
+const maxCauses = 10;
+const maxReasons = 10;
+const maxReasonLength = 500;
+const maxReasonDepth = 4;
+const reasonFields = ["message", "detail", "msg", "errors", "error_description", "error", "title"];
+
+/**
+ * Returns the error, and then its causes. Sequelize has a cause as parent or original.
+ * @param {any} error
+ */
+function causeChain(error) {
+  const chain = [error];
+  while (chain.length <= maxCauses) {
+    const last = chain.at(-1);
+    const cause = last?.cause ?? [last?.parent, last?.original, last?.errors?.[0]].find(isError);
+    if (cause === undefined || chain.includes(cause)) break;
+    chain.push(cause);
+  }
+  return chain;
+}
+
+/** @type {(value: any, depth?: number) => string[]} */
+function sentences(value, depth = 0) {
+  if (typeof value === "string") return value ? [value.slice(0, maxReasonLength)] : [];
+  if (!value || depth === maxReasonDepth) return [];
+  if (Array.isArray(value)) return value.slice(0, maxReasons).flatMap((entry) => sentences(entry, depth + 1));
+  return reasonFields.flatMap((name) => sentences(value[name], depth + 1));
+}
+
+/**
+ * Only JSON counts: an error page may quote the request.
+ * @param {unknown} body
+ */
+function parsedBody(body) {
+  try {
+    return typeof body === "string" ? JSON.parse(body) : body;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Adds the reasons that libraries keep beside a stock message.
+ * @type {(message: string, error: any) => string}
+ */
+function withReasons(message, { errors, response }) {
+  const found = [errors, response?.message, response?.detail, parsedBody(response?.data ?? response?.body)].flatMap((part) => sentences(part));
+  const reasons = [...new Set(found)].filter((reason) => !message.includes(reason)).slice(0, maxReasons);
+  return [message, reasons.join("; ")].filter(Boolean).join(": ");
+}
+
+/** @type {(error: any) => Exception} */
+function describeOne(error) {
+  if (isError(error)) {
+    const type = String(/^error$/i.test(error.name) ? error.constructor.name : error.name);
+    return { type, message: withReasons(String(error.message), error), frames: parseFrames(error.stack) };
+  }
+  if (Object(error) !== error) return { message: String(error), frames: [] };
+  const codes = ["name", "code", "status", "statusCode", "reason"].filter((name) => ["string", "number"].includes(typeof error[name]));
+  const message = [...codes.map((name) => `${name} ${error[name]}`), ...sentences(error)].join(", ");
+  return { message: withReasons(message, error) || `an object with the keys ${Object.keys(error).slice(0, maxReasons).join(", ")}`, frames: [] };
+}
+
+/**
+ * Never throws.
+ * @type {(error: unknown) => Exception}
+ */
+function describe(error) {
+  try {
+    const shown = error instanceof Verdict && error.cause && !error.message ? error.cause : error;
+    return causeChain(shown).map(describeOne).reduceRight((cause, outer) => ({ ...outer, cause }));
+  } catch {
+    return { message: "an error that cannot be printed", frames: [] };
+  }
+}
+
+/** @type {(stack: unknown) => Frame[]} */
+function parseFrames(stack) {
+  return String(stack).split("\n").flatMap((text) => {
+    const match = /^ {4}at (?:async )?(?:([^(]*) \()?(.+):(\d+):\d+\)?$/.exec(text);
+    return match ? [{ function: match[1], file: match[2], line: Number(match[3]) }] : [];
+  });
+}
+
+/** @type {(exception: Exception) => string} */
+function stackTrace({ type, message, frames, cause }) {
+  const lines = frames.map((frame) => `    at ${frame.function ?? "<anonymous>"} (${frame.file}:${frame.line})`);
+  if (cause) lines.push(`Caused by: ${stackTrace(cause)}`);
+  return [[type, message].filter(Boolean).join(": "), ...lines].join("\n");
+}
+
+/**
+ * Returns the status and Retry-After of the response behind an error. The binary decides what they mean.
+ * @type {(error: unknown) => { status: number, retry_after: string } | undefined}
+ */
+function httpResponse(error) {
+  try {
+    // Without headers, a status is what a web framework wants to send, and no answer of a server.
+    const response = causeChain(error)
+      .flatMap((link) => [link?.response, link?.$response, link])
+      .find((candidate) => candidate?.headers && Number.isInteger(candidate.status ?? candidate.statusCode));
+    if (!response) return undefined;
+    const retryAfter = response.headers.get?.("retry-after") ?? response.headers["retry-after"];
+    return { status: response.status ?? response.statusCode, retry_after: String(retryAfter ?? "") };
+  } catch {
+    return undefined; // a getter has thrown
+  }
+}
+
+module.exports = { describe, httpResponse, stackTrace };

@@ -1,0 +1,36 @@
+"use strict";
+// Runs a call inside the app's middleware.
+
+const { isError } = require("./verdicts");
+
+/** @import { Message, Middleware } from "../index" */
+
+/**
+ * A middleware can replace a failure, but not hide it: a forgotten await would look the same, and lose the message.
+ * @type {<T>(middleware: Middleware[], messages: Message[], work: () => Promise<T>, position?: number) => Promise<T>}
+ */
+async function runMiddleware(middleware, messages, work, position = 0) {
+  /** @type {ReturnType<typeof work> | undefined} */
+  let inner;
+  let ended = false;
+  function next() {
+    if (inner) throw new Error("a middleware may call next only once");
+    if (ended) return Promise.resolve(); // the attempt has failed, and the message may be running again
+    inner = position + 1 < middleware.length ? runMiddleware(middleware, messages, work, position + 1) : work();
+    inner.catch(() => {}); // it is awaited below
+    return inner;
+  }
+  try {
+    const returned = await middleware[position](messages[0], next, messages);
+    if (isError(returned)) throw returned;
+  } catch (error) {
+    await inner?.catch(() => {}); // the call keeps its slot while its handler runs
+    throw error;
+  } finally {
+    ended = true;
+  }
+  if (!inner) throw new Error("a middleware has ended without calling next: to drop a message, throw Discard");
+  return await inner;
+}
+
+module.exports = { runMiddleware };

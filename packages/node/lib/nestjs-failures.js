@@ -1,0 +1,70 @@
+"use strict";
+// Learns whether a NestJS handler has failed, and why.
+//
+// NestJS turns an error into "Internal server error", and a filter can turn it into a success. No public hook sees all
+// errors: an interceptor misses those of guards, and a global filter those that another filter takes. So this wraps the
+// one method through which they all pass. It leaves the calls of other transports alone.
+
+const { RpcException } = require("@nestjs/microservices");
+const { RpcExceptionsHandler } = require("@nestjs/microservices/exceptions/rpc-exceptions-handler.js");
+const { Verdict, isError } = require("./verdicts");
+
+/** @type {WeakMap<object, { error: unknown }[]>} by the context of a call */
+const failures = new WeakMap();
+let observing = false;
+
+/**
+ * Waits for a promise or an Observable, and for those that it yields.
+ * @type {(result: any) => Promise<void>}
+ */
+async function complete(result) {
+  const value = await result;
+  if (isError(value)) throw value;
+  if (typeof value?.subscribe !== "function" || typeof value.pipe !== "function") return;
+  let last;
+  await new Promise((resolve, reject) => value.subscribe({ next: (/** @type {unknown} */ next) => (last = next), error: reject, complete: resolve }));
+  await complete(last);
+}
+
+/** @param {unknown} error */
+function unwrapped(error) {
+  return error instanceof RpcException && isError(error.getError()) ? error.getError() : error;
+}
+
+function observeExceptions() {
+  if (observing) return;
+  const { handle, invokeCustomFilters } = RpcExceptionsHandler.prototype;
+  if (!handle || !invokeCustomFilters) throw new Error("holdfast-mq cannot see the errors of handlers in this version of NestJS");
+  observing = true;
+  /** @type {(this: RpcExceptionsHandler, ...args: Parameters<typeof handle>) => any} */
+  RpcExceptionsHandler.prototype.handle = function (exception, host) {
+    const list = host.getArgs().map((argument) => failures.get(argument)).find(Boolean);
+    if (!list) return handle.call(this, exception, host);
+    const failure = { error: unwrapped(exception) };
+    list.push(failure);
+    // The default filter is left out: it logs every error, with all its properties.
+    return complete(Promise.resolve().then(() => this.invokeCustomFilters(exception, host))).catch((error) => {
+      if (unwrapped(error) instanceof Verdict) failure.error = unwrapped(error);
+    });
+  };
+}
+
+/** @type {(context: object, error: unknown) => void} */
+function addFailure(context, error) {
+  failures.get(context)?.push({ error });
+}
+
+/**
+ * Rejects if a guard, a pipe, an interceptor or any handler of the pattern has failed.
+ * @type {(handler: Function, data: unknown, context: object) => Promise<void>}
+ */
+async function callHandler(handler, data, context) {
+  /** @type {{ error: unknown }[]} */
+  const list = [];
+  failures.set(context, list);
+  await complete(handler(data, context)).catch((error) => addFailure(context, error));
+  const errors = list.map((failure) => failure.error);
+  if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors);
+}
+
+module.exports = { addFailure, callHandler, observeExceptions };

@@ -1,0 +1,64 @@
+"use strict";
+// Checks and encodes a message that the program publishes.
+
+const { encode } = require("./body");
+const { asKey, asText, isBinaryKey } = require("./text");
+const { withTrace } = require("./trace");
+
+/** @import { PublishOptions, Result } from "../index" */
+/** @typedef {Result["published"][number] & { binaryKey?: boolean }} Outgoing */
+
+/** @type {(name: string, value: unknown) => string} */
+function asFlag(name, value) {
+  if (typeof value !== "boolean") throw new TypeError(`${name} must be true or false`);
+  return String(value);
+}
+
+const converters = new Map(
+  Object.entries({
+    exchange: asText, queue: asText, id: asText, type: asText, correlationId: asText, contentType: asText, mandatory: asText,
+    key: asKey, orderingKey: asKey, declare: asFlag,
+  }),
+);
+
+/**
+ * Sets a field if it has a value, and an object as its text.
+ * @type {(fields: Record<string, any>, name: string, value: unknown, convert: typeof asText) => void}
+ */
+function setChecked(fields, name, value, convert) {
+  if (value === undefined || value === null) return;
+  const text = convert(name, value);
+  fields[name] = typeof value === "object" ? text : value;
+}
+
+/** @type {(body: unknown, options: PublishOptions<string | Uint8Array>) => Outgoing} */
+function outgoing(body, options) {
+  if (!options?.exchange === !options?.queue) throw new TypeError("publish takes either an exchange or a queue");
+  /** @type {Outgoing} */
+  const message = encode(body);
+  for (const [name, value] of Object.entries(options)) {
+    if (name === "headers") continue;
+    const convert = converters.get(name);
+    if (!convert) throw new TypeError(`publish has no option ${name}${/^(delay|notBefore)$/.test(name) ? ": for a delay, use addToOutbox with notBefore" : ""}`);
+    setChecked(message, name, value, convert);
+  }
+  if (isBinaryKey(options.key)) {
+    if ((options.orderingKey ?? "") !== "") throw new TypeError("beside an orderingKey, key must be text");
+    message.binaryKey = true;
+  }
+  message.headers = {};
+  for (const [name, value] of Object.entries(withTrace(options.headers))) setChecked(message.headers, name, value, asText);
+  return message;
+}
+
+class PublishError extends Error {
+  /** @param {{ outcomeUnknown?: boolean, messageId?: string, cause?: unknown }} options */
+  constructor(reason = "", options = {}) {
+    super(reason, options);
+    this.name = "PublishError";
+    this.outcomeUnknown = options.outcomeUnknown ?? false;
+    this.messageId = options.messageId ?? "";
+  }
+}
+
+module.exports = { PublishError, outgoing };

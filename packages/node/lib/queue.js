@@ -1,0 +1,70 @@
+"use strict";
+// A queue's settings, and its handler for each type of message.
+
+const { isDeepStrictEqual } = require("./builtins");
+const { Handler } = require("./handler");
+const { snakeCaseEntries } = require("./protocol");
+const { Park, failed } = require("./verdicts");
+
+/** @import { Message, Result } from "../index" */
+/** @import { Hooks } from "./app" */
+/** @import { Log } from "./log" */
+/** @import { ReceivedMessage } from "./message" */
+
+/** @param {Message} message */
+function typeOf(message) {
+  return message.type || message.key;
+}
+
+class Queue {
+  /** @type {Record<string, any>} in snake case */
+  settings = {};
+  /** @type {Map<string | undefined, Handler>} undefined stands for all other types */
+  #handlers = new Map();
+  #hooks;
+  #log;
+
+  /**
+   * @param {string} name
+   * @param {Hooks} hooks
+   * @param {Log} log
+   */
+  constructor(name, hooks, log) {
+    this.name = name;
+    this.#hooks = hooks;
+    this.#log = log;
+  }
+
+  /** @type {(options: Record<string, any>, handle: Function) => void} */
+  add({ type, body, decoder, ...settings }, handle) {
+    if (type !== undefined && typeof type !== "string") throw new TypeError("type must be a string");
+    if (this.#handlers.has(type)) throw new Error(`the queue ${this.name} has a handler${type === undefined ? "" : ` for the type ${type}`} already`);
+    if ((settings.batch || this.settings.batch) && (type !== undefined || this.#handlers.size > 0)) {
+      throw new Error(`a batch mixes types, so the queue ${this.name} cannot have both batch and type`);
+    }
+    const entries = snakeCaseEntries(settings);
+    const conflict = entries.find(([name, value]) => name in this.settings && !isDeepStrictEqual(this.settings[name], value));
+    if (conflict) throw new Error(`the handlers of the queue ${this.name} disagree on ${conflict[0]}: set it once`);
+    this.#handlers.set(type, new Handler({ body, decoder }, handle, this.settings, this.#hooks.middleware));
+    Object.assign(this.settings, Object.fromEntries(entries));
+  }
+
+  /** @param {Message} message */
+  handlerOf(message) {
+    return this.#handlers.get(typeOf(message)) ?? this.#handlers.get(undefined);
+  }
+
+  /**
+   * Never rejects.
+   * @type {(messages: ReceivedMessage[]) => Promise<Result[]>}
+   */
+  async run(messages) {
+    const handler = this.handlerOf(messages[0]);
+    if (!handler) return [failed(new Park(`no handler for the message type ${JSON.stringify(typeOf(messages[0]).slice(0, 200))}`))];
+    const results = await handler.run(messages);
+    if (this.#hooks.cleanup.length > 0) await this.#log.runHooks("afterMessage", this.#hooks.cleanup);
+    return results;
+  }
+}
+
+module.exports = { Queue };

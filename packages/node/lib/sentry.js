@@ -1,0 +1,29 @@
+"use strict";
+// Hands failures to Sentry, if the program has set it up. Unlike Python's SDK, Node's takes no events from a log.
+
+const { describe } = require("./exception");
+const { isError } = require("./verdicts");
+
+const flushMs = 2000;
+
+// All of Sentry's SDKs share this global. An import would miss the program's copy under pnpm, and in a bundle.
+function currentScope() {
+  const versions = Reflect.get(globalThis, "__SENTRY__");
+  const sdk = versions?.[versions.version];
+  return sdk?.acs?.getCurrentScope() ?? sdk?.defaultCurrentScope;
+}
+
+/** @type {(error: unknown, source: string) => void} */
+function captureInSentry(error, source) {
+  const scope = currentScope();
+  if (!scope?.getClient()) return;
+  const reason = describe(error).message;
+  // Sentry would send all properties of anything but an Error.
+  scope.captureException(isError(error) ? error : reason, { captureContext: { tags: { holdfast: source }, extra: { reason } } });
+}
+
+async function flushSentry() {
+  await currentScope()?.getClient()?.flush(flushMs);
+}
+
+module.exports = { captureInSentry, flushSentry };

@@ -1,0 +1,28 @@
+import { type CustomTransportStrategy, Server } from "@nestjs/microservices";
+import type { App, Message, QueueOptions } from "./index";
+
+type Source =
+  /** Replaces Transport.RMQ, and works on every broker. */
+  | { queue: string; groupId?: undefined; postfixId?: undefined }
+  /** Replaces Transport.KAFKA: each pattern is a topic. As in NestJS, the group's name ends in `postfixId`, "-server" by default. */
+  | { queue?: undefined; groupId: string; postfixId?: string };
+
+export type HoldfastServerOptions = Source & Omit<QueueOptions, "batch" | "batchWait" | "body" | "replyTo" | "request" | "type">;
+
+/** What `@Ctx()` gives. It is also an RmqContext, or with `groupId` a KafkaContext. */
+export interface HoldfastContext {
+  readonly message: Message;
+}
+
+/** Gives messages to the handlers of `@EventPattern`. It starts and stops the app, which several servers may share. */
+export class HoldfastServer extends Server implements CustomTransportStrategy {
+  constructor(app: App, options: HoldfastServerOptions);
+  listen(callback: (error?: unknown) => void): Promise<void>;
+  close(): Promise<void>;
+  /** Throws, because there are no events. */
+  on(): never;
+  /** Returns the app. */
+  unwrap<T = App>(): T;
+}
+
+export {};

@@ -1,0 +1,83 @@
+//go:build unix
+
+package packages
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+const typeScriptCompiler = "../node_modules/typescript/bin/tsc"
+
+// newNodeProject copies a folder to where it finds the installed package, and returns the copy's path.
+func newNodeProject(t *testing.T, source string) (*project, string) {
+	p := newProject(t, node)
+	dir := filepath.Join(home, "project", t.Name())
+	must(t, os.CopyFS(dir, os.DirFS(source)))
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	return p, dir
+}
+
+const nodePrograms = "testdata/node_programs"
+
+func TestNodeService(t *testing.T) {
+	p, dir := newNodeProject(t, nodePrograms)
+	p.start(dir + "/service.js").wantExit(0)
+	p.holdfast("parked ship", "out of stock")
+	p.holdfast("parked slow", "askTheBank")
+}
+
+func TestNodeScriptPublishesAndExits(t *testing.T) {
+	p, dir := newNodeProject(t, nodePrograms)
+	p.start(dir + "/bundle.js").wantExit(0)
+	for _, script := range []string{"script.mjs", "esbuild.mjs", "webpack.js"} {
+		p.start(filepath.Join(dir, script)).wantExit(0)
+		for _, want := range []string{"first", "second"} {
+			if m := p.take("out"); string(m.Body) != want {
+				t.Errorf("%s has sent %q, want %q", script, m.Body, want)
+			}
+		}
+	}
+}
+
+func TestNodeProgramOwnsASignalToItsGroup(t *testing.T) {
+	p, dir := newNodeProject(t, nodePrograms)
+	p.send("a")
+	app := p.start(dir + "/guest.js")
+	p.await("serving")
+	must(t, syscall.Kill(-app.Process.Pid, syscall.SIGTERM))
+	app.wantExit(0)
+	p.await("the shutdown has finished")
+}
+
+func TestNodeBrokenProgramExitsAndLogsOnlyJSON(t *testing.T) {
+	t.Parallel()
+	p, dir := newNodeProject(t, nodePrograms)
+	p.send("a", "hang")
+	p.start(dir + "/hung.js").wantExit(1)
+	p.await("needs a restart", "hung.js:")
+	p.take("a")
+	for line := range strings.Lines(p.output()) {
+		if !json.Valid([]byte(line)) {
+			t.Errorf("not JSON: %s", line)
+		}
+	}
+}
+
+func TestNodeTakesATransactionOfDrizzle(t *testing.T) {
+	p, dir := newNodeProject(t, nodePrograms)
+	ask := p.useDatabase()
+	p.start(dir + "/drizzle.js").wantExit(0)
+	if got := ask("SELECT string_agg(encode(payload, 'hex'), ' ') FROM holdfast.outbox"); got != "ff" {
+		t.Errorf("the outbox has %q", got)
+	}
+}
+
+func TestNodeTypesRefuseMistakes(t *testing.T) {
+	p, dir := newNodeProject(t, nodePrograms)
+	p.start(typeScriptCompiler, "--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--types", "node", dir+"/types.ts").wantExit(0)
+}

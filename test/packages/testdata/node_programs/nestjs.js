@@ -1,0 +1,131 @@
+// The transport, with NestJS's own producers. It applies decorators by hand, so it needs no compiler.
+require("reflect-metadata");
+const assert = require("node:assert/strict");
+const { test } = require("node:test");
+const { Catch, Controller, Module, Scope, UseFilters, UseGuards, UseInterceptors } = require("@nestjs/common");
+const { NestFactory } = require("@nestjs/core");
+const { ClientKafka, ClientRMQ, Ctx, EventPattern, MessagePattern, Payload, RpcException, ServerKafka, ServerTCP } = require("@nestjs/microservices");
+const { App, Busy, Discard, Park } = require("holdfast-mq");
+const { HoldfastServer } = require("holdfast-mq/nestjs");
+const { EMPTY, lastValueFrom, mergeMap, of, throwError, timer } = require("rxjs");
+const { eventually } = require("./support");
+
+/** Each method is a function, followed by its decorators. */
+async function newService(t, strategy, methods, scope) {
+  class Events {}
+  methods.forEach(([handle, ...decorators], i) => {
+    const descriptor = { value: (...args) => handle(...args) };
+    Payload()(Events.prototype, `on${i}`, 0);
+    Ctx()(Events.prototype, `on${i}`, 1);
+    Object.defineProperty(Events.prototype, `on${i}`, Reflect.decorate(decorators, Events.prototype, `on${i}`, descriptor));
+  });
+  Controller({ scope })(Events);
+  class Root {}
+  Module({ controllers: [Events] })(Root);
+  const nest = await NestFactory.createMicroservice(Root, { strategy, logger: false });
+  t.after(() => nest.close());
+  return nest.init();
+}
+
+function filter(handle) {
+  class Filter {
+    catch = handle;
+  }
+  Catch()(Filter);
+  return UseFilters(new Filter());
+}
+
+const fail = (error) => () => Promise.reject(error);
+const succeed = () => {};
+const event = EventPattern("order.placed");
+const bug = new RangeError("no such card");
+const interceptor = UseInterceptors({ intercept: (_, next) => next.handle() });
+
+function verdicts() {
+  for (const [name, verdict, methods, reason] of [
+    ["a success", "done", [[succeed, event]]],
+    ["an empty Observable", "done", [[() => EMPTY, event]]],
+    ["a wildcard", "done", [[succeed, EventPattern("#.order.*")]]],
+    ["an ack", "done", [[(_, context) => context.getChannelRef().ack(context.getMessage()), event]]],
+    ["a nack", "park", [[(_, context) => context.getChannelRef().nack(context.getMessage(), false, false), event]]],
+    ["an error", "retry", [[fail(bug), event]], /no such card/],
+    ["undefined as an error", "retry", [[fail(undefined), event]]],
+    ["a verdict", "busy", [[fail(new Busy()), event, interceptor]]],
+    ["a wrapped verdict", "park", [[fail(new RpcException(new Park())), event]]],
+    ["a late error of an Observable", "retry", [[() => timer(0).pipe(mergeMap(fail(bug))), event]], /no such card/],
+    ["a guard's refusal", "retry", [[succeed, event, UseGuards({ canActivate: () => false })]], /Forbidden/],
+    ["a filter that swallows", "retry", [[fail(bug), event, filter(() => of("fine"))]], /no such card/],
+    ["an async filter that swallows", "retry", [[fail(bug), event, interceptor, filter(async () => {})]], /no such card/],
+    ["a filter for HTTP", "retry", [[fail(bug), event, filter((_, host) => host.switchToHttp().getResponse().status(500))]], /no such card/],
+    ["a filter's verdict", "discard", [[fail(bug), event, interceptor, filter(() => throwError(() => new Discard()))]]],
+    ["the second of two handlers", "retry", [[() => EMPTY, event], [fail(bug), event]], /no such card/],
+    ["a Discard beside an error", "retry", [[fail(new Discard()), event], [fail(bug), event]]],
+    ["an unknown pattern", "park", [[succeed, EventPattern("*")]], /no handler/],
+    ["a request", "park", [[succeed, MessagePattern("order.placed")]], /no replies/],
+  ]) {
+    test(name, async (t) => {
+      for (const scope of [Scope.DEFAULT, Scope.REQUEST]) {
+        const app = new App();
+        await newService(t, new HoldfastServer(app, { queue: "q" }), methods, scope);
+        const result = await app.test("q", { pattern: "order.placed", data: 1, id: "1" });
+        assert.equal(result.verdict, verdict);
+        if (reason) assert.match(result.error.message, reason);
+      }
+    });
+  }
+
+  test("another transport keeps NestJS's handling", async (t) => {
+    const other = new ServerTCP({});
+    await newService(t, other, [[fail(bug), event]]);
+    await assert.rejects(lastValueFrom(await other.getHandlerByPattern("order.placed")(1, {})), { message: "Internal server error" });
+  });
+}
+
+function rabbitmq() {
+  test("events of ClientRMQ are retried", async (t) => {
+    const seen = [];
+    const handle = (data, context) => (context.message.attempt === 1 ? Promise.reject(bug) : seen.push([context.getPattern(), data]));
+    const nest = await newService(t, new HoldfastServer(new App(), { queue: "nest", declare: true }), [[handle, EventPattern(["placed", { a: 1, b: "x" }])]]);
+    await nest.listen();
+    const client = new ClientRMQ({ urls: [process.env.HOLDFAST_BROKER], queue: "nest" });
+    t.after(() => client.close());
+    await lastValueFrom(client.emit("placed", { id: 1 }));
+    await lastValueFrom(client.emit({ b: "x", a: 1 }, "text"));
+    await eventually(() => seen.length === 2);
+    assert.deepEqual(seen.sort(), [["placed", { id: 1 }], ['{"b":"x","a":1}', "text"]]);
+  });
+}
+
+function kafka(name) {
+  test("it continues where NestJS's own server has stopped", async (t) => {
+    const topics = [`${name}.placed`, `${name}.paid`];
+    const options = { client: { brokers: [new URL(process.env.HOLDFAST_BROKER).host] }, consumer: { groupId: name, maxWaitTimeInMs: 100 } };
+    const client = new ClientKafka({ client: options.client, producerOnlyMode: true });
+    t.after(() => client.close());
+    await client.connect();
+    const admin = client.unwrap().admin();
+    t.after(() => admin.disconnect());
+    await admin.createTopics({ topics: topics.map((topic) => ({ topic, numPartitions: 1 })), waitForLeaders: false });
+    const emit = async () => {
+      await eventually(() => lastValueFrom(client.emit(topics[0], { key: "k", value: { id: 1 }, headers: { tenant: "acme" } })).catch(() => false));
+      await lastValueFrom(client.emit(topics[1], "text"));
+    };
+    const seen = { 0: [], 1: [] }; // by offset
+    const handle = (data, context) => {
+      if (context.message?.attempt === 1) throw bug;
+      const { key, headers, offset } = context.getMessage();
+      seen[offset].push([context.getTopic(), context.getPartition(), data, key, headers.tenant]);
+    };
+    await emit();
+    const before = await newService(t, new ServerKafka({ ...options, subscribe: { fromBeginning: true } }), [[handle, EventPattern(topics)]]);
+    await before.listen();
+    await eventually(() => seen[0].length === 2);
+    await before.close();
+    await emit();
+    await (await newService(t, new HoldfastServer(new App(), { groupId: name }), [[handle, EventPattern(topics)]])).listen();
+    await eventually(() => seen[1].length === 2);
+    assert.deepEqual(seen[1].sort(), seen[0].sort());
+  });
+}
+
+({ verdicts, rabbitmq, kafka })[process.argv[2]](process.argv[3]);

@@ -42,6 +42,8 @@ export interface AppOptions {
 export interface QueueOptions<F extends Format = Format> {
   /** A Standard Schema for a JSON body, or a format. A body that fails it is malformed. Defaults to "json". */
   body?: F;
+  /** `handler` has overloads of its own for a decoder. */
+  decoder?: undefined;
   /** Takes only the messages of this type, or with this key if they have no type. */
   type?: string | undefined;
   concurrency?: number;
@@ -79,7 +81,7 @@ export interface QueueOptions<F extends Format = Format> {
 }
 
 /** A body for which `decoder` throws is malformed, unless it throws a verdict. */
-type DecoderOptions<T> = Omit<QueueOptions, "body"> & { decoder: (body: Buffer) => T | Promise<T> };
+type DecoderOptions<T> = Omit<QueueOptions, "body" | "decoder"> & { decoder: (body: Buffer) => T | Promise<T> };
 
 /**
  * Runs around a call, and must call `next` once. It may throw another error, but a failure stays one if it throws none.

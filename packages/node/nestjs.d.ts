@@ -7,7 +7,7 @@ type Source =
   /** Replaces Transport.KAFKA: each pattern is a topic. As in NestJS, the group's name ends in `postfixId`, "-server" by default. */
   | { queue?: undefined; groupId: string; postfixId?: string };
 
-export type HoldfastServerOptions = Source & Omit<QueueOptions, "batch" | "batchWait" | "body" | "replyTo" | "request" | "type">;
+export type HoldfastServerOptions = Source & Omit<QueueOptions, "batch" | "batchWait" | "body" | "decoder" | "replyTo" | "request" | "type">;
 
 /** What `@Ctx()` gives. It is also an RmqContext, or with `groupId` a KafkaContext. */
 export interface HoldfastContext {

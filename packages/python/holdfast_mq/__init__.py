@@ -1,7 +1,9 @@
 """Message handlers with retries, holds and parking. The rules are in the holdfast binary, which this package runs."""
 
 from ._app import App
-from ._message import Message, Publication
+from ._health import Health
+from ._message import Message, Parked, Publication
+from ._publishing import PublishError
 from ._sql import add_to_outbox, add_to_outbox_async, once, once_async
 from ._verdicts import Busy, Discard, Hold, Malformed, Outage, Park, Result, Retry
 
@@ -9,12 +11,15 @@ __all__ = [
     "App",
     "Busy",
     "Discard",
+    "Health",
     "Hold",
     "Malformed",
     "Message",
     "Outage",
     "Park",
+    "Parked",
     "Publication",
+    "PublishError",
     "Result",
     "Retry",
     "add_to_outbox",

@@ -1,145 +1,252 @@
 """The application: its handlers, its hooks and its lifetime."""
 
 import asyncio
+import logging
 import os
 import signal
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
-from typing import Any, TypeVar
-from uuid import uuid4
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._body import encode
-from ._handler import Handler, Hook, call_hook, log, logging_failure
-from ._message import Message
+from ._binary import Command
+from ._handler import Decoder
+from ._health import Health
+from ._hooks import Hook, Hooks, Middleware, call_hook, logging_failure
+from ._log import log
+from ._message import Parked, Publication
+from ._publisher import Publisher
+from ._publishing import (
+    ANSWER_MARGIN_SECONDS,
+    PublishOptions,
+    confirmed_id,
+    publication_with_id,
+    send_request,
+    timeout_seconds,
+)
+from ._requests import Request
+from ._routing import Queue
+from ._settings import AppSettings, QueueSettings
 from ._sidecar import Sidecar
+from ._signals import end_program, force_exit_later, stop_on_signal
+from ._testing import published_in_test, run_test, run_test_blocking
+from ._text import as_text
 from ._threads import Threads
 from ._verdicts import Result
 
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
 F = TypeVar("F", bound=Callable[..., Any])
 H = TypeVar("H", bound=Hook)
-
-# A wrapper such as uv may pass on a signal that the terminal has sent to both.
-_DUPLICATE_SIGNAL_SECONDS = 1
+M = TypeVar("M", bound=Callable[[Any], Any])
+P = TypeVar("P", bound=Callable[[Parked], Any])
 
 
 class App:
-    """Consumes queues. broker defaults to $HOLDFAST_BROKER, and flags are those of holdfast consume, such as listen."""
+    """Consumes and publishes. broker defaults to $HOLDFAST_BROKER, and flags are those of holdfast consume, such as listen."""
 
-    def __init__(self, broker: str | None = None, **flags: Any) -> None:
-        self._broker = broker
-        self._flags = flags
-        self._handlers: dict[str, Handler] = {}
-        self._start_hooks: list[Hook] = []
-        self._stop_hooks: list[Hook] = []
-        self._cleanups: list[Hook] = []
+    def __init__(self, broker: str | None = None, **flags: "Unpack[AppSettings]") -> None:
+        self._command = Command(broker, flags)
+        self._queues: dict[str, Queue] = {}
+        self._hooks = Hooks()
         self._hook_threads = Threads()
-        self._consuming = False
+        self._sidecar: Sidecar | None = None
+        self._publisher = Publisher(self._command)
+        self._recorded: list[Publication] | None = None
         self._entered = AsyncExitStack()
+        if flags.get("log") == "json" and not log.handlers:
+            log.addHandler(logging.NullHandler())  # without any handler, logging prints plain text between the binary's lines
 
-    def handler(self, queue: str, **settings: Any) -> Callable[[F], F]:
-        """Registers a function (body) or (body, message). settings are those of a queue, such as concurrency."""
+    def handler(self, queue: str, *, type: str | None = None, decoder: Decoder | None = None, **settings: "Unpack[QueueSettings]") -> Callable[[F], F]:
+        """Registers a function (body) or (body, message), for one type of message or for all others.
+
+        decoder makes the body from bytes. settings are those of the whole queue, such as concurrency.
+        """
         if not isinstance(queue, str):
             raise TypeError('name the queue: @app.handler("orders")')
+        message_type = None if type is None else as_text("type", type)
 
         def register(function: F) -> F:
-            if self._consuming:
-                raise RuntimeError("the app is running: register handlers before it starts")
-            if queue in self._handlers:
-                raise ValueError(f"the queue {queue} has a handler already")
-            given = {name: value for name, value in settings.items() if value is not None}
-            self._handlers[queue] = Handler(function, given, self._cleanups)
+            self._refuse_if_running("handlers")
+            entry = self._queues.get(queue) or Queue(queue)
+            entry.add(function, message_type, decoder, settings)
+            self._queues[queue] = entry
             return function
 
         return register
 
+    def use(self, middleware: M) -> M:
+        """Runs a function (message) around each call. It yields once, or returns a context manager. The first is outermost."""
+        self._hooks.middleware.append(Middleware(middleware))
+        return middleware
+
+    def health_check(self, check: H) -> H:
+        """While check raises or returns False, messages wait and spend no attempts. It has five seconds."""
+        self._refuse_if_running("health checks")
+        self._hooks.health_checks.append(check)
+        return check
+
+    def on_parked(self, hook: P) -> P:
+        """Runs hook after a message was parked. If the program dies in between, it does not run."""
+        self._refuse_if_running("on_parked")
+        self._hooks.on_parked.append(hook)
+        return hook
+
     def on_start(self, hook: H) -> H:
         """Runs hook before the first message. If it fails, the app does not start."""
-        self._start_hooks.append(hook)
+        self._hooks.on_start.append(hook)
         return hook
 
     def on_stop(self, hook: H) -> H:
         """Runs hook after the last message. The last one registered runs first."""
-        self._stop_hooks.append(hook)
+        self._hooks.on_stop.append(hook)
         return hook
 
     def after_message(self, hook: H) -> H:
         """Runs hook after each call of a handler, however that has ended. Its failure is logged, and changes no verdict."""
-        self._cleanups.append(hook)
+        self._hooks.after_message.append(hook)
         return hook
 
+    async def publish(self, body: object, *, timeout: float | timedelta = 10, **options: "Unpack[PublishOptions]") -> str:
+        """Sends body now, and returns its id once the broker has confirmed it. Otherwise it raises PublishError.
+
+        options are those of Message.publish, and timeout is in seconds. The app need not be running.
+        """
+        seconds = timeout_seconds(timeout)
+        publication = publication_with_id(body, options)
+        recording = self._recording()
+        if recording is not None:
+            recording.append(publication)
+            return publication.id
+        answer = await send_request(publication, seconds).ask(self._sender(blocking=False).submit, seconds + ANSWER_MARGIN_SECONDS)
+        return confirmed_id(publication, answer)
+
+    def publish_blocking(self, body: object, *, timeout: float | timedelta = 10, **options: "Unpack[PublishOptions]") -> str:
+        """Like publish, for code that is not async. Any thread may call it, also after a fork."""
+        seconds = timeout_seconds(timeout)
+        publication = publication_with_id(body, options)
+        recording = self._recording()
+        if recording is not None:
+            recording.append(publication)
+            return publication.id
+        answer = send_request(publication, seconds).ask_blocking(self._sender(blocking=True).submit, seconds + ANSWER_MARGIN_SECONDS)
+        return confirmed_id(publication, answer)
+
+    async def health(self) -> Health:
+        """Returns what /live and /ready would say about this process."""
+        if self._recorded is not None:
+            return Health(live=True, ready=True)
+        sidecar = self._sidecar
+        if sidecar is None or not sidecar.is_running():
+            return Health(live=False, ready=False, reason="the app is not running")
+        answer = await Request("health").ask(sidecar.submit, ANSWER_MARGIN_SECONDS)
+        return Health(live=bool(answer.get("live")), ready=bool(answer.get("ready")), reason=answer.get("reason") or answer.get("error", ""))
+
     def run(self) -> None:
-        """Consumes until SIGINT or SIGTERM. If the binary fails, this raises SystemExit with its exit code."""
+        """Consumes until SIGINT or SIGTERM. If the binary fails or the program needs a restart, this raises SystemExit."""
         if threading.current_thread() is not threading.main_thread():
             raise RuntimeError("run needs the main thread, for signals: elsewhere, use `async with app`")
         if code := asyncio.run(self._run()):
             raise SystemExit(code)
 
     async def __aenter__(self) -> None:
-        """Returns once all queues are attached, and leaves signals to the program. If the binary ends, that gets SIGTERM."""
-        await self._entered.enter_async_context(self._in_background())
+        """Returns once all queues are attached or the broker is found away. Leaves signals to the program, which gets SIGTERM if the binary ends."""
+        await self._entered.enter_async_context(self._in_background() if self._recorded is None else self._between_hooks())
 
     async def __aexit__(self, *_: object) -> None:
         await self._entered.aclose()
 
     def test(self, queue: str, body: object, **fields: Any) -> Result:
         """Gives one message to a handler, in this thread and without a broker. fields are those of Message."""
-        handler, messages = self._test_call(queue, body, fields)
-        if handler.is_async:
-            return asyncio.run(handler.run(messages))[0]
-        results = handler.run_blocking(messages)
-        asyncio.run(handler.clean_up())
-        return results[0]
+        return run_test_blocking(self._queue(queue), self._hooks, body, fields)
 
     async def test_async(self, queue: str, body: object, **fields: Any) -> Result:
         """Like test, inside an event loop."""
-        handler, messages = self._test_call(queue, body, fields)
-        return (await handler.run(messages))[0]
+        return await run_test(self._queue(queue), self._hooks, body, fields)
 
-    def _test_call(self, queue: str, body: object, fields: dict[str, Any]) -> tuple[Handler, list[Message]]:
-        if queue not in self._handlers:
-            raise ValueError(f"the queue {queue} has no handler")
-        content, content_type = encode(body)
-        fields = {"id": str(uuid4()), "content_type": content_type, **fields}
-        return self._handlers[queue], [Message(body=content, queue=queue, **fields)]
+    @contextmanager
+    def recording(self) -> Iterator[list[Publication]]:
+        """For tests: publish only adds to this list, in all threads, and `async with app` needs no broker."""
+        outer = self._recorded
+        self._recorded = []
+        try:
+            yield self._recorded
+        finally:
+            self._recorded = outer
+
+    def _recording(self) -> list[Publication] | None:
+        in_test = published_in_test.get()
+        return self._recorded if in_test is None else in_test
+
+    def _sender(self, blocking: bool) -> Sidecar | Publisher:
+        sidecar = self._sidecar
+        return sidecar if sidecar and sidecar.can_publish(blocking) else self._publisher
+
+    def _queue(self, name: str) -> Queue:
+        if name not in self._queues:
+            raise ValueError(f"the queue {name} has no handler")
+        return self._queues[name]
+
+    def _refuse_if_running(self, what: str) -> None:
+        if self._sidecar:
+            raise RuntimeError(f"the app is running: register {what} before it starts")
 
     async def _run(self) -> int:
         async with self._started() as sidecar:
+            if not self._queues:  # only now, since a start hook may register them
+                print("holdfast: the program names no queue: import the modules with its handlers before run", file=sys.stderr)
+                return 2
             for number in (signal.SIGINT, signal.SIGTERM):
-                _stop_on_signal(number, sidecar)
-            return await asyncio.shield(sidecar.exited)
+                stop_on_signal(number, sidecar)
+            sidecar.broken.add_done_callback(lambda _: sidecar.stop())
+            code = await asyncio.shield(sidecar.exited)
+            if sidecar.broken.done():
+                code = code or 1
+                force_exit_later(code)
+            return code
 
     @asynccontextmanager
-    async def _started(self) -> AsyncIterator[Sidecar]:
-        if self._consuming:
+    async def _between_hooks(self) -> AsyncIterator[None]:
+        if self._sidecar:
             raise RuntimeError("the app is running already")
-        for hook in self._start_hooks:
+        for hook in self._hooks.on_start:
             await call_hook(hook, self._hook_threads)
-        sidecar = Sidecar(self._broker, self._flags, self._handlers)
-        self._consuming = True
         try:
-            yield sidecar
+            yield
         finally:
-            sidecar.stop()
-            await asyncio.wait([sidecar.exited])
-            self._consuming = False
-            for hook in reversed(self._stop_hooks):
+            for hook in reversed(self._hooks.on_stop):
                 with logging_failure("on_stop"):
                     await call_hook(hook, self._hook_threads)
 
     @asynccontextmanager
+    async def _started(self) -> AsyncIterator[Sidecar]:
+        async with self._between_hooks():
+            _refuse_second_import(self)
+            sidecar = Sidecar(self._command, self._queues, self._hooks)
+            self._sidecar = sidecar
+            try:
+                yield sidecar
+            finally:
+                sidecar.stop()
+                await asyncio.wait([sidecar.exited])
+                self._sidecar = None
+
+    @asynccontextmanager
     async def _in_background(self) -> AsyncIterator[None]:
         async with self._started() as sidecar:
-            events: list[asyncio.Future[Any]] = [sidecar.attached, sidecar.exited]
+            events: list[asyncio.Future[Any]] = [sidecar.started, sidecar.exited]
             await asyncio.wait(events, return_when=asyncio.FIRST_COMPLETED)
             if sidecar.exited.done():
                 raise _exit_error(sidecar)
-            sidecar.exited.add_done_callback(_end_program)
+            sidecar.exited.add_done_callback(end_program)
             try:
                 yield
             finally:
-                sidecar.exited.remove_done_callback(_end_program)
+                sidecar.exited.remove_done_callback(end_program)
         if sidecar.exited.result():
             raise _exit_error(sidecar)
 
@@ -148,26 +255,24 @@ def _exit_error(sidecar: Sidecar) -> RuntimeError:
     return RuntimeError(f"holdfast has ended with exit code {sidecar.exited.result()}: see its log on stderr")
 
 
-def _end_program(_: object) -> None:
-    log.warning("holdfast has ended, so the program gets SIGTERM")
-    signal.raise_signal(signal.SIGTERM)
+def _refuse_second_import(app: App) -> None:
+    """Under `python app.py`, `from app import app` runs that file again, and handlers then register on an App that never starts."""
+    main = sys.modules["__main__"]
+    path = getattr(main, "__file__", None)
+    if not path:
+        return
+    for module_name in (Path(path).stem, getattr(main.__spec__, "name", "")):
+        module = sys.modules.get(module_name)
+        if getattr(module, "__file__", None) != os.path.abspath(path):
+            continue
+        copies = [getattr(module, name, app) for name, value in list(vars(main).items()) if value is app]
+        missed = {queue for copy in copies if isinstance(copy, App) for queue, _ in _routes(copy) - _routes(app)}
+        if missed:
+            raise RuntimeError(
+                f"a handler of {min(missed)} is registered on a second App, because {module_name} is both run and imported: "
+                "create the App in a module of its own, and import it from there"
+            )
 
 
-def _stop_on_signal(number: signal.Signals, sidecar: Sidecar) -> None:
-    loop = asyncio.get_running_loop()
-
-    def stop() -> None:
-        sidecar.stop()
-        loop.call_later(_DUPLICATE_SIGNAL_SECONDS, signal.signal, number, signal.SIG_DFL)
-
-    if sys.platform == "win32":
-        signal.signal(number, lambda *_: loop.call_soon_threadsafe(stop))
-    else:
-        loop.add_signal_handler(number, stop)
-        os.register_at_fork(after_in_child=lambda: _forget_signal(number))
-
-
-def _forget_signal(number: signal.Signals) -> None:
-    """A forked child shares the event loop's socket, so terminating it would stop the app instead."""
-    signal.set_wakeup_fd(-1)
-    signal.signal(number, signal.SIG_DFL)
+def _routes(app: App) -> set[tuple[str, str | None]]:
+    return {(name, message_type) for name, queue in app._queues.items() for message_type in queue.handlers}

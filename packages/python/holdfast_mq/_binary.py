@@ -3,6 +3,9 @@
 import os
 import subprocess
 import sys
+from collections.abc import Mapping
+
+from ._protocol import setting_text
 
 
 def find_binary() -> str:
@@ -11,6 +14,27 @@ def find_binary() -> str:
     if not os.path.isfile(path):
         raise FileNotFoundError(f"{path} does not exist: install a wheel of holdfast-mq, or set HOLDFAST_BINARY to the path of holdfast")
     return path
+
+
+class Command:
+    """How an app starts the binary."""
+
+    def __init__(self, broker: str | None, flags: Mapping[str, object]) -> None:
+        self._broker = broker
+        self._flags = flags
+
+    def arguments(self) -> list[str]:
+        flags = [
+            f"--{name.replace('_', '-')}={setting_text(value)}"
+            for name, values in self._flags.items()
+            for value in (values if isinstance(values, (list, tuple)) else [values])
+            if value is not None
+        ]
+        return [find_binary(), "consume", "--stdio", *flags]
+
+    def environment(self) -> dict[str, str] | None:
+        """Has the broker's URL, because other users can see arguments."""
+        return os.environ | {"HOLDFAST_BROKER": self._broker} if self._broker else None
 
 
 def main() -> None:

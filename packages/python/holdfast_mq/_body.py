@@ -3,6 +3,8 @@
 import dataclasses
 import json
 from collections.abc import Callable
+from decimal import Decimal
+from enum import Enum
 from typing import Any, get_args, get_origin
 from uuid import UUID
 
@@ -26,9 +28,16 @@ def _to_json(value: Any) -> object:
         return dataclasses.asdict(value)
     if hasattr(value, "isoformat"):
         return value.isoformat()
-    if isinstance(value, UUID):
+    if isinstance(value, (UUID, Decimal)):
         return str(value)
-    raise TypeError(f"a {type(value).__name__} cannot be sent as JSON")
+    if isinstance(value, Enum):
+        return value.value
+    try:
+        from pydantic_core import to_jsonable_python
+
+        return to_jsonable_python(value)
+    except (ImportError, ValueError):
+        raise TypeError(f"a {type(value).__name__} cannot be sent as JSON") from None
 
 
 def decoder(annotation: Any) -> Callable[[bytes], Any]:

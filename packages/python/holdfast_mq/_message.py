@@ -10,7 +10,7 @@ from ._trace import with_trace
 
 @dataclass(frozen=True, kw_only=True)
 class Publication:
-    """A message that a handler has published."""
+    """A message that the program has published."""
 
     body: bytes = field(repr=False)
     exchange: str
@@ -23,6 +23,7 @@ class Publication:
     correlation_id: str
     content_type: str
     mandatory: bool
+    declare: bool = False
     _binary_key: bool = field(default=False, repr=False)
 
 
@@ -49,6 +50,8 @@ class Message:
     lap: int = 0
     redelivered: bool = False
     tombstone: bool = False
+    partition: int | None = None
+    offset: int | None = None
     _published: list[Publication] | None = field(default_factory=list, init=False, repr=False)
 
     def publish(
@@ -65,6 +68,7 @@ class Message:
         correlation_id: str = "",
         content_type: str = "",
         mandatory: bool = True,
+        declare: bool = False,
     ) -> None:
         """Sends body if the handler succeeds. The broker confirms it before this message is acknowledged.
 
@@ -72,31 +76,71 @@ class Message:
         """
         if self._published is None:
             raise RuntimeError("the handler of this message has ended, so it can publish no more")
-        if bool(exchange) == bool(queue):
-            raise TypeError("publish takes either an exchange or a queue")
-        ordering_key = as_key("ordering_key", ordering_key)
-        if ordering_key and is_binary_key(key):
-            raise TypeError("beside an ordering_key, key must be text")
-        content, usual_type = encode(body)
-        given = {name: value for name, value in with_trace(headers).items() if value is not None}
-        self._published.append(
-            Publication(
-                body=content,
-                exchange=as_text("exchange", exchange),
-                queue=as_text("queue", queue),
-                key=as_key("key", key),
-                headers={as_text("a header's name", name): as_text(f"header {name}", value) for name, value in given.items()},
-                id=as_text("id", id),
-                type=as_text("type", type),
-                ordering_key=ordering_key,
-                correlation_id=as_text("correlation_id", correlation_id),
-                content_type=as_text("content_type", content_type) or usual_type,
-                mandatory=bool(mandatory),
-                _binary_key=is_binary_key(key),
-            )
+        publication = new_publication(
+            body,
+            exchange=exchange,
+            queue=queue,
+            key=key,
+            headers=headers,
+            id=id,
+            type=type,
+            ordering_key=ordering_key,
+            correlation_id=correlation_id,
+            content_type=content_type,
+            mandatory=mandatory,
+            declare=declare,
         )
+        self._published.append(publication)
 
     def _take_published(self) -> list[Publication]:
         published = self._published or []
         self._published = None
         return published
+
+
+@dataclass(frozen=True, kw_only=True)
+class Parked:
+    """A message that has failed for good. reason is a word such as exhausted or malformed."""
+
+    message: Message
+    reason: str
+    error: str = field(repr=False)
+
+
+def new_publication(
+    body: object,
+    *,
+    exchange: str = "",
+    queue: str = "",
+    key: str | bytes = "",
+    headers: Mapping[str, str] | None = None,
+    id: str = "",
+    type: str = "",
+    ordering_key: str | bytes | int = "",
+    correlation_id: str = "",
+    content_type: str = "",
+    mandatory: bool = True,
+    declare: bool = False,
+) -> Publication:
+    if bool(exchange) == bool(queue):
+        raise TypeError("publish takes either an exchange or a queue")
+    ordering_key = as_key("ordering_key", ordering_key)
+    if ordering_key and is_binary_key(key):
+        raise TypeError("beside an ordering_key, key must be text")
+    content, usual_type = encode(body)
+    given = {name: value for name, value in with_trace(headers).items() if value is not None}
+    return Publication(
+        body=content,
+        exchange=as_text("exchange", exchange),
+        queue=as_text("queue", queue),
+        key=as_key("key", key),
+        headers={as_text("a header's name", name): as_text(f"header {name}", value) for name, value in given.items()},
+        id=as_text("id", id),
+        type=as_text("type", type),
+        ordering_key=ordering_key,
+        correlation_id=as_text("correlation_id", correlation_id),
+        content_type=as_text("content_type", content_type) or usual_type,
+        mandatory=bool(mandatory),
+        declare=bool(declare),
+        _binary_key=is_binary_key(key),
+    )

@@ -8,11 +8,14 @@ from dataclasses import fields
 from datetime import timedelta
 from typing import Any
 
-from ._message import Message, Publication
-from ._verdicts import Result, Verdict
+from ._errors import MAX_CAUSES, error_text, is_group
+from ._http import http_answer
+from ._message import Message, Parked, Publication
+from ._verdicts import Result, Verdict, deciding_error
+
+STOP_LINE = b'{"stop":true}'
 
 _COPIED_FIELDS = {f.name for f in fields(Message)} - {"id", "body"}
-_MAX_CAUSES = 10
 _MAX_FRAMES = 100
 
 
@@ -20,8 +23,9 @@ def setting_text(value: object) -> str:
     return f"{value.total_seconds():f}s" if isinstance(value, timedelta) else str(value)
 
 
-def settings_line(queues: dict[str, dict[str, Any]]) -> bytes:
-    return json.dumps({"pid": os.getpid(), "queues": queues}, default=setting_text, ensure_ascii=False).encode()
+def settings_line(queues: dict[str, dict[str, Any]], **wanted: bool) -> bytes:
+    line = {"pid": os.getpid(), "protocol": 2, "queues": queues, **wanted}
+    return json.dumps(line, default=setting_text, ensure_ascii=False).encode()
 
 
 def read_message(request: dict[str, Any]) -> Message:
@@ -29,18 +33,31 @@ def read_message(request: dict[str, Any]) -> Message:
     return Message(id=request.get("message_id", ""), body=b64decode(request["body"]), **copied)
 
 
+def read_parked(data: dict[str, Any]) -> Parked:
+    message = read_message(data["message"])
+    message._take_published()  # no verdict follows that could carry them
+    return Parked(message=message, reason=data.get("reason", ""), error=data.get("error", ""))
+
+
+def cancelled_line(call_id: str, error: BaseException | None) -> bytes:
+    line: dict[str, Any] = {"cancelled": call_id}
+    if error is not None:
+        line["exception"] = _exception(error, 0)
+    return json.dumps(line).encode()
+
+
 def verdict_line(call_id: str, result: Result) -> bytes:
     line: dict[str, Any] = {"id": call_id, "verdict": result.verdict}
     if result.error is not None:
         line |= _failure(result.error)
     if result.published:
-        line["publish"] = [_publication(p) for p in result.published]
+        line["publish"] = [publication_entry(p) for p in result.published]
     if result.reply:
         line |= {"reply": b64encode(result.reply).decode(), "content_type": result._reply_type}
     return json.dumps(line, default=str).encode()
 
 
-def _publication(publication: Publication) -> dict[str, Any]:
+def publication_entry(publication: Publication) -> dict[str, Any]:
     data = vars(publication) | {"body": b64encode(publication.body).decode()}
     data["message_id"] = data.pop("id")
     binary_key = data.pop("_binary_key")
@@ -51,21 +68,18 @@ def _publication(publication: Publication) -> dict[str, Any]:
 
 def _failure(error: BaseException) -> dict[str, Any]:
     data: dict[str, Any] = {}
-    if isinstance(error, Verdict):
-        data = {"after": error.after, "group": error.group}
-        if error.__cause__ is not None and not _text(error):
-            error = error.__cause__
-    data["exception"] = _exception(error, _MAX_CAUSES)
-    if any(kind.__name__ == "BaseExceptionGroup" for kind in type(error).__mro__):  # its members are no chain
+    deciding = deciding_error(error)
+    if isinstance(deciding, Verdict):
+        data = {"after": deciding.after, "group": deciding.group}
+    answer = http_answer(error)
+    if answer:
+        data["http"] = answer
+    if isinstance(error, Verdict) and error.__cause__ is not None and not error_text(error):
+        error = error.__cause__
+    data["exception"] = _exception(error, MAX_CAUSES)
+    if is_group(error):  # its members are no chain
         data["error"] = "".join(traceback.format_exception(error))
     return data
-
-
-def _text(error: BaseException) -> str:
-    try:
-        return str(error)
-    except Exception:  # noqa: BLE001 - the message needs a verdict in any case
-        return "(its text cannot be printed)"
 
 
 def _exception(error: BaseException, causes_left: int) -> dict[str, Any]:
@@ -73,7 +87,7 @@ def _exception(error: BaseException, causes_left: int) -> dict[str, Any]:
     plain = kind.__module__ in ("builtins", "__main__", Verdict.__module__)
     data: dict[str, Any] = {
         "type": kind.__name__ if plain else f"{kind.__module__}.{kind.__name__}",
-        "message": _text(error),
+        "message": error_text(error),
         "frames": [
             {"file": frame.filename, "line": frame.lineno, "function": frame.name, "source": frame.line}
             for frame in reversed(traceback.extract_tb(error.__traceback__, -_MAX_FRAMES))

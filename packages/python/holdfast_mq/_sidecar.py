@@ -3,50 +3,80 @@
 import asyncio
 import json
 import os
+import threading
+from collections.abc import Coroutine
 from typing import Any
 
-from ._binary import find_binary
-from ._handler import Handler
-from ._protocol import read_message, setting_text, settings_line, verdict_line
+from ._binary import Command
+from ._call import Call
+from ._health import HealthChecks
+from ._hooks import Hooks, call_hook, logging_failure
+from ._log import log
+from ._protocol import (
+    STOP_LINE,
+    cancelled_line,
+    read_message,
+    read_parked,
+    settings_line,
+    verdict_line,
+)
+from ._requests import PendingRequests, Request
+from ._routing import Queue
+from ._threads import Threads
 
 _MAX_LINE = 1 << 30
 _CANCEL_SECONDS = 2
-
-
-def _arguments(flags: dict[str, Any]) -> list[str]:
-    return [
-        f"--{name.replace('_', '-')}={setting_text(value)}"
-        for name, values in flags.items()
-        for value in (values if isinstance(values, (list, tuple)) else [values])
-        if value is not None
-    ]
+_HOOK_SECONDS = 5
 
 
 class Sidecar:
     """Starts at once. The result of exited is its exit code."""
 
-    def __init__(self, broker: str | None, flags: dict[str, Any], handlers: dict[str, Handler]) -> None:
+    def __init__(self, command: Command, queues: dict[str, Queue], hooks: Hooks) -> None:
         self._loop = asyncio.get_running_loop()
-        self._handlers = handlers
-        self._calls: dict[str, tuple[Handler, asyncio.Task[None]]] = {}
+        self._pid = os.getpid()
+        self._thread_id = threading.get_ident()
+        self._queues = queues
+        self._hooks = hooks
+        self._health_checks = HealthChecks(hooks.health_checks)
+        self._calls: dict[str, tuple[Call, asyncio.Task[None]]] = {}
+        self._hook_tasks: set[asyncio.Task[None]] = set()
+        self._parked_turn = asyncio.Lock()
+        self._parked_threads = Threads()
+        self._pending = PendingRequests()
+        self._stopping = False
         self._stdin: asyncio.StreamWriter | None = None
-        self._unsent = [settings_line({queue: handler.settings for queue, handler in handlers.items()})]
-        self.attached: asyncio.Future[None] = self._loop.create_future()
-        self.exited = asyncio.create_task(self._run(broker, flags))
+        settings = {name: queue.settings for name, queue in queues.items()}
+        self._unsent = [settings_line(settings, health_check=bool(hooks.health_checks), parked=bool(hooks.on_parked))]
+        # Done when the queues are attached, or the broker is known to be away.
+        self.started: asyncio.Future[None] = self._loop.create_future()
+        self.broken: asyncio.Future[None] = self._loop.create_future()
+        self.exited = asyncio.create_task(self._run(command))
 
     def stop(self) -> None:
-        self._send(b'{"stop":true}')
+        self._stopping = True
+        self._send(STOP_LINE)
 
-    async def _run(self, broker: str | None, flags: dict[str, Any]) -> int:
+    def is_running(self) -> bool:
+        """Is false in a forked child, which has no share in the pipes."""
+        return self._pid == os.getpid() and self._loop.is_running() and not self._pending.failure
+
+    def can_publish(self, blocking: bool) -> bool:
+        may_exit = self._stopping and not self._calls
+        blocks_its_loop = blocking and threading.get_ident() == self._thread_id
+        return self.is_running() and not may_exit and not blocks_its_loop
+
+    def submit(self, request: Request) -> None:
+        """Any thread may call this."""
+        self._pending.add(request)
+        if threading.get_ident() == self._thread_id:
+            self._send_soon(request.line)
+        else:
+            self._loop.call_soon_threadsafe(self._send_soon, request.line)
+
+    async def _run(self, command: Command) -> int:
         process = await asyncio.create_subprocess_exec(
-            find_binary(),
-            "consume",
-            "--stdio",
-            *_arguments(flags),
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            env=os.environ | {"HOLDFAST_BROKER": broker} if broker else None,  # other users can see arguments
-            limit=_MAX_LINE,
+            *command.arguments(), env=command.environment(), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, limit=_MAX_LINE
         )
         assert process.stdin and process.stdout
         self._stdin = process.stdin
@@ -56,47 +86,96 @@ class Sidecar:
                 self._receive(json.loads(line))
         finally:
             process.stdin.close()
-            await self._cancel_calls()
+            self._pending.fail_all()
+            await self._end_tasks()
         code = await process.wait()
         return code if code >= 0 else 128 - code
 
     def _receive(self, line: dict[str, Any]) -> None:
         if "messages" in line:
-            handler = self._handlers[line["queue"]]
-            self._calls[line["messages"][0]["id"]] = handler, asyncio.create_task(self._answer(handler, line["messages"]))
+            ids = [request["id"] for request in line["messages"]]
+            call = Call(self._queues[line["queue"]], self._hooks, [read_message(request) for request in line["messages"]])
+            self._calls[ids[0]] = call, self._loop.create_task(self._answer(call, ids))
         elif "cancel" in line:
             self._loop.call_soon(self._cancel, line["cancel"])  # after its task has begun
-        elif "attached" in line:
-            self.attached.set_result(None)
+        elif "check" in line:
+            self._start_hook(self._check(line["check"]))
+        elif "parked" in line:
+            self._start_hook(self._report_parked(line["parked"]))
+        elif "attached" in line or "away" in line:
+            _complete(self.started)
+        elif "broken" in line:
+            log.error("this process needs a restart: %s", line["broken"])
+            _complete(self.broken)
+        else:
+            self._pending.receive([line])
+            if self._pending.started and not self._queues:
+                _complete(self.started)
 
-    async def _answer(self, handler: Handler, requests: list[dict[str, Any]]) -> None:
+    async def _answer(self, call: Call, ids: list[str]) -> None:
         try:
-            results = await handler.run([read_message(request) for request in requests])
-            for request, result in zip(requests, results, strict=True):
-                self._send(verdict_line(request["id"], result))
+            results = await call.run()
+            for call_id, result in zip(ids, results, strict=True):
+                self._send(verdict_line(call_id, result))
+            if not self._pending.failure:
+                call.log_failures(results)
         finally:
-            del self._calls[requests[0]["id"]]
+            del self._calls[ids[0]]
 
     def _cancel(self, call_id: str) -> None:
-        self._send(json.dumps({"cancelled": call_id}).encode())
-        if call_id in self._calls:
-            handler, task = self._calls[call_id]
-            if handler.is_async:  # a thread goes on, and may still succeed
-                task.cancel()
+        if call_id not in self._calls:
+            self._send(cancelled_line(call_id, None))
+            return
+        call, task = self._calls[call_id]
+        error = call.interrupt(task)
+        self._send(cancelled_line(call_id, error))
+        call.log_timeout(error)
 
-    async def _cancel_calls(self) -> None:
-        tasks = [task for _, task in self._calls.values()]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks, timeout=_CANCEL_SECONDS)
+    def _start_hook(self, work: Coroutine[None, None, None]) -> None:
+        task = self._loop.create_task(work)
+        self._hook_tasks.add(task)
+        task.add_done_callback(self._hook_tasks.discard)
+
+    async def _check(self, check_id: str) -> None:
+        failure = await self._health_checks.failure()
+        self._send(json.dumps({"checked": check_id, "error": failure}).encode())
+
+    async def _report_parked(self, data: dict[str, Any]) -> None:
+        async with self._parked_turn:  # or a burst would start a thread for each message
+            for hook in self._hooks.on_parked:
+                with logging_failure("on_parked"):
+                    await call_hook(hook, self._parked_threads, read_parked(data))
+
+    async def _end_tasks(self) -> None:
+        await _cancel_all([task for _, task in self._calls.values()])
+        if self._hook_tasks:
+            await asyncio.wait(self._hook_tasks, timeout=_HOOK_SECONDS)
+        await _cancel_all(list(self._hook_tasks))
 
     def _send(self, line: bytes) -> None:
         """Writes at once: if the next handler crashes, this verdict must have left."""
         self._unsent.append(line)
         self._flush()
 
+    def _send_soon(self, line: bytes) -> None:
+        """The lines of one turn of the loop share a write."""
+        if not self._unsent:
+            self._loop.call_soon(self._flush)
+        self._unsent.append(line)
+
     def _flush(self) -> None:
-        if self._stdin and not self._stdin.is_closing():
+        if self._unsent and self._stdin and not self._stdin.is_closing():
             self._stdin.write(b"\n".join(self._unsent) + b"\n")
             self._unsent.clear()
+
+
+def _complete(event: "asyncio.Future[None]") -> None:
+    if not event.done():
+        event.set_result(None)
+
+
+async def _cancel_all(tasks: "list[asyncio.Task[None]]") -> None:
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        await asyncio.wait(tasks, timeout=_CANCEL_SECONDS)

@@ -2,7 +2,10 @@
 
 import inspect
 import json
-from typing import Any
+from collections.abc import Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, TypedDict
+from uuid import UUID
 
 from ._body import encode
 from ._message import Message
@@ -10,8 +13,24 @@ from ._text import BYTES, as_key, as_text, is_binary_key
 from ._trace import with_trace
 from ._verdicts import Park
 
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
 # A statement has a {name} for each of its parameters.
 Statement = tuple[str, dict[str, Any]]
+
+
+class OutboxOptions(TypedDict, total=False):
+    ordering_key: object
+    type: str | None
+    content_type: str | None
+    headers: Mapping[str, object] | None
+    id: str | UUID | None
+    not_before: datetime | str | None
+    expires_at: datetime | str | None
+    leave: bool | None
+    correlation_id: object
+    reply_to: str | None
 
 
 def once(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast") -> bool:
@@ -27,12 +46,12 @@ async def once_async(transaction: Any, consumer: str, message: Message | str | b
     return bool(await _select_async(transaction, _once(schema, consumer, message)))
 
 
-def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: Any) -> str:
+def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: "Unpack[OutboxOptions]") -> str:
     """Adds a message for the relay, and returns its id. options are the named arguments of holdfast.add, such as ordering_key."""
     return str(_select(transaction, _add(schema, destination, key, body, options)))
 
 
-async def add_to_outbox_async(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: Any) -> str:
+async def add_to_outbox_async(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: "Unpack[OutboxOptions]") -> str:
     """Like add_to_outbox, for asyncpg and the async classes of SQLAlchemy and psycopg."""
     return str(await _select_async(transaction, _add(schema, destination, key, body, options)))
 
@@ -54,7 +73,7 @@ def _once(schema: str, consumer: str, message: Message | str | bytes) -> Stateme
     return f"SELECT {_quoted(schema)}.once({{consumer}}, {{id}})", {"consumer": consumer, "id": message_id}
 
 
-def _add(schema: str, destination: str, key: str, body: object, options: dict[str, Any]) -> Statement:
+def _add(schema: str, destination: str, key: str, body: object, options: Mapping[str, Any]) -> Statement:
     if is_binary_key(key):
         raise TypeError("key must be text: give the key of a Kafka record as ordering_key")
     content, content_type = encode(body)

@@ -12,6 +12,8 @@ _BINARY_KEY_PREFIX = "base64:"
 
 def as_text(name: str, value: object) -> str:
     """Returns "" for None. name is for the error, which never quotes the value."""
+    if type(value) is str and value.isascii():  # the usual case, and the checks below are slow
+        return value
     if value is None:
         return ""
     if isinstance(value, Enum) and isinstance(value, (str, bytes, int)):

@@ -2,14 +2,17 @@
 
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+
+
+def continue_trace(fields: Mapping[str, str]) -> AbstractContextManager[None]:
+    if not fields or "opentelemetry.trace" not in sys.modules:
+        return nullcontext()
+    return _attached(fields)
 
 
 @contextmanager
-def continue_trace(fields: Mapping[str, str]) -> Iterator[None]:
-    if not fields or "opentelemetry.trace" not in sys.modules:
-        yield
-        return
+def _attached(fields: Mapping[str, str]) -> Iterator[None]:
     from opentelemetry import context, propagate
 
     token = context.attach(propagate.extract(fields))

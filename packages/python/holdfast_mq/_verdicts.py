@@ -1,16 +1,25 @@
 """The exceptions with which a handler decides what becomes of a message."""
 
 import math
+import time
 from dataclasses import dataclass, field
 from datetime import timedelta
+from email.utils import mktime_tz, parsedate_tz
+from typing import Literal
 
+from ._errors import members
 from ._message import Publication
+
+Word = Literal["done", "retry", "busy", "outage", "hold", "park", "malformed", "discard"]
+
+# In a group, a verdict that keeps the message wins over one that gives it up.
+_PRECEDENCE = ("outage", "busy", "hold", "retry", "park", "malformed", "discard")
 
 
 class Verdict(Exception):
     """group names the failure's group."""
 
-    _word = "retry"
+    _word: Word = "retry"
     group = ""
     after = 0.0
 
@@ -20,12 +29,21 @@ class Verdict(Exception):
 
 
 class DelayingVerdict(Verdict):
-    """after is the least wait, in seconds."""
+    """after is the least wait, in seconds or as the value of a Retry-After header."""
 
-    def __init__(self, reason: object = "", *, after: float | timedelta | None = None, group: str = "") -> None:
+    def __init__(self, reason: object = "", *, after: float | timedelta | str | None = None, group: str = "") -> None:
         super().__init__(reason, group=group)
-        seconds = after.total_seconds() if isinstance(after, timedelta) else float(after or 0)
+        seconds = _seconds(after)
         self.after = seconds if math.isfinite(seconds) else 0
+
+
+def _seconds(after: float | timedelta | str | None) -> float:
+    if isinstance(after, timedelta):
+        return after.total_seconds()
+    date = parsedate_tz(after) if isinstance(after, str) else None
+    if date:
+        return max(0, mktime_tz(date) - time.time())
+    return float(after or 0)
 
 
 class Retry(DelayingVerdict):
@@ -72,12 +90,26 @@ class Discard(Verdict):
 class Result:
     """What a handler has made of a message."""
 
-    verdict: str
+    verdict: Word
     error: BaseException | None = None
     published: list[Publication] = field(default_factory=list)
     reply: bytes = b""
     _reply_type: str = field(default="", repr=False)
 
 
+def _word_of(error: BaseException) -> Word:
+    return error._word if isinstance(error, Verdict) else "retry"
+
+
+def deciding_error(error: BaseException) -> BaseException:
+    """Returns the member of a group whose verdict counts, or else the error itself."""
+
+    def rank(member: BaseException) -> tuple[int, float]:
+        wait = member.after if isinstance(member, Verdict) else -1
+        return _PRECEDENCE.index(_word_of(member)), -(wait or 0)
+
+    return min(members(error), key=rank)
+
+
 def failed(error: BaseException) -> Result:
-    return Result(verdict=error._word if isinstance(error, Verdict) else "retry", error=error)
+    return Result(verdict=_word_of(deciding_error(error)), error=error)

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import holdfast_mq as mq
+from holdfast_mq._call import Call
 from holdfast_mq._protocol import verdict_line
 
 
@@ -28,8 +29,9 @@ def raising(error):
 
 
 def run_batch(function, *bodies):
-    handler = app_with(function, batch=9)._handlers["q"]
-    return [result.verdict for result in handler.run_blocking([mq.Message(body=body) for body in bodies])]
+    app = app_with(function, batch=9)
+    call = Call(app._queues["q"], app._hooks, [mq.Message(body=body) for body in bodies])
+    return [result.verdict for result in asyncio.run(call.run())]
 
 
 class AppTest(unittest.TestCase):

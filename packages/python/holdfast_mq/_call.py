@@ -1,0 +1,188 @@
+"""One call of a handler: runs it inside the middleware, and turns its end into results."""
+
+import asyncio
+import contextvars
+import inspect
+import threading
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, suppress
+from typing import Any
+
+from ._body import encode
+from ._errors import coroutine_frames, thread_frames, timeout_at
+from ._hooks import Hooks, Middleware, call_hook, is_async, logging_failure
+from ._message import Message
+from ._routing import Queue
+from ._trace import continue_trace
+from ._verdicts import Result, failed
+
+# Runs the blocking part of a call outside the event loop.
+Offload = Callable[[Callable[[], BaseException | None]], Awaitable[BaseException | None]]
+
+
+class Call:
+    """It leaves out the messages that cannot be decoded."""
+
+    def __init__(self, queue: Queue, hooks: Hooks, messages: list[Message], offload: Offload | None = None) -> None:
+        self._handler = queue.handler_for(messages[0])
+        self._queue = queue
+        self._hooks = hooks
+        self._messages = messages
+        # Not the first of a batch, since a verdict that was meant for it would hit the others too.
+        self._middleware_argument = list(messages) if self._handler.batch else messages[0]
+        self._offload = offload or self._handler.threads.run
+        self._undecoded: dict[Message, Result] = {}
+        self._results: dict[Message, Result] = {}
+        self._thread_id = 0
+        self._awaits_thread = False
+        self._interrupted = False
+        # With this, a record in the log has the trace and the tags that middleware had set for the handler.
+        self._handler_context: contextvars.Context | None = None
+
+    async def run(self) -> list[Result]:
+        """Raises nothing, since the binary keeps the call's slot until it has the verdicts."""
+        in_loop = self._hooks.middleware
+        if not self._handler.is_async:
+            in_loop = [middleware for middleware in in_loop if middleware.is_async]
+        try:
+            with continue_trace(self._messages[0].trace if len(self._messages) == 1 else {}):
+                await self._inside(in_loop)
+        except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
+            self._results = dict.fromkeys(self._messages, failed(error))
+        results = [self._finish(message) for message in self._messages]
+        if self._hooks.after_message:
+            await self._clean_up()
+        return results
+
+    def interrupt(self, task: "asyncio.Task[None]") -> TimeoutError:
+        """Returns where the call is. A thread cannot be cancelled, and may still succeed."""
+        if self._awaits_thread:
+            return timeout_at(thread_frames(self._thread_id))
+        self._interrupted = True
+        task.cancel()
+        return timeout_at(coroutine_frames(task.get_coro()))
+
+    def log_timeout(self, error: TimeoutError) -> None:
+        self._log(self._messages[0], failed(error))
+
+    def log_failures(self, results: list[Result]) -> None:
+        for message, result in zip(self._messages, results, strict=True):
+            logged_as_timeout = self._interrupted and isinstance(result.error, asyncio.CancelledError)
+            if result.error is not None and not logged_as_timeout:
+                self._log(message, result)
+
+    def _log(self, message: Message, result: Result) -> None:
+        context = self._handler_context or contextvars.copy_context()
+        context.run(self._queue.failure_log.report, message, result)
+
+    async def _inside(self, middleware: Sequence[Middleware]) -> None:
+        if not middleware:
+            await (self._call_async() if self._handler.is_async else self._call_in_thread())
+            return
+        manager = middleware[0].around(self._middleware_argument)
+        if hasattr(manager, "__aenter__"):
+            async with manager:
+                await self._inside(middleware[1:])
+        else:
+            with manager:
+                await self._inside(middleware[1:])
+
+    async def _call_async(self) -> None:
+        bodies = self._begin()
+        try:
+            if bodies:
+                self._succeed(bodies, await self._handler.function(*self._handler.arguments(bodies)))
+        except BaseException:
+            self._drop_published()
+            raise
+
+    def _call_plain(self) -> None:
+        bodies = self._begin()
+        try:
+            if bodies:
+                self._succeed(bodies, self._handler.function(*self._handler.arguments(bodies)))
+        except BaseException:
+            self._drop_published()
+            raise
+
+    def _drop_published(self) -> None:
+        """Middleware that catches the error may still publish something else."""
+        for message in self._messages:
+            if message._published:
+                message._published.clear()
+
+    async def _call_in_thread(self) -> None:
+        self._awaits_thread = True
+        try:
+            error = await self._offload(self._call_blocking)
+        finally:
+            self._awaits_thread = False
+        if error is not None:
+            raise error
+
+    def _call_blocking(self) -> BaseException | None:
+        """Also runs the middleware and hooks that block, because an ORM keeps its session for each thread."""
+        self._thread_id = threading.get_ident()
+        try:
+            with ExitStack() as entered:
+                for middleware in self._hooks.middleware:
+                    if not middleware.is_async:
+                        entered.enter_context(middleware.around(self._middleware_argument))
+                self._call_plain()
+        except BaseException as error:  # noqa: BLE001 - returned, because a future cannot carry a StopIteration
+            return error
+        finally:
+            for hook in self._hooks.after_message:
+                if not is_async(hook):
+                    with logging_failure("after_message"):
+                        hook()
+        return None
+
+    async def _clean_up(self) -> None:
+        """Runs the hooks that _call_blocking does not."""
+        for hook in self._hooks.after_message:
+            if self._handler.is_async or is_async(hook):
+                with suppress(asyncio.CancelledError), logging_failure("after_message"):
+                    await call_hook(hook, self._handler.threads)
+
+    def _begin(self) -> dict[Message, Any]:
+        self._handler_context = contextvars.copy_context()
+        bodies = {}
+        for message in self._messages:
+            try:
+                bodies[message] = self._handler.decode(message)
+            except Exception as error:  # noqa: BLE001 - a validator's own bug is a retry
+                self._undecoded[message] = failed(error)
+        return bodies
+
+    def _succeed(self, bodies: dict[Message, Any], returned: Any) -> None:
+        _check_finished(returned)
+        if not self._handler.batch or returned is None:
+            returned = [returned] * len(bodies)
+        if not isinstance(returned, (list, tuple)) or len(returned) != len(bodies):
+            raise TypeError("a handler of batches returns None, or a list with one entry for each message")
+        for message, value in zip(bodies, returned, strict=True):
+            self._results[message] = self._result(message, value)
+
+    def _result(self, message: Message, value: Any) -> Result:
+        _check_finished(value)
+        if isinstance(value, type) and issubclass(value, BaseException):
+            value = value()
+        if isinstance(value, BaseException):
+            return failed(value)
+        # The same list, to which middleware can add until _finish.
+        published = [] if message._published is None else message._published
+        if value is None or not self._queue.settings.get("request"):
+            return Result(verdict="done", published=published)
+        reply, reply_type = encode(value)
+        return Result(verdict="done", published=published, reply=reply, _reply_type=reply_type)
+
+    def _finish(self, message: Message) -> Result:
+        """A message has no result if middleware has caught its error."""
+        published = message._take_published()
+        return self._undecoded.get(message) or self._results.get(message) or Result(verdict="done", published=published)
+
+
+def _check_finished(value: object) -> None:
+    if value is not None and (inspect.isawaitable(value) or inspect.isgenerator(value) or inspect.isasyncgen(value)):
+        raise TypeError(f"the handler has returned a {type(value).__name__}, so its work is not done: is an await or an async def missing?")

@@ -1,0 +1,59 @@
+"""The functions that a program registers beside its handlers."""
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._log import log
+from ._message import Parked
+from ._threads import Threads
+
+Hook = Callable[[], Any]
+
+
+def is_async(function: Callable[..., Any]) -> bool:
+    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+
+
+async def call_hook(hook: Callable[..., Any], threads: Threads, *arguments: object) -> Any:
+    value = hook(*arguments) if is_async(hook) else await threads.run(lambda: hook(*arguments))
+    return await value if inspect.isawaitable(value) else value
+
+
+@contextmanager
+def logging_failure(hook_name: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception:  # noqa: BLE001 - it is logged
+        log.exception("a hook of %s has failed", hook_name)
+
+
+class Middleware:
+    """Makes a context manager for each call of a handler."""
+
+    def __init__(self, function: Callable[[Any], Any]) -> None:
+        usage = "middleware takes (message), and either yields once or returns a context manager"
+        try:
+            inspect.signature(function).bind(None)
+        except TypeError:
+            raise TypeError(usage) from None
+        if is_async(function):
+            raise TypeError(usage)
+        self.is_async = inspect.isasyncgenfunction(inspect.unwrap(function)) or hasattr(function, "__aenter__")
+        if inspect.isasyncgenfunction(function):
+            function = asynccontextmanager(function)
+        elif inspect.isgeneratorfunction(function):
+            function = contextmanager(function)
+        self.around = function
+
+
+@dataclass
+class Hooks:
+    on_start: list[Hook] = field(default_factory=list)
+    on_stop: list[Hook] = field(default_factory=list)
+    on_parked: list[Callable[[Parked], Any]] = field(default_factory=list)
+    after_message: list[Hook] = field(default_factory=list)
+    health_checks: list[Hook] = field(default_factory=list)
+    middleware: list[Middleware] = field(default_factory=list)

@@ -1,0 +1,67 @@
+"""The request of app.publish, and what its answer means."""
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import TypedDict
+from uuid import uuid4
+
+from ._message import Publication, new_publication
+from ._protocol import publication_entry
+from ._requests import Answer, Request
+
+# The binary keeps the timeout. This much later, the package gives up on the binary.
+ANSWER_MARGIN_SECONDS = 5
+_MAX_TIMEOUT_SECONDS = 24 * 60 * 60
+# A longer line would end the binary, and with it all other calls.
+_MAX_LINE = 256 << 20
+
+
+class PublishOptions(TypedDict, total=False):
+    exchange: str
+    queue: str
+    key: str | bytes
+    headers: Mapping[str, str] | None
+    id: str
+    type: str
+    ordering_key: str | bytes | int
+    correlation_id: str
+    content_type: str
+    mandatory: bool
+    declare: bool
+
+
+class PublishError(Exception):
+    """The broker has not confirmed a message. If outcome_unknown, it may have arrived: repeat it with id=message_id."""
+
+    def __init__(self, reason: str, *, outcome_unknown: bool = False, message_id: str = "") -> None:
+        super().__init__(reason)
+        self.outcome_unknown = outcome_unknown
+        self.message_id = message_id
+
+
+def timeout_seconds(timeout: float | timedelta) -> float:
+    seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+    if not isinstance(seconds, (int, float)) or not 0 < seconds <= _MAX_TIMEOUT_SECONDS:
+        raise ValueError("timeout must be a number of seconds or a timedelta, above zero and at most a day")
+    return seconds
+
+
+def publication_with_id(body: object, options: PublishOptions) -> Publication:
+    """The id is made here, so that the caller has it even if the binary dies."""
+    if options.get("id") in (None, ""):
+        options["id"] = str(uuid4())
+    return new_publication(body, **options)
+
+
+def send_request(publication: Publication, seconds: float) -> Request:
+    entry = {name: value for name, value in publication_entry(publication).items() if value != ""}
+    request = Request("send", message=entry, declare=publication.declare, timeout=seconds)
+    if len(request.line) >= _MAX_LINE:
+        raise PublishError(f"a message of {len(publication.body)} bytes is too large", message_id=publication.id)
+    return request
+
+
+def confirmed_id(publication: Publication, answer: Answer) -> str:
+    if answer.get("error"):
+        raise PublishError(answer["error"], outcome_unknown=bool(answer.get("unknown")), message_id=publication.id)
+    return publication.id

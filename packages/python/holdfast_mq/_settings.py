@@ -1,0 +1,60 @@
+"""The names and types of the settings, for type checkers. The binary checks their values."""
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Literal, TypedDict
+
+Duration = str | timedelta
+# Not a Sequence, because a str is one too.
+Texts = list[str] | tuple[str, ...]
+
+
+class AppSettings(TypedDict, total=False):
+    check: bool | None
+    grace: Duration | None
+    health_addr: str | None
+    listen: str | None
+    log: str | None
+    log_level: str | None
+    namespace: str | None
+    output: str | None
+    raw_output: bool | None
+    release: str | None
+    serve: str | None
+    serve_required: bool | None
+    shared: bool | None
+    until_idle: Duration | None
+    yes: bool | None
+
+
+class QueueSettings(TypedDict, total=False):
+    batch: int | None
+    batch_wait: Duration | None
+    bind: Texts | None
+    brake: float | None
+    brake_min: int | None
+    brake_probe: Duration | None
+    brake_window: Duration | None
+    concurrency: int | None
+    crashes: int | None
+    declare: bool | None
+    exact: bool | None
+    exchange_type: Literal["topic", "direct", "fanout"] | None
+    exhausted: Literal["park", "hold"] | None
+    health_url: str | None
+    hold: Duration | None
+    ladder: Sequence[Duration] | None
+    laps: int | None
+    order_by: str | None
+    prefetch: int | None
+    queue_arg: Texts | None
+    queue_type: Literal["quorum", "classic"] | None
+    rate: float | None
+    reply_to: Texts | None
+    request: bool | None
+    sensitive_keys: Texts | None
+    strict_order: bool | None
+    timeout: Duration | None
+    transient_exchange: bool | None
+    transient_queue: bool | None
+    tries: int | None

@@ -46,6 +46,9 @@ type SourceSurvey struct {
 	// Oldest is the age of the oldest waiting message; 0 if the broker does not say.
 	Oldest time.Duration
 
+	// Next tells people at which message another client stands, if the driver knows.
+	Next string
+
 	// Stopped says why the broker delivers nothing although messages may wait, for
 	// example because the owner has paused the queue. It is empty if nothing stops it.
 	Stopped string

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
@@ -102,6 +103,7 @@ type console struct {
 	searches runningSearches
 	reports  *reportReceiver
 	retrying retryingCache
+	suspects sync.Map // a suspectsLook by incident.Source
 }
 
 // Handler returns a console. It returns an error if the configuration can never work, and connects to nothing.

@@ -57,6 +57,8 @@ var operations = map[string]operationSpec{
 	"POST /queue/accept":               {"acceptWait", []string{"broker", "queue"}},
 	"POST /queue/max-wait":             {"setMaxWait", []string{"broker", "queue", "duration"}},
 	"POST /queue/unwatch":              {"unwatchQueue", []string{"broker", "queue"}},
+	"POST /queue/suspects":             {"findSuspects", []string{"broker", "queue"}},
+	"POST /queue/park":                 {"parkByHand", []string{"broker", "queue", "suspect"}},
 	"POST /queue/watch":                {"watchQueue", []string{"broker", "queue"}},
 	"POST /queue/take":                 {"takeIncident", []string{"broker", "queue"}},
 	"POST /queue/snooze":               {"snoozeIncident", []string{"broker", "queue"}},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -32,6 +33,8 @@ type queuePage struct {
 	Chart       *historyChart     `json:"-"`
 	Hours       int64             `json:"-"`
 	May         bool              `json:"-"`
+	CanPark     bool              `json:"-"`
+	Suspects    parking.Report    `json:"-"`
 }
 
 // NeedsPerson reports whether its state gets advice.
@@ -84,6 +87,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	if rc.params.flag("retrying") || page.lacksErrorText() {
 		page.Returning = findRetrying(rc, in, &status.Policy)
 	}
+	page.addSuspects(rc)
 	slices.SortStableFunc(page.Partitions, func(a, b queuestate.Partition) int { return cmp.Compare(b.WaitSeconds, a.WaitSeconds) })
 	err = page.addGroups(rc, &status, polled)
 	return page, err

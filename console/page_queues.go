@@ -2,6 +2,7 @@ package console
 
 import (
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
 type queuesPage struct {
@@ -12,6 +13,9 @@ type queuesPage struct {
 	OnlyWatches bool             `json:"-"`
 	Unwell      int              `json:"-"`
 	Troubled    int              `json:"-"`
+
+	// ParksOn is the broker of a temporary copy, which lists no queue before its first failure.
+	ParksOn string `json:"-"`
 }
 
 func showQueues(rc *requestContext) (page queuesPage, err error) {
@@ -25,6 +29,9 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: append(staleWarnings(s.queues), rc.poller.unwatched(rc.scoped)...)}
 	page.List = newQueueList(&rc.params, s.queues)
 	page.OnlyWatches = rc.poller.onlyWatches()
+	if rc.Mirror != nil && len(rc.Brokers) == 1 && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
+		page.ParksOn = rc.Brokers[0].Name
+	}
 	page.Unwell = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)
 	for _, q := range s.queues {
 		if q.Waiting > 0 {

@@ -17,7 +17,7 @@ var consumerChecks = []Check{
 	{ID: "HF022", Title: "consumers that are stuck", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findStuck},
 	{ID: "HF033", Title: "consumer without acknowledgements, which loses messages when it stops", Needs: SourceRabbitMQ, Runbook: crashPage, Find: findAutoAck},
 	{ID: "HF037", Title: "consumers that finish no message", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findNothingFinished},
-	{ID: "HF038", Title: "messages that consumers put back again and again", Needs: SourceRabbitMQ, Flow: true, Runbook: "poison-message.md", Find: findRequeueLoops},
+	{ID: "HF038", Title: "messages that consumers put back again and again", Needs: SourceRabbitMQ, Flow: true, Runbook: "poison-message.md", Find: findLoops},
 	{ID: "HF039", Title: "one consumer that is stuck among others that work", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findOneStuck},
 	{ID: "HF045", Title: "backlog that grows", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findBacklogs},
 	{ID: "HF047", Title: "queue that is full", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterPage, Find: findFull},
@@ -168,7 +168,7 @@ func (p queueDelta) blockingClients() (names []string) {
 
 func findStuck(f *Facts) (found []Finding) {
 	for _, p := range f.queueDeltas() {
-		if p.now.Consumers == 0 || !p.stalled() {
+		if p.now.Consumers == 0 || !p.stalled() || f.Loops[Head{p.now.VHost, p.now.Name}].Sure {
 			continue
 		}
 		evidence := p.blockingClients()
@@ -263,10 +263,10 @@ func findRequeueLoops(f *Facts) (found []Finding) {
 			Summary:  "its consumers put messages back that they cannot process, and get them again at once",
 			Evidence: withOwner(f, p.now.VHost, p.now.Name, fmt.Sprintf("in %v: %d deliveries of messages that were delivered before, %d acknowledged", roundSeconds(p.interval()), p.delta.Redelivered, p.delta.Acked)),
 			Notice:   "the service is busy with messages that fail, and the others are late",
-			Remedy: []string{
-				"The service's log says why. If it waits for something that is down, fix that. Otherwise make the service reject what it cannot process (requeue=false), into a dead-letter queue.",
+			Remedy: slices.Concat([]string{ifOneMessageFails}, p.inThisVHost(parkRemedy(p.now.Name)), []string{
+				"Then make the service reject what it cannot process (requeue=false), into a dead-letter queue.",
 				"With Spring AMQP: spring.rabbitmq.listener.simple.default-requeue-rejected=false",
-			},
+			}),
 		})
 	}
 	return found

@@ -78,9 +78,13 @@ var brokerChecks = []Check{
 			if s.DeadErr == nil {
 				return nil
 			}
+			destination := fmt.Sprintf("it goes to %q", s.Dead)
+			if s.Dead == "" {
+				destination = "it goes nowhere"
+			}
 			return &Finding{
 				Severity: Error, Summary: fmt.Sprintf("the broker removes a message after %d deliveries, and nothing keeps it", s.NativeLimit),
-				Evidence: []string{fmt.Sprintf("it goes to %q", s.Dead), s.DeadErr.Error()},
+				Evidence: []string{destination, s.DeadErr.Error()},
 				Notice:   "messages that reach the limit are lost, or are redelivered for ever",
 				Remedy:   []string{"Create a dead-letter queue, and allow the broker to write to it. Then look again:", "holdfast doctor"},
 				Limits:   "messages that are gone already cannot be counted",
@@ -203,7 +207,8 @@ var brokerChecks = []Check{
 				Notice:   "work from this queue has stopped, although its consumers look healthy",
 				Remedy: []string{
 					"If somebody has paused it, ask them to resume it.",
-					"If a limit is reached, see the service's log. Restart a consumer that hangs. If messages fail each time, park them with holdfast consume, or set a delivery limit.",
+					"If a limit is reached, see the service's log. Restart a consumer that hangs. If a message fails each time, see it and park it:",
+					parkRemedy(s.Queue),
 				},
 			}
 		}),
@@ -214,13 +219,18 @@ var brokerChecks = []Check{
 			if s.Consumers != 0 || s.Ready+s.Copies == 0 || s.Stopped != "" {
 				return nil
 			}
-			return &Finding{
+			one := &Finding{
 				Severity: Error, Summary: countWaiting(int64(s.Ready+s.Copies), "message") + ", and there is no consumer",
 				Evidence: []string{backlogText(s)},
 				Notice:   "work from this queue has stopped, and no service reports an error",
 				Remedy:   []string{"Start the service that consumes it. If it is already running, restart it."},
 				Limits:   "a nightly job looks the same between its runs",
 			}
+			if s.Next != "" {
+				one.Evidence = append(one.Evidence, s.Next)
+				one.Remedy = []string{"Start the service that consumes it. If it runs, it may keep leaving the group because it fails on that record. See it, and park it:", parkRemedy(s.Queue)}
+			}
+			return one
 		}),
 	},
 	{
@@ -293,7 +303,8 @@ var brokerChecks = []Check{
 				Notice:   "the work for some keys has stopped, although the consumers look healthy",
 				Remedy: []string{
 					"Search the service's log for that offset.",
-					"If the record fails again and again, let the service park or dead-letter it. If a handler hangs, restart the service.",
+					"If a handler hangs, restart the service. If another library fails on the record again and again, see it and park it:",
+					parkRemedy(s.Queue),
 				},
 				Limits: "the doctor watches for a few seconds: a consumer that is far behind and commits rarely looks the same",
 			}
@@ -326,7 +337,7 @@ var brokerChecks = []Check{
 				Severity: Warning, Summary: "its consumers get the same messages again and again, without a limit",
 				Evidence: []string{s.Looping, backlogText(s)},
 				Notice:   "these messages are not processed; when they fill the limit of unacknowledged messages, all work stops",
-				Remedy:   []string{"See the service's log. If they fail each time, park them with holdfast consume, or set a delivery limit."},
+				Remedy:   []string{ifOneMessageFails, parkRemedy(s.Queue), "Then set a delivery limit, or consume with Holdfast."},
 				Limits:   "a service that postpones messages on purpose looks the same",
 			}
 		}),

@@ -29,6 +29,9 @@ type Facts struct {
 	// Past is the broker's history of the last hour, keyed by the paths from [Facts.Open].
 	Past map[string][]management.Minute
 
+	// Loops has the queues whose messages seem to go round.
+	Loops map[Head]Loop
+
 	// Names says which queues of the broker are Holdfast's own.
 	Names Names
 

@@ -460,8 +460,9 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsed
 // timeToFailAgain is how long the message may take to fail again: see [Request].
 func (r *parsedMessage) timeToFailAgain(receipts bool) time.Duration {
 	e := &r.entry
+	reports := receipts && e.Reason != "" && e.ErrorType != queues.ParkedByHandType
 	return outcome.Failure{
-		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: r.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: receipts && e.Reason != "",
+		Began: cmp.Or(e.FirstFailedAt, e.Timestamp), Ended: r.failedAt, Attempts: e.Attempt, Replayed: e.Replays > 0, Reports: reports,
 	}.TimeToRepeat()
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // parkedByHoldfast reports whether Holdfast parked m. The headers of other libraries are then older than this
@@ -39,7 +40,11 @@ const handBuiltLoop = "any service that publishes its retries to the exchange of
 // Republisher returns the library that dead-lettered m, if it publishes its retries to the exchange that
 // delivered the message. After a replay to a queue, that is an exchange of Holdfast.
 func Republisher(m *broker.Stored) string {
-	switch f := libraryRecord(m); {
+	f := libraryRecord(m)
+	if queues.IsParkedByHand(m) { // it goes back to its own library
+		f = dlqformat.Read(letterOf(m))
+	}
+	switch {
 	case f.Republishes:
 		return f.Library
 	case f.Library == "" && f.Attempts > 0 && !dlqformat.WasDelayed(m.Message.Headers):

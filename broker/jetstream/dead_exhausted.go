@@ -145,15 +145,23 @@ func (x *accountIndex) openExhausted(ctx context.Context, s source) (*deadLetter
 // settleExhausted makes the consumer forget a message. It stays in a stream that keeps acknowledged messages.
 func (c *conn) settleExhausted(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo, sequence uint64) error {
 	if info.Config.AckPolicy == jetstream.AckExplicitPolicy { // any other ack would cover earlier messages, too
-		result := make(chan error, 1)
-		ack := &nats.Msg{Subject: ackSubject(sourceOf(info), int64(sequence)), Data: ackDone}
-		c.requests.send(ack, c.callTimeout, func(_ *nats.Msg, err error) { result <- err })
-		if err := <-result; err != nil {
-			return classify("acknowledge an exhausted message of "+sourceOf(info).String(), err)
+		if err := c.acknowledge(sourceOf(info), sequence); err != nil {
+			return err
 		}
 	}
 	if !keepsOnlyUnacked(stream.CachedInfo(), info) || c.isDeleted(ctx, info.Stream, sequence) {
 		return nil
 	}
 	return (&sequenceRange{conn: c, stream: stream, removable: true}).delete(ctx, sequence)
+}
+
+// acknowledge settles a message that was delivered to another client.
+func (c *conn) acknowledge(s source, sequence uint64) error {
+	result := make(chan error, 1)
+	ack := &nats.Msg{Subject: ackSubject(s, int64(sequence)), Data: ackDone}
+	c.requests.send(ack, c.callTimeout, func(_ *nats.Msg, err error) { result <- err })
+	if err := <-result; err != nil {
+		return classify("acknowledge a message of "+s.String(), err)
+	}
+	return nil
 }

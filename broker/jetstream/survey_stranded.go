@@ -30,7 +30,7 @@ func (v *survey) findStranded(ctx context.Context, s *broker.SourceSurvey, info 
 	if why := e.incomplete(info); why != "" {
 		s.Unknown = append(s.Unknown, what+why)
 		if len(sequences) == 0 && info.NumAckPending == 0 { // the floor stops at one of them, until the next ack
-			if first, _ := v.firstUnacked(ctx, e.stream, info); first != nil {
+			if first, _ := v.conn.firstUnacked(ctx, e.stream, info); first != nil {
 				sequences = append(sequences, first.Sequence)
 				e.unnamed = max(e.unnamed-1, 0)
 			}
@@ -43,15 +43,18 @@ func (v *survey) findStranded(ctx context.Context, s *broker.SourceSurvey, info 
 }
 
 // firstUnacked returns the first delivered message above the ack floor, or nil.
-func (v *survey) firstUnacked(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo) (*jetstream.RawStreamMsg, error) {
+func (c *conn) firstUnacked(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo) (*jetstream.RawStreamMsg, error) {
 	if info.AckFloor.Stream == 0 && info.Config.DeliverPolicy != jetstream.DeliverAllPolicy { // it may have skipped the first ones
 		return nil, nil
 	}
-	run := &sequenceRange{
-		conn: v.conn, stream: stream, filter: info.Config.FilterSubject, extraFilters: info.Config.FilterSubjects,
+	return c.aboveAckFloor(stream, info).next(ctx, 0)
+}
+
+func (c *conn) aboveAckFloor(stream jetstream.Stream, info *jetstream.ConsumerInfo) *sequenceRange {
+	return &sequenceRange{
+		conn: c, stream: stream, filter: info.Config.FilterSubject, extraFilters: info.Config.FilterSubjects,
 		from: info.AckFloor.Stream + 1, to: info.Delivered.Stream,
 	}
-	return run.next(ctx, 0)
 }
 
 // blockedByUnacked reports whether unacknowledged messages fill MaxAckPending and keep the others waiting. Deliveries
@@ -74,14 +77,19 @@ func blockedByUnacked(info *jetstream.ConsumerInfo, waited time.Duration) bool {
 // loopDeliveries is how many redeliveries for each message show a loop rather than a few retries.
 const loopDeliveries = 10
 
+// redeliveries is a lower bound on those since the ack floor last moved.
+func redeliveries(info *jetstream.ConsumerInfo) int64 {
+	return int64(info.Delivered.Consumer-info.AckFloor.Consumer) - int64(info.Delivered.Stream-info.AckFloor.Stream)
+}
+
 // findRedeliveryLoop finds messages that fail for ever while others pass, as the server's defaults allow.
 func (v *survey) findRedeliveryLoop(ctx context.Context, s *broker.SourceSurvey, stream jetstream.Stream, info *jetstream.ConsumerInfo) {
-	repeats := int64(info.Delivered.Consumer-info.AckFloor.Consumer) - int64(info.Delivered.Stream-info.AckFloor.Stream)
+	repeats := redeliveries(info)
 	looping := int64(min(info.NumRedelivered, info.NumAckPending))
 	if s.Stopped != "" || s.NativeLimit > 0 || looping == 0 || repeats < loopDeliveries*looping {
 		return
 	}
-	first, err := v.firstUnacked(ctx, stream, info)
+	first, err := v.conn.firstUnacked(ctx, stream, info)
 	switch {
 	case err != nil:
 		s.Unknown = append(s.Unknown, "which message is delivered again and again: "+err.Error())

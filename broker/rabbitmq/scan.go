@@ -184,7 +184,7 @@ func mergeTotals(before, s broker.Sifted) broker.Sifted {
 // only used for a source, which does not vanish.
 func (b *Broker) scanOnce(
 	ctx context.Context, over *lazyConn, queue string, opts broker.SiftOptions,
-	pick func(context.Context, *broker.Stored) (broker.Action, error),
+	pick func(context.Context, *broker.Stored) (broker.Action, error), adjustments ...func(*queueScanner),
 ) (broker.Sifted, error) {
 	c, err := over.get(ctx)
 	if err != nil {
@@ -215,11 +215,15 @@ func (b *Broker) scanOnce(
 	if opts.Paced {
 		carry = targets.publishPaced
 	}
-	return queueScanner{
+	scanner := queueScanner{
 		conn: c, names: targets.layout.names, queue: queue, limit: opts.Limit, window: scanWindow, maxUnackedTime: cmp.Or(found.consumerTimeout, defaultConsumerTimeout) * 4 / 5, queueType: found.queueType, useGet: over == b.consume && found.mayAutoDelete(queue), copies: copies, cleanupCtx: last, awaitRequeued: true,
 		pick: pick, onProgress: opts.Settled, publish: carry,
 		onCopyFailed: func(sum *broker.Sifted, m *broker.Stored, err error) error {
 			return opts.Fail(sum, m, opts.OfCopy(err))
 		},
-	}.run(ctx)
+	}
+	for _, adjust := range adjustments {
+		adjust(&scanner)
+	}
+	return scanner.run(ctx)
 }

@@ -251,7 +251,7 @@ func (in *queueReader) fetch(ctx context.Context) error {
 	feed := make(chan amqp.Delivery, fetchBatch)
 	defer close(feed)
 	in.deliveries = feed
-	for range min(in.remaining, fetchBatch) {
+	for range min(in.remaining, fetchBatch, in.window) {
 		m, err := call(ctx, in.conn, func() (*amqp.Delivery, error) {
 			m, there, err := in.ch.Get(in.queue, false)
 			if !there {

@@ -49,7 +49,7 @@ type GatherConfig struct {
 	Timeout time.Duration
 
 	// OldestAges also browses the oldest message of each parked queue whose age the broker does not report, unless that
-	// counts as a delivery.
+	// counts as a delivery. It also looks for messages that go round.
 	OldestAges bool
 
 	// Discover also looks for dead letters on JetStream and Kafka, and examines all queues there if Service names none.
@@ -126,6 +126,7 @@ func Gather(ctx context.Context, cfg GatherConfig) (*doctor.Facts, error) {
 		f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, cfg.Broker.Namespace)
 		cfg.gatherOldestAges(ctx, f)
 		cfg.gatherHistory(ctx, f)
+		cfg.gatherLoops(ctx, f)
 	}
 	f.Now = time.Now()
 	return f, nil

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -43,6 +45,9 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		if err == nil {
 			err = client.Queue(ctx, &q)
 		}
+		if invalid == nil && err != nil && !broker.HasClass(err) && strings.HasSuffix(queue, topology.ParkedSuffix) { // it is not found
+			err = applyFuturePolicies(ctx, client, &q)
+		}
 		switch {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
 			return queues.Rules{Unknown: "its policies show only in the management API, which was not found: give its URL", Unsettled: true}
@@ -51,11 +56,19 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		}
 		rules := limitsOf(q.InForce())
 		rules.Unsettled = q.Messages > 0
+		rules.Loops = loopFacts{routes, api, q.InForce()}
 		if _, has := q.InForce().DeadLetter(); has {
 			routes.addDeadLetters(ctx, &rules, q.InForce())
 		}
 		return rules
 	}
+}
+
+// applyFuturePolicies is for a parked queue that a move will declare.
+func applyFuturePolicies(ctx context.Context, client *management.Client, q *management.Queue) error {
+	q.Type = "quorum"
+	all, err := client.Policies(ctx)
+	return cmp.Or(err, policies.Apply(q, all))
 }
 
 func limitsOf(q *topology.Queue) queues.Rules {

@@ -93,7 +93,7 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 		democmd.NewDemo(r), servecmd.NewConsole(r), doctorcmd.NewDoctor(r), consumecmd.NewConsume(r), browsecmd.NewParked(r))
 	group("queue", "Inspect and fix failed messages:",
 		browsecmd.NewPeek(r), browsecmd.NewShow(r), browsecmd.NewTry(r), movecmd.NewReplay(r), movecmd.NewEdit(r), movecmd.NewAnswer(r),
-		movecmd.NewResume(r), movecmd.NewDiscard(r), movecmd.NewExport(r), movecmd.NewImport(r))
+		movecmd.NewPark(r), movecmd.NewResume(r), movecmd.NewDiscard(r), movecmd.NewExport(r), movecmd.NewImport(r))
 	group("store", "Use the failure store and the web console:",
 		servecmd.NewServe(r), logincmd.NewLogin(r), logincmd.NewLogout(r), queuecmd.NewQueue(r), searchcmd.NewGroups(r), searchcmd.NewMessages(r), plancmd.NewPlan(r), storecmd.NewAudit(r), storecmd.NewErase(r), storecmd.NewStore(r))
 	group("outbox", "Run an outbox or an inbox:",

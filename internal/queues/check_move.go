@@ -16,6 +16,7 @@ const (
 	GiveBack                 // returns stored messages to their failure queue
 	Discard                  // removes them
 	Ingest                   // takes them into a failure store, or into its temporary copy
+	Park                     // takes them from a blocked consumer into its parked queue
 )
 
 // toWork reports whether a service should process the copies.

@@ -21,6 +21,12 @@ type Target struct {
 	Detour     bool
 	Redelivers time.Duration
 
+	// ReplayTopic takes the copies in the place of the queue's own topic, or may do so. Other groups then get none.
+	ReplayTopic string
+
+	// ByExchange says that the copies go as their producer sent them.
+	ByExchange bool
+
 	// DriverOnly says that there was no [RulesFunc].
 	DriverOnly bool
 
@@ -48,6 +54,9 @@ type Rules struct {
 
 	// Unsettled says that consumers may have messages that [broker.Depth] leaves out.
 	Unsettled bool `json:"-"`
+
+	// Loops is nil without RabbitMQ's management API.
+	Loops LoopFacts `json:"-"`
 
 	DeliveryLimit *int64 `json:"delivery_limit,omitempty"`
 
@@ -105,7 +114,11 @@ type InspectFunc func(ctx context.Context, m *broker.Stored, to broker.Target, f
 
 // Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name.
 func Gather(ctx context.Context, driver Counter, rules RulesFunc, queue string) (Target, error) {
-	t := Target{Name: queue, Ready: -1, Consumers: -1, DriverOnly: rules == nil}
+	return gather(ctx, driver, rules, queue, false)
+}
+
+func gather(ctx context.Context, driver Counter, rules RulesFunc, queue string, byExchange bool) (Target, error) {
+	t := Target{Name: queue, Ready: -1, Consumers: -1, ByExchange: byExchange, DriverOnly: rules == nil}
 	depth, err := driver.Depth(ctx, queue)
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return t, err
@@ -140,7 +153,7 @@ func GatherForCopies(ctx context.Context, driver Counter, rules RulesFunc, queue
 	if queue == "" {
 		return Target{}, nil
 	}
-	t, err := Gather(ctx, driver, rules, queue)
+	t, err := gather(ctx, driver, rules, queue, byExchange)
 	if byExchange {
 		t.Detour = false
 		t.Unread = ""

@@ -129,11 +129,12 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	if err != nil {
 		return err
 	}
+	suspects := l.findSuspects(ctx)
 	var errs []error
 	var looked []queuesession.ListedQueue
 	for _, s := range spots {
 		err := l.browse(ctx, b, s)
-		if errors.Is(err, broker.ErrMissing) && len(l.queues) == 1 && len(l.returning) > 0 { // it has only a delay queue
+		if errors.Is(err, broker.ErrMissing) && len(l.queues) == 1 && len(l.returning)+len(suspects) > 0 { // its messages are still on their way
 			continue
 		}
 		if err != nil {
@@ -144,15 +145,15 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		looked = append(looked, s)
 	}
 	if l.seen == 0 && len(errs) > 0 && len(l.skipped) == 0 {
-		return errors.Join(append(errs, l.emitGaps())...) // an empty listing would wrongly say that nothing waits
+		return errors.Join(append(errs, l.emitGaps(), l.printSuspects(suspects))...) // an empty listing would wrongly say that nothing waits
 	}
 	l.warnOfRemovals(ctx, looked)
-	if l.seen == 0 {
+	if l.seen == 0 && len(suspects) == 0 {
 		l.noteUnacknowledged(ctx)
 		l.noteBacklogs(ctx, b)
 		defer l.location.Broker.WarnIfGroupInStore(ctx, l.selection.Groups)
 	}
-	return errors.Join(append(errs, l.print(looked))...)
+	return errors.Join(append(errs, l.print(looked), l.printSuspects(suspects))...)
 }
 
 // findQueues returns the queues of the named sources, or discovers all. It counts waiting retries, which a browse could delay.
@@ -407,6 +408,12 @@ func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []queuesession
 	known := map[string]string{}
 	var others []string
 	for _, s := range spots {
+		if q := l.location.Describe(s.Queue); q.Forwards || s.Found.Forwards {
+			if when := cmp.Or(s.Found.Removals, q.Removals); when != "" {
+				l.Warnf("RabbitMQ sends the messages of %s on to its dead-letter exchange %s", s.Queue, when)
+			}
+			continue
+		}
 		known[s.Queue] = s.Found.Removals
 		if s.Found.Role == "" {
 			others = append(others, s.Queue)

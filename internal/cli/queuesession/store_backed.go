@@ -361,3 +361,19 @@ func (v *Broker) LogExport(ctx context.Context, queue string, messages int) erro
 	}
 	return store.Messages.LogExport(ctx, storebackend.QueueFilter(p), int64(messages), v.Runtime.AuditAction(v.Location.Why))
 }
+
+// Audit records a move on the broker, if the command has a failure store's database.
+func (v *Broker) Audit(ctx context.Context, e failures.Event) error {
+	if v.Store == nil {
+		return nil
+	}
+	if v.Store.Remote() {
+		v.Runtime.Warnf("this works on the broker, so the console's audit log does not get it. Without HOLDFAST_BROKER, it goes through the console")
+		return nil
+	}
+	store, err := v.Store.Database("writing the audit log", "")
+	if err != nil {
+		return err
+	}
+	return store.Record(ctx, e, v.Runtime.AuditAction(v.Location.Why))
+}

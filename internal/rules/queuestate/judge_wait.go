@@ -77,7 +77,7 @@ func (j *judge) requeued() finding {
 	return finding{
 		state: Failing, kind: incident.Failing, since: circling.since(), due: j.isLate() || j.Track.Progress.Run.hasLasted(),
 		reason: fmt.Sprintf("Messages are requeued again and again: %s times a minute", textfmt.Number(max(j.status.FailedPerMinute, 0))),
-		advice: "Find the message that the consumer rejects: a restart does not remove it",
+		advice: "Find the message that the consumer rejects with holdfast park: a restart does not remove it",
 	}
 }
 
@@ -103,7 +103,7 @@ func (j *judge) stuck(p place) finding {
 		f.advice = "Run holdfast doctor: the consumer is not at fault"
 	case p.partition != nil && j.status.LastSuccess.After(f.since.Add(settleTime)):
 		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, p.partition.Offset.Or(p.partition.FirstEnd), age, messages)
-		f.advice = "Check that record and the member that has the partition: more consumers do not help"
+		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"
 	case j.status.DonePerMinute == incident.Unknown:
 		f.reason = fmt.Sprintf("Its backlog of %s has not shrunk for %s. Nothing says whether any are finished", j.waiting(), age)
 	default:

@@ -1,0 +1,91 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// rejoinWait is how long a commit waits for a consumer that has come back during the copies.
+const rejoinWait = 2 * time.Minute
+
+// recordParker parks records for another client's group. They follow its commits without a gap.
+type recordParker struct {
+	broker  *Broker
+	group   sourceInfo
+	chosen  []queues.Suspect
+	records map[string]waitingRecord
+}
+
+func (p *recordParker) isGroupEmpty(ctx context.Context) (bool, error) {
+	members, err := p.broker.cluster.describeMembers(ctx, p.group.group)
+	return len(members) == 0, err
+}
+
+// prepareTopic makes no retry topic, which would take the replays that the group's client must get.
+func (p *recordParker) prepareTopic(ctx context.Context, mode changeMode) error {
+	s := &queueSetup{broker: p.broker, mode: mode, needs: p.broker.cluster.needsOf(ctx, p.group)}
+	spec := p.broker.names.ownTopics(p.group.source, s.needs, 0)[slices.Index(ownKinds, parkedTopic)]
+	infos, err := s.ensureTopics(ctx, []topicSpec{spec})
+	if err != nil || infos[0].err != nil { // a missing topic was only validated
+		return err
+	}
+	s.own = map[topicKind]topicInfo{parkedTopic: infos[0]}
+	return cmp.Or(infos[0].needs(kmsg.ACLOperationWrite), s.checkSettings(ctx, parkedTopic, spec))
+}
+
+func (p *recordParker) park(ctx context.Context, captureOf func(queues.Suspect) *broker.Capture) (int, error) {
+	if err := p.prepareTopic(ctx, forReal); err != nil {
+		return 0, err
+	}
+	var copies []*kgo.Record
+	var next kadm.Offsets
+	for _, m := range p.chosen {
+		r := p.records[m.ID]
+		out := readRecord(r.Record, foreignTopic).withCapture(captureOf(m)).wrapped(p.broker.names.topic(p.group.source, parkedTopic), 0, 0)
+		out.Key = []byte(positionOf(r.Record)) // a second try replaces the copy of one that was killed
+		copies = append(copies, out)
+		next.AddOffset(r.Topic, r.Partition, r.Offset+1, -1)
+	}
+	if err := p.broker.producer.sendAll(copies); err != nil {
+		return 0, err
+	}
+	err := p.commit(ctx, next)
+	for began := time.Now(); isMembersOnly(err) && time.Since(began) < rejoinWait && wait.Sleep(ctx, 100*time.Millisecond); {
+		err = p.commit(ctx, next)
+	}
+	if err != nil {
+		return 0, classify(fmt.Sprintf("the copies are parked, but group %q may not be past them. Stop its consumers, and look again", p.group.group), err)
+	}
+	return len(copies), nil
+}
+
+// commit evicts nobody: Kafka refuses it while the group has members.
+func (p *recordParker) commit(ctx context.Context, next kadm.Offsets) error {
+	c := p.broker.cluster
+	commits, err := c.groupOffsets(ctx, p.group.group)
+	if err != nil {
+		return err
+	}
+	for _, o := range next.Sorted() {
+		before, _ := p.group.commits.Lookup(o.Topic, o.Partition)
+		now, _ := commits.Lookup(o.Topic, o.Partition)
+		if now.At < before.At || now.At > o.At {
+			return fmt.Errorf("%w: partition %d has moved to offset %d meanwhile", broker.ErrDetached, o.Partition, now.At)
+		}
+	}
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	results, err := c.admin.CommitOffsets(ctx, p.group.group, next)
+	return cmp.Or(err, results.Error())
+}

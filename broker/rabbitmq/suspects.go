@@ -1,0 +1,209 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// maxSuspects is how many messages of one queue a search reads.
+const maxSuspects = 1000
+
+// FindSuspects is for holdfast park. It names the messages that go round through a delay queue, and those that
+// consumers have put back. It reads the latter only while the queue has no consumer.
+func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
+	depth, err := b.Depth(ctx, search.Queue)
+	if err != nil {
+		return nil, err
+	}
+	if _, ours := topology.KeptFor(search.Queue); ours {
+		return nil, classified(broker.ErrUnsupported, "name the queue that the service consumes, not %q", search.Queue)
+	}
+	s := &suspectSearch{broker: b, Search: search, rules: search.Rules(ctx, search.Queue), wanted: slices.Clone(search.IDs)}
+	s.found.Park = func(ctx context.Context, captureOf func(queues.Suspect) *broker.Capture) (int, error) {
+		return b.parkSuspects(ctx, search.Queue, s.found.Chosen(), captureOf)
+	}
+	if err := s.findDelayed(ctx); err != nil {
+		return nil, err
+	}
+	if len(search.IDs) == 0 && len(s.found.Chosen()) == 0 || slices.ContainsFunc(s.wanted, isRequeuedID) {
+		err = s.findRequeued(ctx, depth)
+	}
+	return &s.found, err
+}
+
+type suspectSearch struct {
+	queues.Search
+	broker *Broker
+	rules  queues.Rules
+	wanted []string // the named suspects that are not found yet
+	found  queues.Suspects
+}
+
+func (s *suspectSearch) doubt(format string, args ...any) {
+	s.found.Doubts = append(s.found.Doubts, fmt.Sprintf(format, args...))
+}
+
+// delayedPrefix begins the id of a suspect in a delay queue, for which no consumer has to stop.
+const delayedPrefix = "ttl-"
+
+func isRequeuedID(id string) bool { return !strings.HasPrefix(id, delayedPrefix) }
+
+// suspectID is the same at each delivery of a message, and for an equal message. Many have no id of their own.
+func suspectID(source string, stored *broker.Stored) string {
+	m := stored.Message
+	h := sha256.New()
+	fmt.Fprintf(h, "%q %q %q %q %d %q", m.ID, m.CorrelationID, m.Type, m.Origin.Key, m.Timestamp.Unix(), fmt.Sprint(filterHeaders(m.Headers, keptOnCopy)))
+	h.Write(m.Body)
+	if stored.Queue != source {
+		return fmt.Sprintf("%s%.6x", delayedPrefix, h.Sum(nil))
+	}
+	return fmt.Sprintf("%.6x", h.Sum(nil))
+}
+
+// add leaves m out if a person has named others. It reports whether the search goes on.
+func (s *suspectSearch) add(m *broker.Stored, as queues.Suspect) (more bool) {
+	as.Stored = m
+	as.ID = suspectID(s.Queue, m)
+	if len(s.IDs) > 0 {
+		i := slices.Index(s.wanted, as.ID)
+		if i < 0 {
+			return true
+		}
+		s.wanted = slices.Delete(s.wanted, i, i+1)
+		as.Chosen = true
+	}
+	s.found.Messages = append(s.found.Messages, as)
+	return len(s.IDs) == 0 || len(s.wanted) > 0
+}
+
+// mayRead is false if a reading could bring a message to its delivery limit.
+func (s *suspectSearch) mayRead(ctx context.Context, queue string, rules queues.Rules) bool {
+	depth, unknown := s.broker.Depth(ctx, queue)
+	c, err := s.broker.consume.get(ctx)
+	if unknown != nil || err != nil || depth.Charge == "" || s.SideEffects { // the reading reports an error
+		return true
+	}
+	if !c.server.hasDefaultDeliveryLimit() && rules.Unknown == "" && rules.DeliveryLimit == nil {
+		return true
+	}
+	s.doubt("%s was not read, because %s. To accept that, give holdfast park --allow-side-effects", queue, depth.Charge)
+	return false
+}
+
+// observeRequeues reports whether there may be a loop. The broker counts every five seconds.
+func (s *suspectSearch) observeRequeues(ctx context.Context, depth broker.Depth) (seen queues.Requeues, possible bool) {
+	err := errors.New(s.rules.Unknown)
+	for began := time.Now(); s.rules.Loops != nil; {
+		seen, err = s.rules.Loops.Requeues(ctx)
+		if err != nil || seen.Sure || s.Unasked || depth.Consumers == 0 || time.Since(began) >= s.Observe || !wait.Sleep(ctx, time.Second) {
+			break
+		}
+	}
+	switch {
+	case s.Unasked && (!seen.Repeated || s.isConsumedByHoldfast(ctx)):
+		return seen, false
+	case err != nil:
+		s.doubt("without RabbitMQ's statistics, nothing shows whether messages come back: %v", err)
+		return seen, s.rules.Unsettled || s.rules.Loops == nil || depth.Messages > 0
+	case seen.Text == "":
+		return seen, depth.Consumers == 0
+	case !seen.Sure:
+		s.doubt("a restart, or a few failures that pass, look the same so far")
+	}
+	s.found.Evidence = append(s.found.Evidence, seen.Text)
+	return seen, true
+}
+
+func (s *suspectSearch) isConsumedByHoldfast(ctx context.Context) bool {
+	_, err := s.broker.Depth(ctx, topology.Hold(s.Queue))
+	return err == nil
+}
+
+func (s *suspectSearch) findRequeued(ctx context.Context, depth broker.Depth) error {
+	seen, possible := s.observeRequeues(ctx, depth)
+	if !possible && len(s.IDs) == 0 {
+		if s.rules.Unsettled && !s.Unasked {
+			s.doubt("if a consumer hangs on a message, stop it and look again: RabbitMQ shows no message that a consumer has")
+		}
+		return nil
+	}
+	if !s.mayRead(ctx, s.Queue, s.rules) {
+		return nil
+	}
+	stopped, err := s.isStopped(ctx)
+	if err != nil || !stopped {
+		s.found.Stopped = s.isStopped
+		s.found.Check = s.checkOutlivesConsumers
+		return err
+	}
+	return s.readRequeued(ctx, seen)
+}
+
+func (s *suspectSearch) isStopped(ctx context.Context) (bool, error) {
+	depth, err := s.broker.Depth(ctx, s.Queue)
+	if err != nil || depth.Consumers > 0 {
+		return false, err
+	}
+	// A worker that shuts down cancels its consumer first, and returns its messages when they have run.
+	return s.rules.Loops == nil || !s.rules.Loops.HasUnacknowledged(ctx, depth.Messages), nil
+}
+
+func (s *suspectSearch) checkOutlivesConsumers(ctx context.Context) error {
+	c, err := s.broker.consume.get(ctx)
+	if err != nil {
+		return err
+	}
+	info, err := s.broker.queueInfos.get(ctx, c, s.Queue)
+	if err == nil && info.mayAutoDelete(s.Queue) {
+		return classified(broker.ErrUnsupported, "do not stop the consumers of %q: it is auto-delete, or this user may not configure it to find out. RabbitMQ deletes such a queue with its messages", s.Queue)
+	}
+	return err
+}
+
+// readRequeued relies on the order of the queue: messages that were put back come before all others.
+func (s *suspectSearch) readRequeued(ctx context.Context, seen queues.Requeues) error {
+	before := len(s.found.Messages)
+	err := s.broker.browseSingly(ctx, s.Queue, func(m *broker.Stored) bool {
+		why := "it was delivered before, and not acknowledged"
+		if n := countedDeliveries(m); n > 0 {
+			why = "it was delivered " + textfmt.Count(n, "time") + ", and not acknowledged"
+		}
+		return m.Message.Redelivered && s.add(m, queues.Suspect{Why: why}) && !s.Unasked
+	})
+	requeued := s.found.Messages[before:]
+	if err != nil || len(requeued) == 0 || len(s.IDs) > 0 {
+		return err
+	}
+	slices.SortStableFunc(requeued, func(a, b queues.Suspect) int {
+		return cmp.Compare(countedDeliveries(b.Stored), countedDeliveries(a.Stored))
+	})
+	standsOut := len(requeued) == 1 && !s.Unasked || len(requeued) > 1 && countedDeliveries(requeued[0].Stored) > countedDeliveries(requeued[1].Stored)
+	requeued[0].Chosen = true
+	requeued[0].Likely = seen.Repeated && standsOut
+	if !standsOut {
+		s.doubt("a consumer that stops also puts back the messages that it has only fetched. The first is the best guess: compare it with the service's log")
+	}
+	if seen.Text == "" {
+		s.doubt("no loop was seen: one stop of a consumer, or an earlier look, marks a message in the same way")
+	}
+	return nil
+}
+
+// countedDeliveries is 0 in a classic queue.
+func countedDeliveries(m *broker.Stored) int {
+	delivered, _ := readCounter(m.Message.Headers[headerDeliveryCount])
+	acquired, _ := readCounter(m.Message.Headers[headerAcquiredCount])
+	return max(delivered, acquired)
+}

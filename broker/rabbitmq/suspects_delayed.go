@@ -1,0 +1,95 @@
+package rabbitmq
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+const (
+	// loopRejections is how many rounds through a delay queue suggest that there will be no last one.
+	loopRejections = 3
+
+	// returnWait is how long a message may be with its consumer before it is back in the delay queue.
+	returnWait = 30 * time.Second
+	returnPoll = 150 * time.Millisecond
+)
+
+// findDelayed looks into the queues to which the source dead-letters, and which send messages on after a TTL.
+func (s *suspectSearch) findDelayed(ctx context.Context) error {
+	if len(s.IDs) > 0 && !s.wantsDelayed() {
+		return nil
+	}
+	delays := s.delayQueues(ctx)
+	for began := time.Now(); len(delays) > 0; {
+		for _, queue := range delays {
+			if err := s.readDelayQueue(ctx, queue); err != nil {
+				return err
+			}
+		}
+		misses := s.wantsDelayed() && time.Since(began) < returnWait
+		seesNone := len(s.found.Messages) == 0 && !s.Unasked && time.Since(began) < s.Observe
+		if !misses && !seesNone || !wait.Sleep(ctx, returnPoll) {
+			break
+		}
+	}
+	if len(s.found.Messages) > 0 && len(s.IDs) == 0 {
+		s.found.Evidence = append(s.found.Evidence, fmt.Sprintf("its consumers have rejected %s, which %s sends back after a delay",
+			textfmt.Count(len(s.found.Messages), "message"), s.found.Messages[0].Queue))
+		s.doubt("RabbitMQ sets no limit to these rounds. A service that counts them itself, or waits for the end of an outage, looks the same")
+	}
+	return nil
+}
+
+func (s *suspectSearch) wantsDelayed() bool {
+	return slices.ContainsFunc(s.wanted, func(id string) bool { return !isRequeuedID(id) })
+}
+
+// delayQueues leaves out a queue with consumers, which is another service's.
+func (s *suspectSearch) delayQueues(ctx context.Context) []string {
+	if s.rules.Loops == nil {
+		return nil
+	}
+	return slices.DeleteFunc(s.rules.Loops.DelayQueues(ctx), func(queue string) bool {
+		depth, _ := s.broker.Depth(ctx, queue) // the reading reports an error
+		return depth.Consumers > 0 || !s.mayRead(ctx, queue, s.Rules(ctx, queue))
+	})
+}
+
+func (s *suspectSearch) readDelayQueue(ctx context.Context, queue string) error {
+	return s.broker.browseSingly(ctx, queue, func(m *broker.Stored) bool {
+		if m.Position == maxSuspects-1 {
+			s.doubt("only the first %d messages of %s were read", maxSuspects, queue)
+		}
+		n, _ := readCounter(lastRejection(m, s.Queue)["count"])
+		if n == 0 {
+			return true
+		}
+		loops := n >= loopRejections
+		return s.add(m, queues.Suspect{Why: "it was rejected " + textfmt.Count(n, "time"), Likely: loops, Chosen: loops})
+	})
+}
+
+// lastRejection returns nil unless source is the last queue that has given m up. Several may share a delay queue.
+func lastRejection(m *broker.Stored, source string) amqp.Table {
+	deaths, _ := m.Message.Headers[headerDeath].([]any)
+	for _, entry := range deaths {
+		death, _ := entry.(amqp.Table)
+		switch {
+		case headerText(death[deathReason]) == "expired":
+		case headerText(death[deathQueue]) == source:
+			return death
+		default:
+			return nil
+		}
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/operations/parking"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+const maxObserve = 5 * time.Minute
+
+type parkPage struct {
+	parking.Report
+	Source   incident.Source `json:"-"`
+	Accepted []string        `json:"-"`
+	Why      string          `json:"-"`
+	Tried    bool            `json:"-"`
+}
+
+// RefusalText leaves out the code.
+func (p parkPage) RefusalText() string {
+	return queues.Reword(p.Refusal, func(queues.Code) string { return "" })
+}
+
+// Acceptable returns the code of its refusal, if a person can accept that.
+func (p parkPage) Acceptable() queues.Code {
+	if code := queues.CodeOf(p.Refusal); code.Acceptable() {
+		return code
+	}
+	return ""
+}
+
+func findSuspects(rc *requestContext) (parkPage, error) { return rc.runParker(parking.Parker.Preview) }
+
+func parkByHand(rc *requestContext) (parkPage, error) {
+	page, err := rc.runParker(parking.Parker.Park)
+	page.Tried = true
+	if page.Parked > 0 {
+		rc.poller.invalidate()
+		rc.suspects.Delete(page.Source)
+		if rc.Mirror != nil {
+			_ = rc.Mirror.Refresh("") // the page of the copy shows its problems
+		}
+	}
+	return page, err
+}
+
+func (rc *requestContext) runParker(run func(parking.Parker, context.Context, parking.Request) (parking.Report, error)) (parkPage, error) {
+	p := &rc.params
+	page := parkPage{Source: p.source(), Accepted: p.form["accept_risk"], Why: p.text("why")}
+	request := parking.Request{
+		Queue: page.Source.Queue, IDs: strings.Fields(strings.Join(p.form["suspect"], " ")), Limit: int(p.number("count")), Act: rc.act(),
+		Observe: min(parseParam(p, "observe", "a time such as 30s", time.ParseDuration), maxObserve), Wait: p.flag("wait"), SideEffects: p.flag("side_effects"),
+	}
+	if p.err != nil {
+		return page, p.err
+	}
+	parker, err := rc.newParker(page.Source)
+	if err != nil {
+		return page, err
+	}
+	page.Report, err = run(parker, rc.ctx, request)
+	switch {
+	case err == nil, !broker.HasClass(err):
+		return page, err
+	case broker.Permanent(err):
+		return page, httpErrorf(http.StatusConflict, "parked %d: %v", page.Parked, err)
+	}
+	return page, httpErrorf(http.StatusBadGateway, "parked %d: %v", page.Parked, err)
+}
+
+func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err error) {
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
+	if i < 0 || !rc.canOperate(in.Broker, in.Queue) {
+		return p, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", in.Queue, in.Broker)
+	}
+	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
+	if err != nil {
+		return p, httpErrorf(http.StatusBadRequest, "%v", err)
+	}
+	status, err := rc.scoped.BriefStatus(rc.ctx)
+	if err != nil {
+		return p, err
+	}
+	secrets, err := sensitive.Parse(status.Policy.SensitiveKeys)
+	p.Gate = moves.New(moves.Config{Move: queues.Move{Accepted: accepted}, Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules, Secrets: secrets})
+	p.Show = func(m *broker.Stored) *broker.Stored {
+		if moves.IsSecret(secrets, m) {
+			return masked.Entirely(m).Stored()
+		}
+		return withoutHidden(&status, m).Stored()
+	}
+	p.Audit = func(ctx context.Context, e failures.Event) error {
+		e.Broker = in.Broker
+		return rc.scoped.Record(ctx, e, rc.act())
+	}
+	return p, err
+}
+
+// suspectsLook has no content, so it is the same for every role.
+type suspectsLook struct {
+	parking.Report
+	at time.Time
+}
+
+// addSuspects is for a queue whose consumers do not report, and so may be another library's.
+func (page *queuePage) addSuspects(rc *requestContext) {
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == page.Broker })
+	page.CanPark = i >= 0 && len(page.Replicas) == 0 && parking.Supports(rc.Brokers[i].Driver)
+	if !page.CanPark {
+		return
+	}
+	cached, _ := rc.suspects.Load(page.Source)
+	look, _ := cached.(suspectsLook)
+	if age := time.Since(look.at); age > retryingLifetime || look.IsEmpty() && age > emptyLifetime {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
+		defer cancel()
+		parker := parking.Parker{Gate: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
+		look = suspectsLook{parker.Look(ctx, page.Queue, 0), time.Now()}
+		rc.suspects.Store(page.Source, look)
+	}
+	if len(look.Evidence) > 0 || page.LooksUnwell() { // one look at a busy partition proves nothing
+		page.Suspects = look.Report
+	}
+}

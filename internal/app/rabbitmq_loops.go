@@ -1,0 +1,55 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/requeues"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// loopFacts implements [queues.LoopFacts] by the management API.
+type loopFacts struct {
+	routes *deadLetterRoutes
+	api    ManagementAPI
+	queue  *topology.Queue
+}
+
+func (l loopFacts) Requeues(ctx context.Context) (queues.Requeues, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.api.Timeout)
+	defer cancel()
+	samples, err := l.routes.client.Recent(ctx, l.api.VHost, l.queue.Name)
+	if err == nil && len(samples) == 0 {
+		err = errors.New("they are turned off, or have no delivery of this queue yet")
+	}
+	return requeues.Judge(samples), err
+}
+
+func (l loopFacts) HasUnacknowledged(ctx context.Context, ready int) bool {
+	ctx, cancel := context.WithTimeout(ctx, l.api.Timeout)
+	defer cancel()
+	q := management.Queue{VHost: l.api.VHost, Name: l.queue.Name}
+	return l.routes.client.Queue(ctx, &q) == nil && q.Unacked > 0 && q.Messages != int64(ready)
+}
+
+func (l loopFacts) DelayQueues(ctx context.Context) (delays []string) {
+	if _, deadLetters := l.queue.DeadLetter(); !deadLetters {
+		return nil
+	}
+	index := l.routes.current(ctx)
+	returns := func(h topology.Hop) bool { return slices.Contains(h.Reaches, l.queue.Name) }
+	for _, path := range topology.Paths(index, topology.Rules{}) {
+		if path.Queue != l.queue.Name || !slices.ContainsFunc(path.Hops, returns) {
+			continue
+		}
+		for _, h := range path.Hops {
+			if _, ttl := index.Queue(h.Queue).Number(topology.ArgMessageTTL); ttl && h.Queue != l.queue.Name && !slices.Contains(delays, h.Queue) {
+				delays = append(delays, h.Queue)
+			}
+		}
+	}
+	return delays
+}

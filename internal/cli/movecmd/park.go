@@ -1,0 +1,237 @@
+package movecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/operations/parking"
+)
+
+// maxStopWait is how long park waits for a person to stop the consumers.
+const maxStopWait = 15 * time.Minute
+
+// parker works on the broker, or through a console.
+type parker interface {
+	Preview(context.Context, parking.Request) (parking.Report, error)
+	Park(context.Context, parking.Request) (parking.Report, error)
+}
+
+type parkRun struct {
+	*cmdutil.Runtime
+	request     parking.Request
+	dryRun      bool
+	askedToStop bool
+	warned      []string
+}
+
+// NewPark returns the command holdfast park.
+func NewPark(r *cmdutil.Runtime) *cobra.Command {
+	var place queuesession.Location
+	var acceptRisks []string
+	p := &parkRun{Runtime: r}
+	cmd := &cobra.Command{
+		Use:        "park Q [ID…]",
+		SuggestFor: []string{"skip", "unblock"},
+		Short:      "Find the message that another library's consumer cannot get past, and park it",
+		Long: "Park finds the message that blocks a consumer of another library, or that it gets again and again. It shows the\n" +
+			"suspect, stores a copy, and then lets the consumer pass it. If the consumers must stop for that, it says so and waits.\n\n" +
+			"Give ids to choose other messages than it would. It works on RabbitMQ, Kafka and JetStream.",
+		Example: "  holdfast park orders --dry-run\n  holdfast park orders/billing orders-2@1041",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return cmdutil.Usagef("name the queue whose consumer is blocked. To list parked messages, type holdfast parked")
+			}
+			ctx := cmd.Context()
+			p.request.Queue = args[0]
+			p.request.IDs = args[1:]
+			p.request.Act = r.AuditAction(place.Why)
+			p.request.SideEffects = place.AcceptCharge
+			if d, err := place.Console(ctx, r); err != nil {
+				return err
+			} else if d != nil {
+				defer d.Close()
+				d.NoteConsole()
+				return p.run(ctx, d.Holds.Parker(acceptRisks))
+			}
+			return place.WithQueues(ctx, r, new([]string), func(b app.Broker) error {
+				local, err := r.NewParker(b, &place.Management, acceptRisks)
+				if err != nil {
+					return err
+				}
+				local.Audit = place.Broker.Audit
+				return p.run(ctx, local)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "show the suspects, and park nothing")
+	cmd.Flags().DurationVar(&p.request.Observe, "observe", parking.DefaultObserve, "how long to watch whether the consumer moves on")
+	cmdutil.AddWhy(cmd, &place.Why)
+	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
+	place.AddAcceptCharge(cmd)
+	place.Management.AddURL(cmd)
+	place.Store.Add(cmd)
+	return cmd
+}
+
+// parkLine is the only line of --output json.
+type parkLine struct {
+	Type   string `json:"type"` // always "result"
+	DryRun bool   `json:"dry_run,omitempty"`
+	parking.Report
+	Error string `json:"error,omitempty"`
+}
+
+func (p *parkRun) run(ctx context.Context, with parker) error {
+	report, err := p.preview(ctx, with)
+	if err == nil && !p.dryRun {
+		report, err = p.park(ctx, with, report)
+	}
+	if p.askedToStop {
+		p.Notef("if you have stopped the consumers, start them again")
+	}
+	if !p.JSON() {
+		return err
+	}
+	line := parkLine{Type: "result", DryRun: p.dryRun, Report: report}
+	if err != nil {
+		line.Error = err.Error()
+	}
+	return errors.Join(err, p.EmitJSON(line))
+}
+
+func (p *parkRun) preview(ctx context.Context, with parker) (parking.Report, error) {
+	report, err := with.Preview(ctx, p.request)
+	if err != nil {
+		return report, err
+	}
+	p.print(report)
+	switch {
+	case p.dryRun:
+		p.printDryRun(report)
+	case !p.Yes && !p.StdinTerminal && (report.Count > 0 || report.MustStop):
+		return report, cmdutil.Usagef("nothing was parked: there is no terminal to ask for confirmation, so give --yes")
+	case report.Count == 0 && report.MustStop:
+		report, err = p.onceStopped(ctx, report, with.Preview)
+		report.Evidence = nil // it is printed
+		p.print(report)
+	}
+	return report, err
+}
+
+// onceStopped repeats a request until the consumers are away.
+func (p *parkRun) onceStopped(ctx context.Context, report parking.Report, send func(context.Context, parking.Request) (parking.Report, error)) (_ parking.Report, err error) {
+	request := p.request
+	request.Observe = 0
+	for began := time.Now(); time.Since(began) < maxStopWait; {
+		if report.MustStop && !p.askedToStop {
+			p.askedToStop = true
+			p.Notef("stop all consumers of %s now. Holdfast waits up to %s, and then goes on by itself", render.Printable(request.Queue), textfmt.Age(maxStopWait))
+		}
+		request.Wait = p.askedToStop
+		report, err = send(ctx, request)
+		if err != nil || !report.MustStop {
+			return report, err
+		}
+	}
+	return report, cmdutil.Incomplete("nothing was parked: the consumers still run")
+}
+
+func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report) (parking.Report, error) {
+	if preview.Count == 0 {
+		return preview, p.whyNothing(preview)
+	}
+	if err := p.Confirm(ctx, "Park %s?", describeChosen(preview)); err != nil {
+		return preview, err
+	}
+	goal := max(len(p.request.IDs), preview.Count)
+	p.request.IDs = preview.IDs
+	p.request.Limit = preview.Count
+	report, err := p.onceStopped(ctx, preview, with.Park)
+	report.Suspects = preview.Suspects // a search by ids does not weigh them
+	if report.Parked > 0 && !p.JSON() {
+		fmt.Fprintf(p.Stdout, "parked %s in %s\n", textfmt.Count(report.Parked, "message"), render.Printable(report.To))
+		p.suggestOthers(preview)
+		p.Notef("once the service is fixed:   %s", p.command("replay"))
+	}
+	switch {
+	case err != nil:
+		return report, err
+	case report.Refusal != "":
+		return report, p.whyNothing(report)
+	case report.Parked < report.Count || len(report.IDs) < len(preview.IDs) || goal > preview.Count:
+		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", goal-report.Parked, goal, p.command("park")))
+	}
+	return report, nil
+}
+
+func describeChosen(r parking.Report) string {
+	if r.Count > cmdutil.MaxShownSuspects || r.Count != len(r.IDs) || r.Count == 0 {
+		return textfmt.Count(r.Count, "message")
+	}
+	return fmt.Sprintf("%s (%s)", textfmt.Count(r.Count, "message"), render.Printable(strings.Join(r.IDs, ", ")))
+}
+
+func (p *parkRun) whyNothing(r parking.Report) error {
+	if r.Refusal != "" {
+		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(r.Refusal))
+	}
+	p.suggestOthers(r)
+	if len(p.request.IDs) > 0 {
+		return cmdutil.Incomplete("nothing was parked: no such message waits. To list the suspects: " + p.command("park --dry-run"))
+	}
+	return cmdutil.Incomplete("nothing was parked: this look has found no clear suspect. To watch longer: " + p.command("park --observe 1m"))
+}
+
+func (p *parkRun) print(r parking.Report) {
+	if !p.JSON() {
+		p.PrintSuspects(r)
+	}
+	for _, warning := range r.Warnings {
+		if !slices.Contains(p.warned, warning) {
+			p.warned = append(p.warned, warning)
+			p.Warnf("%s", warning)
+		}
+	}
+}
+
+func (p *parkRun) printDryRun(r parking.Report) {
+	result := "would park " + describeChosen(r)
+	switch {
+	case r.MustStop && r.Count == 0:
+		result = "would wait for the consumers to stop, and then show the message"
+	case r.MustStop:
+		result += ", once the consumers are stopped"
+	case r.Count == 0:
+		p.Notef("%v", p.whyNothing(r))
+	}
+	if r.Count > 0 {
+		p.suggestOthers(r)
+	}
+	if !p.JSON() {
+		fmt.Fprintln(p.Stdout, "dry run: "+result)
+	}
+}
+
+func (p *parkRun) suggestOthers(r parking.Report) {
+	if i := slices.IndexFunc(r.Suspects, func(s parking.Suspect) bool { return !s.Chosen }); i >= 0 {
+		p.Notef("to choose suspects yourself, name them, as in:   %s", p.command("park", r.Suspects[i].ID))
+	}
+}
+
+func (p *parkRun) command(words string, ids ...string) string {
+	if p.Namespace != app.DefaultNamespace {
+		words += " --namespace " + textfmt.ShellWord(p.Namespace)
+	}
+	return "holdfast " + words + " " + textfmt.ShellOperands(append([]string{p.request.Queue}, ids...)...)
+}

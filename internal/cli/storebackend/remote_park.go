@@ -1,0 +1,36 @@
+package storebackend
+
+import (
+	"context"
+
+	"github.com/holdfast-mq/holdfast/internal/operations/parking"
+)
+
+// Parker is a [parking.Parker] behind a console.
+type Parker struct {
+	holds       *Holds
+	acceptRisks []string
+}
+
+// Parker works on the same brokers.
+func (h *Holds) Parker(acceptRisks []string) Parker { return Parker{h, acceptRisks} }
+
+// Preview is [parking.Parker.Preview].
+func (p Parker) Preview(ctx context.Context, r parking.Request) (parking.Report, error) {
+	return p.post(ctx, "queue/suspects", r, "observe", r.Observe)
+}
+
+// Park is [parking.Parker.Park].
+func (p Parker) Park(ctx context.Context, r parking.Request) (parking.Report, error) {
+	return p.post(ctx, "queue/park", r, "count", r.Limit, "why", r.Why)
+}
+
+func (p Parker) post(ctx context.Context, path string, r parking.Request, more ...any) (report parking.Report, err error) {
+	name, err := p.holds.brokerOf(ctx, r.Queue)
+	if err != nil {
+		return report, err
+	}
+	more = append(more, "broker", name, "queue", r.Queue, "suspect", r.IDs, "wait", r.Wait, "side_effects", r.SideEffects, "accept_risk", p.acceptRisks)
+	err = p.holds.api.Post(ctx, path, params(more...), &report)
+	return report, err
+}

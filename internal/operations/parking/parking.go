@@ -1,0 +1,177 @@
+// Package parking names the messages that block another client's consumer, and parks them by hand. The command and the
+// console both use it.
+package parking
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+const (
+	// DefaultObserve is a little more than RabbitMQ's interval for statistics, and Kafka's for commits.
+	DefaultObserve = 6 * time.Second
+
+	// stopWait is short enough for a request through a proxy. The caller repeats its request.
+	stopWait = 20 * time.Second
+
+	// stopPoll catches the moment between a crash and a restart.
+	stopPoll = 100 * time.Millisecond
+)
+
+// Request says what a person wants.
+type Request struct {
+	Queue       string
+	IDs         []string // of suspects; a preview needs none
+	Observe     time.Duration
+	SideEffects bool
+
+	// Wait makes it wait some seconds for consumers that must stop.
+	Wait bool
+
+	// Limit is how many messages the preview had. 0 is the number of IDs.
+	Limit int
+
+	failures.Act
+}
+
+// Parker works on one broker.
+type Parker struct {
+	Gate *moves.Gate
+
+	// Show returns a message as this person may see it. If it is nil, a report has no content.
+	Show func(*broker.Stored) *broker.Stored
+
+	// Audit is called before anything moves, and may be nil.
+	Audit func(context.Context, failures.Event) error
+}
+
+type driver interface {
+	queues.SuspectFinder
+	broker.Places
+}
+
+// Supports reports whether a broker's driver can park by hand.
+func Supports(b any) bool {
+	_, can := b.(driver)
+	return can
+}
+
+// Look is for a command or a page that has another job. Its report is empty unless something suggests a loop.
+func (p Parker) Look(ctx context.Context, queue string, observe time.Duration) Report {
+	found, err := p.find(ctx, queues.Search{Queue: queue, Observe: observe, Unasked: true})
+	switch {
+	case errors.Is(err, broker.ErrUnsupported), errors.Is(err, broker.ErrMissing), errors.Is(err, broker.ErrConfig):
+		return Report{Queue: queue}
+	case err != nil:
+		return Report{Queue: queue, Doubts: []string{"could not look for a message that blocks it: " + err.Error()}}
+	}
+	return p.report(queue, found)
+}
+
+// Preview makes the search and the checks of [Parker.Park], and moves nothing.
+func (p Parker) Preview(ctx context.Context, r Request) (Report, error) {
+	report, _, err := p.prepare(ctx, r)
+	return report, err
+}
+
+// Park moves nothing if its report has MustStop or a refusal.
+func (p Parker) Park(ctx context.Context, r Request) (Report, error) {
+	if len(r.IDs) == 0 {
+		return Report{}, fmt.Errorf("%w: name the messages to park", broker.ErrConfig)
+	}
+	report, found, err := p.prepare(ctx, r)
+	if limit := cmp.Or(r.Limit, len(r.IDs)); report.Count > limit {
+		report.refuse(fmt.Sprintf("this would park %s, and the preview had %d", textfmt.Count(report.Count, "message"), limit))
+	}
+	if err != nil || report.Count == 0 || report.MustStop {
+		return report, err
+	}
+	if p.Audit != nil {
+		event := failures.Event{Action: "park started", Queue: r.Queue, Count: int64(report.Count), Detail: broker.CutText(strings.Join(report.IDs, ", "), 500)}
+		if err := p.Audit(ctx, event); err != nil {
+			return report, err
+		}
+	}
+	report.Parked, err = found.Park(ctx, r.captureOf)
+	return report, err
+}
+
+func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
+	d, can := p.Gate.Driver.(driver)
+	if !can {
+		return nil, fmt.Errorf("%w: parking by hand works on RabbitMQ, Kafka and JetStream. Elsewhere, give the queue a dead-letter queue and a delivery limit", broker.ErrUnsupported)
+	}
+	if p.Gate.Rules == nil {
+		p.Gate.Rules = func(context.Context, string) queues.Rules {
+			return queues.Rules{Unknown: "no way to look them up is configured"}
+		}
+	}
+	search.Rules = p.Gate.Rules
+	return d.FindSuspects(ctx, search)
+}
+
+func (p Parker) prepare(ctx context.Context, r Request) (Report, *queues.Suspects, error) {
+	search := queues.Search{Queue: r.Queue, IDs: r.IDs, Observe: r.Observe, SideEffects: r.SideEffects}
+	report, found, err := p.findAndCheck(ctx, search)
+	if err != nil || !r.Wait || !report.MustStop {
+		return report, found, err
+	}
+	for began := time.Now(); time.Since(began) < stopWait && wait.Sleep(ctx, stopPoll); {
+		if stopped, err := found.Stopped(ctx); err != nil {
+			return report, found, err
+		} else if stopped {
+			return p.findAndCheck(ctx, search)
+		}
+	}
+	return report, found, ctx.Err()
+}
+
+func (p Parker) findAndCheck(ctx context.Context, search queues.Search) (Report, *queues.Suspects, error) {
+	found, err := p.find(ctx, search)
+	if err != nil {
+		return Report{}, nil, err
+	}
+	report := p.report(search.Queue, found)
+	if report.Count == 0 && !report.MustStop {
+		return report, found, nil
+	}
+	report.To, _ = p.Gate.Driver.(driver).ParkedPlace(search.Queue)
+	risks, err := p.Gate.CheckPark(ctx, search.Queue, report.To, found)
+	for _, risk := range risks {
+		if risk.Level == queues.Refuse {
+			report.refuse(risk.Code.Refusef("%s", describeRisk(risk)))
+		} else if risk.Level > queues.Info {
+			report.Warnings = append(report.Warnings, describeRisk(risk))
+		}
+	}
+	return report, found, err
+}
+
+// captureOf gives the records that were only in the way a group of their own.
+func (r Request) captureOf(m queues.Suspect) *broker.Capture {
+	c := m.History(broker.Target{Queue: r.Queue})
+	c.Reason = broker.ReasonVerdict
+	c.Type = queues.ParkedByHandType
+	c.Error = "parked by hand because its consumer did not get past it"
+	if m.InWay {
+		c.Error = "parked by hand to reach a later record, and perhaps processed already"
+	}
+	c.ErrorSHA256 = ""
+	c.Cause = strings.TrimSuffix("parked by "+r.By+": "+r.Why, ": ")
+	c.FailedAt = time.Now()
+	c.FirstFailedAt = cmp.Or(c.FirstFailedAt, c.FailedAt)
+	c.FirstError = cmp.Or(c.FirstError, c.Error)
+	c.Failures++
+	return c
+}

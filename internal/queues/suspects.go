@@ -1,0 +1,97 @@
+package queues
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// SuspectFinder is a driver that can find the messages which another client's consumer does not get past, and park them.
+type SuspectFinder interface {
+	// FindSuspects removes nothing, and never takes a message from a consumer.
+	FindSuspects(ctx context.Context, s Search) (*Suspects, error)
+}
+
+// Search says where to look for suspects.
+type Search struct {
+	Queue string
+	Rules RulesFunc
+
+	// IDs are the suspects that a person has named. Without any, the driver chooses.
+	IDs []string
+
+	// Observe is the longest time to watch whether the consumer moves.
+	Observe time.Duration
+
+	// Unasked is for a look beside another job. It reads only where there is a sign of a loop.
+	Unasked bool
+
+	// SideEffects allows a reading that counts towards a delivery limit.
+	SideEffects bool
+}
+
+// Suspect is a message that may block its consumer.
+type Suspect struct {
+	*broker.Stored
+	ID  string
+	Why string // for people
+
+	Likely bool // otherwise it is a guess
+	Chosen bool // it is to be parked
+	InWay  bool // it is chosen only because the consumer cannot pass a later one without it
+}
+
+// Suspects is the result of a search.
+type Suspects struct {
+	Messages []Suspect
+
+	// Evidence tells people what the consumer does, and Doubts what this look cannot tell.
+	Evidence, Doubts []string
+
+	// Stopped is set if the consumers must stop first. It reports whether they have.
+	Stopped func(context.Context) (bool, error)
+
+	// Check returns the error that Park would, as far as that shows without a change. It may be nil.
+	Check func(context.Context) error
+
+	// Park stores a confirmed copy of each chosen message with the given failure headers, and only then lets the consumer
+	// pass it. It counts those that are passed, also with an error.
+	Park func(ctx context.Context, captureOf func(Suspect) *broker.Capture) (int, error)
+}
+
+// Chosen returns the messages that Park takes.
+func (s *Suspects) Chosen() (chosen []Suspect) {
+	for _, m := range s.Messages {
+		if m.Chosen {
+			chosen = append(chosen, m)
+		}
+	}
+	return chosen
+}
+
+// LoopFacts are what only RabbitMQ's management API knows about a queue.
+type LoopFacts interface {
+	Requeues(context.Context) (Requeues, error)
+
+	// HasUnacknowledged reports whether a client seems to hold messages beside those that are ready now.
+	HasUnacknowledged(ctx context.Context, ready int) bool
+
+	// DelayQueues are those through which its dead letters come back after a TTL.
+	DelayQueues(context.Context) []string
+}
+
+// Requeues sums up the recent redeliveries of a RabbitMQ queue. It is zero if they suggest no loop.
+type Requeues struct {
+	Text     string // for people
+	Repeated bool   // one restart cannot explain them
+	Sure     bool   // nor can a few failures among many successes
+}
+
+// ParkedByHandType is the error type of a message that a person has parked. Released readers know no further reason.
+const ParkedByHandType = "ParkedByHand"
+
+// IsParkedByHand reports whether m was parked by a person, so that its consumer is not Holdfast's.
+func IsParkedByHand(m *broker.Stored) bool {
+	return m.Capture != nil && m.Capture.Reason == broker.ReasonVerdict && m.Capture.Type == ParkedByHandType
+}

@@ -1,0 +1,82 @@
+// Package requeues reads from RabbitMQ's statistics whether the consumers of a queue get the same messages again and again.
+package requeues
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+const (
+	// sureSteps is how many samples with redeliveries show a loop. One restart can span two.
+	sureSteps = 3
+
+	// sureRounds is how many redeliveries for each message show one, in however few samples.
+	sureRounds = 10
+)
+
+// run is the time since the first redelivery after the queue was last empty.
+type run struct {
+	before, last management.Sample // around its redeliveries
+	steps        int64
+	mostMessages int64
+}
+
+// Judge takes the samples oldest first.
+func Judge(samples []management.Sample) queues.Requeues {
+	r := latestRun(samples)
+	if r.steps == 0 {
+		return queues.Requeues{}
+	}
+	now := samples[len(samples)-1]
+	usualGap := r.last.At.Sub(r.before.At) / time.Duration(r.steps)
+	wentOn := now.Acked > r.last.Acked
+	if wentOn && now.At.Sub(r.last.At) > 2*usualGap {
+		return queues.Requeues{}
+	}
+	redelivered := r.last.Redelivered - r.before.Redelivered
+	acked := now.Acked - r.before.Acked
+	spins := redelivered >= sureRounds*r.mostMessages
+	return queues.Requeues{
+		Text: fmt.Sprintf("its consumers got messages again %s in the last %s, and acknowledged %s",
+			textfmt.Amount(redelivered, "time"), textfmt.Age(now.At.Sub(r.before.At)), textfmt.Number(acked)),
+		Repeated: spins || r.steps > 1,
+		Sure:     !wentOn && (spins && redelivered > acked || standsStill(samples)),
+	}
+}
+
+func latestRun(samples []management.Sample) (r run) {
+	for i := 1; i < len(samples); i++ {
+		switch before, s := samples[i-1], samples[i]; {
+		case s.Messages == 0, s.Redelivered < before.Redelivered: // the latter after a restart of the node
+			r = run{}
+		case hasRedelivered(before, s):
+			if r.steps == 0 {
+				r.before = before
+			}
+			r.steps++
+			r.last = s
+			r.mostMessages = max(r.mostMessages, s.Messages)
+		}
+	}
+	return r
+}
+
+// hasRedelivered ignores a look by basic.get.
+func hasRedelivered(before, s management.Sample) bool {
+	return s.Redelivered > before.Redelivered && s.Delivered > before.Delivered
+}
+
+// standsStill reports whether redeliveries have gone on since the last acknowledgement.
+func standsStill(samples []management.Sample) bool {
+	steps := 0
+	for i := len(samples) - 1; i > 0 && samples[i].Acked == samples[i-1].Acked; i-- {
+		if hasRedelivered(samples[i-1], samples[i]) {
+			steps++
+		}
+	}
+	return steps >= sureSteps
+}

@@ -1,0 +1,60 @@
+package main
+
+var parkingMutations = []mutation{
+	{
+		name: "park-kafka-without-copy", part: verbs,
+		harm: "Parking by hand commits past a record whose copy was refused.",
+		file: "broker/kafka/suspects_park.go",
+		from: "sendAll(copies); err != nil",
+		to:   "sendAll(copies); err != nil && false",
+		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/the_copy_is_refused",
+	},
+	{
+		name: "park-kafka-passes-earlier", part: verbs,
+		harm: "Parking a later record passes the earlier ones without a copy.",
+		file: "broker/kafka/suspects.go",
+		from: "Chosen: true, InWay:",
+		to:   "Chosen: r.Offset == last, InWay:",
+		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/records_before_the_culprit_get_copies/command",
+	},
+	{
+		name: "park-kafka-one-too-far", part: verbs,
+		harm: "Parking by hand also passes the next record.",
+		file: "broker/kafka/suspects_park.go",
+		from: "r.Offset+1",
+		to:   "r.Offset+2",
+		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/the_service_flows_and_gets_the_replay/command",
+	},
+	{
+		name: "park-jetstream-without-copy", part: verbs,
+		harm: "Parking by hand acknowledges a message whose copy was refused.",
+		file: "broker/jetstream/suspects.go",
+		from: "parts, n.parkedStream()); err != nil",
+		to:   "parts, n.parkedStream()); err != nil && false",
+		pkg:  "test/moves", test: "TestParkHazards/jetstream/nats/the_copy_is_refused",
+	},
+	{
+		name: "park-rabbitmq-without-copy", part: verbs,
+		harm: "Parking by hand removes a message whose copy was refused.",
+		file: "broker/rabbitmq/suspects_park.go",
+		from: "done: done",
+		to:   "done: func(error) { done(nil) }",
+		pkg:  "test/moves", test: "TestParkHazards/rabbitmq/rabbitmq4/the_copy_is_refused",
+	},
+	{
+		name: "park-stops-auto-delete", part: verbs,
+		harm: "A person is told to stop the last consumer of an auto-delete queue.",
+		file: "broker/rabbitmq/suspects.go",
+		from: "info.mayAutoDelete(s.Queue)",
+		to:   "info.mayAutoDelete(s.Queue) && false",
+		pkg:  "test/moves", test: "TestParkHazards/rabbitmq/rabbitmq4/a_stop_would_delete_the_queue/command",
+	},
+	{
+		name: "park-despite-refusal", part: verbs,
+		harm: "Parking by hand ignores the check, so a policy deletes the copy.",
+		file: "internal/operations/parking/parking.go",
+		from: "risk.Level == queues.Refuse",
+		to:   "false",
+		pkg:  "test/moves", test: "TestParkHazards/rabbitmq/rabbitmq4/a_policy_would_delete_the_copy/command",
+	},
+}

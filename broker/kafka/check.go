@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -23,7 +24,8 @@ func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declar
 		return nil, err
 	}
 	if declaration != nil {
-		exist, err := b.checkDeclare(ctx, src, *declaration)
+		warn := func(text string) { warnings = append(warnings, text) }
+		exist, err := b.checkDeclare(declarelog.With(ctx, declarelog.Log{Created: warn, Warning: warn}), src, *declaration)
 		if err != nil || !exist {
 			return nil, cmp.Or(err, b.checkJoin(ctx, src.group))
 		}
@@ -33,7 +35,7 @@ func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declar
 	if err != nil {
 		return nil, err
 	}
-	return topology.warnings, b.checkJoin(ctx, src.group)
+	return append(warnings, topology.warnings...), b.checkJoin(ctx, src.group)
 }
 
 // checkDeclare reports whether all topics of src exist already.

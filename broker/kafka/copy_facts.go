@@ -25,12 +25,40 @@ func (b *Broker) DescribeTarget(ctx context.Context, t *queues.Target) error {
 	if t.Detour || (source{topic: topic}).several() || b.names.kindOf(topic) != foreignTopic {
 		return nil
 	}
+	if err := b.describeReplayTopic(ctx, t); err != nil {
+		return err
+	}
+	topic = cmp.Or(t.ReplayTopic, topic)
 	settings, err := b.cluster.topicSettings(ctx, topic)
 	if err != nil {
 		return fmt.Errorf("a copy may replace a newer value if topic %s is compacted: %w", topic, err)
 	}
-	t.Compacted = retentionOf(settings).compacted
+	keeps := retentionOf(settings)
+	t.Compacted = keeps.compacted
+	if t.ReplayTopic != "" { // the retention of the source does not apply
+		t.TTL = nil
+		t.Retention = keeps.age > 0
+		if t.Retention {
+			t.TTL = &keeps.age
+		}
+	}
 	return nil
+}
+
+func (b *Broker) describeReplayTopic(ctx context.Context, t *queues.Target) error {
+	topic, group, isGroup := strings.Cut(t.Name, "/")
+	if !isGroup || t.ByExchange {
+		return nil
+	}
+	src := source{topic, group}
+	route, err := b.cluster.findReplayRoute(ctx, src)
+	t.ReplayTopic = route.topic
+	if err != nil {
+		t.ReplayTopic = src.replayTopic()
+	} else if route.topic != "" && route.unread == "" && t.Fanout == "" {
+		t.Others = append(slices.Clip(t.Others), "copies go to its replay topic "+route.topic+", and not to the other groups of "+topic)
+	}
+	return err
 }
 
 // DescribeBacklog is for Holdfast's own check before a pause.
@@ -132,17 +160,17 @@ func (i *copyInspector) rehashed(ctx context.Context, m *broker.Stored, target b
 		return false
 	}
 	to, err := i.copies.resolve(ctx, target)
-	if err != nil || to.kind != foreignTopic || len(to.partitions) < 2 {
+	if err != nil || to.kind != foreignTopic || len(to.partitions) < 2 || to.replayOf != "" {
 		return false
 	}
-	home := firstPartition(m.Message, restoreRecord(m), target)
-	return home.topic != to.name || home.index < 0 || int(home.index) >= len(to.partitions)
+	_, kept := to.partitionFor(firstPartition(m.Message, restoreRecord(m), target))
+	return !kept
 }
 
 func (i *copyInspector) superseded(ctx context.Context, m *broker.Stored, target broker.Target) (bool, error) {
 	key := keyOfCopy(m, target)
 	to, err := i.copies.resolve(ctx, target)
-	if key == nil || broker.Permanent(err) || to.kind != foreignTopic { // the copy itself reports a wrong target
+	if key == nil || broker.Permanent(err) || isAny(err, broker.ErrUnrouted) || to.kind != foreignTopic { // the copy itself reports a wrong target
 		return false, nil
 	}
 	if err != nil {

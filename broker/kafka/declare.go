@@ -132,8 +132,11 @@ func (b *Broker) firstOffsets(ctx context.Context, src source) (starts kadm.Offs
 		if err != nil {
 			return nil, err
 		}
-		if hasRun && slices.ContainsFunc(logs, func(p *partitionLog) bool { return p.to > p.from }) {
-			continue
+		if slices.ContainsFunc(logs, func(p *partitionLog) bool { return p.to > p.from }) {
+			if hasRun {
+				continue
+			}
+			b.warnOfOtherGroups(ctx, src.group, topic)
 		}
 		for _, p := range logs {
 			at := p.from
@@ -144,4 +147,17 @@ func (b *Broker) firstOffsets(ctx context.Context, src source) (starts kadm.Offs
 		}
 	}
 	return starts, nil
+}
+
+// warnOfOtherGroups is for a service that has mistaken the name of its group, and would repeat or skip records.
+func (b *Broker) warnOfOtherGroups(ctx context.Context, group, topic string) {
+	others, err := b.cluster.readers.otherGroups(ctx, group, topic)
+	if err == nil && len(slices.DeleteFunc(others, isConsoleGroup)) == 0 {
+		return
+	}
+	start := "at the first record"
+	if b.conf.Start == StartLatest {
+		start = "after the last record"
+	}
+	declarelog.Warnf(ctx, "group %q is new on topic %s, and starts %s. %s", group, topic, start, b.cluster.readers.beforeStartAdvice(ctx, group, []string{topic}))
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -15,11 +14,22 @@ import (
 
 // allCommits returns the offsets of each group that this user may describe. With an error it returns what it has read.
 func (c *cluster) allCommits(ctx context.Context) (map[string]kadm.OffsetResponses, error) {
+	groups, listErr := c.listGroups(ctx)
+	commits, err := c.commitsOf(ctx, groups)
+	return commits, cmp.Or(listErr, err)
+}
+
+func (c *cluster) listGroups(ctx context.Context) (kadm.ListedGroups, error) {
 	ctx, cancel := c.callContext(ctx)
 	defer cancel()
 	groups, err := c.admin.ListGroups(ctx)
-	err = classify("list the groups", err)
-	commits := map[string]kadm.OffsetResponses{}
+	return groups, classify("list the groups", err)
+}
+
+func (c *cluster) commitsOf(ctx context.Context, groups kadm.ListedGroups) (commits map[string]kadm.OffsetResponses, err error) {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	commits = map[string]kadm.OffsetResponses{}
 	for group, offsets := range c.admin.FetchManyOffsets(ctx, groups.Groups()...) {
 		commits[group] = offsets.Fetched
 		if !errors.Is(offsets.Err, kerr.GroupIDNotFound) && !isDenied(offsets.Err) {
@@ -40,27 +50,18 @@ func (c *cluster) onlyCommits(ctx context.Context, group string) bool {
 	return err == nil && described[group].State == "Empty" && described[group].ProtocolType == ""
 }
 
-// Sources lists each TOPIC/GROUP that has offsets, and */GROUP for a list. It leaves out Holdfast's own topics, and those to which another
-// client's running group no longer subscribes. Kafka hides the groups that this user may not describe. If only a part of
+// Sources lists each TOPIC/GROUP that has offsets or members, and */GROUP for a list. It leaves out Holdfast's own topics, replay topics, and
+// those to which another client's running group no longer subscribes. Kafka hides the groups that this user may not describe. If only a part of
 // the search fails, it returns queues and an error.
 func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
-	commits, err := b.cluster.allCommits(ctx)
-	for group, topics := range commits {
-		if isConsoleGroup(group) {
-			continue
-		}
-		members, _ := b.cluster.describeMembers(ctx, group) // a survey reports the error
-		subscribed := slices.ContainsFunc(members, func(m memberInfo) bool { return len(m.topics) > 0 })
-		listRetry := b.names.topic(source{groupTopics, group}, retryTopic)
-		for topic := range topics {
-			src := source{topic, group}
-			alone := topics[b.names.topic(src, retryTopic)] != nil
-			switch {
-			case topic == listRetry:
-				queues = append(queues, src.wholeGroup().String())
-			case b.names.kindOf(topic) != foreignTopic, hasCopiesFor(topic, group, topics):
-			case !alone && (topics[listRetry] != nil || subscribed && !members.include(topic)):
-			default:
+	existing, err := b.cluster.listTopics(ctx) // a member may subscribe to any name
+	if err != nil {
+		return nil, err
+	}
+	readers, err := b.cluster.allReaders(ctx)
+	for group, r := range readers {
+		for _, src := range b.names.sourcesOf(group, r) {
+			if !isConsoleGroup(group) && (src.several() || existing.Has(src.topic)) {
 				queues = append(queues, src.String())
 			}
 		}
@@ -69,9 +70,29 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 	return queues, err
 }
 
+func (n names) sourcesOf(group string, r reader) (sources []source) {
+	topics := r.topics()
+	subscribed := slices.ContainsFunc(r.members, func(m memberInfo) bool { return len(m.topics) > 0 })
+	listRetry := n.topic(source{groupTopics, group}, retryTopic)
+	for _, topic := range topics {
+		src := source{topic, group}
+		alone := slices.Contains(topics, n.topic(src, retryTopic))
+		switch {
+		case topic == listRetry:
+			sources = append(sources, src.wholeGroup())
+		case n.kindOf(topic) != foreignTopic, hasCopiesFor(topic, group, topics):
+		case !alone && src.isReplayTopic():
+		case !alone && (slices.Contains(topics, listRetry) || subscribed && !r.members.include(topic)):
+		default:
+			sources = append(sources, src)
+		}
+	}
+	return sources
+}
+
 // hasCopiesFor reports whether topic is Holdfast's in any namespace, for one of the group's topics.
-func hasCopiesFor(topic, group string, topics kadm.OffsetResponses) bool {
-	for _, other := range append(slices.Collect(maps.Keys(topics)), groupTopics) {
+func hasCopiesFor(topic, group string, topics []string) bool {
+	for _, other := range append(slices.Clip(topics), groupTopics) {
 		for _, kind := range ownKinds {
 			if strings.HasSuffix(topic, string(kind)) && strings.HasSuffix(topic, names{}.topic(source{other, group}, kind)) {
 				return true

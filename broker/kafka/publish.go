@@ -13,13 +13,15 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // Publish implements [broker.Publisher]. A target's Exchange is a topic, and its Key is the record's key, unless m has an
 // ordering key of its own.
 //
 // A record for the queue TOPIC/GROUP goes to the group's retry topic. If Holdfast has never consumed that queue, it goes
-// to TOPIC, where all groups get it. If the group has gone back to another client, the error is [broker.ErrUnrouted].
+// to TOPIC.replay.GROUP if the group reads that, or else to TOPIC, where all groups get it.
+// If the group has gone back to another client, the error is [broker.ErrUnrouted].
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
 	send, end := b.PublishMany(ctx)
 	defer end()
@@ -65,6 +67,9 @@ type destination struct {
 
 	// sources are the topics to which its records may belong, if it is the retry topic for a list.
 	sources []string
+
+	// replayOf is the source for which it takes copies, if it is a replay topic.
+	replayOf string
 }
 
 // withHome tells a list's members to which of their topics r belongs. m is the message from which it was made.
@@ -94,10 +99,20 @@ func (d destination) address(r record) *kgo.Record {
 // addressAt keeps a copy in the partition that its original had in d. Its producer may not hash keys as we do.
 func (d destination) addressAt(r record, home partitionID) *kgo.Record {
 	out := d.address(r)
-	if d.kind == foreignTopic && home.topic == d.name && home.index >= 0 && int(home.index) < len(d.partitions) {
-		out.Partition = home.index
+	if partition, kept := d.partitionFor(home); kept {
+		out.Partition = partition
 	}
 	return out
+}
+
+func (d destination) partitionFor(home partitionID) (partition int32, kept bool) {
+	switch {
+	case d.kind != foreignTopic, home.index < 0, len(d.partitions) == 0:
+		return 0, false
+	case d.replayOf != "" && home.topic == d.replayOf: // it may have fewer partitions
+		return home.index % int32(len(d.partitions)), true
+	}
+	return home.index, home.topic == d.name && int(home.index) < len(d.partitions)
 }
 
 func (c *cluster) resolveTarget(ctx context.Context, t broker.Target) (to destination, err error) {
@@ -112,6 +127,9 @@ func (c *cluster) resolveTarget(ctx context.Context, t broker.Target) (to destin
 	if err == nil {
 		to, err = c.findDestination(ctx, topic)
 		to.sources = sources
+	}
+	if topic == queuename.ReplayTopic(t.Queue) {
+		to.replayOf, _, _ = strings.Cut(t.Queue, "/")
 	}
 	if errors.Is(err, broker.ErrMissing) {
 		err = fmt.Errorf("%w: %w", broker.ErrUnrouted, err)
@@ -138,27 +156,28 @@ func (c *cluster) topicForGroup(ctx context.Context, queue string) (topic string
 		sources, err = c.topicsOf(ctx, src.wholeGroup())
 		return c.names.topic(src, retryTopic), append([]string{}, sources...), err
 	}
-	own, err := c.describeTopics(ctx, c.names.topic(src, retryTopic), c.names.topic(src, parkedTopic), c.names.topic(src.wholeGroup(), retryTopic))
+	own, err := c.describeTopics(ctx, c.names.topic(src, retryTopic), c.names.topic(src, holdTopic), c.names.topic(src.wholeGroup(), retryTopic))
 	if err != nil {
 		return "", nil, err
 	}
-	retry, parked, listRetry := own[0], own[1], own[2]
+	retry, hold, listRetry := own[0], own[1], own[2] // a parked topic proves nothing: a person may have parked by hand
 	if isAbsent(retry.err) && listRetry.err == nil {
 		commits, err := c.groupOffsets(ctx, src.group)
 		if err != nil || len(commits[src.topic]) > 0 {
 			return listRetry.name, []string{src.topic}, err
 		}
 	}
-	if !errors.Is(retry.err, broker.ErrMissing) || parked.err == nil {
+	if !errors.Is(retry.err, broker.ErrMissing) || hold.err == nil {
 		return retry.name, nil, nil
 	}
-	return src.topic, nil, c.checkOtherClient(ctx, src)
+	topic, err = c.topicForOtherClient(ctx, src)
+	return topic, nil, err
 }
 
 // checkOtherClient returns an error unless a group without topics in our namespace reads its source, and without Holdfast.
 func (c *cluster) checkOtherClient(ctx context.Context, src source) error {
-	group, err := c.describeSource(ctx, src)
-	if err == nil && !group.hasCommits(src.topic) {
+	group, err := c.describeQueue(ctx, src)
+	if err == nil && !group.hasCommits(src.topic) && group.subscriber == nil {
 		err = fmt.Errorf("kafka: group %q has never read topic %s: %w", src.group, src.topic, broker.ErrMissing)
 	}
 	for topic := range group.commits {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// readerIndex says which groups have offsets on each topic. Kafka can only be asked the other way round.
+// readerIndex says which groups read each topic. Kafka can only be asked the other way round.
 type readerIndex struct {
 	cluster *cluster
 
@@ -19,7 +19,7 @@ type readerIndex struct {
 	err     error // why byTopic may lack groups
 }
 
-// otherGroups returns the sorted groups beside own that have offsets on any of the topics. With an error there may be more.
+// otherGroups returns the sorted groups beside own that read any of the topics. With an error there may be more.
 func (x *readerIndex) otherGroups(ctx context.Context, own string, topics ...string) (groups []string, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -34,12 +34,12 @@ func (x *readerIndex) otherGroups(ctx context.Context, own string, topics ...str
 }
 
 func (x *readerIndex) read(ctx context.Context) {
-	commits, err := x.cluster.allCommits(ctx)
+	readers, err := x.cluster.allReaders(ctx)
 	x.readAt = time.Now()
 	x.err = err
 	x.byTopic = map[string][]string{}
-	for group, offsets := range commits {
-		for topic := range offsets {
+	for group, r := range readers {
+		for _, topic := range r.topics() {
 			x.byTopic[topic] = append(x.byTopic[topic], group)
 		}
 	}
@@ -72,7 +72,7 @@ func (x *readerIndex) beforeStartAdvice(ctx context.Context, own string, topics 
 	}
 	var sentences []string
 	if groups := slices.Concat(similar, rest); len(groups) > 0 {
-		sentences = append(sentences, "These groups have offsets there: "+nameGroups(groups)+". If one is this service's, use that name to go on where it stopped.")
+		sentences = append(sentences, "These groups have offsets or members there: "+nameGroups(groups)+". If one is this service's, use that name to go on where it stopped.")
 	}
 	if err != nil {
 		sentences = append(sentences, fmt.Sprintf("Holdfast could not look at all other groups (%v), so check the group's name first.", err))

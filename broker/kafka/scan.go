@@ -34,9 +34,9 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	case err != nil:
 	case q.group != nil:
 		d.Detour = q.detour
-		d.Unread = q.unread
+		d.Unread = cmp.Or(q.unread, q.replay.unread)
 		if !d.Detour && !q.group.several() {
-			d.Fanout = b.cluster.readers.otherReaders(ctx, q.group.source)
+			d.Fanout = b.cluster.readers.fanout(ctx, q.group.source, q.replay)
 		}
 	case b.names.kindOf(queue) == foreignTopic:
 		d.Blind = true

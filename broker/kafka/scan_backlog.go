@@ -27,6 +27,7 @@ type backlog struct {
 	detour    bool   // there is a retry topic
 	unread    string // see unreadRetries
 	idle      bool   // no member reads the retry topic
+	replay    replayRoute
 }
 
 func (b *Broker) backlogOf(ctx context.Context, queue string) (*backlog, error) {
@@ -49,13 +50,16 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 	if err != nil {
 		return nil, err
 	}
-	group, err := b.cluster.describeSource(ctx, src)
+	group, err := b.cluster.describeQueue(ctx, src)
 	if err != nil {
 		return nil, err
 	}
 	members, err := b.cluster.describeMembers(ctx, src.group)
 	if err != nil {
 		return nil, err
+	}
+	if group.isShareGroup() {
+		members = group.subscriber.members
 	}
 	q := &backlog{queue: queue, group: &group, members: members}
 	for _, topic := range group.topicNames() {
@@ -68,7 +72,10 @@ func (b *Broker) groupBacklog(ctx context.Context, queue string) (*backlog, erro
 		}
 		q.logs = append(q.logs, logs...)
 	}
-	return q, b.addDueCopies(ctx, q)
+	if err := b.addDueCopies(ctx, q); err != nil {
+		return q, err
+	}
+	return q, b.addReplayTopic(ctx, q)
 }
 
 // addDueCopies adds the group's retry topic to the logs of its source, and leaves out what is settled.

@@ -108,7 +108,13 @@ func (n names) keepsFailuresOf(name, queue string) bool {
 		return name == n.place(queue, kind)
 	}
 	topic, group, _ := strings.Cut(queue, "/")
-	return queuename.NamedAfter(name, topic) || queuename.NamedAfter(name, topic+"."+group) // the second is Spring Cloud Stream's
+	namedAfter := func(topic string) bool {
+		return queuename.NamedAfter(name, topic) || queuename.NamedAfter(name, topic+"."+group) // the second is Spring Cloud Stream's
+	}
+	if group == "" {
+		return namedAfter(topic) || queuename.BeforeReplayTopic(queuename.Source(name)) == topic
+	}
+	return namedAfter(topic) || namedAfter(queuename.ReplayTopic(queue))
 }
 
 // namedAfterGroupOf reports whether a dead-letter topic is that of one group of topic, as orders.billing.dlt is.
@@ -124,6 +130,9 @@ func namedAfterGroupOf(name, topic string, exists func(topic string) bool) bool 
 func (n names) sourceByName(name string, exists func(topic string) bool) string {
 	if src, known := n.sourceOfOwn(name); known {
 		return src.topic + "/" + src.group
+	}
+	if topic := queuename.BeforeReplayTopic(queuename.Source(name)); exists(topic) {
+		return topic
 	}
 	if topic := queuename.Source(name); exists(topic) {
 		return topic

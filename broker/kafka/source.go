@@ -18,7 +18,11 @@ type sourceInfo struct {
 	source
 	topics  []topicInfo          // one, unless the queue has several
 	commits kadm.OffsetResponses // of the group, on all its topics
+
+	subscriber *reader // only if describeQueue has found a reader without a consumer's commits on the topic
 }
+
+func (s sourceInfo) isShareGroup() bool { return s.subscriber != nil && s.subscriber.share }
 
 // ledger returns the group's ledger of a partition.
 func (s sourceInfo) ledger(topic string, partition int32) ledger {
@@ -41,12 +45,17 @@ func (c *cluster) describeSource(ctx context.Context, src source) (sourceInfo, e
 	if err != nil {
 		return found, err
 	}
+	return found, c.checkHasStart(ctx, found)
+}
+
+func (c *cluster) checkHasStart(ctx context.Context, found sourceInfo) error {
+	src := found.source
 	hasRun := found.hasCommits(c.names.topic(src, retryTopic))
 	if !hasRun && !slices.ContainsFunc(found.topicNames(), found.hasCommits) && c.conf.Start == "" && !c.isDeclared(src) {
-		return found, fmt.Errorf("kafka: queue %v: the group has no offsets on this topic. %s If the group is new, or its offsets have expired, "+
+		return fmt.Errorf("kafka: queue %v: the group has no offsets on this topic. %s If the group is new, or its offsets have expired, "+
 			"add start=earliest or start=latest to the URL: %w", src, c.readers.beforeStartAdvice(ctx, src.group, found.topicNames()), broker.ErrMissing)
 	}
-	return found, nil
+	return nil
 }
 
 // lookUpSource finds the topics of a queue and the offsets of its group. With an error, it returns the topics' names if it has them.

@@ -25,7 +25,7 @@ const (
 	surveyConcurrency = 8
 )
 
-// Survey implements [broker.Surveyor]. A queue is TOPIC/GROUP or a dead-letter topic. If a group is more than five minutes
+// Survey implements [broker.Surveyor]. A queue is TOPIC/GROUP or a dead-letter topic. If a group is far
 // behind, Survey watches its offsets for up to six seconds, to tell a stuck partition from a slow one.
 func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, error) {
 	if err := b.Login(ctx); err != nil {
@@ -67,7 +67,7 @@ type queueSurvey struct {
 	broker  *Broker
 	group   *sourceInfo
 	ready   []*partitionLog // those that Ready counts
-	late    []partitionHead // older than stuckAge, although the group has members
+	late    []partitionHead // old, although the group has members
 	trouble []string
 
 	members groupMembers
@@ -111,6 +111,10 @@ func (s *queueSurvey) examine(ctx context.Context) error {
 	s.Detour = q.detour
 	s.Unread = q.unread
 	s.OtherClient = !q.detour || q.unread != ""
+	if s.group.isShareGroup() {
+		s.examineShareGroup(ctx)
+		return nil
+	}
 	s.ready = slices.Clone(q.logs)
 	logs := slices.DeleteFunc(q.logs, func(p *partitionLog) bool { return p.kind != foreignTopic })
 	s.known("the age of waiting records", s.examineHeads(ctx, logs))
@@ -151,8 +155,15 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 		if err != nil {
 			return err
 		}
+		_, committed := s.group.commits.Lookup(p.topic, p.partition)
+		if s.OtherClient && committed && head.age > s.Oldest {
+			s.Next = s.describeHead(head)
+		}
 		late := head.age > stuckAge && s.Consumers > 0
-		if _, committed := s.group.commits.Lookup(p.topic, p.partition); late && !committed {
+		if !late && committed && s.OtherClient && s.Consumers > 0 && head.age > 2*suspectAge {
+			s.late = append(s.late, head)
+		}
+		if late && !committed {
 			uncommitted++
 			continue
 		}
@@ -190,14 +201,18 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 			return
 		}
 		surveys = slices.DeleteFunc(surveys, func(s *queueSurvey) bool {
-			now, err := s.broker.cluster.describeSource(ctx, s.group.source)
+			now, err := s.broker.cluster.describeQueue(ctx, s.group.source)
 			s.late = slices.DeleteFunc(s.late, func(h partitionHead) bool { return now.ledger(h.topic, h.index).lowest() > h.offset })
 			return !s.known("stuck partitions", err) || len(s.late) == 0
 		})
 	}
 	for _, s := range surveys {
 		for _, h := range s.late {
-			text := fmt.Sprintf("%s stays at offset %d, whose record is %s old", s.namePartition(h.partitionID), h.offset, textfmt.Age(h.age))
+			text := s.describeHead(h)
+			if h.age <= stuckAge {
+				s.Unknown = append(s.Unknown, "whether a record blocks it: "+text+". To watch longer: holdfast park --dry-run --observe 1m "+textfmt.ShellOperands(s.Queue))
+				continue
+			}
 			if owner := s.members.ownerOf(h.partitionID); owner != "" {
 				text += "; its owner is " + owner
 			}
@@ -206,8 +221,12 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 	}
 }
 
+func (s *queueSurvey) describeHead(h partitionHead) string {
+	return fmt.Sprintf("%s stays at offset %d, whose record is %s old", s.namePartition(h.partitionID), h.offset, textfmt.Age(h.age))
+}
+
 func (s *queueSurvey) namePartition(id partitionID) string {
-	if s.group.several() {
+	if id.topic != s.group.topic {
 		return fmt.Sprintf("partition %d of topic %s", id.index, id.topic)
 	}
 	return fmt.Sprintf("partition %d", id.index)

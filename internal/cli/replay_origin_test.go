@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -23,4 +25,45 @@ func TestReplay_wants_a_claimed_queue_confirmed(t *testing.T) {
 		f.want(f.run(append(replay, confirm...)...), cmdutil.ExitOK, "replayed 1")
 		f.wantDepth("billing", 1)
 	}
+}
+
+func (f *fake) claimQueues(place string, queues ...string) {
+	for _, queue := range queues {
+		f.DeclareQueue(queue)
+		m := &broker.Message{ID: queue, Headers: map[string]any{"NServiceBus.FailedQ": queue, "NServiceBus.ExceptionInfo.Message": "declined"}}
+		if err := f.Publish(f.t.Context(), broker.Target{Queue: place}, m); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+}
+
+func TestReplay_asks_about_each_claimed_queue(t *testing.T) {
+	f := newFake(t).terminal()
+	f.claimQueues("orders.dlq", "admin", "billing")
+	f.want(f.run("replay", "orders.dlq", "--dry-run"), cmdutil.ExitOK, `"admin"`, `"billing"`, "would replay 2")
+	f.env.Stdin = iotest.OneByteReader(strings.NewReader("n\ny\ny\n"))
+	f.want(f.run("replay", "orders.dlq"), cmdutil.ExitIncomplete, `Is "admin" the right queue?`, "replayed 1, kept 1")
+	f.wantDepth("admin", 0)
+	f.wantDepth("billing", 1)
+}
+
+func TestReplay_takes_no_blind_yes_for_a_claimed_queue(t *testing.T) {
+	for _, f := range []*fake{newFake(t), newFake(t).terminal()} {
+		f.claimQueues("orders.dlq", "admin")
+		f.want(f.run("replay", "orders.dlq", "--yes", "--dry-run"), cmdutil.ExitOK, "would replay 0")
+		f.want(f.run("replay", "orders.dlq", "--yes"), cmdutil.ExitIncomplete, "--from orders.dlq admin")
+		f.wantDepth("admin", 0)
+	}
+}
+
+func TestReplay_asks_about_the_claimed_queues_of_stored_messages(t *testing.T) {
+	o := newStoreFixture(t)
+	o.claimQueues("orders.dlq", "admin", "billing")
+	o.drainOnce("orders.dlq")
+	o.must(o.store.CatchUp(t.Context()))
+	o.serve("orders.dlq")
+	o.terminal().env.Stdin = iotest.OneByteReader(strings.NewReader("n\ny\ny\n"))
+	o.runLine("replay orders.dlq --why fixed", cmdutil.ExitIncomplete, `Is "admin" the right queue?`, "not confirmed")
+	o.waitUntil("peek --from billing --no-store", "1 of 1")
+	o.wantDepth("admin", 0)
 }

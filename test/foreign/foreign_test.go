@@ -179,12 +179,7 @@ func start(t *testing.T, service service) *fixture {
 	home := installed(t, service.language)
 	r := testenv.Need(t, "rabbitmq4")
 	url := r.VHost(t)
-	vhost := path.Base(url)
-	r.Management(t, http.MethodPut, "/api/queues/"+vhost+"/dead", map[string]any{"durable": true}, nil)
-	r.Management(t, http.MethodPut, "/api/policies/"+vhost+"/dead", map[string]any{
-		"pattern": "^orders", "apply-to": "queues",
-		"definition": map[string]any{"dead-letter-exchange": "", "dead-letter-routing-key": "dead"},
-	}, nil)
+	addDeadLetterQueue(t, r, path.Base(url))
 	b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: url})
 	if err != nil {
 		t.Fatal(err)
@@ -201,10 +196,20 @@ func start(t *testing.T, service service) *fixture {
 	return s
 }
 
+func addDeadLetterQueue(t *testing.T, r testenv.RabbitMQ, vhost string) {
+	r.Management(t, http.MethodPut, "/api/queues/"+vhost+"/dead", map[string]any{"durable": true}, nil)
+	r.Management(t, http.MethodPut, "/api/policies/"+vhost+"/dead", map[string]any{
+		"pattern": "^orders", "apply-to": "queues",
+		"definition": map[string]any{"dead-letter-exchange": "", "dead-letter-routing-key": "dead"},
+	}, nil)
+}
+
 // installed returns the folder with the services of a language, or skips the test.
-func installed(t *testing.T, language string) string {
+func installed(t *testing.T, language string, env ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", language).Output()
+	where := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", language)
+	where.Env = append(os.Environ(), env...)
+	out, err := where.Output()
 	home := strings.TrimSpace(string(out))
 	if _, missing := os.Stat(home); cmp.Or(err, missing) != nil {
 		testenv.Skip(t, "libraries for "+language, "they are not in the cache (scripts/libraries)")

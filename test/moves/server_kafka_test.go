@@ -114,7 +114,7 @@ func (k *kafka) count(queue, body string) (n int) {
 	var left int64
 	k.ends(k.topics()...).Each(func(end kadm.ListedOffset) {
 		taken, _ := k.taken.Lookup(end.Topic, end.Partition)
-		if end.Offset == taken.Offset || end.Topic != logOf(queue) && !strings.Contains(end.Topic, "."+logOf(queue)) {
+		if end.Offset == taken.Offset || !k.belongsTo(end.Topic, queue) {
 			return
 		}
 		if from[end.Topic] == nil {

@@ -41,6 +41,7 @@ type site struct {
 	failed  int      // how many wait
 
 	toQueue  string
+	copiesIn string // where the copies arrive, if not in their queue
 	change   string // what --set takes
 	noYes    bool
 	accepted []string

@@ -83,7 +83,8 @@ func (s *site) target() string {
 // Each dry run must have foreseen that.
 func (s *site) wantMove(n int, texts ...string) {
 	s.Helper()
-	before := s.server.count(s.target(), failedBody)
+	where := cmp.Or(s.copiesIn, s.target())
+	before := s.server.count(where, failedBody)
 	s.dryRuns = map[string]int{}
 	said := entryPoints[s.entry](s)
 	s.Log(said)
@@ -92,8 +93,8 @@ func (s *site) wantMove(n int, texts ...string) {
 			s.Errorf("it does not say %q", text)
 		}
 	}
-	if got := s.server.count(s.target(), failedBody); got != n {
-		s.Fatalf("%s has %d of the failed messages, not %d", s.target(), got, n)
+	if got := s.server.count(where, failedBody); got != n {
+		s.Fatalf("%s has %d of the failed messages, not %d", where, got, n)
 	}
 	for name, would := range s.dryRuns {
 		if would != (n-before)*max(s.lettersPerCopy, 1) {

@@ -24,6 +24,8 @@ var mutations = slices.Concat(
 	driverMutations,
 	commandMutations,
 	copyMutations,
+	replayTargetMutations,
+	parkingMutations,
 	outboxMutations,
 	inboxMutations,
 	failureStoreMutations,
@@ -31,5 +33,6 @@ var mutations = slices.Concat(
 	deliveryMutations,
 	postgresMutations,
 	sqliteMutations,
+	programMutations,
 	packageMutations,
 )

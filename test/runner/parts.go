@@ -231,7 +231,7 @@ var parts = []part{
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/moves"},
 	}},
-	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony", "kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},
 		{packages: "./test/bodies"},
 		{dir: "test/neighbours", packages: "./..."},

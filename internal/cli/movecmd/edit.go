@@ -56,10 +56,11 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 			}
 			return f.location.WithQueue(ctx, r, &args[0], func(b app.Broker) error {
 				if args[0] == "" && f.toQueue == "" {
-					args[0] = f.location.SourceByName(ctx, f.location.From)
-					if args[0] == "" {
-						return cmdutil.Usagef("which queue should get the message? Name it with --to-queue")
+					source, err := f.location.SourceOfLetter(ctx, args[1])
+					if err != nil {
+						return err
 					}
+					args[0] = source
 				}
 				flags := slices.Concat([]string{"--edit"}, f.changes.Args(), cmdutil.ReplayFlagArgs(f.action().Request))
 				if done, err := f.location.Broker.RedirectToPlan(ctx, queuesession.MoveRequest{Queues: args[:1], Selector: queuesession.Selector{IDs: args[1:]}, NamedQueuesOnly: f.toQueue == "", PlanArgs: flags, Action: f.action()}); done || err != nil {

@@ -119,6 +119,7 @@ func (f *replayFlags) moveRequest(queues []string) queuesession.MoveRequest {
 		Queue: f.toQueue, RefuseKeys: f.refuseKeys, AcceptOrigin: f.acceptOrigin, Malformed: f.malformed, Expiration: triage.Expiration(f.expiration),
 		RetryPermitted: f.retryPermitted, Kind: failures.Replay, Rate: f.rate, AcceptRisks: f.acceptRisks, Changes: f.changes,
 	}}
+	w.ConfirmsOrigins = f.confirmsOrigins(queues)
 	w.PlanArgs = slices.Concat(cmdutil.FlagArgs("rate", render.UnlessZero("", f.rate)), cmdutil.ReplayFlagArgs(w.Action.Request), f.changes.Args())
 	if f.to == string(triage.RouteOrigin) {
 		w.NoPlanReason = "a plan sends to queues only: leave out --to origin, or use holdfast store give-back first"
@@ -127,6 +128,11 @@ func (f *replayFlags) moveRequest(queues []string) queuesession.MoveRequest {
 		w.NoPlanReason = "a plan has no --remove-header: give --remove header.NAME, or name the header under headers.remove in the file of serve"
 	}
 	return w
+}
+
+// confirmsOrigins reports whether the messages alone choose their queues.
+func (f *replayFlags) confirmsOrigins(named []string) bool {
+	return len(named) == 0 && f.toQueue == "" && !f.acceptOrigin && f.to == string(triage.RouteQueue)
 }
 
 // followUpCommand returns the command that lists the copies that failed again. Their queue depends on
@@ -220,6 +226,9 @@ func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app
 	run := &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: at.Queue}, options: o, dryRun: f.dryRun, targets: targetCounts{}, gate: gate, counts: map[string]int{}}
 	run.fansOut = o.Route == triage.RouteOrigin
 	err := run.resolveDestinations(ctx, b, at)
+	if f.confirmsOrigins(o.Named) {
+		run.options.Named = f.location.ConfirmOrigins(ctx, r, at.Queue, run.destinations, f.dryRun)
+	}
 	for _, to := range run.destinations {
 		proof.addQueues(b, at.Place, to)
 		parked, _ := b.ParkedPlace(to)

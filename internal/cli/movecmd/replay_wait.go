@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -60,7 +61,11 @@ type replayResultsLine struct {
 // addQueues records where copies that were replayed from place to queue may end up if they fail again.
 func (p *replayWatcher) addQueues(b broker.Places, place triage.Place, queue string) {
 	parked, _ := b.ParkedPlace(queue)
-	for _, where := range []string{parked, place.Queue} {
+	places := []string{parked, place.Queue}
+	if queuesession.OnKafka(p.Runtime) {
+		places = append(places, queuename.AfterReplayTopic(place.Queue, queue))
+	}
+	for _, where := range places {
 		if !slices.Contains(p.queues, where) {
 			p.queues = append(p.queues, where)
 		}

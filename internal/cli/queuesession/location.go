@@ -43,7 +43,8 @@ type Location struct {
 
 	InfersGroup bool // a topic stands for its only group that has dead letters
 
-	duplicates DuplicateQueues // among the messages that were found without a name
+	duplicates DuplicateQueues       // among the messages that were found without a name
+	claims     map[claimedOrigin]int // how many of those messages make each
 
 	ReadOnly bool // the command leaves all messages where they are
 

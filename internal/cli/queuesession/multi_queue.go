@@ -109,6 +109,7 @@ func (f *Location) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.
 	if !depth.Empty() {
 		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Name}, triage.ListOptions{Select: pick, Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {
 			sources[triage.Source(m)]++
+			f.countClaim(w.Name, m)
 			if LacksFailureRecord(m) {
 				doubtful++
 			} else if f.From == "" {

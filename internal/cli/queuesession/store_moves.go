@@ -20,6 +20,7 @@ type MoveRequest struct {
 	Queues          []string
 	Selector        Selector
 	NamedQueuesOnly bool           // it would refuse the messages of other queues than the named ones
+	ConfirmsOrigins bool           // a person may confirm the queues that only headers name
 	PlanArgs        []string       // of the plan that does the same
 	ExportFile      string         // must have the messages before they are discarded
 	NoPlanReason    string         // why no plan does
@@ -67,12 +68,20 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	if err != nil || len(places) == 0 {
 		return false, err
 	}
+	partial, err := v.confirmStoredOrigins(ctx, places, selection, &w)
+	if err != nil {
+		return false, err
+	}
 	numbers, err := v.selectedNumbers(ctx, places, selection, w)
 	if err != nil || len(numbers) == 0 && !named {
 		return false, err
 	}
 	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
-	return v.runOrAdvise(ctx, w, f, text, others)
+	done, err = v.runOrAdvise(ctx, w, f, text, others)
+	if err == nil && partial {
+		err = cmdutil.Incomplete("this leaves out the messages whose queue is not known, or not confirmed")
+	}
+	return done, err
 }
 
 // runOrAdvise takes the results of equivalentPlan. others says that some of the command's queues are not in the store.

@@ -237,7 +237,11 @@ var shareGroup = library{
 			Error: h.last(shareErrors + "message"), Attempts: h.count(shareErrors + "delivery.count"),
 		}, h.has(shareErrors + "topic")
 	},
-	claimOfLetter: kafkaClaim(func(h table) KafkaSource { return decimalSource(h, shareErrors) }),
+	claimOfLetter: func(l DeadLetter) Claim {
+		c := decimalSource(l.Headers, shareErrors).claim(l)
+		c.named = c.Moved && l.Queue == "dlq."+c.topic // the prefix that Kafka demands by default
+		return c
+	},
 }
 
 func shareGroupRefusal(l DeadLetter) string {

@@ -64,7 +64,7 @@ func Origin(l DeadLetter) (found Claim) {
 	if found == (Claim{}) && isWrapper(l) {
 		found = readWrapper(l).claim()
 	}
-	found = customClaim(found, l).OnKafka(l)
+	found = customClaim(found, l).OnKafka(l).withoutReplayTopic(l)
 	if max(len(found.Queue), len(found.Exchange)) > MaxRoute || len(found.Key) > MaxRoute && found.Key != l.Key {
 		return Claim{Moved: found.Moved}.OnKafka(l) // a copy with such a route would end the whole replay
 	}

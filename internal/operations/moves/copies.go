@@ -177,12 +177,13 @@ func (c *copyTracker) add(m *broker.Stored, t *target) {
 		return
 	}
 	id, topic := originalOf(m)
-	if to, _, _ := strings.Cut(t.Name, "/"); id == "" || topic != "" && (t.Detour || to != topic) { // no other group gets it
+	if to, _, _ := strings.Cut(t.Name, "/"); id == "" || topic != "" && (t.Detour || t.ReplayTopic != "" || to != topic) { // no other group gets it
 		return
 	}
 	c.record(id, m.Queue, topic)
 	if topic != "" {
 		c.sweep[m.Queue] = true
+		t.reachedOthers = true
 	}
 }
 

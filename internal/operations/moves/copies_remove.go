@@ -37,6 +37,9 @@ func (g *Gate) RemoveCopies(ctx context.Context) (removed map[string]int, all er
 	}
 	ctx, stop := wait.GracePeriod(ctx, removalGrace)
 	defer stop()
+	if err := g.checkOthersWereReached(ctx); err != nil {
+		return nil, err
+	}
 	all = c.addDeadLetterTopics(ctx)
 	removed = map[string]int{}
 	for _, queue := range slices.Sorted(maps.Keys(c.sweep)) {
@@ -53,6 +56,23 @@ func (g *Gate) RemoveCopies(ctx context.Context) (removed map[string]int, all er
 		}
 	}
 	return removed, all
+}
+
+// checkOthersWereReached is for a service that begins to read its replay topic during a move.
+func (g *Gate) checkOthersWereReached(ctx context.Context) error {
+	describer, can := g.Driver.(queues.TargetDescriber)
+	for _, t := range g.targets {
+		if !can || !t.reachedOthers {
+			continue
+		}
+		now := queues.Target{Name: t.Name, ByExchange: g.ToOrigin}
+		_ = describer.DescribeTarget(ctx, &now) // in doubt, it names the replay topic
+		if now.ReplayTopic != "" {
+			g.ForgetSent()
+			return fmt.Errorf("some copies may have gone to topic %s, so other groups keep their dead letters of the same records", now.ReplayTopic)
+		}
+	}
+	return nil
 }
 
 // addDeadLetterTopics finds where other groups keep their letters.

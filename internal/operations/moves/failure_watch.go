@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -81,6 +82,9 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 
 func (w *failureWatch) start(driver queues.Counter, t *target, from string) {
 	names := append([]string{from, parkedQueue(driver, t)}, t.DeadLetters...)
+	if t.ReplayTopic != "" {
+		names = append(names, queuename.AfterReplayTopic(from, t.Name))
+	}
 	w.depths = map[string]depthHistory{}
 	for _, name := range names {
 		if name != "" && name != t.Name {

@@ -70,6 +70,8 @@ type target struct {
 	kind queues.Kind
 	ours bool
 
+	reachedOthers bool // a copy for it counts for every group of its topic
+
 	expected, admitted int64
 	seen, seenBytes    int64
 	failures           failureWatch

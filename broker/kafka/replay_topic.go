@@ -1,0 +1,105 @@
+package kafka
+
+// A group on another client reads none of Holdfast's topics, and a copy in its source reaches every group. So its service
+// may subscribe to a replay topic beside the source. The service owns that topic, which has plain records.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+func (s source) replayTopic() string { return queuename.ReplayTopic(s.String()) }
+
+func (s source) isReplayTopic() bool { return queuename.WithoutReplayTopic(s.String()) != s.String() }
+
+// replayRoute says how copies reach a group on another client. The zero value stands for its source.
+type replayRoute struct {
+	topic  string
+	unread string // why a copy in topic might never be read, or ""
+}
+
+// findReplayRoute does not fall back to the source while the group is away, because other groups would repeat their work.
+func (c *cluster) findReplayRoute(ctx context.Context, src source) (replayRoute, error) {
+	topic := src.replayTopic()
+	if !validTopic(topic) {
+		return replayRoute{}, nil
+	}
+	info, hidden := c.describeTopic(ctx, topic)
+	if hidden != nil && !errors.Is(hidden, broker.ErrPermission) {
+		return replayRoute{}, ignoreMissing(hidden)
+	}
+	group, err := c.describeReader(ctx, src.group)
+	if err != nil {
+		return replayRoute{}, err
+	}
+	route := replayRoute{topic: topic}
+	subscribed := group.members.include(topic)
+	switch {
+	case !subscribed && (hidden != nil || group.members.include(src.topic)):
+		return replayRoute{}, nil
+	case hidden != nil:
+		route.unread = "this user may not describe its replay topic. Grant Read and Write on topic " + topic
+	case !group.hasPositionsIn(info):
+		route.unread = fmt.Sprintf("group %q is not reading its replay topic %s now, and has no offsets there, so it might skip a copy. "+
+			"Start its service, or wait until that has joined", src.group, topic)
+	}
+	return route, nil
+}
+
+// topicForOtherClient returns the topic that takes the copies for a group without Holdfast.
+func (c *cluster) topicForOtherClient(ctx context.Context, src source) (string, error) {
+	if err := c.checkOtherClient(ctx, src); err != nil {
+		return "", err
+	}
+	switch route, err := c.findReplayRoute(ctx, src); {
+	case route.unread != "":
+		return "", fmt.Errorf("kafka: %s: %w", route.unread, broker.ErrUnrouted)
+	case route.topic != "":
+		return route.topic, nil
+	default:
+		return src.topic, err
+	}
+}
+
+// addReplayTopic counts the copies that wait there as part of the queue.
+func (b *Broker) addReplayTopic(ctx context.Context, q *backlog) (err error) {
+	if q.detour || q.group.several() {
+		return nil
+	}
+	q.replay, err = b.cluster.findReplayRoute(ctx, q.group.source)
+	topic := q.group.replayTopic()
+	if err != nil || q.replay.topic == "" && !q.group.hasCommits(topic) {
+		return err
+	}
+	logs, err := b.logs.list(ctx, topic)
+	if isAbsent(err) {
+		return nil
+	}
+	for _, p := range logs {
+		q.applyLedger(p)
+	}
+	q.logs = append(q.logs, logs...)
+	return err
+}
+
+// fanout is [broker.Depth].Fanout for a group on another client.
+func (x *readerIndex) fanout(ctx context.Context, src source, route replayRoute) string {
+	if route.topic == "" {
+		return x.otherReaders(ctx, src) + replayTopicAdvice(src)
+	}
+	if others, err := x.otherGroups(ctx, src.group, route.topic); len(others) == 0 && err == nil {
+		return ""
+	}
+	return x.otherReaders(ctx, source{route.topic, src.group})
+}
+
+func replayTopicAdvice(src source) string {
+	if !validTopic(src.replayTopic()) || src.isReplayTopic() {
+		return ""
+	}
+	return fmt.Sprintf(". To reach only this group, create a replay topic, and add it to the listener: topics = {%q, %q}", src.topic, src.replayTopic())
+}

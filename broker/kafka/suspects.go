@@ -78,14 +78,28 @@ func (s *suspectSearch) describeGroup(ctx context.Context) error {
 		return err
 	}
 	describe := c.describeSource
-	if c.wasJoined(ctx, src.group) { // it may fail before its first commit
+	switch groups, _ := c.listGroups(ctx); groups[src.group].ProtocolType { // without the list, a group needs offsets
+	case "share":
+		return unsupported("parking by hand for a share group, whose delivery limit ends each loop")
+	case "consumer": // it may fail before its first commit
 		describe = c.lookUpSource
 	}
 	if s.group, err = describe(ctx, src); err != nil {
 		return err
 	}
 	s.sawMembers = len(s.members) > 0
+	return s.listUncommitted(ctx, src)
+}
+
+func (s *suspectSearch) listUncommitted(ctx context.Context, src source) (err error) {
 	s.logs, err = s.broker.logs.list(ctx, src.topic)
+	if err == nil && validTopic(src.replayTopic()) { // a copy can block it too
+		replays, unread := s.broker.logs.list(ctx, src.replayTopic())
+		s.logs = append(s.logs, replays...)
+		if !isAbsent(unread) {
+			err = unread
+		}
+	}
 	for _, p := range s.logs {
 		commit, _ := s.group.commits.Lookup(p.topic, p.partition)
 		if hasLedger(commit.At, commit.Metadata) && !s.hasOtherClient() {
@@ -99,20 +113,16 @@ func (s *suspectSearch) describeGroup(ctx context.Context) error {
 // hasOtherClient reports whether a group that Holdfast has consumed now runs without it.
 func (s *suspectSearch) hasOtherClient() bool {
 	return s.members.include(s.group.topic) && !slices.ContainsFunc(s.members, func(m memberInfo) bool {
-		return slices.ContainsFunc(m.topics, func(topic string) bool { return hasCopiesFor(topic, s.group.group, m.topics) })
+		return slices.ContainsFunc(m.topics, func(topic string) bool {
+			return topic != s.group.replayTopic() && hasCopiesFor(topic, s.group.group, m.topics)
+		})
 	})
 }
 
-func (c *cluster) wasJoined(ctx context.Context, group string) bool {
-	ctx, cancel := c.callContext(ctx)
-	defer cancel()
-	groups, _ := c.admin.ListGroups(ctx) // without it, a group needs offsets
-	return groups[group].ProtocolType != ""
-}
-
-func (s *suspectSearch) isCommitted(r waitingRecord) bool {
+// isKnownToWait is false if the group may have started after r.
+func (s *suspectSearch) isKnownToWait(r waitingRecord) bool {
 	_, committed := s.group.commits.Lookup(r.Topic, r.Partition)
-	return committed
+	return committed || r.Topic == s.group.replayTopic()
 }
 
 // suspectID is the form in which Spring logs a record.
@@ -163,10 +173,10 @@ func (s *suspectSearch) findStanding(ctx context.Context) error {
 		if r.Timestamp.UnixMilli() > 0 {
 			why += ". It is " + textfmt.Age(max(time.Since(r.Timestamp), 0)) + " old"
 		}
-		if !s.isCommitted(r) {
+		if !s.isKnownToWait(r) {
 			why += ". The group has no offset there, and may have started later"
 		}
-		chosen := i == 0 && !catchesUp && s.isCommitted(r)
+		chosen := i == 0 && !catchesUp && s.isKnownToWait(r)
 		s.add(r, queues.Suspect{Why: why, Chosen: chosen, Likely: chosen && alone && s.sawMembers && s.Observe >= stuckWatch})
 	}
 	return nil
@@ -214,21 +224,23 @@ func (s *suspectSearch) findNamed(ctx context.Context) error {
 	offsets := make([][]int64, len(s.logs))
 	for _, id := range s.IDs {
 		parts := suspectIDPattern.FindStringSubmatch(id)
-		if parts == nil || parts[1] != "" && parts[1] != s.group.topic {
+		if parts == nil {
 			return fmt.Errorf("%w: kafka: name a record as %s-PARTITION@OFFSET, not %.100q", broker.ErrConfig, s.group.topic, id)
 		}
 		partition, _ := strconv.Atoi(parts[2]) // the pattern has checked both
 		offset, _ := strconv.ParseInt(parts[3], 10, 64)
-		if partition >= len(s.logs) {
-			return fmt.Errorf("%w: kafka: topic %s has no partition %d", broker.ErrConfig, s.group.topic, partition)
+		topic := cmp.Or(parts[1], s.group.topic)
+		i := slices.IndexFunc(s.logs, func(p *partitionLog) bool { return p.topic == topic && int(p.partition) == partition })
+		if i < 0 {
+			return fmt.Errorf("%w: kafka: queue %s has no partition %d of topic %.100q", broker.ErrConfig, s.Queue, partition, topic)
 		}
-		offsets[partition] = append(offsets[partition], offset)
+		offsets[i] = append(offsets[i], offset)
 	}
-	for partition, named := range offsets {
+	for i, named := range offsets {
 		if len(named) == 0 {
 			continue
 		}
-		if err := s.addUpTo(ctx, *s.logs[partition], named); err != nil {
+		if err := s.addUpTo(ctx, *s.logs[i], named); err != nil {
 			return err
 		}
 	}

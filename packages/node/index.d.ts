@@ -61,12 +61,12 @@ export interface QueueOptions<F extends Format = Format> {
   bind?: readonly string[];
   request?: boolean;
   batch?: number | undefined;
-  brake?: number | undefined;
-  brakeMin?: number | undefined;
-  crashes?: number | undefined;
-  laps?: number | undefined;
-  prefetch?: number | undefined;
-  tries?: number | undefined;
+  brake?: number | string | undefined;
+  brakeMin?: number | string | undefined;
+  crashes?: number | string | undefined;
+  laps?: number | string | undefined;
+  prefetch?: number | string | undefined;
+  tries?: number | string | undefined;
   batchWait?: string | undefined;
   brakeProbe?: string | undefined;
   brakeWindow?: string | undefined;
@@ -74,8 +74,8 @@ export interface QueueOptions<F extends Format = Format> {
   exhausted?: string | undefined;
   healthUrl?: string | undefined;
   hold?: string | undefined;
-  replyTo?: readonly string[] | undefined;
-  sensitiveKeys?: readonly string[] | undefined;
+  replyTo?: readonly string[] | string | undefined;
+  sensitiveKeys?: readonly string[] | string | undefined;
   transientExchange?: boolean | undefined;
   transientQueue?: boolean | undefined;
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
@@ -51,6 +52,17 @@ var parkHazards = []struct {
 		if n := s.server.count(s.queue, liveBody); n != 2 {
 			s.Errorf("%d earlier records have a copy", n)
 		}
+		s.wantFlow()
+	}},
+	{"a_replay_blocks_again", "kafka", "command", func(s *blockedSite) {
+		s.service.replayTopic = s.kafka().createTopic(queuename.ReplayTopic(s.queue))
+		s.kafka().commit(s.service.replayTopic, logOf(s.queue)+"-billing", 0)
+		s.block()
+		s.wantParked(1)
+		s.startService(s.service)
+		s.eventually("the others are done", func() bool { return s.service.count(liveBody) == 5 })
+		s.Log(s.holdfast("replay", s.queue, "--yes"))
+		s.wantParked(1, s.service.replayTopic+"-0@0")
 		s.wantFlow()
 	}},
 	{"the_copy_is_refused", allBrokers, "command", func(s *blockedSite) {

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -20,6 +21,8 @@ type service struct {
 	rejects  bool // into a dead-letter exchange
 	batches  bool // it commits only whole batches
 	stop     func()
+
+	replayTopic string
 }
 
 func (v *service) handle(body []byte) bool {
@@ -78,7 +81,7 @@ func (r *rabbitMQ) attach(ctx context.Context, v *service) func() {
 
 func (k *kafka) attach(ctx context.Context, v *service) func() {
 	topic, group, _ := strings.Cut(k.queue, "/")
-	client, err := kgo.NewClient(kgo.SeedBrokers(k.address), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+	client, err := kgo.NewClient(kgo.SeedBrokers(k.address), kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic, cmp.Or(v.replayTopic, topic)), kgo.DisableAutoCommit())
 	k.must(err)
 	return func() {
 		defer client.Close()

@@ -22,6 +22,8 @@ var driverInventory = inventory{
 		"broker/gcppubsub/scan.go scanSource.Delete":                             "leased-move-removes-uncopied",
 		"broker/gcppubsub/scan.go scanSource.Receive":                            "pubsub-hold-taken-for-recall",
 		"broker/gcppubsub/subscription_verifier.go subscriptionVerifier.sendAll": "pubsub-unknown-is-stored",
+		"broker/jetstream/dead_exhausted.go conn.acknowledge":                    "park-jetstream-without-copy",
+		"broker/kafka/suspects_park.go recordParker.commit":                      "park-kafka-without-copy",
 		"broker/jetstream/acker.go ackDone":                                      "jetstream-release-acks",
 		"broker/jetstream/acker.go ackNak":                                       "jetstream-release-acks",
 		"broker/jetstream/acker.go acker.flush":                                  "jetstream-ack-after-silence",

@@ -24,6 +24,7 @@ var storeInventory = inventory{
 		"internal/cli/outboxcmd/inbox.go inboxPruneFlags.run": "prune-ignores-parked",
 	},
 	harmless: map[string]string{
+		"console/page_park.go parkByHand":       "it forgets a cached look",
 		"store/postgres/leases.go Store.Yield":  onlyRelays,
 		"store/postgres/leases.go Store.Forget": onlyRelays,
 		"store/sqlite/leases.go Store.Yield":    onlyRelays,

@@ -27,6 +27,7 @@ var mayUse = map[string]string{
 
 	"internal/cli/publishcmd/publish.go":     ".Publish", // new messages
 	"internal/cli/sidecar/worker_publish.go": ".Publish", // new messages
+	"internal/app/open_embedded_names.go":    ".Publish", // it is the driver's own method
 }
 
 // TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/operations/moves.

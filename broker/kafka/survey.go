@@ -147,7 +147,7 @@ func (s *queueSurvey) findDeadLetters(ctx context.Context) error {
 }
 
 func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) error {
-	uncommitted := 0
+	var uncommitted []partitionHead
 	for _, p := range logs {
 		unsettled := *p
 		unsettled.gone = offsetSet{{0, s.group.ledger(p.topic, p.partition).lowest()}}
@@ -155,27 +155,32 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 		if err != nil {
 			return err
 		}
-		_, committed := s.group.commits.Lookup(p.topic, p.partition)
-		if s.OtherClient && committed && head.age > s.Oldest {
-			s.Next = s.describeHead(head)
-		}
-		late := head.age > stuckAge && s.Consumers > 0
-		if !late && committed && s.OtherClient && s.Consumers > 0 && head.age > 2*suspectAge {
-			s.late = append(s.late, head)
-		}
-		if late && !committed {
-			uncommitted++
+		if _, committed := s.group.commits.Lookup(p.topic, p.partition); !committed && s.isLate(head) {
+			uncommitted = append(uncommitted, head)
 			continue
 		}
+		if s.OtherClient && head.age > s.Oldest {
+			s.Next = s.describeHead(head)
+		}
 		s.Oldest = max(s.Oldest, head.age)
-		if late {
+		if s.isLate(head) {
 			s.late = append(s.late, head)
 		}
 	}
-	if uncommitted > 0 {
-		s.Unknown = append(s.Unknown, "whether old records wait in "+textfmt.Count(uncommitted, "partition")+": the group has no offset there, and may have started at the latest record")
+	if len(uncommitted) > 0 {
+		s.Unknown = append(s.Unknown, "whether old records wait in "+textfmt.Count(len(uncommitted), "partition")+
+			": the group has no offset there, and may have started at the latest record. Or it fails on its first: "+s.howToWatch(uncommitted[0]))
 	}
 	return nil
+}
+
+// isLate is sooner true for another client, which may never give up on a record.
+func (s *queueSurvey) isLate(head partitionHead) bool {
+	return s.Consumers > 0 && (head.age > stuckAge || s.OtherClient && head.age > suspectAge)
+}
+
+func (s *queueSurvey) howToWatch(head partitionHead) string {
+	return s.describeHead(head) + ". To watch longer: holdfast park --dry-run --observe 1m " + textfmt.ShellOperands(s.Queue)
 }
 
 // headOf returns the first record that is not gone, or zero.
@@ -210,7 +215,7 @@ func watchLatePartitions(ctx context.Context, surveys []*queueSurvey) {
 		for _, h := range s.late {
 			text := s.describeHead(h)
 			if h.age <= stuckAge {
-				s.Unknown = append(s.Unknown, "whether a record blocks it: "+text+". To watch longer: holdfast park --dry-run --observe 1m "+textfmt.ShellOperands(s.Queue))
+				s.Unknown = append(s.Unknown, "whether a record blocks it: "+s.howToWatch(h))
 				continue
 			}
 			if owner := s.members.ownerOf(h.partitionID); owner != "" {

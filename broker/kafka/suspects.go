@@ -168,7 +168,7 @@ func (s *suspectSearch) findStanding(ctx context.Context) error {
 	})
 	s.explain(standing[0], catchesUp)
 	alone := len(standing) == 1
-	for i, r := range standing {
+	for _, r := range standing {
 		why := fmt.Sprintf("partition %d stands at this record, with %s behind it", r.Partition, textfmt.Amount(r.log.to-r.Offset-1, "offset"))
 		if r.Timestamp.UnixMilli() > 0 {
 			why += ". It is " + textfmt.Age(max(time.Since(r.Timestamp), 0)) + " old"
@@ -176,8 +176,8 @@ func (s *suspectSearch) findStanding(ctx context.Context) error {
 		if !s.isKnownToWait(r) {
 			why += ". The group has no offset there, and may have started later"
 		}
-		chosen := i == 0 && !catchesUp && s.isKnownToWait(r)
-		s.add(r, queues.Suspect{Why: why, Chosen: chosen, Likely: chosen && alone && s.sawMembers && s.Observe >= stuckWatch})
+		chosen := alone && !catchesUp && (s.isKnownToWait(r) || s.rejoins)
+		s.add(r, queues.Suspect{Why: why, Chosen: chosen, Likely: chosen && (s.rejoins || s.sawMembers && s.Observe >= time.Minute)})
 	}
 	return nil
 }
@@ -192,6 +192,7 @@ func (s *suspectSearch) explain(oldest waitingRecord, catchesUp bool) {
 		s.doubt("no consumer was seen: a service that is stopped looks the same as one that crashes on a record")
 	case s.Observe > 0:
 		s.found.Evidence = []string{"its consumers run, and have not moved on in " + textfmt.Age(s.Observe)}
+		s.doubt("a handler that is only slow looks the same")
 	}
 	s.doubt("a client that commits in batches may fail on a later record. If its log names another offset, give that one, as in %s-%d@OFFSET", oldest.Topic, oldest.Partition)
 }

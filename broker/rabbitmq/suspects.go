@@ -175,30 +175,36 @@ func (s *suspectSearch) checkOutlivesConsumers(ctx context.Context) error {
 // readRequeued relies on the order of the queue: messages that were put back come before all others.
 func (s *suspectSearch) readRequeued(ctx context.Context, seen queues.Requeues) error {
 	before := len(s.found.Messages)
+	isLast := func(m *broker.Stored) bool { // one more would be marked, and be a suspect at the next look
+		return s.Unasked || len(s.IDs) == 0 && int64(m.Position+1) == seen.MostHeld
+	}
 	err := s.broker.browseSingly(ctx, s.Queue, func(m *broker.Stored) bool {
 		why := "it was delivered before, and not acknowledged"
 		if n := countedDeliveries(m); n > 0 {
 			why = "it was delivered " + textfmt.Count(n, "time") + ", and not acknowledged"
 		}
-		return m.Message.Redelivered && s.add(m, queues.Suspect{Why: why}) && !s.Unasked
+		return m.Message.Redelivered && s.add(m, queues.Suspect{Why: why}) && !isLast(m)
 	})
-	requeued := s.found.Messages[before:]
-	if err != nil || len(requeued) == 0 || len(s.IDs) > 0 {
-		return err
+	if requeued := s.found.Messages[before:]; len(requeued) > 0 && len(s.IDs) == 0 {
+		s.weigh(requeued, seen)
 	}
+	return err
+}
+
+// weigh leaves the choice among equal suspects to a person.
+func (s *suspectSearch) weigh(requeued []queues.Suspect, seen queues.Requeues) {
 	slices.SortStableFunc(requeued, func(a, b queues.Suspect) int {
 		return cmp.Compare(countedDeliveries(b.Stored), countedDeliveries(a.Stored))
 	})
-	standsOut := len(requeued) == 1 && !s.Unasked || len(requeued) > 1 && countedDeliveries(requeued[0].Stored) > countedDeliveries(requeued[1].Stored)
-	requeued[0].Chosen = true
+	standsOut := len(requeued) == 1 && (!s.Unasked || seen.MostHeld == 1) || len(requeued) > 1 && countedDeliveries(requeued[0].Stored) > countedDeliveries(requeued[1].Stored)
 	requeued[0].Likely = seen.Repeated && standsOut
+	requeued[0].Chosen = requeued[0].Likely
 	if !standsOut {
-		s.doubt("a consumer that stops also puts back the messages that it has only fetched. The first is the best guess: compare it with the service's log")
+		s.doubt("a consumer that stops also puts back the messages that it has only fetched. The first is the best guess, but its log knows")
 	}
 	if seen.Text == "" {
 		s.doubt("no loop was seen: one stop of a consumer, or an earlier look, marks a message in the same way")
 	}
-	return nil
 }
 
 // countedDeliveries is 0 in a classic queue.

@@ -13,7 +13,11 @@ import (
 func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, gap string) {
 	const advice = "name them with --queue"
 	if len(c.Service.Queues) > 0 {
-		return c.Service.Queues, ""
+		names, err := WithReaders(ctx, b, c.Service.Queues)
+		if err != nil {
+			return names, err.Error()
+		}
+		return names, ""
 	}
 	lister, can := b.(optional.SourceLister)
 	if !can && len(c.KnownQueues) > 0 {

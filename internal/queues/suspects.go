@@ -86,6 +86,7 @@ type Requeues struct {
 	Text     string // for people
 	Repeated bool   // one restart cannot explain them
 	Sure     bool   // nor can a few failures among many successes
+	MostHeld int64  // how many messages its consumers have had at once; 0 if no sample has caught any
 }
 
 // ParkedByHandType is the error type of a message that a person has parked. Released readers know no further reason.

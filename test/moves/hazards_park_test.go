@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -61,7 +62,11 @@ var parkHazards = []struct {
 		s.wantParked(1)
 		s.startService(s.service)
 		s.eventually("the others are done", func() bool { return s.service.count(liveBody) == 5 })
-		s.Log(s.holdfast("replay", s.queue, "--yes"))
+		said := s.holdfast("replay", s.queue, "--yes")
+		replayID := regexp.MustCompile(`replay id (\w+)`).FindStringSubmatch(said)[1]
+		s.eventually("parked shows the copy", func() bool {
+			return strings.Contains(s.holdfast("parked", s.queue, "--replay-id", replayID), "holdfast park ")
+		})
 		s.wantParked(1, s.service.replayTopic+"-0@0")
 		s.wantFlow()
 	}},
@@ -95,6 +100,28 @@ var parkHazards = []struct {
 			s.Error("it shows the body")
 		}
 		s.wantStillThere()
+	}},
+	{"only_the_topic_is_known_and_nothing_is_committed", "kafka", "command", func(s *blockedSite) {
+		topic := s.kafka().createTopic(s.namespace + "-new")
+		s.queue = topic + "/" + topic
+		s.service.batches = true
+		s.block()
+		for _, args := range [][]string{{"doctor", "--queue", topic}, {"parked", topic}, {"park", topic, "--dry-run", "--observe=0s"}} {
+			if said := s.holdfast(args...); !regexp.MustCompile(`holdfast\s+park\s[^:]*` + s.queue).MatchString(said) {
+				s.Errorf("%v says:\n%s", args, said)
+			}
+		}
+	}},
+	{"a_look_makes_no_suspect", "rabbitmq", "command", func(s *blockedSite) {
+		s.server.publish(s.queue, liveBody, 3)
+		s.sources = []string{s.queue}
+		s.wantParked(0)
+	}},
+	{"a_look_at_a_stopped_service_agrees_with_the_move", "rabbitmq", "command", func(s *blockedSite) {
+		s.block()
+		s.stopService()
+		s.wantParked(1)
+		s.wantFlow()
 	}},
 	{"a_healthy_queue", allBrokers, "command", func(s *blockedSite) {
 		s.server.publish(s.queue, liveBody, 3)

@@ -437,10 +437,14 @@ func (l *parkedListing) noteUnacknowledged(ctx context.Context) {
 // noteBacklogs is for an outage with a health check, in which messages wait and none fails.
 func (l *parkedListing) noteBacklogs(ctx context.Context, b app.Broker) {
 	for _, source := range l.queues {
-		if queuename.ForFailures(source) || !l.selection.Empty() {
+		if queuename.ForFailures(source) || !l.asksForLiveFailures() {
 			continue
 		}
-		if depth, err := b.Depth(ctx, source); err == nil && depth.Messages > 0 && !depth.Retained {
+		switch depth, err := b.Depth(ctx, source); {
+		case err != nil, depth.Messages == 0, depth.Retained:
+		case !l.selection.Empty():
+			l.notes = append(l.notes, fmt.Sprintf("%s has %s, so copies may still fail, or block it: look again in a minute", source, textfmt.Count(depth.Messages, "waiting message")))
+		default:
 			l.notes = append(l.notes, fmt.Sprintf("%s itself has %s. A consumer takes none while it is paused or its health check fails", source, textfmt.Count(depth.Messages, "waiting message")))
 		}
 	}

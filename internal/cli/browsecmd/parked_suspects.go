@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
@@ -13,17 +14,26 @@ import (
 // findSuspects looks for messages that still block the named queues, and so are in no failure queue.
 func (l *parkedListing) findSuspects(ctx context.Context) (found []parking.Report) {
 	b := l.location.Broker.Broker
-	if l.CSV() || l.groupsOnly || !l.selection.Empty() || !parking.Supports(b) {
+	if l.CSV() || l.groupsOnly || !l.asksForLiveFailures() || !parking.Supports(b) {
 		return nil
 	}
 	gate := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Management)})
 	parker := parking.Parker{Gate: gate, Show: l.WithoutHidden}
-	for _, queue := range l.queues {
+	sources, err := app.WithReaders(ctx, b, l.queues)
+	if err != nil {
+		l.Warnf("some groups may be blocked, and were not looked at: %v", err)
+	}
+	for _, queue := range sources {
 		if report := parker.Look(ctx, queue, parking.DefaultObserve); !report.IsEmpty() {
 			found = append(found, report)
 		}
 	}
 	return found
+}
+
+// asksForLiveFailures includes a replay's copies, which may block their consumer instead of failing again.
+func (l *parkedListing) asksForLiveFailures() bool {
+	return l.selection.Empty() || len(l.selection.ReplayIDs) > 0
 }
 
 // suspectsLine is in --output json.
@@ -44,7 +54,11 @@ func (l *parkedListing) printSuspects(reports []parking.Report) (err error) {
 		}
 		fmt.Fprintf(l.Stdout, "\nthe consumers of %s may be failing on a message that is not parked\n", render.Printable(report.Queue))
 		l.PrintSuspects(report)
-		l.Notef("park it:       %s", l.brokerCommand("park", []string{report.Queue}))
+		operands := []string{report.Queue}
+		if len(report.IDs) == 0 && len(report.Suspects) > 0 && l.location.Catalog.Topology == nil { // on RabbitMQ, park lists more suspects
+			operands = append(operands, report.Suspects[0].ID)
+		}
+		l.Notef("park it:       %s", l.brokerCommand("park", operands))
 		l.Notef("watch longer:  %s", l.brokerCommand("park --dry-run --observe 1m", []string{report.Queue}))
 	}
 	return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -65,6 +66,11 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 				return p.run(ctx, d.Holds.Parker(acceptRisks))
 			}
 			return place.WithQueues(ctx, r, new([]string), func(b app.Broker) error {
+				readers, _ := app.WithReaders(ctx, b, args[:1]) // without them, the driver says what a queue is
+				if len(readers) > 1 {
+					return cmdutil.Usagef("several groups read %s: name %s", args[0], render.Printable(textfmt.Or(readers)))
+				}
+				p.request.Queue = broker.QueueName(ctx, b, readers[0])
 				local, err := r.NewParker(b, &place.Management, acceptRisks)
 				if err != nil {
 					return err
@@ -98,7 +104,7 @@ func (p *parkRun) run(ctx context.Context, with parker) error {
 		report, err = p.park(ctx, with, report)
 	}
 	if p.askedToStop {
-		p.Notef("if you have stopped the consumers, start them again")
+		p.Notef("when you have finished parking, start the consumers again")
 	}
 	if !p.JSON() {
 		return err
@@ -186,11 +192,13 @@ func (p *parkRun) whyNothing(r parking.Report) error {
 	if r.Refusal != "" {
 		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(r.Refusal))
 	}
-	p.suggestOthers(r)
+	if len(r.Suspects) > 0 {
+		return cmdutil.Incomplete("nothing was parked: no suspect stands out. Name those on which the service fails, as in: " + p.command("park", r.Suspects[0].ID))
+	}
 	if len(p.request.IDs) > 0 {
 		return cmdutil.Incomplete("nothing was parked: no such message waits. To list the suspects: " + p.command("park --dry-run"))
 	}
-	return cmdutil.Incomplete("nothing was parked: this look has found no clear suspect. To watch longer: " + p.command("park --observe 1m"))
+	return cmdutil.Incomplete("nothing was parked: this look has found no suspect. To watch longer: " + p.command("park --dry-run --observe 1m"))
 }
 
 func (p *parkRun) print(r parking.Report) {

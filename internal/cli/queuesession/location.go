@@ -199,7 +199,7 @@ func (f *Location) DepthWithConsent(ctx context.Context, r *cmdutil.Runtime, s b
 	if isInStoreError(err) {
 		return depth, err
 	}
-	if errors.Is(err, broker.ErrMissing) && len(f.Named.Listings) > 0 && f.Catalog.Topology != nil {
+	if errors.Is(err, broker.ErrMissing) && len(f.Named.Listings) > 0 && (f.Catalog.Topology != nil || OnKafka(r)) {
 		err = fmt.Errorf("%w, and no dead-letter queue was found", broker.ErrMissing) // the driver would say to declare it
 	}
 	if err != nil {

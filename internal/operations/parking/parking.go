@@ -52,7 +52,7 @@ type Parker struct {
 	// Show returns a message as this person may see it. If it is nil, a report has no content.
 	Show func(*broker.Stored) *broker.Stored
 
-	// Audit is called before anything moves, and may be nil.
+	// Audit is called before and after the move, and may be nil.
 	Audit func(context.Context, failures.Event) error
 }
 
@@ -97,14 +97,18 @@ func (p Parker) Park(ctx context.Context, r Request) (Report, error) {
 	if err != nil || report.Count == 0 || report.MustStop {
 		return report, err
 	}
-	if p.Audit != nil {
-		event := failures.Event{Action: "park started", Queue: r.Queue, Count: int64(report.Count), Detail: broker.CutText(strings.Join(report.IDs, ", "), 500)}
-		if err := p.Audit(ctx, event); err != nil {
-			return report, err
-		}
+	if err := p.audit(ctx, "park started", report, report.Count); err != nil {
+		return report, err
 	}
 	report.Parked, err = found.Park(ctx, r.captureOf)
-	return report, err
+	return report, errors.Join(err, p.audit(ctx, "parked by hand", report, report.Parked))
+}
+
+func (p Parker) audit(ctx context.Context, action string, r Report, count int) error {
+	if p.Audit == nil || count == 0 {
+		return nil
+	}
+	return p.Audit(ctx, failures.Event{Action: action, Queue: r.Queue, Count: int64(count), Detail: broker.CutText(strings.Join(r.IDs, ", "), 500)})
 }
 
 func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspects, error) {

@@ -23,6 +23,7 @@ type run struct {
 	before, last management.Sample // around its redeliveries
 	steps        int64
 	mostMessages int64
+	mostHeld     int64
 }
 
 // Judge takes the samples oldest first.
@@ -43,6 +44,7 @@ func Judge(samples []management.Sample) queues.Requeues {
 	return queues.Requeues{
 		Text: fmt.Sprintf("its consumers got messages again %s in the last %s, and acknowledged %s",
 			textfmt.Amount(redelivered, "time"), textfmt.Age(now.At.Sub(r.before.At)), textfmt.Number(acked)),
+		MostHeld: r.mostHeld,
 		Repeated: spins || r.steps > 1,
 		Sure:     !wentOn && (spins && redelivered > acked || standsStill(samples)),
 	}
@@ -59,6 +61,7 @@ func latestRun(samples []management.Sample) (r run) {
 			}
 			r.steps++
 			r.last = s
+			r.mostHeld = max(r.mostHeld, s.Unacked)
 			r.mostMessages = max(r.mostMessages, s.Messages)
 		}
 	}

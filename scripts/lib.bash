@@ -27,6 +27,10 @@ debian_root=$cache/debian-bookworm
 wine_suite=trixie
 wine_root=$cache/wine-$wine_suite
 
+# Debian has no MySQL, so it comes from conda-forge.
+mysql_version=8.4
+mysql_root=$cache/mysql-$mysql_version
+
 say() { printf '%s\n' "$*" >&2; }
 die() { say "$(basename "$0"): $*"; exit 1; }
 
@@ -36,6 +40,30 @@ as_root() {
 }
 
 can_be_root() { ((EUID == 0)) || sudo -n true 2>/dev/null; }
+
+# can_connect HOST-PORT: somebody listens there.
+can_connect() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
+# free_port picks below the range the kernel uses for outgoing connections, so that nobody gets the port by chance
+# while the server is down.
+free_port() {
+	local port
+	while :; do
+		port=$((20000 + SRANDOM % 10000))
+		can_connect "$port" || break
+	done
+	echo "$port"
+}
+
+# await SECONDS COMMAND…: polls until the command succeeds.
+await() {
+	local end=$((SECONDS + $1))
+	shift
+	until "$@"; do
+		((SECONDS < end)) || return 1
+		sleep 0.1
+	done
+}
 
 docker_answers() { command -v docker >/dev/null && timeout 5 docker info >/dev/null 2>&1; }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
+	"github.com/holdfast-mq/holdfast/internal/driver/rebind"
 )
 
 var _ broker.Declarer = (*Broker)(nil)
@@ -52,6 +53,9 @@ func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, 
 	if slices.Contains(subjects, ">") { // all that the stream has; no stream may take every subject
 		added = nil
 	}
+	if rebind.Allowed(ctx) {
+		c.addBindings(ctx, src, added, subjects)
+	}
 	if err := c.declareStream(ctx, src.stream, added, replicas); err != nil {
 		return err
 	}
@@ -60,6 +64,27 @@ func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, 
 		maxPending = 1
 	}
 	return c.declareConsumer(ctx, src, subjects, maxPending)
+}
+
+// addBindings widens what exists. The declaration that follows reports what is still missing.
+func (c *conn) addBindings(ctx context.Context, src source, streamSubjects, filters []string) {
+	ctx, cancel := context.WithTimeout(ctx, c.callTimeout)
+	defer cancel()
+	stream, err := c.streamConfig(ctx, src.stream)
+	if wider := widestSubjects(slices.Concat(stream.Subjects, streamSubjects)); err == nil && !slices.Equal(wider, widestSubjects(stream.Subjects)) {
+		stream.Subjects = wider
+		_, _ = c.js.UpdateStream(ctx, stream)
+	}
+	info, err := c.consumerInfo(ctx, src)
+	if err != nil {
+		return
+	}
+	have := widestSubjects(filtersOf(info.Config))
+	if wider := widestSubjects(slices.Concat(have, filters)); !slices.Equal(wider, have) {
+		info.Config.FilterSubject = ""
+		info.Config.FilterSubjects = wider
+		_, _ = c.js.UpdateConsumer(ctx, src.stream, info.Config)
+	}
 }
 
 func boundSubjects(src source, d broker.Declaration) (subjects []string, err error) {

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -179,5 +180,19 @@ func TestEmbedded_passes_on_what_the_driver_refuses(t *testing.T) {
 	b, err := Open(t.Context(), Config{URL: "embedded:" + dir, Namespace: "not a namespace"})
 	if b != nil || !errors.Is(err, broker.ErrConfig) || !strings.Contains(err.Error(), "Namespace") {
 		t.Errorf("%v, %v", b, err)
+	}
+}
+
+func TestEmbedded_takes_a_new_binding_of_an_old_queue(t *testing.T) {
+	b := openFolder(t, t.TempDir())
+	for i, step := range []struct{ bound, sent string }{{"order.placed", "order.placed"}, {"order.paid", "order.paid"}, {"order.*", "order.sent"}} {
+		err := errors.Join(
+			b.(broker.Declarer).Declare(t.Context(), "billing", broker.Declaration{Bindings: []broker.Binding{{Exchange: "shop", Key: step.bound}}}),
+			b.Publish(t.Context(), broker.Target{Exchange: "shop", Key: step.sent}, &broker.Message{}),
+		)
+		seen, unread := b.Sift(t.Context(), "shop/billing", broker.SiftOptions{}, func(context.Context, *broker.Stored) (broker.Action, error) { return broker.Action{}, nil })
+		if err != nil || unread != nil || i > 0 && seen.Seen != i+1 {
+			t.Fatalf("%s: %d wait; %v, %v", step.bound, seen.Seen, err, unread)
+		}
 	}
 }

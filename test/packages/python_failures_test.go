@@ -44,6 +44,7 @@ func TestPythonFailuresReachTheLogAndSentry(t *testing.T) {
 	p := newPythonProject(t)
 	events := p.mockSentry()
 	p.send("bugs", numbered("bug %d", 10)...)
+	p.send("resets", "hunter2")
 	p.send("coroutines", "slow coroutine")
 	p.send("threads", "slow thread")
 	app := p.start("-m", "failures")
@@ -54,6 +55,9 @@ func TestPythonFailuresReachTheLogAndSentry(t *testing.T) {
 		p.holdfast("peek -o json "+queue, function)
 	}
 	app.stop()
+	if events(`"type":"PermissionError"`) == 0 || events("hunter2") > 0 {
+		t.Error("Sentry should get the type of a sensitive failure, and no more")
+	}
 	if got, logged := events(`"type":"KeyError"`), strings.Count(p.output(), "with KeyError"); got != logged || got == 10 {
 		t.Errorf("ten equal failures have made %d events and %d records", got, logged)
 	}
@@ -71,7 +75,7 @@ func TestPythonHTTPClientsSpendNoAttemptOnARateLimit(t *testing.T) {
 	}))
 	defer bank.Close()
 	p.env = append(p.env, "BANK_URL="+bank.URL)
-	clients := []string{"aiohttp", "httpx", "requests", "urllib"}
+	clients := []string{"adapter", "aiohttp", "httpx", "requests", "urllib"}
 	p.send("clients", clients...)
 	p.start("-m", "failures")
 	for _, client := range clients {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
@@ -39,6 +40,9 @@ type Program struct {
 
 	// isolation is shared by the running calls. A message near the crash limit has it alone.
 	isolation sync.RWMutex
+
+	// What its own health check has shown.
+	wasHealthy, hasDeadConnection atomic.Bool
 
 	hasUnsent chan struct{} // has room for one
 	ended     chan struct{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -198,4 +199,52 @@ func TestRestart_needs_evidence_that_a_useless_restart_takes_away(t *testing.T) 
 			t.Errorf("%s: restarts for %.60q", name, reasons)
 		}
 	}
+}
+
+func TestProgram_whose_check_shares_a_dead_connection_is_broken(t *testing.T) {
+	const aborted = "InFailedSqlTransaction: current transaction is aborted"
+	withProgram(t, func(t *testing.T, f programFixture) {
+		check := func(answers ...string) error {
+			result := make(chan error, 1)
+			go func() { result <- f.CheckHealth(t.Context()) }()
+			for _, answer := range answers {
+				f.say(`{"checked":"ID","error":"`+answer+`"}`, fmt.Sprint(f.next()["check"]))
+			}
+			return <-result
+		}
+		if check(aborted) == nil || check("") != nil || check("the connection is closed", "connection refused") == nil {
+			t.Fatal("a first failure, or one of a pool, is an outage")
+		}
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute})
+		result := callWith(t, q, holdfast.Message{ID: "bad"})
+		f.say(`{"id":"ID","verdict":"retry"}`, f.nextID())
+		<-result
+		if err := check(slices.Repeat([]string{aborted}, maxDeadConnections)...); err != nil {
+			t.Fatal(err)
+		}
+		callWith(t, q, holdfast.Message{ID: "good"})
+		if line := f.next(); line["broken"] == nil {
+			t.Errorf("the next line is %v", line)
+		}
+	})
+}
+
+func TestProgram_that_nobody_restarts_goes_on_after_a_burst_of_bad_messages(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute})
+		time.Sleep(minProgramUptime)
+		began := time.Now()
+		for i, answer := range slices.Concat([]string{"done"}, slices.Repeat([]string{"retry"}, 20), []string{"done"}) {
+			time.Sleep(time.Second)
+			result := callWith(t, q, holdfast.Message{ID: fmt.Sprint(i)})
+			if i == restartFailures+2 && f.next()["broken"] == nil {
+				t.Fatal("it is not suspected")
+			}
+			f.say(`{"id":"ID","verdict":"`+answer+`","error":"no zip"}`, f.nextID())
+			<-result
+		}
+		if took := time.Since(began); took > 2*brokenCallInterval || q.Broken() != "" {
+			t.Errorf("after %v of fake time: %q", took, q.Broken())
+		}
+	})
 }

@@ -44,6 +44,9 @@ func (l *programLiveness) reason() string {
 func (l *programLiveness) waitBefore(c *call) time.Duration {
 	l.mu.Lock()
 	why := l.evidence.reasonBefore(c)
+	if l.program.hasDeadConnection.Load() {
+		why = "its health check uses a connection that is closed or aborted, and opens no new one"
+	}
 	wasFailing := l.failing != ""
 	l.mu.Unlock()
 	if !wasFailing {
@@ -55,7 +58,7 @@ func (l *programLiveness) waitBefore(c *call) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	wait := time.Until(l.nextCallAt)
-	if wait <= 0 && l.failing != "" {
+	if wait <= 0 && l.failing != "" && why != "" { // a run of equal errors may only be bad messages, so it stops the queue just once
 		l.nextCallAt = time.Now().Add(brokenCallInterval)
 	}
 	return wait

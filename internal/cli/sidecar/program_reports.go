@@ -46,8 +46,27 @@ func textOf(err error) string {
 	return errortext.WithoutPasswords(err.Error())
 }
 
-// CheckHealth is a [Probe] that calls the program's own health check.
+// maxDeadConnections is more than a pool has. Each may fail once after a restart of the database.
+const maxDeadConnections = 100
+
+// CheckHealth is a [Probe] that calls the program's own health check. If that keeps using a dead connection, the program
+// is broken. It is no outage, or the message that has caused it would never spend an attempt.
 func (p *Program) CheckHealth(ctx context.Context) error {
+	for range maxDeadConnections {
+		err := p.askHealthCheck(ctx)
+		if err == nil {
+			p.wasHealthy.Store(true)
+		}
+		if err == nil || !p.wasHealthy.Load() || !deadConnectionError.MatchString(err.Error()) {
+			p.hasDeadConnection.Store(false)
+			return err
+		}
+	}
+	p.hasDeadConnection.Store(true)
+	return nil
+}
+
+func (p *Program) askHealthCheck(ctx context.Context) error {
 	id := rand.Text()
 	answer := make(chan *programInput, 1)
 	p.mu.Lock()

@@ -27,6 +27,9 @@ var (
 	// Python's executors never recover from these.
 	brokenPoolError = regexp.MustCompile(`\bBroken(Process|Thread|Interpreter)Pool$`)
 
+	// A database's client says this without asking the server.
+	deadConnectionError = regexp.MustCompile(`(?i)connection (is |already )closed|transaction is aborted|PendingRollbackError|is not queryable|connection is in closed state`)
+
 	// A new process could not connect either.
 	unreachableError = regexp.MustCompile(`(?i)connection ?refused|connect(ion)? ?(call failed|failed|timeout|error)|(could not|cannot|can't|unable to) (connect|reach)|` +
 		`getaddrinfo|gaierror|\b(ECONNREFUSED|EHOSTUNREACH|ENETUNREACH|ETIMEDOUT)\b`)

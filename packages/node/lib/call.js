@@ -2,14 +2,22 @@
 // One call from the binary, until its handler has really ended.
 
 const { AwaitTracker } = require("./awaits");
-const { describe } = require("./exception");
+const { describe, httpResponse } = require("./exception");
 const { ReceivedMessage } = require("./message");
 const { verdictLine } = require("./protocol");
+const { inOwnScope } = require("./sentry");
 
+/** @import { Result } from "../index" */
 /** @import { Log } from "./log" */
 /** @import { Queue } from "./queue" */
 
 const unloggedVerdicts = new Set(["done", "busy", "discard"]);
+
+/** @param {Result} result */
+function isLogged({ verdict, error }) {
+  if (verdict !== "retry") return !unloggedVerdicts.has(verdict);
+  return ![429, 503].includes(httpResponse(error)?.status ?? 0); // those count as busy
+}
 
 class Call {
   #queue;
@@ -35,14 +43,18 @@ class Call {
   }
 
   /** Resolves to the verdicts' lines, and never rejects. */
-  async run() {
+  run() {
+    return inOwnScope(this.#queue.settings.sensitive_keys?.length > 0, () => this.#run());
+  }
+
+  async #run() {
     const work = () => this.#queue.run(this.#messages);
     const results = await (this.#awaits?.run(work) ?? work());
     return results.map((result, i) => {
       const { id } = this.#requests[i];
       // The error of an aborted handler shows who aborted it, and not where it was.
       if (this.#timeout && result.verdict === "retry") return verdictLine(id, { ...result, error: this.#timeout });
-      if (!unloggedVerdicts.has(result.verdict)) this.#report(this.#messages[i], "has failed", result.error);
+      if (isLogged(result)) this.#report(this.#messages[i], "has failed", result.error);
       return verdictLine(id, result);
     });
   }

@@ -7,10 +7,27 @@ const { isError } = require("./verdicts");
 const flushMs = 2000;
 
 // All of Sentry's SDKs share this global. An import would miss the program's copy under pnpm, and in a bundle.
-function currentScope() {
+function currentSDK() {
   const versions = Reflect.get(globalThis, "__SENTRY__");
-  const sdk = versions?.[versions.version];
+  return versions?.[versions.version];
+}
+
+function currentScope() {
+  const sdk = currentSDK();
   return sdk?.acs?.getCurrentScope() ?? sdk?.defaultCurrentScope;
+}
+
+/**
+ * Keeps the tags and breadcrumbs of one call from all others. Breadcrumbs have the URLs that a sensitive handler calls.
+ * @type {<T>(sensitive: boolean, work: () => T) => T}
+ */
+function inOwnScope(sensitive, work) {
+  const contexts = currentSDK()?.acs;
+  if (!contexts?.withIsolationScope) return work();
+  return contexts.withIsolationScope((/** @type {any} */ scope) => {
+    if (sensitive) scope.addEventProcessor((/** @type {object} */ event) => ({ ...event, breadcrumbs: [] }));
+    return work();
+  });
 }
 
 /** @type {(error: unknown, source: string) => void} */
@@ -26,4 +43,4 @@ async function flushSentry() {
   await currentScope()?.getClient()?.flush(flushMs);
 }
 
-module.exports = { captureInSentry, flushSentry };
+module.exports = { captureInSentry, flushSentry, inOwnScope };

@@ -13,6 +13,7 @@ from ._errors import coroutine_frames, thread_frames, timeout_at
 from ._hooks import Hooks, Middleware, call_hook, is_async, logging_failure
 from ._message import Message
 from ._routing import Queue
+from ._sentry import own_scope
 from ._trace import continue_trace
 from ._verdicts import Result, failed
 
@@ -44,8 +45,9 @@ class Call:
         in_loop = self._hooks.middleware
         if not self._handler.is_async:
             in_loop = [middleware for middleware in in_loop if middleware.is_async]
+        sensitive = bool(self._queue.settings.get("sensitive_keys"))
         try:
-            with continue_trace(self._messages[0].trace if len(self._messages) == 1 else {}):
+            with own_scope(sensitive), continue_trace(self._messages[0].trace if len(self._messages) == 1 else {}):
                 await self._inside(in_loop)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))

@@ -1,5 +1,6 @@
 """Reads the server's answer from an error of httpx, requests, aiohttp or urllib. The binary decides what it means."""
 
+import re
 from typing import Any
 
 from ._errors import causes, members
@@ -21,6 +22,8 @@ def _among_causes(error: BaseException) -> dict[str, Any]:
 
 def _read(error: BaseException) -> dict[str, Any]:
     try:
+        if type(error).__name__ in ("MaxRetryError", "RetryError") and type(error).__module__.startswith(("urllib3", "requests")):  # urllib3 keeps the status only in its text
+            return {"status": int(re.findall(r"too many (\d+) error responses", str(error))[0]), "retry_after": ""}
         response: Any = getattr(error, "response", error)
         status = getattr(response, "status_code", None) or response.status
         headers = response.headers or {}

@@ -1,7 +1,6 @@
 """Gives failures to the program's own logging, and to Sentry if it has imported that."""
 
 import logging
-import sys
 import time
 import traceback
 from collections import Counter
@@ -9,6 +8,7 @@ from collections import Counter
 from ._errors import causes
 from ._http import http_answer
 from ._message import Message
+from ._sentry import capture
 from ._verdicts import Result
 
 log = logging.getLogger("holdfast_mq")
@@ -43,8 +43,8 @@ class FailureLog:
         # An error's text and its frames' variables can hold the body.
         exc_info = None if self._sensitive else error
         log.log(level, text, message.queue, message.attempt, type(error).__name__, exc_info=exc_info, extra={"holdfast": facts})
-        if exc_info is not None and level == logging.ERROR and log.level <= level:
-            _tell_sentry(error)
+        if level == logging.ERROR and log.level <= level:
+            capture(error, self._sensitive)
 
     def _admit(self, level: int, error: BaseException) -> bool:
         now = time.monotonic()
@@ -58,13 +58,6 @@ class FailureLog:
         self._logged.add(kind)
         self._records_by_level[level] += 1
         return True
-
-
-def _tell_sentry(error: BaseException) -> None:
-    """Version 3 of its SDK reads no logs by default. Where it does, it drops this second report."""
-    sentry = sys.modules.get("sentry_sdk")
-    if sentry:
-        sentry.capture_exception(error)
 
 
 def _origin(error: BaseException) -> object:

@@ -127,12 +127,21 @@ test("the logger, Sentry and onParked get the reason, and no credentials", async
   app.handler("ship", { declare: true, ladder: [] }, async function ship() {
     await axios.post(`http://${address}/ship`, { token }, { headers: { authorization: token }, proxy: false });
   });
+  app.handler("login", { declare: true, sensitiveKeys: ["queue:login"] }, async () => {
+    Sentry.setUser({ id: "alice" });
+    await axios.get(`http://${address}/${token}`, { proxy: false });
+    throw new Park(token);
+  });
   await app.start();
+  await app.publish(1, { queue: "login" });
+  assert.ok(!(await eventually(() => envelopes.find((body) => body.includes('"exception"')))).includes(token));
+  envelopes.length = 0;
+  logged.length = 0;
   const id = await app.publish(1, { queue: "ship", declare: true });
   assert.equal((await eventually(() => parked[0])).message.id, id);
   const envelope = await eventually(() => envelopes.find((body) => body.includes('"exception"')));
   const event = JSON.parse(envelope.split("\n")[2]);
-  assert.deepEqual([event.exception.values.at(-1).type, event.tags.holdfast], ["AxiosError", "ship"]);
+  assert.deepEqual([event.exception.values.at(-1).type, event.tags.holdfast, event.user?.id], ["AxiosError", "ship", undefined]);
   for (const report of [logged[0], parked[0].error, envelope]) {
     assert.match(report, /422: out of stock/);
     assert.match(report, /service\.js/);

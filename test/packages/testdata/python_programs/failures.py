@@ -20,9 +20,8 @@ timed_out = threading.Event()
 
 @app.use
 def tag(message):
-    with sentry_sdk.new_scope() as scope:
-        scope.set_tag("from", message.queue)
-        yield
+    sentry_sdk.set_tag("from", message.queue)
+    yield
 
 
 @app.on_parked
@@ -33,6 +32,12 @@ def report(parked):
 @app.handler("bugs", declare=True, ladder=[])
 def ship(_: str):
     raise KeyError("address")
+
+
+@app.handler("resets", declare=True, sensitive_keys=["queue:resets"])
+def reset(token: str):
+    sentry_sdk.add_breadcrumb(message=token)
+    raise PermissionError(token)
 
 
 @app.handler("coroutines", declare=True, ladder=[], timeout="1s")
@@ -58,7 +63,14 @@ async def get_by_aiohttp(url):
         await session.get(url)
 
 
+def get_by_adapter(url):
+    session = requests.Session()
+    session.mount("http://", requests.adapters.HTTPAdapter(max_retries=requests.adapters.Retry(0, status_forcelist=[429])))
+    session.get(url)
+
+
 CLIENTS = {
+    "adapter": get_by_adapter,
     "aiohttp": lambda url: asyncio.run(get_by_aiohttp(url)),
     "httpx": lambda url: httpx.get(url).raise_for_status(),
     "requests": lambda url: requests.get(url).raise_for_status(),

@@ -3,6 +3,7 @@ package sqlite
 import (
 	"context"
 
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -54,7 +55,7 @@ func (s *Store) Look(ctx context.Context, relay string, held []store.Lease) (fou
 	err = s.read(ctx, doing, func(tx Execer) (err error) {
 		left, err = queryOne(ctx, tx, "what is left", scanInt, s.sql(needsMaintenanceSQL), jsonOf(lanes))
 		if err == nil && left == 0 {
-			found.Places, err = queryAll(ctx, tx, doing, scanPlace, s.sql(placesSQL), jsonOf(lanes))
+			found.Places, err = queryAll(ctx, tx, doing, storesql.ScanPlace, s.sql(placesSQL), jsonOf(lanes))
 		}
 		return err
 	})
@@ -68,16 +69,11 @@ func (s *Store) Look(ctx context.Context, relay string, held []store.Lease) (fou
 		if _, err = queryAll(ctx, tx, doing, s.floors.lower, s.sql(dueSQL), relay); err != nil {
 			return err
 		}
-		found.Places, err = queryAll(ctx, tx, doing, scanPlace, s.sql(placesSQL), jsonOf(lanes))
+		found.Places, err = queryAll(ctx, tx, doing, storesql.ScanPlace, s.sql(placesSQL), jsonOf(lanes))
 		return err
 	})
 	if err != nil {
 		return store.Found{}, err
 	}
 	return found, nil
-}
-
-func scanPlace(row scanner) (p store.Place, err error) {
-	err = row.Scan(&p.Destination, &p.Lane, &p.Refused)
-	return p, err
 }

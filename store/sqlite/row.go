@@ -17,7 +17,7 @@ func scanRow(from scanner) (r store.Row, err error) {
 	var keys, headers []byte
 	into := storesql.OutboxFields(&r, &keys, &headers, &r.Confirmed)
 	err = from.Scan(into[:len(into)-1]...) // there are no row locks, so no claim needs More
-	r.Keys = textsOf(keys)
+	r.Keys = storesql.Texts(keys)
 	r.Headers = storesql.Headers(headers, "null")
 	return r, err
 }
@@ -28,19 +28,6 @@ func microsOf(t time.Time) any {
 		return nil
 	}
 	return t.UnixMicro()
-}
-
-// textsOf reads a JSON array of text.
-func textsOf(array []byte) []string {
-	var values []json.RawMessage
-	if json.Unmarshal(array, &values) != nil {
-		return nil
-	}
-	texts := make([]string, len(values))
-	for i, value := range values {
-		texts[i] = storesql.Text(value, "null")
-	}
-	return texts
 }
 
 // jsonOf encodes v as one parameter, which a statement unpacks with json_each. So one statement can take any number of

@@ -134,20 +134,8 @@ func execCount(ctx context.Context, tx Execer, doing, statement string, args ...
 
 // queryAll reads all rows of a query.
 func queryAll[T any](ctx context.Context, tx Execer, doing string, read func(scanner) (T, error), statement string, args ...any) ([]T, error) {
-	rows, err := tx.QueryContext(ctx, statement, args...)
+	all, err := storesql.QueryAll(ctx, tx, read, statement, args...)
 	if err != nil {
-		return nil, classify(doing, err)
-	}
-	defer rows.Close()
-	var all []T
-	for rows.Next() {
-		v, err := read(rows)
-		if err != nil {
-			return nil, classify(doing, err)
-		}
-		all = append(all, v)
-	}
-	if err := rows.Err(); err != nil {
 		return nil, classify(doing, err)
 	}
 	return all, nil

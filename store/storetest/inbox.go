@@ -3,6 +3,7 @@ package storetest
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/store"
@@ -13,6 +14,7 @@ var inboxCases = []testCase{
 	{name: "in_a_callers_transaction_too", run: eachTxKind(inboxInTx)},
 	{name: "a_rollback_makes_the_next_one_the_first", run: inboxRollback},
 	{name: "another_consumer_of_the_same_message_is_first", run: inboxOtherConsumer},
+	{name: "ids_are_compared_byte_for_byte", run: eachTxKind(inboxSimilarIDs)},
 	{name: "many_at_once_have_one_first", run: inboxAtOnce},
 	{name: "who_comes_while_one_records_waits_for_its_commit", run: func(fx *fixture) { inboxWaits(fx, true) }},
 	{name: "who_comes_while_one_records_waits_for_its_rollback", run: func(fx *fixture) { inboxWaits(fx, false) }},
@@ -101,6 +103,29 @@ func inboxOtherConsumer(fx *fixture) {
 		first, _ := fx.record(consumer, "m-1")
 		equal(fx, "first of "+consumer, first, true)
 	}
+}
+
+// similarKeys are equal under some collation, or when they are cut.
+var similarKeys = []string{"aB", "Ab", "e", "é", "e ", "🐢", "🐇", strings.Repeat("x", 1023) + "1", strings.Repeat("x", 1023) + "2"}
+
+func inboxSimilarIDs(fx *fixture, kind string) {
+	consumer := newID()
+	tx := fx.beginKind(kind)
+	for _, key := range similarKeys {
+		first, _, err := tx.RecordInbox(fx.ctx(), store.Handled{Consumer: consumer, ID: key})
+		fx.must(err)
+		equal(fx, "first of "+key, first, true)
+		_, there, err := tx.LockMark(fx.ctx(), consumer, key)
+		fx.must(err)
+		equal(fx, "there is a mark of "+key, there, false)
+		fx.must(tx.SetMark(fx.ctx(), consumer, key, store.Mark{Sequence: 1}))
+		fx.must(tx.PutAside(fx.ctx(), newAside(key, consumer)))
+	}
+	fx.must(tx.Commit(fx.ctx()))
+	for _, key := range similarKeys {
+		equal(fx, "id", fx.handled(consumer, key).ID, key)
+	}
+	equal(fx, "rows set aside", len(fx.asides(store.AsideFilter{Reason: consumer})), len(similarKeys))
 }
 
 func inboxAtOnce(fx *fixture) {

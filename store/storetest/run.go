@@ -51,6 +51,7 @@ func topics() []topic {
 		{"inbox", inboxCases},
 		{"mark", markCases},
 		{"setaside", asideCases},
+		{"isolation", isolationCases},
 		{"ends", shutdownCases},
 		{"foreign", foreignCases},
 	}

@@ -55,26 +55,42 @@ func (s Set) scriptUp(out *strings.Builder, last int64) error {
 	})
 }
 
-// eachUp visits the migrations from first to last.
-func (s Set) eachUp(first, last int64, visit func(version int64, up string)) error {
+// Migration is the SQL of one version.
+type Migration struct {
+	Version  int64
+	Up, Down string
+}
+
+// Migrations returns all migrations, the oldest first.
+func (s Set) Migrations() ([]Migration, error) {
 	names, err := s.fileNames()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, name := range names {
-		up, _, err := s.splitMigration(name)
+	migrations := make([]Migration, len(names))
+	for i, name := range names {
+		m := &migrations[i]
+		m.Up, m.Down, err = s.splitMigration(name)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		version, err := goose.NumericComponent(name)
+		m.Version, err = goose.NumericComponent(name)
 		if err != nil {
-			return err
-		}
-		if first <= version && version <= last {
-			visit(version, up)
+			return nil, err
 		}
 	}
-	return nil
+	return migrations, nil
+}
+
+// eachUp visits the migrations from first to last.
+func (s Set) eachUp(first, last int64, visit func(version int64, up string)) error {
+	migrations, err := s.Migrations()
+	for _, m := range migrations {
+		if first <= m.Version && m.Version <= last {
+			visit(m.Version, m.Up)
+		}
+	}
+	return err
 }
 
 func (s Set) scriptVersion(out *strings.Builder, version int64) {

@@ -18,6 +18,9 @@ type Dialect string
 const (
 	Postgres Dialect = "postgres"
 	SQLite   Dialect = "sqlite3"
+
+	// MySQL cannot roll a migration back, so its store runs [Set.Migrations] itself. Besides that, only [Set.Verify] works.
+	MySQL Dialect = "mysql"
 )
 
 // Set is the migrations of one store, under one schema or prefix.
@@ -148,10 +151,11 @@ func (s Set) version(ctx context.Context, db *sql.DB) (int64, error) {
 }
 
 func (s Set) hasVersionTable(ctx context.Context, db *sql.DB) (there bool, err error) {
-	query := "SELECT to_regclass($1) IS NOT NULL"
-	if s.Dialect == SQLite {
-		query = "SELECT count(*) > 0 FROM sqlite_master WHERE type = 'table' AND name = $1"
-	}
+	query := map[Dialect]string{
+		Postgres: "SELECT to_regclass($1) IS NOT NULL",
+		SQLite:   "SELECT count(*) > 0 FROM sqlite_master WHERE type = 'table' AND name = $1",
+		MySQL:    "SELECT count(*) > 0 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = ?",
+	}[s.Dialect]
 	err = db.QueryRowContext(ctx, query, s.Versions).Scan(&there)
 	return there, err
 }

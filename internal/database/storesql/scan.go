@@ -58,6 +58,25 @@ func Text(value json.RawMessage, null string) string {
 	return text
 }
 
+// Texts reads a JSON array of text.
+func Texts(array []byte) []string {
+	var values []json.RawMessage
+	if json.Unmarshal(array, &values) != nil {
+		return nil
+	}
+	texts := make([]string, len(values))
+	for i, value := range values {
+		texts[i] = Text(value, "null")
+	}
+	return texts
+}
+
+// ScanPlace reads a partition of the outbox.
+func ScanPlace(row Row) (p store.Place, err error) {
+	err = row.Scan(&p.Destination, &p.Lane, &p.Refused)
+	return p, err
+}
+
 // ScanGroup reads a count of rows of the outbox.
 func ScanGroup(row Row) (g store.Group, err error) {
 	err = row.Scan(&g.State, &g.Destination, &g.Class, &g.Count, durationScanner{&g.Oldest}, &g.Holding)

@@ -38,6 +38,23 @@ type Querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
+// QueryAll reads all rows of a query.
+func QueryAll[T any](ctx context.Context, q Querier, read func(Row) (T, error), query string, args ...any) (all []T, err error) {
+	rows, err := q.QueryContext(ctx, query, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = rows.Close() }()
+	for rows.Next() {
+		v, err := read(rows)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, v)
+	}
+	return all, rows.Err()
+}
+
 // QueryRow replaces QueryRowContext, from which a wrapper cannot return an error of its
 // own. If GORM cannot prepare a statement, it returns an empty sql.Row, whose Scan panics.
 func QueryRow(ctx context.Context, q Querier, query string, args ...any) LazyRow {

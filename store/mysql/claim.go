@@ -1,0 +1,142 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// maxClaimRounds is how often a claim searches a lane in which all that it has found was locked.
+const maxClaimRounds = 16
+
+// Claim implements [store.Outbox].
+//
+// It finds rows with a plain SELECT, and then locks them by their primary key. A search with SKIP LOCKED has no snapshot:
+// it can skip an uncommitted row, and then take the next row of the same key.
+func (s *Store) Claim(ctx context.Context, request store.Claim) (rows []store.Row, err error) {
+	if len(request.Leases) == 0 || request.Limit <= 0 {
+		return nil, ctx.Err()
+	}
+	err = s.inTx(ctx, "claiming", func(ctx context.Context, c conn) error {
+		cl := &claim{Claim: request, conn: c, polls: &s.polls, locked: map[int][]candidate{}}
+		chosen, err := cl.choose(ctx)
+		if err != nil || len(chosen) == 0 {
+			return err
+		}
+		rows, err = cl.markPublishing(ctx, chosen)
+		return err
+	})
+	return rows, err
+}
+
+// claim is one call of [Store.Claim].
+type claim struct {
+	store.Claim
+	conn   conn
+	polls  *pollState
+	locked map[int][]candidate // by lane: rows that somebody else has locked or changed
+}
+
+// candidate is a row that a claim has found.
+type candidate struct {
+	seq         int64
+	lane        int
+	orderingKey string
+	size        int // of the payload, once the claim has locked the row
+}
+
+// choose returns the rows to take, locked. Each comes after the earlier ones of its key.
+func (cl *claim) choose(ctx context.Context) (chosen []candidate, err error) {
+	locking := "LOCK IN SHARE MODE" // nobody takes the lanes before the commit
+	if !cl.Started.IsZero() {
+		locking = fmt.Sprintf("AND @holdfast_started = %d %s", cl.Started.UnixMicro(), locking)
+	}
+	leases, err := lockLeases(ctx, cl.conn, cl.Leases, locking)
+	if err != nil {
+		return nil, err
+	}
+	for round := 0; round < maxClaimRounds && len(leases) > 0; round++ {
+		found, err := cl.search(ctx, leases)
+		if err != nil {
+			return nil, err
+		}
+		free, err := cl.lock(ctx, found)
+		if err != nil {
+			return nil, err
+		}
+		chosen = append(chosen, free...)
+		leases = slices.DeleteFunc(leases, func(l store.Lease) bool { return anyInLane(free, l.Lane) || !anyInLane(found, l.Lane) })
+	}
+	return chosen, nil
+}
+
+func anyInLane(rows []candidate, lane int) bool {
+	return slices.ContainsFunc(rows, func(r candidate) bool { return r.lane == lane })
+}
+
+func scanSize(row storesql.Row) (r candidate, err error) {
+	err = row.Scan(&r.seq, &r.size)
+	return r, err
+}
+
+// lock returns the rows that it could lock, except those behind a row of their key that it could not.
+func (cl *claim) lock(ctx context.Context, found []candidate) (free []candidate, err error) {
+	if len(found) == 0 {
+		return nil, nil
+	}
+	seqs := make([]int64, len(found))
+	for i, r := range found {
+		seqs[i] = r.seq
+	}
+	ours, err := queryAll(ctx, cl.conn, scanSize, lockRowsSQL("seq, payload_size", seqs, isOpen))
+	if err != nil {
+		return nil, err
+	}
+	sizes := make(map[int64]int, len(ours))
+	for _, r := range ours {
+		sizes[r.seq] = r.size
+	}
+	for _, r := range found {
+		switch size, isOurs := sizes[r.seq]; {
+		case cl.isBehindLocked(r):
+		case isOurs:
+			r.size = size
+			free = append(free, r)
+		default:
+			cl.locked[r.lane] = append(cl.locked[r.lane], r)
+		}
+	}
+	return free, nil
+}
+
+func (cl *claim) isBehindLocked(r candidate) bool {
+	return r.orderingKey != "" && slices.ContainsFunc(cl.locked[r.lane], func(earlier candidate) bool { return earlier.orderingKey == r.orderingKey })
+}
+
+const markPublishingSQL = `UPDATE ` + rowsBySeq + ` SET state = 'publishing', publishing_since = UTC_TIMESTAMP(6), relay = ?, token = %s,
+	holds = IF(leave_unknown OR ?, ? AND ordering_key <> '', holds), leave_unknown = leave_unknown OR ?`
+
+// markPublishing claims the first rows, up to the one that reaches the byte limit.
+func (cl *claim) markPublishing(ctx context.Context, chosen []candidate) ([]store.Row, error) {
+	var seqs []int64
+	size := 0
+	for _, r := range chosen {
+		if cl.Bytes == 0 || size < cl.Bytes {
+			seqs = append(seqs, r.seq)
+			size += r.size
+		}
+	}
+	err := cl.conn.exec(ctx, fmt.Sprintf(markPublishingSQL, laneTokenSQL(cl.Leases)), jsonOf(seqs), cl.Leases[0].Relay, cl.LeaveAll, cl.Strict, cl.LeaveAll)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := readRows(ctx, cl.conn, seqs, true)
+	sortBySeq(rows)
+	for i := range rows {
+		rows[i].More = len(cl.locked[rows[i].Lane]) > 0
+	}
+	return rows, err
+}

@@ -1,0 +1,77 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// search returns the next rows of each lane, in the order of seq. It reads no further in the index than it has to, so its
+// cost does not depend on the backlog.
+func (cl *claim) search(ctx context.Context, leases []store.Lease) ([]candidate, error) {
+	held, err := cl.lanesWithHolders(ctx, leases)
+	if err != nil {
+		return nil, err
+	}
+	queries := make([]string, len(leases))
+	for i, l := range leases {
+		queries[i] = cl.searchSQL(l, slices.Contains(held, l.Lane))
+	}
+	began := time.Now()
+	found, err := queryAll(ctx, cl.conn, scanCandidate, strings.Join(queries, " UNION ALL "))
+	took := time.Since(began)
+	for _, lane := range held {
+		if !anyInLane(found, lane) {
+			cl.polls.noteEmptySearch(store.Place{Destination: cl.Destination, Lane: lane}, took)
+		}
+	}
+	slices.SortFunc(found, func(a, b candidate) int { return cmp.Compare(a.seq, b.seq) })
+	return found, err
+}
+
+func scanCandidate(row storesql.Row) (r candidate, err error) {
+	err = row.Scan(&r.seq, &r.lane, &r.orderingKey)
+	return r, err
+}
+
+// lanesWithHolders returns the lanes in which rows may wait behind others. Most have none, and get a cheaper search.
+func (cl *claim) lanesWithHolders(ctx context.Context, leases []store.Lease) ([]int, error) {
+	if cl.Refused { // such a row holds its key itself
+		return nil, nil
+	}
+	// Asked first: a row that is settled later may begin to hold its key then.
+	unsettled := cl.polls.unsettled(leases)
+	query := `SELECT lane FROM {leases} l WHERE ` + hasLane(leases) + ` AND (` + hasLane(unsettled) + ` OR (
+		SELECT 1 FROM {outbox} o FORCE INDEX (by_holds) WHERE holds = 1 AND destination = ? AND o.lane = l.lane LIMIT 1))`
+	return queryAll(ctx, cl.conn, storesql.ScanValue[int], query, []byte(cl.Destination))
+}
+
+// searchSQL is the query for one lane. Of a key that is held, it selects the first holder and the rows before it. A row that
+// a dead relay has left behind holds its key, too.
+func (cl *claim) searchSQL(l store.Lease, hasHolders bool) string {
+	inPlace := fmt.Sprintf("destination = %s AND lane = %d", bytesLiteral(cl.Destination), l.Lane)
+	from := byState
+	terms := []string{isOpen, inPlace, fmt.Sprintf("refused = %t", cl.Refused)}
+	if hasHolders {
+		from += fmt.Sprintf(` LEFT JOIN (SELECT UNHEX(SHA2(ordering_key, 256)) AS held_key, MIN(seq) AS head FROM (
+			SELECT ordering_key, seq FROM {outbox} FORCE INDEX (by_holds) WHERE holds = 1 AND %[1]s
+			UNION ALL SELECT ordering_key, seq FROM `+byState+` WHERE `+isPublishing+` AND %[1]s AND token < %[2]d
+		) holders WHERE ordering_key <> '' GROUP BY 1) held ON held_key = UNHEX(SHA2(ordering_key, 256))`, inPlace, l.Token)
+		terms = append(terms, "(head IS NULL OR seq <= head)")
+	}
+	for _, r := range cl.locked[l.Lane] {
+		if r.orderingKey == "" {
+			terms = append(terms, fmt.Sprintf("seq <> %d", r.seq))
+		} else {
+			terms = append(terms, "ordering_key <> "+bytesLiteral(r.orderingKey))
+		}
+	}
+	// Without due_at in the order, MariaDB would sort the whole lane.
+	return fmt.Sprintf("(SELECT seq, lane, ordering_key FROM %s WHERE %s ORDER BY due_at, refusals, seq LIMIT %d)", from, strings.Join(terms, " AND "), cl.Limit)
+}

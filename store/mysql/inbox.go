@@ -1,0 +1,194 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// handledSQL reads the time as a number, so that the caller's DSN needs no parseTime.
+const (
+	handledSQL = `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates FROM {inbox} WHERE `
+	isRecord   = `consumer = ? AND id = ?`
+)
+
+func checkKey(consumer, key string) error {
+	return cmp.Or(storesql.CheckKey(consumer, key), checkLength("the consumer", consumer, maxConsumer), checkLength("the id", key, maxText))
+}
+
+// checkWrite makes sure that a row with this key may be written now.
+func (t *Tx) checkWrite(ctx context.Context, consumer, key string) error {
+	if err := checkKey(consumer, key); err != nil {
+		return err
+	}
+	return t.CheckTransaction(ctx)
+}
+
+// RecordInbox implements [store.InboxTx].
+func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was store.Handled, err error) {
+	earlier, err := t.record(ctx, []store.Handled{h})
+	if err != nil {
+		return false, store.Handled{}, err
+	}
+	if len(earlier) > 0 {
+		return false, earlier[0], nil
+	}
+	return true, h, nil
+}
+
+// RecordInboxBatch is [Tx.RecordInbox] for many messages in one statement. No two may have the same key.
+func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error) {
+	// Sorted, so that two batches with the same messages lock them in the same order.
+	earlier, err := t.record(ctx, slices.SortedFunc(slices.Values(records), compareKeys))
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(earlier, compareKeys)
+	for _, h := range records {
+		_, duplicate := slices.BinarySearchFunc(earlier, h, compareKeys)
+		first = append(first, !duplicate)
+	}
+	return first, nil
+}
+
+func compareKeys(a, b store.Handled) int {
+	return cmp.Or(cmp.Compare(a.Consumer, b.Consumer), cmp.Compare(a.ID, b.ID))
+}
+
+// record returns the records of those messages that are duplicates.
+func (t *Tx) record(ctx context.Context, records []store.Handled) (earlier []store.Handled, err error) {
+	for _, h := range records {
+		if err := cmp.Or(checkKey(h.Consumer, h.ID), checkLength("the replay's id", store.Text(h.Replay), maxText)); err != nil {
+			return nil, err
+		}
+	}
+	if err := t.CheckTransaction(ctx); err != nil {
+		return nil, err
+	}
+	err = writeAllOrNone(ctx, t.conn, slices.Collect(slices.Chunk(records, maxStatementRows)), func(part []store.Handled) error {
+		some, err := upsertRecords(ctx, t.conn, part)
+		earlier = append(earlier, some...)
+		return err
+	})
+	return earlier, classify("recording in the inbox", err)
+}
+
+// upsertRecords always changes the record of a duplicate. Otherwise clientFoundRows would count it as new, and an older
+// snapshot would not show it.
+func upsertRecords(ctx context.Context, c conn, records []store.Handled) (earlier []store.Handled, err error) {
+	var values, keys []any
+	for _, h := range records {
+		values = append(values, h.Consumer, h.ID, store.Text(h.Replay))
+		keys = append(keys, h.Consumer, h.ID)
+	}
+	affected, err := c.execCount(ctx, `INSERT INTO {inbox} (consumer, id, replay, at) VALUES `+commaList(`(?, ?, ?, UTC_TIMESTAMP(6))`, len(records))+
+		` ON DUPLICATE KEY UPDATE duplicates = duplicates + 1`, values...)
+	if err != nil || affected == len(records) {
+		return nil, err
+	}
+	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL+isRecord+strings.Repeat(" OR "+isRecord, len(records)-1), keys...)
+	if err == nil && len(all) != len(records) { // a record that is not read must not pass for a new one
+		err = fmt.Errorf("%w: read %d of %d records: check that the ids differ, and sql_select_limit", store.ErrConfig, len(all), len(records))
+	}
+	return slices.DeleteFunc(all, func(h store.Handled) bool { return h.Duplicates == 0 }), err
+}
+
+// ForgetInbox implements [store.InboxTx]. After a deadlock it deletes nothing: the record may be another delivery's by then.
+func (t *Tx) ForgetInbox(ctx context.Context, consumer, id string) error {
+	if err := t.checkWrite(ctx, consumer, id); err != nil {
+		return err
+	}
+	return classify("forgetting in the inbox", t.conn.exec(ctx, `DELETE FROM {inbox} WHERE `+isRecord, consumer, id))
+}
+
+// WithInbox implements [store.Inbox]. It returns fn's error unchanged.
+func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) error {
+	var own error
+	err := s.withConn(ctx, s.longPool, "in a transaction of the inbox", transaction(func(ctx context.Context, c conn) error {
+		tx := &Tx{conn: c, hasBegun: true}
+		own = fn(tx)
+		if own != nil {
+			return own
+		}
+		return tx.CheckTransaction(ctx)
+	}))
+	return cmp.Or(own, err)
+}
+
+// Handled implements [store.Inbox].
+func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
+	return get(ctx, s, fmt.Sprintf("%q of %q in the inbox", id, consumer), storesql.ScanHandled, handledSQL+isRecord, []byte(consumer), []byte(id))
+}
+
+const (
+	pruneBeforeSQL = `SELECT LEAST(UTC_TIMESTAMP(6), COALESCE(MIN(at), UTC_TIMESTAMP(6))) FROM {set_aside} WHERE consumer = ?`
+	oldRecordsSQL  = `SELECT id FROM {inbox} FORCE INDEX (by_time) WHERE consumer = ? AND at < ? ORDER BY at LIMIT ?`
+
+	// recordsByID is like [rowsBySeq], for ids in hex.
+	recordsByID = `JSON_TABLE(?, '$[*]' COLUMNS (given VARCHAR(2048) CHARACTER SET ascii PATH '$')) j
+	STRAIGHT_JOIN {inbox} i FORCE INDEX (PRIMARY) ON i.consumer = ? AND i.id = UNHEX(j.given)`
+)
+
+// PruneInbox implements [store.Inbox].
+func (s *Store) PruneInbox(ctx context.Context, consumer string, age time.Duration, limit int) (pruned int, err error) {
+	name := []byte(consumer)
+	err = s.inTx(ctx, "pruning the inbox", func(ctx context.Context, c conn) error {
+		from, err := storesql.ScanValue[time.Time](c.queryRow(ctx, pruneBeforeSQL, name))
+		if err != nil {
+			return err
+		}
+		before := timeText(from.Add(-age))
+		ids, err := queryAll(ctx, c, storesql.ScanValue[string], oldRecordsSQL, name, before, limit)
+		if err != nil {
+			return err
+		}
+		for part := range slices.Chunk(ids, maxStatementRows) {
+			locked, err := queryAll(ctx, c, storesql.ScanValue[string], `SELECT HEX(id) FROM {inbox} FORCE INDEX (PRIMARY)
+				WHERE consumer = ? AND at < ? AND `+inList("id", part, bytesLiteral)+` FOR UPDATE SKIP LOCKED`, name, before)
+			if err != nil {
+				return err
+			}
+			if err := c.exec(ctx, `DELETE FROM i USING `+recordsByID, jsonOf(locked), name); err != nil {
+				return err
+			}
+			pruned += len(locked)
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return pruned, nil
+}
+
+var inboxStatusSQL = `
+SELECT ?, (SELECT COUNT(*) FROM (SELECT 1 FROM {inbox} WHERE consumer = ? LIMIT ?) counted),
+	(SELECT ` + ageSQL("MIN(at)") + ` FROM {inbox} WHERE consumer = ?),
+	(SELECT COALESCE(SUM(duplicates), 0) FROM {inbox} FORCE INDEX (by_duplicates) WHERE consumer = ? AND duplicates > 0)`
+
+// Inboxes implements [store.Inbox]. It steps from one consumer to the next: a week of records is too much to read for each scrape.
+func (s *Store) Inboxes(ctx context.Context) (inboxes []store.InboxStatus, err error) {
+	err = s.run(ctx, "counting the inbox", func(ctx context.Context, c conn) error {
+		for from := ""; ; {
+			next, err := storesql.ScanValue[sql.NullString](c.queryRow(ctx, `SELECT MIN(consumer) FROM {inbox} WHERE consumer >= ?`, []byte(from)))
+			if err != nil || !next.Valid {
+				return err
+			}
+			name := []byte(next.String)
+			status, err := storesql.ScanInboxStatus(c.queryRow(ctx, inboxStatusSQL, name, name, store.MaxCounted, name, name))
+			if err != nil {
+				return err
+			}
+			inboxes = append(inboxes, status)
+			from = next.String + "\x00"
+		}
+	})
+	return inboxes, err
+}

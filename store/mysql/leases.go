@@ -1,0 +1,111 @@
+package mysql
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+const beatSQL = `
+INSERT INTO {relays} (id, name, beat, lease, closed, seen_at) VALUES (?, ?, 1, ?, ?, UTC_TIMESTAMP(6))
+ON DUPLICATE KEY UPDATE beat = beat + 1, name = ?, lease = ?, closed = ?, seen_at = UTC_TIMESTAMP(6)`
+
+// leasesByLane is the leases of the lanes in a JSON array. Like [rowsBySeq], it touches no other row.
+const leasesByLane = `JSON_TABLE(?, '$[*]' COLUMNS (given SMALLINT PATH '$')) j STRAIGHT_JOIN {leases} l FORCE INDEX (PRIMARY) ON l.lane = j.given`
+
+// Beat implements [store.Outbox].
+func (s *Store) Beat(ctx context.Context, self store.Relay) (standing store.Standing, err error) {
+	values := []any{store.Text(self.Name), self.Lease.Microseconds(), store.ClosedText(self.Closed)}
+	err = s.run(ctx, "beating", func(ctx context.Context, c conn) (err error) {
+		if err := c.exec(ctx, beatSQL, slices.Concat([]any{self.ID}, values, values)...); err != nil {
+			return err
+		}
+		standing, err = readStanding(ctx, c)
+		return err
+	})
+	return standing, err
+}
+
+// readStanding reads the relays last, so that it has every relay that holds one of the leases.
+func readStanding(ctx context.Context, c conn) (standing store.Standing, err error) {
+	started, err := storesql.ScanValue[int64](c.queryRow(ctx, `SELECT @holdfast_started`))
+	if err != nil {
+		return standing, err
+	}
+	standing.Started = time.UnixMicro(started).UTC()
+	standing.Leases, err = queryAll(ctx, c, storesql.ScanLease, `SELECT lane, relay, token FROM {leases} ORDER BY lane`)
+	if err != nil {
+		return standing, err
+	}
+	standing.Relays, err = queryAll(ctx, c, storesql.ScanRelay, `SELECT id, name, beat, lease, closed, seen_at FROM {relays} ORDER BY id`)
+	return standing, err
+}
+
+func lanesOf(leases []store.Lease) string {
+	lanes := make([]int, len(leases))
+	for i, l := range leases {
+		lanes[i] = l.Lane
+	}
+	return jsonOf(lanes)
+}
+
+// lockLeases returns those of the leases that have not changed. locking is the end of the query.
+func lockLeases(ctx context.Context, c conn, leases []store.Lease, locking string) ([]store.Lease, error) {
+	current, err := queryAll(ctx, c, storesql.ScanLease, `SELECT lane, relay, token FROM {leases} FORCE INDEX (PRIMARY) WHERE `+hasLane(leases)+` `+locking)
+	return slices.DeleteFunc(current, func(l store.Lease) bool { return !slices.Contains(leases, l) }), err
+}
+
+// Take implements [store.Outbox]. It waits for no lock: a frozen relay may hold one.
+func (s *Store) Take(ctx context.Context, relay string, seen []store.Lease) (taken []store.Lease, err error) {
+	err = s.inTx(ctx, "taking leases", func(ctx context.Context, c conn) (err error) {
+		taken, err = lockLeases(ctx, c, seen, "FOR UPDATE SKIP LOCKED")
+		if err != nil {
+			return err
+		}
+		return c.exec(ctx, `UPDATE `+leasesByLane+` SET relay = ?, token = token + 1`, lanesOf(taken), relay)
+	})
+	s.polls.forgetLanes(taken)
+	if err != nil {
+		return nil, err
+	}
+	for i := range taken {
+		taken[i].Relay = relay
+		taken[i].Token++
+	}
+	return taken, nil
+}
+
+// Yield implements [store.Outbox].
+func (s *Store) Yield(ctx context.Context, relay string, held []store.Lease, gone bool) error {
+	held = slices.Clone(held)
+	for i := range held {
+		held[i].Relay = relay
+	}
+	return s.inTx(ctx, "giving up leases", func(ctx context.Context, c conn) error {
+		mine, err := lockLeases(ctx, c, held, "FOR UPDATE")
+		if err != nil {
+			return err
+		}
+		err = c.exec(ctx, `UPDATE `+leasesByLane+` SET relay = ''`, lanesOf(mine))
+		if err != nil || !gone {
+			return err
+		}
+		return c.exec(ctx, `DELETE FROM {relays} WHERE id = ?`, relay)
+	})
+}
+
+// Forget implements [store.Outbox].
+func (s *Store) Forget(ctx context.Context, relays []string) error {
+	return s.run(ctx, "forgetting relays", func(ctx context.Context, c conn) error {
+		// As a subquery of the DELETE, this would lock the leases.
+		holders, err := queryAll(ctx, c, storesql.ScanValue[string], `SELECT DISTINCT relay FROM {leases}`)
+		if err != nil {
+			return err
+		}
+		idle := slices.DeleteFunc(slices.Clone(relays), func(id string) bool { return slices.Contains(holders, id) })
+		return c.exec(ctx, `DELETE FROM {relays} WHERE `+inList("id", idle, bytesLiteral))
+	})
+}

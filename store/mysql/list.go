@@ -1,0 +1,123 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// dialect puts the numbers of parameters into comments, since MySQL counts them itself. Ids need no parameter: see [hasID].
+var dialect = storesql.Dialect{Param: "? /* %d */", Ago: "UTC_TIMESTAMP(6) - INTERVAL ? /* %d */ MICROSECOND"}
+
+// rowsWhere selects the rows of a filter that are in this state, or in any if it is empty.
+func rowsWhere(f store.Filter, state store.State) *storesql.Where {
+	ids := f.IDs
+	f.IDs = nil
+	w := dialect.Rows(f)
+	w.Equal("state", string(state))
+	if len(ids) > 0 {
+		w.And(hasID(ids))
+	}
+	// The next terms change no result, but have an index.
+	if f.Holding {
+		w.And("holds = 1")
+	}
+	if state == store.Published {
+		w.Age("published_at", 0, f.Since)
+	}
+	return w
+}
+
+// List implements [store.Outbox]. It sorts only the seqs, because whole rows may not fit into the server's sort buffer.
+func (s *Store) List(ctx context.Context, f store.Filter) ([]store.Row, error) {
+	w := rowsWhere(f, f.State)
+	query := `SELECT ` + rowColumns + `, NULL FROM (SELECT seq AS found FROM {outbox}` + w.OrderBy("seq") + `) f STRAIGHT_JOIN {outbox} ON seq = found`
+	rows, err := list(ctx, s, "listing", scanRow, query, w.Args...)
+	sortBySeq(rows)
+	return rows, err
+}
+
+func sortBySeq(rows []store.Row) {
+	slices.SortFunc(rows, func(a, b store.Row) int { return cmp.Compare(a.Seq, b.Seq) })
+}
+
+// Row implements [store.Outbox].
+func (s *Store) Row(ctx context.Context, id string) (store.Row, error) {
+	return get(ctx, s, store.Text(id)+" in the outbox", scanRow, `SELECT `+rowColumns+`, payload FROM {outbox} WHERE `+hasID([]string{id}))
+}
+
+// Rearm implements [store.Outbox].
+func (s *Store) Rearm(ctx context.Context, f store.Filter) (int, error) {
+	return s.updateRows(ctx, "re-arming", rowsWhere(f, store.Failed), "state = 'failed'",
+		`SET unknowns = unknowns + (confirmed <> 0)`,
+		`SET state = 'pending', due_at = NULL, confirmed = 0, refusals = 0, relay = '', token = 0, publishing_since = NULL, class = '', error = '', error_at = NULL`)
+}
+
+// Release implements [store.Outbox].
+func (s *Store) Release(ctx context.Context, f store.Filter) (int, error) {
+	return s.updateRows(ctx, "releasing", rowsWhere(f, store.Failed), "state = 'failed' AND holds = 1", `SET holds = 0`)
+}
+
+// Republish implements [store.Outbox].
+func (s *Store) Republish(ctx context.Context, f store.Filter) (int, error) {
+	const headers = `CONVERT(headers USING utf8mb4)`
+	return s.updateRows(ctx, "publishing again", rowsWhere(f, store.Published), "state = 'published' AND COALESCE(expires_at > UTC_TIMESTAMP(6), TRUE)",
+		`SET state = 'pending', due_at = NULL, published_at = NULL, confirmed = 0, refusals = 0, unknowns = unknowns + 1`,
+		`SET headers = JSON_SET(IF(JSON_VALID(`+headers+`), `+headers+`, JSON_OBJECT()), '$."`+store.HeaderRepublished+`"', CONCAT(unknowns))`)
+}
+
+// updateRows applies SET clauses, one after the other, to the rows of w that meet a condition. It skips locked rows.
+func (s *Store) updateRows(ctx context.Context, doing string, w *storesql.Where, condition string, changes ...string) (int, error) {
+	w.And(condition)
+	var changed []int64
+	err := s.inTx(ctx, doing, func(ctx context.Context, c conn) error {
+		seqs, err := querySeqs(ctx, c, `SELECT seq FROM {outbox}`+w.OrderBy("seq"), w.Args...)
+		if err != nil {
+			return err
+		}
+		changed, err = changeRows(ctx, c, seqs, condition, changes...)
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return len(changed), nil
+}
+
+// Prune implements [store.Outbox]. It returns keep's error unchanged.
+func (s *Store) Prune(ctx context.Context, age time.Duration, limit int, keep func([]store.Row) error) (int, error) {
+	isOld := fmt.Sprintf(`state = 'published' AND published_at < UTC_TIMESTAMP(6) - INTERVAL %d MICROSECOND`, age.Microseconds())
+	var locked []int64
+	var own error
+	err := s.withConn(ctx, s.longPool, "pruning the outbox", transaction(func(ctx context.Context, c conn) error {
+		seqs, err := querySeqs(ctx, c, `SELECT seq FROM {outbox} FORCE INDEX (by_published) WHERE `+isOld+` ORDER BY published_at, seq LIMIT ?`, limit)
+		if err != nil {
+			return err
+		}
+		locked, err = lockRows(ctx, c, seqs, isOld)
+		if err != nil || len(locked) == 0 {
+			return err
+		}
+		if keep != nil {
+			rows, err := readRows(ctx, c, locked, true)
+			if err != nil {
+				return err
+			}
+			slices.SortStableFunc(rows, func(a, b store.Row) int { return a.PublishedAt.Compare(b.PublishedAt) })
+			own = keep(rows)
+		}
+		if own != nil {
+			return own
+		}
+		return c.exec(ctx, `DELETE FROM o USING `+rowsBySeq, jsonOf(locked))
+	}))
+	if err != nil {
+		return 0, cmp.Or(own, err)
+	}
+	return len(locked), nil
+}

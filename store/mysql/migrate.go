@@ -1,0 +1,173 @@
+package mysql
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+)
+
+//go:embed migrations/*.sql
+var migrationFiles embed.FS
+
+func (l Layout) migrationSet() schema.Set {
+	files, _ := fs.Sub(migrationFiles, "migrations") // the name is valid
+	return schema.Set{Dialect: schema.MySQL, Files: files, Values: map[string]string{"Prefix": l.prefix()}, Versions: l.prefix() + "migrations"}
+}
+
+// statementsOf splits a migration. Its statements have an empty line between them, and none inside.
+func statementsOf(text string) []string { return strings.Split(strings.TrimSuffix(text, ";"), ";\n\n") }
+
+// upStatements lead from a version to the latest. Each can run twice, so a migration that was killed just begins again.
+func (l Layout) upStatements(from int64) (statements []string, err error) {
+	set := l.migrationSet()
+	migrations, err := set.Migrations()
+	if from == 0 {
+		statements = append(statements, "CREATE TABLE IF NOT EXISTS "+set.Versions+" (version_id BIGINT NOT NULL PRIMARY KEY) ENGINE = InnoDB")
+	}
+	for _, m := range migrations {
+		if m.Version > from {
+			statements = append(statements, statementsOf(m.Up)...)
+			statements = append(statements, fmt.Sprintf("INSERT IGNORE INTO %s (version_id) VALUES (%d)", set.Versions, m.Version))
+		}
+	}
+	return statements, err
+}
+
+// downStatements forget the versions first, so that either direction can follow a kill.
+func (l Layout) downStatements() ([]string, error) {
+	set := l.migrationSet()
+	migrations, err := set.Migrations()
+	statements := []string{"TRUNCATE TABLE " + set.Versions}
+	for _, m := range slices.Backward(migrations) {
+		statements = append(statements, statementsOf(m.Down)...)
+	}
+	return append(statements, "DROP TABLE IF EXISTS "+set.Versions), err
+}
+
+// Script returns the SQL that creates the tables and procedures of a layout, or with down the SQL that removes them. It is
+// for the mysql client, or a migration tool that knows DELIMITER. The SQL records the version, so that [Store.Check] accepts
+// the tables.
+func Script(l Layout, down bool) (string, error) {
+	if err := l.validate(); err != nil {
+		return "", err
+	}
+	if down {
+		statements, err := l.downStatements()
+		return strings.Join(statements, ";\n") + ";\n", err
+	}
+	statements, err := l.upStatements(0)
+	for i, statement := range statements {
+		statements[i] += ";\n"
+		if createProcedure.MatchString(statement) {
+			statements[i] = "DELIMITER //\n" + statement + "//\nDELIMITER ;\n"
+		}
+	}
+	return strings.Join(statements, "\n"), err
+}
+
+// Migrate creates the tables and procedures, or updates them to this version. Processes that migrate at the same time wait
+// for each other. If one is killed, the next finishes its work.
+func (s *Store) Migrate(ctx context.Context) error {
+	return s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) {
+		version, err := readVersion(ctx, c)
+		if err != nil && serverError(err).Number != codeNoTable {
+			return nil, err
+		}
+		statements, err := s.upStatements(version)
+		if err != nil || len(statements) > 0 {
+			return statements, err
+		}
+		return s.missingProcedures(ctx, c)
+	})
+}
+
+// Rollback removes the procedures, and the tables with all their rows.
+func (s *Store) Rollback(ctx context.Context) error {
+	return s.changeSchema(ctx, "removing the tables", func(c conn) ([]string, error) {
+		switch _, err := readVersion(ctx, c); {
+		case serverError(err).Number == codeNoTable:
+			return nil, nil
+		case err != nil:
+			return nil, err
+		}
+		return s.downStatements()
+	})
+}
+
+func readVersion(ctx context.Context, c conn) (int64, error) {
+	return storesql.ScanValue[int64](c.queryRow(ctx, `SELECT COALESCE(MAX(version_id), 0) FROM {migrations}`))
+}
+
+var createProcedure = regexp.MustCompile(`CREATE PROCEDURE IF NOT EXISTS (\w+)`)
+
+// missingProcedures returns the statements that bring back what a dump without --routines has left out.
+func (s *Store) missingProcedures(ctx context.Context, c conn) (missing []string, err error) {
+	statements, err := s.upStatements(0)
+	for _, statement := range statements {
+		match := createProcedure.FindStringSubmatch(statement)
+		if match == nil {
+			continue
+		}
+		// The call lacks its arguments, so it always fails. Unlike information_schema, it tells "denied" from "missing".
+		switch err := c.exec(ctx, "CALL "+match[1]+"()"); serverError(err).Number {
+		case 0:
+			return nil, err
+		case codeDoesNotExist:
+			missing = append(missing, statement)
+		}
+	}
+	return missing, err
+}
+
+// migrationLock names the lock of a layout. Such names belong to the whole server, and have at most 64 characters.
+const migrationLock = `SHA2(CONCAT(DATABASE(), '.{migrations}'), 256)`
+
+// changeSchema runs the statements of plan, while no other process does.
+func (s *Store) changeSchema(ctx context.Context, doing string, plan func(conn) ([]string, error)) error {
+	return s.withConn(ctx, s.longPool, doing, func(ctx context.Context, c conn) error {
+		for locked := false; !locked; {
+			if err := c.queryRow(ctx, `SELECT GET_LOCK(`+migrationLock+`, 5) <=> 1`).Scan(&locked); err != nil {
+				return fmt.Errorf("waiting for another migration: %w", err)
+			}
+		}
+		statements, err := plan(c)
+		if err != nil {
+			return err
+		}
+		for _, statement := range statements {
+			if err := execDDL(ctx, c.db, statement); err != nil {
+				return err
+			}
+		}
+		return c.exec(ctx, `DO RELEASE_LOCK(`+migrationLock+`)`)
+	})
+}
+
+const (
+	maxDDLAttempts = 15
+	ddlPause       = 2 * time.Second
+)
+
+// execDDL pauses each time that lock_wait_timeout is over. While DDL waits for an open transaction, all producers wait behind it.
+func execDDL(ctx context.Context, db Execer, statement string) (err error) {
+	for range maxDDLAttempts {
+		_, err = db.ExecContext(ctx, statement)
+		if serverError(err).Number != codeLockTimeout {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(ddlPause):
+		}
+	}
+	return fmt.Errorf("an open transaction uses the tables: end it, and run this again: %w", err)
+}

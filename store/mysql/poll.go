@@ -1,0 +1,129 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Look implements [store.Outbox]. It remembers no position in the outbox: a row with a low seq may commit at any time, and
+// only an administrator may ask which transactions are open.
+func (s *Store) Look(ctx context.Context, _ string, held []store.Lease) (found store.Found, err error) {
+	if len(held) == 0 {
+		return found, ctx.Err()
+	}
+	err = s.run(ctx, "looking for work", func(ctx context.Context, c conn) (err error) {
+		found.Orphans, err = s.settleOrphans(ctx, c, s.polls.unsettled(held))
+		if err != nil {
+			return err
+		}
+		if err := openDueRows(ctx, c, held); err != nil {
+			return err
+		}
+		found.Places, err = findPlaces(ctx, c, held)
+		return err
+	})
+	if err != nil {
+		return store.Found{}, err
+	}
+	found.Places = s.polls.withoutPaused(found.Places)
+	return found, nil
+}
+
+const (
+	isPublishing = `state = 'publishing' AND due_at IS NULL`
+
+	settleSQL = `SET state = IF(leave_unknown, 'failed', 'pending'), unknowns = unknowns + 1, class = 'unknown', error_at = UTC_TIMESTAMP(6),
+	error = CONCAT('its relay ended before it could record an outcome', IF(leave_unknown, '` + store.Doubt + `', ''))`
+)
+
+// laneTokenSQL is the token of the lease of a row's lane, and null for other lanes.
+func laneTokenSQL(leases []store.Lease) string {
+	var cases strings.Builder
+	for _, l := range leases {
+		fmt.Fprintf(&cases, " WHEN %d THEN %d", l.Lane, l.Token)
+	}
+	return "CASE lane" + cases.String() + " END"
+}
+
+// settleOrphans locks no lease: a row whose token is older than one that its lane has had has no owner.
+func (s *Store) settleOrphans(ctx context.Context, c conn, leases []store.Lease) (orphans []store.Row, err error) {
+	if len(leases) == 0 {
+		return nil, nil
+	}
+	isOrphaned := `state = 'publishing' AND token < ` + laneTokenSQL(leases)
+	seqs, err := querySeqs(ctx, c, `SELECT seq FROM `+byState+` WHERE `+isOrphaned)
+	if err != nil {
+		return nil, err
+	}
+	if len(seqs) == 0 {
+		s.polls.markSettled(leases)
+		return nil, nil
+	}
+	err = transaction(func(ctx context.Context, c conn) error {
+		settled, err := changeRows(ctx, c, seqs, isOrphaned, settleSQL)
+		if err != nil || len(settled) == 0 {
+			return err
+		}
+		orphans, err = readRows(ctx, c, settled, false)
+		return err
+	})(ctx, c)
+	return orphans, err
+}
+
+const isDue = `state = 'pending' AND due_at <= UTC_TIMESTAMP(6)`
+
+func openDueRows(ctx context.Context, c conn, held []store.Lease) error {
+	seqs, err := querySeqs(ctx, c, `SELECT seq FROM `+byState+` WHERE `+isDue+` AND `+hasLane(held)+`
+		ORDER BY due_at, destination, lane, refused, refusals, seq LIMIT 5000`)
+	if err != nil || len(seqs) == 0 {
+		return err
+	}
+	return transaction(func(ctx context.Context, c conn) error {
+		_, err := changeRows(ctx, c, seqs, isDue, `SET due_at = NULL`)
+		return err
+	})(ctx, c)
+}
+
+// pollPage is how many open rows a poll reads before it skips to the next destination.
+const pollPage = 200
+
+const (
+	pageSQL = `SELECT destination, lane, refused FROM ` + byState + ` WHERE ` + isOpen + ` AND destination >= ? ORDER BY due_at, destination LIMIT ?`
+
+	// placesOfDestinationSQL reads one entry of the index for each partition. EXISTS could become a join that reads them all.
+	placesOfDestinationSQL = `
+SELECT ?, lane, kind FROM {leases} l, (SELECT 0 AS kind UNION ALL SELECT 1) kinds
+WHERE (SELECT 1 FROM ` + byState + ` WHERE ` + isOpen + ` AND destination = ? AND o.lane = l.lane AND refused = kind LIMIT 1)`
+)
+
+// findPlaces costs one query while the relays keep up, and two more for each destination with a backlog.
+func findPlaces(ctx context.Context, c conn, held []store.Lease) ([]store.Place, error) {
+	places := map[store.Place]bool{}
+	add := func(found []store.Place) {
+		for _, p := range found {
+			if slices.ContainsFunc(held, func(l store.Lease) bool { return l.Lane == p.Lane }) {
+				places[p] = true
+			}
+		}
+	}
+	for from := ""; ; {
+		page, err := queryAll(ctx, c, storesql.ScanPlace, pageSQL, []byte(from), pollPage)
+		add(page)
+		if err != nil || len(page) < pollPage {
+			return slices.Collect(maps.Keys(places)), err
+		}
+		last := page[pollPage-1].Destination
+		rest, err := queryAll(ctx, c, storesql.ScanPlace, placesOfDestinationSQL, []byte(last), []byte(last))
+		if err != nil {
+			return nil, err
+		}
+		add(rest)
+		from = last + "\x00"
+	}
+}

@@ -1,0 +1,115 @@
+package mysql
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// claimedRow is a row that waits for its outcome.
+type claimedRow struct {
+	seq             int64
+	id              string
+	lease           store.Lease
+	hasKey, refused bool
+}
+
+func scanClaimed(row storesql.Row) (r claimedRow, err error) {
+	err = row.Scan(&r.seq, &r.id, &r.lease.Lane, &r.lease.Relay, &r.lease.Token, &r.hasKey, &r.refused)
+	return r, err
+}
+
+// Record implements [store.Outbox].
+func (s *Store) Record(ctx context.Context, relay string, outcomes []store.Outcome) (written, busy []string, err error) {
+	if len(outcomes) == 0 {
+		return nil, nil, ctx.Err()
+	}
+	byID := make(map[string]store.Outcome, len(outcomes))
+	for _, o := range outcomes {
+		byID[o.ID] = o
+	}
+	err = s.inTx(ctx, "recording outcomes", func(ctx context.Context, c conn) error {
+		mine, err := findClaimed(ctx, c, relay, slices.Collect(maps.Keys(byID)))
+		if err != nil {
+			return err
+		}
+		locked, err := lockRows(ctx, c, slices.Sorted(maps.Keys(mine)), "state = 'publishing'")
+		if err != nil {
+			return err
+		}
+		changes := map[rowChange][][2]int64{}
+		for _, seq := range locked {
+			row := mine[seq]
+			delete(mine, seq)
+			written = append(written, row.id)
+			change, wait := changeOf(row, byID[row.id])
+			changes[change] = append(changes[change], [2]int64{seq, wait.Microseconds()})
+		}
+		for _, row := range mine {
+			busy = append(busy, row.id)
+		}
+		return writeChanges(ctx, c, changes)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return written, busy, nil
+}
+
+// findClaimed returns, by seq, the rows that are claimed under a lease that the relay still holds. It locks those leases.
+func findClaimed(ctx context.Context, c conn, relay string, ids []string) (map[int64]claimedRow, error) {
+	rows, err := queryAll(ctx, c, scanClaimed, `SELECT seq, id, lane, relay, token, ordering_key <> '', refused
+		FROM {outbox} FORCE INDEX (by_id) WHERE state = 'publishing' AND relay = ? AND `+hasID(ids), relay)
+	if err != nil {
+		return nil, err
+	}
+	leases := map[store.Lease]bool{}
+	for _, r := range rows {
+		leases[r.lease] = true
+	}
+	held, err := lockLeases(ctx, c, slices.Collect(maps.Keys(leases)), "LOCK IN SHARE MODE")
+	mine := make(map[int64]claimedRow, len(rows))
+	for _, r := range rows {
+		if slices.Contains(held, r.lease) {
+			mine[r.seq] = r
+		}
+	}
+	return mine, err
+}
+
+// rowChange is an outcome without its ID and Wait. Most rows of a batch have the same, and share a statement.
+type rowChange store.Outcome
+
+func changeOf(row claimedRow, o store.Outcome) (change rowChange, wait time.Duration) {
+	change = rowChange(o)
+	change.ID = ""
+	change.Wait = 0
+	if o.State == store.Pending {
+		wait = o.Wait
+		change.Holds = row.refused || wait > 0
+	}
+	change.Holds = change.Holds && row.hasKey
+	return change, wait
+}
+
+const recordSQL = `
+UPDATE JSON_TABLE(?, '$[*]' COLUMNS (given BIGINT PATH '$[0]', pause BIGINT PATH '$[1]')) j STRAIGHT_JOIN {outbox} o FORCE INDEX (PRIMARY) ON o.seq = j.given
+SET state = ?, confirmed = ?, refusals = refusals + ?, unknowns = unknowns + ?, holds = ?, class = ?, error = ?,
+	error_at = IF(?, UTC_TIMESTAMP(6), NULL), published_at = IF(?, UTC_TIMESTAMP(6), NULL),
+	due_at = IF(pause > 0, UTC_TIMESTAMP(6) + INTERVAL pause MICROSECOND, NULL)`
+
+// writeChanges takes the rows of each change as pairs of a seq and a wait in microseconds.
+func writeChanges(ctx context.Context, c conn, changes map[rowChange][][2]int64) error {
+	for o, rows := range changes {
+		err := c.exec(ctx, recordSQL, jsonOf(rows), o.State, o.Confirmed, o.Refused, o.Unknown, o.Holds, o.Class, store.Text(o.Error),
+			o.Class != "" || o.Error != "", o.State == store.Published)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

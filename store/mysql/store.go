@@ -1,0 +1,150 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/credentials"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Config says which database to use, and what the tables are called.
+type Config struct {
+	// URL is mysql://user:password@host:3306/database, with the parameters of docs/mysql.md. Required.
+	URL string
+
+	Layout
+
+	// Credentials replaces the URL's user and password, unless it returns them empty. It is asked whenever a connection is
+	// made or taken from the pool, and the connections of a former user are closed.
+	Credentials credentials.Source
+}
+
+// String says where the database is, without the password.
+func (c Config) String() string { return address.Of(address.MySQL(c.URL), "mysql") }
+
+// GoString is String, so that %#v does not show the password either.
+func (c Config) GoString() string { return c.String() }
+
+// MarshalText is String, so that a log in JSON does not show the password either.
+func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+// Store is an outbox, an inbox and the messages that are set aside, in one layout. It implements [store.Outbox],
+// [store.Inbox] and [store.SetAsides], and is safe for concurrent use.
+//
+// Its own transactions are short. A statement that waits five seconds for a lock returns [store.ErrBusy].
+type Store struct {
+	Layout
+
+	// The server ends a session of shortPool that is silent for ten seconds. So longPool runs what waits for the caller's code.
+	shortPool, longPool *sql.DB
+
+	polls pollState
+}
+
+var (
+	_ store.Outbox    = (*Store)(nil)
+	_ store.Inbox     = (*Store)(nil)
+	_ store.SetAsides = (*Store)(nil)
+)
+
+// Open makes a store. It does not contact the database, which may be down: see [Store.Check]. The error is [store.ErrConfig].
+func Open(_ context.Context, c Config) (*Store, error) {
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	e, err := parseURL(c.URL)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the database's URL: %w", store.ErrConfig, err)
+	}
+	return &Store{
+		Layout:    Layout{Prefix: c.prefix()},
+		shortPool: openPool(e, c.Credentials, shortSessionSettings),
+		longPool:  openPool(e, c.Credentials),
+	}, nil
+}
+
+// Close closes the store's connections. A second call does nothing.
+func (s *Store) Close() {
+	_ = s.shortPool.Close()
+	_ = s.longPool.Close()
+}
+
+// txTimeout ends the wait for a connection that is dead without either end knowing it.
+const txTimeout = 35 * time.Second
+
+// work is some statements on one connection.
+type work func(context.Context, conn) error
+
+// run gives fn a connection on which each statement commits by itself.
+func (s *Store) run(ctx context.Context, doing string, fn work) error {
+	limited, cancel := context.WithTimeout(ctx, txTimeout)
+	defer cancel()
+	err := s.withConn(limited, s.shortPool, doing, fn)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w within %v: %s: the connection is dead, or the server is overloaded", store.ErrUnreachable, txTimeout, doing)
+	}
+	return err
+}
+
+// inTx runs fn in a short transaction, and commits it if fn returns nil.
+func (s *Store) inTx(ctx context.Context, doing string, fn work) error {
+	return s.run(ctx, doing, transaction(fn))
+}
+
+// withConn closes the connection after an error or a panic. It may be in a transaction then, and after a failover the same
+// address leads to the new primary.
+func (s *Store) withConn(ctx context.Context, pool *sql.DB, doing string, fn work) error {
+	c, err := pool.Conn(ctx)
+	if err != nil {
+		return classify(doing, err)
+	}
+	reusable := false
+	defer func() {
+		if !reusable {
+			_ = c.Raw(func(any) error { return driver.ErrBadConn })
+		}
+		_ = c.Close()
+	}()
+	err = fn(ctx, conn{c, s.Prefix})
+	reusable = err == nil
+	return classify(doing, err)
+}
+
+// transaction wraps fn for [Store.withConn]. The commit of a *sql.Tx would wait for a dead connection for ever.
+func transaction(fn work) work {
+	return func(ctx context.Context, c conn) error {
+		if err := c.exec(ctx, "BEGIN"); err != nil {
+			return err
+		}
+		if err := fn(ctx, c); err != nil {
+			_ = c.exec(ctx, "ROLLBACK") // frees the locks before the caller tries again
+			return err
+		}
+		return c.exec(ctx, "COMMIT")
+	}
+}
+
+// list returns the rows of one query.
+func list[T any](ctx context.Context, s *Store, doing string, read func(storesql.Row) (T, error), query string, args ...any) (found []T, err error) {
+	err = s.run(ctx, doing, func(ctx context.Context, c conn) (err error) {
+		found, err = queryAll(ctx, c, read, query, args...)
+		return err
+	})
+	return found, err
+}
+
+// get returns the only row of a query, or [store.ErrNotFound].
+func get[T any](ctx context.Context, s *Store, what string, read func(storesql.Row) (T, error), query string, args ...any) (v T, err error) {
+	found, err := list(ctx, s, "reading "+what, read, query, args...)
+	if err != nil || len(found) == 0 {
+		return v, cmp.Or(err, fmt.Errorf("%w: %s", store.ErrNotFound, what))
+	}
+	return found[0], nil
+}

@@ -1,0 +1,93 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Tx is the caller's transaction, in which a producer or a consumer writes. It implements [store.OutboxTx], [store.InboxTx]
+// and [store.SetAsideTx]. It changes no setting of the connection, and repeats no statement. After [store.ErrBusy],
+// roll back and run the whole transaction again.
+type Tx struct {
+	conn     conn
+	invalid  error // what is wrong with the layout, or with the caller's handle
+	hasBegun bool  // by the type of that handle
+}
+
+var (
+	_ store.OutboxTx   = (*Tx)(nil)
+	_ store.InboxTx    = (*Tx)(nil)
+	_ store.SetAsideTx = (*Tx)(nil)
+)
+
+// CheckTransaction returns [store.ErrBusy] if MySQL has ended the transaction, as it does after a deadlock. Every write
+// begins with it. It costs one round trip. A session with autocommit off would hide the end, and gets [store.ErrConfig].
+func (t *Tx) CheckTransaction(ctx context.Context) error {
+	if t.invalid != nil {
+		return t.invalid
+	}
+	err := t.conn.exec(ctx, `CALL {check_transaction}(TRUE)`)
+	switch {
+	case serverError(err).SQLState != stateNoTransaction:
+		return classify("checking the transaction", err)
+	case t.hasBegun:
+		return endedError(err)
+	default:
+		return fmt.Errorf("%w: %w", storesql.ErrNoTransaction, err)
+	}
+}
+
+// inSameTransaction fails if the transaction ends while fn runs. It needs no procedure, since a batch may have no tables.
+func inSameTransaction(ctx context.Context, tx Execer, fn func() error) error {
+	if _, err := tx.ExecContext(ctx, "SAVEPOINT holdfast_transaction"); err != nil {
+		return classify("checking the transaction", err)
+	}
+	if err := fn(); err != nil {
+		return err
+	}
+	_, err := tx.ExecContext(ctx, "RELEASE SAVEPOINT holdfast_transaction")
+	if serverError(err).Number == codeDoesNotExist {
+		return endedError(err)
+	}
+	return classify("checking the transaction", err)
+}
+
+func endedError(err error) error {
+	return fmt.Errorf("%w: MySQL has ended the transaction after an earlier error or DDL: %w", store.ErrBusy, err)
+}
+
+// writeAllOrNone writes several parts as if they were one statement. MySQL would let the caller commit the first ones.
+func writeAllOrNone[T any](ctx context.Context, c conn, parts []T, write func(T) error) error {
+	if len(parts) == 1 {
+		return write(parts[0])
+	}
+	if err := c.exec(ctx, `CALL {savepoint}(FALSE)`); err != nil {
+		return err
+	}
+	for _, part := range parts {
+		if err := write(part); err != nil {
+			after, cancel := context.WithTimeout(context.WithoutCancel(ctx), txTimeout)
+			_ = c.exec(after, `CALL {savepoint}(TRUE)`) // fails only if the whole transaction is lost
+			cancel()
+			return err
+		}
+	}
+	return nil
+}
+
+// The widths of the columns, in bytes.
+const (
+	maxConsumer = 255
+	maxText     = 1024
+)
+
+// checkLength is needed because MySQL without strict mode cuts a long value, and two keys could become one.
+func checkLength(what, text string, limit int) error {
+	if len(text) > limit {
+		return fmt.Errorf("%w: %s has %d bytes: want at most %d", store.ErrConfig, what, len(text), limit)
+	}
+	return nil
+}

@@ -1,0 +1,168 @@
+package mysql
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	gomysql "github.com/go-sql-driver/mysql"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
+)
+
+const defaultConnectTimeout = 10 * time.Second
+
+// The values of ssl-mode, as MySQL's client has them.
+const (
+	tlsDisabled       = "disabled"
+	tlsPreferred      = "preferred"
+	tlsRequired       = "required"
+	tlsVerifyCA       = "verifyca"
+	tlsVerifyIdentity = "verifyidentity"
+)
+
+// tlsModes has the values of ssl-mode and of its equivalents in other clients, spelled as by [plainName].
+var tlsModes = map[string]string{
+	tlsDisabled: tlsDisabled, "disable": tlsDisabled, "false": tlsDisabled,
+	tlsPreferred: tlsPreferred, "prefer": tlsPreferred,
+	tlsRequired: tlsRequired, "require": tlsRequired, "skipverify": tlsRequired, "acceptinvalidcerts": tlsRequired,
+	tlsVerifyCA:       tlsVerifyCA,
+	tlsVerifyIdentity: tlsVerifyIdentity, "verifyfull": tlsVerifyIdentity, "true": tlsVerifyIdentity, "strict": tlsVerifyIdentity,
+}
+
+// tlsParameters translates the names of MySQL's client into those of the brokers' URLs, which work too.
+var tlsParameters = map[string]string{
+	"sslca": tlsfiles.CA, "sslcert": tlsfiles.Cert, "sslkey": tlsfiles.Key,
+	"cacertfile": tlsfiles.CA, "certfile": tlsfiles.Cert, "keyfile": tlsfiles.Key, "servernameindication": tlsfiles.ServerName,
+}
+
+// foreignParameters tune another client, with which the URL may be shared. Any other unknown one may be a misspelled wish for TLS.
+var foreignParameters = strings.Fields(`serverversion charset collation encoding characterencoding useunicode binaryprefix
+	pool reconnect autoreconnect connectionlimit pooltimeout sockettimeout checkouttimeout reapingfrequency preparedstatements statementcachesize
+	parsetime loc timezone servertimezone interpolateparams multistatements multiplestatements clientfoundrows autocommit initcommand sqlmode
+	timeout readtimeout writetimeout allowpublickeyretrieval rewritebatchedstatements`)
+
+var withoutSeparators = strings.NewReplacer("-", "", "_", "")
+
+// plainName makes ssl-mode, ssl_mode and sslMode the same.
+func plainName(name string) string { return withoutSeparators.Replace(strings.ToLower(name)) }
+
+// endpoint is what a URL says.
+type endpoint struct {
+	config   *gomysql.Config // without TLS
+	host     string
+	tlsMode  string
+	tlsFiles url.Values
+}
+
+// parseURL quotes no part of the URL in its errors, because any part may belong to a password.
+func parseURL(raw string) (*endpoint, error) {
+	u, err := address.Parse(address.MySQL(raw))
+	if err != nil {
+		return nil, err
+	}
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return nil, address.ErrUnreadable
+	}
+	e := &endpoint{config: gomysql.NewConfig(), host: cmp.Or(u.Hostname(), "localhost"), tlsFiles: url.Values{}}
+	e.config.Addr = net.JoinHostPort(e.host, cmp.Or(u.Port(), "3306"))
+	e.config.User = u.User.Username()
+	e.config.Passwd, _ = u.User.Password()
+	e.config.DBName = strings.TrimPrefix(u.Path, "/")
+	e.config.Timeout = defaultConnectTimeout
+	if u.Scheme != "mysql" || e.config.DBName == "" || strings.ContainsAny(u.Host, ",(") {
+		return nil, errors.New("want mysql://user:password@host:3306/database")
+	}
+	for name, values := range query {
+		for _, value := range values {
+			if err := e.setParameter(plainName(name), value); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return e, e.chooseTLS()
+}
+
+func (e *endpoint) setParameter(name, value string) error {
+	switch name {
+	case "user":
+		e.config.User = value
+	case "password":
+		e.config.Passwd = value
+	case "socket", "unixsocket", "socketpath":
+		e.config.Net = "unix"
+		e.config.Addr = value
+	case "allowcleartextpasswords":
+		e.config.AllowCleartextPasswords = value == "true" || value == "1"
+	case "connecttimeout":
+		seconds, err := strconv.ParseUint(value, 10, 31)
+		if err != nil {
+			return errors.New("connect_timeout: want a number of seconds")
+		}
+		e.config.Timeout = cmp.Or(time.Duration(seconds)*time.Second, defaultConnectTimeout)
+	case "sslmode", "tls", "ssl", "usessl", "sslaccept":
+		return e.setTLSMode(tlsModes[plainName(value)])
+	default:
+		if file, known := tlsParameters[name]; known {
+			e.tlsFiles.Set(file, value)
+		} else if !slices.Contains(foreignParameters, name) {
+			return errors.New("a parameter is unknown: want ssl-mode, ssl-ca, ssl-cert, ssl-key, server_name_indication, " +
+				"socket, connect_timeout or allowCleartextPasswords")
+		}
+	}
+	return nil
+}
+
+func (e *endpoint) setTLSMode(mode string) error {
+	switch {
+	case mode == "":
+		return errors.New("ssl-mode: want DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
+	case e.tlsMode != "" && e.tlsMode != mode:
+		return errors.New("its parameters for TLS contradict each other: keep only ssl-mode")
+	}
+	e.tlsMode = mode
+	return nil
+}
+
+// chooseTLS fills in what the parameters have left open, and makes sure that their files can be read.
+func (e *endpoint) chooseTLS() error {
+	if len(e.tlsFiles) == 1 && e.tlsFiles.Has(tlsfiles.Cert) {
+		if _, err := tlsfiles.Config(e.tlsFiles, e.host, nil); err != nil { // without a key it is Prisma's sslcert, the CA
+			e.tlsFiles = url.Values{tlsfiles.CA: e.tlsFiles[tlsfiles.Cert]}
+		}
+	}
+	switch {
+	case e.tlsMode != "":
+	case len(e.tlsFiles) > 0:
+		e.tlsMode = tlsVerifyIdentity
+	case e.config.Net == "unix":
+		e.tlsMode = tlsDisabled
+	default:
+		e.tlsMode = tlsPreferred
+	}
+	switch e.tlsMode {
+	case tlsPreferred, tlsRequired:
+		e.tlsFiles.Set(tlsfiles.Verify, tlsfiles.VerifyNone)
+	case tlsVerifyCA:
+		e.tlsFiles.Set(tlsfiles.ServerName, "disable")
+	}
+	e.config.AllowFallbackToPlaintext = e.tlsMode == tlsPreferred
+	_, err := e.driverConfig()
+	return err
+}
+
+// driverConfig reads the certificates anew, so that they can rotate.
+func (e *endpoint) driverConfig() (config *gomysql.Config, err error) {
+	config = e.config.Clone()
+	if e.tlsMode != tlsDisabled {
+		config.TLS, err = tlsfiles.Config(e.tlsFiles, e.host, nil)
+	}
+	return config, err
+}

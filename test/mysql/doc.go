@@ -1,0 +1,2 @@
+// Package mysql tests store/mysql on MariaDB and MySQL.
+package mysql

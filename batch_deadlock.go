@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/sqlerror"
 )
 
 // freeDeadlocks is how often a message runs again within its attempt. Even alone, it can be the victim of another's batch.
@@ -25,6 +26,17 @@ func (r *batchRunner) noteDeadlock(calls []*batchCall, result batchResult) bool 
 	}
 	calls[0].deadlocks++
 	return calls[0].deadlocks <= freeDeadlocks
+}
+
+// mayHaveRolledBack reports whether the work of messages without an error may be undone.
+func (r batchResult) mayHaveRolledBack() bool {
+	failed, _ := r.listed()
+	for _, err := range failed {
+		if sqlerror.UndoesSilently(err) {
+			return true
+		}
+	}
+	return r.inbox.Used()
 }
 
 // lostToDeadlock reports whether a listed error only stems from the call's deadlock.

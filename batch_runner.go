@@ -189,16 +189,17 @@ func (r *batchRunner) checkCommit(ctx context.Context, calls []*batchCall, first
 	return second
 }
 
-// finishListed gives the failed messages their verdicts. If the handler has used the inbox, the others run again, since it may
-// have rolled back. Those before the first failure run apart, so that later failures do not repeat them again.
+// finishListed gives the failed messages their verdicts. The others run again if the handler may have rolled back.
+// Those before the first failure run apart, so that later failures do not repeat them again.
 func (r *batchRunner) finishListed(ctx context.Context, calls []*batchCall, failed BatchErrors, result batchResult) {
 	var again []*batchCall
 	split := 0
+	inDoubt := result.mayHaveRolledBack()
 	verdicts := maps.Clone(failed)
 	maps.DeleteFunc(verdicts, func(_ int, err error) bool { return err == batching.ErrRunAgain }) //nolint:errorlint // as in handle
 	for i, c := range calls {
 		switch {
-		case failed[i] == nil && !result.inbox.Used():
+		case failed[i] == nil && !inDoubt:
 			c.result <- nil
 		case result.timedOut, len(verdicts) == 0:
 			c.result <- errRunAlone

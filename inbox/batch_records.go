@@ -83,7 +83,7 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 	log := &batching.InboxLog{Shared: len(items) > 1}
 	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
 	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), memo)
-	err := fn(ctx)
+	err := applyAndCheck(ctx, tx, fn)
 	aside := call.aside.Load()
 	outOfOrder := scope.outOfOrder.Load()
 	switch record := items[0].record; {

@@ -77,7 +77,7 @@ func applyOrUndo(ctx context.Context, tx store.InboxTx, key reservation, fn func
 			_ = openEvent(ctx).undoAll(ctx, tx, key.consumer)
 		}
 	}()
-	err := fn(ctx)
+	err := applyAndCheck(ctx, tx, fn)
 	applied = err == nil
 	return err
 }

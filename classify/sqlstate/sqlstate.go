@@ -1,5 +1,5 @@
-// Package sqlstate classifies PostgreSQL errors by their SQLSTATE, for use as
-// a [holdfast.Policy]'s Classify. It sees typed errors only.
+// Package sqlstate classifies the errors of PostgreSQL, MySQL and MariaDB by their SQLSTATE,
+// for use as a [holdfast.Policy]'s Classify. It sees typed errors only.
 //
 // The classes are those of the PostgreSQL manual, appendix "PostgreSQL Error
 // Codes".
@@ -21,6 +21,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/consumer/sqlerror"
 )
 
 // Classify returns err with a verdict, or nil when it is not a database error:
@@ -34,14 +35,15 @@ import (
 //   - class 42 (syntax, access, schema) and every class it does not know:
 //     hold. A schema that drifted must never park a whole backlog.
 //
-// It recognises every error with a method SQLState() string, such as those of pgx and lib/pq.
+// It recognises every error with a method SQLState() string, such as those of pgx and lib/pq. It also recognises those
+// of go-sql-driver/mysql, and goes by their number where the SQLSTATE misleads. A lock timeout is a retry there.
 func Classify(err error) error {
-	var state interface{ SQLState() string }
+	state, coded := sqlerror.State(err)
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &state):
-		return byState(err, state.SQLState())
+	case coded:
+		return byState(err, state)
 	case isOutage(err), isClosedByPgx(err), isEOF(err) && isFromConnection(err):
 		return hold(err, hintOfConnection(err))
 	case isEOF(err):
@@ -70,15 +72,10 @@ func hold(err error, hint handlercall.Hint) error {
 }
 
 func hintOfState(state string) handlercall.Hint {
-	const (
-		queryCanceled      = "57014"
-		tooManyConnections = "53300"
-		readOnly           = "25006" // the old primary, after a failover
-	)
 	switch class := state[:2]; {
-	case state == queryCanceled:
+	case state == sqlerror.QueryCanceled:
 		return handlercall.OneMessage
-	case class == "08", class == "57", state == tooManyConnections, state == readOnly:
+	case class == "08", class == "57", state == sqlerror.TooManyConnections, state == sqlerror.ReadOnly:
 		return handlercall.Outage
 	default:
 		return handlercall.OneMessage

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/mysql"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -243,7 +244,7 @@ func TestBatch_applies_a_stale_event_after_a_rewind(t *testing.T) {
 }
 
 func TestBatch_rolls_back_the_work_of_a_failed_message(t *testing.T) {
-	onDatabases(t, []string{onSQLite, onPostgresSQL}, func(t *testing.T, at dbAddress, s *service) {
+	onDatabases(t, append(testenv.MySQLNames(), onSQLite, onPostgresSQL), func(t *testing.T, at dbAddress, s *service) {
 		db, err := at.database()
 		if err != nil {
 			t.Fatal(err)
@@ -253,8 +254,13 @@ func TestBatch_rolls_back_the_work_of_a_failed_message(t *testing.T) {
 		if at.Kind == onSQLite {
 			batch.Transaction = sqlite.Layout{}.InTx(db)
 		}
+		parameter := "$1"
+		if at.DSN != "" {
+			batch.Transaction = mysql.Layout{}.InTx(db)
+			parameter = "?"
+		}
 		batch.Each = func(ctx context.Context, tx *sql.Tx, m *holdfast.Message) error {
-			_, err := tx.ExecContext(ctx, "INSERT INTO "+at.table()+" VALUES ($1)", m.ID)
+			_, err := tx.ExecContext(ctx, "INSERT INTO "+at.table()+" VALUES ("+parameter+")", m.ID)
 			switch m.ID {
 			case "panic":
 				panic("after the insert")

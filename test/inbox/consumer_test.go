@@ -95,7 +95,7 @@ func TestConsumer_that_loses_its_connection(t *testing.T) {
 func TestConsumer_that_is_killed(t *testing.T) {
 	for _, r := range testenv.RabbitMQs(t) {
 		t.Run(r.Name, func(t *testing.T) {
-			onDatabases(t, []string{onSQLite, onPostgres}, func(t *testing.T, at dbAddress, s *service) {
+			onDatabases(t, append(testenv.MySQLNames(), onSQLite, onPostgres), func(t *testing.T, at dbAddress, s *service) {
 				url := r.VHost(t)
 				const messages = 12
 				channel := declare(t, url)

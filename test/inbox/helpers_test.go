@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/mysql"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -25,9 +26,13 @@ import (
 const waitTimeout = 60 * time.Second
 
 // dbAddress is where the tables of one test are, for any process.
-type dbAddress struct{ Kind, URL, Schema string }
+type dbAddress struct {
+	Kind, URL, Schema string
 
-// The kinds of a service's transaction.
+	DSN string // only on MySQL and MariaDB
+}
+
+// The kinds of a service's transaction, besides [testenv.MySQLNames].
 const (
 	onSQLite      = "sqlite"
 	onPostgres    = "postgres"
@@ -85,7 +90,7 @@ func (s *service) effects(t *testing.T) map[string]int {
 
 // eachDatabase runs f on every kind of database and transaction.
 func eachDatabase(t *testing.T, f func(t *testing.T, at dbAddress, s *service)) {
-	onDatabases(t, []string{onSQLite, onPostgres, onPostgresSQL}, f)
+	onDatabases(t, append(testenv.MySQLNames(), onSQLite, onPostgres, onPostgresSQL), f)
 }
 
 // onDatabases runs f on these kinds, each with its own tables.
@@ -106,12 +111,17 @@ func onDatabases(t *testing.T, kinds []string, f func(t *testing.T, at dbAddress
 func newDatabase(t *testing.T, kind string) dbAddress {
 	t.Helper()
 	at := dbAddress{Kind: kind}
-	if kind == onSQLite {
+	switch kind {
+	case onSQLite:
 		at.URL = filepath.Join(t.TempDir(), "service.db")
-	} else {
+	case onPostgres, onPostgresSQL:
 		at.URL = testenv.NeedPostgres(t).URL
 		at.Schema = "inbox_" + strings.ToLower(rand.Text()[:12])
 		t.Cleanup(func() { at.drop(t) })
+	default:
+		m := testenv.NeedMySQL(t, kind)
+		at.URL = m.URL
+		at.DSN = m.DSN()
 	}
 	s, err := at.open(t.Context())
 	if err != nil {
@@ -144,7 +154,7 @@ func (a dbAddress) exec(ctx context.Context, statement string) error {
 }
 
 func (a dbAddress) table() string {
-	if a.Kind == onSQLite {
+	if a.Schema == "" {
 		return "effects"
 	}
 	return a.Schema + ".effects"
@@ -153,6 +163,9 @@ func (a dbAddress) table() string {
 func (a dbAddress) database() (*sql.DB, error) {
 	if a.Kind == onSQLite {
 		return sql.Open("sqlite", "file:"+a.URL+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(wal)")
+	}
+	if a.DSN != "" {
+		return sql.Open("mysql", a.DSN)
 	}
 	return sql.Open("pgx", a.URL)
 }
@@ -167,6 +180,9 @@ func (a dbAddress) open(ctx context.Context) (s *service, err error) {
 	}()
 	if a.Kind == onSQLite {
 		return s, s.openSQLite(ctx, a)
+	}
+	if a.DSN != "" {
+		return s, s.openMySQL(ctx, a)
 	}
 	pool, err := pgxpool.New(ctx, a.URL)
 	if err != nil {
@@ -192,6 +208,16 @@ func (s *service) openSQLite(ctx context.Context, a dbAddress) error {
 		return err
 	}
 	s.stores, s.closing = st, append(s.closing, func() { st.Close() })
+	return s.useDatabase(a, "?", func(tx *sql.Tx) storeTx { return st.Tx(tx) })
+}
+
+func (s *service) openMySQL(ctx context.Context, a dbAddress) error {
+	st, err := mysql.Open(ctx, mysql.Config{URL: a.URL})
+	if err != nil {
+		return err
+	}
+	s.stores = st
+	s.closing = append(s.closing, st.Close)
 	return s.useDatabase(a, "?", func(tx *sql.Tx) storeTx { return st.Tx(tx) })
 }
 

@@ -37,6 +37,22 @@ if err := fn(inner); err == nil && !run.aside.Load() {
 		pkg:  "test/inbox", test: "TestBatch_acknowledges_only_committed_work",
 	},
 	{
+		name: "ended-transaction-is-applied", part: inbox,
+		harm: "`Once` reports success although its function has ignored a deadlock, by which MySQL has undone its work.",
+		file: "inbox/once.go",
+		from: "applyAndCheck(ctx, tx, fn)",
+		to:   "fn(ctx)",
+		pkg:  "test/inbox", test: "TestOnce_on_MySQL_fails_after_a_swallowed_deadlock",
+	},
+	{
+		name: "batch-trusts-commit-after-deadlock", part: inbox,
+		harm: "A batch acknowledges messages whose work MySQL has undone in the deadlock of another.",
+		file: "batch_deadlock.go",
+		from: "if sqlerror.UndoesSilently(err) {",
+		to:   "if false && sqlerror.UndoesSilently(err) {",
+		pkg:  "test/inbox", test: "TestBatch_on_MySQL_that_commits_after_a_deadlock_loses_nothing",
+	},
+	{
 		name: "batch-aside-stays-recorded", part: inbox,
 		harm: "`Batch` keeps the record of a message that was set aside, so it is skipped when it comes back.",
 		file: "inbox/batch_records.go",

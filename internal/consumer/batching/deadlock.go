@@ -1,9 +1,10 @@
 package batching
 
 import (
-	"errors"
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/sqlerror"
 )
 
 // PostgreSQL takes a second to find a deadlock. So after one, messages run alone for some time, which grows while they recur.
@@ -16,19 +17,15 @@ const (
 	recurTime = 5 * time.Second
 )
 
-// IsDeadlock reports whether PostgreSQL has ended a transaction to break a deadlock.
-func IsDeadlock(err error) bool { return hasSQLState(err, "40P01") }
+// IsDeadlock reports whether the database has ended a transaction to break a deadlock.
+func IsDeadlock(err error) bool { return hasSQLState(err, sqlerror.Deadlock) }
 
 // IsAborted reports whether a statement has failed only because an earlier one of its transaction had.
-func IsAborted(err error) bool { return hasSQLState(err, "25P02") }
+func IsAborted(err error) bool { return hasSQLState(err, sqlerror.Aborted) }
 
 func hasSQLState(err error, want string) bool {
-	defer func() { _ = recover() }() // the methods of a handler's error may panic
-	state, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err)
-	return ok && state.SQLState() == want
+	state, _ := sqlerror.State(err)
+	return state == want
 }
 
 // Deadlocks decides when messages run alone. The zero value is ready, and safe for concurrent use.

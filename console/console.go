@@ -88,7 +88,7 @@ type Look struct {
 	OnlyWatches bool
 }
 
-// Outbox is a *postgres.Store or a *sqlite.Store.
+// Outbox is a *postgres.Store, a *mysql.Store or a *sqlite.Store.
 type Outbox interface {
 	store.Outbox
 	store.SetAsides

@@ -1,5 +1,5 @@
 // Package credentials supplies logins that change while a program runs, such as Vault's users or OAuth 2 tokens.
-// The RabbitMQ driver, its management client and the PostgreSQL store accept a [Source].
+// The RabbitMQ driver, its management client and the stores on PostgreSQL and MySQL accept a [Source].
 package credentials
 
 import "context"

@@ -14,7 +14,7 @@ func TestEveryModuleInTheBinaryHasALicence(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, err.(*exec.ExitError).Stderr) //nolint:errorlint // it is what Output returns
 	}
-	for _, want := range []string{"the standard library", "github.com/rabbitmq/amqp091-go ", "github.com/nats-io/nats-server/v2 ", "Apache License", "Redistribution and use in source"} {
+	for _, want := range []string{"the standard library", "github.com/rabbitmq/amqp091-go ", "github.com/nats-io/nats-server/v2 ", "Mozilla Public License", "To get its source code", "Apache License", "Redistribution and use in source"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("%q is missing", want)
 		}

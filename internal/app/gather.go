@@ -64,6 +64,9 @@ type GatherConfig struct {
 	// ExpectFailureStore says that the database is meant for a failure store, even if it has none yet.
 	ExpectFailureStore bool
 
+	// FailureStore is the database of the failure store, if Store is one that cannot have it.
+	FailureStore StoreConfig
+
 	// StoreOptional says that only DATABASE_URL names the database, so it may have nothing to do with Holdfast.
 	StoreOptional bool
 
@@ -144,6 +147,9 @@ func (c GatherConfig) probes() []sourceProbe {
 		} else {
 			all = append(all, c.brokerProbe())
 		}
+	}
+	if c.FailureStore.URL != "" { // first, because the facts keep the last outbox
+		all = append(all, c.failureStoreProbe())
 	}
 	if c.Store.URL != "" {
 		all = append(all, c.optionalIfGuessed(c.databaseProbe()))

@@ -12,6 +12,12 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
+func (c GatherConfig) failureStoreProbe() sourceProbe {
+	c.Store = c.FailureStore
+	c.ExpectFailureStore = true
+	return c.databaseProbe()
+}
+
 // gatherFailureStore adds the failure store to the facts about a database.
 func (c GatherConfig) gatherFailureStore(ctx context.Context, db Store, tables *doctor.StoreFacts) func(*doctor.Facts) {
 	s, facts := failures.New(db), &doctor.FailureFacts{Name: tables.Name, SQLite: schemeOf(c.Store.URL) == "sqlite"}

@@ -16,7 +16,7 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 	if !c.StoreOptional {
 		return database
 	}
-	alone := c.Management+c.Broker.URL+c.Prometheus == "" && len(c.Manifests) == 0
+	alone := c.Management+c.Broker.URL+c.Prometheus+c.FailureStore.URL == "" && len(c.Manifests) == 0
 	optional := database
 	optional.auxiliary = true
 	optional.run = func(ctx context.Context) (func(*doctor.Facts), error) {

@@ -101,8 +101,18 @@ func (c GatherConfig) databaseProbe() sourceProbe {
 		if err != nil {
 			return nil, classifyTimeout(ctx, err)
 		}
+		if c.Store.IsMySQL() {
+			return fillFromMySQL(facts), nil
+		}
 		return c.gatherFailureStore(ctx, s, facts), nil
 	}}
+}
+
+func fillFromMySQL(tables *doctor.StoreFacts) func(*doctor.Facts) {
+	return func(f *doctor.Facts) {
+		f.Store = tables
+		f.Blind = append(f.Blind, "open transactions in "+tables.Name+" (HF106): on MySQL, an administrator finds them in information_schema.innodb_trx")
+	}
 }
 
 // checkExists keeps a probe from creating the folder of an embedded broker.
@@ -144,7 +154,7 @@ func (c StoreConfig) displayName() string {
 		file, _, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")
 		return file
 	}
-	u, err := address.Parse(c.URL)
+	u, err := address.Parse(address.Database(c.URL))
 	if _, unknown := c.backend(); err != nil || unknown != nil {
 		return "of --store"
 	}

@@ -17,12 +17,12 @@ import (
 
 // StoreConfig says which database, and how its tables are named.
 type StoreConfig struct {
-	// URL is postgres://user:password@host/database or sqlite:FILE. It is
-	// never printed.
+	// URL is postgres://user:password@host/database, the same with mysql://,
+	// or sqlite:FILE. It is never printed.
 	URL string
 
-	// Schema and Prefix are the store's own defaults when empty. SQLite has no
-	// schemas.
+	// Schema and Prefix are the store's own defaults when empty. Only PostgreSQL
+	// has schemas.
 	Schema string
 	Prefix string
 
@@ -48,7 +48,10 @@ type Store interface {
 	Close()
 }
 
-const storeForms = "postgres://user:password@host/database or sqlite:FILE"
+const (
+	failureStoreForms = "postgres://user:password@host/database or sqlite:FILE"
+	storeForms        = failureStoreForms + " (for an outbox or an inbox, also mysql://…)"
+)
 
 // storeBackend is a database behind one of the schemes.
 type storeBackend struct {
@@ -77,10 +80,12 @@ func StoreScript(cfg StoreConfig, down bool) (string, error) {
 }
 
 func (c StoreConfig) backend() (storeBackend, error) {
-	scheme, rest, _ := strings.Cut(address.Postgres(c.URL), ":")
+	scheme, rest, _ := strings.Cut(address.Database(c.URL), ":")
 	switch strings.ToLower(scheme) {
 	case "postgres", "postgresql":
 		return c.postgres(), nil
+	case "mysql":
+		return c.mysql()
 	case "sqlite":
 		return c.sqlite(rest)
 	case "http", "https":
@@ -94,7 +99,7 @@ func (c StoreConfig) postgres() storeBackend {
 	layout := postgres.Layout{Schema: c.Schema, Prefix: c.Prefix}
 	return storeBackend{
 		open: func(ctx context.Context) (Store, error) {
-			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout, Credentials: postgresCredentials(c.URL)})
+			s, err := postgres.Open(ctx, postgres.Config{URL: c.URL, Layout: layout, Credentials: databaseCredentials(c.URL)})
 			if err != nil {
 				return nil, err // avoid a typed nil in the interface
 			}

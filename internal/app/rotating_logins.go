@@ -12,20 +12,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
-// postgresCredentials follows the file of a database's URL. Until that changes, it leaves the login to pgx, which
+// databaseCredentials follows the file of a database's URL. Until that changes, it leaves the login to the store, which
 // reads more forms than net/url.
-func postgresCredentials(original string) credentials.Source {
+func databaseCredentials(original string) credentials.Source {
 	return rotation.Credentials(original, func(url string) (user, password string, err error) {
 		if url == original {
 			return "", "", nil
 		}
-		return postgresLogin(url)
+		return databaseLogin(url)
 	})
 }
 
-// postgresLogin returns the login of a database's URL, which may be in its parameters.
-func postgresLogin(url string) (user, password string, err error) {
-	list, err := address.ParseList(url)
+// databaseLogin returns the login of a database's URL, which may be in its parameters.
+func databaseLogin(url string) (user, password string, err error) {
+	list, err := address.ParseList(address.Database(url))
 	if err != nil {
 		return "", "", err
 	}

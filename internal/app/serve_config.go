@@ -51,6 +51,9 @@ type ServeConfig struct {
 
 	ReceiptQueue string
 
+	// Outbox is a service's MySQL database, whose tables are shown in place of those beside the failure store.
+	Outbox StoreConfig
+
 	tokenFiles map[string]string // by the secrets that they had
 }
 
@@ -109,7 +112,7 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 	access := teamsAndConsole{config: c}
 	c.Policy = &failures.Policy{}
 	mistakes := file.Read(content, settings.Fields{
-		"store":   c.Store.read,
+		"store":   c.readStore,
 		"headers": c.readHeaders,
 		"brokers": func(v settings.Value) {
 			v.Each(func(name string, key, v settings.Value) {
@@ -156,6 +159,13 @@ func StoreIn(file *settings.File) (StoreConfig, error) {
 		return c.Store, errors.New("store.url is empty, or names a variable or a file that this command does not have")
 	}
 	return c.Store, nil
+}
+
+func (c *ServeConfig) readStore(v settings.Value) {
+	c.Store.read(v)
+	if err := c.Store.CheckForFailureStore(); err != nil {
+		v.Fail("cannot be used: %v", err)
+	}
 }
 
 func (c *StoreConfig) read(v settings.Value) {
@@ -251,14 +261,23 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
 	}
 	if c.Store.URL == "" && external {
-		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+storeForms))
+		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+failureStoreForms))
 	}
 	c.Store.URL = cmp.Or(c.Store.URL, LocalStore)
 	if mistakes == nil { // the file may have reported it
-		_, mistakes = c.Store.backend()
+		mistakes = c.checkDatabases()
 	}
 	return mistakes
 }
+
+func (c *ServeConfig) checkDatabases() error {
+	_, ofStore := c.Store.backend()
+	_, ofOutbox := c.OutboxDatabase().backend()
+	return cmp.Or(c.Store.CheckForFailureStore(), ofStore, ofOutbox)
+}
+
+// OutboxDatabase returns the database whose outbox and inbox serve shows.
+func (c *ServeConfig) OutboxDatabase() StoreConfig { return cmp.Or(c.Outbox, c.Store) }
 
 func (b *ServedBroker) complete() (err error) {
 	switch url := b.Config.URL; {

@@ -21,7 +21,10 @@ func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local stri
 	}
 	c, watched := k.Config.Console, k.Config.Watched()
 	c.Store = failures.New(db)
-	c.Outbox = db
+	c.Outbox, err = k.openOutbox(ctx)
+	if err != nil {
+		return nil, err
+	}
 	c.Brokers = k.consoleBrokers
 	c.Logger = logger
 	c.Access.Local = local

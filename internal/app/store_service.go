@@ -72,6 +72,13 @@ func (k *StoreService) openStoreDatabase(ctx context.Context) (Store, error) {
 	return k.openDatabase(ctx, c)
 }
 
+func (k *StoreService) openOutbox(ctx context.Context) (Store, error) {
+	if k.Config.Outbox.URL == "" {
+		return k.openStoreDatabase(ctx)
+	}
+	return k.openDatabase(ctx, k.Config.Outbox)
+}
+
 func (k *StoreService) openDatabase(ctx context.Context, c StoreConfig) (Store, error) {
 	if k.databases == nil {
 		k.databases = map[StoreConfig]Store{}

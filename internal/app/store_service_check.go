@@ -31,6 +31,7 @@ func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say fun
 	}
 	all = k.Config.checkFoundHosts(ctx, timeout, say)
 	try(func(ctx context.Context) error { return k.checkStore(ctx, say) })
+	try(func(ctx context.Context) error { return k.checkOutbox(ctx, say) })
 	for _, b := range k.Config.Brokers {
 		try(func(ctx context.Context) error { return k.checkBroker(ctx, b, say) })
 	}
@@ -79,6 +80,22 @@ func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any))
 		say("serve will add this release's tables to the store. If its role may not, run holdfast store migrate with one that may")
 	}
 	return k.checkStandbys(ctx, say)
+}
+
+func (k *StoreService) checkOutbox(ctx context.Context, say func(string, ...any)) error {
+	if k.Config.Outbox.URL == "" {
+		return nil
+	}
+	name := k.Config.Outbox.displayName()
+	db, err := k.openOutbox(ctx)
+	if err == nil {
+		_, err = db.Status(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("the outbox in the database %s: %w", name, err)
+	}
+	say("serve will show the outbox in %s", name)
+	return nil
 }
 
 func (k *StoreService) checkStandbys(ctx context.Context, say func(string, ...any)) error {

@@ -85,7 +85,7 @@ func TestCompletion_is_silent_and_creates_nothing(t *testing.T) {
 	o, dir := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db")), t.TempDir()
 	for _, o.vars = range []map[string]string{
 		{},
-		{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": refusing.URL, "HOLDFAST_STORE": "mysql://u:secret@h"},
+		{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": refusing.URL, "HOLDFAST_STORE": "mysql://u:secret@127.0.0.1:1"},
 		{"HOLDFAST_BROKER": "embedded:" + dir + "/broker", "HOLDFAST_STORE": "sqlite:" + dir + "/store.db"},
 	} {
 		o.wantCompletions("parked ", "")

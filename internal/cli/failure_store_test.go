@@ -333,7 +333,7 @@ func TestStoreCommands_find_the_default_store_and_create_none(t *testing.T) {
 	}
 	o := storeFixtureAt(t, app.LocalFile)
 	o.storeUsualFailures()
-	o.vars = map[string]string{"DATABASE_URL": "mysql://u:secret@h/"}
+	o.vars = map[string]string{"DATABASE_URL": "mysql://u:secret@127.0.0.1:1/"}
 	o.runLine("groups", cmdutil.ExitOK, "4 messages")
 	o.runLine("messages --store sqlite:"+app.LocalFile, cmdutil.ExitOK, "show 4 --store sqlite:"+app.LocalFile)
 	o.runLine("parked", cmdutil.ExitOK, "4 messages")

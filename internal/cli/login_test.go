@@ -15,7 +15,7 @@ import (
 func newLoginFixture(t *testing.T) (*storeFixture, string) {
 	t.Helper()
 	o := newConsoleFixture(t)
-	o.vars = map[string]string{"HOME": t.TempDir(), "DATABASE_URL": "mysql://u:secret@h/"}
+	o.vars = map[string]string{"HOME": t.TempDir(), "DATABASE_URL": "mysql://u:secret@127.0.0.1:1/"}
 	return o, filepath.Join(o.vars["HOME"], ".config", "holdfast", "logins.json")
 }
 

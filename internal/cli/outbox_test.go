@@ -92,7 +92,7 @@ func TestStoreUsage(t *testing.T) {
 		"migrate --print --check":               "none of the others can be",
 		"relay --batch 9999":                    "--batch must be",
 		"relay --log xml":                       "--log must be text or json",
-		"outbox status --store mysql://h/db":    "postgres://user:password@host/database or sqlite:FILE",
+		"outbox status --store mssql://h/db":    "postgres://user:password@host/database or sqlite:FILE",
 		"outbox status --schema x":              "SQLite has no schemas",
 		"outbox status --store sqlite:a?mode=x": "no question mark",
 	} {

@@ -49,7 +49,7 @@ func TestServe_reports_all_mistakes_with_their_lines(t *testing.T) {
 	f, _ := newFakeWithConfig(t, `lease: secret
 approvals: true
 retention: {waiting_days: 0}
-store: {url: "mysql://u:secret@h"}
+store: {url: "mysql://u:secret@127.0.0.1:1"}
 brokers:
   default:
     queues: [orders, refunds.parked]

@@ -76,7 +76,7 @@ func TestDrained_other_queues_need_no_database(t *testing.T) {
 	o.must(err)
 	empty := filepath.Join(t.TempDir(), "service.db")
 	o.must(os.WriteFile(empty, nil, 0o600))
-	for _, url := range []string{o.vars["HOLDFAST_STORE"], "sqlite:" + empty, "postgres://u:secret@127.0.0.1:1/x", "mysql://u:secret@h/"} {
+	for _, url := range []string{o.vars["HOLDFAST_STORE"], "sqlite:" + empty, "postgres://u:secret@127.0.0.1:1/x", "mysql://u:secret@127.0.0.1:1/"} {
 		o.vars["HOLDFAST_STORE"], o.vars["DATABASE_URL"] = "", url
 		o.park("orders.parked", "a", nil)
 		o.runLine("parked orders", cmdutil.ExitOK, "1 message")

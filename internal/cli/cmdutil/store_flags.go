@@ -19,8 +19,8 @@ type StoreFlags struct {
 // Add puts the flags on cmd and on all below it.
 func (f *StoreFlags) Add(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
-	flags.StringVar(&f.URL, "store", "", "database `URL` (postgres://… or sqlite:FILE); default $HOLDFAST_STORE, else $DATABASE_URL. Prefer the variable: other users can see flags")
-	flags.StringVar(&f.Schema, "schema", "", "`SCHEMA` of the tables; default holdfast. SQLite has none")
+	flags.StringVar(&f.URL, "store", "", "database `URL` (postgres://…, mysql://… or sqlite:FILE); default $HOLDFAST_STORE, else $DATABASE_URL. Prefer the variable: other users can see flags")
+	flags.StringVar(&f.Schema, "schema", "", "`SCHEMA` of the tables; default holdfast. Only on PostgreSQL")
 	flags.StringVar(&f.Prefix, "prefix", "", "prefix of the names of the tables")
 }
 
@@ -28,7 +28,7 @@ func (f *StoreFlags) Add(cmd *cobra.Command) {
 func (f *StoreFlags) Config(r *Runtime) (app.StoreConfig, error) {
 	url := r.FlagOrEnv(f.URL, StoreVariables)
 	if url == "" {
-		return app.StoreConfig{}, Usagef("which database? Set HOLDFAST_STORE (or DATABASE_URL), such as postgres://user:password@host/database or sqlite:FILE")
+		return app.StoreConfig{}, Usagef("which database? Set HOLDFAST_STORE (or DATABASE_URL), such as postgres://user:password@host/database, mysql://… or sqlite:FILE")
 	}
 	return app.StoreConfig{URL: url, Schema: f.Schema, Prefix: f.Prefix}, nil
 }

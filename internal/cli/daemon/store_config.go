@@ -22,12 +22,12 @@ type ConfigFlags struct {
 	Ingest  []string
 	webhook string
 
-	notifies bool // other commands than serve ignore HOLDFAST_WEBHOOK
+	serves bool // other commands than serve ignore HOLDFAST_WEBHOOK, and show no outbox
 }
 
 // AddWebhook registers --webhook.
 func (f *ConfigFlags) AddWebhook(cmd *cobra.Command) {
-	f.notifies = true
+	f.serves = true
 	cmd.Flags().StringVar(&f.webhook, "webhook", "", "announce incidents to this `URL`, such as Slack's; default $HOLDFAST_WEBHOOK")
 }
 
@@ -62,16 +62,10 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 			return nil, files, cmdutil.AsUsage(mistakes)
 		}
 	}
-	hasOwnStore := c.Store.URL != "" || !db.Guessed(r)
 	hasOwnWebhook := c.Webhook != nil
-	c.Store = app.StoreConfig{
-		URL: r.FlagOrEnv(cmp.Or(db.URL, c.Store.URL), cmdutil.StoreVariables), Schema: cmp.Or(db.Schema, c.Store.Schema), Prefix: cmp.Or(db.Prefix, c.Store.Prefix),
-	}
 	f.addDefaultBroker(r, c)
 	mistakes = errors.Join(mistakes, f.addWebhook(r, c))
-	if !hasOwnStore && !hasOwnWebhook && c.OnlyWatches() {
-		c.Store.URL = "" // DATABASE_URL may be another program's
-	}
+	f.chooseDatabases(r, c, db, hasOwnWebhook)
 	watched := c.Watched()
 	watched.Management = r.FlagOrEnv(cmp.Or(management, watched.Management), cmdutil.ManagementVariables)
 	for _, b := range c.Brokers {
@@ -86,9 +80,26 @@ func (f *ConfigFlags) LoadWithFiles(r *cmdutil.Runtime, db cmdutil.StoreFlags, m
 	return &app.StoreService{Config: c, Open: r.Open, OpenStore: r.OpenStore, Files: files, ForgetHeaders: dlqformat.Use(c.Headers)}, files, nil
 }
 
+// chooseDatabases completes the file's store with the flags and the variables.
+func (f *ConfigFlags) chooseDatabases(r *cmdutil.Runtime, c *app.ServeConfig, db cmdutil.StoreFlags, hasOwnWebhook bool) {
+	given, _ := db.Config(r) // there may be none
+	guessed := db.Guessed(r)
+	inFile := c.Store.URL != ""
+	if f.serves && given.IsMySQL() && r.FlagOrEnv(db.URL, cmdutil.StoreVariables[:1]) != "" && (inFile || c.OnlyWatches()) {
+		c.Outbox = given
+		return
+	}
+	if guessed && !inFile && c.OnlyWatches() && (!hasOwnWebhook || given.IsMySQL()) {
+		return // DATABASE_URL may be another program's
+	}
+	c.Store = app.StoreConfig{
+		URL: r.FlagOrEnv(cmp.Or(db.URL, c.Store.URL), cmdutil.StoreVariables), Schema: cmp.Or(db.Schema, c.Store.Schema), Prefix: cmp.Or(db.Prefix, c.Store.Prefix),
+	}
+}
+
 // HasWebhook reports whether a flag or a variable asks for notifications.
 func (f *ConfigFlags) HasWebhook(r *cmdutil.Runtime) bool {
-	return f.notifies && r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables) != ""
+	return f.serves && r.FlagOrEnv(f.webhook, cmdutil.WebhookVariables) != ""
 }
 
 func (f *ConfigFlags) addWebhook(r *cmdutil.Runtime, c *app.ServeConfig) error {

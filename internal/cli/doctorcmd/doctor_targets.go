@@ -62,14 +62,19 @@ func (f *sourceFlags) targets(ctx context.Context, r *cmdutil.Runtime, base app.
 			all[i].VHost = ""
 		}
 	}
-	if base.Store.URL != "" {
+	if base.Store.URL != "" && !base.Store.IsMySQL() {
 		return all, nil
 	}
-	all[0].Store, err = app.StoreIn(&settings.File{Name: name, Getenv: r.Getenv})
-	all[0].StoreOptional = false
+	named, err := app.StoreIn(&settings.File{Name: name, Getenv: r.Getenv})
 	if err != nil {
 		r.Warnf("the store in HOLDFAST_CONFIG is not looked at: %v", err)
 	}
+	if base.Store.IsMySQL() {
+		all[0].FailureStore = named
+		return all, nil
+	}
+	all[0].Store = named
+	all[0].StoreOptional = false
 	return all, nil
 }
 

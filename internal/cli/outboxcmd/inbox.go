@@ -44,7 +44,8 @@ func newInboxPrune(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Remove old records, except those that a failed message may need",
 		Long: "Prune removes a consumer's old records, but keeps those that a parked, stored or set-aside message\n" +
 			"may need. Run it every hour. It prunes once in 24 hours, and the first time only notes what is parked.\n\n" +
-			"If your failure store is in another database, set HOLDFAST_CONFIG to the file of holdfast serve.",
+			"If your failure store is in another database, as it always is with an inbox on MySQL, set\n" +
+			"HOLDFAST_CONFIG to the file of holdfast serve.",
 		Example: "  holdfast inbox prune --consumer billing --queue orders --queue refunds",
 		Args:    cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -83,6 +84,9 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	defer kept.Close()
 	n, err := inbox.PruneIfDue(ctx, s, f.consumer, inbox.Retention{Keep: f.keep, OldestParked: failures.New(kept).OldestParked(b, f.queues...)})
 	removed := "removed " + textfmt.Count(n, "record")
+	if cmdutil.IsAny(err, failures.ErrConflict) {
+		err = fmt.Errorf("%w. If it uses another one, name that as store.url in the file of HOLDFAST_CONFIG", err)
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", removed, err)
 	}
@@ -131,6 +135,9 @@ func (f *inboxPruneFlags) openFailureStore(ctx context.Context, r *cmdutil.Runti
 		named, err := app.StoreIn(&settings.File{Name: file, Getenv: r.Getenv})
 		if err != nil {
 			return nil, cmdutil.Usagef("the store in HOLDFAST_CONFIG cannot be read: %w", err)
+		}
+		if err := named.CheckForFailureStore(); err != nil {
+			return nil, fmt.Errorf("store.url in HOLDFAST_CONFIG: %w", err)
 		}
 		named.URL = cmp.Or(r.FlagOrEnv(named.URL, cmdutil.StoreVariables), at.URL)
 		at = named

@@ -147,7 +147,7 @@ func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 		lookout.VHost = app.VHostOf(cfg.Broker.URL)
 	}
 	if cfg.Store.URL != "" {
-		defer watchDatabase(r, m, cfg.Store, nil)()
+		defer watchDatabases(r, m, cfg.Store, cfg.Store, nil)()
 	}
 	l := app.NewBrokerMonitor(lookout)
 	m.WatchBroker(l.Metrics)
@@ -165,12 +165,20 @@ func (f *serveFlags) monitorConfig(cfg app.GatherConfig, sources func() []string
 	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, sources)}
 }
 
-// watchDatabase exports the metrics of a database until stop is called. trouble is nil without a failure store's server.
-func watchDatabase(r *cmdutil.Runtime, m *daemon.Metrics, c app.StoreConfig, trouble func() error) (stop func()) {
-	s := &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, c) }}
-	m.WatchTables(s)
-	m.WatchStore(s.Failures, trouble)
-	return s.Close
+// watchDatabases exports the metrics of two databases, which may be the same, until stop is called. trouble is nil without
+// a failure store's server.
+func watchDatabases(r *cmdutil.Runtime, m *daemon.Metrics, outbox, failureStore app.StoreConfig, trouble func() error) (stop func()) {
+	databases := map[app.StoreConfig]*app.LazyStore{}
+	for _, c := range []app.StoreConfig{outbox, failureStore} {
+		databases[c] = &app.LazyStore{Open: func(ctx context.Context) (app.Store, error) { return r.OpenStore(ctx, c) }}
+	}
+	m.WatchTables(databases[outbox])
+	m.WatchStore(databases[failureStore].Failures, trouble)
+	return func() {
+		for _, db := range databases {
+			db.Close()
+		}
+	}
 }
 
 func explainNoConsole(w http.ResponseWriter, _ *http.Request) {

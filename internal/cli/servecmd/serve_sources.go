@@ -67,8 +67,12 @@ func (f *monitorFlags) configWithStore(r *cmdutil.Runtime, c *app.ServeConfig, b
 	cfg := f.baseConfig(r)
 	cfg.Broker = b.Config
 	cfg.Management = b.Management
-	cfg.Store = c.Store
-	cfg.ExpectFailureStore = true
+	cfg.Store = c.OutboxDatabase()
+	if cfg.Store == c.Store {
+		cfg.ExpectFailureStore = true
+	} else {
+		cfg.FailureStore = c.Store
+	}
 	if !f.management.AllVHosts {
 		cfg.VHost = app.VHostOf(b.Config.URL)
 	}

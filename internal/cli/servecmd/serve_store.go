@@ -59,7 +59,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}
-	defer watchDatabase(r, m, k.Config.Store, func() error { return s.current.Load().Trouble() })()
+	defer watchDatabases(r, m, k.Config.OutboxDatabase(), k.Config.Store, func() error { return s.current.Load().Trouble() })()
 	m.WatchServer(func() telemetry.ServerLook { return s.current.Load().Metrics(s.refused.Load()) })
 	var pages http.Handler
 	if first.pages != nil {

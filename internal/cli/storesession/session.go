@@ -80,6 +80,9 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 	if at.URL == "" {
 		return nil, ErrNotConfigured
 	}
+	if err := at.CheckForFailureStore(); err != nil {
+		return nil, err
+	}
 	d := &Session{printer: printer{Runtime: r, flags: f.StoreFlags}, Close: func() {}}
 	if err := d.connect(ctx, at); err != nil {
 		return nil, err

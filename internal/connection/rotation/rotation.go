@@ -53,8 +53,8 @@ func Latest(original string) string {
 }
 
 func shareServer(a, b string) bool {
-	these, _ := address.ParseList(a) // an invalid URL has no servers
-	those, _ := address.ParseList(b)
+	these, _ := address.ParseList(address.Database(a)) // an invalid URL has no servers
+	those, _ := address.ParseList(address.Database(b))
 	return slices.ContainsFunc(these, func(u *url.URL) bool {
 		return slices.ContainsFunc(those, func(v *url.URL) bool { return u.Scheme == v.Scheme && u.Host == v.Host })
 	})

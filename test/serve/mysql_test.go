@@ -1,0 +1,202 @@
+package serve
+
+import (
+	"database/sql"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store/mysql"
+)
+
+const addOrder = "BEGIN; CALL holdfast_add('amq.topic', 'orders.placed', '{}', NULL, JSON_OBJECT('type', 'placed')); COMMIT"
+
+// newMySQLHost has a virtual host, and one more variable.
+func newMySQLHost(t *testing.T, variable string) (*host, virtualHost) {
+	v := newVirtualHost(t)
+	management := testenv.Need(t, "rabbitmq4").ManagementURL
+	return &host{t: t, dir: t.TempDir(), env: []string{variable, "HOLDFAST_BROKER=" + v.url, "HOLDFAST_MANAGEMENT=" + management}}, v
+}
+
+func (v virtualHost) bindOrders() {
+	v.declare("orders", nil)
+	must(v.t, v.QueueBind("orders", "#", "amq.topic", false, nil))
+}
+
+func (v virtualHost) awaitOrders(n int) {
+	v.t.Helper()
+	testenv.Eventually(v.t, patience, fmt.Sprint(n, " orders have arrived"), func() bool {
+		q, err := v.QueueDeclarePassive("orders", true, false, false, false, nil)
+		must(v.t, err)
+		return q.Messages == n
+	})
+}
+
+func TestMySQL_in_the_commands(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		h, v := newMySQLHost(t, "DATABASE_URL="+m.URL)
+		v.bindOrders()
+		h.run(2, "outbox status", "holdfast migrate")
+		h.run(0, "migrate", "as this version expects")
+		id := m.SQL(t, addOrder)
+		h.run(0, "outbox status", "amq.topic", "pending")
+		h.run(0, "outbox list --state pending", id)
+		h.run(0, "outbox show "+id, "orders.placed")
+		h.run(0, "relay --until-idle 1s")
+		v.awaitOrders(1)
+		h.run(0, "outbox republish --yes --type placed --since 1h")
+		h.run(0, "relay --until-idle 1s")
+		v.awaitOrders(2)
+
+		setOrderAside(t, m)
+		h.run(0, "setaside list", "not_final")
+		h.run(0, "setaside replay --yes --consumer billing --reason not_final")
+		v.awaitOrders(3)
+
+		h.run(0, "migrate --down --yes", "the tables are gone")
+		h.run(2, "migrate --check", "holdfast migrate")
+		m.SQL(t, h.run(0, "migrate --print"))
+		h.run(0, "migrate --check", "as this version expects")
+	})
+}
+
+func setOrderAside(t *testing.T, m testenv.MySQL) {
+	db, err := sql.Open("mysql", m.DSN())
+	must(t, err)
+	defer db.Close()
+	tx, err := db.BeginTx(t.Context(), nil)
+	must(t, err)
+	order := &holdfast.Message{ID: "7", Body: []byte("{}"), Origin: holdfast.Origin{Queue: "orders"}}
+	must(t, inbox.SetAside(t.Context(), mysql.Layout{}.Tx(tx), "billing", order, "not_final", ""))
+	must(t, tx.Commit())
+}
+
+func TestMySQL_with_the_URLs_of_frameworks(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		rest := strings.TrimPrefix(m.URL, "mysql")
+		for _, url := range []string{
+			"mysql2" + rest + "?pool=5&encoding=utf8mb4&reconnect=true",
+			"mysql+pymysql" + rest + "?charset=utf8mb4",
+			"pdo_mysql" + rest + "?serverVersion=8.4.2&charset=utf8mb4",
+			"mariadb" + rest,
+			"mysql" + rest + "?connection_limit=5&pool_timeout=2",
+			fmt.Sprintf("jdbc:mysql://%s/%s?user=%s&password=%s", m.Address, m.Database, m.User, m.Password),
+		} {
+			h := &host{t: t, dir: t.TempDir(), env: []string{"DATABASE_URL=" + url}}
+			h.run(0, "migrate", "as this version expects")
+			h.env[0] = strings.Replace(h.env[0], m.Password, m.Password+"x", 1)
+			if out := h.run(3, "outbox status", "denied"); strings.Contains(out, m.Password) {
+				t.Errorf("the password is printed: %s", out)
+			}
+		}
+	})
+}
+
+func TestMySQL_password_is_not_printed_from_a_malformed_URL(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		for _, form := range []string{
+			"mysql://svc:hunter2@tcp(HOST)/shop", "svc:hunter2@tcp(HOST)/shop", "mysql://svc:%zzhunter2@HOST/shop", "mysql://svc:hunter2@HOST",
+			"jdbc:mysql://HOST/shop;password=hunter2", "mysql2://HOST/shop?user=svc&password=x&hunter2", "mysql://HOST/hunter2@x/shop",
+		} {
+			h := &host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + strings.Replace(form, "HOST", m.Address, 1)}}
+			for _, command := range []string{"migrate", "doctor", "groups"} {
+				if out, err := h.command(command).CombinedOutput(); err == nil || strings.Contains(string(out), "hunter2") {
+					t.Errorf("%s with %s: %v\n%s", command, form, err, out)
+				}
+			}
+		}
+	})
+}
+
+func TestMySQL_user_rotates_under_a_relay(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		h, v := newMySQLHost(t, "HOLDFAST_STORE_FILE=url")
+		v.bindOrders()
+		url := "pdo_" + m.URL
+		must(t, os.WriteFile(filepath.Join(h.dir, "url"), []byte(url), 0o600))
+		h.run(0, "migrate")
+		relay := &process{t: t, cmd: h.command("relay")}
+		relay.cmd.Stderr = t.Output()
+		must(t, relay.cmd.Start())
+		defer relay.kill()
+		m.SQL(t, addOrder)
+		v.awaitOrders(1)
+		testenv.Eventually(t, patience, "the row is recorded", func() bool { return m.SQL(t, "SELECT state FROM holdfast_outbox") == "published" })
+
+		m.SQL(t, fmt.Sprintf("CREATE USER %[1]sb IDENTIFIED BY 'next'; GRANT ALL ON %[2]s.* TO %[1]sb", m.User, m.Database))
+		defer m.SQL(t, "DROP USER "+m.User+"b")
+		must(t, os.WriteFile(filepath.Join(h.dir, "url"), []byte(strings.Replace(url, ":"+m.Password, "b:next", 1)), 0o600))
+		m.SQL(t, "ALTER USER "+m.User+" ACCOUNT LOCK")
+		endSessions(t, m)
+		m.SQL(t, addOrder)
+		v.awaitOrders(2)
+		relay.stop()
+	})
+}
+
+// endSessions ends those of the database's owner.
+func endSessions(t *testing.T, m testenv.MySQL) {
+	m.SQL(t, "DELIMITER //\nCREATE PROCEDURE end_session(id BIGINT) BEGIN DECLARE CONTINUE HANDLER FOR 1094 BEGIN END; KILL id; END//") // it may have ended
+	m.SQL(t, m.SQL(t, "SELECT CONCAT('CALL end_session(', id, ');') FROM information_schema.processlist WHERE user = '"+m.User+"'"))
+}
+
+func TestMySQL_beside_a_failure_store(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		s := newSite(t)
+		h, v := newMySQLHost(t, "HOLDFAST_STORE="+m.URL)
+		s.env = append(s.env, h.env...)
+		s.configure(s.entry("default", v.url, "queues: [tasks]"))
+		v.startService("tasks", "")
+		s.run(2, "serve --check", "the outbox in the database", "holdfast migrate")
+		s.run(0, "migrate")
+		m.SQL(t, addOrder+"; UPDATE holdfast_outbox SET created_at = created_at - INTERVAL 1 DAY")
+		p := s.serve("--every", "1s")
+		s.await(failures.Waiting, 1)
+		p.await("/outbox", "amq.topic")
+		p.await("/metrics", `destination="amq.topic"`)
+		p.await("/metrics", `holdfast_store_messages{state="waiting"} 1`)
+		p.await("/findings", m.Database)
+		s.run(0, "serve --check", "will show the outbox in "+m.Address)
+		s.run(0, "groups", "the bank is down")
+		s.run(1, "doctor --observe 0", m.Database, "failure store")
+
+		const prune = "inbox prune --consumer billing --queue tasks"
+		m.SQL(t, "BEGIN; CALL holdfast_once('billing', 'old'); UPDATE holdfast_inbox SET at = at - INTERVAL 40 DAY; CALL holdfast_once('billing', 'new'); COMMIT")
+		s.run(0, prune, "second day")
+		m.SQL(t, "UPDATE holdfast_marks SET time = time - 86400000000000")
+		h.run(1, prune, "a failure store empties tasks.parked", "HOLDFAST_CONFIG")
+		s.run(0, prune, "removed 1 record")
+		if left := m.SQL(t, "SELECT id FROM holdfast_inbox"); left != "new" {
+			t.Errorf("the inbox has %q", left)
+		}
+		if strings.Contains(p.log()+p.get("/findings")+p.get("/outbox")+p.get("/metrics"), m.Password) {
+			t.Error("serve shows the password")
+		}
+	})
+}
+
+func TestMySQL_under_a_serve_that_only_watches(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		defer webhook.Close()
+		h, _ := newMySQLHost(t, "DATABASE_URL="+m.URL)
+		must(t, os.WriteFile(filepath.Join(h.dir, "serve.yaml"), fmt.Appendf(nil, "webhook: {url: %q}", webhook.URL), 0o600))
+		h.run(0, "serve --check --config serve.yaml", "watch.db")
+		p := h.serve("--every", "1s")
+		p.await("/findings", "none of Holdfast's tables")
+		p.stop()
+
+		h.run(0, "migrate")
+		m.SQL(t, addOrder)
+		h.serve().await("/metrics", `destination="amq.topic"`)
+		h.serve("--webhook", webhook.URL, "--store", m.URL).await("/outbox", "amq.topic")
+	})
+}

@@ -85,6 +85,8 @@ linters:
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/store/postgres, desc: only internal/app and what runs servers import a store}
             - {pkg: github.com/holdfast-mq/holdfast/store/sqlite, desc: only internal/app and what runs servers import a store}
+            - {pkg: github.com/holdfast-mq/holdfast/store/mysql, desc: only internal/app and what runs servers import a store}
+            - {pkg: github.com/go-sql-driver/mysql, desc: only the store imports its driver}
             - {pkg: github.com/jackc/pgx, desc: only the store imports its driver}
             - {pkg: modernc.org/sqlite, desc: only the store imports its driver}
             - {pkg: github.com/pressly/goose, desc: only internal/database/schema migrates}

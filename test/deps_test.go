@@ -20,6 +20,7 @@ var lists = map[string]string{
 	"/broker/gcppubsub":    "gcppubsub.txt",
 	"/broker/kafka":        "kafka.txt",
 	"/broker/kafka/mskiam": "mskiam.txt",
+	"/store/mysql":         "mysql.txt",
 	"/store/postgres":      "postgres.txt",
 	"/store/sqlite":        "sqlite.txt",
 	"/triage":              "triage.txt",
@@ -54,6 +55,16 @@ func TestDeps(t *testing.T) {
 			t.Fatal(err)
 		}
 		compare(t, module+name, got, strings.Fields(string(content)))
+	}
+}
+
+// The driver registers itself, so the linker cannot leave it out.
+func TestDeps_only_the_store_on_MySQL_links_its_driver(t *testing.T) {
+	t.Parallel()
+	for name, all := range dependencies(t, importable(t)...) {
+		if linked := slices.Contains(all.foreign, "github.com/go-sql-driver/mysql"); linked != (name == "/store/mysql") {
+			t.Errorf("%s links the driver: %v", module+name, linked)
+		}
 	}
 }
 

@@ -101,6 +101,9 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/debian
+      - uses: mamba-org/setup-micromamba@v2 # scripts/setup installs MySQL with it
+        with:
+          init-shell: none
       - run: make test-all PARTS="$PART"
         env:
           PART: ${{ matrix.part }}
@@ -158,4 +161,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/debian
+      - uses: mamba-org/setup-micromamba@v2 # scripts/setup installs MySQL with it
+        with:
+          init-shell: none
       - run: make setup services mutations

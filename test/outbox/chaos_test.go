@@ -46,8 +46,14 @@ const (
 // TestRelaysAndServersKilled: three relays of which one is killed each second, and a
 // broker and a database that are both restarted twice.
 func TestRelaysAndServersKilled(t *testing.T) {
+	for _, database := range append(testenv.MySQLNames(), "postgres") {
+		t.Run(database, func(t *testing.T) { checkChaos(t, database) })
+	}
+}
+
+func checkChaos(t *testing.T, database string) {
 	t.Run("republish", func(t *testing.T) {
-		c := newChaos(t, false)
+		c := newChaos(t, database, false)
 		c.run()
 		c.want(map[string]int{"orders published": c.rows})
 		got := c.received()
@@ -57,7 +63,7 @@ func TestRelaysAndServersKilled(t *testing.T) {
 		t.Logf("%d rows arrived as %d messages; relays were killed %d times", c.rows, got.total, c.kills)
 	})
 	t.Run("leave for a human", func(t *testing.T) {
-		c := newChaos(t, true)
+		c := newChaos(t, database, true)
 		c.run()
 		rows := c.place.counts(t)
 		published, left := rows["orders published"], rows["orders failed unknown"]
@@ -81,7 +87,7 @@ type chaos struct {
 	rmq testenv.RabbitMQ
 	url string
 
-	postgres testenv.Postgres
+	crashDatabase func() // and start it again
 
 	place testOutbox
 	job   workerConfig
@@ -90,13 +96,29 @@ type chaos struct {
 	kills int
 }
 
-func newChaos(t *testing.T, leave bool) *chaos {
+func newChaos(t *testing.T, database string, leave bool) *chaos {
 	rmq := testenv.Need(t, "rabbitmq4")
-	c := &chaos{T: t, rmq: rmq, url: rmq.VHost(t), postgres: testenv.NeedPostgres(t), place: onPostgres(t), leave: leave, rows: chaosRows(t)}
+	c := &chaos{T: t, rmq: rmq, url: rmq.VHost(t), leave: leave, rows: chaosRows(t)}
+	c.place, c.crashDatabase = onBreakableServer(t, database)
 	c.job = c.place.job
 	c.job.AMQP, c.job.Lease = c.url, chaosLease
 	declareExchange(t, c.url, "orders", "all", "#")
 	return c
+}
+
+func onBreakableServer(t *testing.T, database string) (p testOutbox, crash func()) {
+	if database == "postgres" {
+		server := testenv.NeedPostgres(t)
+		return onPostgres(t), func() {
+			server.Kill(t)
+			server.Start(t)
+		}
+	}
+	server := testenv.StartMySQLNode(t, database)
+	return onMySQL(t, server.MySQL), func() {
+		server.Kill(t)
+		server.Start(t)
+	}
 }
 
 // run writes all rows while relays are killed and the broker restarts, and
@@ -115,8 +137,7 @@ func (c *chaos) run() {
 		c.until("a quarter more is done", c.done()+c.rows/4)
 		c.rmq.Restart(c.T)
 		c.until("some more is done", c.done()+c.rows/20)
-		c.postgres.Kill(c.T)
-		c.postgres.Start(c.T)
+		c.crashDatabase()
 	}
 	<-written
 	c.until("three quarters are done", c.rows*3/4)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/mysql"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -36,7 +37,13 @@ type testOutbox struct {
 // eachDatabase runs f on every kind of database.
 func eachDatabase(t *testing.T, f func(t *testing.T, p testOutbox)) {
 	t.Run("sqlite", func(t *testing.T) { f(t, onSQLite(t)) })
+	eachServer(t, f)
+}
+
+// eachServer runs f on every kind of database that is a server.
+func eachServer(t *testing.T, f func(t *testing.T, p testOutbox)) {
 	t.Run("postgres", func(t *testing.T) { f(t, onPostgres(t)) })
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) { f(t, onMySQL(t, m)) })
 }
 
 func onSQLite(t *testing.T) testOutbox {
@@ -55,17 +62,39 @@ func onSQLite(t *testing.T) testOutbox {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	return testOutbox{s, workerConfig{SQLite: file}, func(ctx context.Context, f func(store.OutboxTx) error) error {
+	return testOutbox{s, workerConfig{SQLite: file}, inSQLTx(db, func(tx *sql.Tx) store.OutboxTx { return s.Tx(tx) })}
+}
+
+func onMySQL(t *testing.T, m testenv.MySQL) testOutbox {
+	t.Helper()
+	s, err := mysql.Open(t.Context(), mysql.Config{URL: m.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.Close)
+	if err := s.Migrate(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	db, err := sql.Open("mysql", m.DSN())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = db.Close() })
+	return testOutbox{s, workerConfig{MySQL: m.URL}, inSQLTx(db, func(tx *sql.Tx) store.OutboxTx { return s.Tx(tx) })}
+}
+
+func inSQLTx(db *sql.DB, wrap func(*sql.Tx) store.OutboxTx) func(context.Context, func(store.OutboxTx) error) error {
+	return func(ctx context.Context, f func(store.OutboxTx) error) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = tx.Rollback() }() // after a commit it changes nothing
-		if err := f(s.Tx(tx)); err != nil {
+		if err := f(wrap(tx)); err != nil {
 			return err
 		}
 		return tx.Commit()
-	}}
+	}
 }
 
 func onPostgres(t *testing.T) testOutbox {

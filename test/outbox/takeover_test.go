@@ -10,12 +10,13 @@ import (
 )
 
 // A live relay takes over the lanes of a killed one.
-func TestRelayTakesOverFromAKilledOne(t *testing.T) {
+func TestRelayTakesOverFromAKilledOne(t *testing.T) { eachServer(t, checkTakeover) }
+
+func checkTakeover(t *testing.T, p testOutbox) {
 	const rows, lease = 3000, 5 * time.Second
 	rmq := testenv.Need(t, "rabbitmq4")
 	url := rmq.VHost(t)
 	declareExchange(t, url, "orders", "q", "#")
-	p := onPostgres(t)
 	j := p.job
 	j.AMQP, j.Lease = url, lease
 	victim := startWorker(t, j)
@@ -54,12 +55,13 @@ func countLeaseHolders(t *testing.T, p testOutbox) int {
 }
 
 // A relay that is frozen for longer than its lease changes nothing in the lanes that it has lost.
-func TestRelayThatWasFrozen(t *testing.T) {
+func TestRelayThatWasFrozen(t *testing.T) { eachServer(t, checkFrozenRelay) }
+
+func checkFrozenRelay(t *testing.T, p testOutbox) {
 	const rows, lease = 2000, 3 * time.Second
 	rmq := testenv.Need(t, "rabbitmq4")
 	url := rmq.VHost(t)
 	declareExchange(t, url, "orders", "q", "#")
-	p := onPostgres(t)
 	j := p.job
 	j.AMQP, j.Lease = url, lease
 	frozen := startWorker(t, j)

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/mysql"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
@@ -26,6 +27,7 @@ const workerEnv = "HOLDFAST_OUTBOX_WORKER"
 type workerConfig struct {
 	Postgres string
 	Schema   string
+	MySQL    string
 	SQLite   string
 	AMQP     string
 	Lease    time.Duration
@@ -72,6 +74,9 @@ func relay() error {
 func (j workerConfig) open(ctx context.Context) (store.Outbox, error) {
 	if j.SQLite != "" {
 		return sqlite.Open(ctx, sqlite.Config{Path: j.SQLite})
+	}
+	if j.MySQL != "" {
+		return mysql.Open(ctx, mysql.Config{URL: j.MySQL})
 	}
 	return postgres.Open(ctx, postgres.Config{URL: j.Postgres, Layout: postgres.Layout{Schema: j.Schema}})
 }

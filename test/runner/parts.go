@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // concurrent is the code that make test runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
 	"./internal/driver/hold ./internal/driver/lease ./internal/simulation/netfault ./internal/driver/sift ./internal/cli/sidecar"
@@ -46,6 +48,7 @@ const (
 var (
 	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4"}
 	rabbitMQAndPostgres = []string{"rabbitmq4", "postgres"}
+	mySQLs              = []string{"mariadb", "mysql"}
 	allServers          = []string{"rabbitmq3", "rabbitmq4", "postgres"}
 )
 
@@ -67,7 +70,7 @@ var parts = []part{
 	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestLong"},
 	}},
-	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"kafka4", "packages"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"kafka4", "mariadb", "mysql", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/packages"},
 		{packages: "./test/scenario", run: "^TestPackages$"},
 	}},
@@ -81,7 +84,7 @@ var parts = []part{
 	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
 		{packages: "./test/rocketmq"},
 	}},
-	{name: "outbox", in: makeTestAll, cores: 0.5, needs: allServers, steps: []step{
+	{name: "outbox", in: makeTestAll, cores: 0.5, needs: slices.Concat(allServers, mySQLs), steps: []step{
 		{packages: "./test/outbox ./test/inbox", race: true},
 		{packages: "./test/connect", race: true},
 	}},
@@ -90,6 +93,9 @@ var parts = []part{
 	}},
 	{name: "postgres", in: makeTestAll, cores: 0.5, needs: []string{"postgres", "pgbouncer"}, steps: []step{
 		{packages: "./test/postgres ./test/failures", race: true},
+	}},
+	{name: "mysql", in: makeTestAll, cores: 0.5, needs: mySQLs, steps: []step{
+		{packages: "./test/mysql", race: true},
 	}},
 	{name: "rabbitmq-suite", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$|^TestNoLossOnRabbitMQ$", race: true},
@@ -138,15 +144,16 @@ var parts = []part{
 		{packages: "./test/chaos", race: true},
 		{packages: "./test/chaoscli"},
 	}},
-	{name: "commands", in: makeTestAll, needs: allServers, steps: []step{
+	{name: "commands", in: makeTestAll, needs: slices.Concat(allServers, mySQLs), steps: []step{
 		{packages: "./test/cli ./test/serve ./internal/testenv"},
 	}},
 	{name: "console", in: makeTestAll, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/console", packages: "./..."},
 	}},
-	{name: "stores", in: makeTest, cores: 0.5, needs: []string{"postgres"}, steps: []step{
+	{name: "stores", in: makeTest, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/sqlite ./test/embedded"},
 		{packages: "./test/postgres", skip: harmlessOnPostgres},
+		{packages: "./test/mysql"},
 		{packages: "./test/failures", skip: harmlessInFailures},
 	}},
 	{name: "unit", in: bothTargets, steps: []step{
@@ -161,14 +168,14 @@ var parts = []part{
 		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
 		{packages: sequentialPackages, run: sequentialTests},
 	}},
-	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...)},
-	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"chromium"}, rabbitMQAndPostgres...), steps: []step{
+	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"kafka4", "mariadb", "chromium"}, rabbitMQAndPostgres...)},
+	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
-		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestAStandbyHasOnly"},
+		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},
-		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestReplay$"},
+		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
 	}},
 	{name: "rabbitmq-contract", in: makeTest, cores: 0.5, needs: []string{"rabbitmq4"}, steps: []step{
@@ -231,7 +238,7 @@ var parts = []part{
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/moves"},
 	}},
-	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony", "kafka4"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony", "kafka4", "mariadb", "mysql"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},
 		{packages: "./test/bodies"},
 		{dir: "test/neighbours", packages: "./..."},

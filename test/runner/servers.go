@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-var managedServers = []string{"rabbitmq3", "rabbitmq4", "postgres", "kafka3", "kafka4"}
+var managedServers = []string{"rabbitmq3", "rabbitmq4", "postgres", "mariadb", "mysql", "kafka3", "kafka4"}
 
 // serverSet is the servers that scripts/services runs for one part. Tests start all others themselves.
 type serverSet struct {
@@ -38,7 +38,7 @@ func (s serverSet) start(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	env := []string{"HOLDFAST_RABBITMQS=" + s.versionsOf("rabbitmq"), "HOLDFAST_KAFKAS=" + s.versionsOf("kafka")}
+	env := []string{"HOLDFAST_RABBITMQS=" + s.versionsOf("rabbitmq"), "HOLDFAST_KAFKAS=" + s.versionsOf("kafka"), "HOLDFAST_MYSQLS=" + s.versionsOf("mariadb", "mysql")}
 	installed := slices.DeleteFunc(slices.Clone(s.servers), func(name string) bool { return strings.Contains(status, name+" not available") })
 	if len(installed) == 0 {
 		return env, nil
@@ -55,8 +55,14 @@ func (s serverSet) start(ctx context.Context) ([]string, error) {
 	return append(env, "HOLDFAST_SET="+s.name), err
 }
 
-func (s serverSet) versionsOf(product string) string {
-	return strings.Join(slices.DeleteFunc(slices.Clone(s.servers), func(name string) bool { return !strings.HasPrefix(name, product) }), ",")
+func (s serverSet) versionsOf(products ...string) string {
+	var names []string
+	for _, name := range s.servers {
+		if slices.Contains(products, strings.TrimRight(name, "0123456789")) {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ",")
 }
 
 func (s serverSet) remove(ctx context.Context) (err error) {

@@ -16,7 +16,7 @@ const (
 const (
 	addSQL = `INSERT INTO {outbox} (id, lane, destination, routing_keys, ordering_key, type, content_type, correlation_id, reply_to,
 	headers, payload, leave_unknown, expires_at, not_before, due_at, created_at) VALUES `
-	addValuesSQL = `(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, IF(not_before > UTC_TIMESTAMP(6), not_before, NULL), UTC_TIMESTAMP(6))`
+	addValuesSQL = `(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, IF(CAST(? AS DATETIME(6)) > UTC_TIMESTAMP(6), ?, NULL), UTC_TIMESTAMP(6))`
 )
 
 // insertion is the rows of one statement.
@@ -82,9 +82,10 @@ func valuesOf(e *store.Entry) []any {
 	if payload == nil {
 		payload = []byte{}
 	}
+	notBefore := timeText(e.NotBefore) // also for due_at: to name its column there would need the right to read it
 	return []any{
 		e.ID, e.Lane, e.Destination, jsonOf(e.Keys), e.OrderingKey, e.Type, e.ContentType, e.CorrelationID, e.ReplyTo,
-		headers, payload, e.Leave, timeText(e.Expires), timeText(e.NotBefore),
+		headers, payload, e.Leave, timeText(e.Expires), notBefore, notBefore, notBefore,
 	}
 }
 

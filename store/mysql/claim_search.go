@@ -72,6 +72,6 @@ func (cl *claim) searchSQL(l store.Lease, hasHolders bool) string {
 			terms = append(terms, "ordering_key <> "+bytesLiteral(r.orderingKey))
 		}
 	}
-	// Without due_at in the order, MariaDB would sort the whole lane.
-	return fmt.Sprintf("(SELECT seq, lane, ordering_key FROM %s WHERE %s ORDER BY due_at, refusals, seq LIMIT %d)", from, strings.Join(terms, " AND "), cl.Limit)
+	// With due_at in the order, the server would sort the whole lane.
+	return fmt.Sprintf("(SELECT seq, lane, ordering_key FROM %s WHERE %s ORDER BY refusals, seq LIMIT %d)", from, strings.Join(terms, " AND "), cl.Limit)
 }

@@ -15,7 +15,7 @@ import (
 
 // handledSQL reads the time as a number, so that the caller's DSN needs no parseTime.
 const (
-	handledSQL = `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates FROM {inbox} WHERE `
+	handledSQL = `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates FROM {inbox} FORCE INDEX (PRIMARY) WHERE `
 	isRecord   = `consumer = ? AND id = ?`
 )
 
@@ -83,21 +83,35 @@ func (t *Tx) record(ctx context.Context, records []store.Handled) (earlier []sto
 // upsertRecords always changes the record of a duplicate. Otherwise clientFoundRows would count it as new, and an older
 // snapshot would not show it.
 func upsertRecords(ctx context.Context, c conn, records []store.Handled) (earlier []store.Handled, err error) {
-	var values, keys []any
+	var values []any
 	for _, h := range records {
 		values = append(values, h.Consumer, h.ID, store.Text(h.Replay))
-		keys = append(keys, h.Consumer, h.ID)
 	}
 	affected, err := c.execCount(ctx, `INSERT INTO {inbox} (consumer, id, replay, at) VALUES `+commaList(`(?, ?, ?, UTC_TIMESTAMP(6))`, len(records))+
 		` ON DUPLICATE KEY UPDATE duplicates = duplicates + 1`, values...)
 	if err != nil || affected == len(records) {
 		return nil, err
 	}
-	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL+isRecord+strings.Repeat(" OR "+isRecord, len(records)-1), keys...)
+	condition, keys := hasKeyOf(records)
+	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL+condition, keys...)
 	if err == nil && len(all) != len(records) { // a record that is not read must not pass for a new one
 		err = fmt.Errorf("%w: read %d of %d records: check that the ids differ, and sql_select_limit", store.ErrConfig, len(all), len(records))
 	}
 	return slices.DeleteFunc(all, func(h store.Handled) bool { return h.Duplicates == 0 }), err
+}
+
+// hasKeyOf has one list of ids for each consumer. MariaDB takes seconds to plan a term for each record.
+func hasKeyOf(records []store.Handled) (condition string, args []any) {
+	byConsumer := map[string][]any{}
+	for _, h := range records {
+		byConsumer[h.Consumer] = append(byConsumer[h.Consumer], h.ID)
+	}
+	var terms []string
+	for consumer, ids := range byConsumer {
+		terms = append(terms, `consumer = ? AND id IN (`+commaList("?", len(ids))+`)`)
+		args = slices.Concat(args, []any{consumer}, ids)
+	}
+	return strings.Join(terms, " OR "), args
 }
 
 // ForgetInbox implements [store.InboxTx]. After a deadlock it deletes nothing: the record may be another delivery's by then.

@@ -94,7 +94,7 @@ func openDueRows(ctx context.Context, c conn, held []store.Lease) error {
 const pollPage = 200
 
 const (
-	pageSQL = `SELECT destination, lane, refused FROM ` + byState + ` WHERE ` + isOpen + ` AND destination >= ? ORDER BY due_at, destination LIMIT ?`
+	pageSQL = `SELECT destination, lane, refused FROM ` + byState + ` WHERE ` + isOpen + ` AND destination >= ? ORDER BY destination LIMIT ?`
 
 	// placesOfDestinationSQL reads one entry of the index for each partition. EXISTS could become a join that reads them all.
 	placesOfDestinationSQL = `

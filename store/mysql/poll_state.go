@@ -8,12 +8,13 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// A search must pass over all rows that wait behind a holder. If it is slow and finds nothing, polls leave its partition out
-// for pauseFactor times as long, so that the relay does not keep the server busy.
+// A search must pass over all rows that wait behind a holder. If it is slow and finds nothing several times in a row, polls leave
+// its partition out for pauseFactor times as long, so that the relay does not keep the server busy.
 const (
-	slowSearch  = 250 * time.Millisecond
-	pauseFactor = 4
-	maxPause    = 5 * time.Second
+	slowSearch      = 250 * time.Millisecond
+	minSlowSearches = 3
+	pauseFactor     = 4
+	maxPause        = 5 * time.Second
 )
 
 // pollState is what a store remembers to save work. Its zero value is ready, and it is safe for concurrent use.
@@ -21,8 +22,8 @@ type pollState struct {
 	// settled has, by lane, a lease under which no row of an earlier holder is left. Only a change of hands makes such rows.
 	settled sync.Map
 
-	// pausedUntil has a time.Time for some store.Place.
-	pausedUntil sync.Map
+	// slowPlaces has a slowPlace for some store.Place.
+	slowPlaces sync.Map
 }
 
 // unsettled returns the leases whose lanes may have rows that another relay has left behind.
@@ -46,16 +47,29 @@ func (p *pollState) forgetLanes(leases []store.Lease) {
 	}
 }
 
+// slowPlace is a partition whose last empty searches were slow.
+type slowPlace struct {
+	searches    int
+	pausedUntil time.Time
+}
+
+func (p *pollState) slowPlaceOf(place store.Place) slowPlace {
+	value, _ := p.slowPlaces.Load(place)
+	slow, _ := value.(slowPlace)
+	return slow
+}
+
 func (p *pollState) noteEmptySearch(place store.Place, took time.Duration) {
+	var slow slowPlace
 	if took >= slowSearch {
-		p.pausedUntil.Store(place, time.Now().Add(min(pauseFactor*took, maxPause)))
+		slow.searches = p.slowPlaceOf(place).searches + 1
 	}
+	if slow.searches >= minSlowSearches {
+		slow.pausedUntil = time.Now().Add(min(pauseFactor*took, maxPause))
+	}
+	p.slowPlaces.Store(place, slow)
 }
 
 func (p *pollState) withoutPaused(places []store.Place) []store.Place {
-	return slices.DeleteFunc(places, func(place store.Place) bool {
-		value, _ := p.pausedUntil.Load(place)
-		until, _ := value.(time.Time)
-		return time.Now().Before(until)
-	})
+	return slices.DeleteFunc(places, func(place store.Place) bool { return time.Now().Before(p.slowPlaceOf(place).pausedUntil) })
 }

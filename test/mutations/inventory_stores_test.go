@@ -30,6 +30,13 @@ var storeInventory = inventory{
 		"store/sqlite/leases.go Store.Yield":    onlyRelays,
 		"store/sqlite/leases.go Store.Forget":   onlyRelays,
 
+		"store/mysql/leases.go Store.Yield":               onlyRelays,
+		"store/mysql/leases.go Store.Forget":              onlyRelays,
+		"store/mysql/check.go relayGrants":                "its statements match no row",
+		"store/mysql/list.go Store.Republish":             "it makes published rows pending again",
+		"store/mysql/migrate.go Layout.downStatements":    "it drops the list of applied migrations",
+		"store/mysql/poll_state.go pollState.forgetLanes": "it forgets which lanes a poll has seen",
+
 		"failures/ingest_drain.go queueDrainer.probeFreeSpace":  "it deletes its own filler",
 		"failures/ingest_parse.go renewFacts":                   onlyIndex,
 		"failures/search_index.go saveSegment":                  onlyIndex,

@@ -11,6 +11,7 @@ const (
 	store    = "The failure store"
 	plans    = "Plans"
 	postgres = "The store on PostgreSQL"
+	mysql    = "The store on MySQL"
 	sqlite   = "The store on SQLite"
 	packages = "The packages for Python and Node"
 	console  = "Access to the console"
@@ -32,6 +33,7 @@ var mutations = slices.Concat(
 	planMutations,
 	deliveryMutations,
 	postgresMutations,
+	mysqlMutations,
 	sqliteMutations,
 	programMutations,
 	packageMutations,

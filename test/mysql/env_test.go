@@ -3,9 +3,13 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/mysql"
 )
 
@@ -69,4 +73,62 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// wantError requires an error of a class, with a text in it.
+func wantError(t *testing.T, err, class error, text string) {
+	t.Helper()
+	if !errors.Is(err, class) || !strings.Contains(err.Error(), text) {
+		t.Errorf("got %v, want %q with %q", err, class, text)
+	}
+}
+
+// expect asks the server's own client.
+func (d *database) expect(t *testing.T, query, want string) {
+	t.Helper()
+	if got := d.SQL(t, query); got != want {
+		t.Errorf("%s: got %q, want %q", query, got, want)
+	}
+}
+
+// newEntries spreads n entries over four lanes.
+func newEntries(n int) []store.Entry {
+	entries := make([]store.Entry, n)
+	for i := range entries {
+		entries[i] = store.Entry{ID: store.NewID(), Lane: i % 4, Destination: "orders", Keys: []string{"placed"}, OrderingKey: strconv.Itoa(i % 100)}
+	}
+	return entries
+}
+
+func (d *database) add(t *testing.T, entries []store.Entry) {
+	t.Helper()
+	tx := begin(t, d.db)
+	must(t, d.layout.Tx(tx).AddOutbox(t.Context(), entries))
+	must(t, tx.Commit())
+}
+
+// takeAll takes all lanes, and returns a claim for them.
+func takeAll(t *testing.T, s *mysql.Store) store.Claim {
+	t.Helper()
+	standing, err := s.Beat(t.Context(), store.Relay{ID: "relay"})
+	must(t, err)
+	leases, err := s.Take(t.Context(), "relay", standing.Leases)
+	must(t, err)
+	return store.Claim{Destination: "orders", Leases: leases, Limit: 25, Started: standing.Started}
+}
+
+// publish polls, claims and records once, and returns the number of rows.
+func publish(t *testing.T, s *mysql.Store, c store.Claim) int {
+	t.Helper()
+	_, err := s.Look(t.Context(), "relay", c.Leases)
+	must(t, err)
+	rows, err := s.Claim(t.Context(), c)
+	must(t, err)
+	var outcomes []store.Outcome
+	for _, row := range rows {
+		outcomes = append(outcomes, store.Outcome{ID: row.ID, State: store.Published, Confirmed: 1})
+	}
+	written, _, err := s.Record(t.Context(), "relay", outcomes)
+	must(t, err)
+	return len(written)
 }

@@ -45,7 +45,9 @@ func (d *database) suitePlace(t *testing.T) storetest.Place {
 		},
 		LockRow: func(t *testing.T, id string) func() {
 			tx := begin(t, d.db)
-			execute(t, tx, `UPDATE `+outbox+` SET token = token WHERE id = ?`, id)
+			var seq int64 // a lock by id would also cover the gap before it
+			must(t, tx.QueryRowContext(t.Context(), `SELECT seq FROM `+outbox+` WHERE id = ?`, id).Scan(&seq))
+			execute(t, tx, `UPDATE `+outbox+` SET token = token WHERE seq = ?`, seq)
 			return func() { _ = tx.Rollback() }
 		},
 	}

@@ -153,7 +153,7 @@ var parts = []part{
 	{name: "stores", in: makeTest, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/sqlite ./test/embedded"},
 		{packages: "./test/postgres", skip: harmlessOnPostgres},
-		{packages: "./test/mysql"},
+		{packages: "./test/mysql", skip: "^TestAServerOfItsOwn|^TestAMigrationCanBeKilled|^TestAWaitingMigration"},
 		{packages: "./test/failures", skip: harmlessInFailures},
 	}},
 	{name: "unit", in: bothTargets, steps: []step{

@@ -1,0 +1,106 @@
+package mysql
+
+import (
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store"
+	"github.com/holdfast-mq/holdfast/store/mysql"
+)
+
+const countObjectsSQL = `SELECT (SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()),
+	(SELECT COUNT(*) FROM information_schema.routines WHERE routine_schema = DATABASE())`
+
+func (d *database) expectMigrated(t *testing.T) {
+	t.Helper()
+	must(t, d.store.Check(t.Context()))
+	d.expect(t, countObjectsSQL+", (SELECT COUNT(*) FROM holdfast_leases)", "7\t6\t64")
+}
+
+var changesSchema = regexp.MustCompile(`(?m)^(CREATE|INSERT|DROP|TRUNCATE) `)
+
+// killedAt returns a store that loses its connection while the server runs one step of a migration.
+func (d *database) killedAt(t *testing.T, step int64) *mysql.Store {
+	var steps atomic.Int64
+	return d.open(t, startProxy(t, d.MySQL, func(command string) bool {
+		if !changesSchema.MatchString(command) {
+			return false
+		}
+		return steps.Add(1) == step
+	}).URL)
+}
+
+func TestAMigrationCanBeKilledAtEachStep(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		d := newDatabase(t, m, "")
+		step := int64(1)
+		for ; d.killedAt(t, step).Migrate(t.Context()) != nil; step++ {
+			must(t, d.store.Migrate(t.Context()))
+			d.expectMigrated(t)
+			_ = d.killedAt(t, step).Rollback(t.Context()) // it has fewer steps
+			must(t, d.store.Rollback(t.Context()))
+			d.expect(t, countObjectsSQL, "0\t0")
+		}
+		if step <= 16 {
+			t.Errorf("only %d steps were killed", step-1)
+		}
+	})
+}
+
+func TestScriptsWorkInTheServersClient(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		d := newDatabase(t, m, "")
+		up, err := mysql.Script(d.layout, false)
+		must(t, err)
+		d.SQL(t, up+up)
+		d.expectMigrated(t)
+		down, err := mysql.Script(d.layout, true)
+		must(t, err)
+		d.expect(t, down+countObjectsSQL, "0\t0")
+	})
+}
+
+// insertSQL stands for a producer. MySQL would not let a test drop a procedure that an open transaction has called.
+const insertSQL = `INSERT INTO holdfast_outbox (id, lane, destination, routing_keys, payload, created_at) VALUES (UUID(), 0, '', '[""]', '', NOW())`
+
+func TestMigrateRestoresProceduresBesideAnOpenProducer(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		tx := begin(t, d.db)
+		execute(t, tx, insertSQL)
+		d.SQL(t, "DROP PROCEDURE holdfast_check_transaction; DROP PROCEDURE holdfast_add")
+		wantError(t, d.store.WithInbox(t.Context(), func(store.InboxTx) error { return nil }), store.ErrSchema, "holdfast migrate")
+		must(t, d.store.Migrate(t.Context()))
+		d.expectMigrated(t)
+	})
+}
+
+func TestAWaitingMigrationLetsProducersPass(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		open := begin(t, d.db)
+		execute(t, open, insertSQL)
+		ended := make(chan error, 1)
+		go func() { ended <- d.store.Rollback(t.Context()) }()
+		testenv.Eventually(t, time.Minute, "the migration waits", func() bool {
+			return d.SQL(t, "SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND state LIKE '%table metadata lock'") == "1"
+		})
+		d.SQL(t, "SET lock_wait_timeout = 20; "+insertSQL)
+		must(t, open.Commit())
+		must(t, <-ended)
+		d.expect(t, countObjectsSQL, "0\t0")
+	})
+}
+
+func TestCheckNamesOnlyHarmfulChanges(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		d.SQL(t, "ALTER TABLE holdfast_outbox ADD tenant INT, ADD INDEX (type)")
+		must(t, d.store.Check(t.Context()))
+		d.SQL(t, "ALTER TABLE holdfast_leases ENGINE = MyISAM; ALTER TABLE holdfast_inbox DROP PRIMARY KEY, ADD tenant INT NOT NULL; DROP TABLE holdfast_marks")
+		err := d.store.Check(t.Context())
+		for _, text := range []string{"MyISAM", "inbox.PRIMARY is missing", "inbox.tenant", "marks.aggregate"} {
+			wantError(t, err, store.ErrSchema, text)
+		}
+	})
+}

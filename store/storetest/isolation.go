@@ -1,65 +1,14 @@
 package storetest
 
 import (
-	"context"
 	"errors"
-	"strconv"
 
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 var isolationCases = []testCase{
-	{name: "a_row_that_commits_during_a_claim_is_not_overtaken", rowLocks: true, run: commitDuringClaim},
 	{name: "an_open_transaction_stops_no_relay_and_no_operator", rowLocks: true, run: openWriterStopsNobody},
 	{name: "an_open_duplicate_stops_no_other_message", rowLocks: true, run: openDuplicateStopsNobody},
-}
-
-// commitDuringClaim slows claims down with rows that wait. A search without a snapshot passes an uncommitted row before
-// those, and finds the next row of its key after them.
-func commitDuringClaim(fx *fixture) {
-	const keys = 8
-	_, r := blockedKey(fx)
-	open := make([]Tx, keys)
-	for i := range open {
-		open[i] = fx.begin()
-		fx.must(open[i].AddOutbox(fx.ctx(), []store.Entry{keyedEntry(4, strconv.Itoa(i))}))
-	}
-	waiting := newEntries(10_000, 4)
-	for i := range waiting {
-		waiting[i].OrderingKey = "k"
-	}
-	fx.add(waiting...)
-	claimed := make(chan store.Row, 2*keys)
-	ended := make(chan error, 1)
-	ctx := fx.ctx()
-	go func() {
-		defer close(claimed)
-		ended <- claimRows(ctx, r, claimed)
-	}()
-	for i, tx := range open {
-		fx.must(tx.Commit(ctx))
-		next := fx.add(keyedEntry(4, strconv.Itoa(i)))[0]
-		receive(fx, "the first row", claimed)
-		if got := receive(fx, "the second row", claimed); got.ID != next {
-			fx.Errorf("the second row of key %d is %q, want %q", i, got.ID, next)
-		}
-	}
-	fx.must(receive(fx, "the end of the claims", ended))
-}
-
-// claimRows claims without a pause, until it has as many rows as the channel holds.
-func claimRows(ctx context.Context, r *fakeRelay, into chan<- store.Row) error {
-	for left := cap(into); left > 0; {
-		rows, err := r.s.Claim(ctx, r.claimRequest(4))
-		if err != nil {
-			return err
-		}
-		for _, row := range rows {
-			into <- row
-		}
-		left -= len(rows)
-	}
-	return nil
 }
 
 // openWriterStopsNobody has tables so small that a planner would rather scan them, and meet the uncommitted rows.

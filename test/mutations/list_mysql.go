@@ -63,7 +63,7 @@ var mysqlMutations = []mutation{
 		file: "store/mysql/claim_search.go",
 		from: "LIMIT %d)",
 		to:   "LIMIT %d FOR UPDATE SKIP LOCKED)",
-		pkg:  "test/mysql", test: "TestSuite/mariadb/isolation/a_row_that_commits_during_a_claim_is_not_overtaken",
+		pkg:  "test/mysql", test: "TestARowThatCommitsDuringASearchIsNotOvertaken/mariadb",
 	},
 	{
 		name: "mysql-claim-passes-locked", part: mysql,

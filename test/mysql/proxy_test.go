@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -14,6 +15,9 @@ import (
 // proxy forwards unencrypted connections to a test's server, and sees their packets.
 type proxy struct {
 	testenv.MySQL // with the proxy's address
+
+	// replacer changes the text of commands, if it is set.
+	replacer atomic.Pointer[strings.Replacer]
 
 	mu       sync.Mutex
 	commands []string // that get an answer
@@ -74,6 +78,10 @@ func (p *proxy) forward(client net.Conn, to string, cutAt func(string) bool) {
 			if cutAt != nil && cutAt(string(body[1:])) {
 				_ = client.Close()
 			}
+		}
+		if replacer := p.replacer.Load(); replacer != nil {
+			body = []byte(replacer.Replace(string(body)))
+			header = []byte{byte(len(body)), byte(len(body) >> 8), byte(len(body) >> 16), header[3]}
 		}
 		_, _ = server.Write(slices.Concat(header, body))
 	}

@@ -223,6 +223,8 @@ export interface Transaction {
   query(sql: string, values: unknown[]): Promise<{ rows: Record<string, unknown>[] } | Record<string, unknown>[]>;
 }
 
+type MySQL2Connection = { threadId: number; escapeId(name: string): string };
+type DrizzleMySQLTransaction = { execute(sql: string): unknown; rollback(): never };
 type DrizzleTransaction = { _: { session: unknown }; rollback(): unknown };
 type PrismaTransaction = Record<"$queryRawUnsafe", (sql: string, ...values: unknown[]) => PromiseLike<unknown>>;
 
@@ -235,9 +237,9 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
 }
 
 /** Records a message, or an id, in the inbox. It resolves to true if that is new. */
-export function once(transaction: Transaction | DrizzleTransaction | PrismaTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
+export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
 
 /** Adds a message for the relay, and resolves to its id. */
-export function addToOutbox(transaction: Transaction | DrizzleTransaction | PrismaTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array>): Promise<string>;
+export function addToOutbox(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array>): Promise<string>;
 
 export {};

@@ -58,6 +58,14 @@ var packageMutations = []mutation{
 		pkg:  "packages", test: "TestUnitTests/node",
 	},
 	{
+		name: "node-mysql-no-row-is-duplicate", part: packages,
+		harm: "On MySQL, Node's `once` takes an answer without a row for a duplicate.",
+		file: "packages/node/lib/mysql.js",
+		from: `"affectedRows" in answer`,
+		to:   "false",
+		pkg:  "packages", test: "TestUnitTests/node",
+	},
+	{
 		name: "node-unread-is-duplicate", part: packages,
 		harm: "Node's `once` takes an answer that it cannot read for a duplicate.",
 		file: "packages/node/lib/sql.js",

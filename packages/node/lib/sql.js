@@ -1,8 +1,9 @@
 "use strict";
-// The inbox and the outbox: calls of their SQL functions on PostgreSQL, in the program's transaction.
+// The inbox and the outbox: calls of their SQL functions on PostgreSQL, or procedures on MySQL, in the program's transaction.
 
 const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
+const { addArguments, callProcedure, mysqlConnection } = require("./mysql");
 const { snakeCaseEntries } = require("./protocol");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
@@ -14,9 +15,14 @@ const { Park } = require("./verdicts");
 const argumentTypes = { headers: "jsonb", id: "uuid", not_before: "timestamptz", expires_at: "timestamptz", leave: "boolean" };
 
 /** @param {string} name */
-function quoted(name) {
+function checked(name) {
   if (!/^\w+$/.test(name)) throw new TypeError(`${JSON.stringify(name)} is not a name in SQL`);
-  return `"${name}"`;
+  return name;
+}
+
+/** @param {string} name */
+function quoted(name) {
+  return `"${checked(name)}"`;
 }
 
 /** @type {(transaction: any, sql: string, values: unknown[]) => ReturnType<declared.Transaction["query"]>} */
@@ -32,7 +38,7 @@ function query(transaction, sql, values) {
     const params = values.map((value) => (types.isDate(value) ? value.toISOString() : value)); // Drizzle turns off the driver's conversion
     return transaction._.session.prepareQuery({ sql, params }).execute();
   }
-  throw new TypeError("give a transaction of node-postgres, TypeORM, Drizzle or Prisma, or an object with query(sql, values)");
+  throw new TypeError("give a transaction of node-postgres, mysql2, TypeORM, Drizzle or Prisma, or an object with query(sql, values)");
 }
 
 /** @type {(transaction: object, call: string, values: unknown[]) => Promise<unknown>} */
@@ -56,12 +62,20 @@ function inboxId(message) {
 function outboxArgument([name, value]) {
   if (name === "payload" || types.isDate(value)) return value;
   if (name === "ordering_key") return asKey(name, value);
-  return argumentTypes[name] ? value : asText(name, value); // PostgreSQL checks what is not text
+  return argumentTypes[name] ? value : asText(name, value); // the database checks what is not text
+}
+
+/** @type {(transaction: object, schema: string, consumer: string, id: unknown) => Promise<unknown>} */
+async function record(transaction, schema, consumer, id) {
+  const mysql = mysqlConnection(transaction);
+  if (!mysql) return select(transaction, `${quoted(schema)}.once($1, $2)`, [consumer, id]);
+  const answer = await callProcedure(mysql, `${checked(schema)}_once`, [asText("consumer", consumer), id]);
+  return { 0: false, 1: true, false: false, true: true }[answer]; // the program's typeCast may make booleans
 }
 
 /** @type {typeof declared.once} */
 async function once(transaction, consumer, message, { schema = "holdfast" } = {}) {
-  const isNew = await select(transaction, `${quoted(schema)}.once($1, $2)`, [consumer, inboxId(message)]);
+  const isNew = await record(transaction, schema, consumer, inboxId(message));
   // Taking an answer that we cannot read for a duplicate would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");
   return isNew;
@@ -81,6 +95,11 @@ async function addToOutbox(transaction, destination, key, body, { schema = "hold
     headers: toJSON(Object.fromEntries(headers)),
   });
   const values = entries.map(outboxArgument);
+  const mysql = mysqlConnection(transaction);
+  if (mysql) {
+    const byName = Object.fromEntries(entries.map(([name], i) => [name, values[i]]));
+    return callProcedure(mysql, `${checked(schema)}_add`, addArguments(byName));
+  }
   const named = entries.map(([name], i) => `${quoted(name)} => $${i + 1}::${argumentTypes[name] ?? (Buffer.isBuffer(values[i]) ? "bytea" : "text")}`);
   return String(await select(transaction, `${quoted(schema)}.add(${named.join(", ")})`, values));
 }

@@ -103,6 +103,8 @@ test("mistakes show early", async () => {
   await assert.rejects(appWith(() => {}).onStart(() => assert.fail("no database")).start(), /no database/);
   await assert.rejects(mq.once({ idleCount: 0 }, "billing", "1"), /pool/);
   await assert.rejects(mq.once({ query: async () => [[true]] }, "billing", "1"), /rows as objects/);
+  const mysqlWithoutRows = { escapeId: String, query: async () => [{ fieldCount: 0, affectedRows: 0 }] };
+  await assert.rejects(mq.once(mysqlWithoutRows, "billing", "1"), /rows as objects/);
 });
 
 test("import finds every name", async () => {

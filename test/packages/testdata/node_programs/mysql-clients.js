@@ -1,0 +1,83 @@
+// Each client commits one record and one message under its name. Nothing else that it tries may stay.
+const assert = require("node:assert/strict");
+const { inspect } = require("node:util");
+const { drizzle } = require("drizzle-orm/mysql2");
+const { addToOutbox, once } = require("holdfast-mq");
+const mysql = require("mysql2/promise");
+const { DataSource } = require("typeorm");
+
+const uri = process.env.DATABASE_URL;
+const id = "é'\\😀";
+const options = { orderingKey: id, headers: { tenant: id }, type: "paid", notBefore: new Date("2020-01-01T12:00:00+02:00"), leave: true };
+const lock = (row) => `SELECT id FROM locks WHERE id = ${row} FOR UPDATE`;
+const noTransaction = /needs a transaction/;
+
+// The caller loses, because its rival has written more.
+async function catchDeadlock(execute) {
+  await execute(lock(1));
+  const rival = await mysql.createConnection(uri);
+  await rival.beginTransaction();
+  await rival.query("INSERT INTO locks VALUES ?", [Array.from({ length: 100 }, (_, i) => [100 + i])]);
+  await rival.query(lock(2));
+  await Promise.all([rival.query(lock(1)), assert.rejects(async () => execute(lock(2)), (error) => inspect(error).includes("Deadlock"))]);
+  await rival.end();
+}
+
+async function wantRefusal(db, error) {
+  await assert.rejects(addToOutbox(db, "", "events", "refused"), error);
+  await assert.rejects(once(db, "refused", id), error);
+}
+
+async function use(name, transaction, execute = (db, sql) => db.query(sql)) {
+  await transaction(async (db) => {
+    assert.equal(await once(db, name, id), true);
+    await catchDeadlock((sql) => execute(db, sql));
+    await wantRefusal(db, noTransaction);
+  });
+  const undone = transaction(async (db) => {
+    assert.equal(await once(db, name, id), true);
+    await addToOutbox(db, "", "events", {});
+    throw new Error("undo");
+  });
+  await assert.rejects(undone, /undo/);
+  await transaction(async (db) => {
+    await assert.rejects(addToOutbox(db, "", "events", {}, { notBefore: new Date("soon") }), /not_before/);
+    await assert.rejects(addToOutbox(db, "", "events", {}, { notBefor: new Date() }), /option/);
+    assert.equal(await once(db, name, id), true);
+    assert.equal(await once(db, name, id), false);
+    console.log(name, await addToOutbox(db, "", "events", Buffer.from("ff00275c", "hex"), { ...options, correlationId: name }));
+  });
+}
+
+const inMySQL2 = (settings) => async (work) => {
+  const db = await mysql.createConnection({ uri, ...settings });
+  try {
+    await wantRefusal(db, noTransaction);
+    await db.beginTransaction();
+    await work(db);
+    await db.commit();
+  } finally {
+    await db.end();
+  }
+};
+
+async function main() {
+  await use("mysql2", inMySQL2({}));
+  await use("arrays", inMySQL2({ rowsAsArray: true, charset: "latin1", namedPlaceholders: true, supportBigNumbers: true, bigNumberStrings: true }));
+  await use("callbacks", (work) => inMySQL2({ nestTables: true })((db) => work(db.connection)), (db, sql) => db.promise().query(sql));
+
+  const pool = mysql.createPool(uri);
+  await wantRefusal(pool, /a pool/);
+  await wantRefusal(drizzle(pool), /a pool/);
+  await use("drizzle", (work) => drizzle(pool).transaction(work), (db, sql) => db.execute(sql));
+  await pool.end();
+
+  const source = await new DataSource({ type: process.argv[2], url: uri }).initialize();
+  await wantRefusal(source, /by itself/);
+  await wantRefusal(source.manager, /by itself/);
+  await use("typeorm", (work) => source.transaction(work));
+  await use("query-runner", (work) => source.transaction((manager) => work(manager.queryRunner)));
+  await source.destroy();
+}
+
+main();

@@ -168,6 +168,13 @@ var parts = []part{
 		series:   []string{"round trips"},
 	},
 	{
+		Name: "mysql", Title: "The outbox on MySQL",
+		About:    "The rows and the queue are the same as for the relay. Watermill uses its queue schema on the same server, with batches of 1,000 and confirms.",
+		needs:    []string{"rabbitmq4", "postgres", "mysql", "mariadb"},
+		commands: []string{"run -C bench/outbox . -parts mysql", "run -C bench/outbox . -parts mysql -mysql mariadb"},
+		series:   []string{"round trips"},
+	},
+	{
 		Name: "store", Title: "The failure store",
 		About:    "Messages of 1 KB, from quorum queues on RabbitMQ. The peer of ingest takes the messages without storing them.",
 		needs:    []string{"rabbitmq4", "postgres"},

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	_ "github.com/go-sql-driver/mysql" // for host.OpenMySQL
 	"github.com/jackc/pgx/v5"
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -23,6 +24,8 @@ var tools = map[string]func() (string, error){
 	"rabbitmq3": func() (string, error) { return rabbitMQ("HOLDFAST_RABBITMQ3_URL") },
 	"postgres":  postgres,
 	"kafka4":    kafka,
+	"mysql":     func() (string, error) { return mysql("MySQL") },
+	"mariadb":   func() (string, error) { return mysql("MariaDB") },
 	"chromium": func() (string, error) {
 		out, err := output("chromium", "--version")
 		return regexp.MustCompile(`^\S+ \S+`).FindString(out), err
@@ -86,6 +89,20 @@ func postgres() (string, error) {
 	err = conn.QueryRow(ctx, `SELECT format('PostgreSQL %s (shared buffers %s, fsync %s)',
 		split_part(current_setting('server_version'), ' ', 1), current_setting('shared_buffers'), current_setting('fsync'))`).Scan(&version)
 	return version, err
+}
+
+func mysql(product string) (string, error) {
+	db, err := host.OpenMySQL(host.Setting("HOLDFAST_" + strings.ToUpper(product)))
+	if err != nil {
+		return "", err
+	}
+	defer db.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	var version string
+	err = db.QueryRowContext(ctx, `SELECT concat(substring_index(version(), '-', 1), ' (buffer pool ', @@innodb_buffer_pool_size >> 20,
+		'MB, flush at commit ', @@innodb_flush_log_at_trx_commit, ', binary log ', if(@@log_bin, 'on', 'off'), ')')`).Scan(&version)
+	return product + " " + version, err
 }
 
 // findCommit fails if the tree has uncommitted changes. The results and the page do not count, so that parts can be measured

@@ -55,6 +55,11 @@ func run(ctx context.Context, o options) error {
 		rows = append(rows, r...)
 		errs = append(errs, err)
 	}
+	if o.wants("mysql") {
+		r, err := measureMySQL(ctx, g)
+		rows = append(rows, r...)
+		errs = append(errs, err)
+	}
 	return errors.Join(append(errs, figure.Report(rows))...)
 }
 

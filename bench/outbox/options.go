@@ -12,7 +12,7 @@ import (
 
 // options holds the command's flags and the servers' URLs.
 type options struct {
-	amqp, postgres string // URLs
+	amqp, postgres, mysql string // URLs
 
 	parts     []string
 	only      []string // variants; all when empty
@@ -24,15 +24,18 @@ type options struct {
 	waiting   int
 	singles   int
 	queue     string
+
+	mysqlServer string
 }
 
-var parts = []string{"relay", "waiting", "add"}
+var parts = []string{"relay", "waiting", "add", "mysql"}
 
 func readOptions(args []string) (options, error) {
 	var o options
 	var wanted, only, beside string
 	f := flag.NewFlagSet("bench/outbox", flag.ContinueOnError)
-	f.StringVar(&wanted, "parts", strings.Join(parts, ","), "the `parts` to measure: the relay, a single row beside others that wait, and what outbox.Add costs")
+	f.StringVar(&wanted, "parts", "relay,waiting,add", "the `parts` to measure: the relay, a single row beside others that wait, what outbox.Add costs, and mysql")
+	f.StringVar(&o.mysqlServer, "mysql", "mysql", "the `server` of the part mysql: mysql or mariadb")
 	f.StringVar(&only, "only", "", "of the relay the `variants` to measure, such as holdfast,bare; all when empty: "+strings.Join(names(variants()), ","))
 	f.StringVar(&beside, "beside", "", "the `backlogs` to measure a single row beside; all when empty: "+strings.Join(scenarioNames(), ","))
 	f.IntVar(&o.rows, "rows", 20_000, "rows in a run of the relay; slow variants get fewer")
@@ -50,6 +53,7 @@ func readOptions(args []string) (options, error) {
 	o.beside = fields(beside)
 	o.amqp = host.Setting("HOLDFAST_RABBITMQ4_URL")
 	o.postgres = host.Setting("HOLDFAST_POSTGRES")
+	o.mysql = host.Setting("HOLDFAST_" + strings.ToUpper(o.mysqlServer))
 	return o, o.check()
 }
 
@@ -71,6 +75,7 @@ func (o options) check() error {
 	unknown("only", o.only, names(variants()))
 	unknown("beside", o.beside, scenarioNames())
 	unknown("queue", []string{o.queue}, []string{"classic", "quorum"})
+	unknown("mysql", []string{o.mysqlServer}, []string{"mysql", "mariadb"})
 	atLeast("rows", o.rows, 10_000)
 	atLeast("singles", o.singles, 1)
 	atLeast("rounds", o.rounds, 1)
@@ -79,6 +84,9 @@ func (o options) check() error {
 	atLeast("waiting", o.waiting, 10)
 	if o.amqp == "" || o.postgres == "" {
 		errs = append(errs, errors.New("no servers: set HOLDFAST_RABBITMQ4_URL and HOLDFAST_POSTGRES, or run make services"))
+	}
+	if o.wants("mysql") && o.mysql == "" {
+		errs = append(errs, fmt.Errorf("no server: run scripts/services start %s", o.mysqlServer))
 	}
 	return errors.Join(errs...)
 }

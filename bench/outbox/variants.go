@@ -59,7 +59,12 @@ func names(all []variant) []string {
 
 // measureRelays reports the completed rounds even after an error.
 func measureRelays(ctx context.Context, g *testbed) ([]figure.Row, error) {
-	all := variants()
+	results, err := measureVariants(ctx, g, variants())
+	return report(g, results), err
+}
+
+// measureVariants returns the results of each round, by the variant's name.
+func measureVariants(ctx context.Context, g *testbed, all []variant) (map[string][]result, error) {
 	if len(g.only) > 0 {
 		all = slices.DeleteFunc(all, func(c variant) bool { return c.name != baseline && !slices.Contains(g.only, c.name) })
 	}
@@ -76,7 +81,7 @@ func measureRelays(ctx context.Context, g *testbed) ([]figure.Row, error) {
 	for i, c := range all {
 		byName[c.name] = results[i]
 	}
-	return report(g, byName), err
+	return byName, err
 }
 
 func measure(ctx context.Context, g *testbed, c variant) (result, error) {

@@ -51,6 +51,36 @@ func watermillForwarder(ctx context.Context, g *testbed, queue string, rows int)
 	return fixture{func(ctx context.Context, m *stopwatch) error { return forward(ctx, g, subscriber, topic, m) }, remove}, nil
 }
 
+// watermillOnMySQL has the same settings. Its default schema would add a write for each message.
+func watermillOnMySQL(ctx context.Context, g *testbed, queue string, rows int) (fixture, error) {
+	const topic = "outbox"
+	d, err := g.newMySQLDatabase(ctx)
+	if err != nil {
+		return fixture{}, err
+	}
+	schema := sql.MySQLQueueSchema{
+		SubscribeBatchSize:  watermillBatch,
+		GeneratePayloadType: func(string) string { return "LONGBLOB" },
+	}
+	subscriber, err := sql.NewSubscriber(sql.BeginnerFromStdSQL(d.db), sql.SubscriberConfig{
+		SchemaAdapter: schema, OffsetsAdapter: sql.MySQLQueueOffsetsAdapter{DeleteOnAck: true},
+	}, nil)
+	if err == nil {
+		err = subscriber.SubscribeInitialize(topic)
+	}
+	if err == nil {
+		err = fillWatermill(ctx, d.db, schema, topic, queue, rows)
+	}
+	if err == nil {
+		_, err = d.db.ExecContext(ctx, "ANALYZE TABLE "+schema.MessagesTable(topic))
+	}
+	if err != nil {
+		d.drop()
+		return fixture{}, err
+	}
+	return fixture{func(ctx context.Context, m *stopwatch) error { return forward(ctx, g, subscriber, topic, m) }, d.drop}, nil
+}
+
 func fillWatermill(ctx context.Context, db *stdsql.DB, schema sql.SchemaAdapter, topic, queue string, rows int) error {
 	return fill(rows, func(_, n int) error {
 		tx, err := db.BeginTx(ctx, nil)

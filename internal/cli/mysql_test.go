@@ -25,20 +25,24 @@ func newMySQLFixture(t *testing.T, variable, scheme string) *storeFixture {
 
 func TestMySQL_is_refused_as_a_failure_store(t *testing.T) {
 	for variable, scheme := range map[string]string{"HOLDFAST_STORE": "mysql", "DATABASE_URL": "mariadb+pymysql"} {
-		o := newMySQLFixture(t, variable, scheme)
-		for _, line := range []string{"groups", "messages", "store migrate", "serve --ingest orders --check"} {
-			o.runLine(line, cmdutil.ExitUsage, "the failure store cannot be in MySQL or MariaDB")
-		}
+		t.Run(variable, func(t *testing.T) {
+			o := newMySQLFixture(t, variable, scheme)
+			for _, line := range []string{"groups", "messages", "store migrate", "serve --ingest orders --check"} {
+				o.runLine(line, cmdutil.ExitUsage, "the failure store cannot be in MySQL or MariaDB")
+			}
+		})
 	}
 }
 
 func TestMySQL_is_left_alone_by_commands_that_need_no_store(t *testing.T) {
 	for _, variable := range cmdutil.StoreVariables {
-		o := newMySQLFixture(t, variable, "mysql2")
-		o.park("orders.parked", "a", nil)
-		o.runLine("parked orders", cmdutil.ExitOK, "1 message")
-		o.runLine("peek orders", cmdutil.ExitOK)
-		o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")
+		t.Run(variable, func(t *testing.T) {
+			o := newMySQLFixture(t, variable, "mysql2")
+			o.park("orders.parked", "a", nil)
+			o.runLine("parked orders", cmdutil.ExitOK, "1 message")
+			o.runLine("peek orders", cmdutil.ExitOK)
+			o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")
+		})
 	}
 }
 

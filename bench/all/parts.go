@@ -106,6 +106,11 @@ var parts = []part{
 		commands: []string{"test -C test/awssqs -run ^$ -benchtime 1x -timeout 0 -bench Replay"},
 	},
 	{
+		Name: "sqs-cost", Title: "Requests of a consumer on SQS",
+		About:    "One handler works off a backlog on an emulator, with 2 ms added to each call. Batches of ten need 0.2 requests for each message.",
+		commands: []string{"test -C test/awssqs -run ^$ -benchtime 1x -timeout 0 -bench ConsumerRequests"},
+	},
+	{
 		Name: "recovery", Title: "Recovery",
 		About:    "The rate of a consumer after a deploy, a crash or a lost connection, on RabbitMQ and JetStream.",
 		needs:    []string{"rabbitmq4", "rabbitmq3"},

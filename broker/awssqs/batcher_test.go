@@ -1,8 +1,11 @@
 package awssqs
 
 import (
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestABatcherSendsEachOnceAndNoBatchTooLarge(t *testing.T) {
@@ -39,4 +42,37 @@ func TestABatcherSendsEachOnceAndNoBatchTooLarge(t *testing.T) {
 			t.Errorf("%d was sent %d times", i, seen[i])
 		}
 	}
+}
+
+func TestLingeringItemsWaitForAFullBatchAnUrgentItemOrTheirTime(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		sent := make(chan int, 100)
+		b := &batcher[int]{send: func(batch []int) { sent <- len(batch) }}
+		want := func(sizes ...int) {
+			t.Helper()
+			synctest.Wait()
+			var got []int
+			for len(sent) > 0 {
+				got = append(got, <-sent)
+			}
+			if !slices.Equal(got, sizes) {
+				t.Fatalf("batches of %v, want %v", got, sizes)
+			}
+		}
+		for i := range 63 {
+			b.addLingering(i)
+		}
+		want(10, 10, 10, 10, 10, 10)
+		b.add(0)
+		want(4)
+		for range 2 {
+			b.addLingering(0)
+			time.Sleep(maxLinger / 2)
+			b.addLingering(0)
+			want()
+			time.Sleep(maxLinger / 2)
+			want(2)
+		}
+	})
 }

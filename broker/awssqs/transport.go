@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -26,6 +27,9 @@ const (
 
 	// releaseTimeout bounds a background request that changes visibility timeouts.
 	releaseTimeout = 5 * time.Second
+
+	// lookupInterval is how often a session whose receives are answered also looks up its queue, which is billed.
+	lookupInterval = 2 * time.Minute
 )
 
 // transport implements [lease.Transport] for one queue. Package lease decides when to act; transport makes the calls.
@@ -38,6 +42,8 @@ type transport struct {
 	heldUntil   sync.Map // when the held messages that it knows of are due, by their original id
 	maxHeldSize int      // the largest held copy that can still come back
 	session     *lease.Session[*rawMessage]
+
+	receivedAt, lookedUpAt atomic.Pointer[time.Time] // the last success of each
 
 	acks   *batcher[pendingSettlement]
 	nacks  *batcher[pendingSettlement]
@@ -116,6 +122,9 @@ func (t *transport) Fetch(n int) error {
 		a.attemptID = rand.Text()
 	}
 	list, age, err := t.client.receive(context.Background(), a)
+	if err == nil {
+		t.receivedAt.Store(new(time.Now()))
+	}
 	began, deliveries := time.Now().Add(-age), make([]*delivery, len(list))
 	for i, raw := range list {
 		deliveries[i] = t.newDelivery(parseRawMessage(raw, conf.KeepEnvelopes), began)
@@ -144,6 +153,21 @@ func (t *transport) classifyReceive(err error) error {
 // Probe implements [lease.Transport]. It looks up the queue. Responses to receives are monitored all the time; without
 // permission for the lookup, they are the only check.
 func (t *transport) Probe(ctx context.Context) error {
+	conf := t.broker.conf
+	receiving := t.session.FreeSlots() > 0 && isWithin(t.receivedAt.Load(), conf.Wait+conf.CallTimeout)
+	if receiving && isWithin(t.lookedUpAt.Load(), lookupInterval) {
+		return nil
+	}
+	err := t.lookUpSource(ctx)
+	if err == nil {
+		t.lookedUpAt.Store(new(time.Now()))
+	}
+	return err
+}
+
+func isWithin(at *time.Time, age time.Duration) bool { return at != nil && time.Since(*at) < age }
+
+func (t *transport) lookUpSource(ctx context.Context) error {
 	a, err := t.client.attributes(ctx, t.source.url)
 	switch {
 	case errors.Is(err, broker.ErrMissing):
@@ -160,7 +184,11 @@ func (t *transport) Probe(ctx context.Context) error {
 
 // Ack implements [lease.Transport]. Deletion is idempotent, so an unanswered request is retried.
 func (t *transport) Ack(d *delivery, done func(error)) {
-	t.acks.add(pendingSettlement{d, 0, func(err error) {
+	add := t.acks.add
+	if d.AckMayWait() {
+		add = t.acks.addLingering
+	}
+	add(pendingSettlement{d, 0, func(err error) {
 		if errors.Is(err, lease.ErrNoResponse) {
 			err = fmt.Errorf("%w: %w", lease.ErrTemporary, err)
 		}

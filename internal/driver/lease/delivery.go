@@ -228,6 +228,20 @@ func (d *Delivery[T]) ack(done func(error)) {
 	d.stopRenewingAndSend(done, func(respond func(error)) { d.session.transport.Ack(d, respond) })
 }
 
+// AckMayWait reports whether the acknowledgement may wait a moment for others: one more is to come, and no handler needs
+// its slot or its key meanwhile. That of a copied message never waits, since a kill would leave the message twice.
+func (d *Delivery[T]) AckMayWait() bool {
+	s := d.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d.Key != "" || d.copied || s.prefetch == 0 || time.Until(d.expiresAt) < s.config.Lease/2 {
+		return false
+	}
+	othersOpen := len(s.unsettled) > s.settling
+	spareSlots := s.prefetch - s.prefetchUsed + len(s.unread)
+	return othersOpen && spareSlots >= s.config.MaxFetch
+}
+
 // nack makes the broker redeliver the message after wait.
 func (d *Delivery[T]) nack(wait time.Duration, done func(error)) {
 	d.redeliver = true

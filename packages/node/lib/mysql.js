@@ -1,6 +1,7 @@
 "use strict";
 // Recognizes a connection to MySQL or MariaDB, and calls the procedures there.
 
+const { guardTransaction } = require("./deadlocks");
 const { bytesOf } = require("./text");
 
 /** @typedef {{ query(sql: string, values: unknown[]): Promise<unknown> }} Connection */
@@ -22,6 +23,12 @@ function mysqlConnection(transaction) {
   return client.promise?.() ?? client;
 }
 
+/** @type {(connection: any) => Promise<object>} */
+async function driverConnection(connection) {
+  const runner = connection.queryRunner ?? connection; // of TypeORM
+  return "isTransactionActive" in runner ? runner.connect() : (connection.connection ?? connection);
+}
+
 /**
  * Resolves to the procedure's only value, as text.
  * The arguments go in Base64, which no character set or SQL mode changes.
@@ -31,6 +38,7 @@ async function callProcedure(connection, procedure, values) {
   const parameters = values.map(() => "FROM_BASE64(?)").join(", ");
   const encoded = values.map((value) => (value === undefined ? null : (bytesOf(value) ?? Buffer.from(String(value))).toString("base64")));
   let answer = await connection.query(`CALL \`${procedure}\`(${parameters})`, encoded);
+  guardTransaction(await driverConnection(connection)); // the call has proved that there is a transaction
   // The depth depends on the library, and on settings such as nestTables.
   while (answer && typeof answer === "object" && !bytesOf(answer)) {
     if ("affectedRows" in answer) break; // no row: its first value is a 0 that would pass for a duplicate

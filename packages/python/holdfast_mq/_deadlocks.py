@@ -7,7 +7,7 @@ They change nothing for a transaction that uses neither the inbox nor the outbox
 
 import sys
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 from weakref import WeakSet
 
@@ -38,7 +38,10 @@ def guard(transaction: Any) -> None:
             raise RuntimeError(_ENDED)
     elif hasattr(transaction, "vendor") and transaction.in_atomic_block:
         _watch_django_connection(transaction)
-        _django_state(transaction).used = True  # the hook refuses the statement
+        state = _django_state(transaction)
+        if not state.used:
+            state.outer_exception = sys.exc_info()[1]
+        state.used = True  # the hook refuses the statement
 
 
 async def guard_async(transaction: Any) -> None:
@@ -101,7 +104,16 @@ def _execute_in_django(execute: Callable[..., Any], sql: str, params: object, ma
     except Exception as error:
         if _ends_transaction(error):
             _django_state(connection).ended = True
+            connection.rollback = partial(_roll_back_in_django, connection)
         raise
+
+
+def _roll_back_in_django(connection: Any) -> None:
+    """If the program has caught the error of a save() or an inner atomic, the outer atomic would end as if it had committed."""
+    state = _find_django_state(connection)
+    type(connection).rollback(connection)
+    if state is not None and sys.exc_info()[1] in (None, state.outer_exception):  # no error is on its way out
+        state()
 
 
 class _DjangoState:
@@ -109,6 +121,7 @@ class _DjangoState:
 
     used = False
     ended = False
+    outer_exception: BaseException | None = None  # if the transaction runs in an except block
 
     def __call__(self) -> None:
         if self.used and self.ended:

@@ -11,6 +11,7 @@ const id = "é'\\😀";
 const options = { orderingKey: id, headers: { tenant: id }, type: "paid", notBefore: new Date("2020-01-01T12:00:00+02:00"), leave: true };
 const lock = (row) => `SELECT id FROM locks WHERE id = ${row} FOR UPDATE`;
 const noTransaction = /needs a transaction/;
+const isEnded = (error) => inspect(error).includes("has ended this transaction");
 
 // The caller loses, because its rival has written more.
 async function catchDeadlock(execute) {
@@ -30,10 +31,17 @@ async function wantRefusal(db, error) {
 
 async function use(name, transaction, execute = (db, sql) => db.query(sql)) {
   await transaction(async (db) => {
-    assert.equal(await once(db, name, id), true);
     await catchDeadlock((sql) => execute(db, sql));
     await wantRefusal(db, noTransaction);
+    await execute(db, "DO 1"); // other transactions are left alone
   });
+  const swallowed = transaction(async (db) => {
+    assert.equal(await once(db, name, id), true);
+    await catchDeadlock((sql) => execute(db, sql));
+    await wantRefusal(db, isEnded);
+    await assert.rejects(async () => execute(db, "INSERT INTO locks VALUES (3)"), isEnded); // a retry would repeat it
+  });
+  await assert.rejects(swallowed, isEnded); // a quiet commit would lose the message
   const undone = transaction(async (db) => {
     assert.equal(await once(db, name, id), true);
     await addToOutbox(db, "", "events", {});

@@ -156,7 +156,11 @@ def by_sqlalchemy(db, statement):
 set_up_django()
 use_framework("django", in_django, by_cursor)
 want_refusal(connection, NO_TRANSACTION)
-with in_django(), raises(Exception, "SAVEPOINT"), transaction.atomic():  # Django itself rolls back here
+with raises(KeyError, "own"), in_django() as db:  # the program's error is not replaced
+    assert once(db, "nested", ID)
+    catch_deadlock(db, by_cursor)
+    raise KeyError("own")
+with raises(RuntimeError, ENDED), in_django(), raises(Exception, "SAVEPOINT"), transaction.atomic():  # Django would roll back quietly
     assert once(connection, "nested", ID)
     catch_deadlock(connection, by_cursor)
 with in_pymysql() as bare:

@@ -109,7 +109,7 @@ func (f *Facts) blindSpots() []string {
 	}
 	all = slices.Concat(all, f.unmatchedInboxes())
 	if queues := f.storedElsewhere(); len(queues) > 0 {
-		all = append(all[:len(all):len(all)], "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store")
+		all = append(all[:len(all):len(all)], "the failed messages of "+quoteList(queues)+": a failure store has them; name its database with --store, or serve's file with HOLDFAST_CONFIG")
 	}
 	return all
 }

@@ -38,6 +38,9 @@ func (s *Store) Check(ctx context.Context) error {
 	if err != nil {
 		return classify("checking the tables", err)
 	}
+	if err := s.run(ctx, "checking the tables", s.checkNeedsNoRepair); err != nil {
+		return err
+	}
 	if err := s.run(ctx, "checking the server", checkServer); err != nil {
 		return err
 	}

@@ -24,6 +24,9 @@ func (s *Store) Beat(ctx context.Context, self store.Relay) (standing store.Stan
 			return err
 		}
 		standing, err = readStanding(ctx, c)
+		if err == nil && len(standing.Leases) < store.Lanes {
+			return errMissingLanes
+		}
 		return err
 	})
 	return standing, err

@@ -85,7 +85,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 		if err != nil || len(statements) > 0 {
 			return statements, err
 		}
-		return s.missingProcedures(ctx, c)
+		return s.repairs(ctx, c)
 	})
 }
 
@@ -107,25 +107,6 @@ func readVersion(ctx context.Context, c conn) (int64, error) {
 }
 
 var createProcedure = regexp.MustCompile(`CREATE PROCEDURE IF NOT EXISTS (\w+)`)
-
-// missingProcedures returns the statements that bring back what a dump without --routines has left out.
-func (s *Store) missingProcedures(ctx context.Context, c conn) (missing []string, err error) {
-	statements, err := s.upStatements(0)
-	for _, statement := range statements {
-		match := createProcedure.FindStringSubmatch(statement)
-		if match == nil {
-			continue
-		}
-		// The call lacks its arguments, so it always fails. Unlike information_schema, it tells "denied" from "missing".
-		switch err := c.exec(ctx, "CALL "+match[1]+"()"); serverError(err).Number {
-		case 0:
-			return nil, err
-		case codeDoesNotExist:
-			missing = append(missing, statement)
-		}
-	}
-	return missing, err
-}
 
 // migrationLock names the lock of a layout. Such names belong to the whole server, and have at most 64 characters.
 const migrationLock = `SHA2(CONCAT(DATABASE(), '.{migrations}'), 256)`

@@ -72,8 +72,21 @@ func TestMigrateRestoresProceduresBesideAnOpenProducer(t *testing.T) {
 		execute(t, tx, insertSQL)
 		d.SQL(t, "DROP PROCEDURE holdfast_check_transaction; DROP PROCEDURE holdfast_add")
 		wantError(t, d.store.WithInbox(t.Context(), func(store.InboxTx) error { return nil }), store.ErrSchema, "holdfast migrate")
+		wantError(t, d.store.Check(t.Context()), store.ErrSchema, "holdfast_check_transaction is missing")
 		must(t, d.store.Migrate(t.Context()))
 		d.expectMigrated(t)
+	})
+}
+
+func TestMigrateRestoresLanesThatACleanerHasRemoved(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		d.SQL(t, insertSQL+"; UPDATE holdfast_outbox SET state = 'publishing', token = 7; TRUNCATE holdfast_leases")
+		wantError(t, d.store.Check(t.Context()), store.ErrSchema, "holdfast migrate")
+		_, err := d.store.Beat(t.Context(), store.Relay{ID: "relay", Lease: time.Minute})
+		wantError(t, err, store.ErrSchema, "holdfast migrate")
+		must(t, d.store.Migrate(t.Context()))
+		must(t, d.store.Check(t.Context()))
+		d.expect(t, "SELECT COUNT(*), MIN(token) FROM holdfast_leases", "64\t7")
 	})
 }
 

@@ -1,0 +1,73 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+var errMissingLanes = fmt.Errorf("%w: the table of leases lacks rows, so messages stay unpublished: run holdfast migrate", store.ErrSchema)
+
+// restoreLanesSQL continues the tokens, so that the next relay takes over the rows of earlier ones.
+const restoreLanesSQL = `INSERT IGNORE INTO {leases} (lane, token)
+WITH RECURSIVE lanes (lane) AS (SELECT 0 UNION ALL SELECT lane + 1 FROM lanes WHERE lane + 1 < %d)
+SELECT lane, (SELECT COALESCE(MAX(token), 0) FROM {outbox} WHERE state = 'publishing') FROM lanes`
+
+// repairs returns the statements that bring back what a dump or a cleaner has removed from migrated tables.
+func (s *Store) repairs(ctx context.Context, c conn) ([]string, error) {
+	statements, err := s.missingProcedures(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	lacking, err := lacksLanes(ctx, c)
+	if lacking {
+		statements = append(statements, c.sql(fmt.Sprintf(restoreLanesSQL, store.Lanes)))
+	}
+	return statements, err
+}
+
+func (s *Store) checkNeedsNoRepair(ctx context.Context, c conn) error {
+	missing, err := s.missingProcedures(ctx, c)
+	if err != nil {
+		return err
+	}
+	if len(missing) > 0 {
+		name := createProcedure.FindStringSubmatch(missing[0])[1]
+		return fmt.Errorf("%w: the procedure %s is missing, as after a dump without --routines: run holdfast migrate", store.ErrSchema, name)
+	}
+	lacking, err := lacksLanes(ctx, c)
+	if lacking {
+		return errMissingLanes
+	}
+	return err
+}
+
+// lacksLanes leaves a missing grant or table to the checks that name it.
+func lacksLanes(ctx context.Context, c conn) (bool, error) {
+	lanes, err := storesql.ScanValue[int](c.queryRow(ctx, `SELECT COUNT(*) FROM {leases}`))
+	if isDenied(err) || serverError(err).Number == codeNoTable {
+		return false, nil
+	}
+	return err == nil && lanes < store.Lanes, err
+}
+
+// missingProcedures returns the statements that bring back what a dump without --routines has left out.
+func (s *Store) missingProcedures(ctx context.Context, c conn) (missing []string, err error) {
+	statements, err := s.upStatements(0)
+	for _, statement := range statements {
+		match := createProcedure.FindStringSubmatch(statement)
+		if match == nil {
+			continue
+		}
+		// The call lacks its arguments, so it always fails. Unlike information_schema, it tells "denied" from "missing".
+		switch err := c.exec(ctx, "CALL "+match[1]+"()"); serverError(err).Number {
+		case 0:
+			return nil, err
+		case codeDoesNotExist:
+			missing = append(missing, statement)
+		}
+	}
+	return missing, err
+}

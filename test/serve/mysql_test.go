@@ -68,6 +68,16 @@ func TestMySQL_in_the_commands(t *testing.T) {
 	})
 }
 
+func TestMySQL_a_relay_is_idle_while_rows_wait_behind_a_failed_one(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		const addUnrouted = "CALL holdfast_add('amq.topic', 'nowhere', '{}', 'customer-7', NULL);"
+		h, _ := newMySQLHost(t, "DATABASE_URL="+m.URL)
+		h.run(0, "migrate")
+		m.SQL(t, "BEGIN;"+addUnrouted+addUnrouted+"COMMIT")
+		h.run(0, "relay --strict amq.topic --refusals 1 --until-idle 3s", "published 0, failed 1")
+	})
+}
+
 func setOrderAside(t *testing.T, m testenv.MySQL) {
 	db, err := sql.Open("mysql", m.DSN())
 	must(t, err)

@@ -147,20 +147,28 @@ func warnPending(ctx context.Context, r *cmdutil.Runtime, s store.Outbox) {
 	}
 }
 
-// waitIdle returns when the relay was idle for d, or ctx has ended.
+// waitIdle returns when the relay was idle for d, or ctx has ended. Claims that find nothing are no work: on MySQL, each poll
+// leads to one while rows wait behind a failed row.
 func waitIdle(ctx context.Context, relay *outbox.Relay, d time.Duration) {
-	const look = 50 * time.Millisecond
-	ticks := time.NewTicker(look)
+	ticks := time.NewTicker(17 * time.Millisecond) // out of step with the polls
 	defer ticks.Stop()
-	idle := time.Now()
-	for time.Since(idle) < d {
+	var idleSince time.Time
+	claimed := relay.Status().Books.Claimed
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks.C:
 		}
-		if relay.Status().State != outbox.RelayIdle {
-			idle = time.Now()
+		switch s := relay.Status(); {
+		case s.Books.Claimed != claimed, s.State.Symptom() != "":
+			claimed = s.Books.Claimed
+			idleSince = time.Time{}
+		case s.State != outbox.RelayIdle:
+		case idleSince.IsZero():
+			idleSince = time.Now()
+		case time.Since(idleSince) >= d:
+			return
 		}
 	}
 }

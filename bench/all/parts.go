@@ -40,7 +40,8 @@ var parts = []part{
 	{
 		Name: "packages", Title: "The packages for Python and Node",
 		About: "An async handler waits for 10 ms, with 64 messages at once, on RabbitMQ at a round trip of 2 ms. " +
-			"The peers limit their concurrency by a prefetch of 64. Holdfast keeps its default prefetch, which is then 128.",
+			"The peers limit their concurrency by a prefetch of 64. Holdfast keeps its default prefetch, which is then 128. " +
+			"Publishers wait for the broker's confirmation of each message.",
 		needs:    []string{"rabbitmq4"},
 		commands: []string{"run -C bench/network . -packages"},
 	},

@@ -102,15 +102,21 @@ func (s *suspectSearch) mayRead(ctx context.Context, queue string, rules queues.
 	return false
 }
 
-// observeRequeues reports whether there may be a loop. The broker counts every five seconds.
-func (s *suspectSearch) observeRequeues(ctx context.Context, depth broker.Depth) (seen queues.Requeues, possible bool) {
-	err := errors.New(s.rules.Unknown)
+// awaitStatistics asks until they are conclusive. The broker counts every five seconds.
+func (s *suspectSearch) awaitStatistics(ctx context.Context, depth broker.Depth) (seen queues.Requeues, err error) {
+	err = errors.New(s.rules.Unknown)
 	for began := time.Now(); s.rules.Loops != nil; {
 		seen, err = s.rules.Loops.Requeues(ctx)
 		if err != nil || seen.Sure || s.Unasked || depth.Consumers == 0 || time.Since(began) >= s.Observe || !wait.Sleep(ctx, time.Second) {
 			break
 		}
 	}
+	return seen, err
+}
+
+// observeRequeues reports whether there may be a loop.
+func (s *suspectSearch) observeRequeues(ctx context.Context, depth broker.Depth) (seen queues.Requeues, possible bool) {
+	seen, err := s.awaitStatistics(ctx, depth)
 	switch {
 	case s.Unasked && (!seen.Repeated || s.isConsumedByHoldfast(ctx)):
 		return seen, false

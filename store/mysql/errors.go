@@ -68,7 +68,7 @@ func classify(doing string, err error) error {
 	return fmt.Errorf("%w: %s: %w%s", class, doing, err, remedy)
 }
 
-func classOf(err error) (class error, remedy string) { //nolint:revive,staticcheck // the class is a result, not a failure
+func classOf(err error) (class error, remedy string) { //nolint:staticcheck // the class is a result, not a failure
 	switch e := serverError(err); {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return nil, ""

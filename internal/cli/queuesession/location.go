@@ -199,7 +199,7 @@ func (f *Location) DepthWithConsent(ctx context.Context, r *cmdutil.Runtime, s b
 	if isInStoreError(err) {
 		return depth, err
 	}
-	if errors.Is(err, broker.ErrMissing) && len(f.Named.Listings) > 0 && (f.Catalog.Topology != nil || OnKafka(r)) {
+	if errors.Is(err, broker.ErrMissing) && f.hasSearchedForDeadLetters(r) {
 		err = fmt.Errorf("%w, and no dead-letter queue was found", broker.ErrMissing) // the driver would say to declare it
 	}
 	if err != nil {
@@ -223,6 +223,10 @@ func (f *Location) DepthWithConsent(ctx context.Context, r *cmdutil.Runtime, s b
 	err = r.Confirm(ctx, "Look at %d messages anyway?", depth.Messages)
 	f.AcceptCharge = err == nil // to ask once is enough
 	return depth, err
+}
+
+func (f *Location) hasSearchedForDeadLetters(r *cmdutil.Runtime) bool {
+	return len(f.Named.Listings) > 0 && (f.Catalog.Topology != nil || OnKafka(r))
 }
 
 // isFreeToBrowse reports whether browsing does no harm. The driver may not know the queue's type or its purpose.

@@ -142,7 +142,9 @@ func TestProgram_with_a_broken_pool_costs_later_messages_nothing(t *testing.T) {
 		for _, id := range []string{"a", "b", "c"} {
 			result := callWith(t, q, holdfast.Message{ID: id})
 			f.say(`{"id":"ID","verdict":"retry","exception":{"type":"concurrent.futures.process.BrokenProcessPool"}}`, f.nextID())
-			<-result
+			if <-result == nil {
+				t.Fatal("a retry counts as done")
+			}
 		}
 		result := callWith(t, q, holdfast.Message{ID: "d"})
 		if line := f.next(); line["broken"] == nil {
@@ -218,7 +220,9 @@ func TestProgram_whose_check_shares_a_dead_connection_is_broken(t *testing.T) {
 		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute})
 		result := callWith(t, q, holdfast.Message{ID: "bad"})
 		f.say(`{"id":"ID","verdict":"retry"}`, f.nextID())
-		<-result
+		if <-result == nil {
+			t.Fatal("a retry counts as done")
+		}
 		if err := check(slices.Repeat([]string{aborted}, maxDeadConnections)...); err != nil {
 			t.Fatal(err)
 		}
@@ -241,7 +245,9 @@ func TestProgram_that_nobody_restarts_goes_on_after_a_burst_of_bad_messages(t *t
 				t.Fatal("it is not suspected")
 			}
 			f.say(`{"id":"ID","verdict":"`+answer+`","error":"no zip"}`, f.nextID())
-			<-result
+			if err := <-result; (err == nil) != (answer == "done") {
+				t.Fatalf("the answer %s gives %v", answer, err)
+			}
 		}
 		if took := time.Since(began); took > 2*brokenCallInterval || q.Broken() != "" {
 			t.Errorf("after %v of fake time: %q", took, q.Broken())

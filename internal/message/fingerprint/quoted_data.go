@@ -124,7 +124,7 @@ func withBareDocuments(line string) string {
 	return line[:at[0]] + document + strings.TrimPrefix(line[end:], line[at[0]:start])
 }
 
-var statementStart = regexp.MustCompile("(?i)\\b(?:(?:insert|replace|merge)(?: \\w+){0,2} into|delete from \\S+ where|update \\S+ set|select .* from .* where) ")
+var statementStart = regexp.MustCompile(`(?i)\b(?:(?:insert|replace|merge)(?: \w+){0,2} into|delete from \S+ where|update \S+ set|select .* from .* where) `)
 
 // hasStatement reports whether a line quotes SQL.
 func hasStatement(line string) bool {

@@ -7,7 +7,7 @@ var parkingMutations = []mutation{
 		file: "broker/kafka/suspects_park.go",
 		from: "sendAll(copies); err != nil",
 		to:   "sendAll(copies); err != nil && false",
-		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/the_copy_is_refused",
+		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/the_copy_is_refused/command",
 	},
 	{
 		name: "park-kafka-passes-earlier", part: verbs,
@@ -31,7 +31,7 @@ var parkingMutations = []mutation{
 		file: "broker/jetstream/suspects.go",
 		from: "parts, n.parkedStream()); err != nil",
 		to:   "parts, n.parkedStream()); err != nil && false",
-		pkg:  "test/moves", test: "TestParkHazards/jetstream/nats/the_copy_is_refused",
+		pkg:  "test/moves", test: "TestParkHazards/jetstream/nats/the_copy_is_refused/command",
 	},
 	{
 		name: "park-rabbitmq-without-copy", part: verbs,
@@ -39,7 +39,7 @@ var parkingMutations = []mutation{
 		file: "broker/rabbitmq/suspects_park.go",
 		from: "done: done",
 		to:   "done: func(error) { done(nil) }",
-		pkg:  "test/moves", test: "TestParkHazards/rabbitmq/rabbitmq4/the_copy_is_refused",
+		pkg:  "test/moves", test: "TestParkHazards/rabbitmq/rabbitmq4/the_copy_is_refused/command",
 	},
 	{
 		name: "park-stops-auto-delete", part: verbs,

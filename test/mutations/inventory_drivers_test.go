@@ -22,6 +22,7 @@ var driverInventory = inventory{
 		"broker/gcppubsub/scan.go scanSource.Delete":                             "leased-move-removes-uncopied",
 		"broker/gcppubsub/scan.go scanSource.Receive":                            "pubsub-hold-taken-for-recall",
 		"broker/gcppubsub/subscription_verifier.go subscriptionVerifier.sendAll": "pubsub-unknown-is-stored",
+		"broker/awssqs/transport.go transport.Ack":                               "sqs-retry-deletes",
 		"broker/jetstream/dead_exhausted.go conn.acknowledge":                    "park-jetstream-without-copy",
 		"broker/kafka/suspects_park.go recordParker.commit":                      "park-kafka-without-copy",
 		"broker/jetstream/acker.go ackDone":                                      "jetstream-release-acks",

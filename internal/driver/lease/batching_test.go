@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ func consumeInTens(t *testing.T, prefetch int, stock []string) *fakeTransport {
 	if err := b.session.Consume(t.Context(), prefetch); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = b.session.Pause(context.Background()) }) // the fake records one release at a time
 	time.Sleep(time.Second)
 	return b
 }

@@ -12,7 +12,7 @@ const maxBatchesInFlight = 4
 // maxLinger is how long an item may wait for its batch to fill. A kill repeats the messages whose deletions wait.
 const maxLinger = 100 * time.Millisecond
 
-// batcher groups items into batches. The first items go at once; the next batch collects while they are in flight.
+// batcher groups items into batches. The first items go at once, unless they linger; the next batch collects while they are in flight.
 type batcher[T any] struct {
 	send   func([]T)
 	sizeOf func(T) int // nil: no size limit

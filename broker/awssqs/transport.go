@@ -150,7 +150,7 @@ func (t *transport) classifyReceive(err error) error {
 	return err
 }
 
-// Probe implements [lease.Transport]. It looks up the queue. Responses to receives are monitored all the time; without
+// Probe implements [lease.Transport]. It looks up the queue, but rarely while receives are answered. Without
 // permission for the lookup, they are the only check.
 func (t *transport) Probe(ctx context.Context) error {
 	conf := t.broker.conf

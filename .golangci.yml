@@ -10,7 +10,7 @@ linters:
     - unused # dead code misleads
     - errorlint # callers ask errors.Is and errors.As; == and %v break the chain
     - bodyclose # each unclosed body is a connection to the management API
-    - depguard # the directions of docs/design.md: who may import whom
+    - depguard # the directions of docs/dev/design.md: who may import whom
     - misspell # names and texts are read by operators, and searched for
     - cyclop # more branches than this cannot be tested by reading
     - funlen # a function that does not fit a screen does two things

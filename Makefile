@@ -58,17 +58,17 @@ fuzz: ## fuzz every parser for 20 s (FUZZTIME)
 mutations: ## break the code on purpose, and check that a test fails each time; needs make services; ARGS='-part outbox' chooses
 	@go run ./test/mutations $(ARGS)
 
-bench: ## measure, and write docs/benchmarks.md; two hours on a quiet machine, or ten minutes with PARTS=headline; needs make services
+bench: ## measure, and write docs/dev/benchmarks.md; two hours on a quiet machine, or ten minutes with PARTS=headline; needs make services
 	go run ./bench/all -parts '$(PARTS)' $(if $(BUSY),-busy) -- $(ARGS)
 
-scorecard: setup ## break things under ten consumers, and write docs/scorecard.md; takes hours; ARGS are its flags
+scorecard: setup ## break things under ten consumers, and write docs/dev/scorecard.md; takes hours; ARGS are its flags
 	go test -C bench/scorecard -skip TestThePageShowsTheCommittedResults ./...
 	scripts/scorecard $(ARGS)
 	go test -C bench/scorecard -run TestThePageShowsTheCommittedResults .
 
 check: fmt-check vet lint lint-scripts workflows ## formatting, vet and lint, also of scripts and the GitHub workflows
 
-cli-docs: ## write docs/cli.md from the help texts
+cli-docs: ## write docs/reference/commands.md from the help texts
 	go test ./internal/cli/docgen -run TestReference -update
 
 site: ## build the manual as a site with search, in bin/site/public; fails on a broken link; needs Python and npm
@@ -124,7 +124,7 @@ release-test: ## install dist/ in a fresh Debian system, run it, and upgrade to 
 
 screenshots: ## take the pictures of the console anew; needs make services
 	go test -C test/console -count=1 -run 'AnIncident|TheOutbox|EditAndReplay|ABadDeploy|ThreeHundred' -shots '$(CURDIR)/docs/media/console'
-	cd docs/media/console && for picture in *.png; do grep -q "console/$$picture" ../../console.md ../../steering.md || rm "$$picture"; done
+	cd docs/media/console && for picture in *.png; do grep -q "console/$$picture" ../../fix/*.md || rm "$$picture"; done
 
 recording: build ## make the moving picture of the README anew
 	cd docs/media && go run . ../../bin/holdfast demo.gif

@@ -102,7 +102,7 @@ type ConsumerConfig struct {
 	// the consumer, so its attempts start again in a new process.
 	//
 	// Without OrderBy, the key is the broker's own (message group, ordering key, record key), or
-	// else the whole queue. Run fails at once on a queue that cannot keep the order: see docs/order.md.
+	// else the whole queue. Run fails at once on a queue that cannot keep the order: see docs/consume/order.md.
 	StrictOrder bool
 
 	// Grace is how long running handlers may take to finish after a stop: up to 1 h.

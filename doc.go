@@ -28,7 +28,7 @@
 //
 // A delivery is acknowledged only after its fate is durable: the handler has succeeded,
 // or a copy is confirmed and routed elsewhere. Until then there is always a durable
-// copy. Delivery is at least once, so handlers must be idempotent. docs/guarantees.md
+// copy. Delivery is at least once, so handlers must be idempotent. docs/reference/guarantees.md
 // lists what can be duplicated, and when.
 //
 // The package imports only the standard library and the packages below it, such as

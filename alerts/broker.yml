@@ -1,5 +1,5 @@
 # Alerts on a broker, whatever its services are built with. Those of the group rabbitmq go by RabbitMQ's own exporter
-# (plugin rabbitmq_prometheus), all others by `holdfast serve`. Thresholds: docs/alerts.md.
+# (plugin rabbitmq_prometheus), all others by `holdfast serve`. Thresholds: docs/run/monitoring.md.
 groups:
   - name: holdfast-kept
     rules:

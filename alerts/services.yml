@@ -1,5 +1,5 @@
 # Alerts on services that use Holdfast: their consumers, relays and outboxes. Each says what users see, which is usually
-# that something does not come, and leads to the page to read. Thresholds: docs/alerts.md.
+# that something does not come, and leads to the page to read. Thresholds: docs/run/monitoring.md.
 groups:
   - name: holdfast-consumers
     rules:

@@ -44,7 +44,7 @@ func (p mockProvider) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func readRecipe(t *testing.T, provider string) Access {
 	t.Helper()
-	page, err := os.ReadFile("../docs/sign-in.md")
+	page, err := os.ReadFile("../docs/run/access.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func finishOIDC(rc *requestContext) (actionResult, error) {
 		return actionResult{}, &refusal{http.StatusUnauthorized, "the OpenID provider has not confirmed who you are; the console's log says why", err}
 	}
 	for _, warning := range s.warnings {
-		rc.Logger.Warn("holdfast: "+warning+"; see docs/sign-in.md", "user", s.Name)
+		rc.Logger.Warn("holdfast: "+warning+"; see docs/run/access.md", "user", s.Name)
 	}
 	if err := rc.auth.narrowTokens(rc.ctx, s, viaOIDC); err != nil {
 		return actionResult{}, err

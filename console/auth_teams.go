@@ -36,7 +36,7 @@ func (a *Access) eachPermission(do func(holder string, p Permission)) {
 func (c *console) warnOfReach() {
 	c.Access.eachPermission(func(holder string, p Permission) {
 		if len(c.Brokers) > 1 && len(p.Queues) > 0 && !slices.Contains(p.Queues, "*") {
-			c.Logger.Warn("holdfast: a role for some queues holds for their names on every broker; to limit it, give it a team instead (see docs/teams.md)",
+			c.Logger.Warn("holdfast: a role for some queues holds for their names on every broker; to limit it, give it a team instead (see docs/run/access.md)",
 				"of", holder, "queues", p.Queues)
 		}
 	})

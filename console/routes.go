@@ -12,7 +12,7 @@ import (
 )
 
 // route is one endpoint of the console. The table of routes makes the mux, the checks of roles, the OpenAPI document
-// and the table in docs/api.md.
+// and the table in docs/reference/api.md.
 type route struct {
 	method, path string
 	summary      string

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/openapi.json and the table of routes in docs/api.md")
+var update = flag.Bool("update", false, "rewrite testdata/openapi.json and the table of routes in docs/reference/api.md")
 
 // testTokens are the visitors who ask each route. Each has a token with its name.
 var testTokens = []Token{
@@ -86,7 +86,7 @@ func TestWhoMayUseWhichRoute(t *testing.T) {
 		serves := map[[2]bool]string{{true, true}: "HTML, JSON", {false, true}: "JSON", {true, false}: "HTML"}[[2]bool{r.servesHTML, r.servesAPI}]
 		table += fmt.Sprintf("| `%s /%s` | %s | %s | %s |\n", r.method, r.path, serves, r.summary, lowestRole(t, h, r))
 	}
-	const page = "../docs/api.md"
+	const page = "../docs/reference/api.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

@@ -34,7 +34,7 @@ var deployChecks = []Check{
 				Summary:  fmt.Sprintf("%s missing: RabbitMQ will refuse the consumer with 403", count(missing, "grant")),
 				Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])),
 				Notice:   "the service does not start, or cannot delay, hold or park its first failing message",
-				Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissions(s.User, s.VHost, g), "docs/permissions.md has the whole list."},
+				Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissions(s.User, s.VHost, g), "docs/brokers/permissions.md has the whole list."},
 				Limits:   "the doctor relies on --queue, --namespace and --ladder",
 			}}
 		},

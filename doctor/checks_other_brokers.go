@@ -38,7 +38,7 @@ var brokerChecks = []Check{
 					one.Severity = Warning
 					one.Summary = "these credentials may not look at this queue"
 					one.Notice = "nothing yet, but the doctor cannot see what goes wrong here"
-					one.Remedy = []string{"Grant what is named above. docs/permissions.md has the whole list."}
+					one.Remedy = []string{"Grant what is named above. docs/brokers/permissions.md has the whole list."}
 				}
 				found = append(found, one)
 			}

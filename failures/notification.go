@@ -14,7 +14,7 @@ import (
 // Notification says that a group, a queue, a plan or a team needs a person, or no longer does.
 type Notification struct {
 	ID    string `json:"id"`   // the same if it is sent again
-	Kind  string `json:"kind"` // such as new, stalled or over: see docs/notifications.md
+	Kind  string `json:"kind"` // such as new, stalled or over: see docs/run/monitoring.md
 	Text  string `json:"text"`
 	Group string `json:"group,omitempty"`
 	Plan  int64  `json:"plan,omitempty"`

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// Team owns some source queues. It has its own notes, notifications, retention and size limit. See docs/teams.md.
+// Team owns some source queues. It has its own notes, notifications, retention and size limit. See docs/run/access.md.
 type Team struct {
 	// Name has up to 63 lower-case letters, digits, - and _, with a letter first.
 	Name string `json:"name"`

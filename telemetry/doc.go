@@ -7,7 +7,7 @@
 // your service's own mux.
 //
 // Metrics follow OpenTelemetry's conventions for messaging if there is one. The names
-// of all others begin with holdfast. docs/telemetry.md lists them. No metric has an id,
+// of all others begin with holdfast. docs/run/monitoring.md lists them. No metric has an id,
 // a routing key or a text as a label. The number of different names from a broker or a
 // database is limited: further ones count as "other".
 //

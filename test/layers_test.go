@@ -15,7 +15,7 @@ var layers = []string{
 	"queues", "incident", "rules", "operations", "app", "simulation", "cli", "testenv",
 }
 
-// maxLayers keeps the table in docs/design.md on one screen.
+// maxLayers keeps the table in docs/dev/design.md on one screen.
 const maxLayers = 16
 
 // lastLayers has the last layer that a public package may depend on. One that is not listed may depend on none.
@@ -64,7 +64,7 @@ func TestLayers(t *testing.T) {
 		last := lastLayerFor(name)
 		for _, dep := range all.own {
 			if slices.Index(layers, layerOf(dep)) > slices.Index(layers, last) {
-				t.Errorf("%s depends on %s, but may use no layer after %q: see docs/design.md", module+name, dep, last)
+				t.Errorf("%s depends on %s, but may use no layer after %q: see docs/dev/design.md", module+name, dep, last)
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func TestLayers_are_the_folders_of_internal(t *testing.T) {
 
 func TestLayers_are_documented_in_their_order(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/design.md")
+	page, err := os.ReadFile("../docs/dev/design.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,6 +98,6 @@ func TestLayers_are_documented_in_their_order(t *testing.T) {
 		rows = append(rows, row[1])
 	}
 	if !slices.Equal(rows, layers) {
-		t.Errorf("docs/design.md lists %v, not %v", rows, layers)
+		t.Errorf("docs/dev/design.md lists %v, not %v", rows, layers)
 	}
 }

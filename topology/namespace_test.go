@@ -20,8 +20,8 @@ var example = Source{Queue: "Q", Rungs: []time.Duration{time.Second}, QuorumRung
 func TestPages(t *testing.T) {
 	t.Parallel()
 	for path, table := range map[string]string{
-		"../docs/brokers/rabbitmq.md": tableOf(Namespace("ns").DeclaresFor(example)),
-		"../docs/permissions.md":      grantsOf(Namespace("ns").Needs(example)),
+		"../docs/brokers/rabbitmq.md":    tableOf(Namespace("ns").DeclaresFor(example)),
+		"../docs/brokers/permissions.md": grantsOf(Namespace("ns").Needs(example)),
 	} {
 		page, err := os.ReadFile(path)
 		if err != nil {

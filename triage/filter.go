@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Filter selects messages in the language of docs/filters.md. The zero value selects every message.
+// Filter selects messages in the language of docs/reference/filters.md. The zero value selects every message.
 type Filter struct {
 	text string
 	root *filter.Node

@@ -8,7 +8,7 @@ body:
         Save the logs of the service and of the broker now, and do not purge or delete any queue.
 
         The message may still be there. Try `holdfast parked`, `holdfast messages state:all ID`, `holdfast setaside list`,
-        `holdfast outbox list` and `holdfast doctor`. [The guarantees](https://github.com/holdfast-mq/holdfast/blob/main/docs/guarantees.md#losses)
+        `holdfast outbox list` and `holdfast doctor`. [The guarantees](https://github.com/holdfast-mq/holdfast/blob/main/docs/reference/guarantees.md#losses)
         list the known ways in which a broker loses a message.
 
         Issues are public. Leave out passwords and real messages.

@@ -13,4 +13,4 @@ body:
     id: proposal
     attributes:
       label: What would help?
-      description: The [design](https://github.com/holdfast-mq/holdfast/blob/main/docs/design.md#refused) lists ideas that we have refused, and why.
+      description: The [design](https://github.com/holdfast-mq/holdfast/blob/main/docs/dev/design.md#refused) lists ideas that we have refused, and why.

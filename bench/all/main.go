@@ -1,4 +1,4 @@
-// Command all runs the benchmarks, keeps the rows of each part in bench/results, and writes docs/benchmarks.md from them.
+// Command all runs the benchmarks, keeps the rows of each part in bench/results, and writes docs/dev/benchmarks.md from them.
 // Run it in the root of the repository, as `make bench` does. Arguments after -- are added to each command of the parts.
 package main
 

@@ -17,7 +17,7 @@ import (
 
 const (
 	resultsDir = "bench/results"
-	pageFile   = "docs/benchmarks.md"
+	pageFile   = "docs/dev/benchmarks.md"
 )
 
 //go:embed page.tmpl

@@ -6,7 +6,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// Copies outlive a deploy, so this attribute of v0.1 must be read and written as it is: see docs/upgrades.md.
+// Copies outlive a deploy, so this attribute of v0.1 must be read and written as it is: see docs/run/upgrades.md.
 func TestThePackedFormOfAReleaseNeverChanges(t *testing.T) {
 	const released = `{"fields":{"x-holdfast-attempt":3,"x-holdfast-id":"892b338c","x-holdfast-queue":"orders","x-holdfast-version":1},` +
 		`"id":"m-1","group":"g","exchange":"shop","key":"placed","dead":"orders","wait":600000,` +

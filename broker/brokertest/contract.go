@@ -12,7 +12,7 @@ import (
 )
 
 // The contract lists the behaviour that the same handler and policy get on every broker. Each case is a
-// column of docs/conformance.md, so it stays even if another topic tests the same thing in more detail.
+// column of docs/dev/conformance.md, so it stays even if another topic tests the same thing in more detail.
 var contractCases = []testCase{
 	{name: "a_retry_comes_after_its_delay_and_not_before", run: retryOnTime, needs: all(delays)},
 	{name: "a_hold_ends_after_its_time_and_not_before", run: holdOnTime, needs: all(holds)},

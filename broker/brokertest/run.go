@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Contract is the topic whose cases are the columns of docs/conformance.md.
+// Contract is the topic whose cases are the columns of docs/dev/conformance.md.
 const Contract = "contract"
 
 // topic is a group of cases. Topics run one after the other, the cases of one

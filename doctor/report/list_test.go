@@ -13,17 +13,17 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-var update = flag.Bool("update", false, "write the list of checks in docs/doctor.md anew")
+var update = flag.Bool("update", false, "write the list of checks in docs/fix/doctor.md anew")
 
 const (
 	listBegin = "<!-- checks: go test ./doctor/report -run List -update -->\n"
 	listEnd   = "<!-- end of the checks -->"
 )
 
-// TestListOfChecks keeps docs/doctor.md complete. After a change that is meant:
+// TestListOfChecks keeps docs/fix/doctor.md complete. After a change that is meant:
 // go test ./doctor/report -run List -update.
 func TestListOfChecks(t *testing.T) {
-	path := filepath.Join("..", "..", "docs", "doctor.md")
+	path := filepath.Join("..", "..", "docs", "fix", "doctor.md")
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func list() string {
 	var b strings.Builder
 	for _, runbook := range slices.Sorted(maps.Keys(rows)) {
 		name, _, _ := strings.Cut(runbook, ".md")
-		fmt.Fprintf(&b, "\nRunbook: [%s](runbooks/%s)\n\n| id | finds | looks at |\n|---|---|---|\n%s", name, runbook, rows[runbook])
+		fmt.Fprintf(&b, "\nRunbook: [%s](../runbooks/%s)\n\n| id | finds | looks at |\n|---|---|---|\n%s", name, runbook, rows[runbook])
 	}
 	return b.String() + "\n"
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// A worker for holdfast consume --worker, with or without --batch. See docs/worker.md.
+// A worker for holdfast consume --worker, with or without --batch. See docs/consume/workers.md.
 const readline = require("node:readline");
 const { inspect } = require("node:util");
 

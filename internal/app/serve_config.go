@@ -39,7 +39,7 @@ const (
 	localFolder = "holdfast-data"
 )
 
-// ServeConfig describes a failure store and its brokers. docs/serve.md lists the settings.
+// ServeConfig describes a failure store and its brokers. docs/run/serve.md lists the settings.
 type ServeConfig struct {
 	Store   StoreConfig
 	Brokers []*ServedBroker

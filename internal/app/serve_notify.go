@@ -41,7 +41,7 @@ func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(forma
 	receivers := slices.Concat([]failures.Team{{Notifier: c.Webhook}}, cmp.Or(c.Policy, &failures.Policy{}).Teams)
 	receivers = slices.DeleteFunc(receivers, func(team failures.Team) bool { return team.Notifier == nil })
 	if len(receivers) == 0 {
-		return fmt.Errorf("%w: the configuration has no webhook: pass --webhook, or see docs/notifications.md", broker.ErrConfig)
+		return fmt.Errorf("%w: the configuration has no webhook: pass --webhook, or see docs/run/monitoring.md", broker.ErrConfig)
 	}
 	for _, team := range receivers {
 		name := "the common webhook"

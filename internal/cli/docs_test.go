@@ -29,10 +29,10 @@ func TestDocsHaveCompleteLists(t *testing.T) {
 	rungs := strings.Split(strings.ReplaceAll(events, "s", " s"), ",")
 	last := len(rungs) - 1
 	for page, lists := range map[string][]string{
-		"cli.md":                        {app.URLForms(), broker.ReasonList()},
-		"sidecar.md":                    {"`" + events + "` (with `--request` `" + requests + "`)"},
-		"headers.md":                    strings.Split(reasons, ", "),
-		"consumer.md":                   {"after " + strings.Join(rungs[:last], ", ") + " and " + rungs[last]},
+		"reference/commands.md":         {app.URLForms(), broker.ReasonList()},
+		"consume/http.md":               {"`" + events + "` (with `--request` `" + requests + "`)"},
+		"reference/headers.md":          strings.Split(reasons, ", "),
+		"consume/go.md":                 {"after " + strings.Join(rungs[:last], ", ") + " and " + rungs[last]},
 		"../examples/sidecar/README.md": {"(" + strings.Join(rungs, ", ") + ";"},
 	} {
 		text, err := os.ReadFile(filepath.Join("../../docs", page))
@@ -61,16 +61,12 @@ func TestEveryFlagThatAPageNamesExists(t *testing.T) {
 		cmd.InheritedFlags() // merges them
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = true })
 	})
-	pages, err := filepath.Glob("../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	runbooks, err := filepath.Glob("../../docs/runbooks/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	named := 0
-	for _, page := range append(pages, runbooks...) {
+	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

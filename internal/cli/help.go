@@ -63,7 +63,7 @@ func (p helpPage) write(cmd *cobra.Command) {
 		fmt.Fprintf(p.out, "\nFor more, run %s COMMAND --help.\n", cmd.CommandPath())
 	}
 	if !cmd.HasParent() {
-		fmt.Fprintln(p.out, wrap("", cmdutil.LinkDocs("Environment variables and exit codes: docs/cli.md"), p.width))
+		fmt.Fprintln(p.out, wrap("", cmdutil.LinkDocs("Environment variables and exit codes: docs/reference/commands.md"), p.width))
 	}
 }
 

@@ -20,7 +20,7 @@ Name: holdfast-mq
 Version: %s
 Summary: Message handlers with retries, holds and parking
 License: Apache-2.0
-Project-URL: Documentation, https://` + module + `/blob/main/docs/python.md
+Project-URL: Documentation, https://` + module + `/blob/main/docs/consume/python.md
 Requires-Python: >=3.10
 `
 

@@ -116,7 +116,7 @@ func remedy(class error, grants string, err error) string {
 	return ""
 }
 
-// grants returns the GRANT statements that give these privileges to a role, as in docs/postgres.md.
+// grants returns the GRANT statements that give these privileges to a role, as in docs/brokers/postgres.md.
 func (n tableNames) grants(what string) string {
 	return n.sql("GRANT USAGE ON SCHEMA {Schema} TO the_role; GRANT " + strings.ReplaceAll(what, ";", " TO the_role;") + " TO the_role")
 }

@@ -8,5 +8,5 @@
 //
 // Your service's own transactions should take the write lock when they begin (_txlock=immediate in the driver's DSN), and
 // wait for other writers (_pragma=busy_timeout(5000)). Otherwise a transaction that first reads and then writes may fail
-// at once, and you must roll it back. docs/sqlite.md says what the file guarantees.
+// at once, and you must roll it back. docs/brokers/sqlite.md says what the file guarantees.
 package sqlite

@@ -26,7 +26,7 @@ const (
 	orderEvent  = `{"id":"` + order + `"}`
 )
 
-// keptService is a service of docs/keep-your-library.md. TestALibraryProcessesItsReplayedDeadLetter runs Celery's.
+// keptService is a service of docs/consume/keep-your-library.md. TestALibraryProcessesItsReplayedDeadLetter runs Celery's.
 type keptService struct{ language, command, body, group, shows string }
 
 func TestKeepYourLibrary_quotes_the_services(t *testing.T) {
@@ -37,7 +37,7 @@ func TestKeepYourLibrary_quotes_the_services(t *testing.T) {
 	for _, file := range append(files, "testdata/python/with_celery.py") {
 		words = append(words, strings.Fields(s.read(file))...)
 	}
-	snippets := regexp.MustCompile("(?s)```(?:java|ts|python|properties)\n(.*?)```").FindAllStringSubmatch(s.read("../../docs/keep-your-library.md"), -1)
+	snippets := regexp.MustCompile("(?s)```(?:java|ts|python|properties)\n(.*?)```").FindAllStringSubmatch(s.read("../../docs/consume/keep-your-library.md"), -1)
 	if len(snippets) == 0 {
 		t.Fatal("the page has no code")
 	}

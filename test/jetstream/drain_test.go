@@ -38,7 +38,7 @@ func TestDrain_deletes_nothing_from_a_stream_that_was_made_again(t *testing.T) {
 	p.wantStored(parkedStream, 1)
 }
 
-// The drains have the permissions of docs/permissions.md.
+// The drains have the permissions of docs/brokers/permissions.md.
 func TestDrain_that_outlasts_its_lease_costs_a_redelivery(t *testing.T) {
 	t.Parallel()
 	p, s := serverWithUsers(t, map[string][]string{"store": slices.Concat(mayOperate, []string{

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 )
 
-// The permissions of docs/permissions.md, for the queue ORDERS/billing and the
+// The permissions of docs/brokers/permissions.md, for the queue ORDERS/billing and the
 // default namespace.
 var (
 	mayPublish = []string{

@@ -1,2 +1,2 @@
-// Package movingin types the commands of docs/moving-in.md on real brokers, beside clients that know nothing of Holdfast.
+// Package movingin types the commands of docs/consume/moving-in.md on real brokers, beside clients that know nothing of Holdfast.
 package movingin

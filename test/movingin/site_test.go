@@ -28,7 +28,7 @@ func must(t *testing.T, err error) {
 }
 
 func section(t *testing.T, heading string) string {
-	page, err := os.ReadFile("../../docs/moving-in.md")
+	page, err := os.ReadFile("../../docs/consume/moving-in.md")
 	must(t, err)
 	_, text, found := strings.Cut(string(page), "\n## "+heading+"\n")
 	if !found {

@@ -18,7 +18,7 @@ const (
 	sidecar  = "The sidecar"
 )
 
-// mutations are chosen from docs/guarantees.md and the laws, before anybody looks for a test. One that survives stays in
+// mutations are chosen from docs/reference/guarantees.md and the laws, before anybody looks for a test. One that survives stays in
 // the list, and gets a test. Keep each small: a program that does not work at all would fail any test.
 var mutations = slices.Concat(
 	consumerMutations,

@@ -11,7 +11,7 @@ const introduction = `# Tests for the tests
 
 <!-- make mutations writes this page. Do not edit it. -->
 
-` + "`make mutations`" + ` breaks [a guarantee](../guarantees.md) or [a law](../design.md#laws) on purpose, one at a time, and checks that a test notices.
+` + "`make mutations`" + ` breaks [a guarantee](../reference/guarantees.md) or [a law](design.md#laws) on purpose, one at a time, and checks that a test notices.
 [The lists](../../test/mutations) have each change to the code, and the one test that is run for it.
 
 **%s.** They are a selection, so other faults may go unnoticed.

@@ -83,7 +83,7 @@ func TestTheCloudEventsSDKReadsWhatTheSidecarSends(t *testing.T) {
 }
 
 func recipeUnder(t *testing.T, heading string) string {
-	page, err := os.ReadFile("../../docs/any-language.md")
+	page, err := os.ReadFile("../../docs/outbox/sql.md")
 	must(t, err)
 	found := regexp.MustCompile("(?s)\n## " + heading + "\n.*?```\\w+\n(.*?)```").FindSubmatch(page)
 	if found == nil {

@@ -69,6 +69,6 @@ func TestTheManualQuotesTheSpringBootController(t *testing.T) {
 	source, err := os.ReadFile("../../examples/java/Service.java")
 	must(t, err)
 	if !strings.Contains(strings.ReplaceAll(string(source), "\n  ", "\n"), recipeUnder(t, "Spring Boot")) {
-		t.Error("docs/any-language.md differs from examples/java")
+		t.Error("docs/outbox/sql.md differs from examples/java")
 	}
 }

@@ -128,7 +128,7 @@ func TestWatermillTakesOverFromAConsumer(t *testing.T) {
 	}
 }
 
-// stringHeaders is the marshaler of docs/libraries.md.
+// stringHeaders is the marshaler of docs/reference/other-libraries.md.
 type stringHeaders struct{ amqp.DefaultMarshaler }
 
 func (m stringHeaders) Unmarshal(d amqp091.Delivery) (*message.Message, error) {

@@ -396,7 +396,7 @@ func TestTransientSource(t *testing.T) {
 	})
 }
 
-// TestDocumentedGrants runs every fate with the grants of docs/permissions.md
+// TestDocumentedGrants runs every fate with the grants of docs/brokers/permissions.md
 // and not one more: the source may not be configured.
 func TestDocumentedGrants(t *testing.T) {
 	t.Parallel()

@@ -45,15 +45,15 @@ func TestGeneratedFeaturesByBroker(t *testing.T) {
 		name string
 		has  func(driver) bool
 	}{
-		{"[finds failed messages](../queues.md) without a queue's name", lists[broker.FailureQueueFinder]},
-		{"[the doctor](../doctor.md) needs no `--queue`", lists[sourceLister]},
-		{"consumers report to [`replay --wait`](../replay.md#waiting-for-the-result)", implements[broker.Watcher]},
-		{"consumers report to [plans](../plans.md)", implements[broker.Collector]},
-		{"[declares your queues](../publishing.md#declaring-queues)", implements[broker.Declarer]},
+		{"[finds failed messages](../fix/find.md) without a queue's name", lists[broker.FailureQueueFinder]},
+		{"[the doctor](../fix/doctor.md) needs no `--queue`", lists[sourceLister]},
+		{"consumers report to [`replay --wait`](../fix/replay.md#waiting-for-the-result)", implements[broker.Watcher]},
+		{"consumers report to [plans](../fix/replay.md#plans)", implements[broker.Collector]},
+		{"[declares your queues](../consume/publishing.md#declaring-queues)", implements[broker.Declarer]},
 		{"`holdfast provision`", implements[broker.Provisioner]},
-		{"recognises [secrets](../secrets.md) by routing key", func(d driver) bool { return !implements[broker.Keyless](d) }},
-		{"[a strict order](../order.md), on a suitable queue", setsCapability(t, "Order")},
-		{"[replies to requests](../sidecar.md#requests)", setsCapability(t, "Replies")},
+		{"recognises [secrets](../run/private-data.md) by routing key", func(d driver) bool { return !implements[broker.Keyless](d) }},
+		{"[a strict order](../consume/order.md), on a suitable queue", setsCapability(t, "Order")},
+		{"[replies to requests](../consume/http.md#requests)", setsCapability(t, "Replies")},
 		{"[a crash costs an attempt](#where-the-brokers-counter-is-the-attempt)", setsCapability(t, "Attempts")},
 	}
 	names := []string{"feature"}

@@ -26,7 +26,7 @@ func TestTheTutorialWorksAsTyped(t *testing.T) {
 	const separator = "end-of-step"
 	var script strings.Builder
 	var shown []string
-	for _, m := range exampleBlock.FindAllStringSubmatch(pageText(t, "docs/getting-started.md"), -1) {
+	for _, m := range exampleBlock.FindAllStringSubmatch(pageText(t, "docs/start/tutorial.md"), -1) {
 		if m[1] == "sh" {
 			script.WriteString(m[2])
 			continue
@@ -54,7 +54,7 @@ func TestTheConsumerGuideCompilesAndItsTestPasses(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	for i, m := range exampleBlock.FindAllStringSubmatch(pageText(t, "docs/consumer.md"), -1) {
+	for i, m := range exampleBlock.FindAllStringSubmatch(pageText(t, "docs/consume/go.md"), -1) {
 		name := fmt.Sprintf("block%d.go", i)
 		if strings.Contains(m[2], `"testing"`) {
 			name = fmt.Sprintf("block%d_test.go", i)
@@ -79,7 +79,7 @@ func TestTheProgramOfTheREADMECompiles(t *testing.T) {
 }
 
 func TestTheConsumerCatchesSIGTERM(t *testing.T) {
-	if !regexp.MustCompile(`NotifyContext\(.*syscall\.SIGTERM`).MatchString(pageText(t, "docs/consumer.md")) {
+	if !regexp.MustCompile(`NotifyContext\(.*syscall\.SIGTERM`).MatchString(pageText(t, "docs/consume/go.md")) {
 		t.Error("a deploy would kill the guide's program before it has drained")
 	}
 }

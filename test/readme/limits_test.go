@@ -67,7 +67,7 @@ func TestLimitsPageHasTheDefaultsOfTheCode(t *testing.T) {
 		"rocketmq.CallTimeout":       rocketmq.DefaultCallTimeout,
 		"rocketmq.Lease":             rocketmq.DefaultLease,
 	}
-	page, err := os.ReadFile(filepath.Join(root, "docs", "limits.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "settings.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,8 +28,8 @@ var knownNames = regexp.MustCompile(`:2: .*has no such setting: use ([\w, ]+)`)
 func TestGeneratedSettings(t *testing.T) {
 	var text string
 	for _, file := range []configFile{
-		{"serve", serveMistakes, []string{"serve.md", "teams.md", "console.md", "notifications.md"}},
-		{"consume", consumeMistakes, []string{"sidecar.md"}},
+		{"serve", serveMistakes, []string{"run/serve.md", "run/access.md", "fix/console.md", "run/monitoring.md"}},
+		{"consume", consumeMistakes, []string{"consume/http.md"}},
 	} {
 		rows := file.rows(t, nil)
 		if rows == "" {
@@ -37,7 +37,7 @@ func TestGeneratedSettings(t *testing.T) {
 		}
 		text += "## holdfast " + file.command + " --config\n\n" + tableHeader("under", "settings", "explained in") + rows + "\n"
 	}
-	wantGenerated(t, "docs/settings.md", text)
+	wantGenerated(t, "docs/reference/settings.md", text)
 }
 
 func noVariables(string) string { return "" }
@@ -101,7 +101,7 @@ func (f configFile) guideLinks(t *testing.T, names []string) string {
 		mentioned := func(name string) bool {
 			return regexp.MustCompile("[`.]" + name + "[`.:]").MatchString(text)
 		}
-		link := fmt.Sprintf("[%s](%s)", strings.TrimSuffix(guide, ".md"), guide)
+		link := fmt.Sprintf("[%s](../%s)", strings.TrimSuffix(filepath.Base(guide), ".md"), guide)
 		if len(slices.DeleteFunc(slices.Clone(names), mentioned)) == 0 {
 			return link
 		}

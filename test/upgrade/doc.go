@@ -1,4 +1,4 @@
-// Package upgrade tests that stored data opens whole, as docs/upgrades.md promises.
+// Package upgrade tests that stored data opens whole, as docs/run/upgrades.md promises.
 //
 // Each folder in testdata, except config, has what one version has written. Never change one after its release.
 // site.zip has an embedded broker and SQLite. servers.zip has the same work on RabbitMQ and PostgreSQL.

@@ -1,9 +1,9 @@
-# Enable at least one of sidecar, relay, serve and monitoring. docs/kubernetes.md explains them.
+# Enable at least one of sidecar, relay, serve and monitoring. docs/run/kubernetes.md explains them.
 
 # holdfast consume, in one pod with your service.
 sidecar:
   enabled: false
-  # The file of holdfast consume --config: see docs/sidecar.md.
+  # The file of holdfast consume --config: see docs/consume/http.md.
   config: {}
   # Your service. Every field of a Kubernetes container works here.
   service:
@@ -24,7 +24,7 @@ sidecar:
   graceSeconds: 20
   # How long your service may take to stop after that.
   serviceGraceSeconds: 10
-  # Reports to serve, where operators can then pause the queue: see docs/steering.md.
+  # Reports to serve, where operators can then pause the queue: see docs/fix/watch-and-pause.md.
   serve:
     # The console's URL, such as http://holdfast-serve.ops.
     url: ""
@@ -71,7 +71,7 @@ relay:
 # holdfast serve: the failure store, its console, and metrics about the broker.
 serve:
   enabled: false
-  # The file of holdfast serve --config: see docs/serve.md. If it is empty, serve only watches the broker.
+  # The file of holdfast serve --config: see docs/run/serve.md. If it is empty, serve only watches the broker.
   # The console runs only if console.tokens, console.oidc or console.proxy gives it a login.
   config: {}
   # Keep the failure store on a volume. For PostgreSQL, set secrets.store instead.

@@ -1,4 +1,4 @@
-// Send-orders is the producer of docs/getting-started.md. It creates the queue
+// Send-orders is the producer of docs/start/tutorial.md. It creates the queue
 // ORDERS/billing in the folder of an embedded broker, and publishes three orders.
 package main
 

@@ -12,7 +12,7 @@ import (
 // Limit is a size in bytes.
 type Limit int64
 
-// The limits that docs/limits.md states.
+// The limits that docs/reference/settings.md states.
 const (
 	Small    Limit = 1 << 20   // settings and secrets
 	PEM      Limit = 4 << 20   // certificates and keys

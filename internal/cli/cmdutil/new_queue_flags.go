@@ -23,7 +23,7 @@ type NewQueueFlags struct {
 
 // Add adds the flags.
 func (f *NewQueueFlags) Add(flags *pflag.FlagSet) {
-	flags.BoolVar(&f.exact, "exact", false, "with --declare, give a RabbitMQ queue no type or argument but yours, so that other clients can declare it too (docs/moving-in.md)")
+	flags.BoolVar(&f.exact, "exact", false, "with --declare, give a RabbitMQ queue no type or argument but yours, so that other clients can declare it too (docs/consume/moving-in.md)")
 	flags.StringVar(&f.queueType, "queue-type", "", "the `TYPE` of the RabbitMQ queue that --declare creates: quorum (the default without --exact) or classic")
 	flags.StringArrayVar(&f.arguments, "queue-arg", nil, "an argument of the RabbitMQ queue that --declare creates, as `NAME=VALUE`, such as x-max-priority=5 (repeatable)")
 	flags.BoolVar(&f.transient, "transient-queue", false, "with --exact, the queue is not durable: a restart of the broker deletes it with its messages")

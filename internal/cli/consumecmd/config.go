@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// consumeConfig lists the queues from the flags or the file. docs/sidecar.md has the settings.
+// consumeConfig lists the queues from the flags or the file. docs/consume/http.md has the settings.
 type consumeConfig struct {
 	queues          []*queueFlags
 	secretVariables []string       // the variables that the file reads
@@ -65,7 +65,7 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 	}
 	err = file.Read(content, fields)
 	if len(c.queues) == 0 && !c.program.hasProtocol2() && !errors.Is(err, settings.ErrSyntax) {
-		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/sidecar.md", file.Name))
+		err = errors.Join(err, fmt.Errorf("%s names no queue: see docs/consume/http.md", file.Name))
 	}
 	return c, errors.Join(mistakes, err)
 }
@@ -125,7 +125,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 func refuseByName(v settings.Value, fields settings.Fields) {
 	v.Each(func(name string, _, _ settings.Value) {
 		if fields[name] == nil && plainName.MatchString(name) {
-			fields[name] = func(v settings.Value) { v.Fail("is not a setting of a queue: see docs/sidecar.md") }
+			fields[name] = func(v settings.Value) { v.Fail("is not a setting of a queue: see docs/consume/http.md") }
 		}
 	})
 }

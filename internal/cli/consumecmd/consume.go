@@ -53,7 +53,7 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Consume queues for a service in any language: over HTTP, with a command, or with a worker",
 		Long: "Consume passes each message of a queue to an HTTP endpoint, to a command, or to a worker process\n" +
 			"that stays alive. It retries, holds or parks the messages that fail. With --config, it consumes\n" +
-			"several queues. See docs/sidecar.md.\n\n" +
+			"several queues. See docs/consume/http.md.\n\n" +
 			sidecar.Help + "\n\n" +
 			"While the endpoint accepts no connections, the command does not exist, or no worker can start,\n" +
 			"consume takes no messages. It continues by itself, and no message loses an attempt.\n\n" +
@@ -73,7 +73,7 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /ready, /live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
 	flags.StringVar(&f.release, "release", "", "which `RELEASE` of the service this is, recorded with each failure; default $HOLDFAST_RELEASE")
 	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without any work")
-	flags.BoolVar(&f.stdio, "stdio", false, "exchange settings, messages and verdicts with the parent process, as the packages for Python and Node do (docs/worker.md)")
+	flags.BoolVar(&f.stdio, "stdio", false, "exchange settings, messages and verdicts with the parent process, as the packages for Python and Node do (docs/consume/workers.md)")
 	flags.BoolVar(&f.rawOutput, "raw-output", false, "write the output of workers to stderr as it is, at any --log-level")
 	f.log.Add(cmd)
 	f.serve.add(flags)
@@ -230,10 +230,10 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 // check is consume --check. It gives no all-clear for what only a session can find out, because opening one declares queues.
 func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig) error {
 	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b)), checkServe(ctx, r, b, serve, c.queues))
-	r.Notef("not checked: whether this login may create and use Holdfast's own queues. See docs/permissions.md")
+	r.Notef("not checked: whether this login may create and use Holdfast's own queues. See docs/brokers/permissions.md")
 	for _, q := range c.queues {
 		if q.strictOrder {
-			r.Warnf("not checked: whether %s can keep a strict order. If not, the start fails: see docs/order.md", q.name)
+			r.Warnf("not checked: whether %s can keep a strict order. If not, the start fails: see docs/consume/order.md", q.name)
 		}
 		if q.request {
 			r.Warnf("not checked: whether the broker of %s carries replies. Only RabbitMQ and Pub/Sub do", q.name)

@@ -24,13 +24,13 @@ func TestConsume_worker_has_time_after_a_batch(t *testing.T) {
 }
 
 func TestEveryQueueSettingIsDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/sidecar.md")
+	text, err := os.ReadFile("../../../docs/consume/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	newQueueFlags("").flags.VisitAll(func(flag *pflag.Flag) {
 		if !strings.Contains(string(text), "`"+settingName(flag.Name)+"`") {
-			t.Errorf("docs/sidecar.md lacks the setting %s", settingName(flag.Name))
+			t.Errorf("docs/consume/http.md lacks the setting %s", settingName(flag.Name))
 		}
 	})
 }

@@ -29,7 +29,7 @@ func NewChaos(r *cmdutil.Runtime) *cobra.Command {
 			"its id, and prints one JSON object. Exit code 0 means that nothing is lost or unexplained.\n\n" +
 			"It touches only what it has created, and removes that at the end, also after Ctrl-C. A fault that\n" +
 			"affects other users of the broker happens only if you give a command for it. The command must cause\n" +
-			"the fault, undo it, and then exit with 0. See docs/chaos.md.\n\n" +
+			"the fault, undo it, and then exit with 0. See docs/dev/chaos.md.\n\n" +
 			"With embedded:DIR, it runs a broker of its own in a new folder inside DIR, and kills that, too.",
 		Example: "  holdfast chaos --broker embedded:/tmp/chaos\n  holdfast chaos --seed 7 --duration 10m --serve\n" +
 			"  holdfast chaos --faults 100 --command 'restart-broker=docker restart rabbit'",

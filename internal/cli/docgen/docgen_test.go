@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/cli.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/commands.md")
 
 func readFile(t *testing.T, path string) string {
 	t.Helper()
@@ -23,7 +23,7 @@ func readFile(t *testing.T, path string) string {
 }
 
 func TestReferenceIsCurrent(t *testing.T) {
-	const path = "../../../docs/cli.md"
+	const path = "../../../docs/reference/commands.md"
 	want, err := reference()
 	if err == nil && *update {
 		err = os.WriteFile(path, []byte(want), 0o644)
@@ -32,7 +32,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if readFile(t, path) != want {
-		t.Error("docs/cli.md is stale: run make cli-docs")
+		t.Error("docs/reference/commands.md is stale: run make cli-docs")
 	}
 }
 

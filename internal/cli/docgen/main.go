@@ -1,11 +1,11 @@
-// Docgen generates the man pages and docs/cli.md from the command tree. It is a separate program
+// Docgen generates the man pages and docs/reference/commands.md from the command tree. It is a separate program
 // so that cobra/doc and its Markdown renderer stay out of the holdfast binary.
 //
 // A release runs it for the man pages:
 //
 //	go run ./internal/cli/docgen FOLDER VERSION YYYY-MM-DD
 //
-// A test keeps docs/cli.md current, and make cli-docs rewrites it.
+// A test keeps docs/reference/commands.md current, and make cli-docs rewrites it.
 package main
 
 import (

@@ -24,7 +24,7 @@ var referenceTemplate string
 
 var pageURL = regexp.MustCompile(regexp.QuoteMeta(cmdutil.DocsURL) + `([a-z/-]+\.md)`)
 
-// reference returns the content of docs/cli.md. It runs in this package's folder.
+// reference returns the content of docs/reference/commands.md. It runs in this package's folder.
 func reference() (string, error) {
 	variables, err := variableRows(os.DirFS("../.."))
 	if err != nil {
@@ -48,7 +48,7 @@ func reference() (string, error) {
 	}
 	var out strings.Builder
 	err = template.Must(template.New("").Parse(referenceTemplate)).Execute(&out, page)
-	return pageURL.ReplaceAllString(strings.TrimSpace(out.String()), "[$1]($1)") + "\n", err
+	return pageURL.ReplaceAllString(strings.TrimSpace(out.String()), "[$1](../$1)") + "\n", err
 }
 
 // commandIndex returns a table row for each heading of holdfast --help.

@@ -23,7 +23,7 @@ var meanings = map[string]string{
 	"HOLDFAST_LISTEN":          "default of `--listen`",
 	"HOLDFAST_RELEASE":         "default of `--release`",
 	"HOLDFAST_ACTOR":           "your name in the audit log; default your user name. A console uses the name of your token instead",
-	"HOLDFAST_TOKEN":           "the token for a console, instead of [a login](login.md)",
+	"HOLDFAST_TOKEN":           "the token for a console, instead of [a login](../run/access.md#the-command-through-a-console)",
 	"HOLDFAST_SERVE_URL":       "default of `--serve`",
 	"HOLDFAST_SERVE_TOKEN":     "the token with which `consume` reports to serve",
 	"HOLDFAST_SIDECAR_TOKEN":   "a secret that `consume` and `try` send to an endpoint in the header `Holdfast-Token`",

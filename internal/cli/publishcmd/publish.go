@@ -35,7 +35,7 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "publish (--queue Q | --exchange X)",
 		Short: "Send one message, and wait until the broker has stored it",
-		Long:  "Publish sends one message to a queue, or to an exchange, stream or topic, and prints its id.\nSee docs/publishing.md.",
+		Long:  "Publish sends one message to a queue, or to an exchange, stream or topic, and prints its id.\nSee docs/consume/publishing.md.",
 		Example: "  holdfast publish --queue orders --body '{\"id\":1}'\n" +
 			"  holdfast publish --exchange shop --key order.placed --header tenant=acme --file order.json",
 		Args: cmdutil.NoArgs,

@@ -34,7 +34,7 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Queue lists the queues that holdfast serve watches, the worst first. Each is flowing, idle, falling\n" +
 			"behind, failing, stuck, paused, unknown, or has no consumer. WAIT is that of its oldest unfinished\n" +
 			"message. A state is due once it is an incident, usually because the wait has passed its LIMIT.\n\n" +
-			"The commands below it steer the consumers that report to serve. See docs/steering.md.",
+			"The commands below it steer the consumers that report to serve. See docs/fix/watch-and-pause.md.",
 		Example: "  holdfast queue\n  holdfast queue pause orders --why 'bad deploy'",
 		Args:    cmdutil.NoArgs,
 		RunE:    f.db.RunE(r, f.list),

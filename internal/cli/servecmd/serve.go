@@ -66,7 +66,7 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 			"If the broker is down, holdfast_broker_up is 0 and serve keeps trying. These paths have no\n" +
 			"authentication, so it listens only on this machine, unless you pass --allow-remote.\n\n" +
 			"With a failure store, it also serves the web console at /. On any address but localhost, the\n" +
-			"console needs tokens, OpenID Connect or a proxy in the file: see docs/console.md.\n\n" +
+			"console needs tokens, OpenID Connect or a proxy in the file: see docs/fix/console.md.\n\n" +
 			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
 		Example: "  holdfast serve\n  holdfast serve --webhook https://hooks.example.com/holdfast\n  holdfast serve --ingest orders --store sqlite:failures.db\n  holdfast serve --config serve.yaml --check\n" +
 			"  holdfast serve --prometheus http://prometheus:9090 --listen 127.0.0.1:9500",
@@ -238,7 +238,7 @@ func (f *serveFlags) checkConsole(access *console.Access) error {
 	}
 	if !address.Loopback(host) && !access.Guarded() {
 		return cmdutil.Usagef("other machines could reach the console at %s, and it has no login. Configure console.tokens, console.oidc or "+
-			"console.proxy in the file (see docs/console.md), or pass --console 127.0.0.1:8080 or --console off", at)
+			"console.proxy in the file (see docs/fix/console.md), or pass --console 127.0.0.1:8080 or --console off", at)
 	}
 	return nil
 }

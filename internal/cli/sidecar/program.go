@@ -25,7 +25,7 @@ var (
 )
 
 // Program is a worker that has started the sidecar itself. It handles many messages of several queues at once, and cannot
-// be replaced. docs/worker.md has the protocol.
+// be replaced. docs/consume/workers.md has the protocol.
 //
 // If it dies, the handlers of the messages that it had never return. The sidecar must then exit without settling
 // them, so that the broker counts a crash.
@@ -65,7 +65,7 @@ func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte,
 	}
 	p.input.Buffer(nil, int(inputfile.Line))
 	if !p.input.Scan() {
-		return nil, nil, fmt.Errorf("stdin has no line with settings (see docs/worker.md): %w", cmp.Or(p.input.Err(), io.EOF))
+		return nil, nil, fmt.Errorf("stdin has no line with settings (see docs/consume/workers.md): %w", cmp.Or(p.input.Err(), io.EOF))
 	}
 	return p, []byte(p.input.Text()), nil
 }

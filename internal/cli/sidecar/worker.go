@@ -26,7 +26,7 @@ const (
 	batchOutageWait = 2 * time.Minute
 )
 
-// WorkerConfig describes processes that stay alive. docs/worker.md has their protocol.
+// WorkerConfig describes processes that stay alive. docs/consume/workers.md has their protocol.
 type WorkerConfig struct {
 	ExecConfig
 

@@ -16,7 +16,7 @@ import (
 // maxLine bounds a line from a worker: the largest reply in base64, and room for the rest.
 const maxLine = maxReply/3*4 + 1<<20
 
-// workerRequest is a message as a worker gets it. docs/worker.md promises that ID and Body come
+// workerRequest is a message as a worker gets it. docs/consume/workers.md promises that ID and Body come
 // first, so that a shell can cut them out of the line.
 type workerRequest struct {
 	ID   string `json:"id"`
@@ -230,7 +230,7 @@ func (resp *workerResponse) result(m *holdfast.Message, replies bool) (*holdfast
 	v, err := parseVerdict(resp.Verdict)
 	switch err = cmp.Or(resp.parseErr, err); {
 	case err != nil:
-		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/worker.md): %w", err), 0)
+		return nil, retry.outcome(fmt.Errorf("the worker's answer is wrong (see docs/consume/workers.md): %w", err), 0)
 	case resp.wasRefused():
 		wait, waits := retryAfter(resp.HTTP.RetryAfter, time.Now())
 		if waits {

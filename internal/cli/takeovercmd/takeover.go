@@ -28,7 +28,7 @@ func NewTakeover(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Turn a JetStream push consumer into a pull consumer at the same position, or back",
 		Long: "Takeover replaces a durable push consumer with a pull consumer of the same name, filter and\n" +
 			"position. It refuses a consumer that is in use. Producers may go on. If it is interrupted, run\n" +
-			"it again. See docs/moving-in.md.",
+			"it again. See docs/consume/moving-in.md.",
 		Example: "  holdfast takeover orders/billing --dry-run\n  holdfast takeover orders/billing\n  holdfast takeover orders/billing --undo",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {

@@ -7,7 +7,7 @@ import (
 )
 
 // comq 0.12 counts its retries in x-attempt, and then rejects the message. Later versions
-// park it themselves, with the headers of their docs/headers.md.
+// park it themselves, with the headers of their docs/reference/headers.md.
 var comq = library{
 	name: "comq",
 	fields: []string{

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// docs/recipes.md links to these files, and test/neighbours runs them.
+// docs/consume/recipes.md links to these files, and test/neighbours runs them.
 var (
 	//go:embed recipes/flask.txt
 	flaskFix string

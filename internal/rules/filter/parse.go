@@ -1,4 +1,4 @@
-// Package filter is the language that selects messages, on a broker and in the failure store. See docs/filters.md.
+// Package filter is the language that selects messages, on a broker and in the failure store. See docs/reference/filters.md.
 //
 // OR binds more tightly than a space. So a filter is a list of parts that must all match, and a part that is added to
 // its text holds for every alternative.

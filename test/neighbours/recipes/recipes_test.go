@@ -81,7 +81,7 @@ func TestThePageQuotesThisPackage(t *testing.T) {
 	for _, file := range files {
 		code.WriteString(read(file))
 	}
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("../../../docs/recipes.md"), -1)
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("../../../docs/consume/recipes.md"), -1)
 	for _, block := range blocks {
 		if !strings.Contains(code.String(), block[1]) {
 			t.Errorf("no test runs\n%s", block[1])

@@ -9,9 +9,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+from contents import llms_text, navigation, read_sections
+
 SOURCE_URL = "https://github.com/holdfast-mq/holdfast/blob/main/"
 CODE_OR_LINK = re.compile(r"```.*?```|`[^`]*`|\]\((?P<path>[^):#\s]+)(?P<anchor>#[^)\s]*)?\)", re.DOTALL)
 LIST_ITEM = re.compile(r" *(-|\d\d?\.) ")  # a larger number is the end of a wrapped sentence
+NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n"
 VENDOR_FILES = {
     "minisearch.js": "minisearch/dist/es/index.js",
     "minisearch.license.txt": "minisearch/LICENSE.txt",
@@ -56,22 +59,6 @@ def adapt_lists(text: str) -> str:
     return "\n".join(lines) + "\n"
 
 
-def navigation(docs: Path) -> str:
-    """Makes a section of each table in the index, and one of the runbooks."""
-    lines = ["nav:", "- README.md"]
-    for row in (docs / "README.md").read_text(encoding="utf-8").splitlines():
-        section = re.fullmatch(r"\| (\w+) \| \|", row)
-        if section:
-            lines.append(f"- {section[1]}:")
-        elif row.startswith("|"):
-            pages = re.findall(r"\]\((?!runbooks/)([\w/-]+\.md)\)", row)
-            lines += [f"  - {page}" for page in pages]
-    runbooks = sorted(docs.glob("runbooks/*.md"), key=lambda page: (page.stem != "index", page))
-    lines.append("- On call:")
-    lines += [f"  - runbooks/{page.name}" for page in runbooks]
-    return "\n".join(lines) + "\n"
-
-
 def copy_theme(folder: Path) -> None:
     """Adds the style and the search. scripts/site installs the search's libraries into Python's environment."""
     assets = folder / "docs/assets"
@@ -92,12 +79,21 @@ def build(root: Path, folder: Path) -> int:
         shutil.rmtree(copy)
     shutil.copytree(docs, copy, ignore=shutil.ignore_patterns("*.go", "go.mod", "go.sum"))
     copy_theme(folder)
-    for page in docs.rglob("*.md"):
-        text = link_to_sources(page.read_text(encoding="utf-8"), page, root)
-        (copy / page.relative_to(docs)).write_text(adapt_lists(text), encoding="utf-8")
+    sections = read_sections(docs)
+    listed = {Path(page.path) for pages in sections.values() for page in pages}
+    texts = {page.relative_to(docs): link_to_sources(page.read_text(encoding="utf-8"), page, root) for page in docs.rglob("*.md")}
+    for name, text in texts.items():
+        header = "" if name in listed else NOT_SEARCHED
+        (copy / name).write_text(header + adapt_lists(text), encoding="utf-8")
     settings = Path(__file__).with_name("config.yml").read_text(encoding="utf-8")
-    (folder / "mkdocs.yml").write_text(settings + navigation(docs), encoding="utf-8")
-    return subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict"], cwd=folder)
+    (folder / "mkdocs.yml").write_text(settings + navigation(sections), encoding="utf-8")
+    code = subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict"], cwd=folder)
+    if code != 0:
+        return code
+    for name, text in texts.items():  # llms.txt links to these
+        (folder / "public" / name).write_text(text, encoding="utf-8")
+    (folder / "public/llms.txt").write_text(llms_text(sections, settings), encoding="utf-8")
+    return 0
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ extra_javascript:
 theme:
   custom_dir: overrides
   font: false
-  features: [navigation.sections, navigation.footer, content.code.copy]
+  features: [navigation.footer, content.code.copy]
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default

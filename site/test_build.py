@@ -1,5 +1,6 @@
 """Builds small manuals with the real generator."""
 
+import json
 import subprocess
 import sys
 import tempfile
@@ -12,10 +13,12 @@ class BuildTest(unittest.TestCase):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (self.root / "docs/runbooks").mkdir(parents=True)
         (self.root / "main.go").touch()
-        (self.root / "docs/README.md").write_text("# Index\n\n| Start | |\n|---|---|\n| [A](a.md) | |\n")
+        (self.root / "docs/README.md").write_text("# Index\n\n| Start | |\n|---|---|\n| [A](a.md) | a note |\n\n[B](record.md)\n")
+        (self.root / "docs/record.md").write_text("# A record\n\n## Figures\n\nMany.\n")
+        (self.root / "docs/moved.md").write_text("This page has moved to [A](a.md).\n")
         (self.root / "docs/runbooks/index.md").write_text("# Runbooks\n\n## It's `serve --check`\n")
         (self.root / "docs/a.md").write_text("# A\n\n" + text)
-        command = [sys.executable, Path(__file__).with_name("build.py"), self.root, self.root / "out"]
+        command = [sys.executable, "-B", Path(__file__).with_name("build.py"), self.root, self.root / "out"]
         return subprocess.run(command, capture_output=True, text=True, check=False)
 
     def test_a_broken_link_fails_the_build(self):
@@ -37,6 +40,27 @@ class BuildTest(unittest.TestCase):
         steps = page.split("<ol>")[1].split("</ol>")[0]
         self.assertEqual(steps.count("<li>"), 2)
         self.assertIn("<pre>", steps)
+
+    def test_records_and_pointers_are_built_but_not_offered(self) -> None:
+        self.build("Text.")
+        public = self.root / "out/public"
+        items = json.loads((public / "search.json").read_text(encoding="utf-8"))["items"]
+        self.assertEqual({item["location"].split("#")[0] for item in items}, {"a/", "runbooks/"})
+        for name in ["record/", "moved/"]:
+            self.assertTrue((public / name / "index.html").is_file())
+            self.assertNotIn(name, (public / "a/index.html").read_text(encoding="utf-8"))
+
+    def test_llms_txt_links_to_the_pages_as_markdown(self) -> None:
+        self.build("[a](../main.go) [b](record.md)")
+        public = self.root / "out/public"
+        text = (public / "llms.txt").read_text(encoding="utf-8")
+        site = "https://holdfast-mq.github.io/holdfast/"
+        self.assertRegex(text, r"\A# Holdfast\n\n> .+\n\n## Start\n")
+        links = [line for line in text.splitlines() if line.startswith("-")]
+        self.assertEqual(links, [f"- [A]({site}a.md): a note", f"- [Runbooks]({site}runbooks/index.md)"])
+        for name in ["a.md", "runbooks/index.md", "record.md"]:
+            self.assertRegex((public / name).read_text(encoding="utf-8"), r"\A# ")
+        self.assertIn("/blob/main/main.go", (public / "a.md").read_text(encoding="utf-8"))
 
     def test_the_search_answers_a_question(self):
         self.build("")

@@ -14,7 +14,7 @@ const abbreviations = new Map([
 const excerptLength = 240;
 
 // These pages mention every feature, but explain none to a user.
-const backgroundPage = /^(#|$|dev\/|design\/|upgrades-older\/|conformance\/)/;
+const backgroundPage = /^dev\//;
 
 function tokenize(text) {
   return text.match(/[\p{L}\p{N}]+/gu) ?? [];

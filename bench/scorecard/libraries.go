@@ -60,7 +60,7 @@ var libraries = []library{
 			"A hold lasts 30 s instead of 10 minutes, so that a held message comes back within the run.",
 		reaction: "The handler returns `Await` with the health check for `down`, and `Busy` for `busy`. All settings but the concurrency are defaults, also the backoff schedule and the hold.",
 		defaults: "Five calls in 131 s. If other messages fail too, up to twelve holds of ten minutes follow. No health check.",
-		sources:  []string{"[Guarantees](../reference/guarantees.md)", "[RabbitMQ](../brokers/rabbitmq.md)", "[Kafka](../brokers/kafka.md)", "[When the service is sick](../consume/when-a-handler-fails.md)"},
+		sources:  []string{"[Guarantees](../reference/guarantees.md)", "[RabbitMQ](../brokers/rabbitmq.md)", "[Kafka](../brokers/kafka.md)", "[When a handler fails](../consume/when-a-handler-fails.md)"},
 	},
 	{
 		name: "sidecar", title: "Holdfast sidecar", ours: true, arguments: quorum, envelope: plain,

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,6 +66,10 @@ func TestEveryFlagThatAPageNamesExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ofOtherTools := map[string][]string{
+		"gcppubsub.md": {"min-retry-delay", "expiration-period"},
+		"kafka.md":     {"all-topics", "topic"},
+	}
 	named := 0
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
@@ -74,7 +79,7 @@ func TestEveryFlagThatAPageNamesExists(t *testing.T) {
 		for _, code := range inlineCode.FindAllString(string(text), -1) {
 			for _, m := range typedFlag.FindAllStringSubmatch(code, -1) {
 				named++
-				if !known[m[1]] {
+				if !known[m[1]] && !slices.Contains(ofOtherTools[filepath.Base(page)], m[1]) {
 					t.Errorf("%s: there is no flag --%s: %s", filepath.Base(page), m[1], code)
 				}
 			}

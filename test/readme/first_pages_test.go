@@ -85,16 +85,14 @@ func TestTheConsumerCatchesSIGTERM(t *testing.T) {
 }
 
 func TestTheIndexHasEveryPage(t *testing.T) {
-	index, docs := pageText(t, "docs/README.md"), filepath.Join(root, "docs")
-	for _, pattern := range []string{"*.md", "brokers/*.md", "dev/*.md"} {
-		paths, err := filepath.Glob(filepath.Join(docs, pattern))
-		if err != nil || len(paths) == 0 {
-			t.Fatalf("no pages match %s: %v", pattern, err)
+	index := pageText(t, "docs/README.md")
+	for _, page := range pagesMatching(t, "docs/*/*.md") {
+		name := strings.TrimPrefix(page, "docs/")
+		if strings.HasPrefix(name, "runbooks/") {
+			continue // they have an index of their own
 		}
-		for _, path := range paths {
-			if name := filepath.ToSlash(path[len(docs)+1:]); name != "README.md" && !strings.Contains(index, "("+name+")") {
-				t.Errorf("docs/README.md does not link to %s", name)
-			}
+		if !strings.Contains(index, "("+name+")") {
+			t.Errorf("docs/README.md does not link to %s", name)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
+	"github.com/holdfast-mq/holdfast/internal/cli"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/outbox"
 )
@@ -32,6 +33,9 @@ func TestLimitsPageHasTheDefaultsOfTheCode(t *testing.T) {
 		"ConsumerConfig.Prefetch":    consumer.FieldByName("Prefetch").Int(),
 		"ConsumerConfig.Concurrency": consumer.FieldByName("Concurrency").Int(),
 		"ConsumerConfig.Grace":       time.Duration(consumer.FieldByName("Grace").Int()),
+		"ConsumerConfig.HealthCheck": noneIfZero(consumer.FieldByName("HealthCheck")),
+		"ConsumerConfig.Rate":        noneIfZero(consumer.FieldByName("Rate")),
+		"Brake.Share":                noneIfZero(consumer.FieldByName("Brake")),
 		"Policy.Ladder":              policy.Ladder,
 		"Policy.Tries":               policy.Tries,
 		"Policy.Hold":                policy.Hold,
@@ -71,7 +75,8 @@ func TestLimitsPageHasTheDefaultsOfTheCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, row := range settingRow.FindAllStringSubmatch(string(page), -1) {
+	tables, _, _ := strings.Cut(string(page), "## Names in the YAML files")
+	for _, row := range settingRow.FindAllStringSubmatch(tables, -1) {
 		if want := formatDefault(defaults[row[1]]); row[2] != want {
 			t.Errorf("%s: the page says %s, the code %s", row[1], row[2], want)
 		}
@@ -80,6 +85,40 @@ func TestLimitsPageHasTheDefaultsOfTheCode(t *testing.T) {
 	for name := range defaults {
 		t.Errorf("the page lacks %s", name)
 	}
+}
+
+func TestSettingsPageHasTheDefaultsOfTheSidecar(t *testing.T) {
+	consume, _, err := cli.NewRoot(cli.Env{}).Find([]string{"consume"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	columns := regexp.MustCompile("[|] ([^|]+) [|] `--([a-z-]+)` [|] (.+?) [|]")
+	rows := columns.FindAllStringSubmatch(pageText(t, "docs/reference/settings.md"), -1)
+	if len(rows) < 12 {
+		t.Errorf("only %d flags are listed", len(rows))
+	}
+	for _, row := range rows {
+		flag := consume.Flags().Lookup(row[2])
+		if flag == nil {
+			t.Fatalf("there is no flag --%s", row[2])
+		}
+		want := flag.DefValue
+		if want == "" || want == "0" {
+			want = row[1] // the library decides
+		} else if duration, err := time.ParseDuration(want); err == nil {
+			want = formatDefault(duration)
+		}
+		if row[3] != want {
+			t.Errorf("--%s: the page says %s, the code %s", row[2], row[3], want)
+		}
+	}
+}
+
+func noneIfZero(field reflect.Value) string {
+	if field.IsZero() {
+		return "none"
+	}
+	return "set"
 }
 
 // consumerDefaults returns the configuration inside a new consumer, because no exported name has all of its defaults.

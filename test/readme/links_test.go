@@ -18,7 +18,7 @@ var (
 	relativeLink = regexp.MustCompile(`\]\(([^):\s]+)\)`)
 	headingLine  = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	notInAnchor  = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`)
-	citedPage    = regexp.MustCompile(`(?:[^\w/]|holdfast/blob/main/)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
+	citedPage    = regexp.MustCompile(`(?:[^\w/]|(?:holdfast|\x60)/blob/main/)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
 
 func TestLinksAndCitedPagesResolve(t *testing.T) {
@@ -33,11 +33,13 @@ func TestLinksAndCitedPagesResolve(t *testing.T) {
 
 func TestBrokenLinksAreFound(t *testing.T) {
 	broken, _ := brokenLinks(t, fstest.MapFS{
-		"docs/a.md": {Data: []byte("# It's `a`\n# It's `a`\n```\n# code\n[x](no.md)\n```\n" +
-			"[x](#its-a) [x](a.md#its-a-1) [x](../a.go) [x](https://example.com) `f[T](x)` [x](#code) [x](b.md)")},
-		"a.go": {Data: []byte("// See docs/a.md#its-a and docs/c.md.")},
+		"docs/fix/a.md": {Data: []byte("# It's `a`\n# It's `a`\n```\n# code\n[x](no.md)\n```\n" +
+			"[x](#its-a) [x](a.md#its-a-1) [x](../../a.go) [x](https://example.com) `f[T](x)` [x](#code) [x](b.md)")},
+		"a.go":        {Data: []byte("// See docs/fix/a.md#its-a and docs/c.md.")},
+		"a.service":   {Data: []byte("# See docs/old.md.")},
+		"docs/old.md": {Data: []byte("Moved to [a](fix/a.md).")},
 	})
-	want := []string{"a.go: no docs/c.md", "docs/a.md: no docs/a.md#code", "docs/a.md: no docs/b.md"}
+	want := []string{"a.go: no docs/c.md", "a.service: docs/old.md has moved", "docs/fix/a.md: no docs/fix/a.md#code", "docs/fix/a.md: no docs/fix/b.md"}
 	if !slices.Equal(broken, want) {
 		t.Errorf("got %q, want %q", broken, want)
 	}
@@ -59,6 +61,8 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 			checked++
 			if !linkResolves(tree, target) {
 				broken = append(broken, name+": no "+target)
+			} else if isPointer(target) {
+				broken = append(broken, name+": "+target+" has moved")
 			}
 		}
 		return err
@@ -74,9 +78,15 @@ func isForeignFolder(name string) bool {
 	return hidden || slices.Contains([]string{"testdata", "node_modules", "dist", "bin"}, name)
 }
 
-// mayCitePages leaves out tests, which name missing pages on purpose.
+// mayCitePages leaves out tests, which name missing pages on purpose, and migrations, which never change.
 func mayCitePages(name string) bool {
-	return !strings.HasSuffix(name, "_test.go") && slices.Contains([]string{".md", ".go", ".yml", ".yaml"}, path.Ext(name))
+	if strings.HasSuffix(name, "_test.go") || strings.HasPrefix(path.Base(name), "test_") {
+		return false
+	}
+	if name == "Makefile" || path.Dir(name) == "scripts" {
+		return true
+	}
+	return slices.Contains(strings.Fields(".md .go .yml .yaml .json .tmpl .tpl .html .txt .service .toml .py .js .ts .java .sh"), path.Ext(name))
 }
 
 // linkTargets returns what a file refers to, as paths from the repository's root.

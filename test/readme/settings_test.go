@@ -28,14 +28,14 @@ var knownNames = regexp.MustCompile(`:2: .*has no such setting: use ([\w, ]+)`)
 func TestGeneratedSettings(t *testing.T) {
 	var text string
 	for _, file := range []configFile{
-		{"serve", serveMistakes, []string{"run/serve.md", "run/access.md", "fix/console.md", "run/monitoring.md"}},
+		{"serve", serveMistakes, []string{"run/serve.md", "run/access.md", "run/monitoring.md"}},
 		{"consume", consumeMistakes, []string{"consume/http.md"}},
 	} {
 		rows := file.rows(t, nil)
 		if rows == "" {
 			t.Fatalf("the parser of %s names no settings", file.command)
 		}
-		text += "## holdfast " + file.command + " --config\n\n" + tableHeader("under", "settings", "explained in") + rows + "\n"
+		text += "### holdfast " + file.command + " --config\n\n" + tableHeader("under", "settings", "explained in") + rows + "\n"
 	}
 	wantGenerated(t, "docs/reference/settings.md", text)
 }

@@ -57,13 +57,13 @@ func (j *job) applyBrake() {
 	switch {
 	case before == after:
 	case after == "":
-		c.emitUnbraked(before, "a probe succeeded")
+		c.emitUnbraked(before, "a message has succeeded")
 	default:
 		ev := j.newEvent(EventBraked, j.session.brakeProbeWait(), j.err)
 		ev.Fingerprint = after
-		ev.Text = "most messages would be parked, most often with this fingerprint: the consumer takes no more messages; deploy a fix, or park the rest with holdfast queue pass-brake or a restart without the brake"
+		ev.Text = "most messages would be parked, most of them in this group: the brake has paused the consumer; deploy a fix, or park the rest with holdfast queue pass-brake or a restart without the brake"
 		if j.session.policy.ParkOnEvidence {
-			ev.Text = "most messages fail, most often with this fingerprint: the consumer tries only a few, and goes on by itself once they succeed; if the messages are wrong, park them with holdfast queue pass-brake or a restart with --brake 0"
+			ev.Text = "most messages fail, most of them in this group: the brake has paused the consumer, which tries only a few, and goes on by itself once they succeed; if the messages are wrong, park them with holdfast queue pass-brake or a restart with --brake 0"
 		}
 		c.emit(ev)
 	}

@@ -220,7 +220,7 @@ func (j *job) emitFate() {
 		ev.Wait = j.decision.WholeWait()
 	}
 	if j.decision.IsTurn {
-		ev.Text = "a later turn, which costs no attempt"
+		ev.Text = "it runs again later, which costs no attempt"
 	}
 	if j.decision.HeldForService() {
 		ev.Text = "its last attempt has failed, but the service may be at fault: it is held, and comes back by itself"

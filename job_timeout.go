@@ -127,8 +127,8 @@ func (c *Consumer) adaptTimeouts() {
 	}
 	c.timeouts.maxAttempt.Store(int64(limit))
 	c.emit(Event{Kind: EventWarning, Duration: ran, Text: fmt.Sprintf(
-		"the broker took a message away from a running handler after %v; from now on a handler gets %v for all its tries: "+
-			"set the handler's timeout below the broker's consumer timeout, divided by the number of tries",
+		"the broker took a message away from a running handler after %v; from now on a handler gets %v for all calls of an attempt: "+
+			"set the handler's timeout below the broker's consumer timeout, divided by the number of those calls",
 		ran.Round(time.Millisecond), limit.Round(time.Millisecond))})
 }
 

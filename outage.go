@@ -65,7 +65,7 @@ func (c *Consumer) beginOutage(cause error, ready func(context.Context) error) {
 		}
 	})
 	if began {
-		c.emit(Event{Kind: EventOutage, Err: cause, Text: "a dependency is down: the consumer takes no messages until it answers"})
+		c.emit(Event{Kind: EventOutage, Err: cause, Text: "a dependency is down: the consumer is paused until it answers"})
 	}
 }
 

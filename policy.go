@@ -159,7 +159,7 @@ func (p Policy) validate() error {
 			errs = append(errs, fmt.Errorf("policy: %s must be %s, not %v", field, bound, value))
 		}
 	}
-	bad(len(p.Ladder) <= maxDelays, "Ladder", fmt.Sprintf("at most %d rungs", maxDelays), len(p.Ladder))
+	bad(len(p.Ladder) <= maxDelays, "Ladder", fmt.Sprintf("at most %d delays", maxDelays), len(p.Ladder))
 	for i, rung := range p.Ladder {
 		bad(minDelay <= rung && rung <= maxDelay, fmt.Sprintf("Ladder[%d]", i), fmt.Sprintf("%v to %v", minDelay, maxDelay), rung)
 		bad(rung%time.Millisecond == 0, fmt.Sprintf("Ladder[%d]", i), "a whole number of milliseconds", rung)
@@ -187,7 +187,7 @@ func (p Policy) capabilityWarnings(queue string, caps broker.Capabilities) (all 
 		all = append(all, queue+": "+fmt.Sprintf(format, args...))
 	}
 	if len(p.Ladder) > 0 && !caps.Delay {
-		add("a ladder of %d rungs, and this broker cannot delay: every failure parks at once; give an empty ladder, or another broker", len(p.Ladder))
+		add("a backoff of %d delays, and this broker cannot delay: every failure parks at once; give an empty backoff, or another broker", len(p.Ladder))
 	}
 	if p.HoldExhausted && !caps.Hold {
 		add("HoldExhausted is set, but this source cannot hold messages, so they are parked; leave HoldExhausted out")
@@ -196,7 +196,7 @@ func (p Policy) capabilityWarnings(queue string, caps broker.Capabilities) (all 
 	case caps.NativeLimit == 0, caps.Attempts && caps.Stamp: // a copy has a new counter
 	case caps.Attempts && attempts >= caps.NativeLimit:
 		add("the broker takes a message away after %d deliveries, and the policy allows %d attempts: the effective limit is %d, "+
-			"and what the broker takes carries no capture; raise the broker's limit above %d",
+			"and what the broker takes has no failure headers; raise the broker's limit above %d",
 			caps.NativeLimit, attempts, caps.NativeLimit, attempts)
 	case !caps.Attempts && p.Crashes >= caps.NativeLimit:
 		add("the broker takes a message away after %d deliveries, and the policy allows %d that end without a settlement: "+

@@ -78,7 +78,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} dead-lettered messages are stuck in {{ $labels.queue }}: no queue takes them"
+          summary: "{{ $value }} dead-lettered messages cannot leave {{ $labels.queue }}: no queue takes them"
           description: "What users see: delayed or rejected messages neither come back nor appear in another queue."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
   - name: holdfast-queues

@@ -277,7 +277,7 @@ tests:
         exp_alerts:
           - exp_labels: {queue: 'orders', severity: 'critical'}
             exp_annotations:
-              summary: "The brake has stopped the consumer of orders: most of its messages fail"
+              summary: "The brake has paused the consumer of orders: most of its messages fail"
               description: "What users see: everything from this queue waits, on purpose. Fix the service. If the messages are wrong, park them with holdfast queue pass-brake orders."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/failing-service.md#detection"
   - name: 'HoldfastBraked does not fire: of a brake that is released'
@@ -559,7 +559,7 @@ tests:
         exp_alerts:
           - exp_labels: {vhost: '/', queue: 'holdfast.retry.1000', role: 'rung', severity: 'critical'}
             exp_annotations:
-              summary: "50 dead-lettered messages are stuck in holdfast.retry.1000: no queue takes them"
+              summary: "50 dead-lettered messages cannot leave holdfast.retry.1000: no queue takes them"
               description: "What users see: delayed or rejected messages neither come back nor appear in another queue."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
   - name: 'HoldfastDeadLetterBuffer does not fire: of queues from which messages go on'

@@ -126,7 +126,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The brake has stopped the consumer of {{ $labels.queue }}: most of its messages fail"
+          summary: "The brake has paused the consumer of {{ $labels.queue }}: most of its messages fail"
           description: "What users see: everything from this queue waits, on purpose. Fix the service. If the messages are wrong, park them with holdfast queue pass-brake {{ $labels.queue }}."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/failing-service.md#detection
       - alert: HoldfastOutage

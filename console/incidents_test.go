@@ -50,12 +50,12 @@ func TestThePagesOfABrakedQueueSayWhatHappenedAndHowToGoOn(t *testing.T) {
 	page := func(path string) string {
 		return html.UnescapeString(doRequest(h, "admin", http.MethodGet, path).Body.String())
 	}
-	testenv.Eventually(t, time.Minute, "the brake", func() bool { return strings.Contains(page(""), "<h1>The brake has stopped billing") })
+	testenv.Eventually(t, time.Minute, "the brake", func() bool { return strings.Contains(page(""), "<h1>The brake has paused billing") })
 	group := broker.Fingerprint(failure)
 	for path, want := range map[string]string{
 		"outages":                            "holdfast replay group:" + group + " --set",
-		"queues":                             ">braked<",
-		"failures":                           "the brake has stopped billing",
+		"queues":                             ">paused<",
+		"failures":                           "the brake has paused billing",
 		"failures/" + group:                  "<h1>(IntegrityError) field currency: not an allowed value",
 		"plans/new?kind=replay&q=queue:bil*": "body.order_id is ORD-1",
 	} {

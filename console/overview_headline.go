@@ -18,7 +18,7 @@ type headline struct {
 }
 
 var headlineTitles = map[string]string{
-	incident.Braked:         "The brake has stopped {queue}, and {messages} {wait} in it",
+	incident.Braked:         "The brake has paused {queue}, and {messages} {wait} in it",
 	incident.Stalled:        "Nobody consumes {queue}, and {messages} {wait} in it",
 	incident.Stuck:          "{queue} is stuck, and {messages} {wait} in it",
 	incident.Paused:         "{queue} is paused, and {messages} {wait} in it",

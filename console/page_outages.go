@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -64,7 +66,7 @@ type outagesPage struct {
 	Idle   []queueStatus `json:"idle"`
 	Unseen []queueStatus `json:"unseen"`
 
-	// Braked are the queues whose consumer the brake has stopped.
+	// Braked are the queues whose consumer the brake has paused.
 	Braked []queueStatus `json:"braked,omitempty"`
 
 	// Retrying is how many messages wait in delay queues.
@@ -72,14 +74,16 @@ type outagesPage struct {
 
 	Warnings []string `json:"warnings,omitempty"`
 
+	Obstacles []queuestate.Obstacle `json:"-"` // of the queue that was resumed
+
 	Resumed int64           `json:"-"` // by the person, a moment ago
 	Watched int             `json:"-"`
 	May     map[string]bool `json:"-"` // by broker/queue
 }
 
-// UnseenList is for the table.
-func (page outagesPage) UnseenList() queueList {
-	return queueList{Rows: page.Unseen, ShowsBrokers: true}
+// StalledList is for the table.
+func (page outagesPage) StalledList() queueList {
+	return queueList{Rows: page.Stalled(), ShowsBrokers: true}
 }
 
 // Stalled returns the idle queues that are not braked.
@@ -112,7 +116,26 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 			page.Idle = append(page.Idle, q)
 		}
 	}
+	page.Obstacles = obstaclesAfterHold(rc, s.queues)
 	return page, nil
+}
+
+// obstaclesAfterHold returns nothing unless a resume has led to the page.
+func obstaclesAfterHold(rc *requestContext, polled []queueStatus) []queuestate.Obstacle {
+	in := rc.params.source()
+	if !slices.ContainsFunc(polled, func(q queueStatus) bool { return q.Broker == in.Broker && q.Name == in.Queue }) {
+		return nil
+	}
+	q, err := rc.scoped.SourceQueues().Detail(rc.ctx, rc.poller.survey(polled), in, 0)
+	if err != nil {
+		return []queuestate.Obstacle{{Text: "cannot tell whether " + in.Queue + " is paused or limited: its state could not be read"}}
+	}
+	return q.ObstaclesBesideHold()
+}
+
+func linkAfterResume(rc *requestContext, resumed int) string {
+	in := rc.params.source()
+	return fmt.Sprintf("outages?resumed=%d&%s", resumed, url.Values{"broker": {in.Broker}, "queue": {in.Queue}}.Encode())
 }
 
 // countRetrying also counts the queues that no server follows, if the doctor sees them.
@@ -158,7 +181,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
 			depth.Charge, textfmt.ShellOperands(name))
 	case depth.Empty():
-		return actionResult{Location: "outages"}, nil
+		return actionResult{Location: linkAfterResume(rc, 0)}, nil
 	}
 	var warnings []string
 	gate, err := checkResume(rc, rc.Brokers[i], name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
@@ -174,7 +197,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	if err != nil || outcome.Failed+outcome.Refused+outcome.Gone > 0 || outcome.Incomplete != "" {
 		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
 	}
-	return actionResult{Location: fmt.Sprint("outages?resumed=", outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
+	return actionResult{Location: linkAfterResume(rc, outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
 }
 
 // checkResume returns the gate for a resume, or its refusal. The button is a yes, which overrides no refusal.

@@ -15,6 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// showObstaclesFor is how long after a resume the page says what else stops the queue.
+const showObstaclesFor = 5 * time.Minute
+
 type queuePage struct {
 	queuestate.Detail
 
@@ -29,6 +32,7 @@ type queuePage struct {
 
 	Groups      groupList         `json:"-"`
 	Returning   *retryingMessages `json:"-"`
+	JustResumed bool              `json:"-"`
 	OnlyWatches bool              `json:"-"`
 	Chart       *historyChart     `json:"-"`
 	Hours       int64             `json:"-"`
@@ -73,6 +77,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 		}
 	}
 	page.May = rc.canOperate(in.Broker, in.Queue)
+	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
 	page.OnlyWatches = rc.poller.onlyWatches()
 	overview, err := rc.scoped.SourceQueues().Overview(rc.ctx, seen, in.Queue)
 	page.addIncidents(overview.Incidents)

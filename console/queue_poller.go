@@ -37,7 +37,7 @@ type queueStatus struct {
 	Releases  []string `json:"releases,omitempty"`
 	Trouble   string   `json:"trouble,omitempty"`
 
-	// BrakedBy is the group of the failure for which the brake has stopped its consumer.
+	// BrakedBy is the group of the failure for which the brake has paused its consumer.
 	BrakedBy string `json:"braked_by,omitempty"`
 
 	Hold     holdStatus       `json:"hold,omitzero"`
@@ -67,7 +67,7 @@ func (q queueStatus) stalled() bool {
 func staleWarnings(queues []queueStatus) []string {
 	for i := range queues {
 		if at := queues[i].AnsweredAt; !at.IsZero() && time.Since(at) > pollStaleAge {
-			return []string{"the brokers' numbers are " + advice.FormatDuration(time.Since(at)) + " old, so outages and stopped consumers may be missing: reload in a moment"}
+			return []string{"the brokers' numbers are " + advice.FormatDuration(time.Since(at)) + " old, so outages and paused consumers may be missing: reload in a moment"}
 		}
 	}
 	return nil

@@ -107,7 +107,7 @@ func (q queueStatus) causeOfState() rowCause {
 	s := q.Status
 	c := rowCause{Label: s.State.Label(), Tone: stateTone(*s), Text: s.Reason, Error: cmp.Or(q.newGroup, q.Hold.Error), Due: needsPerson(s)}
 	if s.BrakedBy != "" {
-		c.Label = incident.Braked
+		c.Label = incident.Label(incident.Braked)
 	}
 	if s.State == queuestate.Failing && len(s.Causes) > 0 {
 		c.Error = cmp.Or(c.Error, s.Causes[0].Type)

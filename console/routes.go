@@ -82,7 +82,7 @@ func messageRoutes() []route {
 		newRoute("GET /find", Reader, quickSearch, "Search all states, and open the message if there is only one", "q").stoppable().noAPI(),
 		newRoute("GET /messages", Reader, showMessages, "The messages that match, newest first", list...).withPage("messages").stoppable(),
 		newRoute("GET /messages.csv", Reader, messagesCSV, "All those messages as CSV, without hidden values", "q", "columns").stoppable(),
-		newRoute("GET /drained", Operator, streamDrained, "For the command: the failed messages of a drained queue, without hidden values", "broker", "queue").onlyAPI(),
+		newRoute("GET /drained", Operator, streamDrained, "For the command: the messages that serve has stored from a queue, without hidden values", "broker", "queue").onlyAPI(),
 		newRoute("GET /search", Reader, showSearch, "How far your running request with this filter has got", "q").onlyAPI(),
 		newRoute("POST /search/stop", Reader, stopSearch, "Stop your running requests with this filter", "q").onlyAPI(),
 		newRoute("GET /messages/{number}", Reader, showMessage, "One message; operators also get its headers and body", "raw", "typed", "bytes").withPage("message").inOneRead(),

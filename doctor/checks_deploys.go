@@ -35,7 +35,7 @@ var deployChecks = []Check{
 				Evidence: append(truncateList(evidence), fmt.Sprintf("it has configure %q, write %q, read %q", g[configure], g[write], g[read])),
 				Notice:   "the service does not start, or cannot delay, hold or park its first failing message",
 				Remedy:   []string{"If the consumer has a namespace of its own, give the doctor that --namespace. Otherwise grant what is listed, with wider patterns than these:", setPermissions(s.User, s.VHost, g), "docs/brokers/permissions.md has the whole list."},
-				Limits:   "the doctor relies on --queue, --namespace and --ladder",
+				Limits:   "the doctor relies on --queue, --namespace and --backoff",
 			}}
 		},
 	},
@@ -253,7 +253,7 @@ func addDifference(found []Finding, v *vhost, reported map[string]bool, kind, na
 		Notice:   "after the next deploy or restart the service does not start, or restarts again and again",
 		Remedy: []string{
 			"Leave the declaration as it is, and use a policy for the change, if a policy can make it: rabbitmqctl set_policy",
-			"Or drain it, delete it, and let the service declare it again.",
+			"Or let it run empty, delete it, and let the service declare it again.",
 		},
 		Limits: "arguments are compared as they are written, even where RabbitMQ treats two values as equal",
 	})

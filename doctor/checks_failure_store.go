@@ -104,7 +104,7 @@ func findStored(f *Facts) (found []Finding) {
 	if s.Expiring > 0 {
 		found = append(found, Finding{
 			Severity: Error, Subject: s.subject(), Evidence: []string{s.Policy.String()},
-			Summary: fmt.Sprintf("retention will remove %s within %s", count(s.Expiring, "waiting message"), formatAge(failures.Warning)),
+			Summary: fmt.Sprintf("retention will remove %s within %s", count(s.Expiring, "failed message"), formatAge(failures.Warning)),
 			Notice:  "these messages will never be processed",
 			Remedy:  []string{"Replay or discard them, or raise retention.waiting_days."},
 			Limits:  "they are counted once an hour",

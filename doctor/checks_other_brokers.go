@@ -123,7 +123,7 @@ var brokerChecks = []Check{
 				Evidence: []string{fmt.Sprintf("limit %d, to %s; %d attempts by %s", s.NativeLimit, cmp.Or(s.Dead, "nowhere"), attempts, whose)},
 				Notice:   "messages are dead-lettered or lost, instead of being parked with a reason",
 				Remedy:   []string{"Raise the broker's limit well above the attempts: releases and crashes count, too.", "Or give the service a shorter backoff schedule."},
-				Limits:   "the default backoff schedule is assumed unless you pass --ladder",
+				Limits:   "the default backoff schedule is assumed unless you pass --backoff",
 			}
 		}),
 	},

@@ -25,7 +25,7 @@ func TestWarningsNameTheBrokerWhereItMatters(t *testing.T) {
 	now := time.Now()
 	p := Plan{Request: Request{Kind: Replay}, Stage: Trying, MadeAt: now.Add(-time.Minute), ChangedAt: now.Add(-time.Minute)}
 	p.Targets = []Target{{Broker: "east", Queue: "orders", Seen: Sighting{At: now}}, {Broker: "west", Queue: "orders"}}
-	want := []string{"no serve has worked on this plan for 1m: check that one has all its brokers, and that the database has room", "nobody consumes orders on east now, unless a worker polls it. If its service is down, braked or waits for a dependency, the messages will wait there"}
+	want := []string{"no serve has worked on this plan for 1m: check that one has all its brokers, and that the database has room", "nobody consumes orders on east now, unless a worker polls it. If its service is down or paused, the messages will wait there"}
 	if got := p.Warnings(&Status{At: now, Served: true}); !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}

@@ -1,8 +1,8 @@
 // Package health answers a platform's two questions about a process: can it work now,
 // and would a restart help?
 //
-//	mux.Handle("GET /ready", health.Readiness(orders, refunds, relay))
-//	mux.Handle("GET /live", health.Liveness(orders, refunds, relay))
+//	mux.Handle("GET /health/ready", health.Readiness(orders, refunds, relay))
+//	mux.Handle("GET /health/live", health.Liveness(orders, refunds, relay))
 //
 // Consumers and relays are Checkers. Anything else with a method Check is one, too.
 package health

@@ -158,8 +158,8 @@ func (t *Telemetry) observeConsumers(m *instrumentBuilder) {
 	paused := m.gauge("holdfast.paused", "", "1 while the consumer takes no messages, because its owner has paused it.")
 	braked := m.gauge("holdfast.braked", "", "1 while the brake is on: most messages would be parked.")
 	outage := m.gauge("holdfast.outage", "", "1 while the consumer takes no messages, because a dependency is down.")
-	states := m.gauge("holdfast.condition", "", "1 for the condition that the service is in.")
-	turns := m.observableCounter("holdfast.refused", "{delivery}", "Failed calls whose messages got a later turn at no attempt.")
+	states := m.gauge("holdfast.condition", "", "1 for the state that the service is in.")
+	turns := m.observableCounter("holdfast.refused", "{delivery}", "Failed calls whose messages run again later, and spend no attempt.")
 	m.callback(func(_ context.Context, o metric.Observer) error {
 		for q, s := range t.healthByQueue() {
 			o.ObserveInt64(received, s.counts.Received, q.labels)

@@ -38,7 +38,7 @@ func newEventInstruments(m *instrumentBuilder) eventInstruments {
 		detached:  m.counter("holdfast.detached", "{session}", "Sessions with the broker that ended or did not begin."),
 		slow:      m.counter("holdfast.slow_handlers", "{handler}", "Handlers that did not return in time, and were left behind."),
 		returned:  m.counter("holdfast.returned", "{message}", "Held messages that came back."),
-		crashes:   m.counter("holdfast.crashes", "{delivery}", "Deliveries that arrived charged with a crash."),
+		crashes:   m.counter("holdfast.crashes", "{delivery}", "Deliveries that arrived with a crash counted against them."),
 		process:   m.durationHistogram("messaging.process.duration", "Duration of processing operation."),
 		settle:    m.durationHistogram("holdfast.settle.duration", "From the handler's end until a copy was confirmed."),
 		lap:       m.countHistogram("holdfast.lap", "{lap}", "Holds that a message has been through, at each hold."),

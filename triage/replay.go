@@ -312,7 +312,7 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	}
 	switch {
 	case m.CaptureErr != nil:
-		return queues.Unreplayable.Refusef("its capture is invalid: export it, inspect it, and discard it")
+		return queues.Unreplayable.Refusef("its failure headers are invalid: export it, inspect it, and discard it")
 	case m.Message.Headers[broker.HeaderPart] != nil:
 		return queues.Unreplayable.Refusef("it is only a part of a large message, which can only be replayed from a queue that has all its parts")
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:

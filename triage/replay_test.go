@@ -87,10 +87,10 @@ func TestReplay_refuses(t *testing.T) {
 		why     string
 	}{
 		"malformed":        {capture: newCapture("x", func(c *broker.Capture) { c.Reason = broker.ReasonMalformed }), why: "malformed"},
-		"a_broken_capture": {capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" }, why: "is invalid"},
+		"a_broken_capture": {capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" }, why: "headers are invalid"},
 		"a_broken_capture_even_when_malformed_is_allowed": {
 			capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderAttempt] = "many" },
-			options: triage.ReplayOptions{Malformed: true, Force: true}, why: "is invalid",
+			options: triage.ReplayOptions{Malformed: true, Force: true}, why: "headers are invalid",
 		},
 		"a_part_of_a_large_message": {
 			capture: newCapture("x", nil), message: func(m *broker.Message) { m.Headers[broker.HeaderPart] = "1 of 2 x" },

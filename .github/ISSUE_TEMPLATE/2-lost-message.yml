@@ -48,6 +48,6 @@ body:
   - type: textarea
     id: log
     attributes:
-      label: Logs, books and the doctor
-      description: The consumer's log, its books, and the output of `holdfast doctor`.
+      label: Logs, counters and the doctor
+      description: The consumer's log, its counters, and the output of `holdfast doctor`.
       render: text

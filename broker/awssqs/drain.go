@@ -17,7 +17,7 @@ const tagDrained = "holdfast-drained"
 // waits in whole seconds, so a batch that is not full can be a second late.
 func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, keep func(context.Context, []*broker.Stored) error) error {
 	if b.names.isHoldQueue(queue) {
-		return unsupported("to drain a hold: its messages come back by themselves")
+		return unsupported("to store held messages: they come back by themselves")
 	}
 	url, err := b.callTagAPI(ctx, queue, "TagQueue", func(ctx context.Context, url string) error {
 		_, err := b.client.api.TagQueue(ctx, &sqs.TagQueueInput{QueueUrl: &url, Tags: map[string]string{tagDrained: "true"}})

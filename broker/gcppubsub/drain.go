@@ -26,7 +26,7 @@ func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, kee
 	case err != nil:
 		return err
 	case kind != "" && kind != kindParked:
-		return unsupported("to drain %s: Holdfast takes its messages out by itself", queue)
+		return unsupported("to store the messages of %s: Holdfast takes them out by itself", queue)
 	}
 	if err := c.setDrained(ctx, sub, true); err != nil {
 		return err

@@ -202,7 +202,7 @@ func (d deadLetterDrain) Fetch(ctx context.Context, room broker.Batch, _ bool) (
 			return nil, err
 		}
 		if l.unremovable != nil {
-			return nil, fmt.Errorf("drain %s: %w", d.queue, l.unremovable)
+			return nil, fmt.Errorf("store the messages of %s: %w", d.queue, l.unremovable)
 		}
 		list = append(list, l)
 		size += len(l.raw.Data)

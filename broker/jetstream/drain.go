@@ -67,7 +67,7 @@ func (b *Broker) Drain(ctx context.Context, queue string, most broker.Batch, kee
 // prepareDrain refuses a queue that cannot be drained, and makes the streams that it needs.
 func (b *Broker) prepareDrain(ctx context.Context, c *conn, p queueRef) error {
 	if p.scheduled() || p.kind == kindDue {
-		return unsupported("to drain a hold or a delay: its messages come back by themselves")
+		return unsupported("to store held or retrying messages: they come back by themselves")
 	}
 	if p.kind == kindParked { // parked messages may outlive their source
 		if ranges, err := p.ranges(ctx, b.names, c); err != nil || len(ranges) > 0 {

@@ -112,7 +112,7 @@ func (t *drainReader) pull(ctx context.Context, f sourceInfo, ask drainPullReque
 			err = ctx.Err()
 		}
 	}
-	return list, classify("drain "+t.queue, err)
+	return list, classify("store the messages of "+t.queue, err)
 }
 
 // parseDelivery reads a delivery, and returns nil for a status. The subject of the ack says where a
@@ -133,7 +133,7 @@ func (t *drainReader) statusError(ctx context.Context, m *nats.Msg) error {
 	case status == statusNoMessages, status == statusTimeout:
 		return nil
 	case status == statusBadRequest, isPermanentConflict(strings.ToLower(words)):
-		return fmt.Errorf("jetstream: drain %s: the consumer refuses a pull (%s): %w; remove that limit", t.queue, words, broker.ErrMismatch)
+		return fmt.Errorf("jetstream: store the messages of %s: the consumer refuses a pull (%s): %w; remove that limit", t.queue, words, broker.ErrMismatch)
 	}
 	return t.checkSameConsumers(ctx)
 }
@@ -145,7 +145,7 @@ func (t *drainReader) checkSameConsumers(ctx context.Context) error {
 		f, err := t.conn.describeSource(ctx, was.source)
 		switch {
 		case errors.Is(err, broker.ErrMissing), err == nil && f.created != was.created:
-			return fmt.Errorf("jetstream: drain %s: consumer %v was deleted: %w", t.queue, was.source, broker.ErrDetached)
+			return fmt.Errorf("jetstream: store the messages of %s: consumer %v was deleted: %w", t.queue, was.source, broker.ErrDetached)
 		case err != nil:
 			return err
 		}

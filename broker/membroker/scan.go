@@ -68,7 +68,7 @@ func (b *Broker) startScan(ctx context.Context, queue string, limit int) (*scanR
 	}
 	q := b.server.queues[queue]
 	if q == nil {
-		return nil, 0, fmt.Errorf("membroker: sift %q: %w", queue, broker.ErrMissing)
+		return nil, 0, fmt.Errorf("membroker: browse %q: %w", queue, broker.ErrMissing)
 	}
 	if limit <= 0 {
 		limit = len(q.ready)
@@ -115,7 +115,7 @@ func (h scannedMessage) Begin(_ context.Context, a broker.Action) (confirm func(
 
 func (h scannedMessage) reply(r *broker.Reply) error {
 	if r == nil {
-		return fmt.Errorf("membroker: sift: no reply was given: %w", broker.ErrConfig)
+		return fmt.Errorf("membroker: browse: no reply was given: %w", broker.ErrConfig)
 	}
 	to := broker.Target{Queue: h.entry.message.ReplyTo}
 	return h.replace(newEntry(replyMessage(r, &h.entry.message), to), to)

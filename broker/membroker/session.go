@@ -151,7 +151,7 @@ func (s *session) Probe(context.Context) error {
 	case s.err != nil:
 		return s.err
 	case s.prefetch > 0 && !slices.Contains(s.queue.consumers, s):
-		return fmt.Errorf("membroker: probe %q: %w", s.queue.name, broker.ErrDetached)
+		return fmt.Errorf("membroker: check %q: %w", s.queue.name, broker.ErrDetached)
 	}
 	return nil
 }

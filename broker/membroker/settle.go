@@ -71,7 +71,7 @@ func (d *delivery) prepare(p *pendingSettlement, s broker.Settlement) error {
 
 func (d *delivery) prepareDelay(p *pendingSettlement, s broker.Settlement) error {
 	if !slices.Contains(d.session.sub.Rungs, s.Delay) {
-		return unsupported("a delay of %v, which is not one of the subscription's rungs", s.Delay)
+		return unsupported("a delay of %v, which is not one of the subscription's delays", s.Delay)
 	}
 	if caps := d.session.caps; caps.Delay && caps.Attempts {
 		p.redeliverAfter = s.WholeDelay()

@@ -49,14 +49,14 @@ func (b *Broker) checkDrainable(d *declarer) (queueType, error) {
 		return 0, err
 	}
 	if topology.ServerNamed(d.queue) {
-		return 0, classified(broker.ErrConfig, "queue %q is server-named, and may go with its last consumer: drain a queue with a name of your own", d.queue)
+		return 0, classified(broker.ErrConfig, "queue %q is server-named, and may go with its last consumer: use a queue with a name of your own", d.queue)
 	}
 	found, err := b.queueInfos.refresh(d.ctx, d.conn, d.queue)
 	if err == nil {
 		err = found.check(d.queue)
 	}
 	if err == nil && found.mayAutoDelete(d.queue) {
-		err = classified(broker.ErrPermission, "queue %q may be an auto-delete queue, which RabbitMQ would delete when the drain ends: "+
+		err = classified(broker.ErrPermission, "queue %q may be an auto-delete queue, which RabbitMQ would delete when serve stops reading it: "+
 			"grant configure on it, so that Holdfast can find out", d.queue)
 	}
 	return found.queueType, err
@@ -303,7 +303,7 @@ func (t *drainChannel) endReason(ctx context.Context, in *drainBuffer) error {
 	if _, err := inspectQueue(ctx, t.conn, t.queue); err != nil {
 		return err
 	}
-	return classified(broker.ErrDetached, "the broker cancelled the drain of queue %q: the queue was deleted or moved, "+
+	return classified(broker.ErrDetached, "the broker cancelled the failure store's consumer of queue %q: the queue was deleted or moved, "+
 		"or a batch was not stored within the broker's consumer timeout", t.queue)
 }
 

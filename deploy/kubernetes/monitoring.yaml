@@ -160,7 +160,7 @@ spec:
             Fix the service. If the messages are wrong, park them with holdfast queue
             pass-brake {{ $labels.queue }}.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/failing-service.md#detection
-          summary: 'The brake has stopped the consumer of {{ $labels.queue }}: most of
+          summary: 'The brake has paused the consumer of {{ $labels.queue }}: most of
             its messages fail'
         expr: holdfast_braked == 1
         for: 0m
@@ -425,7 +425,7 @@ spec:
           description: 'What users see: delayed or rejected messages neither come back
             nor appear in another queue.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
-          summary: '{{ $value }} dead-lettered messages are stuck in {{ $labels.queue
+          summary: '{{ $value }} dead-lettered messages cannot leave {{ $labels.queue
             }}: no queue takes them'
         expr: min_over_time(holdfast_queue_dead_letter_messages[10m]) > 5
         for: 0m

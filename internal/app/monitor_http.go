@@ -64,7 +64,7 @@ func (l *BrokerMonitor) findings() (out findingsResponse, polled bool) {
 }
 
 // Handler serves /metrics, /health (live and ready in one answer, 503 when it is
-// not ready), /health/live, /health/ready and /findings.
+// not ready), the paths of [HandleProbes] and /findings.
 func (l *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
 	return newMux(metrics, l.health, l.findings)
 }
@@ -80,13 +80,20 @@ func newMux(metrics http.Handler, health func(time.Time) healthResponse, finding
 	}
 	ready := answer(func(h healthResponse) bool { return h.Ready })
 	mux.Handle("GET /health", ready)
-	mux.Handle("GET /health/ready", ready)
-	mux.Handle("GET /health/live", answer(func(h healthResponse) bool { return h.Live }))
+	HandleProbes(mux, ready, answer(func(h healthResponse) bool { return h.Live }))
 	mux.HandleFunc("GET /findings", func(w http.ResponseWriter, _ *http.Request) {
 		out, polled := findings()
 		writeJSON(w, polled, out)
 	})
 	return mux
+}
+
+// HandleProbes gives every command that listens the same paths for readiness and liveness.
+func HandleProbes(mux *http.ServeMux, ready, live http.Handler) {
+	mux.Handle("GET /health/ready", ready)
+	mux.Handle("GET /health/live", live)
+	mux.Handle("GET /ready", ready)
+	mux.Handle("GET /live", live)
 }
 
 func writeJSON(w http.ResponseWriter, ok bool, v any) {

@@ -82,6 +82,8 @@ func TestBrokerMonitor_survives_a_broker_outage(t *testing.T) {
 		}
 		wantResponse(t, l, "/health/ready", 503, "nobody answers")
 		wantResponse(t, l, "/health/live", 200, "nobody answers")
+		wantResponse(t, l, "/ready", 503, "nobody answers")
+		wantResponse(t, l, "/live", 200, "nobody answers")
 		wantResponse(t, l, "/findings", 200, "nobody answers")
 
 		time.Sleep(maxResultAge)

@@ -345,7 +345,7 @@ func TestShow(t *testing.T) {
 		m.Headers[broker.HeaderReplays], m.Headers[broker.HeaderReplayID] = int64(2), "r-1"
 	})
 	f.want(f.run("show", "orders", "capture-01"), cmdutil.ExitOK,
-		"attempt 5, lap 0", "EOF", `rejected from queue "old", 3 times`, "tenant: acme", "reply to", "caller", "c-9", "2 times, last as r-1", `key "orders.created" queue "orders"`)
+		"attempt 5, holds 0", "EOF", `rejected from queue "old", 3 times`, "tenant: acme", "reply to", "caller", "c-9", "2 times, last as r-1", `key "orders.created" queue "orders"`)
 	for _, ref := range []string{"capture-", "m-capture-01", "#1"} {
 		f.want(f.run("show", "orders", ref), cmdutil.ExitOK, "capture-01")
 	}
@@ -364,7 +364,7 @@ func TestVersion(t *testing.T) {
 
 func TestCompletion(t *testing.T) {
 	f := newFake(t)
-	f.want(f.run("--help"), cmdutil.ExitOK, "completion")
+	f.want(f.run("help", "--all"), cmdutil.ExitOK, "completion")
 	f.want(f.run("completion", "bash"), cmdutil.ExitOK, "complete -o default -F __start_holdfast holdfast")
 }
 

@@ -213,9 +213,9 @@ queues:
   g:
 `))
 	f.want(r, cmdutil.ExitUsage, "--tries cannot be used with --config", ":1: the file has no such setting", ":2: env names a variable that is not set",
-		":4: an entry of queues has no such setting: use batch, batch_wait,", ":5: queues has a mistake in this entry: give either http or exec", "must begin with http",
+		":4: an entry of queues has no such setting: use backoff, batch, batch_wait,", ":5: queues has a mistake in this entry: give either http or exec", "must begin with http",
 		":6: batch_wait must be a duration", ":6: concurrency must be a whole number", ":6: worker must be true or false", "batch needs worker",
-		"ladder: delay 2 is not", "exhausted must be park or hold", "entry: laps must be 1 to 100", "prefetch must be at least concurrency times batch (50)",
+		"backoff: delay 2 is not", "exhausted must be park or hold", "entry: laps must be 1 to 100", "prefetch must be at least concurrency times batch (50)",
 		"request cannot have a brake", ":9: file cannot be read", "worker needs exec", ":10: queues must have the names", ":11: queues has this setting already", ":12: ")
 	f.want(f.run("consume", "--check", "--config", queuesFile(t, "queues: {a: {exec: x, ladder: }}")), cmdutil.ExitUsage, "ladder has no value")
 	f.want(f.run("consume", "--config", queuesFile(t, "")), cmdutil.ExitUsage, "names no queue")

@@ -87,6 +87,8 @@ func TestConsume_is_not_ready_before_a_required_serve_has_answered(t *testing.T)
 	probe("/ready", http.StatusServiceUnavailable, `"reason":"waiting_for_serve"`)
 	probe("/health", http.StatusServiceUnavailable, "waiting_for_serve")
 	probe("/live", http.StatusOK, "")
+	probe("/health/ready", http.StatusServiceUnavailable, `"reason":"waiting_for_serve"`)
+	probe("/health/live", http.StatusOK, "")
 	if out.String() != "" {
 		t.Errorf("the program was told %s", &out)
 	}

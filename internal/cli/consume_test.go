@@ -34,7 +34,7 @@ func TestConsume_exec(t *testing.T) {
 	f := newFake(t)
 	f.send(3)
 	r := f.run("consume", "--queue", "orders", "--exec", "echo broken >&2; exit 65", "--until-idle", "100ms")
-	f.want(r, cmdutil.ExitOK, "received 3: done 0, delayed 0, held 0, parked 3, discarded 0, released 0, in flight 0",
+	f.want(r, cmdutil.ExitOK, "received 3: done 0, delayed 0, held 0, parked 3, discarded 0, given back 0, in flight 0",
 		`msg="holdfast: parked"`, "exit code 65: broken")
 	f.wantDepth("orders.parked", 3)
 	f.send(1)

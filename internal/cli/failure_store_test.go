@@ -130,6 +130,14 @@ func (o *storeFixture) runLine(line string, code int, contains ...string) result
 	return r
 }
 
+// planOfSuggestedReplay runs the dry run that r suggests, and returns the command that plans the same.
+func (o *storeFixture) planOfSuggestedReplay(r result) string {
+	o.t.Helper()
+	line := o.suggestedCommand(r, "replay")
+	o.runLine(line, cmdutil.ExitOK, "this works on the failure store")
+	return strings.NewReplacer("replay", "plan new", "--dry-run", "--why fixed").Replace(line)
+}
+
 // suggestedCommand returns the command with this verb that r has printed.
 func (o *storeFixture) suggestedCommand(r result, verb string) string {
 	o.t.Helper()
@@ -150,7 +158,7 @@ func TestGroups_gives_the_overview(t *testing.T) {
 		o.storeFailures(strings.Fields(strings.Repeat("x ", 10))...)
 		o.storeFailures("bank 3 is down")
 		o.runLine("groups", cmdutil.ExitOK, "BACK  bank", "resolved by anna", "owner payments", "GROWING  x")
-		o.runLine(o.suggestedCommand(r, "plan new"), cmdutil.ExitOK, "replay of 3 messages", "1 newer one is not part of this", "no holdfast serve runs on this store")
+		o.runLine(o.planOfSuggestedReplay(r), cmdutil.ExitOK, "replay of 3 messages", "1 newer one is not part of this", "no holdfast serve runs on this store")
 		o.runLine(o.suggestedCommand(r, "groups show"), cmdutil.ExitOK, "3 (3), 4 (1)", "group changed", "replay planned")
 	})
 }
@@ -161,7 +169,7 @@ func TestGroups_are_joined_parted_and_split(t *testing.T) {
 		r := o.runLine("groups join "+file+" "+bank, cmdutil.ExitOK)
 		o.runLine("groups", cmdutil.ExitOK, "4 messages in 1 group")
 		o.runLine("messages group:"+file, cmdutil.ExitOK, file+" is only a part of group "+bank+", which has 4 matching messages", "messages group:"+bank)
-		o.runLine(o.suggestedCommand(o.runLine("groups group:"+file, cmdutil.ExitOK), "plan new"), cmdutil.ExitOK, "replay of 1 message")
+		o.runLine(o.planOfSuggestedReplay(o.runLine("groups group:"+file, cmdutil.ExitOK)), cmdutil.ExitOK, "replay of 1 message")
 		o.runLine(o.suggestedCommand(r, "groups part"), cmdutil.ExitOK)
 		o.runLine("groups split "+bank+" 7", cmdutil.ExitUsage)
 		o.runLine("groups split "+bank+" body.nothing", cmdutil.ExitUsage, "missing, hidden or unreadable")
@@ -185,7 +193,7 @@ func TestMessages_pages_and_says_which_kind_of_empty(t *testing.T) {
 		r := o.runLine(`messages '"is down"' since:1h --limit 2`, cmdutil.ExitOK, "2 of 3 messages shown", " since:20")
 		o.runLine(o.suggestedCommand(r, "messages"), cmdutil.ExitOK, "c0000001", "1 of 3")
 		o.runLine("messages bank host:b7", cmdutil.ExitOK, "Nothing matches in the store", "Without host:b7, it would be 3 messages")
-		o.runLine("messages state:all", cmdutil.ExitOK, "plan new upto:4 --why")
+		o.runLine("messages state:all", cmdutil.ExitOK, "replay upto:4 --dry-run")
 		o.runLine("messages colour:red", cmdutil.ExitUsage, "no field")
 		o.runLine("plan new ORD-4 --discard --why test", cmdutil.ExitOK)
 		o.runLine("plan start 1", cmdutil.ExitOK, "discarded 1")
@@ -346,5 +354,5 @@ func TestStoreCommands_suggest_no_password(t *testing.T) {
 	o.env.OpenStore = func(ctx context.Context, _ app.StoreConfig) (app.Store, error) {
 		return app.OpenStore(ctx, app.StoreConfig{URL: o.vars["HOLDFAST_STORE"]})
 	}
-	o.runLine("messages --store postgres://u:secret@h/db 3", cmdutil.ExitOK, "plan new 3 upto:4 --why REASON --store URL")
+	o.runLine("messages --store postgres://u:secret@h/db 3", cmdutil.ExitOK, "replay --filter 3 --filter upto:4 --dry-run --store URL")
 }

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +14,7 @@ import (
 var flagAliases = map[string]string{
 	"accept-charge": "allow-side-effects",
 	"health-addr":   "listen",
+	"ladder":        "backoff",
 	"newer-than":    "since",
 	"watch":         "wait",
 }
@@ -26,4 +29,16 @@ func addFlagAliases(cmd *cobra.Command) {
 		return cmp.Or(flagAliases[name], name)
 	}
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName { return pflag.NormalizedName(visible(name)) })
+}
+
+// rejectBothBackoffNames keeps a schedule from being ignored. The other aliases were released with "the last one wins".
+func rejectBothBackoffNames(cmd *cobra.Command, args []string) error {
+	given := func(flag string) bool {
+		return slices.ContainsFunc(args, func(arg string) bool { return arg == flag || strings.HasPrefix(arg, flag+"=") })
+	}
+	const alias = "--ladder"
+	if cmd.Flags().Changed("backoff") && given("--backoff") && given(alias) {
+		return fmt.Errorf("%s is another name for --backoff: give only one", alias)
+	}
+	return nil
 }

@@ -19,7 +19,7 @@ var goFieldName = regexp.MustCompile(`(Config|Policy|Subscription|Options)\.[A-Z
 func TestErrorsNameFlags(t *testing.T) {
 	const consume = "consume --queue orders --exec x "
 	for line, want := range map[string]string{
-		consume + "--ladder 1s,1us":    "entry 2 of --ladder must",
+		consume + "--backoff 1s,1us":   "entry 2 of --backoff must",
 		consume + "--tries 9999":       "--tries must",
 		consume + "--laps 9999":        "--laps must",
 		consume + "--crashes 9999":     "--crashes must",

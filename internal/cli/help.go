@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -22,9 +23,19 @@ const (
 // addHelp gives every command the same kind of page.
 func addHelp(root *cobra.Command, r *cmdutil.Runtime) {
 	prepareHelp(root)
+	help := newHelpCommand(root)
+	all := help.Flags().Bool("all", false, "list all commands")
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
 		width := min(max(cmp.Or(r.TextWidth(), maxHelpWidth), minHelpWidth), maxHelpWidth)
-		helpPage{cmd.OutOrStdout(), width, r.Heading}.write(cmd)
+		page := helpPage{cmd.OutOrStdout(), width, r.Heading}
+		if cmd.HasParent() || *all {
+			page.write(cmd)
+			return
+		}
+		page.writeMain()
+		if err := unknownCommand(root, slices.Concat(root.Flags().Args(), help.Flags().Args()), nil); err != nil {
+			cmdutil.PrintError(cmd.ErrOrStderr(), err)
+		}
 	})
 }
 
@@ -45,7 +56,12 @@ type helpPage struct {
 }
 
 func (p helpPage) write(cmd *cobra.Command) {
-	fmt.Fprintln(p.out, reflow(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short+".")), p.width))
+	opening := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short+"."))
+	details := ""
+	if len(CommonFlags(cmd)) > 0 {
+		opening, details, _ = strings.Cut(opening, "\n\n")
+	}
+	fmt.Fprintln(p.out, reflow(opening, p.width))
 	usage := wrap("  ", cmd.UseLine(), p.width)
 	if cmd.HasAvailableSubCommands() {
 		usage += "\n  " + cmd.CommandPath() + " [command]"
@@ -58,6 +74,9 @@ func (p helpPage) write(cmd *cobra.Command) {
 	p.section("Examples:", cmp.Or(cmd.Example, exampleOf(cmd))) // cobra adds its own commands late
 	for _, group := range groupFlags(cmd) {
 		p.section(group.Name()+":", p.flags(group))
+		if group.Name() == commonFlags {
+			p.section("Details:", reflow(details, p.width))
+		}
 	}
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p.out, "\nFor more, run %s COMMAND --help.\n", cmd.CommandPath())

@@ -40,7 +40,7 @@ var examples = map[string][]string{
 	"setaside drop":    {exampleRowID},
 	"topology":         {"check orders.json billing.json"},
 	"version":          {"", "-o json"},
-	"help":             {"replay"},
+	"help":             {"replay", "--all"},
 	"completion":       {"bash > ~/.local/share/bash-completion/completions/holdfast"},
 }
 

@@ -9,21 +9,50 @@ import (
 )
 
 const (
-	commonFlags = "Flags"
+	commonFlags = "Common flags"
+	plainFlags  = "Flags"
 	selectFlags = "Select"
 	globalFlags = "Global flags"
 )
 
+// commonFlagNames has an entry for each command with many flags. Its help shows them after the first paragraph of its text.
+var commonFlagNames = map[string]string{
+	"doctor":          "queue management watch explain fail-on",
+	"consume":         "queue http exec health-url backoff concurrency declare config",
+	"parked":          "messages group filter since from",
+	"peek":            "limit group filter columns",
+	"show":            "body from",
+	"try":             "http exec group limit",
+	"replay":          "dry-run group filter limit rate wait why",
+	"edit":            "set body set-header dry-run why",
+	"answer":          "body file content-type",
+	"resume":          "limit rate group",
+	"discard":         "dry-run group filter limit why",
+	"export":          "file group filter remove",
+	"serve":           "webhook config store listen check",
+	"plan new":        "why discard set rate limit",
+	"plan show":       "wait messages troubled",
+	"plan start":      "wait keep-trying after-release",
+	"plan edit":       "set remove rename",
+	"relay":           "store listen keep",
+	"publish":         "queue body file header declare",
+	"setaside replay": "dry-run consumer reason all",
+}
+
+// CommonFlags returns the names of the flags that most users of cmd need, or none if it has only a few flags.
+func CommonFlags(cmd *cobra.Command) []string { return strings.Fields(commonFlagNames[pathOf(cmd)]) }
+
 // flagGroups are the headings of the help, with their flags in order. A group with a marker is only for commands that
 // have that flag, because its names mean something else in other commands.
 var flagGroups = []struct{ title, marker, names string }{
-	{commonFlags, "", "queue http exec worker config file dry-run why limit wait rate columns"},
+	{commonFlags, "", ""},
+	{plainFlags, "", "queue http exec worker config file dry-run why limit wait rate columns"},
 	{selectFlags, "", "filter group id since older-than"},
 	{"Change the messages", "rename", "set remove rename convert move edit body set-header remove-header by"},
 	{"Source", "no-store", "from shared no-store allow-side-effects"},
 	{"Destination", "", "to to-queue expiration"},
 	{"Safety checks", "accept-risk", "accept-risk accept-origin malformed refuse-keys no-trial patience in-doubt"},
-	{"Retries", "laps", "ladder timeout tries hold laps crashes exhausted shared sensitive-keys"},
+	{"Retries", "laps", "timeout tries hold laps crashes exhausted shared sensitive-keys"},
 	{"Brake", "brake", "brake brake-min brake-window brake-probe"},
 	{"Throughput and order", "prefetch", "concurrency prefetch batch batch-wait order-by strict-order"},
 	{"Create the queue", "declare", "declare exact queue-type queue-arg transient-queue bind exchange-type transient-exchange"},
@@ -39,6 +68,8 @@ var flagGroups = []struct{ title, marker, names string }{
 // groupOf takes a flag whose help begins with "only" for one that selects.
 func groupOf(cmd *cobra.Command, f *pflag.Flag) string {
 	switch {
+	case slices.Contains(CommonFlags(cmd), f.Name):
+		return commonFlags
 	case f == cmd.Root().PersistentFlags().Lookup(f.Name), f.Name == "help":
 		return globalFlags
 	case strings.HasPrefix(f.Usage, "only "):
@@ -50,7 +81,7 @@ func groupOf(cmd *cobra.Command, f *pflag.Flag) string {
 			return g.title
 		}
 	}
-	return commonFlags
+	return plainFlags
 }
 
 // groupFlags returns a set for each heading. Flags that their group does not name come last in it.
@@ -64,6 +95,9 @@ func groupFlags(cmd *cobra.Command) (sets []*pflag.FlagSet) {
 	}
 	for _, g := range flagGroups {
 		names := strings.Fields(g.names)
+		if g.title == commonFlags {
+			names = CommonFlags(cmd)
+		}
 		slices.Reverse(names)
 		slices.SortStableFunc(members[g.title], func(a, b *pflag.Flag) int { return slices.Index(names, b.Name) - slices.Index(names, a.Name) })
 		set := pflag.NewFlagSet(g.title, pflag.ContinueOnError)

@@ -77,9 +77,29 @@ func TestHelp_examples_are_valid_command_lines(t *testing.T) {
 
 func TestHelp_begins_with_the_common_flags(t *testing.T) {
 	help := newFake(t).run("replay", "--help").out
-	if !regexp.MustCompile(`(?s)Examples:.*\nFlags:\n +--dry-run.*\nSelect:\n +--filter.*\nOther libraries:.*\nGlobal flags:\n  -o, --output`).MatchString(help) {
+	if !regexp.MustCompile(`(?s)Examples:.*\nCommon flags:\n +--dry-run.*\nDetails:\n.*starts afresh.*\nSelect:\n +--id.*\nOther libraries:.*\nGlobal flags:\n  -o, --output`).MatchString(help) {
 		t.Error(help)
 	}
+}
+
+func TestHelp_with_many_flags_opens_briefly_and_picks_a_few(t *testing.T) {
+	const manyFlags, mostCommon, mostOpening = 18, 8, 320 // five flags are global
+	f := newFake(t)
+	listedFlag := regexp.MustCompile(`(?m)^  (    |-., )--`)
+	walkCommands(NewRoot(Env{}), func(cmd *cobra.Command) {
+		help := f.run(strings.Fields("help " + pathOf(cmd))...).out
+		if !cmd.IsAvailableCommand() || len(listedFlag.FindAllString(help, -1)) < manyFlags {
+			return
+		}
+		if opening, _, _ := strings.Cut(help, "\nUsage:"); len(opening) > mostOpening {
+			t.Errorf("%s opens with %d characters", cmd.CommandPath(), len(opening))
+		}
+		_, common, _ := strings.Cut(help, "\nCommon flags:\n")
+		common, _, _ = strings.Cut(common, "\n\n")
+		if n := len(listedFlag.FindAllString(common, -1)); n == 0 || n > mostCommon || n != len(CommonFlags(cmd)) {
+			t.Errorf("%s shows %d common flags for %q", cmd.CommandPath(), n, CommonFlags(cmd))
+		}
+	})
 }
 
 func TestFlags_work_by_their_short_and_their_old_names(t *testing.T) {

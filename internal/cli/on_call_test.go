@@ -42,3 +42,10 @@ func TestOnCall_check_names_the_team_of_each_queue(t *testing.T) {
 	f.want(f.run("serve", "--check"), cmdutil.ExitOK,
 		`ORDERS/billing on the broker "default" belongs to team shop`, `MAIL/send on the broker "default" belongs to no team`, "team mail owns none")
 }
+
+func TestOnCall_a_suggested_replay_takes_no_search_word_for_a_queue(t *testing.T) {
+	inBothForms(t, func(_ *testing.T, o *storeFixture) {
+		o.storeUsualFailures()
+		o.runLine(o.suggestedCommand(o.runLine("messages bank", cmdutil.ExitOK), "replay"), cmdutil.ExitOK, "3 stored messages")
+	})
+}

@@ -57,7 +57,7 @@ func TestRemote_a_role_for_some_queues_gets_no_false_all_clear(t *testing.T) {
 	o.vars["HOLDFAST_ACTOR"] = "otto"
 	r := o.runLine("groups", cmdutil.ExitOK, "4 messages in 2 groups", "only your queues")
 	o.wantUnsaid(r, "accounted for", "salary", "do not add up")
-	o.runLine(o.suggestedCommand(r, "plan new"), cmdutil.ExitOK, "replay of 3 messages")
+	o.runLine(o.planOfSuggestedReplay(r), cmdutil.ExitOK, "replay of 3 messages")
 	o.runLine("messages", cmdutil.ExitOK, "4 of 4")
 	o.runLine("show 2", cmdutil.ExitOK, "ORD-1")
 	o.runLine("show 1", cmdutil.ExitIncomplete)

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -48,14 +47,13 @@ func NewRoot(env Env) *cobra.Command {
 		SilenceUsage:               true,
 		SilenceErrors:              true,
 		SuggestionsMinimumDistance: 2,
-		Args:                       rejectUnknownCommand,
 	}
 	flags := cmd.PersistentFlags()
 	flags.StringVar(&r.BrokerURL, "broker", "", "broker `URL` ("+app.URLForms()+"); default $HOLDFAST_BROKER, else $AMQP_URL. Prefer the variable: other users can see flags")
 	flags.StringVar(&r.Namespace, "namespace", app.DefaultNamespace, "prefix of the names that consumers share")
 	flags.StringVarP(&r.Output, "output", "o", cmdutil.OutputText, "`FORMAT`: text, json with one object per line, or csv for a list")
 	flags.BoolVarP(&r.Yes, "yes", "y", false, "answer yes to every question")
-	cmd.SetFlagErrorFunc(redactFlagError)
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return explainFlagError(cmd, env.Args, err) })
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
 		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
@@ -64,9 +62,11 @@ func NewRoot(env Env) *cobra.Command {
 		if err := rejectMisreadWords(cmd, env.Args); err != nil { // the next check would quote it
 			return err
 		}
-		return errors.Join(checkOutputFlag(cmd, r.Output), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, r))
+		return errors.Join(checkOutputFlag(cmd, r.Output), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args),
+			rejectBothBackoffNames(cmd, env.Args), r.ReadURLFiles(), useHeaderFlags(cmd, r))
 	}
 	addCommands(cmd, r)
+	rejectUnknownCommands(cmd, env.Args)
 	addHeaderFlags(cmd)
 	if asksForCompletion(env.Args) { // cobra keeps a tree with completions in a global map for ever
 		addCompletion(r, cmd)
@@ -103,17 +103,4 @@ func addCommands(root *cobra.Command, r *cmdutil.Runtime) {
 	group("other", "Other commands:", takeovercmd.NewTakeover(r), newVersion(r))
 	root.SetHelpCommandGroupID("other")
 	root.SetCompletionCommandGroupID("other")
-}
-
-// rejectUnknownCommand suggests similar commands. Unlike cobra, it does not quote the argument,
-// which may be a URL with a password.
-func rejectUnknownCommand(root *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	text := "there is no such command: see holdfast --help"
-	if similar := root.SuggestionsFor(args[0]); len(similar) > 0 && args[0] != "" {
-		text += "\ndid you mean holdfast " + strings.Join(similar, " or holdfast ") + "?"
-	}
-	return errors.New(text)
 }

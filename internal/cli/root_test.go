@@ -8,28 +8,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
-func TestHelp_begins_with_the_commands_for_a_newcomer(t *testing.T) {
-	help := regexp.MustCompile(`\n {4,}`).ReplaceAllString(newFake(t).run("--help").out, " ") // joins wrapped lines
-	first := regexp.MustCompile(`\[command\]\n\nStart here:\n  demo .*\n  console .*\n  doctor .*\n  consume .*\n  parked .*\n\n`)
-	if !first.MatchString(help) || strings.Contains(help, "Additional Commands") {
-		t.Error(help)
+func TestHelp_fits_one_screen(t *testing.T) {
+	f := newFake(t)
+	for _, args := range [][]string{{}, {"help"}, {"--help"}} {
+		help := f.run(args...).out
+		listed := strings.Join(regexp.MustCompile(`(?m)^  [a-z]+`).FindAllString(help, -1), "")
+		if listed != "  demo  console  doctor  consume  serve  queue  parked  show  replay  discard" {
+			t.Errorf("%q lists%s", args, listed)
+		}
+		if strings.Count(help, "\n") > 23 || regexp.MustCompile(`.{81}`).MatchString(help) {
+			t.Errorf("%q does not fit:\n%s", args, help)
+		}
 	}
 }
 
-func TestUnknownCommand_suggests_similar_ones(t *testing.T) {
+func TestHelp_for_all_and_completion_have_every_command(t *testing.T) {
 	f := newFake(t)
-	for typed, want := range map[string]string{
-		"failures":          "holdfast parked or holdfast groups?\n",
-		"redrive":           "holdfast replay?\n",
-		"purge":             "holdfast discard?\n",
-		"plans":             "holdfast plan?\n",
-		"":                  "",
-		"amqp://u:secret@h": "",
-	} {
-		r := f.run(typed)
-		f.want(r, cmdutil.ExitUsage, "there is no such command")
-		if _, got, _ := strings.Cut(r.errOut, "did you mean "); got != want {
-			t.Errorf("%q: suggests %q, want %q", typed, got, want)
-		}
+	help := f.run("help", "--all")
+	completed := f.run("__complete", "")
+	topics := f.run("__complete", "help", "")
+	for _, cmd := range NewRoot(Env{}).Commands() {
+		f.want(help, cmdutil.ExitOK, "\n  "+cmd.Name()+" ")
+		f.want(completed, cmdutil.ExitOK, cmd.Name()+"\t")
+		f.want(topics, cmdutil.ExitOK, cmd.Name()+"\t")
 	}
 }

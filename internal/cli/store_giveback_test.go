@@ -103,9 +103,9 @@ func TestGiveBack_does_not_advise_another_run_for_secret_messages(t *testing.T) 
 	o.runLine("store give-back", cmdutil.ExitIncomplete, "again for those that do not match sensitive_keys")
 	o.runLine("plan cancel 2", cmdutil.ExitOK)
 	for _, returned := range []string{"returned 3 messages", "returned 0 messages"} {
-		if r := o.runLine("store give-back", cmdutil.ExitIncomplete, returned, "--discard"); strings.Contains(r.errOut, "command again") {
+		if r := o.runLine("store give-back", cmdutil.ExitIncomplete, returned, "holdfast discard --filter"); strings.Contains(r.errOut, "command again") {
 			t.Error(r.errOut)
 		}
 	}
-	o.runLine("plan new place:invites.dlq --discard --why tokens", cmdutil.ExitOK, "1 message")
+	o.runLine("discard --filter place:invites.dlq --why tokens --yes", cmdutil.ExitOK, "1 message")
 }

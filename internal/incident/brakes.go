@@ -46,7 +46,7 @@ func (b Brakes) Add(in Source, sign BrakeSign, now time.Time) {
 	}
 }
 
-// Observe reports whether the brake has stopped a queue, and for which group.
+// Observe reports whether the brake has paused a queue, and for which group.
 func (b Brakes) Observe(q Queue, now time.Time) (group string, braked bool) {
 	s := b[q.key()]
 	if s == nil || s.expired(now) || q.Ready <= 0 {

@@ -101,7 +101,7 @@ func (in Incident) StopsWork() bool {
 	return in.OfConsumer() && in.Kind != FallingBehind || in.Kind == BrokerLost
 }
 
-var labels = map[string]string{Stalled: "no consumer", Approval: "needs approval", WebhookFailing: "webhook fails"}
+var labels = map[string]string{Braked: "paused", Stalled: "no consumer", Approval: "needs approval", WebhookFailing: "webhook fails"}
 
 // Label names a kind for people.
 func Label(kind string) string { return cmp.Or(labels[kind], strings.ReplaceAll(kind, "_", " ")) }
@@ -135,9 +135,9 @@ func (in Incident) Summary() string {
 		return fmt.Sprintf("The failure is %s, with %s", in.Kind, messages)
 	case Braked:
 		if in.Count == 0 { // its broker may not count them
-			return "The brake has stopped the consumer"
+			return "The brake has paused the consumer"
 		}
-		return "The brake has stopped the consumer, with " + messages + " in the queue"
+		return "The brake has paused the consumer, with " + messages + " in the queue"
 	case Stalled:
 		return cmp.Or(in.Text, "Nobody consumes the queue, which has "+messages) // an older serve stores no text
 	case Held:

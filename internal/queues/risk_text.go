@@ -25,7 +25,7 @@ var wordings = map[Code]struct{ what, wayOn string }{
 	FailingAgain:  {"{n} of {total} copies have failed again in {queue}", "fix the cause, then run it again for the rest"},
 	NewFailures:   {"about {n} new failures have arrived while {total} copies went to {queue}. They are not known to be these copies, so this goes on", ""},
 	UnknownLimits: {"cannot tell whether the broker deletes messages of {queue}: {detail}", ""},
-	NoConsumer:    {"nobody consumes {queue} now, unless a worker polls it. If its service is down, braked or waits for a dependency, {detail}", ""},
+	NoConsumer:    {"nobody consumes {queue} now, unless a worker polls it. If its service is down or paused, {detail}", ""},
 	Detour: {"on this broker, only a consumer or sidecar of Holdfast gets copies for {queue}. " +
 		"If its service uses another client, do not replay to that queue: the copies would stay unread, and may expire", ""},
 	OtherReaders: {"queue {queue}: {detail}", ""},

@@ -49,6 +49,9 @@ export interface QueueOptions<F extends Format = Format> {
   concurrency?: number;
   orderBy?: string;
   strictOrder?: boolean;
+  /** The delays between attempts, one for each retry. */
+  backoff?: readonly string[] | undefined;
+  /** Another name for `backoff`. */
   ladder?: readonly string[];
   timeout?: string;
   rate?: number;
@@ -205,11 +208,11 @@ declare class DelayingVerdict extends Verdict {
 
 /** Spends an attempt, as any other error does. */
 export class Retry extends DelayingVerdict {}
-/** A rate limit, an overload, or one tenant's dependency. The message gets a later turn at no attempt. */
+/** A rate limit, an overload, or one tenant's dependency. The message runs again later, and spends no attempt. */
 export class Busy extends DelayingVerdict {}
 /** A dependency of all messages is down. They wait, and spend no attempts. */
 export class Outage extends Verdict {}
-/** The message waits for ten minutes by default, and spends a lap. */
+/** The message waits for ten minutes by default. After too many holds it is parked. */
 export class Hold extends Verdict {}
 /** No retry can help. The message waits for a person. */
 export class Park extends Verdict {}

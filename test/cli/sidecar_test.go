@@ -73,7 +73,7 @@ func TestSidecar_http(t *testing.T) {
 			order("override", `{"status":200,"verdict":"park"}`),
 			order("drop", `{"status":200,"verdict":"discard"}`))
 		r := s.holdfast("consume", "--queue", queue, "--http", server.URL, "--ladder", "100ms,1s", "--hold", "1h", "--until-idle", "3s")
-		s.want(r, 0, "done 2,", "held 1, parked 3, discarded 1, released 0, in flight 0")
+		s.want(r, 0, "done 2,", "held 1, parked 3, discarded 1, given back 0, in flight 0")
 
 		r = s.holdfast("parked", queue)
 		s.want(r, 0, "exhausted", "malformed", "verdict", "HTTP 422 Unprocessable Entity: answered 422", "answered 500")

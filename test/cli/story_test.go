@@ -32,7 +32,7 @@ func TestStory(t *testing.T) {
 		}
 		s.publish("shop", "orders.created", all...)
 
-		s.want(s.consume(), 0, "done 6, delayed 12, held 3, parked 6, discarded 0, released 0, in flight 0")
+		s.want(s.consume(), 0, "done 6, delayed 12, held 3, parked 6, discarded 0, given back 0, in flight 0")
 		s.wantDepth(parked, 6)
 		s.wantDepth(queue+".hold", 3)
 		s.checkBrowsing()
@@ -59,7 +59,7 @@ func (s *fixture) checkBrowsing() {
 	if again := s.holdfast("peek", queue, "--limit", "2"); ids(again) != ids(first) {
 		s.t.Errorf("a look changed the order:\n%s\n%s", &first.out, &again.out)
 	}
-	s.want(s.holdfast("show", queue, "bad-2"), 0, "verdict", "no such customer", "tenant: acme", "attempt 1, lap 0, crashes 0")
+	s.want(s.holdfast("show", queue, "bad-2"), 0, "verdict", "no such customer", "tenant: acme", "attempt 1, holds 0, crashes 0")
 	if r := s.holdfast("show", queue, "bad-2", "--body"); r.out.String() != `{"kind":"bad"}` {
 		s.t.Errorf("body %q", &r.out)
 	}
@@ -86,7 +86,7 @@ func (s *fixture) checkReplay() {
 	s.wantDepth(queue, 3)
 	// Nothing was mended: they come back, with a history that begins anew.
 	s.want(s.consume(), 0, "parked 3")
-	s.want(s.holdfast("show", queue, "never-1"), 0, "exhausted", "attempt 3, lap 0", "1 time, last as ")
+	s.want(s.holdfast("show", queue, "never-1"), 0, "exhausted", "attempt 3, holds 0", "1 time, last as ")
 	s.want(s.holdfast("replay", queue, "--error", "BOOM", "--refuse-keys", "orders.*"), 1,
 		"refused #4", `key matches "orders.*"`, "replayed 0, kept 6 (refused 3, not matching 3)")
 }

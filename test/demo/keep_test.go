@@ -40,7 +40,7 @@ func TestKeepLeavesABrokerForTheOtherCommands(t *testing.T) {
 	dir := t.TempDir()
 	s := start(t, "--keep", "--dir", dir, "--orders", "200")
 	discard := []string{holdfast + " plan new unexpected --discard --why 'cut off'", holdfast + " plan start 4 --wait"}
-	runInShell(t, append(s.commands(" plan start 3"), discard...), "no exchange rate for SEK", "replay stopped", "replay finished")
+	runInShell(t, append(s.commands(" --malformed --why"), discard...), "no exchange rate for SEK", "replay stopped", "replay finished")
 	s.await("replayed, and charged")
 	page, err := http.Get(regexp.MustCompile(`Open the console: (\S+)`).FindStringSubmatch(strings.Join(s.said, "\n"))[1] + "plans/1")
 	if err != nil || page.Body.Close() != nil || page.StatusCode != http.StatusOK {

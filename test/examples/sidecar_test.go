@@ -42,7 +42,7 @@ func TestSidecar_with_a_command(t *testing.T) {
 	testenv.Need(t, "rabbitmq4")
 	command, _, _ := readmeCommands(t)
 	runReadmeBlock(t, command).wantExit(t, 0,
-		"received 7: done 4, delayed 1, held 0, parked 2, discarded 0, released 0, in flight 0",
+		"received 7: done 4, delayed 1, held 0, parked 2, discarded 0, given back 0, in flight 0",
 		"2 messages, 2 groups", "orders.shell.parked", ", verdict, ", ", malformed, ",
 		"order 3: the card was declined", "no order: it has no id or no amount")
 }
@@ -52,7 +52,7 @@ func TestSidecar_with_an_HTTP_endpoint(t *testing.T) {
 	_, server, http := readmeCommands(t)
 	port := startServer(t, strings.TrimSpace(server))
 	runReadmeBlock(t, http, "PORT="+port).wantExit(t, 0,
-		"received 7: done 3, delayed 1, held 0, parked 2, discarded 1, released 0, in flight 0",
+		"received 7: done 3, delayed 1, held 0, parked 2, discarded 1, given back 0, in flight 0",
 		"2 messages, 2 groups", "orders.python.parked", ", verdict, ", ", malformed, ",
 		"order 3: the card was declined", "HTTP 422 Unprocessable Entity: no order")
 }

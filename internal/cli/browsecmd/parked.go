@@ -79,9 +79,8 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l.errorLines = map[string]string{}
 	l.held = map[string]*heldMessages{}
 	cmd := &cobra.Command{
-		Use:        "parked [Q…]",
-		SuggestFor: []string{"failures", "failed", "list"},
-		Short:      "Show which messages failed and why, in all queues or in some",
+		Use:   "parked [Q…]",
+		Short: "Show which messages failed and why, in all queues or in some",
 		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
 			"failed for the same reason, across all queues.\n\n" + browsingHelp + "\n\n" +
 			"Without a name it finds the queues itself, except on RocketMQ. On RabbitMQ it asks the management API.",

@@ -61,9 +61,8 @@ type trySample struct {
 func NewTry(r *cmdutil.Runtime) *cobra.Command {
 	s := &trySample{Runtime: r, location: queuesession.Location{ReadsAll: true}}
 	cmd := &cobra.Command{
-		Use:        "try [Q] [FILTER] (--http URL | --exec CMD)",
-		SuggestFor: []string{"test", "reproduce"},
-		Short:      "Send failed messages to your local service, and see whether a fix works",
+		Use:   "try [Q] [FILTER] (--http URL | --exec CMD)",
+		Short: "Send failed messages to your local service, and see whether a fix works",
 		Example: "  holdfast try group:5b0c --http http://localhost:8080/orders\n  holdfast try orders --exec 'python3 worker.py' --worker --limit 100\n" +
 			"  holdfast try --file orders.jsonl --exec ./handle-order",
 		RunE: func(cmd *cobra.Command, queues []string) error { return s.readQueues(cmd.Context(), queues) },

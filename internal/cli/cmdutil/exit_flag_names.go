@@ -34,7 +34,7 @@ var fieldWords = strings.NewReplacer(
 
 // fieldFlags has the flags whose names do not follow from their fields.
 var fieldFlags = map[string]string{
-	"Config.URL": "broker", "Subscription.Rungs": "ladder", "reaper: Interval": "scan",
+	"Config.URL": "broker", "Ladder": "backoff", "Subscription.Rungs": "backoff", "reaper: Interval": "scan",
 	"brake: Share": "brake", "brake: Min": "brake-min", "brake: Window": "brake-window", "brake: Probe": "brake-probe",
 }
 
@@ -83,7 +83,7 @@ func nameField(cmd *cobra.Command, match string) string {
 	if after == "" && !strings.HasSuffix(owner, ".") {
 		return match // only a capitalised word
 	}
-	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))))
+	name := settingName(cmd, cmp.Or(fieldFlags[owner+field], fieldFlags[field], strings.ToLower(wordStart.ReplaceAllString(field, "$1-$2"))))
 	if i, err := strconv.Atoi(index); err == nil {
 		name = fmt.Sprintf("entry %d of %s", i+1, name)
 	}

@@ -46,7 +46,7 @@ func AddTimeout(cmd *cobra.Command, timeout *time.Duration) {
 	cmd.Flags().DurationVar(timeout, "timeout", app.DefaultTimeout, "how long one poll may take; a broker with many queues needs more")
 }
 
-// ParseBackoff parses the backoff schedule of --ladder. An empty text is the default for events or
+// ParseBackoff parses the backoff schedule of --backoff. An empty text is the default for events or
 // requests.
 func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 	switch strings.TrimSpace(text) {
@@ -62,14 +62,14 @@ func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 	for i, rung := range strings.Split(text, ",") {
 		d, err := timetext.Duration(strings.TrimSpace(rung))
 		if err != nil {
-			return nil, Usagef("--ladder: delay %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
+			return nil, Usagef("--backoff: delay %d is not a duration: write it as 1s,10s,30s,90s, or none", i+1)
 		}
 		ladder = append(ladder, d)
 	}
 	return ladder, nil
 }
 
-// FormatBackoff writes a backoff schedule for --ladder, in seconds: 90s is easier to read than 1m30s.
+// FormatBackoff writes a backoff schedule for --backoff, in seconds: 90s is easier to read than 1m30s.
 func FormatBackoff(p holdfast.Policy) string {
 	rungs := make([]string, len(p.Ladder))
 	for i, d := range p.Ladder {

@@ -107,6 +107,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		q.flags.VisitAll(func(flag *pflag.Flag) {
 			fields[settingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
 		})
+		q.addBackoffAlias(fields)
 		if c.program != nil {
 			refuseByName(v, fields)
 		}
@@ -119,6 +120,20 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		}
 		c.queues = append(c.queues, q)
 	})
+}
+
+// addBackoffAlias lets the setting have either of its two names.
+func (q *queueFlags) addBackoffAlias(fields settings.Fields) {
+	const alias = "ladder"
+	read := fields["backoff"]
+	fields["backoff"] = func(v settings.Value) {
+		if q.flags.Changed("backoff") {
+			v.Fail("is set twice, because %s is another name for backoff: give only one", alias)
+			return
+		}
+		read(v)
+	}
+	fields[alias] = fields["backoff"]
 }
 
 // refuseByName adds a field that fails for each unknown setting. A program's settings have no line to point to.
@@ -140,9 +155,9 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 		q.http = v.Secret()
 	case flag.Name == "health-url":
 		q.healthURL = v.Secret()
-	case flag.Name == "ladder" && v.Empty(): // with its delays commented out, it would park at the first failure
+	case flag.Name == "backoff" && v.Empty(): // with its delays commented out, it would park at the first failure
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
-	case flag.Name == "ladder":
+	case flag.Name == "backoff":
 		q.backoff = cmp.Or(strings.Join(textsOf(v), ","), "none")
 	case flag.Name == "sensitive-keys":
 		q.sensitiveKeys = app.ReadSensitiveKeys(v)

@@ -70,7 +70,7 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 	flags.BoolVar(&f.checkOnly, "check", false, "check the settings, look for the queues and ask serve, then exit; takes no message and runs no command")
 	flags.BoolVar(&f.shared, "shared", false, "park into the queue that all consumers share, <namespace>.parked")
 	flags.DurationVar(&f.grace, "grace", 20*time.Second, "how long running calls may take after a signal to stop")
-	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /ready, /live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
+	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /health/ready, /health/live, /books and /metrics on this `ADDRESS`, such as 127.0.0.1:9000")
 	flags.StringVar(&f.release, "release", "", "which `RELEASE` of the service this is, recorded with each failure; default $HOLDFAST_RELEASE")
 	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without any work")
 	flags.BoolVar(&f.stdio, "stdio", false, "exchange settings, messages and verdicts with the parent process, as the packages for Python and Node do (docs/consume/workers.md)")
@@ -216,7 +216,7 @@ func newTracer(m *daemon.Metrics, exporters otlp.Exporters) holdfast.Tracer {
 	return sidecar.Tracer{Spans: m, Fields: m.TraceFields}
 }
 
-var errBraked = errors.New("the brake is on, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
+var errBraked = errors.New("the brake has paused the consumer, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
 	"fix the cause, then run the same command again")
 
 // graceOrNone translates --grace 0 to -1, the library's value for no grace period.
@@ -340,7 +340,7 @@ func printCounters(r *cmdutil.Runtime, c consumers) (err error) {
 		if c.fromFile {
 			b.Queue = render.Printable(b.Queue) + ": "
 		}
-		_, printErr := fmt.Fprintf(r.Stdout, "%sreceived %d: done %d, delayed %d, held %d, parked %d, discarded %d, released %d, in flight %d\n",
+		_, printErr := fmt.Fprintf(r.Stdout, "%sreceived %d: done %d, delayed %d, held %d, parked %d, discarded %d, given back %d, in flight %d\n",
 			b.Queue, b.Received, b.Done, b.Delayed, b.Held, b.Parked, b.Discarded, b.Released, b.InFlight)
 		err = cmp.Or(err, printErr)
 	}

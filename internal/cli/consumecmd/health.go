@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
@@ -86,8 +87,7 @@ func healthHandler(c consumers) http.Handler {
 	for _, one := range c.list {
 		checkers = append(checkers, one)
 	}
-	mux.Handle("GET /ready", health.Readiness(checkers...))
-	mux.Handle("GET /live", health.Liveness(checkers...))
+	app.HandleProbes(mux, health.Readiness(checkers...), health.Liveness(checkers...))
 	mux.HandleFunc("GET /books", func(w http.ResponseWriter, _ *http.Request) {
 		daemon.WriteJSON(w, http.StatusOK, objectOrList(c, c.counters()))
 	})

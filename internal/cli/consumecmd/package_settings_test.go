@@ -40,7 +40,7 @@ func (s typedSettings) fields(t *testing.T, declaration string) map[string]strin
 
 func TestThePackagesHaveATypeForEachFlag(t *testing.T) {
 	notForPrograms := strings.Fields("queue config stdio http exec worker pass-env")
-	notOfConsume := strings.Fields("broker namespace output yes health-addr logger body decoder type") // of all commands, or of the package
+	notOfConsume := strings.Fields("broker namespace output yes health-addr ladder logger body decoder type") // of all commands, or of the package
 	for _, s := range []typedSettings{
 		{"python/holdfast_mq/_settings.py", "class AppSettings", "class QueueSettings", "\n\n\n", map[string]string{
 			"bool": "^bool", "int": "^int", "float64": "^float", "duration": "^Duration", "string": "^(str|Literal)", "list": "^(Texts|list|Sequence)",
@@ -55,7 +55,7 @@ func TestThePackagesHaveATypeForEachFlag(t *testing.T) {
 				return
 			}
 			kind := flag.Value.Type()
-			if _, isList := flag.Value.(pflag.SliceValue); isList || flag.Name == "ladder" {
+			if _, isList := flag.Value.(pflag.SliceValue); isList || flag.Name == "backoff" {
 				kind = "list"
 			}
 			fields := ofQueue[newQueueFlags("").flags.Lookup(flag.Name) != nil]

@@ -108,22 +108,22 @@ func newQueueFlags(name string) *queueFlags {
 
 func (q *queueFlags) addPolicy() {
 	flags, p, usual := q.flags, &q.policy, holdfast.EventPolicy()
-	flags.StringVar(&q.backoff, "ladder", "", "backoff schedule: the delays between attempts; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
+	flags.StringVar(&q.backoff, "backoff", "", "the `DELAYS` between attempts, one for each retry; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
 		", or with --request "+cmdutil.FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt")
 	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits; if you set it, a 429 or 503 without Retry-After is held too")
 	flags.IntVar(&p.Laps, "laps", usual.Laps, "how many holds a message may go through before it is parked")
 	flags.IntVar(&p.Crashes, "crashes", usual.Crashes, "how many crashes a message may cause before it is parked without running again")
 	flags.IntVar(&p.Tries, "tries", 1, "how many calls one attempt makes, a fraction of a second apart")
 	flags.DurationVar(&p.Timeout, "timeout", defaultTimeout, "how long one call may take")
-	flags.StringVar(&q.exhausted, "exhausted", "park", "what to do with a message after its last attempt: park or hold; without this flag, --ladder and the brake's flags, it is held while the service fails for others too")
+	flags.StringVar(&q.exhausted, "exhausted", "park", "what to do with a message after its last attempt: park or hold; without this flag, --backoff and the brake's flags, it is held while the service fails for others too")
 }
 
 func (q *queueFlags) addBrake() {
 	flags, b := q.flags, &q.brake
-	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: stop taking messages before more than this `SHARE` of them is parked; 0 turns it off")
-	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail before it stops")
+	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: pause the consumer before more than this `SHARE` of them is parked; 0 turns it off")
+	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail before it pauses the consumer")
 	flags.DurationVar(&b.Window, "brake-window", defaultBrake.Window, "the brake: the period over which it counts failures")
-	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the brake releases; 0 is never")
+	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the pause ends; 0 is never")
 }
 
 // validateAndFill fills in the policy, and returns all mistakes. They quote no text, which may be from a file.

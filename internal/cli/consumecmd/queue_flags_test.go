@@ -51,7 +51,7 @@ func TestWithheldVariablesAreNamed(t *testing.T) {
 func TestOnlyChosenSettingsGiveTheLibraryASchedule(t *testing.T) {
 	for flags, chosen := range map[string]bool{
 		"": false, "--timeout 5s --hold 1m": false,
-		"--ladder 1s,10s,30s,90s": true, "--ladder none": true, "--exhausted park": true, "--brake 0": true, "--brake-min 20": true,
+		"--backoff 1s,10s,30s,90s": true, "--backoff none": true, "--exhausted park": true, "--brake 0": true, "--brake-min 20": true,
 	} {
 		q := newQueueFlags("orders")
 		if err := errors.Join(q.flags.Parse(strings.Fields("--exec x "+flags)), q.validateAndFill()); err != nil {

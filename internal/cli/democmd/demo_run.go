@@ -123,8 +123,7 @@ func replaySuggestions(in demo.ExampleIDs) string {
 		return ""
 	}
 	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + formatCommands(
-		programName()+" plan new group:"+in.ReplayableGroup+" --malformed --why 'the decoder is fixed'", "",
-		fmt.Sprint(programName(), " plan start ", in.NextPlan, " --wait"), "")
+		programName()+" replay group:"+in.ReplayableGroup+" --malformed --why 'the decoder is fixed' --wait", "")
 }
 
 // formatCommands aligns pairs of a command and its comment.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-mq/holdfast/internal/cli"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
@@ -51,7 +52,7 @@ func reference() (string, error) {
 	return pageURL.ReplaceAllString(strings.TrimSpace(out.String()), "[$1](../$1)") + "\n", err
 }
 
-// commandIndex returns a table row for each heading of holdfast --help.
+// commandIndex returns a table row for each heading of holdfast help --all.
 func commandIndex(root *cobra.Command) (rows string) {
 	for _, group := range root.Groups() {
 		var links []string
@@ -114,8 +115,11 @@ func describeFlags(cmd *cobra.Command, shared *pflag.FlagSet) (text string) {
 			inherited = append(inherited, "`--"+f.Name+"`")
 		}
 	})
+	if names := cli.CommonFlags(cmd); len(names) > 0 {
+		text = "Common flags: `--" + strings.Join(names, "`, `--") + "`.\n\n"
+	}
 	if own.HasFlags() {
-		text = flagTable(own) + "\n"
+		text += flagTable(own) + "\n"
 	}
 	if len(common) > 0 {
 		text += "[Shared flags](#shared-flags): " + strings.Join(common, ", ") + ".\n\n"

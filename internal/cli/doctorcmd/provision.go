@@ -24,9 +24,8 @@ type provisionFlags struct {
 func NewProvision(r *cmdutil.Runtime) *cobra.Command {
 	var f provisionFlags
 	cmd := &cobra.Command{
-		Use:        "provision [Q…]",
-		SuggestFor: []string{"terraform", "policy"},
-		Short:      "Print the resources and the least permissions that queues need; this changes nothing",
+		Use:   "provision [Q…]",
+		Short: "Print the resources and the least permissions that queues need; this changes nothing",
 		Long: "Provision prints the resources that Holdfast needs beside your queues, and the least permissions of\n" +
 			"each role: Terraform for SQS and Pub/Sub, commands for Kafka. With these, Holdfast creates nothing.\n\n" +
 			"A consumer handles messages. An operator browses and replays them. A store is holdfast serve.",

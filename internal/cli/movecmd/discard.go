@@ -26,9 +26,8 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 		return queuesession.MoveRequest{Queues: queues, Selector: pick, PlanArgs: []string{"--discard"}, Action: action}
 	}
 	cmd := &cobra.Command{
-		Use:        "discard Q…",
-		SuggestFor: []string{"purge", "delete"},
-		Short:      "Remove parked messages; 'export --remove' keeps a copy",
+		Use:   "discard Q…",
+		Short: "Remove parked messages; 'export --remove' keeps a copy",
 		Long: "Remove parked messages. On a broker they are gone for good, so use 'export --remove' to keep a copy.\n" +
 			"In a failure store, 'plan undo' brings them back.",
 		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",

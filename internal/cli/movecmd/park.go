@@ -42,9 +42,8 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 	var acceptRisks []string
 	p := &parkRun{Runtime: r}
 	cmd := &cobra.Command{
-		Use:        "park Q [ID…]",
-		SuggestFor: []string{"skip", "unblock"},
-		Short:      "Find the message that another library's consumer cannot get past, and park it",
+		Use:   "park Q [ID…]",
+		Short: "Find the message that another library's consumer cannot get past, and park it",
 		Long: "Park finds the message that blocks a consumer of another library, or that it gets again and again. It shows the\n" +
 			"suspect, stores a copy, and then lets the consumer pass it. If the consumers must stop for that, it says so and waits.\n\n" +
 			"Give ids to choose other messages than it would. It works on RabbitMQ, Kafka and JetStream.",

@@ -52,11 +52,11 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	var f replayFlags
 	f.location.InfersGroup = true
 	cmd := &cobra.Command{
-		Use:        "replay Q…",
-		SuggestFor: []string{"redrive", "requeue", "retry"},
-		Short:      "Copy parked messages back to their queue, and remove each one once its copy is safe",
+		Use:   "replay Q…",
+		Short: "Copy parked messages back to their queue, and remove each one once its copy is safe",
 		Long: "Replay copies parked messages back to their queue. It removes each one only after the broker has\n" +
-			"confirmed its copy and routed it. You can stop it at any point, even with kill -9: each message\n" +
+			"confirmed its copy and routed it.\n\n" +
+			"You can stop it at any point, even with kill -9: each message\n" +
 			"is in its old queue, in its new queue, or in both, and then the copy carries the replay's id. Run\n" +
 			"it again to continue.\n\n" +
 			"A replayed message starts afresh: the copy has none of the failure's counts.",

@@ -16,73 +16,87 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+type resumeFlags struct {
+	place       queuesession.Location
+	pick        queuesession.Selector
+	rate        float64
+	acceptRisks []string
+}
+
 // NewResume returns the command holdfast resume.
 func NewResume(r *cmdutil.Runtime) *cobra.Command {
-	var place queuesession.Location
-	var pick queuesession.Selector
-	var rate float64
-	var acceptRisks []string
+	var f resumeFlags
 	cmd := &cobra.Command{
 		Use:   "resume Q",
 		Short: "End a hold early: move held messages back to Q, with their counts",
-		Args:  queuesession.OneQueue,
+		Long: "Resume ends a hold early: it moves held messages back to Q, with their counts. Then it names\n" +
+			"whatever else still stops the queue. To end a pause, use holdfast queue resume.",
+		Args: queuesession.OneQueue,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, q := cmd.Context(), args[0]
-			selection, err := pick.Selection()
+			selection, err := f.pick.Selection()
 			if err != nil {
 				return err
 			}
-			if rate < 0 {
-				return cmdutil.Usagef("--rate must be a number of messages a second, not %v", rate)
+			if f.rate < 0 {
+				return cmdutil.Usagef("--rate must be a number of messages a second, not %v", f.rate)
 			}
-			if d, err := place.Console(ctx, r); err != nil {
+			if d, err := f.place.Console(ctx, r); err != nil {
 				return err
 			} else if d != nil {
 				defer d.Close()
-				return resumeOnConsole(ctx, d, q, acceptRisks, triage.Bounds{Select: selection, Limit: pick.Limit, Rate: rate})
+				return resumeOnConsole(ctx, d, q, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.pick.Limit, Rate: f.rate})
 			}
 			defer cmdutil.CatchSIGPIPE()()
 			return r.WithBroker(ctx, false, func(b app.Broker) error {
-				gate, err := r.NewCopyGate(b, &place.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: rate > 0, Ours: true}}, acceptRisks)
-				if err != nil {
+				if err := f.resumeOnBroker(ctx, r, b, q, selection); err != nil {
 					return err
 				}
-				p := triage.Place{Queue: b.HoldPlace(q)}
-				depth, err := place.DepthWithConsent(ctx, r, b, p)
-				if err != nil {
-					return err
-				}
-				v := moveRun{Runtime: r, pastVerb: "resumed"}
-				bounds := triage.Bounds{Select: selection, Limit: pick.Limit, Window: triage.WindowOf(depth), Rate: rate}
-				if depth.Empty() && len(selection.IDs) == 0 {
-					return v.finish(triage.Outcome{}, nil)
-				}
-				found, err := countMatching(ctx, r, b, p, depth, &bounds)
-				if err != nil {
-					return err
-				}
-				goal := found.Moved
-				if goal == 0 && len(selection.IDs) > 0 {
-					return v.ensureJSONResult(queuesession.NoSuchMessage(selection))
-				}
-				r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, bounds), q)
-				if err := gate.Expect(ctx, broker.QueueName(ctx, b, q), goal); err != nil {
-					return v.ensureJSONResult(err)
-				}
-				if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {
-					return err
-				}
-				outcome, err := gate.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
-				return warnOfLimit(v.finish(outcome, err), pick.Limit, outcome.Moved)
+				noteObstacles(ctx, r, b, broker.QueueName(ctx, b, q))
+				return nil
 			})
 		},
 	}
-	place.Management.AddURL(cmd)
-	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
-	pick.Add(cmd, 0, "resume at most `N` messages")
-	cmd.Flags().Float64Var(&rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
-	cmd.Flags().BoolVar(&place.AcceptCharge, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
+	f.place.Management.AddURL(cmd)
+	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
+	f.pick.Add(cmd, 0, "resume at most `N` messages")
+	cmd.Flags().Float64Var(&f.rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
+	cmd.Flags().BoolVar(&f.place.AcceptCharge, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
 	return cmd
+}
+
+func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q string, selection triage.Selection) error {
+	gate, err := r.NewCopyGate(b, &f.place.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
+	if err != nil {
+		return err
+	}
+	p := triage.Place{Queue: b.HoldPlace(q)}
+	depth, err := f.place.DepthWithConsent(ctx, r, b, p)
+	if err != nil {
+		return err
+	}
+	v := moveRun{Runtime: r, pastVerb: "resumed"}
+	bounds := triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}
+	if depth.Empty() && len(selection.IDs) == 0 {
+		return v.finish(triage.Outcome{}, nil)
+	}
+	found, err := countMatching(ctx, r, b, p, depth, &bounds)
+	if err != nil {
+		return err
+	}
+	goal := found.Moved
+	if goal == 0 && len(selection.IDs) > 0 {
+		return v.ensureJSONResult(queuesession.NoSuchMessage(selection))
+	}
+	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, bounds), q)
+	if err := gate.Expect(ctx, broker.QueueName(ctx, b, q), goal); err != nil {
+		return v.ensureJSONResult(err)
+	}
+	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {
+		return err
+	}
+	outcome, err := gate.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
+	return warnOfLimit(v.finish(outcome, err), f.pick.Limit, outcome.Moved)
 }
 
 func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string, acceptRisks []string, bounds triage.Bounds) error {
@@ -101,5 +115,9 @@ func resumeOnConsole(ctx context.Context, d *storesession.Session, queue string,
 	for _, warning := range done.Warnings {
 		d.Warnf("%s", warning)
 	}
-	return v.finish(triage.Outcome{Total: done.Count, Moved: done.Count}, nil)
+	err = v.finish(triage.Outcome{Total: done.Count, Moved: done.Count}, nil)
+	if unseen := noteObstaclesInStore(ctx, d, queue); unseen != nil {
+		noteUnknownState(d.Runtime, queue, unseen)
+	}
+	return err
 }

@@ -26,7 +26,9 @@ func NewMigrate(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "migrate",
 		Short: "Create the tables of the outbox, the inbox and the messages set aside, or bring them up to date",
-		Long: "Migrate creates the tables in a schema (PostgreSQL) or with a prefix, and brings older ones up\n" +
+		Long: "Migrate creates the tables of the outbox, the inbox and the messages set aside. It leaves the failure\n" +
+			"store alone: serve migrates that, or holdfast store migrate.\n\n" +
+			"It creates them in a schema (PostgreSQL) or with a prefix, and brings older ones up\n" +
 			"to date. Several processes may run it at the same time. --print writes the SQL instead, for your\n" +
 			"own migration tool, and needs no database.",
 		Example: "  holdfast migrate\n  holdfast migrate --print --store postgres: --schema billing_outbox > 0042_outbox.sql\n  holdfast migrate --check",
@@ -76,7 +78,7 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	if err := s.Check(ctx); err != nil {
 		return err
 	}
-	r.Notef("the tables are as this version expects")
+	r.Notef("the tables are as this version expects: those of the outbox and the inbox. For the failure store, see holdfast store migrate")
 	return nil
 }
 

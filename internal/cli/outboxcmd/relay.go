@@ -34,8 +34,8 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "relay",
 		Short: "Publish the rows of an outbox",
 		Long: "Relay publishes what services have written to an outbox. Each row is confirmed and routed, and\n" +
-			"rows with the same key keep their order. Any number of relays may work on one outbox. If the\n" +
-			"broker or the database is down, relay waits. A row fails if it is invalid or has expired, or if\n" +
+			"rows with the same key keep their order. Any number of relays may work on one outbox.\n\n" +
+			"If the broker or the database is down, relay waits. A row fails if it is invalid or has expired, or if\n" +
 			"the broker keeps refusing it or finds no queue for it (see --refusals).\n\n" +
 			"After a crash nobody can say whether a row was published. Another relay then publishes it again,\n" +
 			"marked as a repetition. If the event's definition leaves that to a person, the row fails instead\n" +
@@ -57,7 +57,7 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 	flags.DurationVar(&c.Grace, "grace", outbox.DefaultRelayGrace, "how long rows in flight may take after a signal to stop")
 	flags.DurationVar(&c.Keep, "keep", outbox.DefaultRelayKeep, "how long published rows stay; -1s keeps them until you run 'outbox prune'")
 	flags.StringVar(&c.Name, "name", "", "name of this relay in 'outbox status'; default host and process id")
-	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /ready, /live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
+	flags.StringVar(&f.healthAddr, "listen", "", "serve /health, /health/ready, /health/live, /status and /metrics on this `ADDRESS`, such as 127.0.0.1:9001")
 	flags.DurationVar(&f.untilIdle, "until-idle", 0, "stop after this time without anything to publish")
 	f.log.Add(cmd)
 	f.deprecated.add(cmd)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/health"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 	"github.com/holdfast-mq/holdfast/outbox"
 	"github.com/holdfast-mq/holdfast/store"
@@ -78,8 +79,7 @@ func relayHandler(relay *outbox.Relay) http.Handler {
 		}
 		daemon.WriteJSON(w, code, h)
 	})
-	mux.Handle("GET /ready", health.Readiness(relay))
-	mux.Handle("GET /live", health.Liveness(relay))
+	app.HandleProbes(mux, health.Readiness(relay), health.Liveness(relay))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		h := newRelayHealth(relay.Status()).withoutErrorTexts()
 		daemon.WriteJSON(w, http.StatusOK, struct {

@@ -283,7 +283,8 @@ func newAsideReplay(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Command {
 		Use:   "replay [ID…]",
 		Short: "Return messages to their queue, and remove each row once its copy is safe",
 		Long: "Replay returns messages that were set aside to the queue they came from (or to --to-queue). It\n" +
-			"removes each row after its copy was confirmed and routed. You can stop it at any point, even with\n" +
+			"removes each row after its copy was confirmed and routed.\n\n" +
+			"You can stop it at any point, even with\n" +
 			"kill -9: each message is in the queue, in the database, or in both, and then the copy carries the\n" +
 			"replay's id. Run it again to continue.\n\n" +
 			"Do this once the message can be applied. If it is still too early, it is set aside again.",

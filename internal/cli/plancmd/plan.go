@@ -31,8 +31,9 @@ func NewPlan(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "plan",
 		Short: "Replay or discard a fixed set of stored messages, with a preview and a trial",
 		Long: "A plan replays or discards a fixed set of messages of the failure store. It does nothing until you\n" +
-			"start it. A replay tries one message first, and stops by itself if that fails.",
-		Example: "  holdfast plan new group:5b0c --why 'the bank is back'\n  holdfast plan start 42 --wait",
+			"start it. A replay tries one message first, and stops by itself if that fails.\n\n" +
+			"holdfast replay and holdfast discard make and start a plan for you. Use plan new to start it later.",
+		Example: "  holdfast plan list\n  holdfast plan new group:5b0c --why 'the bank is back'\n  holdfast plan start 42 --wait",
 		Args:    cmdutil.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -89,7 +90,7 @@ func (v *planCommands) list() *cobra.Command {
 			}
 			listPlans(d, plans.Items)
 			if len(plans.Items) == 0 {
-				d.Notef("there are no plans: holdfast plan new makes one")
+				d.Notef("there are no plans: holdfast replay makes one for stored messages")
 			}
 			page.SuggestNextPage(d, plans.Next, "plan list", "")
 			return nil

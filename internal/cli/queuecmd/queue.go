@@ -162,7 +162,7 @@ func (f *queueFlags) show(ctx context.Context, d *storesession.Session, args []s
 	}
 	printStatus(d, &q.Status)
 	printPartitions(d, q.Partitions)
-	table := render.Table{Headers: []string{"REPLICA", "RELEASE", "CONDITION", "DONE/MIN", "FAILURES/MIN", "REPORTED"}}
+	table := render.Table{Headers: []string{"REPLICA", "RELEASE", "STATE", "DONE/MIN", "FAILURES/MIN", "REPORTED"}}
 	for _, r := range q.Replicas {
 		table.AddRow(r.Host, r.Release, r.Label(), known(r.RecentDone), known(r.RecentFailed), d.Ago(r.At))
 	}

@@ -38,12 +38,12 @@ func (f *queueFlags) steering(r *cmdutil.Runtime, cmd *cobra.Command, read func(
 		if err != nil {
 			return err
 		}
-		return steer(ctx, d, in, change)
+		return f.steer(ctx, d, in, change)
 	})
 	return cmd
 }
 
-func steer(ctx context.Context, d *storesession.Session, in incident.Source, change queuestate.Change) error {
+func (f *queueFlags) steer(ctx context.Context, d *storesession.Session, in incident.Source, change queuestate.Change) error {
 	d.NoteConsole()
 	if change.Action == queuestate.PassBrake && change.For > 0 {
 		if err := d.Confirm(ctx, "Park all failing messages of %s, and discard those with sensitive keys?", in.Queue); err != nil {
@@ -67,6 +67,9 @@ func steer(ctx context.Context, d *storesession.Session, in incident.Source, cha
 	if err != nil {
 		return fmt.Errorf("the setting is saved, but its replicas could not be read: %w", err)
 	}
+	if change.Action == queuestate.Resume {
+		defer d.NoteObstacles(s.Obstacles(), f.on) // after the result
+	}
 	settings := strings.Join(s.Control.Settings(), ", ")
 	if s.Confirmed < s.Reporting || s.Reporting == 0 && settings != "" {
 		return cmdutil.Incomplete(fmt.Sprintf("the setting is saved. %s: see holdfast queue show %s", s.Confirmation(), textfmt.ShellOperands(in.Queue)))
@@ -74,11 +77,11 @@ func steer(ctx context.Context, d *storesession.Session, in incident.Source, cha
 	return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s is %s. %s", in.Queue, cmp.Or(settings, "not paused or limited"), s.Confirmation()))
 }
 
-func awaitReplicas(ctx context.Context, d *storesession.Session, in incident.Source) (queuestate.Status, error) {
+func awaitReplicas(ctx context.Context, d *storesession.Session, in incident.Source) (queuestate.Detail, error) {
 	for began := time.Now(); ; {
 		q, err := d.Sources.Get(ctx, in)
 		if err != nil || q.Confirmed == q.Reporting || time.Since(began) > confirmTimeout {
-			return q.Status, err
+			return q, err
 		}
 		wait.Sleep(ctx, time.Second)
 	}
@@ -100,8 +103,10 @@ func (f *queueFlags) newPause(r *cmdutil.Runtime) *cobra.Command {
 
 func (f *queueFlags) newResume(r *cmdutil.Runtime) *cobra.Command {
 	return f.steering(r, &cobra.Command{
-		Use:     "resume QUEUE",
-		Short:   "End the pause of a queue",
+		Use:   "resume QUEUE",
+		Short: "End a person's pause of a queue, and name whatever else stops it",
+		Long: "Queue resume ends the pause that a person has set, and names whatever else still stops the queue.\n" +
+			"For held messages, use holdfast resume.",
 		Example: "  holdfast queue resume orders",
 		Args:    storesession.ExactArgs(1),
 	}, nil)
@@ -125,7 +130,7 @@ func (f *queueFlags) newLimit(r *cmdutil.Runtime) *cobra.Command {
 func (f *queueFlags) newPassBrake(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "pass-brake QUEUE",
-		Short:   "Release the brake for a while, so that failing messages are parked and the good ones run",
+		Short:   "Turn the brake off for a while, so that failing messages are parked and the good ones run",
 		Example: "  holdfast queue pass-brake orders --for 30m",
 		Args:    storesession.ExactArgs(1),
 	}

@@ -61,7 +61,7 @@ func ReasonLabel(e triage.Entry) string {
 	case e.Reason != "":
 		return string(e.Reason)
 	case e.CaptureError != "":
-		return "(bad capture)"
+		return "(bad headers)"
 	case e.DeadLettered != "":
 		return "(dead: " + e.DeadLettered + ")"
 	case e.Library != "":

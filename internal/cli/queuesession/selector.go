@@ -46,7 +46,7 @@ func (f *Selector) Add(cmd *cobra.Command, limit int, limitHelp string) {
 	flags.StringSliceVar(&f.reasons, "reason", nil, "only messages parked for this `REASON` (repeatable): "+broker.ReasonList())
 	flags.StringArrayVar(&f.keys, "key", nil, "only messages whose original routing key matches this `GLOB` (repeatable); * matches any characters")
 	flags.StringVar(&f.errorText, "error", "", "only messages with this `TEXT` in their error, ignoring case")
-	flags.StringSliceVar(&f.groups, "group", nil, "only messages in this group (repeatable). Its `ID` is in the output of parked and in the service's log")
+	flags.StringSliceVar(&f.groups, "group", nil, "only messages in this group (repeatable). Its `ID` is in the output of parked and in the service's log. It goes by the error's text, so after groups join or split, use the filter group:ID")
 	flags.StringArrayVar(&f.IDs, "id", nil, "only this message (repeatable): its `ID`, the first 8 characters of that, its message id, or its position as '#1'")
 	flags.StringSliceVar(&f.replays, "replay-id", nil, "only messages that came back after this replay (repeatable): the `ID` that replay printed")
 	flags.StringArrayVar(&f.headers, "header", nil, "only messages with this header, as `NAME=GLOB` (repeatable; all must match)")

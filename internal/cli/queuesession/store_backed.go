@@ -164,7 +164,7 @@ func (v *Broker) warnIfUnmarked(p failures.Place, marked bool) {
 		v.Store.Scope.Marked = p.Broker
 	}
 	if !marked && v.Store.Snapshot.WaitingIn(p) > 0 {
-		v.Runtime.Warnf("this broker does not show that a store drains %s. The stored messages are from %q, which may be another broker or virtual host; "+
+		v.Runtime.Warnf("this broker does not show that serve stores the messages of %s. The stored messages are from %q, which may be another broker or virtual host; "+
 			"--no-store works on this one", p.Queue, p.Broker)
 	}
 }

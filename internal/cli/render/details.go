@@ -88,7 +88,7 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 	case e.Library != "" || e.ID == "":
 		v.Field("counts", fmt.Sprintf("attempt %d", e.Attempt))
 	default:
-		v.Field("counts", fmt.Sprintf("attempt %d, lap %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
+		v.Field("counts", fmt.Sprintf("attempt %d, holds %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
 	}
 	if !e.FailedAt.IsZero() {
 		v.Field("failed", fmt.Sprintf("%s (%s ago)", Timestamp(e.FailedAt), Age(e.FailedAt, now)))
@@ -107,7 +107,7 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 		v.Field("failures", fmt.Sprint(e.Failures))
 		v.Lines("first error", e.FirstError)
 	}
-	v.Field("capture", e.CaptureError)
+	v.Field("bad headers", e.CaptureError)
 	for _, d := range e.Deaths {
 		v.Field("death", fmt.Sprintf("%s from queue %q, %d times, first %s; exchange %q key %q",
 			d.Reason, d.Queue, d.Count, Timestamp(d.Time), d.Exchange, strings.Join(d.Keys, ", ")))

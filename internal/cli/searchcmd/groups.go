@@ -29,9 +29,8 @@ func NewGroups(r *cmdutil.Runtime) *cobra.Command {
 	var db storesession.Flags
 	var page storesession.PageFlags
 	cmd := &cobra.Command{
-		Use:        "groups [FILTER]",
-		SuggestFor: []string{"failures", "failed"},
-		Short:      "Show what fails, since when and where: the overview of the failure store",
+		Use:   "groups [FILTER]",
+		Short: "Show what fails, since when and where: the overview of the failure store",
 		Long: "Groups lists the groups in the failure store, the largest first. A group is messages that failed\n" +
 			"for the same reason.\n\n" + storesession.FilterHelp,
 		Example: "  holdfast groups\n  holdfast groups 'queue:orders.*' since:2h\n  holdfast groups show 5b0c",
@@ -238,7 +237,7 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 		o.Suggest("advice", render.Printable(a.Do+". "+a.Because))
 	}
 	if g.States[failures.Waiting] > 0 && a.KeepsTrying() {
-		o.Suggest("keep trying", o.Command("replay", f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest), "--keep-trying", "--why REASON"))
+		o.Suggest("keep trying", o.ReplayCommand(f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest), "--keep-trying", "--why REASON"))
 	} else if g.States[failures.Waiting] > 0 {
 		suggestReplay(o.Session, "replay them", f.Pinned(o.Snapshot.At, o.Snapshot.Newest), g.Reasons[string(broker.ReasonMalformed)] == g.Count)
 	}
@@ -255,7 +254,7 @@ func suggestReplay(d *storesession.Session, purpose string, f failures.Filter, m
 		purpose = "the failed"
 		f = f.Without("state")
 	}
-	d.Suggest(purpose, d.PlanCommand(f, flags...))
+	d.Suggest(purpose, d.ReplayCommand(f, append(flags, "--dry-run")...))
 }
 
 func newGroupShow(r *cmdutil.Runtime, db *storesession.Flags) *cobra.Command {

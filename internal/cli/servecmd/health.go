@@ -43,6 +43,7 @@ func checkHealth(ctx context.Context, r *cmdutil.Runtime, address string) error 
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
+	// Older releases share no other path.
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/health", nil)
 	if err != nil {
 		return cmdutil.AsUsage(err)

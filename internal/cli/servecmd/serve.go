@@ -48,7 +48,9 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run the failure store and its web console, and serve metrics, health and findings",
-		Long: "With --webhook and a broker, serve watches every queue, announces those whose messages wait too\n" +
+		Long: "Serve watches your queues, sends alerts and shows the web console. It can also move failed\n" +
+			"messages into the failure store, a database in which you search and replay them.\n\n" +
+			"With --webhook and a broker, serve watches every queue, announces those whose messages wait too\n" +
 			"long, and shows the console. It moves no message, and keeps what it learns in ./holdfast-data.\n\n" +
 			"With --config, HOLDFAST_CONFIG or --ingest, serve moves the failed messages of the queues that you\n" +
 			"name into a database, groups them and carries out plans. If you configure nothing at all, it uses\n" +
@@ -61,12 +63,12 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 			"database and a Prometheus. It serves the last result:\n\n" +
 			"  /metrics       for Prometheus: queues by role, parked ages, alarms, findings by check\n" +
 			"  /findings      the doctor's last report, as JSON\n" +
-			"  /health/live   200 while serve itself works\n" +
-			"  /health/ready  200 while the store works, or without one, the poll; /health is the same\n\n" +
+			"  /health/live   200 while serve itself works; /live is the same\n" +
+			"  /health/ready  200 while the store works, or without one, the poll; /ready and /health are the same\n\n" +
 			"If the broker is down, holdfast_broker_up is 0 and serve keeps trying. These paths have no\n" +
 			"authentication, so it listens only on this machine, unless you pass --allow-remote.\n\n" +
 			"With a failure store, it also serves the web console at /. On any address but localhost, the\n" +
-			"console needs tokens, OpenID Connect or a proxy in the file: see docs/fix/console.md.\n\n" +
+			"console needs tokens, OpenID Connect or a proxy in the file: see docs/run/access.md.\n\n" +
 			"The first SIGINT or SIGTERM stops it gracefully, the second at once.",
 		Example: "  holdfast serve\n  holdfast serve --webhook https://hooks.example.com/holdfast\n  holdfast serve --ingest orders --store sqlite:failures.db\n  holdfast serve --config serve.yaml --check\n" +
 			"  holdfast serve --prometheus http://prometheus:9090 --listen 127.0.0.1:9500",
@@ -238,7 +240,7 @@ func (f *serveFlags) checkConsole(access *console.Access) error {
 	}
 	if !address.Loopback(host) && !access.Guarded() {
 		return cmdutil.Usagef("other machines could reach the console at %s, and it has no login. Configure console.tokens, console.oidc or "+
-			"console.proxy in the file (see docs/fix/console.md), or pass --console 127.0.0.1:8080 or --console off", at)
+			"console.proxy in the file (see docs/run/access.md), or pass --console 127.0.0.1:8080 or --console off", at)
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ const Help = `HTTP statuses:
   2xx                               done
   400, 415, 422                     malformed
   404, 409, 410, 413, 431           park
-  429, 503                          busy: a later turn, at no attempt and not before Retry-After
+  429, 503                          busy: runs again later, after any Retry-After, at no attempt
   other 5xx, 408, 425, a timeout    retry
   anything else                     hold
 The header Holdfast-Verdict (done, retry, busy, hold, outage, park, malformed, discard) overrides the status.

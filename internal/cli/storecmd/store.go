@@ -100,7 +100,9 @@ func newStoreMigrate(r *cmdutil.Runtime) *cobra.Command {
 		Use:     "migrate",
 		Example: "  holdfast store migrate",
 		Short:   "Add this release's tables to the store, if the role of serve may not; running serves go on",
-		Args:    cmdutil.NoArgs,
+		Long: "Store migrate adds this release's tables to the failure store. You need it only if the role of serve\n" +
+			"may not create tables. Running serves go on. For the outbox and the inbox, use holdfast migrate.",
+		Args: cmdutil.NoArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
 			store, err := d.Database("store migrate", "")
 			if err != nil {
@@ -143,7 +145,7 @@ func showStatus(d *storesession.Session, troubles []string) {
 	if d.Snapshot.Served {
 		d.Printf("holdfast serve last reported %s.", d.Ago(d.Snapshot.ServedAt)) // it may have stopped since
 	}
-	t := render.Table{Headers: []string{"BROKER", "TAKEN FROM", " FAILED", "INGEST"}}
+	t := render.Table{Headers: []string{"BROKER", "TAKEN FROM", " FAILED", "STORING"}}
 	for _, p := range d.Snapshot.Places {
 		ingest := "off"
 		if p.Drained {

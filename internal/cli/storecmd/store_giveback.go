@@ -174,7 +174,7 @@ func (g *giveBackResult) advice() string {
 		return again
 	case g.Waiting == failures.Count{N: secrets}:
 		return "only messages that match sensitive_keys were not returned, and they never will be: " +
-			"discard them with holdfast plan new FILTER --discard --why REASON"
+			"discard them with holdfast discard --filter FILTER --why REASON"
 	default:
 		return again + " for those that do not match sensitive_keys"
 	}

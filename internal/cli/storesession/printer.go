@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // printer writes results, and suggests commands that reach the same store.
@@ -40,6 +41,31 @@ func (p *printer) Command(verb string, f failures.Filter, flags ...string) strin
 		words, flags = flags, words
 	}
 	return strings.Join(slices.Concat([]string{"holdfast", verb}, words, flags), " ")
+}
+
+// ReplayCommand returns a replay command for the user to paste.
+func (p *printer) ReplayCommand(f failures.Filter, flags ...string) string {
+	words := filter.Operands(f.Parts())
+	if len(words) > 0 && !filter.IsOperand(strings.TrimLeft(words[0], "-")) { // replay would take it for a queue
+		return p.Command("replay", "", slices.Concat(cmdutil.FlagArgs("filter", words...), flags)...)
+	}
+	return p.Command("replay", f, flags...)
+}
+
+// NoteObstacles says what still stops a queue. on is serve's name for its broker, if the commands need that.
+func (p *printer) NoteObstacles(all []queuestate.Obstacle, on string) {
+	for _, o := range all {
+		switch {
+		case o.Verb == "":
+			p.Notef("%s", o.Text)
+		case strings.HasPrefix(o.Verb, "queue "):
+			p.Notef("%s: %s %s", o.Text, p.Command(o.Verb, "", cmdutil.FlagArgs("on", on)...), o.Operands)
+		case on != "", !p.HasBroker() && p.consoleURL == "":
+			p.Notef("%s, with its broker in HOLDFAST_BROKER: holdfast %s %s", o.Text, o.Verb, o.Operands)
+		default:
+			p.Notef("%s: holdfast %s %s", o.Text, o.Verb, o.Operands)
+		}
+	}
 }
 
 // PlanCommand returns a plan new command for the user to paste.

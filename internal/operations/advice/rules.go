@@ -297,11 +297,11 @@ func (e evidence) adviseIdle() Advice {
 	}
 	if e.idleQueue.Braked {
 		return Advice{
-			Do:      fix + ": the brake has stopped " + e.idleQueue.Name,
+			Do:      fix + ": the brake has paused " + e.idleQueue.Name,
 			Because: "Most messages failed. If they are wrong themselves, let them pass the brake to park the rest, and replay them with an edit.",
 		}
 	}
-	a := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused, or stopped by its brake because most of them failed."}
+	a := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused by a person, or paused by the brake because most of them failed."}
 	if e.idleQueue.Ready > 0 {
 		a.Because += " Its backlog is " + textfmt.Number(e.idleQueue.Ready) + "."
 	}
@@ -316,7 +316,7 @@ func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 	var next time.Time
 	for _, q := range queues {
 		if q.Consumers == 0 {
-			return Advice{Do: "Check the consumer of " + q.Name, Because: "It takes no messages now. It may be down or braked, or only wait for the outage to end: its /health says which."}
+			return Advice{Do: "Check the consumer of " + q.Name, Because: "It takes no messages now. It may be down, or paused by the brake or for the outage: its /health says which."}
 		}
 		if at := q.HoldEndsAt; at.After(now) && (next.IsZero() || at.Before(next)) {
 			next = at

@@ -125,9 +125,9 @@ func (j *judge) braked() finding {
 	if j.status.BrakedBy == "" {
 		return finding{}
 	}
-	reason := "The brake has stopped the consumer, because most messages failed"
+	reason := "The brake has paused the consumer, because most messages failed"
 	if some := j.reporting.that(isBraked); len(some) > 0 {
-		reason = "The brake is on" + j.where(some)
+		reason = "The brake has paused the consumer" + j.where(some)
 	}
 	return finding{state: Failing, kind: incident.Braked, reason: reason, due: true}
 }

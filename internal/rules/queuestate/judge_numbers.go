@@ -110,7 +110,7 @@ func (j *judge) describeControl() {
 		s.Control.SnoozedUntil = time.Time{}
 	}
 	if s.Silent > 0 {
-		s.Warnings = append(s.Warnings, "the condition of "+textfmt.Count(s.Silent, "silent replica")+" is unknown")
+		s.Warnings = append(s.Warnings, "the state of "+textfmt.Count(s.Silent, "silent replica")+" is unknown")
 	}
 	if s.BrakedBy != "" && s.Consumers == 0 { // what it gave back was acknowledged too
 		s.DonePerMinute = 0

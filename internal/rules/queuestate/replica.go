@@ -48,6 +48,10 @@ func (r Replica) Label() string {
 		return "not attached"
 	case r.is(condition.Waiting):
 		return "holding"
+	case r.is(condition.Braked):
+		return "paused by the brake"
+	case r.is(condition.Outage):
+		return "paused for an outage"
 	}
 	return r.Condition
 }

@@ -91,18 +91,11 @@ type ExampleIDs struct {
 
 	// ReplayableGroup is the group of waiting orders that work during [Demo.KeepRunning].
 	ReplayableGroup string
-
-	// NextPlan is the id that the next plan will get.
-	NextPlan int64
 }
 
 // ExampleIDs reads example ids from the store after [Demo.Run].
 func (p *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
-	s, store := ExampleIDs{NextPlan: 1}, p.cfg.Store
-	plans, plansErr := store.Plans.List(ctx, failures.Paging{Size: 1})
-	for _, plan := range plans.Items {
-		s.NextPlan = plan.ID + 1
-	}
+	s, store := ExampleIDs{}, p.cfg.Store
 	mendable, mendableErr := store.Messages.List(ctx, textAmounts, failures.Paging{Size: 1})
 	for _, m := range mendable.Items {
 		s.ReplayableGroup = m.Group
@@ -114,5 +107,5 @@ func (p *Demo) ExampleIDs(ctx context.Context) (ExampleIDs, error) {
 		s.Message = lives.Items[0].Number
 		s.Plan = lives.Items[n-1].Plan
 	}
-	return s, errors.Join(plansErr, mendableErr, err)
+	return s, errors.Join(mendableErr, err)
 }

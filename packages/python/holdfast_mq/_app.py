@@ -137,7 +137,7 @@ class App:
         return confirmed_id(publication, answer)
 
     async def health(self) -> Health:
-        """Returns what /live and /ready would say about this process."""
+        """Returns what /health/live and /health/ready would say about this process."""
         if self._recorded is not None:
             return Health(live=True, ready=True)
         sidecar = self._sidecar

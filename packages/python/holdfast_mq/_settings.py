@@ -28,6 +28,7 @@ class AppSettings(TypedDict, total=False):
 
 
 class QueueSettings(TypedDict, total=False):
+    backoff: Sequence[Duration] | None
     batch: int | None
     batch_wait: Duration | None
     bind: Texts | None
@@ -43,7 +44,7 @@ class QueueSettings(TypedDict, total=False):
     exhausted: Literal["park", "hold"] | None
     health_url: str | None
     hold: Duration | None
-    ladder: Sequence[Duration] | None
+    ladder: Sequence[Duration] | None  # another name for backoff
     laps: int | None
     order_by: str | None
     prefetch: int | None

@@ -51,7 +51,7 @@ class Retry(DelayingVerdict):
 
 
 class Busy(DelayingVerdict):
-    """A rate limit, an overload, or one tenant's dependency. The message gets a later turn at no attempt."""
+    """A rate limit, an overload, or one tenant's dependency. The message runs again later, and spends no attempt."""
 
     _word = "busy"
 
@@ -63,7 +63,7 @@ class Outage(Verdict):
 
 
 class Hold(Verdict):
-    """The message waits for ten minutes by default, and spends a lap."""
+    """The message waits for ten minutes by default. After too many holds it is parked."""
 
     _word = "hold"
 

@@ -54,7 +54,7 @@ func describeCommand(facts map[string]string, path string, cmd *cobra.Command) {
 	}
 	cmd.InheritedFlags().VisitAll(describe)
 	cmd.LocalFlags().VisitAll(describe)
-	for _, alias := range []string{"accept-charge", "health-addr", "newer-than", "watch"} { // pflag finds these, and does not list them
+	for _, alias := range []string{"accept-charge", "health-addr", "ladder", "newer-than", "watch"} { // pflag finds these, and does not list them
 		if f := cmd.Flags().Lookup(alias); f != nil && f.Name != alias {
 			renamed := *f
 			renamed.Name = alias

@@ -94,7 +94,7 @@ test("a timeout shows where the handler waited", async (t) => {
   const { app, logged, parked } = newApp(t);
   const askTheBank = async (signal) => await once(process, "never", { signal });
   const finishedStep = async () => await null;
-  app.handler("slow", { declare: true, timeout: "1s", ladder: ["1s"] }, async (_, { signal }) => {
+  app.handler("slow", { declare: true, timeout: "1s", backoff: ["1s"] }, async (_, { signal }) => {
     await finishedStep();
     await askTheBank(signal);
   });

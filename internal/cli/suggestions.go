@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+func hasWord(words, word string) bool { return slices.Contains(strings.Fields(words), word) }
+
+// rejectUnknownCommands makes root and queue, which take no operands, suggest a command. line is the whole command line.
+func rejectUnknownCommands(root *cobra.Command, line []string) {
+	for _, cmd := range append([]*cobra.Command{root}, root.Commands()...) {
+		if suggestsCommands(cmd) {
+			cmd.SuggestionsMinimumDistance = root.SuggestionsMinimumDistance
+			cmd.Args = func(cmd *cobra.Command, operands []string) error { return unknownCommand(cmd, operands, line) }
+		}
+	}
+}
+
+func suggestsCommands(cmd *cobra.Command) bool {
+	return slices.ContainsFunc(usualCommands, func(u usualCommand) bool { return u.parent == pathOf(cmd) })
+}
+
+// unknownCommand returns nil without operands. Unlike cobra, it does not quote the word, which may be a URL with a password.
+func unknownCommand(parent *cobra.Command, operands, line []string) error {
+	if len(operands) == 0 {
+		return nil
+	}
+	text := "there is no such command: see holdfast help --all"
+	if parent.HasParent() {
+		text = "there is no such command: see " + parent.CommandPath() + " --help"
+	}
+	word := operands[0]
+	rest := without(without(line, parent.CalledAs()), word)
+	meant := commandsMeantBy(parent, word)
+	if word == "dlq" && len(operands) > 1 { // as in dlq redrive orders
+		if verbs := commandsMeantBy(parent, operands[1]); len(verbs) > 0 {
+			meant = verbs
+			rest = without(rest, operands[1])
+		}
+	}
+	if similar := parent.SuggestionsFor(word); len(meant) == 0 && len(similar) > 0 && word != "" {
+		path := parent.CommandPath() + " "
+		text += "\ndid you mean " + path + strings.Join(similar, " or "+path) + "?"
+	}
+	return errors.New(text + pointTo(meant, rest))
+}
+
+func without(words []string, word string) []string {
+	i := slices.Index(words, word)
+	if i < 0 {
+		return words
+	}
+	return slices.Concat(words[:i], words[i+1:])
+}
+
+func commandsMeantBy(parent *cobra.Command, word string) (meant []usualCommand) {
+	for _, u := range usualCommands {
+		if u.parent == pathOf(parent) && (hasWord(u.words, word) || u.command == word) {
+			meant = append(meant, u)
+		}
+	}
+	return meant
+}
+
+// pointTo returns a line for each command that takes the user's arguments. If none does, it points to their help.
+func pointTo(meant []usualCommand, args []string) string {
+	var fitting, others strings.Builder
+	for _, u := range meant {
+		words := slices.Concat(strings.Fields(u.command), args)
+		cmd, rest, err := newRootWithDurations(Env{}).Find(words) // parsing sets flags, so each gets its own tree
+		if err == nil && takes(cmd, rest) {
+			fmt.Fprintf(&fitting, "\n%s: holdfast %s", u.purpose, quoteWithoutSecrets(cmd, words))
+		} else {
+			fmt.Fprintf(&others, "\n%s: %s --help", u.purpose, cmd.CommandPath())
+		}
+	}
+	if fitting.Len() > 0 {
+		return fitting.String()
+	}
+	return others.String()
+}
+
+func takes(cmd *cobra.Command, args []string) bool {
+	if err := cmd.ParseFlags(args); err != nil {
+		return false
+	}
+	return cmd.ValidateArgs(cmd.Flags().Args()) == nil
+}
+
+// plainValue matches names, filters and reasons, but no login and no NAME=VALUE.
+var plainValue = regexp.MustCompile(`^[\pL\pN_./:*,<> -]*$`)
+
+// quoteWithoutSecrets writes a command line for a shell, with placeholders for the values that may hold a secret.
+func quoteWithoutSecrets(cmd *cobra.Command, words []string) string {
+	var quoted []string
+	previous := ""
+	for _, word := range words {
+		if flag, value, joined := strings.Cut(word, "="); joined && flagNamed(cmd, flag) != nil {
+			quoted = append(quoted, flag+"="+quoteValue(flagNamed(cmd, flag), value))
+		} else {
+			quoted = append(quoted, quoteValue(flagNamed(cmd, previous), word))
+		}
+		previous = word
+	}
+	return strings.Join(quoted, " ")
+}
+
+// flagNamed returns nil unless word is --NAME for a flag of cmd.
+func flagNamed(cmd *cobra.Command, word string) *pflag.Flag {
+	if name, isFlag := strings.CutPrefix(word, "--"); isFlag {
+		return cmd.Flag(name)
+	}
+	return nil
+}
+
+// quoteValue takes a nil flag for an operand.
+func quoteValue(flag *pflag.Flag, value string) string {
+	switch {
+	case strings.Contains(value, "://"), flag != nil && strings.Contains(flag.Usage, "`URL`"):
+		return "URL"
+	case !plainValue.MatchString(value):
+		return "VALUE"
+	case strings.Contains(value, " "): // ShellWord would write \x20
+		return "'" + value + "'"
+	}
+	return textfmt.ShellWord(value)
+}
+
+// explainFlagError adds what the user may have meant. After an unknown command, the flag is not the mistake.
+func explainFlagError(cmd *cobra.Command, line []string, err error) error {
+	if suggestsCommands(cmd) && cmd.Flags().NArg() > 0 {
+		return unknownCommand(cmd, cmd.Flags().Args(), line)
+	}
+	err = redactFlagError(cmd, err)
+	unknown, isUnknown := errors.AsType[*pflag.NotExistError](err)
+	if !isUnknown {
+		return err
+	}
+	err = fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
+	name := strings.ReplaceAll(unknown.GetSpecifiedName(), "_", "-")
+	for _, u := range usualFlags {
+		if hasWord(u.names, name) && u.appliesTo(cmd) {
+			err = fmt.Errorf("%w\n%s", err, u.advice)
+		}
+	}
+	return err
+}
+
+func (u usualFlag) appliesTo(cmd *cobra.Command) bool {
+	return u.where == pathOf(cmd) || flagNamed(cmd, u.where) != nil
+}

@@ -1,0 +1,74 @@
+package cli
+
+// This file has the words that people know from other tools. They only point the way: a name that works must work for ever.
+
+// usualCommand leads from words that are no commands of parent to the one that does the job.
+type usualCommand struct{ parent, words, purpose, command string }
+
+var usualCommands = []usualCommand{
+	{"", "pause stop suspend", "to pause a queue", "queue pause"},
+	{"", "unpause continue", "to end a pause", "queue resume"},
+	{"", "limit throttle", "to slow a queue down", "queue limit"},
+	{"", "status stats info lag top", "for the state of all queues", "queue"},
+	{"", "status stats info lag describe", "for the state of one queue", "queue show"},
+	{"", "status dlq dlqs dead-letters deadletters failures failed errors list ls", "for the failed messages on a broker", "parked"},
+	{"", "failures failed errors", "for those in the failure store", "groups"},
+	{"", "search find grep", "to find stored messages", "messages"},
+	{"", "get inspect", "to see one message", "show"},
+	{"", "redrive requeue retry resend reprocess", "to send failed messages again", "replay"},
+	{"", "purge delete remove rm drop", "to remove failed messages", "discard"},
+	{"", "skip unblock", "to get a consumer past a message", "park"},
+	{"", "test reproduce", "to test a fix", "try"},
+	{"", "alert alerts alarm notify monitor watch", "to be notified", "serve --webhook URL"},
+	{"", "alert alerts alarm dashboard", "for Prometheus and Grafana", "rules"},
+	{"", "ui web gui dashboard", "to see failed messages in a browser", "console"},
+	{"", "run worker sidecar subscribe", "to consume a queue", "consume"},
+	{"", "send produce enqueue", "to send a message", "publish"},
+	{"", "check diagnose", "to check a broker", "doctor"},
+	{"", "terraform policy", "for resources and permissions", "provision"},
+	{"queue", "stop suspend", "to pause a queue", "queue pause"},
+	{"queue", "unpause continue start", "to end a pause", "queue resume"},
+	{"queue", "throttle rate", "to slow a queue down", "queue limit"},
+	{"queue", "status stats info list ls", "for the state of all queues", "queue"},
+	{"queue", "status stats info describe get", "for the state of one queue", "queue show"},
+}
+
+// usualFlag leads from names that are no flags to advice. It applies to the commands with the flag or the path in where.
+type usualFlag struct{ names, where, advice string }
+
+const (
+	retryFlagNames      = "retries retry max-retries attempts max-attempts max-tries max-deliver max-receive-count"
+	delayFlagNames      = "retry-delay retry-interval retry-backoff delay delays"
+	deadLetterFlagNames = "dlq dlx dead-letter dead-letters dead-letter-queue"
+	queueFlagNames      = "queue topic subscription"
+)
+
+var usualFlags = []usualFlag{
+	{retryFlagNames + " " + delayFlagNames, "--backoff", "list one delay for each retry: --backoff 1s,10s,30s gives three retries, so four attempts"},
+	{retryFlagNames, "--keep-trying", "to replay a message up to N times, use --keep-trying --tries N"},
+	{delayFlagNames + " backoff", "--keep-trying", "to replay at growing intervals, use --keep-trying --interval DURATION"},
+	{deadLetterFlagNames + " source", "--no-store", "name a dead-letter queue with --from QUEUE"},
+	{deadLetterFlagNames, "consume", "consume creates its own queue for failed messages, and holdfast parked shows them"},
+	{deadLetterFlagNames, "serve", "list dead-letter queues under dead_letters in the file of --config; holdfast console --print-config writes one"},
+	{deadLetterFlagNames + " " + queueFlagNames, "console", "name the queue without a flag, as in holdfast console orders"},
+	{queueFlagNames, "--replay-id", "name the queue without a flag, right after the command"},
+	{queueFlagNames, "--queue", "use --queue"},
+	{"workers threads parallel parallelism", "--concurrency", "use --concurrency N"},
+	{"workers threads concurrency", "--parallel", "use --parallel N"},
+	{"url endpoint target webhook", "--http", "for your service's URL, use --http"},
+	{"url uri host server brokers broker-url amqp-url bootstrap-server bootstrap-servers", "--namespace", "for the broker's URL, set HOLDFAST_BROKER or use --broker"},
+	{"db database database-url dsn", "--store", "for the database's URL, set HOLDFAST_STORE or use --store"},
+	{"cmd command handler", "--exec", "use --exec COMMAND"},
+	{"health health-check healthcheck", "--health-url", "use --health-url URL"},
+	{"port addr address", "--listen", "use --listen HOST:PORT"},
+	{"alert notify slack", "--webhook", "use --webhook URL"},
+	{"rate-limit throttle rps", "--rate", "use --rate N, in messages a second"},
+	{"max count max-messages", "--limit", "use --limit N"},
+	{"destination target", "--to-queue", "use --to-queue QUEUE"},
+	{"reason comment", "--why", "use --why REASON"},
+	{"preview dryrun", "--dry-run", "use --dry-run"},
+	{"verbose debug", "--log-level", "use --log-level debug"},
+	{"json format", "--output", "use --output json"},
+	{"all", "--version", "for all commands, run holdfast help --all"},
+	{"check print down", "store migrate", "store migrate is for the failure store; holdfast migrate is for the outbox and the inbox, and has this flag"},
+}

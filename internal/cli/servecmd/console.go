@@ -43,7 +43,7 @@ func NewConsole(r *cmdutil.Runtime) *cobra.Command {
 			"if you replay or discard it, after a preview.\n\n" +
 			"Without a name it finds the queues itself. On RabbitMQ it asks the management API.\n" +
 			"On RocketMQ, name each queue, or its dead-letter queue.\n\n" +
-			"On any address but localhost, it needs a way to sign in, as serve does: see docs/fix/console.md.",
+			"On any address but localhost, it needs a way to sign in, as serve does: see docs/run/access.md.",
 		Example: "  holdfast console\n  holdfast console orders invoices.dlq\n  holdfast console --print-config > serve.yaml",
 		Args: func(_ *cobra.Command, names []string) error {
 			if slices.ContainsFunc(names, func(name string) bool { return name == "" || strings.Contains(name, "://") }) {
@@ -121,7 +121,7 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	}
 	if !address.Loopback(host) && !c.Console.Access.Guarded() {
 		return nil, cmdutil.Usagef("other machines could reach the console, and it has no login. Configure console.tokens, console.oidc or "+
-			"console.proxy in a --config file (see docs/fix/console.md), or pass --listen %s", defaultConsoleAddress)
+			"console.proxy in a --config file (see docs/run/access.md), or pass --listen %s", defaultConsoleAddress)
 	}
 	return k, nil
 }

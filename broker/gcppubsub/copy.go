@@ -130,8 +130,7 @@ func copyForParking(topic string, p *pubsubpb.PubsubMessage, c *broker.Capture) 
 
 // shrinkingCaptures encodes c as attributes, in progressively smaller forms, each with those that the copy needs beside it.
 func shrinkingCaptures(c *broker.Capture, extra map[string]string) (all []map[string]string) {
-	full := *c
-	full.Cause = fingerprint.Shorten(c.Cause, maxText) // the error stays whole: its group may depend on its last line
+	full := fullCapture(c)
 	short := full
 	short.Error = fingerprint.Shorten(c.Error, maxText)
 	lean := full
@@ -147,13 +146,24 @@ func shrinkingCaptures(c *broker.Capture, extra map[string]string) (all []map[st
 		forms = slices.Insert(forms, 1, &short)
 	}
 	for _, form := range forms {
-		fields := map[string]any{}
-		form.Each(func(name string, v any) { fields[strings.TrimPrefix(name, broker.HeaderPrefix)] = v })
-		a := encodeChunks(attrCapture, fields)
-		maps.Copy(a, extra)
-		all = append(all, a)
+		all = append(all, encodeCapture(*form, extra))
 	}
 	return all
+}
+
+// fullCapture is the largest form. The error stays whole: its group may depend on its last line.
+func fullCapture(c *broker.Capture) broker.Capture {
+	full := *c
+	full.Cause = fingerprint.Shorten(c.Cause, maxText)
+	return full
+}
+
+func encodeCapture(c broker.Capture, extra map[string]string) map[string]string {
+	fields := map[string]any{}
+	c.Each(func(name string, v any) { fields[strings.TrimPrefix(name, broker.HeaderPrefix)] = v })
+	a := encodeChunks(attrCapture, fields)
+	maps.Copy(a, extra)
+	return a
 }
 
 // repack packs failure headers that edit or import has written as single attributes, if the error is too long for one.

@@ -18,8 +18,6 @@ const (
 	// has none, it must do so quietAnswers times in a row.
 	scanWait, countWait = 4 * time.Second, 2 * time.Second
 	quietAnswers        = 8
-
-	maxCount = 10_000
 )
 
 // Sift scans a queue, and implements [broker.Sifter]. Pub/Sub gives messages in no order, so Sift pulls up to 1,000 at
@@ -38,7 +36,8 @@ func (b *Broker) Sift(
 	}
 	run, reader := &sift.Run{Options: opts, Pick: pick}, b.newStoredReader(c, queue, src)
 	for _, at := range list {
-		if over, err := reader.scan(ctx, run, at, scanWait); over {
+		source := reader.newSource(ctx, at, scanWait)
+		if over, err := sift.Scan(ctx, run, source, source.config()); over {
 			return run.Sum, err
 		}
 	}
@@ -58,14 +57,7 @@ func (b *Broker) newStoredReader(c *conn, queue string, src source) *storedReade
 	return &storedReader{b, c, queue, src, map[string]*pubsubpb.Subscription{}}
 }
 
-func (s *storedReader) count(ctx context.Context, at scannedSubscription) (int, error) {
-	keep := func(context.Context, *broker.Stored) (broker.Action, error) { return broker.Action{}, nil }
-	run := &sift.Run{Options: broker.SiftOptions{Limit: maxCount}, Pick: keep}
-	_, err := s.scan(ctx, run, at, countWait)
-	return run.Sum.Seen, err
-}
-
-func (s *storedReader) scan(ctx context.Context, run *sift.Run, at scannedSubscription, wait time.Duration) (over bool, err error) {
+func (s *storedReader) newSource(ctx context.Context, at scannedSubscription, wait time.Duration) *scanSource {
 	source := &scanSource{leaseQueue: leaseQueue{s.conn, at.path}, reader: s, at: at, wait: wait, clock: newServerClock(), targets: map[broker.Target]destination{}}
 	if kind := at.queue.GetLabels()[label]; kind == kindHold || kind == kindRetry {
 		source.recalled = true
@@ -73,10 +65,7 @@ func (s *storedReader) scan(ctx context.Context, run *sift.Run, at scannedSubscr
 			source.doubt = "consumers hide held messages, and could not be asked for them: " + err.Error()
 		}
 	}
-	return sift.Scan(ctx, run, source, sift.ScanConfig{
-		Lease: ownAckDeadline, Wait: wait, MaxBatch: maxPullBatch, MaxCopied: s.broker.conf.ReplayBatch, Parallel: 1, Window: maxPullBatch,
-		Now: source.clock.now, Grouped: at.queue.GetEnableMessageOrdering(),
-	})
+	return source
 }
 
 type pickedMessage = sift.Picked[*pubsubpb.ReceivedMessage]
@@ -98,6 +87,13 @@ type scanSource struct {
 	targets map[broker.Target]destination // only Send uses it
 }
 
+func (s *scanSource) config() sift.ScanConfig {
+	return sift.ScanConfig{
+		Lease: ownAckDeadline, Wait: s.wait, MaxBatch: maxPullBatch, MaxCopied: s.reader.broker.conf.ReplayBatch, Parallel: 1, Window: maxPullBatch,
+		Now: s.clock.now, Grouped: s.at.queue.GetEnableMessageOrdering(),
+	}
+}
+
 func (s *scanSource) Receive(ctx context.Context, most int, wait time.Duration) ([]leasedMessage, error) {
 	if s.timedOut { // this pull only confirms the last
 		wait /= 4
@@ -110,6 +106,11 @@ func (s *scanSource) Receive(ctx context.Context, most int, wait time.Duration) 
 		s.longestGap = max(s.longestGap, s.emptyRun-1)
 		s.emptyRun = 0
 	}
+	return s.accept(ctx, list), err
+}
+
+// accept notes what the messages show about their queue, and leaves out recalls.
+func (s *scanSource) accept(ctx context.Context, list []leasedMessage) []leasedMessage {
 	return slices.DeleteFunc(list, func(r leasedMessage) bool {
 		m := r.Message.GetMessage()
 		s.clock.observe(m)
@@ -119,7 +120,7 @@ func (s *scanSource) Receive(ctx context.Context, most int, wait time.Duration) 
 			return true
 		}
 		return false
-	}), err
+	})
 }
 
 // Exhausted asks for more empty answers once some have proved wrong.
@@ -253,23 +254,29 @@ func (w destination) copyForAction(p *pubsubpb.PubsubMessage, stored *broker.Sto
 	for name, v := range a.Stamp {
 		stamp[name] = formatValue(v)
 	}
-	notes := []map[string]string{stamp, {}}
+	var capture *broker.Capture
 	if !a.Fresh && !ours { // moving a message by hand does not make its failure headers trusted
 		bare.Attributes = copyHeaders(bare.Attributes, exceptCapture)
-		if stored.Capture != nil {
-			notes = slices.Concat(shrinkingCaptures(stored.Capture, stamp), notes)
-		}
+		capture = stored.Capture
 	}
 	if a.Fresh {
 		if body := stored.FreshBody(); !bytes.Equal(body, stored.Message.Body) {
 			bare.Data = body
 		}
-		notes = slices.Concat(shrinkingCaptures(stored.History(a.Target), stamp), notes)
+		capture = stored.History(a.Target)
 	}
 	if w.ours() && a.Target.Key == "" {
 		setOriginHeaders(bare.Attributes, stored.Message.Origin.Exchange, stored.Message.Origin.Key)
 	}
 	w.setRoute(bare, a.Target)
+	notes := []map[string]string{stamp, {}}
+	if capture != nil {
+		full := []map[string]string{encodeCapture(fullCapture(capture), stamp)} // it nearly always fits, so the others wait
+		if m := firstCopyThatFits(w.topic, bare, bare.Attributes, full, false); m != nil {
+			return m
+		}
+		notes = slices.Concat(shrinkingCaptures(capture, stamp), notes)
+	}
 	if m := firstCopyThatFits(w.topic, bare, bare.Attributes, notes, w.ours()); m != nil {
 		return m
 	}

@@ -103,6 +103,19 @@ func TestContract_replay_is_complete(t *testing.T) {
 	}
 }
 
+func TestContract_count_of_many_pulls_is_exact_and_gives_all_back(t *testing.T) {
+	t.Parallel()
+	const letters = 2300
+	s, b := newOrders(t, counting)
+	s.fill(t, "orders-dead", letters, deadOfOrders)
+	for _, how := range []behaviour{{}, {seed: 1, empty: 0.2, duplicates: 0.1}} {
+		s.behave(t, how)
+		if depth, err := b.Depth(t.Context(), "orders-dead"); err != nil || depth.Messages != letters {
+			t.Errorf("with %+v, it has counted %d of %d: %v", how, depth.Messages, letters, err)
+		}
+	}
+}
+
 func TestContract_consumer_gets_slow_empty_and_doubled_answers(t *testing.T) {
 	t.Parallel()
 	s, b := newOrders(t, counting)

@@ -38,6 +38,7 @@ type batchCall struct {
 	message Message
 	result  chan error // buffered
 
+	runs      int
 	deadlocks int // while it ran alone
 }
 
@@ -210,6 +211,9 @@ func (r *batchRunner) finishListed(ctx context.Context, calls []*batchCall, fail
 			c.result <- result.sharedError(verdicts[i], len(verdicts) < len(calls))
 		}
 	}
+	if result.inbox.AppliesTogether.Load() && calls[0].runs == 1 { // it has probably listed all its failures
+		split = 0
+	}
 	r.runSplit(ctx, again, split)
 }
 
@@ -248,6 +252,7 @@ func (r *batchRunner) call(ctx context.Context, calls []*batchCall) batchResult 
 	for i, c := range calls {
 		batch[i] = new(c.message)
 		memo.JoinBatch(batch[i])
+		c.runs++
 		c.message.Redelivered = true
 	}
 	defer result.inbox.Watch(batch)()

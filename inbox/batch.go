@@ -57,6 +57,7 @@ func (b Batch[T]) Handle(ctx context.Context, batch []*holdfast.Message) error {
 		return err
 	}
 	slices.SortStableFunc(items, func(a, b batchItem) int { return cmp.Compare(a.message.OrderingKey, b.message.OrderingKey) })
+	batching.InboxLogOf(ctx).AppliesTogether.Store(b.All != nil)
 	applyErr := errNotRun
 	err = b.Transaction(ctx, func(tx T, tables store.InboxTx) error {
 		applyErr = b.apply(ctx, tx, tables, items)

@@ -2,6 +2,7 @@ package inbox
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -18,6 +19,7 @@ type batchRecorder interface {
 // splitRepeatedIDs puts off each message whose id an earlier one has. It is a duplicate only if that one is applied.
 func splitRepeatedIDs(items []batchItem) (distinct, repeated []batchItem) {
 	seen := make(map[string]bool, len(items))
+	distinct = make([]batchItem, 0, len(items))
 	for _, item := range items {
 		if seen[item.record.ID] {
 			repeated = append(repeated, item)
@@ -36,6 +38,7 @@ func recordBatch(ctx context.Context, tx store.InboxTx, items []batchItem) (fres
 		records[i] = item.record
 	}
 	first, err := recordAll(ctx, tx, records)
+	fresh = make([]batchItem, 0, len(first))
 	for i := range first {
 		if first[i] {
 			fresh = append(fresh, items[i])
@@ -60,7 +63,8 @@ func recordAll(ctx context.Context, tx store.InboxTx, records []store.Handled) (
 
 // batchScope is one call of a Batch's Each or All. Its context carries it.
 type batchScope struct {
-	recorded   sync.Map // the reservation of each message for which Once was not called yet
+	recorded   []reservation
+	taken      sync.Map // those of them for which Once was called
 	usedOnce   atomic.Bool
 	outOfOrder atomic.Bool
 }
@@ -70,14 +74,13 @@ type batchScopeKey struct{}
 // inBatchScope runs fn on recorded messages, and removes the record of one that fn has not applied. Among several it cannot
 // tell which that is, so it fails, and the consumer splits the batch.
 func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn func(context.Context) error) error {
-	scope := &batchScope{}
 	memo := new(handlercall.Memo)
 	keys := make([]reservation, len(items))
 	for i, item := range items {
 		keys[i] = reservation{item.record.Consumer, item.record.ID}
-		scope.recorded.Store(keys[i], nil)
 		memo.JoinBatch(item.message)
 	}
+	scope := &batchScope{recorded: keys}
 	ctx, call, end := beginCall(ctx, keys...)
 	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1}
@@ -103,14 +106,12 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 // takeBatchRecord reports whether a Batch has just recorded the message. A Once inside it must not take that for a duplicate.
 func takeBatchRecord(ctx context.Context, key reservation) bool {
 	scope, ok := ctx.Value(batchScopeKey{}).(*batchScope)
-	if !ok {
+	if !ok || !slices.Contains(scope.recorded, key) {
 		return false
 	}
-	_, recorded := scope.recorded.LoadAndDelete(key)
-	if recorded {
-		scope.usedOnce.Store(true)
-	}
-	return recorded
+	scope.usedOnce.Store(true)
+	_, taken := scope.taken.LoadOrStore(key, nil)
+	return !taken
 }
 
 func noteOutOfOrder(ctx context.Context) {

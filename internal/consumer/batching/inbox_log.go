@@ -20,6 +20,9 @@ type InboxLog struct {
 	// MustSplit is set if the inbox could not tell which message a mark belongs to.
 	MustSplit atomic.Bool
 
+	// AppliesTogether is set if the messages share their statements, so that half a batch costs nearly as much as a whole one.
+	AppliesTogether atomic.Bool
+
 	used       atomic.Bool
 	writes     sync.Map
 	identified atomic.Bool // the inbox was asked for the id of one of the call's messages

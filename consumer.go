@@ -224,7 +224,8 @@ type Consumer struct {
 	// Set by Run before the first session, and read-only afterwards.
 	handlerCtx  context.Context // parent of all handlers' contexts; ends with the grace period
 	shutdownCtx context.Context // the one deadline of a stop; ends shutdownMargin after handlerCtx
-	isolation   *isolationLock  // shared with the process's other consumers on this broker
+	handlers    *slots.Goroutines
+	isolation   *isolationLock // shared with the process's other consumers on this broker
 	service     handlercall.Service
 	requeues    *pending.Requeues // shared with the process's other consumers of this queue
 

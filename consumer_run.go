@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/reconnect"
+	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
@@ -62,6 +63,7 @@ func (c *Consumer) consume(ctx context.Context) error {
 	c.shutdownCtx, cancelShutdown = context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelHandlers()
 	defer cancelShutdown()
+	c.handlers = slots.NewGoroutines(&c.wg, c.shutdownCtx.Done())
 	defer context.AfterFunc(ctx, func() {
 		if wait.Sleep(c.shutdownCtx, max(c.cfg.Grace, 0)) {
 			cancelHandlers()

@@ -159,7 +159,7 @@ func (c *Consumer) releaseSlot(j *job, slot *handlerSlot) {
 	c.slots.Free <- slot
 }
 
-func (c *Consumer) runAsync(j *job, slot *handlerSlot) { c.wg.Go(func() { j.run(slot) }) }
+func (c *Consumer) runAsync(j *job, slot *handlerSlot) { c.handlers.Go(func() { j.run(slot) }) }
 
 // releaseKey is releaseSlot for a job whose slot is gone.
 func (c *Consumer) releaseKey(j *job) {

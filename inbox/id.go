@@ -71,7 +71,7 @@ func replayOf(m *holdfast.Message) string {
 	case []byte:
 		id = string(v)
 	}
-	if checkText("", id, maxReplay) != nil {
+	if id == "" || checkText("", id, maxReplay) != nil {
 		return ""
 	}
 	return id

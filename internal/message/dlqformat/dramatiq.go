@@ -48,7 +48,11 @@ const (
 var dramatiqStart = regexp.MustCompile(`^\{\s*(?:"queue_name":\s*"[^"]*",\s*)?"actor_name":\s*("[^"]*")`)
 
 func dramatiqActor(body []byte) (actor string, ok bool) {
-	found := dramatiqStart.FindSubmatch(body[:min(len(body), dramatiqHead)])
+	head := body[:min(len(body), dramatiqHead)]
+	if !bytes.Contains(head, []byte(`actor_name"`)) { // far cheaper than the pattern
+		return "", false
+	}
+	found := dramatiqStart.FindSubmatch(head)
 	ok = found != nil && json.Unmarshal(found[1], &actor) == nil
 	return actor, ok
 }

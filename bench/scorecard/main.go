@@ -21,7 +21,7 @@ type options struct {
 	parallel              int
 	seed                  uint64
 	results, out          string
-	page, readme          string
+	page                  string
 	onlyFaults, onlyNames string
 
 	commit string // of the tree
@@ -38,7 +38,6 @@ func main() {
 	flag.StringVar(&o.results, "results", "bench/scorecard/results.jsonl", "the results so far; new ones are appended")
 	flag.StringVar(&o.out, "out", "bench/scorecard/out", "folder for the logs")
 	flag.StringVar(&o.page, "page", "docs/dev/scorecard.md", "the page to write")
-	flag.StringVar(&o.readme, "readme", "README.md", "the page whose short table is replaced; empty for none")
 	flag.StringVar(&o.onlyFaults, "faults", "", "run only these faults, separated by commas")
 	flag.StringVar(&o.onlyNames, "libraries", "", "run only these libraries, separated by commas")
 	flag.Parse()
@@ -83,9 +82,6 @@ func scorecard(ctx context.Context, o options) error {
 	text, err := renderPage(faults, libraries, results, o.messages)
 	if err == nil {
 		err = os.WriteFile(o.page, []byte(text), 0o644)
-	}
-	if err == nil && o.readme != "" {
-		err = replaceTable(o.readme, readmeTable(faults, libraries, results))
 	}
 	return errors.Join(failed, err)
 }

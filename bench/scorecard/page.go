@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -244,8 +242,8 @@ func (c cell) hasOnePause() bool {
 	return !slices.ContainsFunc(c, func(r result) bool { return r.Back != r.Pause })
 }
 
-// readmeTable is the README's table. It counts the faults under which any run of a library has shown a harm.
-func readmeTable(faults []fault, libraries []library, results []result) string {
+// harmTable counts the faults under which any run of a library has shown a harm.
+func harmTable(faults []fault, libraries []library, results []result) string {
 	table := tableHeader("consumer", "cases run", "lost messages in", "dead-lettered innocents in", "needed a person in", "runs of each", "measured")
 	for _, l := range libraries {
 		cells := []string{l.title}
@@ -263,20 +261,6 @@ func readmeTable(faults []fault, libraries []library, results []result) string {
 		table += row(cells...)
 	}
 	return table
-}
-
-var markedTable = regexp.MustCompile(`(?m)^(<!-- make scorecard .*-->\n\n)(\|.*\n)*`)
-
-// replaceTable replaces the table that follows the scorecard's comment in a page.
-func replaceTable(path, table string) error {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	if !markedTable.Match(text) {
-		return fmt.Errorf("%s has no comment that begins with make scorecard", path)
-	}
-	return os.WriteFile(path, markedTable.ReplaceAll(text, []byte("${1}"+table)), 0o644)
 }
 
 // librariesBelow lists the other libraries that stayed below the bound in every run.
@@ -310,6 +294,7 @@ func renderPage(faults []fault, libraries []library, results []result, messages 
 		"Load":      spreadOf(results, func(r result) float64 { return r.Load }),
 		"Messages":  messages,
 		"Work":      callTime(messages),
+		"Harm":      harmTable(faults, libraries, results),
 		"RabbitMQ":  summary(onRabbitMQ, fault{}.among(libraries), results),
 		"Kafka":     summary(onKafka, fault{kafka: true}.among(libraries), results),
 		"Times":     timesTable(faults, libraries, results),

@@ -49,12 +49,7 @@ func TestThePage(t *testing.T) {
 		t.Log(text)
 	}
 
-	readme := filepath.Join(t.TempDir(), "README.md")
-	must(t, os.WriteFile(readme, []byte("| stays |\n\n<!-- make scorecard writes it -->\n\n| old |\n|---|\n\nStays.\n"), 0o600))
-	must(t, replaceTable(readme, readmeTable(someFaults, someLibraries, results)))
-	got, err := os.ReadFile(readme)
-	must(t, err)
-	if s := string(got); !strings.HasPrefix(s, "| stays |") || strings.Contains(s, "old") || !strings.HasSuffix(s, "| Ours | 1 | 0 | 1 | 0 | 2 | 2027-01-02 |\n| Other | 1 | 1 | 0 | 1 | 3 | 2027-01-03 |\n\nStays.\n") {
+	if s := harmTable(someFaults, someLibraries, results); !strings.HasSuffix(s, "| Ours | 1 | 0 | 1 | 0 | 2 | 2027-01-02 |\n| Other | 1 | 1 | 0 | 1 | 3 | 2027-01-03 |\n") {
 		t.Error(s)
 	}
 }

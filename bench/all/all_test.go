@@ -22,6 +22,9 @@ func TestThePageShowsTheCommittedRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if n := bytes.Count(want, []byte("?](#")); n != len(questions) {
+		t.Errorf("%d of %d questions have a row", n, len(questions))
+	}
 	if !bytes.Equal(got, want) {
 		t.Errorf("%s does not match %s: run make bench PARTS=none", pageFile, resultsDir)
 	}

@@ -97,7 +97,7 @@ func renderPage(root fs.FS) ([]byte, error) {
 		}
 	}
 	page.Versions = slices.Compact(slices.Sorted(slices.Values(page.Versions)))
-	t := template.Must(template.New("").Funcs(template.FuncMap{"table": figure.Table, "join": strings.Join}).Parse(pageTemplate))
+	t := template.Must(template.New("").Funcs(template.FuncMap{"table": figure.Table, "join": strings.Join, "summarize": summarize}).Parse(pageTemplate))
 	var out bytes.Buffer
 	err := t.Execute(&out, page)
 	return out.Bytes(), err

@@ -24,6 +24,7 @@ var parts = []part{
 		About: "The handler does one PostgreSQL transaction, and 1 % of the messages fail once. A proxy adds 2 ms to each round trip, to the broker and to the database. " +
 			"Each side has 16 handlers and a prefetch of 128. With deduplication the prefetch is 1,600: Holdfast writes batches of 50, and the peers keep a transaction for each message. " +
 			"On defaults each side has one handler, except that Watermill has one for each of Kafka's 16 partitions. " +
+			"Batches keep both cores busy, while the peers mostly wait for round trips. So their gain depends on the processor: three machines gave 5 to 12. " +
 			"The ratio is the median of the rounds' ratios, and an A/A row compares Holdfast with itself to show the noise.",
 		needs:    []string{"rabbitmq4", "postgres", "kafka4"},
 		commands: []string{"run -C bench/network . -headline"},
@@ -108,7 +109,8 @@ var parts = []part{
 	},
 	{
 		Name: "sqs-cost", Title: "Requests of a consumer on SQS",
-		About:    "One handler works off a backlog on an emulator, with 2 ms added to each call. Batches of ten need 0.2 requests for each message.",
+		About: "One handler works off a backlog on an emulator, with 2 ms added to each call. Batches of ten need 0.2 requests for each message. " +
+			"An idle consumer is counted for two minutes. Its default poll takes 5 s, because a stop must wait for it.",
 		commands: []string{"test -C test/awssqs -run ^$ -benchtime 1x -timeout 0 -bench ConsumerRequests"},
 	},
 	{
@@ -235,7 +237,7 @@ var parts = []part{
 	},
 	{
 		Name: "count", Title: "Counting a common word",
-		About:    "A count stops at 10,000 matches, so any large store checks ten times as many as the peer. This short run shows that limit.",
+		About:    "A count stops at 10,000 matches, so any large store checks ten times as many as the peer. It then says \"more than 10,000\".",
 		needs:    []string{"postgres"},
 		commands: []string{failureStore + "Count -large 50000"},
 	},

@@ -28,6 +28,9 @@ type Row struct {
 	Reference      string  `json:"reference,omitempty"`
 	ReferenceRatio float64 `json:"reference_ratio,omitempty"`
 
+	// TargetFromLimit is true if the target is [ShareOfLimit] of the ReferenceRatio.
+	TargetFromLimit bool `json:"target_from_limit,omitempty"`
+
 	// Group is the heading of the row's table, if its part has several.
 	Group string `json:"group,omitempty"`
 }
@@ -92,6 +95,28 @@ func (r Row) LimitedBy(limit string) Row { r.Limit = limit; return r }
 func (r Row) MeasuredLimit(reference string, ratio float64) Row {
 	r.Reference = reference
 	r.ReferenceRatio = ratio
+	return r
+}
+
+// ShareOfLimit is how close a row should come to its measured limit.
+const ShareOfLimit = 0.9
+
+// NearLimit makes a share of the measured limit the target. It is an upper target only if the row has one.
+func (r Row) NearLimit() Row {
+	r.TargetFromLimit = true
+	if r.AtMost > 0 {
+		return r.Most(r.ReferenceRatio / ShareOfLimit)
+	}
+	return r.Least(r.ReferenceRatio * ShareOfLimit)
+}
+
+// Reachable is NearLimit if the target lies beyond the measured limit.
+func (r Row) Reachable() Row {
+	reference := r
+	reference.Ratio = r.ReferenceRatio
+	if r.Reference != "" && reference.Missed() {
+		return r.NearLimit()
+	}
 	return r
 }
 

@@ -51,3 +51,16 @@ func TestTheTableShowsTheMeasuredLimitBesideAMiss(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyATargetBeyondItsLimitIsMoved(t *testing.T) {
+	for row, want := range map[Row]string{
+		Row{Ratio: 0.5}.Least(0.8).MeasuredLimit("a loop", 0.5):   "| >= 0.45, met; a loop reaches 0.50 |",
+		Row{Ratio: 0.79}.Least(0.8).MeasuredLimit("a loop", 0.81): "| >= 0.8, **missed**; a loop reaches 0.81 |",
+		Row{Ratio: 2.1}.Most(1.5).MeasuredLimit("a loop", 1.8):    "| <= 2, **missed**; a loop reaches 1.80 |",
+		Row{Ratio: 0.5}.Least(0.8):                                "| >= 0.8, **missed** |",
+	} {
+		if got := Table([]Row{row.Reachable()}); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("%+v should end with %q:\n%s", row, want, got)
+		}
+	}
+}

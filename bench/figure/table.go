@@ -3,6 +3,7 @@ package figure
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"strings"
 )
@@ -55,20 +56,22 @@ func (r Row) verdict() string {
 	met := "met"
 	if r.Missed() {
 		met = "**missed**"
-		if r.Reference != "" {
-			met += fmt.Sprintf("; %s reaches %.2f", r.Reference, r.ReferenceRatio)
-		}
+	}
+	if r.Reference != "" && (r.Missed() || r.TargetFromLimit) {
+		met += fmt.Sprintf("; %s reaches %.2f", r.Reference, r.ReferenceRatio)
 	}
 	switch {
 	case r.AtLeast > 0 && r.AtMost > 0:
 		return fmt.Sprintf("%g to %g, %s", r.AtLeast, r.AtMost, met)
 	case r.AtLeast > 0:
-		return fmt.Sprintf(">= %g, %s", r.AtLeast, met)
+		return fmt.Sprintf(">= %g, %s", twoDecimals(r.AtLeast), met)
 	case r.AtMost > 0:
-		return fmt.Sprintf("<= %g, %s", r.AtMost, met)
+		return fmt.Sprintf("<= %g, %s", twoDecimals(r.AtMost), met)
 	}
 	return r.Limit
 }
+
+func twoDecimals(v float64) float64 { return math.Round(v*100) / 100 }
 
 func (r Row) values() string {
 	if r.Ours == 0 && r.Peer == 0 {

@@ -33,9 +33,9 @@ func compareLoops(ctx context.Context, b *testbed) ([]figure.Row, error) {
 		return nil, err
 	}
 	return []figure.Row{
-		figure.Compare("empty handler / a loop that commits after each prefetch", unit, r[0], r[2]).Least(0.8).
+		figure.Compare("empty handler / a loop that commits after each prefetch", unit, r[0], r[2]).Least(0.95).
 			MeasuredLimit("a bare loop that commits its claims first", figure.Median(r[3])/figure.Median(r[2])),
-		figure.Compare("empty handler: 1 % of records fail / none fail", unit, r[1], r[0]).Least(0.9).
+		figure.Compare("empty handler: 1 % of records fail / none fail", unit, r[1], r[0]).Least(0.95).
 			MeasuredLimit("a bare loop that copies its failures", figure.Median(r[4])/figure.Median(r[3])),
 	}, nil
 }

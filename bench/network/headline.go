@@ -85,6 +85,7 @@ func compareTransactions(title string, open func(*testbed) (paymentBroker, error
 		mill := add("Watermill", broker.watermill, plainSettings, 800)
 		alone := add("the handler without a broker", nil, plainSettings, 800)
 		batches := add("batches and the inbox", holdfastPayments, inboxSettings, 5*inboxSettings.prefetch)
+		batchesAlone := add("their handler without a broker", nil, inboxSettings, batches.minTurn)
 		loopOnce := add("a plain loop", broker.loop, inboxSettings, 800)
 		millOnce := add("Watermill", broker.watermill, inboxSettings, 800)
 		oursDefault := add("Holdfast", holdfastPayments, settings{}, 100)
@@ -98,9 +99,10 @@ func compareTransactions(title string, open func(*testbed) (paymentBroker, error
 		best, other := fasterFirst(loop, mill)
 		bestOnce, otherOnce := fasterFirst(loopOnce, millOnce)
 		return []figure.Row{
-			row(ours, best, ", the best peer").Least(1).MeasuredLimit(alone.name, row(alone, best, "").Ratio).In(equalSettings),
+			row(ours, alone, "").Least(figure.ShareOfLimit).In(equalSettings),
+			row(ours, best, ", the best peer").In(equalSettings),
 			row(ours, other, "").In(equalSettings),
-			row(batches, bestOnce, ", the best peer").Least(5).In(deduplicated),
+			row(batches, bestOnce, ", the best peer").Least(10).MeasuredLimit(batchesAlone.name, row(batchesAlone, bestOnce, "").Ratio).In(deduplicated),
 			row(batches, otherOnce, "").In(deduplicated),
 			row(oursDefault, millDefault, ", both on defaults").In(onDefaults),
 			figure.Paired(title+": A/A", "msg/s", twin.rates, ours.rates).RatioOnly().In(noise),
@@ -185,9 +187,12 @@ func (s *service) nextIDs(n int) []int {
 }
 
 func (s *service) process(b *testbed, broker paymentBroker, ids []int, distinct int) (err error) {
-	if s.consume == nil {
+	switch {
+	case s.consume == nil && s.deduplicate:
+		err = s.table.applyBatchesWithoutBroker(b.ctx, ids)
+	case s.consume == nil:
 		s.table.applyWithoutBroker(b.ctx, ids)
-	} else {
+	default:
 		s.proxy.Freeze(true) // so that the service meets a backlog, and does not compete with its producer
 		err = broker.publish(s.queue, ids)
 		s.proxy.Freeze(false)

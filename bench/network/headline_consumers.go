@@ -7,11 +7,9 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/inbox"
 )
 
 func holdfastPayments(ctx context.Context, s *service) error {
@@ -22,12 +20,8 @@ func holdfastPayments(ctx context.Context, s *service) error {
 		conf.Policy.Ladder = []time.Duration{retryDelay}
 	}
 	if s.deduplicate {
-		db := s.table.db
 		conf.Batch.Size = batchSize
-		conf.Batch.Handler = inbox.Batch[pgx.Tx]{
-			Consumer: "payments", Transaction: db.inbox.InTx(db.delayed), All: s.table.applyAll,
-			ID: func(m *holdfast.Message) inbox.ID { return inbox.ID{Message: strconv.Itoa(s.table.parse(m.Body))} },
-		}.Handle
+		conf.Batch.Handler = s.table.batchHandler()
 	} else {
 		conf.Handler = func(ctx context.Context, m *holdfast.Message) error { return s.table.apply(ctx, m.Body) }
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 	"github.com/holdfast-mq/holdfast/store/postgres"
@@ -73,12 +75,13 @@ func newPaymentDatabase(b *testbed) (*paymentDatabase, error) {
 type paymentTable struct {
 	db          *paymentDatabase
 	name        string
+	consumer    string // its name in the inbox
 	deduplicate bool
 	declined    sync.Map // the ids that have failed
 }
 
 func (db *paymentDatabase) newTable(ctx context.Context, deduplicate bool) (*paymentTable, error) {
-	t := &paymentTable{db: db, name: db.name + "." + uniqueName(), deduplicate: deduplicate}
+	t := &paymentTable{db: db, name: db.name + "." + uniqueName(), consumer: uniqueName(), deduplicate: deduplicate}
 	_, err := db.pool.Exec(ctx, fmt.Sprintf(`
 		CREATE TABLE %[1]s (id bigint NOT NULL, at timestamptz NOT NULL DEFAULT clock_timestamp());
 		CREATE INDEX ON %[1]s (id);
@@ -141,6 +144,33 @@ func (t *paymentTable) applyAll(ctx context.Context, tx pgx.Tx, batch []*holdfas
 	return failed
 }
 
+func (t *paymentTable) batchHandler() holdfast.BatchHandler {
+	return inbox.Batch[pgx.Tx]{
+		Consumer: t.consumer, Transaction: t.db.inbox.InTx(t.db.delayed), All: t.applyAll,
+		ID: func(m *holdfast.Message) inbox.ID { return inbox.ID{Message: strconv.Itoa(t.parse(m.Body))} },
+	}.Handle
+}
+
+// applyBatchesWithoutBroker runs a failed batch again at once.
+func (t *paymentTable) applyBatchesWithoutBroker(ctx context.Context, ids []int) error {
+	handle := t.batchHandler()
+	var running errgroup.Group
+	running.SetLimit(handlers)
+	for some := range slices.Chunk(ids, batchSize) {
+		running.Go(func() error {
+			batch := make([]*holdfast.Message, len(some))
+			for i, id := range some {
+				batch[i] = &holdfast.Message{Body: paymentBody(id)}
+			}
+			if handle(ctx, batch) == nil {
+				return nil
+			}
+			return handle(ctx, batch)
+		})
+	}
+	return running.Wait()
+}
+
 func (t *paymentTable) applyWithoutBroker(ctx context.Context, ids []int) {
 	var running errgroup.Group
 	running.SetLimit(handlers)
@@ -159,9 +189,11 @@ func (t *paymentTable) applyWithoutBroker(ctx context.Context, ids []int) {
 
 // judge waits for a row for each of the n ids from first on. It returns their rate, without the first and the last tenth.
 func (t *paymentTable) judge(ctx context.Context, first, n int) (rate float64, err error) {
+	// Counting earlier would take processor time from the batches.
+	count := fmt.Sprintf("SELECT count(DISTINCT id) FROM %[1]s WHERE id >= $1 AND (SELECT max(id) FROM %[1]s) >= $2", t.name)
 	for done := 0; done < n; {
 		wait.Sleep(ctx, 100*time.Millisecond)
-		if err := t.db.pool.QueryRow(ctx, "SELECT count(DISTINCT id) FROM "+t.name+" WHERE id >= $1", first).Scan(&done); err != nil {
+		if err := t.db.pool.QueryRow(ctx, count, first, first+n-1).Scan(&done); err != nil {
 			return 0, fmt.Errorf("after %d of %d payments: %w", done, n, err)
 		}
 	}

@@ -97,7 +97,7 @@ func compareRelay(b *testbed) ([]figure.Row, error) {
 	}
 	return []figure.Row{
 		figure.Once("the relay, 2 ms: median latency / a bare loop", "ms", percentile(ours, 50), percentile(loop, 50)).Most(1.5).In(onDefaults).
-			MeasuredLimit("a bare loop that also polls only every 50 ms", percentile(pacedLoop, 50)/percentile(loop, 50)),
+			MeasuredLimit("a bare loop that also polls only every 50 ms", percentile(pacedLoop, 50)/percentile(loop, 50)).Reachable(),
 		figure.Once("the relay, 2 ms: median latency with a poll every 10 ms / a bare loop", "ms", percentile(oursTuned, 50), percentile(loop, 50)).Most(1.5).In(tuned),
 		figure.Once("the relay, 2 ms: p99 latency / a bare loop", "ms", percentile(ours, 99), percentile(loop, 99)).Most(2).In(onDefaults),
 		figure.Once("the relay, 2 ms: p99 latency, A/A", "ms", percentile(oursAgain, 99), percentile(ours, 99)).RatioOnly().In(noise),

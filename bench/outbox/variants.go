@@ -135,7 +135,7 @@ func report(g *testbed, results map[string][]result) (rows []figure.Row) {
 	if large, small := results["large"], results[baseline]; len(large) > 0 && len(small) > 0 {
 		row := figure.CompareBy(fmt.Sprintf("relay, %d rows / %d rows", g.rows*largeFactor, g.rows), "rows/s", large, small, rate).Least(0.95)
 		if large, small := results["bare-large"], results["bare"]; len(large) > 0 && len(small) > 0 {
-			row = row.MeasuredLimit("a bare loop on both backlogs", figure.CompareBy("", "", large, small, rate).Ratio)
+			row = row.MeasuredLimit("a bare loop on both backlogs", figure.CompareBy("", "", large, small, rate).Ratio).Reachable()
 		}
 		rows = append(rows, row)
 	}

@@ -42,26 +42,23 @@ var variants = []variant{
 	{name: "celery", consumer: python + "-m celery -A with_celery worker --without-heartbeat --without-gossip --without-mingle", fewer: 8, celery: true},
 }
 
-// comparison is a row. A target of 0 is none.
-type comparison struct {
-	name, ours, peer string
-	target           float64
-}
+// comparison is a row.
+type comparison struct{ name, ours, peer string }
 
 var comparisons = []comparison{
-	{"Python worker / a pika loop", "worker", "pika", 0},
-	{"Python worker, batches of 50 / a pika loop", "batch", "pika", 3},
-	{"HTTP, concurrency 8 / a pika loop", "http", "pika", 0},
-	{"HTTP, concurrency 8 / a bare Go forwarder", "http", "forwarder", 0},
-	{"HTTP, concurrency 8 / Celery", "http", "celery", 0},
-	{"HTTP to uvicorn in pure Python / a pika loop", "http-plain", "pika", 0},
-	{"Python worker / Celery", "worker", "celery", 0},
+	{"Python worker / a pika loop", "worker", "pika"},
+	{"Python worker, batches of 50 / a pika loop", "batch", "pika"},
+	{"HTTP, concurrency 8 / a pika loop", "http", "pika"},
+	{"HTTP, concurrency 8 / a bare Go forwarder", "http", "forwarder"},
+	{"HTTP, concurrency 8 / Celery", "http", "celery"},
+	{"HTTP to uvicorn in pure Python / a pika loop", "http-plain", "pika"},
+	{"Python worker / Celery", "worker", "celery"},
 }
 
 func (c comparison) row(rates map[string][]float64) figure.Row {
-	row := figure.Compare(c.name, "msg/s", rates[c.ours], rates[c.peer]).Least(c.target)
+	row := figure.Compare(c.name, "msg/s", rates[c.ours], rates[c.peer])
 	if feeder := rates["feeder"]; c.ours == "batch" && feeder != nil {
-		return row.MeasuredLimit("the same worker behind a bare Go feeder", figure.Median(feeder)/row.Peer)
+		return row.MeasuredLimit("the same worker behind a bare Go feeder", figure.Median(feeder)/row.Peer).NearLimit()
 	}
 	return row
 }

@@ -47,7 +47,42 @@ func BenchmarkConsumerRequests(b *testing.B) {
 		name := fmt.Sprintf("a handler of %v: requests / messages", work)
 		rows = append(rows, figure.Once(name, "", float64(requestsToConsume(b, n, work)), float64(n)).Most(0.3))
 	}
-	noError(b, figure.Report(rows))
+	noError(b, figure.Report(append(rows, idleRequests(b)...)))
+}
+
+// idleRequests counts for one period of the slowest request, and scales that to an hour.
+func idleRequests(b *testing.B) (rows []figure.Row) {
+	const settling, period, target = 7 * time.Second, 2 * time.Minute, 450
+	waits := []time.Duration{awssqs.DefaultWait, 20 * time.Second}
+	var counters []func(action string) int
+	for _, wait := range waits {
+		counters = append(counters, startIdleConsumer(b, wait))
+	}
+	<-time.After(settling)
+	before := []int{counters[0](""), counters[1]("")}
+	<-time.After(period)
+	for i, wait := range waits {
+		perHour := float64(counters[i]("")-before[i]) / period.Hours()
+		rows = append(rows, figure.Once(fmt.Sprintf("idle, with polls of %v: requests in an hour / the target", wait), "", perHour, target).Most(1))
+	}
+	return rows
+}
+
+func startIdleConsumer(b *testing.B, wait time.Duration) (count func(action string) int) {
+	layer := newContractLayer(b, emulator(), behaviour{})
+	conf := settings(layer.url)
+	conf.Lease = awssqs.DefaultLease
+	conf.Wait = wait
+	driver, err := awssqs.Open(b.Context(), conf)
+	noError(b, err)
+	idle := holdfast.ConsumerConfig{Queue: newBacklog(b, 1).name(), Handler: func(context.Context, *holdfast.Message) error { return nil }}
+	ended := make(chan error, 1)
+	go func() { ended <- holdfast.Consume(b.Context(), driver, idle) }()
+	b.Cleanup(func() {
+		noError(b, <-ended)
+		noError(b, driver.Close())
+	})
+	return layer.count
 }
 
 func requestsToConsume(b *testing.B, n int, work time.Duration) int {

@@ -105,13 +105,3 @@ func (s *testStore) readAndMark(after int) (batch []amqp.Publishing, err error) 
 	}
 	return batch, nil
 }
-
-// countStates checks the states of the first n messages, as a count must do for its matches.
-func (s *testStore) countStates(n int) {
-	var counted int
-	must(s, s.db.FailureTables().Read(s.ctx, "measuring", func(tx sqldb.Tx) error {
-		tx.Each(`SELECT count(*) FROM {states} WHERE seq <= $1 AND state = 'waiting'`, []any{n}, []any{&counted}, func() {})
-		return nil
-	}))
-	equal(s, "waiting messages", counted, n)
-}

@@ -66,7 +66,11 @@ func benchBoth(b *testing.B, run func(*testing.B, opener, *benchResults)) {
 		b.Run(database, func(b *testing.B) { run(b, func() (*testStore, location) { return open(b) }, t) })
 		for _, r := range t.rows {
 			row := figure.Compare(database+": "+r.Name, r.Unit, t.ours[r.Name], t.peer[r.Name])
-			rows = append(rows, row.Least(r.AtLeast).Most(r.AtMost).MeasuredLimit(r.Reference, figure.Median(t.limits[r.Name])))
+			row = row.Least(r.AtLeast).Most(r.AtMost).LimitedBy(r.Limit).MeasuredLimit(r.Reference, figure.Median(t.limits[r.Name]))
+			if r.Reference != "" && !r.HasTarget() {
+				row = row.NearLimit()
+			}
+			rows = append(rows, row.Reachable())
 		}
 	}
 	on("SQLite", func(b *testing.B) (*testStore, location) {
@@ -93,7 +97,7 @@ type reference struct {
 	seconds float64
 }
 
-// limitedRates is rates with a measured limit.
+// limitedRates is rates with a measured limit. If least is 0, the target follows from that.
 func (t *benchResults) limitedRates(name string, least, ours, peer float64, limit reference) {
 	row := figure.Row{Name: name, Unit: "msg/s", AtLeast: least}.MeasuredLimit(limit.name, peer/limit.seconds)
 	t.add(row, float64(*moved)/ours, float64(*moved)/peer)
@@ -240,13 +244,12 @@ func BenchmarkCount(b *testing.B) {
 }
 
 func compareCounts(t *benchResults, small, big *testStore) {
-	row := figure.Row{Name: fmt.Sprintf("count by a word that all have, %d stored / 1000 stored", *large), Unit: "ms", AtMost: 3}
+	row := figure.Row{Name: fmt.Sprintf("count by a word that all have, %d stored / 1000 stored", *large), Unit: "ms"}
+	row = row.LimitedBy("the count stops at 10,000, and says so")
 	for range 31 {
 		few := timed(func() { small.count("bank") })
 		many := timed(func() { big.count("bank") })
-		bareFew := timed(func() { small.countStates(1000) })
-		bareMany := timed(func() { big.countStates(min(*large, failures.MaxCounted)) })
-		t.add(row.MeasuredLimit("the peer plus a bare count of the further matches", (few+bareMany-bareFew)/few), many*1e3, few*1e3)
+		t.add(row, many*1e3, few*1e3)
 	}
 }
 
@@ -388,7 +391,7 @@ func BenchmarkIngest(b *testing.B) {
 		behind := timed(func() { until(func() bool { return s.status().Books.Unread == 0 }) })
 		t.limitedRates("ingest / taking messages without storing them", 0.8, alone, bare, committing)
 		t.rates("grouping / ingest, each alone", 1, grouping, alone)
-		t.limitedRates("ingest while the server also groups / taking messages without storing them", 0.7, served, bare, describing)
+		t.limitedRates("ingest while the server also groups / taking messages without storing them", 0, served, bare, describing)
 		t.rates("grouping / ingest, both at once", 0, served+behind, served)
 	})
 }

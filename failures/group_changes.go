@@ -1,0 +1,199 @@
+package failures
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+)
+
+func findWritableGroup(t *tx, id string) (*groupRecord, error) {
+	g, err := findGroup(t, id)
+	if err != nil {
+		return nil, err
+	}
+	return g, t.scope.checkWritable(t, g)
+}
+
+// change runs one action on a group, and logs it with the detail that it returns.
+func (gs Groups) change(ctx context.Context, id string, by Act, action string, do func(*tx, *groupRecord) (string, error)) error {
+	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
+		g, err := findWritableGroup(t, id)
+		if err != nil {
+			return err
+		}
+		var sources []Source
+		if t.hasTeams() {
+			sources = sourcesOf(slices.DeleteFunc(binsOfGroups(t, g.Root), func(b *namedBin) bool { return g.ID != g.Root && b.group != g.ID }))
+		}
+		detail, err := do(t, g)
+		if err == nil {
+			g.saveChanged(t)
+			by.auditFor(t, sources, Event{Action: action, Group: g.ID, Detail: detail})
+		}
+		return err
+	})
+}
+
+// saveChanged saves a group that a person has changed.
+func (g *groupRecord) saveChanged(t *tx) {
+	g.Joinable = false
+	g.save(t)
+}
+
+// Annotation changes the [Notes] of a group. Fields that are nil stay. A Mute of 0 ends one.
+type Annotation struct {
+	Owner, Note, Link *string
+	Resolved          *bool
+	Mute              *time.Duration
+
+	// Team limits the change to the notes of one team, or with "" to those of the queues without a team.
+	// With nil, it is for each team that the store's scope has in the group.
+	Team *string
+}
+
+// Annotate changes the notes of a group. None of them affects its messages or silences an alert.
+func (gs Groups) Annotate(ctx context.Context, id string, a Annotation, by Act) error {
+	return by.transact(ctx, gs.db, "changing a group", func(t *tx) error {
+		g, err := findGroup(t, id)
+		if err != nil {
+			return err
+		}
+		switch {
+		case g.Root != g.ID:
+			return errorf(ErrConflict, "group %s was joined to group %s: change that one", g.ID, g.Root)
+		case a == Annotation{Team: a.Team}:
+			return errorf(ErrInvalid, "say what to change in group %s", g.ID)
+		case t.hasTeams():
+			err = annotateTeams(t, g, a, by)
+		case a.Team != nil && *a.Team != "":
+			return errorf(ErrInvalid, "this store has no teams")
+		default:
+			err = g.annotate(t, a, by)
+		}
+		if err == nil {
+			g.saveChanged(t)
+		}
+		return err
+	})
+}
+
+// annotate changes the notes of a group in a store without teams.
+func (g *groupRecord) annotate(t *tx, a Annotation, by Act) error {
+	if err := t.scope.checkWritable(t, g); err != nil {
+		return err
+	}
+	detail := a.applyTo(&g.Notes, by, t.Now)
+	by.audit(t, Event{Action: "group changed", Group: g.ID, Detail: detail})
+	return nil
+}
+
+// applyTo returns the changes in words.
+func (a Annotation) applyTo(n *Notes, by Act, now time.Time) string {
+	var said []string
+	set := func(name string, field, to *string) {
+		if to != nil {
+			*field = sanitize(*to, maxNote)
+			said = append(said, fmt.Sprintf("%s %q", name, *field))
+		}
+	}
+	set("owner", &n.Owner, a.Owner)
+	set("note", &n.Note, a.Note)
+	set("link", &n.Link, a.Link)
+	switch {
+	case a.Resolved == nil:
+	case *a.Resolved:
+		n.ResolvedBy = by.By
+		n.ResolvedAt = now
+		said = append(said, "resolved")
+	default:
+		n.ResolvedBy = ""
+		n.ResolvedAt = time.Time{}
+		said = append(said, "reopened")
+	}
+	if a.Mute != nil {
+		n.MutedUntil, said = now.Add(*a.Mute), append(said, fmt.Sprintf("muted for %v", *a.Mute))
+	}
+	return strings.Join(said, ", ")
+}
+
+// Join shows a group as part of another one, with all its later failures.
+func (gs Groups) Join(ctx context.Context, id, to string, by Act) error {
+	return gs.change(ctx, id, by, "group joined", func(t *tx, g *groupRecord) (string, error) {
+		other, err := findWritableGroup(t, to)
+		if err != nil {
+			return "", err
+		}
+		if other.Root == g.Root {
+			return "", errorf(ErrConflict, "%s and %s are one group already", g.ID, other.ID)
+		}
+		for _, member := range queryRecords[groupRecord](t, `SELECT record FROM {groups} WHERE root = $1`, g.ID) {
+			member.Root = other.Root
+			member.save(t)
+		}
+		g.Root = other.Root
+		other.Joinable = false
+		other.save(t)
+		return "to " + g.Root, nil
+	})
+}
+
+// Part separates a group from the one that it was joined to. It undoes [Groups.Join].
+func (gs Groups) Part(ctx context.Context, id string, by Act) error {
+	return gs.change(ctx, id, by, "group parted", func(_ *tx, g *groupRecord) (string, error) {
+		if g.Root == g.ID {
+			return "", errorf(ErrConflict, "group %s is not joined to another one", g.ID)
+		}
+		from := g.Root
+		g.Root = g.ID
+		g.Earlier = nil
+		return "from " + from, nil
+	})
+}
+
+// Split gives each value behind one # of the title a group of its own, now and later. blank
+// counts from 1. If Split is interrupted, call it again. To undo it, join the new groups.
+func (gs Groups) Split(ctx context.Context, id string, blank int, by Act) error {
+	err := gs.change(ctx, id, by, "group split", func(_ *tx, g *groupRecord) (string, error) {
+		switch {
+		case blank < 1 || blank > len(g.Blanks):
+			return "", errorf(ErrInvalid, "group %s can be split at %d places, so not at number %d", g.ID, len(g.Blanks), blank)
+		case g.Split != 0 && g.Split != blank:
+			return "", errorf(ErrConflict, "group %s is already split at # number %d", g.ID, g.Split)
+		case g.Split == 0 && g.Blanks[blank-1].Values[redact.Mask] > 0:
+			return "", errorf(ErrConflict, "this # stands for hidden values: split the group at another one, or by a field")
+		case g.Blanks[blank-1].Many:
+			return "", errorf(ErrConflict, "this # stands for more than %d values, which are probably ids: search for one of them instead", maxValues)
+		}
+		id = g.ID
+		g.Split = blank
+		return fmt.Sprintf("at # number %d", blank), nil
+	})
+	if err != nil {
+		return err
+	}
+	return gs.regroup(ctx, id)
+}
+
+func (gs Groups) regroup(ctx context.Context, id string) error {
+	return walkMatches(ctx, gs.db, Filter("state:all").And("group", id), func(seqs []int64) error {
+		return forEachBatch(ctx, gs.db, seqs, func(some []storedMessage) error {
+			parsed := parseMessages(some)
+			return gs.db.write(ctx, "splitting a group", func(t *tx) error {
+				rules := loadPolicy(t).Hide.rules()
+				for _, r := range parsed {
+					r.mask(rules)
+				}
+				for _, part := range groupsByID(t, regroupMessages(t, parsed)) {
+					part.SplitAt = t.Now
+					part.save(t)
+				}
+				maskGroups(t, parsed, false)
+				return nil
+			})
+		})
+	})
+}

@@ -36,7 +36,7 @@ test: ## the tests for every change; installs and starts what they need; PARTS=u
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner $(PARTS)
 
-test-all: ## every test but those of the chart and of a release, in one or two hours; PARTS chooses
+test-all: ## every test but those of the chart and of a release, in several hours; PARTS chooses
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner -all $(PARTS)
 

@@ -1,12 +1,15 @@
 package service
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
@@ -44,35 +47,104 @@ func (f *fixture) hostModule(tree string) {
 	})
 }
 
-func TestTheREADMELeadsFromAnEmptyBrokerToAParkedMessage(t *testing.T) {
-	f, bin := onRabbitMQ(t, testenv.Need(t, "rabbitmq4")), t.TempDir()
+// readmeBlocks returns the blocks of code under a heading of the README.
+func (f *fixture) readmeBlocks(heading string) (blocks []string) {
+	readme, err := os.ReadFile("../../README.md")
+	f.must(err)
+	_, section, _ := strings.Cut(string(readme), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
+	for _, block := range codeBlock.FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, block[2])
+	}
+	if len(blocks) == 0 {
+		f.Fatalf("the README has no code under %q", heading)
+	}
+	return blocks
+}
+
+// asReader has the command on its path, and an empty RabbitMQ.
+func asReader(t *testing.T) (*fixture, *amqp.Channel) {
+	f := onRabbitMQ(t, testenv.Need(t, "rabbitmq4"))
+	f.env = append(f.env, "HOLDFAST_BROKER="+f.url, "PATH="+filepath.Dir(testenv.Command(t))+":"+os.Getenv("PATH"))
+	conn, err := amqp.Dial(f.url)
+	f.must(err)
+	t.Cleanup(func() { _ = conn.Close() })
+	channel, err := conn.Channel()
+	f.must(err)
+	return f, channel
+}
+
+func TestTheGoProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
+	f, channel := asReader(t)
 	tree, err := filepath.Abs("../..")
 	f.must(err)
-	readme, err := os.ReadFile(filepath.Join(tree, "README.md"))
-	f.must(err)
+	blocks := f.readmeBlocks("Go")
 	f.hostModule(tree)
-	f.env = append(f.env, "CLONE="+tree, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"))
+	f.env = append(f.env, "CLONE="+tree, "GOBIN="+t.TempDir())
 	t.Chdir(t.TempDir())
-	_, steps, _ := strings.Cut(string(readme), "\n## Use it\n")
+	f.must(os.WriteFile("main.go", []byte(blocks[0]), 0o600))
 	var last string
-	for _, block := range codeBlock.FindAllStringSubmatch(steps, -1) {
-		if block[1] == "go" {
-			f.must(os.WriteFile("main.go", []byte(block[2]), 0o600))
+	for line := range strings.Lines(blocks[1]) {
+		if !strings.Contains(line, "Ctrl-C") {
+			last = f.shell(line)
 			continue
 		}
-		for line := range strings.Lines(block[2]) {
-			if !strings.Contains(line, "Ctrl-C") {
-				last = f.shell(line)
-				continue
-			}
-			stop := f.start("sh", "-c", "exec "+line)
-			f.awaitDepth("orders.parked", 1)
-			f.wantText(stop(), "parked")
-		}
+		stop := f.start("sh", "-c", "exec "+line)
+		f.awaitDepth("orders.parked", 1)
+		f.wantText(stop(), "parked")
 	}
 	f.wantText(last, "negative amount", "holdfast replay")
+
+	stop := f.start("./billing")
+	f.wantPauseInAnOutage(channel)
+	f.wantParkingDespiteADeletedQueue(channel)
+	stop()
+	f.wantReplayOfOneGroup(regexp.MustCompile(`\b[0-9a-f]{12}\b`).FindString(last))
 
 	// The README uses a clone. The same must build from a published module, which has fewer files.
 	f.shell(`go mod edit -dropreplace "$MODULE" -droprequire "$MODULE"; go mod tidy; go build; go install "$MODULE/cmd/holdfast@latest"`)
 	f.shell(`grep "$MODULE $VERSION" go.mod; go version -m "$GOBIN/holdfast" | grep "$VERSION"`)
+}
+
+func (f *fixture) sendOrders(channel *amqp.Channel, cents int, ids ...int) {
+	for _, id := range ids {
+		f.must(channel.Publish("", "orders", false, false, amqp.Publishing{Body: fmt.Appendf(nil, `{"id":%d,"cents":%d}`, id, cents)}))
+	}
+}
+
+func (f *fixture) awaitInvoices(ids string) {
+	f.Helper()
+	testenv.Eventually(f.T, patience, "the invoices "+ids, func() bool { return f.shell("ls invoices | xargs") == ids })
+}
+
+func (f *fixture) wantPauseInAnOutage(channel *amqp.Channel) {
+	f.sendOrders(channel, 100, 2)
+	f.awaitInvoices("2")
+	f.shell("mv invoices away")
+	f.sendOrders(channel, 100, 3, 4, 5)
+	testenv.Eventually(f.T, patience, "the consumer leaves the orders in their queue", func() bool {
+		q, err := channel.QueueDeclarePassive("orders", true, false, false, false, nil)
+		return err == nil && q.Messages == 3 && q.Consumers == 0
+	})
+	f.shell("mv away invoices")
+	f.awaitInvoices("2 3 4 5")
+	f.awaitDepth("orders.parked", 1)
+}
+
+func (f *fixture) wantParkingDespiteADeletedQueue(channel *amqp.Channel) {
+	_, err := channel.QueueDelete("orders.parked", false, false, false)
+	f.must(err)
+	f.sendOrders(channel, -5, 6, 7)
+	f.must(channel.Publish("", "orders", false, false, amqp.Publishing{Body: []byte("no JSON")}))
+	f.awaitDepth("orders.parked", 3)
+}
+
+func (f *fixture) wantReplayOfOneGroup(group string) {
+	f.shell(`sed 's/o.Cents < 0/o.Cents < -100/' main.go > fixed; mv fixed main.go; go build`)
+	defer f.start("./billing")()
+	f.holdfast(0, "replay", "orders", "--group", group, "--dry-run")
+	f.awaitDepth("orders.parked", 3)
+	f.holdfast(0, "replay", "orders", "--group", group, "--yes")
+	f.awaitInvoices("2 3 4 5 6 7")
+	f.awaitDepth("orders.parked", 1)
 }

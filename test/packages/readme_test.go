@@ -1,0 +1,55 @@
+//go:build unix
+
+package packages
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
+	install(t)
+	blocks := regexp.MustCompile("(?s)```python\n(.*?)```\\s+```sh\n(.*?)\n```").FindStringSubmatch(shell(t, "cat README.md"))
+	lines := strings.Split(blocks[2], "\n")
+	if len(lines) != 5 {
+		t.Fatalf("this test knows five lines, not %q", lines)
+	}
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(blocks[1]), 0o600))
+	sh := testenv.CLI{T: t, Patience: patience, Command: func(ctx context.Context, commands ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, "sh", "-euc", lines[0]+"\n"+strings.Join(commands, "\n"))
+		cmd.Dir = dir
+		cmd.Env = []string{"PATH=" + home + "/project/venv/bin:" + os.Getenv("PATH")}
+		return cmd
+	}}
+	await := func(command string) {
+		testenv.Eventually(t, patience, command, func() bool {
+			_, code := sh.Try(command)
+			return code == 0
+		})
+	}
+	sh.Run(0, lines[1:3])
+	stop := sh.Start("exec >log 2>&1 " + lines[3])
+	await("grep parked log")
+
+	// A folder in the invoice's place makes a plain error.
+	sh.Run(0, []string{"mkdir invoices/2", `holdfast publish --queue orders --body '{"id":2,"cents":200}'`})
+	await("grep IsADirectoryError log")
+	sh.Run(0, []string{"rmdir invoices/2"})
+	await("grep 200 invoices/2")
+
+	sh.Run(0, []string{"mv invoices away", `holdfast publish --queue orders --body '{"id":3,"cents":300}'`})
+	await("grep 'the consumer is paused' log")
+	sh.Run(0, []string{"mv away invoices"})
+	await("grep 300 invoices/3")
+
+	stop()
+	sh.Run(0, lines[4:], "negative amount", "holdfast replay", "!FileNotFoundError", "!IsADirectoryError")
+}

@@ -20,6 +20,10 @@ const (
 	quietAnswers        = 8
 )
 
+// earlierLeasesEnd is when the messages are back that a killed process had pulled before this one began. Pub/Sub does
+// not say that they exist, so no scan takes a queue for empty before then.
+var earlierLeasesEnd = time.Now().Add(ownAckDeadline + time.Second)
+
 // Sift scans a queue, and implements [broker.Sifter]. Pub/Sub gives messages in no order, so Sift pulls up to 1,000 at
 // once and presents them in publish order. On a source, each message pulled counts as a delivery.
 func (b *Broker) Sift(
@@ -37,6 +41,7 @@ func (b *Broker) Sift(
 	run, reader := &sift.Run{Options: opts, Pick: pick}, b.newStoredReader(c, queue, src)
 	for _, at := range list {
 		source := reader.newSource(ctx, at, scanWait)
+		source.notBefore = earlierLeasesEnd
 		if over, err := sift.Scan(ctx, run, source, source.config()); over {
 			return run.Sum, err
 		}
@@ -79,6 +84,8 @@ type scanSource struct {
 	clock    *serverClock
 	recalled bool
 	doubt    string
+
+	notBefore time.Time // the earliest end of the scan
 
 	// Only Receive writes these.
 	emptyRun, longestGap int // empty answers in a row: now, and the most before a message
@@ -125,6 +132,10 @@ func (s *scanSource) accept(ctx context.Context, list []leasedMessage) []leasedM
 
 // Exhausted asks for more empty answers once some have proved wrong.
 func (s *scanSource) Exhausted(_ context.Context, q sift.Quiet) (over bool, doubt string, err error) {
+	if time.Now().Before(s.notBefore) {
+		s.emptyRun = 0 // these answers may be right, although messages follow
+		return false, "", nil
+	}
 	switch doubt = s.doubt; {
 	case q.LostResponse:
 		doubt = "the answer to a pull was lost, and its messages are hidden until their ack deadline"

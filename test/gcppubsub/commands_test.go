@@ -2,11 +2,15 @@ package gcppubsub
 
 import (
 	"bytes"
+	"os/exec"
 	"strings"
 	"testing"
 
+	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+
 	"github.com/holdfast-mq/holdfast/internal/cli"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // command runs a command line, and returns all that it printed.
@@ -57,5 +61,24 @@ func TestCommands_check_says_once_whether_the_subscription_exists(t *testing.T) 
 	s.command(t, "consume --queue orders --exec true --check", "orders exists")
 	if got := s.command(t, "consume --queue oders --exec true --check"); strings.Count(got, "gcppubsub:") != 1 {
 		t.Errorf("want one error:\n%s", got)
+	}
+}
+
+func TestCommands_find_the_messages_that_a_killed_one_had_pulled(t *testing.T) {
+	t.Parallel()
+	program := testenv.Command(t)
+	s, _ := newOrders(t, counting)
+	s.fill(t, "orders-dead", 5, deadOfOrders)
+	pulled, err := s.subs.Pull(t.Context(), &pubsubpb.PullRequest{Subscription: subName("orders-dead"), MaxMessages: 5})
+	must(t, err)
+	lease := &pubsubpb.ModifyAckDeadlineRequest{Subscription: subName("orders-dead"), AckDeadlineSeconds: 10}
+	for _, m := range pulled.GetReceivedMessages() {
+		lease.AckIds = append(lease.AckIds, m.GetAckId())
+	}
+	must(t, s.subs.ModifyAckDeadline(t.Context(), lease))
+	cmd := exec.CommandContext(t.Context(), program, strings.Fields("replay orders --from orders-dead --yes --allow-side-effects")...)
+	cmd.Env = []string{"HOLDFAST_BROKER=gcppubsub:" + project + "?emulator=" + s.front.addr}
+	if out, err := cmd.CombinedOutput(); err != nil || s.stored("orders") != 5 {
+		t.Errorf("%d of 5 have arrived: %v\n%s", s.stored("orders"), err, out)
 	}
 }

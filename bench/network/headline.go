@@ -85,7 +85,7 @@ func compareTransactions(title string, open func(*testbed) (paymentBroker, error
 		mill := add("Watermill", broker.watermill, plainSettings, 800)
 		alone := add("the handler without a broker", nil, plainSettings, 800)
 		batches := add("batches and the inbox", holdfastPayments, inboxSettings, 5*inboxSettings.prefetch)
-		batchesAlone := add("their handler without a broker", nil, inboxSettings, batches.minTurn)
+		batchesAlone := add("the batch handler without a broker", nil, inboxSettings, batches.minTurn)
 		loopOnce := add("a plain loop", broker.loop, inboxSettings, 800)
 		millOnce := add("Watermill", broker.watermill, inboxSettings, 800)
 		oursDefault := add("Holdfast", holdfastPayments, settings{}, 100)

@@ -109,7 +109,7 @@ groups:
       # quiet queue. Calls that hang or get a 503 have turns, and no holds.
       - alert: HoldfastFailing
         expr: |-
-          sum by (queue) (increase(holdfast_exhausted_holds_total[150s])) > sum by (queue) (increase(holdfast_settled_total{fate="done"}[150s])) / 2
+          sum by (queue) (increase(holdfast_exhausted_holds_total[2m30s])) > sum by (queue) (increase(holdfast_settled_total{fate="done"}[2m30s])) / 2
           or sum by (queue) (increase(holdfast_exhausted_holds_total[15m])) > sum by (queue) (increase(holdfast_settled_total{fate="done"}[15m])) / 2
           or sum by (queue) (increase(holdfast_refused_total[5m])) > 0 and max by (queue) (min_over_time(holdfast_condition{condition="failing"}[3m])) == 1
         for: 0m

@@ -31,7 +31,7 @@ const scaledSuffix = "_soon"
 
 var (
 	wait   = regexp.MustCompile(`(?m)^( +for: )[1-9][0-9]*[mh]$`)
-	window = regexp.MustCompile(`(\[|offset )([0-9]+[ms]|1h)`)
+	window = regexp.MustCompile(`(\[|offset )((?:[0-9]+[ms])+|1h)`)
 	names  = regexp.MustCompile(`(?m)^( +- alert: \w+)$`)
 	groups = regexp.MustCompile(`(?m)^( +- name: [\w-]+)$`)
 )

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/test/natsserver"
 )
 
 func boundTo(keys ...string) (d holdfast.Declaration) {
@@ -120,7 +121,7 @@ func TestAWrongDeclarationStopsAllConsumers(t *testing.T) {
 }
 
 func TestJetStreamKeepsItsSubjects(t *testing.T) {
-	f := onJetStream(t)
+	f := newFixture(t, natsserver.Start(t).URL(), "shop/orders") // the embedded broker adds bindings
 	f.must(f.declare(f.queue, boundTo("shop.*")))
 	f.must(f.declare(f.queue, boundTo("shop.opened")))
 	f.wantClass(f.declare(f.queue, boundTo("shop.>")), broker.ErrMismatch)

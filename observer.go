@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 )
 
@@ -173,7 +174,7 @@ func (e Event) attrs() []slog.Attr {
 	add("wait", e.Wait.String(), e.Wait != 0)
 	add("duration", e.Duration.String(), e.Duration != 0)
 	if e.Err != nil && e.Kind != EventDiscarded { // the error might quote the discarded message
-		text, _ := errortext.Cut(errortext.WithoutPasswords(fmt.Sprint(e.Err)), maxErrorText)
+		text, _ := errortext.Cut(textfmt.WithoutPasswords(fmt.Sprint(e.Err)), maxErrorText)
 		add("error", text, true)
 	}
 	add("text", e.Text, e.Text != "")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -302,6 +303,9 @@ type header struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
+
+// Shown is for reading. A form needs the Value, because it sends that back.
+func (h header) Shown() string { return textfmt.WithoutPasswords(h.Value) }
 
 // loadedMessage is a stored message, and the same without its hidden values.
 type loadedMessage struct {

@@ -161,7 +161,8 @@ func (v *Details) Headers(headers map[string]any) {
 	}
 	fmt.Fprintln(v.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(v.once(name, triage.Text(headers[name])))))
+		text := textfmt.WithoutPasswords(triage.Text(headers[name]))
+		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(v.once(name, text))))
 	}
 }
 

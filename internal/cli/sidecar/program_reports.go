@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
-	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // ProgramHealth is the answer to a program that asks for its health.
@@ -43,7 +43,7 @@ func textOf(err error) string {
 	if err == nil {
 		return ""
 	}
-	return errortext.WithoutPasswords(err.Error())
+	return textfmt.WithoutPasswords(err.Error())
 }
 
 // maxDeadConnections is more than a pool has. Each may fail once after a restart of the database.
@@ -77,7 +77,7 @@ func (p *Program) askHealthCheck(ctx context.Context) error {
 	select {
 	case resp := <-answer:
 		if resp.Error != "" {
-			return withText(errors.New("the health check has failed"), errortext.WithoutPasswords(resp.Error))
+			return withText(errors.New("the health check has failed"), textfmt.WithoutPasswords(resp.Error))
 		}
 		return resp.parseErr
 	case <-time.After(healthTimeout):

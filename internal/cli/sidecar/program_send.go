@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -111,7 +111,7 @@ func (s *programSender) sendAfter(ctx context.Context, previous <-chan struct{},
 func (s *programSender) report(id string, out *workerPublication, err error) {
 	line := sentLine{Sent: id, MessageID: out.MessageID}
 	if err != nil {
-		line.Error = errortext.WithoutPasswords(err.Error())
+		line.Error = textfmt.WithoutPasswords(err.Error())
 		line.Unknown = errors.Is(err, broker.ErrUnknown) || errors.Is(err, broker.ErrPartly)
 	}
 	s.answer(line)

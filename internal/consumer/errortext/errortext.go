@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
@@ -23,7 +24,7 @@ func Of(err error) (text, cause string) {
 			cause = ""
 		}
 	}()
-	return fingerprint.Named(GroupName(err), WithoutPasswords(err.Error())), WithoutPasswords(causeText(err))
+	return fingerprint.Named(GroupName(err), textfmt.WithoutPasswords(err.Error())), textfmt.WithoutPasswords(causeText(err))
 }
 
 // causeText returns the first text in err's chain that differs from err's own, such as the cause of a verdict's cause.

@@ -132,10 +132,3 @@ func TestOf_masks_the_password_of_a_URL_and_keeps_the_group(t *testing.T) {
 		}
 	}
 }
-
-func TestWithoutPasswords_masks_the_credentials_of_a_query(t *testing.T) {
-	got := errortext.WithoutPasswords("401 for url 'https://bank/pay?api_key=abc&order=7&X-Amz-Signature=def'")
-	if got != "401 for url 'https://bank/pay?api_key=xxxxx&order=7&X-Amz-Signature=xxxxx'" {
-		t.Error(got)
-	}
-}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // DeadLetter is a dead-lettered message. Tables in its headers may have a driver's own type.
@@ -82,7 +84,12 @@ var libraries = []library{
 
 // Read returns the record of the library that dead-lettered l, or the zero Record. Its cost does not grow
 // with the size of the payload, except in Celery's envelope and in a report of EasyNetQ, Lambda, old Sneakers or a site's own code.
-func Read(l DeadLetter) Record { return withSQS(withCustom(readLibrary(l), l.Headers), l.Headers) }
+func Read(l DeadLetter) Record {
+	r := withSQS(withCustom(readLibrary(l), l.Headers), l.Headers)
+	r.Error = textfmt.WithoutPasswords(r.Error)
+	r.Cause = textfmt.WithoutPasswords(r.Cause)
+	return r
+}
 
 func readLibrary(l DeadLetter) Record {
 	lib, r := libraryOf(l)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -73,4 +74,16 @@ func TestResume_says_when_it_could_not_look(t *testing.T) {
 	o.runLine("resume orders", cmdutil.ExitOK, "cannot tell whether orders is paused")
 	delete(o.vars, "HOLDFAST_STORE")
 	o.runLine("resume orders", cmdutil.ExitOK, "cannot tell", "HOLDFAST_STORE", "holdfast queue resume orders", "no consumer of orders")
+}
+
+func TestQueue_finds_the_file_of_a_serve_that_only_watches(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("holdfast-data", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	o := storeFixtureAt(t, "holdfast-data/watch.db")
+	o.watchOrders(1, 0)
+	delete(o.vars, "HOLDFAST_STORE")
+	o.runLine("queue", cmdutil.ExitOK, "orders")
+	o.runLine("groups", cmdutil.ExitUsage, "which failure store?") // it has none, although the broker may
 }

@@ -101,7 +101,9 @@ func (in Incident) StopsWork() bool {
 	return in.OfConsumer() && in.Kind != FallingBehind || in.Kind == BrokerLost
 }
 
-var labels = map[string]string{Braked: "paused", Stalled: "no consumer", Approval: "needs approval", WebhookFailing: "webhook fails"}
+var labels = map[string]string{
+	Braked: "paused", Stalled: "no consumer", Approval: "needs approval", WebhookFailing: "webhook fails", Untaken: "dead letters",
+}
 
 // Label names a kind for people.
 func Label(kind string) string { return cmp.Or(labels[kind], strings.ReplaceAll(kind, "_", " ")) }
@@ -166,7 +168,9 @@ func (in Incident) Remedy() string {
 		return "Check the broker, and serve's connection to it"
 	case WebhookFailing:
 		return "Check its URL in the file of serve"
-	case Stalled, Stuck:
+	case Stalled:
+		return "Check the consumer of " + in.Where() + ": it is down, or paused for an outage"
+	case Stuck:
 		return "Check the consumer of " + in.Where()
 	case Held:
 		return "Check the error, the service and what it depends on"

@@ -34,7 +34,8 @@ func noteObstacles(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queue 
 func askStoreForObstacles(ctx context.Context, r *cmdutil.Runtime, queue string) error {
 	ctx, cancel := context.WithTimeout(ctx, obstacleTimeout)
 	defer cancel()
-	d, err := new(storesession.Flags).Open(ctx, r)
+	store := storesession.Flags{OnlyStates: true}
+	d, err := store.Open(ctx, r)
 	if cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
 		return errors.New("only serve knows. If you have one, run holdfast login or set HOLDFAST_STORE")
 	}

@@ -26,7 +26,7 @@ type queueFlags struct {
 
 // NewQueue returns the command holdfast queue.
 func NewQueue(r *cmdutil.Runtime) *cobra.Command {
-	var f queueFlags
+	f := queueFlags{db: storesession.Flags{OnlyStates: true}}
 	cmd := &cobra.Command{
 		Use:     "queue",
 		Aliases: []string{"queues"},

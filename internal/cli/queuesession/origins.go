@@ -41,7 +41,7 @@ func (f *Location) ConfirmOrigins(ctx context.Context, r *cmdutil.Runtime, place
 		r.Warnf("%s: %s would go to queue %q. Only a header names it, which a producer could have forged", place, textfmt.Count(n, "message"), source)
 		switch {
 		case r.Yes || !r.StdinTerminal:
-			r.Notef("  to confirm that queue, name both in the same command: --from %s %s", textfmt.ShellWord(place), render.Printable(textfmt.ShellOperands(source)))
+			r.Notef("  to confirm that queue, replace the names of queues in your command with: --from %s %s", textfmt.ShellWord(place), render.Printable(textfmt.ShellOperands(source)))
 		case dryRun:
 			r.Notef("  the replay will ask you to confirm that queue")
 			confirmed = append(confirmed, source)

@@ -27,7 +27,12 @@ const ConfigureStoreHint = "run holdfast login with the address of your console,
 var ErrNotConfigured = cmdutil.Usagef("which failure store? There is no ./%s: %s", app.LocalFile, ConfigureStoreHint)
 
 // Flags name the failure store.
-type Flags struct{ cmdutil.StoreFlags }
+type Flags struct {
+	cmdutil.StoreFlags
+
+	// OnlyStates is for a command that needs no stored messages, so the file of a serve that only watches will do.
+	OnlyStates bool
+}
 
 // Add registers the flags on cmd and all commands below it.
 func (f *Flags) Add(cmd *cobra.Command) {
@@ -65,7 +70,11 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 		}
 		url = logins.Current
 	}
-	return app.StoreConfig{URL: r.FlagOrEnv(url, cmdutil.StoreVariables), Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil
+	url = r.FlagOrEnv(url, cmdutil.StoreVariables)
+	if _, err := os.Stat(strings.TrimPrefix(app.WatchStore, "sqlite:")); url == "" && f.OnlyStates && err == nil {
+		url = app.WatchStore
+	}
+	return app.StoreConfig{URL: url, Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil
 }
 
 // IsSQLite reports whether url names a SQLite file.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -55,7 +54,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.
 	}
 	s.current.Store(first)
 	defer func() { s.current.Load().Service.Close() }()
-	if strings.HasPrefix(k.Config.Watched().Config.URL, app.LocalBroker+"?") && k.Config.Store.URL == app.LocalStore {
+	if k.Config.Watched().Config.URL == app.LocalBroker && k.Config.Store.URL == app.LocalStore {
 		logger.Info("holdfast: using SQLite and the embedded broker; other commands in this folder reach them with these variables",
 			"HOLDFAST_STORE", app.LocalStore, "HOLDFAST_BROKER", app.LocalBroker)
 	}

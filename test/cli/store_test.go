@@ -172,9 +172,9 @@ func TestStore_replays_what_was_seen_and_nothing_else(t *testing.T) {
 		}
 		return nil
 	})
-	planned := strings.NewReplacer("replay", "plan new", "--dry-run", "--why fixed").Replace(suggestion(seen, "replay"))
-	preview := s.runLine(planned, 0, "replay of 500 messages", "300 newer ones are not part of this")
-	s.runLine(suggestion(preview, "plan start"), 0, "done 500")
+	dryRun := suggestion(seen, "replay")
+	s.runLine(dryRun, 0, "would replay 500 stored messages")
+	s.runLine(strings.Replace(dryRun, "--dry-run", "--why fixed --yes --wait", 1), 0, "replay of 500 messages", "300 newer ones are not part of this", "done 500")
 	s.wantCalls(500)
 	s.runLine("groups", 0, `arrived 800 = failed 300 \+ done 500. The counters add up`)
 }

@@ -21,7 +21,7 @@ func main() {
 	var (
 		columns = flag.Int("columns", 92, "width of the terminal")
 		rows    = flag.Int("rows", 40, "height of the terminal")
-		every   = flag.Duration("every", 200*time.Millisecond, "time between two frames")
+		every   = flag.Duration("every", 50*time.Millisecond, "time between two frames")
 		last    = flag.Duration("last", 8*time.Second, "how long the last frame stands")
 		still   = flag.Duration("still", 0, "write the frame of this moment as a PNG, and no GIF")
 		size    = flag.Float64("size", 15, "of the letters, in pixels")

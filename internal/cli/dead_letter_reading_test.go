@@ -65,11 +65,11 @@ func TestLetter_keeps_the_id_of_its_library_in_lists(t *testing.T) {
 func TestLetter_whose_error_quotes_a_password(t *testing.T) {
 	const failure = "cannot connect to postgres://app:hunter2@db/shop"
 	f := withInvoice(t, map[string]any{"x-exception-message": failure})
-	for _, line := range []string{"peek invoices.dlq", "show invoices.dlq #1", "replay invoices.dlq --to-queue invoices --dry-run"} {
+	f.want(f.run("export", "invoices.dlq", "--group", broker.Fingerprint(failure)), cmdutil.ExitOK, failure)
+	for _, line := range []string{"peek invoices.dlq", "show invoices.dlq #1", "replay invoices.dlq --to-queue invoices --filter connect --yes"} {
 		r := f.run(strings.Fields(line)...)
 		if said := r.out + r.errOut; strings.Contains(said, "hunter2") || !strings.Contains(said, "cannot connect") {
 			t.Errorf("%s prints:\n%s", line, said)
 		}
 	}
-	f.want(f.run("export", "invoices.dlq", "--group", broker.Fingerprint(failure)), cmdutil.ExitOK, failure)
 }

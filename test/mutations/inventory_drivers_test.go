@@ -20,7 +20,7 @@ var driverInventory = inventory{
 		"broker/gcppubsub/hold.go holdQueue.Delete":                              "pubsub-hold-ignores-copy",
 		"broker/gcppubsub/hold.go holdQueue.Receive":                             "pubsub-hold-taken-for-recall",
 		"broker/gcppubsub/scan.go scanSource.Delete":                             "leased-move-removes-uncopied",
-		"broker/gcppubsub/scan.go scanSource.Receive":                            "pubsub-hold-taken-for-recall",
+		"broker/gcppubsub/scan.go scanSource.accept":                             "pubsub-hold-taken-for-recall",
 		"broker/gcppubsub/subscription_verifier.go subscriptionVerifier.sendAll": "pubsub-unknown-is-stored",
 		"broker/awssqs/transport.go transport.Ack":                               "sqs-retry-deletes",
 		"broker/jetstream/dead_exhausted.go conn.acknowledge":                    "park-jetstream-without-copy",

@@ -75,7 +75,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 
 func isForeignFolder(name string) bool {
 	hidden := strings.HasPrefix(name, ".") && name != "." && name != ".github"
-	return hidden || slices.Contains([]string{"testdata", "node_modules", "dist", "bin"}, name)
+	return hidden || slices.Contains([]string{"testdata", "node_modules", "test-logs", "dist", "bin"}, name)
 }
 
 // mayCitePages leaves out tests, which name missing pages on purpose, and migrations, which never change.

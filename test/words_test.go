@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 // retiredWords gives the word to use for each pattern. Words with several meanings, such as waiting, need a reader.
@@ -39,7 +40,8 @@ var textsThatStay = []string{
 }
 
 var (
-	notTheProduct = regexp.MustCompile(`^(\.\w+|bench|bin|deploy|docs|examples|release|scripts|site)$|(test|tests|testdata|testenv|node_modules|_test\.\w+|help_flags\.go)$`)
+	notTheProduct = regexp.MustCompile(`(^|/)\.[^/]+$|^(bench|bin|deploy|dist|docs|examples|holdfast-data|release|scripts|site|test-logs)$|` +
+		`(test|tests|testdata|testenv|node_modules|__pycache__|_test\.\w+|help_flags\.go)$`)
 	codeInAString = regexp.MustCompile(`\b(SELECT|INSERT|UPDATE|CREATE|WHERE)\b|json:"`)
 	notProse      = regexp.MustCompile(`(?s){{.*?}}|(?i:capture id)`)
 	htmlTag       = regexp.MustCompile(`<[^>]*>`)
@@ -49,7 +51,7 @@ var (
 
 func TestNoTextForPeopleHasARetiredWord(t *testing.T) {
 	t.Parallel()
-	texts := productTexts(t)
+	texts := productTexts(t, os.DirFS(".."))
 	for _, file := range []string{"brake.go", "internal/cli/root.go", "console/pages/queue.html", "alerts/services.yml", "packages/node/index.d.ts"} {
 		if len(texts[file]) == 0 {
 			t.Errorf("found no text in %s", file)
@@ -67,10 +69,21 @@ func TestNoTextForPeopleHasARetiredWord(t *testing.T) {
 	}
 }
 
+// Servers and other tests delete files in these folders while this package runs.
+func TestProductTextsLeaveOutWorkingFolders(t *testing.T) {
+	t.Parallel()
+	file := &fstest.MapFile{Data: []byte(`"two words"`)}
+	texts := productTexts(t, fstest.MapFS{
+		"a.go": file, ".services-test-senders/a.go": file, "test-logs/a.go": file, "dist/a.go": file, "packages/python/.venv/a.py": file,
+	})
+	if len(texts) != 1 || len(texts["a.go"]) != 1 {
+		t.Errorf("got %q, want only the text of a.go", texts)
+	}
+}
+
 // productTexts returns the prose of each file.
-func productTexts(t *testing.T) map[string][]string {
+func productTexts(t *testing.T, root fs.FS) map[string][]string {
 	texts := map[string][]string{}
-	root := os.DirFS("..")
 	err := fs.WalkDir(root, ".", func(file string, entry fs.DirEntry, err error) error {
 		switch skipped := notTheProduct.MatchString(file); {
 		case err != nil:

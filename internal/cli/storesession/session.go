@@ -26,6 +26,8 @@ const ConfigureStoreHint = "run holdfast login with the address of your console,
 // ErrNotConfigured means that no flag, variable or local file names a failure store.
 var ErrNotConfigured = cmdutil.Usagef("which failure store? There is no ./%s: %s", app.LocalFile, ConfigureStoreHint)
 
+var watchFile = strings.TrimPrefix(app.WatchStore, "sqlite:")
+
 // Flags name the failure store.
 type Flags struct {
 	cmdutil.StoreFlags
@@ -37,7 +39,11 @@ type Flags struct {
 // Add registers the flags on cmd and all commands below it.
 func (f *Flags) Add(cmd *cobra.Command) {
 	f.StoreFlags.Add(cmd)
-	cmd.PersistentFlags().Lookup("store").Usage = "`URL` of the failure store (postgres://…, sqlite:FILE or a console's https://…); default the one in $HOLDFAST_CONFIG, else $HOLDFAST_STORE, else ./" + app.LocalFile + ", else your login, else $DATABASE_URL"
+	store := cmd.PersistentFlags().Lookup("store")
+	store.Usage = "`URL` of the failure store (postgres://…, sqlite:FILE or a console's https://…); default the one in $HOLDFAST_CONFIG, else $HOLDFAST_STORE, else ./" + app.LocalFile + ", else your login, else $DATABASE_URL"
+	if f.OnlyStates {
+		store.Usage += ", else ./" + watchFile
+	}
 }
 
 // Session is an open failure store, with a snapshot of its status and the means to print it.
@@ -71,7 +77,7 @@ func (f *Flags) Resolve(r *cmdutil.Runtime) (app.StoreConfig, error) {
 		url = logins.Current
 	}
 	url = r.FlagOrEnv(url, cmdutil.StoreVariables)
-	if _, err := os.Stat(strings.TrimPrefix(app.WatchStore, "sqlite:")); url == "" && f.OnlyStates && err == nil {
+	if _, err := os.Stat(watchFile); url == "" && f.OnlyStates && err == nil {
 		url = app.WatchStore
 	}
 	return app.StoreConfig{URL: url, Schema: cmp.Or(f.Schema, file.Schema), Prefix: cmp.Or(f.Prefix, file.Prefix), Existing: true}, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
@@ -72,4 +73,16 @@ func TestLetter_whose_error_quotes_a_password(t *testing.T) {
 			t.Errorf("%s prints:\n%s", line, said)
 		}
 	}
+}
+
+func TestLetter_without_a_time_may_be_recent(t *testing.T) {
+	death := map[string]any{"queue": "invoices", "reason": "rejected", "count": int64(1), "time": time.Unix(1e9, 0)}
+	f := withInvoice(t, map[string]any{"x-death": []any{death}})
+	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "+0  invoices.dlq")
+
+	undated := &broker.Message{Body: []byte("{}")}
+	if err := f.Publish(t.Context(), broker.Target{Queue: "invoices.dlq"}, undated); err != nil {
+		t.Fatal(err)
+	}
+	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "+0 to 1  invoices.dlq")
 }

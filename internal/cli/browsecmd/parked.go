@@ -68,7 +68,8 @@ type sourceSummary struct {
 	triage.Summary
 	Growth int `json:"last_10_minutes"`
 
-	queue queuesession.ListedQueue
+	queue   queuesession.ListedQueue
+	undated int // messages that do not say when they failed
 }
 
 // NewParked returns the command holdfast parked.
@@ -345,7 +346,9 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 		shares[source] = of
 	}
 	of.Add(m)
-	if l.Now().Sub(triage.FailedAt(m)) < growthWindow {
+	if failed := triage.FailedAt(m); failed.IsZero() {
+		of.undated++
+	} else if l.Now().Sub(failed) < growthWindow {
 		of.Growth++
 	}
 	l.seen++

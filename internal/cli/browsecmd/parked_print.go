@@ -199,10 +199,7 @@ func (l *parkedListing) printQueueTable() error {
 	t := render.Table{Headers: []string{"QUEUE", "MESSAGES", "OLDEST", "LAST 10 MIN", "WHERE"}, Shrinkable: []int{0}}
 	slices.SortStableFunc(l.summaries, func(a, b *sourceSummary) int { return b.Count - a.Count })
 	for _, s := range l.summaries {
-		growth := fmt.Sprintf("%+11d", s.Growth)
-		if s.Oldest.IsZero() {
-			growth = fmt.Sprintf("%11s", "-")
-		}
+		growth := fmt.Sprintf("%11s", s.growthText())
 		t.AddRow(render.Printable(cmp.Or(s.Source, "(unknown)")), fmt.Sprintf("%8d", s.Count), render.Age(s.Oldest, l.Now()), growth,
 			render.Printable(s.queue.Queue)+roleLabels[s.queue.Found.Role])
 	}
@@ -213,6 +210,17 @@ func (l *parkedListing) printQueueTable() error {
 		t.AddRow("(not looked at)", fmt.Sprintf("%8d", c.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(c.Queue)+roleLabels[c.Found.Role])
 	}
 	return t.Write(l.Stdout, l.TextWidth(), l.Heading)
+}
+
+// growthText is a range if some messages have no time, since each of them may be new.
+func (s *sourceSummary) growthText() string {
+	switch {
+	case s.Oldest.IsZero():
+		return "-"
+	case s.undated > 0:
+		return fmt.Sprintf("+%d to %d", s.Growth, s.Growth+s.undated)
+	}
+	return fmt.Sprintf("+%d", s.Growth)
 }
 
 // printGroups gives each group several lines: there is no room for an error beside its figures.

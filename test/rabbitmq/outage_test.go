@@ -167,7 +167,13 @@ func TestCallDeadline(t *testing.T) {
 		b := p.open(func(c *rabbitmq.Config) {
 			c.URL, c.Heartbeat, c.CallTimeout = through, time.Minute, 500*time.Millisecond
 		})
-		s := p.session(b, broker.Subscription{Queue: "orders"})
+		var s broker.Session
+		testenv.Eventually(t, waitTimeout, "a session", func() bool { // a busy broker can miss the deadline while it creates queues
+			var err error
+			s, err = b.Open(p.Context(), broker.Subscription{Queue: "orders"})
+			return err == nil
+		})
+		p.Cleanup(func() { closeSession(p, s) })
 		proxy.Freeze(true)
 		wantErr(t, s.Consume(t.Context(), 1), broker.ErrUnreachable, "did not answer within 500ms")
 		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnreachable)

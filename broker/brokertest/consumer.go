@@ -89,13 +89,18 @@ func (s *fixture) attemptAfterGiveBack(m holdfast.Message) int {
 }
 
 func graceSpendsNothing(s *fixture) {
+	grace := 50 * time.Millisecond
+	if s.env.Capabilities.Attempts {
+		// The message goes back as a copy. An open poll must not use up the second that a stop has for that.
+		grace = 2 * time.Second
+	}
 	entered := make(chan struct{})
 	s.publish("a")
 	r := s.start(s.b, func(ctx context.Context, _ *holdfast.Message) error {
 		close(entered)
 		<-ctx.Done()
 		return ctx.Err()
-	}, func(c *holdfast.ConsumerConfig) { c.Grace = 50 * time.Millisecond })
+	}, func(c *holdfast.ConsumerConfig) { c.Grace = grace })
 	s.awaitSignal("the handler runs", entered)
 	if counters := r.stop(); counters.Released != 1 || counters.Received != 1 {
 		s.Errorf("counters %+v", counters)

@@ -42,7 +42,8 @@ func (f findings) paste(t *testing.T, all []*runningSystem) {
 				out, _ := cmd.CombinedOutput()
 				code := cmd.ProcessState.ExitCode()
 				finds := code == 1 && strings.Contains(line, "doctor")
-				asks := strings.Contains(string(out), "--accept-charge") // before RabbitMQ 4.3 a snapshot has a side effect
+				// After a yes, park would wait for the system's consumers to stop.
+				asks := strings.HasPrefix(line, "holdfast park ") && strings.Contains(string(out), "there is no terminal to ask for confirmation")
 				if code != 0 && !finds && !asks {
 					t.Errorf("%s tells to type this, which ends with %d:\n%s\n%s", one.ID, code, line, out)
 				}

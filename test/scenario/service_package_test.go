@@ -55,29 +55,40 @@ func (s *service) packageSettings() string {
 
 // withPackage runs a program whose handler lets this process do the work, so that all runtimes share their flaws and their
 // log of calls. A crash kills only that program, and its binary must follow.
+//
+// It is also the program's supervisor. Without a health check, docs/consume/workers.md allows a long fault one restart.
 func withPackage(interpreter string, args ...string) func(*service, context.Context) error {
 	return func(s *service, ctx context.Context) error {
-		server := httptest.NewUnstartedServer(http.HandlerFunc(s.serveLine))
-		app := s.config.command(interpreter, append(args, "http://"+server.Listener.Addr().String(), s.packageSettings())...)
-		app.Env = append(app.Env, "HOLDFAST_BINARY="+s.config.Command, "PYTHONPATH=../../packages/python")
-		app.Stderr = io.MultiWriter(os.Stdout) // a pipe, so Wait also waits for the binary
-		if err := app.Start(); err != nil {
-			return err
+		stderr, err := s.runProgram(ctx, interpreter, args)
+		if !s.healthCheck && ctx.Err() == nil && strings.Contains(stderr, "messages in a row have failed with the same error") {
+			_, err = s.runProgram(ctx, interpreter, args)
 		}
-		ended := make(chan struct{})
-		s.exit = func() {
-			exiting.Lock()
-			_ = app.Process.Kill() // it may have ended
-			<-ended
-			crash()
-		}
-		server.Start()
-		defer context.AfterFunc(ctx, func() { _ = app.Process.Signal(syscall.SIGTERM) })()
-		err := app.Wait()
-		close(ended)
 		exiting.Lock()
 		return err
 	}
+}
+
+func (s *service) runProgram(ctx context.Context, interpreter string, args []string) (stderr string, err error) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(s.serveLine))
+	app := s.config.command(interpreter, append(args, "http://"+server.Listener.Addr().String(), s.packageSettings())...)
+	app.Env = append(app.Env, "HOLDFAST_BINARY="+s.config.Command, "PYTHONPATH=../../packages/python")
+	var logged strings.Builder
+	app.Stderr = io.MultiWriter(os.Stdout, &logged) // a pipe, so Wait also waits for the binary
+	if err := app.Start(); err != nil {
+		return "", err
+	}
+	ended := make(chan struct{})
+	s.exit = func() {
+		exiting.Lock()
+		_ = app.Process.Kill() // it may have ended
+		<-ended
+		crash()
+	}
+	server.Start()
+	defer context.AfterFunc(ctx, func() { _ = app.Process.Signal(syscall.SIGTERM) })()
+	err = app.Wait()
+	close(ended)
+	return logged.String(), err
 }
 
 func (s *service) serveLine(w http.ResponseWriter, r *http.Request) {

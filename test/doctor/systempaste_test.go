@@ -41,10 +41,7 @@ func (f findings) paste(t *testing.T, all []*runningSystem) {
 				cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "HOLDFAST_BROKER="+l.url, "HOLDFAST_MANAGEMENT="+l.server.ManagementURL)
 				out, _ := cmd.CombinedOutput()
 				code := cmd.ProcessState.ExitCode()
-				finds := code == 1 && strings.Contains(line, "doctor")
-				// After a yes, park would wait for the system's consumers to stop.
-				asks := strings.HasPrefix(line, "holdfast park ") && strings.Contains(string(out), "there is no terminal to ask for confirmation")
-				if code != 0 && !finds && !asks {
+				if !endedAsExpected(line, code, string(out)) {
 					t.Errorf("%s tells to type this, which ends with %d:\n%s\n%s", one.ID, code, line, out)
 				}
 			}
@@ -53,4 +50,11 @@ func (f findings) paste(t *testing.T, all []*runningSystem) {
 	if len(typed) < 2 {
 		t.Errorf("only %v were typed: nothing is proven", typed)
 	}
+}
+
+func endedAsExpected(line string, code int, out string) bool {
+	finds := code == 1 && strings.Contains(line, "doctor")
+	// After a yes, park would wait for the system's consumers to stop.
+	asks := strings.HasPrefix(line, "holdfast park ") && strings.Contains(out, "there is no terminal to ask for confirmation")
+	return code == 0 || finds || asks
 }

@@ -41,7 +41,8 @@ func (f *Location) WithQueues(ctx context.Context, r *cmdutil.Runtime, names *[]
 				return err
 			}
 		}
-		return do(b)
+		err := do(b)
+		return f.withSpellingHint(ctx, err, *names)
 	})
 }
 

@@ -1,5 +1,5 @@
 # The configuration of holdfast.service. All settings:
-# https://github.com/holdfast-mq/holdfast/blob/main/docs/run/serve.md
+# https://github.com/holdfast-mq/holdfast/blob/main/docs/serve.md
 #
 # 1. Write your broker's URL into /etc/holdfast/broker.url, and name your queues below.
 # 2. sudo -u holdfast holdfast serve --config /etc/holdfast/holdfast.yaml --check

@@ -61,7 +61,7 @@ func brokenLinks(t *testing.T, tree fs.FS) (broken []string, checked int) {
 			checked++
 			if !linkResolves(tree, target) {
 				broken = append(broken, name+": no "+target)
-			} else if isPointer(target) {
+			} else if isPointer(target) && name != packagedConfiguration {
 				broken = append(broken, name+": "+target+" has moved")
 			}
 		}

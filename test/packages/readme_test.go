@@ -52,4 +52,14 @@ func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 
 	stop()
 	sh.Run(0, lines[4:], "negative amount", "holdfast replay", "!FileNotFoundError", "!IsADirectoryError")
+
+	// With Busy in the place of Park, the order comes again, and is still at its first attempt.
+	busy := strings.NewReplacer("App, Park", "App, Busy", "order: dict", "order: dict, message",
+		"raise Park", `print(message.attempt, file=open("attempts", "a"), flush=True); raise Busy`)
+	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(busy.Replace(blocks[1])), 0o600))
+	sh.Run(0, lines[2:3])
+	stop = sh.Start("exec >log 2>&1 " + lines[3])
+	await(`test "$(wc -l <attempts)" -ge 2`)
+	stop()
+	sh.Run(0, []string{"xargs <attempts"}, "1 1", "!2")
 }

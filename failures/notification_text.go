@@ -80,7 +80,7 @@ func (nt *notificationTexts) notification(a announcement, title string) Notifica
 	}
 	news := joinPresent(". ", in.Summary(), strings.Join(in.Evidence, ". "), in.Remedy())
 	if a.Told.Over {
-		news = in.Ending()
+		news = a.of.Ending()
 	}
 	n.Text = strings.ToUpper(incident.Label(a.Kind)) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", title, news))
 	return n

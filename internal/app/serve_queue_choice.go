@@ -47,11 +47,16 @@ func (l watchList) ranked() []string {
 type failureSources struct {
 	parking, deadLettering []string
 	deadLetterQueues       []string
+	byDeadLetterQueue      map[string][]string
 }
 
 func (s *failureSources) addSourcesOf(q queues.FailureQueue, names Broker) {
 	if q.Role == queues.RoleDead {
 		s.deadLettering = append(s.deadLettering, q.Sources...)
+		if s.byDeadLetterQueue == nil {
+			s.byDeadLetterQueue = map[string][]string{}
+		}
+		s.byDeadLetterQueue[q.Name] = q.Sources
 		if !q.Doubtful() {
 			s.deadLetterQueues = append(s.deadLetterQueues, q.Name)
 		}

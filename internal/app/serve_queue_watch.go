@@ -170,6 +170,7 @@ func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWa
 
 func (w *queueWatch) listing(look console.Look) incident.Listing {
 	l := incident.ListingOf(w.Name, look.Untaken, look.Unlisted)
+	l.Sources = w.failureSources().byDeadLetterQueue
 	l.Untaken = slices.DeleteFunc(l.Untaken, func(q incident.FailureQueue) bool {
 		return matchesAny(w.settings.ignored, q.Queue) || q.Source != "" && matchesAny(w.settings.ignored, q.Source)
 	})

@@ -73,7 +73,9 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 		return
 	}
 	e.PartOf = leader.ID()
-	e.JoinedCount = e.Count
+	if e.Kind != Untaken || e.JoinedCount > 0 || leader.tellsOfFailures() {
+		e.JoinedCount = e.Count
+	}
 	switch {
 	case e.Kind == Finding:
 		leader.addEvidence(e.Text)
@@ -82,6 +84,11 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 	case !leader.OfGroup():
 		leader.Group = cmp.Or(leader.Group, e.Group)
 	}
+}
+
+// tellsOfFailures is false for an alarm that is only about a wait, and has gone out, so that it takes no more evidence.
+func (e *Entry) tellsOfFailures() bool {
+	return !e.wasTold() || !slices.Contains([]string{Stuck, Stalled, FallingBehind}, e.Kind)
 }
 
 // covers reports whether the alarm of e also stands for other.
@@ -101,7 +108,8 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 func (e *Entry) outlastLeader() {
 	const stragglers = 10
 	wasMentioned := (strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, holdPrefix)) && e.Kind != Finding
-	if e.ClearSince.IsZero() && (!wasMentioned || e.Count >= e.JoinedCount+stragglers) {
+	neverCovered := e.Kind == Untaken && e.JoinedCount == 0 && !e.wasTold()
+	if e.ClearSince.IsZero() && (!wasMentioned || neverCovered || e.Count >= e.JoinedCount+stragglers) {
 		e.PartOf = ""
 	}
 }

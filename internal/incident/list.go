@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -56,6 +57,9 @@ type Entry struct {
 	Deferred    bool      `json:",omitempty"` // its queue may be about to have an incident
 	SteadyFor   int64     `json:",omitempty"` // minutes in which it may have grown at its first rate
 
+	// DeadLettersIn names a failure queue that has grown during a queue's incident.
+	DeadLettersIn string `json:",omitempty"`
+
 	Told map[string]Told `json:",omitempty"` // by receiver
 }
 
@@ -68,6 +72,16 @@ type Told struct {
 
 // ID differs each time that the subject has an incident.
 func (e *Entry) ID() string { return fmt.Sprint(cmp.Or(e.FirstKey, e.Key), "/", e.Since.UnixMicro()) }
+
+// Ending is [Incident.Ending], but does not take a backlog that may have failed for one that was processed.
+func (e *Entry) Ending() string {
+	text := e.Incident.Ending()
+	if e.DeadLettersIn == "" {
+		return text
+	}
+	text = strings.Replace(text, caughtUp, "Messages no longer wait too long", 1)
+	return text + ". Meanwhile " + e.DeadLettersIn + " got new dead letters, which may need a replay"
+}
 
 // Raise notes that something is wrong now.
 func (l *List) Raise(key, event string, in Incident, now time.Time) {

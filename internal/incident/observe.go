@@ -32,14 +32,14 @@ type Verdict struct {
 // Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
 func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string, now time.Time) (judged map[string]bool) {
 	o := observer{list: l, teamOf: teamOf, now: now, judged: map[string]bool{}}
+	for _, listing := range s.Listings { // first, so that an incident that ends now knows of them
+		o.observeListing(listing)
+	}
 	for _, v := range verdicts {
 		o.observeConsumer(v)
 		o.observeHold(v)
 	}
 	o.observeBrokers(s, verdicts)
-	for _, listing := range s.Listings {
-		o.observeListing(listing)
-	}
 	for name, findings := range s.Findings {
 		o.observeFindings(name, findings, verdicts)
 	}
@@ -265,13 +265,25 @@ func (o observer) observeListing(listing Listing) {
 			in.Text = "It gets new dead letters, and has " + textfmt.Amount(q.Messages, "message")
 			in.Advice = "See why with: holdfast parked --from " + textfmt.ShellWord(q.Queue)
 		}
-		if in.Count > 0 || o.list.Open[key] != nil {
+		before := o.list.Open[key]
+		if in.Count > 0 && (before == nil || in.Count > before.Count) {
+			o.noteNewDeadLetters(listing, q)
+		}
+		if in.Count > 0 || before != nil {
 			o.raise(key, owner, in)
 		}
 	}
 	for key, e := range o.list.Open {
 		if listing.Complete && e.Kind == Untaken && e.Sources[0].Broker == listing.Broker && !o.judged[key] {
 			o.clear(key)
+		}
+	}
+}
+
+func (o observer) noteNewDeadLetters(listing Listing, q FailureQueue) {
+	for _, source := range append([]string{q.Source}, listing.Sources[q.Queue]...) {
+		if e := o.list.Open[Source{listing.Broker, source}.consumerKey()]; e != nil {
+			e.DeadLettersIn = q.Queue
 		}
 	}
 }

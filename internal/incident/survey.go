@@ -84,6 +84,9 @@ type Listing struct {
 	Untaken  []FailureQueue
 	Complete bool
 
+	// Sources has the queues whose failures go to each dead-letter queue, as far as the broker says.
+	Sources map[string][]string
+
 	// Old is set by a serve that only watches. It has the messages that each queue had at first, which are no news.
 	Old map[string]int64
 }

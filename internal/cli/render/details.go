@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -154,7 +155,7 @@ func (v *Details) DecodedHeaders(m *broker.Message) {
 	v.Headers(dlqformat.DecodedHeaders(m.Headers, m.Body))
 }
 
-// Headers writes the headers, sorted by name.
+// Headers writes the headers, sorted by name, and hides those that are credentials.
 func (v *Details) Headers(headers map[string]any) {
 	if len(headers) == 0 {
 		return
@@ -162,6 +163,9 @@ func (v *Details) Headers(headers map[string]any) {
 	fmt.Fprintln(v.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		text := textfmt.WithoutPasswords(triage.Text(headers[name]))
+		if (redact.Rules{}).Header(name, headers[name], text) {
+			text = redact.Mask
+		}
 		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(v.once(name, text))))
 	}
 }

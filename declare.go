@@ -61,7 +61,7 @@ func declare(ctx context.Context, b any, queue string, d *Declaration) error {
 	}
 	declarer, ok := b.(broker.Declarer)
 	if !ok {
-		return fmt.Errorf("%w: Holdfast declares queues only on RabbitMQ, Kafka and JetStream: create yours with the broker's own tools", broker.ErrUnsupported)
+		return fmt.Errorf("%w: Holdfast declares queues only on RabbitMQ, Kafka and JetStream: turn declare off, and create yours with the broker's own tools", broker.ErrUnsupported)
 	}
 	return declarer.Declare(ctx, queue, *d)
 }

@@ -95,7 +95,7 @@ func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []str
 		l.advisePossibleQueues(g, where, "then, if the rest failed in") // --to-queue is refused while they are mixed
 	case l.advisePossibleQueues(g, where, "if they failed in"):
 	case len(l.queues) == 1:
-		l.Notef("replay them:   %s", l.command("replay --group "+g.ID+where+" --to-queue "+textfmt.ShellWord(l.queues[0])+" --dry-run", nil))
+		l.advisePossibleQueue(g, where, "if they failed in", l.queues[0])
 	default:
 		l.Notef("nothing says where they came from: replay sends them to the queue that you give with --to-queue")
 	}
@@ -177,10 +177,14 @@ func (l *parkedListing) noteCaveats(m *broker.Stored, e triage.Entry) {
 func (l *parkedListing) advisePossibleQueues(g *triage.Group, where, label string) bool {
 	possible := l.caveats[g.ID].possible
 	for _, queue := range possible {
-		replay := "replay --group " + g.ID + where + " --to-queue " + textfmt.ShellWord(queue) + " --dry-run"
-		l.Notef("%s %s:   %s", label, render.Printable(queue), l.command(replay, nil))
+		l.advisePossibleQueue(g, where, label, queue)
 	}
 	return len(possible) > 0
+}
+
+func (l *parkedListing) advisePossibleQueue(g *triage.Group, where, label, queue string) {
+	replay := "replay --group " + g.ID + where + " --to-queue " + textfmt.ShellWord(queue) + " --dry-run"
+	l.Notef("%s %s:   %s", label, render.Printable(queue), l.command(replay, nil))
 }
 
 // adviseAmbiguous suggests the replay of a group that needs a decision, and reports whether g is one.

@@ -254,7 +254,7 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 	for _, q := range queues {
 		switch depth, err := b.Depth(ctx, q.name); {
 		case q.declare.enabled && !declares && !filters:
-			return cmdutil.Usagef("--declare works only on RabbitMQ, Kafka and JetStream: create %s with the broker's own tools", q.name)
+			return cmdutil.Usagef("--declare works only on RabbitMQ, Kafka and JetStream: leave it out, and create %s with the broker's own tools", q.name)
 		case q.declare.enabled && declares && errors.Is(err, broker.ErrMissing):
 			r.Notef("%s does not exist, and will be created at the start", q.name)
 		case err == nil:

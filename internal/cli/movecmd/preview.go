@@ -20,7 +20,7 @@ import (
 // warnUnmatched warns if a filter has left out every message. That is no error, because scripts repeat filtered commands.
 func warnUnmatched(r *cmdutil.Runtime, queue string, s triage.Selection, o triage.Outcome) {
 	if !s.Empty() && o.Unmatched > o.Unchecked.Count && o.Moved+o.Refused+o.Failed+o.Gone+o.Left() == 0 {
-		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(o.Unmatched-o.Unchecked.Count, "failed message"), queuesession.CommaHint(s))
+		r.Warnf("%s: the filter matches none of %s%s", queue, textfmt.Count(o.Unmatched-o.Unchecked.Count, "failed message"), queuesession.NoMatchHint(s))
 	}
 }
 

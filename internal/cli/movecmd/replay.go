@@ -319,6 +319,9 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Lo
 	if err != nil {
 		return err
 	}
+	if v.unknown > 0 || v.options.Counted == nil {
+		v.warnOfSharedQueue(ctx, f.Catalog)
+	}
 	if err := v.confirmReplay(ctx, found, depth); err != nil {
 		return err
 	}
@@ -468,6 +471,9 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *queuesession
 		}
 	})
 	v.unknown.warn(v.Runtime, v.source)
+	if v.unknown > 0 {
+		v.warnOfSharedQueue(ctx, f.Catalog)
+	}
 	v.outcome = outcome
 	f.WarnIfDoubtful(v.Runtime, v.source.Queue, outcome)
 	if err == nil {

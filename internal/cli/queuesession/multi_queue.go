@@ -85,7 +85,7 @@ func (f *Location) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.B
 		f.Incomplete = true // they may be there
 		r.Notef("nothing was selected, but some messages were left out: see the warnings")
 	default:
-		r.Notef("%s; holdfast parked shows what has failed%s", f.Scope("the parked and dead-letter queues").Empty(coverage.Matches), CommaHint(pick))
+		r.Notef("%s; holdfast parked shows what has failed%s", f.Scope("the parked and dead-letter queues").Empty(coverage.Matches), NoMatchHint(pick))
 	}
 	return nil
 }

@@ -141,8 +141,8 @@ func parseConditions(all []string) ([]triage.Condition, error) {
 	return out, nil
 }
 
-// CommaHint explains a value that looks like a list.
-func CommaHint(s triage.Selection) string {
+// NoMatchHint explains the usual reasons why a selection matches nothing.
+func NoMatchHint(s triage.Selection) string {
 	values := append([]string{s.Error}, s.IDs...)
 	for _, key := range s.Keys {
 		values = append(values, key.String())
@@ -150,10 +150,13 @@ func CommaHint(s triage.Selection) string {
 	for _, c := range slices.Concat(s.Headers, s.Fields) {
 		values = append(values, c.Value.String())
 	}
-	if !strings.Contains(strings.Join(values, ""), ",") {
-		return ""
+	switch {
+	case strings.Contains(strings.Join(values, ""), ","):
+		return "; a comma does not make a list here, so run the command once for each value"
+	case len(s.Groups) > 0 && OwnHeaderArgs() == "":
+		return "; if you listed the group with flags such as --error-header, repeat them"
 	}
-	return "; a comma does not make a list here, so run the command once for each value"
+	return ""
 }
 
 // Args returns the flags that select the same messages in another queue. Positions and the limit do

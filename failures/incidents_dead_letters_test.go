@@ -66,3 +66,17 @@ func TestIncident_of_a_backlog_that_became_dead_letters_ends_without_an_all_clea
 		})
 	}
 }
+
+func TestIncident_of_dead_letters_is_announced_although_a_stuck_queue_has_turned_to_failing(t *testing.T) {
+	s := newIncidentSite(t)
+	s.seeDeadLetters("orders", 200)
+	s.getStuck()
+	s.seeDeadLetters("orders", 201)
+	s.totals.Unsettled = 0
+	s.work(600, 550, func() {})
+	s.heard(&s.hook)
+	for range 2 {
+		s.catchUp()
+	}
+	s.heard(&s.hook, "untaken", "over")
+}

@@ -88,7 +88,7 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 
 // tellsOfFailures is false for an alarm that is only about a wait, and has gone out, so that it takes no more evidence.
 func (e *Entry) tellsOfFailures() bool {
-	return !e.wasTold() || !slices.Contains([]string{Stuck, Stalled, FallingBehind}, e.Kind)
+	return !e.wasTold() || !slices.Contains([]string{Stuck, Stalled, FallingBehind}, e.announcedKind())
 }
 
 // covers reports whether the alarm of e also stands for other.

@@ -80,7 +80,7 @@ func (e *Entry) Ending() string {
 		return text
 	}
 	text = strings.Replace(text, caughtUp, "Messages no longer wait too long", 1)
-	return text + ". Meanwhile " + e.DeadLettersIn + " got new dead letters, which may need a replay"
+	return text + ". Meanwhile " + e.DeadLettersIn + " got new dead letters"
 }
 
 // Raise notes that something is wrong now.

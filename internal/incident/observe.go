@@ -144,9 +144,15 @@ func (e *Entry) wasTold() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(e.Told)), func(told Told) bool { return told.Event != "" })
 }
 
+// announcedKind may differ from Kind, since a queue's change of state is no news.
+func (e *Entry) announcedKind() string {
+	kind, _, _ := strings.Cut(e.Event, "/")
+	return kind
+}
+
 // isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm.
 func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
-	earlier, _, _ := strings.Cut(e.Event, "/")
+	earlier := e.announcedKind()
 	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
 	return v.Due && (hasStopped || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
 }

@@ -28,6 +28,7 @@ type step struct {
 	Arrived int64 `json:",omitempty"`
 
 	deadLetters, requeued int64 // among Failed
+	extraCopies           int64 // beyond this step's acknowledgements
 }
 
 // baseline is the broker's counters at the last look.
@@ -87,7 +88,10 @@ func (b *baseline) stepTo(next *baseline) step {
 	next.EarlyDeadLetters = min(suspected-confirmed, arrived)
 	next.LastTaken = taken
 	next.Owed = min(max(-done, 0), max(maxOwed, copied))
-	return step{At: next.At, Took: next.At.Sub(b.At), Done: max(done, 0), Failed: failed, deadLetters: min(dead, failed), requeued: min(grown(b.Redelivered, next.Redelivered), rejected)}
+	return step{
+		At: next.At, Took: next.At.Sub(b.At), Done: max(done, 0), Failed: failed,
+		deadLetters: min(dead, failed), requeued: min(grown(b.Redelivered, next.Redelivered), rejected), extraCopies: grown(taken, copied),
+	}
 }
 
 // progress is what the consumers of a queue have done lately. It starts anew whenever earlier looks say nothing about the present.
@@ -96,6 +100,9 @@ type progress struct {
 	Run         failureRun `json:",omitzero"`
 	Steps       []step     `json:",omitempty"` // of the last rateWindow
 	Circle      circle     `json:",omitzero"`
+
+	// EndedRun is the run that the last step has ended.
+	EndedRun failureRun `json:",omitzero"`
 
 	// These are the clocks of release 0.0.5. The first wait begins with them, so that an upgrade ends no alert.
 	OccupiedSince, QueuedSince, UnattendedSince, GrowingSince time.Time `json:",omitzero"`
@@ -139,6 +146,23 @@ func (r *failureRun) hasLasted() bool {
 	return r.Failed >= minFailures && r.Last.Sub(r.Since) >= failingDelay
 }
 
+// addToRun takes up a run again if the successes that ended it turn out to be failures. A broker may count an
+// acknowledgement one look before its copy.
+func (p *progress) addToRun(s step) {
+	if p.EndedRun.Failed > 0 && len(p.Steps) > 0 {
+		unexplained := p.Steps[len(p.Steps)-1].Done - s.extraCopies
+		if s.extraCopies > failuresPerSuccess*unexplained {
+			p.Run = p.EndedRun
+		}
+	}
+	before := p.Run
+	p.Run.add(s)
+	p.EndedRun = failureRun{}
+	if p.Run.Failed == 0 && s.Done > 0 {
+		p.EndedRun = before
+	}
+}
+
 const rateWindow = time.Minute
 
 // takeOldClocks returns since when release 0.0.5 has seen messages wait, or zero.
@@ -151,7 +175,7 @@ func (p *progress) takeOldClocks() (since time.Time) {
 }
 
 func (p *progress) addStep(s step) {
-	p.Run.add(s)
+	p.addToRun(s)
 	p.Steps = slices.DeleteFunc(append(p.Steps, s), func(old step) bool { return s.At.Sub(old.At) >= rateWindow })
 	if s.Done > 0 {
 		p.LastSuccess = s.At

@@ -21,7 +21,7 @@ setup: ## install the servers that the tests use
 	@scripts/setup
 
 services: ## install and start RabbitMQ, Kafka, PostgreSQL, MariaDB and MySQL: private nodes, found through .services.env
-	@scripts/setup rabbitmq3 rabbitmq4 postgres mariadb mysql kafka3 kafka4
+	@scripts/setup rabbitmq3 rabbitmq4.2 rabbitmq4 postgres mariadb mysql kafka3 kafka4
 	@scripts/services start
 
 services-stop: ## stop those that this tree started

@@ -4,7 +4,7 @@
 tree=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 cache=${HOLDFAST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/holdfast}
 [[ $cache == /* ]] || cache=$PWD/$cache
-servers=(rabbitmq3 rabbitmq4)
+servers=(rabbitmq3 rabbitmq4.2 rabbitmq4)
 
 # HOLDFAST_SET names a further set of servers of this tree: tests that break servers run beside others of their kind.
 set_suffix=${HOLDFAST_SET:+-$HOLDFAST_SET}
@@ -19,6 +19,9 @@ state_root=$tree/.services$set_suffix
 # The release that carries RabbitMQ 4.3, and the folder that holds it as a root of its own.
 rabbitmq4_suite=forky
 rabbitmq4_root=$cache/rabbitmq4-$rabbitmq4_suite
+
+# Debian has no RabbitMQ 4.2, so it comes from conda-forge.
+rabbitmq42_root=$cache/rabbitmq-4.2
 
 # A Debian system that has no Go, in which make release-test installs the packages.
 debian_root=$cache/debian-bookworm
@@ -70,7 +73,8 @@ docker_answers() { command -v docker >/dev/null && timeout 5 docker info >/dev/n
 docker_image() {
 	case $1 in
 	rabbitmq3) echo rabbitmq:3.10-management ;;
-	rabbitmq4) echo rabbitmq:4-management ;;
+	rabbitmq4.2) echo rabbitmq:4.2-management ;;
+	rabbitmq4) echo rabbitmq:4.3-management ;;
 	esac
 }
 
@@ -78,6 +82,10 @@ docker_image() {
 # /usr/sbin are of no use: they change user and insist on the system's folders.
 package_home() {
 	local root='' home
+	if [[ $1 == rabbitmq4.2 ]]; then
+		[[ -e $rabbitmq42_root/complete ]] && echo "$rabbitmq42_root/lib/rabbitmq"
+		return
+	fi
 	[[ $1 == rabbitmq4 ]] && root=$rabbitmq4_root
 	for home in "$root/usr/lib/rabbitmq/lib/rabbitmq_server-${1#rabbitmq}".*; do
 		[[ -x $home/sbin/rabbitmq-server ]] && printf '%s\n' "${home#"$root"}" && return 0

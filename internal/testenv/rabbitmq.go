@@ -26,7 +26,7 @@ const (
 
 // RabbitMQ is a private broker that the tests may break.
 type RabbitMQ struct {
-	Name          string // rabbitmq3 or rabbitmq4
+	Name          string // rabbitmq3, rabbitmq4.2 or rabbitmq4, which is 4.3
 	URL           string // amqp URL of the default vhost, with credentials
 	ManagementURL string // http URL with credentials, without a path
 

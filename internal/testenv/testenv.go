@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// names are the servers of scripts/services, oldest version first.
-var names = []string{"rabbitmq3", "rabbitmq4"}
+// names are the servers of scripts/services, oldest version first: 3.10, 4.2 and 4.3.
+var names = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}
 
-// RabbitMQs returns the brokers that run, in the order rabbitmq3, rabbitmq4. For each that does not, it records that and
+// RabbitMQs returns the brokers that run, oldest version first. For each that does not, it records that and
 // leaves a skipped subtest of that name; where none runs, it skips the test. HOLDFAST_RABBITMQS narrows the choice to
 // the names that it lists.
 func RabbitMQs(t *testing.T) []RabbitMQ {
@@ -50,7 +50,7 @@ func EachRabbitMQ(t *testing.T, test func(t *testing.T, r RabbitMQ)) {
 	}
 }
 
-// Need returns the broker of that name (rabbitmq3 or rabbitmq4). Where it does not run, Need records that and skips
+// Need returns the broker of that name (rabbitmq3, rabbitmq4.2 or rabbitmq4). Where it does not run, Need records that and skips
 // the test.
 func Need(t testing.TB, name string) RabbitMQ {
 	t.Helper()
@@ -93,7 +93,7 @@ func find(t testing.TB, name string) (r RabbitMQ, reason string) {
 	if err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
-	key := "HOLDFAST_" + strings.ToUpper(name)
+	key := "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, ".", "_"))
 	r = RabbitMQ{
 		Name:          name,
 		URL:           env.get(key + "_URL"),

@@ -46,10 +46,10 @@ const (
 )
 
 var (
-	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4"}
+	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}
 	rabbitMQAndPostgres = []string{"rabbitmq4", "postgres"}
 	mySQLs              = []string{"mariadb", "mysql"}
-	allServers          = []string{"rabbitmq3", "rabbitmq4", "postgres"}
+	allServers          = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4", "postgres"}
 )
 
 // parts start in this order, so the long ones come first. A part that only make test has is a sample of other parts.

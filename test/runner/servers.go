@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-var managedServers = []string{"rabbitmq3", "rabbitmq4", "postgres", "mariadb", "mysql", "kafka3", "kafka4"}
+var managedServers = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4", "postgres", "mariadb", "mysql", "kafka3", "kafka4"}
 
 // serverSet is the servers that scripts/services runs for one part. Tests start all others themselves.
 type serverSet struct {
@@ -58,7 +58,7 @@ func (s serverSet) start(ctx context.Context) ([]string, error) {
 func (s serverSet) versionsOf(products ...string) string {
 	var names []string
 	for _, name := range s.servers {
-		if slices.Contains(products, strings.TrimRight(name, "0123456789")) {
+		if slices.Contains(products, strings.TrimRight(name, "0123456789.")) {
 			names = append(names, name)
 		}
 	}

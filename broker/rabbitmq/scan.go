@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
 // scanWindow is how many messages a scan takes ahead of what it has settled.
@@ -38,6 +39,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if err != nil {
 		return broker.Depth{}, withoutDeclareAdvice(err)
 	}
+	readcost.Supply(ctx, queue, b.readSource(c, queue))
 	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning()}
 	if depth.Charge == "" && depth.Consumers > 0 {
 		return depth, nil
@@ -49,19 +51,6 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		}
 	}
 	return depth, nil
-}
-
-// browseWarning explains that browsing counts as a delivery. It applies to quorum queues, and to
-// queues whose type we may not ask for.
-func (s serverVersion) browseWarning() string {
-	const prefix = "before RabbitMQ 4.3 a quorum queue counts browsing as a delivery: "
-	switch {
-	case s.nackIsFree():
-		return ""
-	case s.hasDefaultDeliveryLimit():
-		return prefix + "a message browsed more often than the queue's delivery limit (20 unless it sets another) is dropped or dead-lettered"
-	}
-	return prefix + "if the queue has a delivery limit, a message browsed more often than that is dropped or dead-lettered"
 }
 
 // Sift implements [broker.Sifter]: it scans a queue.

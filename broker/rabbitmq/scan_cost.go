@@ -1,0 +1,90 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+const noManagementAPI = "policies show only in the management API, which was not asked"
+
+// readFacts are those that AMQP shows. A queue of unknown type counts as a quorum queue.
+func (s serverVersion) readFacts(info queueInfo) readcost.Facts {
+	if info.queueType == queueClassic {
+		return readcost.Facts{Counting: readcost.NeverCounts}
+	}
+	f := readcost.Facts{Counting: readcost.AlwaysCounts, Unknown: noManagementAPI, Effect: s.browseWarning()}
+	if s.nackIsFree() {
+		f.Counting = readcost.CountsIfCut
+	}
+	if info.deliveryLimit > 0 {
+		f.Limit = optional.Counted(int64(info.deliveryLimit - 1))
+	}
+	if s.hasDefaultDeliveryLimit() {
+		f.Cure = `put "delivery-limit": -1 into the queue's policy, and give Holdfast the management API`
+	}
+	return f
+}
+
+// browseWarning explains that browsing counts as a delivery. It applies to quorum queues, and to
+// queues whose type we may not ask for.
+func (s serverVersion) browseWarning() string {
+	const prefix = "before RabbitMQ 4.3 a quorum queue counts browsing as a delivery: "
+	switch {
+	case s.nackIsFree():
+		return ""
+	case s.hasDefaultDeliveryLimit():
+		return prefix + "a message browsed more often than the queue's delivery limit (20 unless it sets another) is dropped or dead-lettered"
+	}
+	return prefix + "if the queue has a delivery limit, a message browsed more often than that is dropped or dead-lettered"
+}
+
+func (s serverVersion) defaultLimit() (limit optional.Count) {
+	if s.hasDefaultDeliveryLimit() {
+		limit = optional.Counted(defaultDeliveryLimit)
+	}
+	return limit
+}
+
+// readFacts are the effective ones, if the management API shows them.
+func (b *Broker) readFacts(ctx context.Context, c *conn, queue string) readcost.Facts {
+	info, _ := b.queueInfos.get(ctx, c, queue) // an unknown type is the worst case
+	f := c.server.readFacts(info)
+	if api := readcost.ManagementOf(b.ctx); api != nil && info.queueType != queueClassic {
+		settings, err := api.Settings(ctx, queue, c.server.defaultLimit())
+		if err == nil {
+			f = c.server.effectiveFacts(info, settings)
+		} else {
+			f.Unknown = err.Error()
+		}
+	}
+	f.Forwards = c.server.nackIsFree() && topology.Namespace(b.conf.Namespace).Place(queue) == topology.PlaceRung
+	return f
+}
+
+func (s serverVersion) effectiveFacts(info queueInfo, settings readcost.Settings) readcost.Facts {
+	f := s.readFacts(queueInfo{queueType: cmp.Or(info.queueType, parseQueueType(settings.Type))})
+	f.Unknown = ""
+	f.Limit = settings.Limit
+	f.Delays = settings.Delays
+	f.Cure = settings.Cure
+	if f.Counting == readcost.AlwaysCounts && f.Limit.Known() {
+		f.Effect = fmt.Sprintf("each look counts towards its delivery limit of %d, beyond which RabbitMQ drops or dead-letters a message", f.Limit.Or(0))
+	}
+	return f
+}
+
+func (b *Broker) readSource(c *conn, queue string) readcost.Source {
+	source := readcost.Source{Facts: func(ctx context.Context) readcost.Facts { return b.readFacts(ctx, c, queue) }}
+	if api := readcost.ManagementOf(b.ctx); api != nil {
+		source.Statistics = func(ctx context.Context) (readcost.Statistics, bool) {
+			s, err := api.Statistics(ctx, queue)
+			return s, err == nil
+		}
+	}
+	return source
+}

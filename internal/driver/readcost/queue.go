@@ -1,0 +1,117 @@
+package readcost
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+const (
+	// maxSampledQueue bounds an unattended read of a quorum queue, which must take all that were read before.
+	maxSampledQueue = 256
+
+	// StatisticsLag is a little more than the age that RabbitMQ's counts can have.
+	StatisticsLag  = 7 * time.Second
+	statisticsPoll = 500 * time.Millisecond
+
+	noFacts = "its driver does not show it"
+)
+
+// Source is a driver's way to look up more about a queue than its depth.
+type Source struct {
+	Facts func(context.Context) Facts
+
+	// Statistics may be nil.
+	Statistics func(context.Context) (s Statistics, known bool)
+}
+
+// Statistics count a queue's messages as they were some seconds ago. Total includes those that are not ready.
+type Statistics struct{ Total, Ready int }
+
+// Counter is the part of a driver that [Inspect] needs.
+type Counter interface {
+	Depth(ctx context.Context, queue string) (broker.Depth, error)
+}
+
+// Queue is a queue that somebody may want to read.
+type Queue struct {
+	broker.Depth
+	name   string
+	driver Counter
+	source Source
+}
+
+type inspectionKey struct{}
+
+// Inspect counts the messages of a queue. It looks up nothing else until a method needs it.
+func Inspect(ctx context.Context, driver Counter, queue string) (q Queue, err error) {
+	inspected := &Queue{name: queue, driver: driver}
+	inspected.Depth, err = driver.Depth(context.WithValue(ctx, inspectionKey{}, inspected), queue)
+	return *inspected, err
+}
+
+// Describe is [Inspect] without a count, where counting takes messages.
+func Describe(ctx context.Context, driver broker.Sifter, queue string) (Queue, error) {
+	return Inspect(ctx, describer{driver}, queue)
+}
+
+type describer struct{ driver broker.Sifter }
+
+func (d describer) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	return broker.DescribeQueue(ctx, d.driver, queue)
+}
+
+// Supply is for a driver's Depth, and reports whether the caller is [Inspect]. It uses the context because callers wrap
+// their drivers.
+func Supply(ctx context.Context, queue string, s Source) bool {
+	q, inspected := ctx.Value(inspectionKey{}).(*Queue)
+	if inspected && q.name == queue {
+		q.source = s
+	}
+	return inspected
+}
+
+// Fixed is the source of a driver that has the facts already.
+func Fixed(f Facts) Source { return Source{Facts: func(context.Context) Facts { return f }} }
+
+// Cost applies the rule. kind is what the caller knows of the queue.
+func (q Queue) Cost(ctx context.Context, kind Kind) Cost {
+	var f Facts
+	if q.source.Facts != nil {
+		f = q.source.Facts(ctx)
+	} else if q.Charge != "" {
+		f = Facts{Counting: AlwaysCounts, Unknown: noFacts, Effect: q.Charge}
+	}
+	f.Kind = max(f.Kind, kind)
+	return Of(f)
+}
+
+// AllowsSample reports whether a process that nobody watches may read a few messages.
+func (q Queue) AllowsSample(ctx context.Context) bool {
+	c := q.Cost(ctx, AnyQueue)
+	bounded := c.Counting != CountsIfCut || q.Messages <= maxSampledQueue
+	return c.Level == Free || c.Level == Harmless && c.LeavesNoTrace() && q.Consumers == 0 && bounded
+}
+
+// Hidden counts the messages that the depth leaves out, because another reader has them or the broker delays them.
+// Statistics that have more than the depth may just be old, so until the deadline it waits for the two to agree.
+// It updates the depth meanwhile.
+func (q *Queue) Hidden(ctx context.Context, deadline time.Time) (n int, known bool) {
+	if q.source.Statistics == nil {
+		return 0, false
+	}
+	for {
+		s, known := q.source.Statistics(ctx)
+		if !known || s.Total <= q.Messages {
+			return 0, known
+		}
+		if time.Now().After(deadline) || !wait.Sleep(ctx, statisticsPoll) {
+			return s.Total - max(s.Ready, q.Messages), true
+		}
+		if depth, err := q.driver.Depth(ctx, q.name); err == nil {
+			q.Depth = depth
+		}
+	}
+}

@@ -23,10 +23,10 @@ func TestRabbitMQ(t *testing.T) {
 		t.Run(server.Name, func(t *testing.T) {
 			t.Parallel()
 			t.Run("quorum", func(t *testing.T) {
-				// 3.10 counts every delivery that did not end in an
+				// 3.10 and 4.2 count every delivery that did not end in an
 				// acknowledgement; since 4.3 a nack is free.
 				caps := rabbitCapabilities()
-				caps.Counts, caps.FreeRelease = true, server.Name != "rabbitmq3"
+				caps.Counts, caps.FreeRelease = true, server.Name == "rabbitmq4"
 				if server.Name != "rabbitmq3" {
 					caps.NativeLimit = 21 // 20 may come back, unless the queue says otherwise
 				}
@@ -43,7 +43,7 @@ func TestRabbitMQ(t *testing.T) {
 }
 
 // rabbitVersions has the servers' names in the table.
-var rabbitVersions = map[string]string{"rabbitmq3": "RabbitMQ 3.10", "rabbitmq4": "RabbitMQ 4.3"}
+var rabbitVersions = map[string]string{"rabbitmq3": "RabbitMQ 3.10", "rabbitmq4.2": "RabbitMQ 4.2", "rabbitmq4": "RabbitMQ 4.3"}
 
 func rabbitCapabilities() broker.Capabilities {
 	return broker.Capabilities{Delay: true, Hold: true, Replies: true, Stamp: true, MaxHeaders: 64 << 10}
@@ -87,7 +87,7 @@ func rabbitEnv(r *rabbitFixture, caps broker.Capabilities) brokertest.Env {
 	if r.kind == "quorum" {
 		env.NewLimitedQueue = r.newLimitedQueue
 	}
-	if r.kind == "quorum" || r.server.Name == "rabbitmq3" { // classic queues of RabbitMQ 4.3 wait for ever
+	if r.kind == "quorum" || r.server.Name != "rabbitmq4" { // classic queues of RabbitMQ 4.3 wait for ever
 		env.NewImpatientQueue = r.newImpatientQueue
 	}
 	return env

@@ -35,6 +35,8 @@ JetStream embedded      product 1.2   1        0        1
 JetStream external      product 1.2   0        1        1
 RabbitMQ 3.10 quorum    did not run   -        -        -
 RabbitMQ 3.10 classic   did not run   -        -        -
+RabbitMQ 4.2 quorum     did not run   -        -        -
+RabbitMQ 4.2 classic    did not run   -        -        -
 RabbitMQ 4.3 quorum     did not run   -        -        -
 RabbitMQ 4.3 classic    did not run   -        -        -
 failed: JetStream external: park/parks_at_once

@@ -18,6 +18,7 @@ var configurations = []string{
 	"membroker",
 	"JetStream embedded", "JetStream external",
 	"RabbitMQ 3.10 quorum", "RabbitMQ 3.10 classic",
+	"RabbitMQ 4.2 quorum", "RabbitMQ 4.2 classic",
 	"RabbitMQ 4.3 quorum", "RabbitMQ 4.3 classic",
 }
 

@@ -24,7 +24,7 @@ import (
 type fault struct {
 	id      string
 	subject string // a part of it
-	only    string // a version: rabbitmq3 or rabbitmq4
+	only    string // a major version: rabbitmq3 or rabbitmq4
 	seed    func(s *seeder)
 }
 
@@ -52,7 +52,7 @@ func (s *seeder) must(err error) {
 func (s *seeder) queue(name, kind string, args amqp.Table) {
 	s.t.Helper()
 	all := amqp.Table{"x-queue-type": kind}
-	if kind == quorum && s.version == "rabbitmq4" {
+	if kind == quorum && s.version != "rabbitmq3" {
 		all["x-delivery-limit"] = -1
 	}
 	for k, v := range args {
@@ -242,7 +242,7 @@ func TestEveryFaultOfABrokerIsFoundOnce(t *testing.T) {
 		s.consumers = s.open()
 		var want []wantedFinding
 		for _, f := range faultsOfABroker {
-			if f.only == "" || f.only == s.version {
+			if strings.HasPrefix(s.version, f.only) {
 				f.seed(s)
 				want = append(want, wantedFinding{f.id, f.subject})
 			}
@@ -326,7 +326,7 @@ func TestAnAlarmFindingNamesBlockedClients(t *testing.T) {
 	onEachBroker(t, func(c *cliFixture) {
 		s := &seeder{cliFixture: c, version: c.server.Name}
 		limit := "0.4"
-		if s.version == "rabbitmq4" {
+		if s.version != "rabbitmq3" {
 			limit = "0.6"
 		}
 		c.server.Ctl(t, "set_vm_memory_high_watermark", "0.00001")

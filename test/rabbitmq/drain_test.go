@@ -128,7 +128,7 @@ func TestDrainSparesTheDeliveryLimit(t *testing.T) {
 		p.declare("dead", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 2})
 		p.fill("dead", 20)
 		b, failures := p.open(), 5
-		if p.broker.Name == "rabbitmq3" { // it charges whatever goes back
+		if p.broker.Name != "rabbitmq4" { // before 4.3, it charges whatever goes back
 			failures = 2
 		}
 		for range failures {

@@ -17,8 +17,8 @@ import (
 func TestAConsumerTimeoutRepeatsOnlyTheOverdueMessage(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		if r.Name == "rabbitmq3" {
-			return // it closes the channel
+		if r.Name != "rabbitmq4" {
+			return // before 4.3, it closes the channel
 		}
 		p := newFixture(t, r)
 		p.declare("orders", amqp.Table{"x-queue-type": "quorum", "x-consumer-timeout": 4000})

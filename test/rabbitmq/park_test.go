@@ -89,7 +89,7 @@ func TestParkTheLargestBody(t *testing.T) {
 func (p *fixture) setMaxMessage(size int) {
 	p.Helper()
 	set, standard := "application:set_env(rabbit, max_message_size, %d).", 128<<20
-	if p.broker.Name == "rabbitmq4" {
+	if p.broker.Name != "rabbitmq3" {
 		set, standard = "persistent_term:put(max_message_size, %d).", 16<<20
 	}
 	p.broker.Ctl(p, "eval", fmt.Sprintf(set, size))

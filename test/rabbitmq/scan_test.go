@@ -239,7 +239,7 @@ func TestSiftCut(t *testing.T) {
 		// As Holdfast declares it: with the default limit, the 21st cut drops what
 		// was taken.
 		endless := quorum
-		if r.Name == "rabbitmq4" {
+		if r.Name != "rabbitmq3" {
 			endless = amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(-1)}
 		}
 		p.declare("parked", endless)
@@ -706,7 +706,7 @@ func TestDepth(t *testing.T) {
 			p.declare(name, args)
 			p.fill(name, 3)
 			depth, err := b.Depth(t.Context(), name)
-			charged := name == "quorum" && r.Name == "rabbitmq3"
+			charged := name == "quorum" && r.Name != "rabbitmq4"
 			if err != nil || depth.Messages != 3 || depth.Consumers != 0 || (depth.Charge != "") != charged {
 				t.Errorf("%s: %+v, %v", name, depth, err)
 			}

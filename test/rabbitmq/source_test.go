@@ -22,7 +22,7 @@ func TestSourceArgumentsAreDetected(t *testing.T) {
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
 		p := newFixture(t, r)
 		byDefault := 0
-		if r.Name == "rabbitmq4" {
+		if r.Name != "rabbitmq3" {
 			byDefault = 21
 		}
 		b := p.open()
@@ -44,7 +44,7 @@ func TestSourceArgumentsAreDetected(t *testing.T) {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}
-		if r.Name == "rabbitmq4" {
+		if r.Name != "rabbitmq3" {
 			p.declare("without a limit", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": -1})
 			if got := p.session(b, broker.Subscription{Queue: "without a limit"}).Capabilities(); got.NativeLimit != 0 {
 				t.Errorf("without a limit: %+v", got)

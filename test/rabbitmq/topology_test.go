@@ -59,7 +59,7 @@ func TestTopology(t *testing.T) {
 		before := p.queues()["orders"]
 		s := p.session(p.open(), broker.Subscription{Queue: "orders", Rungs: []time.Duration{time.Second, 90 * time.Second}})
 		endless := map[string]any{"x-queue-type": "quorum"}
-		if r.Name == "rabbitmq4" {
+		if r.Name != "rabbitmq3" {
 			endless["x-delivery-limit"] = -1.0
 		}
 		rung := func(ms float64) map[string]any {

@@ -8,6 +8,8 @@ var configurations = []string{
 	"JetStream external",
 	"RabbitMQ 3.10 quorum",
 	"RabbitMQ 3.10 classic",
+	"RabbitMQ 4.2 quorum",
+	"RabbitMQ 4.2 classic",
 	"RabbitMQ 4.3 quorum",
 	"RabbitMQ 4.3 classic",
 	"SQS standard raw",

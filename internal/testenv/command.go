@@ -29,18 +29,45 @@ var command = sync.OnceValues(func() (string, error) { return BuildTool("github.
 // startDir is read before any test can change the working directory.
 var startDir, _ = os.Getwd()
 
-// BuildTool returns the path of a program that go.mod lists as a tool. Go caches such a program, so it is linked once
-// for all test packages.
+// script returns the path of the script that runs a server.
+func script(t testing.TB, server string) string {
+	t.Helper()
+	file := filepath.Join("scripts", server)
+	root, ok := findUp(startDir, func(dir string) bool { return isFile(dir, file) })
+	if !ok {
+		Skip(t, server, file+" is not above the working directory")
+	}
+	return filepath.Join(root, file)
+}
+
+// ToolsVariable lists programs that test/runner has built, with a line PACKAGE=PATH for each.
+const ToolsVariable = "HOLDFAST_BUILT_TOOLS"
+
+// BuildTool returns the path of a program of the main module or its dependencies. Go caches such a program, so it is
+// linked once for all test packages.
 func BuildTool(pkg string) (string, error) {
+	if path := parseEnv(os.Getenv(ToolsVariable))[pkg]; path != "" {
+		return path, nil
+	}
+	path, err := pathUnderGoRun(pkg)
+	if err == nil && !isFile(filepath.Split(path)) { // the run that fills the cache uses a temporary copy
+		return pathUnderGoRun(pkg)
+	}
+	return path, err
+}
+
+// pathUnderGoRun does not use go tool -n, which ignores the compiler's flags in GOFLAGS and so compiles everything again.
+func pathUnderGoRun(pkg string) (string, error) {
 	root, _ := findUp(startDir, func(dir string) bool { return isFile(dir, filepath.Join("cmd", "holdfast", "main.go")) })
-	cmd := exec.Command("go", "tool", "-n", pkg)
+	cmd := exec.Command("go", "run", "-exec", "go version", pkg) // prints PATH: VERSION
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = root, &stderr
-	path, err := cmd.Output()
+	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", pkg, err, &stderr)
 	}
-	return strings.TrimSpace(string(path)), nil
+	path, _, _ := strings.Cut(string(out), ": ")
+	return path, nil
 }
 
 // LinkCommand puts the command into dir, and returns its path there.

@@ -81,7 +81,7 @@ linters:
           files: ["${base-path}/store/*.go"]
           allow: [$gostd]
         stores:
-          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/database/schema/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/store/**", "!${base-path}/**/*_test.go"]
+          files: ["$all", "!${base-path}/internal/app/**", "!${base-path}/internal/database/schema/**", "!${base-path}/internal/simulation/demo/**", "!${base-path}/test/**", "!${base-path}/bench/**", "!${base-path}/examples/**", "!${base-path}/store/**", "!${base-path}/**/*_test.go"]
           deny:
             - {pkg: github.com/holdfast-mq/holdfast/store/postgres, desc: only internal/app and what runs servers import a store}
             - {pkg: github.com/holdfast-mq/holdfast/store/sqlite, desc: only internal/app and what runs servers import a store}

@@ -49,7 +49,7 @@ func TestTheFirstCommandWorksAsTyped(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"300 orders come in", "0 lost", "The counters add up", "go run ./cmd/holdfast demo --keep"} {
+	for _, want := range []string{"300 orders come in", "0 lost", "The counters add up", "go run ./cmd/demo --keep", "go run ./cmd/holdfast consume --help"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
 		}

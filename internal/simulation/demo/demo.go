@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
 // The consumer of the demo: the production code with short waits.
@@ -56,7 +55,7 @@ func New(stage Backend, cfg Config) (*Demo, error) {
 		return nil, err
 	}
 	if cfg.ConsoleURL != "" {
-		app.WatchQueues(server, cfg.Store, ConsoleBroker(stage))
+		watchQueue(server, stage)
 	}
 	l, err := openLedger(cfg.Ledger, cfg.Orders)
 	if err != nil {

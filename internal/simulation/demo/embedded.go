@@ -5,20 +5,23 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/store/sqlite"
 )
 
 const (
 	stream   = "orders"
 	consumer = "billing"
 	subject  = stream + ".created"
+
+	storeFile = "store.db"
 
 	// ackWait is how long the next run waits for the unacknowledged messages of a killed run.
 	ackWait = 3 * time.Second
@@ -41,7 +44,12 @@ func LedgerIn(dir string) string { return filepath.Join(dir, "ledger") }
 
 // StoreIn is the URL of the failure store in a demo's folder.
 func StoreIn(dir string) string {
-	return app.SQLiteURL(filepath.Join(dir, "store.db"))
+	return "sqlite:" + strings.ReplaceAll(filepath.Join(dir, storeFile), "%", "%25")
+}
+
+// OpenStore opens the database of [StoreIn].
+func OpenStore(ctx context.Context, dir string) (*sqlite.Store, error) {
+	return sqlite.Open(ctx, sqlite.Config{Path: filepath.Join(dir, storeFile)})
 }
 
 // BrokerIn is the folder of the embedded broker in a demo's folder.

@@ -1,4 +1,4 @@
-package democmd
+package demorun
 
 import (
 	"strings"

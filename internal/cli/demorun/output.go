@@ -1,7 +1,9 @@
-package democmd
+package demorun
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,15 +12,14 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 
 // demoRun is one run of the command.
 type demoRun struct {
-	*cmdutil.Runtime
-	flags   *demoFlags
+	Env
+	flags   *Flags
 	dir     string
 	console string // its URL, with --keep
 }
@@ -48,7 +49,7 @@ func (s *demoRun) run(ctx context.Context, play *demo.Demo) error {
 		return err
 	}
 	if why := result.Problem(); why != "" {
-		return cmdutil.Incomplete(why)
+		return errors.New(why)
 	}
 	if s.flags.keep {
 		return play.KeepRunning(ctx, s.printLine)
@@ -58,14 +59,14 @@ func (s *demoRun) run(ctx context.Context, play *demo.Demo) error {
 
 func (s *demoRun) stoppedError() error {
 	if s.flags.dir != "" {
-		return cmdutil.Incomplete("stopped before the end; run the same command again to continue")
+		return errors.New("stopped before the end; run the same command again to continue")
 	}
-	return cmdutil.Incomplete("stopped before the end")
+	return errors.New("stopped before the end")
 }
 
 func (s *demoRun) report(r demo.Result, next string) error {
 	if s.flags.json {
-		if err := s.EmitJSON(r); err != nil {
+		if err := json.NewEncoder(s.Stdout).Encode(r); err != nil {
 			return err
 		}
 		if s.flags.keep {
@@ -86,23 +87,22 @@ func (s *demoRun) printLine(l string) {
 
 // nextSteps suggests commands that can be pasted as they are.
 func (s *demoRun) nextSteps(in demo.ExampleIDs) string {
-	me := programName()
 	switch {
 	case s.flags.keep:
 		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + s.console + "\nOr, in another terminal:\n\n" +
-			s.browseSuggestions(in) + replaySuggestions(in)
+			s.browseSuggestions(in) + s.replaySuggestions(in)
 	case s.flags.dir != "":
 		return "The folder is kept. To look into its failure store:\n\n" + s.browseSuggestions(in)
 	default:
 		return "Next:\n\n" +
-			formatCommands(me+" demo --keep", "keeps running, with the web console", me+" consume --help", "the sidecar, for a service in any language",
+			formatCommands(s.DemoCommand+" --keep", "keeps running, with the web console", s.HoldfastCommand+" consume --help", "the sidecar, for a service in any language",
 				"examples/rabbitmq", "a consumer of RabbitMQ, as a program of your own")
 	}
 }
 
 // browseSuggestions lists the commands that only read.
 func (s *demoRun) browseSuggestions(in demo.ExampleIDs) string {
-	me := programName()
+	me := s.HoldfastCommand
 	pairs := []string{
 		"export HOLDFAST_STORE=" + textfmt.ShellWord(demo.StoreIn(s.dir)), "",
 		"export HOLDFAST_BROKER=" + textfmt.ShellWord("embedded:"+demo.BrokerIn(s.dir)), "",
@@ -118,12 +118,12 @@ func (s *demoRun) browseSuggestions(in demo.ExampleIDs) string {
 }
 
 // replaySuggestions lists the commands that replay the orders that the decoder can read now.
-func replaySuggestions(in demo.ExampleIDs) string {
+func (s *demoRun) replaySuggestions(in demo.ExampleIDs) string {
 	if in.ReplayableGroup == "" {
 		return ""
 	}
 	return "\nThe decoder is fixed now, too. Replay the orders whose amount is text:\n\n" + formatCommands(
-		programName()+" replay group:"+in.ReplayableGroup+" --malformed --why 'the decoder is fixed' --wait", "")
+		s.HoldfastCommand+" replay group:"+in.ReplayableGroup+" --malformed --why 'the decoder is fixed' --wait", "")
 }
 
 // formatCommands aligns pairs of a command and its comment.
@@ -148,10 +148,10 @@ func formatCommands(pairs ...string) string {
 // builtByGoRun matches a path in Go's temporary folder or in its build cache, wherever GOCACHE points.
 var builtByGoRun = regexp.MustCompile(`/go-build|/[0-9a-f]{64}-d/`)
 
-// programName returns the command with which the user started this program.
-func programName() string {
+// ProgramName returns the command with which the user started this program, whose source is in folder.
+func ProgramName(folder string) string {
 	if builtByGoRun.MatchString(filepath.ToSlash(os.Args[0])) {
-		return "go run ./cmd/holdfast"
+		return "go run " + folder
 	}
 	return textfmt.ShellWord(os.Args[0])
 }

@@ -1,0 +1,53 @@
+// Command demo is holdfast demo without the other commands and their drivers, so that it compiles sooner.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/pflag"
+	"golang.org/x/term"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/demorun"
+)
+
+const exitUsage = 2
+
+func main() {
+	flags := demorun.AddFlags(pflag.CommandLine)
+	pflag.Parse()
+	if pflag.NArg() > 0 {
+		fmt.Fprintln(os.Stderr, "demo: it takes only flags; go run ./cmd/holdfast has the other commands")
+		os.Exit(exitUsage)
+	}
+	err := run(flags)
+	if err == nil {
+		return
+	}
+	fmt.Fprintln(os.Stderr, "demo:", err)
+	if _, isUsage := errors.AsType[*demorun.UsageError](err); isUsage {
+		os.Exit(exitUsage)
+	}
+	os.Exit(1)
+}
+
+func run(flags *demorun.Flags) error {
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // catching it would undo nohup(1)
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	defer stop()
+	signal.Ignore(syscall.SIGPIPE) // or a closed pipe would leave the temporary folder behind
+
+	stdout := int(os.Stdout.Fd())
+	width, _, _ := term.GetSize(stdout) // 0 without a terminal
+	return flags.Run(ctx, demorun.Env{
+		Stdout: os.Stdout, Stderr: os.Stderr, StdoutTerminal: term.IsTerminal(stdout), Width: width,
+		DemoCommand: demorun.ProgramName("./cmd/demo"), HoldfastCommand: "go run ./cmd/holdfast",
+	})
+}

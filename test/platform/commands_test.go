@@ -53,6 +53,13 @@ func TestDemo(t *testing.T) {
 	}
 }
 
+func TestMigrate(t *testing.T) {
+	cli, _ := newCLI(t)
+	cli.Run(0, []string{"migrate", "--store", "sqlite:shop.db", "--print"}, "CREATE TABLE")
+	cli.Run(0, []string{"migrate", "--store", "sqlite:shop.db"})
+	cli.Run(0, []string{"outbox", "status", "--store", "sqlite:shop.db"})
+}
+
 func TestParkedOrderIsShownExportedAndEdited(t *testing.T) {
 	const bad, good = `{"cents":-5}`, `{"cents":5}`
 	var billed atomic.Int32

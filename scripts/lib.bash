@@ -20,8 +20,28 @@ state_root=$tree/.services$set_suffix
 rabbitmq4_suite=forky
 rabbitmq4_root=$cache/rabbitmq4-$rabbitmq4_suite
 
-# Debian has no RabbitMQ 4.2, so it comes from conda-forge.
-rabbitmq42_root=$cache/rabbitmq-4.2
+# What comes from conda-forge. Debian has no RabbitMQ 4.2 and no MySQL; the others are for machines without Debian or root.
+conda_packages() {
+	case $1 in
+	rabbitmq3) echo rabbitmq-server=3.10 ;;
+	rabbitmq4.2) echo rabbitmq-server=4.2 ;;
+	postgres) echo postgresql=18 ;;
+	mysql) echo mysql-server=8.4 mysql-client=8.4 ;;
+	*) return 1 ;;
+	esac
+}
+
+# conda_root NAME prints the folder of those packages.
+conda_root() {
+	local packages parent=$cache
+	packages=$(conda_packages "$1") || return
+	# PostgreSQL refuses to run as root, and no other user can enter root's home.
+	if [[ $1 == postgres ]] && ((EUID == 0)); then parent=${HOLDFAST_CACHE:+$cache}; fi
+	echo "${parent:-/var/cache/holdfast}/${1%%[0-9]*}-${packages##*=}"
+}
+
+# A file marks a whole installation, because a conda environment cannot be renamed.
+conda_installed() { conda_packages "$1" >/dev/null && [[ -e $(conda_root "$1")/complete ]]; }
 
 # A Debian system that has no Go, in which make release-test installs the packages.
 debian_root=$cache/debian-bookworm
@@ -29,10 +49,6 @@ debian_root=$cache/debian-bookworm
 # Go's programs do not start under the Wine of Debian 12.
 wine_suite=trixie
 wine_root=$cache/wine-$wine_suite
-
-# Debian has no MySQL, so it comes from conda-forge.
-mysql_version=8.4
-mysql_root=$cache/mysql-$mysql_version
 
 say() { printf '%s\n' "$*" >&2; }
 die() { say "$(basename "$0"): $*"; exit 1; }
@@ -68,7 +84,8 @@ await() {
 	done
 }
 
-docker_answers() { command -v docker >/dev/null && timeout 5 docker info >/dev/null 2>&1; }
+# Docker is used only on request, since we have never tested it.
+use_docker() { [[ ${HOLDFAST_DOCKER:-} == 1 ]]; }
 
 docker_image() {
 	case $1 in
@@ -82,8 +99,8 @@ docker_image() {
 # /usr/sbin are of no use: they change user and insist on the system's folders.
 package_home() {
 	local root='' home
-	if [[ $1 == rabbitmq4.2 ]]; then
-		[[ -e $rabbitmq42_root/complete ]] && echo "$rabbitmq42_root/lib/rabbitmq"
+	if conda_installed "$1"; then
+		echo "$(conda_root "$1")/lib/rabbitmq"
 		return
 	fi
 	[[ $1 == rabbitmq4 ]] && root=$rabbitmq4_root
@@ -93,7 +110,12 @@ package_home() {
 	return 1
 }
 
-installed() { package_home "$1" >/dev/null; }
+# RabbitMQ 4.3 enters its root in a mount namespace, which an unprivileged container forbids.
+new_namespace=(unshare --mount)
+((EUID == 0)) || new_namespace+=(--map-root-user)
+can_enter_root() { "${new_namespace[@]}" true 2>/dev/null; }
+
+installed() { package_home "$1" >/dev/null && { [[ $1 != rabbitmq4 ]] || can_enter_root; }; }
 
 # dependency_version POM prints the version of the first dependency that a pom names.
 dependency_version() { awk -F '[<>]' '$2 == "dependency" { inside = 1 } inside && $2 == "version" { print $3; exit }' "$1"; }

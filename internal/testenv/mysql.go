@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -109,26 +108,12 @@ func (m MySQL) SQL(t testing.TB, statements string) string {
 		"--host="+u.Hostname(), "--port="+u.Port(), "--user="+u.User.Username(), strings.TrimPrefix(u.Path, "/"))
 }
 
-func mysqlScript(t testing.TB) string {
-	t.Helper()
-	dir, err := os.Getwd()
-	if err != nil {
-		t.Fatalf("testenv: %v", err)
-	}
-	const script = "scripts/mysql"
-	root, ok := findUp(dir, func(d string) bool { return isFile(d, script) })
-	if !ok {
-		Skip(t, "mysql", script+" is not above the working directory")
-	}
-	return filepath.Join(root, script)
-}
-
 func runMySQLScript(t testing.TB, env []string, input string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), serviceTimeout)
 	defer cancel()
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, mysqlScript(t), args...)
+	cmd := exec.CommandContext(ctx, script(t, "mysql"), args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdin = strings.NewReader(input)
 	cmd.Stderr = &stderr

@@ -16,7 +16,7 @@ type MySQLNode struct {
 // when the test ends.
 func StartMySQLNode(t testing.TB, name string, options ...string) *MySQLNode {
 	t.Helper()
-	if exec.Command(mysqlScript(t), name, "available").Run() != nil {
+	if exec.Command(script(t, "mysql"), name, "available").Run() != nil {
 		Skip(t, name, "not installed (make setup)")
 	}
 	n := &MySQLNode{MySQL: MySQL{Name: name}, home: t.TempDir()}

@@ -30,14 +30,25 @@ func StartPostgresNode(t testing.TB) *PostgresNode {
 	return n
 }
 
-func newPostgresNode(t testing.TB) *PostgresNode {
+// PostgresProgram returns the path of a program such as psql, which need not be in PATH. Without it, the test is skipped.
+func PostgresProgram(t testing.TB, name string) string {
 	t.Helper()
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
-	if len(found) == 0 {
+	return filepath.Join(postgresPrograms(t), name)
+}
+
+func postgresPrograms(t testing.TB) string {
+	t.Helper()
+	folder, err := exec.Command(script(t, "postgres"), "programs").Output()
+	if err != nil {
 		Skip(t, "postgres", "not installed (make setup)")
 	}
+	return strings.TrimSpace(string(folder))
+}
+
+func newPostgresNode(t testing.TB) *PostgresNode {
+	t.Helper()
 	// The server's user cannot enter the folders of a test.
-	n := &PostgresNode{t: t, programs: filepath.Dir(found[len(found)-1]), home: os.TempDir()}
+	n := &PostgresNode{t: t, programs: postgresPrograms(t), home: os.TempDir()}
 	n.home = n.run("mktemp", "-d", filepath.Join(n.home, "holdfast-postgres-XXXXXXXX"))
 	t.Cleanup(func() {
 		_ = n.command("pg_ctl", "stop", "-m", "immediate").Run() // it may have stopped
@@ -57,7 +68,8 @@ func (n *PostgresNode) adminURL(database string) string {
 func (n *PostgresNode) command(args ...string) *exec.Cmd {
 	args = append([]string{"env", "-i", "PATH=" + n.programs + ":/usr/bin:/bin", "PGDATA=" + n.data()}, args...)
 	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
-		args = append([]string{"setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--"}, args...)
+		const nobody = "65534"
+		args = append([]string{"setpriv", "--reuid=" + nobody, "--regid=" + nobody, "--clear-groups", "--"}, args...)
 	}
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = n.home

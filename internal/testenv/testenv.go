@@ -50,9 +50,27 @@ func EachRabbitMQ(t *testing.T, test func(t *testing.T, r RabbitMQ)) {
 	}
 }
 
-// Need returns the broker of that name (rabbitmq3, rabbitmq4.2 or rabbitmq4). Where it does not run, Need records that and skips
-// the test.
+// Need is [NeedExactly], except that rabbitmq4.2 stands in where rabbitmq4 does not run. That is recorded too.
 func Need(t testing.TB, name string) RabbitMQ {
+	t.Helper()
+	if name != "rabbitmq4" {
+		return NeedExactly(t, name)
+	}
+	r, reason := find(t, name)
+	if reason == "" {
+		return r
+	}
+	standIn, alsoMissing := find(t, "rabbitmq4.2")
+	if alsoMissing != "" {
+		Skip(t, name, reason)
+	}
+	notRun(t, name, "rabbitmq4.2 stood in for it")
+	return standIn
+}
+
+// NeedExactly returns the broker of that name: rabbitmq3, rabbitmq4.2 or rabbitmq4. Where it does not run, NeedExactly
+// records that and skips the test.
+func NeedExactly(t testing.TB, name string) RabbitMQ {
 	t.Helper()
 	if !slices.Contains(names, name) {
 		t.Fatalf("testenv: no server is named %q; there are %v", name, names)
@@ -93,7 +111,7 @@ func find(t testing.TB, name string) (r RabbitMQ, reason string) {
 	if err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
-	key := "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, ".", "_"))
+	key := variablePrefix(name)
 	r = RabbitMQ{
 		Name:          name,
 		URL:           env.get(key + "_URL"),
@@ -108,6 +126,10 @@ func find(t testing.TB, name string) (r RabbitMQ, reason string) {
 	}
 	r.logOnFailure(t)
 	return r, ""
+}
+
+func variablePrefix(name string) string {
+	return "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, ".", "_"))
 }
 
 // accepts tells a broker that runs from one that a file still names after a reboot.

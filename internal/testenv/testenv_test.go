@@ -90,7 +90,7 @@ func TestMissingServer(t *testing.T) {
 	t.Setenv("HOLDFAST_RABBITMQ4_MANAGEMENT_URL", "http://guest:guest@127.0.0.1:1")
 
 	fake := &recorder{TB: t}
-	fake.run(func() { Need(fake, "rabbitmq4") })
+	fake.run(func() { NeedExactly(fake, "rabbitmq4") })
 	if fake.fatal != "" || !strings.Contains(fake.skipped, "nobody answers") {
 		t.Errorf("skipped with %q, failed with %q", fake.skipped, fake.fatal)
 	}
@@ -103,13 +103,28 @@ func TestMissingServer(t *testing.T) {
 	}
 }
 
+func TestAStandInIsUsedAndRecorded(t *testing.T) {
+	want := NeedExactly(t, "rabbitmq4.2")
+	list := filepath.Join(t.TempDir(), "not-run")
+	t.Setenv("HOLDFAST_NOT_RUN", list)
+	t.Setenv("HOLDFAST_RABBITMQ4_URL", "://unreadable")
+
+	var got RabbitMQ
+	fake := &recorder{TB: t}
+	fake.run(func() { got = Need(fake, "rabbitmq4") })
+	recorded, err := os.ReadFile(list)
+	if got != want || !strings.HasPrefix(string(recorded), "rabbitmq4: rabbitmq4.2 stood in") {
+		t.Errorf("got %q, and recorded %q, %v", got.Name, recorded, err)
+	}
+}
+
 // TestNothingPassesWithoutServers runs this package's own test of the brokers once more, in a process that finds none.
 func TestNothingPassesWithoutServers(t *testing.T) {
 	list := filepath.Join(t.TempDir(), "not-run")
 	again := exec.Command(os.Args[0], "-test.run=^TestRunningBrokers$", "-test.v")
 	again.Env = append(os.Environ(), "HOLDFAST_NOT_RUN="+list)
 	for _, name := range names {
-		key := "HOLDFAST_" + strings.ToUpper(name)
+		key := variablePrefix(name)
 		again.Env = append(again.Env, key+"_URL=amqp://127.0.0.1:1/", key+"_MANAGEMENT_URL=http://127.0.0.1:1")
 	}
 	out, err := again.CombinedOutput()

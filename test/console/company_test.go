@@ -31,7 +31,7 @@ func newCompany(t testing.TB) *company {
 	c := &company{TB: t, dir: t.TempDir(), schema: "site_" + strings.ToLower(rand.Text()[:12]), requests: map[string][]string{}}
 	database := testenv.NeedPostgres(t).URL
 	t.Cleanup(func() {
-		must(t, exec.Command("psql", "--dbname", database, "--command", "DROP SCHEMA IF EXISTS "+c.schema+" CASCADE").Run())
+		must(t, exec.Command(testenv.PostgresProgram(t, "psql"), "--dbname", database, "--command", "DROP SCHEMA IF EXISTS "+c.schema+" CASCADE").Run())
 	})
 	server := httptest.NewServer(c)
 	t.Cleanup(server.Close)

@@ -1,8 +1,10 @@
 package postgres
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"os"
 	"os/exec"
 	"testing"
@@ -44,26 +46,12 @@ func TestAFullDiskIsReportedAndLosesNothing(t *testing.T) {
 }
 
 // onSmallDisk moves the outbox to a file system of a few megabytes, and returns
-// what gives it more. That takes root.
+// what gives it more.
 func (p *testSchema) onSmallDisk(t *testing.T) (grow func()) {
 	t.Helper()
-	dir, err := os.MkdirTemp("/var/tmp", "holdfast-full-")
-	must(t, err)
-	t.Cleanup(func() { os.Remove(dir) })
-	must(t, os.Chmod(dir, 0o755))
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=8m,mode=0777", "tmpfs", dir).CombinedOutput(); err != nil {
-		testenv.Skip(t, "a small disk", "cannot mount one: "+string(out))
-	}
-	t.Cleanup(func() {
-		if out, err := exec.Command("umount", "--lazy", dir).CombinedOutput(); err != nil {
-			t.Errorf("cleaning up: %s", out)
-		}
-	})
+	dir, grow := mountSmallDisk(t)
 	location := dir + "/space"
-	must(t, os.Mkdir(location, 0o700))
-	if out, err := exec.Command("chown", "postgres", location).CombinedOutput(); err != nil {
-		testenv.Skip(t, "a small disk", "the server has no user of its own: "+string(out))
-	}
+	p.exec(t, `COPY (SELECT WHERE false) TO PROGRAM 'mkdir `+location+`'`) // the server's user must own it
 	space := "space_" + random()
 	p.exec(t, `CREATE TABLESPACE `+space+` LOCATION '`+location+`'`)
 	t.Cleanup(func() {
@@ -74,9 +62,50 @@ func (p *testSchema) onSmallDisk(t *testing.T) (grow func()) {
 		}
 	})
 	p.exec(t, `ALTER TABLE `+p.table("outbox")+` SET TABLESPACE `+space)
-	return func() {
-		if out, err := exec.Command("mount", "-o", "remount,size=256m", dir).CombinedOutput(); err != nil {
-			t.Fatalf("%s", out)
+	return grow
+}
+
+// mountSmallDisk keeps a shell that mounts, grows and unmounts. Without root, that shell has namespaces of its own, and
+// the user's other processes reach its disk through /proc.
+func mountSmallDisk(t *testing.T) (dir string, grow func()) {
+	t.Helper()
+	mountPoint, err := os.MkdirTemp("/var/tmp", "holdfast-full-")
+	must(t, err)
+	t.Cleanup(func() { os.Remove(mountPoint) })
+	args := []string{"sh", "-ec", `mount -t tmpfs -o size=8m,mode=0777 tmpfs "$0"
+		echo ok
+		while read -r size; do mount --options-mode ignore -o "remount,size=$size" "$0"; echo ok; done
+		umount --lazy "$0"`, mountPoint}
+	if os.Geteuid() != 0 {
+		args = append([]string{"unshare", "--mount", "--map-root-user"}, args...)
+	}
+	shell := exec.Command(args[0], args[1:]...)
+	sizes, err := shell.StdinPipe()
+	must(t, err)
+	out, err := shell.StdoutPipe()
+	must(t, err)
+	shell.Stderr = shell.Stdout
+	if err := shell.Start(); err != nil {
+		testenv.Skip(t, "a small disk", "cannot mount one: "+err.Error())
+	}
+	t.Cleanup(func() {
+		sizes.Close()
+		if err := shell.Wait(); err != nil && !t.Skipped() {
+			t.Errorf("cleaning up: %v", err)
+		}
+	})
+	answers := bufio.NewScanner(out)
+	if !answers.Scan() || answers.Text() != "ok" {
+		testenv.Skip(t, "a small disk", "cannot mount one: "+answers.Text())
+	}
+	dir = mountPoint
+	if os.Geteuid() != 0 {
+		dir = fmt.Sprintf("/proc/%d/root%s", shell.Process.Pid, dir)
+	}
+	return dir, func() {
+		fmt.Fprintln(sizes, "256m")
+		if !answers.Scan() || answers.Text() != "ok" {
+			t.Fatalf("growing the disk: %s", answers.Text())
 		}
 	}
 }

@@ -80,7 +80,7 @@ var cluster rabbitCluster
 
 // take gives the test three running nodes for itself.
 func (c *rabbitCluster) take(t *testing.T) {
-	testenv.Need(t, "rabbitmq4") // so it is installed
+	testenv.NeedExactly(t, "rabbitmq4") // so it is installed
 	c.inUse.Lock()
 	t.Cleanup(c.inUse.Unlock)
 	for n := stableNode; n <= leaderNode; n++ {

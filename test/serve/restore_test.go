@@ -10,13 +10,14 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 const restoreWarning = "the store was restored or moved"
 
 func (s *site) runPostgresTool(name string, args ...string) {
 	s.t.Helper()
-	cmd := exec.Command(name, append(args, "--dbname", s.at.URL)...)
+	cmd := exec.Command(testenv.PostgresProgram(s.t, name), append(args, "--dbname", s.at.URL)...)
 	cmd.Dir = s.dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		s.t.Fatalf("%s: %v\n%s", name, err, out)

@@ -24,7 +24,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    # The servers are Debian 12's packages. RabbitMQ 4 runs in a chroot, and some tests mount a small disk.
+    # Most servers are Debian 12's packages. RabbitMQ 4.3 runs in a chroot, and some tests mount a small disk.
     container:
       image: buildpack-deps:bookworm
       options: --privileged --init --shm-size 2g
@@ -41,6 +41,30 @@ jobs:
         with:
           name: test-logs
           path: test-logs/
+
+  # The README's two commands, with RabbitMQ 4.2, PostgreSQL and MySQL from conda-forge.
+  without-root:
+    needs: list-parts # so it runs on the same occasions
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: buildpack-deps:bookworm
+      options: --init --shm-size 2g
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/debian
+        with:
+          cache: "false"
+      - run: |
+          install "$(command -v micromamba)" /usr/local/bin
+          useradd --create-home tester
+          cp -R . /home/tester/holdfast
+          chown -R tester: /home/tester
+          cd /home/tester/holdfast
+          runuser -u tester -- env -i HOME=/home/tester PATH="$PATH" HOLDFAST_REQUIRE=rabbitmq4.2,postgres,mysql,kafka4,packages make demo test
 
   platform:
     strategy:
@@ -101,9 +125,6 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/debian
-      - uses: mamba-org/setup-micromamba@v2 # scripts/setup installs MySQL with it
-        with:
-          init-shell: none
       - run: make test-all PARTS="$PART"
         env:
           PART: ${{ matrix.part }}
@@ -151,6 +172,10 @@ jobs:
 
   mutations:
     if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -161,7 +186,6 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/debian
-      - uses: mamba-org/setup-micromamba@v2 # scripts/setup installs MySQL with it
-        with:
-          init-shell: none
-      - run: make setup services mutations
+      - run: make setup services mutations ARGS="-shard $SHARD"
+        env:
+          SHARD: ${{ matrix.shard }}/${{ strategy.job-total }}

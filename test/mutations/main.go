@@ -8,6 +8,7 @@
 //	go run ./test/mutations -part outbox      those whose part matches this regular expression, in any case
 //	go run ./test/mutations -file ^broker/    those whose file matches
 //	go run ./test/mutations -pkg ^test/kafka  those whose test is in a folder that matches
+//	go run ./test/mutations -shard 2/6        every sixth, beginning with the second
 //
 // It exits with 0 only if every mutation was caught. The output of each test is in test-logs/mutations.
 package main
@@ -30,6 +31,7 @@ const logDir = "test-logs/mutations"
 type choice struct {
 	names           []string
 	part, file, pkg string // regular expressions
+	shard           shard
 }
 
 func main() {
@@ -37,6 +39,7 @@ func main() {
 	flag.StringVar(&c.part, "part", "", "run the mutations whose part matches this `regexp`")
 	flag.StringVar(&c.file, "file", "", "run the mutations whose file matches this `regexp`")
 	flag.StringVar(&c.pkg, "pkg", "", "run the mutations whose test is in a folder that matches this `regexp`")
+	flag.Func("shard", "run only share `I/N` of the mutations, such as 2/6", c.shard.set)
 	tests := flag.Bool("tests", false, "print the tests that make test must run as JSON, and run nothing")
 	flag.Parse()
 	c.names = flag.Args()
@@ -114,9 +117,9 @@ func (c choice) choose(all []mutation) (chosen []mutation, err error) {
 	if err := errors.Join(partErr, fileErr, pkgErr); err != nil {
 		return nil, err
 	}
-	for _, m := range all {
+	for i, m := range all {
 		named := len(c.names) == 0 || slices.Contains(c.names, m.name)
-		if named && part.MatchString(m.part) && file.MatchString(m.file) && pkg.MatchString(m.pkg) {
+		if named && c.shard.has(i) && part.MatchString(m.part) && file.MatchString(m.file) && pkg.MatchString(m.pkg) {
 			chosen = append(chosen, m)
 		}
 	}

@@ -1,5 +1,5 @@
 name: Prepare Debian
-description: Installs the languages that scripts/setup expects. That script installs the servers.
+description: Installs the languages and micromamba, which scripts/setup expects. That script installs the servers.
 inputs:
   cache:
     description: Whether to restore Go's caches. A release builds without them.
@@ -16,6 +16,9 @@ runs:
       with:
         node-version: "22"
         package-manager-cache: false
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
     - shell: bash
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"

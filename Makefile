@@ -8,6 +8,13 @@ vulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
+# Tests and checks compile alike, so that they share Go's cache, also between clones. They need no debug information, and
+# trade memory for CPU. Benchmarks and what people install get none of this.
+test_flags   := -trimpath -gcflags=all=-dwarf=false
+test_targets := quick test test-all test-parts integration fuzz mutations chart-test screenshots cli-docs
+$(test_targets) fmt fmt-check vet lint workflows: export GOFLAGS := $(strip $(filter-out $(test_flags),$(shell go env GOFLAGS)) $(test_flags))
+$(test_targets) fmt fmt-check vet workflows: export GOGC ?= 400
+
 .DEFAULT_GOAL := help
 .PHONY: help demo recording screenshots setup services services-stop quick test test-all test-parts integration chaos race fuzz mutations bench scorecard check cli-docs site fmt fmt-check vet lint lint-scripts workflows vulnerabilities build packages release chart-test release-test clean
 
@@ -15,7 +22,7 @@ help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):[^#]*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
 
 demo: ## show the main job, on a broker inside the process
-	@go run ./cmd/holdfast demo
+	@go run ./cmd/demo
 
 setup: ## install the servers that the tests use
 	@scripts/setup

@@ -8,15 +8,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
-// event is a line of go test -json.
-type event struct {
-	Action, Package, Test, Output string
-	Elapsed                       float64
-}
+// event is a line of test2json.
+type event struct{ Action, Test, Output string }
 
-// eventWriter takes the output of go test -json -p=1, and enters it in a result.
+// eventWriter takes the events of one package after another, and enters them in a result.
 type eventWriter struct {
 	result  *result
 	partial []byte
@@ -47,15 +45,13 @@ func (w *eventWriter) Write(p []byte) (int, error) {
 
 func (w *eventWriter) handle(e event) {
 	switch e.Action {
-	case "output", "build-output":
+	case "output":
 		fmt.Fprint(w.result.log, e.Output)
 		if !strings.HasPrefix(e.Output, "=== ") {
 			w.output[e.Test] = append(w.output[e.Test], e.Output)
 		}
 	case "pass", "skip", "fail":
-		if e.Test == "" {
-			w.endPackage(e)
-		} else {
+		if e.Test != "" {
 			w.endTest(e)
 		}
 	}
@@ -76,10 +72,12 @@ func (w *eventWriter) endTest(e event) {
 	delete(w.output, e.Test)
 }
 
-func (w *eventWriter) endPackage(e event) {
+// endPackage goes by how the binary has exited, because a TestMain can fail after it has printed PASS.
+func (w *eventWriter) endPackage(pkg string, took time.Duration, exit error) {
 	defer clear(w.output)
-	name := fmt.Sprintf("%s  %.1fs", strings.TrimPrefix(e.Package, module+"/"), e.Elapsed)
-	if e.Action != "fail" {
+	name := fmt.Sprintf("%s  %.1fs", strings.TrimPrefix(pkg, module+"/"), took.Seconds())
+	fmt.Fprintln(w.result.log, "end of", name)
+	if exit == nil {
 		w.result.say("ok    " + name)
 		return
 	}
@@ -87,6 +85,7 @@ func (w *eventWriter) endPackage(e event) {
 	for _, test := range slices.Sorted(maps.Keys(w.output)) {
 		text.WriteString(shorten(w.output[test]))
 	}
+	fmt.Fprintf(&text, "%s: %v\n", name, exit)
 	w.result.fail(name, text.String())
 }
 

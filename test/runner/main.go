@@ -61,9 +61,11 @@ func runParts(chosen []part) error {
 	}
 	fmt.Printf("Prepared in %s.\n", time.Since(began).Round(time.Second))
 	cores := min(runtime.GOMAXPROCS(0), maxCores)
-	results := schedule(ctx, chosen, cores, func(p part) *result { return p.run(ctx, os.Stdout) })
+	pool := newServerPool(chosen)
+	results := schedule(ctx, chosen, cores, func(p part) *result { return p.run(ctx, pool, os.Stdout) })
+	err = pool.close(context.WithoutCancel(ctx))
 	if ctx.Err() != nil {
-		return errors.New("interrupted; the servers are stopped")
+		return errors.Join(errors.New("interrupted; the servers are stopped"), err)
 	}
-	return summarize(os.Stdout, results, requiredNames(chosen), time.Since(began))
+	return errors.Join(err, summarize(os.Stdout, results, requiredNames(chosen), time.Since(began)))
 }

@@ -128,7 +128,7 @@ func commonLevelsMatch(pattern, test string) bool {
 }
 
 // checkMutationTests fails if a test does not exist, as after a rename. One that was skipped goes into the list of what
-// did not run, since this machine may lack its server.
+// did not run, since this machine may lack its server, unless it has passed on a stand-in.
 func (w *eventWriter) checkMutationTests(tests []mutationTest) (err error) {
 	for _, t := range tests {
 		nearest := t.Name
@@ -136,6 +136,7 @@ func (w *eventWriter) checkMutationTests(tests []mutationTest) (err error) {
 			nearest = path.Dir(nearest)
 		}
 		switch {
+		case w.ended[nearest] == "skip" && w.ended[onStandIn(t.Name)] == "pass":
 		case w.ended[nearest] == "skip":
 			w.result.notRun = append(w.result.notRun, fmt.Sprintf("mutation %s: its test %s was skipped (%s)", t.Mutation, t.Name, t.Folder))
 		case nearest != t.Name:

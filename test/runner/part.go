@@ -30,7 +30,7 @@ func (t target) String() string {
 	return map[target]string{makeTest: "test", makeTestAll: "test-all", bothTargets: "both"}[t]
 }
 
-// part is a sequence of steps with servers of its own, so its tests may break them.
+// part is a sequence of steps that has its servers to itself, so its tests may break them for a while.
 type part struct {
 	name  string
 	in    target
@@ -39,6 +39,10 @@ type part struct {
 
 	// cores is how many it keeps busy on average, with its servers: 0.5 if it mostly waits. 0 means 1.
 	cores float64
+
+	// machine.fit sets these.
+	servers      []string // the needs that scripts/services can start here
+	lacksScripts bool
 }
 
 // chooseParts returns the named parts or, without names, those of a target.
@@ -85,18 +89,18 @@ func listParts(w io.Writer) {
 	table.Flush()
 }
 
-func (p part) run(ctx context.Context, progress io.Writer) *result {
+func (p part) run(ctx context.Context, pool *serverPool, progress io.Writer) *result {
 	r := &result{part: p.name, progress: progress}
 	r.say("starts")
 	began := time.Now()
-	if err := p.runSteps(ctx, r); err != nil && ctx.Err() == nil {
+	if err := p.runSteps(ctx, pool, r); err != nil && ctx.Err() == nil {
 		r.fail(p.name, err.Error())
 	}
 	r.took = time.Since(began)
 	return r
 }
 
-func (p part) runSteps(ctx context.Context, r *result) (err error) {
+func (p part) runSteps(ctx context.Context, pool *serverPool, r *result) (err error) {
 	dir, err := filepath.Abs(filepath.Join(logDir, p.name))
 	if err != nil {
 		return err
@@ -111,14 +115,20 @@ func (p part) runSteps(ctx context.Context, r *result) (err error) {
 	defer log.Close()
 	r.log = log
 
-	servers := newServerSet(p)
-	defer func() { err = errors.Join(err, servers.remove(context.WithoutCancel(ctx))) }()
-	env, err := servers.start(ctx)
+	if p.lacksScripts {
+		r.notRun = append(r.notRun, setUpScripts+": cannot run here, so nothing was installed or started")
+	}
+	set := pool.take(p)
+	defer func() {
+		passed := err == nil && len(r.failures) == 0
+		err = errors.Join(err, pool.giveBack(context.WithoutCancel(ctx), set, passed && p.reusesServers()))
+	}()
+	env, err := set.start(ctx, p.servers)
 	if err != nil {
 		return err
 	}
 	notRun := filepath.Join(dir, "not-run.txt")
-	env = append(env, "HOLDFAST_NOT_RUN="+notRun)
+	env = slices.Concat(env, versionsEnv(p.needs), []string{"HOLDFAST_NOT_RUN=" + notRun})
 	for _, s := range p.steps {
 		err = errors.Join(err, s.execute(ctx, env, r))
 	}

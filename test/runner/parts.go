@@ -150,6 +150,10 @@ var parts = []part{
 	{name: "console", in: makeTestAll, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/console", packages: "./..."},
 	}},
+	{name: "compatibility", in: bothTargets, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
+		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
+		{packages: "./test/upgrade", skip: slowUpgrades},
+	}},
 	{name: "stores", in: makeTest, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/sqlite ./test/embedded"},
 		{packages: "./test/postgres", skip: harmlessOnPostgres},
@@ -168,7 +172,7 @@ var parts = []part{
 		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
 		{packages: sequentialPackages, run: sequentialTests},
 	}},
-	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"kafka4", "mariadb", "chromium"}, rabbitMQAndPostgres...)},
+	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...)},
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
@@ -224,10 +228,6 @@ var parts = []part{
 			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; unit and unit-slow run them
 			race:   true,
 		},
-	}},
-	{name: "compatibility", in: bothTargets, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
-		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
-		{packages: "./test/upgrade", skip: slowUpgrades},
 	}},
 	{name: "compatibility-slow", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/upgrade", run: slowUpgrades},

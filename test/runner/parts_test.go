@@ -14,18 +14,20 @@ import (
 // A package is run whole by one step, or by several of which one skips exactly what one or all of the others select.
 func TestMakeTestAllLeavesOutNoTest(t *testing.T) {
 	t.Chdir("../..")
-	list := func(s step) []string {
-		packages, err := s.listPackages(t.Context())
-		if err != nil {
-			t.Fatal(err)
+	lists := packageLists{}
+	list := func(s step) (importPaths []string) {
+		packages, err := lists.of(t.Context(), s)
+		must(t, err)
+		for _, pkg := range packages {
+			importPaths = append(importPaths, pkg.importPath)
 		}
-		return packages
+		return importPaths
 	}
 	steps := map[string][]step{}
 	for _, p := range parts {
 		for _, s := range p.steps {
-			if p.in&makeTestAll != 0 && s.script == "" {
-				for _, pkg := range list(s) {
+			for _, pkg := range list(s) {
+				if p.in&makeTestAll != 0 {
 					steps[pkg] = append(steps[pkg], s)
 				}
 			}

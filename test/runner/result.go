@@ -60,6 +60,7 @@ func summarize(w io.Writer, results []*result, required []string, took time.Dura
 	fmt.Fprintf(w, "\n%s%-22s %s\n\n", &table, "in all", took.Round(time.Second))
 	err := reportNotRun(w, total.notRun, required)
 	fmt.Fprintf(w, "%d passed, %d failed, %d skipped\n", total.passed, total.failed, total.skipped)
+	fmt.Fprint(w, describePartialRun(results))
 	if len(failedParts) > 0 {
 		err = errors.Join(err, fmt.Errorf("to repeat what failed: make test PARTS=%s", strings.Join(failedParts, ",")))
 	}
@@ -75,7 +76,7 @@ func reportNotRun(w io.Writer, lines, required []string) error {
 	var missing []string
 	for _, line := range slices.Compact(lines) {
 		fmt.Fprintln(w, " ", line)
-		if i := slices.IndexFunc(required, func(name string) bool { return strings.HasPrefix(line, name) }); i >= 0 {
+		if i := slices.IndexFunc(required, func(name string) bool { return isAbout(line, name) }); i >= 0 {
 			missing = append(missing, required[i])
 		}
 	}

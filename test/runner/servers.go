@@ -10,43 +10,30 @@ import (
 
 var managedServers = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4", "postgres", "mariadb", "mysql", "kafka3", "kafka4"}
 
-// serverSet is the servers that scripts/services runs for one part. Tests start all others themselves.
+// serverSet is the servers that scripts/services runs for one part at a time. Tests start all others themselves.
 type serverSet struct {
 	name    string
-	servers []string
+	servers []string // that were started
 }
 
-func newServerSet(p part) serverSet {
-	s := serverSet{name: "test-" + p.name}
-	for _, name := range p.needs {
-		if slices.Contains(managedServers, name) {
-			s.servers = append(s.servers, name)
-		}
-	}
-	return s
-}
+func (s *serverSet) folder() string { return ".services-" + s.name }
 
-// start starts the servers that are installed, empty, and returns the environment in which tests find them.
-func (s serverSet) start(ctx context.Context) ([]string, error) {
-	if len(s.servers) == 0 {
+// start starts those of these servers that do not run, and returns the environment in which tests find them.
+func (s *serverSet) start(ctx context.Context, servers []string) (env []string, err error) {
+	if len(servers) == 0 {
 		return nil, nil
 	}
-	if err := s.remove(ctx); err != nil { // a run that was killed leaves its servers
+	if _, err := os.Stat(s.folder() + ".env"); err == nil && len(s.servers) == 0 { // a run that was killed leaves its servers
+		s.servers = managedServers
+		if err := s.keepOnly(ctx, nil); err != nil {
+			return nil, err
+		}
+	}
+	s.servers = slices.Concat(s.servers, without(servers, s.servers))
+	if err := s.services(ctx, "start", servers...); err != nil {
 		return nil, err
 	}
-	status, err := s.services(ctx, "status")
-	if err != nil {
-		return nil, err
-	}
-	env := []string{"HOLDFAST_RABBITMQS=" + s.versionsOf("rabbitmq"), "HOLDFAST_KAFKAS=" + s.versionsOf("kafka"), "HOLDFAST_MYSQLS=" + s.versionsOf("mariadb", "mysql")}
-	installed := slices.DeleteFunc(slices.Clone(s.servers), func(name string) bool { return strings.Contains(status, name+" not available") })
-	if len(installed) == 0 {
-		return env, nil
-	}
-	if _, err := s.services(ctx, append([]string{"start"}, installed...)...); err != nil {
-		return nil, err
-	}
-	addresses, err := os.ReadFile(".services-" + s.name + ".env")
+	addresses, err := os.ReadFile(s.folder() + ".env")
 	for _, line := range strings.Fields(string(addresses)) {
 		if strings.HasPrefix(line, "HOLDFAST_") {
 			env = append(env, line)
@@ -55,27 +42,34 @@ func (s serverSet) start(ctx context.Context) ([]string, error) {
 	return append(env, "HOLDFAST_SET="+s.name), err
 }
 
-func (s serverSet) versionsOf(products ...string) string {
-	var names []string
-	for _, name := range s.servers {
-		if slices.Contains(products, strings.TrimRight(name, "0123456789.")) {
-			names = append(names, name)
-		}
+// keepOnly removes all other servers, with their data.
+func (s *serverSet) keepOnly(ctx context.Context, kept []string) (err error) {
+	unwanted := without(s.servers, kept)
+	for _, name := range unwanted {
+		err = errors.Join(err, s.services(ctx, "remove", name))
 	}
-	return strings.Join(names, ",")
-}
-
-func (s serverSet) remove(ctx context.Context) (err error) {
-	for _, name := range s.servers {
-		_, removeErr := s.services(ctx, "remove", name)
-		err = errors.Join(err, removeErr)
-	}
-	if err != nil {
+	s.servers = without(s.servers, unwanted)
+	if err != nil || len(s.servers) > 0 || len(unwanted) == 0 {
 		return err
 	}
-	return errors.Join(os.RemoveAll(".services-"+s.name), os.RemoveAll(".services-"+s.name+".env"))
+	return errors.Join(os.RemoveAll(s.folder()), os.RemoveAll(s.folder()+".env"))
 }
 
-func (s serverSet) services(ctx context.Context, args ...string) (string, error) {
-	return output(command(ctx, []string{"HOLDFAST_SET=" + s.name}, "scripts/services", args...))
+func (s *serverSet) services(ctx context.Context, verb string, servers ...string) error {
+	_, err := output(command(ctx, []string{"HOLDFAST_SET=" + s.name}, "scripts/services", append([]string{verb}, servers...)...))
+	return err
+}
+
+// versionsEnv keeps the tests to the versions among needs, whatever else runs in their set.
+func versionsEnv(needs []string) []string {
+	versionsOf := func(products ...string) string {
+		return strings.Join(slices.DeleteFunc(slices.Clone(needs), func(name string) bool {
+			return !slices.Contains(products, strings.TrimRight(name, "0123456789."))
+		}), ",")
+	}
+	return []string{"HOLDFAST_RABBITMQS=" + versionsOf("rabbitmq"), "HOLDFAST_KAFKAS=" + versionsOf("kafka"), "HOLDFAST_MYSQLS=" + versionsOf("mariadb", "mysql")}
+}
+
+func without(names, unwanted []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(unwanted, name) })
 }

@@ -5,20 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
-	"os/exec"
-	"path"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-const module = "github.com/holdfast-mq/holdfast"
+const (
+	test2json      = "cmd/test2json"
+	packageTimeout = 30 * time.Minute
+)
 
-// raceFlags leave SQLite's translated C alone. Watching it takes most of a test's time, and finds no race of ours.
-// Its driver must stay watched: the linker may take sync.Map's generic code from there, which would cause false reports.
-var raceFlags = []string{"-race", "-gcflags=modernc.org/...=-d=checkptr=0", "-gcflags=modernc.org/sqlite/lib=-race=false -d=checkptr=0"}
-
-// step is one call of go test, or of a script.
+// step runs the tests of some packages, one package at a time, or a script.
 type step struct {
 	dir       string // of a nested module
 	packages  string // patterns for go list, separated by spaces
@@ -27,9 +28,11 @@ type step struct {
 	race      bool
 	env       []string
 
-	mustPass []mutationTest // withMutationTests sets them
+	mustPass   []mutationTest // withMutationTests sets them
+	binaries   []testBinary   // linkTests sets them
+	standInRun string         // machine.fit sets it; it continues run, but may select nothing
 
-	script string // runs in place of go test
+	script string // runs in place of tests
 }
 
 func (s step) String() string {
@@ -54,82 +57,61 @@ func (s step) execute(ctx context.Context, env []string, r *result) error {
 		r.say("ok    " + s.script)
 		return nil
 	}
-	packages, err := s.listPackages(ctx)
+	extra := strings.Fields(os.Getenv("TESTFLAGS"))
+	events := newEventWriter(r)
+	failures := len(r.failures)
+	for _, b := range s.binaries {
+		if b.lacksRace {
+			r.notRun = append(r.notRun, "race detector: needs cgo and a C compiler (part "+r.part+")")
+		}
+		began := time.Now()
+		err := b.run(ctx, env, s.flags(extra), events)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		events.endPackage(b.importPath, time.Since(began), err)
+	}
+	if len(r.failures) > failures || len(extra) > 0 { // these flags may choose other tests
+		return nil
+	}
+	return errors.Join(events.checkSelected(s.run), events.checkMutationTests(s.mustPass))
+}
+
+// goTestFlags are the flags that a test binary knows only with the prefix "test.".
+var goTestFlags = strings.Fields("bench benchmem benchtime blockprofile count cpu cpuprofile failfast fullpath list memprofile " +
+	"mutexprofile outputdir parallel run short shuffle skip timeout trace v")
+
+func (s step) flags(extra []string) []string {
+	flags := []string{"-test.paniconexit0", "-test.timeout=" + packageTimeout.String(), "-test.run=" + s.run + s.standInRun, "-test.skip=" + s.skip}
+	for _, arg := range extra {
+		bare := strings.TrimLeft(arg, "-")
+		if name, _, _ := strings.Cut(bare, "="); bare != arg && slices.Contains(goTestFlags, name) {
+			arg = "-test." + bare
+		}
+		flags = append(flags, arg)
+	}
+	return append(flags, "-test.v=test2json")
+}
+
+// run does not let test2json start the binary: it would wait for ever for the output of a process that a test has left.
+func (b testBinary) run(ctx context.Context, env, flags []string, events io.Writer) error {
+	program, err := testenv.BuildTool(test2json)
 	if err != nil {
 		return err
 	}
-	extra := strings.Fields(os.Getenv("TESTFLAGS"))
-	cmd := command(ctx, env, "go", slices.Concat(s.flags(ctx, r), extra, packages)...)
-	events := newEventWriter(r)
-	var stderr strings.Builder
-	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, events, &stderr
-	failures := len(r.failures)
-	err = cmd.Run()
-	switch {
-	case len(r.failures) > failures:
-		return nil
-	case err != nil:
-		return fmt.Errorf("go test %s: %w\n%s", s, err, &stderr)
-	case len(extra) > 0: // they may choose other tests
-		return nil
-	default:
-		return errors.Join(events.checkSelected(s.run), events.checkMutationTests(s.mustPass))
-	}
-}
-
-func (s step) flags(ctx context.Context, r *result) []string {
-	// One package at a time: a part has one core, and its tests break its servers. make check runs vet.
-	flags := []string{"test", "-json", "-count=1", "-p=1", "-vet=off", "-timeout=30m"}
-	if s.run != "" {
-		flags = append(flags, "-run="+s.run)
-	}
-	if s.skip != "" {
-		flags = append(flags, "-skip="+s.skip)
-	}
-	if !s.wantsRace() {
-		return flags
-	}
-	if !hasCgo(ctx) {
-		r.notRun = append(r.notRun, "race detector: needs cgo and a C compiler (part "+r.part+")")
-		return flags
-	}
-	return append(flags, raceFlags...)
-}
-
-func (s step) wantsRace() bool { return s.race && os.Getenv("HOLDFAST_NORACE") == "" }
-
-func hasCgo(ctx context.Context) bool {
-	out, _ := output(command(ctx, nil, "go", "env", "CGO_ENABLED", "CC")) // go test reports a broken go
-	values := strings.Fields(out)
-	if len(values) < 2 || values[0] != "1" {
-		return false
-	}
-	_, err := exec.LookPath(values[1])
-	return err == nil
-}
-
-// listPackages returns the import paths of the step's packages that have tests.
-func (s step) listPackages(ctx context.Context) ([]string, error) {
-	args := []string{"list", "-find", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}"}
-	cmd := command(ctx, nil, "go", append(args, strings.Fields(s.packages)...)...)
-	cmd.Dir = s.dir
-	out, err := output(cmd)
+	converter := command(ctx, nil, program)
+	converter.Stdout = events
+	text, err := converter.StdinPipe()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	packages := slices.DeleteFunc(strings.Fields(out), func(pkg string) bool {
-		return s.matchesPackage(s.except, pkg)
-	})
-	if len(packages) == 0 {
-		return nil, fmt.Errorf("%s has no tests", s)
+	if err := converter.Start(); err != nil {
+		return err
 	}
-	return packages, nil
-}
-
-// matchesPackage reports whether one of the patterns matches an import path.
-func (s step) matchesPackage(patterns, pkg string) bool {
-	return slices.ContainsFunc(strings.Fields(patterns), func(pattern string) bool {
-		folder, tree := strings.CutSuffix(path.Join(module, s.dir, pattern), "/...")
-		return pkg == folder || tree && strings.HasPrefix(pkg, folder+"/")
-	})
+	tests := command(ctx, slices.Concat(env, []string{"PWD=" + b.dir}), b.path, flags...)
+	tests.Dir = b.dir
+	tests.Stdout = io.MultiWriter(text) // not the file itself, to which WaitDelay does not apply
+	tests.Stderr = tests.Stdout
+	err = tests.Run()
+	return errors.Join(err, text.Close(), converter.Wait())
 }

@@ -8,14 +8,23 @@ import (
 	"testing"
 )
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestARunFailsAndSaysWhy(t *testing.T) {
-	t.Setenv("TESTFLAGS", "")
 	for name, c := range map[string]struct {
-		body, run, want string
-		passes          bool
+		body, run, flags, want string
+		passes                 bool
 	}{
 		"a test fails":            {body: `t.Error("wrong total")`, want: "wrong total"},
 		"a goroutine panics":      {body: `go panic("nil map"); select {}`, want: "nil map"},
+		"it fails after PASS":     {body: `}; func TestMain(m *testing.M) { m.Run(); os.Exit(3)`, want: "exit status 3"},
+		"a test exits with 0":     {body: `os.Exit(0)`, want: "unexpected call to os.Exit(0)"},
+		"flags repeat a test":     {flags: "-v -count 2 -run=One", want: "2 passed", passes: true},
 		"it does not compile":     {body: `missing()`, want: "undefined: missing"},
 		"a test was renamed":      {run: "^TestOne$|^TestOld$", want: "no test matches ^TestOld$"},
 		"a subtest was renamed":   {run: "^TestOne$/^old$", want: "no test matches"},
@@ -24,19 +33,24 @@ func TestARunFailsAndSaysWhy(t *testing.T) {
 		"the parent is skipped":   {body: `(*testing.T).SkipNow(t)`, run: "^TestOne$/^sub$", want: "0 passed, 0 failed, 1 skipped", passes: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Setenv("TESTFLAGS", c.flags)
 			dir := t.TempDir()
 			t.Chdir(dir)
 			source := `package sample; import ("os"; "testing")
 				func notRun(line string) { os.WriteFile(os.Getenv("HOLDFAST_NOT_RUN"), []byte(line), 0o600) }
 				func TestOne(t *testing.T) {` + c.body + `}`
-			for file, text := range map[string]string{"go.mod": "module sample\ngo 1.26\n", "sample_test.go": source} {
+			for file, text := range map[string]string{"go.mod": "module " + module + "\ngo 1.26\n", "sample_test.go": source} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			r := part{name: "sample", steps: []step{{packages: ".", run: c.run}}}.run(t.Context(), io.Discard)
+			sample := part{name: "sample", steps: []step{{packages: ".", run: c.run}}}
 			var out strings.Builder
-			err := summarize(&out, []*result{r}, []string{"postgres"}, 0)
+			err := linkTests(t.Context(), []part{sample})
+			if err == nil {
+				r := sample.run(t.Context(), &serverPool{}, io.Discard)
+				err = summarize(&out, []*result{r}, []string{"postgres"}, 0)
+			}
 			if err != nil {
 				out.WriteString(err.Error())
 			}

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+// standIns take the place of servers that need Debian and root. scripts/setup installs them instead.
+var standIns = map[string]string{"rabbitmq4": "rabbitmq4.2", "mariadb": "mysql"}
+
+// machine is what can run here.
+type machine struct {
+	runsScripts bool
+	installed   []string // of managedServers
+}
+
+func canRunScripts(ctx context.Context) bool {
+	const check = `[[ $SRANDOM && $(pwd -P) != *[[:space:]]* ]] && hash flock setsid sha256sum timeout` // SRANDOM came with Bash 5.1
+	return runtime.GOOS == "linux" && command(ctx, nil, "bash", "-c", check).Run() == nil
+}
+
+// setUpMachine installs what this machine can have. The tests record what is still missing.
+func setUpMachine(ctx context.Context, needs []string) (machine, error) {
+	m := machine{runsScripts: canRunScripts(ctx)}
+	if !m.runsScripts || len(needs) == 0 {
+		return m, nil
+	}
+	cmd := command(ctx, nil, "scripts/setup", needs...)
+	// sudo needs the terminal's process group, and a Ctrl-C reaches it there.
+	cmd.SysProcAttr = nil
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if err := cmd.Run(); err != nil {
+		return m, fmt.Errorf("scripts/setup: %w", err)
+	}
+	status, err := output(command(ctx, nil, "scripts/services", "status"))
+	m.installed = slices.DeleteFunc(slices.Clone(managedServers), func(name string) bool { return strings.Contains(status, name+" not available") })
+	return m, err
+}
+
+// fit returns the part as it can run here. A missing server stays among its needs, so that its tests count as skipped.
+func (m machine) fit(p part) part {
+	p.steps = slices.Clone(p.steps)
+	for missing, standIn := range standIns {
+		if !slices.Contains(p.needs, missing) || slices.Contains(m.installed, missing) || !slices.Contains(m.installed, standIn) {
+			continue
+		}
+		p.needs = append(without(p.needs, []string{standIn}), standIn)
+		for i := range p.steps {
+			p.steps[i].standInRun += alternativesFor(p.steps[i].run, missing, standIn)
+		}
+	}
+	p.servers = without(p.needs, without(p.needs, m.installed))
+	if !m.runsScripts {
+		isScript := func(s step) bool { return s.script != "" }
+		p.lacksScripts = len(p.needs) > 0 || slices.ContainsFunc(p.steps, isScript)
+		p.steps = slices.DeleteFunc(p.steps, isScript)
+	}
+	return p
+}
+
+// alternativesFor repeats the alternatives of a pattern that name a missing server, for its stand-in. Each begins with |.
+func alternativesFor(run, missing, standIn string) (more string) {
+	for alternative := range strings.SplitSeq(run, "|") {
+		if before, after, names := strings.Cut(alternative, "^"+missing+"$"); names {
+			more += "|" + before + "^" + regexp.QuoteMeta(standIn) + "$" + after
+		}
+	}
+	return more
+}
+
+// onStandIn returns the name that a subtest has on the stand-in of its server.
+func onStandIn(test string) string {
+	names := strings.Split(test, "/")
+	for i, name := range names {
+		names[i] = cmp.Or(standIns[name], name)
+	}
+	return strings.Join(names, "/")
+}

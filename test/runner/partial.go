@@ -1,0 +1,57 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	setUpScripts = "the set-up scripts"
+	debianAsRoot = "root or sudo on Debian"
+	micromamba   = "micromamba"
+)
+
+// prerequisites says what a machine must have for each thing that tests can miss. Tests that run only on request, such
+// as those on a real cloud, have no entry.
+var prerequisites = map[string]string{
+	setUpScripts: "Linux with Bash 5.1 and util-linux, and no space in the clone's path",
+
+	"rabbitmq4": debianAsRoot + ", outside an unprivileged container",
+	"rabbitmq3": micromamba, "rabbitmq4.2": micromamba, "postgres": micromamba, "mysql": micromamba,
+	"mariadb": debianAsRoot, "chromium": debianAsRoot, "prometheus": debianAsRoot, "pgbouncer": debianAsRoot,
+	"symfony": debianAsRoot, "wine": debianAsRoot, "a small disk": "the right to mount, as root or in a user namespace",
+
+	"kafka3": "Java 17 with Maven", "kafka4": "Java 17 with Maven", "rocketmq": "Java 17 with Maven", "elasticmq": "Java 17 with Maven",
+	"node": "Node.js with npm", "axe-core": "Node.js with npm", "python3": "Python with venv", "moto": "Python with venv",
+	"packages": "Node.js with npm, and Python with venv", "libraries": "Node.js, Python and Java, with npm, venv and Maven",
+	"nats2.9": "Go's module proxy", "nats2.10": "Go's module proxy", "race detector": "a C compiler", "git": "Git",
+}
+
+// isAbout reports whether a line of what did not run begins with this name, and not with a longer one.
+func isAbout(line, name string) bool {
+	return strings.HasPrefix(line, name+":") || strings.HasPrefix(line, name+" ")
+}
+
+// describePartialRun returns the last lines of a run that lacked something, or "".
+func describePartialRun(results []*result) string {
+	var lacked, needed, partNames []string
+	for _, r := range results {
+		for name, prerequisite := range prerequisites {
+			if slices.ContainsFunc(r.notRun, func(line string) bool { return isAbout(line, name) }) {
+				lacked = append(lacked, name)
+				needed = append(needed, prerequisite)
+				partNames = append(partNames, r.part)
+			}
+		}
+	}
+	if len(lacked) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("PARTIAL RUN, without %s.\nThe rest needs: %s.\nWith that, this completes the run: make test PARTS=%s\n",
+		joinDistinct(lacked, ", "), joinDistinct(needed, "; "), joinDistinct(partNames, ","))
+}
+
+func joinDistinct(words []string, separator string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(words))), separator)
+}

@@ -1,0 +1,111 @@
+package looks
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// rowsOfReaders names the rows that run each file which reads a queue.
+var rowsOfReaders = map[string]string{
+	"console/queue_poller.go":                     "console-queue-page serve",
+	"failures/inbox_retention.go":                 "oldest-parked",
+	"failures/mirror_read.go":                     "console",
+	"failures/notification_text.go":               "serve",
+	"internal/app/gather_loops.go":                "doctor",
+	"internal/app/monitor_oldest_age.go":          "serve",
+	"internal/app/serve_drain_guard.go":           "serve-check",
+	"internal/cli/browsecmd/csv.go":               "peek-csv",
+	"internal/cli/browsecmd/parked.go":            "parked parked-by-name parked-from",
+	"internal/cli/browsecmd/show_peek.go":         "show peek",
+	"internal/cli/browsecmd/try.go":               "try",
+	"internal/cli/movecmd/move.go":                "discard-dry-run resume-declined",
+	"internal/operations/moves/operations.go":     "export replay-dry-run",
+	"internal/operations/parking/parking.go":      "park-dry-run parked-of-blocked",
+	"internal/operations/returning/search.go":     "serve-search",
+	"internal/queues/catalog_describe.go":         "parked",
+	"internal/rules/refused/refused.go":           "serve",
+	"internal/cli/movecmd/answer.go":              "answer-declined",
+	"internal/cli/queuesession/multi_queue.go":    "replay-all-dry-run",
+	"internal/cli/queuesession/stray_operands.go": "replay-stray-id",
+	"triage/export.go":                            "export",
+	"triage/find.go":                              "show edit-dry-run",
+	"triage/oldest_parked.go":                     "oldest-parked",
+	"triage/queue_scan.go":                        "triage-list",
+}
+
+// readersWithoutRow says why no row can run a file.
+var readersWithoutRow = map[string]string{
+	"failures/mirror_plan.go":                    "a plan moves messages",
+	"internal/cli/queuesession/store_backed.go":  "it passes on the scans of others",
+	"internal/cli/queuesession/store_moves.go":   "it reads a failure store",
+	"internal/cli/queuesession/origins.go":       "it reads a failure store, or a queue without a Charge",
+	"internal/cli/queuesession/queue_names.go":   "it reads only before a removal",
+	"internal/operations/moves/copies.go":        "it reads only for a replay, and only queues without a Charge",
+	"internal/driver/sift/editing.go":            "it passes on the scans of others",
+	"internal/operations/moves/copies_remove.go": "it removes messages",
+	"internal/operations/moves/failure_watch.go": "it runs only during a replay",
+	"triage/import.go":                           "it runs only during an import",
+	"triage/replay_wait.go":                      "it runs only after a replay",
+}
+
+var (
+	notTheProduct = regexp.MustCompile(`^\..|^(bench|docs|examples|packages|site|test-logs|internal/simulation)$|(test|testdata)$`)
+	readingCalls  = []string{
+		".Sift(", ".FindSuspects(", "triage.List(", "triage.Find(", "triage.Export(", "triage.Rehearse(", "triage.OldestParked(",
+		"= List(", "return List(", "= Find(", "return Find(",
+	}
+)
+
+func readsQueue(source string) bool {
+	for line := range strings.Lines(source) {
+		code, _, _ := strings.Cut(line, "//")
+		if slices.ContainsFunc(readingCalls, func(call string) bool { return strings.Contains(code, call) }) {
+			return true
+		}
+	}
+	return false
+}
+
+func findReaders(t *testing.T) map[string]bool {
+	tree := os.DirFS("../..")
+	readers := map[string]bool{}
+	must(t, fs.WalkDir(tree, ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && notTheProduct.MatchString(path):
+			return fs.SkipDir
+		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
+			return nil
+		}
+		text, err := fs.ReadFile(tree, path)
+		if readsQueue(string(text)) {
+			readers[path] = true
+		}
+		return err
+	}))
+	return readers
+}
+
+func TestSampleEveryReaderHasARow(t *testing.T) {
+	readers := findReaders(t)
+	for file := range readers {
+		if rowsOfReaders[file] == "" && readersWithoutRow[file] == "" {
+			t.Errorf("%s reads a queue: add a row to rows.go, and name it in rowsOfReaders", file)
+		}
+		for name := range strings.FieldsSeq(rowsOfReaders[file]) {
+			rowNamed(t, name)
+		}
+	}
+	for _, listed := range []map[string]string{rowsOfReaders, readersWithoutRow} {
+		for file := range listed {
+			if !readers[file] {
+				t.Errorf("%s reads no queue any more: remove its line", file)
+			}
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package looks
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+func openDriver(t *testing.T, url string) app.Broker {
+	b, err := app.Open(t.Context(), app.Config{URL: url})
+	must(t, err)
+	return b
+}
+
+// listWithLibrary follows the documentation of List: a Charge is the only warning, so it heeds that after one look.
+func listWithLibrary(c *cell) outcome {
+	b := openDriver(c.T, c.Broker)
+	defer b.Close()
+	depth, err := b.Depth(c.Context(), c.Name)
+	must(c.T, err)
+	listed, err := triage.List(c.Context(), b, triage.Place{Queue: c.Name}, triage.ListOptions{}, func(*broker.Stored) error { return nil })
+	warned := depth.Charge != ""
+	return outcome{text: fmt.Sprintln(listed.Moved, depth.Charge, err), failed: err != nil, announced: warned, last: warned && c.Cost == Limited}
+}
+
+func findOldestParked(c *cell) outcome {
+	b := openDriver(c.T, c.Broker)
+	defer b.Close()
+	oldest, found, err := triage.OldestParked(b, c.Source)(c.Context())
+	return outcome{text: fmt.Sprintln(oldest, found, err), refused: err != nil, failed: !found}
+}

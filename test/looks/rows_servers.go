@@ -1,0 +1,97 @@
+package looks
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/failures"
+)
+
+// refreshConsole starts the console at the first look. A refresh that names a queue accepts its cost.
+func refreshConsole(c *cell) outcome {
+	consent := ""
+	if c.consents {
+		consent = c.Name
+	}
+	if c.server == nil {
+		c.server = c.startServer("console")
+	} else if o := c.server.request(http.MethodPost, "/api/v1/copy/refresh", fmt.Sprintf(`{"queue":%q}`, consent)); o.failed {
+		return o
+	}
+	page := c.server.await("/api/v1/copy", `"reading":false`)
+	var status failures.MirrorStatus
+	must(c.T, json.Unmarshal([]byte(page.text), &status))
+	for _, q := range status.Queues {
+		if q.Queue == c.Name {
+			text := fmt.Sprintf("read %d. %s %s", q.Read, q.SideEffect, q.Problem)
+			return outcome{
+				text: text, refused: q.NeedsConsent, announced: c.consents && q.SideEffect != "",
+				last: c.ReadOnly && strings.Contains(text, "no look left"),
+			}
+		}
+	}
+	return outcome{text: page.text, failed: true}
+}
+
+func (s *server) visitQueue() outcome {
+	name := fmt.Sprintf("%q", s.cell.Source)
+	s.await("/api/v1/queues", name)
+	s.await("/api/v1/outages", "{")
+	return s.await("/api/v1/queue?broker=default&queue="+url.QueryEscape(s.cell.Source), name)
+}
+
+// openQueuePage starts anew for each look, as the next rows do, because a server keeps its answers for a while.
+func openQueuePage(c *cell) outcome {
+	s := c.startServer("console")
+	defer s.stop()
+	return s.visitQueue()
+}
+
+func (c *cell) startServe() *server {
+	webhook := startReceiver()
+	c.Cleanup(webhook.Close)
+	s := c.startServer("serve --store sqlite:DIR/watch.db --webhook " + webhook.URL)
+	s.await("/findings", "examined_at")
+	return s
+}
+
+func watchWithServe(c *cell) outcome {
+	s := c.startServe()
+	defer s.stop()
+	s.await("/metrics", "holdfast_queue_")
+	return s.visitQueue()
+}
+
+func searchInServe(c *cell) outcome {
+	if c.server == nil {
+		c.server = c.startServe()
+		c.server.await("/api/v1/queues", fmt.Sprintf("%q", c.Source))
+	}
+	o := c.server.await("/api/v1/messages?q="+url.QueryEscape("body.n=299"), `"returning"`)
+	o.failed = !strings.Contains(o.text, lastID) && !strings.Contains(o.text, "not_searched")
+	return o
+}
+
+func checkServe(c *cell) outcome {
+	config := fmt.Sprintf("brokers: {default: {dead_letters: [%q]}}", c.Name)
+	must(c.T, os.WriteFile(filepath.Join(c.dir, "serve.yaml"), []byte(config), 0o600))
+	return unasked("serve --check --config DIR/serve.yaml --store sqlite:DIR/store.db")(c)
+}
+
+func scrapeSidecar(c *cell) outcome {
+	handler := startReceiver()
+	defer handler.Close()
+	line := "consume --queue SOURCE --backoff none --http " + handler.URL
+	if c.ReadOnly { // it cannot start
+		return whateverItFinds(line + " --check")(c)
+	}
+	s := c.startServer(line)
+	defer s.stop()
+	s.await("/health", `"ready":true`)
+	return s.await("/metrics", "holdfast_")
+}

@@ -288,7 +288,7 @@ var deletingArguments = []struct{ argument, does string }{
 	{topology.ArgExpires, "the queue is deleted when nobody uses it"},
 	{topology.ArgMaxLength, "it has a length limit"},
 	{topology.ArgMaxLengthBytes, "it has a size limit"},
-	{topology.ArgDeliveryLimit, "a message is deleted after it was browsed too often"},
+	{topology.ArgDeliveryLimit, "a message is deleted after it was read too often"},
 }
 
 func findDeletingRules(f *Facts) (found []Finding) {
@@ -296,20 +296,21 @@ func findDeletingRules(f *Facts) (found []Finding) {
 		found = append(found, f.otherRemovals(v)...)
 		for i := range v.queues {
 			q := &v.queues[i]
-			evidence := v.deletingRules(q)
-			if len(evidence) == 0 {
+			rules := v.deletingRules(q)
+			if len(rules) == 0 {
 				continue
+			}
+			var evidence []string
+			for _, rule := range rules {
+				evidence = append(evidence, rule.text)
 			}
 			found = append(found, Finding{
 				Severity: Error, Subject: v.subject("queue", q.Name),
 				Summary:  "RabbitMQ can delete messages that this queue must keep",
 				Evidence: evidence,
 				Notice:   "messages that were parked, held or delayed are gone without a trace",
-				Remedy: []string{
-					"Change the pattern of the policy so that it leaves out " + textfmt.ShellQuote(q.Name) + ". These are the policies:",
-					"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
-				},
-				Limits: "messages that are gone already cannot be counted",
+				Remedy:   v.deletingRemedy(q, rules),
+				Limits:   "messages that are gone already cannot be counted",
 			})
 		}
 		found = f.mergeByPolicy(v, found)
@@ -317,33 +318,76 @@ func findDeletingRules(f *Facts) (found []Finding) {
 	return found
 }
 
+// deletingRule is a setting that deletes messages.
+type deletingRule struct {
+	text     string
+	byPolicy bool // otherwise it comes from the queue's declaration
+}
+
 // deletingRules lists the rules that delete messages from one of Holdfast's queues. A delay queue's
-// own TTL is intended, and a delivery limit matters only where people browse.
-func (v *vhost) deletingRules(q *managementQueue) (lines []string) {
+// own TTL is intended, and a delivery limit matters only where people or consumers read.
+func (v *vhost) deletingRules(q *managementQueue) (rules []deletingRule) {
 	role := v.holdfastRole(q.Name)
 	if !slices.Contains([]Role{RoleParked, RoleHold, RoleRung, RoleStrays}, role) {
 		return nil
 	}
 	in := v.index.Queue(q.Name)
 	for _, d := range deletingArguments {
-		n, ok := in.Number(d.argument)
-		own, mine := q.Arguments.Number(d.argument)
-		length := d.argument == topology.ArgMaxLength || d.argument == topology.ArgMaxLengthBytes
-		switch {
-		case !ok, role == RoleRung && d.argument == topology.ArgMessageTTL && mine && own == n:
-			continue
-		case d.argument == topology.ArgDeliveryLimit && (role != RoleParked || n < 0):
-			continue
-		case length && in.Text(topology.ArgOverflow) == "reject-publish":
-			continue // it refuses instead, and the original stays
+		n, deletes := in.Number(d.argument)
+		switch d.argument {
+		case topology.ArgMessageTTL:
+			own, mine := q.Arguments.Number(d.argument)
+			deletes = deletes && (role != RoleRung || !mine || own != n)
+		case topology.ArgDeliveryLimit:
+			n = deliveryLimitInForce(q)
+			deletes = n >= 0 && (role == RoleParked || role == RoleHold)
+		case topology.ArgMaxLength, topology.ArgMaxLengthBytes:
+			deletes = deletes && in.Text(topology.ArgOverflow) != "reject-publish" // that refuses instead, and the original stays
 		}
-		by := "its own argument"
-		if !mine || own != n {
-			by = fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator))
+		if deletes {
+			rules = append(rules, newDeletingRule(q, d.does, d.argument, n))
 		}
-		lines = append(lines, fmt.Sprintf("%s: %s = %d, by %s", d.does, d.argument, n, by))
 	}
-	return lines
+	return rules
+}
+
+// deliveryLimitInForce is negative if there is none. A policy's limit of 0 beats an argument of -1, and looks like none reported.
+func deliveryLimitInForce(q *managementQueue) int64 {
+	if n, ok := q.Effective.Number("delivery-limit"); ok && n == 0 {
+		return 0
+	}
+	if n, ok := q.InForce().Number(topology.ArgDeliveryLimit); ok {
+		return n
+	}
+	return -1
+}
+
+func newDeletingRule(q *managementQueue, does, argument string, n int64) deletingRule {
+	text := fmt.Sprintf("%s: %s = %d, by ", does, argument, n)
+	if own, mine := q.Arguments.Number(argument); mine && own == n {
+		return deletingRule{text: text + "its own argument"}
+	}
+	if asked, set := q.Effective.Number(strings.TrimPrefix(argument, "x-")); !set || asked != n {
+		return deletingRule{text: text + "RabbitMQ's default"}
+	}
+	return deletingRule{text: text + fmt.Sprintf("policy %q", cmp.Or(q.Policy, q.Operator)), byPolicy: true}
+}
+
+func (v *vhost) deletingRemedy(q *managementQueue, rules []deletingRule) (remedy []string) {
+	name := textfmt.ShellQuote(q.Name)
+	if slices.ContainsFunc(rules, func(r deletingRule) bool { return r.byPolicy }) {
+		remedy = []string{
+			"Change the pattern of the policy so that it leaves out " + name + ". These are the policies:",
+			"rabbitmqctl list_policies -p " + textfmt.ShellWord(v.name),
+		}
+		if q.Operator != "" {
+			remedy = append(remedy, "rabbitmqctl list_operator_policies -p "+textfmt.ShellWord(v.name))
+		}
+	}
+	if slices.ContainsFunc(rules, func(r deletingRule) bool { return !r.byPolicy }) {
+		remedy = append(remedy, "Stop the consumers, move the messages out of "+name+", and delete it. The next start declares it without that setting.")
+	}
+	return remedy
 }
 
 // findFederated reports what consumers cannot see: AMQP does not show policies.

@@ -128,6 +128,13 @@ var parts = []part{
 		commands: []string{"run ./bench/condition"},
 	},
 	{
+		Name: "hold", Title: "A long hold queue",
+		About: "Two replicas share a hold queue with messages of 256 bytes, on RabbitMQ 4. The broker counts the deliveries, and a plain client checks that each message returns once. " +
+			"The heap is that of both replicas and this client. A busy machine changes the delay, but hardly the count.",
+		needs:    []string{"rabbitmq4"},
+		commands: []string{"test ./test/rabbitmq -run ^$ -benchtime 1x -timeout 0 -bench Hold"},
+	},
+	{
 		Name: "memory", Title: "Memory of a consumer",
 		About:    "The resident memory of a process with one consumer, on RabbitMQ 4.",
 		needs:    []string{"rabbitmq4"},

@@ -4,43 +4,44 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
 const (
-	// maxHoldPollInterval is the longest time between two polls of the hold queue: another process may
-	// hold for a shorter time than this one.
-	maxHoldPollInterval = 30 * time.Second
-
-	// holdWindow is how many messages are on their way back at once.
+	// holdWindow is how many held messages are copied at once. A crash can duplicate that many.
 	holdWindow = 32
 
 	// clockSkew is how far the corrected clocks of two hosts may be apart.
 	clockSkew = time.Minute
+
+	// headerRenewedAt says when a sweep has put this copy into the hold queue.
+	headerRenewedAt = broker.HeaderPrefix + "renewed-at"
 )
 
 // holdReturner returns held messages to their queue when their time is up.
 //
-// It never keeps one while it waits: the broker takes back a message that is held for longer than its
-// consumer timeout, 30 minutes by default, and an operator who ends a hold early must find them all.
-// So it reads the first message, requeues it, and sleeps. The order of the queue is the order in which
-// they become due, which is why a queueScanner requeues in order.
+// Between two sweeps it keeps none: the broker takes a message back after its consumer timeout, and an
+// operator who ends a hold early must find them all. See [holdSweep] and [holdSchedule].
 type holdReturner struct {
-	session *session
-	queue   string
-	hold    time.Duration
+	session  *session
+	queue    string
+	hold     time.Duration
+	schedule holdSchedule
+	foreign  foreignMessages
 
-	// pollsAreCounted means that each poll counts towards a delivery limit, so the next must wait until
-	// the first message is due.
-	pollsAreCounted bool
+	// limited means that the hold queue is known to have a delivery limit. One from a policy is not visible.
+	limited bool
+
+	// hasPriorities means that a held message had a priority, so the queue may not deliver the oldest first.
+	hasPriorities atomic.Bool
 
 	path *returnPath // nil until the first message returns
-
-	foreignSeen int // how many messages of somebody else the last pass has met
-	warnForeign sync.Once
 
 	ctx           context.Context // ends the polling
 	cancel        context.CancelFunc
@@ -50,8 +51,8 @@ type holdReturner struct {
 	wg            sync.WaitGroup
 }
 
-func newHoldReturner(s *session, charged bool) *holdReturner {
-	r := &holdReturner{session: s, queue: topology.Hold(s.sub.Queue), hold: s.sub.Hold, pollsAreCounted: charged}
+func newHoldReturner(s *session, limited bool) *holdReturner {
+	r := &holdReturner{session: s, queue: topology.Hold(s.sub.Queue), hold: s.sub.Hold, schedule: holdSchedule{hold: s.sub.Hold}, limited: limited}
 	r.ctx, r.cancel = context.WithCancel(s.ctx)
 	r.cleanupCtx, r.cancelCleanup = context.WithCancel(context.WithoutCancel(s.ctx))
 	return r
@@ -70,21 +71,36 @@ func (r *holdReturner) stop(ctx context.Context) {
 	r.wg.Wait()
 }
 
+// onHold is told of each message that the session holds.
+func (r *holdReturner) onHold(l *rawMessage) {
+	r.foreign.aloneAtDepth.Store(0)
+	r.notePriority(l.priority)
+}
+
+func (r *holdReturner) notePriority(priority uint8) {
+	if priority != 0 {
+		r.hasPriorities.Store(true)
+	}
+}
+
+// requeueIsFree reports whether a message that is given back keeps its delivery count.
+func (r *holdReturner) requeueIsFree() bool {
+	return readcost.Of(r.session.conn.server.readFacts(queueInfo{queueType: queueQuorum})).Level < readcost.Costs
+}
+
+func (r *holdReturner) now() time.Time { return r.session.broker.clock.now() }
+
 func (r *holdReturner) run() {
 	for {
-		wait, err := r.returnDue()
-		if r.ctx.Err() != nil || r.pollsAreCounted && r.foreignSeen > 0 {
+		pause, err := r.returnDue()
+		if r.ctx.Err() != nil {
 			return
 		}
 		if err != nil && !errors.Is(err, broker.ErrRefused) {
 			r.session.end(holdError(r.queue, err))
 			return
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-r.ctx.Done():
-			timer.Stop()
+		if r.limited && r.chargesForeign() || !wait.Sleep(r.ctx, max(pause, time.Millisecond)) {
 			return
 		}
 	}
@@ -99,43 +115,39 @@ func holdError(queue string, err error) error {
 	return err
 }
 
-// returnDue sends back the messages that are due, up to the first that is not, and says how long to wait for that one.
+// returnDue sends back the messages that are due, and says when to look again.
 func (r *holdReturner) returnDue() (time.Duration, error) {
 	s := r.session
-	wait := min(max(r.hold, time.Millisecond), maxHoldPollInterval)
-	refused := 0
-	r.foreignSeen = 0
-	_, err := queueScanner{
-		conn: s.conn, names: s.names, queue: r.queue, window: holdWindow, queueType: queueQuorum, copies: s.copies, cleanupCtx: r.cleanupCtx,
-		publish: r.publishReturn,
-		onCopyFailed: func(_ *broker.Sifted, _ *broker.Stored, err error) error {
-			refused++
-			if errors.Is(err, broker.ErrRefused) && refused <= holdWindow/2 {
-				return nil
-			}
-			return err
-		},
-		pick: func(_ context.Context, m *broker.Stored) (broker.Action, error) {
-			if !r.isHeld(m) {
-				return r.skipForeign(), nil
-			}
-			left := r.remaining(m.Capture, s.broker.clock.now())
-			if left <= 0 {
-				return broker.Action{Verb: broker.VerbCopy}, nil
-			}
-			if r.pollsAreCounted {
-				wait = left
-			}
-			wait = min(wait, left)
-			return broker.Action{Verb: broker.VerbStop}, nil
-		},
-	}.run(r.ctx)
-	return wait, err
+	q, err := inspectQueue(r.ctx, s.conn, r.queue)
+	if err != nil {
+		return r.schedule.idlePause(), err
+	}
+	now := r.now() // this waits for the clock's publish, which reveals an alarm
+	if q.Messages == 0 || s.copies.watchdog.isPaused() || r.foreign.areAlone(q.Messages) {
+		return r.schedule.pauseWithoutSweep(now), nil
+	}
+	r.foreign.seen = 0
+	r.schedule.begin(q.Messages, now)
+	if r.hasPriorities.Load() && r.requeueIsFree() {
+		return r.scan()
+	}
+	sweep := &holdSweep{holdReturner: r, depth: q.Messages}
+	err = sweep.run()
+	switch {
+	case errors.Is(err, errNotRenewed):
+		return r.scan()
+	case r.chargesForeign():
+		return r.pauseForForeign(sweep), err
+	case sweep.refused > 0:
+		return r.schedule.idlePause(), err
+	case sweep.ranDry:
+		return r.schedule.pauseWithoutSweep(r.now()), err
+	}
+	return r.schedule.pauseAfterSweep(r.now()), err
 }
 
 // remaining is how long a message with these failure headers still waits; without any it goes back at
-// once. So does one that failed in the future: at the head of the queue it would keep all others
-// waiting for as long.
+// once. So does one that failed in the future, which might otherwise wait for ever.
 func (r *holdReturner) remaining(c *broker.Capture, now time.Time) time.Duration {
 	if c == nil || c.FailedAt.IsZero() || c.FailedAt.Sub(now) > clockSkew {
 		return 0
@@ -144,7 +156,7 @@ func (r *holdReturner) remaining(c *broker.Capture, now time.Time) time.Duration
 }
 
 // publishReturn sends a held message back to its source, with its failure headers unchanged.
-func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, _ broker.Action, done func(error)) error {
+func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, done func(error)) error {
 	s := r.session
 	path, err := r.pathFor(ctx, l.msg.Origin.Key)
 	if errors.Is(err, broker.ErrPermission) { // ending the session would also stop the work
@@ -157,7 +169,7 @@ func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, _ broke
 	if l.capture == nil {
 		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: noCaptureWarning(r.queue, l.captureErr)})
 	}
-	m, size, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), l.capture, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
+	m, size, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptAfterHold), l.capture, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
 	id := ""
 	if l.capture != nil {
 		id = l.capture.ID
@@ -176,6 +188,16 @@ func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, _ broke
 	}})
 	return nil
 }
+
+// publishRenewal puts a copy at the end of the hold queue. It is due at the same time, and has no deliveries.
+func (r *holdReturner) publishRenewal(l *rawMessage, done func(error)) {
+	s := r.session
+	m, _, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), l.capture, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
+	m.Headers[headerRenewedAt] = r.now().UTC().Format(time.RFC3339Nano)
+	s.copies.publish(&publishRequest{exchange: s.names.Exchange(), key: r.queue, msg: m, done: done})
+}
+
+func keptAfterHold(name string) bool { return keptOnCopy(name) && name != headerRenewedAt }
 
 func (r *holdReturner) pathFor(ctx context.Context, originalKey string) (returnPath, error) {
 	s := r.session
@@ -198,7 +220,7 @@ func (r *holdReturner) pathFor(ctx context.Context, originalKey string) (returnP
 func (r *holdReturner) park(l *rawMessage, done func(error)) {
 	s, c := r.session, *l.capture
 	c.Reason = broker.ReasonOversize
-	m, _, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), &c, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
+	m, _, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptAfterHold), &c, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
 	s.copies.publishOrSplit(&publishRequest{exchange: s.names.Exchange(), key: s.parked, msg: m, done: func(err error) {
 		what := "was parked"
 		if err != nil {

@@ -48,7 +48,7 @@ func (r *returnRoute) awaitPermission(l layout) {
 func (r *returnRoute) endReadOnly(found declareResult) {
 	s := r.session
 	if s.hold != nil {
-		s.hold.pollsAreCounted = found.holdLimited
+		s.hold.limited = found.holdLimited
 	}
 	r.readOnly.Store(nil)
 	s.mu.Lock()

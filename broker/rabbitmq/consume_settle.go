@@ -52,6 +52,7 @@ func (d *delivery) settle(what broker.Settlement, done func(error)) {
 			d.onSettled(classified(broker.ErrUnsupported, "queue %q is transient or server-named and has no hold: it may be gone when the hold ends", s.sub.Queue), done)
 			return
 		}
+		s.hold.onHold(&d.rawMessage)
 		d.copyThenAck(s.withBrokerTime(what.Capture), s.names.Exchange(), topology.Hold(s.sub.Queue), done)
 	case broker.FatePark:
 		d.publishCopy(s.copies.publishOrSplit, what.Capture, s.names.Exchange(), s.parked, finalHeaderLimit, func(err error) { d.ackOriginal(err, done) })
@@ -84,6 +85,7 @@ func (d *delivery) requeueAsCopy(c *broker.Capture, done func(error)) {
 		if errors.Is(err, broker.ErrRefused) && s.capabilities.Hold {
 			due := *c
 			due.FailedAt = time.Time{}
+			s.hold.onHold(&d.rawMessage)
 			d.copyThenAck(&due, s.names.Exchange(), topology.Hold(s.sub.Queue), done)
 			return
 		}

@@ -39,7 +39,7 @@ type layout struct {
 
 // declareResult holds the findings of a declaration.
 type declareResult struct {
-	// holdLimited means that the hold queue has the default delivery limit, and that each poll counts as a delivery.
+	// holdLimited means that the hold queue has the default delivery limit.
 	holdLimited bool
 	warnings    []string
 }
@@ -182,7 +182,7 @@ func (d *declarer) acceptPreUpgradeQueue(q topology.Queue, args amqp.Table, mism
 		"queue %q was declared before RabbitMQ 4 and has its default delivery limit of %d: a message that is taken and "+
 			"given back that often is dropped; empty the queue and delete it, and the next start declares it without a limit",
 		q.Name, defaultDeliveryLimit))
-	if q.Name == topology.Hold(d.queue) && !d.server.nackIsFree() {
+	if q.Name == topology.Hold(d.queue) {
 		d.result.holdLimited = true
 	}
 	return nil

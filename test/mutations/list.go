@@ -23,6 +23,7 @@ const (
 var mutations = slices.Concat(
 	consumerMutations,
 	driverMutations,
+	holdMutations,
 	commandMutations,
 	copyMutations,
 	replayTargetMutations,

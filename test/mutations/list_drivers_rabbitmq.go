@@ -164,9 +164,9 @@ var rabbitMQMutations = []mutation{
 	{
 		name: "rabbitmq-hold-drops-foreign", part: rabbit,
 		harm: "It deletes somebody else's messages from a queue with the name of a hold queue.",
-		file: "broker/rabbitmq/consume_hold_foreign.go",
-		from: "broker.VerbKeep",
-		to:   "broker.VerbDrop",
+		file: "broker/rabbitmq/consume_hold_reader.go",
+		from: "b.ch.Nack(0, true, true)",
+		to:   "b.ch.Nack(0, true, false)",
 		pkg:  "test/rabbitmq", test: "TestNeighbourWithTheNameOfAHoldKeepsItsMessages",
 	},
 	{

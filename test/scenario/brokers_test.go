@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -85,9 +87,18 @@ func (r *run) declare(brokerURL, queue string) {
 }
 
 func createOnRabbitMQ(r *run) {
-	server := testenv.Need(r.t, "rabbitmq4")
+	name := "rabbitmq4"
+	if r.limitsHold {
+		name = "rabbitmq4.2" // it counts each return
+	}
+	server := testenv.Need(r.t, name)
 	r.config.ManagementURL = server.ManagementURL
-	r.createInVirtualHost(server.VHost(r.t))
+	vhost := server.VHost(r.t)
+	if r.limitsHold {
+		policy := map[string]any{"pattern": `\.hold$`, "apply-to": "queues", "definition": map[string]any{"delivery-limit": 0}}
+		server.Management(r.t, http.MethodPut, "/api/policies/"+path.Base(vhost)+"/limit", policy, nil)
+	}
+	r.createInVirtualHost(vhost)
 }
 
 func (r *run) createInVirtualHost(vhost string) {

@@ -23,6 +23,7 @@ type plan struct {
 
 	broker        brokerKind
 	existingQueue string // its type on RabbitMQ; empty if Holdfast declares the queue
+	limitsHold    bool   // a policy deletes each message that goes back into the hold queue
 	moreTopics    int    // on Kafka, beside the first
 	urlQuery      string // on RabbitMQ
 	source        func(*run) (send func([]event))

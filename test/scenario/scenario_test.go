@@ -77,6 +77,7 @@ var long = []string{
 	"queue=keeps-routing-key,batch=safe-each,inbox=once,verdict=retry-after,replicas=2,fault=kill",
 	"queue=keeps-routing-key,order=strict,inbox=once,verdict=park,replicas=2,fault=outage",
 	"queue=keeps-routing-key,runtime=http,inbox=sql,verdict=hold,fault=deploy",
+	"queue=limited-hold,inbox=once,errors=hold,verdict=hold,replicas=2,fault=outage-then-deploy",
 }
 
 // withDefaults take each fault on defaults to every runtime and every broker, in make test-all.

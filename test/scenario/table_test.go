@@ -112,6 +112,7 @@ var dimensions = []dimension{
 var onlyByName = map[string][]value{
 	"queue": {
 		{"keeps-routing-key", func(p *plan) { p.urlQuery = "?keep_routing_key=true" }},
+		{"limited-hold", func(p *plan) { p.limitsHold = true }},
 	},
 	"runtime": {
 		{"fastapi", func(p *plan) { p.runtime = (*service).runFastAPISidecar }},
@@ -179,6 +180,7 @@ var holds = []struct {
 var impossible = []rule{
 	{"queue=classic broker!=rabbitmq", "only RabbitMQ has classic queues"},
 	{"queue=keeps-routing-key broker!=rabbitmq", "only RabbitMQ has routing keys"},
+	{"queue=limited-hold broker!=rabbitmq", "only RabbitMQ has policies"},
 	{"queue=list broker!=kafka", "only Kafka has lists of topics"},
 	{"queue=existing broker=kafka", "every topic keeps the order of its keys"},
 	{"replicas=3 broker!=kafka", "only on Kafka can a copy wait at a third replica while its key moves"},

@@ -1,0 +1,125 @@
+package rabbitmq
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+const (
+	// minDepthForConsumer leaves enough to fill a consumer, even if other replicas take their batches first.
+	minDepthForConsumer = 4 * holdWindow
+
+	// batchArrivalWait is how long a consumer waits for a message that the queue had a moment ago.
+	batchArrivalWait = time.Second
+)
+
+// batchReader takes messages from a quorum queue, and never one that its caller does not get. A [queueReader]
+// reads ahead and gives the rest back, which can count as a delivery.
+type batchReader struct {
+	conn  *conn
+	ch    *amqp.Channel
+	queue string
+
+	consumerSeq int
+	prefetch    int
+	ready       uint32 // a low estimate of the depth
+	unacked     int
+	mayBuffer   bool // the channel may keep settlements back: see ackBurst
+}
+
+// take returns up to n messages, and fewer only if no more are ready.
+//
+// A message on its way to a cancelled consumer goes back, too. So a consumer only runs if the queue can
+// fill it, and nothing is acknowledged meanwhile.
+func (b *batchReader) take(ctx context.Context, n int) (batch []amqp.Delivery, err error) {
+	defer func() { b.unacked += len(batch) }()
+	for len(batch) < n {
+		if b.ready >= minDepthForConsumer {
+			b.ready /= 2 // only basic.get reports it
+			rest, err := b.consume(ctx, n-len(batch))
+			return append(batch, rest...), err
+		}
+		m, err := call(ctx, b.conn, func() (amqp.Delivery, error) {
+			m, _, err := b.ch.Get(b.queue, false)
+			return m, err
+		})
+		if err != nil || m.DeliveryTag == 0 {
+			return batch, refusedRead(b.queue, err)
+		}
+		batch = append(batch, m)
+		b.ready = m.MessageCount
+	}
+	return batch, nil
+}
+
+func (b *batchReader) consume(ctx context.Context, n int) (batch []amqp.Delivery, err error) {
+	b.consumerSeq++
+	tag := fmt.Sprintf("holdfast sift %06d", b.consumerSeq) // the doctor takes it for a passing reader
+	feed, err := b.subscribe(ctx, tag, n)
+	if err != nil {
+		return nil, err
+	}
+	for arriving := true; arriving && len(batch) < n; {
+		select {
+		case m, open := <-feed:
+			if !open {
+				return batch, nil // the next request says why
+			}
+			batch = append(batch, m)
+		case <-time.After(batchArrivalWait):
+			arriving = false // another reader was faster; messages that the broker has sent still arrive below
+		}
+	}
+	if err := cancelWithHandover(ctx, b.conn, b.ch, b.queue, queueQuorum, tag); err != nil {
+		return batch, err
+	}
+	for m := range feed {
+		batch = append(batch, m)
+	}
+	return batch, nil
+}
+
+func (b *batchReader) subscribe(ctx context.Context, tag string, prefetch int) (<-chan amqp.Delivery, error) {
+	if prefetch != b.prefetch {
+		if err := callErr(ctx, b.conn, func() error { return b.ch.Qos(prefetch, 0, false) }); err != nil {
+			return nil, err
+		}
+		b.prefetch = prefetch
+	}
+	feed, err := call(ctx, b.conn, func() (<-chan amqp.Delivery, error) {
+		return b.ch.Consume(b.queue, tag, false, false, false, false, nil)
+	})
+	return feed, refusedRead(b.queue, err)
+}
+
+// ack removes messages, whose tags must ascend.
+func (b *batchReader) ack(tags []uint64) error {
+	defer ackWriteTimeout(b.conn, ackTimeout)()()
+	b.unacked -= len(tags)
+	if b.unacked == 0 && len(tags) > 0 {
+		return b.conn.preferConnError(b.ch.Ack(tags[len(tags)-1], true))
+	}
+	b.mayBuffer = b.mayBuffer || len(tags)+b.unacked > ackBurst
+	for _, tag := range tags {
+		if err := b.ch.Ack(tag, false); err != nil {
+			return b.conn.preferConnError(err)
+		}
+	}
+	return nil
+}
+
+// close gives back the messages that were not acknowledged. Where a nack counts, closing keeps their order.
+func (b *batchReader) close(ctx context.Context, nackIsFree bool) error {
+	if b.unacked > 0 && nackIsFree {
+		_ = b.ch.Nack(0, true, true) // the close does the same if this fails
+	}
+	if b.mayBuffer {
+		wait.Sleep(ctx, ackLinger)
+	}
+	return closeChannel(ctx, b.conn, b.ch)
+}

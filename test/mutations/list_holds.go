@@ -1,0 +1,68 @@
+package main
+
+var holdMutations = []mutation{
+	{
+		name: "rabbitmq-sweep-gives-back", part: rabbit,
+		harm: "A sweep gives back the held messages that are not due, until a delivery limit deletes them.",
+		file: "broker/rabbitmq/consume_hold_sweep.go",
+		from: "m != nil {\n\t\t\tbatch",
+		to:   "m != nil && w.remaining(m.capture, w.now()) <= 0 {\n\t\t\tbatch",
+		pkg:  "test/rabbitmq", test: "TestNoLoss_of_held_messages_at_a_delivery_limit_of_0/rabbitmq4.2",
+	},
+	{
+		name: "rabbitmq-sweep-stops-at-once", part: rabbit,
+		harm: "A consumer that stops drops the batch of its sweep, which costs those messages a delivery.",
+		file: "broker/rabbitmq/consume_hold_sweep.go",
+		from: "if w.session.copies.watchdog.isPaused() {",
+		to:   "if true {",
+		pkg:  "test/rabbitmq", test: "TestNoLoss_of_held_messages_if_sweeps_are_stopped/rabbitmq4.2",
+	},
+	{
+		name: "rabbitmq-sweep-trusts-redelivered", part: rabbit,
+		harm: "A sweep ends at a message that somebody gave back, so the others keep their counts, and due ones wait.",
+		file: "broker/rabbitmq/consume_hold_sweep.go",
+		from: "!d.Redelivered && ",
+		to:   "",
+		pkg:  "test/rabbitmq", test: "TestDueMessagesPassThoseThatStillWait/given_back/rabbitmq4.2",
+	},
+	{
+		name: "rabbitmq-sweep-keeps-unreturned", part: rabbit,
+		harm: "A held message that its full queue refuses is not renewed, so a stop costs it a delivery.",
+		file: "broker/rabbitmq/consume_hold_sweep.go",
+		from: "w.copyAll(unreturned,",
+		to:   "w.copyAll(nil,",
+		pkg:  "test/rabbitmq", test: "TestNoLoss_of_held_messages_whose_source_is_full/rabbitmq4.2",
+	},
+	{
+		name: "rabbitmq-sweep-removes-refused", part: rabbit,
+		harm: "A sweep removes a held message whose copy was refused.",
+		file: "broker/rabbitmq/consume_hold_sweep.go",
+		from: "refused = append(refused, m)",
+		to:   "copied = append(copied, m.tag)",
+		pkg:  "test/rabbitmq", test: "TestNoLoss_of_held_messages_whose_hold_queue_is_full/rabbitmq4.2",
+	},
+	{
+		name: "rabbitmq-sweep-gives-back-refused", part: rabbit,
+		harm: "A sweep gives back a held message whose copy was refused, which costs it a delivery.",
+		file: "broker/rabbitmq/consume_hold_sweep.go",
+		from: "return w.keepUntilReplaced(batch)",
+		to:   "return nil",
+		pkg:  "test/rabbitmq", test: "TestNoLoss_of_held_messages_whose_hold_queue_is_full/rabbitmq4.2",
+	},
+	{
+		name: "rabbitmq-sweep-acks-skipped", part: rabbit,
+		harm: "A sweep's acknowledgement also covers the messages that it has skipped.",
+		file: "broker/rabbitmq/consume_hold_reader.go",
+		from: "b.ch.Ack(tag, false)",
+		to:   "b.ch.Ack(tag, true)",
+		pkg:  "test/rabbitmq", test: "TestNeighbourWithTheNameOfAHoldKeepsItsMessages",
+	},
+	{
+		name: "rabbitmq-hold-scan-drops-waiting", part: rabbit,
+		harm: "It deletes held messages with a priority that are not due.",
+		file: "broker/rabbitmq/consume_hold_scan.go",
+		from: "return broker.VerbKeep\n}",
+		to:   "return broker.VerbDrop\n}",
+		pkg:  "test/rabbitmq", test: "TestDueMessagesPassThoseThatStillWait/with_a_priority/rabbitmq4",
+	},
+}

@@ -18,9 +18,6 @@ const (
 
 	// hasConsumer refuses a queue that was not named. A quorum queue shows a reader as a consumer.
 	hasConsumer = "somebody consumes"
-
-	// idleLooks end a cell, if none of them has fetched a message: more would not either.
-	idleLooks = 2
 )
 
 var looksLeft = regexp.MustCompile(`(\d+|no) looks? left`)
@@ -106,7 +103,8 @@ func (c *cell) repeat(r row) {
 		if o.announced {
 			c.announced++
 		}
-		idle := c.proxy != nil && !c.proxy.fetched.Load() && i+1 >= idleLooks
+		// If it fetches nothing, even with the consent, further looks would not either.
+		idle := c.proxy != nil && !c.proxy.fetched.Load() && (i > 0 || r.unattended)
 		if o.last || idle {
 			return
 		}

@@ -92,6 +92,6 @@ func scrapeSidecar(c *cell) outcome {
 	}
 	s := c.startServer(line)
 	defer s.stop()
-	s.await("/health", `"ready":true`)
+	s.await("/health", `"state":"attached"`)
 	return s.await("/metrics", "holdfast_")
 }

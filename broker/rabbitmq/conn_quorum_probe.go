@@ -48,6 +48,8 @@ func (s *session) Renew(ctx context.Context) error {
 	case s.queueType == queueClassic:
 		_, err := inspectQueue(ctx, s.conn, s.sub.Queue)
 		return err
+	case s.conn.server.needsIdleLink() && s.attachIdleLink(ctx) == nil:
+		return nil
 	case s.conn.server.atLeast(4, 0):
 		return classified(broker.ErrUnsupported, "every consumer of queue %q takes a message", s.sub.Queue)
 	}

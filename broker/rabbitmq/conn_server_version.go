@@ -79,3 +79,6 @@ func (s serverVersion) returnsDeliveredReplies() bool { return !s.atLeast(4, 2) 
 // convertsOnDelivery: a message that came over AMQP 1.0 is converted on delivery to an AMQP 0.9.1 client. Before, it was
 // converted on publish.
 func (s serverVersion) convertsOnDelivery() bool { return s.atLeast(4, 0) }
+
+// reportsInactiveLinks: a quorum queue tells an AMQP 1.0 link that another consumer is the single active one.
+func (s serverVersion) reportsInactiveLinks() bool { return s.atLeast(4, 3) }

@@ -43,7 +43,7 @@ func cancelWithHandover(ctx context.Context, c *conn, ch *amqp.Channel, queue st
 //
 // A quorum queue takes back what it had sent to a cancelled consumer. Before RabbitMQ 4.3 that counts
 // as a delivery, and drops the messages at their delivery limit. Each acknowledgement triggers another
-// delivery, so acknowledgements wait meanwhile. RabbitMQ 4 cannot be asked without taking one more.
+// delivery, so acknowledgements wait meanwhile.
 //
 // Those of a single active consumer always wait. Its end can take several round trips, and a message
 // delivered in that time would run beside the next consumer's.
@@ -57,6 +57,12 @@ func (s *session) cancelAfterInflight(ctx context.Context, tag string) error {
 					return err
 				}
 			}
+			return end()
+		})
+	}
+	if s.queueType == queueQuorum && s.conn.server.needsIdleLink() && !s.keepsOrder() {
+		return s.acks.writeLock.run(ctx, func() error {
+			s.awaitTriggeredDeliveries(ctx)
 			return end()
 		})
 	}

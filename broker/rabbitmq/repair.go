@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -153,7 +154,7 @@ func (b messageRepairer) scanAMQP10(ctx context.Context, queue string, unacked i
 	}
 	for left := unacked; readErr == nil && err == nil && left > 0; left-- {
 		var message []byte
-		if message, readErr = r.Next(); errors.Is(readErr, amqp10.ErrEnded) {
+		if message, readErr = nextWhenActive(long, c, r, queue); errors.Is(readErr, amqp10.ErrEnded) {
 			passed = r.Received() - n + 1
 		}
 		if message == nil {
@@ -173,6 +174,24 @@ func (b messageRepairer) scanAMQP10(ctx context.Context, queue string, unacked i
 		readErr = r.Close()
 	}
 	return n, passed, cmp.Or(err, b.amqp10Error(queue, readErr))
+}
+
+// nextWhenActive is [amqp10.Receiver.Next], also for a broker that answers a link behind a single active consumer as if
+// the queue were empty.
+func nextWhenActive(ctx context.Context, c *conn, r *amqp10.Receiver, queue string) ([]byte, error) {
+	const poll = 100 * time.Millisecond
+	for {
+		message, err := r.Next()
+		if message != nil || err != nil || c.server.reportsInactiveLinks() {
+			return message, err
+		}
+		if q, err := inspectQueue(ctx, c, queue); err != nil || q.Messages == 0 {
+			return nil, err
+		}
+		if !wait.Sleep(ctx, poll) {
+			return nil, amqp10.ErrInactive
+		}
+	}
 }
 
 // amqp10Error explains a scan over AMQP 1.0 that failed with err.

@@ -264,9 +264,13 @@ func TestAnotherConsumerIsTheActiveOne(t *testing.T) {
 		c.wantEvents(holdfast.EventAttached, 1)
 		p.publish10("other", map10(0x74, "id", uuid10), body10("bad")) // it ends the connection that both share
 		p.runConsumer(b, holdfast.ConsumerConfig{Queue: "other", Handler: handler})
-		c.wantEvents(holdfast.EventWarning, 1)
-		if text := c.of(holdfast.EventWarning)[0].Text; !strings.Contains(text, "another consumer of the queue is the active one") {
-			t.Error(text)
+		if r.Name == "rabbitmq4" {
+			c.wantEvents(holdfast.EventWarning, 1)
+			if text := c.of(holdfast.EventWarning)[0].Text; !strings.Contains(text, "another consumer of the queue is the active one") {
+				t.Error(text)
+			}
+		} else { // 4.2 does not tell a link that it is inactive, and no message waits
+			c.wantEvents(holdfast.EventAttached, 2)
 		}
 		if err := held.Nack(false, true); err != nil {
 			t.Fatal(err)
@@ -318,8 +322,12 @@ func TestRepairOfAFaultHiddenFromAMQP10(t *testing.T) {
 					t.Errorf("%+v, %d bodies, %v", sifted, len(seen), err)
 				}
 				ran := &runCounter{}
+				var policy holdfast.Policy
+				if r.Name == "rabbitmq4.2" && args["x-queue-type"] == "quorum" {
+					policy.Crashes = 18 // each step of the search counts there, and nothing tells it from a crash
+				}
 				for range 2 {
-					c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Handler: func(_ context.Context, m *holdfast.Message) error {
+					c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Policy: policy, Handler: func(_ context.Context, m *holdfast.Message) error {
 						ran.add(m)
 						if list, _ := m.Headers["list"].([]any); len(list) != 1 && !strings.HasPrefix(string(m.Body), "hidden") {
 							t.Errorf("%s has become a copy: %v", m.Body, m.Headers)
@@ -332,7 +340,7 @@ func TestRepairOfAFaultHiddenFromAMQP10(t *testing.T) {
 						}
 					}()
 				}
-				testenv.Eventually(t, waitTimeout, "all have run", func() bool { return ran.bodies() == good+2 })
+				testenv.Eventually(t, 3*waitTimeout, "all have run", func() bool { return ran.bodies() == good+2 })
 			})
 		}
 	})

@@ -86,7 +86,7 @@ func TestHandlerSlowerThanTheConsumerTimeout(t *testing.T) {
 // first is due, sometimes finds none yet, and looks again only after the queue's next command.
 func (p *fixture) wakeQueue(queue string) {
 	p.Helper()
-	if p.broker.Name == "rabbitmq3" {
+	if p.broker.Name != "rabbitmq4" {
 		return // it needs none, and would count each scan as a crash
 	}
 	d, ok, err := p.plain.Get(queue, false)

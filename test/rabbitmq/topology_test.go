@@ -96,7 +96,7 @@ func TestTopology(t *testing.T) {
 			{"holdfast", "holdfast.retry.1000.orders", "holdfast.retry.1000.orders"}:   true,
 			{"holdfast", "holdfast.retry.90000.orders", "holdfast.retry.90000.orders"}: true,
 		})
-		if text := s.Capabilities().Broker; !strings.HasPrefix(text, "RabbitMQ "+r.Name[len(r.Name)-1:]) {
+		if text := s.Capabilities().Broker; !strings.HasPrefix(text, "RabbitMQ "+strings.TrimPrefix(r.Name, "rabbitmq")) {
 			t.Errorf("the broker is %q", text)
 		}
 	})

@@ -210,6 +210,9 @@ func (m *Message) readID(to *string, name string, v value) {
 
 // AcquiredCount is how often a quorum queue has given the message out. Other queues do not count that.
 func (m *Message) AcquiredCount() int64 {
-	n, _ := m.Headers["x-acquired-count"].(int64)
+	n, has := m.Headers["x-acquired-count"].(int64)
+	if !has { // before RabbitMQ 4.3
+		n, _ = m.Headers[wire.HeaderDeliveryCount].(int64)
+	}
 	return n
 }

@@ -139,8 +139,8 @@ func (r *Receiver) attach(vhost, name, queue string) error {
 	return err
 }
 
-// errInactive means that somebody else is the single active consumer of the queue.
-var errInactive = errors.New("another consumer of the queue is the active one")
+// ErrInactive means that somebody else is the single active consumer of the queue.
+var ErrInactive = errors.New("another consumer of the queue is the active one")
 
 // Next takes the next message, or nil when none waits. It takes one at a time: RabbitMQ cannot convert everything for
 // AMQP 1.0 either, and ends the session for that. Messages accepted earlier are then gone for good.
@@ -152,7 +152,7 @@ func (r *Receiver) Next() (message []byte, err error) {
 		for r.inactive { // an inactive link gets nothing, even if messages wait
 			f, ended := r.awaitFrame(performFlow)
 			if ended != nil {
-				return nil, errInactive
+				return nil, ErrInactive
 			}
 			r.handleFlow(f)
 		}

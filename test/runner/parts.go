@@ -121,6 +121,9 @@ var parts = []part{
 	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
 		{packages: "./test/kafkaops"},
 	}},
+	{name: "looks", in: makeTestAll, needs: append([]string{"kafka4"}, allServers...), steps: []step{
+		{packages: "./test/looks"},
+	}},
 	{name: "layouts", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/layouts"},
 	}},
@@ -173,6 +176,9 @@ var parts = []part{
 		{packages: sequentialPackages, run: sequentialTests},
 	}},
 	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...)},
+	{name: "looks-sample", in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/looks", run: "^TestSample"},
+	}},
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},

@@ -79,6 +79,7 @@ func (c *cell) run(r row) {
 	if c.proxy != nil && c.proxy.fetched.Load() && !c.mayFetch(r) {
 		c.Error("it has taken a message that nobody asked for")
 	}
+	c.Logf("refused: %v; announced looks: %d; fetched: %v", c.consents, c.announced, c.proxy == nil || c.proxy.fetched.Load())
 	left := c.TakeAll()
 	c.checkPresence(left, bodies(0, Messages))
 	if c.Cost != Counts && (c.Cost != CountsIfCut || !r.cut) {

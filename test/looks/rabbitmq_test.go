@@ -50,8 +50,12 @@ func (s settings) column() Column {
 	if s.has("classic") || s.has("unlimited") { // Holdfast's own are unlimited quorum queues
 		places = []Place{DeadLetters, Work}
 	}
+	unsupported := map[string]string{}
+	if s.has("read-only") && s.has("beside") {
+		unsupported["park-dry-run"] = "do not stop the consumers"
+	}
 	return Column{
-		Name: s.node.Name + "/" + strings.Join(s.words, ","), Places: places,
+		Name: s.node.Name + "/" + strings.Join(s.words, ","), Places: places, Unsupported: unsupported,
 		NewQueue: func(t *testing.T, place Place) Queue { return s.newSite(t, place).fill().queue() },
 	}
 }

@@ -37,16 +37,16 @@ var askedRows = []row{
 	{name: "parked-twice-at-once", places: []Place{DeadLetters}, look: twoAtOnce, overlaps: true},
 	{name: "peek", places: []Place{Parked, Held, DeadLetters}, look: command("peek PLACE --limit 3"), shows: marker},
 	{name: "peek-csv", places: []Place{DeadLetters}, look: command("peek PLACE --columns body.order -o csv"), shows: marker},
-	{name: "show", places: failedPlaces, look: command("show PLACE #200"), shows: marker},
+	{name: "show", places: failedPlaces, look: command("show PLACE MESSAGE"), shows: marker},
 	{name: "try", places: failedPlaces, look: try, shows: `\b3\b`},
 	{name: "export", places: failedPlaces, look: command("export PLACE"), shows: all},
 	{name: "replay-dry-run", places: failedPlaces, look: command("replay PLACE --dry-run"), shows: all},
-	{name: "replay-declined", places: []Place{DeadLetters}, look: declined("replay PLACE")},
+	{name: "replay-declined", places: []Place{DeadLetters}, look: declined("replay PLACE --to-queue SOURCE")},
 	{name: "replay-all-dry-run", places: []Place{DeadLetters}, look: command("replay --filter body.n>199 --dry-run"), shows: `\b100\b`},
 	{name: "replay-stray-id", places: []Place{Parked}, look: whateverItFinds("replay SOURCE " + lastID + " --dry-run")},
 	{name: "answer-declined", places: []Place{Parked}, look: whateverItFinds("answer SOURCE " + lastID + " --body {}")},
 	{name: "discard-dry-run", places: failedPlaces, look: command("discard PLACE --dry-run"), shows: all},
-	{name: "edit-dry-run", places: failedPlaces, look: command("edit PLACE #200 --set body.n=1000 --dry-run"), shows: `(?s)\n.*1000`},
+	{name: "edit-dry-run", places: failedPlaces, look: command("edit PLACE MESSAGE --set body.n=1000 --to-queue SOURCE --dry-run"), shows: `(?s)\n.*1000`},
 	{name: "resume-declined", places: []Place{Held}, look: declined("resume SOURCE --filter body.n>100")},
 	{name: "park-dry-run", places: []Place{Work}, look: command("park SOURCE --dry-run --observe 1ms"), readsWork: true},
 	{name: "console", places: failedPlaces, look: refreshConsole, shows: all},
@@ -75,14 +75,18 @@ func rows() (table []row) {
 	return table
 }
 
-// command replaces PLACE with the words that lead to the cell's messages.
+// command replaces PLACE with the words that lead to the cell's messages, and MESSAGE with one of them.
 func command(line string) func(*cell) outcome {
 	return func(c *cell) outcome {
 		words := "SOURCE --from QUEUE"
 		if c.place == Parked {
 			words = "SOURCE"
 		}
-		o := c.ask(strings.Replace(line, "PLACE", words, 1))
+		message := "#200"
+		if c.Shared { // positions mean nothing then
+			message = lastID
+		}
+		o := c.ask(strings.NewReplacer("PLACE", words, "MESSAGE", message).Replace(line))
 		if c.Shared && strings.Contains(o.text, "exit code 1\n") {
 			o.failed = false // it could not see all
 		}

@@ -42,7 +42,7 @@ func (s *server) visitQueue() outcome {
 	name := fmt.Sprintf("%q", s.cell.Source)
 	s.await("/api/v1/queues", name)
 	s.await("/api/v1/outages", "{")
-	return s.await("/api/v1/queue?broker=default&queue="+url.QueryEscape(s.cell.Source), name)
+	return s.await("/api/v1/queue?retrying=true&broker=default&queue="+url.QueryEscape(s.cell.Source), name)
 }
 
 // openQueuePage starts anew for each look, as the next rows do, because a server keeps its answers for a while.
@@ -63,7 +63,7 @@ func (c *cell) startServe() *server {
 func watchWithServe(c *cell) outcome {
 	s := c.startServe()
 	defer s.stop()
-	s.await("/metrics", "holdfast_queue_")
+	s.await("/metrics", fmt.Sprintf(`{broker="default",queue=%q`, c.Source))
 	return s.visitQueue()
 }
 

@@ -206,9 +206,9 @@ func importsLoseNothing(t *testing.T) {
 
 func parkedBesideReader(t *testing.T, queueType string) {
 	v := newSite(t, rabbitMQ43, queueType, DeadLetters).fill()
-	v.startSecondReader(Messages)
 	c := v.cell()
-	for _, line := range []string{"parked", "parked SOURCE", "parked SOURCE --from QUEUE"} {
+	v.startSecondReader(Messages) // the statistics do not show that yet
+	for _, line := range []string{"parked SOURCE --from QUEUE", "parked SOURCE", "parked"} {
 		if o := c.holdfast(line); !o.failed || !strings.Contains(o.text, hasConsumer) {
 			c.checkCountsAll(o)
 		}

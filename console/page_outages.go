@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
@@ -173,13 +174,14 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	defer rc.poller.holdQueueMu.Unlock()
 	driver := rc.Brokers[i].Driver
 	place := triage.Place{Queue: driver.HoldPlace(name)}
-	depth, err := driver.Depth(rc.ctx, place.Queue)
-	switch {
+	hold, err := readcost.Inspect(rc.ctx, driver, place.Queue)
+	depth := hold.Depth
+	switch cost := hold.Cost(rc.ctx, readcost.OwnQueue); {
 	case err != nil:
 		return actionResult{}, httpErrorf(http.StatusBadGateway, "nothing was resumed: %v", err)
-	case depth.Charge != "":
+	case cost.Level == readcost.Costs:
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
-			depth.Charge, textfmt.ShellOperands(name))
+			cost.Warning(), textfmt.ShellOperands(name))
 	case depth.Empty():
 		return actionResult{Location: linkAfterResume(rc, 0)}, nil
 	}

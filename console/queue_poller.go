@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -197,7 +198,8 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 				q := b.pollQueue(ctx, name)
 				q.configured = slices.Contains(sources, name)
 				if q.configured && q.Trouble == "" {
-					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, errorLine)
+					_, holds := p.holding.Load(queueKey{b.Name, name})
+					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, holds, errorLine)
 				}
 				if q.Hold.counted {
 					found, err := p.refusedFinder(b.Name).Find(ctx, b.Driver, name, listed)
@@ -279,14 +281,25 @@ func (b *Broker) pollQueue(ctx context.Context, name string) queueStatus {
 	return q
 }
 
-// pollHoldQueue browses one message, if that has no side effects.
-func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse bool, errorLine func(*broker.Stored) string) holdStatus {
-	depth, err := b.Driver.Depth(ctx, queue)
-	if err != nil || depth.Messages == 0 {
-		return holdStatus{counted: err == nil}
+// pollHoldQueue browses one message, if that has no side effects. mayHaveMore says that it had messages a moment ago,
+// which a consumer or a look may have now.
+func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse, mayHaveMore bool, errorLine func(*broker.Stored) string) holdStatus {
+	hold, err := readcost.Inspect(ctx, b.Driver, queue)
+	if err != nil {
+		return holdStatus{}
 	}
-	h := holdStatus{Held: int64(depth.Messages), Charge: depth.Charge, counted: true}
-	if mayBrowse && h.Charge == "" {
+	h := holdStatus{Held: int64(hold.Messages), counted: true}
+	if mayHaveMore {
+		hidden, _ := hold.Hidden(ctx, time.Time{})
+		h.Held += int64(hidden)
+	}
+	if h.Held == 0 {
+		return h
+	}
+	if cost := hold.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
+		h.Charge = cost.Warning()
+	}
+	if mayBrowse && hold.AllowsSample(ctx) {
 		_, _ = triage.List(ctx, b.Driver, triage.Place{Queue: queue}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
 			if c := m.Capture; c != nil {
 				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, errorLine(m)), heldSince(m), c.Lap, c.FailedAt

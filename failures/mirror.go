@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
 // counterMirror is 1 in the store of a [Mirror].
@@ -44,7 +45,7 @@ type MirrorConfig struct {
 type MirrorSource struct {
 	Queue    string
 	Messages int  // an estimate
-	Parked   bool // it is one of Holdfast's own, so browsing needs no consent
+	Parked   bool // it is one of Holdfast's own, so browsing needs consent only under a known delivery limit
 	Free     bool // browsing counts towards no limit, even if the driver cannot tell
 
 	// Check may refuse a message, which ends the read. It may be nil.
@@ -221,8 +222,9 @@ func (m *Mirror) findQueues(ctx context.Context) error {
 }
 
 func (m *Mirror) readAll(ctx context.Context, findErr error, consent func(queue string) bool) {
+	statisticsDue := time.Now().Add(readcost.StatisticsLag)
 	for _, q := range m.allQueues() {
-		q.refresh(ctx, consent(q.queue))
+		q.refresh(ctx, readRequest{consent(q.queue), statisticsDue})
 	}
 	err := errors.Join(findErr, m.store.CatchUp(ctx))
 	m.mu.Lock()

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
@@ -64,15 +66,28 @@ func identify(m *broker.Stored) incomingMessage {
 	return in
 }
 
-func (s MirrorSource) sideEffect(d broker.Depth) string {
+// sideEffect says what a read costs, and whether a person must accept that.
+func (s MirrorSource) sideEffect(ctx context.Context, q readcost.Queue) (text string, needsConsent bool) {
+	kind := readcost.AnyQueue
+	if s.Parked {
+		kind = readcost.OwnQueue
+	}
 	var all []string
-	if d.Charge != "" && !s.Free {
-		all = append(all, d.Charge)
-	}
-	if d.Consumers > 0 && !s.Parked {
+	if q.Consumers > 0 && !s.Parked {
 		all = append(all, "somebody consumes it, and browsing takes its messages away for a moment")
+		needsConsent = true
 	}
-	return strings.Join(all, "; ")
+	switch cost := q.Cost(ctx, kind); {
+	case s.Free:
+	case cost.NeedsConsent():
+		all = append(all, cost.WithCure(cost.Warning()))
+		needsConsent = true
+	case cost.Warning() != "":
+		all = append(all, cost.Warning())
+	case cost.Effect != "" && q.Approximate: // each scan is slow
+		all = append(all, cost.Effect)
+	}
+	return strings.Join(all, "; "), needsConsent
 }
 
 func sideEffectKey(queueID int64) string { return fmt.Sprint(failuredb.PrefixSideEffect, queueID) }
@@ -83,12 +98,15 @@ func (q *mirroredQueue) watch(ctx context.Context) {
 	if time.Now().After(s.watchUntil) {
 		return
 	}
-	depth, err := q.driver.Depth(ctx, q.queue)
-	if err != nil || s.source.sideEffect(depth) != "" {
+	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
+	if err != nil {
+		return
+	}
+	if cost, _ := s.source.sideEffect(ctx, depth); cost != "" {
 		return
 	}
 	if depth.Messages != s.Messages || depth.Approximate || s.failed {
-		q.refresh(ctx, false)
+		q.refresh(ctx, readRequest{})
 	}
 	if q.snapshot().failed {
 		return
@@ -99,10 +117,17 @@ func (q *mirroredQueue) watch(ctx context.Context) {
 	})
 }
 
-func (q *mirroredQueue) refresh(ctx context.Context, consent bool) {
+type readRequest struct {
+	consent bool
+
+	// statisticsDue is how long to wait for a count of the messages that others have. If it is zero, they are not counted.
+	statisticsDue time.Time
+}
+
+func (q *mirroredQueue) refresh(ctx context.Context, request readRequest) {
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
-	if err := q.read(ctx, consent); err != nil {
+	if err := q.read(ctx, request); err != nil {
 		q.update(func(s *mirrorState) {
 			s.Problem = sanitize(err.Error(), maxNote)
 			s.failed = true
@@ -110,22 +135,26 @@ func (q *mirroredQueue) refresh(ctx context.Context, consent bool) {
 	}
 }
 
-func (q *mirroredQueue) read(ctx context.Context, consent bool) error {
-	depth, err := q.driver.Depth(ctx, q.queue)
+func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
+	depth, err := readcost.Inspect(ctx, q.driver, q.queue)
 	if err != nil && !errors.Is(err, broker.ErrMissing) { // a deleted queue is empty
 		return err
 	}
 	source := q.snapshot().source
-	cost := source.sideEffect(depth)
-	skip := cost != "" && !depth.Empty() && !source.Parked && !consent
+	hidden := 0
+	if !request.statisticsDue.IsZero() {
+		hidden, _ = depth.Hidden(ctx, request.statisticsDue)
+	}
+	cost, needsConsent := source.sideEffect(ctx, depth)
+	skip := needsConsent && !depth.Empty() && !request.consent
 	q.update(func(s *mirrorState) {
-		s.Messages = depth.Messages
+		s.Messages = depth.Messages + hidden
 		s.SideEffect = cost
 		s.NeedsConsent = skip
 		s.Problem = ""
 		s.failed = false
 	})
-	r := &mirrorRead{mirroredQueue: q, check: source.Check, unseen: map[string][]int64{}, began: time.Now().UTC()}
+	r := &mirrorRead{mirroredQueue: q, check: source.Check, unseen: map[string][]int64{}, began: time.Now().UTC(), hidden: hidden}
 	if err := r.begin(ctx, cost); err != nil || skip {
 		return err
 	}
@@ -134,16 +163,23 @@ func (q *mirroredQueue) read(ctx context.Context, consent bool) error {
 		depth.Messages = 0 // no limit
 	}
 	if !depth.Empty() {
+		ctx := readcost.WithLook(ctx)
+		end := readcost.Begin(ctx, false)
 		sum, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages}, r.add)
+		outlooks, shortfall := end()
 		if err != nil {
 			return err
 		}
 		q.update(func(s *mirrorState) {
-			s.Messages = max(depth.Messages, r.seen)
+			s.Messages = max(depth.Messages, r.seen) + hidden
 			s.Problem = estimate.Incomplete(sum)
+			s.SideEffect = strings.TrimSuffix(strings.Join(append(outlooks, cost), "; "), "; ")
 		})
+		if shortfall != nil { // the copies may be all that is left
+			return errors.Join(shortfall, r.flush(ctx))
+		}
 	}
-	return r.finish(ctx, depth)
+	return r.finish(ctx, depth.Depth)
 }
 
 // mirrorRead is one scan that brings the copy of a queue up to date.
@@ -154,7 +190,7 @@ type mirrorRead struct {
 	unseen map[string][]int64 // the waiting copies that the scan has not met yet, by digest
 	batch  []incomingMessage
 
-	batchBytes, seen, secrets, unrecorded int
+	batchBytes, seen, secrets, unrecorded, hidden int
 }
 
 func (r *mirrorRead) begin(ctx context.Context, cost string) error {
@@ -239,6 +275,8 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 		switch {
 		case r.unrecorded > 0:
 			s.Problem = "it seems to have live work: messages with no record of a failure are left out. If they have failed, list the queue under unchecked_dead_letters"
+		case r.hidden > 0:
+			s.Problem = "another client has " + textfmt.Count(r.hidden, "message") + " of this queue, or the broker delays them: refresh later"
 		case r.seen < depth.Messages || depth.Consumers > 0:
 			s.Problem = "another client, such as a replay or holdfast serve, may have messages of this queue"
 		case r.secrets > 0:

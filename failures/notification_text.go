@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
@@ -107,7 +108,7 @@ func (nt *notificationTexts) heldTitle(ctx context.Context, in incident.Source, 
 		return sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)
 	}
 	hold := driver.HoldPlace(in.Queue)
-	if depth, err := driver.Depth(ctx, hold); err != nil || depth.Charge != "" {
+	if q, err := readcost.Describe(ctx, driver, hold); err != nil || !q.Empty() && !q.AllowsSample(ctx) {
 		return ""
 	}
 	_, _ = triage.List(ctx, driver, triage.Place{Queue: hold}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
 // Answer sends a manual reply to a request that waits in p. It publishes reply to the request's reply address, with the
@@ -20,11 +21,11 @@ import (
 // nobody waits for the answer any more. Then the request stays.
 func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *broker.Reply, agree func(*broker.Stored) error) (*broker.Stored, error) {
 	// Counted once for both scans: right after the first one a broker may still be taking its messages back.
-	depth, err := s.Depth(ctx, p.Queue)
+	q, err := readcost.Inspect(ctx, s, p.Queue)
 	if err != nil {
 		return nil, err
 	}
-	request, err := find(ctx, s, p, ref, WindowOf(depth))
+	request, err := find(ctx, s, p, ref, WindowOf(q.Depth))
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +45,7 @@ func Answer(ctx context.Context, s broker.Sifter, p Place, ref string, reply *br
 		reply = &withType
 	}
 	var failed error
-	bounds := Bounds{Limit: 1, Window: WindowOf(depth), Failed: func(_ *broker.Stored, err error) { failed = err }}
+	bounds := Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { failed = err }}
 	outcome, err := newQueueScan(p, bounds, func(m *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(m, request) {
 			return broker.Action{}, "", nil // a producer can give two requests one id, and two addresses

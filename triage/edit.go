@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/edit"
@@ -39,11 +40,11 @@ func EditAndReplay(
 	if err := o.validate(p); err != nil {
 		return nil, err
 	}
-	depth, err := b.Depth(ctx, p.Queue) // counted once for both scans, as for an answer
+	q, err := readcost.Inspect(ctx, b, p.Queue) // counted once for both scans, as for an answer
 	if err != nil {
 		return nil, err
 	}
-	m, err := find(ctx, b, p, ref, WindowOf(depth))
+	m, err := find(ctx, b, p, ref, WindowOf(q.Depth))
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func EditAndReplay(
 		return m, err
 	}
 	var copyErr error
-	r.Bounds = Bounds{Limit: 1, Window: WindowOf(depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
+	r.Bounds = Bounds{Limit: 1, Window: WindowOf(q.Depth), Failed: func(_ *broker.Stored, err error) { copyErr = err }}
 	outcome, err := r.send(editingSifter(b), p, func(now *broker.Stored) (broker.Action, string, error) {
 		if !sameMessage(now, m) {
 			return broker.Action{}, "", nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
 // Parking is a broker whose parked messages can be listed.
@@ -19,7 +20,7 @@ type Parking interface {
 // source queues failed for the first time. For this it browses each parked message ([List]). If a message
 // does not say when it was parked, the function returns an error, because nobody knows then which records
 // its replay needs. It also returns one if a failure store empties the parked queue: use the store's
-// OldestParked then.
+// OldestParked then. And it returns one instead of reading a queue in which each read may count towards a delivery limit.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
 		for _, queue := range queues {
@@ -52,10 +53,31 @@ func listUndrained(ctx context.Context, b Parking, place Place, each func(*broke
 	if err := refuseDrained(ctx, b, place.Queue); err != nil {
 		return err
 	}
-	if _, err := List(ctx, b, place, ListOptions{}, each); err != nil {
+	if err := listIfHarmless(ctx, b, place, each); err != nil {
 		return err
 	}
 	return refuseDrained(ctx, b, place.Queue)
+}
+
+func listIfHarmless(ctx context.Context, b Parking, place Place, each func(*broker.Stored) error) error {
+	q, err := readcost.Inspect(ctx, b, place.Queue)
+	if err != nil {
+		return err
+	}
+	if hidden, _ := q.Hidden(ctx, time.Now().Add(readcost.StatisticsLag)); hidden > 0 {
+		return fmt.Errorf("another client has messages of %s", place.Queue)
+	}
+	if q.Empty() {
+		return nil
+	}
+	switch cost := q.Cost(ctx, readcost.OwnQueue); {
+	case cost.Level == readcost.Costs && cost.Unknown != "":
+		return fmt.Errorf("%s was not read, because %s. Empty it, or run holdfast inbox prune with the management API", place.Queue, cost.Warning())
+	case cost.Level == readcost.Costs:
+		return errors.New(cost.WithCure(place.Queue + " was not read, because " + cost.Warning()))
+	}
+	_, err = List(ctx, b, place, ListOptions{Window: WindowOf(q.Depth)}, each)
+	return err
 }
 
 func refuseDrained(ctx context.Context, b Parking, queue string) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
@@ -174,11 +175,11 @@ func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 		return Outcome{}, err
 	}
 	if p.Window == 0 {
-		depth, err := s.Depth(ctx, p.place.Queue)
+		q, err := readcost.Inspect(ctx, s, p.place.Queue)
 		if err != nil {
 			return Outcome{}, err
 		}
-		p.Window = WindowOf(depth)
+		p.Window = WindowOf(q.Depth)
 	}
 	if p.Window == 0 {
 		return Outcome{}, nil

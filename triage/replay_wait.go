@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
 
@@ -74,7 +75,7 @@ func (w *replayWait) poll(ctx context.Context) error {
 	if !w.silencePassed(ctx) {
 		return w.scanPlaces(ctx, w.isDue)
 	}
-	if err := w.scanPlaces(ctx, func(string, broker.Depth) bool { return true }); err != nil {
+	if err := w.scanPlaces(ctx, func(watchedPlace) bool { return true }); err != nil {
 		return err
 	}
 	w.concluded = true
@@ -116,20 +117,30 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 	return len(seen) > 0 && w.silence.Observe(time.Now(), w.silence.Patience+min(redelivers, outcome.Timeout), seen)
 }
 
-func (w *replayWait) hasChanged(place string, d broker.Depth) bool {
-	return d.Messages != w.depths[place] || d.Approximate && d.Charge == ""
+type watchedPlace struct {
+	readcost.Queue
+	cost readcost.Cost
+}
+
+// isRefused reports whether a scan has a known cost that a command's user has not accepted.
+func (p watchedPlace) isRefused(look *readcost.Look) bool {
+	return look != nil && !p.Empty() && p.cost.NeedsConsent() && !look.Accepts(p.Name)
+}
+
+func (w *replayWait) hasChanged(p watchedPlace) bool {
+	return p.Messages != w.depths[p.Name] || p.Approximate && p.cost.LeavesNoTrace()
 }
 
 // isDue lets free scans go on, with ever longer pauses.
-func (w *replayWait) isDue(place string, d broker.Depth) bool {
-	free := d.Charge == "" && !d.Approximate && time.Since(w.scanAt) > time.Duration(w.scans)*depthPollInterval
-	return w.hasChanged(place, d) && (w.scans < maxInterimScans || free)
+func (w *replayWait) isDue(p watchedPlace) bool {
+	free := p.cost.LeavesNoTrace() && !p.Approximate && time.Since(w.scanAt) > time.Duration(w.scans)*depthPollInterval
+	return w.hasChanged(p) && (w.scans < maxInterimScans || free)
 }
 
-func (w *replayWait) scanPlaces(ctx context.Context, due func(string, broker.Depth) bool) error {
+func (w *replayWait) scanPlaces(ctx context.Context, due func(watchedPlace) bool) error {
 	for _, place := range w.places {
 		w.watched[place] = false
-		depth, err := w.sifter.Depth(ctx, place)
+		depth, err := readcost.Inspect(ctx, w.sifter, place)
 		switch {
 		case broker.Permanent(err): // the queue does not exist yet, or we may not read it
 			continue
@@ -138,7 +149,7 @@ func (w *replayWait) scanPlaces(ctx context.Context, due func(string, broker.Dep
 		case depth.Consumers > 0 && !depth.Retained && !slices.Contains(w.consumed, place):
 			w.consumed = append(w.consumed, place)
 		}
-		if !due(place, depth) {
+		if p := (watchedPlace{depth, depth.Cost(ctx, readcost.OwnQueue)}); !due(p) || p.isRefused(readcost.LookOf(ctx)) {
 			continue
 		}
 		if err := w.scan(ctx, place); err != nil {

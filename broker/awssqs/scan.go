@@ -13,6 +13,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
@@ -47,7 +49,22 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if !b.names.isOurs(queue) && isFIFO(queue) {
 		d.Charge += "; a scan sees only the first ten of each message group, until those are removed"
 	}
+	facts := b.readFacts(queue, a)
+	facts.Effect = d.Charge
+	readcost.Supply(ctx, queue, readcost.Fixed(facts))
 	return d, nil
+}
+
+func (b *Broker) readFacts(queue string, attributes map[string]string) readcost.Facts {
+	f := readcost.Facts{Counting: readcost.AlwaysCounts, CountsAttempts: true}
+	if b.names.isOurs(queue) {
+		f.Kind = readcost.OwnQueue
+	}
+	if limit := redriveLimit(attributes[attrRedrive]); limit > 0 {
+		f.Limit = optional.Counted(int64(limit))
+		f.Cure = "remove its redrive policy, if it only has failed messages"
+	}
+	return f
 }
 
 func readyCount(a map[string]string) int {
@@ -71,12 +88,16 @@ func (b *Broker) Sift(
 		return broker.Sifted{}, err
 	}
 	grouped := isFIFO(queue) && !b.names.isCompanion(queue, b.names.parked)
-	source := &scanSource{leaseQueue{storedReader: storedReader{broker: b, queue: queue}, url: url}, readyCount(a) + inFlightCount(a), grouped}
+	source := &scanSource{leaseQueue: leaseQueue{storedReader: storedReader{broker: b, queue: queue}, url: url}, counted: readyCount(a) + inFlightCount(a), grouped: grouped}
+	cost := readcost.Of(b.readFacts(queue, a))
 	run := &sift.Run{Options: opts, Pick: pick}
 	_, err = sift.Scan(ctx, run, source, sift.ScanConfig{
 		Lease: b.conf.Lease, Wait: pollWait, MaxBatch: maxBatch, Parallel: scanWindow / maxBatch, Window: scanWindow,
-		Now: b.client.clock.latest, Charged: !b.names.isOurs(queue), Grouped: grouped,
+		Now: b.client.clock.latest, Charged: cost.Level == readcost.Costs, Grouped: grouped,
 	})
+	if run.Sum.Kept > 0 {
+		readcost.LookOf(ctx).Note(queue, cost.Outlook(source.highestCount))
+	}
 	return run.Sum, err
 }
 

@@ -64,9 +64,12 @@ type scanSource struct {
 	leaseQueue
 	counted int  // when the scan began, with the hidden ones
 	grouped bool // a FIFO queue whose messages share groups
+
+	highestCount int // of receives
 }
 
 func (s *scanSource) Read(ctx context.Context, l *rawMessage) (*broker.Stored, error) {
+	s.highestCount = max(s.highestCount, l.receiveCount)
 	m, err := s.toStored(ctx, l)
 	if err == nil && (sift.WantsNative(ctx) || l.hasOwnForm()) {
 		m.Native, err = nativeFields(l, m.Message)

@@ -10,6 +10,7 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
@@ -42,7 +43,11 @@ func (b *Broker) Sift(
 	for _, at := range list {
 		source := reader.newSource(ctx, at, scanWait)
 		source.notBefore = earlierLeasesEnd
-		if over, err := sift.Scan(ctx, run, source, source.config()); over {
+		over, err := sift.Scan(ctx, run, source, source.config())
+		if run.Sum.Kept > 0 {
+			readcost.LookOf(ctx).Note(queue, readcost.Of(at.readFacts()).Outlook(source.highestCount))
+		}
+		if over {
 			return run.Sum, err
 		}
 	}
@@ -86,6 +91,8 @@ type scanSource struct {
 	doubt    string
 
 	notBefore time.Time // the earliest end of the scan
+
+	highestCount int // of deliveries; only Read writes it
 
 	// Only Receive writes these.
 	emptyRun, longestGap int // empty answers in a row: now, and the most before a message
@@ -159,6 +166,7 @@ func (s *scanSource) Delete(ctx context.Context, ids []string) []error {
 }
 
 func (s *scanSource) Read(ctx context.Context, m *pubsubpb.ReceivedMessage) (*broker.Stored, error) {
+	s.highestCount = max(s.highestCount, int(m.GetDeliveryAttempt()))
 	stored, err := s.reader.read(ctx, s.at, m)
 	if err == nil && sift.WantsNative(ctx) {
 		stored.Native = nativeFields(m.GetMessage(), stored.Message, s.at)

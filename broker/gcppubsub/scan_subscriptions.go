@@ -8,6 +8,8 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
 // The side effects of browsing, as shown to operators.
@@ -23,6 +25,20 @@ type scannedSubscription struct {
 	back bool // a source's returned copies: our own route, but counted
 
 	queue *pubsubpb.Subscription // the subscription that was asked for
+}
+
+func (at scannedSubscription) readFacts() readcost.Facts {
+	f := readcost.Facts{Counting: readcost.AlwaysCounts, CountsAttempts: true, Effect: browseCostSource}
+	if at.ours {
+		f.Kind = readcost.OwnQueue
+	}
+	if policy := at.queue.GetDeadLetterPolicy(); policy != nil {
+		f.Limit = optional.Counted(int64(policy.GetMaxDeliveryAttempts()))
+		f.Cure = "remove its dead-letter policy, if it only has failed messages"
+	} else if at.ours {
+		f.Effect = browseCostOwnQueue
+	}
+	return f
 }
 
 // trusts reports whether p came by our own route. A dead-letter policy may lead to a queue of ours, and moves a message
@@ -91,7 +107,7 @@ func (b *Broker) kindOf(ctx context.Context, c *conn, sub *pubsubpb.Subscription
 
 // Depth implements [broker.Sifter]. It does not count messages that consumers hold. It counts the driver's own queues
 // by pulling up to 10,000 messages and giving them back. Without Config.Backlog, it counts dead-letter subscriptions
-// the same way.
+// the same way. It never pulls from a subscription that has a dead-letter policy.
 func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	c, err := b.connection(ctx)
 	if err != nil {
@@ -105,7 +121,11 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	pulls := list[0].ours || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, list[0].queue)
+	facts := list[0].readFacts()
+	if readcost.Supply(ctx, queue, readcost.Fixed(facts)) && list[0].ours && facts.Limit.Known() {
+		return sum, nil // only a scan that somebody has accepted finds out
+	}
+	pulls := list[0].ours && !facts.Limit.Known() || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, list[0].queue)
 	for _, at := range list {
 		var d broker.Depth
 		switch {
@@ -136,12 +156,13 @@ func (b *Broker) DescribeQueue(ctx context.Context, queue string) (broker.Depth,
 	if err != nil {
 		return broker.Depth{}, err
 	}
+	readcost.Supply(ctx, queue, readcost.Fixed(list[0].readFacts()))
 	return b.describe(ctx, c, src, list[0])
 }
 
 func (b *Broker) describe(ctx context.Context, c *conn, src source, at scannedSubscription) (broker.Depth, error) {
 	if at.ours {
-		return broker.Depth{Charge: browseCostOwnQueue, Approximate: true}, nil
+		return broker.Depth{Charge: at.readFacts().Effect, Approximate: true}, nil
 	}
 	other, err := b.usesAnotherClient(ctx, c, src, at.queue)
 	d := broker.Depth{Charge: browseCostSource, Approximate: true, Detour: !other}

@@ -82,3 +82,9 @@ func (s serverVersion) convertsOnDelivery() bool { return s.atLeast(4, 0) }
 
 // reportsInactiveLinks: a quorum queue tells an AMQP 1.0 link that another consumer is the single active one.
 func (s serverVersion) reportsInactiveLinks() bool { return s.atLeast(4, 3) }
+
+// checksConsumerArguments: the consumer of [probeQueueType] is refused. If a broker granted it, an auto-delete queue would
+// go with it, so this is true only for the versions that are tested and those between.
+func (s serverVersion) checksConsumerArguments() bool {
+	return s.product == "RabbitMQ" && s.atLeast(3, 10) && !s.atLeast(4, 4)
+}

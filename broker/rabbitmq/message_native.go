@@ -72,7 +72,9 @@ func rawFromStored(m *broker.Stored) (*rawMessage, error) {
 // must carry only the failure headers that were trusted before.
 func (l *rawMessage) giveBackCopy(m *broker.Stored, mark, user string) amqp.Publishing {
 	table := filterHeaders(l.msg.Headers, func(name string) bool { return keptOnCopy(name) || l.capture == nil && !isBrokerHeader(name) })
-	table[broker.HeaderImported] = mark
+	if mark != "" {
+		table[broker.HeaderImported] = mark
+	}
 	if l.originUnverified && l.capture != nil || m.CaptureErr != nil { // a cut header could make invalid failure headers valid
 		table[broker.HeaderHearsay] = true
 	}

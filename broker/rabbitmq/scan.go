@@ -40,6 +40,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, withoutDeclareAdvice(err)
 	}
 	readcost.Supply(ctx, queue, b.readSource(c, queue))
+	q.Messages += readcost.LookOf(ctx).Taken(openReadKey{b, queue})
 	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning()}
 	if depth.Charge == "" && depth.Consumers > 0 {
 		return depth, nil
@@ -65,6 +66,9 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 // default. Before that happens, the scan requeues everything and resumes after the messages that it
 // has kept. Where such a scan counts as a delivery, it ends with [broker.ErrOverdue] instead. It
 // cannot see a timeout that a policy or the broker's configuration makes shorter.
+//
+// Where a scan counts as a delivery, a kept message that nears a known delivery limit is replaced by a confirmed copy
+// at the end of its queue.
 //
 // A message that RabbitMQ cannot convert ends the connection. It is replaced by a copy that can be
 // read, and the scan goes on. Kept messages come first again, but pick does not see them twice.
@@ -139,8 +143,8 @@ func (b *Broker) recoverScan(ctx context.Context, queue string, done bool, most 
 		b.queueInfos.set(queue, queueInfo{queueType: queueQuorum})
 		return true, nil
 	case errors.Is(err, errNearConsumerTimeout):
-		depth, unknown := b.Depth(ctx, queue)
-		return unknown == nil && depth.Charge == "", err
+		q, unknown := readcost.Inspect(ctx, b, queue)
+		return unknown == nil && q.Cost(ctx, readcost.AnyQueue).LeavesNoTrace(), err
 	case !errors.Is(err, errBrokerInternal) || done || b.queueInfos.mayAutoDelete(queue):
 		return false, err
 	}
@@ -166,6 +170,7 @@ func mergeTotals(before, s broker.Sifted) broker.Sifted {
 	return broker.Sifted{
 		Seen: before.Seen + max(0, s.Seen-again), Kept: before.Kept + max(0, s.Kept-again), Failed: before.Failed + s.Failed,
 		Copied: before.Copied + s.Copied, Replied: before.Replied + s.Replied, Dropped: before.Dropped + s.Dropped,
+		Incomplete: cmp.Or(before.Incomplete, s.Incomplete),
 	}
 }
 
@@ -179,7 +184,7 @@ func (b *Broker) scanOnce(
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	found, err := b.queueInfos.get(ctx, c, queue)
+	found, err := b.infoForScan(ctx, c, queue)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
@@ -210,6 +215,12 @@ func (b *Broker) scanOnce(
 		onCopyFailed: func(sum *broker.Sifted, m *broker.Stored, err error) error {
 			return opts.Fail(sum, m, opts.OfCopy(err))
 		},
+	}
+	if over == b.consume {
+		scanner.broker = b
+		scanner.cost = readcost.Of(b.readFacts(ctx, c, queue))
+		scanner.look = readcost.LookOf(ctx)
+		scanner.staysOpen = scanner.look.Rereads() && !scanner.cost.AllowsExtraRead()
 	}
 	for _, adjust := range adjustments {
 		adjust(&scanner)

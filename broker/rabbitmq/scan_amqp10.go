@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/amqp10"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -100,7 +101,7 @@ func (p *propertyReader) mayRead(ctx context.Context) bool {
 		return false
 	}
 	info, err := p.broker.queueInfos.get(ctx, c, p.queue)
-	return err == nil && !info.mayAutoDelete(p.queue) && (c.server.nackIsFree() || info.queueType == queueClassic)
+	return err == nil && !info.mayAutoDelete(p.queue) && readcost.Of(p.broker.readFacts(ctx, c, p.queue)).LeavesNoTrace()
 }
 
 // read reads the whole queue, which keeps the order of a quorum queue. After an error the remaining messages go

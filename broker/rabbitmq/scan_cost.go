@@ -1,7 +1,6 @@
 package rabbitmq
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -50,24 +49,36 @@ func (s serverVersion) defaultLimit() (limit optional.Count) {
 	return limit
 }
 
+// infoForScan asks the management API for a type that AMQP does not show.
+func (b *Broker) infoForScan(ctx context.Context, c *conn, queue string) (queueInfo, error) {
+	info, err := b.queueInfos.getForScan(ctx, c, queue)
+	if api := readcost.ManagementOf(b.ctx); api != nil && err == nil && info.queueType == queueUnknown {
+		if settings, unknown := api.Settings(ctx, queue, c.server.defaultLimit()); unknown == nil {
+			info.queueType = parseQueueType(settings.Type)
+			info.onlyType = true
+		}
+	}
+	return info, err
+}
+
 // readFacts are the effective ones, if the management API shows them.
 func (b *Broker) readFacts(ctx context.Context, c *conn, queue string) readcost.Facts {
-	info, _ := b.queueInfos.get(ctx, c, queue) // an unknown type is the worst case
+	info, _ := b.infoForScan(ctx, c, queue) // an unknown type is the worst case
 	f := c.server.readFacts(info)
 	if api := readcost.ManagementOf(b.ctx); api != nil && info.queueType != queueClassic {
 		settings, err := api.Settings(ctx, queue, c.server.defaultLimit())
 		if err == nil {
-			f = c.server.effectiveFacts(info, settings)
+			f = c.server.effectiveFacts(settings)
 		} else {
 			f.Unknown = err.Error()
 		}
 	}
-	f.Forwards = c.server.nackIsFree() && topology.Namespace(b.conf.Namespace).Place(queue) == topology.PlaceRung
+	f.Forwards = c.server.nackIsFree() && namesOf(b.conf.Namespace).Place(queue) == topology.PlaceRung
 	return f
 }
 
-func (s serverVersion) effectiveFacts(info queueInfo, settings readcost.Settings) readcost.Facts {
-	f := s.readFacts(queueInfo{queueType: cmp.Or(info.queueType, parseQueueType(settings.Type))})
+func (s serverVersion) effectiveFacts(settings readcost.Settings) readcost.Facts {
+	f := s.readFacts(queueInfo{queueType: queueQuorum})
 	f.Unknown = ""
 	f.Limit = settings.Limit
 	f.Delays = settings.Delays

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,13 +22,24 @@ const (
 	maxScanBytes  = 64 << 20
 
 	// arrivalWait is how long to wait for the next message while the broker is sending.
-	arrivalWait = 200 * time.Millisecond
+	arrivalWait     = 200 * time.Millisecond
+	maxArrivalWaits = 10
 
 	// requeueWait is how long the queue may take to count requeued messages.
 	requeueWait = time.Second
 
+	// delayedRequeueWait replaces it under delayed retry, where the count does not show them.
+	delayedRequeueWait = 50 * time.Millisecond
+
 	// fetchBatch is how many messages are taken at once without a consumer.
 	fetchBatch = 32
+
+	// fetchedRange is how many of those are requeued at once. Each is a request of its own to a quorum queue, and the
+	// channel keeps back those beyond 32: they would lose their order, and count when it is closed.
+	fetchedRange = 10
+
+	// singleConsumers is how many messages a reader takes one by one. See [queueReader.nextWindow].
+	singleConsumers = 24
 )
 
 // queueReader takes messages from the head of a queue, in order, never more than its limit and never
@@ -48,6 +60,8 @@ type queueReader struct {
 
 	// useGet reads with basic.get and starts no consumer: see [queueInfo.mayAutoDelete].
 	useGet bool
+	singly bool // as in [queueScanner]
+	taken  takenMessages
 
 	window      int // of the next consumer
 	remaining   int // still to be taken
@@ -80,8 +94,16 @@ type keptRange struct {
 func (in *queueReader) keep(messages ...*amqp.Delivery) {
 	for _, m := range messages {
 		in.occupyWindow(m)
-		in.recordKept(m.ConsumerTag, m.DeliveryTag, 1)
 	}
+	in.giveBackLater(messages...)
+}
+
+// keepBuffered keeps the messages that no pick will see.
+func (in *queueReader) keepBuffered() {
+	for i := range in.buffer {
+		in.giveBackLater(&in.buffer[i])
+	}
+	in.buffer = nil
 }
 
 // occupyWindow records that a message keeps its place in the window for now.
@@ -91,19 +113,22 @@ func (in *queueReader) occupyWindow(m *amqp.Delivery) {
 	}
 }
 
-func (in *queueReader) recordKept(consumer string, tag uint64, messages int) {
-	// One whose copy failed may be of an earlier consumer.
-	i, there := slices.BinarySearchFunc(in.keptRanges, consumer, func(e keptRange, name string) int { return strings.Compare(e.consumer, name) })
-	if !there {
-		in.keptRanges = slices.Insert(in.keptRanges, i, keptRange{consumer: consumer})
+func (in *queueReader) giveBackLater(messages ...*amqp.Delivery) {
+	for _, m := range messages {
+		// One whose copy failed may be of an earlier consumer.
+		i, there := slices.BinarySearchFunc(in.keptRanges, m.ConsumerTag, func(e keptRange, name string) int { return strings.Compare(e.consumer, name) })
+		if !there {
+			in.keptRanges = slices.Insert(in.keptRanges, i, keptRange{consumer: m.ConsumerTag})
+		}
+		e := &in.keptRanges[i]
+		e.tag = max(e.tag, m.DeliveryTag)
+		e.messages++
 	}
-	e := &in.keptRanges[i]
-	e.tag = max(e.tag, tag)
-	e.messages = e.messages + messages
 }
 
 // ack acknowledges a message. It may be called from any goroutine.
 func (in *queueReader) ack(m pendingAck) {
+	in.taken.forget(m.tag)
 	in.mu.Lock()
 	refills := in.firstTag > 0 && m.tag >= in.firstTag // it belongs to a running consumer
 	if refills && in.ackBudget == 0 {
@@ -189,6 +214,7 @@ func (in *queueReader) poll() bool {
 func (in *queueReader) recordDelivery(m amqp.Delivery) {
 	in.remaining--
 	in.received++
+	in.taken.add(m)
 	in.bytes += len(m.Body)
 	in.last = amqp.Delivery{ConsumerTag: m.ConsumerTag, DeliveryTag: m.DeliveryTag, Redelivered: m.Redelivered}
 	in.mu.Lock()
@@ -211,7 +237,7 @@ func (in *queueReader) start(ctx context.Context) error {
 	if in.useGet {
 		return in.fetch(ctx)
 	}
-	if in.kept > in.window/2 {
+	if in.singly || in.kept > in.window/2 {
 		in.window = in.nextWindow()
 	}
 	in.consumerSeq++
@@ -222,6 +248,9 @@ func (in *queueReader) start(ctx context.Context) error {
 	in.firstTag = in.last.DeliveryTag + 1
 	in.credit = prefetch
 	in.ackBudget = in.remaining - prefetch
+	if in.singly {
+		in.ackBudget = 0
+	}
 	in.mu.Unlock()
 	feed, err := startConsumer(ctx, in.conn, in.ch, in.queue, tag, prefetch)
 	if err != nil {
@@ -268,6 +297,9 @@ func (in *queueReader) fetch(ctx context.Context) error {
 		if m == nil {
 			return nil
 		}
+		if in.queueType == queueUnknown {
+			m.ConsumerTag = fmt.Sprintf("fetched %09d", m.DeliveryTag/fetchedRange)
+		}
 		feed <- *m
 	}
 	return nil
@@ -280,7 +312,11 @@ func refusedRead(queue string, err error) error {
 // nextWindow is the next window where messages are kept. RabbitMQ 3 requeues in order only for up to 32 consumers.
 func (in *queueReader) nextWindow() int {
 	average := max(1, in.bytes/max(1, in.received))
-	return max(in.window, min(2*in.window, maxScanWindow, maxScanBytes/average))
+	most := min(maxScanWindow, maxScanBytes/average)
+	if in.singly {
+		return max(1, min(2*(in.received-singleConsumers), most))
+	}
+	return max(in.window, min(2*in.window, most))
 }
 
 // stop cancels the consumer. Messages in flight are still read, and later acknowledgements trigger no
@@ -318,18 +354,22 @@ func (in *queueReader) finishConsumer(ctx context.Context) error {
 	return nil
 }
 
-// awaitDelivery takes one more message, and reports whether one came.
+// awaitDelivery takes one more message, and reports whether one came. A slow broker or network is no empty queue.
 func (in *queueReader) awaitDelivery(ctx context.Context) bool {
-	late := time.NewTimer(arrivalWait)
-	defer late.Stop()
-	select {
-	case m, ok := <-in.deliveries:
-		in.onDelivery(m, ok)
-		return ok
-	case <-late.C:
-	case <-ctx.Done():
+	for range maxArrivalWaits {
+		select {
+		case m, ok := <-in.deliveries:
+			in.onDelivery(m, ok)
+			return ok
+		case <-time.After(arrivalWait):
+		case <-ctx.Done():
+			return false
+		}
+		if q, err := in.inspect(ctx); err != nil || q.Messages == 0 || q.Consumers > 1 {
+			break
+		}
 	}
-	return false
+	return in.poll()
 }
 
 // takeRedelivered takes the other messages that anybody has requeued before, up to most in total. A
@@ -358,12 +398,8 @@ func (in *queueReader) takeMore(ctx context.Context, n, window int) (int, error)
 	if err := in.finishConsumer(ctx); err != nil {
 		return 0, err
 	}
-	in.buffer = nil
-	took := in.received - before
-	if took > 0 {
-		in.recordKept(in.last.ConsumerTag, in.last.DeliveryTag, took)
-	}
-	return took, nil
+	in.keepBuffered()
+	return in.received - before, nil
 }
 
 // consumerLost reports whether deliveries have ended although we did not cancel the consumer.
@@ -371,36 +407,31 @@ func (in *queueReader) consumerLost() bool {
 	return in.deliveries == nil && in.tag != "" && len(in.buffer) == 0
 }
 
-// requeueAll requeues the unacknowledged messages, one consumer's at a time. It waits for the queue to
-// take each group, because the broker may reorder requests in its pipeline.
-func (in *queueReader) requeueAll(ctx context.Context) error {
+// requeueAll requeues the unacknowledged messages. If there is no time to keep their order, it still keeps their counts.
+func (in *queueReader) requeueAll(ctx context.Context) (err error) {
 	if n := len(in.keptRanges); n > 1 {
-		for _, e := range in.keptRanges[:n-1] {
-			if err := in.requeueRange(ctx, e); err != nil {
-				return err
-			}
-		}
+		err = in.requeueRanges(ctx, in.keptRanges[:n-1])
 	}
-	return in.conn.preferConnError(in.ch.Nack(0, true, true))
+	return cmp.Or(err, in.conn.preferConnError(in.ch.Nack(0, true, true)))
 }
 
-func (in *queueReader) requeueRange(ctx context.Context, e keptRange) error {
-	before, err := inspectQueue(ctx, in.conn, in.queue)
-	if err != nil {
-		return err
+// requeueRanges waits for the queue to take each range, because the broker may reorder requests in its pipeline.
+func (in *queueReader) requeueRanges(ctx context.Context, ranges []keptRange) error {
+	patience := requeueWait
+	if in.taken.cost.Delays {
+		patience = delayedRequeueWait
 	}
-	if err := in.ch.Nack(e.tag, true, true); err != nil {
-		return in.conn.preferConnError(err)
-	}
-	// Somebody else may be taking messages meanwhile; then there is no order
-	// to keep, and no reason to wait for long.
-	for deadline := time.Now().Add(requeueWait); time.Now().Before(deadline); {
-		now, err := inspectQueue(ctx, in.conn, in.queue)
-		if err != nil || now.Messages >= before.Messages+e.messages {
-			return err
+	q, err := in.inspect(ctx)
+	for _, e := range ranges {
+		if err != nil {
+			break
 		}
+		if err := in.ch.Nack(e.tag, true, true); err != nil {
+			return in.conn.preferConnError(err)
+		}
+		q, err = in.awaitDepth(ctx, q.Messages+e.messages, patience)
 	}
-	return nil
+	return err
 }
 
 // failDeferredAcks fails the deferred acknowledgements with [broker.ErrClosed].

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
@@ -46,6 +47,15 @@ type queueScanner struct {
 	// useGet starts no consumer, whose end could delete the queue.
 	useGet bool
 
+	// singly takes as few messages as it can beyond those that pick sees.
+	singly bool
+
+	// These are unset for a consumer's own scans. staysOpen leaves the messages to the look's next scan.
+	broker    *Broker
+	cost      readcost.Cost
+	look      *readcost.Look
+	staysOpen bool
+
 	// onCopyFailed is called for a message that stays because its copy failed. If it returns an error, the
 	// scan ends.
 	onCopyFailed func(*broker.Sifted, *broker.Stored, error) error
@@ -74,7 +84,11 @@ type scanRun struct {
 	failedCopies chan messageParts // those whose copies failed
 	parts        partJoiner
 
-	depth int // when it began
+	began    time.Time // when its first message was asked for
+	depth    int       // when it began
+	changes  bool      // pick has chosen to remove a message
+	refused  bool      // see [scanRun.checkFirstMessage]
+	replaced int       // see [scanRun.replaceNearLimit]
 
 	mu         sync.Mutex
 	totals     broker.Sifted
@@ -82,26 +96,52 @@ type scanRun struct {
 	unresolved int // copied, and neither removed nor reported as failed
 }
 
+func (v queueScanner) newRun() *scanRun {
+	return &scanRun{queueScanner: v, copySlots: make(chan struct{}, maxCopiesInFlight), failedCopies: make(chan messageParts, maxCopiesInFlight+1)}
+}
+
 func (v queueScanner) run(ctx context.Context) (broker.Sifted, error) {
-	s := &scanRun{queueScanner: v, copySlots: make(chan struct{}, maxCopiesInFlight), failedCopies: make(chan messageParts, maxCopiesInFlight+1)}
+	s := v.newRun()
 	if err := s.readDepth(ctx); err != nil || s.limit == 0 {
 		return s.totals, err
 	}
-	ch, err := openChannel(ctx, v.conn)
-	if err != nil {
-		return s.totals, err
+	if !s.resumeOpenRead() {
+		if err := s.openReader(ctx); err != nil {
+			return s.totals, err
+		}
 	}
-	s.ch, s.closedError = ch, closedErrorFunc(v.conn, ch, v.queue)
-	ctx, s.cancel = context.WithCancelCause(ctx)
+	ctx = s.startAcks(ctx)
 	defer s.cancel(nil)
-	acks := newAcker(ch, ackWriteTimeout(v.conn, ackTimeout), s.ackFailed)
-	acks.setPrefetch(s.window)
-	go acks.run()
-	s.reader = &queueReader{
-		conn: v.conn, ch: ch, queue: v.queue, queueType: v.queueType, useGet: v.useGet, window: s.window, acks: acks, remaining: s.limit, ackDeferred: make(chan struct{}, 1),
+	err := s.checkFirstMessage(ctx)
+	if err == nil {
+		err = s.scanAll(ctx)
 	}
-	err = s.scanAll(ctx)
+	if err == nil && s.leaveOpen() {
+		return s.totals, nil
+	}
 	return s.finish(ctx, err)
+}
+
+func (s *scanRun) openReader(ctx context.Context) (err error) {
+	if s.ch, err = openChannel(ctx, s.conn); err != nil {
+		return err
+	}
+	s.closedError = closedErrorFunc(s.conn, s.ch, s.queue)
+	s.began = time.Now()
+	s.reader = &queueReader{
+		conn: s.conn, ch: s.ch, queue: s.queue, queueType: s.queueType, useGet: s.useGet, singly: s.singly, window: s.window, remaining: s.limit,
+		taken: takenMessages{cost: s.cost, rereadable: s.staysOpen}, ackDeferred: make(chan struct{}, 1),
+	}
+	return nil
+}
+
+// startAcks returns a context that ends when an acknowledgement fails.
+func (s *scanRun) startAcks(ctx context.Context) context.Context {
+	ctx, s.cancel = context.WithCancelCause(ctx)
+	s.reader.acks = newAcker(s.ch, ackWriteTimeout(s.conn, ackTimeout), s.ackFailed)
+	s.reader.acks.setPrefetch(s.window)
+	go s.reader.acks.run()
+	return ctx
 }
 
 // closedErrorFunc returns a function that says why ch is closed. Call it only once it is.
@@ -132,9 +172,9 @@ func scanClosedError(queue string, amqpErr *amqp.Error) error {
 // readDepth defaults the limit to the current depth, so that the scan leaves later arrivals alone.
 func (s *scanRun) readDepth(ctx context.Context) error {
 	q, err := inspectQueue(ctx, s.conn, s.queue)
-	s.depth = q.Messages
+	s.depth = q.Messages + s.look.Taken(openReadKey{s.broker, s.queue})
 	if err == nil && s.limit == 0 {
-		s.limit = q.Messages
+		s.limit = s.depth
 	}
 	return err
 }
@@ -158,10 +198,12 @@ func (s *scanRun) scanAll(ctx context.Context) error {
 }
 
 func (s *scanRun) scanToLimit(ctx context.Context) error {
-	oldest, asked := time.Now(), make([]time.Time, s.window)
+	oldest := cmp.Or(s.began, time.Now())
+	asked := make([]time.Time, s.window)
+	takenBefore := s.reader.received
 	for position := range s.limit {
 		// As long as no message is kept, the oldest unacknowledged one arrived after the pick one window ago.
-		if i := position % s.window; len(s.reader.keptRanges)+len(s.parts.partial) == 0 {
+		if i := position % s.window; len(s.reader.keptRanges)+len(s.parts.partial) == 0 && position >= takenBefore {
 			oldest = cmp.Or(asked[i], oldest)
 			asked[i] = time.Now()
 		}
@@ -339,12 +381,12 @@ func (s *scanRun) handleMessage(ctx context.Context, m messageParts) error {
 	}
 	action, err := s.pick(ctx, stored)
 	s.updateTotals(func(n *broker.Sifted) { n.Seen++ }, false)
-	if err != nil {
-		return err
+	if err != nil || action.Verb == broker.VerbStop {
+		s.reader.giveBackLater(m...)
+		return cmp.Or(err, errStop)
 	}
+	s.changes = s.changes || action.Verb != broker.VerbKeep
 	switch action.Verb {
-	case broker.VerbStop:
-		err = errStop
 	case broker.VerbKeep:
 		s.reader.keep(m...)
 		s.updateTotals(func(n *broker.Sifted) { n.Kept++ }, true)
@@ -469,14 +511,18 @@ func (s *scanRun) finish(ctx context.Context, err error) (broker.Sifted, error) 
 		err = stopped
 	}
 	err = errors.Join(err, s.awaitCopies(ctx))
+	s.reader.keepBuffered()
+	err = errors.Join(err, s.replaceNearLimit(s.cleanupCtx))
 	s.reader.failDeferredAcks()
 	s.reader.acks.stop()
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 		err = errors.Join(cause, err) // a copy failed while we waited
 	}
 	closedCleanly, failed := s.requeueAndClose(s.cleanupCtx)
-	if err = errors.Join(err, failed); err == nil && closedCleanly && s.awaitRequeued {
-		s.awaitRecount(s.cleanupCtx)
+	err = errors.Join(err, failed)
+	s.look.Note(s.queue, s.outlook())
+	if closedCleanly && s.awaitRequeued && (err == nil || s.checksShortfall() && ctx.Err() == nil) {
+		s.recount(s.cleanupCtx)
 	}
 	return s.result(err, closedCleanly)
 }
@@ -518,29 +564,6 @@ func (s *scanRun) awaitCopies(ctx context.Context) error {
 	return nil
 }
 
-// awaitRecount waits until the queue counts the requeued messages again, so that the next scan sees
-// the same depth. A quorum queue needs a moment for that. Somebody else may take messages meanwhile,
-// so it does not wait long.
-func (s *scanRun) awaitRecount(ctx context.Context) {
-	s.mu.Lock()
-	left := max(s.depth, s.totals.Seen) - s.removed // the depth lacks what a lost connection still held
-	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, recountTimeout)
-	defer cancel()
-	tick := time.NewTicker(recountPoll)
-	defer tick.Stop()
-	for {
-		if q, err := inspectQueue(ctx, s.conn, s.queue); err != nil || q.Messages >= left {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
 // stop ends the consumer, so that nothing more arrives and acknowledgements
 // go on.
 func (s *scanRun) stop(ctx context.Context) error {
@@ -548,40 +571,4 @@ func (s *scanRun) stop(ctx context.Context) error {
 		return nil
 	}
 	return s.reader.finishConsumer(ctx)
-}
-
-// takeRest lets the queue process the removals, then takes the messages that must be requeued together with the kept
-// ones.
-func (s *scanRun) takeRest(ctx context.Context) error {
-	left := !s.allRemoved()
-	if s.reader.acks.inBurst() {
-		took, err := s.reader.takeMore(ctx, 1, 1)
-		if err != nil {
-			return err
-		}
-		left = left || took > 0
-	}
-	if !left {
-		return nil
-	}
-	return s.reader.takeRedelivered(ctx, s.depth)
-}
-
-// requeueAndClose requeues the unacknowledged messages, in order, and reports whether the channel was
-// closed in good order. See [session.sendReturn].
-func (s *scanRun) requeueAndClose(ctx context.Context) (closed bool, err error) {
-	closes := s.ch.NotifyClose(make(chan *amqp.Error, 1))
-	if s.queueType != queueClassic && !s.ch.IsClosed() {
-		err = s.takeRest(ctx)
-	}
-	if err == nil && s.conn.server.nackIsFree() && !s.ch.IsClosed() {
-		err = s.reader.requeueAll(ctx)
-	}
-	if err != nil || s.ch.IsClosed() {
-		return false, err
-	}
-	if err := closeChannel(ctx, s.conn, s.ch); err != nil {
-		return false, err
-	}
-	return <-closes == nil, nil // closing also succeeds if the channel has just been lost
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -21,7 +22,7 @@ import (
 const maxSuspects = 1000
 
 // FindSuspects is for holdfast park. It names the messages that go round through a delay queue, and those that
-// consumers have put back. It reads the latter only while the queue has no consumer.
+// consumers have put back. It reads the latter only for a person who asks, and while the queue has no consumer.
 func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
 	depth, err := b.Depth(ctx, search.Queue)
 	if err != nil {
@@ -88,18 +89,24 @@ func (s *suspectSearch) add(m *broker.Stored, as queues.Suspect) (more bool) {
 	return len(s.IDs) == 0 || len(s.wanted) > 0
 }
 
-// mayRead is false if a reading could bring a message to its delivery limit.
-func (s *suspectSearch) mayRead(ctx context.Context, queue string, rules queues.Rules) bool {
-	depth, unknown := s.broker.Depth(ctx, queue)
-	c, err := s.broker.consume.get(ctx)
-	if unknown != nil || err != nil || depth.Charge == "" || s.SideEffects { // the reading reports an error
+// mayRead is false if a reading has a cost that nobody has accepted.
+func (s *suspectSearch) mayRead(ctx context.Context, queue string) bool {
+	q, err := readcost.Inspect(ctx, s.broker, queue)
+	if err != nil { // the reading reports it
 		return true
 	}
-	if !c.server.hasDefaultDeliveryLimit() && rules.Unknown == "" && rules.DeliveryLimit == nil {
-		return true
+	cost := q.Cost(ctx, readcost.AnyQueue)
+	switch {
+	case cost.NeedsConsent() && !s.SideEffects:
+		s.doubt("%s was not read, because %s. To accept that, give holdfast park --allow-side-effects", queue, cost.Warning())
+		return false
+	case s.Unasked && !cost.AllowsExtraRead():
+		s.doubt("%s was not read, because %s", queue, cost.Warning())
+		return false
+	case cost.Warning() != "":
+		s.found.Warnings = append(s.found.Warnings, fmt.Sprintf("browsing %s has a side effect: %s", queue, cost.Warning()))
 	}
-	s.doubt("%s was not read, because %s. To accept that, give holdfast park --allow-side-effects", queue, depth.Charge)
-	return false
+	return true
 }
 
 // awaitStatistics asks until they are conclusive. The broker counts every five seconds.
@@ -145,7 +152,7 @@ func (s *suspectSearch) findRequeued(ctx context.Context, depth broker.Depth) er
 		}
 		return nil
 	}
-	if !s.mayRead(ctx, s.Queue, s.rules) {
+	if s.Unasked || !s.mayRead(ctx, s.Queue) {
 		return nil
 	}
 	stopped, err := s.isStopped(ctx)
@@ -158,12 +165,21 @@ func (s *suspectSearch) findRequeued(ctx context.Context, depth broker.Depth) er
 }
 
 func (s *suspectSearch) isStopped(ctx context.Context) (bool, error) {
-	depth, err := s.broker.Depth(ctx, s.Queue)
-	if err != nil || depth.Consumers > 0 {
+	if s.broker.hasOpenRead(ctx, s.Queue) {
+		return true, nil
+	}
+	q, err := readcost.Inspect(ctx, s.broker, s.Queue)
+	if err != nil || q.Consumers > 0 {
 		return false, err
 	}
+	if q.Cost(ctx, readcost.AnyQueue).Delays {
+		if n, _ := q.Hidden(ctx, time.Now().Add(readcost.StatisticsLag)); n > 0 {
+			s.doubt("delayed retry hides %s of it, so park waits for the delay to end", textfmt.Count(n, "message"))
+			return false, nil
+		}
+	}
 	// A worker that shuts down cancels its consumer first, and returns its messages when they have run.
-	return s.rules.Loops == nil || !s.rules.Loops.HasUnacknowledged(ctx, depth.Messages), nil
+	return s.rules.Loops == nil || !s.rules.Loops.HasUnacknowledged(ctx, q.Messages), nil
 }
 
 func (s *suspectSearch) checkOutlivesConsumers(ctx context.Context) error {
@@ -171,7 +187,7 @@ func (s *suspectSearch) checkOutlivesConsumers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	info, err := s.broker.queueInfos.get(ctx, c, s.Queue)
+	info, err := s.broker.infoForScan(ctx, c, s.Queue)
 	if err == nil && info.mayAutoDelete(s.Queue) {
 		return classified(broker.ErrUnsupported, "do not stop the consumers of %q: it is auto-delete, or this user may not configure it to find out. RabbitMQ deletes such a queue with its messages", s.Queue)
 	}
@@ -182,9 +198,9 @@ func (s *suspectSearch) checkOutlivesConsumers(ctx context.Context) error {
 func (s *suspectSearch) readRequeued(ctx context.Context, seen queues.Requeues) error {
 	before := len(s.found.Messages)
 	isLast := func(m *broker.Stored) bool { // one more would be marked, and be a suspect at the next look
-		return s.Unasked || len(s.IDs) == 0 && int64(m.Position+1) == seen.MostHeld
+		return len(s.IDs) == 0 && int64(m.Position+1) == seen.MostHeld
 	}
-	err := s.broker.browseSingly(ctx, s.Queue, func(m *broker.Stored) bool {
+	err := s.browse(ctx, s.Queue, func(m *broker.Stored) bool {
 		why := "it was delivered before, and not acknowledged"
 		if n := countedDeliveries(m); n > 0 {
 			why = "it was delivered " + textfmt.Count(n, "time") + ", and not acknowledged"
@@ -202,7 +218,7 @@ func (s *suspectSearch) weigh(requeued []queues.Suspect, seen queues.Requeues) {
 	slices.SortStableFunc(requeued, func(a, b queues.Suspect) int {
 		return cmp.Compare(countedDeliveries(b.Stored), countedDeliveries(a.Stored))
 	})
-	standsOut := len(requeued) == 1 && (!s.Unasked || seen.MostHeld == 1) || len(requeued) > 1 && countedDeliveries(requeued[0].Stored) > countedDeliveries(requeued[1].Stored)
+	standsOut := len(requeued) == 1 || countedDeliveries(requeued[0].Stored) > countedDeliveries(requeued[1].Stored)
 	requeued[0].Likely = seen.Repeated && standsOut
 	requeued[0].Chosen = requeued[0].Likely
 	if !standsOut {

@@ -60,12 +60,12 @@ func (s *suspectSearch) delayQueues(ctx context.Context) []string {
 	}
 	return slices.DeleteFunc(s.rules.Loops.DelayQueues(ctx), func(queue string) bool {
 		depth, _ := s.broker.Depth(ctx, queue) // the reading reports an error
-		return depth.Consumers > 0 || !s.mayRead(ctx, queue, s.Rules(ctx, queue))
+		return depth.Consumers > 0 || !s.mayRead(ctx, queue)
 	})
 }
 
 func (s *suspectSearch) readDelayQueue(ctx context.Context, queue string) error {
-	return s.broker.browseSingly(ctx, queue, func(m *broker.Stored) bool {
+	return s.browse(ctx, queue, func(m *broker.Stored) bool {
 		if m.Position == maxSuspects-1 {
 			s.doubt("only the first %d messages of %s were read", maxSuspects, queue)
 		}

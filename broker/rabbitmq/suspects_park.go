@@ -14,33 +14,39 @@ import (
 
 type pickFunc = func(context.Context, *broker.Stored) (broker.Action, error)
 
-// scanSingly fetches one message at a time, because each that a scan takes is marked as redelivered.
+// scanSingly takes one message at a time, because each that a scan takes is marked as redelivered.
 func (b *Broker) scanSingly(ctx context.Context, queue string, pick pickFunc, adjust func(*queueScanner)) (broker.Sifted, error) {
 	if err := b.acquire(); err != nil {
 		return broker.Sifted{}, err
 	}
 	defer b.connUsers.Done()
-	scan := func(useGet bool) (broker.Sifted, error) {
+	scan := func() (broker.Sifted, error) {
 		return b.scanOnce(ctx, b.consume, queue, broker.SiftOptions{}, pick, func(s *queueScanner) {
-			s.useGet = useGet
+			s.useGet = s.queueType != queueQuorum
+			s.singly = true
 			s.window = 1
 			adjust(s)
 		})
 	}
-	sum, err := scan(true)
+	sum, err := scan()
 	if errors.Is(err, errGetRefused) {
-		return scan(false)
+		b.queueInfos.set(queue, queueInfo{queueType: queueQuorum})
+		return scan()
 	}
 	return sum, err
 }
 
-func (b *Broker) browseSingly(ctx context.Context, queue string, visit func(*broker.Stored) (more bool)) error {
-	_, err := b.scanSingly(ctx, queue, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+// browse keeps the messages for the move that follows, unless a second read is known to be free and a person is asked
+// first: a consumer that restarts meanwhile would overtake them.
+func (s *suspectSearch) browse(ctx context.Context, queue string, visit func(*broker.Stored) (more bool)) error {
+	_, err := s.broker.scanSingly(ctx, queue, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		if !visit(m) || m.Position+1 >= maxSuspects {
 			return broker.Action{Verb: broker.VerbStop}, nil
 		}
 		return broker.Action{}, nil
-	}, func(*queueScanner) {})
+	}, func(scanner *queueScanner) {
+		scanner.staysOpen = scanner.look.Rereads() && (s.Parks || !scanner.cost.LeavesNoTrace() || scanner.cost.Unknown != "")
+	})
 	return err
 }
 
@@ -63,7 +69,7 @@ func (b *Broker) parkSuspects(ctx context.Context, source string, chosen []queue
 	}
 	for began := time.Now(); len(p.left) > 0 && time.Since(began) < returnWait; {
 		queue := p.left[0].Queue
-		if q, err := inspectQueue(ctx, c, queue); err != nil || q.Consumers > 0 {
+		if q, err := inspectQueue(ctx, c, queue); err != nil || q.Consumers > 0 && !b.hasOpenRead(ctx, queue) {
 			return parked, err
 		}
 		sum, err := b.scanSingly(ctx, queue, p.pick, p.publishFrom)

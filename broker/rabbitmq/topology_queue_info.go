@@ -20,6 +20,9 @@ import (
 type queueInfo struct {
 	queueType queueType
 
+	// onlyType: the user may not ask for more than the type.
+	onlyType bool
+
 	// transient: a broker that restarts does not bring it back.
 	transient bool
 
@@ -71,7 +74,7 @@ func (s queueInfo) check(queue string) error {
 // it is auto-delete, or nobody may ask. Our own queues are not, and no quorum queue can be.
 func (s queueInfo) mayAutoDelete(queue string) bool {
 	_, ours := topology.KeptFor(queue)
-	return s.queueType != queueQuorum && (s.autoDelete || topology.ServerNamed(queue) || s.queueType == queueUnknown && !ours)
+	return s.queueType != queueQuorum && (s.autoDelete || topology.ServerNamed(queue) || (s.queueType == queueUnknown || s.onlyType) && !ours)
 }
 
 // supportsHold reports whether held messages can return to the queue. A server-named queue lasts only
@@ -142,21 +145,27 @@ func probeQueueInfo(ctx context.Context, c *conn, queue string, first *amqp.Chan
 	return ask.info, nil
 }
 
-// isStream needs only the right to read. It asks for a consumer with one argument that only streams take and one that
-// they do not take. So every queue refuses, and names the argument that it rejects.
-func isStream(ctx context.Context, c *conn, queue string) (bool, error) {
+// probeQueueType needs only the right to read. It asks for a consumer with one argument that only streams take and one
+// that they do not take. So every queue refuses, and names the argument that it rejects and its own type.
+func probeQueueType(ctx context.Context, c *conn, queue string) (queueType, error) {
 	ch, err := openChannel(ctx, c)
 	if err != nil {
-		return false, err
+		return queueUnknown, err
 	}
 	err = consumeAndCancel(ctx, c, ch, queue, amqp.Table{"x-stream-offset": "next", "x-priority": int32(-1)})
-	if amqpErr := serverError(err); amqpErr != nil {
-		return strings.Contains(amqpErr.Reason, "invalid arg 'x-priority'"), nil
+	switch amqpErr := serverError(err); {
+	case err == nil:
+		return queueUnknown, closeChannel(ctx, c, ch)
+	case amqpErr == nil:
+		return queueUnknown, err
+	case strings.Contains(amqpErr.Reason, "invalid arg 'x-priority'"):
+		return queueStream, nil
+	case strings.HasSuffix(amqpErr.Reason, "of queue type rabbit_quorum_queue"):
+		return queueQuorum, nil
+	case strings.HasSuffix(amqpErr.Reason, "of queue type rabbit_classic_queue"):
+		return queueClassic, nil
 	}
-	if err != nil {
-		return false, err
-	}
-	return false, closeChannel(ctx, c, ch)
+	return queueUnknown, nil
 }
 
 // nameFitsErrorText reports whether the broker can name queue in an answer. An answer has at most 255
@@ -347,6 +356,19 @@ func (k *queueInfoCache) get(ctx context.Context, c *conn, queue string) (queueI
 	return k.refresh(ctx, c, queue)
 }
 
+// getForScan also learns the type of a queue that the user may not configure.
+func (k *queueInfoCache) getForScan(ctx context.Context, c *conn, queue string) (queueInfo, error) {
+	found, err := k.get(ctx, c, queue)
+	if err != nil || found.queueType != queueUnknown || found.onlyType || !c.server.checksConsumerArguments() || !nameFitsErrorText(queue, c.endpoint.vhost) {
+		return found, err
+	}
+	found.onlyType = true
+	if found.queueType, err = probeQueueType(ctx, c, queue); err == nil {
+		k.set(queue, found)
+	}
+	return found, err
+}
+
 // mayAutoDelete is [queueInfo.mayAutoDelete] of a queue that was asked about.
 func (k *queueInfoCache) mayAutoDelete(queue string) bool {
 	k.mu.Lock()
@@ -366,9 +388,7 @@ func (k *queueInfoCache) refresh(ctx context.Context, c *conn, queue string) (qu
 	return found, nil
 }
 
-// refreshForConsumer also recognises a stream that the user may not configure. A scan does without
-// that: if a broker granted the consumer that [isStream] asks for, an auto-delete queue would go with
-// it.
+// refreshForConsumer also recognises a stream that the user may not configure.
 func (k *queueInfoCache) refreshForConsumer(ctx context.Context, c *conn, queue string, first *amqp.Channel) (queueInfo, error) {
 	found, err := probeQueueInfo(ctx, c, queue, first)
 	if err != nil {
@@ -378,8 +398,8 @@ func (k *queueInfoCache) refreshForConsumer(ctx context.Context, c *conn, queue 
 	if found.queueType != queueUnknown || !nameFitsErrorText(queue, c.endpoint.vhost) {
 		return found, nil
 	}
-	stream, err := isStream(ctx, c, queue)
-	if stream {
+	probed, err := probeQueueType(ctx, c, queue)
+	if probed == queueStream {
 		found.queueType = queueStream
 	}
 	return found, err

@@ -28,6 +28,9 @@ type Config struct {
 	// one stream for that in any case, refuses it.
 	SharedParked bool
 
+	// Management is the URL of RabbitMQ's management API, which shows what a read costs. It may be empty, and is never printed.
+	Management string
+
 	// Name is shown to operators beside the connection.
 	Name string
 }

@@ -17,10 +17,9 @@ import (
 // NewCatalog returns the catalog of the broker at url. It uses topology only for a RabbitMQ.
 func NewCatalog(b Broker, url string, topology func(context.Context) ([]queues.FailureQueue, error)) *queues.Catalog {
 	c := &queues.Catalog{
-		Driver:        b,
-		CostlyList:    strings.HasPrefix(url, "sqs:") || strings.HasPrefix(url, "gcppubsub:"),
-		ReportsLimits: strings.HasPrefix(url, "sqs:"),
-		Read:          func(m *broker.Stored) (bool, string) { return HasFailureRecord(m), triage.Source(m) },
+		Driver:     b,
+		CostlyList: strings.HasPrefix(url, "sqs:") || strings.HasPrefix(url, "gcppubsub:"),
+		Read:       func(m *broker.Stored) (bool, string) { return HasFailureRecord(m), triage.Source(m) },
 	}
 	if VHostOf(url) != "" {
 		c.Topology = topology

@@ -78,6 +78,7 @@ type GatherConfig struct {
 }
 
 func (c GatherConfig) withDefaults() GatherConfig {
+	c.Broker.Management = c.Management
 	if c.Broker.Namespace == "" {
 		c.Broker.Namespace = DefaultNamespace
 	}
@@ -285,7 +286,7 @@ func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
 		return // the login has just said the same
 	}
 	defer func() { _ = b.Close() }()
-	h := oldestAgeCache{sifter: b, vhost: f.Service.VHost}
+	h := oldestAgeCache{sifter: b, vhost: f.Service.VHost, asked: true}
 	h.refresh(ctx, f)
 	f.Heads = map[doctor.Head]time.Time{}
 	for queue, head := range h.entries {

@@ -21,7 +21,7 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 	if b.Config.checkExists() != nil { // the path may be mistyped
 		cmp.Or(logger, slog.Default()).Warn("holdfast: the folder of the embedded broker does not exist, and is created empty")
 	}
-	opened, err := k.openDriver(ctx, b.Config)
+	opened, err := k.openDriver(ctx, b)
 	if err != nil {
 		return nil, err
 	}

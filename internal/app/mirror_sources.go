@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -37,7 +38,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	found := &mirrorListing{gaps: catalog.NotKept(ctx, l)}
 	for _, q := range l.Kept() {
 		source := mirrorSource(q)
-		source.Free = catalog.FreeToBrowse(ctx, q)
+		source.Free = catalog.CostlyList && s.hasHarmlessDeadLetters(ctx, q)
 		sources = append(sources, source)
 		found.addSourcesOf(q, s.broker)
 		parkedFor := queues.ParkedSource(s.broker, q.Name)
@@ -52,6 +53,15 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	}
 	s.latest.Store(found)
 	return sources, nil
+}
+
+// hasHarmlessDeadLetters is for the brokers on which only the catalog can tell dead letters from work.
+func (s *mirrorSources) hasHarmlessDeadLetters(ctx context.Context, q queues.FailureQueue) bool {
+	if q.ReadKind() != readcost.DeadLetters {
+		return false
+	}
+	described, err := readcost.Describe(ctx, s.broker, q.Name)
+	return err == nil && described.Cost(ctx, readcost.DeadLetters).Level <= readcost.Harmless
 }
 
 func mirrorSource(q queues.FailureQueue) failures.MirrorSource {

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -10,24 +11,26 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/telemetry"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const (
-	// oldestAgeInterval is how often the first message of a queue is fetched and requeued. For that moment, an
-	// operator's command would miss it.
+	// oldestAgeInterval is the shortest time between two tries for one queue.
 	oldestAgeInterval = time.Minute
 
 	// oldestAgeTimeout bounds the browsing in one poll. The queues that were checked longest ago come first.
 	oldestAgeTimeout = 10 * time.Second
 )
 
-// oldestAgeCache holds the age of the oldest message of each parked queue, where the broker does not report it and
-// browsing is safe.
+// oldestAgeCache holds the age of the oldest message of each parked queue, where the broker does not report it.
+// It reads that message once, and again only after messages have left.
 type oldestAgeCache struct {
 	sifter broker.Sifter
 	vhost  string
+	asked  bool // by a person, who runs the doctor
 
 	mu      sync.Mutex
 	entries map[string]oldestAgeEntry
@@ -37,6 +40,23 @@ type oldestAgeCache struct {
 type oldestAgeEntry struct {
 	failedAt  time.Time
 	checkedAt time.Time
+	current   bool // the oldest message was read, and is still there
+
+	// No message has left since waitingSince. That is the least age of a queue that may not be read.
+	waitingSince    time.Time
+	messages, acked int64
+	refused         bool
+}
+
+// follow forgets the age if the oldest message may have left.
+func (e oldestAgeEntry) follow(q *management.Queue, now time.Time) oldestAgeEntry {
+	if e.waitingSince.IsZero() || q.Messages < e.messages || q.Totals.Acked != e.acked {
+		e.waitingSince = now
+		e.current = false
+	}
+	e.messages = q.Messages
+	e.acked = q.Totals.Acked
+	return e
 }
 
 // refresh browses the first message of each queue that is due.
@@ -51,11 +71,13 @@ func (h *oldestAgeCache) refresh(ctx context.Context, f *doctor.Facts) {
 		if ctx.Err() != nil {
 			return
 		}
-		if err != nil {
-			at = time.Time{} // not known: a later poll will try again
-		}
 		h.mu.Lock()
-		h.entries[queue] = oldestAgeEntry{at, time.Now()}
+		entry := h.entries[queue]
+		entry.failedAt = at
+		entry.checkedAt = time.Now()
+		entry.current = err == nil // or else a later poll tries again
+		entry.refused = errors.Is(err, errCostlyRead)
+		h.entries[queue] = entry
 		h.mu.Unlock()
 	}
 }
@@ -69,11 +91,12 @@ func (h *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
 	var due []string
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		if q.VHost != h.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() || !safeToBrowse(q) {
+		if q.VHost != h.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() {
 			continue
 		}
-		h.entries[q.Name] = before[q.Name]
-		if now.Sub(before[q.Name].checkedAt) >= oldestAgeInterval {
+		h.entries[q.Name] = before[q.Name].follow(q, now)
+		mayHaveChanged := !h.entries[q.Name].current || policies.Removals(q) != ""
+		if mayHaveChanged && now.Sub(before[q.Name].checkedAt) >= oldestAgeInterval {
 			due = append(due, q.Name)
 		}
 	}
@@ -87,18 +110,31 @@ func isParked(f *doctor.Facts, q *management.Queue) bool {
 	return f.RoleOf(q) == doctor.RoleParked
 }
 
-// safeToBrowse reports whether browsing counts towards no delivery limit. That holds for classic queues, and for
-// quorum queues without a limit. It is false if the broker's version does not report the limit.
-func safeToBrowse(q *management.Queue) bool {
-	return q.Type == "classic" || q.Type == "quorum" && q.DeliveryLimit == -1
-}
+var errCostlyRead = errors.New("reading the queue is not harmless")
 
 func (h *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time, err error) {
+	q, err := readcost.Inspect(ctx, h.sifter, queue)
+	if err != nil {
+		return at, err
+	}
+	cost := q.Cost(ctx, readcost.OwnQueue)
+	harmlessOnce := h.asked && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
+	if q.Empty() || !harmlessOnce && !q.AllowsSample(ctx) {
+		return at, errCostlyRead
+	}
 	_, err = h.sifter.Sift(ctx, queue, broker.SiftOptions{Limit: 1}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		at = triage.FailedAt(m)
 		return broker.Action{Verb: broker.VerbKeep}, nil
 	})
 	return at, err
+}
+
+// since is zero if nothing is known.
+func (e oldestAgeEntry) since() time.Time {
+	if e.refused {
+		return e.waitingSince
+	}
+	return e.failedAt
 }
 
 // ages returns the known ages of all parked queues. An empty queue is reported with age zero, so that its alert ends.
@@ -113,7 +149,7 @@ func (h *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.Parked
 		}
 		at := q.HeadAt
 		if at.IsZero() && q.VHost == h.vhost {
-			at = h.entries[q.Name].failedAt
+			at = h.entries[q.Name].since()
 		}
 		look := telemetry.ParkedLook{VHost: q.VHost, Queue: q.Name}
 		switch {

@@ -18,6 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
@@ -274,6 +276,16 @@ type countingSifter struct {
 	looks    []string
 }
 
+func (*countingSifter) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	readcost.Supply(ctx, queue, readcost.Fixed(map[string]readcost.Facts{
+		"classic.parked": {Counting: readcost.NeverCounts},
+		"quorum.parked":  {Counting: readcost.CountsIfCut},
+		"limited.parked": {Counting: readcost.CountsIfCut, Limit: optional.Counted(20)},
+		"old.parked":     {Counting: readcost.AlwaysCounts, Effect: "it counts"},
+	}[queue]))
+	return broker.Depth{Messages: 1}, nil
+}
+
 func (s *countingSifter) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
 	s.looks = append(s.looks, queue)
 	if s.err != nil {
@@ -286,7 +298,7 @@ func (s *countingSifter) Sift(ctx context.Context, queue string, o broker.SiftOp
 	return broker.Sifted{Seen: 1, Kept: 1}, err
 }
 
-// TestOldestAge_browses_only_where_that_is_safe, once a minute, and never where
+// TestOldestAge_browses_only_where_that_is_safe, again only after a message has left, and never where
 // the broker tells.
 func TestOldestAge_browses_only_where_that_is_safe(t *testing.T) {
 	t.Parallel()
@@ -312,16 +324,18 @@ func TestOldestAge_browses_only_where_that_is_safe(t *testing.T) {
 			t.Errorf("it looked at %v", s.looks)
 		}
 		time.Sleep(oldestAgeInterval)
+		f.RabbitMQ.Queues[3].Totals.Acked++
 		h.refresh(t.Context(), f)
-		if len(s.looks) != 4 {
+		if !slices.Equal(s.looks[2:], []string{"quorum.parked"}) {
 			t.Errorf("after a minute it has looked at %v", s.looks)
 		}
 		got := map[string]time.Duration{}
-		for _, p := range h.ages(f, now) {
+		for _, p := range h.ages(f, time.Now()) {
 			got[p.VHost+" "+p.Queue] = p.Oldest
 		}
 		want := map[string]time.Duration{
-			"/ told.parked": time.Hour, "/ empty.parked": 0, "/ classic.parked": 2 * time.Minute, "/ quorum.parked": 2 * time.Minute,
+			"/ told.parked": 61 * time.Minute, "/ empty.parked": 0, "/ classic.parked": 3 * time.Minute, "/ quorum.parked": 3 * time.Minute,
+			"/ limited.parked": time.Minute, "/ old.parked": time.Minute, // at least
 		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("ages are %v, not %v", got, want)

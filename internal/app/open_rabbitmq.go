@@ -9,7 +9,7 @@ import (
 )
 
 func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
-	b, err := rabbitmq.Open(ctx, rabbitmq.Config{
+	b, err := rabbitmq.Open(withReadSettings(ctx, cfg), rabbitmq.Config{
 		URL: cfg.URL, Namespace: cfg.Namespace, SharedParked: cfg.SharedParked, Name: cfg.Name,
 		Credentials: rotation.Credentials(cfg.URL, amqpurl.Login),
 	})

@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+const apiNotFound = "its policies show only in the management API, which was not found: give its URL"
+
 // ManagementAPI says where RabbitMQ's rules can be looked up.
 type ManagementAPI struct {
 	URL, VHost string
@@ -50,7 +52,7 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		}
 		switch {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
-			return queues.Rules{Unknown: "its policies show only in the management API, which was not found: give its URL", Unsettled: true}
+			return queues.Rules{Unknown: apiNotFound, Unsettled: true}
 		case err != nil:
 			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}

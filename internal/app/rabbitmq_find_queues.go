@@ -66,7 +66,7 @@ var ownRoles = map[doctor.Role]queues.Role{
 
 func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	out := queues.FailureQueue{
-		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true, FreeToBrowse: safeToBrowse(q),
+		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
 		Overdue: int(q.DeadLetter),
 	}
 	if l.facts.RabbitMQ.ListsClients() {

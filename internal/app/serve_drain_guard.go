@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -126,7 +127,7 @@ func (g *drainGuard) check(ctx context.Context, queue string, say func(string, .
 	if err != nil || !q.Evidence.NeedsRecord() {
 		return err
 	}
-	if depth, err := g.driver.Depth(ctx, queue); err == nil && depth.Messages > 0 && depth.Charge == "" {
+	if depth, err := readcost.Inspect(ctx, g.driver, queue); err == nil && depth.Messages > 0 && depth.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
 		_, err := g.broker.Sift(ctx, queue, broker.SiftOptions{Limit: min(checkSampleSize, depth.Messages)}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 			return broker.Action{}, g.checkMessage(q, m)
 		})

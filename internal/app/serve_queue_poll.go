@@ -177,7 +177,7 @@ func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *broke
 	}
 	listed := view.listed[hold]
 	if listed != nil && q.Held != incident.Unknown {
-		q.Held += min(listed.Unacked, max(q.Consumers, 0)) // a consumer takes the first held message for a moment, to see if it is due
+		q.Held = max(q.Held, listed.Messages) // the depth leaves out what a consumer or a look has at this moment
 	}
 	if counted.Ready != incident.Unknown && (len(view.listed) == 0 || listed != nil) { // otherwise another library consumes it
 		w.addRefused(ctx, q, names)

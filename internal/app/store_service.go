@@ -48,7 +48,9 @@ func (k *StoreService) Close() {
 }
 
 // openDriver opens each broker once.
-func (k *StoreService) openDriver(ctx context.Context, c Config) (Broker, error) {
+func (k *StoreService) openDriver(ctx context.Context, b *ServedBroker) (Broker, error) {
+	c := b.Config
+	c.Management = b.Management
 	if k.brokers == nil {
 		k.brokers = map[Config]Broker{}
 	}
@@ -154,7 +156,7 @@ func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failur
 
 // openBroker returns as much as it could open, and all errors.
 func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
-	opened, err := k.openDriver(ctx, b.Config)
+	opened, err := k.openDriver(ctx, b)
 	if err != nil {
 		return out, b.errorf("%w", err)
 	}

@@ -36,7 +36,7 @@ func newFake(t *testing.T) *fake {
 	}
 	f := &fake{Broker: b, t: t, waiting: []queues.FailureQueue{
 		{Name: "holdfast.parked", Role: queues.RoleParked, Evidence: queues.EvidenceOurs, Counted: true},
-		{Name: "orders.dlq", Role: queues.RoleDead, Evidence: queues.EvidenceName, Counted: true, FreeToBrowse: true},
+		{Name: "orders.dlq", Role: queues.RoleDead, Evidence: queues.EvidenceName, Counted: true},
 		{Name: "orders.hold", Role: queues.RoleHold, Evidence: queues.EvidenceOurs, Counted: true},
 		{Name: "orders.parked", Role: queues.RoleParked, Evidence: queues.EvidenceOurs, Counted: true},
 	}}

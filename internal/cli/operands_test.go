@@ -28,7 +28,7 @@ func TestTheRouteWinsOverAnEmptyQueueWithTheUsualName(t *testing.T) {
 	for _, queue := range []string{"pay", "pay.dlq", "graveyard"} {
 		f.DeclareQueue(queue)
 	}
-	f.waiting = append(f.waiting, queues.FailureQueue{Name: "graveyard", Role: queues.RoleDead, Evidence: queues.EvidenceRoute, FreeToBrowse: true, Sources: []string{"pay"}})
+	f.waiting = append(f.waiting, queues.FailureQueue{Name: "graveyard", Role: queues.RoleDead, Evidence: queues.EvidenceRoute, Sources: []string{"pay"}})
 	f.park("graveyard", "rejected", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "pay" })
 	f.want(f.run("parked", "pay"), cmdutil.ExitOK, "graveyard", "1 message")
 	f.want(f.run("discard", "pay", "--dry-run"), cmdutil.ExitOK, "of pay in graveyard")

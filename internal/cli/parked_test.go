@@ -139,12 +139,11 @@ func (b sideEffectBroker) Depth(ctx context.Context, queue string) (broker.Depth
 
 func TestParked_needs_consent_for_side_effects(t *testing.T) {
 	for why, depth := range map[string]broker.Depth{
-		"somebody consumes it":       {Consumers: 1},
-		"count towards its delivery": {Charge: "a look is counted"},
+		"somebody consumes it": {Consumers: 1},
+		"a look is counted":    {Charge: "a look is counted"},
 	} {
 		f := newFake(t)
 		vat, refused := f.parkIncident()
-		f.waiting[1].FreeToBrowse = false
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
@@ -162,7 +161,6 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
 func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
 	f := newFake(t)
-	f.waiting[1].FreeToBrowse = false
 	f.park("orders.dlq", "dead-1", nil)
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/servecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storecmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/takeovercmd"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
@@ -56,6 +57,10 @@ func NewRoot(env Env) *cobra.Command {
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return explainFlagError(cmd, env.Args, err) })
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
+		cmd.SetContext(readcost.WithLook(cmd.Context()))
+		if flag := cmd.Flag("management"); flag != nil {
+			r.ManagementURL = flag.Value.String()
+		}
 		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
 			return cmdutil.AsUsage(err)
 		}

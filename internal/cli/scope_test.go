@@ -9,6 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
@@ -34,18 +36,19 @@ func TestScope_the_doctor_asks_the_console_if_it_has_no_broker(t *testing.T) {
 // countingBroker counts each browse as a delivery, as SQS does.
 type countingBroker struct {
 	app.Broker
-	limit time.Duration
+	limit optional.Count
 }
 
 func (b countingBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := b.Broker.Depth(ctx, queue)
 	depth.Charge = "it counts"
-	depth.Redelivers = b.limit
+	facts := readcost.Facts{Counting: readcost.AlwaysCounts, CountsAttempts: true, Effect: depth.Charge, Limit: b.limit}
+	readcost.Supply(ctx, queue, readcost.Fixed(facts))
 	return depth, err
 }
 
 func TestScope_on_SQS_only_a_harmful_browse_needs_consent(t *testing.T) {
-	for limit, code := range map[time.Duration]int{0: cmdutil.ExitOK, time.Minute: cmdutil.ExitUsage} {
+	for limit, code := range map[optional.Count]int{{}: cmdutil.ExitOK, optional.Counted(5): cmdutil.ExitUsage} {
 		f := newFake(t)
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return countingBroker{Broker: f.Peer(), limit: limit}, nil

@@ -24,7 +24,7 @@ func TestSkipping_everything_is_no_success(t *testing.T) {
 func TestReplay_sends_one_of_a_fanouts_copies(t *testing.T) {
 	f := newFake(t)
 	f.DeclareQueue("mail.dlq")
-	f.waiting = append([]queues.FailureQueue{{Name: "mail.dlq", Role: queues.RoleDead, FreeToBrowse: true}}, f.waiting...)
+	f.waiting = append([]queues.FailureQueue{{Name: "mail.dlq", Role: queues.RoleDead}}, f.waiting...)
 	for _, place := range []string{"mail.dlq", "orders.dlq"} {
 		f.park(place, "payment", func(c *broker.Capture, _ *broker.Message) { c.Reason = "" })
 	}

@@ -43,9 +43,6 @@ type Catalog struct {
 	// StoredSources counts a queue's failed messages in that store by their source, with "" for unknown. It may be nil.
 	StoredSources func(queue string) map[string]int
 
-	// ReportsLimits says that [broker.Depth].Redelivers is 0 only for a queue without a delivery limit.
-	ReportsLimits bool
-
 	samples sync.Map // of contents, by queue
 
 	once    sync.Once

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
@@ -75,11 +76,11 @@ type sample struct {
 
 // sample reads nothing if that has side effects, or would take messages from a consumer.
 func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s sample, err error) {
-	depth, err := broker.DescribeQueue(ctx, c.Driver, q.Name)
+	depth, err := readcost.Describe(ctx, c.Driver, q.Name)
 	if err != nil {
 		return s, err
 	}
-	if depth.Empty() || depth.Consumers > 0 || depth.Charge != "" && !q.FreeToBrowse {
+	if depth.Empty() || depth.Consumers > 0 || !q.allowsSample(depth.Cost(ctx, readcost.AnyQueue)) {
 		return sample{whole: depth.Empty()}, nil
 	}
 	options := broker.SiftOptions{Limit: limit}
@@ -99,6 +100,14 @@ func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s samp
 	return s, err
 }
 
+// allowsSample takes nothing from a queue that may just be a work queue.
+func (q FailureQueue) allowsSample(cost readcost.Cost) bool {
+	if q.Role == "" && q.Evidence == EvidenceNone {
+		return cost.Level == readcost.Free
+	}
+	return cost.AllowsExtraRead()
+}
+
 // HasOnlyFailures reports whether the first messages of a queue all have a record of a failure. It is false if none could be read.
 func (c *Catalog) HasOnlyFailures(ctx context.Context, q FailureQueue) bool {
 	s, err := c.sample(ctx, q, sampleSize)
@@ -113,14 +122,4 @@ func (c *Catalog) judgeByRecords(ctx context.Context, q FailureQueue) FailureQue
 		q.Live = ""
 	}
 	return q
-}
-
-// FreeToBrowse reports whether a person may browse q without being asked. A counted delivery does no harm to a dead letter
-// in a queue without a limit.
-func (c *Catalog) FreeToBrowse(ctx context.Context, q FailureQueue) bool {
-	if q.FreeToBrowse || !c.ReportsLimits || q.Role != RoleDead || q.Doubtful() {
-		return q.FreeToBrowse
-	}
-	depth, err := c.Driver.Depth(ctx, q.Name)
-	return err == nil && depth.Redelivers == 0
 }

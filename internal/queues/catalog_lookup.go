@@ -28,10 +28,6 @@ func (c *Catalog) Of(ctx context.Context, name string) Listing {
 		l.final = true
 		return l
 	case err == nil, shared, c.stored(parked):
-		if c.Topology != nil {
-			listed, _ := c.Listed(ctx, parked)
-			own.FreeToBrowse = listed.FreeToBrowse
-		}
 		l.add(own)
 	default:
 		if itself, is := c.asFailureQueue(ctx, name); is {

@@ -1,5 +1,7 @@
 package queues
 
+import "github.com/holdfast-mq/holdfast/internal/driver/readcost"
+
 // Role says why messages wait in a failure queue.
 type Role string
 
@@ -72,15 +74,23 @@ type FailureQueue struct {
 	// Overdue is how many of Messages have expired, but have not reached their next queue. A depth leaves them out.
 	Overdue int
 
-	// FreeToBrowse is true if browsing is known not to count towards a delivery limit.
-	FreeToBrowse bool
-
 	// Removals says when the broker removes messages from it, and is empty for never.
 	Removals string
 }
 
 // Doubtful reports whether it may just as well have live work.
 func (q FailureQueue) Doubtful() bool { return q.Evidence.NeedsRecord() && !q.Conventional }
+
+// ReadKind is what this says about the cost of a read.
+func (q FailureQueue) ReadKind() readcost.Kind {
+	switch {
+	case q.Evidence == EvidenceOurs:
+		return readcost.OwnQueue
+	case q.Role == RoleDead && !q.Doubtful():
+		return readcost.DeadLetters
+	}
+	return readcost.AnyQueue
+}
 
 // Chosen returns q as a queue that a person has picked. That confirms a conventional name, but no doubtful one.
 func (q FailureQueue) Chosen() FailureQueue {

@@ -24,11 +24,14 @@ type Search struct {
 	// Observe is the longest time to watch whether the consumer moves.
 	Observe time.Duration
 
-	// Unasked is for a look beside another job. It reads only where there is a sign of a loop.
+	// Unasked is for a look beside another job. It takes no message from a work queue.
 	Unasked bool
 
 	// SideEffects allows a reading that counts towards a delivery limit.
 	SideEffects bool
+
+	// Parks says that the move follows at once.
+	Parks bool
 }
 
 // Suspect is a message that may block its consumer.
@@ -48,6 +51,9 @@ type Suspects struct {
 
 	// Evidence tells people what the consumer does, and Doubts what this look cannot tell.
 	Evidence, Doubts []string
+
+	// Warnings say what the look costs.
+	Warnings []string
 
 	// Stopped is set if the consumers must stop first. It reports whether they have.
 	Stopped func(context.Context) (bool, error)

@@ -260,6 +260,12 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 		depth.Messages = l.correctEstimate(s.Queue, depth.Messages, &outcome)
 	}
 	l.location.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
+	if outcome.Gone > 0 && s.Found.Role != "" && s.Found.Role != queues.RoleParked {
+		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: shut.Messages + outcome.Gone, Why: cmp.Or(shut.Why, "another client has just taken them; look again")}
+		depth.Messages -= outcome.Gone
+		outcome.Total -= outcome.Gone
+		outcome.Gone = 0
+	}
 	if shut.Why != "" {
 		l.skipped = append(l.skipped, shut)
 	} else if s.Found.Role == "" || s.Found.Role == queues.RoleParked { // others have consumers of their own
@@ -294,18 +300,10 @@ func (l *parkedListing) correctEstimate(queue string, estimate int, o *triage.Ou
 
 // countBrowsable counts the messages of s that can be browsed, and those that cannot.
 func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s queuesession.ListedQueue) (depth broker.Depth, shut queuesession.SkippedQueue, err error) {
-	if s.Found.Role == "" {
-		depth, err = l.location.DepthWithConsent(ctx, l.Runtime, b, s.Place)
-		if err == nil && (depth.Messages == 0 || depth.Consumers > 0) {
-			shut = queuesession.UnackedByOthers(s, l.location.APIInfo(ctx, l.Runtime, s.Queue), depth)
-		}
-		return depth, shut, err
-	}
-	depth, why, err := l.location.DepthOfDiscovered(ctx, l.Runtime, b, s.Found)
-	shut = queuesession.UnackedByOthers(s, s.Found, depth)
-	if held := s.Found; held.Role == queues.RoleHold && held.TakenBeside(depth) > 0 {
-		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: held.TakenBeside(depth), Why: "their consumer keeps them until the hold ends"}
-	}
+	found := s.Found
+	found.Name = s.Queue
+	depth, why, err := l.location.DepthOfDiscovered(ctx, l.Runtime, b, found)
+	shut = l.location.HiddenIn(s)
 	if why != "" {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: depth.Messages + shut.Messages, Why: why}
 		depth.Messages = 0

@@ -25,6 +25,8 @@ type Runtime struct {
 	Namespace string
 	Version   string // of this program
 
+	ManagementURL string // of the command's --management, if it has one
+
 	hiding    *Hiding // see [Runtime.Hiding]
 	warnedURL string  // see [Runtime.WarnAboutURL]
 }
@@ -68,7 +70,11 @@ func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.URLForms())
 	}
 	r.WarnAboutURL(url)
-	return app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}, nil
+	cfg := app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}
+	if r.RabbitMQRules != nil {
+		cfg.Management, _ = app.ManagementURL(r.FlagOrEnv(r.ManagementURL, ManagementVariables), url) // whoever needs the API reports it
+	}
+	return cfg, nil
 }
 
 // WithBroker opens the broker for as long as do runs.

@@ -32,6 +32,8 @@ type moveRun struct {
 	fansOut      bool // a copy goes to every subscriber, so one that fails may still reach some
 	byPosition   bool // a message is named by its position
 
+	hidden int // messages that no scan can reach: see [queuesession.Location.Hidden]
+
 	outcome       triage.Outcome // once it is finished
 	resultPrinted bool           // the result was printed
 	reasons       []string       // that the text output has given for messages that stay
@@ -113,6 +115,7 @@ type resultLine struct {
 
 // finish prints what was done, and turns "less than was asked" into an error.
 func (v *moveRun) finish(o triage.Outcome, err error) error {
+	o.Total += v.hidden
 	v.outcome = o
 	if v.progress != nil {
 		v.progress.Clear()
@@ -242,10 +245,10 @@ func countMatching(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p t
 }
 
 // share formats a count such as "5 of 20", and marks one that no scan has confirmed.
-func share(found triage.Outcome, depth broker.Depth, b triage.Bounds) string {
+func share(found triage.Outcome, depth broker.Depth, hidden int, b triage.Bounds) string {
 	switch {
 	case !depth.Approximate:
-		return fmt.Sprintf("%d of %d", found.Moved, depth.Messages)
+		return fmt.Sprintf("%d of %d", found.Moved, depth.Messages+hidden)
 	case b.Counted != nil:
 		return fmt.Sprintf("%d of %d", found.Moved, found.Total)
 	case b.Limit > 0:
@@ -296,6 +299,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		return nil, 0, err
 	}
 	f.ReadOnly = v.readOnly
+	f.TakesAll = !v.readOnly && !v.exactCount && selection.Empty() && pick.Limit == 0
 	places, err := f.QueuesToScan(ctx, v.Runtime, b, queues, selection)
 	if err != nil {
 		return nil, 0, err
@@ -305,6 +309,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		if err != nil {
 			return nil, 0, err
 		}
+		v.hidden += f.Hidden(p.Queue)
 		if depth.Empty() || pick.Limit > 0 && goal == pick.Limit {
 			continue
 		}
@@ -312,7 +317,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		if err := v.countStep(ctx, b, f, depth, &s); err != nil {
 			return nil, 0, err
 		}
-		v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, s.Bounds))
+		v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, f.Hidden(p.Queue), s.Bounds))
 		steps = append(steps, s)
 		goal = goal + s.expected
 	}
@@ -324,6 +329,11 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 
 // countStep finds out how many messages a step is about to move.
 func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.Location, depth broker.Depth, s *moveStep) error {
+	if depth.Approximate && f.IsCostly(s.Queue) && !v.needsCount(s) { // such a broker would count this scan too
+		s.expected = max(depth.Messages, 1)
+		s.total = depth.Messages
+		return nil
+	}
 	if v.irreversible && v.StdinTerminal && !v.Yes { // the question may wait for long
 		s.Counted = triage.Counted{}
 	}
@@ -349,9 +359,14 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 	return nil
 }
 
+// needsCount is false if nobody is asked, and the move itself can find its messages.
+func (v *moveRun) needsCount(s *moveStep) bool {
+	return v.exactCount || !v.Yes && !v.readOnly || s.Limit > 0 || len(s.Select.IDs) > 0
+}
+
 // printDryRun ends a dry run: would is "would discard".
 func (v *moveRun) printDryRun(steps []moveStep, would string) error {
-	var o triage.Outcome
+	o := triage.Outcome{Total: v.hidden}
 	for _, s := range steps {
 		o.Total = o.Total + s.total
 		o.Moved = o.Moved + s.expected

@@ -297,10 +297,12 @@ type replayRun struct {
 }
 
 func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Location) error {
+	f.TakesAll = !v.dryRun && v.options.Select.Empty() && v.options.Limit == 0
 	depth, err := f.PrepareBrowseByID(ctx, v.Runtime, s, v.source, v.options.Select.IDs...)
 	if err != nil {
 		return err
 	}
+	v.hidden = f.Hidden(v.source.Queue)
 	v.options.Window = triage.WindowOf(depth)
 	if depth.Empty() && !v.dryRun {
 		v.replayID = v.options.ID
@@ -441,7 +443,7 @@ func (v *replayRun) confirmReplay(ctx context.Context, found triage.Outcome, dep
 		v.Warnf("--to origin: every subscriber of those exchanges gets the messages again, not only this queue. " +
 			"This queue gets them only if it is bound with the keys below")
 	}
-	v.Notef("%s: replaying %s failed messages %s", v.source.Queue, share(found, depth, v.options.Bounds), to)
+	v.Notef("%s: replaying %s failed messages %s", v.source.Queue, share(found, depth, v.hidden, v.options.Bounds), to)
 	for _, line := range v.targets.lines() {
 		v.Notef("%s", line)
 	}
@@ -474,6 +476,7 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *queuesession
 	if v.unknown > 0 {
 		v.warnOfSharedQueue(ctx, f.Catalog)
 	}
+	outcome.Total += v.hidden
 	v.outcome = outcome
 	f.WarnIfDoubtful(v.Runtime, v.source.Queue, outcome)
 	if err == nil {

@@ -48,12 +48,12 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 				return resumeOnConsole(ctx, d, q, f.acceptRisks, triage.Bounds{Select: selection, Limit: f.pick.Limit, Rate: f.rate})
 			}
 			defer cmdutil.CatchSIGPIPE()()
-			return r.WithBroker(ctx, false, func(b app.Broker) error {
+			return f.place.WithLook(ctx, r, func(b app.Broker) error {
 				if err := f.resumeOnBroker(ctx, r, b, q, selection); err != nil {
 					return err
 				}
 				noteObstacles(ctx, r, b, broker.QueueName(ctx, b, q))
-				return nil
+				return f.place.CheckComplete()
 			})
 		},
 	}
@@ -71,11 +71,13 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 		return err
 	}
 	p := triage.Place{Queue: b.HoldPlace(q)}
+	f.place.TakesAll = selection.Empty() && f.pick.Limit == 0
 	depth, err := f.place.DepthWithConsent(ctx, r, b, p)
 	if err != nil {
 		return err
 	}
-	v := moveRun{Runtime: r, pastVerb: "resumed"}
+	f.place.WarnOfOtherReaders(r, p.Queue, 0)
+	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: f.place.Hidden(p.Queue)}
 	bounds := triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}
 	if depth.Empty() && len(selection.IDs) == 0 {
 		return v.finish(triage.Outcome{}, nil)
@@ -88,7 +90,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 	if goal == 0 && len(selection.IDs) > 0 {
 		return v.ensureJSONResult(queuesession.NoSuchMessage(selection))
 	}
-	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, bounds), q)
+	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, v.hidden, bounds), q)
 	if err := gate.Expect(ctx, broker.QueueName(ctx, b, q), goal); err != nil {
 		return v.ensureJSONResult(err)
 	}

@@ -44,16 +44,6 @@ type SkippedQueue struct {
 	Why      string
 }
 
-// UnackedByOthers counts the messages that another client has not acknowledged, which a queue's depth
-// leaves out. In a hold queue they are normal: its consumer keeps them.
-func UnackedByOthers(s ListedQueue, told queues.FailureQueue, now broker.Depth) SkippedQueue {
-	n := told.TakenBeside(now)
-	if told.Role == queues.RoleHold || n <= 0 {
-		return SkippedQueue{}
-	}
-	return SkippedQueue{s, n, "a replay or a stuck consumer was holding them unacknowledged a few seconds ago; look again"}
-}
-
 // ReasonLabel is a message's reason in a word, also for those that Holdfast did not
 // park.
 func ReasonLabel(e triage.Entry) string {
@@ -107,6 +97,7 @@ func (f *Location) depthOfOther(ctx context.Context, r *cmdutil.Runtime, q queue
 		f.Incomplete = true
 		return broker.Depth{}, err
 	}
+	f.WarnOfOtherReaders(r, q.Name, 0)
 	return depth, err
 }
 

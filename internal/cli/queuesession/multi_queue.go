@@ -121,7 +121,7 @@ func (f *Location) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.
 	if len(sources) == 0 { // otherwise the command's own scan tells
 		f.WarnIfDoubtful(r, w.Name, outcome)
 	}
-	f.WarnOfOtherReaders(r, w.Name, f.countOtherReaders(ctx, r, w.Name, depth)+outcome.Gone)
+	f.WarnOfOtherReaders(r, w.Name, depth.Consumers+outcome.Gone)
 	if BrowseForbidden(w, err) {
 		return nil, NoPermission, nil
 	}
@@ -138,7 +138,7 @@ func (f *Location) replayTargets(ctx context.Context, r *cmdutil.Runtime, b app.
 		return f.NamedTargets(b, queues), nil
 	}
 	if whole && f.From != "" {
-		if depth, err := b.Depth(ctx, f.From); err == nil && depth.Approximate { // each scan is paid for
+		if depth, err := broker.DescribeQueue(ctx, b, f.From); err == nil && depth.Approximate { // each scan is paid for
 			return []Target{{Place: triage.Place{Queue: f.From}}}, nil
 		}
 	}

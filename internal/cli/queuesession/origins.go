@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -122,8 +123,8 @@ func (f *Location) findIfFree(ctx context.Context, id string) (*broker.Stored, e
 	if f.Catalog.Topology != nil || f.Catalog.CostlyList {
 		return nil, nil
 	}
-	depth, err := f.Broker.Depth(ctx, f.From)
-	if err != nil || depth.Charge != "" {
+	q, err := readcost.Inspect(ctx, f.Broker, f.From)
+	if err != nil || !q.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
 		return nil, err
 	}
 	return triage.Find(ctx, f.Broker, triage.Place{Queue: f.From}, id)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -54,7 +55,7 @@ func (f *Location) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(a
 		v.Store, v.StoreErr = f.Store.Open(soon, r)
 		cancel()
 	}
-	err := r.WithBroker(ctx, f.Shared, func(b app.Broker) error {
+	err := f.WithLook(ctx, r, func(b app.Broker) error {
 		v.Broker = b
 		f.Catalog = f.newCatalog(r, b)
 		f.SideEffectAccepted = map[string]bool{}
@@ -254,6 +255,7 @@ func (v *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if p == nil {
 		return depth, failed
 	}
+	readcost.Supply(ctx, queue, readcost.Source{}) // the store is read, and not the broker
 	waiting := v.Store.Snapshot.WaitingIn(*p)
 	if !v.Announced[queue] {
 		if len(v.Announced) == 0 {

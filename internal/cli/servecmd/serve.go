@@ -140,6 +140,7 @@ func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 	defer m.Shutdown()
 	lookout := f.monitorConfig(cfg, nil, logger)
 	if cfg.Broker.URL != "" {
+		cfg.Broker.Management = cfg.Management
 		heads, err := r.Open(ctx, cfg.Broker)
 		if err != nil {
 			return err

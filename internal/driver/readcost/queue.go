@@ -38,7 +38,8 @@ type Counter interface {
 // Queue is a queue that somebody may want to read.
 type Queue struct {
 	broker.Depth
-	name   string
+	Name string
+
 	driver Counter
 	source Source
 }
@@ -47,7 +48,7 @@ type inspectionKey struct{}
 
 // Inspect counts the messages of a queue. It looks up nothing else until a method needs it.
 func Inspect(ctx context.Context, driver Counter, queue string) (q Queue, err error) {
-	inspected := &Queue{name: queue, driver: driver}
+	inspected := &Queue{Name: queue, driver: driver}
 	inspected.Depth, err = driver.Depth(context.WithValue(ctx, inspectionKey{}, inspected), queue)
 	return *inspected, err
 }
@@ -67,7 +68,7 @@ func (d describer) Depth(ctx context.Context, queue string) (broker.Depth, error
 // their drivers.
 func Supply(ctx context.Context, queue string, s Source) bool {
 	q, inspected := ctx.Value(inspectionKey{}).(*Queue)
-	if inspected && q.name == queue {
+	if inspected && q.Name == queue {
 		q.source = s
 	}
 	return inspected
@@ -110,7 +111,7 @@ func (q *Queue) Hidden(ctx context.Context, deadline time.Time) (n int, known bo
 		if time.Now().After(deadline) || !wait.Sleep(ctx, statisticsPoll) {
 			return s.Total - max(s.Ready, q.Messages), true
 		}
-		if depth, err := q.driver.Depth(ctx, q.name); err == nil {
+		if depth, err := q.driver.Depth(ctx, q.Name); err == nil {
 			q.Depth = depth
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -159,7 +160,7 @@ func (c *copyTracker) contentOf(ctx context.Context, queue string) (map[string]b
 // freeScanner returns nil if browsing the queue has a side effect, or if the failure store knows better.
 func (c *copyTracker) freeScanner(ctx context.Context, queue string) broker.Sifter {
 	driver := c.gate.Driver
-	if depth, err := driver.Depth(ctx, queue); err != nil || !c.consent[queue] && (depth.Charge != "" || depth.Consumers > 0) {
+	if depth, err := readcost.Inspect(ctx, driver, queue); err != nil || !c.consent[queue] && (depth.Consumers > 0 || !depth.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()) {
 		return nil
 	}
 	if drainer, can := driver.(broker.Drainer); can && c.gate.Stored {

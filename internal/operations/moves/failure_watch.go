@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -103,8 +104,8 @@ func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *ta
 	wait.Sleep(ctx, settleTime)
 	w.searchedAt = w.count()
 	for queue := range w.depths {
-		depth, err := s.Depth(ctx, queue)
-		if err != nil || depth.Charge != "" && queue != parkedQueue(driver, t) { // ours has no delivery limit
+		q, err := readcost.Inspect(ctx, s, queue)
+		if err != nil || !mayConfirmIn(ctx, q, queue == parkedQueue(driver, t)) {
 			continue
 		}
 		var found int64
@@ -117,6 +118,14 @@ func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *ta
 		w.found = max(w.found, found)
 	}
 	wait.Sleep(ctx, settleTime) // until the broker has taken them back
+}
+
+func mayConfirmIn(ctx context.Context, q readcost.Queue, ours bool) bool {
+	if !ours {
+		return q.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()
+	}
+	cost := q.Cost(ctx, readcost.OwnQueue)
+	return !cost.NeedsConsent() && !cost.Delays
 }
 
 func parkedQueue(driver queues.Counter, t *target) (parked string) {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -81,8 +82,27 @@ func (p Parker) Look(ctx context.Context, queue string, observe time.Duration) R
 
 // Preview makes the search and the checks of [Parker.Park], and moves nothing.
 func (p Parker) Preview(ctx context.Context, r Request) (Report, error) {
-	report, _, err := p.prepare(ctx, r)
-	return report, err
+	return inOneLook(ctx, func(ctx context.Context) (Report, error) {
+		report, _, err := p.prepare(ctx, r, r.search())
+		return report, err
+	})
+}
+
+// inOneLook joins the look of a command, or begins one for a request to the console.
+func inOneLook(ctx context.Context, do func(context.Context) (Report, error)) (Report, error) {
+	if readcost.LookOf(ctx) != nil {
+		return do(ctx)
+	}
+	ctx = readcost.WithLook(ctx)
+	end := readcost.Begin(ctx, true)
+	report, err := do(ctx)
+	outlooks, unfinished := end()
+	report.Warnings = append(report.Warnings, outlooks...)
+	return report, errors.Join(err, unfinished)
+}
+
+func (r Request) search() queues.Search {
+	return queues.Search{Queue: r.Queue, IDs: r.IDs, Observe: r.Observe, SideEffects: r.SideEffects}
 }
 
 // Park moves nothing if its report has MustStop or a refusal.
@@ -90,7 +110,13 @@ func (p Parker) Park(ctx context.Context, r Request) (Report, error) {
 	if len(r.IDs) == 0 {
 		return Report{}, fmt.Errorf("%w: name the messages to park", broker.ErrConfig)
 	}
-	report, found, err := p.prepare(ctx, r)
+	return inOneLook(ctx, func(ctx context.Context) (Report, error) { return p.park(ctx, r) })
+}
+
+func (p Parker) park(ctx context.Context, r Request) (Report, error) {
+	search := r.search()
+	search.Parks = true
+	report, found, err := p.prepare(ctx, r, search)
 	if limit := cmp.Or(r.Limit, len(r.IDs)); report.Count > limit {
 		report.refuse(fmt.Sprintf("this would park %s, and the preview had %d", textfmt.Count(report.Count, "message"), limit))
 	}
@@ -125,8 +151,7 @@ func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspect
 	return d.FindSuspects(ctx, search)
 }
 
-func (p Parker) prepare(ctx context.Context, r Request) (Report, *queues.Suspects, error) {
-	search := queues.Search{Queue: r.Queue, IDs: r.IDs, Observe: r.Observe, SideEffects: r.SideEffects}
+func (p Parker) prepare(ctx context.Context, r Request, search queues.Search) (Report, *queues.Suspects, error) {
 	report, found, err := p.findAndCheck(ctx, search)
 	if err != nil || !r.Wait || !report.MustStop {
 		return report, found, err

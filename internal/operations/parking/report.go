@@ -65,7 +65,7 @@ func (r *Report) refuse(why string) {
 }
 
 func (p Parker) report(queue string, found *queues.Suspects) Report {
-	r := Report{Queue: queue, Evidence: found.Evidence, Doubts: found.Doubts, MustStop: found.Stopped != nil, Count: len(found.Chosen())}
+	r := Report{Queue: queue, Evidence: found.Evidence, Doubts: found.Doubts, Warnings: found.Warnings, MustStop: found.Stopped != nil, Count: len(found.Chosen())}
 	for _, m := range found.Messages {
 		if m.InWay {
 			continue

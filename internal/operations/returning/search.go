@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -175,9 +176,9 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 	if source.Listed != nil && !slices.Contains(source.Listed, name) { // RabbitMQ would log an error
 		return nil
 	}
-	depth, err := source.Driver.Depth(ctx, name)
+	depth, err := readcost.Inspect(ctx, source.Driver, name)
 	if err == nil && (depth.Consumers > 0 || depth.Messages < source.Counted[name]) && wait.Sleep(ctx, otherReaderPause) {
-		depth, err = source.Driver.Depth(ctx, name)
+		depth, err = readcost.Inspect(ctx, source.Driver, name)
 	}
 	if err != nil {
 		return err
@@ -189,16 +190,18 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 	if depth.Empty() {
 		return nil
 	}
-	if why := s.obstacle(source, depth); why != "" {
+	if why := s.obstacle(source, depth.Cost(ctx, readcost.OwnQueue)); why != "" {
 		s.skip(gap{state: state, why: why, uncounted: depth.Messages == 0}, max(depth.Messages, 1))
 		return nil
 	}
-	return s.browse(ctx, source, state, name, depth)
+	return s.browse(ctx, source, state, name, depth.Depth)
 }
 
-func (s *search) obstacle(source *Source, depth broker.Depth) string {
+func (s *search) obstacle(source *Source, cost readcost.Cost) string {
 	switch {
-	case depth.Charge != "":
+	case cost.Delays:
+		return "browsing them would delay them"
+	case !cost.LeavesNoTrace():
 		return "browsing them would count as a delivery"
 	case s.readsValues && !source.Bodies:
 		return "this filter needs the role operator"

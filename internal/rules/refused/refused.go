@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -61,7 +62,7 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 			return Found{}, err
 		}
 		some := Found{Messages: int64(depth.Messages)}
-		if long && depth.Messages > 0 && depth.Charge == "" {
+		if long && depth.Messages > 0 && depth.AllowsSample(ctx) {
 			if some, err = sample(ctx, driver, p.name, depth.Messages); err != nil {
 				return Found{}, err
 			}
@@ -113,14 +114,14 @@ func delayOf(name, source string) (time.Duration, bool) {
 	return 0, false
 }
 
-func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) (broker.Depth, error) {
+func (f *Finder) depth(ctx context.Context, driver broker.Sifter, queue string) (readcost.Queue, error) {
 	if at, missing := f.missingAt.Load(queue); missing && time.Since(at.(time.Time)) < missingPause {
-		return broker.Depth{}, nil
+		return readcost.Queue{}, nil
 	}
-	depth, err := driver.Depth(ctx, queue)
+	depth, err := readcost.Inspect(ctx, driver, queue)
 	if errors.Is(err, broker.ErrMissing) {
 		f.missingAt.Store(queue, time.Now())
-		return broker.Depth{}, nil
+		return readcost.Queue{}, nil
 	}
 	return depth, err
 }

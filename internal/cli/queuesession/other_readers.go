@@ -1,0 +1,88 @@
+package queuesession
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// queueRead is what a command has learned about reading one queue.
+type queueRead struct {
+	cost readcost.Cost // once it is announced
+
+	hidden  int  // messages that the depth leaves out
+	delayed bool // the broker may be what hides them
+
+	warnedOfReaders bool
+}
+
+func (f *Location) readOf(queue string) *queueRead {
+	if f.reads == nil {
+		f.reads = map[string]*queueRead{}
+	}
+	if f.reads[queue] == nil {
+		f.reads[queue] = &queueRead{}
+	}
+	return f.reads[queue]
+}
+
+// countHidden may wait for the broker's statistics, but only once in a command.
+func (f *Location) countHidden(ctx context.Context, q *readcost.Queue, listed queues.FailureQueue) {
+	read := f.readOf(q.Name)
+	read.hidden = 0
+	if listed.Counted && listed.Messages <= q.Messages && q.Consumers == 0 {
+		return
+	}
+	if f.statisticsDue.IsZero() {
+		f.statisticsDue = time.Now().Add(readcost.StatisticsLag)
+	}
+	hidden, known := q.Hidden(ctx, f.statisticsDue)
+	if !known {
+		hidden = listed.TakenBeside(q.Depth)
+	}
+	read.hidden = hidden
+	read.delayed = hidden > 0 && q.Cost(ctx, readcost.AnyQueue).Delays
+}
+
+// Hidden is how many messages the last count of a queue has left out, because another client has them or the broker
+// delays them.
+func (f *Location) Hidden(queue string) int { return f.readOf(queue).hidden }
+
+const hiddenByDelay = "the queue's delayed retry hides them for a while after each look"
+
+// HiddenIn describes those messages for a list. It is zero if there are none.
+func (f *Location) HiddenIn(s ListedQueue) SkippedQueue {
+	switch read := f.readOf(s.Queue); {
+	case read.hidden == 0:
+		return SkippedQueue{}
+	case read.delayed:
+		return SkippedQueue{s, read.hidden, hiddenByDelay + "; look again later"}
+	case s.Found.Role == queues.RoleHold:
+		return SkippedQueue{s, read.hidden, "their consumer or another look has them at the moment"}
+	default:
+		return SkippedQueue{s, read.hidden, "a replay, a look or a stuck consumer was holding them unacknowledged a few seconds ago; look again"}
+	}
+}
+
+// WarnOfOtherReaders warns, once for each queue, if it has messages that its depth leaves out. Further signs of that
+// are a consumer, or fewer messages than were counted.
+func (f *Location) WarnOfOtherReaders(r *cmdutil.Runtime, queue string, signs int) {
+	read := f.readOf(queue)
+	if read.warnedOfReaders || signs+read.hidden == 0 {
+		return
+	}
+	read.warnedOfReaders = true
+	f.Incomplete = true
+	if read.delayed {
+		r.Warnf("this leaves out %s of %s: %s. Run the same command again later", textfmt.Count(read.hidden, "message"), queue, hiddenByDelay)
+		f.Gaps = append(f.Gaps, queues.Gap{Queue: queue, Why: hiddenByDelay})
+		return
+	}
+	r.Warnf("somebody else has unacknowledged messages of %s, and they are left out. If that is a browse or a replay, run the same command again. "+
+		"Holdfast cannot take them from a service", queue)
+	f.Gaps = append(f.Gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
+}

@@ -1,0 +1,87 @@
+package policies
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+const deliveryLimitKey = "delivery-limit"
+
+// DeliveryLimit is how often a message may return to a quorum queue. It is absent for any number. The lowest limit counts,
+// because a policy beats an argument of -1, and the limit that the broker reports may be older than the policy.
+func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count {
+	var stated []int64
+	if n, has := q.Arguments.Number(topology.ArgDeliveryLimit); has {
+		stated = append(stated, n)
+	}
+	if n, has := q.Effective.Number(deliveryLimitKey); has {
+		stated = append(stated, n)
+	}
+	if q.DeliveryLimit != 0 {
+		stated = append(stated, q.DeliveryLimit)
+	}
+	switch {
+	case len(stated) == 0:
+		return byDefault
+	case !byDefault.Known(): // RabbitMQ 3 takes -1 for 0
+		return optional.Counted(max(slices.Min(stated), 0))
+	case slices.Max(stated) < 0:
+		return optional.Count{}
+	}
+	return optional.Counted(slices.Min(slices.DeleteFunc(stated, func(n int64) bool { return n < 0 })))
+}
+
+// DelaysReturns reports whether delayed retry hides a message that a reader gives back.
+func DelaysReturns(q *management.Queue) bool {
+	argument, _ := q.Arguments.Text("x-delayed-retry-type")
+	policy, _ := q.Effective.Text("delayed-retry-type")
+	return slices.ContainsFunc([]string{argument, policy}, func(kind string) bool { return kind == "all" || kind == "returned" })
+}
+
+// LiftDeliveryLimit tells people how to free q of its limit. all may be empty if the policies cannot be listed.
+func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault optional.Count) string {
+	own, ownListed := named(all, q.VHost, q.Policy, false)
+	operator, operatorListed := named(all, q.VHost, q.Operator, true)
+	argument, hasArgument := q.Arguments.Number(topology.ArgDeliveryLimit)
+	byPolicy, hasPolicy := q.Effective.Number(deliveryLimitKey)
+	_, byOperator := operator.Definition.Number(deliveryLimitKey)
+	switch {
+	case hasArgument && (argument >= 0 || !byDefault.Known()):
+		return "replace the queue by one without its argument x-delivery-limit, which no policy can lift"
+	case hasPolicy && byPolicy < 0:
+		return "wait some seconds for its new policy. If that does not help, declare it with x-delivery-limit: -1"
+	case byOperator, q.Operator != "" && !operatorListed && hasPolicy:
+		return fmt.Sprintf("have the queue exempted from any delivery-limit of operator policy %q, and then look again", q.Operator)
+	case !byDefault.Known():
+		return fmt.Sprintf("exempt the queue from the delivery-limit of policy %q", q.Policy)
+	case q.Policy != "" && !ownListed:
+		return fmt.Sprintf(`give the queue a copy of policy %q with a higher priority and "delivery-limit": -1`, q.Policy)
+	}
+	return "run: " + unlimitedPolicyCommand(q, own)
+}
+
+func named(all []management.Policy, vhost, name string, operator bool) (management.Policy, bool) {
+	i := slices.IndexFunc(all, func(p management.Policy) bool { return p.VHost == vhost && p.Name == name && p.Operator == operator })
+	if i < 0 {
+		return management.Policy{}, false
+	}
+	return all[i], true
+}
+
+// unlimitedPolicyCommand repeats the present policy, because only one applies to a queue.
+func unlimitedPolicyCommand(q *management.Queue, present management.Policy) string {
+	definition := map[string]any{}
+	maps.Copy(definition, present.Definition)
+	definition[deliveryLimitKey] = -1
+	text, _ := json.Marshal(definition) // it came as JSON
+	return fmt.Sprintf("rabbitmqctl set_policy -p %s --apply-to quorum_queues --priority %d %s %s %s", textfmt.ShellWord(q.VHost), present.Priority+1,
+		textfmt.ShellWord("unlimited-"+q.Name), textfmt.ShellWord("^"+regexp.QuoteMeta(q.Name)+"$"), textfmt.ShellWord(string(text)))
+}

@@ -3,9 +3,10 @@
 
 const { EventEmitter, once } = require("node:events");
 const { writeFileSync } = require("node:fs");
+const { setTimeout: pause } = require("node:timers/promises");
 const { App, Busy, Discard, Hold, Malformed, Outage, Park, Retry } = require(process.env.PACKAGE);
 
-const expectedCalls = 14;
+const expectedCalls = 16;
 
 const app = new App({ grace: "1m", release: "1.43.0" });
 const calls = [];
@@ -47,8 +48,24 @@ app.handler("MAIL/sender", { declare: true, bind: ["MAIL=mail.>"], batch: 5, lad
   note("mail:", body.n, message.id, message.key, message.type, message.orderingKey, message.correlationId, message.headers.tenant);
 });
 
+app.use(async (message, next) => {
+  if (message.type === "refund") note("middleware:", message.id);
+  await next();
+});
+
+app.healthCheck(() => true);
+
+const refunds = { type: "refund", decoder: (bytes) => bytes.toString().toUpperCase(), declare: true, bind: ["REFUNDS=refunds.>"], backoff: ["1s"] };
+app.handler("REFUNDS/payer", refunds, (text) => note("refund:", text));
+
+async function startAndPublish() {
+  await app.start();
+  while (!(await app.health()).ready) await pause(100);
+  await app.publish("sent", { exchange: "REFUNDS", key: "refunds.new", id: "f1", type: "refund" });
+}
+
 async function main() {
-  await Promise.all([once(progress, "finished"), app.start()]);
+  await Promise.all([once(progress, "finished"), startAndPublish()]);
   await app.stop();
   writeFileSync("calls.txt", `${calls.sort().join("\n")}\n`);
 }

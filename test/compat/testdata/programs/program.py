@@ -1,6 +1,7 @@
 """Uses each kind of line of the protocol, and writes what its handlers got to calls.txt. A body names its first verdict."""
 
 import asyncio
+from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from holdfast_mq import (
     Retry,
 )
 
-EXPECTED_CALLS = 14
+EXPECTED_CALLS = 16
 
 app = App(grace=timedelta(minutes=1), release="1.43.0")
 calls: list[str] = []
@@ -64,8 +65,28 @@ async def send(bodies: list[dict[str, int]], messages: list[Message]) -> None:
     note(f"mail: {bodies[0]['n']} {message.id} {message.key} {message.type} {message.ordering_key} {message.correlation_id} {message.headers['tenant']}")
 
 
+@app.use
+async def around(message: Message | list[Message]) -> AsyncIterator[None]:
+    if isinstance(message, Message) and message.type == "refund":
+        note(f"middleware: {message.id}")
+    yield
+
+
+@app.health_check
+def is_healthy() -> bool:
+    return True
+
+
+@app.handler("REFUNDS/payer", type="refund", decoder=lambda body: body.decode().upper(), declare=True, bind=["REFUNDS=refunds.>"], backoff=["1s"])
+async def refund(text: str) -> None:
+    note(f"refund: {text}")
+
+
 async def main() -> None:
     async with app:
+        while not (await app.health()).ready:
+            await asyncio.sleep(0.1)
+        await app.publish(b"sent", exchange="REFUNDS", key="refunds.new", id="f1", type="refund")
         await finished.wait()
 
 

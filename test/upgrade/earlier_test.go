@@ -28,17 +28,20 @@ import (
 // eachRelease calls test with the recording of each release.
 func eachRelease(t *testing.T, test func(t *testing.T, from string)) { eachWith(t, "site.zip", test) }
 
-// eachWith calls test with each recording that has the file.
+// eachWith calls test with each recording that has the file. The tests mostly wait for serve, so all releases
+// run at once. With t.Parallel, only as many would run as there are cores.
 func eachWith(t *testing.T, file string, test func(t *testing.T, from string)) {
 	t.Parallel()
 	all, err := filepath.Glob("testdata/*/" + file)
 	if err != nil || len(all) == 0 {
 		t.Fatalf("no release is recorded: %v", err)
 	}
+	var releases sync.WaitGroup
 	for _, path := range all {
 		from := filepath.Dir(path)
-		t.Run(filepath.Base(from), func(t *testing.T) { test(t, from) })
+		releases.Go(func() { t.Run(filepath.Base(from), func(t *testing.T) { test(t, from) }) })
 	}
+	releases.Wait()
 }
 
 func decode[T any](t *testing.T, text string) (v T) {

@@ -119,8 +119,10 @@ func (s *deployment) onBroker(at app.Config, queue string, target broker.Target)
 	return s
 }
 
-func (s *deployment) onSQLite() *deployment {
-	file := filepath.Join(s.dir, "store.db")
+func (s *deployment) onSQLite() *deployment { return s.onSQLiteFile("store.db") }
+
+func (s *deployment) onSQLiteFile(name string) *deployment {
+	file := filepath.Join(s.dir, name)
 	s.prefix = "holdfast_failure_"
 	s.tx = func(tx *sql.Tx) transaction { return sqlite.Layout{}.Tx(tx) }
 	return s.onDatabase(app.StoreConfig{URL: "sqlite:" + file}, "sqlite", "file:"+file+"?_txlock=immediate&_pragma=busy_timeout(120000)")

@@ -64,6 +64,11 @@ var recordings = map[string]func(*deployment){
 	"turn-rabbitmq":     func(s *deployment) { s.onRabbitMQ().leaveTurn().saveRabbitMQ() },
 	"turn-kafka":        (*deployment).leaveTurnOnKafka,
 	"keyed-rabbitmq":    (*deployment).leaveKeyedCopies,
+	"by-hand-jetstream": (*deployment).parkByHandOnJetStream,
+	"by-hand-rabbitmq":  (*deployment).parkByHandOnRabbitMQ,
+	"by-hand-kafka":     (*deployment).parkByHandOnKafka,
+	"mysql":             (*deployment).leaveWorkOnMySQL,
+	"watch":             (*deployment).leaveWatching,
 	"steering-sqlite":   func(s *deployment) { s.onJetStream().onSQLite().leaveSteering() },
 	"steering-postgres": func(s *deployment) { s.onJetStream().onPostgres().leaveSteering().savePostgres() },
 	"incident-sqlite":   func(s *deployment) { s.onJetStream().onSQLite().leaveIncident() },
@@ -147,6 +152,12 @@ func (s *deployment) leaveWork() {
 
 	s.fail(map[string]error{"exported": declined})
 	s.run(0, "export "+s.queue+" --no-store --remove --yes --file export.jsonl")
+	s.leaveRows()
+	s.fail(map[string]error{"parked": declined, "delayed": errors.New("not yet"), "held": holdfast.Hold(errors.New("the bank is down"))})
+}
+
+// leaveRows fills the tables of the outbox and the inbox.
+func (s *deployment) leaveRows() {
 	s.addToOutbox("outbox")
 	aside := s.order("aside")
 	aside.Headers[broker.HeaderOrderingKey] = s.orderingKey // as in a delivery
@@ -160,7 +171,6 @@ func (s *deployment) leaveWork() {
 			Destination: s.target.Exchange, Key: s.target.Key, Payload: []byte("not due"), NotBefore: time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC),
 		}))
 	})
-	s.fail(map[string]error{"parked": declined, "delayed": errors.New("not yet"), "held": holdfast.Hold(errors.New("the bank is down"))})
 }
 
 // fail lets each message fail once. The consumer stops before a handler returns, so that none runs again.

@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -33,16 +34,22 @@ func TestMigrationsKeepEveryRowOnPostgres(t *testing.T) {
 }
 
 func (s *deployment) migrateAndCompare(listTables string) {
+	s.compareRows(listTables, func() {
+		must(s.t, errors.Join(s.tables.Migrate(s.t.Context()), failures.New(s.tables).Migrate(s.t.Context())))
+	})
+}
+
+func (s *deployment) compareRows(listTables string, migrate func()) {
 	before := map[string][]row{}
 	for _, table := range s.rows(listTables) {
-		if name := table["name"].(string); !strings.HasSuffix(name, "migrations") {
+		if name := fmt.Sprintf("%s", table["name"]); !strings.HasSuffix(name, "migrations") {
 			before[name] = s.rows("SELECT * FROM " + name)
 		}
 	}
 	if len(before) == 0 {
 		s.t.Fatal("the recording has no tables")
 	}
-	must(s.t, errors.Join(s.tables.Migrate(s.t.Context()), failures.New(s.tables).Migrate(s.t.Context())))
+	migrate()
 	for table, rows := range before {
 		after := s.rows("SELECT * FROM " + table + " AS migrated") // pgx has cached the columns of the first query
 		for _, was := range rows {

@@ -7,6 +7,8 @@ brokers:
     shared_parked: false
     schema_registry: http://127.0.0.1:1
     queues: [ORDERS/billing]
+    max_wait: {"REPORTS/*": 26h, ORDERS/billing: 1m}
+    ignore: ["TEST/*"]
     inboxes:
       - queue: ORDERS/billing
         consumer: billing

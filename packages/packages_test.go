@@ -1,42 +1,52 @@
 package packages
 
 import (
+	"context"
 	"embed"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
+// Embedded, the sources reach Go's test cache.
+//
+//go:embed python/holdfast_mq/*.py python/tests/*.py node/package.json node/lib node/test
+var sources embed.FS
+
 func TestUnitTests(t *testing.T) {
-	for dir, args := range map[string][]string{
-		"python": {"python3", "-B", "-m", "unittest", "tests/test_app.py", "tests/test_service.py", "tests/test_values.py"},
-		"node":   {"node", "--test", "test/app.test.js", "test/service.test.js", "test/values.test.js"},
-	} {
-		t.Run(dir, func(t *testing.T) {
-			if _, err := exec.LookPath(args[0]); err != nil {
-				testenv.Skip(t, args[0], "it is not installed")
-			}
-			cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
-			cmd.Dir = filepath.Join(copySources(t), dir)
+	t.Run("python", func(t *testing.T) {
+		runEach(t, "python/tests/test_*.py", "python3", "-B", "-m", "unittest", "--failfast")
+	})
+	t.Run("node", func(t *testing.T) { runEach(t, "node/test/*.test.js", "node") })
+}
+
+// runEach gives each file a subtest.
+func runEach(t *testing.T, pattern, program string, args ...string) {
+	if _, err := exec.LookPath(program); err != nil {
+		testenv.Skip(t, program, "it is not installed")
+	}
+	files, err := fs.Glob(sources, pattern)
+	if len(files) == 0 {
+		t.Fatalf("no file matches %s: %v", pattern, err)
+	}
+	for _, file := range files {
+		t.Run(path.Base(file), func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			defer cancel()
+			language, name, _ := strings.Cut(file, "/")
+			cmd := exec.CommandContext(ctx, program, append(args, name)...)
+			cmd.Dir = filepath.Join(os.Getenv("HOLDFAST_MUTATED_PACKAGES"), language) // test/mutations sets it
+			cmd.WaitDelay = time.Minute
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Errorf("%v\n%s", err, out)
 			}
 		})
 	}
-}
-
-// Embedded, the sources reach Go's test cache and the overlay of test/mutations.
-//
-//go:embed python/holdfast_mq/*.py python/tests/*.py node/package.json node/lib node/test
-var sources embed.FS
-
-func copySources(t *testing.T) string {
-	dir := t.TempDir()
-	if err := os.CopyFS(dir, sources); err != nil {
-		t.Fatal(err)
-	}
-	return dir
 }

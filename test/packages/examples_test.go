@@ -105,7 +105,7 @@ func TestFrameworks(t *testing.T) {
 }
 
 func TestDatabaseDrivers(t *testing.T) {
-	inBothLanguages(t, func(t *testing.T, p *project) {
+	inBoth(t, newSourceProject, func(t *testing.T, p *project) {
 		ask := p.useDatabase()
 		p.start("drivers" + p.extension).wantExit(0)
 		got := ask(`SELECT count(*) FROM holdfast.outbox WHERE payload = '\xff' AND ordering_key = '7' AND headers->>'tenant' = 'acme'`)

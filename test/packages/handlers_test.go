@@ -51,7 +51,7 @@ func TestBusyAndOutageSpendNoAttempt(t *testing.T) {
 
 func TestPublishing(t *testing.T) {
 	const trace = "0af7651916cd43dd8448eb211c80319c"
-	inBothLanguages(t, func(t *testing.T, p *project) {
+	inBoth(t, newSourceProject, func(t *testing.T, p *project) {
 		p.send("out")
 		p.send("a", "publish nowhere")
 		for _, id := range []string{"1", "1", "2"} {

@@ -46,15 +46,33 @@ func shell(t *testing.T, script string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// librariesScript lets both projects find Node and its libraries.
+const librariesScript = `
+	home=$1 node_libraries=$4
+	mkdir "$home/path"
+	ln -s "$(node -p process.execPath)" "$(command -v npm)" "$home/path"
+	ln -s "$node_libraries/node_modules" "$home"`
+
+// sourceScript lays the sources out as an installation would, at almost no cost. test/mutations may have changed them.
+const sourceScript = `
+	home=$1 binary=$2 python_libraries=$3 packages=${HOLDFAST_MUTATED_PACKAGES:-$PWD/packages}
+	mkdir -p "$home/source/node_modules/.bin"
+	cp test/packages/testdata/programs/*.* "$home/source"
+	cd "$home/source"
+	python3 -m venv --without-pip venv
+	echo "$python_libraries"/venv/lib/*/site-packages >"$(echo venv/lib/*/site-packages)/libraries.pth"
+	cp -R "$packages/python/holdfast_mq" venv/lib/*/site-packages
+	cp -R "$packages/node" node_modules/holdfast-mq
+	ln -s "$binary" venv/bin/holdfast
+	ln -s "$binary" node_modules/.bin/holdfast`
+
 // installScript takes Go off the PATH before it installs. The other libraries come from the cache, so nothing is downloaded.
 const installScript = `
-	home=$1 binary=$2 python_libraries=$3 node_libraries=$4
+	home=$1 binary=$2 python_libraries=$3
 	go run ./packages/pack -version v1.2.3-rc.1 -binary "$binary" -out "$home/dist"
-	mkdir "$home/project" "$home/path"
+	mkdir "$home/project"
 	cp examples/python/*.py examples/node/*.?s test/packages/testdata/programs/*.* "$home/project"
 	cd "$home/project"
-	ln -s "$(node -p process.execPath)" "$(command -v npm)" "$home/path"
-	ln -s "$node_libraries/node_modules" "$home"
 	python3 -m venv venv
 	echo "$python_libraries"/venv/lib/*/site-packages >"$(echo venv/lib/*/site-packages)/libraries.pth"
 	echo '{}' >package.json
@@ -62,9 +80,11 @@ const installScript = `
 	venv/bin/pip install --no-index --disable-pip-version-check ../dist/*.whl
 	npm install --offline --ignore-scripts --no-audit --no-fund --cache "$home/npm" ../dist/*.tgz`
 
-var installation sync.Once
+var scriptRuns = map[string]*sync.Once{librariesScript: {}, sourceScript: {}, installScript: {}}
 
-func install(t *testing.T) {
+func install(t *testing.T) { prepare(t, installScript) }
+
+func prepare(t *testing.T, projectScript string) {
 	var libraries []string
 	for _, name := range []string{"python", "node"} {
 		dir := shell(t, `HOLDFAST_LIBRARIES=test/packages/testdata scripts/libraries where "$1"`, name)
@@ -73,7 +93,9 @@ func install(t *testing.T) {
 		}
 		libraries = append(libraries, dir)
 	}
-	installation.Do(func() { shell(t, installScript, home, testenv.Command(t), libraries[0], libraries[1]) })
+	for _, script := range []string{librariesScript, projectScript} {
+		scriptRuns[script].Do(func() { shell(t, script, home, testenv.Command(t), libraries[0], libraries[1]) })
+	}
 }
 
 func TestPipBuildsFromSource(t *testing.T) {

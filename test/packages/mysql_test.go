@@ -16,14 +16,15 @@ func (p *project) useMySQL(db testenv.MySQL) {
 
 func TestPythonClientsOnMySQL(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
-		newPythonProject(t).checkMySQLClients(db, 9, "-m", "mysql_clients")
+		p := newSourceProject(t, python)
+		p.checkMySQLClients(db, 9, p.copyPrograms("testdata/python_programs")+"/mysql_clients.py")
 	})
 }
 
 func TestNodeClientsOnMySQL(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
-		p, dir := newNodeProject(t, nodePrograms)
-		p.checkMySQLClients(db, 6, dir+"/mysql-clients.js", db.Name)
+		p := newSourceProject(t, node)
+		p.checkMySQLClients(db, 6, p.copyPrograms(nodePrograms)+"/mysql-clients.js", db.Name)
 	})
 }
 

@@ -16,11 +16,11 @@ import (
 func TestNestJSTransport(t *testing.T) {
 	for _, part := range []string{"verdicts", "rabbitmq", "kafka"} {
 		t.Run(part, func(t *testing.T) {
-			p, dir := newNodeProject(t, nodePrograms)
+			p := newSourceProject(t, node)
 			if part == "kafka" {
 				p.env = append(p.env, "HOLDFAST_BROKER="+testenv.NeedKafka(t, "kafka4").URL)
 			}
-			p.start(dir+"/nestjs.js", part, "nest"+rand.Text()).wantExit(0)
+			p.start(p.copyPrograms(nodePrograms)+"/nestjs.js", part, "nest"+rand.Text()).wantExit(0)
 		})
 	}
 }

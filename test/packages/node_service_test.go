@@ -4,7 +4,6 @@ package packages
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -13,13 +12,9 @@ import (
 
 const typeScriptCompiler = "../node_modules/typescript/bin/tsc"
 
-// newNodeProject copies a folder to where it finds the installed package, and returns the copy's path.
 func newNodeProject(t *testing.T, source string) (*project, string) {
 	p := newProject(t, node)
-	dir := filepath.Join(home, "project", t.Name())
-	must(t, os.CopyFS(dir, os.DirFS(source)))
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	return p, dir
+	return p, p.copyPrograms(source)
 }
 
 const nodePrograms = "testdata/node_programs"
@@ -69,9 +64,9 @@ func TestNodeBrokenProgramExitsAndLogsOnlyJSON(t *testing.T) {
 }
 
 func TestNodeTakesATransactionOfDrizzle(t *testing.T) {
-	p, dir := newNodeProject(t, nodePrograms)
+	p := newSourceProject(t, node)
 	ask := p.useDatabase()
-	p.start(dir + "/drizzle.js").wantExit(0)
+	p.start(p.copyPrograms(nodePrograms) + "/drizzle.js").wantExit(0)
 	if got := ask("SELECT string_agg(encode(payload, 'hex'), ' ') FROM holdfast.outbox"); got != "ff" {
 		t.Errorf("the outbox has %q", got)
 	}

@@ -32,28 +32,51 @@ var (
 type project struct {
 	language
 	t       *testing.T
+	dir     string
 	env     []string
 	log     *os.File
 	channel *amqp.Channel
 }
 
-func inBothLanguages(t *testing.T, test func(*testing.T, *project)) {
+func inBothLanguages(t *testing.T, test func(*testing.T, *project)) { inBoth(t, newProject, test) }
+
+func inBoth(t *testing.T, create func(*testing.T, language) *project, test func(*testing.T, *project)) {
 	for _, l := range []language{python, node} {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
-			test(t, newProject(t, l))
+			test(t, create(t, l))
 		})
 	}
 }
 
 func newProject(t *testing.T, l language) *project {
+	return newProjectIn(t, l, "project", installScript)
+}
+
+// newSourceProject is for the tests against loss, which make test runs. It installs nothing.
+func newSourceProject(t *testing.T, l language) *project {
+	p := newProjectIn(t, l, "source", sourceScript)
+	p.env = append(p.env, "HOLDFAST_BINARY="+testenv.Command(t))
+	return p
+}
+
+// copyPrograms copies a folder to where it finds the package, and returns the copy's path.
+func (p *project) copyPrograms(source string) string {
+	dir := filepath.Join(p.dir, p.t.Name())
+	must(p.t, os.CopyFS(dir, os.DirFS(source)))
+	p.t.Cleanup(func() { must(p.t, os.RemoveAll(dir)) })
+	return dir
+}
+
+func newProjectIn(t *testing.T, l language, folder, script string) *project {
 	server := testenv.Need(t, "rabbitmq4")
-	install(t)
+	prepare(t, script)
 	url := server.VHost(t)
 	conn, err := amqp.Dial(url)
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	p := &project{language: l, t: t, env: []string{"PATH=" + home + "/path", "HOLDFAST_BROKER=" + url, "HOLDFAST_MANAGEMENT=" + server.ManagementURL}}
+	p.dir = filepath.Join(home, folder)
 	p.channel, err = conn.Channel()
 	must(t, err)
 	must(t, p.channel.Confirm(false))
@@ -69,8 +92,8 @@ func newProject(t *testing.T, l language) *project {
 }
 
 func (p *project) newCommand(ctx context.Context, program string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(home, "project", program), args...)
-	cmd.Dir = filepath.Join(home, "project")
+	cmd := exec.CommandContext(ctx, filepath.Join(p.dir, program), args...)
+	cmd.Dir = p.dir
 	cmd.Env = p.env
 	return cmd
 }

@@ -9,6 +9,7 @@ const { DataSource } = require("typeorm");
 const uri = process.env.DATABASE_URL;
 const id = "é'\\😀";
 const options = { orderingKey: id, headers: { tenant: id }, type: "paid", notBefore: new Date("2020-01-01T12:00:00+02:00"), leave: true };
+const distinctIds = ["a", "A", "é", "è", "x".repeat(200), "x".repeat(201), Buffer.of(254), Buffer.of(255), { id: "m1" }, { id: "m2" }];
 const lock = (row) => `SELECT id FROM locks WHERE id = ${row} FOR UPDATE`;
 const noTransaction = /needs a transaction/;
 const isEnded = (error) => inspect(error).includes("has ended this transaction");
@@ -42,8 +43,20 @@ async function use(name, transaction, execute = (db, sql) => db.query(sql)) {
     await assert.rejects(async () => execute(db, "INSERT INTO locks VALUES (3)"), isEnded); // a retry would repeat it
   });
   await assert.rejects(swallowed, isEnded); // a quiet commit would lose the message
+  // A test cannot fill the lock table, and only MariaDB has the conflict. So the server just raises their codes.
+  for (const code of [1206, 1020]) {
+    const signalled = transaction(async (db) => {
+      await addToOutbox(db, "", "events", {});
+      await execute(db, "SAVEPOINT inner_work");
+      await execute(db, "ROLLBACK TO SAVEPOINT inner_work"); // the transaction goes on
+      await assert.rejects(async () => execute(db, `SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = ${code}`));
+    });
+    await assert.rejects(signalled, isEnded);
+  }
   const undone = transaction(async (db) => {
     assert.equal(await once(db, name, id), true);
+    assert.equal(await once(db, "another consumer", id), true);
+    for (const other of distinctIds) assert.equal(await once(db, name, other), true);
     await addToOutbox(db, "", "events", {});
     throw new Error("undo");
   });
@@ -71,7 +84,7 @@ const inMySQL2 = (settings) => async (work) => {
 
 async function main() {
   await use("mysql2", inMySQL2({}));
-  await use("arrays", inMySQL2({ rowsAsArray: true, charset: "latin1", namedPlaceholders: true, supportBigNumbers: true, bigNumberStrings: true }));
+  await use("arrays", inMySQL2({ rowsAsArray: true, charset: "latin1", namedPlaceholders: true, supportBigNumbers: true, bigNumberStrings: true }), (db, sql) => db.execute(sql));
   await use("callbacks", (work) => inMySQL2({ nestTables: true })((db) => work(db.connection)), (db, sql) => db.promise().query(sql));
 
   const pool = mysql.createPool(uri);

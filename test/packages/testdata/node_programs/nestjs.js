@@ -2,12 +2,12 @@
 require("reflect-metadata");
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { Catch, Controller, Module, Scope, UseFilters, UseGuards, UseInterceptors } = require("@nestjs/common");
+const { Catch, Controller, Module, Scope, UseFilters, UseGuards, UseInterceptors, UsePipes } = require("@nestjs/common");
 const { NestFactory } = require("@nestjs/core");
 const { ClientKafka, ClientRMQ, Ctx, EventPattern, MessagePattern, Payload, RpcException, ServerKafka, ServerTCP } = require("@nestjs/microservices");
 const { App, Busy, Discard, Park } = require("holdfast-mq");
 const { HoldfastServer } = require("holdfast-mq/nestjs");
-const { EMPTY, lastValueFrom, mergeMap, of, throwError, timer } = require("rxjs");
+const { EMPTY, concat, lastValueFrom, map, mergeMap, of, throwError, timer } = require("rxjs");
 const { eventually } = require("./support");
 
 /** Each method is a function, followed by its decorators. */
@@ -48,6 +48,15 @@ function verdicts() {
     ["a wildcard", "done", [[succeed, EventPattern("#.order.*")]]],
     ["an ack", "done", [[(_, context) => context.getChannelRef().ack(context.getMessage()), event]]],
     ["a nack", "park", [[(_, context) => context.getChannelRef().nack(context.getMessage(), false, false), event]]],
+    ["a nack that requeues", "retry", [[(_, context) => context.getChannelRef().nack(context.getMessage()), event]]],
+    ["a reject", "retry", [[(_, context) => context.getChannelRef().reject(context.getMessage()), event]]],
+    ["a returned error", "retry", [[() => bug, event]], /no such card/],
+    ["an Observable of an error", "retry", [[() => of(bug), event]], /no such card/],
+    ["an error after a value", "retry", [[() => concat(of(1), timer(0).pipe(mergeMap(fail(bug)))), event]], /no such card/],
+    ["an Observable of a promise", "retry", [[() => timer(0).pipe(map(fail(bug))), event]], /no such card/],
+    ["a pipe's refusal", "retry", [[succeed, event, UsePipes({ transform: fail(bug) })]], /no such card/],
+    ["an error beside a Discard", "retry", [[fail(bug), event], [fail(new Discard()), event]]],
+    ["patterns that only begin alike", "park", [[succeed, EventPattern(["order", "order.paid", "order.placed.*", "#.paid"])]], /no handler/],
     ["an error", "retry", [[fail(bug), event]], /no such card/],
     ["undefined as an error", "retry", [[fail(undefined), event]]],
     ["a verdict", "busy", [[fail(new Busy()), event, interceptor]]],
@@ -73,6 +82,35 @@ function verdicts() {
       }
     });
   }
+
+  test("calls that overlap keep their own failures", async (t) => {
+    const app = new App();
+    await newService(t, new HoldfastServer(app, { queue: "q" }), [[(fails) => timer(0).pipe(mergeMap(fails ? fail(bug) : async () => {})), event]]);
+    const results = await Promise.all([true, false, true].map((data) => app.test("q", { pattern: "order.placed", data })));
+    assert.deepEqual(results.map(({ verdict }) => verdict), ["retry", "done", "retry"]);
+  });
+
+  test("a handler gets the whole body and its id, or none", async (t) => {
+    const app = new App();
+    const seen = [];
+    await newService(t, new HoldfastServer(app, { queue: "q" }), [[(data, context) => seen.push([data, context.getMessage().properties.messageId]), event]]);
+    const fields = { type: "order.placed", contentType: "application/json", id: "7" };
+    const noEnvelope = { pattern: "order.placed", data: 1, more: 2 };
+    assert.equal((await app.test("q", "{", fields)).verdict, "malformed");
+    await app.test("q", noEnvelope, fields);
+    await app.test("q", { pattern: "order.placed", data: 1 }, fields);
+    assert.deepEqual(seen, [[noEnvelope, "7"], [1, "7"]]);
+  });
+
+  test("a record of Kafka fails, and keeps its position", async (t) => {
+    const app = new App();
+    t.mock.method(app, "start", async () => {}); // listen only has to register the queue
+    const failAtPosition = (data, context) => Promise.reject(new Error(`${data.id} at ${context.getPartition()}@${context.getMessage().offset}`));
+    await (await newService(t, new HoldfastServer(app, { groupId: "g" }), [[failAtPosition, EventPattern("a")], [succeed, MessagePattern("b")]])).listen();
+    const run = (fields) => app.test("a,b/g-server", { id: 1 }, { partition: 2, offset: "3", ...fields });
+    assert.equal((await run({ exchange: "a" })).error?.message, "1 at 2@3");
+    assert.equal((await run({ exchange: "b", headers: { kafka_replyTopic: "b.reply", kafka_correlationId: "1" } })).verdict, "park");
+  });
 
   test("another transport keeps NestJS's handling", async (t) => {
     const other = new ServerTCP({});

@@ -7,11 +7,12 @@ from unittest import TestCase
 
 import asyncpg
 import psycopg
-from holdfast_mq import add_to_outbox, add_to_outbox_async, once, once_async
+from holdfast_mq import Message, add_to_outbox, add_to_outbox_async, once, once_async
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 URL = os.environ["DATABASE_URL"]
 OPTIONS = {"ordering_key": 7, "headers": {"tenant": "acme"}, "not_before": datetime.now(UTC), "leave": False}
+DISTINCT_IDS = ["a", "A", "é", "è", "x" * 200, "x" * 201, b"\xfe", b"\xff", Message(id="m1"), Message(id="m2")]
 raises = TestCase().assertRaisesRegex
 
 
@@ -19,6 +20,8 @@ async def use(transaction, name):
     with raises(TypeError, "is async"):
         once(transaction, name, "1")
     assert [await once_async(transaction, name, "1") for _ in range(2)] == [True, False]
+    for other in DISTINCT_IDS:
+        assert await once_async(transaction, name, other)
     await add_to_outbox_async(transaction, "shop", name, b"\xff", **OPTIONS)
 
 

@@ -10,13 +10,14 @@ from uuid import UUID
 import aiomysql
 import pymysql
 from django.db import connection, transaction
-from holdfast_mq import add_to_outbox, add_to_outbox_async, once, once_async
+from holdfast_mq import Message, add_to_outbox, add_to_outbox_async, once, once_async
 from mysql_support import DATABASE, LOGIN, URL, set_up_django
 from sqlalchemy import create_engine, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
 ID = "é'\\😀"
+DISTINCT_IDS = ["a", "A", "é", "è", "x" * 200, "x" * 201, b"\xfe", b"\xff", Message(id="m1"), Message(id="m2")]
 BODY = b"\xff\0'\\"
 OPTIONS = {
     "ordering_key": ID,
@@ -71,6 +72,12 @@ def use_framework(name, begin, execute):
         add_to_outbox(db, "", "events", {})
         catch_deadlock(db, execute)
         execute(db, "INSERT INTO locks VALUES (3)")
+    # A test cannot fill the lock table, and only MariaDB has the conflict. So the server just raises their codes.
+    for code in (1206, 1020):
+        with raises(RuntimeError, ENDED), begin() as db:
+            with raises(Exception, str(code)):
+                execute(db, f"SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}")
+            once(db, "refused", ID)
     with begin() as db:  # other transactions are left alone
         catch_deadlock(db, execute)
         execute(db, "INSERT INTO locks VALUES (3)")
@@ -81,6 +88,8 @@ def use_framework(name, begin, execute):
 def use(name, begin, execute):
     with raises(KeyError, "undo"), begin() as db:
         assert once(db, name, ID)
+        assert once(db, "another consumer", ID)
+        assert all(once(db, name, other) for other in DISTINCT_IDS)
         add_to_outbox(db, "", "events", {})
         raise KeyError("undo")
     with begin() as db:
@@ -163,6 +172,12 @@ with raises(KeyError, "own"), in_django() as db:  # the program's error is not r
 with raises(RuntimeError, ENDED), in_django(), raises(Exception, "SAVEPOINT"), transaction.atomic():  # Django would roll back quietly
     assert once(connection, "nested", ID)
     catch_deadlock(connection, by_cursor)
+try:
+    raise KeyError("earlier")
+except KeyError:  # this error is not on its way out of the transaction
+    with raises(RuntimeError, ENDED), in_django(), raises(Exception, "SAVEPOINT"), transaction.atomic():
+        assert once(connection, "nested", ID)
+        catch_deadlock(connection, by_cursor)
 with in_pymysql() as bare:
     catch_deadlock(bare, by_cursor)
     want_refusal(bare, NO_TRANSACTION)
@@ -170,6 +185,8 @@ use("pymysql", in_pymysql, by_cursor)
 engine = create_engine(URL._replace(scheme="mysql+pymysql").geturl())
 use_framework("session", sessionmaker(engine).begin, by_sqlalchemy)
 use_framework("connection", engine.begin, by_sqlalchemy)
+with engine.connect() as checker:
+    assert checker.scalar(text("SELECT count(*) FROM locks")) == 2
 with engine.execution_options(isolation_level="AUTOCOMMIT").begin() as autocommit:
     want_refusal(autocommit, NO_TRANSACTION)
 asyncio.run(use_async_clients())

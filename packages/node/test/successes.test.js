@@ -1,0 +1,129 @@
+"use strict";
+// Nothing counts as done or as confirmed unless it is, and no two messages share an id. These need no library.
+
+const assert = require("node:assert/strict");
+const { once } = require("node:events");
+const { mkdtempSync, readFileSync, rmSync, writeFileSync } = require("node:fs");
+const { tmpdir } = require("node:os");
+const { join } = require("node:path");
+const { test } = require("node:test");
+const { setImmediate: nextTurn } = require("node:timers/promises");
+const { runInNewContext } = require("node:vm");
+const mq = require("../lib");
+
+const fail = (error) => () => nextTurn().then(() => Promise.reject(error));
+const call = (queue, bodies, attempt = 1) => ({ queue, messages: bodies.map((body, i) => ({ id: `${queue} ${i}`, message_id: `m${i}`, body: btoa(body), attempt })) });
+const heard = (field) => readFileSync(process.env.HEARD, "utf8").trim().split("\n").map((text) => JSON.parse(text)).filter((line) => field in line);
+
+function newApp(t) {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast"));
+  Object.assign(process.env, { HOLDFAST_BINARY: join(folder, "holdfast"), HEARD: join(folder, "heard"), SAY: "[]" });
+  writeFileSync(process.env.HOLDFAST_BINARY, `#!/bin/sh\nexec "${process.execPath}" "${join(__dirname, "scripted-binary.js")}"\n`, { mode: 0o700 });
+  const app = new mq.App({ logger: { error() {} } });
+  t.after(() => app.stop().finally(() => rmSync(folder, { recursive: true })));
+  return app;
+}
+
+/** Resolves to the verdicts' lines, in the order of the messages. */
+async function consume(app, ...lines) {
+  process.env.SAY = JSON.stringify(lines);
+  await app.start();
+  await app.stop();
+  const answers = heard("verdict");
+  return lines.flatMap((line) => line.messages ?? []).map(({ id }) => answers.find((line) => line.id === id));
+}
+
+const verdicts = async (app, ...lines) => (await consume(app, ...lines)).map((line) => line?.verdict);
+
+test("only a confirm is a success", async (t) => {
+  const app = newApp(t);
+  for (const [queue, outcomeUnknown] of [["refused", false], ["unknown", true], ["dies", true], ["quits", true]]) {
+    await assert.rejects(app.publish("x", { queue, id: "7" }), { name: "PublishError", outcomeUnknown, messageId: "7" });
+  }
+  process.env.HOLDFAST_BINARY += "-missing";
+  await assert.rejects(app.publish("x", { queue: "confirmed" }), { outcomeUnknown: false });
+});
+
+test("equal messages are sent with ids and answers of their own, also after a test", async (t) => {
+  const app = newApp(t);
+  await app.recording(() => app.publish("x", { queue: "confirmed" }));
+  await assert.rejects(app.recording(fail(new Error())));
+  const ids = await Promise.all(Array.from({ length: 40 }, (_, i) => app.publish("x", { queue: "confirmed", id: i % 2 ? "" : undefined })));
+  assert.deepEqual(heard("send").map(({ message }) => [message.message_id, message.mandatory]), ids.map((id) => [id, true]));
+  assert.equal(new Set(ids).size, 40);
+  const results = await Promise.allSettled(["overtaken", "confirmed"].map((queue) => app.publish("x", { queue })));
+  assert.deepEqual(results.map(({ status }) => status), ["rejected", "fulfilled"]);
+});
+
+test("the binary gets all that a handler publishes, and later the message refuses", async (t) => {
+  const messages = [];
+  const app = newApp(t).onParked(({ message }) => messages.push(message));
+  app.handler("q", { request: true }, (_, message) => {
+    messages.push(message);
+    message.publish("a", { queue: "out" });
+    message.publish("a", { queue: "out" });
+    message.publish("b", { exchange: "shop", key: "k", id: "own", type: "t", orderingKey: "o", correlationId: "c", headers: { h: "v" } });
+    return message.id;
+  });
+  app.handler("value", (_, message) => [message.publish("a", { queue: "out" })]);
+  app.handler("nothing", (_, message) => message.publish("a", { queue: "out" }));
+  const [line, ...others] = await consume(app, { parked: { message: {} } }, call("q", ["1"]), call("value", ["1"]), call("nothing", ["1"]));
+  const usual = { content_type: "text/plain", mandatory: true };
+  const a = { ...usual, queue: "out", body: btoa("a") };
+  const b = { ...usual, exchange: "shop", key: "k", message_id: "own", type: "t", ordering_key: "o", correlation_id: "c", headers: { h: "v" }, body: btoa("b") };
+  assert.deepEqual([line, ...others].map(({ publish }) => publish), [[a, a, b], [a], [a]]);
+  assert.equal(line.reply, btoa("m0"));
+  assert.equal(messages.length, 2);
+  for (const message of messages) assert.throws(() => message.publish("late", { queue: "out" }), /has ended/);
+});
+
+test("each failure reaches the binary, also at a later attempt and after a timeout", async (t) => {
+  const cases = [
+    ...["Retry", "Busy", "Outage", "Hold", "Park", "Malformed"].flatMap((name) => [
+      [fail(new mq[name]()), name.toLowerCase()],
+      [fail(new AggregateError([new mq.Discard(), new mq[name]()])), name.toLowerCase()],
+    ]),
+    ...[new Error(), undefined, null, 0, ""].map((error) => [fail(error), "retry"]),
+    [() => new Error(), "retry"],
+    [() => runInNewContext("new Error()"), "retry"],
+    [function* () {}, "retry"],
+    [async function* () {}, "retry"],
+    [() => {}, "done"],
+  ].flatMap((entry) => [entry, entry]);
+  const app = newApp(t);
+  cases.forEach(([handle], i) => app.handler(`q${i}`, handle));
+  app.handler("slow", async (_, { signal }) => {
+    if (!signal.aborted) await once(signal, "abort");
+    signal.throwIfAborted();
+  });
+  const got = await verdicts(app, ...cases.map((_, i) => call(`q${i}`, ["1"], 1 + (i % 2))), call("slow", ["1"]), { cancel: "slow 0" });
+  assert.deepEqual(got, [...cases.map(([, verdict]) => verdict), "retry"]);
+});
+
+test("each message of a batch has its own verdict and publications", async (t) => {
+  const app = newApp(t);
+  app.handler("mixed", { batch: 9 }, (bodies, messages) => bodies.map((body, i) => (body === 2 ? new mq.Park() : messages[i].publish(body, { queue: "out" }))));
+  app.handler("failing", { batch: 9 }, fail(new Error()));
+  app.handler("returning", { batch: 9 }, () => new Error());
+  const lines = await consume(app, call("mixed", ["{", "1", "2", "3"]), call("failing", ["1", "2"]), call("returning", ["1"]));
+  assert.deepEqual(lines.map((line) => line?.verdict), ["malformed", "done", "park", "done", "retry", "retry", "retry"]);
+  assert.deepEqual([lines[1], lines[3]].map(({ publish }) => atob(publish[0].body)), ["1", "3"]);
+});
+
+test("a commit that fails in middleware undoes the success", async () => {
+  for (const commit of [fail(new Error()), () => new Error()]) {
+    const app = new mq.App().use((_, next) => next()).use((_, next) => next().then(commit));
+    assert.equal((await app.handler("q", () => {}).test("q", 1)).verdict, "retry");
+  }
+});
+
+test("middleware sees an error that a handler returns, and so commits nothing", async () => {
+  let committed = false;
+  const app = new mq.App().use((_, next) => next().then(() => (committed = true)));
+  await app.handler("q", () => new Error()).test("q", 1);
+  assert.equal(committed, false);
+});
+
+test("the inbox refuses an id that another message could share", async () => {
+  for (const id of [2 ** 53, NaN, { id: {} }, { id: [1] }, "\ud800"]) await assert.rejects(mq.once({ query: async () => [{ result: true }] }, "billing", id), TypeError);
+});

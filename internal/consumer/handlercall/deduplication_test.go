@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/testenv/idtest"
 )
 
 func TestDeduplicationID_differs_for_each_sending_of_the_received_message(t *testing.T) {
@@ -54,4 +55,23 @@ func TestDeduplicationID_of_a_batch_is_new_after_a_replay(t *testing.T) {
 	if idWith(map[string]any{broker.HeaderReplayID: "1"}) == first {
 		t.Error("the broker would drop what a replay publishes")
 	}
+}
+
+func TestDeduplicationID_differs_for_each_publication_of_another_attempt(t *testing.T) {
+	id := func(to broker.Target, out broker.Message) string {
+		var memo Memo
+		memo.Begin(&broker.Message{ID: "1"})
+		return memo.ReserveDeduplicationID(to, &out)
+	}
+	ids := map[string]string{}
+	for name, to := range map[string]broker.Target{"first": {}, "queue": {Queue: "x"}, "exchange": {Exchange: "x"}, "key": {Key: "x"}} {
+		ids[name] = id(to, broker.Message{})
+	}
+	for name, out := range map[string]broker.Message{
+		"id": {ID: "x"}, "ordering key": {OrderingKey: "x"}, "type": {Type: "x"}, "correlation": {CorrelationID: "x"},
+		"reply": {ReplyTo: "x"}, "body": {Body: []byte("x")}, "header": {Headers: map[string]any{"tenant": "x"}},
+	} {
+		ids[name] = id(broker.Target{}, out)
+	}
+	idtest.Distinct(t, ids)
 }

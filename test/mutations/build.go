@@ -19,6 +19,7 @@ type build struct {
 	dir      string
 	goFlags  string           // a flag on the command line would not reach the programs that a test builds
 	compiled map[string]error // by the folder of the tests
+	packages string           // a changed copy of that folder, or ""
 }
 
 // newBuild writes an overlay with these files into dir, and compiles their packages. Otherwise a test that builds a
@@ -67,7 +68,7 @@ func (b *build) pathFor(name, extension string) string {
 func (b *build) goCommand(folder string, args ...string) *exec.Cmd {
 	cmd := exec.Command("go", args...)
 	cmd.Dir = folder
-	cmd.Env = append(cmd.Environ(), "GOFLAGS="+b.goFlags)
+	cmd.Env = append(cmd.Environ(), "GOFLAGS="+b.goFlags, "HOLDFAST_MUTATED_PACKAGES="+b.packages)
 	return cmd
 }
 

@@ -16,6 +16,7 @@ const (
 	packages = "The packages for Python and Node"
 	console  = "Access to the console"
 	sidecar  = "The sidecar"
+	ids      = "Ids by which a duplicate is dropped"
 )
 
 // mutations are chosen from docs/reference/guarantees.md and the laws, before anybody looks for a test. One that survives stays in
@@ -38,4 +39,8 @@ var mutations = slices.Concat(
 	sqliteMutations,
 	programMutations,
 	packageMutations,
+	pythonMutations,
+	nodeMutations,
+	successMutations,
+	idMutations,
 )

@@ -7,7 +7,7 @@ var packageMutations = []mutation{
 		file: "packages/python/holdfast_mq/_sql.py",
 		from: `if hasattr(transaction, "acquire"):`,
 		to:   "if False:",
-		pkg:  "packages", test: "TestUnitTests/python",
+		pkg:  "packages", test: "TestUnitTests/python/test_app.py",
 	},
 	{
 		name: "python-add-never-awaited", part: packages,
@@ -15,7 +15,7 @@ var packageMutations = []mutation{
 		file: "packages/python/holdfast_mq/_sql.py",
 		from: `raise TypeError("this connection is async: await once_async or add_to_outbox_async")`,
 		to:   "pass",
-		pkg:  "packages", test: "TestUnitTests/python",
+		pkg:  "packages", test: "TestUnitTests/python/test_app.py",
 	},
 	{
 		name: "python-group-discards-error", part: packages,
@@ -23,7 +23,7 @@ var packageMutations = []mutation{
 		file: "packages/python/holdfast_mq/_verdicts.py",
 		from: "min(members(error), key=rank)",
 		to:   "members(error)[0]",
-		pkg:  "packages", test: "TestUnitTests/python",
+		pkg:  "packages", test: "TestUnitTests/python/test_service.py",
 	},
 	{
 		name: "python-unknown-type-dropped", part: packages,
@@ -31,7 +31,7 @@ var packageMutations = []mutation{
 		file: "packages/python/holdfast_mq/_routing.py",
 		from: "raise Park(",
 		to:   "Park(",
-		pkg:  "packages", test: "TestUnitTests/python",
+		pkg:  "packages", test: "TestUnitTests/python/test_service.py",
 	},
 	{
 		name: "node-once-on-pool", part: packages,
@@ -39,7 +39,7 @@ var packageMutations = []mutation{
 		file: "packages/node/lib/sql.js",
 		from: `"idleCount" in transaction`,
 		to:   "false",
-		pkg:  "packages", test: "TestUnitTests/node",
+		pkg:  "packages", test: "TestUnitTests/node/app.test.js",
 	},
 	{
 		name: "node-middleware-hides-failure", part: packages,
@@ -47,7 +47,7 @@ var packageMutations = []mutation{
 		file: "packages/node/lib/middleware.js",
 		from: `return await inner;`,
 		to:   "return await inner.catch(() => [{ status: 'fulfilled' }]);",
-		pkg:  "packages", test: "TestUnitTests/node",
+		pkg:  "packages", test: "TestUnitTests/node/service.test.js",
 	},
 	{
 		name: "node-discard-beside-error", part: packages,
@@ -55,7 +55,7 @@ var packageMutations = []mutation{
 		file: "packages/node/lib/verdicts.js",
 		from: `verdicts.length < leaves.length`,
 		to:   "false",
-		pkg:  "packages", test: "TestUnitTests/node",
+		pkg:  "packages", test: "TestUnitTests/node/service.test.js",
 	},
 	{
 		name: "node-mysql-no-row-is-duplicate", part: packages,
@@ -63,7 +63,7 @@ var packageMutations = []mutation{
 		file: "packages/node/lib/mysql.js",
 		from: `"affectedRows" in answer`,
 		to:   "false",
-		pkg:  "packages", test: "TestUnitTests/node",
+		pkg:  "packages", test: "TestUnitTests/node/app.test.js",
 	},
 	{
 		name: "node-unread-is-duplicate", part: packages,
@@ -71,6 +71,6 @@ var packageMutations = []mutation{
 		file: "packages/node/lib/sql.js",
 		from: `typeof isNew !== "boolean"`,
 		to:   "false",
-		pkg:  "packages", test: "TestUnitTests/node",
+		pkg:  "packages", test: "TestUnitTests/node/app.test.js",
 	},
 }

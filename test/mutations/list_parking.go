@@ -26,6 +26,14 @@ var parkingMutations = []mutation{
 		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/the_service_flows_and_gets_the_replay/command",
 	},
 	{
+		name: "park-kafka-after-rewind", part: verbs,
+		harm: "Parking by hand passes the records to which somebody has just rewound the group.",
+		file: "broker/kafka/suspects_park.go",
+		from: "now.At < before.At",
+		to:   "now.At < before.At && false",
+		pkg:  "test/moves", test: "TestParkCopies/kafka/kafka4/a_rewound_group_skips_nothing",
+	},
+	{
 		name: "park-jetstream-without-copy", part: verbs,
 		harm: "Parking by hand acknowledges a message whose copy was refused.",
 		file: "broker/jetstream/suspects.go",

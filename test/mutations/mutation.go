@@ -14,7 +14,7 @@ type mutation struct {
 	harm string // what the broken program does
 
 	// In file, the text from must occur exactly once. It is replaced by to. Change the body of a function, or the value
-	// of a string constant: anything else costs a compilation of its own.
+	// of a string constant: any other change to Go costs a compilation of its own.
 	file, from, to string
 
 	// test is the whole name of a test or a subtest in the folder pkg.

@@ -86,6 +86,9 @@ func (t *tester) buildWith(m mutation) (*build, error) {
 	if err != nil {
 		return nil, err
 	}
+	if m.isScript() {
+		return t.shared.withScript(m.file, content)
+	}
 	fmt.Printf("Compiling %s on its own.\n", m.name)
 	return newBuild(filepath.Join(workDir, "single"), map[string][]byte{m.file: content})
 }

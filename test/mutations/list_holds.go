@@ -11,7 +11,7 @@ var holdMutations = []mutation{
 	},
 	{
 		name: "rabbitmq-sweep-stops-at-once", part: rabbit,
-		harm: "A consumer that stops drops the batch of its sweep, which costs those messages a delivery.",
+		harm: "A consumer that stops drops the batch of its sweep, which duplicates those messages and costs them a delivery.",
 		file: "broker/rabbitmq/consume_hold_sweep.go",
 		from: "if w.session.copies.watchdog.isPaused() {",
 		to:   "if true {",

@@ -125,20 +125,23 @@ func TestNoLoss_of_held_messages_at_a_delivery_limit_of_0(t *testing.T) {
 	})
 }
 
+// A message that a stop gives back is missing under a limit of 0, or is there twice under a higher one.
 func TestNoLoss_of_held_messages_if_sweeps_are_stopped(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, r testenv.RabbitMQ) {
-		p := newHoldFixture(t, r, noRedelivery)
-		p.fillHold(0, 400, ageWaiting, 0)
-		p.wantDepth("orders.hold", 400)
-		p.tapHold()
-		for range 3 {
-			before := p.depth("tap")
-			s, _ := p.startReturner(p.open(), time.Hour)
-			p.awaitRenewals(before + 1)
-			closeSession(p, s)
+		for _, limit := range []int{0, 5} {
+			p := newHoldFixture(t, r, map[string]any{"delivery-limit": limit})
+			p.fillHold(0, 400, ageWaiting, 0)
+			p.wantDepth("orders.hold", 400)
+			p.tapHold()
+			for range 3 {
+				before := p.depth("tap")
+				s, _ := p.startReturner(p.open(), time.Hour)
+				p.awaitRenewals(before + 1)
+				closeSession(p, s)
+			}
+			p.wantEach("orders.hold", 0, 400, 0)
 		}
-		p.wantEach("orders.hold", 0, 400, 0)
 	})
 }
 
@@ -229,9 +232,13 @@ func TestDueMessagesPassThoseThatStillWait(t *testing.T) {
 				}
 				p.fillHold(20, 60, ageDue, 0)
 				p.wantDepth("orders.hold", 60)
+				p.tapHold()
 				s, told := p.startReturner(p.open(), time.Hour)
 				p.awaitReturns(40, told)
 				closeSession(p, s)
+				if ahead.priority == 0 {
+					p.wantEach("tap", 0, 20, 0) // one sweep was enough
+				}
 				p.wantEach("orders", 20, 60, 0)
 				p.wantEach("orders.hold", 0, 20, 0)
 			})

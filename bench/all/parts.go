@@ -130,7 +130,7 @@ var parts = []part{
 	{
 		Name: "hold", Title: "A long hold queue",
 		About: "Two replicas share a hold queue with messages of 256 bytes, on RabbitMQ 4. The broker counts the deliveries, and a plain client checks that each message returns once. " +
-			"The heap is that of both replicas and this client. A busy machine changes the delay, but hardly the count.",
+			"The heap is that of both replicas and this client. The schedule reads each message four times. On a busy machine, sweeps take longer than their interval, which lowers the count and raises the delay.",
 		needs:    []string{"rabbitmq4"},
 		commands: []string{"test ./test/rabbitmq -run ^$ -benchtime 1x -timeout 0 -bench Hold"},
 	},

@@ -73,8 +73,8 @@ func listIfHarmless(ctx context.Context, b Parking, place Place, each func(*brok
 	switch cost := q.Cost(ctx, readcost.OwnQueue); {
 	case cost.Level == readcost.Costs && cost.Unknown != "":
 		return fmt.Errorf("%s was not read, because %s. Empty it, or run holdfast inbox prune with the management API", place.Queue, cost.Warning())
-	case cost.Level == readcost.Costs:
-		return errors.New(cost.WithCure(place.Queue + " was not read, because " + cost.Warning()))
+	case cost.Level >= readcost.CostsIfCut && cost.Limit.Known():
+		return errors.New(cost.WithCure(place.Queue + " was not read, because a read can count towards its delivery limit"))
 	}
 	_, err = List(ctx, b, place, ListOptions{Window: WindowOf(q.Depth)}, each)
 	return err

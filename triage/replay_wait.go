@@ -149,7 +149,12 @@ func (w *replayWait) scanPlaces(ctx context.Context, due func(watchedPlace) bool
 		case depth.Consumers > 0 && !depth.Retained && !slices.Contains(w.consumed, place):
 			w.consumed = append(w.consumed, place)
 		}
-		if p := (watchedPlace{depth, depth.Cost(ctx, readcost.OwnQueue)}); !due(p) || p.isRefused(readcost.LookOf(ctx)) {
+		p := watchedPlace{depth, depth.Cost(ctx, readcost.OwnQueue)}
+		if p.cost.Level == readcost.Costs && !p.Approximate && p.Messages == w.kept[place] { // nothing has arrived
+			w.watched[place] = !slices.Contains(w.consumed, place)
+			continue
+		}
+		if !due(p) || p.isRefused(readcost.LookOf(ctx)) {
 			continue
 		}
 		if err := w.scan(ctx, place); err != nil {

@@ -13,7 +13,7 @@ const (
 	maxSampledQueue = 256
 
 	// StatisticsLag is a little more than the age that RabbitMQ's counts can have.
-	StatisticsLag  = 7 * time.Second
+	StatisticsLag  = 11 * time.Second
 	statisticsPoll = 500 * time.Millisecond
 
 	noFacts = "its driver does not show it"
@@ -108,7 +108,8 @@ func (q *Queue) Hidden(ctx context.Context, deadline time.Time) (n int, known bo
 		if !known || s.Total <= q.Messages {
 			return 0, known
 		}
-		if time.Now().After(deadline) || !wait.Sleep(ctx, statisticsPoll) {
+		explained := q.Consumers > 0 && s.Ready == q.Messages
+		if explained || time.Now().After(deadline) || !wait.Sleep(ctx, statisticsPoll) {
 			return s.Total - max(s.Ready, q.Messages), true
 		}
 		if depth, err := q.driver.Depth(ctx, q.Name); err == nil {

@@ -9,6 +9,9 @@ servers=(rabbitmq3 rabbitmq4.2 rabbitmq4)
 # HOLDFAST_SET names a further set of servers of this tree: tests that break servers run beside others of their kind.
 set_suffix=${HOLDFAST_SET:+-$HOLDFAST_SET}
 
+# macOS runs no server, but its tests ask the scripts what is installed.
+command -v sha256sum >/dev/null || sha256sum() { shasum -a 256; }
+
 # The set's own mark makes node and container names unique, so that no tree takes another's process for its own.
 mark=$(printf %s "$tree$set_suffix" | sha256sum | cut -c1-8)
 

@@ -12,7 +12,7 @@ import (
 
 func TestNeighbourWithTheNameOfAHoldKeepsItsMessages(t *testing.T) {
 	t.Parallel()
-	p := newFixture(t, testenv.Need(t, "rabbitmq4"))
+	p := newFixture(t, testenv.NeedExactly(t, "rabbitmq4")) // on 4.2 each look counts, so the consumer warns and stops looking
 	p.declare("orders", nil)
 	p.declare("orders.hold", quorum)
 	p.publish("", "orders.hold", amqp.Publishing{Body: []byte("theirs")})

@@ -8,7 +8,7 @@ import (
 
 const (
 	setUpScripts = "the set-up scripts"
-	debianAsRoot = "root or sudo on Debian"
+	debianAsRoot = "root or sudo on Debian (in a container, a privileged one)"
 	micromamba   = "micromamba"
 )
 
@@ -17,7 +17,7 @@ const (
 var prerequisites = map[string]string{
 	setUpScripts: "Linux with Bash 5.1 and util-linux, and no space in the clone's path",
 
-	"rabbitmq4": debianAsRoot + ", outside an unprivileged container",
+	"rabbitmq4": debianAsRoot,
 	"rabbitmq3": micromamba, "rabbitmq4.2": micromamba, "postgres": micromamba, "mysql": micromamba,
 	"mariadb": debianAsRoot, "chromium": debianAsRoot, "prometheus": debianAsRoot, "pgbouncer": debianAsRoot,
 	"symfony": debianAsRoot, "wine": debianAsRoot, "a small disk": "the right to mount, as root or in a user namespace",

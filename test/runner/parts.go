@@ -35,7 +35,8 @@ const (
 )
 
 // slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.
-const slowUpgrades = "^TestThisVersion$|^TestWorkOnKafkaIsFinished$|^TestWorkOnAListOfTopicsIsFinished$|^TestIncidentOnPostgresIsFinished$|^TestWorkOfATeamOnPostgresIsFinished$|^TestTurnOnKafkaIsTaken$|^TestControlsOnPostgresAreObeyed$"
+const slowUpgrades = "^TestThisVersion$|^TestWorkOnKafkaIsFinished$|^TestWorkOnAListOfTopicsIsFinished$|^TestIncidentOnPostgresIsFinished$|^TestWorkOfATeamOnPostgresIsFinished$|^TestTurnOnKafkaIsTaken$|^TestControlsOnPostgresAreObeyed$|" +
+	"^TestParkedByHandOnKafkaJoinsTheReplayTopic$"
 
 // The part stores runs its packages whole, but for these tests of speed, of what people are shown, of duplicates and of a pooler.
 const (
@@ -153,7 +154,7 @@ var parts = []part{
 	{name: "console", in: makeTestAll, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/console", packages: "./..."},
 	}},
-	{name: "compatibility", in: bothTargets, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
+	{name: "compatibility", in: bothTargets, cores: 0.5, needs: append([]string{"mariadb"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade", skip: slowUpgrades},
 	}},
@@ -235,7 +236,7 @@ var parts = []part{
 			race:   true,
 		},
 	}},
-	{name: "compatibility-slow", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "compatibility-slow", in: makeTestAll, needs: append([]string{"kafka4", "mariadb"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/upgrade", run: slowUpgrades},
 	}},
 	{name: "moving-in", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQs...), steps: []step{

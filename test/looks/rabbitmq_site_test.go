@@ -51,9 +51,13 @@ func (s settings) newSite(t *testing.T, place Place) *site {
 	v.ch = v.channel()
 	v.declare()
 	if policy := s.policy(); policy != nil {
-		s.node.Management(t, http.MethodPut, "/api/policies/"+v.vhost+"/all", map[string]any{"pattern": ".*", "apply-to": "queues", "definition": policy}, nil)
+		v.setPolicy(policy)
 	}
 	return v
+}
+
+func (v *site) setPolicy(definition map[string]any) {
+	v.node.Management(v.t, http.MethodPut, "/api/policies/"+v.vhost+"/all", map[string]any{"pattern": ".*", "apply-to": "queues", "definition": definition}, nil)
 }
 
 func (v *site) channel() *amqp.Channel {
@@ -131,7 +135,7 @@ func (v *site) publish(queue string) {
 
 func (v *site) crashConsumer() {
 	ch := v.channel()
-	v.take(ch, source, Messages)
+	v.take(ch, v.name, Messages)
 	must(v.t, ch.Close())
 	v.awaitReady(Messages)
 	v.spent++

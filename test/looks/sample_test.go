@@ -2,6 +2,8 @@ package looks
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -69,6 +71,8 @@ func TestSampleStories(t *testing.T) {
 		"filtered_replays_scan_once":        func(t *testing.T) { replayOneByOne(t, "quorum") },
 		"filtered_replays_outlast_a_limit":  func(t *testing.T) { replayOneByOne(t, "limit") },
 		"a_waiting_replay_spends_one_look":  waitingReplaySpendsOneLook,
+		"a_refused_copy_keeps_its_original": refusedCopyKeepsItsOriginal,
+		"a_shortfall_is_an_error":           shortfallIsAnError,
 		"imports_lose_nothing":              importsLoseNothing,
 		"parked_beside_a_reader_of_classic": func(t *testing.T) { parkedBesideReader(t, "classic") },
 		"parked_beside_a_reader_of_quorum":  func(t *testing.T) { parkedBesideReader(t, "quorum") },
@@ -179,6 +183,33 @@ func replayOneByOne(t *testing.T, words string) {
 	c.checkPresence(left, bodies(replays, Messages))
 	c.checkCounts(left)
 	c.checkPresence(v.takeAll(source, 0), bodies(0, replays))
+}
+
+func refusedCopyKeepsItsOriginal(t *testing.T) {
+	v := newSite(t, rabbitMQ42, "limit", DeadLetters).fill()
+	v.setPolicy(map[string]any{"delivery-limit": policyLimit, "max-length": 1, "overflow": "reject-publish"})
+	for range policyLimit - 1 {
+		v.crashConsumer()
+	}
+	c := v.cell()
+	c.lastText = c.holdfast("parked SOURCE --from QUEUE " + consentFlag).text
+	c.checkPresence(c.TakeAll(), bodies(0, Messages))
+}
+
+// Without the management API, nothing shows that these messages are at their limit.
+func shortfallIsAnError(t *testing.T) {
+	v := newSite(t, rabbitMQ42, "limit", DeadLetters).fill()
+	for range policyLimit {
+		v.crashConsumer()
+	}
+	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
+	defer refusing.Close()
+	c := v.cell()
+	c.Management = refusing.URL
+	o := c.holdfast("peek SOURCE --from QUEUE " + consentFlag)
+	if left := len(c.TakeAll()); left < Messages && !o.failed {
+		t.Errorf("%d messages are left, and it reports a success:\n%s", left, o.text)
+	}
 }
 
 // Nobody consumes the copies, so each wait runs out.

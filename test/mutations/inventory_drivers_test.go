@@ -64,6 +64,19 @@ var driverInventory = inventory{
 		"internal/driver/sift/leases.go Leases.Remove":                           "drain-removes-unstored",
 		"internal/driver/sift/leases.go Leases.remove":                           "leased-move-removes-uncopied",
 		"internal/driver/sift/mover.go Mover.finishBatch":                        "move-removes-unconfirmed",
+
+		// These return a message.
+		"broker/awssqs/conn.go client.changeVisibility":             "sqs-stop-deletes",
+		"broker/awssqs/scan_source.go leaseQueue.Extend":            "leased-drain-deletes-rest",
+		"broker/awssqs/transport.go transport.changeVisibility":     "sqs-retry-deletes",
+		"broker/gcppubsub/conn_pull.go leaseQueue.Extend":           "leased-drain-deletes-rest",
+		"broker/gcppubsub/conn_requests.go conn.modifyAckDeadline":  "pubsub-stop-acks",
+		"broker/rabbitmq/consume_close.go session.teardown":         "rabbitmq-stop-drops",
+		"broker/rabbitmq/consume_delivery.go delivery.Lapsed":       "rabbitmq-release-acks",
+		"broker/rabbitmq/consume_overdue.go session.requeueDropped": "rabbitmq-release-acks",
+		"broker/rabbitmq/scan_drain.go queueDrain.runChannel":       "rabbitmq-drain-drops-rest",
+		"internal/driver/lease/session.go Session.releaseAsync":     "pubsub-stop-acks",
+		"internal/driver/readcost/look.go Look.release":             "look-returns-at-limit",
 	},
 	harmless: map[string]string{
 		"broker/gcppubsub/emulator.go conn.setDrainMarker":               "it deletes a marker, to which nothing is published",
@@ -82,5 +95,17 @@ var driverInventory = inventory{
 		"broker/rabbitmq/publish_pipeline.go publisher.send":             "it only writes, and handleConfirms reports the outcomes",
 		"broker/rabbitmq/scan_run.go scanRun.flushOldestPartial":         "it only changes a collection in memory",
 		"contrib/hfwatermill/subscriber.go Subscriber.Subscribe":         "it only changes a collection in memory",
+
+		// These change a lease.
+		"broker/awssqs/hold.go holdQueue.Hide":               "the lease would end by itself, at the same cost",
+		"broker/awssqs/transport.go transport.Renew":         "it only makes a lease longer",
+		"broker/gcppubsub/broker.go Broker.releaseLost":      "the lease would end by itself, at the same cost",
+		"broker/gcppubsub/grants.go conn.harmlessCall":       "it tries a permission, and names no message",
+		"broker/gcppubsub/hold.go holdQueue.Hide":            "the lease would end by itself, at the same cost",
+		"broker/gcppubsub/subscription_watch.go conn.ping":   "it names no message",
+		"broker/gcppubsub/transport.go transport.Renew":      "it only makes a lease longer",
+		"broker/rocketmq/transport.go transport.Renew":       "it only makes a lease longer",
+		"broker/rocketmq/transport.go transport.releaseLost": "the lease would end by itself, at the same cost",
+		"internal/driver/sift/leases.go Leases.renew":        "it only makes a lease longer",
 	},
 }

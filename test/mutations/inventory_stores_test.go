@@ -24,11 +24,12 @@ var storeInventory = inventory{
 		"internal/cli/outboxcmd/inbox.go inboxPruneFlags.run": "prune-ignores-parked",
 	},
 	harmless: map[string]string{
-		"console/page_park.go parkByHand":       "it forgets a cached look",
-		"store/postgres/leases.go Store.Yield":  onlyRelays,
-		"store/postgres/leases.go Store.Forget": onlyRelays,
-		"store/sqlite/leases.go Store.Yield":    onlyRelays,
-		"store/sqlite/leases.go Store.Forget":   onlyRelays,
+		"internal/cli/servecmd/console_folder.go hasEnded": "it releases the handle of a process",
+		"console/page_park.go parkByHand":                  "it forgets a cached look",
+		"store/postgres/leases.go Store.Yield":             onlyRelays,
+		"store/postgres/leases.go Store.Forget":            onlyRelays,
+		"store/sqlite/leases.go Store.Yield":               onlyRelays,
+		"store/sqlite/leases.go Store.Forget":              onlyRelays,
 
 		"store/mysql/leases.go Store.Yield":               onlyRelays,
 		"store/mysql/leases.go Store.Forget":              onlyRelays,

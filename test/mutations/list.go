@@ -16,6 +16,7 @@ const (
 	packages = "The packages for Python and Node"
 	console  = "Access to the console"
 	sidecar  = "The sidecar"
+	looks    = "Reading and returning messages"
 	ids      = "Ids by which a duplicate is dropped"
 )
 
@@ -43,4 +44,5 @@ var mutations = slices.Concat(
 	nodeMutations,
 	successMutations,
 	idMutations,
+	lookMutations,
 )

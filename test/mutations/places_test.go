@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// place is a function, a constant or a variable that acknowledges, commits, deletes or prunes.
+// place is a function, a constant or a variable that acknowledges, commits, deletes, prunes or returns a message.
 type place struct {
 	file, declaration string
 	start, end        int    // offsets in the file
@@ -29,7 +29,10 @@ var (
 	// The drivers also have calls that settle, and calls whose result says that a publication is confirmed.
 	driverCall = regexp.MustCompile(`\b(acks|[pP]artition|from)\.settle$|\.(Acked|Produce|ProduceSync|PublishWithDeferredConfirm|SendMessageBatch)$|` +
 		`\b(publishResult|beginSend|sendBatch|sendFirstAccepted|publishAll|holdTombstone|getAutoAck)$`)
-	unrelatedCall = regexp.MustCompile(`^(slices|maps|os)\.|\.(sessions|Memos|heldUntil|sampled)\.|PurgeTopicsFromProducing`)
+	// These give a message back, which can spend its last delivery.
+	returningCall = regexp.MustCompile(`\.(Nak\w*|Recover|Release|Extend|ChangeMessageVisibility\w*|[mM]odifyAckDeadline|` +
+		`changeVisibility|changeInvisibleTime|nack|requeue|requeueAll|requeueAndClose|giveBack)$`)
+	unrelatedCall = regexp.MustCompile(`^(slices|maps|os)\.|\.(sessions|Memos|heldUntil|sampled)\.|PurgeTopicsFromProducing|^readcost\.`)
 	removingText  = regexp.MustCompile(`\b(DELETE\s+FROM|TRUNCATE\s|DROP TABLE|COMMIT\b|SET\s+state\b)|\+ACK|\+TERM|\.(DELETE|PURGE)\b`)
 )
 
@@ -107,11 +110,15 @@ func removalIn(s source, n ast.Node) string {
 		if generic, ok := called.(*ast.IndexExpr); ok {
 			called = generic.X
 		}
-		if name := s.text(called); (removingCall.MatchString(name) || driverCall.MatchString(name)) && !unrelatedCall.MatchString(name) {
+		if name := s.text(called); canLose(name) {
 			return name
 		}
 	}
 	return ""
+}
+
+func canLose(call string) bool {
+	return (removingCall.MatchString(call) || driverCall.MatchString(call) || returningCall.MatchString(call)) && !unrelatedCall.MatchString(call)
 }
 
 func TestPlacesAreFoundByCallsStatementsAndVerbs(t *testing.T) {
@@ -121,6 +128,7 @@ const pruneSQL = "DELETE FROM {outbox}"
 func (d *drain[T]) finish() { defer func() { d.channels[0].Ack(1) }() }
 func groups() { failuredb.Delete[string]("groups") }
 func pick() broker.Action { return broker.Action{Verb: broker.VerbDrop} }
+func look() { q.client.changeVisibility(ctx, url, now) }
 // Only a comment says tx.Commit().
 func tidy() { delete(m, 1); slices.DeleteFunc(s, f); confirm.IsAcked(); Terminal() }`))
 	if err != nil {
@@ -130,7 +138,7 @@ func tidy() { delete(m, 1); slices.DeleteFunc(s, f); confirm.IsAcked(); Terminal
 	for _, p := range placesIn("sample.go", s) {
 		got = append(got, p.declaration)
 	}
-	if want := []string{"pruneSQL", "drain.finish", "groups", "pick"}; !slices.Equal(got, want) {
+	if want := []string{"pruneSQL", "drain.finish", "groups", "pick", "look"}; !slices.Equal(got, want) {
 		t.Errorf("found %v, want %v", got, want)
 	}
 }

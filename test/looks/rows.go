@@ -45,7 +45,7 @@ var askedRows = []row{
 	{name: "replay-all-dry-run", places: []Place{DeadLetters}, look: command("replay --filter body.n>199 --dry-run"), shows: `\b100\b`},
 	{name: "replay-stray-id", places: []Place{Parked}, look: whateverItFinds("replay SOURCE " + lastID + " --dry-run")},
 	{name: "answer-declined", places: []Place{Parked}, look: whateverItFinds("answer SOURCE " + lastID + " --body {}")},
-	{name: "discard-dry-run", places: failedPlaces, look: command("discard PLACE --dry-run"), shows: all},
+	{name: "discard-dry-run", places: failedPlaces, look: command("discard PLACE --filter body.n>199 --dry-run"), shows: `\b100\b`},
 	{name: "edit-dry-run", places: failedPlaces, look: command("edit PLACE MESSAGE --set body.n=1000 --to-queue SOURCE --dry-run"), shows: `(?s)\n.*1000`},
 	{name: "resume-declined", places: []Place{Held}, look: declined("resume SOURCE --filter body.n>100")},
 	{name: "park-dry-run", places: []Place{Work}, look: command("park SOURCE --dry-run --observe 1ms"), readsWork: true},

@@ -42,7 +42,7 @@ func (s *server) visitQueue() outcome {
 	name := fmt.Sprintf("%q", s.cell.Source)
 	s.await("/api/v1/queues", name)
 	s.await("/api/v1/outages", "{")
-	return s.await("/api/v1/queue?retrying=true&broker=default&queue="+url.QueryEscape(s.cell.Source), name)
+	return s.await("/api/v1/queue?broker=default&queue="+url.QueryEscape(s.cell.Source), name)
 }
 
 // openQueuePage starts anew for each look, as the next rows do, because a server keeps its answers for a while.
@@ -72,6 +72,7 @@ func searchInServe(c *cell) outcome {
 		c.server = c.startServe()
 		c.server.await("/api/v1/queues", fmt.Sprintf("%q", c.Source))
 	}
+	c.server.await("/queue?retrying=true&broker=default&queue="+url.QueryEscape(c.Source), "Retrying and held")
 	o := c.server.await("/api/v1/messages?q="+url.QueryEscape("body.n=299"), `"returning"`)
 	o.failed = !strings.Contains(o.text, lastID) && !strings.Contains(o.text, "not_searched")
 	return o

@@ -80,7 +80,7 @@ type Column struct {
 	NewQueue func(*testing.T, Place) Queue
 	NoProxy  bool // its queues have no Address
 
-	// OneAtATime is for a broker without virtual hosts, where a cell would find the queues of others.
+	// OneAtATime is for cells that would disturb each other, as on a broker without virtual hosts.
 	OneAtATime bool
 
 	// Unsupported has a part of the error for each ROW or PLACE/ROW that this broker cannot do.

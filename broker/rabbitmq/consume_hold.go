@@ -169,7 +169,7 @@ func (r *holdReturner) publishReturn(ctx context.Context, l *rawMessage, done fu
 	if l.capture == nil {
 		s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: noCaptureWarning(r.queue, l.captureErr)})
 	}
-	m, size, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptAfterHold), l.capture, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
+	m, size, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), l.capture, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
 	id := ""
 	if l.capture != nil {
 		id = l.capture.ID
@@ -197,8 +197,6 @@ func (r *holdReturner) publishRenewal(l *rawMessage, done func(error)) {
 	s.copies.publish(&publishRequest{exchange: s.names.Exchange(), key: r.queue, msg: m, done: done})
 }
 
-func keptAfterHold(name string) bool { return keptOnCopy(name) && name != headerRenewedAt }
-
 func (r *holdReturner) pathFor(ctx context.Context, originalKey string) (returnPath, error) {
 	s := r.session
 	if originalKey == s.sub.Queue { // every path keeps this key
@@ -220,7 +218,7 @@ func (r *holdReturner) pathFor(ctx context.Context, originalKey string) (returnP
 func (r *holdReturner) park(l *rawMessage, done func(error)) {
 	s, c := r.session, *l.capture
 	c.Reason = broker.ReasonOversize
-	m, _, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptAfterHold), &c, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
+	m, _, _ := l.copyWithCapture(filterHeaders(l.msg.Headers, keptOnCopy), &c, finalHeaderLimit, s.conn.endpoint.user) // always fits with finalHeaderLimit
 	s.copies.publishOrSplit(&publishRequest{exchange: s.names.Exchange(), key: s.parked, msg: m, done: func(err error) {
 		what := "was parked"
 		if err != nil {

@@ -61,7 +61,7 @@ func seqOf(headers amqp.Table) (int64, bool) {
 // every copy: RabbitMQ 3 trusts an x-death that a client sends and drops by
 // it, and its counters belong to the delivery they came with.
 func isBrokerHeader(name string) bool {
-	return name == headerDeath || name == headerDeliveryCount || name == headerAcquiredCount || name == headerSeq || name == headerArrival ||
+	return name == headerDeath || name == headerDeliveryCount || name == headerAcquiredCount || name == headerSeq || name == headerArrival || name == headerRenewedAt ||
 		strings.HasPrefix(name, headerFirstDeath) || strings.HasPrefix(name, headerLastDeath)
 }
 
@@ -74,7 +74,7 @@ func isOwnHeader(name string) bool {
 	switch name {
 	case headerSeq, headerUserID, headerAside, headerUnreadable, broker.HeaderHearsay, broker.HeaderExpiration, broker.HeaderReplayID, broker.HeaderReplays, broker.HeaderWatched, broker.HeaderImported,
 		broker.HeaderUnconfirmed, broker.HeaderEdited, broker.HeaderEditedBy, broker.HeaderReceipt, broker.HeaderRepeat, headerArrival, broker.HeaderPart,
-		broker.HeaderOutboxRepeat, broker.HeaderOutboxRepublished:
+		broker.HeaderOutboxRepeat, broker.HeaderOutboxRepublished, headerRenewedAt:
 		return true
 	}
 	return broker.CaptureField(name)

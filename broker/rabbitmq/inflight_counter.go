@@ -24,7 +24,7 @@ func (t *inflightCounter) done() {
 func (t *inflightCounter) signal() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.idle != nil {
+	if t.idle != nil && t.n.Load() == 0 { // another operation may have begun since
 		close(t.idle)
 		t.idle = nil
 	}

@@ -33,7 +33,7 @@ func FindRemovals(ctx context.Context, managementURL, vhost string, queues []str
 				unknown = cmp.Or(unknown, err)
 			}
 		}
-		if when := policies.Removals(&q); when != "" {
+		if when := cmp.Or(policies.Removals(&q), policies.TooLowForHold(&q)); when != "" {
 			found[name] = when
 		}
 	}

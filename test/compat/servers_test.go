@@ -75,7 +75,8 @@ func status(url string) int {
 
 // natsWith returns the URL of a new server that has these messages in natsQueue.
 func natsWith(t *testing.T, bodies ...string) string {
-	program := strings.TrimSpace(tool(t, root, "go", "tool", "-n", "github.com/nats-io/nats-server/v2")) // the main module's build is cached
+	program, err := testenv.BuildTool("github.com/nats-io/nats-server/v2")
+	must(t, err)
 	port := testenv.FreePort(t)
 	server := start(t, nil, program, "--addr", "127.0.0.1", "--port", strconv.Itoa(port), "--jetstream", "--store_dir", ".")
 	server.await("it is ready", func() bool { return strings.Contains(server.output(), "Server is ready") })

@@ -39,6 +39,17 @@ func DeliveryLimit(q *management.Queue, byDefault optional.Count) optional.Count
 	return optional.Counted(slices.Min(slices.DeleteFunc(stated, func(n int64) bool { return n < 0 })))
 }
 
+// TooLowForHold is [Removals] for a hold queue whose policy leaves no room for a crash and a look between two sweeps.
+func TooLowForHold(q *management.Queue) string {
+	const lowestSafeLimit = 2
+	source, _ := topology.KeptFor(q.Name)
+	limit, has := q.Effective.Number(deliveryLimitKey)
+	if q.Name != topology.Hold(source) || !has || limit < 0 || limit >= lowestSafeLimit {
+		return ""
+	}
+	return fmt.Sprintf("if consumers crash while they read it, because its delivery limit is %d (%s)", limit, setBy(q, topology.ArgDeliveryLimit, limit))
+}
+
 // DelaysReturns reports whether delayed retry hides a message that a reader gives back.
 func DelaysReturns(q *management.Queue) bool {
 	argument, _ := q.Arguments.Text("x-delayed-retry-type")

@@ -38,3 +38,14 @@ func TestDeliveryLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestTooLowForHold(t *testing.T) {
+	for limit, tooLow := range map[float64]bool{-1: false, 0: true, 1: true, 2: false} {
+		for _, name := range []string{"orders.hold", "orders.parked"} {
+			got := TooLowForHold(&management.Queue{Name: name, Policy: "all", Effective: management.Arguments{"delivery-limit": limit}})
+			if strings.Contains(got, `policy "all"`) != (tooLow && name == "orders.hold") {
+				t.Errorf("%s with a limit of %v: %q", name, limit, got)
+			}
+		}
+	}
+}

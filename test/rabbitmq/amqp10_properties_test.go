@@ -18,7 +18,7 @@ import (
 // Of five dead letters, the first came over AMQP 0.9.1, and the last two differ only in their subjects.
 func TestDeadLettersKeepTheirAMQP10Subject(t *testing.T) {
 	t.Parallel()
-	r := testenv.Need(t, "rabbitmq4")
+	r := testenv.NeedExactly(t, "rabbitmq4") // before 4.3, a second reading would cost a delivery
 	for name, args := range map[string]amqp.Table{"annotated": quorum, "annotated in a classic queue": nil, "with a known client": quorum} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

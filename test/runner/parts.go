@@ -62,7 +62,7 @@ var parts = []part{
 	{name: "kafka", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
 		{packages: "./test/kafka", race: true},
 	}},
-	{name: "scenarios", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "scenarios", in: makeTestAll, cores: 2, needs: append([]string{"rabbitmq4.2", "kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", skip: "^TestDefaults$|^TestLong|^TestPackages$"},
 	}},
 	{name: "scenarios-defaults", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
@@ -71,7 +71,7 @@ var parts = []part{
 	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestLong"},
 	}},
-	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"kafka4", "mariadb", "mysql", "packages"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "mysql", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/packages"},
 		{packages: "./test/scenario", run: "^TestPackages$"},
 	}},
@@ -176,7 +176,9 @@ var parts = []part{
 		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
 		{packages: sequentialPackages, run: sequentialTests},
 	}},
-	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...)},
+	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/rabbitmq", run: holdLosses},
+	}},
 	{name: "looks-sample", in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/looks", run: "^TestSample"},
 	}},
@@ -191,7 +193,7 @@ var parts = []part{
 	}},
 	{name: "rabbitmq-contract", in: makeTest, cores: 0.5, needs: []string{"rabbitmq4"}, steps: []step{
 		{packages: "./test/conformance", run: lossTopics(rabbitMQSuite, "outlet") + "|^TestNoLossOnRabbitMQ$", skip: slowCases(rabbitMQSuite)},
-		{packages: "./test/rabbitmq", run: rabbitMQLosses},
+		{packages: "./test/rabbitmq", run: rabbitMQLosses, skip: holdLosses},
 	}},
 	{name: "senders", in: bothTargets, cores: 0.5, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/senders"},

@@ -38,3 +38,6 @@ const (
 	pubSubLosses = "^TestNoLoss|^TestPark_notices_|^TestPark_refuses_|^TestContract_park_|^TestContract_.*_filter|^TestReplay_to_|^TestOpen_refuses_|^TestForeign_hold_"
 	sqsLosses    = "^TestNoLoss|^TestAForeignHoldQueue|^TestAParkThatIsRefused"
 )
+
+// holdLosses need RabbitMQ 4.2 too, so the part loss runs them.
+const holdLosses = "^TestNoLoss_of_held_messages_"

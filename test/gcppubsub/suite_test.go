@@ -46,13 +46,13 @@ func kinds() (all []sourceKind) {
 	return all
 }
 
-// needsLongTimeout leaves out a repetition of the suite if go test would end the package after its default ten minutes.
+// needsLongTimeout leaves out a long test if go test would end the package after its default ten minutes.
 func needsLongTimeout(t *testing.T) {
 	t.Helper()
 	timeout, err := time.ParseDuration(flag.Lookup("test.timeout").Value.String())
 	must(t, err)
 	if timeout > 0 && timeout <= 10*time.Minute {
-		testenv.Skip(t, "pubsub", "the suite in every configuration needs -timeout 30m, as in make test-all")
+		testenv.Skip(t, "pubsub", "its long tests need -timeout 30m, as in make test-all")
 	}
 }
 

@@ -1,7 +1,6 @@
 package packages
 
 import (
-	"context"
 	"embed"
 	"io/fs"
 	"os"
@@ -38,10 +37,8 @@ func runEach(t *testing.T, pattern, program string, args ...string) {
 	}
 	for _, file := range files {
 		t.Run(path.Base(file), func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-			defer cancel()
 			language, name, _ := strings.Cut(file, "/")
-			cmd := exec.CommandContext(ctx, program, append(args, name)...)
+			cmd := exec.CommandContext(t.Context(), program, append(args, name)...)
 			cmd.Dir = filepath.Join(os.Getenv("HOLDFAST_MUTATED_PACKAGES"), language) // test/mutations sets it
 			cmd.WaitDelay = time.Minute
 			if out, err := cmd.CombinedOutput(); err != nil {

@@ -76,9 +76,7 @@ func (c *cell) run(r row) {
 	if c.server != nil {
 		c.server.stop()
 	}
-	if c.proxy != nil && c.proxy.fetched.Load() && !c.mayFetch(r) {
-		c.Error("it has taken a message that nobody asked for")
-	}
+	c.checkFetches(r)
 	c.Logf("refused: %v; announced looks: %d; fetched: %v", c.consents, c.announced, c.proxy == nil || c.proxy.fetched.Load())
 	left := c.TakeAll()
 	c.checkPresence(left, bodies(0, Messages))
@@ -109,6 +107,17 @@ func (c *cell) repeat(r row) {
 		if o.last || idle {
 			return
 		}
+	}
+}
+
+// checkFetches does not rely on the counts, which a copy starts again.
+func (c *cell) checkFetches(r row) {
+	switch {
+	case c.proxy == nil || !c.proxy.fetched.Load():
+	case !c.mayFetch(r):
+		c.Error("it has taken a message that nobody asked for")
+	case c.Cost == Limited && c.announced == 0:
+		c.Error("it has spent a delivery without a consent and a warning")
 	}
 }
 

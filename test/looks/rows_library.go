@@ -20,7 +20,9 @@ func listWithLibrary(c *cell) outcome {
 	b := openDriver(c.T, c.Broker)
 	defer b.Close()
 	depth, err := b.Depth(c.Context(), c.Name)
-	must(c.T, err)
+	if err != nil {
+		return outcome{text: err.Error(), failed: true}
+	}
 	listed, err := triage.List(c.Context(), b, triage.Place{Queue: c.Name}, triage.ListOptions{}, func(*broker.Stored) error { return nil })
 	warned := depth.Charge != ""
 	return outcome{text: fmt.Sprintln(listed.Moved, depth.Charge, err), failed: err != nil, announced: warned, last: warned && c.Cost == Limited}

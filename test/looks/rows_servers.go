@@ -91,6 +91,9 @@ func scrapeSidecar(c *cell) outcome {
 	if c.ReadOnly { // it cannot start
 		return whateverItFinds(line + " --check")(c)
 	}
+	if c.unsupported != "" { // it ends by itself
+		return c.holdfast(line)
+	}
 	s := c.startServer(line)
 	defer s.stop()
 	s.await("/health", `"state":"attached"`)

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -109,7 +110,7 @@ func (column Column) start(t *testing.T, running *sync.WaitGroup, place Place, r
 	name := string(place) + "/" + r.name
 	startTest(t, running, column.Name+"/"+name, func(t *testing.T) {
 		c := newCell(t, place, column.NewQueue(t, place))
-		c.unsupported = column.Unsupported[name] + column.Unsupported[r.name]
+		c.unsupported = column.Unsupported[strings.TrimSuffix(name, "-killed")] + column.Unsupported[r.name]
 		c.run(r)
 	})
 	if column.OneAtATime {

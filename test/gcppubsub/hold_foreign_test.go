@@ -43,5 +43,7 @@ func TestForeign_back_subscription_ends_the_session(t *testing.T) {
 	if _, err := at.session.Receive(ctx(t)); !errors.Is(err, broker.ErrMismatch) {
 		t.Fatalf("the session goes on: %v", err)
 	}
-	testenv.Eventually(t, patience, "the message stays", func() bool { return s.front.keeps("call-back", "theirs") })
+	if depth, err := s.front.depth(ctx(t), subName("call-back")); err != nil || depth.Messages != 1 {
+		t.Errorf("the message is gone: %+v, %v", depth, err)
+	}
 }

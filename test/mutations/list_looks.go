@@ -83,11 +83,11 @@ var lookMutations = []mutation{
 	},
 	{
 		name: "look-pubsub-foreign-acked", part: looks,
-		harm: "On Pub/Sub, a poll of the hold removes somebody else's messages.",
+		harm: "On Pub/Sub, a consumer removes the messages of a subscription that only has the name of ours.",
 		file: "broker/gcppubsub/hold_foreign.go",
 		from: "modifyAckDeadline(context.Background(), subscription, foreign, 0)",
 		to:   "acknowledge(subscription, foreign)",
-		pkg:  "test/gcppubsub", test: "TestForeign_hold_subscription_keeps_its_messages",
+		pkg:  "test/gcppubsub", test: "TestForeign_back_subscription_ends_the_session",
 	},
 	{
 		name: "look-memory-close-drops", part: looks,

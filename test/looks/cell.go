@@ -157,7 +157,7 @@ func (c *cell) faultOfRefusal(r row, o outcome) string {
 		return "was refused, although it is safe"
 	case c.consents && c.announced == 0:
 		return "was refused despite the consent"
-	case !strings.Contains(o.text, c.Cure):
+	case c.place != Work && !strings.Contains(o.text, c.Cure): // a work queue needs its limit
 		return "was refused without naming " + c.Cure
 	}
 	return ""

@@ -28,8 +28,11 @@ func listWithLibrary(c *cell) outcome {
 	return outcome{text: fmt.Sprintln(listed.Moved, depth.Charge, err), failed: err != nil, announced: warned, last: warned && c.Cost == Limited}
 }
 
+// findOldestParked has the management API, as holdfast inbox prune does. Without it a policy's limit is invisible, and
+// reads that are cut off can still use it up: see the guarantees.
 func findOldestParked(c *cell) outcome {
-	b := openDriver(c.T, c.Broker)
+	b, err := app.Open(c.Context(), app.Config{URL: c.Broker, Management: c.Management})
+	must(c.T, err)
 	defer b.Close()
 	oldest, found, err := triage.OldestParked(b, c.Source)(c.Context())
 	return outcome{text: fmt.Sprintln(oldest, found, err), refused: err != nil, failed: !found}

@@ -24,7 +24,7 @@ func rowNamed(t *testing.T, name string) row {
 }
 
 func newSite(t *testing.T, node, words string, place Place) *site {
-	return settings{testenv.Need(t, node), strings.Split(words, ",")}.newSite(t, place)
+	return settings{testenv.NeedExactly(t, node), strings.Split(words, ",")}.newSite(t, place)
 }
 
 func (v *site) cell() *cell { return newCell(v.t, v.place, v.queue()) }

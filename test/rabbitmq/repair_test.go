@@ -322,10 +322,7 @@ func TestRepairOfAFaultHiddenFromAMQP10(t *testing.T) {
 					t.Errorf("%+v, %d bodies, %v", sifted, len(seen), err)
 				}
 				ran := &runCounter{}
-				var policy holdfast.Policy
-				if r.Name == "rabbitmq4.2" && args["x-queue-type"] == "quorum" {
-					policy.Crashes = 18 // each step of the search counts there, and nothing tells it from a crash
-				}
+				policy := policyDuringASearch(r, args)
 				for range 2 {
 					c := p.runConsumer(p.open(), holdfast.ConsumerConfig{Queue: "orders", Policy: policy, Handler: func(_ context.Context, m *holdfast.Message) error {
 						ran.add(m)
@@ -596,4 +593,11 @@ func oddSections() map[string][]byte {
 		}
 	}
 	return all
+}
+
+func policyDuringASearch(r testenv.RabbitMQ, args amqp.Table) (policy holdfast.Policy) {
+	if r.Name == "rabbitmq4.2" && args["x-queue-type"] == "quorum" {
+		policy.Crashes = 18 // each step of the search counts there, and nothing tells it from a crash
+	}
+	return policy
 }

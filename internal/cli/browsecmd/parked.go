@@ -260,7 +260,8 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 		depth.Messages = l.correctEstimate(s.Queue, depth.Messages, &outcome)
 	}
 	l.location.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
-	if outcome.Gone > 0 && s.Found.Role != "" && s.Found.Role != queues.RoleParked {
+	expectsNoReader := s.Found.Role == "" || s.Found.Role == queues.RoleParked // others have consumers of their own
+	if outcome.Gone > 0 && !expectsNoReader {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: shut.Messages + outcome.Gone, Why: cmp.Or(shut.Why, "another client has just taken them; look again")}
 		depth.Messages -= outcome.Gone
 		outcome.Total -= outcome.Gone
@@ -268,7 +269,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	}
 	if shut.Why != "" {
 		l.skipped = append(l.skipped, shut)
-	} else if s.Found.Role == "" || s.Found.Role == queues.RoleParked { // others have consumers of their own
+	} else if expectsNoReader {
 		l.location.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+outcome.Gone)
 	}
 	own := make([]*sourceSummary, 0, len(shares))

@@ -154,7 +154,7 @@ func (f *Location) admitDiscovered(ctx context.Context, r *cmdutil.Runtime, q re
 		return cost.WithCure(cost.Warning() + advice)
 	case isConsumed && !f.AcceptCharge:
 		return consumed + advice
-	case w.Role == queues.RoleHold && cost.Delays && !f.AcceptCharge: // the hold would end late
+	case w.Role == queues.RoleHold && !cost.AllowsExtraRead() && !f.AcceptCharge: // no recount can tell a loss from the end of a hold
 		return cost.Warning() + advice
 	case isConsumed:
 		r.Warnf("browsing %s has a side effect: %s", w.Name, consumed)

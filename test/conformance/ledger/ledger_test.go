@@ -67,7 +67,7 @@ func TestRenderShowsEveryConfiguration(t *testing.T) {
 		"| membroker | membroker | 4 | 0 |",
 		"| RabbitMQ 4.3 quorum | RabbitMQ 4.3 | 2 | 2 |",
 		"| RocketMQ | not run yet | - | - |",
-		"4 of 78 cells pass.",
+		"4 of 84 cells pass.",
 	} {
 		if !strings.Contains(text, line) {
 			t.Errorf("there is no %q in\n%s", line, text)
@@ -191,7 +191,7 @@ func TestCompareFindsAnEditByHand(t *testing.T) {
 	text := mergeAndRender(t, "", memory(), rabbit())
 	for name, edited := range map[string]string{
 		"a row is gone":           strings.Replace(text, "| RocketMQ | not run yet | - | - |\n", "", 1),
-		"a row nobody has proven": strings.Replace(text, "4 of 78", "78 of 78", 1),
+		"a row nobody has proven": strings.Replace(text, "4 of 84", "84 of 84", 1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

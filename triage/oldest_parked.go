@@ -20,7 +20,7 @@ type Parking interface {
 // source queues failed for the first time. For this it browses each parked message ([List]). If a message
 // does not say when it was parked, the function returns an error, because nobody knows then which records
 // its replay needs. It also returns one if a failure store empties the parked queue: use the store's
-// OldestParked then. And it returns one instead of reading a queue in which each read may count towards a delivery limit.
+// OldestParked then. And it returns one instead of reading a queue that is known to have a delivery limit.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
 		for _, queue := range queues {
@@ -70,10 +70,7 @@ func listIfHarmless(ctx context.Context, b Parking, place Place, each func(*brok
 	if q.Empty() {
 		return nil
 	}
-	switch cost := q.Cost(ctx, readcost.OwnQueue); {
-	case cost.Level == readcost.Costs && cost.Unknown != "":
-		return fmt.Errorf("%s was not read, because %s. Empty it, or run holdfast inbox prune with the management API", place.Queue, cost.Warning())
-	case cost.Level >= readcost.CostsIfCut && cost.Limit.Known():
+	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level >= readcost.CostsIfCut && cost.Limit.Known() {
 		return errors.New(cost.WithCure(place.Queue + " was not read, because a read can count towards its delivery limit"))
 	}
 	_, err = List(ctx, b, place, ListOptions{Window: WindowOf(q.Depth)}, each)

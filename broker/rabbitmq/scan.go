@@ -68,7 +68,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 // cannot see a timeout that a policy or the broker's configuration makes shorter.
 //
 // Where a scan counts as a delivery, a kept message that nears a known delivery limit is replaced by a confirmed copy
-// at the end of its queue.
+// at the end of its queue. If a limit that is not known drops kept messages, copies are put back in the same way.
 //
 // A message that RabbitMQ cannot convert ends the connection. It is replaced by a copy that can be
 // read, and the scan goes on. Kept messages come first again, but pick does not see them twice.

@@ -14,9 +14,10 @@ const noManagementAPI = "policies show only in the management API, which was not
 // readFacts are those that AMQP shows. A queue of unknown type counts as a quorum queue.
 func (s serverVersion) readFacts(info queueInfo) readcost.Facts {
 	if info.queueType == queueClassic {
-		return readcost.Facts{Counting: readcost.NeverCounts}
+		return readcost.Facts{Counting: readcost.NeverCounts, HidesReaders: true}
 	}
 	f := readcost.Facts{Counting: readcost.AlwaysCounts, Unknown: noManagementAPI, Effect: s.browseWarning()}
+	f.HidesReaders = info.queueType == queueUnknown
 	if s.nackIsFree() {
 		f.Counting = readcost.CountsIfCut
 	}

@@ -55,49 +55,53 @@ func (s *scanRun) replaceNearLimit(ctx context.Context) error {
 		return err
 	}
 	messages := in.taken.list(in.taken.isTooHigh)
-	if len(messages) == 0 {
-		return nil
-	}
-	if err := s.replaceAll(ctx, messages); err != nil {
+	replaced, err := s.copyAll(ctx, messages, s.removeOriginal)
+	s.replaced = replaced
+	if err != nil {
 		return fmt.Errorf("%s of queue %q could not be replaced before the delivery limit, so do not look again: %w",
 			textfmt.Count(len(messages)-s.replaced, "message"), s.queue, err)
 	}
 	return nil
 }
 
-func (s *scanRun) replaceAll(ctx context.Context, messages []amqp.Delivery) (failure error) {
+func (s *scanRun) removeOriginal(m *amqp.Delivery, done func(error)) {
+	s.reader.ack(pendingAck{tag: m.DeliveryTag, observer: noopObserver{}, done: done})
+}
+
+// copyAll puts a copy of each message at the end of the queue, and calls confirmed for it. It counts those that succeed.
+func (s *scanRun) copyAll(ctx context.Context, messages []amqp.Delivery, confirmed func(m *amqp.Delivery, done func(error))) (copied int, failure error) {
+	if len(messages) == 0 {
+		return 0, nil
+	}
 	copies, err := s.broker.OpenCourier(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer copies.Close()
 	outcomes := make(chan error, maxCopiesInFlight)
+	done := func(err error) { outcomes <- err }
 	for batch := range slices.Chunk(messages, maxCopiesInFlight) {
-		for i := range batch {
-			s.replace(copies, &batch[i], func(err error) { outcomes <- err })
+		for _, m := range batch {
+			copies.Return(storedFromDelivery(&m, s.names, s.conn.server, s.queue), "", func(err error) {
+				if err != nil {
+					done(err)
+					return
+				}
+				confirmed(&m, done)
+			})
 		}
 		for range batch {
 			if err := <-outcomes; err != nil {
 				failure = err
 			} else {
-				s.replaced++
+				copied++
 			}
 		}
 		if failure != nil && !broker.OfOne(failure) {
 			break
 		}
 	}
-	return failure
-}
-
-func (s *scanRun) replace(copies broker.Courier, m *amqp.Delivery, done func(error)) {
-	copies.Return(storedFromDelivery(m, s.names, s.conn.server, s.queue), "", func(err error) {
-		if err != nil {
-			done(err)
-			return
-		}
-		s.reader.ack(pendingAck{tag: m.DeliveryTag, observer: noopObserver{}, done: done})
-	})
+	return copied, failure
 }
 
 // outlook tells people where the scan has left the messages that stay.

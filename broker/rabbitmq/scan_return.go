@@ -3,17 +3,11 @@ package rabbitmq
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/topology"
 )
 
 // requeueAndClose requeues the unacknowledged messages, in order, and reports whether the channel was
@@ -22,6 +16,9 @@ func (s *scanRun) requeueAndClose(ctx context.Context) (closed bool, err error) 
 	closes := s.ch.NotifyClose(make(chan *amqp.Error, 1))
 	if s.queueType != queueClassic && !s.ch.IsClosed() && !s.refused {
 		err = s.takeRest(ctx)
+	}
+	if err == nil && s.checksShortfall() {
+		s.beforeReturn, err = s.reader.inspect(ctx)
 	}
 	if s.conn.server.nackIsFree() && !s.ch.IsClosed() { // also after an error: the end of the channel would count
 		err = cmp.Or(err, s.reader.requeueAll(ctx))
@@ -52,44 +49,16 @@ func (s *scanRun) takeRest(ctx context.Context) error {
 	return s.reader.takeRedelivered(ctx, s.depth)
 }
 
-// checksShortfall leaves out the queues whose messages go on by themselves.
-func (s *scanRun) checksShortfall() bool {
-	place := s.names.Place(s.queue)
-	return s.cost.Level == readcost.Costs && !s.singly && place != topology.PlaceHold && place != topology.PlaceRung
-}
-
-// recount reports the kept messages that a costly scan does not find again.
-func (s *scanRun) recount(ctx context.Context) {
-	if s.cost.Delays {
-		return
-	}
-	s.mu.Lock()
-	expected := max(s.depth, s.totals.Seen) - s.removed // the depth lacks what a lost connection still held
-	kept := s.reader.received - s.removed
-	s.mu.Unlock()
-	q, err := s.reader.awaitDepth(ctx, expected, recountTimeout)
-	if err != nil || q.Messages >= expected || kept == 0 || !s.checksShortfall() {
-		return
-	}
-	q, err = s.reader.awaitDepth(ctx, expected, recountTimeout) // a busy broker should not cause this error
-	if err != nil || q.Messages >= expected {
-		return
-	}
-	shortfall := fmt.Sprintf("%s should have %s after this look, but has %d. RabbitMQ has dropped or dead-lettered the others, as at a delivery limit, or another client has taken them",
-		s.queue, textfmt.Count(expected, "message"), q.Messages)
-	if s.look != nil {
-		s.look.Fail(errors.New(shortfall))
-		return
-	}
-	s.updateTotals(func(n *broker.Sifted) { n.Incomplete = shortfall }, false)
-}
-
 // awaitDepth waits until the queue counts requeued messages again, for which a quorum queue needs a moment. Somebody else
 // may take messages meanwhile, so it returns the last count after patience.
 func (in *queueReader) awaitDepth(ctx context.Context, depth int, patience time.Duration) (amqp.Queue, error) {
+	return in.await(ctx, patience, func(q amqp.Queue) bool { return q.Messages >= depth })
+}
+
+func (in *queueReader) await(ctx context.Context, patience time.Duration, reached func(amqp.Queue) bool) (amqp.Queue, error) {
 	for deadline := time.Now().Add(patience); ; {
 		q, err := in.inspect(ctx)
-		if err != nil || q.Messages >= depth || time.Now().After(deadline) {
+		if err != nil || reached(q) || time.Now().After(deadline) {
 			return q, err
 		}
 		if !wait.Sleep(ctx, recountPoll) {

@@ -84,6 +84,8 @@ type scanRun struct {
 	failedCopies chan messageParts // those whose copies failed
 	parts        partJoiner
 
+	beforeReturn amqp.Queue // the counts just before a costly scan gave its messages back
+
 	began    time.Time // when its first message was asked for
 	depth    int       // when it began
 	changes  bool      // pick has chosen to remove a message
@@ -521,7 +523,7 @@ func (s *scanRun) finish(ctx context.Context, err error) (broker.Sifted, error) 
 	closedCleanly, failed := s.requeueAndClose(s.cleanupCtx)
 	err = errors.Join(err, failed)
 	s.look.Note(s.queue, s.outlook())
-	if closedCleanly && s.awaitRequeued && (err == nil || s.checksShortfall() && ctx.Err() == nil) {
+	if closedCleanly && s.awaitRequeued && (err == nil || s.checksShortfall()) {
 		s.recount(s.cleanupCtx)
 	}
 	return s.result(err, closedCleanly)

@@ -24,8 +24,8 @@ type takenMessages struct {
 	cost readcost.Cost
 
 	mu         sync.Mutex
-	rereadable bool // messages has all of them
-	bytes      int
+	rereadable bool                     // messages has all of them
+	bytes      int                      // of messages
 	messages   map[uint64]amqp.Delivery // by tag
 	counts     map[uint64]int           // what the broker has counted, once they are given back
 }
@@ -33,6 +33,11 @@ type takenMessages struct {
 // guardsLimit reports whether giving a message back brings it closer to a known limit.
 func (t *takenMessages) guardsLimit() bool {
 	return t.cost.Level == readcost.Costs && t.cost.Limit.Known()
+}
+
+// mayBeDropped reports whether giving a message back counts towards a limit that could not be looked up.
+func (t *takenMessages) mayBeDropped() bool {
+	return t.cost.Level == readcost.Costs && t.cost.Unknown != ""
 }
 
 // countAfterReturn ignores the count that a dead letter has brought from its old queue.
@@ -63,16 +68,22 @@ func (t *takenMessages) add(m amqp.Delivery) {
 		t.messages = map[uint64]amqp.Delivery{}
 	}
 	count := t.countAfterReturn(&m)
-	if count > 0 && t.cost.Limit.Known() {
+	if count > 0 && (t.cost.Limit.Known() || t.mayBeDropped()) {
 		t.counts[m.DeliveryTag] = count
 	}
-	if t.rereadable {
-		t.bytes += len(m.Body) + wire.TableSize(m.Headers) + deliveryOverhead
-		t.rereadable = t.bytes <= maxRereadBytes
+	if !t.rereadable && !t.isTooHigh(count) && !t.mayBeDropped() {
+		return
 	}
-	if t.rereadable || t.isTooHigh(count) {
+	bytes := t.bytes + memoryOf(&m)
+	t.rereadable = t.rereadable && bytes <= maxRereadBytes
+	if t.rereadable || t.isTooHigh(count) || t.mayBeDropped() && bytes <= maxScanBytes {
 		t.messages[m.DeliveryTag] = withOwnHeaders(m)
+		t.bytes = bytes
 	}
+}
+
+func memoryOf(m *amqp.Delivery) int {
+	return len(m.Body) + wire.TableSize(m.Headers) + deliveryOverhead
 }
 
 // withOwnHeaders is needed because reading a delivery changes its table.
@@ -84,6 +95,9 @@ func withOwnHeaders(m amqp.Delivery) amqp.Delivery {
 func (t *takenMessages) forget(tag uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if m, found := t.messages[tag]; found {
+		t.bytes -= memoryOf(&m)
+	}
 	delete(t.messages, tag)
 	delete(t.counts, tag)
 }
@@ -107,4 +121,21 @@ func (t *takenMessages) highestCount() (highest int) {
 		highest = max(highest, count)
 	}
 	return highest
+}
+
+// droppedFirst returns the remembered messages that an unknown limit would drop to leave so many missing: those with the
+// highest counts. New arrivals can hide some of the loss. But if most of them are still there, no limit is the cause.
+func (t *takenMessages) droppedFirst(missing int) []amqp.Delivery {
+	t.mu.Lock()
+	counts := slices.Sorted(maps.Values(t.counts))
+	t.mu.Unlock()
+	if !t.mayBeDropped() || len(counts) == 0 {
+		return nil
+	}
+	lowest := counts[max(len(counts)-missing, 0)]
+	survivors, _ := slices.BinarySearch(counts, lowest)
+	if dropped := len(counts) - survivors; dropped >= 2*missing {
+		return nil
+	}
+	return t.list(func(count int) bool { return count >= lowest })
 }

@@ -197,8 +197,9 @@ func (s *suspectSearch) checkOutlivesConsumers(ctx context.Context) error {
 // readRequeued relies on the order of the queue: messages that were put back come before all others.
 func (s *suspectSearch) readRequeued(ctx context.Context, seen queues.Requeues) error {
 	before := len(s.found.Messages)
-	isLast := func(m *broker.Stored) bool { // one more would be marked, and be a suspect at the next look
-		return len(s.IDs) == 0 && int64(m.Position+1) == seen.MostHeld
+	// A classic queue would mark one more, which the next look could not tell from a suspect.
+	isLast := func(m *broker.Stored) bool {
+		return len(s.IDs) == 0 && int64(m.Position+1) == seen.MostHeld && countedDeliveries(m) == 0
 	}
 	err := s.browse(ctx, s.Queue, func(m *broker.Stored) bool {
 		why := "it was delivered before, and not acknowledged"
@@ -218,15 +219,28 @@ func (s *suspectSearch) weigh(requeued []queues.Suspect, seen queues.Requeues) {
 	slices.SortStableFunc(requeued, func(a, b queues.Suspect) int {
 		return cmp.Compare(countedDeliveries(b.Stored), countedDeliveries(a.Stored))
 	})
-	standsOut := len(requeued) == 1 || countedDeliveries(requeued[0].Stored) > countedDeliveries(requeued[1].Stored)
+	standsOut := firstStandsOut(requeued)
 	requeued[0].Likely = seen.Repeated && standsOut
 	requeued[0].Chosen = requeued[0].Likely
 	if !standsOut {
-		s.doubt("a consumer that stops also puts back the messages that it has only fetched. The first is the best guess, but its log knows")
+		s.doubt("a look, or a consumer that stops, also puts back the messages that it has only fetched. The first is the best guess, but the consumer's log knows")
 	}
 	if seen.Text == "" {
 		s.doubt("no loop was seen: one stop of a consumer, or an earlier look, marks a message in the same way")
 	}
+}
+
+// firstStandsOut needs a lead of two in a quorum queue. There a look counts as a delivery in the statistics, and takes one
+// message more than the look before it. So looks alone leave a lead of one.
+func firstStandsOut(requeued []queues.Suspect) bool {
+	lead := countedDeliveries(requeued[0].Stored)
+	if lead == 0 {
+		return len(requeued) == 1
+	}
+	if len(requeued) > 1 {
+		lead -= countedDeliveries(requeued[1].Stored)
+	}
+	return lead > 1
 }
 
 // countedDeliveries is 0 in a classic queue.

@@ -88,11 +88,6 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queu
 
 func (w *queueWatch) current() *watchCoverage { return cmp.Or(w.latest.Load(), &watchCoverage{}) }
 
-// WatchQueues has a server without a [Site] follow the queues of one broker.
-func WatchQueues(server *failures.Server, store *failures.Store, b console.Broker) {
-	watchWith(server, store, []*queueWatch{newQueueWatch(b)})
-}
-
 // watchQueues has the server look at the queues of all brokers, whether or not a page is open.
 func (s *Site) watchQueues() {
 	var watches []*queueWatch
@@ -109,15 +104,11 @@ func (s *Site) watchQueues() {
 		b.watch = w
 		watches = append(watches, w)
 	}
-	watchWith(s.Server, s.Service.store, watches)
-}
-
-func watchWith(server *failures.Server, store *failures.Store, watches []*queueWatch) {
-	server.WatchQueues(func(ctx context.Context, failed []incident.Source) incident.Survey {
+	s.Server.WatchQueues(func(ctx context.Context, failed []incident.Source) incident.Survey {
 		for _, w := range watches {
-			w.lost = hasLost(server, w.Name)
+			w.lost = hasLost(s.Server, w.Name)
 		}
-		survey := surveyQueues(ctx, store, watches, failed)
+		survey := surveyQueues(ctx, s.Service.store, watches, failed)
 		for _, w := range watches {
 			answered := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool { return q.Broker == w.Name && q.Ready != incident.Unknown })
 			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind())

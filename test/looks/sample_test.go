@@ -2,8 +2,6 @@ package looks
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -73,6 +71,13 @@ func TestSampleStories(t *testing.T) {
 		"a_waiting_replay_spends_one_look":  waitingReplaySpendsOneLook,
 		"a_refused_copy_keeps_its_original": refusedCopyKeepsItsOriginal,
 		"a_shortfall_is_an_error":           shortfallIsAnError,
+		"unseen_limit_of_parked":            unseenLimitOfParked,
+		"unseen_limit_of_held":              unseenLimitOfHeld,
+		"unseen_limit_in_the_library":       unseenLimitInTheLibrary,
+		"unseen_limit_drops_some":           unseenLimitDropsSome,
+		"two_looks_restore_nothing":         twoLooksRestoreNothing,
+		"no_all_clear_without_the_api":      noAllClearWithoutTheAPI,
+		"dry_runs_make_no_suspect":          dryRunsMakeNoSuspect,
 		"imports_lose_nothing":              importsLoseNothing,
 		"parked_beside_a_reader_of_classic": func(t *testing.T) { parkedBesideReader(t, "classic") },
 		"parked_beside_a_reader_of_quorum":  func(t *testing.T) { parkedBesideReader(t, "quorum") },
@@ -141,6 +146,21 @@ func blockedQueueIsNotRead(t *testing.T) {
 	c.run(rowNamed(t, "parked-of-blocked"))
 }
 
+// The broker's statistics count the looks as deliveries.
+func dryRunsMakeNoSuspect(t *testing.T) {
+	v := newSite(t, rabbitMQ43, "quorum", Work)
+	v.publish(source)
+	c := v.cell()
+	totals := map[int]bool{}
+	poll(t, 3*time.Second, "the statistics show several looks", func() bool {
+		c.holdfast("park SOURCE --dry-run")
+		totals[v.statistics(source).Totals.Redeliver] = true
+		return len(totals) > 2
+	})
+	c.lastText = c.holdfast("park SOURCE --yes").text
+	c.checkPresence(v.takeAll(source, 0), bodies(0, Messages))
+}
+
 func parkUnderDelayedRetry(t *testing.T) {
 	v := newSite(t, rabbitMQ43, "delayed-retry", Work)
 	v.publish(source)
@@ -194,22 +214,6 @@ func refusedCopyKeepsItsOriginal(t *testing.T) {
 	c := v.cell()
 	c.lastText = c.holdfast("parked SOURCE --from QUEUE " + consentFlag).text
 	c.checkPresence(c.TakeAll(), bodies(0, Messages))
-}
-
-// Without the management API, nothing shows that these messages are at their limit.
-func shortfallIsAnError(t *testing.T) {
-	v := newSite(t, rabbitMQ42, "limit", DeadLetters).fill()
-	for range policyLimit {
-		v.crashConsumer()
-	}
-	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
-	defer refusing.Close()
-	c := v.cell()
-	c.Management = refusing.URL
-	o := c.holdfast("peek SOURCE --from QUEUE " + consentFlag)
-	if left := len(c.TakeAll()); left < Messages && !o.failed {
-		t.Errorf("%d messages are left, and it reports a success:\n%s", left, o.text)
-	}
 }
 
 // Nobody consumes the copies, so each wait runs out.

@@ -43,7 +43,7 @@ func (f *Location) DepthWithConsent(ctx context.Context, r *cmdutil.Runtime, s b
 	if err != nil {
 		return q.Depth, fmt.Errorf("%s: %w%s", p.Queue, err, f.missingHint(ctx, r, p.Queue, err))
 	}
-	f.countHidden(ctx, &q, f.APIInfo(ctx, r, p.Queue))
+	f.countHidden(ctx, r, &q, f.APIInfo(ctx, r, p.Queue))
 	if q.Empty() || readcost.LookOf(ctx).Accepts(p.Queue) {
 		return q.Depth, nil
 	}
@@ -134,7 +134,7 @@ func (f *Location) DepthOfDiscovered(ctx context.Context, r *cmdutil.Runtime, s 
 	case err != nil:
 		return q.Depth, "", err
 	}
-	f.countHidden(ctx, &q, w)
+	f.countHidden(ctx, r, &q, w)
 	if q.Empty() {
 		return q.Depth, "", nil
 	}
@@ -154,7 +154,7 @@ func (f *Location) admitDiscovered(ctx context.Context, r *cmdutil.Runtime, q re
 		return cost.WithCure(cost.Warning() + advice)
 	case isConsumed && !f.AcceptCharge:
 		return consumed + advice
-	case w.Role == queues.RoleHold && !cost.AllowsExtraRead() && !f.AcceptCharge: // no recount can tell a loss from the end of a hold
+	case w.Role == queues.RoleHold && cost.Delays && !f.AcceptCharge: // the hold would end late
 		return cost.Warning() + advice
 	case isConsumed:
 		r.Warnf("browsing %s has a side effect: %s", w.Name, consumed)

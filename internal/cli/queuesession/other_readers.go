@@ -2,6 +2,7 @@ package queuesession
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -31,7 +32,7 @@ func (f *Location) readOf(queue string) *queueRead {
 }
 
 // countHidden may wait for the broker's statistics, but only once in a command.
-func (f *Location) countHidden(ctx context.Context, q *readcost.Queue, listed queues.FailureQueue) {
+func (f *Location) countHidden(ctx context.Context, r *cmdutil.Runtime, q *readcost.Queue, listed queues.FailureQueue) {
 	read := f.readOf(q.Name)
 	read.hidden = 0
 	if listed.Counted && listed.Messages <= q.Messages && q.Consumers == 0 {
@@ -44,8 +45,20 @@ func (f *Location) countHidden(ctx context.Context, q *readcost.Queue, listed qu
 	if !known {
 		hidden = listed.TakenBeside(q.Depth)
 	}
+	if !known && !listed.Counted {
+		f.doubtEmptyQueue(ctx, r, *q)
+	}
 	read.hidden = hidden
 	read.delayed = hidden > 0 && q.Cost(ctx, readcost.AnyQueue).Delays
+}
+
+// doubtEmptyQueue withholds the all-clear if only the missing statistics could show another reader.
+func (f *Location) doubtEmptyQueue(ctx context.Context, r *cmdutil.Runtime, q readcost.Queue) {
+	gap := queues.Gap{Queue: q.Name, Why: "no message is ready, but only the management API shows those that another look or a replay has"}
+	if q.Empty() && q.Consumers == 0 && !slices.Contains(f.Gaps, gap) && q.Cost(ctx, readcost.AnyQueue).HidesReaders {
+		r.Notef("%s", gap)
+		f.Gaps = append(f.Gaps, gap)
+	}
 }
 
 // Hidden is how many messages the last count of a queue has left out, because another client has them or the broker

@@ -48,6 +48,9 @@ type Facts struct {
 	// Delays says that the broker hides a message for a while after it was given back.
 	Delays bool
 
+	// HidesReaders says that a client can have messages of the queue without counting as its consumer.
+	HidesReaders bool
+
 	// Effect tells people what even a clean read changes, and Cure how to remove the limit. Both may be empty.
 	Effect, Cure string
 }

@@ -1,0 +1,82 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// checksShortfall leaves out a delay queue, which sends a message at its limit back to the source.
+func (s *scanRun) checksShortfall() bool {
+	return s.cost.Level == readcost.Costs && s.names.Place(s.queue) != topology.PlaceRung
+}
+
+// keptCount is how many deliveries the scan gives back.
+func (s *scanRun) keptCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reader.received - s.removed - s.replaced
+}
+
+// recount waits until the queue has the kept messages again, and deals with those that a costly scan does not find.
+func (s *scanRun) recount(ctx context.Context) {
+	if s.cost.Delays {
+		return
+	}
+	kept := s.keptCount()
+	if kept == 0 || !s.checksShortfall() {
+		_, _ = s.reader.awaitDepth(ctx, s.depthAfterRemovals(), recountTimeout) // only a courtesy to the next reader
+		return
+	}
+	expected := s.beforeReturn.Messages + kept
+	// A quorum queue counts a cancelled consumer until it has taken its messages back.
+	q, err := s.reader.await(ctx, 2*recountTimeout, func(q amqp.Queue) bool {
+		return q.Messages >= expected || s.queueType == queueQuorum && q.Consumers == 0
+	})
+	missing := expected - q.Messages
+	switch {
+	case err == nil && missing <= 0:
+	case err != nil:
+		s.look.Note(s.queue, "it could not be counted again after this look: "+unprefixedText(err))
+	case q.Consumers > 0 || s.beforeReturn.Consumers > len(s.reader.keptRanges):
+		s.look.Note(s.queue, "it could not be counted again after this look, because another client reads it")
+	default:
+		s.handleShortfall(ctx, missing)
+	}
+}
+
+func (s *scanRun) depthAfterRemovals() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.depth, s.totals.Seen) - s.removed // the depth lacks what a lost connection still held
+}
+
+// handleShortfall puts back what a limit has dropped that nobody could look up. It reports the rest.
+func (s *scanRun) handleShortfall(ctx context.Context, missing int) {
+	dropped := s.reader.taken.droppedFirst(missing)
+	restored, err := s.copyAll(ctx, dropped, func(_ *amqp.Delivery, done func(error)) { done(nil) })
+	if restored > 0 {
+		s.look.Note(s.queue, s.cost.WithCure(fmt.Sprintf("RabbitMQ dropped or dead-lettered %s as this look ended, probably at a policy's delivery limit. "+
+			"Holdfast has put copies back, at the end of the queue", textfmt.Count(restored, "message"))))
+	}
+	if restored >= missing {
+		return
+	}
+	shortfall := fmt.Sprintf("%s is missing %s after this look. RabbitMQ has dropped or dead-lettered them, as at a delivery limit, or another client has taken them",
+		s.queue, textfmt.Count(missing-restored, "message"))
+	if err != nil {
+		shortfall += ". Holdfast could not put them back: " + unprefixedText(err)
+	}
+	if s.look != nil {
+		s.look.Fail(errors.New(shortfall))
+		return
+	}
+	s.updateTotals(func(n *broker.Sifted) { n.Incomplete = shortfall }, false)
+}

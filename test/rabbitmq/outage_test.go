@@ -89,6 +89,7 @@ func TestServerGone(t *testing.T) {
 			r.Restart(t)
 			comeBack = func(testing.TB) {}
 		} else {
+			r.Ctl(t, "eval", "[dets:sync(T) || T <- dets:all()].") // or the broker forgets the queues that it has just declared
 			r.Kill(t)
 		}
 		wantErr(t, p.awaitEnd(s, waitTimeout), broker.ErrUnreachable)

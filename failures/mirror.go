@@ -209,7 +209,7 @@ func (m *Mirror) findQueues(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			q := &mirroredQueue{Intake: in, driver: m.config.Driver}
+			q := &mirroredQueue{Intake: in, driver: m.config.Driver, logger: m.server.tasks.Logger}
 			q.state.MirrorQueue = MirrorQueue{Queue: source.Queue, Messages: source.Messages}
 			m.mu.Lock()
 			m.queues = append(m.queues, q)

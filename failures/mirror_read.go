@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,7 @@ import (
 type mirroredQueue struct {
 	Intake
 	driver broker.Sifter
+	logger *slog.Logger
 	scanMu sync.Mutex // two scans would hide messages from each other
 
 	mu    sync.Mutex
@@ -176,6 +178,7 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 			s.SideEffect = strings.TrimSuffix(strings.Join(append(outlooks, cost), "; "), "; ")
 		})
 		if shortfall != nil { // the copies may be all that is left
+			q.logger.Error("a read has cost messages", "error", shortfall)
 			return errors.Join(shortfall, r.flush(ctx))
 		}
 	}

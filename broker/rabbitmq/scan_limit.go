@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	amqp "github.com/rabbitmq/amqp091-go"
+	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
 // Before RabbitMQ 4.3, a scan spends one delivery of each message that it gives back, and sees the count only when it has
@@ -48,72 +48,99 @@ func (s *scanRun) checkFirstMessage(ctx context.Context) error {
 // replaceNearLimit runs after the last pick.
 func (s *scanRun) replaceNearLimit(ctx context.Context) error {
 	in := s.reader
-	if !in.taken.guardsLimit() || s.refused || s.ch.IsClosed() || s.allRemoved() && in.received <= ackBurst {
+	if s.cost.Level != readcost.Costs || s.refused || s.ch.IsClosed() || s.allRemoved() && in.received <= ackBurst {
 		return nil
 	}
 	if err := in.takeRedelivered(ctx, s.depth); err != nil { // the return would take them, too late for a copy
 		return err
 	}
-	messages := in.taken.list(in.taken.isTooHigh)
-	replaced, err := s.copyAll(ctx, messages, s.removeOriginal)
-	s.replaced = replaced
+	if in.taken.mayBeDropped() && s.checksShortfall() && s.hasOtherReader(ctx) {
+		// No recount could show a loss. Beside another reader, the order is gone anyway.
+		_ = s.replace(ctx, in.taken.tags(func(count int) bool { return count > 1 })) // the limit may not exist
+	}
+	return s.replace(ctx, in.taken.tags(in.taken.isTooHigh))
+}
+
+func (s *scanRun) hasOtherReader(ctx context.Context) bool {
+	q, err := s.reader.inspect(ctx)
+	return err == nil && q.Consumers > s.reader.consumersServed
+}
+
+func (s *scanRun) replace(ctx context.Context, tags []uint64) error {
+	left, err := s.copyAll(ctx, tags, func(tag uint64, done func(error)) {
+		s.reader.ack(pendingAck{tag: tag, observer: noopObserver{}, done: done})
+	})
+	s.replaced += len(tags) - len(left)
 	if err != nil {
 		return fmt.Errorf("%s of queue %q could not be replaced before the delivery limit, so do not look again: %w",
-			textfmt.Count(len(messages)-s.replaced, "message"), s.queue, err)
+			textfmt.Count(len(left), "message"), s.queue, err)
 	}
 	return nil
 }
 
-func (s *scanRun) removeOriginal(m *amqp.Delivery, done func(error)) {
-	s.reader.ack(pendingAck{tag: m.DeliveryTag, observer: noopObserver{}, done: done})
-}
-
-// copyAll puts a copy of each message at the end of the queue, and calls confirmed for it. It counts those that succeed.
-func (s *scanRun) copyAll(ctx context.Context, messages []amqp.Delivery, confirmed func(m *amqp.Delivery, done func(error))) (copied int, failure error) {
-	if len(messages) == 0 {
-		return 0, nil
+// copyAll puts a copy of each taken message at the end of the queue, and then calls confirmed. It returns those that fail.
+func (s *scanRun) copyAll(ctx context.Context, tags []uint64, confirmed func(tag uint64, done func(error))) (left []uint64, failure error) {
+	if len(tags) == 0 {
+		return nil, nil
 	}
 	copies, err := s.broker.OpenCourier(ctx)
 	if err != nil {
-		return 0, err
+		return tags, err
 	}
 	defer copies.Close()
-	outcomes := make(chan error, maxCopiesInFlight)
-	done := func(err error) { outcomes <- err }
-	for batch := range slices.Chunk(messages, maxCopiesInFlight) {
-		for _, m := range batch {
-			copies.Return(storedFromDelivery(&m, s.names, s.conn.server, s.queue), "", func(err error) {
-				if err != nil {
-					done(err)
-					return
-				}
-				confirmed(&m, done)
-			})
+	for batch := range slices.Chunk(tags, maxCopiesInFlight) {
+		if failure != nil && !broker.OfOne(failure) {
+			left = append(left, batch...)
+			continue
 		}
-		for range batch {
-			if err := <-outcomes; err != nil {
+		for i, err := range s.copyBatch(copies, batch, confirmed) {
+			if err != nil {
 				failure = err
-			} else {
-				copied++
+				left = append(left, batch[i])
 			}
 		}
-		if failure != nil && !broker.OfOne(failure) {
-			break
-		}
 	}
-	return copied, failure
+	return left, failure
+}
+
+func (s *scanRun) copyBatch(copies broker.Courier, tags []uint64, confirmed func(tag uint64, done func(error))) []error {
+	outcomes := make([]error, len(tags))
+	var pending sync.WaitGroup
+	defer pending.Wait()
+	for i, tag := range tags {
+		pending.Add(1)
+		done := func(err error) {
+			outcomes[i] = err
+			pending.Done()
+		}
+		m, err := s.reader.taken.stored(tag)
+		if err != nil {
+			done(err)
+			continue
+		}
+		copies.Return(m, "", func(err error) {
+			if err != nil {
+				done(err)
+				return
+			}
+			confirmed(tag, done)
+		})
+	}
+	return outcomes
 }
 
 // outlook tells people where the scan has left the messages that stay.
 func (s *scanRun) outlook() string {
 	count := s.reader.taken.highestCount()
 	switch {
+	case s.replaced > 0 && s.cost.Unknown != "":
+		return fmt.Sprintf("to keep %s below any delivery limit, Holdfast put copies at the end of the queue in their place", textfmt.Count(s.replaced, "message"))
 	case s.replaced > 0:
-		return fmt.Sprintf("%s had nearly reached the delivery limit, so Holdfast put copies at the end of the queue in their place; %s",
+		return fmt.Sprintf("to keep %s below the delivery limit, Holdfast put copies at the end of the queue in their place; %s",
 			textfmt.Count(s.replaced, "message"), s.cost.Outlook(count))
 	case count == 0, s.refused:
 		return ""
-	case s.cost.LooksLeft(count) <= 0 && !s.singly:
+	case s.cost.Limit.Known() && s.cost.LooksLeft(count) <= 0 && !s.singly:
 		return s.cost.WithCure(s.cost.Outlook(count))
 	}
 	return s.cost.Outlook(count)

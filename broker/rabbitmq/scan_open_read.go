@@ -49,6 +49,7 @@ func (s *scanRun) resumeOpenRead() bool {
 	}
 	if open.Taken() == 0 { // the broker has taken them back
 		open.last.reader.acks.stop()
+		open.last.reader.taken.close()
 		return false
 	}
 	s.continueRead(open.last)
@@ -62,7 +63,7 @@ func (s *scanRun) continueRead(last *scanRun) {
 	s.reader = last.reader
 	s.reader.acks.stop()
 	s.reader.keptRanges = nil
-	s.reader.buffer = s.reader.taken.list(func(int) bool { return true })
+	s.reader.buffer = s.reader.taken.list()
 	s.reader.remaining = max(s.limit-s.reader.received, 0)
 }
 

@@ -75,6 +75,9 @@ type queueReader struct {
 	bytes       int
 	keptRanges  []keptRange // of the consumers, in order
 
+	// consumersServed have got messages. A quorum queue counts each as a consumer until those are settled.
+	consumersServed int
+
 	mu           sync.Mutex
 	firstTag     uint64 // the running consumer's first tag
 	credit       int    // how many messages the broker may still send it
@@ -123,6 +126,7 @@ func (in *queueReader) giveBackLater(messages ...*amqp.Delivery) {
 		e := &in.keptRanges[i]
 		e.tag = max(e.tag, m.DeliveryTag)
 		e.messages++
+		in.taken.keep(m.DeliveryTag)
 	}
 }
 
@@ -214,6 +218,9 @@ func (in *queueReader) poll() bool {
 func (in *queueReader) recordDelivery(m amqp.Delivery) {
 	in.remaining--
 	in.received++
+	if in.received == 1 || m.ConsumerTag != in.last.ConsumerTag {
+		in.consumersServed++
+	}
 	in.taken.add(m)
 	in.bytes += len(m.Body)
 	in.last = amqp.Delivery{ConsumerTag: m.ConsumerTag, DeliveryTag: m.DeliveryTag, Redelivered: m.Redelivered}

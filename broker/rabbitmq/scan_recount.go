@@ -45,7 +45,7 @@ func (s *scanRun) recount(ctx context.Context) {
 	case err == nil && missing <= 0:
 	case err != nil:
 		s.look.Note(s.queue, "it could not be counted again after this look: "+unprefixedText(err))
-	case q.Consumers > 0 || s.beforeReturn.Consumers > len(s.reader.keptRanges):
+	case q.Consumers > 0 || s.beforeReturn.Consumers > s.reader.consumersServed:
 		s.look.Note(s.queue, "it could not be counted again after this look, because another client reads it")
 	default:
 		s.handleShortfall(ctx, missing)
@@ -61,22 +61,42 @@ func (s *scanRun) depthAfterRemovals() int {
 // handleShortfall puts back what a limit has dropped that nobody could look up. It reports the rest.
 func (s *scanRun) handleShortfall(ctx context.Context, missing int) {
 	dropped := s.reader.taken.droppedFirst(missing)
-	restored, err := s.copyAll(ctx, dropped, func(_ *amqp.Delivery, done func(error)) { done(nil) })
+	left, err := s.copyAll(ctx, dropped, func(_ uint64, done func(error)) { done(nil) })
+	restored := len(dropped) - len(left)
 	if restored > 0 {
 		s.look.Note(s.queue, s.cost.WithCure(fmt.Sprintf("RabbitMQ dropped or dead-lettered %s as this look ended, probably at a policy's delivery limit. "+
 			"Holdfast has put copies back, at the end of the queue", textfmt.Count(restored, "message"))))
 	}
-	if restored >= missing {
+	if restored >= missing && err == nil {
 		return
 	}
 	shortfall := fmt.Sprintf("%s is missing %s after this look. RabbitMQ has dropped or dead-lettered them, as at a delivery limit, or another client has taken them",
-		s.queue, textfmt.Count(missing-restored, "message"))
+		s.queue, textfmt.Count(max(missing-restored, len(left)), "message"))
 	if err != nil {
-		shortfall += ". Holdfast could not put them back: " + unprefixedText(err)
+		shortfall += ". Holdfast could not put them back: " + unprefixedText(err) + s.rescue(left)
 	}
 	if s.look != nil {
 		s.look.Fail(errors.New(shortfall))
 		return
 	}
 	s.updateTotals(func(n *broker.Sifted) { n.Incomplete = shortfall }, false)
+}
+
+// rescue returns a sentence on where the messages are now, or "".
+func (s *scanRun) rescue(tags []uint64) string {
+	save := readcost.RescueOf(s.broker.ctx)
+	if save == nil {
+		return ""
+	}
+	path, err := save(func(yield func(*broker.Stored, error) bool) {
+		for _, tag := range tags {
+			if !yield(s.reader.taken.stored(tag)) {
+				return
+			}
+		}
+	})
+	if err != nil {
+		return ". Saving them has failed too: " + err.Error()
+	}
+	return fmt.Sprintf(". Holdfast has saved %s. With a login that may write, run: holdfast import %s", textfmt.Count(len(tags), "message"), textfmt.ShellWord(path))
 }

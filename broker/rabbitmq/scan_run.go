@@ -132,9 +132,13 @@ func (s *scanRun) openReader(ctx context.Context) (err error) {
 	s.began = time.Now()
 	s.reader = &queueReader{
 		conn: s.conn, ch: s.ch, queue: s.queue, queueType: s.queueType, useGet: s.useGet, singly: s.singly, window: s.window, remaining: s.limit,
-		taken: takenMessages{cost: s.cost, rereadable: s.staysOpen}, ackDeferred: make(chan struct{}, 1),
+		taken: takenMessages{cost: s.cost, toStored: s.toStored, rereadable: s.staysOpen}, ackDeferred: make(chan struct{}, 1),
 	}
 	return nil
+}
+
+func (s *scanRun) toStored(m *amqp.Delivery) *broker.Stored {
+	return storedFromDelivery(m, s.names, s.conn.server, s.queue)
 }
 
 // startAcks returns a context that ends when an acknowledgement fails.
@@ -506,6 +510,7 @@ func (s *scanRun) updateTotals(change func(*broker.Sifted), tell bool) {
 
 // finish waits for the copies in flight and requeues the other messages.
 func (s *scanRun) finish(ctx context.Context, err error) (broker.Sifted, error) {
+	defer s.reader.taken.close()
 	if cause := context.Cause(ctx); cause != nil && (err == nil || errors.Is(err, ctx.Err())) {
 		err = cause
 	}

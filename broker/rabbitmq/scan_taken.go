@@ -7,8 +7,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/spool"
 )
 
 const (
@@ -21,13 +23,16 @@ const (
 
 // takenMessages remembers what a scan needs of the deliveries that it has not removed. Its zero value remembers nothing.
 type takenMessages struct {
-	cost readcost.Cost
+	cost     readcost.Cost
+	toStored func(*amqp.Delivery) *broker.Stored
 
 	mu         sync.Mutex
 	rereadable bool                     // messages has all of them
 	bytes      int                      // of messages
 	messages   map[uint64]amqp.Delivery // by tag
 	counts     map[uint64]int           // what the broker has counted, once they are given back
+	spooled    map[uint64]spool.Entry
+	spool      spool.File
 }
 
 // guardsLimit reports whether giving a message back brings it closer to a known limit.
@@ -66,19 +71,31 @@ func (t *takenMessages) add(m amqp.Delivery) {
 	if t.counts == nil {
 		t.counts = map[uint64]int{}
 		t.messages = map[uint64]amqp.Delivery{}
+		t.spooled = map[uint64]spool.Entry{}
 	}
 	count := t.countAfterReturn(&m)
 	if count > 0 && (t.cost.Limit.Known() || t.mayBeDropped()) {
 		t.counts[m.DeliveryTag] = count
 	}
-	if !t.rereadable && !t.isTooHigh(count) && !t.mayBeDropped() {
+	if t.rereadable || t.isTooHigh(count) || t.mayBeDropped() {
+		t.messages[m.DeliveryTag] = withOwnHeaders(m)
+		t.bytes += memoryOf(&m)
+		t.rereadable = t.rereadable && t.bytes <= maxRereadBytes
+	}
+}
+
+// keep moves a message that will be given back out of memory, if there are too many.
+func (t *takenMessages) keep(tag uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m, found := t.messages[tag]
+	if !found || t.rereadable || !t.mayBeDropped() || t.bytes <= maxScanBytes {
 		return
 	}
-	bytes := t.bytes + memoryOf(&m)
-	t.rereadable = t.rereadable && bytes <= maxRereadBytes
-	if t.rereadable || t.isTooHigh(count) || t.mayBeDropped() && bytes <= maxScanBytes {
-		t.messages[m.DeliveryTag] = withOwnHeaders(m)
-		t.bytes = bytes
+	t.bytes -= memoryOf(&m)
+	delete(t.messages, tag)
+	if entry, err := t.spool.Add(t.toStored(&m)); err == nil { // otherwise a loss is reported
+		t.spooled[tag] = entry
 	}
 }
 
@@ -99,19 +116,42 @@ func (t *takenMessages) forget(tag uint64) {
 		t.bytes -= memoryOf(&m)
 	}
 	delete(t.messages, tag)
+	delete(t.spooled, tag)
 	delete(t.counts, tag)
 }
 
-// list returns the remembered deliveries whose counts are wanted, in order.
-func (t *takenMessages) list(wanted func(count int) bool) (all []amqp.Delivery) {
+// list returns the deliveries in memory, in order.
+func (t *takenMessages) list() (all []amqp.Delivery) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, tag := range slices.Sorted(maps.Keys(t.messages)) {
-		if wanted(t.counts[tag]) {
-			all = append(all, withOwnHeaders(t.messages[tag]))
-		}
+		all = append(all, withOwnHeaders(t.messages[tag]))
 	}
 	return all
+}
+
+// tags names the remembered messages whose counts are wanted, in order.
+func (t *takenMessages) tags(wanted func(count int) bool) []uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := slices.AppendSeq(slices.Collect(maps.Keys(t.messages)), maps.Keys(t.spooled))
+	slices.Sort(all)
+	return slices.DeleteFunc(all, func(tag uint64) bool { return !wanted(t.counts[tag]) })
+}
+
+func (t *takenMessages) stored(tag uint64) (*broker.Stored, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m, found := t.messages[tag]; found {
+		return t.toStored(new(withOwnHeaders(m))), nil
+	}
+	return t.spool.Read(t.spooled[tag])
+}
+
+func (t *takenMessages) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.spool.Close()
 }
 
 func (t *takenMessages) highestCount() (highest int) {
@@ -123,9 +163,9 @@ func (t *takenMessages) highestCount() (highest int) {
 	return highest
 }
 
-// droppedFirst returns the remembered messages that an unknown limit would drop to leave so many missing: those with the
+// droppedFirst names the remembered messages that an unknown limit would drop to leave so many missing: those with the
 // highest counts. New arrivals can hide some of the loss. But if most of them are still there, no limit is the cause.
-func (t *takenMessages) droppedFirst(missing int) []amqp.Delivery {
+func (t *takenMessages) droppedFirst(missing int) (tags []uint64) {
 	t.mu.Lock()
 	counts := slices.Sorted(maps.Values(t.counts))
 	t.mu.Unlock()
@@ -137,5 +177,5 @@ func (t *takenMessages) droppedFirst(missing int) []amqp.Delivery {
 	if dropped := len(counts) - survivors; dropped >= 2*missing {
 		return nil
 	}
-	return t.list(func(count int) bool { return count >= lowest })
+	return t.tags(func(count int) bool { return count >= lowest })
 }

@@ -31,6 +31,9 @@ type Config struct {
 	// Management is the URL of RabbitMQ's management API, which shows what a read costs. It may be empty, and is never printed.
 	Management string
 
+	// RescueDir gets the messages that a read has made RabbitMQ drop, if they cannot be put back. It may be empty.
+	RescueDir string
+
 	// Name is shown to operators beside the connection.
 	Name string
 }

@@ -75,6 +75,8 @@ func TestSampleStories(t *testing.T) {
 		"unseen_limit_of_held":              unseenLimitOfHeld,
 		"unseen_limit_in_the_library":       unseenLimitInTheLibrary,
 		"unseen_limit_drops_some":           unseenLimitDropsSome,
+		"unseen_limit_beside_a_reader":      unseenLimitBesideReader,
+		"unseen_limit_of_large_bodies":      unseenLimitOfLargeBodies,
 		"two_looks_restore_nothing":         twoLooksRestoreNothing,
 		"no_all_clear_without_the_api":      noAllClearWithoutTheAPI,
 		"dry_runs_make_no_suspect":          dryRunsMakeNoSuspect,

@@ -3,10 +3,14 @@ package looks
 import (
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -69,7 +73,7 @@ func unseenLimitInTheLibrary(t *testing.T) {
 	c.checkPresence(c.TakeAll(), bodies(0, Messages))
 }
 
-// A login that may only read cannot put back what the broker has dropped.
+// A login that may only read cannot put back what the broker has dropped, so it saves an export.
 func shortfallIsAnError(t *testing.T) {
 	v := newSite(t, rabbitMQ42, "limit,read-only", DeadLetters).fill()
 	for range policyLimit {
@@ -77,8 +81,43 @@ func shortfallIsAnError(t *testing.T) {
 	}
 	c := v.cellWithoutAPI()
 	o := c.holdfast("peek SOURCE --from QUEUE " + consentFlag)
-	if left := len(c.TakeAll()); left < Messages && !o.failed {
-		t.Errorf("%d messages are left, and it reports a success:\n%s", left, o.text)
+	advice := regexp.MustCompile(`run: holdfast (import \S+)`).FindStringSubmatch(o.text)
+	if !o.failed || advice == nil {
+		t.Fatalf("it does not report the loss, or has saved nothing:\n%s", o.text)
+	}
+	c.Broker = v.url
+	c.succeed(advice[1] + " --yes")
+	c.checkPresence(c.TakeAll(), bodies(0, Messages))
+}
+
+// The other reader's messages could come back at any time, so no count shows a loss.
+func unseenLimitBesideReader(t *testing.T) {
+	c := newSite(t, rabbitMQ42, "limit,beside", Parked).fill().cellWithoutAPI()
+	for range policyLimit + 2 {
+		c.lastText = c.holdfast("parked SOURCE").text
+	}
+	c.checkPresence(c.TakeAll(), bodies(0, Messages))
+}
+
+// Together these exceed what a scan keeps in memory.
+func unseenLimitOfLargeBodies(t *testing.T) {
+	const messages = 70
+	v := newSite(t, rabbitMQ42, "quorum", DeadLetters)
+	v.setPolicy(map[string]any{"delivery-limit": 0})
+	padding := strings.Repeat(" ", 1<<20)
+	for i := range messages {
+		must(t, v.ch.Publish("", v.name, false, false, amqp.Publishing{Body: []byte(Body(i) + padding)}))
+	}
+	v.awaitReady(messages)
+	b := openDriver(t, v.url)
+	defer b.Close()
+	_, err := triage.List(t.Context(), b, triage.Place{Queue: v.name}, triage.ListOptions{}, func(*broker.Stored) error { return nil })
+	must(t, err)
+	v.awaitReady(messages)
+	for i, m := range v.take(v.ch, v.name, messages) {
+		if string(m.Body) != Body(i)+padding {
+			t.Errorf("message %d has %d bytes: %.40s", i, len(m.Body), m.Body)
+		}
 	}
 }
 

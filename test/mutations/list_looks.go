@@ -69,8 +69,8 @@ var lookMutations = []mutation{
 		name: "look-replaces-without-copy", part: looks,
 		harm: "A scan removes a message near its limit although the copy was refused.",
 		file: "broker/rabbitmq/scan_limit.go",
-		from: "if err != nil {\n\t\t\t\t\tdone(err)",
-		to:   "if false {\n\t\t\t\t\tdone(err)",
+		from: "if err != nil {\n\t\t\t\tdone(err)\n\t\t\t\treturn",
+		to:   "if false {\n\t\t\t\tdone(err)\n\t\t\t\treturn",
 		pkg:  "test/looks", test: "TestSampleStories/a_refused_copy_keeps_its_original",
 	},
 	{
@@ -88,6 +88,22 @@ var lookMutations = []mutation{
 		from: "s.reader.taken.droppedFirst(missing)",
 		to:   "s.reader.taken.droppedFirst(missing)[:0]",
 		pkg:  "test/looks", test: "TestSampleStories/unseen_limit_drops_some",
+	},
+	{
+		name: "look-dropped-not-saved", part: looks,
+		harm: "A scan that may not write saves none of the messages that an unseen limit has dropped.",
+		file: "broker/rabbitmq/scan_recount.go",
+		from: "s.rescue(left)",
+		to:   "s.rescue(nil)",
+		pkg:  "test/looks", test: "TestSampleStories/a_shortfall_is_an_error",
+	},
+	{
+		name: "look-returns-beside-reader", part: looks,
+		harm: "A scan gives messages back at an unseen limit, although another reader would hide their loss.",
+		file: "broker/rabbitmq/scan_limit.go",
+		from: "s.hasOtherReader(ctx) {",
+		to:   "false {",
+		pkg:  "test/looks", test: "TestSampleStories/unseen_limit_beside_a_reader",
 	},
 	{
 		name: "look-pubsub-foreign-acked", part: looks,

@@ -70,7 +70,7 @@ func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 		return app.Config{}, Usagef("which broker? Set HOLDFAST_BROKER (or AMQP_URL), such as amqp://user:password@host/vhost: it begins with one of %s", app.URLForms())
 	}
 	r.WarnAboutURL(url)
-	cfg := app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared}
+	cfg := app.Config{URL: url, Namespace: r.Namespace, SharedParked: shared, RescueDir: UserFolder(r.Getenv)}
 	if r.RabbitMQRules != nil {
 		cfg.Management, _ = app.ManagementURL(r.FlagOrEnv(r.ManagementURL, ManagementVariables), url) // whoever needs the API reports it
 	}

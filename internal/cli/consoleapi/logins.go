@@ -2,7 +2,6 @@ package consoleapi
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -27,14 +26,11 @@ type Logins struct {
 }
 
 func loginsPath(getenv func(string) string) string {
-	folder := cmp.Or(getenv("XDG_CONFIG_HOME"), getenv("APPDATA"))
-	if home := getenv("HOME"); folder == "" && home != "" {
-		folder = filepath.Join(home, ".config")
-	}
-	if !filepath.IsAbs(folder) { // a token must not end up in a project's folder
+	folder := cmdutil.UserFolder(getenv)
+	if folder == "" {
 		return ""
 	}
-	return filepath.Join(folder, "holdfast", "logins.json")
+	return filepath.Join(folder, "logins.json")
 }
 
 // LoadLogins returns no logins if there is no file.

@@ -120,6 +120,10 @@ func (c Cost) LooksLeft(count int) int { return int(c.Limit.Or(0)) - 1 - count }
 func (c Cost) Outlook(count int) string {
 	limit := int(c.Limit.Or(0))
 	switch left := c.LooksLeft(count); {
+	case c.Level == Costs && c.Unknown != "" && c.Limit.Known(): // a policy may set a lower limit
+		return fmt.Sprintf("some messages have a count of %d, and the delivery limit is %d unless a policy sets another", count, limit)
+	case c.Level == Costs && c.Unknown != "":
+		return fmt.Sprintf("some messages have a count of %d towards any delivery limit", count)
 	case !c.Limit.Known(), c.Level < CostsIfCut:
 		return ""
 	case c.Level == CostsIfCut && 2*count < limit:

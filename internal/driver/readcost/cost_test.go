@@ -86,6 +86,15 @@ func TestOutlook(t *testing.T) {
 	}
 }
 
+func TestOutlook_promises_no_looks_if_a_policy_may_lower_the_limit(t *testing.T) {
+	for _, limit := range []optional.Count{{}, optional.Counted(20)} {
+		got := Of(Facts{Counting: AlwaysCounts, Limit: limit, Unknown: "no API"}).Outlook(5)
+		if strings.Contains(got, "left") || !strings.Contains(got, "a count of 5") {
+			t.Errorf("limit %v: %q", limit, got)
+		}
+	}
+}
+
 func TestHidden_waits_for_statistics_that_are_behind(t *testing.T) {
 	for name, c := range map[string]struct {
 		old, fresh Statistics

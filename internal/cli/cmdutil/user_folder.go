@@ -1,0 +1,18 @@
+package cmdutil
+
+import (
+	"cmp"
+	"path/filepath"
+)
+
+// UserFolder is where commands keep a user's files. It is empty if the user has no folder for settings.
+func UserFolder(getenv func(string) string) string {
+	folder := cmp.Or(getenv("XDG_CONFIG_HOME"), getenv("APPDATA"))
+	if home := getenv("HOME"); folder == "" && home != "" {
+		folder = filepath.Join(home, ".config")
+	}
+	if !filepath.IsAbs(folder) { // a token must not end up in a project's folder
+		return ""
+	}
+	return filepath.Join(folder, "holdfast")
+}

@@ -90,6 +90,14 @@ var nodeMutations = []mutation{
 		pkg:  "packages", test: "TestUnitTests/node/successes.test.js",
 	},
 	{
+		name: "node-batch-verdicts-shift", part: packages,
+		harm: "In Node, the verdicts of a batch hit other messages after one that cannot be decoded.",
+		file: "packages/node/lib/handler.js",
+		from: "results[position] = handled[i]",
+		to:   "results[position] = handled[position] ?? handled[i]",
+		pkg:  "packages", test: "TestUnitTests/node/successes.test.js",
+	},
+	{
 		name: "node-returned-error-is-done", part: packages,
 		harm: "Node takes an error in a batch's results for a success.",
 		file: "packages/node/lib/handler.js",

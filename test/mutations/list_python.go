@@ -138,6 +138,14 @@ var pythonMutations = []mutation{
 		pkg:  "packages", test: "TestUnitTests/python/test_successes.py",
 	},
 	{
+		name: "python-batch-verdicts-shift", part: packages,
+		harm: "In Python, the verdicts of a batch hit other messages after one that cannot be decoded.",
+		file: "packages/python/holdfast_mq/_call.py",
+		from: "zip(bodies, returned, strict=True)",
+		to:   "zip(self._messages, returned)",
+		pkg:  "packages", test: "TestUnitTests/python/test_successes.py",
+	},
+	{
 		name: "python-returned-error-is-done", part: packages,
 		harm: "Python takes a returned error for a success.",
 		file: "packages/python/holdfast_mq/_call.py",

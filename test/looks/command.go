@@ -74,7 +74,8 @@ func (c *cell) ask(line string) outcome {
 		line += " " + consentFlag
 	}
 	o := c.holdfast(line)
-	if o.announced && c.announced == 0 && c.Cost == Limited && !looksLeft.MatchString(o.text) {
+	hasRead := c.proxy == nil || c.proxy.fetched.Load() // the counts come only with a message
+	if o.announced && c.announced == 0 && c.Cost == Limited && hasRead && !looksLeft.MatchString(o.text) {
 		c.Errorf("it does not say how many looks are left:\n%.1500s", o.text)
 	}
 	return o

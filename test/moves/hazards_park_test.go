@@ -27,7 +27,11 @@ var parkHazards = []struct {
 		s.wantFlow()
 	}},
 	{"a_quorum_queue", "rabbitmq", "command", func(s *blockedSite) {
-		s.queue = s.rabbitMQ().declare("invoices", amqp.Table{"x-queue-type": "quorum"})
+		args := amqp.Table{"x-queue-type": "quorum"}
+		if s.rabbitMQ().node.Name == "rabbitmq4.2" { // its default limit would end the loop by itself
+			args["x-delivery-limit"] = -1
+		}
+		s.queue = s.rabbitMQ().declare("invoices", args)
 		s.block()
 		s.wantParked(1)
 		s.wantFlow()

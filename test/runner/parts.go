@@ -123,7 +123,11 @@ var parts = []part{
 		{packages: "./test/kafkaops"},
 	}},
 	{name: "looks", in: makeTestAll, needs: append([]string{"kafka4"}, allServers...), steps: []step{
-		{packages: "./test/looks"},
+		// One step would exceed the time that a package has.
+		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq3$"},
+		{packages: "./test/looks", run: `^TestRabbitMQ$/^rabbitmq4\.2$`},
+		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq4$"},
+		{packages: "./test/looks", skip: `^TestRabbitMQ$/^rabbitmq3$|^TestRabbitMQ$/^rabbitmq4\.2$|^TestRabbitMQ$/^rabbitmq4$`},
 	}},
 	{name: "layouts", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/layouts"},

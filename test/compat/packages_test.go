@@ -66,11 +66,27 @@ func (tr *tree) runReleasedPrograms(t *testing.T, from string) {
 	}
 }
 
+// pythonLibraries has pydantic, which the released programs need.
+func (tr *tree) pythonLibraries(t *testing.T) string {
+	where := exec.CommandContext(t.Context(), "scripts/libraries", "where", "python")
+	where.Dir = tr.dir
+	where.Env = append(os.Environ(), "HOLDFAST_LIBRARIES=test/packages/testdata")
+	home, _ := where.Output() // then nothing is found
+	found, _ := filepath.Glob(strings.TrimSpace(string(home)) + "/venv/lib/*/site-packages")
+	if len(found) == 0 {
+		testenv.Skip(t, "packages", "their tests' libraries are not in the cache (scripts/setup packages)")
+	}
+	return found[0]
+}
+
 func (tr *tree) runProgram(t *testing.T, interpreter, program, packages string) {
 	needInterpreter(t, interpreter)
 	env := []string{
 		"HOLDFAST_BROKER=" + natsWith(t, "outage", "retry", "busy", "hold", "park", "malformed", "discard", "done"), "HOLDFAST_BINARY=" + tr.binary,
-		"PYTHONPATH=" + filepath.Join(packages, "python"), "PYTHONDONTWRITEBYTECODE=1", "PACKAGE=" + filepath.Join(packages, "node"),
+		"PYTHONDONTWRITEBYTECODE=1", "PACKAGE=" + filepath.Join(packages, "node"),
+	}
+	if interpreter == "python3" {
+		env = append(env, "PYTHONPATH="+filepath.Join(packages, "python")+string(filepath.ListSeparator)+tr.pythonLibraries(t))
 	}
 	p := start(t, env, interpreter, program)
 	p.exits(0, "parked 2, discarded 1")

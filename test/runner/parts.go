@@ -158,7 +158,7 @@ var parts = []part{
 	{name: "console", in: makeTestAll, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/console", packages: "./..."},
 	}},
-	{name: "compatibility", in: bothTargets, cores: 0.5, needs: append([]string{"mariadb"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "compatibility", in: bothTargets, cores: 0.5, needs: append([]string{"mariadb", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade", skip: slowUpgrades},
 	}},

@@ -121,7 +121,7 @@ class Publishing(WithBinary):
         options: Line = {"exchange": "shop", "key": "k", "type": "t", "ordering_key": "o", "correlation_id": "c", "headers": {"h": "v"}}
 
         @self.app.handler("q", request=True)
-        def handle(_: int, message: mq.Message) -> str:
+        def handle(_: str, message: mq.Message) -> str:
             message.publish("a", queue="out")
             message.publish("a", queue="out")
             message.publish("b", id="own", **options)
@@ -169,7 +169,7 @@ class Verdicts(WithBinary):
 
     def test_a_cancelled_handler_has_failed(self) -> None:
         @self.app.handler("q")
-        async def hang(_: int) -> None:
+        async def hang(_: str) -> None:
             await asyncio.Event().wait()
 
         self.assertEqual(self.verdicts(call("q", "1"), {"cancel": "q 0"}), ["retry"])

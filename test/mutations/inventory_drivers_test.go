@@ -53,6 +53,7 @@ var driverInventory = inventory{
 		"broker/kafka/session_forward.go forwarder.publish":                      "kafka-forward-settles-uncopied",
 		"broker/membroker/delay.go server.onWaitExpired":                         "memory-wait-drops",
 		"broker/membroker/scan.go scanRun.removeAll":                             "memory-scan-forgets-kept",
+		"broker/rabbitmq/scan_limit.go scanRun.replace":                          "look-replaces-without-copy",
 		"broker/rabbitmq/scan_reader.go queueReader.ack":                         "replay-removes-uncopied",
 		"broker/rabbitmq/scan_reader.go queueReader.stop":                        "replay-removes-uncopied",
 		"broker/rabbitmq/scan_run.go scanRun.remove":                             "replay-removes-uncopied",

@@ -82,9 +82,12 @@ const inMySQL2 = (settings) => async (work) => {
   }
 };
 
+// MySQL, unlike MariaDB, cannot prepare these statements.
+const preparedWherePossible = (db, sql) => (/SAVEPOINT|SIGNAL/.test(sql) ? db.query(sql) : db.execute(sql));
+
 async function main() {
   await use("mysql2", inMySQL2({}));
-  await use("arrays", inMySQL2({ rowsAsArray: true, charset: "latin1", namedPlaceholders: true, supportBigNumbers: true, bigNumberStrings: true }), (db, sql) => db.execute(sql));
+  await use("arrays", inMySQL2({ rowsAsArray: true, charset: "latin1", namedPlaceholders: true, supportBigNumbers: true, bigNumberStrings: true }), preparedWherePossible);
   await use("callbacks", (work) => inMySQL2({ nestTables: true })((db) => work(db.connection)), (db, sql) => db.promise().query(sql));
 
   const pool = mysql.createPool(uri);

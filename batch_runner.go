@@ -116,6 +116,8 @@ func (r batchResult) listed() (failed BatchErrors, ok bool) {
 func (r *batchRunner) run(ctx context.Context, calls []*batchCall) {
 	calls = dropEnded(calls)
 	switch {
+	case len(calls) == 1 && calls[0].runs > 0 && batching.MustGiveBack(ctx):
+		finishAll(calls, handlercall.ErrNotStarted)
 	case len(calls) > 1 && r.deadlocks.Recent(time.Now()):
 		for i := range calls {
 			r.run(ctx, calls[i:i+1])

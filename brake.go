@@ -62,7 +62,7 @@ func (j *job) applyBrake() {
 		ev := j.newEvent(EventBraked, j.session.brakeProbeWait(), j.err)
 		ev.Fingerprint = after
 		ev.Text = "most messages would be parked, most of them in this group: the brake has paused the consumer; deploy a fix, or park the rest with holdfast queue pass-brake or a restart without the brake"
-		if j.session.policy.ParkOnEvidence {
+		if j.session.policy.BrakeProbesNew {
 			ev.Text = "most messages fail, most of them in this group: the brake has paused the consumer, which tries only a few, and goes on by itself once they succeed; if the messages are wrong, park them with holdfast queue pass-brake or a restart with --brake 0"
 		}
 		c.emit(ev)

@@ -188,15 +188,17 @@ func (c ConsumerConfig) validate() error {
 
 // unsetSettings says what the user has left to Holdfast.
 type unsetSettings struct {
-	retries bool // the schedule, and what follows it
-	timeout bool
+	retries   bool // the schedule, and what follows it
+	timeout   bool
+	exhausted bool // what follows the last attempt
 }
 
 func (c ConsumerConfig) unsetSettings() unsetSettings {
 	p := &c.Policy
 	return unsetSettings{
-		retries: p.Ladder == nil && p.Exhausted == "" && !p.HoldExhausted,
-		timeout: p.Timeout == 0 && c.Batch.Handler == nil,
+		retries:   p.Ladder == nil && p.Exhausted == "" && !p.HoldExhausted,
+		exhausted: p.Exhausted == "" && !p.HoldExhausted,
+		timeout:   p.Timeout == 0 && c.Batch.Handler == nil,
 	}
 }
 
@@ -241,6 +243,7 @@ type Consumer struct {
 	brake            consumerBrake
 	rate             ratelimit.Limit
 	serve            serveLink
+	hanging          atomic.Bool // see dispatcher_hanging.go
 	healthErr        atomic.Pointer[error]
 	healthyUntil     atomic.Pointer[time.Time]
 	defaultLog       defaultLog

@@ -60,6 +60,7 @@ func (c *Consumer) consume(ctx context.Context) error {
 	var cancelHandlers, cancelShutdown context.CancelFunc
 	c.handlerCtx, cancelHandlers = context.WithCancel(handlercall.WithAttemptLimit(context.WithoutCancel(ctx), c.timeouts.attemptLimit))
 	c.handlerCtx = batching.WithHurry(c.handlerCtx, c.batchMustHurry)
+	c.handlerCtx = batching.WithGiveBack(c.handlerCtx, c.hanging.Load)
 	c.shutdownCtx, cancelShutdown = context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelHandlers()
 	defer cancelShutdown()
@@ -72,6 +73,7 @@ func (c *Consumer) consume(ctx context.Context) error {
 		}
 	})()
 	c.service = handlercall.ServiceOf(ctx)
+	c.warnOfOwnBackoff()
 	c.withCondition(func(m *condition.Machine, _ time.Time) { m.SetRate(c.cfg.Rate) })
 	c.rate.Set(c.cfg.Rate)
 	defer c.startReports(ctx)()

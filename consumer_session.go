@@ -96,6 +96,7 @@ func (s *consumerSession) monitor(ctx context.Context) error {
 			s.consumer.reviewGrownPrefetch()
 			s.consumer.saturation.poll(s)
 			s.reviewCondition()
+			s.reviewHanging()
 			if err := s.checkHandover(ctx); err != nil {
 				return err
 			}

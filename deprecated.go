@@ -278,3 +278,10 @@ var varyingText = sync.OnceValue(func() *regexp.Regexp {
 		`\b[[:alnum:]_-]*[0-9][[:alnum:]_-]*\b`,        // a number, a UUID, any id with a digit in it
 	}, "|"))
 })
+
+// EventPolicy makes five attempts over 131 s. It then parks the message, even if all others fail too.
+//
+// Deprecated: Use the zero [Policy], which holds messages while the service fails for all.
+func EventPolicy() Policy {
+	return Policy{}.withDefaults()
+}

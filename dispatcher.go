@@ -34,7 +34,7 @@ type dispatcher struct {
 	crashes        crashTracker
 	adaptive       *adaptivePrefetch
 	prefetch       int             // of the current flow
-	wantedPrefetch int             // what it would be without an operator's limit
+	wantedPrefetch int             // what it would be without prefetchLimit
 	slotRequests   int             // how many messages have asked for a slot, up to Concurrency
 	slotWait       time.Duration   // how long those have waited in total
 	keptWasProbe   bool            // kept and new messages take turns as probes of the brake
@@ -97,7 +97,7 @@ func (d *dispatcher) startConsuming(ctx context.Context) error {
 // receiveNext dispatches one delivery, pending or new. It returns without one if the flow has to change first.
 func (d *dispatcher) receiveNext(ctx context.Context) error {
 	switch {
-	case d.consumer.halted(), d.rateNeedsNewFlow():
+	case d.consumer.halted(), d.limitNeedsNewFlow():
 		d.setMode(flowPaused)
 		return nil
 	case d.consumer.keys.hasStalled():

@@ -98,8 +98,8 @@ func (d *dispatcher) choosePrefetch() int {
 	return d.prefetch
 }
 
-// rateNeedsNewFlow reports whether an operator's limit has changed so much that the prefetch no longer fits it.
-func (d *dispatcher) rateNeedsNewFlow() bool {
+// limitNeedsNewFlow reports whether the limit of a rate, or of calls that hang, has changed so much that the prefetch no longer fits it.
+func (d *dispatcher) limitNeedsNewFlow() bool {
 	fitting := min(d.wantedPrefetch, d.consumer.prefetchLimit())
 	return d.prefetch > 2*fitting || fitting > 2*d.prefetch
 }

@@ -207,6 +207,7 @@ func (j *job) decide() {
 	}
 	if j.err != nil && j.facts.Attempt > len(s.policy.Ladder) {
 		j.facts.Fingerprint = errortext.Fingerprint(j.err)
+		j.facts.NewError = j.hasNewError()
 	}
 	if j.err != nil && j.keepable != nil {
 		j.facts.KeepableFor = j.keepable.KeepableFor()
@@ -215,6 +216,17 @@ func (j *job) decide() {
 	s.consumer.withCondition(func(m *condition.Machine, now time.Time) {
 		j.decision = decide.Next(s.policy, &j.facts, &j.result, m, now)
 	})
+}
+
+// hasNewError compares the texts as a copy has them, which may be cut.
+func (j *job) hasNewError() bool {
+	before := j.driverFacts.Capture
+	if before == nil || before.Error == "" {
+		return false
+	}
+	text, _ := errortext.Of(j.err)
+	text, _ = errortext.Cut(text, maxErrorText)
+	return broker.Fingerprint(text) != broker.Fingerprint(before.Error)
 }
 
 // awaitNextTry carries out an action that calls the handler again. It returns false if the session ends first.

@@ -39,11 +39,15 @@ func (c *Consumer) limitedRate(limit float64) float64 {
 
 // prefetchLimit is how many deliveries an operator's limit lets the consumer finish in time.
 func (c *Consumer) prefetchLimit() int {
+	limit := maxPrefetch
+	if c.hanging.Load() {
+		limit = c.handlerCount()
+	}
 	rate := c.rate.Get()
 	if rate == c.cfg.Rate {
-		return maxPrefetch
+		return limit
 	}
-	return int(min(math.Ceil(rate*maxRateWait.Seconds()), maxPrefetch))
+	return int(min(math.Ceil(rate*maxRateWait.Seconds()), float64(limit)))
 }
 
 func (c *Consumer) reserveCall() (delay time.Duration, cancelled <-chan struct{}) {

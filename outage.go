@@ -51,7 +51,7 @@ func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error)
 	if dependencyIsUp(c.handlerCtx, ready) {
 		return false
 	}
-	c.beginOutage(cause, ready)
+	c.beginOutage(c.withHealthError(cause), ready)
 	return true
 }
 

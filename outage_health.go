@@ -40,10 +40,10 @@ func (c *Consumer) rememberingError(check func(context.Context) error) func(cont
 	}
 }
 
-// withHealthError explains an outage that no message has met.
+// withHealthError adds the check's own error, since a handler's may be about something else.
 func (c *Consumer) withHealthError(cause error) error {
 	if last := c.healthErr.Load(); last != nil && *last != nil {
-		return fmt.Errorf("%w: %w", cause, *last)
+		return fmt.Errorf("%w; the health check says: %w", cause, *last)
 	}
 	return cause
 }

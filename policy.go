@@ -10,13 +10,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 const (
-	defaultHold    = 10 * time.Minute
-	defaultLaps    = 12
-	defaultCrashes = 5
-	defaultTimeout = 25 * time.Minute
+	defaultHold    = defaults.Hold
+	defaultLaps    = defaults.Laps
+	defaultCrashes = defaults.Crashes
+	defaultTimeout = defaults.Timeout
 
 	maxDelays  = 32
 	minDelay   = time.Millisecond
@@ -39,9 +40,11 @@ var NoRetry = []time.Duration{}
 // order, every message is parked after its last attempt.
 type Policy struct {
 	// Ladder is the backoff schedule: the delays between attempts. The message waits outside the process.
-	// With n delays there are n+1 attempts. nil means the schedule of [EventPolicy].
+	// With n delays there are n+1 attempts. nil means 1 s, 10 s, 30 s and 90 s.
 	// [NoRetry], or any other empty schedule, means one attempt. A schedule has at most 32 delays,
 	// each of 1 ms to 24 h.
+	//
+	// Set HoldExhausted with it. Otherwise a bad deploy parks each message, as does an outage that no health check sees.
 	Ladder []time.Duration
 
 	// Tries is how often the handler is called within one attempt, while the consumer
@@ -85,12 +88,6 @@ type Policy struct {
 	Classify func(error) error
 }
 
-// EventPolicy is for events, for which nobody waits: five attempts over 131 s. Unlike the zero
-// [Policy], it then parks the message even if all others fail too.
-func EventPolicy() Policy {
-	return Policy{}.withDefaults()
-}
-
 // RequestPolicy is for requests, whose callers are waiting: five attempts over 19 s.
 func RequestPolicy() Policy {
 	return Policy{Ladder: []time.Duration{time.Second, 3 * time.Second, 5 * time.Second, 10 * time.Second}}.withDefaults()
@@ -129,7 +126,15 @@ func (c *Consumer) rulesFor(caps broker.Capabilities) *decide.Policy {
 	rules.StrictOrder = c.cfg.StrictOrder
 	brakeIsChosen := c.cfg.Brake.On() && !c.service.BrakeIsDefault
 	rules.ParkOnEvidence = c.unset.retries && !brakeIsChosen && !rules.Request && !rules.StrictOrder
+	rules.BrakeProbesNew = c.cfg.Brake.On() && !brakeIsChosen && !rules.StrictOrder
 	return rules
+}
+
+// warnOfOwnBackoff is only for the default log. An observer may raise an alarm for each warning.
+func (c *Consumer) warnOfOwnBackoff() {
+	if c.cfg.Observer == nil && c.cfg.Answer == nil && !c.unset.retries && c.unset.exhausted {
+		c.emit(Event{Kind: EventWarning, Text: defaults.OwnBackoffWarning(c.cfg.Policy.Ladder, "Policy.HoldExhausted")})
+	}
 }
 
 func (p Policy) conditionConfig(handlers int) condition.Config {
@@ -138,7 +143,7 @@ func (p Policy) conditionConfig(handlers int) condition.Config {
 
 func (p Policy) withDefaults() Policy {
 	if p.Ladder == nil {
-		p.Ladder = []time.Duration{time.Second, 10 * time.Second, 30 * time.Second, 90 * time.Second}
+		p.Ladder = defaults.Backoff()
 	}
 	p.Ladder = slices.Clone(p.Ladder)
 	p.Tries = cmp.Or(p.Tries, 1)

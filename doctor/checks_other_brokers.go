@@ -109,7 +109,7 @@ var brokerChecks = []Check{
 	{
 		ID: "HF124", Title: "broker's delivery limit below the service's attempts", Needs: SourceBroker, Runbook: crashPage,
 		Find: perSource(func(f *Facts, s *broker.SourceSurvey) *Finding {
-			attempts, whose := holdfast.EventPolicy().Attempts(), "the default backoff schedule"
+			attempts, whose := (holdfast.Policy{}).Attempts(), "the default backoff schedule"
 			if f.Service != nil && len(f.Service.Rungs) > 0 {
 				attempts = len(f.Service.Rungs) + 1
 				whose = "the service's backoff schedule"

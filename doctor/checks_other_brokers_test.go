@@ -33,7 +33,7 @@ var otherBrokerFaults = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	"HF123": func(_ *broker.Survey, s *broker.SourceSurvey) {
 		s.DeadBounds = []string{"it keeps messages for 4 days"}
 	},
-	"HF124": func(_ *broker.Survey, s *broker.SourceSurvey) { s.NativeLimit = holdfast.EventPolicy().Attempts() },
+	"HF124": func(_ *broker.Survey, s *broker.SourceSurvey) { s.NativeLimit = (holdfast.Policy{}).Attempts() },
 	"HF125": func(_ *broker.Survey, s *broker.SourceSurvey) { s.ParkedErr = broker.ErrMismatch },
 	"HF126": func(v *broker.Survey, s *broker.SourceSurvey) {
 		s.ParkedBounds = []string{"stream holdfast-parked drops messages after 1h"}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 var (
@@ -26,7 +27,7 @@ var (
 func TestDocsHaveCompleteLists(t *testing.T) {
 	t.Parallel()
 	reasons := "`" + strings.ReplaceAll(broker.ReasonList(), ", ", "`, `") + "`"
-	events, requests := cmdutil.FormatBackoff(holdfast.EventPolicy()), cmdutil.FormatBackoff(holdfast.RequestPolicy())
+	events, requests := cmdutil.FormatBackoff(holdfast.Policy{Ladder: defaults.Backoff()}), cmdutil.FormatBackoff(holdfast.RequestPolicy())
 	rungs := strings.Split(strings.ReplaceAll(events, "s", " s"), ",")
 	last := len(rungs) - 1
 	for page, lists := range map[string][]string{

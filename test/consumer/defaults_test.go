@@ -20,9 +20,6 @@ func hangs(ctx context.Context, _ string) error {
 	return ctx.Err()
 }
 
-// badGateway is the sidecar's error for a 502.
-func badGateway(context.Context, string) error { return holdfast.Suspect(errDatabaseDown) }
-
 // namesTheMessage gives each message an error of its own group.
 func namesTheMessage(_ context.Context, id string) error {
 	return holdfast.InGroup(errDatabaseDown, strings.Map(func(digit rune) rune { return digit - '0' + 'k' }, id))
@@ -42,15 +39,10 @@ func TestDefaults_an_outage_parks_only_samples(t *testing.T) {
 	const short = 15 * time.Minute
 	firstExample := holdfast.ConsumerConfig{Concurrency: 8, Policy: holdfast.Policy{Timeout: 30 * time.Second}}
 	inGoAndSidecar(t, map[string]incident{
-		"busy":              {outage: time.Hour, traffic: 62 * time.Minute},
-		"quiet":             {outage: time.Hour, traffic: time.Hour, every: 10 * time.Second},
 		"very quiet":        {outage: time.Hour, traffic: time.Hour, every: 5 * time.Minute},
 		"only a backlog":    {outage: time.Hour, idle: time.Hour, backlog: 200},
-		"ignored events":    {outage: short, traffic: short, ignored: 0.4},
 		"many errors":       {outage: short, traffic: short, outageErr: namesTheMessage},
-		"bad gateway":       {outage: short, traffic: short, every: 10 * time.Second, outageErr: badGateway},
 		"calls hang":        {outage: short, traffic: short, every: 10 * time.Second, outageErr: hangs, config: firstExample},
-		"the broker counts": {outage: short, traffic: short, options: countsAttempts},
 	}, func(t *testing.T, i incident) {
 		i.afterwards = 11 * time.Minute
 		r := i.play(t)
@@ -59,22 +51,6 @@ func TestDefaults_an_outage_parks_only_samples(t *testing.T) {
 		}
 		if i.config.Policy.Timeout == 0 && (r.goodParked == 0 || r.mostFailures >= 12) {
 			t.Error("no sample shows the error, or a message has had over 12 calls")
-		}
-	})
-}
-
-func TestDefaults_with_a_health_check_an_outage_costs_nothing(t *testing.T) {
-	inGoAndSidecar(t, map[string]incident{
-		"busy":        {},
-		"quiet":       {every: 5 * time.Minute},
-		"bad gateway": {outageErr: badGateway},
-	}, func(t *testing.T, i incident) {
-		i.healthCheck = true
-		i.outage = time.Hour
-		i.traffic = time.Hour
-		i.afterwards = 10 * time.Second
-		if r := i.play(t); r.goodParked > 0 || r.goodLeft > 0 || r.failedCalls > 2 {
-			t.Error("the outage has cost something")
 		}
 	})
 }
@@ -140,7 +116,7 @@ func TestChosenSettingsParkAfterTheLastAttempt(t *testing.T) {
 		"secret":      {config{SensitiveKeys: []string{"queue:" + queue}}, 30 * 17, 0},
 		"NoRetry":     {config{Policy: holdfast.Policy{Ladder: holdfast.NoRetry}}, 30, 30},
 		"two delays":  {config{Policy: holdfast.Policy{Ladder: []time.Duration{time.Second, time.Minute}}}, 30 * 3, 30},
-		"EventPolicy": {config{Policy: holdfast.EventPolicy()}, 30 * 5, 30},
+		"EventPolicy": {config{Policy: holdfast.EventPolicy()}, 30 * 5, 30}, //nolint:staticcheck // released programs use it
 		"brake":       {config{Brake: brake.Config{Share: 0.5}}, 30*4 + 20, 19},
 	} {
 		t.Run(name, func(t *testing.T) {

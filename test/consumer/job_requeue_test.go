@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 // highLatencyBroker is a broker that takes a while for each answer. What it was told to copy it has done at once.
@@ -135,7 +136,7 @@ func TestNeighboursAreBackBeforeAKillerRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, ran := &highLatencyBroker{}, false
 		wrap := func(inner broker.Broker) broker.Broker { b.Broker = inner; return b }
-		deliverAtFullPrefetch(t, holdfast.EventPolicy().Attempts(), wrap, func(_ context.Context, m *holdfast.Message) error {
+		deliverAtFullPrefetch(t, (holdfast.Policy{}).Attempts(), wrap, func(_ context.Context, m *holdfast.Message) error {
 			if m.ID == "head" {
 				ran = true
 				if n := b.returning.Load(); n > 0 {
@@ -176,9 +177,8 @@ func (s oneGroupSession) Pause(ctx context.Context) error {
 func TestAModeSwitchSpendsNoLastDeliveryOfAGroup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := holdfast.EventPolicy()
 		wrap := func(inner broker.Broker) broker.Broker { return oneGroupBroker{inner} }
-		if n := deliverAtFullPrefetch(t, len(p.Ladder)+p.Crashes-1, wrap, func(context.Context, *holdfast.Message) error { return nil }); n > 0 {
+		if n := deliverAtFullPrefetch(t, len(defaults.Backoff())+defaults.Crashes-1, wrap, func(context.Context, *holdfast.Message) error { return nil }); n > 0 {
 			t.Errorf("%d are parked, and none has failed", n)
 		}
 	})

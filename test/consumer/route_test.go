@@ -17,7 +17,7 @@ func TestRoute_parks_unknown_types(t *testing.T) {
 	} {
 		for _, kind := range kinds {
 			err := handle(t.Context(), &holdfast.Message{Headers: map[string]any{"kind": kind}})
-			if got := holdfast.EventPolicy().Outcome(err, 1).Kind; got != want {
+			if got := (holdfast.Policy{}).Outcome(err, 1).Kind; got != want {
 				t.Errorf("%v is %s, want %s", kind, got, want)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/faultproxy"
 )
@@ -184,7 +185,7 @@ func killInAClassicQueue(p *fixture, args amqp.Table, consumers int) {
 		return slices.ContainsFunc(all, func(c *runningWorker) bool { return len(c.of(holdfast.EventParked)) > 0 })
 	})
 	p.wantDepth("orders", 0)
-	if n := kills.of("killer"); n > holdfast.EventPolicy().Crashes || p.depth("orders.parked") != 1 {
+	if n := kills.of("killer"); n > defaults.Crashes || p.depth("orders.parked") != 1 {
 		p.Errorf("it ended %d sessions, and %d are parked", n, p.depth("orders.parked"))
 	}
 }

@@ -27,7 +27,7 @@ import (
 var settingRow = regexp.MustCompile("(?m)^[|] `(.+?)` [|] (.+?) [|]")
 
 func TestLimitsPageHasTheDefaultsOfTheCode(t *testing.T) {
-	policy := holdfast.EventPolicy()
+	policy := holdfast.EventPolicy() //nolint:staticcheck // only this shows the library's own values
 	consumer := consumerDefaults(t)
 	defaults := map[string]any{
 		"ConsumerConfig.Prefetch":    consumer.FieldByName("Prefetch").Int(),

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 // DefaultListLimit is the default --limit of a listing. Each message is fetched with its body,
@@ -54,7 +55,7 @@ func ParseBackoff(text string, request bool) ([]time.Duration, error) {
 		if request {
 			return holdfast.RequestPolicy().Ladder, nil
 		}
-		return holdfast.EventPolicy().Ladder, nil
+		return defaults.Backoff(), nil
 	case "none":
 		return holdfast.NoRetry, nil
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 const (
@@ -107,12 +108,12 @@ func newQueueFlags(name string) *queueFlags {
 }
 
 func (q *queueFlags) addPolicy() {
-	flags, p, usual := q.flags, &q.policy, holdfast.EventPolicy()
-	flags.StringVar(&q.backoff, "backoff", "", "the `DELAYS` between attempts, one for each retry; default "+cmdutil.FormatBackoff(holdfast.EventPolicy())+
-		", or with --request "+cmdutil.FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt")
-	flags.DurationVar(&p.Hold, "hold", usual.Hold, "how long a held message waits; if you set it, a 429 or 503 without Retry-After is held too")
-	flags.IntVar(&p.Laps, "laps", usual.Laps, "how many holds a message may go through before it is parked")
-	flags.IntVar(&p.Crashes, "crashes", usual.Crashes, "how many crashes a message may cause before it is parked without running again")
+	flags, p := q.flags, &q.policy
+	flags.StringVar(&q.backoff, "backoff", "", "the `DELAYS` between attempts, one for each retry; default "+cmdutil.FormatBackoff(holdfast.Policy{Ladder: defaults.Backoff()})+
+		", or with --request "+cmdutil.FormatBackoff(holdfast.RequestPolicy())+"; none means one attempt; give --exhausted hold with it")
+	flags.DurationVar(&p.Hold, "hold", defaults.Hold, "how long a held message waits; if you set it, a 429 or 503 without Retry-After is held too")
+	flags.IntVar(&p.Laps, "laps", defaults.Laps, "how many holds a message may go through before it is parked")
+	flags.IntVar(&p.Crashes, "crashes", defaults.Crashes, "how many crashes a message may cause before it is parked without running again")
 	flags.IntVar(&p.Tries, "tries", 1, "how many calls one attempt makes, a fraction of a second apart")
 	flags.DurationVar(&p.Timeout, "timeout", defaultTimeout, "how long one call may take")
 	flags.StringVar(&q.exhausted, "exhausted", "park", "what to do with a message after its last attempt: park or hold; without this flag, --backoff and the brake's flags, it is held while the service fails for others too")
@@ -226,7 +227,7 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 		})
 		return q.config(handle), nil, err
 	}
-	timeout := cmp.Or(q.policy.Timeout, holdfast.EventPolicy().Timeout)
+	timeout := cmp.Or(q.policy.Timeout, defaults.Timeout)
 	if q.program != nil {
 		q.programQueue = q.program.Queue(sidecar.ProgramQueueConfig{
 			Name: q.givenName, Concurrency: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
@@ -250,7 +251,7 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 // configForLines is for a handler that times each line itself.
 func (q *queueFlags) configForLines(timeout time.Duration, handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := q.config(handle)
-	cfg.Policy.Timeout = batching.MessageTimeout(timeout, holdfast.EventPolicy().Timeout, maxTimeout)
+	cfg.Policy.Timeout = batching.MessageTimeout(timeout, defaults.Timeout, maxTimeout)
 	return cfg
 }
 

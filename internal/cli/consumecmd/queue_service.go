@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/ratelimit"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
@@ -42,7 +43,17 @@ func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) 
 
 // choosesParking reports whether a setting says when messages are parked. If none does, the library decides that by the evidence.
 func (q *queueFlags) choosesParking() bool {
-	return q.backoff != "" || slices.ContainsFunc([]string{"exhausted", "brake", "brake-min", "brake-window", "brake-probe"}, q.flags.Changed)
+	return q.backoff != "" || q.flags.Changed("exhausted") || q.choosesBrake()
+}
+
+func (q *queueFlags) choosesBrake() bool {
+	return slices.ContainsFunc([]string{"brake", "brake-min", "brake-window", "brake-probe"}, q.flags.Changed)
+}
+
+func (q *queueFlags) warnOfOwnBackoff(logger *slog.Logger) {
+	if q.backoff != "" && !q.flags.Changed("exhausted") && !q.request {
+		logger.Warn("holdfast: "+defaults.OwnBackoffWarning(q.policy.Ladder, "exhausted to hold"), "queue", q.name)
+	}
 }
 
 // probe returns a check of the queue's service. workers may be nil.
@@ -75,11 +86,12 @@ func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger)
 
 // run runs the queue's consumer and its workers, if it has any.
 func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
-	service := handlercall.Service{Reachable: q.probe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesParking(), BrokerID: q.brokerID}
+	service := handlercall.Service{Reachable: q.probe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesBrake(), BrokerID: q.brokerID}
 	if q.program != nil && q.program.wantsParked {
 		service.OnParked = q.programQueue.ReportParked
 	}
 	q.logWithheld(os.Environ(), secrets, logger)
+	q.warnOfOwnBackoff(logger)
 	if consumer.workers != nil {
 		defer consumer.workers.Start()()
 	}

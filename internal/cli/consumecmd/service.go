@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 // ServiceFlags are the flags of consume that name a service, for a command that calls it without a consumer.
@@ -47,7 +48,7 @@ func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, e
 	if err != nil {
 		return Service{}, cmdutil.AsUsage(err)
 	}
-	s := Service{Handle: cfg.Handler, Timeout: cmp.Or(cfg.Policy.Timeout, holdfast.EventPolicy().Timeout), Stop: func() {}}
+	s := Service{Handle: cfg.Handler, Timeout: cmp.Or(cfg.Policy.Timeout, defaults.Timeout), Stop: func() {}}
 	if workers != nil {
 		s.Stop = workers.Start()
 		return s, nil

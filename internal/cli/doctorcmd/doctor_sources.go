@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
 // sourceFlags name the sources that the doctor checks.
@@ -39,7 +40,7 @@ func (f *sourceFlags) add(cmd *cobra.Command) {
 	flags.DurationVar(&f.observe, "observe", app.DefaultObserve, "time between the two polls of RabbitMQ, to see which queues are stuck or growing; 0 polls once")
 	cmdutil.AddTimeout(cmd, &f.timeout)
 	flags.StringArrayVar(&f.queues, "queue", nil, "a queue that your service consumes (repeatable). On RabbitMQ this also checks the login and permissions in the broker's URL; on other brokers it names the queue to check; default on JetStream and Kafka: all")
-	flags.StringVar(&f.backoff, "backoff", "", "with --queue: the service's backoff schedule, or none; default "+cmdutil.FormatBackoff(holdfast.EventPolicy()))
+	flags.StringVar(&f.backoff, "backoff", "", "with --queue: the service's backoff schedule, or none; default "+cmdutil.FormatBackoff(holdfast.Policy{Ladder: defaults.Backoff()}))
 	flags.BoolVar(&f.shared, "shared", false, "with --queue: the service parks into the queue that all consumers share, <namespace>.parked")
 	flags.StringVar(&f.passwordFile, "password-file", "", "`FILE` with a second copy of the service's password, alone or in an AMQP URL; the doctor compares it with the one in the broker's URL, and prints neither")
 	flags.StringVar(&f.passwordEnv, "password-env", "", "like --password-file, but read the environment variable `NAME`")

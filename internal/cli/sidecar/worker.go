@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 const (
@@ -198,6 +199,8 @@ func (w *Workers) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Re
 				c.outages++ // each worker may have a dead connection, and is replaced when it says so
 			case e.response != nil:
 				return c.outcome(e.response, w.cfg.Reply, w.cfg.Publisher)
+			case errors.Is(e.err, handlercall.ErrNotStarted):
+				return nil, e.err
 			case e.err != nil:
 				return nil, retry.outcome(e.err, 0)
 			}
@@ -379,6 +382,10 @@ func (w *Workers) serve(ctx context.Context, p *process, slot *workerSlot) (work
 		}
 		if calls == nil {
 			return worked || time.Since(began) >= w.minUptime
+		}
+		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
+			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
+			continue
 		}
 		if slot.mustReplace(p, calls) {
 			for _, c := range calls {

@@ -3,8 +3,9 @@ package batching
 import "context"
 
 type (
-	aloneKey struct{}
-	hurryKey struct{}
+	aloneKey    struct{}
+	hurryKey    struct{}
+	giveBackKey struct{}
 )
 
 // Alone returns the context of a call that must get a batch of its own.
@@ -21,4 +22,15 @@ func WithHurry(ctx context.Context, hurry func() bool) context.Context {
 func mustHurry(ctx context.Context) bool {
 	hurry, ok := ctx.Value(hurryKey{}).(func() bool)
 	return ok && hurry()
+}
+
+// WithGiveBack returns a context for calls that go back to the broker after their batch has failed, while giveBack returns true.
+func WithGiveBack(ctx context.Context, giveBack func() bool) context.Context {
+	return context.WithValue(ctx, giveBackKey{}, giveBack)
+}
+
+// MustGiveBack reports whether a message should not wait for a call of its own, because each call hangs.
+func MustGiveBack(ctx context.Context) bool {
+	giveBack, ok := ctx.Value(giveBackKey{}).(func() bool)
+	return ok && giveBack()
 }

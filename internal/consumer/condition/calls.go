@@ -240,6 +240,9 @@ func (m *Machine) keysForFailing() int {
 	return failingKeys
 }
 
+// NothingSucceeds reports whether calls for several messages have failed since the last success.
+func (m *Machine) NothingSucceeds() bool { return m.failures.failing }
+
 // Hangs reports whether a call has timed out since the last success, or seems to hang.
 func (m *Machine) Hangs() bool { return m.failures.timedOut || m.stuckOnCall }
 

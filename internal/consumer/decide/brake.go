@@ -16,7 +16,7 @@ type Brake struct {
 	window  *brake.Counter
 	history brakeHistory // outlasts a release, as the retries do
 
-	// These matter under Policy.ParkOnEvidence.
+	// These matter under Policy.BrakeProbesNew.
 	newestFailed bool // the latest new message
 	newSuccesses int  // in a row
 	probeWait    time.Duration
@@ -68,7 +68,7 @@ func (b *Brake) count(p *Policy, d Decision, began time.Time, fingerprint string
 		return
 	}
 	tooMany := b.window.Add(now, fingerprint)
-	if tooMany && (b.newestFailed || !p.ParkOnEvidence) {
+	if tooMany && (b.newestFailed || !p.BrakeProbesNew) {
 		b.probeWait = minProbeWait
 		b.service.TripBrake(b.window.MostFrequent(), now)
 		b.window = brake.NewCounter(b.cfg) // failures from before a fix say nothing about the time after it

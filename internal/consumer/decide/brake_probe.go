@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Under Policy.ParkOnEvidence the brake judges the service by new messages. Those that have failed before may be bad, and would
+// Under Policy.BrakeProbesNew the brake judges the service by new messages. Those that have failed before may be bad, and would
 // keep a healthy service braked.
 
 const (
@@ -43,7 +43,7 @@ func (b *Brake) ReviewProbe(p *Policy, f *Facts, d Decision, fingerprint string,
 		return b.Review(p, f, d, fingerprint, now)
 	}
 	b.noteNewMessage(f, d)
-	judgedAsNew := p.ParkOnEvidence && f.isNew()
+	judgedAsNew := p.BrakeProbesNew && f.isNew()
 	b.probeWait = b.waitAfter(p, f, d, now)
 	switch {
 	case d.Fate == broker.FateDone && (!judgedAsNew || b.newSuccesses >= successesForRelease):
@@ -62,7 +62,7 @@ func (b *Brake) ProbeWait(p *Policy) time.Duration {
 	switch {
 	case b == nil:
 		return 0
-	case p.ParkOnEvidence:
+	case p.BrakeProbesNew:
 		return b.probeWait
 	}
 	return b.cfg.Probe
@@ -95,7 +95,7 @@ func (b *Brake) noteNewMessage(f *Facts, d Decision) {
 // mayPostpone is false for a message whose retries keep its place in its group, which a copy would leave.
 func mayPostpone(p *Policy, f *Facts) bool {
 	keepsPlace := f.InGroup && f.Lap == 0
-	return p.ParkOnEvidence && f.fitsHold() && !keepsPlace
+	return p.BrakeProbesNew && f.fitsHold() && !keepsPlace
 }
 
 // postpone holds a message. Only a new one spends a lap, which marks it as tried.

@@ -42,7 +42,12 @@ func (c *call) exhausted() Decision {
 func (c *call) serviceMayBeAtFault() bool {
 	p, f, r := c.policy, c.facts, c.result
 	isError := r.isRetry() || r.Cause == Crashed // a proxy answers 502 throughout an outage
-	if !p.ParkOnEvidence || !isError || r.After > 0 || r.Service == condition.TimedOut || c.service.PassesBrake(c.now) {
+	switch {
+	case !p.ParkOnEvidence, !isError, r.After > 0, c.service.PassesBrake(c.now):
+		return false
+	case f.NewError && c.wasHeld(): // it has one call after a hold, which may fail by chance
+		return true
+	case r.Service == condition.TimedOut:
 		return false
 	}
 	failedAt := f.FailedAt
@@ -50,4 +55,9 @@ func (c *call) serviceMayBeAtFault() bool {
 		failedAt = c.now.Add(-p.Ladder[len(p.Ladder)-1])
 	}
 	return !c.service.WorksSince(failedAt)
+}
+
+// wasHeld also covers a message that the brake has held, which counts no lap.
+func (c *call) wasHeld() bool {
+	return c.facts.Lap > 0 || c.now.Sub(c.facts.FailedAt) >= c.policy.Hold
 }

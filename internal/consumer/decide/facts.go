@@ -18,6 +18,9 @@ type Policy struct {
 	// ParkOnEvidence holds an exhausted message unless the service works for others. The user has chosen no schedule and no brake.
 	ParkOnEvidence bool
 
+	// BrakeProbesNew makes the brake judge the service by new messages. The user has chosen no brake.
+	BrakeProbesNew bool
+
 	HoldIsDefault bool
 	Request       bool // a caller waits
 	StrictOrder   bool
@@ -65,6 +68,7 @@ type Facts struct {
 	Try          int           // from 1; 0 before the handler ran
 	Took         time.Duration // the last call
 	Fingerprint  string        // of its error, on the last attempt
+	NewError     bool          // on the last attempt: it differs from the one before
 	Alone        bool          // its calls get a batch of their own
 	WaitsInPlace bool          // it counts among the condition's waiters
 	EarlyRun     bool          // a strict order runs it before its hold is over

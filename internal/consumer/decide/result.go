@@ -18,7 +18,7 @@ type Cause uint8
 const (
 	Failed     Cause = iota // an error without a verdict, Retry or RetryAfter
 	Done                    // no error
-	NotStarted              // the service did not get the message, because the consumer stops
+	NotStarted              // the service did not get the message, because the consumer stops or its calls hang
 	Unwanted                // Discard
 	Rejected                // Park
 	Malformed               // Park, for a body that cannot be read
@@ -58,6 +58,9 @@ type Result struct {
 	After   time.Duration     // the least wait that the handler asks for
 	Service condition.Outcome // what the call says about the service
 	Batch   BatchRole
+
+	// Unexplained is a Busy that names neither a wait nor a rate limit.
+	Unexplained bool
 
 	Ready   func(context.Context) error // of Awaited
 	Failure error                       // of Awaited: what counts if the dependency is up
@@ -159,6 +162,8 @@ func (r *Result) refine(err error, hint handlercall.Hint) {
 		r.Cause = HeldForOne
 	case r.Cause == Rejected && isMalformed(err):
 		r.Cause = Malformed
+	case r.Cause == Busy && r.After == 0 && hint == handlercall.NoHint:
+		r.Unexplained = true
 	case r.Cause == Awaited:
 		r.Ready, r.Failure = unwrapAwait(err)
 	}
@@ -213,7 +218,7 @@ func (r *Result) IsHold() bool {
 
 // NeedsHealthCheck reports whether a failing health check would explain the result.
 func (r *Result) NeedsHealthCheck() bool {
-	return r.isRetry() && r.Service != condition.Throttled || r.Cause == Outage || r.Service == condition.Unavailable
+	return r.isRetry() && r.Service != condition.Throttled || r.Cause == Outage || r.Service == condition.Unavailable || r.Unexplained
 }
 
 func (r *Result) isRetry() bool { return r.Cause == Failed || r.Cause == NoAnswer || r.Cause == CutOff }

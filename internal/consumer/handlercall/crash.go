@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// ErrNotStarted puts a message back with all its counts. A handler returns it unwrapped, and only while its consumer stops.
+// ErrNotStarted puts a message back with all its counts. A handler returns it unwrapped, and only while its consumer stops or its calls hang.
 // The module contrib/hfwatermill uses it with later versions of this one, so it must not move.
 var ErrNotStarted = errors.New("the service did not get the message")
 

@@ -41,7 +41,7 @@ func TestMiddlewareKeepsTheVerdictAndTheRate(t *testing.T) {
 		handle := Limited(rate.NewLimiter(1, 1), Named("book", Protobuf(new(Hotel).book)))
 		for range 11 {
 			err := handle(t.Context(), &holdfast.Message{Body: []byte{0xff}})
-			if got := holdfast.EventPolicy().Outcome(err, 1).Reason; got != holdfast.ReasonMalformed {
+			if got := (holdfast.Policy{}).Outcome(err, 1).Reason; got != holdfast.ReasonMalformed {
 				t.Fatalf("%v has the reason %q", err, got)
 			}
 		}

@@ -172,7 +172,7 @@ export class App {
   onStart(hook: Hook): this;
   /** Runs after the last message. The last one registered runs first. */
   onStop(hook: Hook): this;
-  /** Runs after each call of a handler, however that has ended. Its failure is logged, and changes no verdict. */
+  /** Runs after each call of a handler or a health check, however that has ended. Its failure is logged, and changes no verdict. */
   afterMessage(hook: Hook): this;
   /** Consumes until SIGINT or SIGTERM, and then ends the process with the binary's exit code. */
   run(): Promise<never>;

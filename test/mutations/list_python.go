@@ -249,4 +249,12 @@ var pythonMutations = []mutation{
 		to:   `bytes(value).decode(errors="replace")`,
 		pkg:  "test/packages", test: "TestDatabaseDrivers/python",
 	},
+	{
+		name: "python-check-skips-clean-up", part: packages,
+		harm: "A health check keeps its dead connection, and stops the consumer for good.",
+		file: "packages/python/holdfast_mq/_health.py",
+		from: "self._hooks.clean_up_thread()",
+		to:   "pass",
+		pkg:  "packages", test: "TestUnitTests/python/test_health.py",
+	},
 }

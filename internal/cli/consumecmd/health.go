@@ -55,10 +55,20 @@ func (c consumers) programHealth() sidecar.ProgramHealth {
 	for _, one := range c.list {
 		check := one.Check()
 		if all.Live && !check.Reason.Ready() {
-			all = sidecar.ProgramHealth{Live: check.Reason.Alive(), Reason: check.Name + ": " + cmp.Or(one.broken(), string(check.Reason))}
+			all = sidecar.ProgramHealth{Live: check.Reason.Alive(), Reason: check.Name + ": " + one.explain(check.Reason)}
 		}
 	}
 	return all
+}
+
+// explain quotes only the program's own health check, which sees no message.
+func (q queueConsumer) explain(reason health.Symptom) string {
+	if reason == health.Outage && q.program != nil {
+		if err := q.program.CheckError(); err != nil {
+			return string(reason) + ": " + err.Error()
+		}
+	}
+	return cmp.Or(q.broken(), string(reason))
 }
 
 // healthHandler serves no error texts, because its callers may not be allowed to read them. The log

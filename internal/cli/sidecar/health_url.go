@@ -2,14 +2,12 @@ package sidecar
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
-	"time"
 )
-
-const healthTimeout = 5 * time.Second
 
 // HealthProbe asks a service's own health URL. It logs when the answer turns bad, so that a wrong URL shows.
 func HealthProbe(url string, logger *slog.Logger) (Probe, error) {
@@ -17,7 +15,9 @@ func HealthProbe(url string, logger *slog.Logger) (Probe, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&healthEndpoint{url: parsed, logger: logger}).probe, nil
+	h := &healthEndpoint{url: parsed, logger: logger}
+	h.limiter.run = h.get
+	return h.probe, nil
 }
 
 type healthEndpoint struct {
@@ -25,14 +25,26 @@ type healthEndpoint struct {
 	logger *slog.Logger
 	conns  connectionPool // keeps none: a server with one thread would wait on an idle connection
 
+	limiter checkLimiter
+
 	mu         sync.Mutex
-	lastStatus int // -1 for no answer
+	lastStatus healthStatusError // 0 for a success, and -1 for no answer
+}
+
+type healthStatusError int
+
+func (e healthStatusError) Error() string {
+	return fmt.Sprintf("HTTP %d %s", int(e), http.StatusText(int(e)))
 }
 
 func (h *healthEndpoint) probe(ctx context.Context) error {
-	status, err := h.get(ctx)
+	err := h.limiter.ask(ctx)
 	if ctx.Err() != nil {
 		return err
+	}
+	status, answered := errors.AsType[healthStatusError](err)
+	if err != nil && !answered {
+		status = -1
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -45,23 +57,23 @@ func (h *healthEndpoint) probe(ctx context.Context) error {
 
 // get takes a redirect for a failure, because a login page says nothing about health. It leaves the body out of the error:
 // health pages list connection strings.
-func (h *healthEndpoint) get(ctx context.Context) (status int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+func (h *healthEndpoint) get(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, hungCheckAfter) // hanging up would not end the service's own query
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url, nil)
 	if err != nil {
-		return -1, withoutURL(err)
+		return withoutURL(err)
 	}
 	req.Header.Set("User-Agent", "holdfast")
 	conn := h.conns.take()
 	defer h.conns.put(conn)
 	resp, err := conn.do(req)
 	if err != nil {
-		return -1, withoutURL(err)
+		return withoutURL(err)
 	}
 	defer drainAndClose(resp, cancel)
 	if resp.StatusCode/100 != 2 {
-		err = fmt.Errorf("HTTP %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+		return healthStatusError(resp.StatusCode)
 	}
-	return resp.StatusCode, err
+	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
@@ -41,8 +40,8 @@ type Program struct {
 	// isolation is shared by the running calls. A message near the crash limit has it alone.
 	isolation sync.RWMutex
 
-	// What its own health check has shown.
-	wasHealthy, hasDeadConnection atomic.Bool
+	checkLimiter checkLimiter
+	checkHistory checkHistory
 
 	hasUnsent chan struct{} // has room for one
 	ended     chan struct{}
@@ -63,6 +62,7 @@ func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte,
 		hasUnsent: make(chan struct{}, 1), ended: make(chan struct{}),
 		pending: map[string]pendingCall{}, cancels: map[string]*programLine{}, checks: map[string]chan *programInput{},
 	}
+	p.checkLimiter.run = p.runHealthCheck
 	p.input.Buffer(nil, int(inputfile.Line))
 	if !p.input.Scan() {
 		return nil, nil, fmt.Errorf("stdin has no line with settings (see docs/consume/workers.md): %w", cmp.Or(p.input.Err(), io.EOF))

@@ -100,24 +100,30 @@ func TestProgram_never_runs_a_message_twice_at_once(t *testing.T) {
 	})
 }
 
-func TestProgram_that_hangs_in_an_outage_is_live_until_that_ends(t *testing.T) {
-	withProgram(t, func(t *testing.T, f programFixture) {
-		var recovered atomic.Bool
-		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, HealthCheck: func(context.Context) error {
-			if recovered.Load() {
-				return nil
+func TestProgram_that_hangs_in_an_outage_is_live_for_some_minutes(t *testing.T) {
+	for name, recovers := range map[string]bool{"the database returns": true, "its hung calls fill the pool": false} {
+		withProgram(t, func(t *testing.T, f programFixture) {
+			var recovered atomic.Bool
+			q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, HealthCheck: func(context.Context) error {
+				if recovered.Load() {
+					return nil
+				}
+				return errors.New("no connection")
+			}})
+			f.hang(q)
+			time.Sleep(2 * time.Minute)
+			early := q.Broken()
+			recovered.Store(recovers)
+			time.Sleep(time.Minute)
+			if early != "" || (q.Broken() != "") != recovers {
+				t.Errorf("%s: in the outage %q, a minute later %q", name, early, q.Broken())
 			}
-			return errors.New("no database")
-		}})
-		f.hang(q)
-		for _, want := range []bool{false, true} {
-			recovered.Store(want)
-			time.Sleep(time.Hour)
-			if broken := q.Broken() != ""; broken != want {
-				t.Errorf("recovered %v, broken %v", want, broken)
+			time.Sleep(hungCheckAfter)
+			if q.Broken() == "" {
+				t.Errorf("%s: it waits for ever", name)
 			}
-		}
-	})
+		})
+	}
 }
 
 func TestProgram_a_timeout_waits_for_another_queues_work(t *testing.T) {
@@ -173,32 +179,30 @@ func TestRestart_needs_evidence_that_a_useless_restart_takes_away(t *testing.T) 
 		apart    time.Duration
 		restarts bool
 	}{
-		"it has worked":                {"." + many("x"), time.Second, true},
-		"its first message broke it":   {"y" + many("x"), time.Second, true},
-		"it fails for very long":       {many("x"), time.Minute, true},
-		"it has never worked":          {many("x"), time.Second, false},
-		"two errors from the start":    {many("xy"), time.Second, false},
-		"the last process failed too":  {".XXX" + many("x"), time.Second, false},
-		"the error has passed before":  {".xxx." + many("x"), time.Second, false},
-		"a few bad messages":           {".xxxxx", time.Minute, false},
+		"it has worked":                {"." + many("x"), time.Minute, true},
+		"its first message broke it":   {"y" + many("x"), time.Minute, true},
+		"it has never worked":          {many("x"), time.Minute, false},
+		"a burst of bad messages":      {"." + many("xxx"), time.Second, false},
+		"ten minutes of a full disk":   {"." + many("x"), 6 * time.Second, false},
+		"only retries fail":            {"." + many("X"), time.Minute, false},
+		"two bad messages":             {".xx", time.Hour, false},
 		"bad messages among good ones": {many("xx."), time.Hour, false},
-		"a short burst":                {"." + many("x"), time.Millisecond, false},
 		"parked on purpose":            {"." + many("p"), time.Minute, false},
 		"a refused connection":         {"." + many("c"), time.Minute, false},
 		"another service's error":      {"." + many("h"), time.Minute, false},
 	} {
 		var evidence restartEvidence
-		var reasons string
+		restarts := false
 		for i, letter := range c.answers {
 			next := &call{message: &holdfast.Message{ID: fmt.Sprint(i), Attempt: 1}}
 			if letter == 'X' {
 				next.message.Attempt = 3
 			}
-			reasons += evidence.reasonBefore(next)
-			reasons += evidence.add(next, new(answers[letter]), time.Unix(0, 0).Add(time.Duration(i)*c.apart))
+			overdue := evidence.add(next, new(answers[letter]), time.Unix(0, 0).Add(time.Duration(i)*c.apart))
+			restarts = restarts || overdue
 		}
-		if (reasons != "") != c.restarts {
-			t.Errorf("%s: restarts for %.60q", name, reasons)
+		if restarts != c.restarts {
+			t.Errorf("%s: it restarts: %v", name, restarts)
 		}
 	}
 }
@@ -233,24 +237,46 @@ func TestProgram_whose_check_shares_a_dead_connection_is_broken(t *testing.T) {
 	})
 }
 
-func TestProgram_that_nobody_restarts_goes_on_after_a_burst_of_bad_messages(t *testing.T) {
+// answer gives a new message to the program, which answers it after a pause.
+func (f programFixture) answer(q *ProgramQueue, verdict string, pause time.Duration) {
+	result := callWith(f.t, q, holdfast.Message{ID: time.Now().String()})
+	id := f.nextID()
+	time.Sleep(pause)
+	f.say(`{"id":"ID","verdict":"`+verdict+`","error":"no zip"}`, id)
+	if err := <-result; (err == nil) != (verdict == "done") {
+		f.t.Fatalf("the answer %s gives %v", verdict, err)
+	}
+}
+
+func TestProgram_goes_on_through_a_burst_of_bad_messages(t *testing.T) {
 	withProgram(t, func(t *testing.T, f programFixture) {
 		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute})
-		time.Sleep(minProgramUptime)
 		began := time.Now()
-		for i, answer := range slices.Concat([]string{"done"}, slices.Repeat([]string{"retry"}, 20), []string{"done"}) {
-			time.Sleep(time.Second)
-			result := callWith(t, q, holdfast.Message{ID: fmt.Sprint(i)})
-			if i == restartFailures+2 && f.next()["broken"] == nil {
-				t.Fatal("it is not suspected")
-			}
-			f.say(`{"id":"ID","verdict":"`+answer+`","error":"no zip"}`, f.nextID())
-			if err := <-result; (err == nil) != (answer == "done") {
-				t.Fatalf("the answer %s gives %v", answer, err)
-			}
+		f.answer(q, "done", time.Second)
+		for range 300 {
+			f.answer(q, "retry", time.Second)
 		}
-		if took := time.Since(began); took > 2*brokenCallInterval || q.Broken() != "" {
+		if took := time.Since(began); took != 301*time.Second || q.Broken() != "" {
 			t.Errorf("after %v of fake time: %q", took, q.Broken())
 		}
 	})
+}
+
+func TestProgram_that_fails_for_long_stays_live_if_its_check_passes(t *testing.T) {
+	for _, check := range []Probe{nil, func(context.Context) error { return nil }} {
+		withProgram(t, func(t *testing.T, f programFixture) {
+			q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Hour, HealthCheck: check})
+			f.answer(q, "done", time.Second)
+			for range 4 {
+				f.answer(q, "retry", 10*time.Minute)
+			}
+			if line := f.next(); line["broken"] == nil || (q.Broken() == "") != (check != nil) {
+				t.Errorf("with a check: %v; the next line is %v; broken: %q", check != nil, line, q.Broken())
+			}
+			f.answer(q, "done", time.Second)
+			if q.Broken() != "" {
+				t.Errorf("after a success: %q", q.Broken())
+			}
+		})
+	}
 }

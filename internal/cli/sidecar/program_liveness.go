@@ -1,8 +1,8 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"sync"
 	"time"
 )
@@ -14,7 +14,8 @@ const (
 	// brokenCallInterval is how often a broken program that nobody restarts can show that it works.
 	brokenCallInterval = 30 * time.Second
 
-	hungCallReason = "a handler has not ended after its timeout"
+	hungCallReason    = "a handler has not ended after its timeout"
+	longFailureReason = "new messages have failed with the same error for 30 minutes"
 )
 
 // programLiveness knows whether one queue needs a restart of its program, and tells the program.
@@ -23,45 +24,62 @@ type programLiveness struct {
 	queue       string
 	healthCheck Probe // may be nil
 
-	mu         sync.Mutex
-	evidence   restartEvidence
-	hungCalls  int
-	failing    string // why its answers count as broken, until the next success
+	mu        sync.Mutex
+	evidence  restartEvidence
+	hungCalls int
+
+	// These last until the next success.
+	deadPart   string // a pool or a connection, as a reason
+	failsLong  bool
 	nextCallAt time.Time
 }
 
-// reason is empty while the program is live.
+// reason is empty while the program is live. A long failure is a guess, which a health check outranks.
 func (l *programLiveness) reason() string {
+	checkReason, _ := l.program.checkHistory.view()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hungCalls > 0 {
+	switch {
+	case l.hungCalls > 0:
 		return hungCallReason
+	case l.failsLong && l.healthCheck == nil:
+		return cmp.Or(l.deadPart, longFailureReason)
 	}
-	return l.failing
+	return cmp.Or(l.deadPart, checkReason)
 }
 
 // waitBefore returns how long c should wait for a restart, so that it spends no attempt on a broken program.
 func (l *programLiveness) waitBefore(c *call) time.Duration {
-	l.mu.Lock()
-	why := l.evidence.reasonBefore(c)
-	if l.program.hasDeadConnection.Load() {
-		why = "its health check uses a connection that is closed or aborted, and opens no new one"
-	}
-	wasFailing := l.failing != ""
-	l.mu.Unlock()
-	if !wasFailing {
-		if why == "" {
-			return 0
-		}
-		l.suspect(c.ctx, why)
+	why, known := l.findDeadPart(c)
+	if !known && (why == "" || l.outageExplains(c.ctx)) {
+		return 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.deadPart == "" && why != "" && l.evidence.answers.lastFailed {
+		l.deadPart = why
+		l.nextCallAt = time.Now().Add(brokenCallInterval)
+		l.report()
+	}
 	wait := time.Until(l.nextCallAt)
-	if wait <= 0 && l.failing != "" && why != "" { // a run of equal errors may only be bad messages, so it stops the queue just once
+	if wait <= 0 && l.deadPart != "" && why != "" {
 		l.nextCallAt = time.Now().Add(brokenCallInterval)
 	}
 	return wait
+}
+
+// findDeadPart returns a reason or "". known says that one was reported before.
+func (l *programLiveness) findDeadPart(c *call) (why string, known bool) {
+	_, deadConnection := l.program.checkHistory.view()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case deadConnection:
+		why = "its health check uses a connection that is closed or aborted, and opens no new one"
+	case l.evidence.hasBrokenPoolFor(c):
+		why = "its pool of processes or threads is broken"
+	}
+	return why, l.deadPart != ""
 }
 
 func (l *programLiveness) record(c *call, resp *workerResponse) {
@@ -69,39 +87,43 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 		return
 	}
 	l.mu.Lock()
-	why := l.evidence.add(c, resp, time.Now())
+	overdue := l.evidence.add(c, resp, time.Now()) && !l.failsLong
 	if !l.evidence.answers.lastFailed {
-		l.failing = ""
+		l.deadPart = ""
+		l.failsLong = false
 		l.nextCallAt = time.Time{}
 	}
 	l.mu.Unlock()
-	if why != "" {
-		l.suspect(c.ctx, why)
+	if !overdue || l.outageExplains(c.ctx) {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.failsLong && l.evidence.answers.lastFailed {
+		l.failsLong = true
+		l.program.reportBroken(l.queue + ": " + longFailureReason) // only a program without other work exits by itself
 	}
 }
 
-// suspect marks the program as broken, unless an outage explains its failures.
-func (l *programLiveness) suspect(ctx context.Context, why string) {
-	inOutage := l.hasOutage(ctx)
+// outageExplains asks the health check, and forgets the failures if that fails too.
+func (l *programLiveness) outageExplains(ctx context.Context) bool {
+	if !l.hasOutage(ctx) {
+		return false
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch {
-	case inOutage:
-		l.evidence.endRun()
-	case l.failing == "" && l.evidence.answers.lastFailed:
-		l.failing = why
-		l.nextCallAt = time.Now().Add(brokenCallInterval)
-		l.report()
-	}
+	l.evidence.endRun()
+	return true
 }
 
 func (l *programLiveness) hasOutage(ctx context.Context) bool {
 	return l.healthCheck != nil && l.healthCheck(ctx) != nil
 }
 
-// watchHungCall counts the program as broken until the call ends. It waits out an outage first, in which a new process would hang too.
+// watchHungCall counts the program as broken until the call ends. An outage excuses it, but not for long: the check may
+// fail only because hung calls have all connections.
 func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
-	for l.hasOutage(context.Background()) {
+	for began := time.Now(); time.Since(began) < hungCheckAfter && l.hasOutage(context.Background()); {
 		select {
 		case <-ended:
 			return
@@ -130,7 +152,7 @@ func (l *programLiveness) addHungCalls(change int) {
 func (l *programLiveness) report() {
 	time.AfterFunc(minProgramUptime-time.Since(l.program.startedAt), func() {
 		if why := l.reason(); why != "" {
-			l.program.send(map[string]string{"broken": fmt.Sprintf("%s: %s", l.queue, why)})
+			l.program.reportBroken(l.queue + ": " + why)
 		}
 	})
 }

@@ -59,6 +59,9 @@ func (p *Program) Queue(cfg ProgramQueueConfig) *ProgramQueue {
 	return q
 }
 
+// CheckError is [Program.CheckError].
+func (q *ProgramQueue) CheckError() error { return q.program.CheckError() }
+
 // Broken returns why a restart could cure the program, or "". It quotes no error.
 func (q *ProgramQueue) Broken() string { return q.liveness.reason() }
 
@@ -67,6 +70,10 @@ func (q *ProgramQueue) sendBatches() {
 		calls := q.calls.Next(context.Background(), q.program.ended)
 		if calls == nil {
 			return
+		}
+		if calls[0].repeated && batching.MustGiveBack(calls[0].ctx) {
+			calls[0].result <- callResult{err: handlercall.ErrNotStarted}
+			continue
 		}
 		q.runInSlot(calls, handlercall.BatchTimeout(calls[0].ctx, q.cfg.Timeout))
 	}

@@ -1,10 +1,9 @@
 package sidecar
 
-// A program is suspected by the same rule as a worker. But its restart costs more, and the sidecar ends with it, so no
-// budget can count restarts. The limit therefore rests on what each process sees for itself.
+// The restart of a program may take a web server down, and the sidecar ends with it, so no budget can count restarts.
+// Refused: a short run of equal errors as a reason, because bad messages look the same.
 
 import (
-	"fmt"
 	"regexp"
 	"time"
 
@@ -12,15 +11,11 @@ import (
 )
 
 const (
-	// A program that has worked is broken once an error has hit restartFailures new messages in a row, and lasted for restartAfter.
-	restartFailures = 10
-	restartAfter    = 10 * time.Second
+	// restartWithoutFactAfter is how long nothing must work, if no fact shows that a restart can help. Held messages
+	// outlast it.
+	restartWithoutFactAfter = 30 * time.Minute
 
-	// If a restart is unlikely to help, new messages must fail for this long. Held messages last for several such tries.
-	unlikelyRestartAfter = 30 * time.Minute
-
-	maxTrackedErrors   = 100
-	maxTrackedMessages = 1000
+	maxTrackedErrors = 100
 )
 
 var (
@@ -35,110 +30,66 @@ var (
 		`getaddrinfo|gaierror|\b(ECONNREFUSED|EHOSTUNREACH|ENETUNREACH|ETIMEDOUT)\b`)
 )
 
-// errorHistory is what one process has seen of one error.
-type errorHistory struct {
-	messages  map[uint64]bool
-	inherited int  // how many of them had failed before they got this error here
-	passed    bool // a run of it has ended without a restart
-
-	newInRow          int // first attempts since the last success
-	firstNew, lastNew time.Time
+// errorRun counts the new messages that have failed with one error since the last success.
+type errorRun struct {
+	messages int
+	began    time.Time
 }
 
 // restartEvidence decides whether the answers for one queue justify a restart.
 type restartEvidence struct {
 	answers    processAnswers
-	succeeded  bool
-	brokenPool bool                     // by its last failure
-	histories  map[string]*errorHistory // by fingerprint
-	firstError *errorHistory
+	brokenPool bool                 // by its last failure
+	runs       map[string]*errorRun // by fingerprint
+
+	// startError is the fingerprint of its first answer, until a message succeeds. A new process would begin with it too.
+	startError string
 }
 
-// reasonBefore returns why c needs a new process, or "".
-func (e *restartEvidence) reasonBefore(c *call) string {
-	if e.brokenPool && e.answers.mayBeBrokenFor(c) {
-		return "its pool of processes or threads is broken"
-	}
-	return ""
+func (e *restartEvidence) hasBrokenPoolFor(c *call) bool {
+	return e.brokenPool && e.answers.mayBeBrokenFor(c)
 }
 
-// add records an answer. It returns why the program needs a restart, or "".
-func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) string {
+// add records an answer. It reports whether new messages have failed with this error for so long that a restart is worth a try.
+func (e *restartEvidence) add(c *call, resp *workerResponse, now time.Time) (overdue bool) {
 	if resp.verdict() == done {
-		e.succeeded = true
+		e.startError = ""
 		e.endRun()
 	}
 	e.answers.add(c, resp)
 	if !resp.mayBlameProcess() {
-		return ""
+		return false
 	}
 	e.brokenPool = resp.Exception.anyInChain(func(x *workerException) bool { return brokenPoolError.MatchString(x.Type) })
-	h := e.historyOf(errortext.Fingerprint(resp.failure(retry)))
-	h.add(c, now)
-	likely := e.restartIsLikelyToCure(h) && h.newInRow >= restartFailures && now.Sub(h.firstNew) >= restartAfter
-	overdue := h.newInRow >= maxFailuresInRow && h.lastNew.Sub(h.firstNew) >= unlikelyRestartAfter
-	if e.answers.mayBeBrokenFor(c) && (likely || overdue) {
-		return fmt.Sprintf("%d messages in a row have failed with the same error", h.newInRow)
+	fingerprint := errortext.Fingerprint(resp.failure(retry))
+	if e.answers.count == 1 {
+		e.startError = fingerprint
 	}
-	return ""
-}
-
-// restartIsLikelyToCure is false in the process that follows a useless restart: it fails from its first message on, or on
-// the messages that the last one has left.
-func (e *restartEvidence) restartIsLikelyToCure(h *errorHistory) bool {
-	brokenByFirstMessage := len(e.firstError.messages) == 1
-	failedElsewhere := h.inherited >= maxFailuresInRow && !e.answers.curedRetry
-	return (e.succeeded || brokenByFirstMessage) && !failedElsewhere && !h.passed
+	isNew := c.message.Attempt <= 1 && c.message.Lap == 0 && c.message.Try <= 1
+	if !isNew || fingerprint == e.startError {
+		return false
+	}
+	run := e.runOf(fingerprint, now)
+	run.messages++
+	return run.messages >= maxFailuresInRow && now.Sub(run.began) >= restartWithoutFactAfter
 }
 
 // endRun forgets the failures in a row, because the process was not their cause.
 func (e *restartEvidence) endRun() {
-	if len(e.answers.failedInRow) == 0 {
-		return
-	}
 	e.answers.failedInRow = nil
 	e.brokenPool = false
-	for _, h := range e.histories {
-		h.passed = h.passed || h.newInRow >= maxFailuresInRow
-		h.newInRow = 0
-	}
+	e.runs = nil
 }
 
-func (e *restartEvidence) historyOf(fingerprint string) *errorHistory {
-	if h := e.histories[fingerprint]; h != nil {
-		return h
+func (e *restartEvidence) runOf(fingerprint string, now time.Time) *errorRun {
+	if run := e.runs[fingerprint]; run != nil {
+		return run
 	}
-	if e.histories == nil || len(e.histories) == maxTrackedErrors {
-		e.histories = map[string]*errorHistory{}
+	if e.runs == nil || len(e.runs) == maxTrackedErrors {
+		e.runs = map[string]*errorRun{}
 	}
-	h := &errorHistory{messages: map[uint64]bool{}}
-	e.histories[fingerprint] = h
-	if e.firstError == nil {
-		e.firstError = h
-	}
-	return h
-}
-
-func (h *errorHistory) add(c *call, now time.Time) {
-	isNew := c.message.Attempt <= 1 && c.message.Lap == 0
-	id := c.identity()
-	if h.messages[id] {
-		return
-	}
-	if len(h.messages) < maxTrackedMessages {
-		h.messages[id] = true
-		if !isNew {
-			h.inherited++
-		}
-	}
-	if !isNew {
-		return
-	}
-	if h.newInRow == 0 {
-		h.firstNew = now
-	}
-	h.newInRow++
-	h.lastNew = now
+	e.runs[fingerprint] = &errorRun{began: now}
+	return e.runs[fingerprint]
 }
 
 // mayBlameProcess is false for a failure that names another cause.

@@ -207,7 +207,7 @@ class App {
     if (this.#publisher?.answers) return this.#publisher;
     if (this.#consumer?.answers) return this.#consumer;
     const options = { ...this.#options, untilIdle: undefined, check: undefined };
-    this.#publisher = new Sidecar(options, new Map(), { parked: [], health: [] }, this.#log);
+    this.#publisher = new Sidecar(options, new Map(), { parked: [], health: [], cleanup: [] }, this.#log);
     return this.#publisher;
   }
 

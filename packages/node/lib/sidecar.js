@@ -51,7 +51,7 @@ class Sidecar {
    * Starts at once. Without queues it only publishes, and lets the program exit whenever no answer is due.
    * @param {AppOptions} options
    * @param {Map<string, Queue>} queues
-   * @param {Pick<Hooks, "parked" | "health">} hooks
+   * @param {Pick<Hooks, "parked" | "health" | "cleanup">} hooks
    * @param {Log} log
    */
   constructor(options, queues, hooks, log) {
@@ -192,14 +192,20 @@ class Sidecar {
 
   /** @param {string} id */
   async #check(id) {
+    const error = await this.#findHealthFailure();
+    await this.#log.runHooks("afterMessage", this.#hooks.cleanup);
+    this.#send({ checked: id, error });
+  }
+
+  async #findHealthFailure() {
     try {
       for (const check of this.#hooks.health) {
         const healthy = await check();
-        if (healthy === false) throw new Error("the health check has returned false");
+        if (healthy === false) return "the health check has returned false";
       }
-      this.#send({ checked: id });
+      return undefined;
     } catch (error) {
-      this.#send({ checked: id, error: describe(error).message || "the health check has failed" });
+      return describe(error).message || "the health check has failed";
     }
   }
 

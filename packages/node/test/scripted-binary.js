@@ -9,7 +9,7 @@ const answers = { confirmed: {}, refused: { error: "no such queue" }, unknown: {
 const script = JSON.parse(process.env.SAY);
 const say = (line) => console.log(JSON.stringify(line));
 const unanswered = [];
-let verdictsDue = script.flatMap((line) => line.messages ?? []).length;
+let verdictsDue = script.flatMap((line) => line.messages ?? line.check ?? []).length;
 let stopping = false;
 
 function answer({ send, message: { queue } }) {
@@ -25,7 +25,7 @@ createInterface({ input: process.stdin }).on("line", (text) => {
   appendFileSync(process.env.HEARD, `${text}\n`);
   const line = JSON.parse(text);
   if (line.send) answer(line);
-  if (line.verdict) verdictsDue--;
+  if (line.verdict || line.checked) verdictsDue--;
   stopping ||= line.stop;
   if (stopping && verdictsDue <= 0) process.exit(0);
 });

@@ -127,3 +127,15 @@ test("middleware sees an error that a handler returns, and so commits nothing", 
 test("the inbox refuses an id that another message could share", async () => {
   for (const id of [2 ** 53, NaN, { id: {} }, { id: [1] }, "\ud800"]) await assert.rejects(mq.once({ query: async () => [{ result: true }] }, "billing", id), TypeError);
 });
+
+test("the clean-up follows a health check, also one that fails", async (t) => {
+  const calls = [];
+  const app = newApp(t).afterMessage(() => calls.push("clean-up"));
+  app.healthCheck(() => {
+    calls.push("check");
+    throw new Error("gone away");
+  });
+  await consume(app, { check: "1" });
+  assert.deepEqual(calls, ["check", "clean-up"]);
+  assert.deepEqual(heard("checked"), [{ checked: "1", error: "gone away" }]);
+});

@@ -107,7 +107,7 @@ class App:
         return hook
 
     def after_message(self, hook: H) -> H:
-        """Runs hook after each call of a handler, however that has ended. Its failure is logged, and changes no verdict."""
+        """Runs hook after each call of a handler or a health check, however that has ended. Its failure is logged, and changes no verdict."""
         self._hooks.after_message.append(hook)
         return hook
 

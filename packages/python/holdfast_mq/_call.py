@@ -134,10 +134,7 @@ class Call:
         except BaseException as error:  # noqa: BLE001 - returned, because a future cannot carry a StopIteration
             return error
         finally:
-            for hook in self._hooks.after_message:
-                if not is_async(hook):
-                    with logging_failure("after_message"):
-                        hook()
+            self._hooks.clean_up_thread()
         return None
 
     async def _clean_up(self) -> None:

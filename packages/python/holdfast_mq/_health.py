@@ -1,14 +1,15 @@
 """The app's health, and the program's own checks."""
 
 import asyncio
+import inspect
 from dataclasses import dataclass
+from typing import Any
 
 from ._errors import error_text
-from ._hooks import Hook, call_hook
+from ._hooks import Hook, Hooks, call_hook, is_async, logging_failure
 from ._threads import Threads
 
 _CHECK_SECONDS = 5
-_MAX_HUNG_THREADS = 4
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -21,27 +22,37 @@ class Health:
 
 
 class HealthChecks:
-    """Queues that ask at the same time share one run."""
+    """Runs the checks as handlers are run, with the clean-up after them. The binary limits how many are open."""
 
-    def __init__(self, checks: list[Hook]) -> None:
-        self._checks = checks
+    def __init__(self, hooks: Hooks) -> None:
+        self._hooks = hooks
         self._threads = Threads()
-        self._running: asyncio.Task[str] | None = None
 
     async def failure(self) -> str:
-        """Is empty if all checks pass."""
-        if self._running is None or self._running.done():
-            self._running = asyncio.create_task(self._run())
-        return await self._running
-
-    async def _run(self) -> str:
-        if self._threads.busy() >= _MAX_HUNG_THREADS:
-            return "earlier health checks have not ended"
+        """Is empty if all checks pass. It returns only when they have ended, so that the binary notices one that hangs."""
         try:
-            for check in self._checks:
-                outcome = await asyncio.wait_for(call_hook(check, self._threads), _CHECK_SECONDS)
-                if outcome is False:
+            for check in self._hooks.health_checks:
+                if await self._run(check) is False:
                     return "the health check has returned False"
         except Exception as error:  # noqa: BLE001 - that is the answer
             return f"{type(error).__name__}: {error_text(error)}"
         return ""
+
+    async def _run(self, check: Hook) -> Any:
+        awaited = False
+        try:
+            outcome = check() if is_async(check) else await self._threads.run(lambda: self._run_blocking(check))
+            awaited = inspect.isawaitable(outcome)
+            return await asyncio.wait_for(outcome, _CHECK_SECONDS) if awaited else outcome
+        finally:
+            for hook in self._hooks.after_message:
+                if awaited or is_async(hook):
+                    with logging_failure("after_message"):
+                        await call_hook(hook, self._threads)
+
+    def _run_blocking(self, check: Hook) -> Any:
+        """Cleans up in the same thread, because an ORM keeps its connection for each thread."""
+        try:
+            return check()
+        finally:
+            self._hooks.clean_up_thread()

@@ -57,3 +57,10 @@ class Hooks:
     after_message: list[Hook] = field(default_factory=list)
     health_checks: list[Hook] = field(default_factory=list)
     middleware: list[Middleware] = field(default_factory=list)
+
+    def clean_up_thread(self) -> None:
+        """Runs those hooks of after_message that block, in this thread."""
+        for hook in self.after_message:
+            if not is_async(hook):
+                with logging_failure("after_message"):
+                    hook()

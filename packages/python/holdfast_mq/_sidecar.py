@@ -38,7 +38,7 @@ class Sidecar:
         self._thread_id = threading.get_ident()
         self._queues = queues
         self._hooks = hooks
-        self._health_checks = HealthChecks(hooks.health_checks)
+        self._health_checks = HealthChecks(hooks)
         self._calls: dict[str, tuple[Call, asyncio.Task[None]]] = {}
         self._hook_tasks: set[asyncio.Task[None]] = set()
         self._parked_turn = asyncio.Lock()

@@ -17,18 +17,12 @@ class Threads:
     def __init__(self) -> None:
         self._work: SimpleQueue[tuple[Callable[[], Any], Future[Any]]] = SimpleQueue()
         self._idle = threading.Semaphore(0)
-        self._running: set[Future[Any]] = set()
-
-    def busy(self) -> int:
-        return len(self._running)
 
     async def run(self, function: Callable[[], T]) -> T:
         if not self._idle.acquire(blocking=False):
             threading.Thread(target=self._serve, name="holdfast-handler", daemon=True).start()
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()
-        self._running.add(future)
-        future.add_done_callback(self._running.discard)
         context = contextvars.copy_context()
         self._work.put((lambda: context.run(function), future))
         return await asyncio.wrap_future(future)

@@ -33,7 +33,7 @@ def answer(request: dict[str, Any], unanswered: list[str]) -> None:
 
 def main() -> None:
     script = json.loads(os.environ["SAY"])
-    verdicts_due = sum(len(line.get("messages", [])) for line in script)
+    verdicts_due = sum(len(line.get("messages", [])) + ("check" in line) for line in script)
     for line in [{"started": True}, {"attached": True}, *script]:
         say(line)
     stopping = False
@@ -44,7 +44,7 @@ def main() -> None:
             line = json.loads(text)
             if "send" in line:
                 answer(line, unanswered)
-            verdicts_due -= "verdict" in line
+            verdicts_due -= "verdict" in line or "checked" in line
             stopping = stopping or "stop" in line
             if stopping and verdicts_due <= 0:
                 return

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 
-	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 )
 
@@ -30,7 +30,7 @@ func deployInPause(r *run) {
 	}
 	deploy(r)
 	before := r.db.number("SELECT count(*) FROM calls")
-	for range holdfast.EventPolicy().Crashes {
+	for range defaults.Crashes {
 		for _, replica := range r.running {
 			replace(r, replica)
 		}

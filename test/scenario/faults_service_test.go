@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
 
-// lasting chooses the delays of EventPolicy for a fault. The short ones would be over before anybody could judge the service.
+// lasting chooses the default delays for a fault. The short ones would be over before anybody could judge the service.
 func lasting(f fault) func(*plan) {
 	return func(p *plan) {
 		p.faults = []fault{f}
 		p.slow = true
-		p.policy.Ladder = holdfast.EventPolicy().Ladder
+		p.policy.Ladder = defaults.Backoff()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 )
 
@@ -19,7 +20,7 @@ func outage(r *run) { duringOutage(r, func() {}) }
 // deploysInOutage replaces each replica more often than a message may crash.
 func deploysInOutage(r *run) {
 	duringOutage(r, func() {
-		for range holdfast.EventPolicy().Crashes + 1 {
+		for range defaults.Crashes + 1 {
 			for _, replica := range r.running {
 				attached := r.expectAttached(replica.Name)
 				replica.StopAndStart()

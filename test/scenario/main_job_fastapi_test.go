@@ -22,9 +22,9 @@ func TestLongMainJobWithFastAPI(t *testing.T) {
 	for broker, sickStatus := range map[string]int{"rabbitmq": http.StatusServiceUnavailable, "kafka": http.StatusInternalServerError} {
 		t.Run(broker, func(t *testing.T) {
 			t.Parallel()
-			python := pythonWithFastAPI(t)
+			libraries := librariesOf(t, "neighbours", "python")
 			r := newRun(t, "runtime=fastapi,inbox=sql,replicas=3,broker="+broker)
-			r.config.Python = python
+			r.config.Libraries = libraries
 			r.slow = true
 			r.begin()
 			r.awaitOutcomes()
@@ -43,16 +43,16 @@ func TestLongMainJobWithFastAPI(t *testing.T) {
 	}
 }
 
-// pythonWithFastAPI returns that of test/neighbours.
-func pythonWithFastAPI(t *testing.T) string {
-	where := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", "python")
-	where.Env = append(os.Environ(), "HOLDFAST_LIBRARIES=../neighbours/testdata")
-	home, err := where.Output()
-	python := strings.TrimSpace(string(home)) + "/venv/bin/python"
-	if _, missing := os.Stat(python); cmp.Or(err, missing) != nil {
-		testenv.Skip(t, "libraries for python", "they are not in the cache (scripts/setup libraries)")
+// librariesOf returns the folder with the libraries that another package of tests has for a language.
+func librariesOf(t *testing.T, tests, language string) string {
+	where := exec.CommandContext(t.Context(), "../../scripts/libraries", "where", language)
+	where.Env = append(os.Environ(), "HOLDFAST_LIBRARIES=../"+tests+"/testdata")
+	out, err := where.Output()
+	folder := strings.TrimSpace(string(out))
+	if _, missing := os.Stat(folder); cmp.Or(err, missing) != nil {
+		testenv.Skip(t, "libraries for "+language, "they are not in the cache (scripts/setup libraries packages)")
 	}
-	return python
+	return folder
 }
 
 // runFastAPISidecar leaves the sidecar on its defaults, but for the health URL.
@@ -67,7 +67,7 @@ func (s *service) runFastAPISidecar(ctx context.Context) error {
 		return err
 	}
 	c := s.config
-	app := c.command(c.Python, "testdata/books.py", "3", strconv.Itoa(c.Replica), c.DatabaseURL, c.CallLogURL)
+	app := c.command(c.Libraries+"/venv/bin/python", "testdata/books.py", "3", strconv.Itoa(c.Replica), c.DatabaseURL, c.CallLogURL)
 	app.ExtraFiles = []*os.File{socket}
 	if err := startLogged(app); err != nil {
 		return err

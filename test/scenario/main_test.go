@@ -28,10 +28,10 @@ const (
 
 // processConfig tells a process where to work.
 type processConfig struct {
-	Scenario string
-	Replica  int
-	Command  string // the path of holdfast
-	Python   string // the path of one that has FastAPI
+	Scenario  string
+	Replica   int
+	Command   string // the path of holdfast
+	Libraries string // the folder with those of Python or Node
 
 	BrokerURL, ManagementURL, Queue string
 	DatabaseURL, CallLogURL         string

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 	"github.com/holdfast-mq/holdfast/internal/simulation/supervise"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -178,7 +179,7 @@ func (r *run) await(what string, happened func() bool) {
 
 // progress is bounded, so messages that go round in circles end a wait too.
 func (r *run) progress() int {
-	crashes := min(r.log.count("", crashing), 2*holdfast.EventPolicy().Crashes)
+	crashes := min(r.log.count("", crashing), 2*defaults.Crashes)
 	return r.db.number("SELECT count(DISTINCT (account, n)) FROM effects") + len(r.evidence.parked) + crashes
 }
 

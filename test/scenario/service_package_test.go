@@ -55,27 +55,21 @@ func (s *service) packageSettings() string {
 
 // withPackage runs a program whose handler lets this process do the work, so that all runtimes share their flaws and their
 // log of calls. A crash kills only that program, and its binary must follow.
-//
-// It is also the program's supervisor. Without a health check, docs/consume/workers.md allows a long fault one restart.
 func withPackage(interpreter string, args ...string) func(*service, context.Context) error {
 	return func(s *service, ctx context.Context) error {
-		stderr, err := s.runProgram(ctx, interpreter, args)
-		if !s.healthCheck && ctx.Err() == nil && strings.Contains(stderr, "messages in a row have failed with the same error") {
-			_, err = s.runProgram(ctx, interpreter, args)
-		}
+		err := s.runProgram(ctx, interpreter, args)
 		exiting.Lock()
 		return err
 	}
 }
 
-func (s *service) runProgram(ctx context.Context, interpreter string, args []string) (stderr string, err error) {
+func (s *service) runProgram(ctx context.Context, interpreter string, args []string) error {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(s.serveLine))
 	app := s.config.command(interpreter, append(args, "http://"+server.Listener.Addr().String(), s.packageSettings())...)
 	app.Env = append(app.Env, "HOLDFAST_BINARY="+s.config.Command, "PYTHONPATH=../../packages/python")
-	var logged strings.Builder
-	app.Stderr = io.MultiWriter(os.Stdout, &logged) // a pipe, so Wait also waits for the binary
+	app.Stderr = io.MultiWriter(os.Stdout) // a pipe, so Wait also waits for the binary
 	if err := app.Start(); err != nil {
-		return "", err
+		return err
 	}
 	ended := make(chan struct{})
 	s.exit = func() {
@@ -86,9 +80,8 @@ func (s *service) runProgram(ctx context.Context, interpreter string, args []str
 	}
 	server.Start()
 	defer context.AfterFunc(ctx, func() { _ = app.Process.Signal(syscall.SIGTERM) })()
-	err = app.Wait()
-	close(ended)
-	return logged.String(), err
+	defer close(ended)
+	return app.Wait()
 }
 
 func (s *service) serveLine(w http.ResponseWriter, r *http.Request) {

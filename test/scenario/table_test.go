@@ -117,6 +117,8 @@ var onlyByName = map[string][]value{
 	"runtime": {
 		{"fastapi", func(p *plan) { p.runtime = (*service).runFastAPISidecar }},
 		{"python", func(p *plan) { p.runtime = withPackage("python3", "-B", "testdata/with_package.py") }},
+		{"python-pool", func(p *plan) { p.runtime = (*service).runPythonWithPool }},
+		{"node-pool", func(p *plan) { p.runtime = (*service).runNodeWithPool }},
 		{"node", func(p *plan) { p.runtime = withPackage("node", "testdata/with_package.js") }},
 	},
 	"errors": {
@@ -160,7 +162,7 @@ const (
 	elections    = "fault=election|election-kills-own-node|election-stops-own-node "
 	troubles     = "fault=rate-limit|sick-tenant|replica-500|replica-503|replica-hangs "
 	serviceFails = "fault=busy-outage|quiet-outage|broken-replica|bad-deploy "
-	defaults     = "fault=busy-outage|quiet-outage|broken-replica|bad-deploy|bad-burst|poison "
+	defaultsOnly = "fault=busy-outage|quiet-outage|broken-replica|bad-deploy|bad-burst|poison "
 )
 
 // holds shorten Policy.Hold where the manual says that a message waits for all of it. The first match counts.
@@ -170,7 +172,7 @@ var holds = []struct {
 	hold time.Duration
 	laps int
 }{
-	{defaults + "errors=plain", holdOnDefaults, 0},
+	{defaultsOnly + "errors=plain", holdOnDefaults, 0},
 	{"verdict=trigger errors=classify", retryDelay, 0}, // it is parked only after its last lap
 	{"errors=hold order!=strict", time.Second, 100},
 	{"verdict=hold order!=strict", time.Second, 100},
@@ -188,8 +190,8 @@ var impossible = []rule{
 	{elections + "broker!=rabbitmq", "the cluster is RabbitMQ's"},
 	{troubles + "batch!=off", "the service has these troubles only with single messages"},
 	{troubles + "runtime=worker|python|node", "the service has these troubles only in Go and over HTTP"},
-	{defaults + "errors!=plain|health-check", "these faults are about a handler that gives no verdict"},
-	{defaults + "brake=on", "a chosen brake is no default"},
+	{defaultsOnly + "errors!=plain|health-check", "these faults are about a handler that gives no verdict"},
+	{defaultsOnly + "brake=on", "a chosen brake is no default"},
 	{"fault=bad-deploy runtime=go", "only the sidecar has a brake by default"},
 	{"errors=plain|health-check runtime=worker", "a worker always gives a verdict"},
 	{"order=key key=unnamed", "that is no order"},

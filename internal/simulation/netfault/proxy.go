@@ -4,6 +4,7 @@ package netfault
 
 import (
 	"context"
+	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -38,6 +39,7 @@ type Proxy struct {
 	mu       sync.Mutex
 	unfrozen *sync.Cond
 	conns    map[net.Conn]bool
+	silenced map[net.Conn]bool
 	faults   faults
 	closed   bool
 }
@@ -134,6 +136,9 @@ func (p *Proxy) Reset() {
 // Freeze stops or resumes forwarding. Nothing is closed or lost, so connections seem half-open.
 func (p *Proxy) Freeze(frozen bool) { p.update(func() { p.faults.frozen = frozen }) }
 
+// SilenceOpenConnections discards all further bytes of the open connections, as after a hung server was replaced.
+func (p *Proxy) SilenceOpenConnections() { p.update(func() { p.silenced = maps.Clone(p.conns) }) }
+
 // Drop starts or stops discarding the bytes in one direction.
 func (p *Proxy) Drop(d Direction, drop bool) { p.update(func() { p.faults.drop[d] = drop }) }
 
@@ -193,7 +198,7 @@ func (p *Proxy) forward(to, from net.Conn, d Direction, delayPerByte time.Durati
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buf)
-		if out := p.applyFaults(buf[:n], d); len(out) > 0 {
+		if out := p.applyFaults(buf[:n], from, d); len(out) > 0 {
 			if _, failed := to.Write(out); failed != nil {
 				break
 			}
@@ -212,14 +217,14 @@ func (p *Proxy) forward(to, from net.Conn, d Direction, delayPerByte time.Durati
 }
 
 // applyFaults waits while the proxy is frozen, and returns the bytes to forward.
-func (p *Proxy) applyFaults(b []byte, d Direction) []byte {
+func (p *Proxy) applyFaults(b []byte, from net.Conn, d Direction) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for p.faults.frozen && !p.closed {
 		p.unfrozen.Wait()
 	}
 	switch {
-	case p.faults.drop[d]:
+	case p.faults.drop[d], p.silenced[from]:
 		return nil
 	case d == ToServer && p.faults.replacer != nil:
 		return []byte(p.faults.replacer.Replace(string(b)))

@@ -68,7 +68,7 @@ var parts = []part{
 	{name: "scenarios-defaults", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestDefaults$"},
 	}},
-	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestLong"},
 	}},
 	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "mysql", "packages"}, rabbitMQAndPostgres...), steps: []step{
@@ -129,6 +129,9 @@ var parts = []part{
 		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq4$"},
 		{packages: "./test/looks", skip: `^TestRabbitMQ$/^rabbitmq3$|^TestRabbitMQ$/^rabbitmq4\.2$|^TestRabbitMQ$/^rabbitmq4$`},
 	}},
+	{name: "worlds", in: makeTestAll, cores: 2, steps: []step{
+		{packages: "./test/worlds", run: "^TestMany$", env: []string{"HOLDFAST_WORLDS=1000"}},
+	}},
 	{name: "layouts", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/layouts"},
 	}},
@@ -172,6 +175,7 @@ var parts = []part{
 		{packages: "./...", except: "./test/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages},
 		{packages: slowPackages, skip: slowTests},
 		{packages: "./test/consumer", run: consumerSimulations},
+		{packages: "./test/worlds", skip: "^TestMany$"},
 		{dir: "contrib/hfwatermill", packages: "./..."},
 		{packages: "./test ./test/runner ./test/conformance/ledger"},
 	}},

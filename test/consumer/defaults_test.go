@@ -39,10 +39,10 @@ func TestDefaults_an_outage_parks_only_samples(t *testing.T) {
 	const short = 15 * time.Minute
 	firstExample := holdfast.ConsumerConfig{Concurrency: 8, Policy: holdfast.Policy{Timeout: 30 * time.Second}}
 	inGoAndSidecar(t, map[string]incident{
-		"very quiet":        {outage: time.Hour, traffic: time.Hour, every: 5 * time.Minute},
-		"only a backlog":    {outage: time.Hour, idle: time.Hour, backlog: 200},
-		"many errors":       {outage: short, traffic: short, outageErr: namesTheMessage},
-		"calls hang":        {outage: short, traffic: short, every: 10 * time.Second, outageErr: hangs, config: firstExample},
+		"very quiet":     {outage: time.Hour, traffic: time.Hour, every: 5 * time.Minute},
+		"only a backlog": {outage: time.Hour, idle: time.Hour, backlog: 200},
+		"many errors":    {outage: short, traffic: short, outageErr: namesTheMessage},
+		"calls hang":     {outage: short, traffic: short, every: 10 * time.Second, outageErr: hangs, config: firstExample},
 	}, func(t *testing.T, i incident) {
 		i.afterwards = 11 * time.Minute
 		r := i.play(t)

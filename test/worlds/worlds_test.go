@@ -31,7 +31,7 @@ func (w world) withAndWithoutCheck() [2]world {
 }
 
 // sampleSeeds keep each promise by a wide margin, so the scheduler cannot fail them.
-var sampleSeeds = []uint64{51, 52, 57, 58, 59}
+var sampleSeeds = []uint64{7002, 7012, 7040, 7044, 7048, 7054, 7059, 7060, 7064, 7073, 7077, 7080, 7083, 7089, 7090, 7108, 7197, 7225, 7242, 7250, 7258}
 
 func TestSample(t *testing.T) {
 	if *chosen != "" {
@@ -106,7 +106,7 @@ func (w world) kind() string {
 }
 
 // leastPercent is some points below what is measured, for the chance in a hundred seeds.
-var leastPercent = map[string]int{onDefaultsWithCheck: 0, withOwnBackoff: 0, checkDoesNoHarm: 0}
+var leastPercent = map[string]int{onDefaultsWithCheck: 62, withOwnBackoff: 70, checkDoesNoHarm: 94}
 
 // TestMany allows no loss. For the other promises, it guards the share of worlds that keep them all.
 func TestMany(t *testing.T) {

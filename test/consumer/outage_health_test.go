@@ -21,6 +21,17 @@ func TestAnOutageShowsTheErrorOfTheHealthCheck(t *testing.T) {
 	})
 }
 
+func TestAnOutageShowsNoCredentialOfTheHealthCheck(t *testing.T) {
+	t.Parallel()
+	f := fleet{answer: failsUntil(time.Hour, errDatabaseDown), healthy: func(time.Duration) error { return errors.New("host=db password=hunter2") }}
+	f.run(t, func() {
+		f.advance(time.Minute)
+		if shown := f.consumer.Health().Outage; !strings.HasSuffix(shown, "host=db password=xxxxx") {
+			t.Errorf("the health shows %q", shown)
+		}
+	})
+}
+
 func TestARateLimitAsksNoHealthCheck(t *testing.T) {
 	t.Parallel()
 	f := fleet{answer: failsUntil(time.Hour, holdfast.Busy(errors.New("slow down"), time.Minute)), healthy: unhealthyUntil(time.Hour)}

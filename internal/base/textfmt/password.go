@@ -19,3 +19,15 @@ func WithoutPasswords(text string) string {
 	}
 	return urlPassword.ReplaceAllString(text, "${1}xxxxx@")
 }
+
+var (
+	namedCredential = regexp.MustCompile(`(?i)((?:password|passwd|pwd|secret|token|api[_-]?key)(?:\s*=|["']\s*:)\s*)(?:'[^']*'|"[^"]*"|[^\s;&,)]+)`)
+	authorization   = regexp.MustCompile(`(?i)(\bBearer\s+|Authorization\W+Basic\s+)[\w.~+/=-]+`)
+)
+
+// WithoutCredentials also masks those of a connection string, of printed settings and of an Authorization header.
+// It is not for a message's error, whose text decides its group.
+func WithoutCredentials(text string) string {
+	text = namedCredential.ReplaceAllString(WithoutPasswords(text), "${1}xxxxx")
+	return authorization.ReplaceAllString(text, "${1}xxxxx")
+}

@@ -8,3 +8,20 @@ func TestWithoutPasswords_masks_the_credentials_of_a_query(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestWithoutCredentials(t *testing.T) {
+	for text, want := range map[string]string{
+		"host=db password=a1 user=shop":                  "host=db password=xxxxx user=shop",
+		"host=db password = 'a b' user=shop":             "host=db password = xxxxx user=shop",
+		"Server=db;Pwd=a1;Uid=shop":                      "Server=db;Pwd=xxxxx;Uid=shop",
+		"{'user': 'shop', 'password': 'a1'}":             "{'user': 'shop', 'password': xxxxx}",
+		"401 with Authorization: Bearer a.b-c":           "401 with Authorization: Bearer xxxxx",
+		"{'Authorization': 'Basic YTpi'}":                "{'Authorization': 'Basic xxxxx'}",
+		"postgres://shop:a1@db/shop":                     "postgres://shop:xxxxx@db/shop",
+		`password authentication failed for user "shop"`: `password authentication failed for user "shop"`,
+	} {
+		if got := WithoutCredentials(text); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

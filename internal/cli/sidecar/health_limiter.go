@@ -13,6 +13,10 @@ const (
 
 	// hungCheckAfter keeps a program below twelve restarts an hour, while its database does not answer.
 	hungCheckAfter = 5 * time.Minute
+
+	// firstHungCheckAfter is for a process whose check has passed before. A failover may have left it silent connections,
+	// and without a check, its hung calls would end it as soon.
+	firstHungCheckAfter = 2 * time.Minute
 )
 
 // nextCheckAfter is how old the newest of one or two open checks must be before another begins. No fourth does.
@@ -91,8 +95,8 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 	l.open = slices.Delete(l.open, first, i+1)
 }
 
-func (l *checkLimiter) hasHungCheck() bool {
+func (l *checkLimiter) hasCheckOpenFor(limit time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.open) > 0 && time.Since(l.open[0].began) >= hungCheckAfter
+	return len(l.open) > 0 && time.Since(l.open[0].began) >= limit
 }

@@ -37,7 +37,8 @@ func (p *Program) CheckHealth(ctx context.Context) error {
 	if dead {
 		err = nil
 	}
-	if why := p.checkHistory.add(err, dead, p.checkLimiter.hasHungCheck()); why != "" && p.cfg.AnswersEveryCall {
+	hangs := p.checkLimiter.hasCheckOpenFor(p.checkHistory.hangLimit())
+	if why := p.checkHistory.add(err, dead, hangs); why != "" && p.cfg.AnswersEveryCall {
 		p.reportBroken(why)
 	}
 	return err
@@ -56,6 +57,16 @@ func (h *checkHistory) isDeadConnection(err error) bool {
 	return err != nil && h.hasPassed && deadConnectionError.MatchString(err.Error())
 }
 
+// hangLimit is how long a check may be open, and how long an outage excuses a hung call.
+func (h *checkHistory) hangLimit() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.hasPassed {
+		return firstHungCheckAfter
+	}
+	return hungCheckAfter
+}
+
 // add returns a reason for a restart, if that is new.
 func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	h.mu.Lock()
@@ -72,7 +83,7 @@ func (h *checkHistory) add(err error, deadConnection, hangs bool) (why string) {
 	}
 	switch {
 	case hangs:
-		why = "its health check has not ended for five minutes"
+		why = "its health check has not ended for minutes"
 	case restartMayCure && time.Since(h.failingSince) >= restartWithoutFactAfter:
 		why = "its health check has failed for 30 minutes, and not for a failed connection"
 	}
@@ -105,7 +116,7 @@ func (p *Program) runHealthCheck(ctx context.Context) error {
 	select {
 	case resp := <-answer:
 		if resp.Error != "" {
-			return withText(errors.New("the health check has failed"), textfmt.WithoutPasswords(resp.Error))
+			return withText(errors.New("the health check has failed"), textfmt.WithoutCredentials(resp.Error))
 		}
 		return resp.parseErr
 	case <-givenUp:

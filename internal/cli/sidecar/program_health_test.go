@@ -54,6 +54,25 @@ func TestProgram_whose_checks_hang_gets_three_and_then_a_restart(t *testing.T) {
 	})
 }
 
+func TestProgram_whose_checks_hang_after_a_failover_restarts_sooner(t *testing.T) {
+	withCheckedProgram(t, func(n int32) (string, bool) { return "", n == 1 }, func(t *testing.T, p *checkedProgram) {
+		if err := p.askFor(2*time.Minute - time.Second); err == nil || p.queue.Broken() != "" {
+			t.Errorf("%v; broken: %q", err, p.queue.Broken())
+		}
+		if err := p.askFor(15 * time.Second); err == nil || p.queue.Broken() == "" {
+			t.Errorf("%v; broken: %q", err, p.queue.Broken())
+		}
+	})
+}
+
+func TestProgram_shows_no_credential_of_its_check(t *testing.T) {
+	withCheckedProgram(t, func(int32) (string, bool) { return "host=db password=hunter2", true }, func(t *testing.T, p *checkedProgram) {
+		if err := p.askFor(time.Second); !strings.HasSuffix(fmt.Sprint(err), "host=db password=xxxxx") {
+			t.Error(err)
+		}
+	})
+}
+
 func TestProgram_with_one_silent_connection_goes_on(t *testing.T) {
 	withCheckedProgram(t, func(n int32) (string, bool) { return "", n != 1 }, func(t *testing.T, p *checkedProgram) {
 		if err := p.askFor(10 * time.Second); err != nil {

@@ -123,7 +123,7 @@ func (l *programLiveness) hasOutage(ctx context.Context) bool {
 // watchHungCall counts the program as broken until the call ends. An outage excuses it, but not for long: the check may
 // fail only because hung calls have all connections.
 func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
-	for began := time.Now(); time.Since(began) < hungCheckAfter && l.hasOutage(context.Background()); {
+	for began := time.Now(); time.Since(began) < l.program.checkHistory.hangLimit() && l.hasOutage(context.Background()); {
 		select {
 		case <-ended:
 			return

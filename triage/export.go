@@ -43,7 +43,7 @@ func Export(ctx context.Context, s broker.Sifter, p Place, b Bounds, w io.Writer
 	}
 	// One sync for each message: a second scan that removes what a first one wrote would have to tell apart
 	// messages that carry no identity.
-	return newQueueScan(p, b, func(m *broker.Stored) (broker.Action, string, error) {
+	return newRemoval(p, b, func(m *broker.Stored) (broker.Action, string, error) {
 		drop, why, err := b.Veto.apply(m, broker.Action{Verb: broker.VerbDrop})
 		if why != "" || err != nil {
 			return drop, why, err

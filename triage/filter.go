@@ -45,21 +45,17 @@ func isGroupPrefix(id string) bool {
 // String returns the text of the filter.
 func (f Filter) String() string { return f.text }
 
-// match may also return the cause of [filter.Unknown].
-func (f Filter) match(m *broker.Stored) (filter.Result, error) {
-	if f.root == nil {
-		return filter.Yes, nil
-	}
-	e, body := NewEntry(m, Detail{}), sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
-	seen := filter.Message{
-		FailedAt: e.FailedAt, Format: Text,
-		Field:   func(c *filter.Node) bool { return matchField(c, m, &e) },
-		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, &e, body().Text) }),
+// filterView is what a filter sees of m. It reads only what a condition asks for.
+func filterView(m *broker.Stored) *filter.Message {
+	entry := sync.OnceValue(func() *Entry { return new(NewEntry(m, Detail{NoGroup: true})) })
+	body := sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
+	return &filter.Message{
+		FailedAt: jsonSafeTime(FailedAt(m)), Format: Text,
+		Field:   func(c *filter.Node) bool { return matchField(c, m, entry) },
+		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, entry(), body().Text) }),
 		Headers: sync.OnceValue(func() any { return dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body) }),
 		Body:    body,
 	}
-	result := f.root.Eval(seen.Test)
-	return result, seen.Doubt
 }
 
 var (
@@ -77,10 +73,17 @@ func searchedTexts(m *broker.Stored, e *Entry, body []byte) []string {
 	return filter.WithLiterals(texts)
 }
 
-func matchField(c *filter.Node, m *broker.Stored, e *Entry) bool {
+func isInGroup(m *broker.Stored, id string) bool {
+	failure := Failure(m)
+	return fingerprint.Selects([]string{id}, failure) || len(id) < groupDigits && strings.HasPrefix(fingerprint.ID(failure), id)
+}
+
+func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry) bool {
+	if c.Is("group") {
+		return isInGroup(m, c.Value)
+	}
+	e := entry()
 	switch c.Name {
-	case "group":
-		return Selection{Groups: []string{c.Value}}.matchGroup(m)
 	case "id":
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch
 	case "error":

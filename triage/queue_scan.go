@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
@@ -155,10 +156,12 @@ type queueScan struct {
 	act              actionFunc
 	limiter          wait.Limiter
 	connecting       bool // the first move may spend its time slot on connecting
-	now              time.Time
+	removes          bool // it selects only exact matches
+	matcher          *matcher
 
 	seen           int
 	movesRequested int        // messages that act chose to move
+	inexact        int        // messages that only their spelling keeps from a removal
 	stopped        bool       // pick ended the scan
 	pickedByID     hashesByID // the messages that were picked by an id
 
@@ -167,7 +170,14 @@ type queueScan struct {
 }
 
 func newQueueScan(place Place, b Bounds, a actionFunc) *queueScan {
-	return &queueScan{Bounds: b, place: place, act: a, now: time.Now(), pickedByID: hashesByID{}}
+	return &queueScan{Bounds: b, place: place, act: a, pickedByID: hashesByID{}}
+}
+
+// newRemoval is newQueueScan for an operation after which the broker has no copy of the messages.
+func newRemoval(place Place, b Bounds, a actionFunc) *queueScan {
+	p := newQueueScan(place, b, a)
+	p.removes = true
+	return p
 }
 
 func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
@@ -189,11 +199,13 @@ func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 		p.outcome.Total = p.scanLimit
 	}
 	p.place.Of, p.place.Also = broker.QueueName(ctx, s, p.place.Of), queueNames(ctx, s, p.place.Also)
+	p.matcher = p.Select.compile(time.Now(), p.removes || filter.ExactOf(ctx) != nil)
 	estimated := max(^p.Window, 0)
 	estimated = min(cmp.Or(p.scanLimit, estimated), estimated)
 	ctx, estimate := sift.WithEstimate(ctx, estimated)
 	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{Limit: p.scanLimit, Settled: p.onSettled, Failed: p.Failed, Paced: p.Rate > 0}, p.pick)
 	p.onSettled(done)
+	filter.ExactOf(ctx).Record(p.place.Queue, p.inexact)
 	if err == nil && !p.stopped {
 		p.outcome.Gone = max(p.outcome.Total-done.Seen, 0)
 		p.outcome.Incomplete = estimate.Incomplete(done)
@@ -300,13 +312,16 @@ func (p *queueScan) selects(m *broker.Stored) bool {
 	case !meant:
 		p.outcome.Elsewhere++
 	default:
-		selected, doubt := p.Select.match(m, p.now)
-		if selected {
+		v := p.matcher.match(m)
+		if v.selected {
 			return true
 		}
 		p.outcome.Unmatched++
-		if doubt != nil {
-			p.outcome.Unchecked.add(Unchecked{1, doubt.Error()})
+		if v.inexact {
+			p.inexact++
+		}
+		if v.doubt != nil {
+			p.outcome.Unchecked.add(Unchecked{1, v.doubt.Error()})
 		}
 	}
 	return false

@@ -1,7 +1,6 @@
 package triage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,12 +9,14 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // Selection selects messages. All its conditions must be true. The zero value selects
 // every message.
+//
+// Its fields are shorthand for a [Filter]. But [Discard], and [Export] with remove, take only exact matches of Keys,
+// Error, Headers and Fields: case matters in keys and names, values are compared as text, and a path enters a list
+// only with * or a position.
 type Selection struct {
 	// Reasons selects messages that were parked for any of these reasons.
 	Reasons []broker.Reason
@@ -90,73 +91,9 @@ func (s Selection) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Match reports whether m is selected at the time now.
+// Match reports whether m is selected at the time now. It is exact, like [Discard].
 func (s Selection) Match(m *broker.Stored, now time.Time) bool {
-	selected, _ := s.match(m, now)
-	return selected
-}
-
-// match returns an error if m is left out only because a value could not be read.
-func (s Selection) match(m *broker.Stored, now time.Time) (bool, error) {
-	age := s.matchAge(m, now)
-	if age == filter.No || !s.matchWithoutBody(m) {
-		return false, nil
-	}
-	result, doubt := s.Filter.match(m)
-	if age == filter.Unknown {
-		result = min(result, age)
-		doubt = filter.ErrUndated
-	}
-	if result != filter.No && len(s.Fields) > 0 {
-		inFields, cause := matchBody(s.Fields, m.Message)
-		result = min(result, inFields)
-		doubt = cmp.Or(doubt, cause)
-	}
-	if result == filter.Unknown {
-		return false, doubt
-	}
-	return result == filter.Yes, nil
-}
-
-func (s Selection) matchWithoutBody(m *broker.Stored) bool {
-	return s.matchReason(m) && s.matchKey(m) && s.matchError(m) && s.matchGroup(m) && s.matchID(m) &&
-		(len(s.ReplayIDs) == 0 || slices.Contains(s.ReplayIDs, ReplayID(m))) &&
-		(len(s.Headers) == 0 || matchAll(s.Headers, dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body)))
-}
-
-func (s Selection) matchGroup(m *broker.Stored) bool {
-	return len(s.Groups) == 0 || fingerprint.Selects(s.Groups, Failure(m)) ||
-		slices.ContainsFunc(s.Groups, func(id string) bool {
-			return len(id) < groupDigits && strings.HasPrefix(fingerprint.ID(Failure(m)), id)
-		})
-}
-
-func (s Selection) matchReason(m *broker.Stored) bool {
-	return len(s.Reasons) == 0 || m.Capture != nil && slices.Contains(s.Reasons, m.Capture.Reason)
-}
-
-func (s Selection) matchKey(m *broker.Stored) bool {
-	if len(s.Keys) == 0 {
-		return true
-	}
-	_, ok := matchAny(s.Keys, Origin(m).Key)
-	return ok
-}
-
-func (s Selection) matchError(m *broker.Stored) bool {
-	if s.Error == "" {
-		return true
-	}
-	f := libraryRecord(m)
-	text := f.Error + "\n" + f.Cause
-	if m.Capture != nil {
-		text += "\n" + m.Capture.Error + "\n" + m.Capture.Cause
-	}
-	return strings.Contains(strings.ToLower(text), strings.ToLower(s.Error))
-}
-
-func (s Selection) matchID(m *broker.Stored) bool {
-	return len(s.IDs) == 0 || slices.ContainsFunc(s.IDs, func(id string) bool { return matchByID(m, id) != noMatch })
+	return s.compile(now, true).match(m).selected
 }
 
 // reportFound reports the ids of a selected message.
@@ -166,18 +103,6 @@ func (s Selection) reportFound(m *broker.Stored) {
 			s.Found(id)
 		}
 	}
-}
-
-func (s Selection) matchAge(m *broker.Stored, now time.Time) filter.Result {
-	if s.OlderThan == 0 && s.NewerThan == 0 {
-		return filter.Yes
-	}
-	at := FailedAt(m)
-	if at.IsZero() {
-		return filter.Unknown
-	}
-	age := now.Sub(at)
-	return filter.If((s.OlderThan == 0 || age > s.OlderThan) && (s.NewerThan == 0 || age < s.NewerThan))
 }
 
 // idMatch says how well an id matches a message.

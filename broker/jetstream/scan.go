@@ -126,6 +126,28 @@ func (b *Broker) Sift(
 	return s.Sum, nil
 }
 
+// CheckRemoval is for Holdfast's own check before a move. A dead letter is only judged when its turn comes.
+func (b *Broker) CheckRemoval(ctx context.Context, queue string) error {
+	p, ok := parseQueueRef(queue)
+	if !ok || isDeadLetterQueue(queue) || p.kind != kindSource {
+		return nil
+	}
+	c, err := b.connection(ctx)
+	if err != nil {
+		return err
+	}
+	ranges, err := p.ranges(ctx, b.names, c)
+	for _, run := range ranges {
+		if run.removable {
+			return err
+		}
+	}
+	if err != nil || len(ranges) == 0 {
+		return err
+	}
+	return ranges[0].checkRemovable()
+}
+
 // scanRun holds the state of one scan.
 type scanRun struct {
 	sift.Run

@@ -140,11 +140,18 @@ func (r *sequenceRange) remove(ctx context.Context, m *jetstream.RawStreamMsg) e
 	return err
 }
 
-func (r *sequenceRange) delete(ctx context.Context, seq uint64) error {
-	name := r.streamName()
+func (r *sequenceRange) checkRemovable() error {
 	if !r.removable {
-		return unsupported("to remove a message from stream %s for one of its consumers: consume it", name)
+		return unsupported("to remove a message from stream %s for one of its consumers: consume it", r.streamName())
 	}
+	return nil
+}
+
+func (r *sequenceRange) delete(ctx context.Context, seq uint64) error {
+	if err := r.checkRemovable(); err != nil {
+		return err
+	}
+	name := r.streamName()
 	_, err := request(ctx, r.conn, "delete from stream "+name, "STREAM.MSG.DELETE."+name, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, r.stream.DeleteMsg(ctx, seq)
 	})

@@ -87,18 +87,38 @@ func (s *removalStore) load(ctx context.Context, logs []*partitionLog) (err erro
 	return err
 }
 
-// prepare fails before the first copy if its original could not be removed.
-func (s *removalStore) prepare(ctx context.Context, q *backlog) error {
+// CheckRemoval is for Holdfast's own check before a move.
+func (b *Broker) CheckRemoval(ctx context.Context, queue string) error {
+	q, err := b.backlogOf(ctx, queue)
+	if err != nil {
+		return err
+	}
+	return b.removals.check(ctx, q)
+}
+
+// check fails if no record of q could be removed. It creates nothing.
+func (s *removalStore) check(ctx context.Context, q *backlog) error {
 	switch kind := s.cluster.names.kindOf(q.queue); {
 	case q.group != nil:
 		return unsupported("only its consumers can take records out of %s", q.queue)
 	case kind == retryTopic && !q.abandoned:
 		return unsupported("only its consumers can take records out of %s while they may be running", q.queue)
 	case kind == foreignTopic, kind == retryTopic:
-		return s.marks.prepare(ctx)
+		return nil
 	}
 	info, err := s.cluster.describeTopic(ctx, q.queue)
 	return cmp.Or(err, info.needs(kmsg.ACLOperationWrite))
+}
+
+// prepare fails before the first copy if its original could not be removed.
+func (s *removalStore) prepare(ctx context.Context, q *backlog) error {
+	if err := s.check(ctx, q); err != nil {
+		return err
+	}
+	if kind := s.cluster.names.kindOf(q.queue); kind == foreignTopic || kind == retryTopic {
+		return s.marks.prepare(ctx)
+	}
+	return nil
 }
 
 // needs returns an error with the command that grants the missing operations.

@@ -186,6 +186,15 @@ type scannedMessage struct {
 	stored *broker.Stored
 }
 
+// CheckRemoval is for Holdfast's own check before a move.
+func (*Broker) CheckRemoval(_ context.Context, queue string) error {
+	p, err := parseQueueRef(queue)
+	if err != nil {
+		return err
+	}
+	return p.checkRemovable()
+}
+
 func (p queueRef) checkRemovable() error {
 	if p.topic == "" {
 		return unsupported("to remove a message from topic %s, which others read too: consume it", p.source.topic)

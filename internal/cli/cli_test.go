@@ -279,8 +279,8 @@ func TestParked(t *testing.T) {
 	f.want(f.run("parked", "orders", "--reason", "verdict"), cmdutil.ExitOK, "2 more do not match the filter")
 	r = f.run("parked", "orders", "--output", "json")
 	f.want(r, cmdutil.ExitOK, `{"type":"message"`, `"failed_at":"2026-11-30T11:00:00Z"`, `"type":"summary"`, `"reasons":{"exhausted":2,"verdict":1}`, `{"type":"group","id":"`)
-	if n := strings.Count(r.out, "\n"); n != 6 {
-		t.Errorf("%d lines of JSON, want 3 messages, a summary and 2 groups", n)
+	if n := strings.Count(r.out, "\n"); n != 7 {
+		t.Errorf("%d lines of JSON, want 3 messages, the summaries of both queues, and 2 groups", n)
 	}
 	f.want(f.run("parked", "gone", "orders"), cmdutil.ExitUsage, "gone.parked", "see --from", "3 messages")
 	f.want(f.run("parked", "orders", "--error", "nothing such"), cmdutil.ExitOK, "nothing matches in orders.parked")

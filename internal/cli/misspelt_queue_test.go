@@ -20,7 +20,7 @@ func TestAMisspeltQueue_gets_a_suggestion(t *testing.T) {
 		"parked --from orders.dql": "orders.dlq",
 		"parked mial":              "mail/send",
 		"parked invoices":          "",
-		"parked orders2":           "",
+		"peek orders2":             "",
 	} {
 		r := f.run(strings.Fields(typed)...)
 		_, suggested, _ := strings.Cut(r.errOut, "did you mean ")

@@ -73,6 +73,9 @@ type Gap struct {
 // String returns a phrase for people.
 func (g Gap) String() string { return cmp.Or(g.Queue, "queues may be missing") + ": " + g.Why }
 
+// IsFinal reports whether only a parked queue was looked up: its name was given, or the broker does not answer.
+func (l *Listing) IsFinal() bool { return l.final }
+
 func (l *Listing) has(queue string) bool {
 	return slices.ContainsFunc(l.Queues, func(q FailureQueue) bool { return q.Name == queue })
 }

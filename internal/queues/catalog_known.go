@@ -2,7 +2,10 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // Known returns the queues whose messages wait for a person, as far as the broker's list shows. Unlike [Catalog.All], it
@@ -10,4 +13,30 @@ import (
 func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 	listed, err := c.list(ctx)
 	return slices.DeleteFunc(slices.Clone(listed), func(q FailureQueue) bool { return q.Role == "" || q.Role.Returns() }), err
+}
+
+// WorkQueues returns the queues that services may consume, sorted. It browses nothing, and may return queues with an error.
+func (c *Catalog) WorkQueues(ctx context.Context) (names []string, err error) {
+	listed, err := c.list(ctx)
+	var unlisted error
+	switch lister := c.Driver.(type) {
+	case optional.SourceLister:
+		names, unlisted = lister.Sources(ctx)
+	case optional.QueueLister:
+		names, unlisted = lister.QueueNames(ctx)
+	default:
+		if c.Topology == nil && err == nil {
+			unlisted = errors.New("this broker lists only the queues that have a parked or a dead-letter queue")
+		}
+	}
+	for _, q := range listed {
+		if q.Role == "" {
+			names = append(names, q.Name)
+		} else if q.Role == RoleParked || q.Evidence == EvidenceRoute {
+			names = append(names, q.Sources...)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return c.byName[name].Role != "" })
+	slices.Sort(names)
+	return slices.Compact(names), errors.Join(err, unlisted)
 }

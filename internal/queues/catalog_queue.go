@@ -78,6 +78,14 @@ type FailureQueue struct {
 	Removals string
 }
 
+// OnlySource returns "" unless the failures of exactly one queue are known to go there.
+func (q FailureQueue) OnlySource() string {
+	if len(q.Sources) != 1 {
+		return ""
+	}
+	return q.Sources[0]
+}
+
 // Doubtful reports whether it may just as well have live work.
 func (q FailureQueue) Doubtful() bool { return q.Evidence.NeedsRecord() && !q.Conventional }
 

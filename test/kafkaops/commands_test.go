@@ -57,6 +57,34 @@ func TestSidecar_holds_until_resumed_and_has_metrics(t *testing.T) {
 	})
 }
 
+func TestReplay_takes_held_records_out_of_their_hold(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produce(orders(s.topic, 3)...)
+		v := s.startService(http.StatusServiceUnavailable)
+		s.awaitDepth(s.driver.HoldPlace(s.queue), 3)
+		s.run(0, "queue show $Q", "3 held")
+		v.status.Store(http.StatusOK)
+		s.run(0, "replay $Q --yes --wait", "includes 3 messages held", "processed 3")
+		s.awaitDone(v, 3)
+		s.awaitDepth(s.driver.HoldPlace(s.queue), 0)
+	})
+}
+
+func TestAStoppedGroup_without_failures_is_a_queue_and_gives_no_record_away(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produce(orders(s.topic, 3)...)
+		s.commit(s.group, 0)
+		other := s.createTopic(s.topic + "-other")
+		s.run(0, "parked $Q", "nothing is parked", "!no such queue")
+		s.run(2, "parked $Q-misspelt", "no such queue")
+		for _, line := range []string{"replay --from $Q --to-queue " + other + " --limit 1 --dry-run", "discard --from $Q --dry-run"} {
+			if out, code := s.try(line); code == 0 || !strings.Contains(out, "only its consumers can take records") {
+				s.Errorf("%s exits with %d: %s", line, code, out)
+			}
+		}
+	})
+}
+
 func TestStore_replays_by_a_plan_with_receipts_and_gives_back(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		v := s.parkOrders(6)

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -49,10 +48,13 @@ type parkedListing struct {
 	groupQueues    map[string]map[string]bool // in which queues each group is
 	unprovenOrigin map[string]bool            // groups in which only its own headers name the queue of a message
 	hiddenWords    groupWords
-	errorLines     map[string]string        // of the first message of each group, masked
-	caveats        map[string]replayCaveats // of each group
-	held           map[string]*heldMessages // by hold queue
+	errorLines     map[string]string             // of the first message of each group, masked
+	caveats        map[string]replayCaveats      // of each group
+	held           map[string]*heldMessages      // by hold queue
+	tallies        map[string]queuesession.Tally // by failure queue
+	sourceStates   []queuesession.Summary        // of the named queues
 	messages       messageTable
+	suspected      bool // a consumer may be failing on a message that is in no failure queue
 	notes          []string
 	skipped        []queuesession.SkippedQueue // messages that were not browsed
 	returning      []queues.FailureQueue       // retries and holds that were only counted
@@ -78,12 +80,14 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l.location.ReadsAll = true
 	l.unprovenOrigin = map[string]bool{}
 	l.errorLines = map[string]string{}
+	l.tallies = map[string]queuesession.Tally{}
 	l.held = map[string]*heldMessages{}
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
 		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
-			"failed for the same reason, across all queues.\n\n" + browsingHelp + "\n\n" +
+			"failed for the same reason, across all queues. For a named queue, it first counts the messages\n" +
+			"that are waiting, retrying, held and parked.\n\n" + browsingHelp + "\n\n" +
 			"Without a name it finds the queues itself, except on RocketMQ. On RabbitMQ it asks the management API.",
 		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
 		RunE: func(cmd *cobra.Command, queues []string) error {
@@ -148,9 +152,11 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		return errors.Join(append(errs, l.emitGaps(), l.printSuspects(suspects))...) // an empty listing would wrongly say that nothing waits
 	}
 	l.warnOfRemovals(ctx, looked)
+	l.summarize(ctx)
+	l.suspected = len(suspects) > 0
 	if l.seen == 0 && len(suspects) == 0 {
 		l.noteUnacknowledged(ctx)
-		l.noteBacklogs(ctx, b)
+		l.noteBacklogs()
 		defer l.location.Broker.WarnIfGroupInStore(ctx, l.selection.Groups)
 	}
 	return errors.Join(append(errs, l.print(looked), l.printSuspects(suspects))...)
@@ -162,7 +168,7 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 	var all queues.Listing
 	switch {
 	case len(l.queues) > 0:
-		for _, target := range at.NamedTargets(b, l.queues) {
+		for _, target := range at.NamedTargets(b, l.withFailureQueues(ctx)) {
 			spots = append(spots, queuesession.ListedQueue{Place: target.Place})
 		}
 		for _, other := range at.Named.Others {
@@ -188,8 +194,21 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 		}
 	}
 	l.returning = at.Catalog.Returning(ctx, &all, queues.RoleRetry)
+	l.tallyRetries(all)
 	l.gaps = all.Gaps
 	return spots, err
+}
+
+// withFailureQueues leaves out the named queues in which nothing has ever been parked or dead-lettered.
+func (l *parkedListing) withFailureQueues(ctx context.Context) []string {
+	names := slices.Clone(l.queues)
+	for _, listing := range l.location.Named.Listings {
+		if l.location.HasNoFailureQueue(ctx, listing) {
+			names = slices.DeleteFunc(names, func(name string) bool { return name == listing.Source })
+			l.notes = append(l.notes, "no parked or dead-letter queue of "+listing.Source+" was found. If it has one, see --from, --shared and --namespace")
+		}
+	}
+	return names
 }
 
 // addListed reads a queue once, however many sources share it.
@@ -279,6 +298,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	slices.SortFunc(own, func(a, b *sourceSummary) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Source, b.Source)) })
 	l.summaries = append(l.summaries, own...)
 	l.noteLeftOut(s, depth, outcome)
+	l.tally(s, depth, shut.Messages, live, outcome, total)
 	if held := l.heldIn(s.Found); held != nil {
 		held.unread = shut.Messages + max(depth.Messages-outcome.Total-outcome.MoreParts, 0)
 	}
@@ -373,6 +393,9 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 		l.reasons[e.Group] = map[string]int{}
 		l.examples[e.Group] = l.showCommand(e)
 	}
+	if at.Found.Role == queues.RoleHold {
+		e.Lap = max(e.Lap, 1) // the brake counts no lap, but its messages are held all the same
+	}
 	l.reasons[e.Group][queuesession.ReasonLabel(e)]++
 	l.noteCaveats(m, e)
 	if held := l.heldIn(at.Found); held != nil {
@@ -431,22 +454,6 @@ func (l *parkedListing) noteUnacknowledged(ctx context.Context) {
 	for _, source := range l.queues {
 		if n := l.location.APIInfo(ctx, l.Runtime, source).Unacked; n > 0 {
 			l.notes = append(l.notes, fmt.Sprintf("the consumers of %s have %s: with a strict order, retries and holds are among those", source, textfmt.Count(n, "unacknowledged message")))
-		}
-	}
-}
-
-// noteBacklogs is for an outage with a health check, in which messages wait and none fails.
-func (l *parkedListing) noteBacklogs(ctx context.Context, b app.Broker) {
-	for _, source := range l.queues {
-		if queuename.ForFailures(source) || !l.asksForLiveFailures() {
-			continue
-		}
-		switch depth, err := b.Depth(ctx, source); {
-		case err != nil, depth.Messages == 0, depth.Retained:
-		case !l.selection.Empty():
-			l.notes = append(l.notes, fmt.Sprintf("%s has %s, so copies may still fail, or block it: look again in a minute", source, textfmt.Count(depth.Messages, "waiting message")))
-		default:
-			l.notes = append(l.notes, fmt.Sprintf("%s itself has %s. A consumer takes none while it is paused or its health check fails", source, textfmt.Count(depth.Messages, "waiting message")))
 		}
 	}
 }

@@ -88,7 +88,7 @@ func (l *parkedListing) narrowToGroupQueue(g *triage.Group) (where string) {
 func (l *parkedListing) adviseReplay(g *triage.Group, where string, queues []string) {
 	known := slices.DeleteFunc(slices.Sorted(maps.Keys(g.Queues)), func(q string) bool { return q == "" })
 	switch {
-	case l.reasons[g.ID]["(held)"] == g.Count: // they come back by themselves
+	case l.reasons[g.ID]["(held)"] == g.Count: // explainHeld has the advice
 	case l.adviseUnrecorded(g), l.adviseAmbiguous(g):
 	case len(known) > 0:
 		l.adviseKnownQueues(g, where, queues, known)

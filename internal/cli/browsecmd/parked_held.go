@@ -26,7 +26,7 @@ func (l *parkedListing) heldIn(q queues.FailureQueue) *heldMessages {
 		return nil
 	}
 	if l.held[q.Name] == nil {
-		l.held[q.Name] = &heldMessages{source: onlySource(q), byGroup: map[string]int{}}
+		l.held[q.Name] = &heldMessages{source: q.OnlySource(), byGroup: map[string]int{}}
 	}
 	return l.held[q.Name]
 }
@@ -46,7 +46,7 @@ func (l *parkedListing) explainHeld(groups []*triage.Group) {
 		l.Notef("%s has %s: they come back by themselves while a consumer runs", render.Printable(queue), textfmt.Count(total, "held message"))
 		l.listHeldErrors(held, groups)
 		if l.mayHaveSamples(held, groups) {
-			l.Notef("those parked as exhausted may be only samples of this failure: replay them once it is fixed")
+			l.Notef("those parked as exhausted may be only samples of this failure: once it is fixed, one replay sends the parked and the held ones")
 		}
 		l.adviseResume(held)
 	}

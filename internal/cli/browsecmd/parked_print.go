@@ -25,6 +25,9 @@ const maxNames = 3
 
 func (l *parkedListing) print(looked []queuesession.ListedQueue) error {
 	groups := l.sortedGroups()
+	if err := l.printSummaries(); err != nil {
+		return err
+	}
 	if l.JSON() {
 		if err := errors.Join(l.emitRetries(), l.emitGaps()); err != nil {
 			return err
@@ -119,16 +122,9 @@ func (l *parkedListing) emitRetries() (err error) {
 		return nil
 	}
 	for _, q := range l.returning {
-		err = errors.Join(err, l.EmitJSON(queueSummaryLine{Type: "summary", Queue: q.Name, Role: q.Role, Of: onlySource(q), Waiting: q.Messages, Sources: []*sourceSummary{}}))
+		err = errors.Join(err, l.EmitJSON(queueSummaryLine{Type: "summary", Queue: q.Name, Role: q.Role, Of: q.OnlySource(), Waiting: q.Messages, Sources: []*sourceSummary{}}))
 	}
 	return err
-}
-
-func onlySource(q queues.FailureQueue) string {
-	if len(q.Sources) != 1 {
-		return ""
-	}
-	return q.Sources[0]
 }
 
 func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
@@ -140,7 +136,16 @@ func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
 	if queuesession.OnKafka(l.Runtime) && len(l.queues) == 0 && l.location.From == "" {
 		l.notes = append(l.notes, "Kafka hides the topics for which your user has no permission: holdfast provision prints the ACLs")
 	}
-	_, err := fmt.Fprintln(l.Stdout, l.scope(looked).Empty(coverage.Messages(!l.selection.Empty())))
+	question := coverage.Messages(!l.selection.Empty())
+	if question == coverage.Failures && (len(looked) == 0 || l.suspected) {
+		question = coverage.Parked
+	}
+	if len(l.queues) == 0 && l.location.From == "" {
+		l.notes = append(l.notes, "a message on which a consumer fails again and again is in no such queue: holdfast doctor looks for that, and so does holdfast parked QUEUE")
+	} else if len(looked) == 0 && !l.suspected {
+		l.notes = append(l.notes, "holdfast doctor checks what becomes of a message that fails there")
+	}
+	_, err := fmt.Fprintln(l.Stdout, l.scope(looked).Empty(question))
 	return err
 }
 
@@ -170,6 +175,9 @@ func (l *parkedListing) scope(looked []queuesession.ListedQueue) coverage.Scope 
 	var names []string
 	for _, q := range looked {
 		names = append(names, q.Queue)
+	}
+	if len(names) == 0 {
+		names = l.queues
 	}
 	if len(names) == 0 {
 		names = []string{"this broker (no parked, hold or dead-letter queue was found)"}
@@ -204,7 +212,7 @@ func (l *parkedListing) printQueueTable() error {
 			render.Printable(s.queue.Queue)+roleLabels[s.queue.Found.Role])
 	}
 	for _, q := range l.returning {
-		t.AddRow(render.Printable(cmp.Or(onlySource(q), "(unknown)")), fmt.Sprintf("%8d", q.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(q.Name)+" (retrying)")
+		t.AddRow(render.Printable(cmp.Or(q.OnlySource(), "(unknown)")), fmt.Sprintf("%8d", q.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(q.Name)+" (retrying)")
 	}
 	for _, c := range l.skipped {
 		t.AddRow("(not looked at)", fmt.Sprintf("%8d", c.Messages), "-", fmt.Sprintf("%11s", "-"), render.Printable(c.Queue)+roleLabels[c.Found.Role])
@@ -310,10 +318,10 @@ func (t *messageTable) write(r *cmdutil.Runtime, severalQueues bool) error {
 	return out.Write(r.Stdout, r.TextWidth(), r.Heading)
 }
 
-// shortID shortens an id on a terminal: every command accepts the prefix. A message without an id is
+// shortID shortens an id on a terminal, to the prefix that every command and a store's filter accept. A message without an id is
 // named by its position.
 func shortID(r *cmdutil.Runtime, e triage.Entry) string {
-	const short = 12
+	const short = 8
 	switch {
 	case e.LibraryID != "":
 		return render.Printable(e.LibraryID)
@@ -321,7 +329,7 @@ func shortID(r *cmdutil.Runtime, e triage.Entry) string {
 		return fmt.Sprintf("#%d", e.Position)
 	case e.ID == "":
 		return render.Printable(e.MessageID)
-	case r.StdoutTerminal && len(e.ID) > short && e.Library == "":
+	case r.StdoutTerminal && len(e.ID) >= 2*short && e.Library == "":
 		return render.Printable(e.ID[:short])
 	default:
 		return render.Printable(e.ID)

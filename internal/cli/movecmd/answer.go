@@ -53,6 +53,7 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 					return confirmReply(ctx, r, m)
 				})
 				if err != nil {
+					f.location.NameHeldID(ctx, r, err, "answer", args[1])
 					return err
 				}
 				return printAnswered(r, m)

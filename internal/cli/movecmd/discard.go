@@ -18,7 +18,7 @@ import (
 
 // NewDiscard returns the command holdfast discard.
 func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
-	var place queuesession.Location
+	place := queuesession.Location{NamesHeld: true}
 	var pick queuesession.Selector
 	var dryRun bool
 	request := func(queues []string) queuesession.MoveRequest {
@@ -29,29 +29,33 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "discard Q…",
 		Short: "Remove parked messages; 'export --remove' keeps a copy",
 		Long: "Remove parked messages. On a broker they are gone for good, so use 'export --remove' to keep a copy.\n" +
-			"In a failure store, 'plan undo' brings them back.",
+			"In a failure store, 'plan undo' brings them back. Held messages stay: discard names them, and the\n" +
+			"command for them.",
 		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",
 		Args:    queuesession.QueuesOrGroup,
 		RunE: func(cmd *cobra.Command, queues []string) error {
-			return place.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
+			ctx := place.ForRemoval(cmd.Context())
+			defer place.NoteInexact(r, &pick)
+			return place.WithQueues(ctx, r, &queues, func(b app.Broker) error {
 				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: dryRun}
-				if done, err := place.Broker.RedirectToPlan(cmd.Context(), request(queues)); done {
+				if done, err := place.Broker.RedirectToPlan(ctx, request(queues)); done {
 					return err
 				} else if err != nil {
 					return v.ensureJSONResult(err)
 				}
+				place.NameHeld(ctx, r, &pick, "discard")
 				doing := "discarding"
 				if dryRun {
 					doing = "would discard"
 				}
-				steps, goal, err := v.prepareSteps(cmd.Context(), b, &place, queues, &pick, doing)
+				steps, goal, err := v.prepareSteps(ctx, b, &place, queues, &pick, doing)
 				if err != nil {
 					return v.ensureJSONResult(err)
 				}
 				if dryRun {
 					return v.printDryRun(steps, doing)
 				}
-				if err := v.ensureJSONResult(v.discard(cmd.Context(), b, removalGate(&place), steps, goal)); err != nil {
+				if err := v.ensureJSONResult(v.discard(ctx, b, removalGate(&place), steps, goal)); err != nil {
 					return err
 				}
 				return place.CheckComplete()

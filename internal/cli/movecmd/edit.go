@@ -82,6 +82,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 				proof.addQueues(b, p, o.Queue)
 				m, err := f.edit(ctx, r, b, p, args[1], o)
 				f.changes.CleanUpDraft(r, err)
+				f.location.NameHeldID(ctx, r, err, "edit", args[1])
 				switch {
 				case errors.Is(err, errDryRun):
 					return f.printDryRun(r, m)
@@ -148,6 +149,9 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, 
 		return e, err
 	}
 	m, removed, err := gate.Edit(ctx, b, p, ref, o, compose, func() error {
+		if err := queues.CheckRemoval(ctx, b, p.Queue); err != nil {
+			return err
+		}
 		if f.dryRun {
 			return errDryRun
 		}

@@ -170,7 +170,7 @@ type exportFlags struct {
 
 // NewExport returns the command holdfast export.
 func NewExport(r *cmdutil.Runtime) *cobra.Command {
-	var f exportFlags
+	f := exportFlags{location: queuesession.Location{NamesHeld: true}}
 	cmd := &cobra.Command{
 		Use:     "export Q…",
 		Short:   "Write parked messages as JSON lines, with typed headers and the body in base64",
@@ -180,23 +180,31 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 			if f.remove && f.file == "" {
 				return errRemoveNeedsFile
 			}
-			return f.location.WithQueues(cmd.Context(), r, &queues, func(app.Broker) error {
+			ctx := cmd.Context()
+			verb := "export"
+			if f.remove {
+				ctx = f.location.ForRemoval(ctx)
+				verb = "export --remove --file FILE"
+				defer f.location.NoteInexact(r, &f.selector)
+			}
+			return f.location.WithQueues(ctx, r, &queues, func(app.Broker) error {
 				b := f.location.Broker
 				v := moveRun{Runtime: r, pastVerb: "exported", readOnly: !f.remove}
 				doing := "writing"
 				if f.remove {
 					doing = "removing, once they are on disk,"
-					if done, err := b.RedirectToPlan(cmd.Context(), f.removal(queues)); done {
+					if done, err := b.RedirectToPlan(ctx, f.removal(queues)); done {
 						return err
 					} else if err != nil {
 						return v.ensureJSONResult(fmt.Errorf("%w\nno file was written", err))
 					}
-				} else if done, err := f.location.Broker.ExportThroughConsole(cmd.Context(), queues, f.selector, f.exportStored); done || err != nil {
+				} else if done, err := f.location.Broker.ExportThroughConsole(ctx, queues, f.selector, f.exportStored); done || err != nil {
 					return err
 				}
-				steps, goal, err := v.prepareSteps(cmd.Context(), b, &f.location, queues, &f.selector, doing)
+				f.location.NameHeld(ctx, r, &f.selector, verb)
+				steps, goal, err := v.prepareSteps(ctx, b, &f.location, queues, &f.selector, doing)
 				if err == nil {
-					err = f.run(cmd.Context(), &v, b, steps, goal)
+					err = f.run(ctx, &v, b, steps, goal)
 				}
 				if f.file != "" { // else stdout has messages alone
 					err = v.ensureJSONResult(err)

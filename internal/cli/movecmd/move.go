@@ -30,6 +30,7 @@ type moveRun struct {
 	exactCount   bool // an estimate will not do
 	readOnly     bool // the messages stay, so the next run begins with the same ones
 	fansOut      bool // a copy goes to every subscriber, so one that fails may still reach some
+	mayLeave     bool // the messages also leave by themselves
 	byPosition   bool // a message is named by its position
 
 	hidden int // messages that no scan can reach: see [queuesession.Location.Hidden]
@@ -163,10 +164,10 @@ func (v *moveRun) checkComplete(o triage.Outcome) error {
 			"The originals are still in their queue: fix the cause, then run the same command again", textfmt.Count(o.Failed, "message")))
 	case o.Failed > 0:
 		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(v.failure)))
-	case o.Gone > 0:
+	case o.Gone > 0 && !v.mayLeave:
 		return cmdutil.Incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
 			textfmt.Count(o.Gone, "message")))
-	case o.Incomplete != "":
+	case o.Incomplete != "" && !v.mayLeave:
 		return cmdutil.Incomplete("the result may be incomplete: " + o.Incomplete)
 	case o.Refused > 0:
 		return cmdutil.Incomplete(fmt.Sprintf("%s refused and left where they were", textfmt.Count(o.Refused, "message")))
@@ -321,6 +322,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		steps = append(steps, s)
 		goal = goal + s.expected
 	}
+	f.NoteInexact(v.Runtime, pick)
 	if goal == 0 && len(selection.IDs) > 0 && !f.Incomplete {
 		return nil, 0, queuesession.NoSuchMessage(selection)
 	}
@@ -346,6 +348,11 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 	}
 	if v.irreversible && found.Refused > 0 { // the command would take the first with that id, which may be the wrong one
 		return queuesession.AmbiguousIDError("discarded", s.Queue)
+	}
+	if found.Moved > 0 && !v.readOnly {
+		if err := queues.CheckRemoval(ctx, f.Broker.Broker, s.Queue); err != nil {
+			return err
+		}
 	}
 	s.expected = found.Moved
 	s.unchecked = found.Unchecked.Count > 0

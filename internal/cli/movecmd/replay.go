@@ -51,11 +51,12 @@ type replayFlags struct {
 func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	var f replayFlags
 	f.location.InfersGroup = true
+	f.location.NamesHeld = true
 	cmd := &cobra.Command{
 		Use:   "replay Q…",
 		Short: "Copy parked messages back to their queue, and remove each one once its copy is safe",
 		Long: "Replay copies parked messages back to their queue. It removes each one only after the broker has\n" +
-			"confirmed its copy and routed it.\n\n" +
+			"confirmed its copy and routed it. It includes the messages that were held after their last attempt.\n\n" +
 			"You can stop it at any point, even with kill -9: each message\n" +
 			"is in its old queue, in its new queue, or in both, and then the copy carries the replay's id. Run\n" +
 			"it again to continue.\n\n" +
@@ -168,6 +169,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	if err != nil {
 		return err
 	}
+	holds := f.findHeld(ctx, r, gate, o)
 	var all triage.Outcome
 	runs := 0
 	err = f.location.ForEachTarget(ctx, r, b, gate, queues, o, func(at queuesession.Target, limit int) (triage.Outcome, error) {
@@ -178,8 +180,10 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 		runs++
 		return outcome, err
 	})
+	held, err := f.replayHolds(ctx, b, holds, func(from string) *replayRun { return f.newRun(r, gate, from, o) }, all, err)
+	all.Add(held)
 	err = warnOfLimit(err, o.Limit, f.moved(all))
-	if runs == 0 {
+	if runs+held.Total == 0 {
 		err = (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
 	}
 	if err == nil && !f.dryRun {
@@ -190,6 +194,9 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	}
 	if err == nil { // what becomes of the others must not hide it
 		err = f.selector.CheckAllFound()
+	}
+	for _, h := range holds {
+		proof.addParked(b, h.Source)
 	}
 	if proof.Following == nil && f.moved(all) > 0 && !r.JSON() && r.BrokerURL == "" {
 		r.Notef("next, to see what fails again (with --wait, replay tells what became of each message):")
@@ -221,9 +228,13 @@ func (f *replayFlags) moved(o triage.Outcome) int {
 	return o.Moved
 }
 
+func (f *replayFlags) newRun(r *cmdutil.Runtime, gate *moves.Gate, from string, o triage.ReplayOptions) *replayRun {
+	return &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: from}, options: o, dryRun: f.dryRun, targets: targetCounts{}, gate: gate, counts: map[string]int{}}
+}
+
 // replayQueue replays from one queue.
 func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, at queuesession.Target, o triage.ReplayOptions, proof *replayWatcher) (triage.Outcome, error) {
-	run := &replayRun{moveRun: moveRun{Runtime: r, pastVerb: "replayed", from: at.Queue}, options: o, dryRun: f.dryRun, targets: targetCounts{}, gate: gate, counts: map[string]int{}}
+	run := f.newRun(r, gate, at.Queue, o)
 	run.fansOut = o.Route == triage.RouteOrigin
 	err := run.resolveDestinations(ctx, b, at)
 	if f.confirmsOrigins(o.Named) {
@@ -338,6 +349,11 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Lo
 }
 
 func (v *replayRun) checkDestinations(ctx context.Context, total int) error {
+	if total > 0 {
+		if err := queues.CheckRemoval(ctx, v.gate.Driver, v.source.Queue); err != nil {
+			return err
+		}
+	}
 	if len(v.destinations) == 1 {
 		return v.gate.Expect(ctx, v.destinations[0], total)
 	}
@@ -483,6 +499,7 @@ func (v *replayRun) runDry(ctx context.Context, s broker.Sifter, f *queuesession
 		err = v.checkDestinations(ctx, outcome.Moved)
 	}
 	if err != nil {
+		v.outcome.Moved = 0
 		return err
 	}
 	refusal := v.gate.TakeRefusal()

@@ -72,6 +72,13 @@ func (p *replayWatcher) addQueues(b broker.Places, place triage.Place, queue str
 	}
 }
 
+// addParked is addQueues for copies of held messages. queue may be empty.
+func (p *replayWatcher) addParked(b broker.Places, queue string) {
+	if parked, _ := b.ParkedPlace(queue); queue != "" && !slices.Contains(p.queues, parked) {
+		p.queues = append(p.queues, parked)
+	}
+}
+
 // waitAndReport waits for the result of each message, and prints it. done is the error of the replay
 // itself.
 func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id string, done error) error {
@@ -90,8 +97,10 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 	}
 	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
 	line := p.NewProgress("", 0)
+	endWatch := p.watchForLoops(ctx, b)
 	err := p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
 	line.Clear()
+	endWatch()
 	if err != nil {
 		return errors.Join(done, err)
 	}

@@ -49,10 +49,11 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 			}
 			defer cmdutil.CatchSIGPIPE()()
 			return f.place.WithLook(ctx, r, func(b app.Broker) error {
+				q = broker.QueueName(ctx, b, q)
 				if err := f.resumeOnBroker(ctx, r, b, q, selection); err != nil {
 					return err
 				}
-				noteObstacles(ctx, r, b, broker.QueueName(ctx, b, q))
+				noteObstacles(ctx, r, b, q)
 				return f.place.CheckComplete()
 			})
 		},
@@ -91,7 +92,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 		return v.ensureJSONResult(queuesession.NoSuchMessage(selection))
 	}
 	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, v.hidden, bounds), q)
-	if err := gate.Expect(ctx, broker.QueueName(ctx, b, q), goal); err != nil {
+	if err := gate.Expect(ctx, q, goal); err != nil {
 		return v.ensureJSONResult(err)
 	}
 	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {

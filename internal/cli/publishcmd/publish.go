@@ -132,15 +132,18 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	return err
 }
 
-// noteDetour says if the queue's usual clients may not get the message.
+// noteDetour speaks only if the broker shows that the queue's consumers do not get the message, or that others do too.
 func (f *publishFlags) noteDetour(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
 	if f.producer.Queue == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.producer.Timeout)
 	defer cancel()
-	if d, err := broker.DescribeQueue(ctx, b, f.producer.Queue); err == nil && (d.Detour || d.Fanout != "") {
-		r.Notef("on this broker, --queue is for a consumer or sidecar of Holdfast. For a service with another client, use --exchange with its topic or stream")
+	switch d, _ := broker.DescribeQueue(ctx, b, f.producer.Queue); { // the message is stored already
+	case d.Unread != "":
+		r.Warnf("the consumers of %s do not get this message, because --queue is for a consumer or sidecar of Holdfast. Use --exchange with its topic or stream", f.producer.Queue)
+	case d.Fanout != "":
+		r.Notef("others may get this message too: %s", d.Fanout)
 	}
 }
 

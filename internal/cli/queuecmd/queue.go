@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
@@ -34,10 +35,11 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Queue lists the queues that holdfast serve watches, the worst first. Each is flowing, idle, falling\n" +
 			"behind, failing, stuck, paused, unknown, or has no consumer. WAIT is that of its oldest unfinished\n" +
 			"message. A state is due once it is an incident, usually because the wait has passed its LIMIT.\n\n" +
+			"Without a failure store, it asks the broker how many messages are waiting, retrying, held and parked.\n\n" +
 			"The commands below it steer the consumers that report to serve. See docs/fix/watch-and-pause.md.",
 		Example: "  holdfast queue\n  holdfast queue pause orders --why 'bad deploy'",
 		Args:    cmdutil.NoArgs,
-		RunE:    f.db.RunE(r, f.list),
+		RunE:    f.orOnBroker(r, f.list, listOnBroker),
 	}
 	f.db.Add(cmd)
 	cmd.PersistentFlags().StringVar(&f.on, "on", "", "only the queues on the broker with this `NAME` in the file of serve")
@@ -46,7 +48,7 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 		Short:   "Show the state of one queue, with its wait, recent errors, partitions and replicas",
 		Example: "  holdfast queue show orders",
 		Args:    storesession.ExactArgs(1),
-		RunE:    f.db.RunE(r, f.show),
+		RunE:    f.orOnBroker(r, f.show, showOnBroker),
 	}, f.newPause(r), f.newResume(r), f.newLimit(r), f.newPassBrake(r), f.newMute(r), f.newAccept(r))
 	return cmd
 }
@@ -64,6 +66,9 @@ func (f *queueFlags) find(ctx context.Context, d *storesession.Session, name str
 	if err != nil {
 		return incident.Source{}, err
 	}
+	if !slices.ContainsFunc(all, func(s queuestate.Status) bool { return s.Queue == name }) {
+		name = nameOnBroker(ctx, d.Runtime, name)
+	}
 	var brokers []string
 	for _, s := range all {
 		if s.Queue == name {
@@ -79,12 +84,7 @@ func (f *queueFlags) find(ctx context.Context, d *storesession.Session, name str
 	return incident.Source{}, cmdutil.Usagef("several brokers have this queue: add --on with %s", textfmt.Or(brokers))
 }
 
-func known(count int64) string {
-	if count < 0 {
-		return "?"
-	}
-	return textfmt.Number(count)
-}
+func known(count int64) string { return queuesession.CountText(count) }
 
 func knownWait(seconds int64) string {
 	if seconds < 0 {
@@ -202,11 +202,22 @@ func printIncident(d *storesession.Session, s *queuestate.Status) {
 	}
 }
 
+// summaryOf counts as parked what the store has taken. Of any other queue, it does not know that.
+func summaryOf(d *storesession.Session, s *queuestate.Status) *queuesession.Summary {
+	sum := &queuesession.Summary{Waiting: s.Backlog, Retrying: s.Retrying, Held: s.Held, Parked: queuesession.Uncounted}
+	for _, b := range d.Snapshot.Backlogs {
+		if b.Broker == s.Broker && b.Queue == s.Queue {
+			sum.Parked = max(sum.Parked, 0) + b.Waiting
+		}
+	}
+	return sum
+}
+
 func printStatus(d *storesession.Session, s *queuestate.Status) {
 	d.PrintTitle(fmt.Sprintf("%s on %s: %s", s.Queue, s.Broker, stateText(s)))
 	d.Printf("%s.", s.Reason)
 	printIncident(d, s)
-	d.Printf("messages:     %s waiting, %s retrying, %s held", known(s.Backlog), known(s.Retrying), known(s.Held))
+	d.Printf("messages:     %s", summaryOf(d, s).Counts(d.Now()))
 	d.Printf("each minute:  %s arrived, %s %s, %s failures", known(s.ArrivedPerMinute), known(s.DonePerMinute), s.DoneLabel(), known(s.FailedPerMinute))
 	if s.EmptyInSeconds > 0 {
 		d.Printf("empty in:     about %s", textfmt.Age(s.EmptyIn()))

@@ -2,6 +2,7 @@ package queuesession
 
 import (
 	"context"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
@@ -20,7 +21,7 @@ func (f *Location) NotBrowsed(ctx context.Context, found int) (gaps []queues.Gap
 		}
 		gaps = append(gaps, l.Gaps...)
 	}
-	return gaps
+	return slices.DeleteFunc(gaps, func(g queues.Gap) bool { return f.readOf(g.Queue).browsed })
 }
 
 // WarnIfDoubtful reports a scan that may have missed messages.
@@ -65,7 +66,7 @@ func ReasonLabel(e triage.Entry) string {
 	}
 }
 
-// BrowseEach calls read for each failure queue of source that has messages, until it returns true.
+// BrowseEach calls read for each failure queue of source that has messages, and last for its hold, until it returns true.
 func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source string, read func(triage.Place, broker.Depth) (done bool, err error)) error {
 	first := f.QueueFor(f.Broker, source)
 	depth, err := f.prepareBrowse(ctx, r, f.Broker, first)
@@ -81,6 +82,15 @@ func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source st
 		if err == nil && !depth.Empty() {
 			r.Notef("in %s, where other commands need --from %s:", s.Queue, textfmt.ShellWord(s.Queue))
 			done, err = read(s.Place, depth)
+		}
+	}
+	for _, q := range f.holdQueues() {
+		if done || err != nil {
+			break
+		}
+		depth, err = f.depthOfHold(ctx, r, q)
+		if err == nil && !depth.Empty() {
+			done, err = read(triage.Place{Queue: q.Name, Of: q.OnlySource(), Strict: true}, depth)
 		}
 	}
 	return err

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -48,6 +49,9 @@ type Location struct {
 
 	ReadOnly bool // the command leaves all messages where they are
 	TakesAll bool // it selects all, and gives none back
+
+	NamesHeld bool          // it takes or names the held messages itself
+	exact     *filter.Exact // of a removal
 
 	Incomplete bool // messages that may be meant were left out, and a warning says why
 

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Console opens the console of a person who has logged in, and has named no broker. For anybody else it returns nil.
@@ -32,10 +33,9 @@ func (f *Location) OnConsole(ctx context.Context, r *cmdutil.Runtime, names []st
 		return err != nil, err
 	}
 	defer d.Close()
-	if len(s.IDs) > 0 {
-		return true, cmdutil.Usagef("without a broker, name a message by its number. To find that: %s", d.Command("messages", failures.Filter("").And("id", s.IDs[0])))
-	}
-	selected, err := s.storeFilter(nil)
+	flags := *s
+	flags.IDs = nil
+	selected, err := flags.storeFilter(nil)
 	if err != nil {
 		return true, err
 	}
@@ -47,6 +47,41 @@ func (f *Location) OnConsole(ctx context.Context, r *cmdutil.Runtime, names []st
 		return true, cmdutil.Usagef("name queues either in the filter or before it")
 	}
 	selected = storebackend.AndAnyOf(storebackend.AndAnyOf(selected, field, names...), "place", f.From)
+	numbers, err := s.storedNumbers(ctx, d, selected)
+	if err != nil {
+		return true, err
+	}
+	selected = failures.Filter(strings.Join(append(selected.Parts(), storebackend.NumberFilter(numbers...).Parts()...), " "))
 	r.Notef("no broker is named, so this works on the failure store%s", render.UnlessZero(", with the filter ", strings.TrimSpace(string(selected))))
 	return true, do(ctx, d, selected)
+}
+
+// storedNumbers finds the message of each id among those of a filter. It refuses an id that several have.
+func (f *Selector) storedNumbers(ctx context.Context, d *storesession.Session, within failures.Filter) (numbers []int64, err error) {
+	if len(f.IDs) > 0 && within.Has("number") { // a second one would widen the filter
+		return nil, cmdutil.Usagef("name messages either by number or with --id")
+	}
+	for _, id := range f.IDs {
+		byID := within.And("id", id)
+		if IsPosition(id) {
+			byID = within.And("number", id[1:])
+		}
+		found, err := d.Messages.Search(ctx, byID, failures.Paging{Size: 2})
+		if err != nil {
+			return nil, err
+		}
+		if len(found.Items) > 1 {
+			return nil, cmdutil.Usagef("several messages have that id, so name one by its number: %s", d.Command("messages", byID))
+		}
+		for _, m := range found.Items {
+			numbers = append(numbers, m.Number)
+			if f.Found != nil {
+				f.Found[id] = true
+			}
+		}
+	}
+	if len(f.IDs) > 0 && len(numbers) == 0 {
+		return nil, NoSuchMessage(triage.Selection{IDs: f.IDs})
+	}
+	return numbers, nil
 }

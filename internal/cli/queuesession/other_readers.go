@@ -19,6 +19,7 @@ type queueRead struct {
 	delayed bool // the broker may be what hides them
 
 	warnedOfReaders bool
+	browsed         bool // it is a hold, and BrowseEach has read it
 }
 
 func (f *Location) readOf(queue string) *queueRead {

@@ -213,7 +213,9 @@ func (f *Location) warnOfOthers(ctx context.Context, r *cmdutil.Runtime, l queue
 	}
 	if empty {
 		for _, gap := range f.Catalog.NotKept(ctx, l) {
-			r.Notef("not read: %s", gap)
+			if !f.NamesHeld || gap.Queue != f.Broker.HoldPlace(l.Source) {
+				r.Notef("not read: %s", gap)
+			}
 		}
 	}
 }

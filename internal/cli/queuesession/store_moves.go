@@ -45,6 +45,11 @@ func (w MoveRequest) askForReason(d *storesession.Session, f failures.Filter, n 
 
 // RunOnStore carries the command out through a plan.
 func (w MoveRequest) RunOnStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
+	w.nameHeldInStore(ctx, d, f)
+	return w.runPlan(ctx, d, f)
+}
+
+func (w MoveRequest) runPlan(ctx context.Context, d *storesession.Session, f failures.Filter) error {
 	if w.NoPlanReason != "" {
 		return cmdutil.Usagef("nothing was done: %s", w.NoPlanReason)
 	}
@@ -76,6 +81,8 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	if err != nil || len(numbers) == 0 && !named {
 		return false, err
 	}
+	v.Location.NoteInexact(v.Runtime, &w.Selector)
+	v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
 	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
 	done, err = v.runOrAdvise(ctx, w, f, text, others)
 	if err == nil && partial {
@@ -90,7 +97,7 @@ func (v *Broker) runOrAdvise(ctx context.Context, w MoveRequest, f failures.Filt
 	if f != "" && v.unproven {
 		text = "the stored messages may be another broker's. If you mean them: " + w.command(v.Store, f)
 	} else if f != "" && w.canRun(v.Runtime) {
-		if err = w.RunOnStore(ctx, v.Store, f); err == nil && others {
+		if err = w.runPlan(ctx, v.Store, f); err == nil && others {
 			err = cmdutil.Incomplete(elsewhere)
 		}
 		return true, err

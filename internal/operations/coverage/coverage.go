@@ -47,6 +47,7 @@ const (
 	Failures Question = iota // any failed message
 	Matches                  // the messages that a filter selects
 	Findings                 // of the doctor
+	Parked                   // the messages in failure queues, where others may be failing
 )
 
 // Messages returns the question of a list of messages.
@@ -67,6 +68,8 @@ func (s Scope) Empty(q Question) string {
 		text = "nothing found; looked at: " + strings.Join(s.Read, ", ")
 	case q == Matches:
 		text = "nothing matches in " + s.places()
+	case q == Parked:
+		text = "nothing is parked in " + s.places()
 	case s.Complete():
 		text = "no failed messages in " + s.places()
 	default:

@@ -1,0 +1,147 @@
+package queuecmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// maxCounted bounds a list, because each queue takes several requests.
+const maxCounted = 200
+
+const countsOnly = "these are the broker's counts. For states, waits and rates, run holdfast serve, and set HOLDFAST_STORE or run holdfast login"
+
+type (
+	storeAction  = func(context.Context, *storesession.Session, []string) error
+	brokerAction = func(context.Context, *cmdutil.Runtime, []string) error
+)
+
+// orOnBroker asks the broker if there is no store.
+func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroker brokerAction) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		d, err := f.db.Open(cmd.Context(), r)
+		if cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) && r.HasBroker() && f.on == "" && f.db.URL == "" {
+			return onBroker(cmd.Context(), r, args)
+		}
+		if err != nil {
+			return err
+		}
+		defer d.Close()
+		return inStore(cmd.Context(), d, args)
+	}
+}
+
+func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error {
+	at := queuesession.Location{ReadsAll: true, NoStore: true}
+	name := args[0]
+	return at.WithQueues(ctx, r, &args, func(b app.Broker) error {
+		l := at.Named.Listings[0]
+		if l.Source == "" {
+			return cmdutil.Usagef("%s is a dead-letter queue: holdfast parked %s", name, textfmt.ShellOperands(name))
+		}
+		if l.IsFinal() {
+			l = at.Catalog.Of(ctx, l.Source)
+		}
+		if _, err := broker.DescribeQueue(ctx, b, l.Source); err != nil && !cmdutil.IsAny(err, broker.ErrUnsupported) {
+			return fmt.Errorf("%s: %w", l.Source, err)
+		}
+		s := at.Summarize(ctx, l, nil)
+		defer noteGaps(r, l.Gaps)
+		return s.Print(r)
+	})
+}
+
+func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) error {
+	at := queuesession.Location{ReadsAll: true, NoStore: true}
+	return at.WithQueues(ctx, r, new([]string), func(app.Broker) error {
+		names, err := at.Catalog.WorkQueues(ctx)
+		if err != nil && len(names) == 0 {
+			return fmt.Errorf("%w\nto count one queue: holdfast queue show QUEUE", err)
+		}
+		var read queues.Listing
+		if err != nil {
+			read.Gaps = append(read.Gaps, queues.Gap{Why: render.FirstLine(err.Error())})
+		}
+		if len(names) > maxCounted {
+			read.Gaps = append(read.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
+		}
+		var all []queuesession.Summary
+		for _, name := range names[:min(len(names), maxCounted)] {
+			if l := at.Catalog.Of(ctx, name); l.Source == name {
+				all = append(all, at.Summarize(ctx, l, nil))
+				read.Merge(l)
+			}
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		defer noteGaps(r, append(read.Gaps, unassigned(ctx, at.Catalog, read)...))
+		return printSummaries(r, all)
+	})
+}
+
+// unassigned names the failure queues whose messages are in no summary.
+func unassigned(ctx context.Context, c *queues.Catalog, read queues.Listing) (gaps []queues.Gap) {
+	known, _ := c.Known(ctx) // WorkQueues has reported the error
+	for _, q := range known {
+		counted := slices.ContainsFunc(read.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
+		if !counted && c.HasMessages(ctx, q.Name) {
+			gaps = append(gaps, queues.Gap{Queue: q.Name, Why: "only its messages say whose they are: holdfast parked --from " + textfmt.ShellWord(q.Name)})
+		}
+	}
+	return gaps
+}
+
+func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
+	if len(all) == 0 {
+		r.Notef("no queue was found on this broker")
+		return nil
+	}
+	table := render.Table{Headers: []string{"QUEUE", "WAITING", "RETRYING", "HELD", "PARKED", "ERROR"}}
+	for _, s := range all {
+		if r.JSON() {
+			if err := s.Print(r); err != nil {
+				return err
+			}
+		}
+		example := "-"
+		if len(s.Errors) > 0 {
+			example = s.Errors[0].Error
+		}
+		table.AddRow(render.Printable(s.Queue), known(s.Waiting), known(s.Retrying), known(s.Held), s.ParkedText(), render.Printable(example))
+	}
+	if r.JSON() {
+		return nil
+	}
+	return r.PrintTable(&table)
+}
+
+func noteGaps(r *cmdutil.Runtime, gaps []queues.Gap) {
+	for _, gap := range gaps {
+		r.Notef("not read: %s", gap)
+	}
+	if !r.JSON() {
+		r.Notef(countsOnly)
+	}
+}
+
+// nameOnBroker spells a queue as its broker does, and so as serve does. Without a broker, it returns name.
+func nameOnBroker(ctx context.Context, r *cmdutil.Runtime, name string) string {
+	_ = r.WithBroker(ctx, false, func(b app.Broker) error {
+		name = broker.QueueName(ctx, b, name)
+		return nil
+	})
+	return name
+}

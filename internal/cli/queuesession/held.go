@@ -1,0 +1,227 @@
+package queuesession
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// maxReadToName is how many held messages a command reads that takes none of them.
+const maxReadToName = 1000
+
+// Hold is what a selection finds in one hold queue.
+type Hold struct {
+	Queue  string
+	Source string // empty if the queue's name does not show it
+
+	Taken  triage.Counted // the messages that the command moves
+	Count  int            // of those
+	Left   int            // it selects them too, but leaves them
+	Unread int
+}
+
+// holdQueues returns the holds of the named queues, or all that were discovered. Whoever gives --from means no other queue.
+func (f *Location) holdQueues() []queues.FailureQueue {
+	var all queues.Listing
+	for _, l := range f.Named.Listings {
+		all.Merge(l)
+	}
+	if len(f.Named.Listings) == 0 {
+		all.Queues = slices.Clone(f.discovered)
+	}
+	return slices.DeleteFunc(all.Queues, func(q queues.FailureQueue) bool { return q.Role != queues.RoleHold })
+}
+
+// FindHeld counts the held messages that s selects. takes picks those that the command moves, and may be nil.
+// A position names a message of one queue only, so it finds none.
+func (f *Location) FindHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection, takes func(*broker.Stored) bool) (all []Hold) {
+	if slices.ContainsFunc(s.IDs, IsPosition) {
+		return nil
+	}
+	s.Found = nil
+	ctx = filter.WithExact(ctx, nil)
+	for _, q := range f.holdQueues() {
+		h, err := f.readHold(ctx, q, s, takes)
+		if err != nil && !errors.Is(err, broker.ErrMissing) {
+			r.Warnf("the held messages in %s could not be read: %s", q.Name, render.FirstLine(err.Error()))
+		}
+		if h.Count+h.Left+h.Unread > 0 {
+			all = append(all, h)
+		}
+	}
+	return all
+}
+
+func (f *Location) readHold(ctx context.Context, q queues.FailureQueue, s triage.Selection, takes func(*broker.Stored) bool) (Hold, error) {
+	h := Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
+	depth, err := readcost.Inspect(ctx, f.Broker.Broker, q.Name)
+	if err != nil {
+		return h, err
+	}
+	h.Unread = q.TakenBeside(depth.Depth)
+	switch {
+	case depth.Messages == 0:
+		return h, nil
+	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named the queue, so no consent covers it
+		h.Unread += depth.Messages
+		return h, nil
+	}
+	options := triage.ListOptions{Select: s, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
+	if takes == nil {
+		options.Look = maxReadToName
+		h.Unread += max(depth.Messages-maxReadToName, 0)
+	}
+	_, err = triage.List(ctx, f.Broker.Broker, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
+		switch {
+		case m.Capture == nil, triage.Source(m) == "": // the queue of a neighbour may have that name
+		case takes != nil && h.Source != "" && triage.Source(m) == h.Source && takes(m):
+			h.Taken.Add(m)
+			h.Count++
+		default:
+			h.Left++
+		}
+		return nil
+	})
+	return h, err
+}
+
+// NameHeld names the held messages that a command selects, but does not take. verb is the command that takes them.
+func (f *Location) NameHeld(ctx context.Context, r *cmdutil.Runtime, pick *Selector, verb string) {
+	s, err := pick.Selection()
+	if err != nil { // the command reports it
+		return
+	}
+	for _, h := range f.FindHeld(ctx, r, s, nil) {
+		h.NoteLeft(r, pick, verb)
+	}
+}
+
+// NameHeldID is NameHeld for a command that takes one id, and has ended with err.
+func (f *Location) NameHeldID(ctx context.Context, r *cmdutil.Runtime, err error, verb, id string) {
+	if !errors.Is(err, triage.ErrNotFound) {
+		return
+	}
+	for _, h := range f.FindHeld(ctx, r, triage.Selection{IDs: []string{id}}, nil) {
+		if h.Left > 0 && h.Source != "" {
+			r.Notef("that message is held, so name its queue:   %s", SuggestedCommand(r, verb, &Location{From: h.Queue}, h.Source, id))
+		}
+	}
+}
+
+// NoteLeft names the messages that stay, and the command for them.
+func (h Hold) NoteLeft(r *cmdutil.Runtime, pick *Selector, verb string) {
+	var counts []string
+	if h.Left > 0 {
+		counts = append(counts, textfmt.Count(h.Left, "held message"))
+	}
+	if h.Unread > 0 {
+		counts = append(counts, textfmt.Count(h.Unread, "held message")+" that it has not looked at")
+	}
+	if len(counts) == 0 {
+		return
+	}
+	r.Notef("this leaves %s in %s. They come back by themselves while a consumer runs", strings.Join(counts, ", and "), h.Queue)
+	r.Notef("  for those:   %s", h.command(r, pick, verb))
+}
+
+func (h Hold) command(r *cmdutil.Runtime, pick *Selector, verb string) string {
+	if verb == "resume" && h.Source == "" {
+		verb = "replay"
+	}
+	words := append([]string{verb}, pick.Args()...)
+	if r.BrokerURL != "" { // it may have a password
+		words = append(words, "--broker URL")
+	}
+	if verb != "resume" {
+		return SuggestedCommand(r, strings.Join(words, " "), &Location{From: h.Queue}, slices.DeleteFunc([]string{h.Source}, func(s string) bool { return s == "" })...)
+	}
+	if r.Namespace != app.DefaultNamespace {
+		words = append(words, "--namespace "+textfmt.ShellWord(r.Namespace))
+	}
+	return "holdfast " + strings.Join(words, " ") + " " + textfmt.ShellOperands(h.Source)
+}
+
+// heldVerb is the command that does the work of a plan for held messages, as far as one can.
+func (w MoveRequest) heldVerb() string {
+	switch {
+	case w.ExportFile != "":
+		return "export --remove --file FILE"
+	case w.Action.Kind == failures.Discard:
+		return "discard"
+	}
+	return "resume"
+}
+
+// nameHeldInStore is NameHeld for a command that has not opened the broker. It goes by the counts of serve.
+func (w MoveRequest) nameHeldInStore(ctx context.Context, d *storesession.Session, selected failures.Filter) {
+	root, err := filter.Parse(string(selected), time.Now())
+	if err != nil || selected.Has("number") {
+		return
+	}
+	all, _ := d.Sources.List(ctx) // an older console has no counts
+	for _, s := range all {
+		if s.Held <= 0 || !concerns(ctx, d, root, selected, s) {
+			continue
+		}
+		d.Notef("%s also has %s, which a plan does not take. They come back by themselves while a consumer runs", s.Queue, textfmt.Amount(s.Held, "held message"))
+		verb := w.heldVerb()
+		operands := textfmt.ShellOperands(s.Queue)
+		if verb != "resume" {
+			operands = strings.Join(append(w.Selector.Args(), "--from", holdQueueOf(ctx, d.Runtime, s.Queue)), " ")
+		}
+		d.NoteObstacles([]queuestate.Obstacle{{Text: "  for those", Verb: verb, Operands: operands}}, "")
+	}
+}
+
+// concerns reports whether a filter names the queue, or selects some of its stored messages.
+func concerns(ctx context.Context, d *storesession.Session, root *filter.Node, selected failures.Filter, s queuestate.Status) bool {
+	names := map[string]string{"queue": s.Queue, "broker": s.Broker}
+	allowed := root.Eval(func(c *filter.Node) filter.Result {
+		if c.Is("queue", "broker") {
+			return filter.If(c.Matches(names[c.Name]))
+		}
+		return filter.Unknown
+	})
+	if allowed == filter.No || selected.Has("queue") {
+		return allowed != filter.No
+	}
+	n, err := d.Messages.Count(ctx, selected.And("queue", s.Queue))
+	return err != nil || n.N > 0
+}
+
+// holdQueueOf returns a placeholder if there is no broker to ask.
+func holdQueueOf(ctx context.Context, r *cmdutil.Runtime, source string) string {
+	name := "HOLD_QUEUE"
+	_ = r.WithBroker(ctx, false, func(b app.Broker) error {
+		name = textfmt.ShellWord(b.HoldPlace(source))
+		return nil
+	})
+	return name
+}
+
+// depthOfHold calls a hold empty unless it is known to have messages, because a scan may have to recall them from their consumer.
+func (f *Location) depthOfHold(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue) (broker.Depth, error) {
+	depth, err := readcost.Inspect(ctx, f.Broker.Broker, q.Name)
+	if err != nil || depth.Messages == 0 || !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead() {
+		return broker.Depth{}, ctx.Err() // NotBrowsed names it
+	}
+	f.warnOfCost(r, q.Name, depth.Cost(ctx, readcost.OwnQueue))
+	f.readOf(q.Name).browsed = true
+	r.Notef("held in %s:", q.Name)
+	return depth.Depth, nil
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // brokerChecks inspect a broker that is not RabbitMQ, as its driver surveyed it.
@@ -358,6 +359,35 @@ var brokerChecks = []Check{
 			return found
 		},
 	},
+	{
+		ID: "HF139", Title: "SQS queue that a failing message cannot leave", Needs: SourceBroker, Runbook: "poison-message.md",
+		Find: perSource(findNoWayOut),
+	},
+}
+
+// findNoWayOut only informs of an empty queue, which may be waiting for the first consumer of Holdfast.
+func findNoWayOut(f *Facts, s *broker.SourceSurvey) *Finding {
+	if f.Broker.Survey.Product != "Amazon SQS" || !s.OtherClient || s.NativeLimit > 0 || keepsDeadLetters(&f.Broker.Survey, s.Queue) {
+		return nil
+	}
+	severity := Warning
+	if s.Ready+s.Unsettled == 0 {
+		severity = Info
+	}
+	return &Finding{
+		Severity: severity, Summary: "a message that always fails has no way out of this queue",
+		Evidence: []string{"it has no redrive policy, and no parked queue of Holdfast", backlogText(s)},
+		Notice:   "such a message comes back again and again, and SQS deletes it after " + formatAge(s.Retention),
+		Remedy: []string{
+			"Give the queue a dead-letter queue and a redrive policy. SQS then also moves the messages that fail now. See docs/consume/keep-your-library.md.",
+			"Then see them, and replay them after the fix:", listParkedCommand(f, s),
+		},
+		Limits: "a service that sets failed messages aside by itself, or uses Holdfast in another namespace, looks the same",
+	}
+}
+
+func keepsDeadLetters(survey *broker.Survey, queue string) bool {
+	return queuename.ForFailures(queue) || slices.ContainsFunc(survey.Sources, func(s broker.SourceSurvey) bool { return s.Dead == queue })
 }
 
 // perSource runs find on each source that could be surveyed, and fills in the subject. find returns

@@ -52,6 +52,11 @@ var otherBrokerFaults = map[string]func(*broker.Survey, *broker.SourceSurvey){
 	"HF136": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Unread = "no member reads its copies" },
 	"HF137": func(_ *broker.Survey, s *broker.SourceSurvey) { s.Looping = "1 message unacknowledged" },
 	"HF138": func(v *broker.Survey, _ *broker.SourceSurvey) { v.DeadLetters = map[string]int{"DLQ": 3} },
+	"HF139": func(v *broker.Survey, s *broker.SourceSurvey) {
+		v.Product = "Amazon SQS"
+		s.OtherClient = true
+		s.NativeLimit = 0
+	},
 	"HF134": func(v *broker.Survey, _ *broker.SourceSurvey) {
 		v.Trouble = []string{"stream ORDERS: it has no leader"}
 	},

@@ -140,10 +140,12 @@ func redriveAllowed(policy, source string) bool {
 // inspectOwnQueues checks a source's parked and hold queues. One that is missing is made by the first session.
 func (b *Broker) inspectOwnQueues(ctx context.Context, s *broker.SourceSurvey, source int) error {
 	parked := b.names.parkedOf(s.Queue)
+	missing := 0
 	for _, queue := range []string{parked, b.names.holdOf(s.Queue)} {
 		a, _, err := b.queueAttributes(ctx, queue)
 		switch {
 		case errors.Is(err, broker.ErrMissing):
+			missing++
 			continue
 		case errors.Is(err, broker.ErrPermission):
 			s.Unknown = append(s.Unknown, "what is in "+nameOf(queue)+": "+err.Error())
@@ -160,5 +162,6 @@ func (b *Broker) inspectOwnQueues(ctx context.Context, s *broker.SourceSurvey, s
 			s.ParkedRetention = retentionOf(a)
 		}
 	}
+	s.OtherClient = missing == 2
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Totals counts the visible messages and those in flight, in one request. A delayed message does not wait for a consumer
-// yet, and SQS does not say how many were finished. It is for holdfast serve.
+// yet, and SQS does not say how many were finished. It is for holdfast serve and the doctor.
 func (b *Broker) Totals(ctx context.Context, queue string) (optional.Totals, error) {
 	if err := b.checkOpen(); err != nil {
 		return optional.Totals{}, err
@@ -26,7 +26,7 @@ func (b *Broker) Totals(ctx context.Context, queue string) (optional.Totals, err
 	return optional.Totals{Ready: optional.Counted(visible), Unsettled: int64(inFlightCount(a))}, nil
 }
 
-// QueueNames lists the account's queues, without Holdfast's own. It is for holdfast serve.
+// QueueNames lists the account's queues, without Holdfast's own. It is for holdfast serve and the doctor.
 func (b *Broker) QueueNames(ctx context.Context) ([]string, error) {
 	names, err := b.listQueues(ctx)
 	return slices.DeleteFunc(names, b.names.isOurs), err

@@ -52,7 +52,7 @@ type GatherConfig struct {
 	// counts as a delivery. It also looks for messages that go round.
 	OldestAges bool
 
-	// Discover also looks for dead letters on JetStream and Kafka, and examines all queues there if Service names none.
+	// Discover also looks for dead letters on JetStream and Kafka, and examines all queues there and on SQS if Service names none.
 	Discover bool
 
 	// KnownQueues are examined if Service names none, and the driver cannot list any.

@@ -23,6 +23,9 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 	if !can && len(c.KnownQueues) > 0 {
 		return c.KnownQueues, "only those that the configuration names were examined"
 	}
+	if all, listsAll := b.(optional.QueueLister); listsAll && !can && c.Discover {
+		return workQueues(ctx, b, all)
+	}
 	if !can || !c.Discover {
 		return nil, advice
 	}
@@ -35,6 +38,23 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		return nil, "this user sees no consumer; " + advice
 	}
 	return names, ""
+}
+
+// workQueues is for a broker that lists its failure queues with the others.
+func workQueues(ctx context.Context, b Broker, lister optional.QueueLister) (names []string, gap string) {
+	names, err := lister.QueueNames(ctx)
+	if err != nil {
+		return nil, err.Error() + "; name them with --queue"
+	}
+	var kept []broker.FailureQueue
+	if finder, can := b.(broker.FailureQueueFinder); can {
+		if kept, err = finder.FailureQueues(ctx, ""); err != nil {
+			gap = "which of them keep dead letters: " + err.Error()
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(kept, func(q broker.FailureQueue) bool { return q.Queue == name })
+	}), gap
 }
 
 // countDeadLetters adds the dead letters of the named queues, or all, to a survey.

@@ -45,14 +45,14 @@ func TestASurveyTellsNumbersAndWhatItCannotKnow(t *testing.T) {
 	s := kumoEnv(t)
 	queue := s.newQueue(t)
 	b := openWith(t, s.url, unchanged)
-	if before := survey(t, b, queue); before.Err != nil || len(before.Unknown) != 1 || before.ParkedErr != nil {
+	if before := survey(t, b, queue); before.Err != nil || !before.OtherClient || len(before.Unknown) != 1 || before.ParkedErr != nil {
 		t.Errorf("its places are missing, which the first session mends: %+v", before)
 	}
 	attach(t, b, broker.Subscription{Queue: queue, Hold: time.Hour})
 	s.publish(t, queue, &broker.Message{Body: []byte("one")})
 	s.publish(t, queue+parkedSuffix, &broker.Message{Body: []byte("parked")})
 	seen := survey(t, b, queue)
-	if seen.Err != nil || seen.Ready != 1 || seen.Parked != 1 || seen.Consumers != -1 || seen.Retention != 4*24*time.Hour ||
+	if seen.Err != nil || seen.OtherClient || seen.Ready != 1 || seen.Parked != 1 || seen.Consumers != -1 || seen.Retention != 4*24*time.Hour ||
 		seen.ParkedRetention != 14*24*time.Hour || seen.NativeLimit != 0 || len(seen.Unknown) != 1 {
 		t.Errorf("the survey is %+v", seen)
 	}

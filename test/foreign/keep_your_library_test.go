@@ -21,6 +21,7 @@ import (
 )
 
 const (
+	keptPage    = "../../docs/consume/keep-your-library.md"
 	keptSources = "testdata/kept"
 	springBoot  = "java -XX:TieredStopAtLevel=1 -cp .:jars/* shop."
 	orderEvent  = `{"id":"` + order + `"}`
@@ -33,11 +34,13 @@ func TestKeepYourLibrary_quotes_the_services(t *testing.T) {
 	s := &fixture{T: t}
 	files, err := filepath.Glob(keptSources + "/*/*")
 	s.must(err)
+	plain, err := filepath.Glob(plainSources + "/*/with_*")
+	s.must(err)
 	var words []string
-	for _, file := range append(files, "testdata/python/with_celery.py") {
+	for _, file := range append(append(files, plain...), "testdata/python/with_celery.py") {
 		words = append(words, strings.Fields(s.read(file))...)
 	}
-	snippets := regexp.MustCompile("(?s)```(?:java|ts|python|properties)\n(.*?)```").FindAllStringSubmatch(s.read("../../docs/consume/keep-your-library.md"), -1)
+	snippets := regexp.MustCompile("(?s)```(?:java|ts|js|go|python|properties)\n(.*?)```").FindAllStringSubmatch(s.read(keptPage), -1)
 	if len(snippets) == 0 {
 		t.Fatal("the page has no code")
 	}

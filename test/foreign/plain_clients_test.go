@@ -1,0 +1,153 @@
+package foreign_test
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/test/natsserver"
+)
+
+// plainSources has a service for each plain client of docs/consume/keep-your-library.md.
+const plainSources = "testdata/plain"
+
+func TestPlainClients_on_Kafka(t *testing.T) {
+	t.Parallel()
+	for _, file := range []string{"python/with_aiokafka.py", "python/with_confluent.py", "node/with_kafkajs.js", "golang/with_franz.go"} {
+		t.Run(path.Base(file), func(t *testing.T) {
+			server := testenv.NeedKafka(t, "kafka4")
+			s := &fixture{T: t}
+			own := "t" + strings.ToLower(rand.Text()[:8])
+			topic := own + "orders"
+			client, err := kgo.NewClient(kgo.SeedBrokers(server.Address))
+			s.must(err)
+			t.Cleanup(client.Close)
+			admin := kadm.NewClient(client)
+			topics := []string{topic, topic + "-dlt", topic + ".replay." + own + "billing"}
+			_, err = admin.CreateTopics(t.Context(), 1, 1, nil, topics...)
+			s.must(err)
+			t.Cleanup(func() { _, _ = admin.DeleteTopics(context.Background(), append(topics, own+".marks")...) }) // they only take up room
+			s.must(client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Key: []byte("customer"), Value: []byte(order)}).FirstErr())
+
+			s.runPlain(file, own, server.Address)
+			s.replayTwice(keptService{shows: "card declined"}, topic+"/"+own+"billing", "--broker", server.URL, "--namespace", own)
+			ends, err := admin.ListEndOffsets(t.Context(), topic)
+			s.must(err)
+			if n := ends[topic][0].Offset; n != 1 {
+				t.Errorf("other groups have got the order %d times", n)
+			}
+		})
+	}
+}
+
+func TestPlainClients_on_RabbitMQ(t *testing.T) {
+	t.Parallel()
+	for _, file := range []string{"python/with_pika.py", "node/with_amqplib.js", "golang/with_amqp091.go"} {
+		t.Run(path.Base(file), func(t *testing.T) {
+			r := testenv.Need(t, "rabbitmq4")
+			url := r.VHost(t)
+			vhost := path.Base(url)
+			s := &fixture{T: t}
+			var policy map[string]any
+			s.must(json.Unmarshal([]byte(s.fromPage(`set_policy dead '\^orders\$' '(.*?)'`)), &policy))
+			for _, queue := range []string{"orders", "dead"} {
+				r.Management(t, http.MethodPut, "/api/queues/"+vhost+"/"+queue, map[string]any{"durable": true}, nil)
+			}
+			r.Management(t, http.MethodPut, "/api/policies/"+vhost+"/dead", map[string]any{"pattern": "^orders$", "apply-to": "queues", "definition": policy}, nil)
+			r.Management(t, http.MethodPost, "/api/exchanges/"+vhost+"/amq.default/publish", map[string]any{
+				"routing_key": "orders", "payload": order, "payload_encoding": "string", "properties": map[string]any{},
+			}, nil)
+			s.runPlain(file, "", url)
+			s.replayTwice(keptService{shows: "rejected"}, "orders", "--broker", url, "--management", r.ManagementURL)
+		})
+	}
+}
+
+func TestPlainClients_on_JetStream(t *testing.T) {
+	t.Parallel()
+	for _, file := range []string{"python/with_nats.py", "node/with_nats.js", "golang/with_nats.go"} {
+		t.Run(path.Base(file), func(t *testing.T) {
+			t.Parallel() // each waits for its redeliveries
+			url := natsserver.Start(t).URL()
+			s := &fixture{T: t}
+			conn, err := nats.Connect(url)
+			s.must(err)
+			t.Cleanup(conn.Close)
+			js, err := jetstream.New(conn)
+			s.must(err)
+			_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ADVISORIES", Subjects: []string{s.fromPage(`ADVISORIES --subjects '(.*?)'`)}})
+			s.must(err)
+			stream, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders"}})
+			s.must(err)
+			limit, err := strconv.Atoi(s.fromPage(`--max-deliver (\d+)`))
+			s.must(err)
+			_, err = stream.CreateConsumer(t.Context(), jetstream.ConsumerConfig{Durable: "billing", MaxDeliver: limit})
+			s.must(err)
+			_, err = js.Publish(t.Context(), "orders", []byte(order))
+			s.must(err)
+
+			s.runPlain(file, "", url)
+			s.replayTwice(keptService{shows: "max_deliver"}, "ORDERS/billing", "--broker", url)
+			if n := s.declined.Load(); n != int64(2*limit) {
+				t.Errorf("the handler has failed %d times, with a limit of %d and one early replay", n, limit)
+			}
+		})
+	}
+}
+
+// fromPage returns a setting as the page prints it.
+func (s *fixture) fromPage(pattern string) string {
+	found := regexp.MustCompile(pattern).FindStringSubmatch(s.read(keptPage))
+	if found == nil {
+		s.Fatalf("the page has no %s", pattern)
+	}
+	return found[1]
+}
+
+// runPlain runs a service with a prefix for its topics and its group. One in Go uses the clients of this module.
+func (s *fixture) runPlain(file, prefix, broker string) {
+	dir := s.TempDir()
+	name := path.Base(file)
+	bank := "bank" + path.Ext(file)
+	rename := strings.NewReplacer("orders", prefix+"orders", "billing", prefix+"billing")
+	for _, source := range []string{name, bank} {
+		text := s.read(filepath.Join(plainSources, path.Dir(file), source))
+		s.must(os.WriteFile(filepath.Join(dir, source), []byte(rename.Replace(text)), 0o600))
+	}
+	switch language := path.Dir(file); language {
+	case "python":
+		s.must(os.Symlink(filepath.Join(installed(s.T, language, "HOLDFAST_LIBRARIES="+plainSources), "venv"), filepath.Join(dir, "venv")))
+		s.command = "venv/bin/python " + name
+	case "node":
+		home := installed(s.T, language, "HOLDFAST_LIBRARIES="+plainSources)
+		for _, link := range []string{"node_modules", "package.json"} {
+			s.must(os.Symlink(filepath.Join(home, link), filepath.Join(dir, link)))
+		}
+		s.command = "node " + name
+	default:
+		build := exec.CommandContext(s.Context(), "go", "build", "-o", filepath.Join(dir, "service"), filepath.Join(dir, name), filepath.Join(dir, bank))
+		if out, err := build.CombinedOutput(); err != nil {
+			s.Fatalf("%v\n%s", err, out)
+		}
+		s.command = "./service"
+	}
+	server := httptest.NewServer(http.HandlerFunc(s.bank))
+	s.Cleanup(server.Close)
+	s.run(dir, "BROKER="+broker, "BANK="+server.URL, "no_proxy=*")
+}

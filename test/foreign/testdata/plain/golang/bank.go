@@ -1,0 +1,24 @@
+package main
+
+import (
+	"errors"
+	"log"
+	"net/http"
+	"os"
+)
+
+func handle(body []byte) error {
+	answer := must(http.Get(os.Getenv("BANK") + "/" + string(body)))
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return errors.New("card declined")
+	}
+	return nil
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return v
+}

@@ -1,0 +1,27 @@
+import asyncio
+import os
+import traceback
+
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from bank import charge
+
+
+def handle(body):
+    charge(body.decode())
+
+
+async def main(servers):
+    consumer = AIOKafkaConsumer(
+        "orders", "orders.replay.billing", group_id="billing",
+        auto_offset_reset="earliest", enable_auto_commit=False, bootstrap_servers=servers)
+    async with consumer, AIOKafkaProducer(bootstrap_servers=servers, acks="all") as producer:
+        async for m in consumer:
+            try:
+                handle(m.value)
+            except Exception:
+                why = [("x-error", traceback.format_exc().encode()), ("x-original-queue", b"orders/billing")]
+                await producer.send_and_wait("orders-dlt", m.value, m.key, headers=[*m.headers, *why])
+            await consumer.commit()
+
+
+asyncio.run(main(os.environ["BROKER"]))

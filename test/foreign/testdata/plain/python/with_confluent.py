@@ -1,0 +1,34 @@
+import os
+import traceback
+
+from bank import charge
+from confluent_kafka import Consumer, KafkaException, Producer
+
+
+def handle(body):
+    charge(body.decode())
+
+
+servers = {"bootstrap.servers": os.environ["BROKER"]}
+
+consumer = Consumer({**servers, "group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.offset.store": False})
+consumer.subscribe(["orders", "orders.replay.billing"])
+producer = Producer(servers)
+
+
+def confirm(error, _):
+    if error:
+        raise KafkaException(error)
+
+
+while True:
+    m = consumer.poll()
+    if m.error():
+        raise KafkaException(m.error())
+    try:
+        handle(m.value())
+    except Exception:
+        why = [("x-error", traceback.format_exc()), ("x-original-queue", "orders/billing")]
+        producer.produce("orders-dlt", m.value(), m.key(), headers=[*(m.headers() or []), *why], on_delivery=confirm)
+        producer.flush()
+    consumer.store_offsets(m)

@@ -1,0 +1,33 @@
+import asyncio
+import logging
+import os
+
+import nats
+from bank import charge
+
+
+def handle(body):
+    charge(body.decode())
+
+
+async def on_message(m):
+    try:
+        handle(m.data)
+    except Exception:
+        logging.exception("message %d has failed", m.metadata.sequence.stream)
+        await m.nak(delay=5)
+    else:
+        await m.ack()
+
+
+async def main():
+    connection = await nats.connect(os.environ["BROKER"])
+    subscription = await connection.jetstream().pull_subscribe_bind("billing", "ORDERS")
+    while True:
+        try:
+            await on_message((await subscription.fetch())[0])
+        except asyncio.TimeoutError:
+            pass
+
+
+asyncio.run(main())

@@ -78,6 +78,7 @@ var parameters = map[string][2]string{
 	"broker":          {"string", "The name of a broker"},
 	"queue":           {"string", "The name of a queue"},
 	"suspect":         {"strings", "The id of a suspect"},
+	"message_id":      {"strings", "The id of a waiting message, as its producer or holdfast peek prints it"},
 	"count":           {"integer", "The count of the preview. The default is the number of suspects"},
 	"observe":         {"string", "How long to watch whether the consumer moves on, such as 30s"},
 	"wait":            {"boolean", "Wait up to 20 s for consumers that must stop"},

@@ -17,7 +17,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-const maxObserve = 5 * time.Minute
+const (
+	maxObserve = 5 * time.Minute
+
+	// pageStopWait outlasts a Kafka member that has not said goodbye, and ends before the usual timeout of a proxy.
+	pageStopWait = 50 * time.Second
+)
 
 type parkPage struct {
 	parking.Report
@@ -25,7 +30,17 @@ type parkPage struct {
 	Accepted []string        `json:"-"`
 	Why      string          `json:"-"`
 	Tried    bool            `json:"-"`
+	Asked    parking.Request `json:"-"`
 }
+
+// Shown returns the suspects and the heads.
+func (p parkPage) Shown() []parking.Suspect { return slices.Concat(p.Suspects, p.Heads) }
+
+// IsHead tells them apart by their index.
+func (p parkPage) IsHead(i int) bool { return i >= len(p.Suspects) }
+
+// CulpritGroup leaves out the healthy records.
+func (parkPage) CulpritGroup() string { return parking.CulpritGroup() }
 
 // RefusalText leaves out the code.
 func (p parkPage) RefusalText() string {
@@ -62,8 +77,17 @@ func (rc *requestContext) runParker(run func(parking.Parker, context.Context, pa
 		Queue: page.Source.Queue, IDs: strings.Fields(strings.Join(p.form["suspect"], " ")), Limit: int(p.number("count")), Act: rc.act(),
 		Observe: min(parseParam(p, "observe", "a time such as 30s", time.ParseDuration), maxObserve), Wait: p.flag("wait"), SideEffects: p.flag("side_effects"),
 	}
+	request.MessageIDs = p.form["message_id"]
+	request.Filter = p.text("q")
+	if !rc.api {
+		request.Patience = pageStopWait
+	}
+	page.Asked = request
 	if p.err != nil {
 		return page, p.err
+	}
+	if err := request.Validate(); err != nil {
+		return page, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
 	parker, err := rc.newParker(page.Source)
 	if err != nil {
@@ -100,6 +124,7 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 		}
 		return withoutHidden(&status, m).Stored()
 	}
+	p.SelectsShown = true
 	p.Audit = func(ctx context.Context, e failures.Event) error {
 		e.Broker = in.Broker
 		return rc.scoped.Record(ctx, e, rc.act())
@@ -116,8 +141,7 @@ type suspectsLook struct {
 // addSuspects is for a queue whose consumers do not report, and so may be another library's.
 func (page *queuePage) addSuspects(rc *requestContext) {
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == page.Broker })
-	page.CanPark = i >= 0 && len(page.Replicas) == 0 && parking.Supports(rc.Brokers[i].Driver)
-	if !page.CanPark {
+	if i < 0 || len(page.Replicas) > 0 || !parking.Supports(rc.Brokers[i].Driver) {
 		return
 	}
 	cached, _ := rc.suspects.Load(page.Source)
@@ -129,6 +153,7 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 		look = suspectsLook{parker.Look(ctx, page.Queue, 0), time.Now()}
 		rc.suspects.Store(page.Source, look)
 	}
+	page.CanPark = page.LooksUnwell() || !look.IsEmpty()
 	if len(look.Evidence) > 0 || page.LooksUnwell() { // one look at a busy partition proves nothing
 		page.Suspects = look.Report
 	}

@@ -138,7 +138,7 @@ func queueRoutes() []route {
 		newRoute("POST /queue/take", Operator, steerQueue(queuestate.Take), "Say that you look after its incident", "broker", "queue", "why"),
 		newRoute("POST /queue/snooze", Operator, steerQueue(queuestate.Snooze), "Announce nothing of its incident for a while", "broker", "queue", "duration", "why"),
 		newRoute("POST /queue/suspects", Operator, findSuspects, "Find the message that blocks another library's consumer; this parks nothing",
-			"broker", "queue", "suspect", "observe", "wait", "side_effects", "accept_risk", "why").withPage("park"),
+			"broker", "queue", "suspect", "message_id", "q", "observe", "wait", "side_effects", "accept_risk", "why").withPage("park"),
 		newRoute("POST /queue/park", Operator, parkByHand, "Park such messages; see parked, must_stop and refusal in the result",
 			"broker", "queue", "suspect", "count", "wait", "side_effects", "accept_risk", "why").withPage("park"),
 		newRoute("POST /consumers", Operator, receiveReport, "For consumers, also with the role reporter: report, and get the queue's settings").forReports(),

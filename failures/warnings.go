@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -92,6 +93,7 @@ func (p *Plan) executionWarnings(s *Status) (all []string) {
 	if p.Kind != Replay || p.Stage.Final() {
 		return all
 	}
+	all = append(all, moves.LostPlaceWarnings(p.Groups)...)
 	all = append(all, p.earlierEditWarnings()...)
 	if p.LargeHeaders {
 		all = append(all, triage.LargeHeadersWarning)

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fields"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
@@ -85,7 +86,7 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry) bool {
 	e := entry()
 	switch c.Name {
 	case "id":
-		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch
+		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch || queues.WasParkedAs(m, c.Value)
 	case "error":
 		return c.Matches(e.Error, e.Cause, fingerprint.RewordedLine(e.Error))
 	case "reason":

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // Selection selects messages. All its conditions must be true. The zero value selects
@@ -125,7 +126,7 @@ func matchByID(m *broker.Stored, id string) idMatch {
 		return exactMatch
 	case m.Capture != nil && len(id) >= minIDPrefix && strings.HasPrefix(m.Capture.ID, id):
 		return prefixMatch
-	case libraryRecord(m).ID == id:
+	case libraryRecord(m).ID == id, queues.WasParkedAs(m, id):
 		return exactMatch
 	default:
 		return noMatch

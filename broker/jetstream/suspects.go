@@ -3,7 +3,6 @@ package jetstream
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -24,8 +23,8 @@ func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queue
 	}
 	s.found.Check = s.check
 	s.found.Park = s.park
-	if len(search.IDs) > 0 {
-		return &s.found, s.findNamed(ctx)
+	if !search.IsEmpty() {
+		return &s.found, s.findSelected(ctx)
 	}
 	return &s.found, s.findFirst(ctx)
 }
@@ -52,7 +51,7 @@ func (s *suspectSearch) describeConsumer(ctx context.Context) (err error) {
 	if s.info, err = s.conn.consumerInfo(ctx, s.source); err != nil {
 		return err
 	}
-	if client, _, _ := s.broker.recordedClient(ctx, s.conn, s.info); client == clientHoldfast && s.Unasked {
+	if client, _, _ := s.broker.recordedClient(ctx, s.conn, s.info); client == clientHoldfast && s.IsEmpty() {
 		return unsupported("a search for %v: Holdfast consumes it, and parks by itself", s.source)
 	}
 	s.stream, err = s.conn.stream(ctx, s.source.stream)
@@ -87,7 +86,7 @@ func (s *suspectSearch) findFirst(ctx context.Context) error {
 	case looping == 0:
 		s.doubt("nothing was delivered twice yet, so it may still be running. The server tries again after %s", textfmt.Age(info.Config.AckWait))
 	case looping > 1:
-		s.doubt("JetStream names only the first of them: look again once that is parked")
+		s.doubt("JetStream names only the first of them: look again once that is parked, or select them all with a filter")
 	}
 	why := "it is the first message that is not acknowledged, and is " + textfmt.Age(info.TimeStamp.Sub(first.Time)) + " old"
 	s.add(first, queues.Suspect{Why: why, Chosen: looping > 0, Likely: looping == 1 || looping > 1 && redeliveries(info) >= loopDeliveries*looping})
@@ -110,28 +109,6 @@ func (s *suspectSearch) observe(ctx context.Context) (stands bool, err error) {
 		}
 	}
 	return false, nil
-}
-
-func (s *suspectSearch) findNamed(ctx context.Context) error {
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(s.IDs))) {
-		sequence, err := strconv.ParseUint(id, 10, 63)
-		if err != nil || sequence == 0 {
-			return fmt.Errorf("%w: jetstream: name a message by its stream sequence, not %.100q", broker.ErrConfig, id)
-		}
-		raw, err := s.conn.aboveAckFloor(s.stream, s.info).next(ctx, sequence-1)
-		switch {
-		case err != nil:
-			return err
-		case raw == nil || raw.Sequence != sequence || s.info.NumAckPending == 0:
-			s.doubt("the consumer has no open message with sequence %d", sequence)
-			continue
-		}
-		if first, _ := s.conn.firstUnacked(ctx, s.stream, s.info); first == nil || first.Sequence != sequence {
-			s.doubt("JetStream does not say whether %d is still open: if it was processed, its replay repeats it", sequence)
-		}
-		s.add(raw, queues.Suspect{Chosen: true})
-	}
-	return nil
 }
 
 func (s *suspectSearch) check(ctx context.Context) error {

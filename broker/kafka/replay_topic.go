@@ -101,5 +101,5 @@ func replayTopicAdvice(src source) string {
 	if !validTopic(src.replayTopic()) || src.isReplayTopic() {
 		return ""
 	}
-	return fmt.Sprintf(". To reach only this group, create a replay topic, and add it to the listener: topics = {%q, %q}", src.topic, src.replayTopic())
+	return fmt.Sprintf(". To reach only this group, create the replay topic %s, and let its consumers subscribe to that too", src.replayTopic())
 }

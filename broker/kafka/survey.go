@@ -176,11 +176,11 @@ func (s *queueSurvey) examineHeads(ctx context.Context, logs []*partitionLog) er
 
 // isLate is sooner true for another client, which may never give up on a record.
 func (s *queueSurvey) isLate(head partitionHead) bool {
-	return s.Consumers > 0 && (head.age > stuckAge || s.OtherClient && head.age > suspectAge)
+	return s.Consumers > 0 && (head.age > stuckAge || s.OtherClient && head.age > commitAge)
 }
 
 func (s *queueSurvey) howToWatch(head partitionHead) string {
-	return s.describeHead(head) + ". To watch longer: holdfast park --dry-run --observe 1m " + textfmt.ShellOperands(s.Queue)
+	return s.describeHead(head) + ". To watch longer: holdfast park --dry-run --observe 2m " + textfmt.ShellOperands(s.Queue)
 }
 
 // headOf returns the first record that is not gone, or zero.

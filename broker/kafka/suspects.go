@@ -4,34 +4,32 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 const (
-	// suspectAge is two of Kafka's default commit intervals. A younger record may only wait for the next commit.
-	suspectAge = 10 * time.Second
+	// commitAge is two of Kafka's default commit intervals. A younger record may only wait for the next commit.
+	commitAge = 10 * time.Second
 
-	// maxPassed is the most records of a partition that are parked to get past one.
-	maxPassed = 10_000
+	// suspectAge is two of the longest usual intervals: Kafka Connect commits once a minute.
+	suspectAge = 2 * time.Minute
 )
 
-// FindSuspects is for holdfast park. It names the records at which another client's group stands.
+// FindSuspects is for holdfast park. It names the records at which another client's group stands, and chooses none of
+// them: a commit can lag behind its consumer, so only the service's log says which record fails.
 func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
 	s := &suspectSearch{broker: b, Search: search, records: map[string]waitingRecord{}}
 	if err := s.describeGroup(ctx); err != nil {
 		return nil, err
 	}
 	find := s.findStanding
-	if len(search.IDs) > 0 {
-		find = s.findNamed
+	if !search.IsEmpty() {
+		find = s.findSelected
 	}
 	if err := find(ctx); err != nil {
 		return nil, err
@@ -55,7 +53,8 @@ type suspectSearch struct {
 	members groupMembers
 	logs    []*partitionLog // without what is committed
 
-	sawMembers, rejoins bool
+	// These are seen while the group is watched.
+	sawMembers, sawLeave, sawJoin bool
 
 	found   queues.Suspects
 	records map[string]waitingRecord // by the ids of the suspects
@@ -87,6 +86,9 @@ func (s *suspectSearch) describeGroup(ctx context.Context) error {
 	if s.group, err = describe(ctx, src); err != nil {
 		return err
 	}
+	if s.isConsumedByHoldfast() {
+		return unsupported("parking by hand for %v: Holdfast consumes it, and parks by itself", src)
+	}
 	s.sawMembers = len(s.members) > 0
 	return s.listUncommitted(ctx, src)
 }
@@ -102,21 +104,28 @@ func (s *suspectSearch) listUncommitted(ctx context.Context, src source) (err er
 	}
 	for _, p := range s.logs {
 		commit, _ := s.group.commits.Lookup(p.topic, p.partition)
-		if hasLedger(commit.At, commit.Metadata) && !s.hasOtherClient() {
-			return unsupported("parking by hand for %v: Holdfast consumes it, and parks by itself", src)
-		}
 		p.gone.add(0, commit.At)
 	}
 	return err
 }
 
-// hasOtherClient reports whether a group that Holdfast has consumed now runs without it.
-func (s *suspectSearch) hasOtherClient() bool {
-	return s.members.include(s.group.topic) && !slices.ContainsFunc(s.members, func(m memberInfo) bool {
-		return slices.ContainsFunc(m.topics, func(topic string) bool {
-			return topic != s.group.replayTopic() && hasCopiesFor(topic, s.group.group, m.topics)
+// isConsumedByHoldfast goes by the members, and without any by the commits. Those on Holdfast's own topics outlast a
+// change of client, so they do not stop a person who selects records.
+func (s *suspectSearch) isConsumedByHoldfast() bool {
+	isOwn := func(topic string, topics []string) bool {
+		return topic != s.group.replayTopic() && hasCopiesFor(topic, s.group.group, topics)
+	}
+	if s.members.include(s.group.topic) {
+		return slices.ContainsFunc(s.members, func(m memberInfo) bool {
+			return slices.ContainsFunc(m.topics, func(topic string) bool { return isOwn(topic, m.topics) })
 		})
-	})
+	}
+	for _, commit := range s.group.commits.Sorted() {
+		if commit.Topic == s.group.topic && hasLedger(commit.At, commit.Metadata) || s.IsEmpty() && isOwn(commit.Topic, []string{s.group.topic}) {
+			return true
+		}
+	}
+	return false
 }
 
 // isKnownToWait is false if the group may have started after r.
@@ -130,13 +139,11 @@ func suspectID(r waitingRecord) string {
 	return fmt.Sprintf("%s-%d@%d", r.Topic, r.Partition, r.Offset)
 }
 
-var suspectIDPattern = regexp.MustCompile(`^(?:(.+)-)?(\d{1,9})@(\d{1,18})$`)
-
-func (s *suspectSearch) add(r waitingRecord, as queues.Suspect) {
+func (s *suspectSearch) suspect(r waitingRecord, as queues.Suspect) queues.Suspect {
 	as.ID = suspectID(r)
 	as.Stored = r.stored(s.Queue)
 	s.records[as.ID] = r
-	s.found.Messages = append(s.found.Messages, as)
+	return as
 }
 
 // heads returns the first uncommitted record of each partition, oldest first.
@@ -144,7 +151,7 @@ func (s *suspectSearch) heads(ctx context.Context) (heads []waitingRecord, err e
 	for _, p := range s.logs {
 		s.broker.logs.waitingIn(ctx, p)(func(r waitingRecord, failed error) bool {
 			err = cmp.Or(err, failed)
-			if failed == nil && (!s.Unasked || time.Since(r.Timestamp) >= suspectAge) {
+			if failed == nil && (!s.Unasked || time.Since(r.Timestamp) >= commitAge) {
 				heads = append(heads, r)
 			}
 			return false
@@ -164,37 +171,65 @@ func (s *suspectSearch) findStanding(ctx context.Context) error {
 		return err
 	}
 	catchesUp := slices.ContainsFunc(heads, func(r waitingRecord) bool {
-		return !slices.Contains(standing, r) && time.Since(r.Timestamp) > s.Observe+suspectAge
+		return !slices.Contains(standing, r) && s.waited(r) > s.Observe+commitAge
 	})
-	s.explain(standing[0], catchesUp)
-	alone := len(standing) == 1
 	for _, r := range standing {
-		why := fmt.Sprintf("partition %d stands at this record, with %s behind it", r.Partition, textfmt.Amount(r.log.to-r.Offset-1, "offset"))
-		if r.Timestamp.UnixMilli() > 0 {
-			why += ". It is " + textfmt.Age(max(time.Since(r.Timestamp), 0)) + " old"
+		head := s.suspect(r, queues.Suspect{Why: s.describeHead(r)})
+		if s.rejoins() || s.sawMembers && s.waited(r) >= suspectAge {
+			s.found.Messages = append(s.found.Messages, head)
+		} else {
+			s.found.Heads = append(s.found.Heads, head)
 		}
-		if !s.isKnownToWait(r) {
-			why += ". The group has no offset there, and may have started later"
-		}
-		chosen := alone && !catchesUp && (s.isKnownToWait(r) || s.rejoins)
-		s.add(r, queues.Suspect{Why: why, Chosen: chosen, Likely: chosen && (s.rejoins || s.sawMembers && s.Observe >= time.Minute)})
 	}
+	s.explain(catchesUp)
 	return nil
 }
 
-func (s *suspectSearch) explain(oldest waitingRecord, catchesUp bool) {
+func (s *suspectSearch) rejoins() bool { return s.sawLeave && s.sawJoin }
+
+// waited is at least the time of the look, because a producer may choose any timestamp.
+func (s *suspectSearch) waited(r waitingRecord) time.Duration {
+	if r.Timestamp.UnixMilli() <= 0 {
+		return s.Observe
+	}
+	return max(time.Since(r.Timestamp), s.Observe)
+}
+
+func (s *suspectSearch) describeHead(r waitingRecord) string {
+	why := fmt.Sprintf("partition %d stands at this record, with %s behind it", r.Partition, textfmt.Amount(r.log.to-r.Offset-1, "offset"))
+	if r.Timestamp.UnixMilli() > 0 {
+		why += ". It is " + textfmt.Age(max(time.Since(r.Timestamp), 0)) + " old"
+	}
+	if !s.isKnownToWait(r) {
+		why += ". The group has no offset there, and may have started later"
+	}
+	return why
+}
+
+func (s *suspectSearch) explain(catchesUp bool) {
 	switch {
-	case catchesUp:
-		s.doubt("the group is working off a backlog in other partitions, so these may only wait for their turn")
-	case s.rejoins:
-		s.found.Evidence = []string{"its consumers keep leaving and joining the group, as after a crash"}
 	case !s.sawMembers:
 		s.doubt("no consumer was seen: a service that is stopped looks the same as one that crashes on a record")
+	case len(s.found.Messages) == 0:
+		s.doubt("a healthy group may commit only once a minute, so this says nothing until a record has waited for %s", textfmt.Age(suspectAge))
+	case s.rejoins():
+		s.found.Evidence = []string{"consumers have left and joined the group without moving on, as after a crash"}
+	case catchesUp:
+		s.doubt("the group is working off a backlog in other partitions, so these may only wait for their turn")
 	case s.Observe > 0:
 		s.found.Evidence = []string{"its consumers run, and have not moved on in " + textfmt.Age(s.Observe)}
-		s.doubt("a handler that is only slow looks the same")
+		s.doubt("a slow handler, or a backlog with rare commits, looks the same")
 	}
-	s.doubt("a client that commits in batches may fail on a later record. If its log names another offset, give that one, as in %s-%d@OFFSET", oldest.Topic, oldest.Partition)
+	if len(s.found.Messages) > 0 || !s.Unasked {
+		s.doubt("Kafka knows only the last commit. A client that commits now and then, or in batches, may fail on a later record: its log says which")
+	}
+}
+
+// hasOtherMember reports whether one of these is not among those.
+func hasOtherMember(these, those groupMembers) bool {
+	return slices.ContainsFunc(these, func(m memberInfo) bool {
+		return !slices.ContainsFunc(those, func(other memberInfo) bool { return other.id == m.id })
+	})
 }
 
 // observe returns the records that the group does not pass meanwhile.
@@ -210,7 +245,8 @@ func (s *suspectSearch) observe(ctx context.Context, heads []waitingRecord) (sta
 		if err = cmp.Or(unread, err); err != nil {
 			return nil, err
 		}
-		s.rejoins = s.rejoins || len(members) != len(s.members)
+		s.sawLeave = s.sawLeave || hasOtherMember(s.members, members)
+		s.sawJoin = s.sawJoin || hasOtherMember(members, s.members)
 		s.sawMembers = s.sawMembers || len(members) > 0
 		s.members = members
 		standing = slices.DeleteFunc(standing, func(r waitingRecord) bool {
@@ -219,55 +255,4 @@ func (s *suspectSearch) observe(ctx context.Context, heads []waitingRecord) (sta
 		})
 	}
 	return standing, nil
-}
-
-func (s *suspectSearch) findNamed(ctx context.Context) error {
-	offsets := make([][]int64, len(s.logs))
-	for _, id := range s.IDs {
-		parts := suspectIDPattern.FindStringSubmatch(id)
-		if parts == nil {
-			return fmt.Errorf("%w: kafka: name a record as %s-PARTITION@OFFSET, not %.100q", broker.ErrConfig, s.group.topic, id)
-		}
-		partition, _ := strconv.Atoi(parts[2]) // the pattern has checked both
-		offset, _ := strconv.ParseInt(parts[3], 10, 64)
-		topic := cmp.Or(parts[1], s.group.topic)
-		i := slices.IndexFunc(s.logs, func(p *partitionLog) bool { return p.topic == topic && int(p.partition) == partition })
-		if i < 0 {
-			return fmt.Errorf("%w: kafka: queue %s has no partition %d of topic %.100q", broker.ErrConfig, s.Queue, partition, topic)
-		}
-		offsets[i] = append(offsets[i], offset)
-	}
-	for i, named := range offsets {
-		if len(named) == 0 {
-			continue
-		}
-		if err := s.addUpTo(ctx, *s.logs[i], named); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// addUpTo chooses the named records, and all uncommitted ones before them: a commit passes those too.
-func (s *suspectSearch) addUpTo(ctx context.Context, p partitionLog, named []int64) error {
-	last := slices.Max(named)
-	p.to = min(p.to, last+1)
-	var records []waitingRecord
-	for r, err := range s.broker.logs.waitingIn(ctx, &p) {
-		if err != nil {
-			return err
-		}
-		if len(records) == maxPassed {
-			return fmt.Errorf("%w: kafka: more than %d uncommitted records come before offset %d, and each would be parked too", broker.ErrConfig, maxPassed, last)
-		}
-		records = append(records, r)
-	}
-	if len(records) == 0 || records[len(records)-1].Offset != last {
-		s.doubt("no record waits for the group at offset %d of partition %d", last, p.partition)
-		return nil
-	}
-	for _, r := range records {
-		s.add(r, queues.Suspect{Chosen: true, InWay: !slices.Contains(named, r.Offset)})
-	}
-	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// maxSuspects is how many messages of one queue a search reads.
+// maxSuspects is how many messages of one queue a search reads, unless a person has selected some.
 const maxSuspects = 1000
 
 // FindSuspects is for holdfast park. It names the messages that go round through a delay queue, and those that
@@ -31,29 +31,46 @@ func (b *Broker) FindSuspects(ctx context.Context, search queues.Search) (*queue
 	if _, ours := topology.KeptFor(search.Queue); ours {
 		return nil, classified(broker.ErrUnsupported, "name the queue that the service consumes, not %q", search.Queue)
 	}
-	s := &suspectSearch{broker: b, Search: search, rules: search.Rules(ctx, search.Queue), wanted: slices.Clone(search.IDs)}
+	s := &suspectSearch{broker: b, Search: search, rules: search.Rules(ctx, search.Queue), picker: search.NewPicker()}
 	s.found.Park = func(ctx context.Context, captureOf func(queues.Suspect) *broker.Capture) (int, error) {
 		return b.parkSuspects(ctx, search.Queue, s.found.Chosen(), captureOf)
 	}
 	if err := s.findDelayed(ctx); err != nil {
 		return nil, err
 	}
-	if len(search.IDs) == 0 && len(s.found.Chosen()) == 0 || slices.ContainsFunc(s.wanted, isRequeuedID) {
+	if s.needsSource(depth) {
 		err = s.findRequeued(ctx, depth)
 	}
+	s.found.Missing = s.picker.Wanted
 	return &s.found, err
+}
+
+// needsSource spares the consumers a stop if the delay queues have the answer.
+func (s *suspectSearch) needsSource(depth broker.Depth) bool {
+	switch {
+	case s.picker.Done(), len(s.picker.Wanted) > 0:
+		return slices.ContainsFunc(s.picker.Wanted, isRequeuedID)
+	case len(s.found.Chosen()) == 0:
+		return true
+	case s.Filter != nil && depth.Consumers > 0:
+		s.doubt("%s itself was not read, because its consumers run", s.Queue)
+		return false
+	}
+	return s.Filter != nil
 }
 
 type suspectSearch struct {
 	queues.Search
 	broker *Broker
 	rules  queues.Rules
-	wanted []string // the named suspects that are not found yet
+	picker *queues.Picker
 	found  queues.Suspects
 }
 
 func (s *suspectSearch) doubt(format string, args ...any) {
-	s.found.Doubts = append(s.found.Doubts, fmt.Sprintf(format, args...))
+	if text := fmt.Sprintf(format, args...); !slices.Contains(s.found.Doubts, text) { // a delay queue is read repeatedly
+		s.found.Doubts = append(s.found.Doubts, text)
+	}
 }
 
 // delayedPrefix begins the id of a suspect in a delay queue, for which no consumer has to stop.
@@ -73,20 +90,18 @@ func suspectID(source string, stored *broker.Stored) string {
 	return fmt.Sprintf("%.6x", h.Sum(nil))
 }
 
-// add leaves m out if a person has named others. It reports whether the search goes on.
+// add leaves m out if a person has selected others. It reports whether the search goes on.
 func (s *suspectSearch) add(m *broker.Stored, as queues.Suspect) (more bool) {
 	as.Stored = m
 	as.ID = suspectID(s.Queue, m)
-	if len(s.IDs) > 0 {
-		i := slices.Index(s.wanted, as.ID)
-		if i < 0 {
+	if !s.IsEmpty() {
+		if !s.picker.Pick(m, as.ID) {
 			return true
 		}
-		s.wanted = slices.Delete(s.wanted, i, i+1)
-		as.Chosen = true
+		as = queues.Suspect{Stored: m, ID: as.ID, Chosen: true}
 	}
 	s.found.Messages = append(s.found.Messages, as)
-	return len(s.IDs) == 0 || len(s.wanted) > 0
+	return !s.picker.Done()
 }
 
 // mayRead is false if a reading has a cost that nobody has accepted.
@@ -145,8 +160,11 @@ func (s *suspectSearch) isConsumedByHoldfast(ctx context.Context) bool {
 }
 
 func (s *suspectSearch) findRequeued(ctx context.Context, depth broker.Depth) error {
-	seen, possible := s.observeRequeues(ctx, depth)
-	if !possible && len(s.IDs) == 0 {
+	seen, possible := queues.Requeues{}, true
+	if s.IsEmpty() {
+		seen, possible = s.observeRequeues(ctx, depth)
+	}
+	if !possible {
 		if s.rules.Unsettled && !s.Unasked {
 			s.doubt("if a consumer hangs on a message, stop it and look again: RabbitMQ shows no message that a consumer has")
 		}
@@ -160,6 +178,9 @@ func (s *suspectSearch) findRequeued(ctx context.Context, depth broker.Depth) er
 		s.found.Stopped = s.isStopped
 		s.found.Check = s.checkOutlivesConsumers
 		return err
+	}
+	if !s.IsEmpty() {
+		return s.browse(ctx, s.Queue, func(m *broker.Stored) bool { return s.add(m, queues.Suspect{}) })
 	}
 	return s.readRequeued(ctx, seen)
 }
@@ -199,7 +220,7 @@ func (s *suspectSearch) readRequeued(ctx context.Context, seen queues.Requeues) 
 	before := len(s.found.Messages)
 	// A classic queue would mark one more, which the next look could not tell from a suspect.
 	isLast := func(m *broker.Stored) bool {
-		return len(s.IDs) == 0 && int64(m.Position+1) == seen.MostHeld && countedDeliveries(m) == 0
+		return int64(m.Position+1) == seen.MostHeld && countedDeliveries(m) == 0
 	}
 	err := s.browse(ctx, s.Queue, func(m *broker.Stored) bool {
 		why := "it was delivered before, and not acknowledged"
@@ -208,7 +229,7 @@ func (s *suspectSearch) readRequeued(ctx context.Context, seen queues.Requeues) 
 		}
 		return m.Message.Redelivered && s.add(m, queues.Suspect{Why: why}) && !isLast(m)
 	})
-	if requeued := s.found.Messages[before:]; len(requeued) > 0 && len(s.IDs) == 0 {
+	if requeued := s.found.Messages[before:]; len(requeued) > 0 {
 		s.weigh(requeued, seen)
 	}
 	return err
@@ -223,7 +244,7 @@ func (s *suspectSearch) weigh(requeued []queues.Suspect, seen queues.Requeues) {
 	requeued[0].Likely = seen.Repeated && standsOut
 	requeued[0].Chosen = requeued[0].Likely
 	if !standsOut {
-		s.doubt("a look, or a consumer that stops, also puts back the messages that it has only fetched. The first is the best guess, but the consumer's log knows")
+		s.doubt("a look, or a consumer that stops, also puts back the messages that it has only fetched. The consumer's log says which one fails")
 	}
 	if seen.Text == "" {
 		s.doubt("no loop was seen: one stop of a consumer, or an earlier look, marks a message in the same way")

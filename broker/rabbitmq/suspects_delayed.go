@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -25,12 +26,15 @@ const (
 
 // findDelayed looks into the queues to which the source dead-letters, and which send messages on after a TTL.
 func (s *suspectSearch) findDelayed(ctx context.Context) error {
-	if len(s.IDs) > 0 && !s.wantsDelayed() {
+	if wanted := s.picker.Wanted; len(wanted) > 0 && !slices.ContainsFunc(wanted, mayBeDelayed) {
 		return nil
 	}
 	delays := s.delayQueues(ctx)
 	for began := time.Now(); len(delays) > 0; {
 		for _, queue := range delays {
+			if s.picker.Done() {
+				return nil
+			}
 			if err := s.readDelayQueue(ctx, queue); err != nil {
 				return err
 			}
@@ -41,7 +45,7 @@ func (s *suspectSearch) findDelayed(ctx context.Context) error {
 			break
 		}
 	}
-	if len(s.found.Messages) > 0 && len(s.IDs) == 0 {
+	if len(s.found.Messages) > 0 && s.IsEmpty() {
 		s.found.Evidence = append(s.found.Evidence, fmt.Sprintf("its consumers have rejected %s, which %s sends back after a delay",
 			textfmt.Count(len(s.found.Messages), "message"), s.found.Messages[0].Queue))
 		s.doubt("RabbitMQ sets no limit to these rounds. A service that counts them itself, or waits for the end of an outage, looks the same")
@@ -49,8 +53,12 @@ func (s *suspectSearch) findDelayed(ctx context.Context) error {
 	return nil
 }
 
+var requeuedIDPattern = regexp.MustCompile(`^[0-9a-f]{12}$`)
+
+func mayBeDelayed(id string) bool { return !requeuedIDPattern.MatchString(id) }
+
 func (s *suspectSearch) wantsDelayed() bool {
-	return slices.ContainsFunc(s.wanted, func(id string) bool { return !isRequeuedID(id) })
+	return slices.ContainsFunc(s.picker.Wanted, func(id string) bool { return !isRequeuedID(id) })
 }
 
 // delayQueues leaves out a queue with consumers, which is another service's.
@@ -66,15 +74,14 @@ func (s *suspectSearch) delayQueues(ctx context.Context) []string {
 
 func (s *suspectSearch) readDelayQueue(ctx context.Context, queue string) error {
 	return s.browse(ctx, queue, func(m *broker.Stored) bool {
-		if m.Position == maxSuspects-1 {
-			s.doubt("only the first %d messages of %s were read", maxSuspects, queue)
-		}
 		n, _ := readCounter(lastRejection(m, s.Queue)["count"])
 		if n == 0 {
 			return true
 		}
 		loops := n >= loopRejections
-		return s.add(m, queues.Suspect{Why: "it was rejected " + textfmt.Count(n, "time"), Likely: loops, Chosen: loops})
+		delayed := *m
+		delayed.Position = queues.NoPosition
+		return s.add(&delayed, queues.Suspect{Why: "it was rejected " + textfmt.Count(n, "time"), Likely: loops, Chosen: loops})
 	})
 }
 

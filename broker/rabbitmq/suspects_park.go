@@ -39,11 +39,19 @@ func (b *Broker) scanSingly(ctx context.Context, queue string, pick pickFunc, ad
 // browse keeps the messages for the move that follows, unless a second read is known to be free and a person is asked
 // first: a consumer that restarts meanwhile would overtake them.
 func (s *suspectSearch) browse(ctx context.Context, queue string, visit func(*broker.Stored) (more bool)) error {
+	limit := queues.MaxSelected
+	if s.IsEmpty() {
+		limit = maxSuspects
+	}
 	_, err := s.broker.scanSingly(ctx, queue, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
-		if !visit(m) || m.Position+1 >= maxSuspects {
-			return broker.Action{Verb: broker.VerbStop}, nil
+		switch {
+		case !visit(m):
+		case m.Position+1 >= limit:
+			s.doubt("only the first %d messages of %s were read", limit, queue)
+		default:
+			return broker.Action{}, nil
 		}
-		return broker.Action{}, nil
+		return broker.Action{Verb: broker.VerbStop}, nil
 	}, func(scanner *queueScanner) {
 		scanner.staysOpen = scanner.look.Rereads() && (s.Parks || !scanner.cost.LeavesNoTrace() || scanner.cost.Unknown != "")
 	})
@@ -94,7 +102,7 @@ func (p *suspectParker) pick(_ context.Context, m *broker.Stored) (broker.Action
 	id := suspectID(p.queue, m)
 	i := slices.IndexFunc(p.left, func(s queues.Suspect) bool { return s.ID == id })
 	switch {
-	case len(p.left) == 0, m.Queue == p.queue && !m.Message.Redelivered:
+	case len(p.left) == 0, m.Position >= queues.MaxSelected:
 		return broker.Action{Verb: broker.VerbStop}, nil
 	case i < 0, m.Queue != p.queue && lastRejection(m, p.queue) == nil:
 		return broker.Action{}, nil

@@ -18,8 +18,7 @@ type Search struct {
 	Queue string
 	Rules RulesFunc
 
-	// IDs are the suspects that a person has named. Without any, the driver chooses.
-	IDs []string
+	Selection
 
 	// Observe is the longest time to watch whether the consumer moves.
 	Observe time.Duration
@@ -42,12 +41,21 @@ type Suspect struct {
 
 	Likely bool // otherwise it is a guess
 	Chosen bool // it is to be parked
-	InWay  bool // it is chosen only because the consumer cannot pass a later one without it
+
+	// Displaced is set if it is chosen only because the consumer cannot pass a later one without it.
+	Displaced      Displacement
+	DisplacedError string
 }
 
 // Suspects is the result of a search.
 type Suspects struct {
 	Messages []Suspect
+
+	// Heads are the records at which a Kafka group stands, if nothing suggests that it fails.
+	Heads []Suspect
+
+	// Missing are the ids of the search that no message has.
+	Missing []string
 
 	// Evidence tells people what the consumer does, and Doubts what this look cannot tell.
 	Evidence, Doubts []string
@@ -93,12 +101,4 @@ type Requeues struct {
 	Repeated bool   // one restart cannot explain them
 	Sure     bool   // nor can a few failures among many successes
 	MostHeld int64  // how many messages its consumers have had at once; 0 if no sample has caught any
-}
-
-// ParkedByHandType is the error type of a message that a person has parked. Released readers know no further reason.
-const ParkedByHandType = "ParkedByHand"
-
-// IsParkedByHand reports whether m was parked by a person, so that its consumer is not Holdfast's.
-func IsParkedByHand(m *broker.Stored) bool {
-	return m.Capture != nil && m.Capture.Reason == broker.ReasonVerdict && m.Capture.Type == ParkedByHandType
 }

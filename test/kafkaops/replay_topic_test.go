@@ -115,7 +115,7 @@ func TestReaders_include_a_group_that_has_never_committed(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.failOrders(1)
 		s.subscribe(s.name+"-mail", s.topic)
-		s.run(0, "replay $Q --dry-run", s.name+"-mail", `topics = {"$T", "`+s.replayTopic()+`"}`)
+		s.run(0, "replay $Q --dry-run", s.name+"-mail", "create the replay topic "+s.replayTopic(), "!topics = {")
 		s.wantSource(s.topic + "/" + s.name + "-mail")
 		s.subscribe(s.group, s.topic, s.createTopic(s.topic+"-again"))
 		s.run(0, "replay $Q --to-queue $T-again/"+s.group, "replayed 1")

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,11 +17,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
-// Parking by hand takes live messages, so it has rows of its own in the table. The first is the safe twin of all others.
-var parkHazards = []struct {
+type parkRow struct {
 	name, brokers, entries string
 	test                   func(*blockedSite)
-}{
+}
+
+// Parking by hand takes live messages, so it has rows of its own in the table. The first is the safe twin of all others.
+var parkHazards = []parkRow{
 	{"the_service_flows_and_gets_the_replay", allBrokers, "command login serve console", func(s *blockedSite) {
 		s.block()
 		s.wantParked(1)
@@ -52,8 +55,7 @@ var parkHazards = []struct {
 		s.service.batches = true
 		s.block()
 		s.server.settled(s.queue)
-		s.ids = []string{logOf(s.queue) + "-0@2"}
-		s.wantParked(3, "2 earlier records")
+		s.wantParked(3, "2 earlier records", "-0@0 to 1", "lose their place")
 		if n := s.server.count(s.queue, liveBody); n != 2 {
 			s.Errorf("%d earlier records have a copy", n)
 		}
@@ -69,9 +71,10 @@ var parkHazards = []struct {
 		said := s.holdfast("replay", s.queue, "--yes")
 		replayID := regexp.MustCompile(`replay id (\w+)`).FindStringSubmatch(said)[1]
 		s.eventually("parked shows the copy", func() bool {
-			return strings.Contains(s.holdfast("parked", s.queue, "--replay-id", replayID), "holdfast park ")
+			return strings.Contains(s.holdfast("parked", s.queue, "--replay-id", replayID), s.service.replayTopic+"-0@0")
 		})
-		s.wantParked(1, s.service.replayTopic+"-0@0")
+		s.ids = []string{s.service.replayTopic + "-0@0"}
+		s.wantParked(1)
 		s.wantFlow()
 	}},
 	{"the_copy_is_refused", allBrokers, "command", func(s *blockedSite) {
@@ -141,7 +144,7 @@ func TestParkHazards(t *testing.T) {
 	for _, name := range strings.Fields(allBrokers) {
 		t.Run(name, func(t *testing.T) {
 			brokers[name](t, func(t *testing.T, connect func(*site) server) {
-				for _, h := range parkHazards {
+				for _, h := range slices.Concat(parkHazards, parkSelections) {
 					for entry := range strings.FieldsSeq(h.entries) {
 						if strings.Contains(h.brokers, name) {
 							t.Run(h.name+"/"+entry, func(t *testing.T) {
@@ -161,14 +164,18 @@ type blockedSite struct {
 	service *service
 	web     *web
 	ids     []string
+	flags   map[string]string // --filter and --id
 	stopped bool
 }
 
 // block puts one bad message among five good ones, and waits until parked points to it.
 func (s *blockedSite) block() {
-	s.server.publish(s.queue, liveBody+"-early", 2)
-	s.server.publish(s.queue, failedBody, 1)
-	s.server.publish(s.queue, liveBody+"-late", 3)
+	s.publishOld(liveBody+"-early", 2)
+	s.publishOld(failedBody, 1)
+	s.publishOld(liveBody+"-late", 3)
+	if _, is := s.server.(*kafka); is { // there, only a person chooses
+		s.ids = []string{logOf(s.queue) + "-0@2"}
+	}
 	s.sources = []string{s.queue}
 	s.startService(s.service)
 	s.eventually("the service fails", func() bool { return s.service.failures.Load() > 3 })
@@ -185,6 +192,20 @@ func (s *blockedSite) block() {
 	}
 }
 
+// publishOld dates records back on Kafka, where a young one is no suspect.
+func (s *blockedSite) publishOld(body string, n int) {
+	k, is := s.server.(*kafka)
+	if !is {
+		s.server.publish(s.queue, body, n)
+		return
+	}
+	for i := range n {
+		r := kafkaRecord(s.queue, body, i)
+		r.Timestamp = time.Now().Add(-3 * time.Minute)
+		s.must(k.client.ProduceSync(s.Context(), r).FirstErr())
+	}
+}
+
 func (s *blockedSite) stopService() {
 	s.service.stop()
 	s.stopped = true
@@ -192,6 +213,9 @@ func (s *blockedSite) stopService() {
 
 // run stops the service only when it is told to.
 func (s *blockedSite) run(args ...string) (report parking.Report, said string) {
+	for flag, value := range s.flags {
+		args = append(args, "--"+flag, value)
+	}
 	cmd := s.command(s.withOptions("park", append(append(args, "-ojson", "--observe=1s", s.queue), s.ids...)...)...)
 	if s.entry == "login" {
 		cmd.Env = []string{"HOLDFAST_STORE=http://" + s.web.address, "HOME=" + s.dir}
@@ -233,7 +257,7 @@ func (s *blockedSite) park() (parking.Report, string) {
 		return report, said
 	}
 	ids := append([]string{}, s.ids...)
-	preview, said := s.post("queue/suspects", fields{"suspect": ids, "observe": "1s"})
+	preview, said := s.post("queue/suspects", fields{"suspect": ids, "q": s.flags["filter"], "observe": "1s"})
 	if preview.MustStop && preview.Count > 0 {
 		if early, _ := s.post("queue/park", fields{"suspect": preview.IDs, "count": preview.Count}); early.Parked > 0 || !early.MustStop {
 			s.Error("it did not wait for the consumer")
@@ -241,7 +265,7 @@ func (s *blockedSite) park() (parking.Report, string) {
 	}
 	for preview.MustStop {
 		s.stopService()
-		preview, said = s.post("queue/suspects", fields{"suspect": ids, "wait": true})
+		preview, said = s.post("queue/suspects", fields{"suspect": ids, "q": s.flags["filter"], "wait": true})
 	}
 	if len(preview.IDs) == 0 {
 		return preview, said
@@ -290,7 +314,7 @@ func (s *blockedSite) wantFlow() {
 	}
 	s.eventually("the others are done", func() bool { return s.service.count(liveBody) == 5 })
 	s.service.fixed.Store(true)
-	replay := []string{"replay", s.queue, "--yes", "--error=did not get past"}
+	replay := []string{"replay", s.queue, "--yes", "--group", parking.CulpritGroup()}
 	if s.entry == "serve" || s.entry == "login" {
 		s.eventually("the store has it", func() bool { return strings.Contains(s.web.call("messages", nil, nil), "did not get past") })
 		replay = append(replay, "--why=fixed")

@@ -12,10 +12,18 @@ var parkingMutations = []mutation{
 	{
 		name: "park-kafka-passes-earlier", part: verbs,
 		harm: "Parking a later record passes the earlier ones without a copy.",
-		file: "broker/kafka/suspects.go",
-		from: "Chosen: true, InWay:",
-		to:   "Chosen: r.Offset == last, InWay:",
+		file: "broker/kafka/suspects_selected.go",
+		from: "Chosen: true, Displaced:",
+		to:   "Chosen: false, Displaced:",
 		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/records_before_the_culprit_get_copies/command",
+	},
+	{
+		name: "park-filter-sees-hidden-values", part: verbs,
+		harm: "An operator of the console guesses a hidden value with the filter of park.",
+		file: "console/page_park.go",
+		from: "p.SelectsShown = true",
+		to:   "p.SelectsShown = false",
+		pkg:  "test/moves", test: "TestParkHazards/kafka/kafka4/a_filter_gives_no_hidden_value_away/serve",
 	},
 	{
 		name: "park-kafka-one-too-far", part: verbs,

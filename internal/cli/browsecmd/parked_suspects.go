@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
@@ -48,18 +49,30 @@ func (l *parkedListing) printSuspects(reports []parking.Report) (err error) {
 			err = errors.Join(err, l.EmitJSON(suspectsLine{"suspects", report}))
 			continue
 		}
-		if len(report.Evidence)+len(report.Suspects) == 0 {
+		command := func(words string, ids ...string) string {
+			return l.brokerCommand(words, append([]string{report.Queue}, ids...))
+		}
+		switch {
+		case len(report.Evidence)+len(report.Suspects) > 0:
+			l.adviseParking(report, command)
+		case len(report.Heads) > 0:
+			l.Notef("%s has not committed %s yet: %s. To look closer: %s", render.Printable(report.Queue), render.Printable(report.Heads[0].ID), report.Doubts[0], command("park --dry-run"))
+		default:
 			l.Warnf("%s: %s", report.Queue, report.Doubts[0])
-			continue
 		}
-		fmt.Fprintf(l.Stdout, "\nthe consumers of %s may be failing on a message that is not parked\n", render.Printable(report.Queue))
-		l.PrintSuspects(report)
-		operands := []string{report.Queue}
-		if len(report.IDs) == 0 && len(report.Suspects) > 0 && l.location.Catalog.Topology == nil { // on RabbitMQ, park lists more suspects
-			operands = append(operands, report.Suspects[0].ID)
-		}
-		l.Notef("park it:       %s", l.brokerCommand("park", operands))
-		l.Notef("watch longer:  %s", l.brokerCommand("park --dry-run --observe 1m", []string{report.Queue}))
 	}
 	return err
+}
+
+func (l *parkedListing) adviseParking(report parking.Report, command func(words string, ids ...string) string) {
+	fmt.Fprintf(l.Stdout, "\nthe consumers of %s may be failing on a message that is not parked\n", render.Printable(report.Queue))
+	l.PrintSuspects(report)
+	if len(report.IDs) == 0 && len(report.Suspects) > 0 && l.location.Catalog.Topology == nil { // on RabbitMQ, park lists more suspects
+		for _, line := range cmdutil.WaysToSelect(report, command) {
+			l.Notef("%s", line)
+		}
+		return
+	}
+	l.Notef("park it:       %s", command("park"))
+	l.Notef("watch longer:  %s", command("park --dry-run --observe 1m"))
 }

@@ -39,22 +39,25 @@ type parkRun struct {
 // NewPark returns the command holdfast park.
 func NewPark(r *cmdutil.Runtime) *cobra.Command {
 	var place queuesession.Location
-	var acceptRisks []string
+	var acceptRisks, filters []string
 	p := &parkRun{Runtime: r}
 	cmd := &cobra.Command{
 		Use:   "park Q [ID…]",
 		Short: "Find the message that another library's consumer cannot get past, and park it",
 		Long: "Park finds the message that blocks a consumer of another library, or that it gets again and again. It shows the\n" +
 			"suspect, stores a copy, and then lets the consumer pass it. If the consumers must stop for that, it says so and waits.\n\n" +
-			"Give ids to choose other messages than it would. It works on RabbitMQ, Kafka and JetStream.",
-		Example: "  holdfast park orders --dry-run\n  holdfast park orders/billing orders-2@1041",
+			"Give ids or a filter to choose the messages yourself. On Kafka you must, because only the service's log says which\n" +
+			"record fails. It works on RabbitMQ, Kafka and JetStream.",
+		Example: "  holdfast park orders --dry-run\n  holdfast park orders/billing orders-2@1041\n  holdfast park orders --filter body.amount=null",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return cmdutil.Usagef("name the queue whose consumer is blocked. To list parked messages, type holdfast parked")
 			}
+			if err := p.setSelection(args[1:], filters); err != nil {
+				return err
+			}
 			ctx := cmd.Context()
 			p.request.Queue = args[0]
-			p.request.IDs = args[1:]
 			p.request.Act = r.AuditAction(place.Why)
 			p.request.SideEffects = place.AcceptCharge
 			if d, err := place.Console(ctx, r); err != nil {
@@ -80,6 +83,8 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "show the suspects, and park nothing")
+	cmd.Flags().StringArrayVar(&filters, "filter", nil, "park the waiting messages that match this `FILTER`, such as body.amount=null (repeatable)")
+	cmd.Flags().StringArrayVar(&p.request.MessageIDs, "id", nil, "park the first waiting message with this `ID` (repeatable): one that park or peek prints, or its producer's")
 	cmd.Flags().DurationVar(&p.request.Observe, "observe", parking.DefaultObserve, "how long to watch whether the consumer moves on")
 	cmdutil.AddWhy(cmd, &place.Why)
 	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
@@ -87,6 +92,18 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 	place.Management.AddURL(cmd)
 	place.Store.Add(cmd)
 	return cmd
+}
+
+func (p *parkRun) setSelection(ids, filters []string) error {
+	p.request.IDs = ids
+	p.request.Filter = strings.Join(filters, " ")
+	if len(filters) > 0 && strings.TrimSpace(p.request.Filter) == "" {
+		return cmdutil.Usagef("--filter is empty")
+	}
+	if err := p.request.Validate(); err != nil {
+		return cmdutil.AsUsage(err)
+	}
+	return nil
 }
 
 // parkLine is the only line of --output json.
@@ -104,6 +121,9 @@ func (p *parkRun) run(ctx context.Context, with parker) error {
 	}
 	if p.askedToStop {
 		p.Notef("when you have finished parking, start the consumers again")
+	}
+	if report.Parked > 0 {
+		p.Notef("so that the next one needs no person:   %s", cmdutil.DocsURL+parking.PreventionPage)
 	}
 	if !p.JSON() {
 		return err
@@ -159,16 +179,19 @@ func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report)
 	if err := p.Confirm(ctx, "Park %s?", describeChosen(preview)); err != nil {
 		return preview, err
 	}
-	goal := max(len(p.request.IDs), preview.Count)
+	goal := preview.Count + len(preview.Missing)
 	p.request.IDs = preview.IDs
+	p.request.MessageIDs = nil
+	p.request.Filter = ""
 	p.request.Limit = preview.Count
 	report, err := p.onceStopped(ctx, preview, with.Park)
 	report.Suspects = preview.Suspects // a search by ids does not weigh them
 	if report.Parked > 0 && !p.JSON() {
 		fmt.Fprintf(p.Stdout, "parked %s in %s\n", textfmt.Count(report.Parked, "message"), render.Printable(report.To))
 		p.suggestOthers(preview)
-		p.Notef("once the service is fixed:   %s", p.command("replay"))
+		p.printNextSteps(report)
 	}
+	report.Missing = append(preview.Missing, report.Missing...)
 	switch {
 	case err != nil:
 		return report, err
@@ -178,6 +201,14 @@ func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report)
 		return report, cmdutil.Incomplete(fmt.Sprintf("%d of %d were not found: a consumer has them, or has finished them. To look again: %s", goal-report.Parked, goal, p.command("park")))
 	}
 	return report, nil
+}
+
+// printNextSteps offers no replay of the healthy records: only a person knows whether their order matters.
+func (p *parkRun) printNextSteps(r parking.Report) {
+	p.Notef("once the service is fixed:   %s", p.command("replay --group "+parking.CulpritGroup()))
+	for _, d := range r.Displaced {
+		p.Notef("decide on %s:   %s", d.Describe(), p.command("parked --messages --group "+textfmt.ShellWord(d.Group)))
+	}
 }
 
 func describeChosen(r parking.Report) string {
@@ -191,11 +222,12 @@ func (p *parkRun) whyNothing(r parking.Report) error {
 	if r.Refusal != "" {
 		return cmdutil.Usagef("nothing was parked: %s", cmdutil.WordRefusals(r.Refusal))
 	}
-	if len(r.Suspects) > 0 {
-		return cmdutil.Incomplete("nothing was parked: no suspect stands out. Name those on which the service fails, as in: " + p.command("park", r.Suspects[0].ID))
+	if p.request.Selects() {
+		return cmdutil.Incomplete("nothing was parked: no message that was read matches. To list the suspects: " + p.command("park --dry-run"))
 	}
-	if len(p.request.IDs) > 0 {
-		return cmdutil.Incomplete("nothing was parked: no such message waits. To list the suspects: " + p.command("park --dry-run"))
+	if len(r.Suspects)+len(r.Heads) > 0 {
+		return cmdutil.Incomplete("nothing was parked: nothing shows that the service fails on one particular message. Its log says which:\n  " +
+			strings.Join(cmdutil.WaysToSelect(r, p.command), "\n  "))
 	}
 	return cmdutil.Incomplete("nothing was parked: this look has found no suspect. To watch longer: " + p.command("park --dry-run --observe 1m"))
 }
@@ -203,6 +235,9 @@ func (p *parkRun) whyNothing(r parking.Report) error {
 func (p *parkRun) print(r parking.Report) {
 	if !p.JSON() {
 		p.PrintSuspects(r)
+	}
+	if len(r.Missing) > 0 && r.Count > 0 {
+		p.Warnf("no waiting message has the id %s", textfmt.Or(r.Missing))
 	}
 	for _, warning := range r.Warnings {
 		if !slices.Contains(p.warned, warning) {
@@ -220,7 +255,9 @@ func (p *parkRun) printDryRun(r parking.Report) {
 	case r.MustStop:
 		result += ", once the consumers are stopped"
 	case r.Count == 0:
-		p.Notef("%v", p.whyNothing(r))
+		for line := range strings.SplitSeq(p.whyNothing(r).Error(), "\n") {
+			p.Notef("%s", line)
+		}
 	}
 	if r.Count > 0 {
 		p.suggestOthers(r)

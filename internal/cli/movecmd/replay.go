@@ -433,7 +433,7 @@ func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter, depth br
 	if o.Force && depth.Charge == "" && !v.gate.Move.Ours { // their origins may differ
 		skip = false
 	}
-	if o.Route == triage.RouteQueue && skip {
+	if o.Route == triage.RouteQueue && skip && !v.gate.MayHaveLostPlaces(ctx, v.source.Queue, o.Queue) {
 		return triage.Outcome{Moved: queuesession.CapAtLimit(depth.Messages, o.Limit)}, nil
 	}
 	v.options.Counted = triage.Counted{}

@@ -17,7 +17,7 @@ func (h *Holds) Parker(acceptRisks []string) Parker { return Parker{h, acceptRis
 
 // Preview is [parking.Parker.Preview].
 func (p Parker) Preview(ctx context.Context, r parking.Request) (parking.Report, error) {
-	return p.post(ctx, "queue/suspects", r, "observe", r.Observe)
+	return p.post(ctx, "queue/suspects", r, "observe", r.Observe, "message_id", r.MessageIDs, "q", r.Filter)
 }
 
 // Park is [parking.Parker.Park].

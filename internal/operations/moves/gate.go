@@ -262,6 +262,7 @@ func (g *Gate) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *
 		return "", err
 	}
 	risks := queues.Check(move, g.source(ctx, m.Queue), t.Target)
+	risks = append(risks, risksOfLostPlace(m, move, t.Name)...)
 	if why := g.judgeMessage(risks); why != "" {
 		return why, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -30,15 +31,23 @@ const (
 	stopPoll = 100 * time.Millisecond
 )
 
+// PreventionPage is the page of the manual with the settings that prevent the next loop.
+const PreventionPage = "consume/keep-your-library.md"
+
 // Request says what a person wants.
 type Request struct {
 	Queue       string
-	IDs         []string // of suspects; a preview needs none
+	IDs         []string // of suspects, or any others; a preview needs none
 	Observe     time.Duration
 	SideEffects bool
 
-	// Wait makes it wait some seconds for consumers that must stop.
-	Wait bool
+	// MessageIDs and Filter select as in the other commands. A preview turns them into the IDs for the move.
+	MessageIDs []string
+	Filter     string
+
+	// Wait makes it wait for consumers that must stop: for Patience, or else for some seconds.
+	Wait     bool
+	Patience time.Duration
 
 	// Limit is how many messages the preview had. 0 is the number of IDs.
 	Limit int
@@ -52,6 +61,9 @@ type Parker struct {
 
 	// Show returns a message as this person may see it. If it is nil, a report has no content.
 	Show func(*broker.Stored) *broker.Stored
+
+	// SelectsShown applies a selection to that view, because a match would give hidden values away.
+	SelectsShown bool
 
 	// Audit is called before and after the move, and may be nil.
 	Audit func(context.Context, failures.Event) error
@@ -83,7 +95,7 @@ func (p Parker) Look(ctx context.Context, queue string, observe time.Duration) R
 // Preview makes the search and the checks of [Parker.Park], and moves nothing.
 func (p Parker) Preview(ctx context.Context, r Request) (Report, error) {
 	return inOneLook(ctx, func(ctx context.Context) (Report, error) {
-		report, _, err := p.prepare(ctx, r, r.search())
+		report, _, err := p.prepare(ctx, r, false)
 		return report, err
 	})
 }
@@ -101,10 +113,6 @@ func inOneLook(ctx context.Context, do func(context.Context) (Report, error)) (R
 	return report, errors.Join(err, unfinished)
 }
 
-func (r Request) search() queues.Search {
-	return queues.Search{Queue: r.Queue, IDs: r.IDs, Observe: r.Observe, SideEffects: r.SideEffects}
-}
-
 // Park moves nothing if its report has MustStop or a refusal.
 func (p Parker) Park(ctx context.Context, r Request) (Report, error) {
 	if len(r.IDs) == 0 {
@@ -114,9 +122,7 @@ func (p Parker) Park(ctx context.Context, r Request) (Report, error) {
 }
 
 func (p Parker) park(ctx context.Context, r Request) (Report, error) {
-	search := r.search()
-	search.Parks = true
-	report, found, err := p.prepare(ctx, r, search)
+	report, found, err := p.prepare(ctx, r, true)
 	if limit := cmp.Or(r.Limit, len(r.IDs)); report.Count > limit {
 		report.refuse(fmt.Sprintf("this would park %s, and the preview had %d", textfmt.Count(report.Count, "message"), limit))
 	}
@@ -140,7 +146,8 @@ func (p Parker) audit(ctx context.Context, action string, r Report, count int) e
 func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
 	d, can := p.Gate.Driver.(driver)
 	if !can {
-		return nil, fmt.Errorf("%w: parking by hand works on RabbitMQ, Kafka and JetStream. Elsewhere, give the queue a dead-letter queue and a delivery limit", broker.ErrUnsupported)
+		return nil, fmt.Errorf("%w: parking by hand works on RabbitMQ, Kafka and JetStream. "+
+			"Elsewhere, give the queue a dead-letter queue and a delivery limit, so that the broker sets the message aside: docs/%s", broker.ErrUnsupported, PreventionPage)
 	}
 	if p.Gate.Rules == nil {
 		p.Gate.Rules = func(context.Context, string) queues.Rules {
@@ -151,27 +158,33 @@ func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspect
 	return d.FindSuspects(ctx, search)
 }
 
-func (p Parker) prepare(ctx context.Context, r Request, search queues.Search) (Report, *queues.Suspects, error) {
-	report, found, err := p.findAndCheck(ctx, search)
+func (p Parker) prepare(ctx context.Context, r Request, parks bool) (Report, *queues.Suspects, error) {
+	report, found, err := p.findAndCheck(ctx, r, parks)
 	if err != nil || !r.Wait || !report.MustStop {
 		return report, found, err
 	}
-	for began := time.Now(); time.Since(began) < stopWait && wait.Sleep(ctx, stopPoll); {
+	for began := time.Now(); time.Since(began) < cmp.Or(r.Patience, stopWait) && wait.Sleep(ctx, stopPoll); {
 		if stopped, err := found.Stopped(ctx); err != nil {
 			return report, found, err
 		} else if stopped {
-			return p.findAndCheck(ctx, search)
+			return p.findAndCheck(ctx, r, parks)
 		}
 	}
 	return report, found, ctx.Err()
 }
 
-func (p Parker) findAndCheck(ctx context.Context, search queues.Search) (Report, *queues.Suspects, error) {
+func (p Parker) findAndCheck(ctx context.Context, r Request, parks bool) (Report, *queues.Suspects, error) {
+	selector, err := p.newSelector(r)
+	if err != nil {
+		return Report{}, nil, err
+	}
+	search := queues.Search{Queue: r.Queue, Selection: selector.Selection, Observe: r.Observe, SideEffects: r.SideEffects, Parks: parks}
 	found, err := p.find(ctx, search)
 	if err != nil {
 		return Report{}, nil, err
 	}
 	report := p.report(search.Queue, found)
+	report.Doubts = append(report.Doubts, selector.doubts()...)
 	if report.Count == 0 && !report.MustStop {
 		return report, found, nil
 	}
@@ -187,17 +200,19 @@ func (p Parker) findAndCheck(ctx context.Context, search queues.Search) (Report,
 	return report, found, err
 }
 
-// captureOf gives the records that were only in the way a group of their own.
+const culpritError = "parked by hand because its consumer did not get past it"
+
+// CulpritGroup is the id of the group of all messages that are parked by hand for their own sake.
+func CulpritGroup() string { return fingerprint.ID(culpritError) }
+
+// captureOf gives the records that were only in the way groups of their own.
 func (r Request) captureOf(m queues.Suspect) *broker.Capture {
 	c := m.History(broker.Target{Queue: r.Queue})
 	c.Reason = broker.ReasonVerdict
 	c.Type = queues.ParkedByHandType
-	c.Error = "parked by hand because its consumer did not get past it"
-	if m.InWay {
-		c.Error = "parked by hand to reach a later record, and perhaps processed already"
-	}
+	c.Error = cmp.Or(m.DisplacedError, culpritError)
 	c.ErrorSHA256 = ""
-	c.Cause = strings.TrimSuffix("parked by "+r.By+": "+r.Why, ": ")
+	c.Cause = queues.CauseOfParking(m.ID, r.By, r.Why)
 	c.FailedAt = time.Now()
 	c.FirstFailedAt = cmp.Or(c.FirstFailedAt, c.FailedAt)
 	c.FirstError = cmp.Or(c.FirstError, c.Error)

@@ -19,6 +19,12 @@ type Report struct {
 	Suspects []Suspect `json:"suspects,omitempty"`
 	Doubts   []string  `json:"doubts,omitempty"`
 
+	// Heads are the records at which a Kafka group stands, if nothing suggests that it fails.
+	Heads []Suspect `json:"heads,omitempty"`
+
+	// Missing are the ids of the request that no waiting message has.
+	Missing []string `json:"missing,omitempty"`
+
 	// MustStop says that the consumers run, and must stop first.
 	MustStop bool `json:"must_stop,omitempty"`
 
@@ -26,6 +32,9 @@ type Report struct {
 	IDs   []string `json:"ids,omitempty"`
 	Count int      `json:"count"`
 	To    string   `json:"to,omitempty"`
+
+	// Displaced are those Kafka records.
+	Displaced []Displaced `json:"displaced,omitempty"`
 
 	Warnings []string `json:"warnings,omitempty"`
 	Refusal  string   `json:"refusal,omitempty"`
@@ -66,8 +75,14 @@ func (r *Report) refuse(why string) {
 
 func (p Parker) report(queue string, found *queues.Suspects) Report {
 	r := Report{Queue: queue, Evidence: found.Evidence, Doubts: found.Doubts, Warnings: found.Warnings, MustStop: found.Stopped != nil, Count: len(found.Chosen())}
+	if !r.MustStop || r.Count > 0 { // otherwise nothing was read yet
+		r.Missing = found.Missing
+	}
+	for _, m := range found.Heads {
+		r.Heads = append(r.Heads, p.describe(m))
+	}
 	for _, m := range found.Messages {
-		if m.InWay {
+		if m.Displaced != "" {
 			continue
 		}
 		r.Suspects = append(r.Suspects, p.describe(m))
@@ -75,8 +90,9 @@ func (p Parker) report(queue string, found *queues.Suspects) Report {
 			r.IDs = append(r.IDs, m.ID)
 		}
 	}
-	if n := r.Count - len(r.IDs); n > 0 {
-		r.Warnings = append(r.Warnings, "a commit also passes "+textfmt.Count(n, "earlier record")+", so those are parked too, in a group of their own. The service may have processed them")
+	r.Displaced = displacedAmong(found.Messages)
+	for _, d := range r.Displaced {
+		r.Warnings = append(r.Warnings, d.warning())
 	}
 	return r
 }

@@ -1,0 +1,73 @@
+package parking
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// maxNamedRanges is how many ranges a warning names.
+const maxNamedRanges = 10
+
+// Displaced are healthy Kafka records that are parked too, because a commit passes them.
+type Displaced struct {
+	Group string `json:"group"`
+	Count int    `json:"count"`
+
+	// Ranges name them, as in "orders-0@10 to 13".
+	Ranges []string `json:"ranges"`
+
+	// PerhapsProcessed is false for the records that waited behind one that fails.
+	PerhapsProcessed bool `json:"perhaps_processed"`
+}
+
+// Describe returns a noun phrase.
+func (d Displaced) Describe() string {
+	if d.PerhapsProcessed {
+		return textfmt.Count(d.Count, "earlier record") + " that the service may have processed"
+	}
+	return textfmt.Count(d.Count, "healthy record") + " that the service has not reached"
+}
+
+func (d Displaced) warning() string {
+	ranges := strings.Join(d.Ranges[:min(len(d.Ranges), maxNamedRanges)], ", ")
+	if len(d.Ranges) > maxNamedRanges {
+		ranges += ", and more"
+	}
+	text := fmt.Sprintf("a commit also passes %s: %s. They are parked too, and lose their place: a replay runs them out of order, after newer records of their keys", d.Describe(), ranges)
+	if !d.PerhapsProcessed {
+		text += ". To keep their place, park only the first failing record of each partition, and let the service run up to the next"
+	}
+	return text
+}
+
+// displacedAmong relies on the order of a search, in which a selected record ends each range.
+func displacedAmong(messages []queues.Suspect) (all []Displaced) {
+	for _, kind := range queues.Displacements() {
+		d := Displaced{Group: kind.Group(), PerhapsProcessed: kind == queues.BeforeCulprit}
+		first := 0
+		for i, m := range messages {
+			if m.Displaced == kind {
+				d.Count++
+				continue
+			}
+			if first < i {
+				d.Ranges = append(d.Ranges, rangeOf(messages[first].ID, messages[i-1].ID))
+			}
+			first = i + 1
+		}
+		if d.Count > 0 {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+func rangeOf(first, last string) string {
+	if first == last {
+		return first
+	}
+	return first + " to " + last[strings.LastIndex(last, "@")+1:]
+}

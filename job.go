@@ -203,7 +203,7 @@ func (j *job) resultOf(err error, timedOut bool) decide.Result {
 func (j *job) decide() {
 	s := j.session
 	if j.err != nil && !j.facts.Stopping && !j.result.IsFinal() {
-		s.consumer.condition.lastCause.Store(new(j.redactError(j.err)))
+		s.consumer.condition.lastCause.Store(new(j.shownError(j.err)))
 	}
 	if j.err != nil && j.facts.Attempt > len(s.policy.Ladder) {
 		j.facts.Fingerprint = errortext.Fingerprint(j.err)

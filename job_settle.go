@@ -292,10 +292,14 @@ func (j *job) newEvent(kind EventKind, wait time.Duration, err error) Event {
 	if kind != EventUnsettled && kind != EventSlowHandler { // these errors are not the handler's
 		err = j.redactError(err)
 	}
+	var credentials errortext.Credentials
+	if err != nil {
+		credentials = errortext.CredentialsOf(m.Headers)
+	}
 	return Event{
 		Kind: kind, Time: time.Now(), Queue: j.session.consumer.cfg.Queue, MessageID: m.ID, CaptureID: j.captureID, Origin: m.Origin,
 		Attempt: j.facts.Attempt, Try: j.facts.Try, Lap: j.decision.Lap, Crashes: j.facts.Crashes,
-		Reason: j.decision.Reason, Wait: wait, Duration: j.facts.Took, Err: err,
+		Reason: j.decision.Reason, Wait: wait, Duration: j.facts.Took, Err: err, credentials: credentials,
 	}
 }
 

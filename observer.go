@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 )
 
@@ -74,6 +73,8 @@ type Event struct {
 
 	// Condition is the new [Health].Condition, for EventCondition.
 	Condition string
+
+	credentials errortext.Credentials // of the message, which Err may quote
 }
 
 // Observer gets every event. Observe is called from many goroutines at once and must
@@ -174,7 +175,7 @@ func (e Event) attrs() []slog.Attr {
 	add("wait", e.Wait.String(), e.Wait != 0)
 	add("duration", e.Duration.String(), e.Duration != 0)
 	if e.Err != nil && e.Kind != EventDiscarded { // the error might quote the discarded message
-		text, _ := errortext.Cut(textfmt.WithoutPasswords(fmt.Sprint(e.Err)), maxErrorText)
+		text, _ := errortext.Cut(e.credentials.Mask(fmt.Sprint(e.Err)), maxErrorText)
 		add("error", text, true)
 	}
 	add("text", e.Text, e.Text != "")

@@ -32,7 +32,7 @@ func (j *job) probe(timedOut bool) {
 	case j.decision.Action == decide.ProbeInPlace && j.outlastsOutage(awaited.Ready):
 		j.decision.Action = decide.Run
 		return
-	case j.session.consumer.confirmOutage(j.redactError(j.err), awaited.Ready):
+	case j.session.consumer.confirmOutage(j.shownError(j.err), awaited.Ready):
 		j.result.Probe = decide.DependencyDown
 	default:
 		j.result = j.resultOf(awaited.Failure, timedOut)
@@ -56,7 +56,7 @@ func (c *Consumer) confirmOutage(cause error, ready func(context.Context) error)
 }
 
 func (c *Consumer) beginOutage(cause error, ready func(context.Context) error) {
-	text, _ := errortext.Of(cause)
+	text := errortext.Shown(cause)
 	began := false
 	c.withCondition(func(m *condition.Machine, now time.Time) {
 		began = m.ProbeFailed(text, now)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
@@ -44,17 +43,10 @@ func (c *Consumer) rememberingError(check func(context.Context) error) func(cont
 // withHealthError adds the check's own error, since a handler's may be about something else.
 func (c *Consumer) withHealthError(cause error) error {
 	if last := c.healthErr.Load(); last != nil && *last != nil {
-		return fmt.Errorf("%w; the health check says: %w", cause, maskedError{*last})
+		return fmt.Errorf("%w; the health check says: %w", cause, maskedError{error: *last})
 	}
 	return cause
 }
-
-// maskedError is for a health check, whose error often quotes how it has logged in.
-type maskedError struct{ error }
-
-func (e maskedError) Error() string { return textfmt.WithoutCredentials(e.error.Error()) }
-
-func (e maskedError) Unwrap() error { return e.error }
 
 // askHealth turns a failure into an [Await] if the service says that it is down. Verdicts about the message stay.
 func (c *Consumer) askHealth(r decide.Result, failure error) decide.Result {

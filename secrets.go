@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -49,3 +50,22 @@ func (j *job) redactError(err error) error {
 	}
 	return err
 }
+
+// shownError is for an error that is reported apart from its message, whose credentials it may quote.
+func (j *job) shownError(err error) error {
+	err = j.redactError(err)
+	if credentials := errortext.CredentialsOf(j.delivery.Message().Headers); err != nil && credentials != "" {
+		return maskedError{err, credentials}
+	}
+	return err
+}
+
+// maskedError has no credentials in its text.
+type maskedError struct {
+	error
+	known errortext.Credentials
+}
+
+func (e maskedError) Error() string { return e.known.Mask(fmt.Sprint(e.error)) }
+
+func (e maskedError) Unwrap() error { return e.error }

@@ -27,7 +27,7 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 	f := failures.Filter("").And("broker", place.Broker).And("place", place.Queue)
 	return rc.streamJSONLines("drained.jsonl", func(write func(any) error) error {
 		err := rc.scoped.Messages.Each(rc.ctx, f, func(number int64, m *broker.Stored) error {
-			shown := withoutHidden(&status, m)
+			shown := asExported(&status, m)
 			stored := shown.Stored()
 			if stored.CaptureErr != nil {
 				stored.CaptureErr = errors.New(shown.Mask(stored.CaptureErr.Error()))
@@ -89,6 +89,6 @@ func showPlanBody(rc *requestContext) (none planBody, err error) {
 	}
 	edited := *m.Stored
 	edited.Message = content.Edited(m.Stored.Message, p.Edit.Body, p.Edit.Headers)
-	body := withoutHidden(&status, &edited, m.Stored.Message).Stored().Message.Body
+	body := asExported(&status, &edited, m.Stored.Message).Stored().Message.Body
 	return planBody{body, string(body) != string(p.Edit.Body)}, nil
 }

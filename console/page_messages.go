@@ -17,7 +17,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
@@ -295,6 +294,9 @@ type payload struct {
 	Hidden   []string `json:"hidden,omitempty"`
 	Revealed bool     `json:"revealed,omitempty"`
 
+	// Masked also names what has only a credential masked in it. An export, a download and an edit keep those.
+	Masked []string `json:"-"`
+
 	// BodyMasked is true if the body lacks hidden values. It is then decoded, whatever its labels say.
 	BodyMasked bool `json:"body_masked,omitempty"`
 }
@@ -304,22 +306,26 @@ type header struct {
 	Value string `json:"value"`
 }
 
-// Shown is for reading. A form needs the Value, because it sends that back.
-func (h header) Shown() string { return textfmt.WithoutPasswords(h.Value) }
-
 // loadedMessage is a stored message, and the same without its hidden values.
 type loadedMessage struct {
 	failures.Message
-	redacted *broker.Stored
+	redacted *broker.Stored // for downloads, edits and the command
 	hidden   []string
 
-	entry   triage.Entry // of redacted
+	shown   *broker.Stored // for pages, so also without credentials
+	masked  []string
+	entry   triage.Entry // of shown
 	failure string
 }
 
 // withoutHidden applies the store's rules.
 func withoutHidden(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
 	return masked.Of(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
+}
+
+// asExported keeps the credentials within texts, so that a message without hidden values stays whole.
+func asExported(status *failures.Status, m *broker.Stored, versions ...*broker.Message) *masked.Message {
+	return masked.ByRules(redact.New(status.Policy.Hide.Headers, status.Policy.Hide.Fields), m, versions...)
 }
 
 // bodyRedacted reports whether the body is shown without some of its values.
@@ -329,9 +335,12 @@ func (m *loadedMessage) bodyRedacted() bool {
 
 func (rc *requestContext) loadMessage(number int64, status *failures.Status) (m loadedMessage, err error) {
 	if m.Message, err = rc.scoped.Messages.Get(rc.ctx, number); err == nil {
+		exported := asExported(status, m.Stored)
+		m.redacted = exported.Stored()
+		m.hidden = exported.Hidden
 		shown := withoutHidden(status, m.Stored)
-		m.redacted = shown.Stored()
-		m.hidden = shown.Hidden
+		m.shown = shown.Stored()
+		m.masked = shown.Hidden
 		m.entry = shown.Entry(triage.NewEntry(m.Stored, triage.Detail{}))
 		m.failure = shown.Failure()
 	}
@@ -353,17 +362,18 @@ func (rc *requestContext) revealHidden(m *loadedMessage) error {
 }
 
 func (rc *requestContext) revealHiddenAs(action string, m *loadedMessage) error {
-	if len(m.hidden) == 0 {
+	if len(m.masked) == 0 || len(m.hidden) == 0 && rc.act().Why == "" {
 		return nil
 	}
 	if rc.act().Why == "" {
 		return httpErrorf(http.StatusBadRequest, "say why you need the hidden values, for the audit log")
 	}
-	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.hidden, ", ")}
+	e := failures.Event{Action: action, Message: m.Number, Broker: m.Broker, Queue: m.Queue, Group: m.Group, Count: 1, Detail: strings.Join(m.masked, ", ")}
 	if err := rc.scoped.Record(rc.ctx, e, rc.act()); err != nil {
 		return err
 	}
 	m.redacted = m.Stored
+	m.shown = m.Stored
 	m.entry = triage.NewEntry(m.Stored, triage.Detail{})
 	m.failure = triage.Failure(m.Stored)
 	return nil
@@ -440,8 +450,8 @@ func addPayload(record *triage.Entry, m *loadedMessage, bytes int) {
 }
 
 func payloadOf(m *loadedMessage, raw bool) *payload {
-	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Revealed: len(m.hidden) > 0 && m.redacted == m.Stored, BodyMasked: m.bodyRedacted()}
-	body, headers := m.redacted.Message.Body, m.redacted.Message.Headers
+	p := &payload{Headers: []header{}, Form: "text", Hidden: m.hidden, Masked: m.masked, Revealed: m.shown == m.Stored, BodyMasked: m.bodyRedacted()}
+	body, headers := m.shown.Message.Body, m.shown.Message.Headers
 	if !raw {
 		headers = dlqformat.DecodedHeaders(headers, body)
 	}
@@ -456,7 +466,7 @@ func payloadOf(m *loadedMessage, raw bool) *payload {
 		} else if stored.Guessed && m.bodyRedacted() {
 			p.Unreadable = content.ErrGuessed.Error()
 		}
-		if !m.bodyRedacted() {
+		if bytes.Equal(body, m.Stored.Message.Body) { // else it is decoded already
 			body = stored.Text
 		}
 	}
@@ -500,7 +510,7 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 	return rc.streamJSONLines("messages.jsonl", func(write func(any) error) error {
 		searching, left := unchecked.Collect(rc.ctx)
 		err := rc.scoped.Messages.Export(searching, rc.params.filter(), rc.act(), func(m *broker.Stored) error {
-			shown := withoutHidden(&status, m)
+			shown := asExported(&status, m)
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
 			line.Headers = payload.Headers

@@ -60,6 +60,9 @@ func maskTitles(t *tx, groups []Group) {
 			groups[i].maskUnread(t, hide)
 		}
 	}
+	for i := range groups {
+		groups[i].maskCredentials()
+	}
 	if !hide.hasRules() {
 		return
 	}

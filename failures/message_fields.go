@@ -112,6 +112,7 @@ func (ms Messages) comparedByFilter(ctx context.Context, f Filter, listed []Summ
 		if err != nil {
 			return err
 		}
+		s.printsValues = true
 		for _, m := range listed {
 			s.eachVisible(t, []int64{m.Number}, func(seq int64, b *namedBin, seen *filter.Message) {
 				if t.bodies.has(b.source()) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
@@ -35,7 +36,7 @@ func (h Hiding) equal(other Hiding) bool {
 // Apply returns a copy of m without its sensitive values, and the names of those. Its errors lose them too.
 // A body that had some is returned decoded.
 func (h Hiding) Apply(m *broker.Stored) (shown *broker.Stored, hidden []string) {
-	view := masked.Of(h.rules(), m)
+	view := masked.ByRules(h.rules(), m)
 	return view.Stored(), view.Hidden
 }
 
@@ -103,7 +104,8 @@ func (t *tx) mayHaveUnmaskedNotes(plan int64) bool {
 
 func maskItems(t *tx, items []Item) {
 	byPlan := map[int64]map[int64]string{}
-	for _, i := range items {
+	for at, i := range items {
+		items[at].Note = textfmt.WithoutCredentials(i.Note) // an older release has left them in
 		if oneOf(i.Mark, "", Repeated) && !oneOf(i.Note, "", sentBeforeNote) && t.mayHaveUnmaskedNotes(i.Plan) {
 			if byPlan[i.Plan] == nil {
 				byPlan[i.Plan] = map[int64]string{}
@@ -124,7 +126,7 @@ func maskItems(t *tx, items []Item) {
 // maskTrialError finds the message by the item that has the same text.
 func maskTrialError(t *tx, plan int64, text string) string {
 	if text == "" || !t.mayHaveUnmaskedNotes(plan) {
-		return text
+		return textfmt.WithoutCredentials(text)
 	}
 	seq := queryValue[int64](t, `SELECT seq FROM {items} WHERE plan_id = $1 AND note = $2 LIMIT 1`, plan, text)
 	notes := map[int64]string{seq: text}
@@ -150,13 +152,12 @@ type maskedError struct {
 	hasHidden bool // the message has hidden values, quoted or not
 }
 
-// mask returns the message as people see it, and sets r.masked.
+// mask returns the message as searches see it, and sets r.masked.
 func (r *parsedMessage) mask(rules redact.Rules) *masked.Message {
-	shown := masked.Of(rules, r.Stored)
-	r.masked = maskedError{line: sanitize(shown.Mask(r.reading.Line()), maxLine), hasHidden: !shown.Empty()}
-	if r.masked.hasHidden {
-		r.masked.quoted = shown.Quoted(r.errorText)
-	}
+	shown := masked.ByRules(rules, r.Stored)
+	masker := shown.ErrorMasker()
+	r.masked = maskedError{line: sanitize(masker.Mask(r.reading.Line()), maxLine), quoted: masker.Quoted(r.errorText)}
+	r.masked.hasHidden = !shown.Empty() || len(r.masked.quoted) > 0
 	return shown
 }
 
@@ -198,6 +199,9 @@ func eachMessage(t *tx, seqs []int64) iter.Seq[storedMessage] {
 // summaries returns those of the messages that are in a matching bucket, newest first.
 func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
 	all := s.storedSummaries(t, seqs)
+	for i := range all {
+		all[i].Error = textfmt.WithoutCredentials(all[i].Error) // an older release has left them in
+	}
 	if len(all) == 0 || !t.mayBeUnmasked() {
 		return all
 	}

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
@@ -148,4 +150,27 @@ func (g *Group) maskUnread(t *tx, hide Hiding) {
 		g.Headline = g.headline()
 		g.maskTitle(hide.rules(), sample)
 	}
+}
+
+// maskCredentials is for the groups of an older release, whose titles and values still have them.
+func (g *Group) maskCredentials() {
+	var places []int
+	for at := range len(g.Title) {
+		if g.Title[at] == '#' {
+			places = append(places, at)
+		}
+	}
+	for i, b := range g.Blanks[:min(len(g.Blanks), len(places))] {
+		b.mask(slices.DeleteFunc(slices.Collect(maps.Keys(b.Values)), func(value string) bool {
+			return !isCredential(g.Title, fingerprint.Value{At: places[i], Text: value})
+		}))
+	}
+	g.Title = textfmt.WithoutCredentials(g.Title)
+	g.Headline = textfmt.WithoutCredentials(g.Headline)
+}
+
+// isCredential reports whether a value has one, or is one at its place in a title.
+func isCredential(title string, v fingerprint.Value) bool {
+	found := textfmt.FindCredentials(title[:v.At] + v.Text + title[v.At+1:])
+	return v.Text != redact.Mask && slices.ContainsFunc(found, func(s textfmt.Span) bool { return s.Start < v.At+len(v.Text) && s.End > v.At })
 }

@@ -41,6 +41,8 @@ type messageSearch struct {
 	teams *teams.Index // nil unless the filter names a team, and the store has some
 
 	onProgress func() // may be nil
+
+	printsValues bool // so they lose their credentials, which a filter sees
 }
 
 func newSearch(t *tx, f Filter) (*messageSearch, error) {

@@ -187,7 +187,11 @@ func (s *messageSearch) eachVisible(t *tx, seqs []int64, visit func(int64, *name
 
 // visiblePart is all that a filter gets of a message, so no result depends on a hidden value.
 func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.Rules) *filter.Message {
-	shown := sync.OnceValue(func() *masked.Message { return masked.Of(rules, r.Stored) })
+	view := masked.ByRules
+	if s.printsValues {
+		view = masked.Of
+	}
+	shown := sync.OnceValue(func() *masked.Message { return view(rules, r.Stored) })
 	body := func() content.Body { return shown().Body }
 	seen := sync.OnceValue(func() *parsedMessage { return r.asShown(shown()) })
 	return &filter.Message{

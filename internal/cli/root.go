@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -55,7 +56,7 @@ func NewRoot(env Env) *cobra.Command {
 	flags.StringVarP(&r.Output, "output", "o", cmdutil.OutputText, "`FORMAT`: text, json with one object per line, or csv for a list")
 	flags.BoolVarP(&r.Yes, "yes", "y", false, "answer yes to every question")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return explainFlagError(cmd, env.Args, err) })
-	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+	cmd.PersistentPreRunE = func(cmd *cobra.Command, operands []string) error {
 		cmd.SetContext(unchecked.WithWarnings(cmd.Context(), func(text string) { r.Warnf("%s", text) }))
 		cmd.SetContext(readcost.WithLook(cmd.Context()))
 		if flag := cmd.Flag("management"); flag != nil {
@@ -64,7 +65,7 @@ func NewRoot(env Env) *cobra.Command {
 		if err := errors.Join(content.LoadSchemas(r.Getenv("HOLDFAST_SCHEMAS")), r.UseSchemaRegistry()); err != nil {
 			return cmdutil.AsUsage(err)
 		}
-		if err := rejectMisreadWords(cmd, env.Args); err != nil { // the next check would quote it
+		if err := cmp.Or(rejectMisreadWords(cmd, env.Args), rejectMisplacedURL(cmd, operands)); err != nil { // the next check would quote it
 			return err
 		}
 		return errors.Join(checkOutputFlag(cmd, r.Output), r.ApplyListenVariable(cmd), rejectEmptyValues(cmd), rejectZeroLimits(cmd), rejectFlagAsValue(cmd, env.Args),

@@ -18,6 +18,14 @@ var commandMutations = []mutation{
 		pkg:  "internal/connection/address", test: "TestParseAcceptsValidURLs",
 	},
 	{
+		name: "print-quoted-credential", part: verbs,
+		harm: "Commands and pages print the password or the token that an error quotes.",
+		file: "internal/operations/masked/message.go",
+		from: "m.Masker = m.ErrorMasker()",
+		to:   "_ = m.ErrorMasker()",
+		pkg:  "internal/cli", test: "TestShown_no_command_prints_a_planted_value",
+	},
+	{
 		name: "skip-console-token", part: console,
 		harm: "It lets a program in with any bearer token.",
 		file: "console/auth.go",

@@ -9,19 +9,21 @@ func TestWithoutPasswords_masks_the_credentials_of_a_query(t *testing.T) {
 	}
 }
 
-func TestWithoutCredentials(t *testing.T) {
-	for text, want := range map[string]string{
-		"host=db password=a1 user=shop":                  "host=db password=xxxxx user=shop",
-		"host=db password = 'a b' user=shop":             "host=db password = xxxxx user=shop",
-		"Server=db;Pwd=a1;Uid=shop":                      "Server=db;Pwd=xxxxx;Uid=shop",
-		"{'user': 'shop', 'password': 'a1'}":             "{'user': 'shop', 'password': xxxxx}",
-		"401 with Authorization: Bearer a.b-c":           "401 with Authorization: Bearer xxxxx",
-		"{'Authorization': 'Basic YTpi'}":                "{'Authorization': 'Basic xxxxx'}",
-		"postgres://shop:a1@db/shop":                     "postgres://shop:xxxxx@db/shop",
-		`password authentication failed for user "shop"`: `password authentication failed for user "shop"`,
+func TestWithoutPasswords_keeps_the_text_that_released_groups_have(t *testing.T) {
+	const text = "host=db password=hunter2, sent Bearer sk9fQ2xLmZ7"
+	if got := WithoutPasswords(text); got != text {
+		t.Error(got)
+	}
+}
+
+func TestIsURLWithPassword(t *testing.T) {
+	for word, want := range map[string]bool{
+		"amqp://svc:pw@host/": true, "redis://:p/w x@host": true, "postgres://db/shop?password=pw": true,
+		"orders": false, "amqp://svc@host:5672/": false, "https://sqs.eu-west-1.amazonaws.com/1/orders": false,
+		"https://host:8443/users/ada": false, "error:amqp://svc:pw@host": false, "<1@mail.example>": false,
 	} {
-		if got := WithoutCredentials(text); got != want {
-			t.Errorf("got %s, want %s", got, want)
+		if IsURLWithPassword(word) != want {
+			t.Errorf("%s: want %v", word, want)
 		}
 	}
 }

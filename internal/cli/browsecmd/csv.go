@@ -16,28 +16,22 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
-	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
-	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // messageCSV writes the messages of a scan.
 type messageCSV struct {
 	*csvlist.Writer
-	fields     []string
-	hide       redact.Rules
-	configured *cmdutil.Hiding
+	fields []string
+	hiding *cmdutil.Hiding
 }
 
-// newMessageCSV hides what the failure store hides, if there is one, because a file is made to be passed on.
+// newMessageCSV warns if the rules of a store are unknown, because a file is made to be passed on.
 func newMessageCSV(w *csvlist.Writer, at *queuesession.Location, fields []string) *messageCSV {
-	c := &messageCSV{Writer: w, fields: fields, configured: at.Broker.Runtime.Hiding()}
-	if store := at.Broker.Store; store != nil {
-		c.hide = redact.New(store.Snapshot.Policy.Hide.Headers, store.Snapshot.Policy.Hide.Fields)
-	} else if err := at.Broker.StoreErr; err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
+	c := &messageCSV{Writer: w, fields: fields, hiding: at.Broker.Runtime.Hiding()}
+	if err := at.Broker.StoreErr; at.Broker.Store == nil && err != nil && !cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
 		at.Broker.Runtime.Warnf("the failure store cannot be read, so this file does not hide the values that it hides")
 	}
 	return c
@@ -47,16 +41,11 @@ func (c *messageCSV) begin() {
 	c.Header(append([]string{"place", "position", "id", "failed_at", "queue", "group", "reason", "attempts", "error"}, c.fields...)...)
 }
 
-func (c *messageCSV) errorLine(m *broker.Stored) string {
-	return c.configured.Text(m, masked.Of(c.hide, m).Line(triage.Failure(m)))
-}
-
 func (c *messageCSV) add(m *broker.Stored) error {
-	e := c.configured.Entry(m, triage.Detail{})
-	cells := []any{m.Queue, e.Position, triage.Name(m), e.FailedAt, e.OriginQueue, e.Group, queuesession.ReasonLabel(e), render.UnlessZero("", e.Attempt), c.errorLine(m)}
+	e := c.hiding.Entry(m, triage.Detail{})
+	cells := []any{m.Queue, e.Position, triage.Name(m), e.FailedAt, e.OriginQueue, e.Group, queuesession.ReasonLabel(e), render.UnlessZero("", e.Attempt), c.hiding.Line(m)}
 	if len(c.fields) > 0 {
-		row, _ := columns.Read(c.configured.Stored(m), &e, c.hide)
-		cells = append(cells, csvlist.FieldCells(c.Writer, row, c.fields)...)
+		cells = append(cells, csvlist.FieldCells(c.Writer, c.hiding.Columns(m, &e), c.fields)...)
 	}
 	return c.Row(cells...)
 }
@@ -105,7 +94,7 @@ func (c *parkedCSV) add(m *broker.Stored, group string) error {
 		return c.messageCSV.add(m)
 	}
 	if _, known := c.examples[group]; !known {
-		c.examples[group] = c.errorLine(m)
+		c.examples[group] = c.hiding.Line(m)
 	}
 	return nil
 }

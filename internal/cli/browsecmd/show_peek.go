@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -167,7 +166,7 @@ func (p *peekPrinter) add(m *broker.Stored) error {
 		}
 	}
 	e := queuesession.EntryOf(p.Runtime, m, p.detail)
-	row, _ := columns.Read(p.Hiding().Stored(m), &e, redact.Rules{})
+	row := p.Hiding().Columns(m, &e)
 	if len(p.chosen) > 0 {
 		_, row = columns.Select(row, p.chosen)
 	} else {
@@ -222,7 +221,7 @@ func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Location
 			return err
 		}
 		if body {
-			return r.WriteBody(r.Hiding().Stored(m).Message.Body)
+			return r.WriteBody(r.Hiding().ForBody(m).Message.Body)
 		}
 		return printMessage(r, m, 0, triage.Detail{Headers: true, Body: true, Text: true}, false)
 	}

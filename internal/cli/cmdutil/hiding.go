@@ -1,117 +1,127 @@
 package cmdutil
 
 import (
-	"os"
-
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/app"
-	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
-	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
-	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/operations/msgdiff"
 	"github.com/holdfast-mq/holdfast/internal/operations/patch"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Hiding applies hide and sensitive_keys of HOLDFAST_CONFIG to what a command shows. Without them it changes nothing.
-// Use it from one goroutine at a time.
+// MaskedByConsole is a key of a message's Native map, which stays with it through a scan. It is set if a console has
+// left hidden values out.
+const MaskedByConsole = "masked-by-console"
+
+// Hiding gives every printer its view of a message: without credentials, and without what HOLDFAST_CONFIG and the
+// policy of an open store hide. Use it from one goroutine at a time.
 type Hiding struct {
+	// Rules are those of HOLDFAST_CONFIG. Only they restrict an edit.
 	Rules redact.Rules
 
+	configured hidingRules
+	all        hidingRules // also those of the store
+
 	printer *Printer
-	secrets sensitive.Rule
-	broken  bool // nobody knows what to hide
 	noted   bool
+	last    lastView
 }
 
-// Hiding reads the configuration at its first call.
-func (r *Runtime) Hiding() *Hiding {
-	if r.hiding != nil {
-		return r.hiding
-	}
-	r.hiding = &Hiding{printer: &r.Printer}
-	name := r.FlagOrEnv("", ConfigVariables)
-	if name == "" {
-		return r.hiding
-	}
-	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
-		r.Warnf("HOLDFAST_CONFIG names no regular file, so it hides nothing")
-		return r.hiding
-	}
-	hide, secrets, err := app.HidingIn(&settings.File{Name: name, Getenv: r.Getenv})
-	if err != nil {
-		r.Warnf("all bodies, headers and errors are hidden, because HOLDFAST_CONFIG has a mistake: %v", err)
-	}
-	r.hiding.Rules = redact.New(hide.Headers, hide.Fields)
-	r.hiding.secrets = secrets
-	r.hiding.broken = err != nil
-	return r.hiding
+// lastView saves decoding a body again for each line that a printer writes about it.
+type lastView struct {
+	of   broker.Stored
+	view *masked.Message
 }
 
 // MayBeSecret reports whether m matches sensitive_keys, or these cannot be read.
-func (h *Hiding) MayBeSecret(m *broker.Stored) bool { return h.broken || moves.IsSecret(h.secrets, m) }
+func (h *Hiding) MayBeSecret(m *broker.Stored) bool { return h.all.mayBeSecret(m) }
 
-// view returns nil if m has nothing to hide.
-func (h *Hiding) view(m *broker.Stored, versions ...*broker.Message) *masked.Message {
-	switch {
-	case h.MayBeSecret(m):
-		return masked.Entirely(m)
-	case h.Rules.Empty():
-		return nil
+// rulesFor does not apply a console's policy twice: a masked body no longer fits its labels, and would be hidden whole.
+func (h *Hiding) rulesFor(m *broker.Stored) *hidingRules {
+	if m.Native[MaskedByConsole] != "" {
+		return &h.configured
 	}
-	if view := masked.Of(h.Rules, m, versions...); len(view.Hidden) > 0 {
-		return view
-	}
-	return nil
+	return &h.all
 }
 
-// Stored returns m without its hidden values, or m itself if it has none. It says once how to see them.
-func (h *Hiding) Stored(m *broker.Stored, versions ...*broker.Message) *broker.Stored {
-	view := h.view(m, versions...)
-	if view == nil {
+func (h *Hiding) view(m *broker.Stored) *masked.Message {
+	if was := &h.last.of; was.Message != m.Message || was.Position != m.Position || was.Capture != m.Capture || was.Queue != m.Queue {
+		h.last = lastView{*m, h.rulesFor(m).view(m)}
+	}
+	return h.last.view
+}
+
+// stored says once how to see what the view hides.
+func (h *Hiding) stored(m *broker.Stored, view *masked.Message) *broker.Stored {
+	if view == nil || len(view.Hidden) == 0 {
 		return m
 	}
-	if !h.noted {
+	if !h.noted && m.Native[MaskedByConsole] == "" {
 		h.noted = true
-		h.printer.Notef("HOLDFAST_CONFIG hides some values: holdfast export writes whole messages")
+		h.printer.Notef("some values are hidden: holdfast export writes whole messages")
 	}
 	return view.Stored()
 }
 
+// Stored returns m without its hidden values, or m itself if it has none.
+func (h *Hiding) Stored(m *broker.Stored) *broker.Stored { return h.stored(m, h.view(m)) }
+
+// ForJSON is for the JSON of a whole message. Scripts import that, so only HOLDFAST_CONFIG changes it.
+func (h *Hiding) ForJSON(m *broker.Stored) *broker.Stored {
+	return h.stored(m, h.configured.wholeView(m))
+}
+
+// ForBody is for --body, which writes the exact bytes unless somebody has set a rule.
+func (h *Hiding) ForBody(m *broker.Stored) *broker.Stored {
+	return h.stored(m, h.rulesFor(m).wholeView(m))
+}
+
 // Text masks a text that may quote m.
-func (h *Hiding) Text(m *broker.Stored, text string) string {
-	if view := h.view(m); view != nil {
-		return view.Mask(text)
-	}
-	return text
+func (h *Hiding) Text(m *broker.Stored, text string) string { return h.view(m).Mask(text) }
+
+// Line is the line of the error of m that names its cause.
+func (h *Hiding) Line(m *broker.Stored) string { return h.view(m).Line(triage.Failure(m)) }
+
+// Columns returns the fields of m for a table.
+func (h *Hiding) Columns(m *broker.Stored, e *triage.Entry) columns.Row {
+	row, _ := columns.ReadView(h.view(m), m, e)
+	return row
 }
 
 // Quoted returns the hidden words in the error of m.
-func (h *Hiding) Quoted(m *broker.Stored) redact.Words {
-	if view := h.view(m); view != nil {
-		return view.Quoted(triage.Failure(m))
-	}
-	return nil
-}
+func (h *Hiding) Quoted(m *broker.Stored) redact.Words { return h.view(m).Quoted(triage.Failure(m)) }
 
-// Entry is [triage.NewEntry]. It marks a line whose payload lacks hidden values, so that import and try refuse it.
+// Entry is [triage.NewEntry]. In JSON, its payload is that of [Hiding.ForJSON]. It marks a line whose payload lacks
+// hidden values, so that import and try refuse it.
 func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 	view := h.view(m)
-	if view == nil {
-		return triage.NewEntry(m, show)
+	payloadView := view
+	if h.printer.JSON() && show.Body {
+		payloadView = h.configured.wholeView(m)
+		if show.Headers { // they have the errors, too
+			view = payloadView
+		}
 	}
-	e := view.Entry(triage.NewEntry(m, triage.Detail{})) // masks could change what the message says of its failure
+	var e triage.Entry
+	if payloadView == nil || len(payloadView.Hidden) == 0 || !show.Body && !show.Headers {
+		e = triage.NewEntry(m, show)
+	} else {
+		e = h.entryWithout(m, payloadView, show)
+	}
+	if view == nil {
+		return e
+	}
 	if h.MayBeSecret(m) {
 		e.Token = ""
 	}
-	if !show.Body && !show.Headers {
-		return e
-	}
-	payload := triage.NewEntry(h.Stored(m), show)
+	return view.Entry(e)
+}
+
+func (h *Hiding) entryWithout(m *broker.Stored, view *masked.Message, show triage.Detail) triage.Entry {
+	e := triage.NewEntry(m, triage.Detail{}) // masks could change what the message says of its failure
+	payload := triage.NewEntry(h.stored(m, view), show)
 	e.Type = "message_without_hidden_values"
 	e.Headers = payload.Headers
 	e.Body = payload.Body
@@ -130,51 +140,41 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 func (h *Hiding) Diff(m *broker.Stored, e triage.Edit) []string {
 	edited := *m
 	edited.Message = content.Edited(m.Message, e.Body, e.Headers)
-	after := h.Stored(&edited, m.Message).Message
-	lines := msgdiff.Of(h.Stored(m, edited.Message), triage.Edit{Body: after.Body, Headers: after.Headers})
+	rules := h.rulesFor(m)
+	before := h.stored(m, rules.view(m, edited.Message))
+	after := h.stored(&edited, rules.view(&edited, m.Message)).Message
+	lines := msgdiff.Of(before, triage.Edit{Body: after.Body, Headers: after.Headers})
 	if len(lines) == 0 && after != edited.Message {
 		return []string{"  no visible value changes"}
+	}
+	if !masked.SameCredentials(m.Message, edited.Message) {
+		lines = append(lines, "  a hidden credential changes, too")
 	}
 	return lines
 }
 
 // PatchDiff is [patch.Patch.Diff].
 func (h *Hiding) PatchDiff(m *broker.Stored, changes patch.Patch) []string {
-	if h.MayBeSecret(m) {
+	rules := h.rulesFor(m).values
+	_, refused := changes.Apply(m, h.Rules)
+	_, reveals := changes.Apply(m, rules)
+	if h.MayBeSecret(m) || reveals != nil && refused == nil {
 		return []string{"  " + redact.Mask}
 	}
-	return changes.Diff(m, h.Rules)
+	return changes.Diff(m, rules)
 }
 
 // WatchExport returns a function that warns of the first exported message with hidden values, and of the first secret one.
 func (h *Hiding) WatchExport() func(*broker.Stored) {
 	var hidden, secret bool
 	return func(m *broker.Stored) {
-		if !secret && moves.IsSecret(h.secrets, m) {
+		if !secret && h.all.isSecret(m) {
 			secret = true
 			h.printer.Warnf("this export has messages that match sensitive_keys, with their credentials: protect it, and delete it after use")
 		}
-		if !hidden && (h.view(m) != nil && !h.MayBeSecret(m) || hasCredentialHeader(m)) {
+		if !hidden && !h.all.isSecret(m) && len(masked.Of(h.all.values, m).Hidden) > 0 {
 			hidden = true
 			h.printer.Warnf("this export has hidden values or credentials in the clear, because an import needs whole messages: protect it")
 		}
 	}
-}
-
-func hasCredentialHeader(m *broker.Stored) bool {
-	for name := range m.Message.Headers {
-		if (redact.Rules{}).Header(name, nil, "") {
-			return true
-		}
-	}
-	return false
-}
-
-// WithPolicy returns h, or the rules of a store if the configuration has none.
-func (h *Hiding) WithPolicy(p failures.Policy) *Hiding {
-	if h.secrets.On() || !h.Rules.Empty() {
-		return h
-	}
-	secrets, _ := sensitive.Parse(p.SensitiveKeys) // the store has checked them
-	return &Hiding{Rules: redact.New(p.Hide.Headers, p.Hide.Fields), printer: h.printer, secrets: secrets, broken: h.broken}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 )
 
@@ -27,8 +28,9 @@ type Runtime struct {
 
 	ManagementURL string // of the command's --management, if it has one
 
-	hiding    *Hiding // see [Runtime.Hiding]
-	warnedURL string  // see [Runtime.WarnAboutURL]
+	hiding    *Hiding         // see [Runtime.Hiding]
+	policy    failures.Policy // see [Runtime.UsePolicy]
+	warnedURL string          // see [Runtime.WarnAboutURL]
 }
 
 // Execute builds the command tree, runs one command line and returns its exit code.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 )
@@ -44,7 +45,7 @@ func (f ServiceFlags) Start(ctx context.Context, r *cmdutil.Runtime) (Service, e
 	}
 	q.token = r.Getenv(sidecar.TokenVariable)
 	q.batchWait = 0 // no other message is on its way
-	cfg, workers, err := q.configWithHandler(nil, slog.New(slog.NewTextHandler(r.Stderr, nil)))
+	cfg, workers, err := q.configWithHandler(nil, slog.New(slog.NewTextHandler(r.Stderr, &slog.HandlerOptions{ReplaceAttr: daemon.WithoutCredentials})))
 	if err != nil {
 		return Service{}, cmdutil.AsUsage(err)
 	}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"log/slog"
 
 	"github.com/spf13/cobra"
@@ -34,7 +35,7 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 		if err, ok := a.Value.Any().(error); ok && broker.HasClass(err) { // a handler's error stays as it is
 			a.Value = slog.AnyValue(cmdutil.NameFlags(f.cmd, err))
 		}
-		return timeInUTC(groups, a)
+		return timeInUTC(groups, WithoutCredentials(groups, a))
 	}}
 	switch f.format {
 	case cmdutil.OutputText:
@@ -68,6 +69,14 @@ func (f *LogFlags) CaptureOutput(r *cmdutil.Runtime, logger *slog.Logger) (logEr
 func timeInUTC(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) == 0 && a.Key == slog.TimeKey {
 		return slog.Time(a.Key, a.Value.Time().UTC())
+	}
+	return a
+}
+
+// WithoutCredentials masks the errors of a log, as [slog.HandlerOptions.ReplaceAttr].
+func WithoutCredentials(_ []string, a slog.Attr) slog.Attr {
+	if err, is := a.Value.Any().(error); is {
+		a.Value = slog.StringValue(textfmt.WithoutCredentials(fmt.Sprint(err)))
 	}
 	return a
 }

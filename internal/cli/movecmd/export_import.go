@@ -257,11 +257,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 			return err
 		}
 	}
-	hiding := v.Hiding()
-	if store := f.location.Broker.Store; store != nil {
-		hiding = hiding.WithPolicy(store.Snapshot.Policy)
-	}
-	watch := hiding.WatchExport()
+	watch := v.Hiding().WatchExport()
 	for i, step := range steps {
 		steps[i].Exported = watch
 		if err := f.location.Broker.LogExport(ctx, step.Queue, step.expected); err != nil {

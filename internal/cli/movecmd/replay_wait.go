@@ -106,6 +106,7 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 	}
 	if p.JSON() {
 		for _, fate := range p.Fates() {
+			fate.Error = textfmt.WithoutCredentials(fate.Error)
 			if err := p.EmitJSON(fate); err != nil {
 				return err
 			}
@@ -182,7 +183,7 @@ func (p *replayWatcher) printFailures() {
 		}
 		text := fmt.Sprintf("#%d %s %s", f.Position, render.OrDash(messageName(f)), end)
 		if f.Error != "" {
-			text += ": " + fingerprint.Line(f.Error)
+			text += ": " + textfmt.WithoutCredentials(fingerprint.Line(f.Error))
 		}
 		fmt.Fprintln(p.Stdout, render.Printable(text))
 	}

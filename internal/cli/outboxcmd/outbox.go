@@ -210,7 +210,7 @@ func newOutboxShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				row = shownRow(r, row)
+				row = shownRow(r, row, body)
 				if body {
 					return r.WriteBody(row.Payload)
 				}

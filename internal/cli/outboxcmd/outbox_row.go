@@ -90,7 +90,7 @@ func showRows(r *cmdutil.Runtime, rows []store.Row) error {
 	t := render.Table{Headers: []string{"ID", "STATE", "DESTINATION", "KEY", "AGE", "CLASS", "ERROR"}, Shrinkable: []int{2, 3}}
 	for _, w := range rows {
 		if r.JSON() {
-			if err := r.EmitJSON(newRowLine(shownRow(r, w))); err != nil {
+			if err := r.EmitJSON(newRowLine(shownRow(r, w, false))); err != nil {
 				return err
 			}
 			continue

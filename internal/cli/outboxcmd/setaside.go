@@ -196,7 +196,7 @@ func newAsideList(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 func showAsides(r *cmdutil.Runtime, rows []store.Aside) error {
 	t := render.Table{Headers: []string{"ID", "CONSUMER", "REASON", "AGE", "TYPE", "MESSAGE", "NOTE"}, Shrinkable: []int{1, 4, 5}}
 	for _, a := range rows {
-		a = shownAside(r, a)
+		a = shownAside(r, a, false)
 		if r.JSON() {
 			if err := r.EmitJSON(newAsideLine(a)); err != nil {
 				return err
@@ -223,7 +223,7 @@ func newAsideShow(r *cmdutil.Runtime, f *cmdutil.StoreFlags) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				a = shownAside(r, a)
+				a = shownAside(r, a, body)
 				switch {
 				case body:
 					return r.WriteBody(a.Payload)

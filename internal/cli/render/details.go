@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -155,17 +154,14 @@ func (v *Details) DecodedHeaders(m *broker.Message) {
 	v.Headers(dlqformat.DecodedHeaders(m.Headers, m.Body))
 }
 
-// Headers writes the headers, sorted by name, and hides those that are credentials.
+// Headers writes the headers, sorted by name.
 func (v *Details) Headers(headers map[string]any) {
 	if len(headers) == 0 {
 		return
 	}
 	fmt.Fprintln(v.W, "  headers")
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		text := textfmt.WithoutPasswords(triage.Text(headers[name]))
-		if (redact.Rules{}).Header(name, headers[name], text) {
-			text = redact.Mask
-		}
+		text := triage.Text(headers[name])
 		fmt.Fprintf(v.W, "    %s: %s\n", Printable(truncateLongValue(name)), Printable(truncateLongValue(v.once(name, text))))
 	}
 }

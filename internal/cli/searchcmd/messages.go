@@ -279,13 +279,13 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 		return err
 	}
 	defer d.ReportWithheld(&m, onlyBody)
-	d.Hide(&m, detail)
 	switch {
 	case onlyBody && m.Stored == nil:
 		return storebackend.ErrPayloadNeedsOperator
 	case onlyBody:
-		return d.WriteBody(m.Stored.Message.Body)
+		return d.WriteBody(d.Body(&m))
 	}
+	d.Hide(&m, detail)
 	e := m.Entry
 	// its library's limit was that of the queue
 	e.Group = m.Group

@@ -41,5 +41,5 @@ func textOf(err error) string {
 	if err == nil {
 		return ""
 	}
-	return textfmt.WithoutPasswords(err.Error())
+	return textfmt.WithoutCredentials(err.Error())
 }

@@ -111,7 +111,7 @@ func (s *programSender) sendAfter(ctx context.Context, previous <-chan struct{},
 func (s *programSender) report(id string, out *workerPublication, err error) {
 	line := sentLine{Sent: id, MessageID: out.MessageID}
 	if err != nil {
-		line.Error = textfmt.WithoutPasswords(err.Error())
+		line.Error = textfmt.WithoutCredentials(err.Error())
 		line.Unknown = errors.Is(err, broker.ErrUnknown) || errors.Is(err, broker.ErrPartly)
 	}
 	s.answer(line)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
@@ -198,7 +199,7 @@ func (p *process) readStderr(r io.Reader) {
 func (p *process) logOutput(stream string, line []byte) {
 	text := broker.CutText(string(line), maxLogged)
 	if p.raw == nil {
-		p.log.Info("holdfast: worker", stream, text)
+		p.log.Info("holdfast: worker", stream, textfmt.WithoutCredentials(text))
 	} else {
 		_, _ = fmt.Fprintf(p.raw, "%s\n", line)
 	}

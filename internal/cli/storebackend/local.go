@@ -21,7 +21,7 @@ import (
 // Local works on the database itself, without roles.
 func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
 	return Backend{
-		Records: localRecords{s}, Messages: localMessages{s.Messages, s, hiding}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s, hiding},
+		Records: localRecords{s}, Messages: localMessages{s.Messages, hiding}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s, hiding},
 		Payloads: localPayloads{s.Messages, hiding}, Sources: localSources{s.SourceQueues()},
 	}
 }
@@ -35,7 +35,6 @@ func (s localRecords) Status(ctx context.Context) (Snapshot, error) {
 
 type localMessages struct {
 	failures.Messages
-	store  *failures.Store
 	hiding func() *cmdutil.Hiding
 }
 
@@ -51,11 +50,7 @@ func (ms localMessages) Export(ctx context.Context, w io.Writer, f failures.Filt
 	if err := ms.LogExport(ctx, f, int64(len(numbers)), by); err != nil {
 		return done, err
 	}
-	status, err := ms.store.BriefStatus(ctx)
-	if err != nil {
-		return done, err
-	}
-	watch := ms.hiding().WithPolicy(status.Policy).WatchExport()
+	watch := ms.hiding().WatchExport()
 	lines := json.NewEncoder(w)
 	lines.SetEscapeHTML(false)
 	for some := range slices.Chunk(numbers, 500) {

@@ -25,11 +25,8 @@ type Payloads interface {
 	EditedBody(ctx context.Context, p *failures.Plan) (body []byte, masked bool, err error)
 }
 
-// maskedKey is a key of a message's Native map, which stays with it through a scan.
-const maskedKey = "masked-by-console"
-
 // IsMasked reports whether a console has left hidden values out of a scanned message.
-func IsMasked(m *broker.Stored) bool { return m.Native[maskedKey] != "" }
+func IsMasked(m *broker.Stored) bool { return m.Native[cmdutil.MaskedByConsole] != "" }
 
 type localPayloads struct {
 	messages failures.Messages
@@ -54,7 +51,7 @@ func (l localPayloads) EditedBody(_ context.Context, p *failures.Plan) ([]byte, 
 		m.Broker = target.Broker
 		m.Origin.Queue = target.Queue
 	}
-	return l.hiding().Stored(&broker.Stored{Message: m}).Message.Body, false, nil // it says itself what it hides
+	return l.hiding().ForBody(&broker.Stored{Message: m}).Message.Body, false, nil // it says itself what it hides
 }
 
 type remotePayloads struct{ api *consoleapi.Client }
@@ -93,7 +90,7 @@ func readTransfer(t envelope.Transfer) (*broker.Stored, error) {
 		m.Native = map[string]string{}
 	}
 	if len(t.Hidden) > 0 {
-		m.Native[maskedKey] = "true"
+		m.Native[cmdutil.MaskedByConsole] = "true"
 	}
 	return m, nil
 }

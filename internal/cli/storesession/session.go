@@ -106,6 +106,7 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 		d.Close()
 		return nil, err
 	}
+	r.UsePolicy(d.Snapshot.Policy)
 	d.Scope = BrokerScope{runtime: r, snapshot: &d.Snapshot, remote: d.Remote()}
 	return d, nil
 }

@@ -45,7 +45,7 @@ func (c *Copies) Begin(size int) {
 
 // AddRefused records that the broker refused a copy, for the first time or again.
 func (c *Copies) AddRefused(first bool, err error) {
-	why, _ := errortext.Of(err)
+	why := errortext.Shown(err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastRefusal = why

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // Masker masks the hidden values of messages in texts that may quote them, such as errors. Programs reformat, escape
@@ -24,6 +26,9 @@ type Masker struct {
 	unreadable string // the bytes that have them, in lower case
 	overflowed bool   // there are too many to keep
 
+	credentials bool     // it also masks what [textfmt.FindCredentials] finds
+	known       []string // credentials of the message
+
 	found map[string][]span // by text, since a message has its error in several places
 }
 
@@ -36,15 +41,38 @@ func (r Rules) Masker() *Masker { return &Masker{rules: r} }
 // MaskAll returns a masker that leaves nothing of any text.
 func MaskAll() *Masker { return &Masker{overflowed: true} }
 
-// Empty reports whether it masks nothing.
+// WithCredentials returns a masker that also masks the credentials in any text, and the known ones wherever they stand.
+func (m *Masker) WithCredentials(known []string) *Masker {
+	wider := *m
+	wider.credentials = true
+	wider.known = known
+	return &wider
+}
+
+// HasCredentials reports whether it would mask one in text.
+func (m *Masker) HasCredentials(text string) bool { return len(m.findCredentials(text)) > 0 }
+
+// MaskCredentials leaves the hidden values, which in a text that is no error may be there by chance.
+func (m *Masker) MaskCredentials(text string) string {
+	return textfmt.MaskSpans(text, m.findCredentials(text))
+}
+
+func (m *Masker) findCredentials(text string) []textfmt.Span {
+	if !m.credentials || text == "" {
+		return nil
+	}
+	return textfmt.FindCredentials(text, m.known...)
+}
+
+// Empty reports whether it has no hidden values.
 func (m *Masker) Empty() bool { return len(m.words) == 0 && !m.guessing && !m.overflowed }
 
 // Mask returns text with [Mask] in the place of each hidden value.
 func (m *Masker) Mask(text string) string {
-	spans := m.find(text)
-	if len(spans) == 0 {
-		return text
+	if len(m.findValues(text)) == 0 {
+		return m.MaskCredentials(text)
 	}
+	spans := m.find(text)
 	var out strings.Builder
 	done := 0
 	for i, s := range spans {
@@ -69,8 +97,18 @@ func (m *Masker) Quoted(text string) Words {
 	return quoted
 }
 
-// find reads the text both with and without its escapes, since a backslash may be just that.
+// find looks for credentials in the unmasked text, because a hidden value may be the word that announces one.
 func (m *Masker) find(text string) []span {
+	spans := slices.Clone(m.findValues(text))
+	for _, s := range m.findCredentials(text) {
+		spans = append(spans, span{s.Start, s.End})
+	}
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.start, b.start) })
+	return spans
+}
+
+// findValues reads the text both with and without its escapes, since a backslash may be just that.
+func (m *Masker) findValues(text string) []span {
 	switch {
 	case m.Empty() || text == "":
 		return nil
@@ -91,7 +129,6 @@ func (m *Masker) find(text string) []span {
 			spans = append(spans, s)
 		}
 	}
-	slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.start, b.start) })
 	if m.found == nil {
 		m.found = map[string][]span{}
 	}

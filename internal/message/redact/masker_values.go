@@ -5,6 +5,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -79,10 +80,13 @@ func (m *Masker) addBinaryForms(message *broker.Message) {
 	}
 }
 
+// authScheme is no secret. It must stay in a text, where it may announce another token.
+var authScheme = regexp.MustCompile(`^(?i:bearer|basic) +`)
+
 // AddHeader adds a header that [Rules.Header] hides. Of one that only contains hidden values, it adds those.
 func (m *Masker) AddHeader(name, text string) {
 	if m.rules.isHiddenHeader(name) {
-		m.add(text)
+		m.add(strings.TrimPrefix(text, authScheme.FindString(text)))
 	} else {
 		m.addDocument(text, 0, headersMember)
 	}

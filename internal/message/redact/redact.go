@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 )
 
@@ -18,9 +19,6 @@ const Mask = content.Mask
 
 // WholeBody names a body that is hidden entirely, because its fields cannot be told apart.
 const WholeBody = "the whole body"
-
-// credentialNameParts are parts of the names of headers that are always hidden.
-var credentialNameParts = []string{"authorization", "cookie", "password", "secret", "token", "api-key", "api_key", "apikey"}
 
 // Rules say what to hide. Case never matters.
 type Rules struct {
@@ -71,13 +69,7 @@ func (r Rules) hiddenInJSON(text string, path ...string) bool {
 }
 
 func (r Rules) isHiddenHeader(name string) bool {
-	return slices.Contains(r.headers, strings.ToLower(name)) || IsCredentialName(name)
-}
-
-// IsCredentialName reports whether the name of a header or a field suggests a secret.
-func IsCredentialName(name string) bool {
-	name = strings.ToLower(name)
-	return slices.ContainsFunc(credentialNameParts, func(part string) bool { return strings.Contains(name, part) })
+	return slices.Contains(r.headers, strings.ToLower(name)) || textfmt.IsCredentialName(name)
 }
 
 // hasNestedHeader reports whether a table or a list has an entry with the name of a hidden header. Each broker has its own types for them.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
 // SampleSize is how many of a group's newest messages are compared.
@@ -64,9 +63,9 @@ func tallies(rows map[int64]Row) (all []*tally, read int64) {
 func withoutCredentials(all []*tally, byName map[string]*tally) []*tally {
 	inBody := false
 	for name, t := range byName {
-		inBody = inBody || strings.HasPrefix(name, "body.") && redact.IsCredentialName(name) && !t.hidden
+		inBody = inBody || strings.HasPrefix(name, "body.") && textfmt.IsCredentialName(name) && !t.hidden
 	}
-	return slices.DeleteFunc(all, func(t *tally) bool { return redact.IsCredentialName(t.name) || inBody && t.name == "body" })
+	return slices.DeleteFunc(all, func(t *tally) bool { return textfmt.IsCredentialName(t.name) || inBody && t.name == "body" })
 }
 
 func isBookkeeping(name string) bool {

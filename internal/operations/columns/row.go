@@ -24,7 +24,11 @@ var (
 
 // Read returns the fields of a message, with hidden values masked, and the size of its decoded body.
 func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int) {
-	shown := masked.Of(rules, stored)
+	return ReadView(masked.Of(rules, stored), stored, e)
+}
+
+// ReadView is [Read] for a caller that has the view of the message.
+func ReadView(shown *masked.Message, stored *broker.Stored, e *triage.Entry) (Row, int) {
 	body := shown.Body
 	row, size := Row{"body": Unread}, len(body.Text)
 	if size <= MaxBody && utf8.Valid(body.Text) {

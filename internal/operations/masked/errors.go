@@ -21,10 +21,13 @@ var errorNameParts = []string{"err", "exception", "fault", "fail", "reason", "ca
 // number that happens to equal a hidden postcode.
 type errorFinder struct {
 	*redact.Masker
-	failure string
+	failure  string
+	maskData func(string) string // for a text that is no error
 }
 
-func (m *Message) errorFinder() errorFinder { return errorFinder{m.Masker, triage.Failure(m.original)} }
+func (m *Message) errorFinder() errorFinder {
+	return errorFinder{m.Masker, triage.Failure(m.original), m.MaskCredentials}
+}
 
 func isErrorName(name string) bool {
 	lower := strings.ToLower(name)
@@ -45,7 +48,7 @@ func (f errorFinder) maskText(text string, named bool) string {
 	if named || f.failure != "" && strings.Contains(text, f.failure) {
 		return f.Mask(text)
 	}
-	return text
+	return f.maskData(text)
 }
 
 // maskJSON keeps all bytes but those of the texts that it masks.
@@ -84,16 +87,21 @@ func (f errorFinder) maskJSON(text []byte, named bool) (shown []byte, changed bo
 
 // maskErrorsInBody is for wrappers, which have the error beside the payload.
 func (m *Message) maskErrorsInBody() {
-	var changed bool
-	if tree := m.Body.BinaryTree(); tree != nil {
-		changed = m.errorFinder().maskTree(tree, false)
-		m.Body.SetTree(tree)
-	} else {
-		m.Body.Text, changed = m.errorFinder().maskJSON(m.Body.Text, false)
-	}
-	if changed {
+	if m.maskBody(func(data string) string { return data }) {
 		m.Hidden = append(m.Hidden, "values in an error")
 	}
+}
+
+func (m *Message) maskBody(maskData func(string) string) (changed bool) {
+	finder := m.errorFinder()
+	finder.maskData = maskData
+	if tree := m.Body.BinaryTree(); tree != nil {
+		changed = finder.maskTree(tree, false)
+		m.Body.SetTree(tree)
+	} else {
+		m.Body.Text, changed = finder.maskJSON(m.Body.Text, false)
+	}
+	return changed
 }
 
 func (f errorFinder) maskTree(v *content.Value, named bool) (changed bool) {
@@ -115,14 +123,16 @@ func (m *Message) maskErrorsInHeaders(changed map[string]any) {
 	finder := m.errorFinder()
 	for name, value := range m.Headers {
 		switch {
-		case changed[name] != nil, name == "x-death":
+		case changed[name] != nil:
 		case name == broker.HeaderErrorSHA256:
-			changed[name] = redact.Mask
+			if m.masksErrors || m.HasCredentials(finder.failure) {
+				changed[name] = redact.Mask
+			}
 		case name == broker.HeaderFirstError:
 			if shown := m.maskFirstError(triage.Text(value)); shown != triage.Text(value) {
 				changed[name] = shown
 			}
-		case name == broker.HeaderError, name == broker.HeaderCause, !broker.CaptureField(name):
+		case mayQuote(name):
 			if shown, did := finder.maskHeader(value, isErrorName(name) || dlqformat.FailureField(name)); did {
 				changed[name] = shown
 			}

@@ -1,5 +1,5 @@
-// Package masked makes the one view of a stored message that people and searches get: hidden values are gone from its
-// body and headers, and from each error that quotes them.
+// Package masked makes the one view of a stored message that people get: hidden values and credentials are gone from
+// its body and headers, and from each error that quotes them.
 package masked
 
 import (
@@ -28,8 +28,31 @@ type Message struct {
 	masksErrors bool
 }
 
-// Of masks a message. The errors of an edited one may also quote its other versions.
+// Of masks a message for people. The errors of an edited one may also quote its other versions.
 func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
+	m, changed := read(rules, stored, versions)
+	m.Masker = m.ErrorMasker()
+	if m.masksErrors {
+		m.maskErrorsInBody()
+	}
+	m.maskCredentialsInBody()
+	m.maskErrorsInHeaders(changed)
+	return m.withHeaders(changed)
+}
+
+// ByRules leaves the credentials that stand within texts, such as the password of a URL. It is for searches and exports:
+// a message must not get another group, fall out of a filter or become unfit for an import because of what its error says.
+func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
+	m, changed := read(rules, stored, versions)
+	if m.masksErrors {
+		m.maskErrorsInBody()
+		m.maskErrorsInHeaders(changed)
+	}
+	return m.withHeaders(changed)
+}
+
+// read masks the hidden fields of the body, and returns a mask for each hidden header.
+func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message) (*Message, map[string]any) {
 	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored}
 	var values []string
 	m.Body, m.Hidden, values = m.AddBody(stored.Message)
@@ -43,10 +66,10 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 	}
 	_, edited := m.Headers[broker.HeaderEdited]
 	m.masksErrors = !m.Empty() || edited && !rules.Empty() // an edit may have removed the hidden field
-	if m.masksErrors {
-		m.maskErrorsInBody()
-		m.maskErrorsInHeaders(changed)
-	}
+	return m, changed
+}
+
+func (m *Message) withHeaders(changed map[string]any) *Message {
 	m.bodyChanged = len(m.Hidden) > 0
 	if len(changed) > 0 {
 		m.Headers = maps.Clone(m.Headers)
@@ -136,18 +159,17 @@ func (m *Message) Stored() *broker.Stored {
 
 // maskErrors drops the digest of the uncut error, which could confirm a guess.
 func (m *Message) maskErrors(last, first, cause, digest *string) {
-	if !m.masksErrors {
-		return
+	if m.masksErrors || *digest != "" && m.HasCredentials(*last) {
+		*digest = ""
 	}
 	*last = m.Mask(*last)
 	*first = m.maskFirstError(*first)
 	*cause = m.Mask(*cause)
-	*digest = ""
 }
 
 // maskFirstError hides all of an error from before an edit, since the values that it quotes may be gone.
 func (m *Message) maskFirstError(text string) string {
-	if _, edited := m.Headers[broker.HeaderEdited]; edited && strings.TrimSpace(text) != "" {
+	if _, edited := m.Headers[broker.HeaderEdited]; edited && m.masksErrors && strings.TrimSpace(text) != "" {
 		return redact.Mask
 	}
 	return m.Mask(text)

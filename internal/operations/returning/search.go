@@ -267,8 +267,8 @@ func (v *maskedView) Sift(
 			v.withheld++
 			return broker.Action{Verb: broker.VerbKeep}, nil
 		}
-		shown := masked.Of(v.query.hide, m)
-		v.errorLine = func() string { return shown.Line(triage.Failure(m)) }
+		shown := masked.ByRules(v.query.hide, m)
+		v.errorLine = func() string { return masked.Of(v.query.hide, m).Line(triage.Failure(m)) }
 		visible := shown.Stored()
 		if !bytes.Equal(visible.Message.Body, m.Message.Body) { // it is decoded now
 			visible.Message.ContentType = ""

@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+)
+
+var (
+	// nameFlags take the name of a queue or of messages.
+	nameFlags = []string{"queue", "from", "to", "to-queue", "exchange", "destination", "consumer", "namespace", "id", "replay-id", "group", "key", "filter"}
+
+	commandsWithURL = []string{"login", "logout", "health"}
+)
+
+// rejectMisplacedURL refuses a URL with a password in the place of a queue, an id or another name. Commands quote
+// those in their results, errors and advice, and the audit log would keep them.
+func rejectMisplacedURL(cmd *cobra.Command, operands []string) (err error) {
+	const advice = "is a URL with a password. A broker's URL belongs in HOLDFAST_BROKER, and a store's in HOLDFAST_STORE"
+	if at := slices.IndexFunc(operands, textfmt.IsURLWithPassword); at >= 0 && !slices.Contains(commandsWithURL, cmd.Name()) {
+		return cmdutil.Usagef("operand %d %s", at+1, advice)
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if !slices.Contains(nameFlags, f.Name) {
+			return
+		}
+		values := []string{f.Value.String()}
+		if list, is := f.Value.(pflag.SliceValue); is {
+			values = list.GetSlice()
+		}
+		if slices.ContainsFunc(values, textfmt.IsURLWithPassword) {
+			err = cmdutil.Usagef("the value of --%s %s", f.Name, advice)
+		}
+	})
+	return err
+}

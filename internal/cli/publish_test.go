@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
@@ -34,4 +35,17 @@ func TestPublishAndDeclare_name_mistakes(t *testing.T) {
 		f.want(f.run(strings.Fields(args)...), cmdutil.ExitUsage, want)
 		f.wantDepth("orders", 0)
 	}
+}
+
+func TestPublish_to_a_new_queue_warns_of_no_other_client(t *testing.T) {
+	f := newFake(t)
+	url := "embedded:" + t.TempDir()
+	f.env.Getenv = func(name string) string { return map[string]string{"HOLDFAST_BROKER": url}[name] }
+	f.env.Open = app.Open
+	for _, line := range []string{"publish --queue orders --declare --body 1", "publish --queue orders --body 2"} {
+		if r := f.run(strings.Fields(line)...); r.code != cmdutil.ExitOK || strings.Contains(r.errOut, "another client") {
+			t.Errorf("%s exits with %d: %s", line, r.code, r.errOut)
+		}
+	}
+	f.want(f.run("resume", "orders"), cmdutil.ExitOK, "resumed 0") // the short name leads to its hold
 }

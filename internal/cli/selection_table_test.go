@@ -86,7 +86,7 @@ var filterCommands = []string{
 	"export", "try --exec false -o json", "replay --dry-run", "discard --dry-run",
 }
 
-var filterPages = []string{"/messages", "/messages.csv", "/api/v1/messages", "/failures", "/failures.csv", "/api/v1/failures"}
+var filterPages = []string{"/messages?columns=message_id&", "/messages.csv?", "/api/v1/messages?", "/failures?", "/failures.csv?", "/api/v1/failures?"}
 
 // ownTests has the commands whose rows change messages, or take one id.
 var ownTests = []string{"resume", "show", "edit", "answer", "plan new"}
@@ -265,7 +265,7 @@ func TestSelectionTable_without_a_broker(t *testing.T) {
 			o.wantSelected(row.want, strings.Fields(line+" "+row.flags)...) // there, a discard has always taken the filter
 		}
 		for _, page := range filterPages {
-			if got := namesIn(o.fetchPage(page + "?q=" + url.QueryEscape(row.filter))); got != row.want {
+			if got := namesIn(o.fetchPage(page + "q=" + url.QueryEscape(row.filter))); got != row.want {
 				t.Errorf("%s selects %s by %s, want %s", page, got, row.filter, row.want)
 			}
 		}

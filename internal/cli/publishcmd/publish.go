@@ -132,18 +132,17 @@ func (f *publishFlags) publish(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	return err
 }
 
-// noteDetour speaks only if the broker shows that the queue's consumers do not get the message, or that others do too.
+// noteDetour speaks only if the broker shows that another client reads the queue.
 func (f *publishFlags) noteDetour(ctx context.Context, r *cmdutil.Runtime, b app.Broker) {
 	if f.producer.Queue == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.producer.Timeout)
 	defer cancel()
-	switch d, _ := broker.DescribeQueue(ctx, b, f.producer.Queue); { // the message is stored already
-	case d.Unread != "":
-		r.Warnf("the consumers of %s do not get this message, because --queue is for a consumer or sidecar of Holdfast. Use --exchange with its topic or stream", f.producer.Queue)
-	case d.Fanout != "":
-		r.Notef("others may get this message too: %s", d.Fanout)
+	d, _ := broker.DescribeQueue(ctx, b, f.producer.Queue) // the message is stored already
+	mayAwaitHoldfast := d.Consumers == 0 && (f.producer.Declare || strings.HasPrefix(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables), "embedded:"))
+	if d.Unread != "" || d.Fanout != "" && !mayAwaitHoldfast {
+		r.Notef("on this broker, --queue is for a consumer or sidecar of Holdfast. For a service with another client, use --exchange with its topic or stream")
 	}
 }
 

@@ -60,7 +60,7 @@ func TestSidecar_holds_until_resumed_and_has_metrics(t *testing.T) {
 func TestReplay_takes_held_records_out_of_their_hold(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.produce(orders(s.topic, 3)...)
-		v := s.startService(http.StatusServiceUnavailable)
+		v := s.startService(http.StatusInternalServerError, "--exhausted hold")
 		s.awaitDepth(s.driver.HoldPlace(s.queue), 3)
 		s.run(0, "queue show $Q", "3 held")
 		v.status.Store(http.StatusOK)

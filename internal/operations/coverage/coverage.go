@@ -68,7 +68,7 @@ func (s Scope) Empty(q Question) string {
 		text = "nothing found; looked at: " + strings.Join(s.Read, ", ")
 	case q == Matches:
 		text = "nothing matches in " + s.places()
-	case q == Parked:
+	case q == Parked && s.Complete():
 		text = "nothing is parked in " + s.places()
 	case s.Complete():
 		text = "no failed messages in " + s.places()

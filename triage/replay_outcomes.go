@@ -70,6 +70,7 @@ func (f *Fate) isFinal() bool { return f.End != EndWaiting && f.End != EndUnknow
 type Following struct {
 	replayID string
 	stop     func()
+	places   broker.Places // may be nil
 
 	mu         sync.Mutex
 	scanNumber int
@@ -93,6 +94,7 @@ func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, er
 		replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1),
 		byIdentity: map[string][]string{}, kept: map[string]int{}, targets: map[string]*outcome.Target{},
 	}
+	f.places, _ = s.(broker.Places)
 	if watcher, can := s.(broker.Watcher); can {
 		stop, err := watcher.Watch(ctx, replay, f.handleReport)
 		if err != nil {
@@ -142,7 +144,8 @@ func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	if id := outcome.Identity(m); id != "" {
 		f.byIdentity[id] = append(f.byIdentity[id], name)
 	}
-	if !parkedByHoldfast(m) && slices.Contains(PossibleSources(m), a.Target.Queue) {
+	held := f.places != nil && m.Queue == f.places.HoldPlace(queue) // so its consumer is Holdfast's, and reports
+	if !held && !parkedByHoldfast(m) && slices.Contains(PossibleSources(m), a.Target.Queue) {
 		fate.returnsTo = m.Queue
 		f.expectSilence(m, a)
 	}

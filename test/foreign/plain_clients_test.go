@@ -46,7 +46,11 @@ func TestPlainClients_on_Kafka(t *testing.T) {
 			s.must(client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Key: []byte("customer"), Value: []byte(order)}).FirstErr())
 
 			s.runPlain(file, own, server.Address)
-			s.replayTwice(keptService{shows: "card declined"}, topic+"/"+own+"billing", "--broker", server.URL, "--namespace", own)
+			shows := "card declined"
+			if path.Dir(file) == "python" { // a title names the root cause
+				shows = "HTTPError"
+			}
+			s.replayTwice(keptService{shows: shows}, topic+"/"+own+"billing", "--broker", server.URL, "--namespace", own)
 			ends, err := admin.ListEndOffsets(t.Context(), topic)
 			s.must(err)
 			if n := ends[topic][0].Offset; n != 1 {

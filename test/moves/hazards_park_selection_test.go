@@ -1,6 +1,9 @@
 package moves
 
 import (
+	"io"
+	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 
@@ -44,6 +47,9 @@ var parkSelections = []parkRow{
 		s.service.batches = true
 		s.block()
 		s.ids = nil
+		if s.web != nil {
+			s.wantTexts(s.queuePage(), "Find the blocking message")
+		}
 		s.wantParked(0, `-0@0","likely":false`, "its log says which")
 		s.wantStillThere()
 	}},
@@ -110,6 +116,17 @@ var parkSelections = []parkRow{
 			}
 		}
 	}},
+}
+
+func (s *blockedSite) queuePage() string {
+	request, err := http.NewRequestWithContext(s.Context(), http.MethodGet, "http://"+s.web.address+"/queue?broker=default&queue="+url.QueryEscape(s.queue), nil)
+	s.must(err)
+	response, err := http.DefaultClient.Do(request)
+	s.must(err)
+	defer response.Body.Close()
+	page, err := io.ReadAll(response.Body)
+	s.must(err)
+	return string(page)
 }
 
 // commitStart makes a stopped Kafka group of another client.

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/kafka"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/broker/rocketmq"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 type driver struct {
@@ -46,7 +47,7 @@ func TestGeneratedFeaturesByBroker(t *testing.T) {
 		has  func(driver) bool
 	}{
 		{"[finds failed messages](../fix/find.md) without a queue's name", lists[broker.FailureQueueFinder]},
-		{"[the doctor](../fix/doctor.md) needs no `--queue`", lists[sourceLister]},
+		{"[the doctor](../fix/doctor.md) needs no `--queue`", func(d driver) bool { return lists[sourceLister](d) || implements[optional.QueueLister](d) }},
 		{"consumers report to [`replay --wait`](../fix/replay.md#waiting-for-the-result)", implements[broker.Watcher]},
 		{"consumers report to [plans](../fix/replay.md#plans)", implements[broker.Collector]},
 		{"[declares your queues](../consume/publishing.md#declaring-queues)", implements[broker.Declarer]},

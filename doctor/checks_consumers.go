@@ -3,11 +3,11 @@ package doctor
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -314,19 +314,10 @@ func findNothingFinished(f *Facts) (found []Finding) {
 }
 
 // holdsDelayedTasks reports whether the consumers of a queue take all its messages, and belong to a
-// library that keeps delayed tasks unacknowledged. dramatiq has a queue for those. Celery
-// shows in its control queues, and in its consumer tags: None1, None2 and so on.
+// library that keeps delayed tasks unacknowledged.
 func (p queueDelta) holdsDelayedTasks() bool {
-	if p.now.Ready > 0 && p.before.Ready > 0 {
-		return false
-	}
-	if source, delays := strings.CutSuffix(p.now.Name, ".DQ"); delays {
-		return p.byName[source+".XQ"] != nil
-	}
-	tagged := slices.ContainsFunc(p.traffic.now.Consumers, func(c management.Consumer) bool {
-		return c.VHost == p.now.VHost && c.Queue == p.now.Name && strings.HasPrefix(c.Tag, "None")
-	})
-	return tagged && slices.ContainsFunc(p.queues, func(q managementQueue) bool { return strings.HasSuffix(q.Name, ".pidbox") })
+	takesAll := p.now.Ready == 0 || p.before.Ready == 0
+	return takesAll && queuerole.WithDelayedTasks(p.traffic.now, p.now.VHost)[p.now.Name]
 }
 
 func findAutoAck(f *Facts) (found []Finding) {

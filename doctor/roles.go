@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -201,9 +202,6 @@ func (v *vhost) getsOnlyUnroutable(queue string) bool {
 	return named > 0
 }
 
-// uuidPattern matches the UUID in the name of a queue that a process declared for itself.
-var uuidPattern = regexp.MustCompile(`(?i)[0-9a-f]{8}-?([0-9a-f]{4}-?){3}[0-9a-f]{12}`)
-
 // isReplyQueue reports whether a queue expires when unused and serves one client: no named exchange
 // leads to it, or its name was generated. An MQTT device's session also counts. Queues of failed
 // messages do not, although many are published to by name.
@@ -215,7 +213,7 @@ func (v *vhost) isReplyQueue(q *managementQueue) bool {
 	_, expires := in.Number(topology.ArgExpires)
 	_, goesOn := in.DeadLetter()
 	shared := slices.ContainsFunc(v.index.To(q.Name), func(b *topology.Binding) bool { return b.Source != "" })
-	return expires && !goesOn && !queuename.ForFailures(q.Name) && (!shared || uuidPattern.MatchString(q.Name))
+	return expires && !goesOn && !queuename.ForFailures(q.Name) && (!shared || queuerole.HasUUID(q.Name))
 }
 
 // Names recognises the queues and exchanges that broker/rabbitmq declares.

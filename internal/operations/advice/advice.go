@@ -4,12 +4,12 @@ package advice
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -151,17 +151,7 @@ func inheritedCheck(ctx context.Context, store *failures.Store, status *failures
 }
 
 // FormatDuration writes a duration in one unit, as in "12 min". A negative one counts as zero.
-func FormatDuration(d time.Duration) string {
-	switch d = max(d, 0); {
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", d/time.Second)
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	}
-	return fmt.Sprintf("%d days", d/(24*time.Hour))
-}
+func FormatDuration(d time.Duration) string { return timetext.Format(d) }
 
 // KnownRelease returns a release, or nothing if its service has not named one.
 func KnownRelease(release string) string {

@@ -1,0 +1,32 @@
+package queuerole
+
+import (
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/doctor/management"
+)
+
+// WithDelayedTasks returns the queues of a virtual host whose library keeps delayed tasks unacknowledged until they are
+// due. Dramatiq has a queue for those. Celery shows in its control queues, and in its consumer tags: None1, None2 and so on.
+func WithDelayedTasks(s *management.Snapshot, vhost string) map[string]bool {
+	exists := map[string]bool{}
+	hasCelery := false
+	for i := range s.Queues {
+		if q := &s.Queues[i]; q.VHost == vhost {
+			exists[q.Name] = true
+			hasCelery = hasCelery || strings.HasSuffix(q.Name, ".pidbox")
+		}
+	}
+	found := map[string]bool{}
+	for name := range exists {
+		if source, delays := strings.CutSuffix(name, ".DQ"); delays && exists[source+".XQ"] {
+			found[name] = true
+		}
+	}
+	for i := range s.Consumers {
+		if c := &s.Consumers[i]; hasCelery && c.VHost == vhost && strings.HasPrefix(c.Tag, "None") {
+			found[c.Queue] = true
+		}
+	}
+	return found
+}

@@ -45,6 +45,7 @@ func (cn *changeNotifier) currentToken() string {
 		n, err := cn.store.Pulse(ctx)
 		var copied failures.MirrorStatus
 		if cn.mirror != nil {
+			cn.mirror.Visit() // a page is open
 			copied = cn.mirror.Status()
 		}
 		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))

@@ -43,15 +43,9 @@ func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 	return seen
 }
 
-// listing calls all dead letters old if serve only watches: only the server knows which are new.
 func (l Look) listing() incident.Listing {
 	listing := incident.ListingOf(l.Broker, l.Untaken, l.Unlisted)
-	if l.OnlyWatches {
-		listing.Old = map[string]int64{}
-		for _, q := range l.Untaken {
-			listing.Old[q.Queue] = q.Messages
-		}
-	}
+	listing.OnlyWatched = l.OnlyWatches
 	return listing
 }
 

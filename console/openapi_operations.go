@@ -55,6 +55,7 @@ var operations = map[string]operationSpec{
 	"POST /queue/pass-brake":           {"passBrake", []string{"broker", "queue"}},
 	"POST /queue/mute":                 {"muteQueue", []string{"broker", "queue"}},
 	"POST /queue/accept":               {"acceptWait", []string{"broker", "queue"}},
+	"POST /queue/read":                 {"readDeadLetters", []string{"broker", "queue"}},
 	"POST /queue/max-wait":             {"setMaxWait", []string{"broker", "queue", "duration"}},
 	"POST /queue/unwatch":              {"unwatchQueue", []string{"broker", "queue"}},
 	"POST /queue/suspects":             {"findSuspects", []string{"broker", "queue"}},

@@ -39,7 +39,7 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 	}
 	in := page.placed[i].Incident
 	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing
-	if page.Top != nil {
+	if page.Top != nil && (!minor || !page.OnlyWatches) { // a copy takes old dead letters for a new group
 		closer := distance(in.Sources...) - distance(page.Top.sources()...)
 		if closer > 0 || closer == 0 && minor {
 			return nil
@@ -60,7 +60,7 @@ func (page *overviewPage) canLead(in placedIncident) bool {
 func (page *overviewPage) headlineOf(in incident.Incident) *headline {
 	h := &headline{Incident: in}
 	title := cmp.Or(headlineTitles[in.Kind], "{queue} needs attention")
-	if in.Kind == incident.Untaken && page.OnlyWatches {
+	if in.IsWave() {
 		title = "{queue} gets new dead letters"
 	}
 	if in.Count == 0 {

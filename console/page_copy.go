@@ -1,12 +1,22 @@
 package console
 
-import "github.com/holdfast-mq/holdfast/failures"
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
 
 // copyRoutes exist only on a temporary copy.
 func copyRoutes() []route {
 	return []route{
-		newRoute("GET /copy", Reader, showCopy, "How old and how complete the temporary copy is; only in holdfast console").withPage("copy").allQueues(),
-		newRoute("POST /copy/refresh", Operator, refreshCopy, "Read the queues again, and accept the side effect for one; only in holdfast console", "queue").allQueues(),
+		newRoute("GET /copy", Reader, showCopy, "How old and how complete the temporary copy is; only without a failure store").withPage("copy").allQueues(),
+		newRoute("POST /copy/refresh", Operator, refreshCopy, "Read the queues again, and accept the side effect for one; only without a failure store", "queue", "broker").allQueues(),
+		newRoute("POST /queue/read", Operator, readDeadLetters, "Read the dead letters of one queue into the temporary copy", "broker", "queue", "side_effects"),
 	}
 }
 
@@ -24,20 +34,82 @@ func showCopy(rc *requestContext) (copyPage, error) {
 }
 
 func refreshCopy(rc *requestContext) (actionResult, error) {
-	return actionResult{Location: "copy"}, rc.Mirror.Refresh(rc.params.text("queue"))
+	queue := rc.params.text("queue")
+	if name := rc.params.text("broker"); name != "" {
+		return actionResult{Location: "copy"}, rc.Mirror.RefreshQueues(name, []string{queue}, true)
+	}
+	return actionResult{Location: "copy"}, rc.Mirror.Refresh(queue)
+}
+
+// readWait is how long a request waits for a read that it has begun. The page shows the progress of a longer one.
+const readWait = 3 * time.Second
+
+// readDeadLetters is for an operator of one queue, who may not refresh the whole copy.
+func readDeadLetters(rc *requestContext) (actionResult, error) {
+	in := rc.params.source()
+	detail, err := rc.scoped.SourceQueues().Detail(rc.ctx, incident.Survey{}, in, 0)
+	if err != nil {
+		return actionResult{}, err
+	}
+	if err := rc.Mirror.RefreshQueues(in.Broker, detail.DeadLetterQueues, rc.params.flag("side_effects")); err != nil {
+		return actionResult{}, err
+	}
+	for end := time.Now().Add(readWait); rc.Mirror.Status().Reading && time.Now().Before(end); {
+		wait.Sleep(rc.ctx, readWait/100)
+	}
+	return actionResult{Location: in.Link()}, nil
+}
+
+// isTemporary is true in holdfast console, where nothing outlasts the copy and no server follows the queues.
+func (c *console) isTemporary() bool { return c.Mirror != nil && c.Store.Lasting() == c.Store }
+
+// noteVisit leaves out programs that only ask for states, so that their polls cause no reads.
+func (rc *requestContext) noteVisit(r route) {
+	aboutMessages := strings.HasPrefix(r.path, "failures") || strings.HasPrefix(r.path, "messages") || r.path == "copy"
+	if rc.Mirror != nil && r.role >= Reader && (r.page != "" && !rc.api || aboutMessages) {
+		rc.Mirror.Visit()
+	}
+}
+
+// unreadDeadLetters is what the copy lacks of one queue's dead letters.
+type unreadDeadLetters struct {
+	Messages    int
+	SideEffects []string // that a read has, and that a person must accept
+	Problems    []string
+}
+
+func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unreadDeadLetters) {
+	read := 0
+	for _, q := range status.Queues {
+		if q.Broker != of.Broker || !slices.Contains(of.DeadLetterQueues, q.Queue) {
+			continue
+		}
+		read += q.Read
+		unread.Messages += q.Messages - q.Read + q.Newer
+		if q.NeedsConsent {
+			unread.SideEffects = append(unread.SideEffects, q.SideEffect)
+		}
+		if q.Problem != "" {
+			unread.Problems = append(unread.Problems, q.Problem)
+		}
+	}
+	if read == 0 && status.Messages+status.Newer == 0 { // the mirror has not counted yet
+		unread.Messages = int(of.DeadLetters)
+	}
+	return unread
 }
 
 // copyBanner is on every page of a temporary copy. Only people with all queues see its counts.
 type copyBanner struct {
 	failures.MirrorStatus
-	Whole, MayRefresh bool
+	Whole, MayRefresh, Temporary bool
 }
 
 func (rc *requestContext) copyBanner() *copyBanner {
 	if rc.Mirror == nil {
 		return nil
 	}
-	return &copyBanner{rc.Mirror.Status(), rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole()}
+	return &copyBanner{rc.Mirror.Status(), rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole(), rc.isTemporary()}
 }
 
 // rewordForCopy corrects the meanings that speak of a store.
@@ -56,4 +128,4 @@ func rewordForCopy(outcomes []planOutcome) {
 }
 
 // Partial reports whether the copy may lack messages.
-func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete > 0 || b.Problem != "" }
+func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete+b.Newer > 0 || b.Problem != "" }

@@ -140,6 +140,9 @@ type suspectsLook struct {
 
 // addSuspects is for a queue whose consumers do not report, and so may be another library's.
 func (page *queuePage) addSuspects(rc *requestContext) {
+	if page.NewDeadLetters || slices.Contains(page.DeadLetterQueues, page.Queue) { // nothing blocks it
+		return
+	}
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == page.Broker })
 	if i < 0 || len(page.Replicas) > 0 || !parking.Supports(rc.Brokers[i].Driver) {
 		return

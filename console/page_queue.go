@@ -9,9 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -31,6 +34,7 @@ type queuePage struct {
 	Evidence []string `json:"evidence,omitempty"`
 
 	Groups      groupList         `json:"-"`
+	Unread      unreadDeadLetters `json:"-"`
 	Returning   *retryingMessages `json:"-"`
 	JustResumed bool              `json:"-"`
 	OnlyWatches bool              `json:"-"`
@@ -41,14 +45,32 @@ type queuePage struct {
 	Suspects    parking.Report    `json:"-"`
 }
 
+// copiedPlaces returns the queues that have only its dead letters, whichever source those name.
+func (page *queuePage) copiedPlaces(rc *requestContext) []string {
+	if rc.Mirror == nil {
+		return nil
+	}
+	return page.DeadLetterQueues
+}
+
+// failedFilter selects its failed messages.
+func (page *queuePage) failedFilter(rc *requestContext) failures.Filter {
+	places := page.copiedPlaces(rc)
+	if len(places) == 0 {
+		return filterOfQueue(page.Source)
+	}
+	parts := []string{filter.Part("queue", page.Queue)}
+	for _, place := range places {
+		parts = append(parts, filter.Part("place", place))
+	}
+	return failures.Filter("("+strings.Join(parts, " OR ")+")").And("broker", page.Broker)
+}
+
 // NeedsPerson reports whether its state gets advice.
 func (page queuePage) NeedsPerson() bool { return needsPerson(&page.Status) }
 
 // LooksUnwell reports whether its state is an incident, or may become one.
 func (page queuePage) LooksUnwell() bool { return looksUnwell(&page.Status) }
-
-// Mutable is for the form.
-func (queuePage) Mutable() []queuestate.State { return queuestate.Mutable() }
 
 // Mutes reports whether a state is not announced.
 func (page queuePage) Mutes(s queuestate.State) bool { return slices.Contains(page.Control.Muted, s) }
@@ -72,9 +94,12 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 		return page, err
 	}
 	for _, b := range status.Backlogs {
-		if b.Broker == in.Broker && b.Queue == in.Queue {
+		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(page.copiedPlaces(rc), b.Place)) {
 			page.Failed += b.Waiting
 		}
+	}
+	if rc.Mirror != nil {
+		page.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
 	}
 	page.May = rc.canOperate(in.Broker, in.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
@@ -125,7 +150,7 @@ func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Chan
 	c = queuestate.Change{Action: action, By: rc.act().By, Why: rc.act().Why, Rate: p.rate(), For: queuestate.DefaultPassBrake}
 	hasDuration := strings.TrimSpace(p.text("duration")) != ""
 	if hasDuration {
-		c.For = parseParam(p, "duration", "a time such as 30m", time.ParseDuration)
+		c.For = parseParam(p, "duration", "a time such as 30m", timetext.Duration)
 	}
 	for _, state := range p.form["state"] {
 		c.States = append(c.States, queuestate.State(state))
@@ -138,7 +163,7 @@ func readChange(rc *requestContext, action queuestate.Action) (c queuestate.Chan
 		return c, httpErrorf(http.StatusBadRequest, "give a rate, or 0 for no limit")
 	case action == queuestate.MaxWait && !hasDuration:
 		return c, httpErrorf(http.StatusBadRequest, "give a duration such as 30m, or 0s to learn the limit anew")
-	case rc.Mirror != nil:
+	case rc.isTemporary():
 		return c, httpErrorf(http.StatusConflict, "a temporary console cannot steer queues: use holdfast serve")
 	}
 	return c, p.err

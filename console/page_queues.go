@@ -29,7 +29,7 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: append(staleWarnings(s.queues), rc.poller.unwatched(rc.scoped)...)}
 	page.List = newQueueList(&rc.params, s.queues)
 	page.OnlyWatches = rc.poller.onlyWatches()
-	if rc.Mirror != nil && len(rc.Brokers) == 1 && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
+	if rc.isTemporary() && len(rc.Brokers) == 1 && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
 		page.ParksOn = rc.Brokers[0].Name
 	}
 	page.Unwell = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)

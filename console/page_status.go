@@ -29,9 +29,10 @@ type placeDetail struct {
 }
 
 func showStatus(rc *requestContext) (page statusPage, err error) {
-	if rc.Mirror != nil {
+	if rc.isTemporary() {
 		return page, httpErrorf(http.StatusConflict, "this console is a temporary copy, and has no failure store: run the commands on the broker")
 	}
+	rc.scoped = rc.scoped.Lasting() // or the command would take the copied queues for drained ones
 	if page.Status, err = rc.scoped.Status(rc.ctx); err != nil {
 		return page, err
 	}

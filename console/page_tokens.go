@@ -61,7 +61,7 @@ func tokenRefusal(rc *requestContext) string {
 	switch {
 	case !rc.Access.Guarded():
 		return "this console has no login, so holdfast login needs no token"
-	case rc.Mirror != nil:
+	case rc.isTemporary():
 		return "a temporary copy has no tokens"
 	case rc.user.token != nil: // or a stolen one would never expire
 		return "a personal token cannot create another: sign in to the console"

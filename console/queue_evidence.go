@@ -53,7 +53,7 @@ func (page *queuePage) addGroups(rc *requestContext, status *failures.Status, po
 	if err != nil {
 		return err
 	}
-	f := filterOfQueue(page.Source)
+	f := page.failedFilter(rc)
 	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, f, maxQueueGroups)
 	page.Groups = newGroupList(s.advisor, f, groups)
 	rc.showSplitValues(page.Groups.Failures)
@@ -63,7 +63,7 @@ func (page *queuePage) addGroups(rc *requestContext, status *failures.Status, po
 // lacksErrorText is true if messages fail, and only those on the broker may say why.
 func (page *queuePage) lacksErrorText() bool {
 	untitled := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" })
-	return page.State == queuestate.Failing || !page.State.Well() && (untitled || page.Retrying > 0 || page.Held > 0)
+	return page.State == queuestate.Failing && !page.NewDeadLetters || !page.State.Well() && (untitled || page.Retrying > 0 || page.Held > 0)
 }
 
 // retryingMessages is what a search has found of one queue. It has no payloads, so it is the same for every role.
@@ -116,7 +116,7 @@ func findRetrying(rc *requestContext, in incident.Source, policy *failures.Polic
 		return found
 	}
 	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == in.Broker })
-	if i < 0 || rc.Mirror != nil {
+	if i < 0 || rc.isTemporary() {
 		return &retryingMessages{Matches: returning.Unsearched("this console does not read them")}
 	}
 	if !rc.lockHoldQueues() {

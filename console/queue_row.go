@@ -31,7 +31,7 @@ func isUnseen(s *queuestate.Status) bool {
 // stateTone is the colour of a state. Only one that is due is red.
 func stateTone(s queuestate.Status) string {
 	switch {
-	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind:
+	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind && !s.NewDeadLetters:
 		return "bad"
 	case needsPerson(&s), isUnseen(&s), s.State == queuestate.Paused:
 		return "warn"
@@ -109,14 +109,19 @@ func (q queueStatus) causeOfState() rowCause {
 	if s.BrakedBy != "" {
 		c.Label = incident.Label(incident.Braked)
 	}
+	if s.NewDeadLetters {
+		c.Label = incident.Label(incident.Untaken)
+	}
 	if s.State == queuestate.Failing && len(s.Causes) > 0 {
 		c.Error = cmp.Or(c.Error, s.Causes[0].Type)
 	}
 	switch {
 	case s.State.Well():
 		c.Text = capitalize(cmp.Or(short(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
-	case s.Muted:
+	case s.Muted && slices.Contains(s.Control.Muted, s.State):
 		c.Text += " (muted)"
+	case s.Muted:
+		c.Text = capitalize(cmp.Or(cmp.Or(s.Warnings...), s.Reason))
 	case s.State == queuestate.NoConsumer && s.Backlog > 0: // the other columns say it all
 		c.Text = ""
 	}

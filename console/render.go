@@ -63,7 +63,8 @@ type templateData struct {
 	Failures, Outages, Findings int
 	AllQueues, HasOutbox        bool
 
-	Copy *copyBanner // nil unless the store is a temporary copy
+	Copy      *copyBanner // nil unless the store is a temporary copy
+	Temporary bool        // see [console.isTemporary]
 }
 
 // With returns the address of this page with other parameters. An empty value removes one.
@@ -123,6 +124,7 @@ func (rc *requestContext) render(status int, page string, view any) error {
 	if rc.user != nil && rc.user.Role() >= Reader && status < http.StatusInternalServerError {
 		addNavigationCounts(rc, &f)
 		f.Copy = rc.copyBanner()
+		f.Temporary = rc.isTemporary()
 	}
 	var out bytes.Buffer
 	if err := t.Execute(&out, f); err != nil {

@@ -78,6 +78,7 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if r.takesReport {
 		return r.run(rc)
 	}
+	rc.noteVisit(r)
 	rc.r.Body = http.MaxBytesReader(rc.w, rc.r.Body, r.maxBody())
 	if rc.params.form, err = readForm(rc.r, r.maxBody()); err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "the request cannot be read: %v", err)

@@ -12,7 +12,7 @@ import (
 // searchReturning searches the person's held and retrying messages. It returns nil if f does not ask for them. A temporary copy
 // reports them as not read.
 func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Policy) *returning.Matches {
-	if !returning.Wanted(f) || rc.Mirror != nil {
+	if !returning.Wanted(f) || rc.isTemporary() {
 		return nil
 	}
 	if len(rc.Brokers) == 0 {

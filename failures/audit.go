@@ -100,7 +100,11 @@ const (
 
 // Audit returns events, newest first.
 func (s *Store) Audit(ctx context.Context, f AuditFilter, p Paging) (page Page[Event], err error) {
-	err = s.db.read(ctx, "reading the audit log", func(t *tx) error {
+	db := s.db
+	if f.Plan == 0 && f.Group == "" { // a temporary copy knows its own
+		db = db.lasting()
+	}
+	err = db.read(ctx, "reading the audit log", func(t *tx) error {
 		var groups []string
 		if f.Group != "" {
 			g, err := findGroup(t, f.Group)

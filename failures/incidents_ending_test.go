@@ -86,7 +86,7 @@ func TestIncident_of_a_queue_is_in_the_status_of_those_who_may_see_it(t *testing
 	s.see(3, 0, 0)
 	s.expect("stalled")
 	for queue, want := range map[string]string{
-		"orders":  "orders on main: Nobody consumes the queue, which has 3 messages. The oldest has waited 2m. Check the consumer of orders: it is down, or paused for an outage",
+		"orders":  "orders on main: Nobody consumes the queue, which has 3 messages. The oldest has waited 2 min. Check the consumer of orders: it is down, or paused for an outage",
 		"payroll": "",
 	} {
 		status, err := s.store.Within(queue).Status(t.Context())

@@ -226,7 +226,7 @@ func TestIncident_of_a_queue_ends_only_when_it_is_seen_to_be_well(t *testing.T) 
 
 func TestIncident_is_not_raised_by_a_deploy_or_a_polling_worker(t *testing.T) {
 	s := newIncidentSite(t)
-	for _, numbers := range [][2]int64{{5, 0}, {9, 0}, {0, 1}, {9, 0}, {8, 0}, {7, 0}, {6, 0}, {0, 0}} {
+	for _, numbers := range [][2]int64{{5, 0}, {9, 0}, {0, 1}, {9, 0}, {5, 0}, {8, 0}, {3, 0}, {0, 0}} {
 		s.see(numbers[0], numbers[1], 0)
 		s.look()
 	}
@@ -349,17 +349,6 @@ func TestIncident_of_a_steady_share_of_failures_hides_no_hang(t *testing.T) {
 	s.heard(&s.hook, "stuck")
 }
 
-func TestIncident_of_dead_letters_that_are_only_watched_needs_new_ones(t *testing.T) {
-	s := newIncidentSite(t)
-	letters := []incident.FailureQueue{{Queue: "dead", Source: "orders", Messages: 200}}
-	s.seen.Listings = []incident.Listing{{Broker: "main", Untaken: letters, Complete: true, Old: map[string]int64{"dead": 200}}}
-	s.expect()
-	letters[0].Messages = 205
-	s.expect("untaken")
-	s.seen.Listings[0].Old["dead"] = 205 // after a restart
-	s.expect()
-}
-
 func TestIncident_of_a_hold_and_its_parked_samples_is_one_alarm(t *testing.T) {
 	s := newIncidentSite(t)
 	s.work(100, 0, func() {})
@@ -401,4 +390,14 @@ func TestQueue_takes_no_old_dead_letters_for_new_after_a_failed_list(t *testing.
 	if err != nil || len(d.History) == 0 || slices.ContainsFunc(d.History, func(p queuestate.Point) bool { return p.Failed > 0 }) {
 		t.Errorf("%+v, %v", d.History, err)
 	}
+}
+
+func TestIncident_of_an_outage_is_not_left_at_its_first_few_messages(t *testing.T) {
+	s := newIncidentSite(t)
+	s.work(1, 0, func() { s.fail(1, "no rate") })
+	s.heard(&s.hook, "new")
+	for range 2 {
+		s.work(40, 0, func() { s.fail(40, "no rate") })
+	}
+	s.heard(&s.hook, "failing")
 }

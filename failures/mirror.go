@@ -5,12 +5,11 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
@@ -54,12 +53,16 @@ type MirrorSource struct {
 
 // MirrorQueue says how old and how complete the copy of one queue is.
 type MirrorQueue struct {
+	Broker   string    `json:"broker,omitempty"`
 	Queue    string    `json:"queue"`
 	Messages int       `json:"messages"`
 	Read     int       `json:"read"`
 	ReadAt   time.Time `json:"read_at,omitzero"`
 
-	// SideEffect is what a read costs. NeedsConsent is true if the last refresh skipped the queue for that reason.
+	// Newer is how many messages have come since the last read. It is only counted during a [Mirror.Visit].
+	Newer int `json:"newer,omitempty"`
+
+	// SideEffect is what a read costs. NeedsConsent is true if a refresh skips the queue for that reason.
 	SideEffect   string `json:"side_effect,omitempty"`
 	NeedsConsent bool   `json:"needs_consent,omitempty"`
 
@@ -72,6 +75,7 @@ type MirrorStatus struct {
 	Reading    bool          `json:"reading"`
 	Messages   int           `json:"messages"`
 	Read       int           `json:"read"`
+	Newer      int           `json:"newer,omitempty"`
 	ReadAt     time.Time     `json:"read_at,omitzero"`  // of the oldest copy
 	Incomplete int           `json:"incomplete"`        // queues
 	Problem    string        `json:"problem,omitempty"` // why the last refresh could not list the queues
@@ -84,11 +88,16 @@ type MirrorStatus struct {
 // Mirror fills a temporary store with copies of messages that stay in their queues. Its plans find the originals on the
 // broker and act on those, so the store may be deleted at any moment. They cannot be undone.
 type Mirror struct {
-	config   MirrorConfig
+	brokers  []MirrorConfig
 	store    *Store
 	server   *Server
-	requests chan func(queue string) (consent bool)
+	requests chan refreshRequest
+	samples  chan sampleRequest
 	outcomes mirrorOutcomes
+
+	// besideServer is true for a mirror that runs for months with nobody watching. It reads little, and only when that is harmless.
+	besideServer bool
+	visitedAt    atomic.Int64 // Unix seconds
 
 	mu      sync.Mutex
 	queues  []*mirroredQueue // only grows
@@ -96,28 +105,45 @@ type Mirror struct {
 	problem string
 }
 
+// refreshRequest is a person's. Both functions get a broker's name and a queue.
+type refreshRequest struct {
+	wants, accepts func(brokerName, queue string) bool
+}
+
+func anyQueue(string, string) bool { return true }
+
 // NewMirror creates the tables in s, which must be new. It returns the error of the first Find.
 func NewMirror(ctx context.Context, s *Store, c MirrorConfig) (*Mirror, error) {
-	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // a refresh would delete the only copy of a drained message
-		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
-	}
-	server, err := NewServer(s, ServerConfig{Policy: c.Policy, Logger: c.Logger, Brokers: []Broker{{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Rules: c.Rules, Limits: c.Limits}}})
+	m, err := newMirror(ctx, s, []MirrorConfig{c})
 	if err != nil {
 		return nil, err
 	}
-	m := &Mirror{config: c, store: s, server: server, requests: make(chan func(string) bool, 1), pending: 1}
+	m.pending = 1
+	return m, m.findQueues(ctx)
+}
+
+// newMirror takes the policy and the logger from the first broker.
+func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, error) {
+	if err := s.Check(ctx); !errors.Is(err, ErrNoStore) { // a refresh would delete the only copy of a drained message
+		return nil, errors.Join(errorf(ErrInvalid, "a mirror needs a database without a failure store"), err)
+	}
+	config := ServerConfig{Policy: brokers[0].Policy, Logger: brokers[0].Logger}
+	for _, c := range brokers {
+		config.Brokers = append(config.Brokers, Broker{Name: c.Broker, Driver: scanOnlyDriver{Sifter: c.Driver}, Rules: c.Rules, Limits: c.Limits})
+	}
+	server, err := NewServer(s, config)
+	if err != nil {
+		return nil, err
+	}
+	m := &Mirror{brokers: brokers, store: s, server: server, requests: make(chan refreshRequest, 1), samples: make(chan sampleRequest)}
 	server.scheduler.newSender = func() batchSender { return &mirrorSender{mirror: m} }
 	if _, err := server.prepare(ctx, time.Now()); err != nil {
 		return nil, err
 	}
-	err = s.db.write(ctx, "creating a temporary copy", func(t *tx) error {
+	return m, s.db.write(ctx, "creating a temporary copy", func(t *tx) error {
 		t.SetCounter(counterMirror, 1)
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return m, m.findQueues(ctx)
 }
 
 // scanOnlyDriver hides [broker.Collector], whose receipt queue would outlive the mirror. Drainer is nil: the server has
@@ -135,34 +161,59 @@ func (m *Mirror) Run(ctx context.Context) error {
 	defer stop()
 	defer m.outcomes.close()
 	reader.Go(func() { m.outcomes.record(ctx, m) })
-	reader.Go(func() {
-		m.readAll(ctx, nil, func(string) bool { return m.config.AcceptCharge })
-		for pause := time.Second; ctx.Err() == nil; {
-			select {
-			case consent := <-m.requests:
-				m.readAll(ctx, m.findQueues(ctx), consent)
-			case <-time.After(pause):
-				began := time.Now()
-				for _, q := range m.allQueues() {
-					q.watch(ctx)
-				}
-				pause = time.Second + min(time.Since(began), heartbeatInterval)
-			case <-ctx.Done():
-			}
-		}
-	})
+	reader.Go(func() { m.follow(ctx) })
+	if m.besideServer {
+		reader.Go(func() { m.forwardAudit(ctx) })
+	}
 	return m.server.Run(ctx)
+}
+
+// follow does all reads, one at a time, until ctx ends.
+func (m *Mirror) follow(ctx context.Context) {
+	if !m.besideServer {
+		m.readAll(ctx, nil, refreshRequest{anyQueue, func(string, string) bool { return m.brokers[0].AcceptCharge }})
+	}
+	var countedAt time.Time
+	for pause := time.Second; ctx.Err() == nil; {
+		select {
+		case request := <-m.requests:
+			m.readAll(ctx, m.findQueues(ctx), request)
+		case request := <-m.samples:
+			m.sample(ctx, request)
+		case <-time.After(pause):
+			began := time.Now()
+			for _, q := range m.allQueues() {
+				q.watch(ctx)
+			}
+			pause = time.Second + min(time.Since(began), heartbeatInterval)
+			if m.isVisited() && time.Since(countedAt) > recountInterval {
+				m.recount(ctx)
+				countedAt = time.Now()
+			}
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Refresh starts to read the queues again. It skips those that need consent, except for the accepted ones.
 func (m *Mirror) Refresh(accepted ...string) error {
+	return m.request(refreshRequest{anyQueue, func(_, queue string) bool { return slices.Contains(accepted, queue) }})
+}
+
+// RefreshQueues is [Mirror.Refresh] for some queues of one broker. With accept, it reads them despite side effects.
+func (m *Mirror) RefreshQueues(brokerName string, queues []string, accept bool) error {
+	wants := func(name, queue string) bool { return name == brokerName && slices.Contains(queues, queue) }
+	return m.request(refreshRequest{wants, func(string, string) bool { return accept }})
+}
+
+func (m *Mirror) request(r refreshRequest) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.pending > 0 {
 		return errorf(ErrConflict, "the queues are being read now: wait until that has ended")
 	}
 	m.pending++
-	m.requests <- func(queue string) bool { return slices.Contains(accepted, queue) }
+	m.requests <- r
 	return nil
 }
 
@@ -171,16 +222,19 @@ func (m *Mirror) Status() MirrorStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := MirrorStatus{Reading: m.pending > 0, Problem: m.problem}
-	if m.config.Unread != nil {
-		s.Unread = m.config.Unread()
-		s.Incomplete = len(s.Unread)
+	for _, c := range m.brokers {
+		if c.Unread != nil {
+			s.Unread = append(s.Unread, c.Unread()...)
+		}
 	}
+	s.Incomplete = len(s.Unread)
 	for _, queue := range m.queues {
 		q := queue.snapshot().MirrorQueue
 		s.Queues = append(s.Queues, q)
 		s.Messages = s.Messages + q.Messages
 		s.Read = s.Read + q.Read
-		if q.NeedsConsent || q.Problem != "" {
+		s.Newer += q.Newer
+		if q.NeedsConsent && q.Read < q.Messages || q.Problem != "" {
 			s.Incomplete++
 		}
 		if s.ReadAt.IsZero() || !q.ReadAt.IsZero() && q.ReadAt.Before(s.ReadAt) {
@@ -196,35 +250,61 @@ func (m *Mirror) allQueues() []*mirroredQueue {
 	return m.queues
 }
 
-func (m *Mirror) findQueues(ctx context.Context) error {
-	sources, err := m.config.Find(ctx)
+func (m *Mirror) findQueues(ctx context.Context) (all error) {
+	for _, c := range m.brokers {
+		all = errors.Join(all, m.findQueuesOf(ctx, c))
+	}
+	return all
+}
+
+func (m *Mirror) findQueuesOf(ctx context.Context, c MirrorConfig) error {
+	sources, err := c.Find(ctx)
 	known := map[string]*mirroredQueue{}
 	for _, q := range m.allQueues() {
-		known[q.queue] = q
-		q.update(func(s *mirrorState) { s.source.Free = false }) // a policy may have changed
+		if q.brokerName == c.Broker {
+			known[q.queue] = q
+			q.update(func(s *mirrorState) { s.source.Free = false }) // a policy may have changed
+		}
 	}
 	for _, source := range sources {
 		if known[source.Queue] == nil {
-			in, err := m.store.Intake(ctx, m.config.Broker, source.Queue)
+			if m.besideServer && source.Messages == 0 { // there may be thousands
+				continue
+			}
+			q, err := m.addQueue(ctx, c, source)
 			if err != nil {
 				return err
 			}
-			q := &mirroredQueue{Intake: in, driver: m.config.Driver, logger: m.server.tasks.Logger}
-			q.state.MirrorQueue = MirrorQueue{Queue: source.Queue, Messages: source.Messages}
-			m.mu.Lock()
-			m.queues = append(m.queues, q)
 			known[source.Queue] = q
-			m.mu.Unlock()
 		}
 		known[source.Queue].update(func(s *mirrorState) { s.source = source })
 	}
 	return err
 }
 
-func (m *Mirror) readAll(ctx context.Context, findErr error, consent func(queue string) bool) {
+func (m *Mirror) addQueue(ctx context.Context, c MirrorConfig, source MirrorSource) (*mirroredQueue, error) {
+	in, err := m.store.Intake(ctx, c.Broker, source.Queue)
+	if err != nil {
+		return nil, err
+	}
+	q := &mirroredQueue{Intake: in, mirror: m, driver: c.Driver, logger: m.server.tasks.Logger}
+	q.state.MirrorQueue = MirrorQueue{Broker: c.Broker, Queue: source.Queue, Messages: source.Messages}
+	if m.besideServer {
+		q.state.Messages = 0
+		q.state.Newer = source.Messages
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.queues = append(m.queues, q)
+	return q, nil
+}
+
+func (m *Mirror) readAll(ctx context.Context, findErr error, request refreshRequest) {
 	statisticsDue := time.Now().Add(readcost.StatisticsLag)
 	for _, q := range m.allQueues() {
-		q.refresh(ctx, readRequest{consent(q.queue), statisticsDue})
+		if request.wants(q.brokerName, q.queue) {
+			q.refresh(ctx, readRequest{request.accepts(q.brokerName, q.queue), statisticsDue})
+		}
 	}
 	err := errors.Join(findErr, m.store.CatchUp(ctx))
 	m.mu.Lock()
@@ -234,83 +314,4 @@ func (m *Mirror) readAll(ctx context.Context, findErr error, consent func(queue 
 	if err != nil {
 		m.problem = err.Error()
 	}
-}
-
-// mirrorOutcomes hears from consumers as replay --wait does, because a receipt queue would outlive the mirror. All
-// copies of a plan then share a replay id, and have their own in [broker.HeaderWatched].
-type mirrorOutcomes struct {
-	stops sync.Map // by the shared id; nil where the broker has refused
-
-	mu      sync.Mutex
-	pending []broker.News
-}
-
-// watch asks for the outcome of the copy that a describes. If the broker does not allow that, its trial goes by silence.
-func (o *mirrorOutcomes) watch(ctx context.Context, m *Mirror, a broker.Action) {
-	watcher, can := m.config.Driver.(broker.Watcher)
-	if !can {
-		return
-	}
-	own, _ := a.Stamp[broker.HeaderReplayID].(string)
-	shared, _, _ := strings.Cut(own, ".")
-	stop, asked := o.stops.Load(shared)
-	if !asked {
-		var err error
-		stop, err = watcher.Watch(context.WithoutCancel(ctx), shared, o.add)
-		if err != nil {
-			stop = nil
-			m.server.tasks.Logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
-		}
-		o.stops.Store(shared, stop)
-	}
-	if stop != nil {
-		a.Stamp[broker.HeaderReplayID] = shared
-		a.Stamp[broker.HeaderWatched] = own
-	}
-}
-
-func (o *mirrorOutcomes) add(n broker.News) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if len(o.pending) < MaxPlan {
-		o.pending = append(o.pending, n)
-	}
-}
-
-func (o *mirrorOutcomes) nextBatch() []broker.News {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	batch := o.pending[:min(len(o.pending), batchLimits.Messages)]
-	o.pending = o.pending[len(batch):]
-	return batch
-}
-
-// record runs until ctx ends.
-func (o *mirrorOutcomes) record(ctx context.Context, m *Mirror) {
-	tracker := &outcomeTracker{store: m.store}
-	for ctx.Err() == nil {
-		batch := o.nextBatch()
-		if len(batch) == 0 {
-			wait.Sleep(ctx, pollInterval)
-			continue
-		}
-		// It only fails when ctx ends.
-		_ = m.server.tasks.RetryUntilDone(ctx, task{name: "recording outcomes"}, func() error { return tracker.recordReceipts(ctx, batch) })
-	}
-}
-
-func (o *mirrorOutcomes) close() {
-	for _, stop := range o.stops.Range {
-		if stop, watching := stop.(func()); watching {
-			stop()
-		}
-	}
-}
-
-// copyID returns the replay id that names this copy alone.
-func (r *parsedMessage) copyID() string {
-	if own, _ := r.Message.Headers[broker.HeaderWatched].(string); strings.HasPrefix(own, r.entry.ReplayID+".") {
-		return own
-	}
-	return r.entry.ReplayID
 }

@@ -95,7 +95,6 @@ func (e *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *rese
 		seqs[i] = it.seq
 		indexes[it.seq] = i
 	}
-	gate := bp.gate(e.mirror.config.Broker)
 	scans := map[int64]*planScan{}
 	err := bp.db.read(ctx, "reading messages", func(t *tx) error {
 		bp.loadRules(t)
@@ -104,7 +103,7 @@ func (e *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *rese
 		var digest []byte
 		t.Each(`SELECT seq, place, digest FROM {messages} WHERE seq = ANY($1) ORDER BY seq`, sqlArgs{seqs}, sqlArgs{&seq, &queueID, &digest}, func() {
 			if scans[queueID] == nil {
-				scans[queueID] = &planScan{sender: e, plan: bp, gate: gate, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
+				scans[queueID] = &planScan{sender: e, plan: bp, batch: batch, wanted: map[string][]int{}, picked: map[string][]int{}}
 			}
 			wanted := scans[queueID].wanted
 			wanted[string(digest)] = append(wanted[string(digest)], indexes[seq])
@@ -116,20 +115,24 @@ func (e *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *rese
 	}
 	for _, q := range e.mirror.allQueues() {
 		if s := scans[q.queueID]; s != nil && err == nil && !bp.halted.Load() {
+			s.queue = q
+			s.gate = bp.gate(q.brokerName)
 			err = s.run(ctx, q)
 		}
 		if bp.Kind == Replay && bp.Places[q.queueID] {
 			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) }) // the longest step of a trial
 		}
 	}
-	for queue := range bp.CopiesIn {
-		gate.Selected(queue, false)
+	for name, gate := range bp.gates {
+		for queue := range bp.CopiesIn {
+			gate.Selected(queue, false)
+		}
+		e.removeCopies(ctx, name, gate)
 	}
-	e.removeCopies(ctx, gate)
 }
 
 // removeCopies keeps the next mirror, which knows nothing of this plan, from sending the same originals again.
-func (e *mirrorSender) removeCopies(ctx context.Context, gate *moves.Gate) {
+func (e *mirrorSender) removeCopies(ctx context.Context, brokerName string, gate *moves.Gate) {
 	if !gate.MayRemoveCopies() {
 		return
 	}
@@ -143,7 +146,7 @@ func (e *mirrorSender) removeCopies(ctx context.Context, gate *moves.Gate) {
 		e.mirror.server.tasks.Logger.Warn("a replay has left copies behind", "error", err)
 	}
 	for _, q := range all {
-		if removed[q.queue] > 0 {
+		if q.brokerName == brokerName && removed[q.queue] > 0 {
 			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) })
 		}
 	}
@@ -152,6 +155,7 @@ func (e *mirrorSender) removeCopies(ctx context.Context, gate *moves.Gate) {
 // planScan finds the messages of a batch in one queue. The driver removes each after its copy is confirmed.
 type planScan struct {
 	sender  *mirrorSender
+	queue   *mirroredQueue
 	plan    *batchPublisher
 	gate    *moves.Gate
 	batch   *reservedBatch
@@ -216,7 +220,7 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		delete(s.wanted, digest)
 	}
 	it := s.batch.items[indexes[0]]
-	a, out, err := s.plan.checkedAction(ctx, s.sender.mirror.config.Broker, storedMessage{Stored: s.editable(m), seq: it.seq, original: s.sender.originals[it.seq]}, m)
+	a, out, err := s.plan.checkedAction(ctx, s.queue.brokerName, storedMessage{Stored: s.editable(m), seq: it.seq, original: s.sender.originals[it.seq]}, m)
 	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
 		s.gate.Failed(m)
 		err = refusal("it would now go to another queue than in the preview")
@@ -254,8 +258,8 @@ func (s *planScan) prepareCopy(ctx context.Context, m, out *broker.Stored, a bro
 	if s.replacesMessages() {
 		m.Message = out.Message
 	}
-	if mirror := s.sender.mirror; s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {
-		mirror.outcomes.watch(ctx, mirror, a)
+	if s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {
+		s.sender.mirror.outcomes.watch(ctx, s.queue, a)
 	}
 }
 

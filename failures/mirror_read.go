@@ -24,9 +24,12 @@ import (
 // mirroredQueue keeps the copy of one queue.
 type mirroredQueue struct {
 	Intake
+	mirror *Mirror
 	driver broker.Sifter
 	logger *slog.Logger
 	scanMu sync.Mutex // two scans would hide messages from each other
+
+	countedAt time.Time // only for [Mirror.follow]
 
 	mu    sync.Mutex
 	state mirrorState
@@ -37,6 +40,7 @@ type mirrorState struct {
 	source     MirrorSource
 	watchUntil time.Time // until then, a replayed message may come back
 	failed     bool      // the last read
+	bytes      int       // of its copies
 }
 
 func (q *mirroredQueue) update(change func(*mirrorState)) {
@@ -151,12 +155,13 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	skip := needsConsent && !depth.Empty() && !request.consent
 	q.update(func(s *mirrorState) {
 		s.Messages = depth.Messages + hidden
+		s.Newer = 0
 		s.SideEffect = cost
 		s.NeedsConsent = skip
 		s.Problem = ""
 		s.failed = false
 	})
-	r := &mirrorRead{mirroredQueue: q, check: source.Check, unseen: map[string][]int64{}, began: time.Now().UTC(), hidden: hidden}
+	r := &mirrorRead{mirroredQueue: q, check: source.Check, unseen: map[string][]int64{}, began: time.Now().UTC(), hidden: hidden, room: q.mirror.roomFor(q)}
 	if err := r.begin(ctx, cost); err != nil || skip {
 		return err
 	}
@@ -194,6 +199,10 @@ type mirrorRead struct {
 	batch  []incomingMessage
 
 	batchBytes, seen, secrets, unrecorded, hidden int
+
+	room  mirrorRoom
+	bytes int
+	full  bool
 }
 
 func (r *mirrorRead) begin(ctx context.Context, cost string) error {
@@ -221,7 +230,13 @@ func (r *mirrorRead) add(ctx context.Context, m *broker.Stored) (keep broker.Act
 			return keep, err
 		}
 	}
+	size := copySize(m)
+	r.full = r.seen >= r.room.messages || r.bytes+size > r.room.bytes
+	if r.full {
+		return broker.Action{Verb: broker.VerbStop}, nil
+	}
 	r.seen += 1 + m.MoreParts
+	r.bytes += size
 	in := identify(m)
 	if seqs := r.unseen[in.digest]; len(seqs) > 0 {
 		r.unseen[in.digest] = seqs[1:]
@@ -266,6 +281,7 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 	r.update(func(s *mirrorState) {
 		s.Read = r.seen - r.secrets
 		s.ReadAt = r.began
+		s.bytes = r.bytes
 	})
 	return err
 }
@@ -276,6 +292,8 @@ func (r *mirrorRead) finish(ctx context.Context, depth broker.Depth) error {
 	}
 	r.update(func(s *mirrorState) {
 		switch {
+		case r.full:
+			s.Problem = "serve has no room for a copy of the rest: holdfast parked and holdfast replay work on any number"
 		case r.unrecorded > 0:
 			s.Problem = "it seems to have live work: messages with no record of a failure are left out. If they have failed, list the queue under unchecked_dead_letters"
 		case r.hidden > 0:

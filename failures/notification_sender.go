@@ -45,7 +45,7 @@ func receiverKey(name, team string) string {
 }
 
 func newIncidentWatcher(db database, c ServerConfig, brokers map[string]*Broker, logger *slog.Logger) *incidentWatcher {
-	w := &incidentWatcher{db: db, texts: &notificationTexts{db, brokers, c.Site, c.ConsoleURL}, clock: func(t *tx) time.Time { return t.Now }}
+	w := &incidentWatcher{db: db, texts: &notificationTexts{db: db, brokers: brokers, site: c.Site, consoleURL: c.ConsoleURL}, clock: func(t *tx) time.Time { return t.Now }}
 	add := func(name, team string, to Notifier, hears func(string) bool) {
 		if to != nil {
 			w.receivers = append(w.receivers, &notificationSender{watcher: w, key: receiverKey(name, team), team: team, to: to, hears: hears, logger: withTeam(logger, team)})

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -18,14 +19,20 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// heldTitleTimeout is how long a digest waits for the errors of held messages.
-const heldTitleTimeout = 3 * time.Second
+// A digest waits this long for the errors of held messages, and of dead letters.
+const (
+	heldTitleTimeout       = 3 * time.Second
+	deadLetterTitleTimeout = 10 * time.Second
+)
 
 // notificationTexts puts the changes of incidents into words.
 type notificationTexts struct {
 	db               database
 	brokers          map[string]*Broker
 	site, consoleURL string
+
+	hosts  atomic.Pointer[map[string]string] // as in [incident.Survey]
+	mirror *Mirror                           // may be nil
 }
 
 func (nt *notificationTexts) notifications(ctx context.Context, due []announcement) (all []Notification, err error) {
@@ -43,6 +50,7 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 	if err != nil {
 		return nil, err
 	}
+	nt.addDeadLetterTitles(ctx, due, titles)
 	ctx, cancel := context.WithTimeout(ctx, heldTitleTimeout)
 	defer cancel()
 	for i, a := range due {
@@ -54,12 +62,26 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 	return all, nil
 }
 
+// addDeadLetterTitles names the errors of dead letters that stay on their broker, where they may be read unattended.
+func (nt *notificationTexts) addDeadLetterTitles(ctx context.Context, due []announcement, titles []string) {
+	ctx, cancel := context.WithTimeout(ctx, deadLetterTitleTimeout)
+	defer cancel()
+	for i, a := range due {
+		if nt.mirror != nil && titles[i] == "" && !a.Told.Over && len(a.of.DeadLetterQueues) > 0 {
+			titles[i] = nt.mirror.newestTitle(ctx, a.of)
+		}
+	}
+}
+
 // titleGroup returns the group whose error leads the text, or "". The report of a plan has one if the plan has only one.
 func titleGroup(t *tx, e *incident.Entry) string {
 	if e.IsReport() {
 		if p, err := findPlan(t, e.Plan); err == nil && len(p.Groups) == 1 {
 			return slices.Collect(maps.Keys(p.Groups))[0]
 		}
+	}
+	if e.IsWave() && e.Group == "" && len(e.DeadLetterQueues) == 0 {
+		return latestGroups(t)[e.Sources[0]]
 	}
 	return e.Group
 }
@@ -73,8 +95,8 @@ func (nt *notificationTexts) notification(a announcement, title string) Notifica
 		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + in.Link
 	}
 	where := sanitize(in.Where(), maxName)
-	if len(nt.brokers) > 1 && where != "" {
-		where = joinPresent(" on ", where, n.Broker)
+	if where != "" || in.Kind == incident.BrokerLost && a.Told.Over {
+		where = joinPresent(" on ", where, nt.shownBroker(n.Broker))
 	}
 	if a.Kind == incident.Growing && in.OfGroup() {
 		in.Kind = incident.Growing
@@ -85,6 +107,17 @@ func (nt *notificationTexts) notification(a announcement, title string) Notifica
 	}
 	n.Text = strings.ToUpper(incident.Label(a.Kind)) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", title, news))
 	return n
+}
+
+// shownBroker is empty if nothing tells the only broker from those of other serves.
+func (nt *notificationTexts) shownBroker(name string) string {
+	if hosts := nt.hosts.Load(); hosts != nil && (*hosts)[name] != "" {
+		return (*hosts)[name]
+	}
+	if len(nt.brokers) > 1 {
+		return name
+	}
+	return ""
 }
 
 func joinPresent(separator string, parts ...string) string {

@@ -105,9 +105,15 @@ func stopRestoredPlans(t *tx, happened string) {
 	}
 }
 
-func warnsOfRestore(t *tx) bool {
-	return t.Now.Sub(timeOf(t.Counters[counterRestoredAt])) <= restoreWarningPeriod
+// restoredAt is zero for a store that has never taken a message, and so cannot have lost one.
+func restoredAt(t *tx) time.Time {
+	if !t.takesMessages() {
+		return time.Time{}
+	}
+	return timeOf(t.Counters[counterRestoredAt])
 }
+
+func warnsOfRestore(t *tx) bool { return t.Now.Sub(restoredAt(t)) <= restoreWarningPeriod }
 
 func restoreSuspected(t *tx) bool {
 	return t.Counters[counterRestoredAt] != 0 && t.Counters[counterRestoredAt] == t.Counters[counterSuspectedAt]

@@ -43,6 +43,9 @@ func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 
 // suspicion says since when commits may be missing, and why. why is "" if the history shows nothing.
 func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why string) {
+	if !t.takesMessages() {
+		return time.Time{}, ""
+	}
 	timeline := d.db.Standbys.Timeline()
 	var last failuredb.Server
 	for id, s := range t.Servers() {

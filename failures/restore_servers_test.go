@@ -119,12 +119,19 @@ func TestRestore_warns_unless_the_history_of_each_server_rules_out_a_loss(t *tes
 		"a a-stops failover c":                false,
 		"a a-stops dump old-notices c":        true,
 		"a 1m dump confirm c":                 false,
+		"only-watches a 1m c":                 false,
+		"only-watches a 1m dump c":            false,
 	} {
 		t.Run(history, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := &fleet{restorableDB{openTables(t), "live"}, sqldb.Replication{Timeline: 10}, map[string]*failures.Server{}}
 				check(failures.New(f).Migrate(t.Context()))
-				for step := range strings.FieldsSeq(history) {
+				steps, onlyWatches := strings.CutPrefix(history, "only-watches")
+				if !onlyWatches {
+					_, err := failures.New(f).Intake(t.Context(), "main", "parked")
+					check(err)
+				}
+				for step := range strings.FieldsSeq(steps) {
 					f.play(t, step)
 				}
 				status, err := failures.New(f).Status(t.Context())

@@ -24,6 +24,7 @@ type incidentWatcher struct {
 	known   atomic.Pointer[[]incident.Source]                        // see sourcesOfFailures
 	watched atomic.Pointer[[]incident.Source]                        // those that have a state
 	busy    atomic.Pointer[map[incident.Source]bool]
+	alarms  atomic.Pointer[judgedQueues]
 
 	// clock returns the time of a transaction.
 	clock func(*tx) time.Time
@@ -33,6 +34,32 @@ type incidentWatcher struct {
 // that it is given. It is for holdfast serve. Call it before [Server.Run].
 func (s *Server) WatchQueues(look func(ctx context.Context, troubled []incident.Source) incident.Survey) {
 	s.incidents.look = look
+}
+
+// judgedQueues is what [Server.Alarms] returns, and when that was.
+type judgedQueues struct {
+	at    time.Time
+	kinds map[incident.Source]string
+}
+
+// Alarms has an entry for each queue with a state: the kind of its announced incident, or "". It is empty while the server
+// cannot judge them. It is for holdfast serve, and does not block.
+func (s *Server) Alarms() map[incident.Source]string {
+	judged := s.incidents.alarms.Load()
+	if judged == nil || time.Since(judged.at) > unwatchedAfter {
+		return nil
+	}
+	return judged.kinds
+}
+
+func (w *incidentWatcher) keepAlarms(l *incident.List, sources sourceRecords) {
+	kinds := l.Alarms()
+	for in := range sources {
+		if _, alarms := kinds[in]; !alarms {
+			kinds[in] = ""
+		}
+	}
+	w.alarms.Store(&judgedQueues{time.Now(), kinds})
 }
 
 // watchQueues is a task of its own, so that a broker that hangs delays no notification.
@@ -46,6 +73,7 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 		}
 	}
 	seen := w.look(ctx, *w.known.Load())
+	w.texts.hosts.Store(&seen.Hosts)
 	sources, err := w.record(ctx, &seen)
 	if err != nil {
 		return err
@@ -57,6 +85,7 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 		}
 		s.observeQueues(t, seen, sources, w.clock(t))
 		w.busy.Store(&s.busy)
+		w.keepAlarms(&s.List, sources)
 		w.subscribe(t, s)
 		return nil
 	})

@@ -100,29 +100,10 @@ func compareSources(a, b incident.Source) int {
 	return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Broker, b.Broker))
 }
 
-// countDeadLetters returns how many failed messages each queue has in the store, in any state, and in untaken queues.
-func countDeadLetters(t *tx, listings []incident.Listing) map[incident.Source]int64 {
-	counts := map[incident.Source]int64{}
-	var in incident.Source
-	var n int64
-	t.Each(`SELECT p.broker, b.queue, CAST(sum(t.n) AS bigint) FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {places} p ON p.id = b.place
-		WHERE t.n <> 0 GROUP BY p.broker, b.queue`, nil, sqlArgs{&in.Broker, &in.Queue, &n}, func() { counts[in] = n })
-	for _, listing := range listings {
-		for _, q := range listing.Untaken {
-			counts[incident.Source{Broker: listing.Broker, Queue: q.Source}] += q.Messages
-		}
-	}
-	return counts
-}
-
 // observe adds a server's look, and returns the rows of the minutes that have ended.
 func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (minutes [][]any) {
-	deadLetters := countDeadLetters(t, seen.Listings)
+	letters := countDeadLetters(t, all, seen.Listings)
 	for in, q := range all {
-		unlisted := func(l incident.Listing) bool { return l.Broker == in.Broker && !l.Complete && len(l.Untaken) == 0 }
-		if slices.ContainsFunc(seen.Listings, unlisted) { // or the old dead letters would be new in the next list
-			deadLetters[in] = max(deadLetters[in], q.Track.DeadLetters)
-		}
 		// A server that starts while its broker is down finds no queues to ask about.
 		if seen.Unreachable[in.Broker] && !q.Track.AskedAt.IsZero() && q.Track.Trouble != incident.Deleted {
 			q.Track.AskedAt = now
@@ -130,10 +111,13 @@ func (all sourceRecords) observe(t *tx, seen incident.Survey, now time.Time) (mi
 		}
 	}
 	for _, numbers := range seen.Queues {
-		if p := all.of(numbers.Source).Observe(numbers, deadLetters[numbers.Source], now); !p.IsEmpty() {
+		q := all.of(numbers.Source)
+		numbers.DeadLetters = letters.of(q, numbers.IsNew)
+		if p := q.Observe(numbers, letters.stored[numbers.Source].Messages, now); !p.IsEmpty() {
 			minutes = append(minutes, []any{microsOf(p.At), p.Done, p.Failed, p.Backlog, numbers.Queue, numbers.Broker, sanitize(p.Release, maxName)})
 		}
 	}
+	queuestate.MarkReplaced(all)
 	return minutes
 }
 

@@ -17,7 +17,7 @@ import (
 
 // SourceQueues has the states and the controls of the queues that services consume. It is for package console and the
 // command, and its result may change in any release.
-func (s *Store) SourceQueues() queuestate.Store { return sourceQueues{db: s.db} }
+func (s *Store) SourceQueues() queuestate.Store { return sourceQueues{db: s.db.lasting()} }
 
 type sourceQueues struct{ db database }
 
@@ -119,7 +119,7 @@ func (s sourceQueues) Steer(ctx context.Context, in incident.Source, c queuestat
 		if refusal != nil {
 			return &classError{class: errors.Join(ErrConflict, refusal), text: refusal.Error()}
 		}
-		action, detail := q.Control.Apply(c, t.Now)
+		action, detail := q.Apply(c, t.Now)
 		by.auditFor(t, []Source{Source(in)}, Event{Action: action, Queue: in.Queue, Detail: cmp.Or(detail, strings.Join(warnings, "; "))})
 		q.Control.Version = t.Counters[failuredb.CounterAudit]
 		t.Upsert(failuredb.Row{Table: "source_controls", Key: "queue broker", Replace: "record"}, in.Queue, in.Broker, t.EncodeRecord(q.Control))
@@ -136,15 +136,19 @@ func (s sourceQueues) Directory(ctx context.Context) (d queuestate.Directory, er
 		d = queuestate.Directory{At: t.Now, Queues: map[incident.Source]queuestate.Listing{}, BrokerIDs: map[string]queues.BrokerID{}}
 		var in incident.Source
 		var control string
-		var running, active, reported int64
-		t.Each(`SELECT broker, queue, '', CAST(sum(running) AS bigint), CAST(sum(active) AS bigint), 1 FROM {replicas} WHERE at > $1 GROUP BY broker, queue
-			UNION ALL SELECT broker, queue, record, 0, 0, 0 FROM {source_controls}
-			UNION ALL SELECT broker, queue, '', 0, 0, CASE WHEN record LIKE '%"ReportedAt"%' THEN 1 ELSE 0 END FROM {source_states}`,
-			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))}, sqlArgs{&in.Broker, &in.Queue, &control, &running, &active, &reported}, func() {
+		var running, active, reported, expected, unwell, keeps int64
+		has := func(field string) string { return `, CASE WHEN record LIKE '%"` + field + `":%' THEN 1 ELSE 0 END` }
+		t.Each(`SELECT broker, queue, '', CAST(sum(running) AS bigint), CAST(sum(active) AS bigint), 1, 0, 0, 0 FROM {replicas} WHERE at > $1 GROUP BY broker, queue
+			UNION ALL SELECT broker, queue, record, 0, 0, 0, 0, 0, 0 FROM {source_controls}
+			UNION ALL SELECT broker, queue, '', 0, 0`+has("ReportedAt")+has("Expected")+has("Unwell")+has("KeepsDeadLetters")+` FROM {source_states}`,
+			sqlArgs{microsOf(t.Now.Add(-queuestate.SilentAfter))}, sqlArgs{&in.Broker, &in.Queue, &control, &running, &active, &reported, &expected, &unwell, &keeps}, func() {
 				l := d.Queues[in]
 				l.Replicas += running
 				l.Active += active
 				l.HasReported = l.HasReported || reported > 0
+				l.Expected = l.Expected || expected > 0
+				l.Unwell = l.Unwell || unwell > 0
+				l.KeepsDeadLetters = l.KeepsDeadLetters || keeps > 0
 				t.noteDamage("of a source queue", json.Unmarshal([]byte(cmp.Or(control, "{}")), &l.Control))
 				d.Queues[in] = l
 			})

@@ -133,7 +133,7 @@ func (s *Store) BriefStatus(ctx context.Context) (Status, error) { return s.stat
 func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err error) {
 	err = s.db.read(ctx, "reading the status", func(t *tx) error {
 		status = Status{
-			At: t.Now, ServedAt: timeOf(t.Counters[counterServedAt]), RestoredAt: timeOf(t.Counters[counterRestoredAt]),
+			At: t.Now, ServedAt: timeOf(t.Counters[counterServedAt]), RestoredAt: restoredAt(t),
 			mirrored: t.mirrored(), Expiring: t.Counters[counterExpiring],
 			RestoreSuspected: restoreSuspected(t), MigrationPending: !t.Migrated(),
 		}
@@ -175,6 +175,10 @@ func (s *Store) Pulse(ctx context.Context) (n int64, err error) {
 		n = t.Counters[counterGrouped] + t.Counters[counterReread] + t.Counters[counterPlanSaves] + t.Counters[counterSourceChanges] + t.Counters[failuredb.CounterAudit]
 		return nil
 	})
+	if lasting := s.Lasting(); err == nil && lasting != s {
+		more, err := lasting.Pulse(ctx)
+		return n + more, err
+	}
 	return n, err
 }
 

@@ -71,7 +71,16 @@ func New(in Database) *Store {
 }
 
 func storeOn(db database) *Store {
-	return &Store{Messages: Messages{db}, Groups: Groups{db}, Plans: Plans{db}, Memos: Memos{db}, db: db}
+	return &Store{Messages: Messages{db}, Groups: Groups{db}, Plans: Plans{db}, Memos: Memos{db.lasting()}, db: db}
+}
+
+// Lasting returns the store that has the states of queues, the sign-ins and the audit log. That is s itself, unless s
+// comes from [Server.NewMirror].
+func (s *Store) Lasting() *Store {
+	if s.db.ofServer == nil {
+		return s
+	}
+	return storeOn(s.db.lasting())
 }
 
 //go:embed migrations/*.sql
@@ -96,6 +105,18 @@ type database struct {
 	bodies *queueScope // see [Store.WithBodiesOf]
 
 	sources *sourceCache
+
+	ofServer *database // see [Store.Lasting]
+}
+
+func (d database) lasting() database {
+	if d.ofServer == nil {
+		return d
+	}
+	lasting := *d.ofServer
+	lasting.scope = d.scope
+	lasting.bodies = d.bodies
+	return lasting
 }
 
 func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
@@ -147,6 +168,9 @@ type tx struct {
 	loadedSources []placedSource // see [tx.knownSources]
 	sources       *sourceCache   // nil in a write, which may be rolled back
 }
+
+// takesMessages is false for the store of a serve that has only ever watched.
+func (t *tx) takesMessages() bool { return t.Counters["places"] > 0 }
 
 // sqlArgs is the arguments of a statement, or the pointers for its columns.
 type sqlArgs = []any

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -45,7 +46,13 @@ type BrokerLook struct {
 	Blocked int
 
 	Findings []FindingCount
+
+	// Alarms has the queues that the rules for Prometheus should not judge by their numbers.
+	Alarms []AlarmLook
 }
+
+// AlarmLook says why a queue alarms. State is empty if it does not.
+type AlarmLook struct{ VHost, Queue, Role, State string }
 
 // QueueLook is a snapshot of one queue.
 type QueueLook struct {
@@ -125,7 +132,7 @@ func foldExcessQueues(queues []QueueLook) []QueueLook {
 // brokerInstruments are the instruments that report a BrokerLook.
 type brokerInstruments struct {
 	messages, ready, unacked, consumers, deadLetter, finished metric.Int64Observable
-	alarm, blocked, findings, up                              metric.Int64Observable
+	alarm, blocked, findings, up, queueAlarm                  metric.Int64Observable
 	oldest, examined                                          metric.Float64Observable
 }
 
@@ -137,6 +144,7 @@ func (t *Telemetry) observeBrokers(m *instrumentBuilder) {
 		consumers:  m.gauge("holdfast.queue.consumers", "{consumer}", "Consumers of it."),
 		deadLetter: m.gauge("holdfast.queue.dead_letter_messages", "{message}", "Messages that a queue keeps until their dead-letter target takes them."),
 		finished:   m.observableCounter("holdfast.queue.finished", "{message}", "Messages of a queue that consumers have finished."),
+		queueAlarm: m.gauge("holdfast.queue.alarm", "", "1 while serve alarms about a queue, with the reason as its state."),
 		oldest:     m.secondsGauge("holdfast.parked.oldest", "Age of the oldest message of a parked queue; 0 when it is empty."),
 		alarm:      m.gauge("holdfast.node_alarm", "", "1 while a node is short of memory, disk or files."),
 		blocked:    m.gauge("holdfast.connections_blocked", "{connection}", "Connections that may not publish."),
@@ -149,7 +157,7 @@ func (t *Telemetry) observeBrokers(m *instrumentBuilder) {
 			i.observe(o, safeBrokerSnapshot(snapshot))
 		}
 		return nil
-	}, i.messages, i.ready, i.unacked, i.consumers, i.deadLetter, i.finished, i.oldest, i.alarm, i.blocked, i.findings, i.examined, i.up)
+	}, i.messages, i.ready, i.unacked, i.consumers, i.deadLetter, i.finished, i.oldest, i.alarm, i.blocked, i.findings, i.examined, i.up, i.queueAlarm)
 }
 
 func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
@@ -176,6 +184,10 @@ func (i brokerInstruments) observe(o metric.Observer, b BrokerLook) {
 		}
 		o.ObserveInt64(i.deadLetter, q.DeadLetter, set)
 		o.ObserveInt64(i.finished, q.Finished, set)
+	}
+	for _, a := range b.Alarms {
+		set := labels(keyVHost.String(a.VHost), keyQueue.String(a.Queue), keyRole.String(a.Role), keyState.String(cmp.Or(a.State, "none")))
+		o.ObserveInt64(i.queueAlarm, boolGauge(a.State != ""), set)
 	}
 	for _, p := range b.Parked[:min(len(b.Parked), maxBrokerQueues)] {
 		o.ObserveFloat64(i.oldest, p.Oldest.Seconds(), labels(keyVHost.String(p.VHost), keyQueue.String(p.Queue)))

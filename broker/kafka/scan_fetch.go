@@ -20,6 +20,7 @@ import (
 const (
 	scanFetchBytes = 1 << 20 // a broker always returns at least one batch
 
+	isolationUncommitted         = 0
 	isolationCommitted           = 1
 	earliestOffset, latestOffset = -2, -1
 )
@@ -93,8 +94,28 @@ func (l logReader) list(ctx context.Context, topic string) (logs []*partitionLog
 }
 
 func (l logReader) offsetsAt(ctx context.Context, info topicInfo, timestamp int64) (map[int32]int64, error) {
+	return l.listOffsets(ctx, info, timestamp, isolationCommitted)
+}
+
+// highWatermarks returns where the partitions of a topic end, with the records of open transactions and all behind them.
+func (l logReader) highWatermarks(ctx context.Context, topic string) (ends map[int32]int64, err error) {
+	err = l.cluster.duringElections(ctx, "list the offsets of topic "+topic, func(ctx context.Context, _ bool) error {
+		infos, err := l.cluster.locateTopics(ctx, topic)
+		if err != nil {
+			return err
+		}
+		if infos[0].err != nil {
+			return infos[0].err
+		}
+		ends, err = l.listOffsets(ctx, infos[0], latestOffset, isolationUncommitted)
+		return err
+	})
+	return ends, err
+}
+
+func (l logReader) listOffsets(ctx context.Context, info topicInfo, timestamp int64, isolation int8) (map[int32]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.IsolationLevel = isolationCommitted
+	req.IsolationLevel = isolation
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: info.name}}
 	for _, p := range info.partitions {
 		one := kmsg.NewListOffsetsRequestTopicPartition()

@@ -35,13 +35,22 @@ func (l ledger) countSettled() int64 { return l.next - int64(len(l.open)) }
 
 func (b *Broker) addPartitions(ctx context.Context, totals *optional.Totals, q *backlog) error {
 	var ready int64
+	ends := map[string]map[int32]int64{}
 	for _, p := range q.logs {
 		waiting, err := b.logs.estimateWaiting(ctx, p)
+		if err == nil && ends[p.topic] == nil && p.kind == foreignTopic {
+			ends[p.topic], err = b.logs.highWatermarks(ctx, p.topic)
+		}
 		if err != nil {
 			return err
 		}
-		ready += waiting
-		totals.Partitions = append(totals.Partitions, q.describePartition(p, waiting))
+		// A group that also reads uncommitted records may be beyond an open transaction.
+		blocked := max(ends[p.topic][p.partition]-max(p.to, q.group.ledger(p.topic, p.partition).next), 0)
+		described := q.describePartition(p, waiting+blocked)
+		described.Blocked = blocked
+		described.End += blocked
+		ready += waiting + blocked
+		totals.Partitions = append(totals.Partitions, described)
 	}
 	totals.Ready = optional.Counted(ready)
 	return nil

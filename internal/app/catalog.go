@@ -77,3 +77,21 @@ func BrokerIDOf(at string) queues.BrokerID {
 	}
 	return queues.NewBrokerID(scheme, hosts)
 }
+
+// hostOf tells people which broker a URL leads to. It has no login and no parameters.
+func hostOf(at string) string {
+	if a, _ := amqpurl.Parse(at); len(a.Hosts) > 0 { // the driver reports a wrong parameter
+		return strings.TrimSuffix(a.Hosts[0]+"/"+strings.TrimPrefix(a.VHost, "/"), "/")
+	}
+	if schemeOf(at) == "embedded" {
+		return "the embedded broker"
+	}
+	list, _ := address.ParseList(at) // the driver reports the error
+	if len(list) == 0 {
+		return ""
+	}
+	if u := list[0]; u.Scheme == "sqs" || u.Scheme == "gcppubsub" {
+		return strings.TrimSpace(u.Scheme + " " + u.Host)
+	}
+	return list[0].Host
+}

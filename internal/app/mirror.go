@@ -43,12 +43,14 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 	k.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load(), len(names) == 0) }
 	k.store = failures.New(db)
 	b.watch = sources.newWatch(k.consoleBrokers[0])
+	b.watch.deadLetters = func() *foundQueues { return sources.counted(m.Status()) }
 	return m, err
 }
 
 func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 	w := newQueueWatch(b)
 	w.settings = s.served.watchSettings
+	w.onlyWatches = true
 	w.failureSources = func() failureSources { return s.latest.Load().failureSources }
 	w.drainedSources = func() []string { return slices.Concat(w.failureSources().parking, w.failureSources().deadLettering) }
 	w.matches = s.served.watchesByPattern

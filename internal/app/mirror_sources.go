@@ -26,6 +26,7 @@ type mirrorSources struct {
 type mirrorListing struct {
 	consumed, drainable, doubtful []string // for serve
 	gaps                          []queues.Gap
+	kept                          []queues.FailureQueue
 	failureSources
 }
 
@@ -35,7 +36,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	if err != nil {
 		return nil, err
 	}
-	found := &mirrorListing{gaps: catalog.NotKept(ctx, l)}
+	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept()}
 	for _, q := range l.Kept() {
 		source := mirrorSource(q)
 		source.Free = catalog.CostlyList && s.hasHarmlessDeadLetters(ctx, q)
@@ -53,6 +54,18 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	}
 	s.latest.Store(found)
 	return sources, nil
+}
+
+// counted gives the states of queues what the mirror knows of their dead letters. It has no counts during a read.
+func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
+	if status.Reading {
+		return &foundQueues{err: errNotScanned}
+	}
+	found := &foundQueues{left: s.latest.Load().kept, counts: map[string]int64{}}
+	for _, q := range status.Queues {
+		found.counts[q.Queue] = int64(q.Messages + q.Newer)
+	}
+	return found
 }
 
 // hasHarmlessDeadLetters is for the brokers on which only the catalog can tell dead letters from work.

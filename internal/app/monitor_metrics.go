@@ -69,7 +69,7 @@ func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueLook {
 		metrics = append(metrics,
 			telemetry.QueueLook{
 				Queue: s.Queue, Role: string(doctor.RoleSource), Messages: int64(s.Ready + s.Unsettled),
-				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(max(s.Consumers, 0)),
+				Ready: int64(s.Ready), Unacked: int64(s.Unsettled), Consumers: int64(s.Consumers),
 			},
 			telemetry.QueueLook{Queue: s.Queue, Role: string(doctor.RoleParked), Messages: int64(s.Parked), Ready: int64(s.Parked)})
 		if s.Copies > 0 {

@@ -55,6 +55,9 @@ type ServeConfig struct {
 	Outbox StoreConfig
 
 	tokenFiles map[string]string // by the secrets that they had
+
+	// queuesOnlyChoose is true if the brokers' queues say what is watched, and nothing is taken from them.
+	queuesOnlyChoose bool
 }
 
 // Named is a name, with the line or the flag that has given it.
@@ -82,6 +85,7 @@ type ServedBroker struct {
 	queuePatterns, deadLetterPatterns []queuePattern
 
 	watchSettings
+	takesNothing bool // see [ServeConfig.OnlyWatches]
 
 	// An entry with virtual_hosts has a pattern and a list. A broker that it has found has only foundHost.
 	hostPattern triage.Glob
@@ -257,9 +261,7 @@ func (c *ServeConfig) Complete() (mistakes error) {
 		seen[b.Config] = b.Where
 		mistakes = errors.Join(mistakes, b.complete(), b.checkQueues(c.sourcesAt(b.Config.URL)))
 	}
-	if external && c.OnlyWatches() {
-		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
-	}
+	c.chooseMode(external)
 	if c.Store.URL == "" && external {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+failureStoreForms))
 	}

@@ -31,6 +31,10 @@ func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local stri
 	if c.Mirror != nil {
 		c.Outbox = nil
 	}
+	if k.mirror != nil {
+		c.Mirror = k.mirror.Mirror
+		c.Store = k.mirror.store
+	}
 	c.Look = func() console.Look { return l.look(watched) }
 	return console.Handler(c)
 }

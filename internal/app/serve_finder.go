@@ -34,6 +34,7 @@ type foundQueues struct {
 	failureSources                            // of all queues
 	left              []queues.FailureQueue   // all that it does not take
 	untaken           []console.Untaken       // only those with messages
+	counts            map[string]int64        // of those in left that could be counted
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
 	err               error                   // why queues may be missing
 	blind             bool                    // because of err, the scan has seen no queue
@@ -63,8 +64,11 @@ func (found *foundQueues) sources() (all []string) {
 // scan lists the broker's queues, and replaces the finder's result.
 func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQueues {
 	listed, err := catalog.Known(ctx)
-	found := &foundQueues{matched: f.stillMatched(ctx, catalog), err: err, blind: err != nil && len(listed) == 0}
+	found := &foundQueues{matched: f.stillMatched(ctx, catalog), err: err, blind: err != nil && len(listed) == 0, counts: map[string]int64{}}
 	for _, q := range listed {
+		if f.served.takesNothing && f.served.leavesOutFailures(q) {
+			continue
+		}
 		found.addSourcesOf(q, f.driver)
 		taker, match := f.takerOf(ctx, catalog, q)
 		_, draining := found.matched[q.Name]
@@ -96,6 +100,7 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 func (f *queueFinder) recount(ctx context.Context) {
 	found := *f.current()
 	found.untaken = nil
+	found.counts = map[string]int64{}
 	for _, q := range found.left {
 		q.Counted = false
 		f.countUntaken(ctx, q, &found)
@@ -142,7 +147,7 @@ func (f *queueFinder) takerOf(ctx context.Context, catalog *queues.Catalog, q qu
 		}
 	}
 	consumed := slices.ContainsFunc(f.neighbours, func(n *queueFinder) bool { return n.served.consumes(q.Name) })
-	if consumed || q.Doubtful() || q.Live != "" || q.InUse != "" || q.Forwards {
+	if f.served.takesNothing || consumed || q.Doubtful() || q.Live != "" || q.InUse != "" || q.Forwards {
 		return nil, matchedQueue{}
 	}
 	for _, n := range f.neighbours {
@@ -181,7 +186,7 @@ func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
 			found.matched[queue] = match
 		}
 	}
-	if VHostOf(f.served.Config.URL) == "" || f.served.Config.SharedParked {
+	if VHostOf(f.served.Config.URL) == "" || f.served.Config.SharedParked || f.served.takesNothing {
 		return
 	}
 	for _, p := range f.served.queuePatterns {
@@ -200,20 +205,25 @@ func (f *queueFinder) countUntaken(ctx context.Context, q queues.FailureQueue, f
 		depth, err := f.driver.Depth(ctx, q.Name)
 		if err != nil && !errors.Is(err, broker.ErrMissing) {
 			found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", q.Name, err))
+			return
 		}
 		if q.Doubtful() && depth.Consumers > 0 { // such as a service that reads payment.failed
 			return
 		}
 		q.Messages = depth.Messages
 	}
-	if q.Messages == 0 {
-		return
+	found.counts[q.Name] = int64(q.Messages)
+	if q.Messages > 0 {
+		found.untaken = append(found.untaken, console.Untaken{Queue: q.Name, Messages: int64(q.Messages), Source: onlySource(q)})
 	}
-	untaken := console.Untaken{Queue: q.Name, Messages: int64(q.Messages), Source: queuename.Source(q.Name)}
+}
+
+// onlySource goes by the name unless the broker shows exactly one source.
+func onlySource(q queues.FailureQueue) string {
 	if len(q.Sources) == 1 {
-		untaken.Source = q.Sources[0]
+		return q.Sources[0]
 	}
-	found.untaken = append(found.untaken, untaken)
+	return queuename.Source(q.Name)
 }
 
 // linkFinders gives each finder its neighbours. Only on RabbitMQ do entries with different namespaces see the same queues.

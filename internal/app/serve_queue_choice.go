@@ -74,13 +74,16 @@ type storedQueues struct {
 	tracked []string
 
 	reported []string // they have reported at some time
+
+	// These are as in [queuestate.Track].
+	expected, unwell, keepDeadLetters []string
 }
 
 // choose returns the queues that the file names or matches, those that report, and the sources of what serve takes.
 func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	watched := watchList{}
 	w.names.forgetFailure()
-	for name, why := range w.discover(ctx, view, stored.tracked) {
+	for name, why := range w.discover(ctx, view, stored) {
 		if w.matches(name) {
 			watched.add(why, name)
 		}
@@ -113,7 +116,7 @@ func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name st
 }
 
 // discover returns all queues of the broker that may have a service. While it cannot list them, it keeps those that it had.
-func (w *queueWatch) discover(ctx context.Context, view *brokerView, tracked []string) watchList {
+func (w *queueWatch) discover(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	all := watchList{}
 	if w.matches == nil {
 		return all
@@ -138,7 +141,12 @@ func (w *queueWatch) discover(ctx context.Context, view *brokerView, tracked []s
 	if view.VHost == "" && !w.names.listable {
 		all.add(mayHaveService, sources.deadLettering...)
 	}
-	all.add(mayHaveService, w.stillTracked(view, tracked)...)
+	all.add(mayHaveService, w.stillTracked(view, stored.tracked)...)
+	for _, name := range stored.expected {
+		if view.listed[name] == nil { // it may have vanished
+			all.add(mayHaveService, name)
+		}
+	}
 	return all
 }
 

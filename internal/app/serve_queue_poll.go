@@ -53,6 +53,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.Guessed = watched[name] == mayHaveService
 		q.MaxWait = w.settings.maxWaitOf(name)
 		q.Ignored = matchesAny(w.settings.ignored, name)
+		q.MayHoldDelayedTasks = view.withDelayedTasks[name]
 		view.describe(q)
 		if w.lost {
 			q.Ready = incident.Unknown

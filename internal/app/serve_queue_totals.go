@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -24,10 +25,15 @@ type brokerView struct {
 
 	// leadsToService has the delay queues of other libraries.
 	leadsToService map[string]bool
+
+	withDelayedTasks map[string]bool
 }
 
 func newBrokerView(look console.Look) *brokerView {
 	v := &brokerView{Look: look, listed: listedQueues(look), totals: map[string]*optional.Totals{}, leadsToService: map[string]bool{}}
+	if len(v.listed) > 0 {
+		v.withDelayedTasks = queuerole.WithDelayedTasks(look.Facts.RabbitMQ, look.VHost)
+	}
 	targets := map[string]int{}
 	for name, q := range v.listed {
 		v.totals[name] = totalsOf(q)

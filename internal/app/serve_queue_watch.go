@@ -27,7 +27,9 @@ const (
 	queueWatchInterval = 15 * time.Second // as a server has it
 	queueWatchTimeout  = 15 * time.Second
 
-	limitsLifetime = time.Minute
+	// The limits of a queue decide whether it may be paused. For one that is only unwell, they add a sentence to its alarm.
+	limitsLifetime       = time.Minute
+	unwellLimitsLifetime = 10 * time.Minute
 )
 
 // queueWatch asks one broker about its source queues, for their states.
@@ -41,9 +43,13 @@ type queueWatch struct {
 	drainedSources func() []string
 	failureSources func() failureSources
 
-	// oldLetters is [incident.Listing].Old, for a serve that onlyWatches.
+	deadLetters func() *foundQueues // the last count of the failure queues that nothing takes
+
 	onlyWatches bool
-	oldLetters  map[string]int64
+	host        string // for alarms
+
+	// present has all queues of the last complete list, or is nil.
+	present map[string]bool
 
 	lost      bool          // the server cannot connect, whatever the management API says
 	holdPause time.Duration // between two questions about a hold, where those are costly
@@ -72,7 +78,8 @@ func newQueueWatch(b console.Broker) *queueWatch {
 	return &queueWatch{
 		Broker: b, pace: askingPace{queues: maxAskedQueues}, logger: slog.New(slog.DiscardHandler),
 		drainedSources: func() []string { return nil }, failureSources: func() failureSources { return failureSources{} },
-		nextAt: map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
+		deadLetters: func() *foundQueues { return &foundQueues{err: errNotScanned} },
+		nextAt:      map[string]time.Time{}, limitsAt: map[string]time.Time{}, answers: map[string]answer{},
 	}
 }
 
@@ -80,6 +87,11 @@ func (c *ServeConfig) newQueueWatch(b *ServedBroker, shown console.Broker) *queu
 	w := newQueueWatch(shown)
 	w.settings = b.watchSettings
 	w.onlyWatches = c.OnlyWatches()
+	if b.Name == DefaultBroker {
+		w.host = hostOf(b.Config.URL)
+	} else {
+		w.host = b.Name
+	}
 	if c.namesNoQueue() || len(b.queuePatterns) > 0 {
 		w.matches = b.watchesByPattern
 	}
@@ -98,6 +110,7 @@ func (s *Site) watchQueues() {
 		w.logger = s.logger
 		w.drainedSources = b.deadLetterSources
 		w.failureSources = func() failureSources { return b.finder.current().failureSources }
+		w.deadLetters = b.finder.current
 		if b.guard.newCatalog().CostlyList {
 			w.holdPause = minCostlyScanInterval
 		}
@@ -110,7 +123,9 @@ func (s *Site) watchQueues() {
 		}
 		survey := surveyQueues(ctx, s.Service.store, watches, failed)
 		for _, w := range watches {
-			answered := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool { return q.Broker == w.Name && q.Ready != incident.Unknown })
+			answered := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool {
+				return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
+			})
 			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind())
 		}
 		return survey
@@ -125,62 +140,57 @@ func (w *queueWatch) isBlind() bool {
 
 func surveyQueues(ctx context.Context, store *failures.Store, watches []*queueWatch, failed []incident.Source) incident.Survey {
 	directory, _ := store.SourceQueues().Directory(ctx) // the server reports a database that fails
-	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}, Unreachable: map[string]bool{}}
+	survey := incident.Survey{Findings: map[string][]incident.DoctorFinding{}, Unreachable: map[string]bool{}, Hosts: map[string]string{}}
+	survey.Listings = make([]incident.Listing, len(watches))
 	found := make([][]incident.Queue, len(watches))
+	looks := make([]console.Look, len(watches))
 	var asking sync.WaitGroup
 	for i, w := range watches {
-		look := w.Look()
-		survey.Listings = append(survey.Listings, w.listing(look))
-		if look.Facts != nil && look.Err == nil {
-			survey.Findings[w.Name] = findings.Of(look.Report, look.VHost)
-		}
+		looks[i] = w.Look()
 		asking.Go(func() {
 			stored := storedOn(w.Name, directory, failed)
-			found[i] = w.poll(ctx, look, stored)
-			w.addLimits(ctx, found[i], stored.steered)
+			found[i] = w.poll(ctx, looks[i], stored)
+			w.addLimits(ctx, found[i], stored, looks[i])
+			survey.Listings[i], found[i] = w.addDeadLetters(found[i], stored)
+			w.noteNew(found[i], looks[i])
 		})
 	}
 	asking.Wait()
 	survey.Queues = slices.Concat(found...)
 	for i, w := range watches {
-		isWatched := func(name string) bool {
-			return slices.ContainsFunc(found[i], func(q incident.Queue) bool { return q.Queue == name })
-		}
-		if listing := &survey.Listings[i]; w.onlyWatches { // its state says more
-			listing.Untaken = slices.DeleteFunc(listing.Untaken, func(q incident.FailureQueue) bool { return isWatched(q.Queue) })
-		}
-		if all, examined := survey.Findings[w.Name]; examined {
-			survey.Findings[w.Name] = slices.DeleteFunc(all, func(f incident.DoctorFinding) bool {
-				isEvidence := f.OfState && isWatched(f.Queue)
-				return !f.Acute && !isEvidence || f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
-			})
+		survey.Hosts[w.Name] = w.host
+		if look := looks[i]; look.Facts != nil && look.Err == nil {
+			survey.Findings[w.Name] = w.findingsOf(look, found[i])
 		}
 	}
 	return survey
 }
 
-func (w *queueWatch) listing(look console.Look) incident.Listing {
-	l := incident.ListingOf(w.Name, look.Untaken, look.Unlisted)
-	l.Sources = w.failureSources().byDeadLetterQueue
-	l.Untaken = slices.DeleteFunc(l.Untaken, func(q incident.FailureQueue) bool {
-		return matchesAny(w.settings.ignored, q.Queue) || q.Source != "" && matchesAny(w.settings.ignored, q.Source)
+// findingsOf returns those that are acute, or that explain the state of a watched queue.
+func (w *queueWatch) findingsOf(look console.Look, watched []incident.Queue) []incident.DoctorFinding {
+	return slices.DeleteFunc(findings.Of(look.Report, look.VHost), func(f incident.DoctorFinding) bool {
+		isEvidence := f.OfState && slices.ContainsFunc(watched, func(q incident.Queue) bool { return q.Queue == f.Queue })
+		return !f.Acute && !isEvidence || f.Queue != "" && matchesAny(w.settings.ignored, f.Queue)
 	})
-	sawNothing := !l.Complete && len(l.Untaken)+len(w.failureSources().deadLetterQueues) == 0
-	if !w.onlyWatches || sawNothing || errors.Is(look.Unlisted, errNotScanned) {
-		return l
+}
+
+// noteNew marks the queues that the last complete list lacked. Nobody can have abandoned those long ago.
+func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
+	for i, q := range all {
+		all[i].IsNew = w.present != nil && !w.present[q.Queue]
 	}
-	l.Old = map[string]int64{}
-	if !l.Complete {
-		maps.Copy(l.Old, w.oldLetters)
+	if w.present == nil && (w.whyUnlisted(&brokerView{Look: look}) != nil || errors.Is(w.deadLetters().err, errNotScanned)) {
+		return
 	}
-	for _, q := range l.Untaken {
-		l.Old[q.Queue] = q.Messages
-		if w.oldLetters != nil {
-			l.Old[q.Queue] = min(q.Messages, w.oldLetters[q.Queue])
-		}
+	if w.present == nil || len(w.present) > 10*maxWatchedQueues {
+		w.present = map[string]bool{}
 	}
-	w.oldLetters = l.Old
-	return l
+	for _, q := range all {
+		w.present[q.Queue] = true
+	}
+	for name := range listedQueues(look) { // one may only get its role later
+		w.present[name] = true
+	}
 }
 
 func storedOn(brokerName string, directory queuestate.Directory, failed []incident.Source) (stored storedQueues) {
@@ -193,7 +203,17 @@ func storedOn(brokerName string, directory queuestate.Directory, failed []incide
 		if in.Broker != brokerName {
 			continue
 		}
+		if l.KeepsDeadLetters {
+			stored.keepDeadLetters = append(stored.keepDeadLetters, in.Queue)
+			continue
+		}
 		stored.tracked = append(stored.tracked, in.Queue)
+		if l.Expected {
+			stored.expected = append(stored.expected, in.Queue)
+		}
+		if l.Unwell {
+			stored.unwell = append(stored.unwell, in.Queue)
+		}
 		if l.HasReported {
 			stored.reported = append(stored.reported, in.Queue)
 		}
@@ -223,13 +243,19 @@ func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 	w.latest.Store(c)
 }
 
-// addLimits looks up what a pause would risk, for a command that has only the database.
-func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, steered []string) {
+// addLimits looks up what a pause would risk, for a command that has only the database, and what the broker deletes in an incident.
+func (w *queueWatch) addLimits(ctx context.Context, all []incident.Queue, stored storedQueues, look console.Look) {
 	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
 	defer cancel()
-	maps.DeleteFunc(w.limitsAt, func(_ string, at time.Time) bool { return time.Since(at) > max(limitsLifetime, w.holdPause) })
+	listed := listedQueues(look)
+	maps.DeleteFunc(w.limitsAt, func(name string, at time.Time) bool {
+		age := time.Since(at)
+		return age > unwellLimitsLifetime || age > max(limitsLifetime, w.holdPause) && slices.Contains(stored.steered, name)
+	})
 	for i, q := range all {
-		if _, current := w.limitsAt[q.Queue]; current || q.Trouble == incident.Unreachable || !slices.Contains(steered, q.Queue) {
+		keptAlive := listed[q.Queue] != nil && expires(listed[q.Queue]) // by the question
+		wanted := slices.Contains(stored.steered, q.Queue) || q.Ready != incident.Unknown && !keptAlive && slices.Contains(stored.unwell, q.Queue)
+		if _, current := w.limitsAt[q.Queue]; current || q.Trouble == incident.Unreachable || !wanted {
 			continue
 		}
 		limits := queues.GatherForPause(ctx, w.Driver, w.Rules, q.Queue)

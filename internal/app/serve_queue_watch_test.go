@@ -2,6 +2,7 @@ package app
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -51,25 +52,47 @@ func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing
 	}
 }
 
-func TestQueueWatch_notices_new_dead_letters_between_two_incomplete_lists(t *testing.T) {
+func TestQueueWatch_gives_dead_letters_to_their_only_queue_or_a_state_of_their_own(t *testing.T) {
 	b := membroker.New()
 	t.Cleanup(func() { _ = b.Close() })
-	b.DeclareQueue("orders-dlq")
+	left := []queues.FailureQueue{{Name: "refunds-dlt"}, {Name: "orders-dlt"}, {Name: "dead", Sources: []string{"mail"}}}
+	for _, q := range left {
+		b.DeclareQueue(q.Name)
+	}
 	finder := &queueFinder{driver: b}
 	finder.neighbours = []*queueFinder{finder}
-	finder.latest.Store(&foundQueues{left: []queues.FailureQueue{{Name: "orders-dlq"}}, err: errors.New("no permission to list functions")})
-	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
-	w.onlyWatches = true
-	w.failureSources = func() failureSources { return failureSources{deadLetterQueues: []string{"orders-dlq"}} }
-	list := func() incident.Listing {
-		finder.recount(t.Context())
-		return w.listing(console.Look{Untaken: finder.current().untaken, Unlisted: finder.current().err})
-	}
-	list()
-	if err := b.Publish(t.Context(), broker.Target{Queue: "orders-dlq"}, &broker.Message{}); err != nil {
+	finder.latest.Store(&foundQueues{left: left, err: errors.New("no permission to list functions")})
+	if err := b.Publish(t.Context(), broker.Target{Queue: "dead"}, &broker.Message{}); err != nil {
 		t.Fatal(err)
 	}
-	if l := list(); len(l.Untaken) != 1 || l.Old["orders-dlq"] != 0 {
-		t.Errorf("%+v", l)
+	finder.recount(t.Context())
+	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
+	w.onlyWatches = true
+	w.deadLetters = finder.current
+	var watched []incident.Queue
+	for _, name := range []string{"refunds/pay", "orders/ship", "orders/bill", "mail"} {
+		watched = append(watched, incident.Queue{Source: incident.Source{Broker: "main", Queue: name}})
+	}
+	listing, all := w.addDeadLetters(watched, storedQueues{keepDeadLetters: []string{"unlisted"}})
+	want := []incident.FailureQueue{{Queue: "refunds-dlt", Source: "refunds/pay"}, {Queue: "orders-dlt", Source: "orders-dlt"}, {Queue: "dead", Source: "mail", Messages: 1}}
+	if !slices.Equal(listing.Untaken, want) {
+		t.Errorf("%+v", listing)
+	}
+	if added := all[len(watched):]; len(added) != 2 || added[0].Queue != "orders-dlt" || added[1].Ready != incident.Unknown {
+		t.Errorf("%+v", added)
+	}
+}
+
+func TestHostOfHasNoLoginAndNoParameters(t *testing.T) {
+	for url, want := range map[string]string{
+		"amqp://anna:s3cret@rabbit:5672/shop?heartbeat=5": "rabbit:5672/shop",
+		"amqps://anna:s3cret@rabbit:5671/":                "rabbit:5671",
+		"kafka://anna:s3cret@k1:9092,k2:9092?sasl=plain":  "k1:9092",
+		"nats://s3cret@events:4222":                       "events:4222",
+		"sqs://eu-west-1?endpoint=http://127.0.0.1:1":     "sqs eu-west-1",
+	} {
+		if got := hostOf(url); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
 	}
 }

@@ -28,6 +28,9 @@ type SiteConfig struct {
 	// Previous is the site that this one replaces. It may be nil.
 	Previous *Site
 
+	// NewCopyFolder makes a private folder for the temporary copy of a serve that only watches. It may be nil.
+	NewCopyFolder func() (string, error)
+
 	Logger *slog.Logger
 }
 
@@ -66,6 +69,7 @@ func (k *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) {
 		}
 	}
 	s.watchQueues()
+	s.openMirror(ctx, c.NewCopyFolder)
 	return s, nil
 }
 
@@ -106,6 +110,13 @@ func (s *Site) Run(ctx context.Context) error {
 		running.Go(func() {
 			errs[i] = b.monitor.Run(ctx)
 			stop()
+		})
+	}
+	if m := s.Service.mirror; m != nil {
+		running.Go(func() {
+			if err := m.Run(ctx); err != nil {
+				s.logger.Error("holdfast: the console can no longer replay dead letters", "error", err)
+			}
 		})
 	}
 	err := s.Server.Run(ctx)
@@ -265,7 +276,7 @@ func (b *siteBroker) look() console.Look {
 	if b.watch.onlyWatches {
 		look.Sources = slices.Clone(found.parking)
 	}
-	look.Sources = slices.DeleteFunc(look.Sources, func(name string) bool { return matchesAny(b.ignored, name) })
+	look.Sources = slices.DeleteFunc(look.Sources, b.leavesOut)
 	look.Unwatched = b.watch.current().gaps
 	look.OnlyWatches = b.watch.onlyWatches
 	look.Untaken = found.untaken

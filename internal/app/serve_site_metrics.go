@@ -1,8 +1,13 @@
 package app
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/findings"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
@@ -12,6 +17,7 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	for _, b := range s.brokers {
 		stops = append(stops, t.WatchBroker(func() telemetry.BrokerLook {
 			look := b.monitor.Metrics()
+			b.addAlarms(&look, s.Server.Alarms())
 			if len(s.brokers) > 1 {
 				look.Broker = b.Name
 			}
@@ -23,6 +29,42 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 			stop()
 		}
 	}
+}
+
+// alarmStates are the labels of the kinds that are not called like their state.
+var alarmStates = map[string]string{incident.Stalled: string(queuestate.NoConsumer), incident.Untaken: "dead_letters"}
+
+// addAlarms gives Prometheus serve's judgement of the queues, in place of the doctor's. It also has an entry for a queue
+// that the file leaves out, so that no rule judges that one by itself.
+func (b *siteBroker) addAlarms(look *telemetry.BrokerLook, alarms map[incident.Source]string) {
+	vhost := VHostOf(b.Config.URL)
+	roles := map[string]string{}
+	for _, q := range look.Queues {
+		_, watched := alarms[incident.Source{Broker: b.Name, Queue: q.Queue}]
+		if q.VHost != vhost || q.Role != string(doctor.RoleSource) && q.Role != string(doctor.RoleFetched) {
+			continue
+		}
+		roles[q.Queue] = q.Role
+		if !watched && b.leavesOut(q.Queue) {
+			look.Alarms = append(look.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: q.Queue, Role: q.Role})
+		}
+	}
+	for in, kind := range alarms {
+		if in.Broker == b.Name {
+			role := cmp.Or(roles[in.Queue], string(doctor.RoleSource))
+			look.Alarms = append(look.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: in.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
+		}
+	}
+	if len(look.Findings) == 0 {
+		return
+	}
+	report := b.monitor.lastResult().report
+	report.Findings = slices.DeleteFunc(slices.Clone(report.Findings), func(f doctor.Finding) bool {
+		queue := findings.QueueOf(f, vhost)
+		_, watched := alarms[incident.Source{Broker: b.Name, Queue: queue}]
+		return findings.IsOfState(f) && queue != "" && (watched || b.leavesOut(queue))
+	})
+	look.Findings = countFindings(report)
 }
 
 // Metrics says what fails in the site, and what it leaves on its brokers. Only the caller knows of a refused file.

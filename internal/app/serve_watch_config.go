@@ -1,10 +1,13 @@
 package app
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -60,7 +63,31 @@ func (b *ServedBroker) watchesByPattern(queue string) bool {
 
 // OnlyWatches reports whether serve is there to announce, and takes no message from any broker.
 func (c *ServeConfig) OnlyWatches() bool {
-	return c.Webhook != nil && c.namesNoQueue()
+	return c.Webhook != nil && c.namesNoQueue() || c.queuesOnlyChoose
+}
+
+// chooseMode lets queues choose what is watched if there is a webhook, and no database that could take their messages.
+func (c *ServeConfig) chooseMode(external bool) {
+	asksForStore := func(b *ServedBroker) bool {
+		ingests := slices.ContainsFunc(b.Queues, func(q Named) bool { return q.Where == IngestFlag })
+		return ingests || len(b.DeadLetters)+len(b.deadLetterPatterns)+len(b.Inboxes) > 0
+	}
+	c.queuesOnlyChoose = external && c.Webhook != nil && c.Store.URL == "" && !slices.ContainsFunc(c.Brokers, asksForStore)
+	if external && c.OnlyWatches() {
+		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
+	}
+	for _, b := range c.Brokers {
+		b.takesNothing = c.OnlyWatches()
+	}
+}
+
+// IngestFlag is the [Named].Where of a queue that was given with that flag.
+const IngestFlag = "--ingest"
+
+// leavesOut reports whether the file keeps serve from watching a queue.
+func (b *ServedBroker) leavesOut(queue string) bool {
+	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, func(q Named) bool { return queuename.Overlap(q.Name, queue) })
+	return matchesAny(b.ignored, queue) || b.takesNothing && !chosen
 }
 
 // namesNoQueue reports whether serve watches all queues.
@@ -70,3 +97,15 @@ func (c *ServeConfig) namesNoQueue() bool {
 
 // needsReceipts is false if the store can have no message to replay.
 func (c *ServeConfig) needsReceipts() bool { return c.Store.URL != WatchStore || !c.OnlyWatches() }
+
+// leavesOutFailures reports whether neither a failure queue nor any of its sources is watched.
+func (b *ServedBroker) leavesOutFailures(q queues.FailureQueue) bool {
+	sources := q.Sources
+	if len(sources) == 0 {
+		sources = []string{cmp.Or(queuename.Source(q.Name), q.Name)}
+	}
+	allIgnored := !slices.ContainsFunc(sources, func(name string) bool { return !matchesAny(b.ignored, name) })
+	// On Kafka and JetStream, a source that was guessed from a name lacks its group.
+	isChosen := func(name string) bool { return !b.leavesOut(name) || !b.leavesOut(name+"/") }
+	return matchesAny(b.ignored, q.Name) || allIgnored || b.leavesOut(q.Name) && !slices.ContainsFunc(sources, isChosen)
+}

@@ -29,6 +29,7 @@ type StoreService struct {
 	ForgetHeaders func()
 
 	store          *failures.Store // set by Server
+	mirror         *siteMirror     // set by Site; may be nil
 	inherited      *StoreService   // has the connections of the service that this one replaces; may be nil
 	brokers        map[Config]Broker
 	consoleBrokers []console.Broker
@@ -37,6 +38,8 @@ type StoreService struct {
 
 // Close closes the brokers and the databases.
 func (k *StoreService) Close() {
+	k.mirror.close()
+	k.mirror = nil
 	for _, b := range k.brokers {
 		_ = b.Close() // all that was done is durable
 	}
@@ -140,7 +143,11 @@ func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failur
 		return nil, err
 	}
 	if k.Config.OnlyWatches() {
-		logger.Info("holdfast: watching all queues, and moving no message", "database", k.Config.Store.displayName())
+		which := "all queues"
+		if !k.Config.namesNoQueue() {
+			which = "the queues of the file"
+		}
+		logger.Info("holdfast: watching "+which+", and moving no message", "database", k.Config.Store.displayName())
 		return server, nil
 	}
 	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", k.Config.Store.displayName())
@@ -220,6 +227,9 @@ func (k *StoreService) openInbox(ctx context.Context, c StoreConfig) (Store, err
 
 // queuesToDrain returns the queues to drain, each once.
 func (b *ServedBroker) queuesToDrain(names broker.Places) (queues []string, all error) {
+	if b.takesNothing {
+		return nil, nil
+	}
 	for _, q := range b.Queues {
 		parked, _ := names.ParkedPlace(q.Name)
 		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == parked }) {

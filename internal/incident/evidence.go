@@ -28,6 +28,8 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	for _, e := range l.Entries() {
 		switch {
 		case !e.EndedAt.IsZero(), len(e.Sources) != 1, e.Sources[0].Queue == "":
+		case e.IsWave():
+			leaders[e.Sources[0]] = append(leaders[e.Sources[0]], e)
 		case e.OfGroup(), e.Kind == Untaken, e.Kind == Finding:
 			others = append(others, e)
 		case e.OfConsumer(), e.Kind == Held:
@@ -49,6 +51,22 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 			leaders[at] = append(leaders[at], e)
 		}
 	}
+	for _, e := range l.Open {
+		if e.OfGroup() {
+			l.standForWaves(e)
+		}
+	}
+}
+
+// standForWaves is for a group that begins with a wave of dead letters, or is announced with it. Its alarm says more.
+func (l *List) standForWaves(group *Entry) {
+	isDue := group.PartOf == "" && !group.wasTold() && !group.Muted
+	for _, at := range group.Sources {
+		wave := l.Open[at.consumerKey()]
+		if wave != nil && wave.IsWave() && !wave.wasTold() && (isDue || group.Since.After(wave.Began.Add(-queueDelay))) {
+			wave.PartOf = group.ID()
+		}
+	}
 }
 
 // standFor is for a quiet queue, whose first failure is announced long before it is seen to fail everything.
@@ -56,7 +74,7 @@ func (e *Entry) standFor(state *Entry) {
 	if state == nil || state.Kind != Failing || state.wasTold() || !e.wasTold() || e.Muted || e.Kind == Finding {
 		return
 	}
-	if e.Since.After(state.Began.Add(-groupDelay)) && !state.Began.IsZero() && state.Count < minGrown {
+	if e.Since.After(state.Began.Add(-queueDelay)) && !state.Began.IsZero() && max(state.Count, e.Count) < minGrown {
 		state.PartOf = e.ID()
 	}
 }
@@ -73,22 +91,15 @@ func (e *Entry) join(leaders []*Entry, now time.Time) {
 		return
 	}
 	e.PartOf = leader.ID()
-	if e.Kind != Untaken || e.JoinedCount > 0 || leader.tellsOfFailures() {
-		e.JoinedCount = e.Count
-	}
+	e.JoinedCount = e.Count
 	switch {
 	case e.Kind == Finding:
 		leader.addEvidence(e.Text)
 	case e.Kind == Untaken:
-		leader.addEvidence("Its dead letters are in " + e.Place)
+		leader.addEvidence("The store does not take " + e.Place)
 	case !leader.OfGroup():
 		leader.Group = cmp.Or(leader.Group, e.Group)
 	}
-}
-
-// tellsOfFailures is false for an alarm that is only about a wait, and has gone out, so that it takes no more evidence.
-func (e *Entry) tellsOfFailures() bool {
-	return !e.wasTold() || !slices.Contains([]string{Stuck, Stalled, FallingBehind}, e.announcedKind())
 }
 
 // covers reports whether the alarm of e also stands for other.
@@ -98,6 +109,8 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 		return false
 	case e.Kind == Failing, e.Kind == Braked:
 		return true
+	case e.IsWave():
+		return other.Kind == Untaken && !other.wasTold()
 	case e.OfGroup():
 		return other.OfGroup() && !other.wasTold() && other.Since.Sub(e.Since) < groupDelay && other.Count < max(minGrown, growthFactor*e.Count)
 	}
@@ -108,8 +121,7 @@ func (e *Entry) covers(other *Entry, now time.Time) bool {
 func (e *Entry) outlastLeader() {
 	const stragglers = 10
 	wasMentioned := (strings.HasPrefix(e.PartOf, consumerPrefix) || strings.HasPrefix(e.PartOf, holdPrefix)) && e.Kind != Finding
-	neverCovered := e.Kind == Untaken && e.JoinedCount == 0 && !e.wasTold()
-	if e.ClearSince.IsZero() && (!wasMentioned || neverCovered || e.Count >= e.JoinedCount+stragglers) {
+	if e.ClearSince.IsZero() && (!wasMentioned || e.Count >= e.JoinedCount+stragglers) {
 		e.PartOf = ""
 	}
 }

@@ -93,12 +93,15 @@ func (in Incident) OfQueue() bool {
 
 // OfConsumer reports whether the incident is the state of one queue.
 func (in Incident) OfConsumer() bool {
-	return slices.Contains([]string{Braked, Stalled, Stuck, Failing, FallingBehind, Paused}, in.Kind)
+	return in.IsWave() || slices.Contains([]string{Braked, Stalled, Stuck, Failing, FallingBehind, Paused}, in.Kind)
 }
+
+// IsWave reports whether a queue gets new dead letters. That shares its kind with the reminder of a place that the store does not take.
+func (in Incident) IsWave() bool { return in.Kind == Untaken && in.Place == "" }
 
 // StopsWork reports whether messages are not processed now, or nobody can tell.
 func (in Incident) StopsWork() bool {
-	return in.OfConsumer() && in.Kind != FallingBehind || in.Kind == BrokerLost
+	return in.OfConsumer() && in.Kind != FallingBehind && !in.IsWave() || in.Kind == BrokerLost
 }
 
 var labels = map[string]string{
@@ -155,6 +158,9 @@ func (in Incident) Remedy() string {
 	if in.Advice != "" {
 		return in.Advice
 	}
+	if in.IsWave() {
+		return "Find the cause, and then replay them"
+	}
 	switch in.Kind {
 	case Braked:
 		return "Deploy a fix. If the messages are wrong, let them pass the brake and edit them"
@@ -187,13 +193,16 @@ func (in Incident) endKind() string {
 	return Over
 }
 
-const caughtUp = "The queue has caught up"
+const (
+	caughtUp      = "The queue has caught up"
+	mayNeedReplay = ". Failed messages may still need a replay"
+)
 
 var endings = map[string]string{
 	Braked:         "The brake no longer holds up the queue. Its failed messages may still need a replay",
 	Stalled:        caughtUp,
 	Stuck:          caughtUp,
-	Failing:        "Most attempts no longer fail, and the queue has caught up. Failed messages may still need a replay",
+	Failing:        "Most attempts no longer fail, and the queue has caught up" + mayNeedReplay,
 	FallingBehind:  caughtUp,
 	Paused:         "The queue is no longer paused",
 	Finding:        "The doctor no longer finds this",
@@ -219,7 +228,7 @@ func (in Incident) Ending() string {
 	}
 	switch in.Kind {
 	case BrokerLost:
-		return "The broker " + cmp.Or(in.Sources...).Broker + " answers again"
+		return "The broker answers again"
 	case TeamFull:
 		return "Team " + in.Team + " is no longer at its size limit"
 	case PlanStopped:

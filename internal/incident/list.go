@@ -57,8 +57,12 @@ type Entry struct {
 	Deferred    bool      `json:",omitempty"` // its queue may be about to have an incident
 	SteadyFor   int64     `json:",omitempty"` // minutes in which it may have grown at its first rate
 
-	// DeadLettersIn names a failure queue that has grown during a queue's incident.
-	DeadLettersIn string `json:",omitempty"`
+	// DeadLettersIn names a shared failure queue that has grown during a queue's incident. If its own have, it has their
+	// DeadLetterQueues, and a DeadLetterEnding that says how many wait.
+	DeadLettersIn    string   `json:",omitempty"`
+	DeadLetterQueues []string `json:",omitempty"`
+	DeadLetterEnding string   `json:",omitempty"`
+	DeadLetterRate   int64    `json:",omitempty"`
 
 	Told map[string]Told `json:",omitempty"` // by receiver
 }
@@ -75,12 +79,23 @@ func (e *Entry) ID() string { return fmt.Sprint(cmp.Or(e.FirstKey, e.Key), "/", 
 
 // Ending is [Incident.Ending], but does not take a backlog that may have failed for one that was processed.
 func (e *Entry) Ending() string {
-	text := e.Incident.Ending()
-	if e.DeadLettersIn == "" {
-		return text
+	in := e.Incident
+	if in.IsWave() {
+		in.Kind = e.announcedKind()
 	}
-	text = strings.Replace(text, caughtUp, "Messages no longer wait too long", 1)
-	return text + ". Meanwhile " + e.DeadLettersIn + " got new dead letters"
+	if in.IsWave() && in.Dismissal == "" && !in.Unchecked {
+		return e.DeadLetterEnding
+	}
+	text := in.Ending()
+	afterFailures := strings.Replace(text, caughtUp, "Messages no longer wait too long", 1)
+	switch {
+	case in.Dismissal != "", in.Unchecked:
+	case e.DeadLetterEnding != "":
+		return strings.TrimSuffix(afterFailures, mayNeedReplay) + ". " + e.DeadLetterEnding
+	case e.DeadLettersIn != "":
+		return afterFailures + ". Meanwhile " + e.DeadLettersIn + " got new dead letters"
+	}
+	return text
 }
 
 // Raise notes that something is wrong now.
@@ -111,7 +126,7 @@ func (e *Entry) isOldEnough(now time.Time) bool {
 	case BrokerLost:
 		return now.Sub(e.Since) >= brokerDelay
 	}
-	return e.Kind == Braked || now.Sub(e.Since) >= queueDelay
+	return e.Kind == Braked || !e.IsWave() && now.Sub(e.Since) >= queueDelay
 }
 
 // Clear notes that a subject was seen to be well, and reports whether that ends its incident. Nothing else ends one.
@@ -169,6 +184,9 @@ func (e *Entry) Due(receiver string) (due []Change) {
 		return nil
 	}
 	current := Told{Event: e.Event, Count: e.Count}
+	if e.IsWave() {
+		current.Count = e.DeadLetterRate
+	}
 	switch {
 	case e.Muted, e.Snoozed, e.PartOf != "", e.Deferred && e.EndedAt.IsZero():
 	case told.Event != e.Event:
@@ -184,6 +202,9 @@ func (e *Entry) Due(receiver string) (due []Change) {
 
 // grownFrom leaves out backlogs, which are expected to grow while nobody consumes them.
 func (e *Entry) grownFrom(count int64) bool {
+	if e.IsWave() {
+		return e.announcedKind() == Untaken && e.ClearSince.IsZero() && e.DeadLetterRate >= growthFactor*count
+	}
 	return (e.OfGroup() || e.Kind == Untaken) && e.ClearSince.IsZero() && e.Count >= max(minGrown, growthFactor*count*max(e.SteadyFor, 1))
 }
 
@@ -217,6 +238,21 @@ func (l *List) Entries() []*Entry {
 		}
 	}
 	return slices.Concat(before, open, after)
+}
+
+// Alarms returns the kind that was announced of each queue, until its incident is over or somebody silences it.
+func (l *List) Alarms() map[Source]string {
+	alarms := map[Source]string{}
+	for _, e := range l.Open {
+		switch {
+		case e.Pending, e.Muted, e.Snoozed:
+		case e.OfConsumer():
+			alarms[e.Sources[0]] = e.announcedKind()
+		case e.Kind == Held:
+			alarms[e.Sources[0]] = cmp.Or(alarms[e.Sources[0]], Held)
+		}
+	}
+	return alarms
 }
 
 var urgency = []string{

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // Verdict is what the state of a queue means for the list.
@@ -20,6 +18,7 @@ type Verdict struct {
 	Undecided bool
 	Due       bool   // it has lasted long enough to be announced
 	Reminder  string // a new value announces it again
+	Relapsed  bool   // it had recovered, but for its held messages
 
 	Answered, Unreachable bool // about its broker
 
@@ -27,13 +26,27 @@ type Verdict struct {
 	Dismissal string // if it is set, an alert ends at once
 	Unwatched bool
 	Busy      bool // its consumers have had messages lately
+	Flowing   bool
+
+	DeadLetters DeadLetterNews
+}
+
+// DeadLetterNews is about the last dead letters of a queue. Ending is for an incident during which they came.
+type DeadLetterNews struct {
+	LastAt time.Time
+	Places []string
+	Rate   int64 // in five minutes
+	Ending string
 }
 
 // Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.
 func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string, now time.Time) (judged map[string]bool) {
 	o := observer{list: l, teamOf: teamOf, now: now, judged: map[string]bool{}}
-	for _, listing := range s.Listings { // first, so that an incident that ends now knows of them
+	for _, listing := range s.Listings {
 		o.observeListing(listing)
+	}
+	for _, v := range verdicts { // first, so that an incident that ends now knows of them
+		o.noteDeadLetters(v, s.Listings)
 	}
 	for _, v := range verdicts {
 		o.observeConsumer(v)
@@ -95,7 +108,7 @@ func (o observer) observeConsumer(v Verdict) {
 	key := v.consumerKey()
 	o.dismiss(key, v.Dismissal)
 	e := o.announced(key)
-	caughtUp := e != nil && !v.Due && e.Kind != Paused && v.Incident.Kind != Paused && v.Incident.Kind != Failing
+	caughtUp := e != nil && !v.Due && e.Kind != Paused && !slices.Contains([]string{Paused, Failing, Untaken}, v.Incident.Kind)
 	switch {
 	case v.Unwatched:
 		delete(o.list.Open, key)
@@ -127,14 +140,17 @@ func (o observer) raiseConsumer(v Verdict) {
 	e := o.list.Open[key]
 	e.Event = cmp.Or(event, e.Event+v.Reminder)
 	e.Began = cmp.Or(e.Began, v.Began)
-	if v.Due && !e.isPartOf(o.list.Open[v.holdKey()]) {
+	e.noteDeadLetters(v.DeadLetters)
+	if v.Due && (v.Relapsed || !e.isPartOf(o.list.Open[v.holdKey()])) {
 		e.Pending = false
 	}
 }
 
 // isPartOf reports whether a hold has begun at about the same time. Its notification says more, since it has the error.
 func (e *Entry) isPartOf(hold *Entry) bool {
-	if hold == nil || e.Kind != Failing && e.Kind != Stuck && e.Kind != FallingBehind {
+	const maxSamples = 10 // that a consumer parks before it holds the rest
+	areSamples := e.IsWave() && e.Count < maxSamples
+	if hold == nil || e.Kind != Failing && e.Kind != Stuck && e.Kind != FallingBehind && !areSamples {
 		return false
 	}
 	return hold.Since.After(e.Since.Add(-queueDelay)) && hold.Since.Before(e.Since.Add(time.Minute))
@@ -150,21 +166,26 @@ func (e *Entry) announcedKind() string {
 	return kind
 }
 
-// isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm.
+// isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm. An alarm about
+// a wait has not told of dead letters, nor the other way round.
 func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
 	earlier := e.announcedKind()
 	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
-	return v.Due && (hasStopped || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
+	isOtherTrouble := v.Incident.IsWave() != (earlier == Untaken) && earlier != Failing && earlier != Braked
+	return v.Due && (hasStopped || isOtherTrouble || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
 }
 
 func (o observer) observeHold(v Verdict) {
 	key := v.holdKey()
-	toldOtherwise := v.Incident.Kind == Stalled && v.Due || v.Incident.Kind != "" && o.announced(v.consumerKey()) != nil
+	state := o.announced(v.consumerKey())
+	toldOtherwise := v.Incident.Kind == Stalled && v.Due || v.Incident.Kind != "" && state != nil && !state.IsWave()
 	switch {
 	case v.Unwatched:
 		o.dismiss(key, v.Dismissal)
 		delete(o.list.Open, key)
 	case v.Held == Unknown:
+	case v.Held == 0 && v.Flowing && o.announced(key) == nil: // the next one is another refusal
+		delete(o.list.Open, key)
 	case v.Held == 0:
 		o.clear(key)
 	case (toldOtherwise && !v.Incident.Muted || v.Incident.Kind == Paused) && o.announced(key) == nil:
@@ -192,7 +213,7 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	}
 	for name, sources := range silent {
 		if !answered[name] {
-			o.raiseLostBroker(name, sources)
+			o.raiseLostBroker(name, cmp.Or(s.Hosts[name], name), sources)
 		}
 	}
 	for name, works := range answered {
@@ -202,7 +223,7 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	}
 }
 
-func (o observer) raiseLostBroker(name string, sources []Source) {
+func (o observer) raiseLostBroker(name, shown string, sources []Source) {
 	if len(sources) == 0 {
 		sources = []Source{{Broker: name}}
 	}
@@ -213,7 +234,7 @@ func (o observer) raiseLostBroker(name string, sources []Source) {
 	}
 	for team, own := range byTeam {
 		key := BrokerLost + "/" + Source{Broker: name, Queue: team}.key()
-		text := "Serve cannot reach the broker " + name + ", so the state of its queues is unknown"
+		text := "Serve cannot reach the broker " + shown + ", so the state of its queues is unknown"
 		o.judged[key] = true
 		o.list.Raise(key, key, Incident{Kind: BrokerLost, Sources: own, Team: team, Owner: team, Text: text, Link: "queues"}, o.now)
 	}
@@ -257,39 +278,6 @@ func (l *List) Withdraw(in Source, now time.Time) {
 		if e := l.Open[key]; e != nil {
 			e.Unchecked = true
 			l.Clear(key, now)
-		}
-	}
-}
-
-func (o observer) observeListing(listing Listing) {
-	for _, q := range listing.Untaken {
-		owner := Source{listing.Broker, cmp.Or(q.Source, q.Queue)}
-		key := "untaken/" + Source{listing.Broker, q.Queue}.key()
-		in := Incident{Kind: Untaken, Count: q.Messages, Place: q.Queue, Link: "#untaken"}
-		if listing.Old != nil {
-			in.Count -= listing.Old[q.Queue]
-			in.Text = "It gets new dead letters, and has " + textfmt.Amount(q.Messages, "message")
-			in.Advice = "See why with: holdfast parked --from " + textfmt.ShellWord(q.Queue)
-		}
-		before := o.list.Open[key]
-		if in.Count > 0 && (before == nil || in.Count > before.Count) {
-			o.noteNewDeadLetters(listing, q)
-		}
-		if in.Count > 0 || before != nil {
-			o.raise(key, owner, in)
-		}
-	}
-	for key, e := range o.list.Open {
-		if listing.Complete && e.Kind == Untaken && e.Sources[0].Broker == listing.Broker && !o.judged[key] {
-			o.clear(key)
-		}
-	}
-}
-
-func (o observer) noteNewDeadLetters(listing Listing, q FailureQueue) {
-	for _, source := range append([]string{q.Source}, listing.Sources[q.Queue]...) {
-		if e := o.list.Open[Source{listing.Broker, source}.consumerKey()]; e != nil {
-			e.DeadLettersIn = q.Queue
 		}
 	}
 }

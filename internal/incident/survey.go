@@ -28,6 +28,32 @@ type Queue struct {
 	Ignored bool          // serve's file takes it out, but its consumers report
 	MaxWait time.Duration // from serve's file
 	Limits  *queues.Rules // nil unless they were looked up now
+
+	IsNew               bool // the server has seen its broker without it
+	MayHoldDelayedTasks bool // its library acknowledges a delayed task only when that is due
+	KeepsDeadLetters    bool // it is a dead-letter queue that belongs to no single watched queue
+
+	// DeadLetters is filled in by the store, from its own messages and from the listings.
+	DeadLetters DeadLetters
+}
+
+// DeadLetters is one count of a queue's failed messages. Unless it is Complete, other places may have more.
+type DeadLetters struct {
+	Counts   []LetterCount
+	Complete bool
+}
+
+// AreCounted reports whether a new dead letter would have shown.
+func (d DeadLetters) AreCounted() bool { return d.Complete || len(d.Counts) > 0 }
+
+// LetterCount is about one dead-letter queue, or about the failure store if Place is empty.
+type LetterCount struct {
+	Place    string
+	Messages int64 // grows with each new one
+	Waiting  int64
+
+	IsNew  bool // the place did not exist at the last count
+	NoNews bool // any new ones failed long ago, or belong to muted groups
 }
 
 // Trouble says why a broker gives no numbers.
@@ -78,7 +104,7 @@ type FailureQueue = struct {
 	Messages int64  `json:"messages"`
 }
 
-// Listing has the untaken queues of a broker. Unless it is Complete, there may be others.
+// Listing has the untaken queues of a broker, also the empty ones. Unless it is Complete, there may be others.
 type Listing struct {
 	Broker   string
 	Untaken  []FailureQueue
@@ -87,8 +113,8 @@ type Listing struct {
 	// Sources has the queues whose failures go to each dead-letter queue, as far as the broker says.
 	Sources map[string][]string
 
-	// Old is set by a serve that only watches. It has the messages that each queue had at first, which are no news.
-	Old map[string]int64
+	// OnlyWatched is true if the store is meant to take none of them.
+	OnlyWatched bool
 }
 
 // ListingOf returns the listing of a scan that has ended with err.
@@ -110,6 +136,9 @@ type Survey struct {
 
 	// Unreachable says of each broker whether a server has lost it. Others leave it empty.
 	Unreachable map[string]bool
+
+	// Hosts tell people which broker is meant, where its name does not.
+	Hosts map[string]string
 }
 
 // DoctorFinding is a finding in short. Queue is empty if it is about something else. Only an Acute one is announced.

@@ -138,8 +138,8 @@ func TestAQueueIsGreyUntilItIsDueAndOneClickAcceptsItsWait(t *testing.T) {
 	b.checkAccessibility()
 	for _, step := range [][2]string{
 		{"Take", "Taken by anna"},
-		{"Snooze 1 h", "Snoozed until"},
-		{"This wait is normal", "Limit, learnt 25 h"},
+		{"Snooze", "Snoozed until"},
+		{"Allow it", "Max wait, set here 45 min"},
 		{"Stop watching", "This ends the queue's alert"},
 		{"Stop watching this queue", "Serve does not watch this queue"},
 		{"Watch again", "Stop watching"},
@@ -149,10 +149,10 @@ func TestAQueueIsGreyUntilItIsDueAndOneClickAcceptsItsWait(t *testing.T) {
 		b.click(step[0])
 		b.awaitText(step[1])
 	}
-	b.submit("duration", "45m")
-	b.awaitText("Limit, set here 45 min")
+	b.submit("duration", "1d")
+	b.awaitText("Max wait, set here 24 h")
 	w.as("anna").want(http.StatusBadRequest, `POST api/v1/queue/max-wait {"broker":"main","queue":"orders/billing"}`, "give a duration")
-	w.as("rita").want(http.StatusOK, "GET audit", "incident taken", "incident snoozed", "wait accepted", "queue unwatched", "queue watched", "max wait set")
+	w.as("rita").want(http.StatusOK, "GET audit", "incident taken", "incident snoozed", "queue unwatched", "queue watched", "max wait set")
 }
 
 func TestTheCommandShowsAndAcceptsAWait(t *testing.T) {
@@ -164,8 +164,8 @@ func TestTheCommandShowsAndAcceptsAWait(t *testing.T) {
 		for _, step := range [][]string{
 			{"queue", "stuck (due) 13m 2m"},
 			{"queue show " + queue, "advice: Check that record", "13m, with a limit of 2m (learnt)", "acknowledged,", "1 13m 565 1848"},
-			{"queue accept " + queue, "is now normal"},
-			{"queue show " + queue, "with a limit of 25h"},
+			{"queue accept " + queue, "is now 45 min"},
+			{"queue show " + queue, "with a limit of 45m"},
 		} {
 			w.storePast(pastQueue{name: queue, stoppedFor: 14, consumers: 2})
 			cmd := exec.CommandContext(t.Context(), path, strings.Fields(step[0])...)
@@ -218,7 +218,7 @@ func TestThreeHundredQueuesAreFilteredAndSorted(t *testing.T) {
 	b.size(360, 740)
 	b.open("queues")
 	b.until(firstRow, "shipments/dispatch")
-	b.click("Wait")
+	b.click("Oldest")
 	b.until(firstRow, "prices/blue")
 	b.checkFitsScreen()
 	b.screenshot("300-queues-by-wait")

@@ -38,3 +38,28 @@ func TestTotals_tell_a_backlog_from_a_marker_and_from_a_missing_commit(t *testin
 		}
 	})
 }
+
+func TestTotals_count_the_records_behind_an_open_transaction(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		producer := s.newClient(kgo.TransactionalID(s.name))
+		s.must(producer.BeginTransaction())
+		s.must(producer.ProduceSync(s.Context(), orders(s.topic, 9)...).FirstErr())
+		group := s.group + "-new"
+		var offsets kadm.Offsets
+		offsets.AddOffset(s.topic, 0, 0, -1)
+		offsets.AddOffset(s.topic, 1, 0, -1)
+		offsets.AddOffset(s.topic, 2, 3, -1) // it has read what is not committed
+		s.eventually("the group has offsets", func() bool { return s.admin.CommitAllOffsets(s.Context(), group, offsets) == nil })
+
+		totals, err := s.driver.Totals(s.Context(), s.topic+"/"+group)
+		s.must(err)
+		var blocked int64
+		for _, p := range totals.Partitions {
+			blocked += p.Blocked
+		}
+		if blocked != 6 || totals.Ready.Or(-1) != 6 {
+			s.Errorf("%+v", totals)
+		}
+		s.must(producer.EndTransaction(s.Context(), kgo.TryAbort))
+	})
+}

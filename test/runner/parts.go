@@ -30,7 +30,7 @@ const (
 	slowTests    = "^TestNoCommandPrintsAPassword$/^rest$|^TestNoRouteShowsOrChangesTheDataOfAnotherTeam$/^team_[12]$|" +
 		"^TestPagesCostNoMoreInALargeStore$|^TestEveryRemedyCanBePasted$|^TestModel$/^trial$|^TestAnInterruptedDemoEndsTheSameWay$|" +
 		"^TestTheFirstCommandWorksAsTyped$|^TestTheTutorialWorksAsTyped$|^TestNoVariablePrintsAPassword$|^TestFailedEdit_changes_nothing$|" +
-		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again|^TestOnlyAFailureThatTheMutationCausesCounts$|^TestAWeekOf|" +
+		"^TestNoRouteShowsAHiddenValueThatAnErrorQuotes$/indexed_again|^TestOnlyAFailureThatTheMutationCausesCounts$|^TestAWeekOf|^TestASteadyTrickle|" +
 		"^TestTheConsumerGuideCompiles|^TestServe_webhook_has_a_link_|^TestEveryFaultOfTheWiring"
 )
 
@@ -193,7 +193,7 @@ var parts = []part{
 	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/conformance", run: "^TestProgram"},
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
-		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$"},
+		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestWatch_shows_|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},
 		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},

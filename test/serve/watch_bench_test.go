@@ -3,6 +3,9 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +16,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/bench/figure"
 	benchhost "github.com/holdfast-mq/holdfast/bench/host"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // startJetStreamWithQueues makes n consumers, 20 to a stream. Each has finished one message, and has another waiting.
@@ -97,4 +101,61 @@ func BenchmarkWatch(b *testing.B) {
 	}); err != nil {
 		b.Fatal(err)
 	}
+}
+
+// BenchmarkFlood has a person ask for a read of a million dead letters, which serve would not read by itself.
+func BenchmarkFlood(b *testing.B) {
+	const letters, mebibyte = 1_000_000, 1 << 20
+	check := func(err error) {
+		b.Helper()
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	server := startJetStreamWithQueues(b, 1)
+	conn, err := nats.Connect(server.ClientURL(), nats.Timeout(patience))
+	check(err)
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(letters))
+	check(err)
+	_, err = js.CreateStream(b.Context(), jetstream.StreamConfig{Name: "S0_DLQ", Subjects: []string{"dead"}, Storage: jetstream.MemoryStorage})
+	check(err)
+	s := newWatchSite(b, "HOLDFAST_BROKER="+server.ClientURL())
+	serve := s.start("serve", "--webhook", s.webhook)
+	serve.await("/metrics", "holdfast_queue_wait_seconds{")
+	for i := range letters {
+		header := nats.Header{"x-exception-message": {fmt.Sprint("no rate for order ", i)}}
+		_, err := js.PublishMsgAsync(&nats.Msg{Subject: "dead", Header: header, Data: fmt.Appendf(nil, `{"order": %d, "note": "%01000d"}`, i, i)})
+		check(err)
+		if i%5000 == 0 || i == letters-1 {
+			<-js.PublishAsyncComplete()
+		}
+	}
+	serve.await("/api/v1/copy", fmt.Sprint(`"newer":`, letters))
+	unasked := folderSize(b, s.dir)
+	resp, err := http.Post("http://"+serve.address+"/api/v1/copy/refresh", "application/json", strings.NewReader("{}"))
+	check(err)
+	check(resp.Body.Close())
+	testenv.Eventually(b, 10*patience, "the read ends", func() bool { return strings.Contains(serve.get("/api/v1/copy"), `"reading":false`) })
+	serve.await("/api/v1/copy", "no room")
+	peak, err := benchhost.PeakResident(serve.pid)
+	check(err)
+	check(figure.Report([]figure.Row{
+		figure.Once("a million dead letters: disk until somebody asks / the bound", "MiB", unasked/mebibyte, 20).Most(1),
+		figure.Once("disk after a read / the bound", "MiB", folderSize(b, s.dir)/mebibyte, 1024).Most(1),
+		figure.Once("peak memory / the bound", "MiB", peak/1024, 300).Most(1),
+	}))
+}
+
+func folderSize(b *testing.B, folder string) (bytes float64) {
+	err := filepath.Walk(folder, func(_ string, file fs.FileInfo, err error) error {
+		if err == nil {
+			bytes += float64(file.Size())
+		}
+		return err
+	})
+	if err != nil {
+		b.Fatal(err)
+	}
+	return bytes
 }

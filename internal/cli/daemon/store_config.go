@@ -122,6 +122,6 @@ func (f *ConfigFlags) addDefaultBroker(r *cmdutil.Runtime, c *app.ServeConfig) {
 	b := c.Broker(app.Named{Name: app.DefaultBroker, Where: "the default broker"})
 	b.Config.URL = r.FlagOrEnv(cmp.Or(r.BrokerURL, b.Config.URL), cmdutil.BrokerVariables)
 	for _, queue := range f.Ingest {
-		b.Queues = append(b.Queues, app.Named{Name: queue, Where: "--ingest"})
+		b.Queues = append(b.Queues, app.Named{Name: queue, Where: app.IngestFlag})
 	}
 }

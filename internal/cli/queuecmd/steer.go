@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
@@ -61,7 +62,11 @@ func (f *queueFlags) steer(ctx context.Context, d *storesession.Session, in inci
 		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("%s has %s muted", in.Queue, textfmt.Count(len(change.States), "state")))
 	}
 	if change.Action == queuestate.Accept {
-		return d.ReportAction(string(change.Action), in.Queue, "the wait of the last alarm is now normal for "+in.Queue)
+		q, err := d.Sources.Get(ctx, in)
+		if err != nil {
+			return fmt.Errorf("the max wait is saved, but could not be read: %w", err)
+		}
+		return d.ReportAction(string(change.Action), in.Queue, fmt.Sprintf("the max wait of %s is now %s", in.Queue, timetext.Format(q.MaxWait())))
 	}
 	s, err := awaitReplicas(ctx, d, in)
 	if err != nil {
@@ -144,7 +149,7 @@ func (f *queueFlags) newPassBrake(r *cmdutil.Runtime) *cobra.Command {
 func (f *queueFlags) newAccept(r *cmdutil.Runtime) *cobra.Command {
 	return f.steering(r, &cobra.Command{
 		Use:     "accept QUEUE",
-		Short:   "Accept the wait of a queue's last alarm as normal, which raises its limit",
+		Short:   "Accept the wait of a queue's last alarm as normal, which sets a max wait above it",
 		Example: "  holdfast queue accept reports --why 'it runs hourly'",
 		Args:    storesession.ExactArgs(1),
 	}, nil)

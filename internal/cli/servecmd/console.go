@@ -67,7 +67,7 @@ func (f *consoleFlags) run(ctx context.Context, r *cmdutil.Runtime, names []stri
 	if _, err := r.BrokerConfig(false); err != nil && !f.config.IsSet(r) {
 		return err
 	}
-	folder, err := newCopyFolder()
+	folder, err := newCopyFolder(os.TempDir())
 	if err != nil {
 		return fmt.Errorf("cannot make a temporary copy: %w: set TMPDIR to a folder that you may write to", err)
 	}
@@ -109,12 +109,7 @@ func (f *consoleFlags) load(r *cmdutil.Runtime, storeURL string) (*app.StoreServ
 	}
 	c := k.Config
 	c.Store, c.Watched().Config.Name = app.StoreConfig{URL: storeURL}, "holdfast console"
-	if c.Policy != nil {
-		c.Policy.KeepWaiting = 0
-		for i := range c.Policy.Teams {
-			c.Policy.Teams[i].KeepWaiting = 0
-		}
-	}
+	c.Policy = app.PolicyForCopy(c.Policy)
 	host, _, err := net.SplitHostPort(cmp.Or(f.address, defaultConsoleAddress))
 	if err != nil {
 		return nil, cmdutil.Usagef("--listen must be an address with a port, such as %s", defaultConsoleAddress)

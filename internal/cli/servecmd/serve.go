@@ -50,8 +50,10 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Run the failure store and its web console, and serve metrics, health and findings",
 		Long: "Serve watches your queues, sends alerts and shows the web console. It can also move failed\n" +
 			"messages into the failure store, a database in which you search and replay them.\n\n" +
-			"With --webhook and a broker, serve watches every queue, announces those whose messages wait too\n" +
-			"long, and shows the console. It moves no message, and keeps what it learns in ./holdfast-data.\n\n" +
+			"With --webhook and a broker, serve watches every queue, and announces those that get dead letters\n" +
+			"or whose messages wait too long. Its console shows and replays dead letters, as holdfast console\n" +
+			"does. It moves no message by itself, and keeps what it learns in ./holdfast-data. Without a\n" +
+			"database, queues in the file only chooses what is watched.\n\n" +
 			"With --config, HOLDFAST_CONFIG or --ingest, serve moves the failed messages of the queues that you\n" +
 			"name into a database, groups them and carries out plans. If you configure nothing at all, it uses\n" +
 			"SQLite and an embedded broker in ./holdfast-data. Otherwise it only watches.\n\n" +

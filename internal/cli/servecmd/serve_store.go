@@ -76,7 +76,7 @@ func (f *serveFlags) serveStore(ctx context.Context, r *cmdutil.Runtime, k *app.
 
 func (s *storeServer) open(ctx context.Context, k *app.StoreService, previous *app.Site) (*servedSite, error) {
 	site, err := k.Site(ctx, app.SiteConfig{
-		Previous: previous, Logger: s.logger,
+		Previous: previous, Logger: s.logger, NewCopyFolder: newServeCopyFolder,
 		Monitor: func(b *app.ServedBroker) app.BrokerMonitorConfig {
 			return s.flags.monitorConfig(s.flags.monitor.configWithStore(s.runtime, k.Config, b), b.Surveyed, s.logger)
 		},

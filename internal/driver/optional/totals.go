@@ -54,6 +54,7 @@ type Totals struct {
 type Partition struct {
 	Name    string
 	Backlog int64 // its unfinished messages
+	Blocked int64 // those of them that wait behind an open transaction
 	End     int64 // the offset of its next message
 
 	// Offset is that of the first unfinished message, and Finished counts those that are done. Both are absent without a commit.

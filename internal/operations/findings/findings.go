@@ -32,11 +32,14 @@ func Of(r doctor.Report, vhost string) (all []incident.DoctorFinding) {
 		isAcute := f.Severity == doctor.Error && slices.Contains(acute, f.ID)
 		all = append(all, incident.DoctorFinding{
 			ID: f.ID, Subject: f.Subject, Queue: queue, Summary: f.Summary,
-			Acute: isAcute && !elsewhere, OfState: slices.Contains(ofState, f.ID),
+			Acute: isAcute && !elsewhere, OfState: IsOfState(f),
 		})
 	}
 	return all
 }
+
+// IsOfState reports whether the state of a watched queue shows the same.
+func IsOfState(f doctor.Finding) bool { return slices.Contains(ofState, f.ID) }
 
 // QueueOf returns the queue of vhost that a finding is about, or "".
 func QueueOf(f doctor.Finding, vhost string) string {

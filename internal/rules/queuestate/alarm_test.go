@@ -3,6 +3,7 @@ package queuestate
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,7 +64,7 @@ func TestAPersonCanEndAnAlert(t *testing.T) {
 		eachSeed(t, func(s *site) {
 			s.run(600, piling)
 			s.steer(t, c)
-			s.run(hour, piling)
+			s.run(1500, piling)
 			s.want(t, "stuck", "over")
 			if ending := s.list.Ended[0].Ending(); strings.Contains(ending, "has caught up") {
 				t.Errorf("%s: %s", c.Action, ending)
@@ -84,11 +85,48 @@ func TestAnAcceptedCronIsStillMissed(t *testing.T) {
 	})
 }
 
-func TestAHabitThatNobodyAcceptsStopsAlarming(t *testing.T) {
+func TestAFourthOutageIsAnnouncedLikeTheFirst(t *testing.T) {
 	eachSeed(t, func(s *site) {
-		s.run(4*hour, inBatches(2, 300, 1))
-		s.want(t, "stuck", "over", "stuck", "over", "stuck")
+		s.run(2400, runsWhile(2, func(second int64) bool { return second%600 < 60 || second%600 > 360 }))
+		s.want(t, slices.Repeat([]string{"stalled", "over"}, 4)...)
 	})
+}
+
+func TestAcceptingSetsTheMaxWaitThatWasShown(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(200, piling)
+		shown := s.status.SuggestedMaxWait()
+		s.steer(t, Change{Action: Accept, For: time.Hour})
+		s.run(400, piling)
+		s.want(t, "stuck", "over")
+		if shown != 10*time.Minute || s.status.MaxWait() != shown || s.status.MaxWaitOrigin != SetOnPage {
+			t.Errorf("%v was shown: %+v", shown, s.status)
+		}
+		s.run(700, piling)
+		s.want(t, "stuck", "over", "stuck")
+	})
+}
+
+func TestAStoredAcceptanceBecomesAMaxWait(t *testing.T) {
+	for stored, want := range map[string]time.Duration{
+		`{"Accepted":150000000000,"Accepting":true,"Current":240000000000,"AcceptedAt":"2027-01-01T00:00:00Z"}`: 15 * time.Minute,
+		`{"Accepted":82800000000000,"AcceptedAt":"2027-01-01T00:00:00Z"}`:                                       72 * time.Hour,
+	} {
+		s := newSite(stored)
+		s.queue.Control.AcceptedAt = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+		if err := json.Unmarshal([]byte(stored), &s.queue.Track.Habit); err != nil {
+			t.Fatal(err)
+		}
+		s.run(hour, inBatches(2, 600, 1))
+		if s.status.MaxWait() != want || s.status.MaxWaitOrigin != SetOnPage || len(s.announced) > 0 {
+			t.Errorf("%s gives %v, and %+v", stored, s.announced, s.status)
+		}
+		s.steer(t, Change{Action: MaxWait})
+		s.run(hour+60, prompt(1))
+		if s.status.MaxWaitOrigin != Learnt {
+			t.Errorf("it cannot be removed: %+v", s.status)
+		}
+	}
 }
 
 func TestASnoozedIncidentIsAnnouncedAgainAndKeepsItsOwner(t *testing.T) {
@@ -144,6 +182,10 @@ func TestAnAbsentCounterIsNotZero(t *testing.T) {
 			s.consumers = incident.Unknown
 			s.ready = max(s.second-faultAt, 0)
 		}, []string{"stuck"}, "has not shrunk"},
+		"a dead consumer, and a count that wavers": {func(s *site) {
+			s.consumers = incident.Unknown
+			s.ready = (3000 - s.second/30%2) * min(s.second/faultAt, 1)
+		}, []string{"falling_behind"}, "oldest has waited"},
 		"a busy queue always has some in flight": {func(s *site) {
 			s.consumers = incident.Unknown
 			s.totals.Unsettled = 500 + s.random.Int64N(50)

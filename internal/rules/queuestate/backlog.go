@@ -22,6 +22,10 @@ type backlog struct {
 
 	MovedAt   int64 `json:",omitempty"` // one was last finished
 	DrainedAt int64 `json:",omitempty"`
+
+	// Shrunk is by how many it has shrunk in the ShrunkFor seconds since it last grew or was seen to drain.
+	Shrunk    int64   `json:",omitempty"`
+	ShrunkFor float64 `json:",omitempty"`
 }
 
 // arrival is the messages that were first seen at one look.
@@ -56,26 +60,26 @@ func (b *backlog) standsSince() time.Time { return later(b.since(), time.Unix(b.
 type reading struct {
 	now     time.Time
 	took    time.Duration
+	limit   time.Duration
 	alarmed bool
 }
 
 // update takes a new size. Messages that vanish unfinished, as by a TTL, do not shorten the wait.
 //
-// Without a counter, only a smaller size shows work. Any number may then have been finished, so the wait begins anew. But
-// that is a guess, which must not end an alarm.
+// Without a counter, only a smaller size shows work. The wait begins anew if that pace would empty the queue within its
+// limit. But that is a guess, which must not end an alarm.
 func (b *backlog) update(size int64, finished optional.Count, r reading) {
 	before := b.size()
 	shrunk := max(before-size, 0)
 	gone := finished.Or(shrunk)
-	if !finished.Known() && shrunk > 0 && !r.alarmed {
+	isBrisk := shrunk > 0 && float64(size)*r.took.Seconds() <= float64(shrunk)*r.limit.Seconds()
+	if !finished.Known() && isBrisk && !r.alarmed {
 		gone = before
 	}
 	if gone > 0 {
 		b.MovedAt = r.now.Unix()
 	}
-	if drained := min(shrunk, gone); drained >= minDrained && float64(size)/float64(drained)*r.took.Seconds() < maxDrainTime.Seconds() {
-		b.DrainedAt = r.now.Unix()
-	}
+	b.noteDrain(size, min(shrunk, gone), r)
 	b.keep(gone, size)
 	if arrived := size - b.size(); arrived > 0 {
 		b.Arrivals = append(b.Arrivals, arrival{r.now.Unix(), arrived})
@@ -83,6 +87,19 @@ func (b *backlog) update(size int64, finished optional.Count, r reading) {
 	b.mergeClosest()
 	if size == 0 {
 		*b = backlog{}
+	}
+}
+
+// noteDrain sums several looks, because long jobs finish only a few at each.
+func (b *backlog) noteDrain(size, drained int64, r reading) {
+	b.Shrunk += drained
+	b.ShrunkFor += r.took.Seconds()
+	if b.Shrunk >= minDrained && float64(size)/float64(b.Shrunk)*b.ShrunkFor < maxDrainTime.Seconds() {
+		b.DrainedAt = r.now.Unix()
+	}
+	if b.Shrunk == 0 || b.Shrunk >= minDrained || size > b.size() {
+		b.Shrunk = 0
+		b.ShrunkFor = 0
 	}
 }
 

@@ -63,7 +63,7 @@ const (
 	PassBrake Action = "pass-brake"
 	Mute      Action = "mute"
 
-	Accept  Action = "accept"   // the wait of the last alarm is normal
+	Accept  Action = "accept"   // sets the max wait that the status suggests
 	MaxWait Action = "max-wait" // without a time, the limit is learnt anew
 	Unwatch Action = "unwatch"
 	Watch   Action = "watch"
@@ -120,7 +120,15 @@ func (c Change) checkDuration() error {
 	return nil
 }
 
-// Apply makes the change, and describes it for the audit log.
+// Apply is [Control.Apply] for any action.
+func (q *Queue) Apply(change Change, now time.Time) (action, detail string) {
+	if change.Action == Accept {
+		change.For = q.suggestedLimit()
+	}
+	return q.Control.Apply(change, now)
+}
+
+// Apply makes the change, and describes it for the audit log. An acceptance needs its max wait in For.
 func (c *Control) Apply(change Change, now time.Time) (action, detail string) {
 	c.By = change.By
 	switch change.Action {
@@ -154,7 +162,8 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 	switch change.Action {
 	case Accept:
 		c.AcceptedAt = now
-		return "wait accepted", ""
+		c.MaxWaitSeconds = int64(change.For.Seconds())
+		return "wait accepted", "the max wait is now " + formatWait(change.For)
 	case MaxWait:
 		c.MaxWaitSeconds = int64(change.For.Seconds())
 		if change.For == 0 {
@@ -199,8 +208,8 @@ func (q *Queue) Warnings(c Change) (warnings []string, err error) {
 	if c.Action == PassBrake && c.For > 0 {
 		return []string{PassBrakeWarning}, nil
 	}
-	if c.Action == Accept && !q.isAcceptable() {
-		return nil, errors.New("there is no wait to accept: the queue has not passed a learnt limit. Set its max wait instead")
+	if c.Action == Accept && q.suggestedLimit() == 0 {
+		return nil, errors.New("there is no wait to accept: the queue has not passed its limit. Set its max wait instead")
 	}
 	if c.Action != Pause {
 		return nil, nil
@@ -235,6 +244,9 @@ type Listing struct {
 	Control
 	Replicas, Active int64
 	HasReported      bool
+
+	// These are as in [Track].
+	Expected, Unwell, KeepsDeadLetters bool
 }
 
 // Answer divides the rate among the replicas that have work. The others get an equal share, since a burst may reach them all.

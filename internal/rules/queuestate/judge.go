@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
@@ -71,6 +72,8 @@ func (j *judge) lasted(since time.Time, d time.Duration) bool {
 	return !since.IsZero() && j.now.Sub(since) >= d
 }
 
+func formatWait(d time.Duration) string { return timetext.Format(d) }
+
 func (j *judge) waiting() string { return textfmt.Amount(j.status.Backlog, "message") }
 
 // vanished is for a queue that serve has seen, and still expects.
@@ -79,8 +82,11 @@ func (j *judge) vanished() finding {
 	if j.fresh || t.Trouble != incident.Missing || t.AnsweredAt.IsZero() {
 		return finding{}
 	}
-	const reason = "Its broker no longer has the queue, or the queue's node is down"
-	return finding{state: NoConsumer, kind: incident.Stalled, since: t.AnsweredAt, reason: reason, due: j.lasted(t.AnsweredAt, outageDelay)}
+	return finding{
+		state: NoConsumer, kind: incident.Stalled, since: t.AnsweredAt, due: j.lasted(t.AnsweredAt, outageDelay),
+		reason: "Its broker no longer has the queue, or the queue's node is down. What is sent to it may be lost",
+		advice: "Check the service that declares it. If it was deleted on purpose, stop watching it",
+	}
 }
 
 // pauseHolds is false if the queue has consumers that ignore its pause. The pause must not hide their state.
@@ -101,7 +107,7 @@ func (j *judge) paused() finding {
 		return finding{}
 	}
 	lasted := j.now.Sub(c.PausedAt)
-	reason := fmt.Sprintf("It was paused by %s %s ago", c.PausedBy, textfmt.Age(lasted))
+	reason := fmt.Sprintf("It was paused by %s %s ago", c.PausedBy, formatWait(lasted))
 	if j.fresh {
 		reason += ", and has " + j.waiting()
 	}
@@ -210,6 +216,8 @@ func (j *judge) failing() finding {
 func (j *judge) well() finding {
 	s := &j.status
 	switch {
+	case j.Track.KeepsDeadLetters:
+		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
 	case s.DonePerMinute > 0 && s.Acknowledged:
 		return finding{state: Flowing, reason: "Its consumers acknowledge messages"}
 	case s.DonePerMinute > 0:
@@ -233,7 +241,7 @@ func (j *judge) well() finding {
 func (j *judge) wellWithBacklog() finding {
 	switch s := &j.status; {
 	case !s.LastSuccess.IsZero():
-		return finding{state: Flowing, reason: "A message was last " + s.DoneLabel() + " " + textfmt.Age(j.now.Sub(s.LastSuccess)) + " ago"}
+		return finding{state: Flowing, reason: "A message was last " + s.DoneLabel() + " " + formatWait(j.now.Sub(s.LastSuccess)) + " ago"}
 	case j.Track.Waits.Queue.MovedAt > 0 && j.isFollowed():
 		return finding{state: Flowing, reason: "Messages leave the queue. Nothing says whether they succeed"}
 	}

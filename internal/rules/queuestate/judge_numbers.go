@@ -19,6 +19,9 @@ func (j *judge) describe(brakes incident.Brakes) {
 	}
 	j.limit, j.status.MaxWaitOrigin = j.Queue.limit()
 	j.status.MaxWaitSeconds = int64(j.limit.Seconds())
+	j.status.DeadLetters = j.Track.Letters.waiting()
+	j.status.DeadLetterQueues = j.Track.DeadLetterQueues()
+	j.status.UsualDeadLetters = j.Track.Letters.Usual
 	if j.fresh {
 		j.describeCounters(brakes)
 		j.describeWaits()
@@ -54,8 +57,11 @@ func (j *judge) describeCounters(brakes incident.Brakes) {
 
 func (j *judge) describeWaits() {
 	s, w := &j.status, &j.Track.Waits
-	if j.Track.NeverConsumed {
-		s.Warnings = append(s.Warnings, "serve has never seen a consumer of this queue, and announces nothing until it does")
+	switch {
+	case j.Track.NeverConsumed && j.Track.FirstBacklog > 0:
+		s.Warnings = append(s.Warnings, "it had a backlog and no consumer when serve first looked, so it does not alarm until it has had one")
+	case j.Track.Replaced:
+		s.Warnings = append(s.Warnings, "it belonged to one process, which another has replaced, so it does not alarm")
 	}
 	if !j.isFollowed() {
 		return

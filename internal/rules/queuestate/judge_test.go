@@ -118,6 +118,10 @@ var healthy = map[string]func(*site){
 		s.totals.Unsettled = 1 - s.second%1500/1200
 		s.finished = (s.second + 300) / 1500
 	},
+	"bursts of 25 jobs that take 14 s each": func(s *site) {
+		s.ready += 25 * (s.second % 900 / 899)
+		s.finish(s.second % 14 / 13)
+	},
 	"a worker that polls": func(s *site) {
 		s.consumers = 0
 		s.finish(2)
@@ -152,7 +156,7 @@ func TestABacklogOfLongJobsIsAnnouncedUntilItIsAccepted(t *testing.T) {
 		s.run(3600, work)
 		s.want(t, "stuck")
 		s.steer(t, Change{Action: Accept})
-		s.run(7200, work)
+		s.run(5400, work)
 		s.want(t, "stuck", "over")
 	})
 }

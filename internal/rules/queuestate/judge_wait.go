@@ -54,7 +54,7 @@ func (j *judge) oldest() string {
 	if j.status.WaitSeconds <= 0 {
 		return ""
 	}
-	return ". The oldest has waited " + textfmt.Age(j.status.Wait())
+	return ". The oldest has waited " + formatWait(j.status.Wait())
 }
 
 // unattended lets a worker pass that polls, or a brake that probes. Neither is a consumer to its broker.
@@ -66,7 +66,11 @@ func (j *judge) unattended() finding {
 		return finding{}
 	}
 	reason := "Nobody consumes the queue, which has " + j.waiting() + j.oldest()
-	return finding{state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason, due: j.isLate()}
+	f := finding{state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason, due: j.isLate()}
+	if !j.Track.AppearedAt.IsZero() && j.Track.ConsumedAt.IsZero() && j.status.LastSuccess.IsZero() {
+		f.advice = "The queue is new, and serve has not seen a consumer yet: check that its service has started"
+	}
+	return f
 }
 
 func (j *judge) requeued() finding {
@@ -88,19 +92,39 @@ func (j *judge) delayed() finding {
 	case j.stands(p):
 		return j.stuck(p)
 	case j.status.Wait() >= j.limit:
-		reason := "It has " + j.waiting() + j.oldest() + ", and the limit is " + textfmt.Age(j.limit)
-		return finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), reason: reason, due: j.isLate()}
+		return j.fallingBehind(p)
 	}
 	return finding{}
 }
 
+func (j *judge) fallingBehind(p place) finding {
+	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), due: j.isLate()}
+	f.reason = "It has " + j.waiting() + j.oldest() + ", and the limit is " + formatWait(j.limit)
+	partitions := j.Track.Waits.Partitions
+	late := slices.DeleteFunc(slices.Clone(partitions), func(p partition) bool { return p.wait(j.Track.Waits.CountedAt) < j.limit/2 })
+	switch {
+	case !f.due && j.lateness(p) < p.wait(j.Track.Waits.CountedAt) && p.DrainedAt > 0:
+		f.reason += ". A burst that shrinks may take " + formatWait(maxDrainTime)
+	case len(late) == 1 && len(partitions) > 1:
+		f.advice = "Only partition " + late[0].Name + " is late, so more consumers do not help. Look for a hot key, or a slow member"
+	case len(partitions) > 0 && j.status.Consumers >= int64(len(partitions)):
+		f.advice = "Each partition has a consumer already, so find what slows them"
+	case j.status.DonePerMinute == incident.Unknown:
+		f.advice = "Check that its consumers work, and that there are enough: the broker counts neither"
+	}
+	return f
+}
+
 func (j *judge) stuck(p place) finding {
 	f := finding{state: Stuck, kind: incident.Stuck, since: j.standsSince(p), due: j.isLate()}
-	age, messages := textfmt.Age(j.now.Sub(f.since)), textfmt.Amount(p.size(), "message")
+	age, messages := formatWait(j.now.Sub(f.since)), textfmt.Amount(p.size(), "message")
 	switch {
 	case p.backlog == &j.Track.Waits.Overdue:
 		f.reason = fmt.Sprintf("The broker has not returned %s from its delay queues for %s", messages, age)
 		f.advice = "Run holdfast doctor: the consumer is not at fault"
+	case p.partition != nil && 2*p.partition.Blocked > p.size():
+		f.reason = fmt.Sprintf("An open transaction has held back %s of partition %s for %s", messages, p.partition.Name, age)
+		f.advice = "Find its producer with kafka-transactions.sh describe-producers: the consumer is not at fault"
 	case p.partition != nil && j.status.LastSuccess.After(f.since.Add(settleTime)):
 		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, p.partition.Offset.Or(p.partition.FirstEnd), age, messages)
 		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 )
 
 const (
@@ -13,12 +15,8 @@ const (
 	// peakLifetime outlasts a weekly rhythm.
 	peakLifetime = 8 * 24 * time.Hour
 
-	// acceptedWait is how long a wait may go on once a person has accepted it. It outlasts a nightly consumer.
-	acceptedWait = 25 * time.Hour
-
-	// After maxRepeats alarms with less than repeatGap between them, the incident stays open between the next ones.
-	maxRepeats = 3
-	repeatGap  = time.Hour
+	// aftermath is how long after an alarm the waits may still belong to its cause.
+	aftermath = 30 * time.Minute
 )
 
 // habit is what serve has learnt of a queue's waits. It learns a wait when that has ended, unless it was an incident.
@@ -27,10 +25,7 @@ type habit struct {
 	Current time.Duration `json:",omitempty"` // the peak of the wait that has not ended
 	Tainted bool          `json:",omitempty"` // that wait must not be learnt
 
-	// Accepted is the longest wait that a person has called normal. With Accepting, that goes for the current one.
-	Accepted   time.Duration `json:",omitempty"`
-	Accepting  bool          `json:",omitempty"`
-	AcceptedAt time.Time     `json:",omitzero"` // as in the control that was last obeyed
+	releasedAcceptance
 }
 
 type peak struct {
@@ -38,38 +33,26 @@ type peak struct {
 	Wait time.Duration
 }
 
-// limit is generous only where a person has said that waits are normal. Elsewhere, one slow deploy must not delay the next alarm.
+// limit takes the second longest wait, so that one slow deploy does not delay the next alarm.
 func (h *habit) limit() time.Duration {
-	limit := max(leastLimit, h.Accepted+min(2*h.Accepted, max(time.Hour, h.Accepted/4)))
-	switch {
-	case h.Accepting:
-		return max(limit, acceptedWait)
-	case h.Accepted > 0 && len(h.Peaks) > 0:
-		longest := h.Peaks[0].Wait
-		return max(limit, longest+min(longest, max(time.Hour, longest/4)))
-	case len(h.Peaks) > 1:
-		return max(limit, h.Peaks[1].Wait*3/2)
+	if len(h.Peaks) < 2 {
+		return leastLimit
 	}
-	return limit
+	return max(leastLimit, h.Peaks[1].Wait*3/2)
 }
 
 func (h *habit) observe(wait time.Duration, abnormal bool, now time.Time) {
 	h.Peaks = slices.DeleteFunc(h.Peaks, func(p peak) bool { return now.Sub(p.At) > peakLifetime })
 	h.Current = max(h.Current, wait)
 	h.Tainted = h.Tainted || abnormal
-	if abnormal || wait > min(h.Current/2, max(leastLimit/2, h.Current/4)) || h.Tainted && wait > leastLimit/2 && !h.Accepting {
+	if abnormal || wait > min(h.Current/2, max(leastLimit/2, h.Current/4)) || h.Tainted && wait > leastLimit/2 {
 		return
 	}
-	switch {
-	case h.Tainted:
-	case h.Accepting:
-		h.Accepted = max(h.Accepted, h.Current)
-	case h.Current > leastLimit/2:
+	if !h.Tainted && h.Current > leastLimit/2 {
 		h.learn(peak{now, h.Current})
 	}
 	h.Current = wait
 	h.Tainted = false
-	h.Accepting = false
 }
 
 // learn lets a wait that is nearly as long keep a peak from expiring.
@@ -84,93 +67,101 @@ func (h *habit) learn(p peak) {
 	h.Peaks = h.Peaks[:min(len(h.Peaks), 2)]
 }
 
-// alarm is the current incident of a queue, or else the last.
-type alarm struct {
-	Since, DueAt time.Time     `json:",omitzero"`
-	EndedAt      time.Time     `json:",omitzero"`
-	Peak, Limit  time.Duration `json:",omitempty"`
-	Repeats      int           `json:",omitempty"`
-}
-
-func (a *alarm) isOn() bool { return !a.Since.IsZero() && a.EndedAt.IsZero() }
-
-func (a *alarm) repeats(now time.Time) bool {
-	return a.Repeats >= maxRepeats && now.Sub(a.EndedAt) < repeatGap
-}
-
-func (a *alarm) raise(now time.Time) {
-	if !a.isOn() {
-		if now.Sub(a.EndedAt) >= repeatGap {
-			*a = alarm{}
-		}
-		a.Repeats++
-		a.Since = now
-		a.EndedAt = time.Time{}
-	}
-	a.DueAt = now
-}
-
-func (a *alarm) end(now time.Time) {
-	if a.isOn() {
-		a.EndedAt = now
-	}
-}
-
-// obeyAcceptance learns the wait of the last alarm, once. A control without an acceptance undoes all learning.
-func (q *Queue) obeyAcceptance() {
-	t, at := &q.Track, q.Control.AcceptedAt
-	switch h := &t.Habit; {
-	case at.Equal(h.AcceptedAt):
-	case at.IsZero():
-		*h = habit{Tainted: true}
-	default:
-		h.AcceptedAt = at
-		h.Accepted = max(h.Accepted, t.Alarm.Peak)
-		h.Accepting = t.Alarm.isOn()
-		h.Tainted = false
-		t.Alarm = alarm{}
-	}
-}
-
 // limit returns how long a message may wait, and who says so.
 func (q *Queue) limit() (time.Duration, LimitOrigin) {
+	t := &q.Track
 	switch {
 	case q.Control.MaxWaitSeconds > 0:
 		return time.Duration(q.Control.MaxWaitSeconds) * time.Second, SetOnPage
-	case q.Track.MaxWait > 0:
-		return q.Track.MaxWait, SetInFile
+	case t.MaxWait > 0:
+		return t.MaxWait, SetInFile
 	}
-	limit := max(q.Track.Habit.limit(), 2*q.Track.Every)
+	if accepted := q.releasedLimit(); accepted > 0 {
+		return accepted, SetOnPage
+	}
+	limit := max(t.Habit.limit(), 2*t.Every, q.limitByRole())
 	for _, r := range q.Replicas.reporting() {
 		limit = max(limit, time.Duration(r.TimeoutSeconds)*time.Second)
 	}
 	return limit, Learnt
 }
 
-// follow keeps the alarm and the habit up to date with a look.
-func (q *Queue) follow(now time.Time) {
+// limitByRole allows for a delay by design, but only while a consumer is there to keep it.
+func (q *Queue) limitByRole() time.Duration {
 	t := &q.Track
-	j := q.newJudge(nil, now)
-	f := j.find()
-	wait := t.Waits.longest()
-	excused := f.state == Paused || j.isSilenced(f)
-	switch {
-	case t.NeverConsumed: // its wait counts if it turns out to have a service
-	case excused:
-		t.ExcusedAt = now
-		t.Alarm.end(now)
-		t.Alarm.Repeats = 0
-	case f.due:
-		t.Alarm.raise(now)
-		t.Alarm.Limit = j.limit
-	case j.hasCaughtUp(f):
-		t.Alarm.end(now)
+	if t.Consumers == 0 {
+		return 0
 	}
-	if j.untilCaughtUp(f).state.Well() {
-		t.WellAt = now
+	if t.holdsOnlyDelayedTasks() {
+		return queuerole.UnknownDelay
 	}
-	if t.Alarm.isOn() {
-		t.Alarm.Peak = max(t.Alarm.Peak, wait)
+	if delay := queuerole.RetryDelay(q.Queue); delay > 0 {
+		return min(delay+leastLimit, MostMaxWait)
 	}
-	t.Habit.observe(wait, excused || t.Alarm.isOn() || wait >= j.limit, now)
+	return 0
+}
+
+// roundLimits are easy to read, and have room for a rhythm of an hour, half a day, a day and a week.
+var roundLimits = []time.Duration{
+	10 * time.Minute, 15 * time.Minute, 30 * time.Minute, 45 * time.Minute, 90 * time.Minute, 3 * time.Hour, 6 * time.Hour,
+	13 * time.Hour, 26 * time.Hour, 3 * 24 * time.Hour, 8 * 24 * time.Hour, MostMaxWait,
+}
+
+// limitAbove leaves room, since a wait that somebody calls normal has seldom ended yet.
+func limitAbove(wait time.Duration) time.Duration {
+	wanted := wait + min(2*wait, max(time.Hour, wait/4))
+	i, _ := slices.BinarySearch(roundLimits, wanted)
+	return roundLimits[min(i, len(roundLimits)-1)]
+}
+
+// suggestedLimit is 0 unless the last alarm was about a wait, and the limit is still below that.
+func (q *Queue) suggestedLimit() time.Duration {
+	if limit, _ := q.limit(); q.Track.Alarm.Peak < limit {
+		return 0
+	}
+	return limitAbove(q.Track.Alarm.Peak)
+}
+
+// releasedAcceptance is what release 0.0.6 has stored of "This wait is normal". Nothing writes it but [Queue.keepReleasedAcceptance].
+type releasedAcceptance struct {
+	Accepted   time.Duration `json:",omitempty"` // the longest wait that a person has called normal
+	Accepting  bool          `json:",omitempty"` // that goes for the current wait too
+	AcceptedAt time.Time     `json:",omitzero"`  // as in the control that was last obeyed
+
+	AcceptedLimit time.Duration `json:",omitempty"`
+}
+
+// releasedLimit turns such an acceptance into a max wait, which shows and ends like any other.
+func (q *Queue) releasedLimit() time.Duration {
+	h, at := &q.Track.Habit, q.Control.AcceptedAt
+	if at.IsZero() || q.Control.MaxWaitSeconds > 0 {
+		return 0
+	}
+	if h.AcceptedLimit > 0 && at.Equal(h.AcceptedAt) {
+		return h.AcceptedLimit
+	}
+	longest := h.Accepted
+	if h.Accepting {
+		longest = max(longest, h.Current)
+	}
+	if !at.Equal(h.AcceptedAt) {
+		longest = max(longest, q.Track.Alarm.Peak)
+	}
+	if longest == 0 {
+		return 0
+	}
+	for _, p := range h.Peaks {
+		longest = max(longest, p.Wait)
+	}
+	return limitAbove(longest)
+}
+
+// keepReleasedAcceptance fixes that max wait, so that later waits do not raise it.
+func (q *Queue) keepReleasedAcceptance() {
+	h := &q.Track.Habit
+	limit := q.releasedLimit()
+	h.releasedAcceptance = releasedAcceptance{AcceptedAt: q.Control.AcceptedAt, AcceptedLimit: limit, Accepted: h.Accepted}
+	if limit == 0 {
+		h.Accepted = 0
+	}
 }

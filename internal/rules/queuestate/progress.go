@@ -28,6 +28,7 @@ type step struct {
 	Arrived int64 `json:",omitempty"`
 
 	deadLetters, requeued int64 // among Failed
+	abandoned             int64 // by the broker
 	extraCopies           int64 // beyond this step's acknowledgements
 }
 
@@ -72,8 +73,9 @@ func (b *baseline) stepTo(next *baseline) step {
 	arrived := grown(b.DeadLetters, next.DeadLetters)
 	dead := arrived + b.EarlyDeadLetters
 	repeats := grown(b.Repeats, next.Repeats)
+	var repeated, abandoned int64
 	if next.Recent != nil {
-		repeated, abandoned := next.Recent(next.At.Sub(b.At))
+		repeated, abandoned = next.Recent(next.At.Sub(b.At))
 		repeats = max(repeats, min(repeated, finished))
 		dead = max(dead, abandoned)
 	}
@@ -91,6 +93,7 @@ func (b *baseline) stepTo(next *baseline) step {
 	return step{
 		At: next.At, Took: next.At.Sub(b.At), Done: max(done, 0), Failed: failed,
 		deadLetters: min(dead, failed), requeued: min(grown(b.Redelivered, next.Redelivered), rejected), extraCopies: grown(taken, copied),
+		abandoned: abandoned,
 	}
 }
 

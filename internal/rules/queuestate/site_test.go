@@ -29,6 +29,10 @@ type site struct {
 	trouble                               incident.Trouble
 	random                                *rand.Rand
 
+	letters            int64 // in its dead-letter queue
+	isNew, delaysTasks bool
+	rules              plainRules
+
 	queue     Queue
 	list      incident.List
 	status    Status
@@ -68,6 +72,9 @@ func (s *site) run(seconds int64, act func(*site)) {
 		if s.second%15 == 0 && s.second >= s.downUntil {
 			s.look(s.snapshot, time.Duration(age)*time.Second)
 		}
+		if s.second%15 == 0 {
+			s.rules.sample(s)
+		}
 	}
 }
 
@@ -78,6 +85,9 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 	}
 	seen.Guessed = s.guessed
 	seen.MaxWait = s.maxWait
+	seen.IsNew = s.isNew
+	seen.MayHoldDelayedTasks = s.delaysTasks
+	seen.DeadLetters = incident.DeadLetters{Complete: true, Counts: []incident.LetterCount{{Place: "dead", Messages: s.letters, Waiting: s.letters}}}
 	if s.uncounted {
 		seen.Totals = nil
 	}
@@ -119,7 +129,7 @@ func (s *site) steer(t *testing.T, c Change) {
 	if _, err := s.queue.Warnings(c); err != nil {
 		t.Errorf("after %d s: %v: %+v", s.second, err, s.status)
 	}
-	s.queue.Control.Apply(c, s.now())
+	s.queue.Apply(c, s.now())
 }
 
 // partitionLog has a commit of -1 before the first.

@@ -67,6 +67,16 @@ type Status struct {
 	MaxWaitOrigin  LimitOrigin `json:"max_wait_origin"`
 	Acceptable     bool        `json:"acceptable,omitempty"` // the wait of its last alarm can be accepted as normal
 
+	// SuggestedMaxWaitSeconds is the max wait that accepting would set.
+	SuggestedMaxWaitSeconds int64 `json:"suggested_max_wait_seconds,omitempty"`
+
+	// DeadLetters wait in DeadLetterQueues or in the store. NewDeadLetters says that new ones are the reason of the state.
+	// UsualDeadLetters may come within five minutes without an alarm.
+	DeadLetters      int64    `json:"dead_letters,omitempty"`
+	DeadLetterQueues []string `json:"dead_letter_queues,omitempty"`
+	NewDeadLetters   bool     `json:"new_dead_letters,omitempty"`
+	UsualDeadLetters int64    `json:"usual_dead_letters,omitempty"`
+
 	// Acknowledged says that DonePerMinute and LastSuccess are about acknowledgements, which prove no success.
 	Acknowledged     bool  `json:"acknowledged,omitempty"`
 	ArrivedPerMinute int64 `json:"arrived_per_minute"`
@@ -104,6 +114,11 @@ func (s Status) Wait() time.Duration { return time.Duration(s.WaitSeconds) * tim
 
 // MaxWait is MaxWaitSeconds as a duration.
 func (s Status) MaxWait() time.Duration { return time.Duration(s.MaxWaitSeconds) * time.Second }
+
+// SuggestedMaxWait is SuggestedMaxWaitSeconds as a duration.
+func (s Status) SuggestedMaxWait() time.Duration {
+	return time.Duration(s.SuggestedMaxWaitSeconds) * time.Second
+}
 
 // DoneLabel claims no more than is known of the messages in DonePerMinute.
 func (s Status) DoneLabel() string {

@@ -35,6 +35,14 @@ type Track struct {
 	// NeverConsumed is true until a queue that may have no service is seen to have one.
 	NeverConsumed bool  `json:",omitempty"`
 	FirstBacklog  int64 `json:",omitempty"`
+	presence
+
+	// KeepsDeadLetters is true for a dead-letter queue that belongs to no single watched queue, and so has its own state.
+	KeepsDeadLetters bool `json:",omitempty"`
+
+	// MayHoldDelayedTasks comes from the queue's role. Prompt is true once a message was done as soon as it came.
+	MayHoldDelayedTasks bool `json:",omitempty"`
+	Prompt              bool `json:",omitempty"`
 
 	// These are the broker's last answer. Nobody waits for Passed of Ready.
 	AnsweredAt             time.Time `json:",omitzero"`
@@ -44,6 +52,8 @@ type Track struct {
 
 	DeadLetters  int64     `json:",omitempty"`
 	DeadLetterAt time.Time `json:",omitzero"`
+	Letters      letters   `json:",omitzero"`
+	Abandoned    int64     `json:",omitempty"` // by the broker, since the queue was last well
 
 	Progress   progress
 	MovedAfter time.Time `json:",omitzero"` // a consumer has had a message after then
@@ -60,7 +70,8 @@ type Track struct {
 	Minute      Point               `json:",omitzero"`
 	RecentWaits []int64             `json:",omitempty"` // see [Status]
 
-	Shown State `json:",omitempty"` // open pages are updated when it changes
+	Shown  State `json:",omitempty"` // open pages are updated when it changes
+	Unwell bool  `json:",omitempty"` // it may alarm, so its Limits are wanted
 }
 
 // Queue is all that is stored of one source queue.
@@ -117,25 +128,23 @@ func (t *Track) forgetCounters() {
 	t.Progress = progress{}
 	w.Overdue = backlog{}
 	w.Requeued = backlog{}
-	if w.Queue.wait(w.CountedAt) < maxDrainTime && !t.Habit.Accepting {
+	if w.Queue.wait(w.CountedAt) < maxDrainTime {
 		w.Queue = backlog{}
 	}
 }
 
-// Observe takes a server's look. deadLetters counts the queue's failed messages so far. It returns a minute that has ended.
-func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (ended Point) {
+// Observe takes a server's look. stored counts the queue's failed messages in the store so far. It returns a minute that has ended.
+func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
 	t := &q.Track
-	mayHaveNoService := seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero())
-	t.AskedAt = now
-	t.Every = seen.Every
-	t.MaxWait = seen.MaxWait
-	t.Ignored = seen.Ignored
-	t.Limits = cmp.Or(seen.Limits, t.Limits)
+	mayHaveNoService := seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero() || t.KeepsDeadLetters)
+	isFirstAnswer := t.AnsweredAt.IsZero() || t.KeepsDeadLetters
 	sizeBefore := t.backlog()
-	isFirstAnswer := t.AnsweredAt.IsZero()
-	t.noteDeadLetters(deadLetters, now)
+	seen.Trouble = q.troubleOf(seen, now)
+	t.takeSettings(seen, now)
+	newLetters, places := t.Letters.count(seen.DeadLetters, now)
+	t.noteDeadLetters(stored+t.Letters.OnBroker, now)
 	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, t.Progress.takeOldClocks())
-	q.obeyAcceptance()
+	q.keepReleasedAcceptance()
 	q.Glance(seen, now)
 	if t.Trouble == incident.Deleted {
 		t.ReportedAt = time.Time{}
@@ -145,20 +154,60 @@ func (q *Queue) Observe(seen incident.Queue, deadLetters int64, now time.Time) (
 	var counted step
 	switch {
 	case seen.Ready != incident.Unknown:
-		counted = q.advance(seen, deadLetters, reported)
+		counted = q.advance(seen, t.DeadLetters, reported)
+		q.notePresence(counted.Done+counted.Arrived+reported.Done > 0, now)
 	case t.Trouble == incident.Uncounted:
 		q.waitForReplicas(now)
 	}
-	if isFirstAnswer {
+	if isFirstAnswer && t.AppearedAt.IsZero() {
 		t.FirstBacklog = t.backlog()
 	}
 	t.NeverConsumed = mayHaveNoService && seen.Consumers <= 0 && counted.Done == 0 && !t.suggestsService(sizeBefore)
 	if q.pauseHolds(now) {
 		t.Progress = progress{}
 	}
+	if newLetters > 0 || seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable {
+		t.Letters.follow(newLetters, places, q.doneIn(counted, reported), now)
+	}
 	q.follow(now)
+	t.noteAbandoned(counted.abandoned)
 	q.addToMinute(counted, reported, now)
 	return ended
+}
+
+// takeSettings takes what the server knows of the queue beside its numbers.
+func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
+	if seen.IsNew && t.AskedAt.IsZero() {
+		t.AppearedAt = now
+	}
+	t.AskedAt = now
+	t.Every = seen.Every
+	t.MaxWait = seen.MaxWait
+	t.Ignored = seen.Ignored
+	t.KeepsDeadLetters = seen.KeepsDeadLetters
+	t.MayHoldDelayedTasks = seen.MayHoldDelayedTasks
+	t.Limits = cmp.Or(seen.Limits, t.Limits)
+}
+
+// holdsOnlyDelayedTasks is false for a queue whose tasks used to run at once. If those begin to wait, they may be retries.
+func (t *Track) holdsOnlyDelayedTasks() bool { return t.MayHoldDelayedTasks && !t.Prompt }
+
+// doneIn is [incident.Unknown] if nothing counts successes.
+func (q *Queue) doneIn(counted, reported step) int64 {
+	switch {
+	case q.reportsCover():
+		return reported.Done
+	case q.Track.countsAcknowledgements():
+		return counted.Done
+	}
+	return incident.Unknown
+}
+
+func (t *Track) noteAbandoned(n int64) {
+	t.Abandoned += n
+	if t.WellAt.Equal(t.AskedAt) {
+		t.Abandoned = 0
+	}
 }
 
 func (t *Track) noteDeadLetters(n int64, now time.Time) {
@@ -166,14 +215,6 @@ func (t *Track) noteDeadLetters(n int64, now time.Time) {
 		t.DeadLetterAt = now
 	}
 	t.DeadLetters = n
-}
-
-// suggestsService is for a queue on which no consumer shows. If its backlog doubles soon, somebody has emptied it lately.
-func (t *Track) suggestsService(sizeBefore int64) bool {
-	blind := t.Consumers == incident.Unknown
-	wasConsumed := t.Baseline != nil && t.Baseline.Finished.Or(0) > t.Baseline.Redelivered
-	doubled := t.backlog() > 2*t.FirstBacklog && t.Waits.longest() < time.Hour
-	return blind && t.backlog() < sizeBefore || (blind || wasConsumed) && doubled
 }
 
 func (t *Track) turnMinute(now time.Time) (ended Point) {

@@ -20,7 +20,8 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 	default:
 		t.Baseline = &baseline{Totals: *seen.Totals, At: countedAt, DeadLetters: deadLetters}
 	}
-	r := reading{now: now, took: now.Sub(t.Waits.CountedAt), alarmed: t.Alarm.isOn()}
+	limit, _ := q.limit()
+	r := reading{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}
 	s, finished := t.stepSince(last, r)
 	if !finished.Known() && len(q.Replicas.reporting()) > 0 && reported.Done > 0 {
 		finished = optional.Counted(reported.Done)
@@ -52,6 +53,9 @@ func (t *Track) stepSince(last *baseline, r reading) (step, optional.Count) {
 		last.Owed = 0
 	}
 	s := last.stepTo(next)
+	if steps := t.Progress.Steps; t.MayHoldDelayedTasks && len(steps) > 0 && s.Done > steps[len(steps)-1].Backlog {
+		t.Prompt = true
+	}
 	if next.LastTaken > 0 {
 		t.MovedAfter = last.At
 	}
@@ -76,6 +80,9 @@ func (t *Track) updateWaits(s step, finished optional.Count, r reading) {
 		return
 	}
 	w.noteOvertaken(t.Ready, totals.Unsettled, s, r.alarmed)
+	if t.holdsOnlyDelayedTasks() && s.Done > 0 {
+		w.Overtaken = totals.Unsettled
+	}
 	size := t.Ready + totals.Unsettled - w.Overtaken
 	if !t.countsAcknowledgements() && t.Ready == 0 {
 		finished = cmp.Or(w.guessTurnover(size, r.alarmed), finished)

@@ -30,6 +30,7 @@ type partition struct {
 	Name             string
 	Offset, Finished optional.Count `json:",omitzero"`
 	FirstEnd         int64          `json:",omitempty"`
+	Blocked          int64          `json:",omitempty"` // by an open transaction
 }
 
 // place is one of the backlogs of a queue. partition may be nil.
@@ -87,6 +88,7 @@ func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed i
 		p.update(size, now.Finished.Since(p.Finished), r)
 		p.Finished = now.Finished
 		p.Offset = now.Offset
+		p.Blocked = now.Blocked
 		w.Partitions = append(w.Partitions, p)
 	}
 	return passed

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
@@ -181,9 +182,20 @@ func disturbed(t *testing.T, act func(*site)) func(*site) {
 	}
 }
 
+// answerTo takes the suggested max wait, unless a person would see that it is far too short.
+func answerTo(habit string) Change {
+	switch {
+	case strings.HasPrefix(habit, "retired"):
+		return Change{Action: Unwatch}
+	case habit == "runs each night":
+		return Change{Action: MaxWait, For: 26 * time.Hour}
+	}
+	return Change{Action: Accept}
+}
+
 func TestAWeekOfHealthyHabitsNeedsOneClickEach(t *testing.T) {
 	t.Parallel()
-	first, further := 0, 0
+	first, further, queuesByRules, byRules := 0, 0, 0, 0
 	for name, act := range habits() {
 		s := newSite(name)
 		alarms := 0
@@ -197,15 +209,17 @@ func TestAWeekOfHealthyHabitsNeedsOneClickEach(t *testing.T) {
 			}
 			t.Logf("%s, after %d s: %s (limit %v)", name, s.second, s.status.Reason, s.status.MaxWait())
 			alarms += heard
-			s.steer(t, Change{Action: map[bool]Action{true: Unwatch, false: Accept}[strings.HasPrefix(name, "retired")]})
+			s.steer(t, answerTo(name))
 		}
+		queuesByRules += min(s.rules.announced, 1)
+		byRules += s.rules.announced
 		first += min(alarms, 1)
 		further += max(alarms-1, 0)
 		if s.status.Due {
 			t.Errorf("%s stays an incident: %+v", name, s.status)
 		}
 	}
-	t.Logf("seed %d: %d first alarms, and %d further ones", *seed, first, further)
+	t.Logf("seed %d: %d first alarms, and %d further ones; the plain rules give %d on %d queues", *seed, first, further, byRules, queuesByRules)
 	if further > 1 {
 		t.Error("want at most one further alarm")
 	}

@@ -1,0 +1,148 @@
+package failures_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store/sqlite"
+)
+
+// countedReads is a broker on which a read may count as a delivery.
+type countedReads struct {
+	*membroker.Broker
+	charge string
+	reads  atomic.Int64
+}
+
+func (b *countedReads) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	depth, err := b.Broker.Depth(ctx, queue)
+	depth.Charge = b.charge
+	return depth, err
+}
+
+func (b *countedReads) Sift(ctx context.Context, queue string, o broker.SiftOptions, each func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
+	b.reads.Add(1)
+	return b.Broker.Sift(ctx, queue, o, each)
+}
+
+// watchedMirror is a serve that only watches, with the dead-letter queue "dead".
+type watchedMirror struct {
+	*incidentSite
+	broker *countedReads
+	server *failures.Server
+	mirror *failures.Mirror
+	copies *failures.Store
+}
+
+func newWatchedMirror(t *testing.T, charge string) *watchedMirror {
+	w := &watchedMirror{incidentSite: newIncidentSite(t), broker: &countedReads{Broker: membroker.New(), charge: charge}}
+	t.Cleanup(func() { _ = w.broker.Close() })
+	w.broker.DeclareQueue("dead")
+	w.broker.DeclareQueue("orders")
+	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "copy.db")})
+	check(err)
+	t.Cleanup(db.Close)
+	w.server = w.incidentSite.server()
+	find := func(context.Context) ([]failures.MirrorSource, error) {
+		return []failures.MirrorSource{{Queue: "dead", Messages: len(w.broker.Messages("dead"))}}, nil
+	}
+	w.mirror, w.copies, err = w.server.NewMirror(t.Context(), db, failures.MirrorConfig{Broker: "main", Driver: w.broker, Find: find, Logger: slog.New(slog.DiscardHandler)})
+	check(err)
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { check(w.mirror.Run(t.Context())) })
+	return w
+}
+
+func (w *watchedMirror) deadLetter(n int, text string, body []byte) {
+	for i := range n {
+		headers := map[string]any{"x-exception-message": text, "x-original-queue": "orders"}
+		check(w.broker.Publish(w.Context(), broker.Target{Queue: "dead"}, &broker.Message{ID: fmt.Sprint(text, i), Body: body, Headers: headers}))
+	}
+}
+
+// pass lets three minutes pass.
+func (w *watchedMirror) pass() {
+	w.see(0, 1, 0)
+	w.seeDeadLetters("orders", int64(len(w.broker.Messages("dead"))))
+	for range 3 {
+		check(w.server.NotifyAt(w.Context(), w.ahead))
+		w.ahead += 61 * time.Second
+	}
+}
+
+func TestAnAlarmNamesTheNewErrorOnlyWhereAReadIsHarmless(t *testing.T) {
+	for name, c := range map[string]struct {
+		charge string
+		old    int
+		named  bool
+	}{
+		"a harmless read":     {"", 30, true},
+		"a read that counts":  {"it counts as a delivery", 30, false},
+		"a queue that's long": {"", 10_000, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWatchedMirror(t, c.charge)
+			w.deadLetter(c.old, "the bank is down", nil)
+			w.pass()
+			w.deadLetter(3, "no rate for the order", nil)
+			w.pass()
+			text := w.heard(&w.hook, "untaken")[0].Text
+			if strings.Contains(text, "no rate for the order") != c.named || strings.Contains(text, "bank") || !strings.Contains(text, "3 new") {
+				t.Error(text)
+			}
+			if reads := w.broker.reads.Load(); (reads == 1) != c.named || reads > 1 {
+				t.Errorf("it was read %d times", reads)
+			}
+			if status := w.mirror.Status(); !c.named && status.Newer != c.old+3 {
+				t.Errorf("the copy does not say what it lacks: %+v", status)
+			}
+		})
+	}
+}
+
+func TestAVisitCountsNewerLettersAndOnlyAPersonAcceptsACostlyRead(t *testing.T) {
+	w := newWatchedMirror(t, "it counts as a delivery")
+	w.deadLetter(5, "no rate", nil)
+	w.mirror.Visit()
+	testenv.Eventually(t, time.Minute, "they are counted", func() bool {
+		status := w.mirror.Status()
+		return status.Newer == 5 && status.Queues[0].NeedsConsent
+	})
+	for i, accept := range []bool{false, true} {
+		check(w.mirror.RefreshQueues("main", []string{"dead"}, accept))
+		testenv.Eventually(t, time.Minute, "the refresh ends", func() bool { return !w.mirror.Status().Reading })
+		if status := w.mirror.Status(); status.Read != 5*i || w.broker.reads.Load() != int64(i) {
+			t.Errorf("with accept %v: %+v", accept, status)
+		}
+	}
+}
+
+func TestTheAuditLogOfAServerKeepsWhatPeopleDoWithItsCopy(t *testing.T) {
+	w := newWatchedMirror(t, "")
+	w.deadLetter(2, "no rate", nil)
+	check(w.mirror.Refresh())
+	testenv.Eventually(t, time.Minute, "they are read", func() bool { return !w.mirror.Status().Reading })
+	plan, err := w.copies.Plans.New(t.Context(), failures.Request{Kind: failures.Discard, Filter: "state:waiting"}, onCall)
+	check(err)
+	check(w.copies.Plans.Start(t.Context(), plan.ID, onCall))
+	testenv.Eventually(t, time.Minute, "they are discarded, and that is logged", func() bool {
+		events, err := w.store.Audit(t.Context(), failures.AuditFilter{Actor: onCall.By}, failures.Paging{})
+		return err == nil && len(w.broker.Messages("dead")) == 0 && strings.Contains(fmt.Sprint(events.Items), "started")
+	})
+	events, err := w.copies.Within("payroll").Audit(t.Context(), failures.AuditFilter{}, failures.Paging{})
+	if err != nil || len(events.Items) > 0 {
+		t.Errorf("another team sees %+v, %v", events.Items, err)
+	}
+}

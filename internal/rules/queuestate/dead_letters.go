@@ -1,0 +1,255 @@
+package queuestate
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+const (
+	// waveWindow is the time over which new dead letters are summed, and the least silence that ends a wave.
+	waveWindow   = 5 * time.Minute
+	maxWaveQuiet = 15 * time.Minute
+
+	// dipTime outlasts a look, during which a broker leaves messages out of its count.
+	dipTime = 75 * time.Second
+
+	// markLifetime keeps the count of a dead-letter queue that is missing from some lists.
+	markLifetime = time.Hour
+
+	// Dead letters are a trickle after trickleWaves small waves, or after one that has lasted for trickleTime.
+	trickleWaves = 3
+	trickleTime  = time.Hour
+	smallWave    = 3
+
+	// A trickle has one dead letter in trickleShare messages. Where nothing counts those, it has about one a minute.
+	trickleShare     = 50
+	uncountedTrickle = 12
+
+	trickleLifetime = 24 * time.Hour
+)
+
+// letters follows the dead letters of a queue. A level says nothing, so it only counts those that are new.
+type letters struct {
+	Marks     map[string]*letterMark `json:",omitempty"` // by dead-letter queue; "" is the failure store
+	Listed    bool                   `json:",omitempty"` // Marks has had all dead-letter queues
+	CountedAt time.Time              `json:",omitzero"`
+
+	OnBroker int64     `json:",omitempty"` // all new ones so far that the store has not taken
+	Recent   []arrival `json:",omitempty"` // within waveWindow
+	LastAt   time.Time `json:",omitzero"`
+	Wave     wave      `json:",omitzero"` // the current one, or else the last
+
+	// Usual is how many may come within waveWindow without an alarm.
+	Usual      int64     `json:",omitempty"`
+	SmallWaves int       `json:",omitempty"`
+	DayBegan   time.Time `json:",omitzero"`
+	DayPeak    int64     `json:",omitempty"`
+
+	// These fade within about an hour.
+	HourLetters, HourDone float64 `json:",omitempty"`
+}
+
+// letterMark is the count above which the messages of a place are new. It follows a fall only after dipTime.
+type letterMark struct {
+	Mark     int64     `json:",omitempty"`
+	Low      int64     `json:",omitempty"`
+	LowSince time.Time `json:",omitzero"`
+	Waiting  int64     `json:",omitempty"`
+	SeenAt   time.Time
+}
+
+// add returns how many messages are new.
+func (m *letterMark) add(count int64, now time.Time) int64 {
+	if count < m.Mark {
+		if m.LowSince.IsZero() || count < m.Low {
+			m.Low = count
+		}
+		m.LowSince = earlier(m.LowSince, now)
+		if now.Sub(m.LowSince) < dipTime {
+			return 0
+		}
+		m.Mark = m.Low
+	}
+	added := count - m.Mark
+	m.Mark = count
+	m.Low = 0
+	m.LowSince = time.Time{}
+	return added
+}
+
+type wave struct {
+	Since, EndedAt time.Time `json:",omitzero"`
+	Count, Peak    int64     `json:",omitempty"` // Peak is the most within waveWindow
+	Places         []string  `json:",omitempty"`
+}
+
+func (w *wave) isOn() bool { return !w.Since.IsZero() && w.EndedAt.IsZero() }
+
+// rate is how many come within waveWindow. That of a young wave is projected, so that its steady growth is no news.
+func (w *wave) rate(now time.Time) int64 {
+	age := min(max(now.Sub(w.Since), waveDelay), waveWindow)
+	return int64(float64(w.Peak) * waveWindow.Seconds() / age.Seconds())
+}
+
+// count returns how many dead letters are new, and where.
+func (l *letters) count(seen incident.DeadLetters, now time.Time) (added int64, places []string) {
+	for _, c := range seen.Counts {
+		mark := l.Marks[c.Place]
+		if mark == nil {
+			mark = l.newMark(c)
+		}
+		mark.SeenAt = now
+		mark.Waiting = c.Waiting
+		n := mark.add(c.Messages, now)
+		if n == 0 || c.NoNews {
+			continue
+		}
+		added += n
+		places = append(places, c.Place)
+		if c.Place != "" {
+			l.OnBroker += n
+		}
+	}
+	if seen.Complete {
+		l.Listed = true
+		maps.DeleteFunc(l.Marks, func(_ string, m *letterMark) bool { return now.Sub(m.SeenAt) > markLifetime })
+	}
+	return added, places
+}
+
+// newMark takes the messages of an unknown place for old, unless that place did not exist before.
+func (l *letters) newMark(c incident.LetterCount) *letterMark {
+	mark := &letterMark{Mark: c.Messages}
+	if c.IsNew {
+		mark.Mark = 0
+	}
+	if l.Marks == nil {
+		l.Marks = map[string]*letterMark{}
+	}
+	l.Marks[c.Place] = mark
+	return mark
+}
+
+func (l *letters) recent() (n int64) {
+	for _, a := range l.Recent {
+		n += a.N
+	}
+	return n
+}
+
+// follow takes a count. done is how many messages were finished since the last, or [incident.Unknown].
+func (l *letters) follow(added int64, places []string, done int64, now time.Time) {
+	fade := math.Exp(-now.Sub(l.CountedAt).Hours())
+	l.CountedAt = now
+	if added == 0 && l.LastAt.IsZero() { // most queues have none, and store nothing more
+		return
+	}
+	l.HourLetters = l.HourLetters*fade + float64(added)
+	l.HourDone = l.HourDone*fade + float64(max(done, 0))
+	l.Recent = slices.DeleteFunc(l.Recent, func(a arrival) bool { return now.Sub(time.Unix(a.At, 0)) >= waveWindow })
+	counted := done != incident.Unknown
+	if added > 0 {
+		l.Recent = append(l.Recent, arrival{now.Unix(), added})
+		l.LastAt = now
+		l.addToWave(added, places, counted, now)
+	}
+	l.endWave(counted, now)
+	l.lowerUsual(now)
+}
+
+func (l *letters) addToWave(added int64, places []string, counted bool, now time.Time) {
+	w := &l.Wave
+	switch {
+	case w.isOn():
+		w.Count += added
+	case l.recent() > l.Usual, counted && l.hasLargeShare():
+		*w = wave{Since: now, Count: l.recent()}
+	default:
+		return
+	}
+	w.Peak = max(w.Peak, l.recent())
+	w.Places = slices.Compact(slices.Sorted(slices.Values(append(w.Places, places...))))
+}
+
+// hasLargeShare keeps a quiet queue from failing within its trickle.
+func (l *letters) hasLargeShare() bool {
+	return l.HourLetters >= smallWave && l.HourLetters*trickleShare/2 > l.HourDone
+}
+
+// quietTime is longer for a sparse wave, which would otherwise end in one of its gaps.
+func (l *letters) quietTime() time.Duration {
+	const gaps = 6
+	meanGap := l.LastAt.Sub(l.Wave.Since) / time.Duration(max(l.Wave.Count-1, 1))
+	return min(max(gaps*meanGap, waveWindow), maxWaveQuiet)
+}
+
+func (l *letters) endWave(counted bool, now time.Time) {
+	w := &l.Wave
+	isTrickle := counted && l.HourLetters*trickleShare <= l.HourDone || !counted && w.Peak <= uncountedTrickle
+	switch {
+	case !w.isOn():
+		return
+	case now.Sub(l.LastAt) >= l.quietTime():
+		if isTrickle && w.Peak <= max(smallWave, l.Usual+1) {
+			l.SmallWaves++
+			if l.SmallWaves >= trickleWaves {
+				l.allow(w.Peak)
+			}
+		}
+	case isTrickle && now.Sub(w.Since) >= trickleTime:
+		l.allow(min(w.Peak, l.usualByRate()))
+	default:
+		return
+	}
+	w.EndedAt = now
+}
+
+// usualByRate keeps the start of a wave, which may have been an incident, out of what is learnt from its end.
+func (l *letters) usualByRate() int64 {
+	return int64(2*l.HourLetters*waveWindow.Hours()) + smallWave
+}
+
+func allowanceAbove(peak int64) int64 { return 2*peak + 2 }
+
+func (l *letters) allow(peak int64) { l.Usual = max(l.Usual, allowanceAbove(peak)) }
+
+// lowerUsual forgets a trickle that has shrunk or ended.
+func (l *letters) lowerUsual(now time.Time) {
+	l.DayBegan = earlier(l.DayBegan, now)
+	l.DayPeak = max(l.DayPeak, l.recent())
+	if now.Sub(l.DayBegan) < trickleLifetime {
+		return
+	}
+	l.Usual = min(l.Usual, allowanceAbove(l.DayPeak))
+	if l.DayPeak == 0 {
+		l.Usual = 0
+	}
+	if l.Usual == 0 {
+		l.SmallWaves = 0
+	}
+	l.DayBegan = now
+	l.DayPeak = 0
+}
+
+// waiting counts the dead letters that are still there.
+func (l *letters) waiting() (n int64) {
+	for _, m := range l.Marks {
+		n += m.Waiting
+	}
+	return n
+}
+
+// DeadLetterQueues returns the places on the broker whose counts it follows.
+func (t *Track) DeadLetterQueues() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.Letters.Marks)), func(place string) bool { return place == "" })
+}
+
+// HasListedDeadLetters reports whether DeadLetterQueues has ever been complete.
+func (t *Track) HasListedDeadLetters() bool { return t.Letters.Listed }
+
+// StoredDeadLetters is the count of the failure store at the last look.
+func (t *Track) StoredDeadLetters() int64 { return t.DeadLetters - t.Letters.OnBroker }

@@ -1,0 +1,143 @@
+package queuestate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+func parking(gap float64, oneIn int) func(*site) {
+	return func(s *site) {
+		s.arrive(gap, 1)
+		s.parks(oneIn)
+	}
+}
+
+func TestEachWaveOfDeadLettersAlarmsAndEndsWithWhatStillWaits(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.letters = 200
+		s.run(faultAt, prompt(2))
+		s.want(t)
+		s.letters += 3
+		s.run(900, prompt(2))
+		s.want(t, "untaken", "over")
+		s.run(1400, parking(2, 4))
+		s.want(t, "untaken", "over", "untaken")
+		if s.status.State.Well() || !s.status.Due {
+			t.Errorf("a quarter is parked: %+v", s.status)
+		}
+		s.run(1900, prompt(2))
+		s.want(t, "untaken", "over", "untaken", "over")
+		if ending := s.list.Ended[1].Ending(); !strings.Contains(ending, fmt.Sprint(s.letters, " still wait in dead")) {
+			t.Error(ending)
+		}
+	})
+}
+
+func TestDeadLettersThatCameDuringARestartAlarm(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, prompt(2))
+		s.restartServe(t, 600)
+		s.letters = 25
+		s.run(1100, prompt(2))
+		s.want(t, "untaken")
+	})
+}
+
+func TestALookIsNoWaveButARefillIs(t *testing.T) {
+	for name, c := range map[string]struct {
+		emptyFor int64
+		kinds    []string
+	}{"a look": {45, nil}, "a redrive, and then fewer new ones": {300, []string{"untaken"}}} {
+		s := newSite(name)
+		s.run(faultAt+c.emptyFor+120, func(s *site) {
+			prompt(2)(s)
+			switch {
+			case s.second < faultAt:
+				s.letters = 40
+			case s.second < faultAt+c.emptyFor:
+				s.letters = 0
+			default:
+				s.letters = 40 - 5*int64(len(c.kinds))
+			}
+		})
+		s.want(t, c.kinds...)
+	}
+}
+
+func TestASteadyTrickleStopsAlarmingAndHidesNoWave(t *testing.T) {
+	t.Parallel()
+	for name, act := range map[string]func(*site){
+		"three an hour": parking(1, 1200),
+		"one a minute": func(s *site) {
+			s.arrive(1, 9)
+			parking(1, 600)(s)
+		},
+		"one in five minutes, without counters": func(s *site) {
+			s.noAcknowledgements = true
+			parking(1, 300)(s)
+		},
+	} {
+		s := newSite(name)
+		s.run(day, act)
+		onFirstDay := s.alarms()
+		s.announced = nil
+		s.run(2*day+hour, act)
+		if onFirstDay > 4 || s.alarms() > 0 || s.status.Due || s.status.UsualDeadLetters == 0 {
+			t.Errorf("seed %d, %s: %d alarms on the first day, and then %v: %+v", *seed, name, onFirstDay, s.announced, s.status)
+		}
+		s.run(2*day+hour+300, parking(1, 4))
+		if s.alarms() != 1 {
+			t.Errorf("seed %d, %s: a wave gives %v: %+v", *seed, name, s.announced, s.status)
+		}
+	}
+}
+
+func TestALargeShareOfDeadLettersNeverBecomesUsual(t *testing.T) {
+	s := newSite("a quarter")
+	s.run(8*hour, parking(2, 4))
+	s.want(t, "untaken")
+}
+
+func TestAWaveHidesNoStoppageAndNoFlood(t *testing.T) {
+	for want, act := range map[string]func(*site){"stuck": piling, "growing": parking(1, 3)} {
+		eachSeed(t, func(s *site) {
+			s.run(faultAt, prompt(1))
+			s.letters++
+			s.run(faultAt+90, prompt(1))
+			s.run(faultAt+290, act)
+			s.want(t, "untaken", want)
+		})
+	}
+}
+
+func TestAnAlarmSaysWhenTheBrokerDeletesMessages(t *testing.T) {
+	for want, c := range map[string]struct {
+		limits queues.Rules
+		act    func(*site)
+	}{
+		"delivery limit of 20":      {queues.Rules{DeliveryLimit: new(int64(20))}, faults["each message is requeued"].act},
+		"what consumers reject":     {queues.Rules{}, faults["each message is rejected into another library's delay queue"].act},
+		"that has waited for 1h":    {queues.Rules{TTL: new(time.Hour)}, func(*site) {}},
+		"Nothing has been finished": {queues.Rules{TTL: new(time.Hour), DeadLetters: []string{"dead"}}, func(*site) {}},
+		"has given up on": {queues.Rules{}, func(s *site) {
+			s.work(true)
+			s.totals.Recent = func(within time.Duration) (int64, int64) { return 0, int64(within.Seconds()) }
+		}},
+	} {
+		s := newSite(want)
+		s.queue.Track.Limits = &c.limits
+		s.run(faultAt, prompt(1))
+		s.run(600, func(s *site) {
+			s.ready++
+			c.act(s)
+		})
+		tells := strings.Contains(s.status.Reason, "broker")
+		if !s.status.Due || !strings.Contains(s.status.Reason, want) || tells != (c.limits.DeadLetters == nil) {
+			t.Errorf("want %q: %+v", want, s.status)
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package queuestate
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+const (
+	// A wave waits for waveDelay, in which its queue would be seen to fail. If it is, the wave waits for that alarm.
+	waveDelay    = time.Minute
+	maxWaveDelay = 3 * time.Minute
+)
+
+// orDeadLetters makes a wave the queue's reason, unless something worse is due.
+func (j *judge) orDeadLetters(f finding) finding {
+	l := &j.Track.Letters
+	isCurrent := j.now.Sub(l.CountedAt) <= maxGap+j.Track.Every
+	switch {
+	case !l.Wave.isOn(), f.state == Paused, f.due && !j.isSilenced(f):
+		return f
+	case !isCurrent && f.kind == "":
+		return finding{state: Unknown, since: l.CountedAt, reason: "It got dead letters, and serve cannot count them now"}
+	case !isCurrent, f.kind == incident.Failing && !j.lasted(l.Wave.Since, maxWaveDelay):
+		return f
+	}
+	return finding{state: Failing, kind: incident.Untaken, since: l.Wave.Since, reason: l.describe(j.now), due: j.lasted(l.Wave.Since, waveDelay)}
+}
+
+func (l *letters) describe(now time.Time) string {
+	w := &l.Wave
+	text := fmt.Sprintf("%s in the last %s", textfmt.Amount(w.Count, "new dead letter"), formatWait(max(now.Sub(w.Since), time.Minute)))
+	if waiting := l.waiting(); waiting != w.Count {
+		return text + ". " + l.describeWaiting("")
+	}
+	return text + l.where(", in ")
+}
+
+// where names the dead-letter queues of the wave.
+func (l *letters) where(preposition string) string {
+	places := slices.DeleteFunc(slices.Clone(l.Wave.Places), func(place string) bool { return place == "" })
+	if len(places) == 0 {
+		return ""
+	}
+	return preposition + strings.Join(places, " and ")
+}
+
+func (l *letters) describeWaiting(still string) string {
+	switch n := l.waiting(); n {
+	case 0:
+		return "None waits" + l.where(" in ") + " any more"
+	case 1:
+		return "1 " + still + "waits" + l.where(" in ")
+	default:
+		return textfmt.Number(n) + " " + still + "wait" + l.where(" in ")
+	}
+}
+
+// ending is for the end of an incident during which dead letters came.
+func (l *letters) ending() string {
+	if l.LastAt.IsZero() {
+		return ""
+	}
+	text := "No new dead letters come"
+	if l.CountedAt.Sub(l.LastAt) < waveWindow {
+		text = "Dead letters only trickle in"
+	}
+	text += ". " + l.describeWaiting("still ")
+	if l.Usual > 0 {
+		text += fmt.Sprintf(". Up to %d in five minutes are usual here, and will not alarm", l.Usual)
+	}
+	return text
+}
+
+// deletion says how the broker gets rid of messages during this trouble, or is empty.
+func (j *judge) deletion(f finding) string {
+	t := &j.Track
+	switch {
+	case f.kind == "", f.kind == incident.Untaken, f.state == Paused, !j.fresh:
+		return ""
+	case t.Abandoned > 0:
+		return "The broker has given up on " + textfmt.Amount(t.Abandoned, "message") + ", and will not deliver them again"
+	case t.Limits == nil, len(t.Limits.DeadLetters) > 0, t.Limits.DeadLettersUnknown, t.Limits.Unknown != "":
+		return ""
+	case t.Waits.Requeued.size() > 0 && t.Limits.DeliveryLimit != nil:
+		return fmt.Sprintf("The broker deletes a message at its delivery limit of %d, because the queue has no dead-letter queue", *t.Limits.DeliveryLimit)
+	case f.state == Failing && t.Baseline != nil && j.now.Sub(t.Baseline.DroppedAt) < maxGap && t.Baseline.Aside+t.Baseline.Retrying == 0:
+		return "The broker deletes what consumers reject, because the queue has no dead-letter queue"
+	}
+	for _, risk := range queues.CheckPause(*t.Limits, nil) {
+		if risk.Level == queues.Refuse && j.status.Backlog > 0 {
+			return "Note that " + risk.Detail
+		}
+	}
+	return ""
+}

@@ -1,0 +1,96 @@
+package queuestate
+
+import (
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
+)
+
+// This file decides whether a queue, and its consumer, are meant to be there.
+
+const (
+	// A queue is in use if it has had messages for leastUse, the last of them within recentUse.
+	leastUse  = 2 * time.Minute
+	recentUse = 5 * time.Minute
+
+	// missedFor is how long a queue that has vanished stays an incident.
+	missedFor = 24 * time.Hour
+
+	// deployTime is how long before a process leaves its replacement may have come.
+	deployTime = 10 * time.Minute
+)
+
+// presence is part of a [Track].
+type presence struct {
+	AppearedAt time.Time `json:",omitzero"` // zero if it was there when serve first looked
+	ConsumedAt time.Time `json:",omitzero"` // it last had a consumer
+
+	UsedSince, UsedAt time.Time `json:",omitzero"`
+
+	// Expected is true if it would be missed. Replaced is true if it belonged to a process that has a successor.
+	Expected bool `json:",omitempty"`
+	Replaced bool `json:",omitempty"`
+}
+
+// notePresence is for a look at which the broker has answered.
+func (q *Queue) notePresence(used bool, now time.Time) {
+	t := &q.Track
+	if t.Consumers > 0 {
+		t.ConsumedAt = now
+		t.Replaced = false
+	}
+	if used {
+		t.UsedSince = earlier(t.UsedSince, now)
+		t.UsedAt = now
+	}
+	inUse := t.UsedAt.Sub(t.UsedSince) >= leastUse && now.Sub(t.UsedAt) < recentUse
+	t.Expected = inUse && !t.NeverConsumed && queuerole.Family(q.Queue) == ""
+}
+
+// troubleOf keeps a queue that was in use from being forgotten. Its producers may not have noticed that it is gone.
+func (q *Queue) troubleOf(seen incident.Queue, now time.Time) incident.Trouble {
+	t := &q.Track
+	if seen.Trouble != incident.Deleted {
+		return seen.Trouble
+	}
+	t.Expected = t.Expected && !q.Control.Unwatched && now.Sub(t.AnsweredAt) < missedFor
+	if t.Expected {
+		return incident.Missing
+	}
+	return incident.Deleted
+}
+
+// suggestsService is for a queue on which no consumer shows. Only one that had its backlog before serve came may be abandoned.
+// If that backlog doubles soon, somebody has emptied it lately.
+func (t *Track) suggestsService(sizeBefore int64) bool {
+	blind := t.Consumers == incident.Unknown
+	wasConsumed := t.Baseline != nil && t.Baseline.Finished.Or(0) > t.Baseline.Redelivered
+	doubled := t.backlog() > 2*t.FirstBacklog && t.Waits.longest() < time.Hour
+	return blind && t.backlog() < sizeBefore || (blind || wasConsumed || t.FirstBacklog == 0) && doubled
+}
+
+// MarkReplaced finds the queues of single processes that a deploy has left behind. A generated name alone is no
+// evidence, since it may be a tenant's.
+func MarkReplaced(all map[incident.Source]*Queue) {
+	familyOf := func(in incident.Source) incident.Source {
+		return incident.Source{Broker: in.Broker, Queue: queuerole.Family(in.Queue)}
+	}
+	newest := map[incident.Source]time.Time{}
+	for in, q := range all {
+		if !q.Track.AppearedAt.IsZero() && q.Track.Consumers > 0 {
+			newest[familyOf(in)] = later(newest[familyOf(in)], q.Track.AppearedAt)
+		}
+	}
+	for in, q := range all {
+		t := &q.Track
+		if len(newest) == 0 || t.Consumers != 0 || t.ConsumedAt.IsZero() {
+			continue
+		}
+		family := familyOf(in)
+		successor := newest[family]
+		if family.Queue != "" && successor.After(t.AppearedAt) && successor.After(t.ConsumedAt.Add(-deployTime)) {
+			t.Replaced = true
+		}
+	}
+}

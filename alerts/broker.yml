@@ -81,12 +81,15 @@ groups:
           summary: "{{ $value }} dead-lettered messages cannot leave {{ $labels.queue }}: no queue takes them"
           description: "What users see: delayed or rejected messages neither come back nor appear in another queue."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
+  # Serve judges the queues that it watches, and holdfast_queue_alarm has the result. The longer expressions are for other queues.
+  # keep_firing_for outlasts a restart of serve.
   - name: holdfast-queues
     rules:
       - alert: HoldfastQueueUnconsumed
         expr: |-
-          holdfast_queue_messages{role="source"} > 0 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} == 0
-        for: 5m
+          holdfast_queue_alarm{role="source",state="no_consumer"} == 1 or count_over_time((holdfast_queue_messages{role="source"} > 0 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} == 0 unless on (broker, vhost, queue) holdfast_queue_alarm)[5m:1m]) >= 5
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -95,8 +98,9 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastQueueUnfetched
         expr: |-
-          holdfast_queue_ready{role="fetched"} > 0 and on (broker, vhost, queue) increase(holdfast_queue_finished_total[15m]) == 0 and on (broker, vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m]) > 0)[6h:5m]) > 36
-        for: 5m
+          holdfast_queue_alarm{role="fetched",state="no_consumer"} == 1 or count_over_time((holdfast_queue_ready{role="fetched"} > 0 and on (broker, vhost, queue) increase(holdfast_queue_finished_total[15m]) == 0 and on (broker, vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m]) > 0)[6h:5m]) > 36 unless on (broker, vhost, queue) holdfast_queue_alarm)[5m:1m]) >= 5
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -105,8 +109,9 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastQueueQuiet
         expr: |-
-          min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (broker, vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on (broker, vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0 and on (broker, vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m]) > 0 unless on (broker, vhost, queue) increase(holdfast_queue_finished_total[10m]) > 0 unless on (queue) sum by (queue) (increase(holdfast_settled_total[10m])) > 0
-        for: 5m
+          holdfast_queue_alarm{state="stuck"} == 1 or count_over_time((min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (broker, vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on (broker, vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0 unless on (broker, vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m]) == 0 unless on (broker, vhost, queue) increase(holdfast_queue_finished_total[10m]) > 0 unless on (queue) sum by (queue) (increase(holdfast_settled_total[10m])) > 0 unless on (broker, vhost, queue) holdfast_queue_alarm)[5m:1m]) >= 5
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: critical
         annotations:
@@ -115,14 +120,37 @@ groups:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
       - alert: HoldfastBacklogGrows
         expr: |-
-          min_over_time(holdfast_queue_messages{role="source"}[30m]) > 100 and on (broker, vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) > 100 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} > 0
-        for: 15m
+          holdfast_queue_alarm{state="falling_behind"} == 1 or count_over_time((min_over_time(holdfast_queue_messages{role="source"}[30m]) > 100 and on (broker, vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) > 100 unless on (broker, vhost, queue) holdfast_queue_consumers{role="source"} == 0 unless on (broker, vhost, queue) holdfast_queue_alarm)[15m:1m]) >= 15
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.queue }} receives messages faster than its consumers process them"
           description: "What users see: everything from this queue is late, and the delay grows."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
+      - alert: HoldfastQueueFailing
+        expr: |-
+          holdfast_queue_alarm{state=~"failing|braked"} == 1
+        for: 0m
+        keep_firing_for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Most messages of {{ $labels.queue }} fail"
+          description: "What users see: work from this queue is late, or does not happen."
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/failing-service.md#detection
+      - alert: HoldfastQueueAlarm
+        expr: |-
+          holdfast_queue_alarm{state=~"dead_letters|held|paused"} == 1
+        for: 0m
+        keep_firing_for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} {{ if eq $labels.state \"dead_letters\" }}gets new dead letters{{ else if eq $labels.state \"held\" }}has held messages{{ else }}is still paused{{ end }}"
+          description: "What users see: some work from this queue is late, or does not happen."
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
   - name: holdfast-broker
     rules:
       - alert: HoldfastBrokerDown

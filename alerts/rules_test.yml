@@ -1262,3 +1262,100 @@ tests:
               summary: "dlq has 600 more parked or dead-lettered messages than an hour ago"
               description: "What users see: many things did not happen within the last hour."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
+  - name: 'HoldfastQueueUnconsumed fires: as soon as serve alarms, and through its restart'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="no_consumer"}', values: '1 1 stale'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: HoldfastQueueUnconsumed
+        exp_alerts:
+          - exp_labels: {vhost: '/', queue: 'orders', role: 'source', state: 'no_consumer', severity: 'critical'}
+            exp_annotations:
+              summary: "orders has messages and no consumer"
+              description: "What users see: work from this queue has stopped, and no service reports an error."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection"
+  - name: 'HoldfastQueueUnconsumed does not fire: within a max wait, also after a restart of serve, nor if the broker counts no consumers'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_messages{vhost="/",queue="orders",role="source"}', values: '40x30'}
+      - {series: 'holdfast_queue_consumers{vhost="/",queue="orders",role="source"}', values: '0x30'}
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="none"}', values: '0x16 stale _ _ 0x10'}
+      - {series: 'holdfast_queue_messages{vhost="/",queue="events",role="source"}', values: '2x30'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: HoldfastQueueUnconsumed, exp_alerts: []}
+  - name: 'HoldfastQueueQuiet fires: when serve finds a queue stuck'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="stuck"}', values: '1x5'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastQueueQuiet
+        exp_alerts:
+          - exp_labels: {vhost: '/', queue: 'orders', role: 'source', state: 'stuck', severity: 'critical'}
+            exp_annotations:
+              summary: "orders has consumers and messages, but nothing moves"
+              description: "What users see: work from this queue has stopped, although its service is connected and looks healthy."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection"
+  - name: 'HoldfastQueueQuiet does not fire: of long jobs within their max wait'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_ready{vhost="/",queue="orders",role="source"}', values: '5x30'}
+      - {series: 'holdfast_queue_unacked{vhost="/",queue="orders",role="source"}', values: '1x30'}
+      - {series: 'holdfast_queue_consumers{vhost="/",queue="orders",role="source"}', values: '1x30'}
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="none"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: HoldfastQueueQuiet, exp_alerts: []}
+  - name: 'HoldfastBacklogGrows fires: when a steady backlog is beyond its max wait'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_messages{vhost="/",queue="orders",role="source"}', values: '3000x5'}
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="falling_behind"}', values: '1x5'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastBacklogGrows
+        exp_alerts:
+          - exp_labels: {vhost: '/', queue: 'orders', role: 'source', state: 'falling_behind', severity: 'warning'}
+            exp_annotations:
+              summary: "orders receives messages faster than its consumers process them"
+              description: "What users see: everything from this queue is late, and the delay grows."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection"
+  - name: 'HoldfastQueueFailing fires: when serve says so'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="failing"}', values: '1x5'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastQueueFailing
+        exp_alerts:
+          - exp_labels: {vhost: '/', queue: 'orders', role: 'source', state: 'failing', severity: 'critical'}
+            exp_annotations:
+              summary: "Most messages of orders fail"
+              description: "What users see: work from this queue is late, or does not happen."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/failing-service.md#detection"
+  - name: 'HoldfastQueueFailing does not fire: once it is over'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="failing"}', values: '1x5 stale'}
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="none"}', values: '_x6 0x20'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: HoldfastQueueFailing, exp_alerts: []}
+  - name: 'HoldfastQueueAlarm fires: of new dead letters'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="dead_letters"}', values: '1x5'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastQueueAlarm
+        exp_alerts:
+          - exp_labels: {vhost: '/', queue: 'orders', role: 'source', state: 'dead_letters', severity: 'warning'}
+            exp_annotations:
+              summary: "orders gets new dead letters"
+              description: "What users see: some work from this queue is late, or does not happen."
+              runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
+  - name: 'HoldfastQueueAlarm does not fire: of a queue that is well'
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_queue_alarm{vhost="/",queue="orders",role="source",state="none"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: HoldfastQueueAlarm, exp_alerts: []}

@@ -26,6 +26,14 @@ var commandMutations = []mutation{
 		pkg:  "internal/cli", test: "TestShown_no_command_prints_a_planted_value",
 	},
 	{
+		name: "print-escaped-credential", part: verbs,
+		harm: "Commands and pages print the password of a URL that is JSON-escaped or percent-encoded.",
+		file: "internal/base/textfmt/credentials_escaped.go",
+		from: "const maxEscapeDepth = 3",
+		to:   "const maxEscapeDepth = 0",
+		pkg:  "internal/base/textfmt", test: "TestWithoutCredentials_masks",
+	},
+	{
 		name: "skip-console-token", part: console,
 		harm: "It lets a program in with any bearer token.",
 		file: "console/auth.go",

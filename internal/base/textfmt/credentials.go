@@ -40,18 +40,28 @@ func MaskSpans(text string, spans []Span) string {
 // maxKnown bounds the values whose copies are looked for, since each takes a pass over the text.
 const maxKnown = 32
 
-// FindCredentials finds the credentials in URLs, connection strings, printed settings and HTTP headers, other copies of
-// those, and the known values. The spans are sorted by their start, and may overlap.
+// FindCredentials finds the credentials in URLs, connection strings, command lines, XML, printed settings and HTTP
+// headers, other copies of those, and the known values. The spans are sorted by their start, and may overlap.
 func FindCredentials(text string, known ...string) []Span {
-	lower := lowerASCII(text)
-	spans := slices.Concat(findURLPasswords(text), findInQueries(text), findNamed(text, lower), findAfterSchemes(text, lower), findByShape(text))
-	spans = slices.DeleteFunc(spans, func(s Span) bool { return isMask(s.of(text)) })
+	spans := findThroughEscapes(text, maxEscapeDepth, findInPlainText)
 	values := slices.Concat(known, distinctValues(text, spans))
 	for _, value := range values[:min(len(values), maxKnown)] {
 		for at := range indexes(text, value) {
 			spans = append(spans, Span{at, at + len(value)})
 		}
 	}
+	return sortSpans(spans)
+}
+
+func findInPlainText(text string) []Span {
+	lower := lowerASCII(text)
+	return slices.Concat(
+		findInURLs(text), findFalsePorts(text), findInQueries(text), findNamed(text, lower), findAfterSchemes(text, lower),
+		findByShape(text), findInCommands(text, lower), findCookies(text, lower), findInElements(lower),
+	)
+}
+
+func sortSpans(spans []Span) []Span {
 	slices.SortFunc(spans, func(a, b Span) int { return cmp.Or(a.Start-b.Start, a.End-b.End) })
 	return slices.Compact(spans)
 }
@@ -148,9 +158,15 @@ func findByShape(text string) (spans []Span) {
 		spans = append(spans, Span{at[0], at[1]})
 	}
 	if strings.Contains(text, "@tcp(") || strings.Contains(text, "@unix(") {
-		for _, at := range mysqlDSN.FindAllStringSubmatchIndex(text, -1) {
-			spans = append(spans, Span{at[2], at[3]})
-		}
+		spans = append(spans, findGroups(mysqlDSN, text)...)
+	}
+	return spans
+}
+
+// findGroups returns the first group of each match.
+func findGroups(pattern *regexp.Regexp, text string) (spans []Span) {
+	for _, at := range pattern.FindAllStringSubmatchIndex(text, -1) {
+		spans = append(spans, Span{at[2], at[3]})
 	}
 	return spans
 }

@@ -38,6 +38,20 @@ func TestWithoutCredentials_masks(t *testing.T) {
 		"token=«sk9fQ2xLmZ7» was refused, since «sk9fQ2xLmZ7» has expired",
 		"postgres://postgres:«postgres»@db/postgres",
 		"İstanbul password=«gizli»",
+		`{"dsn":"mysql:\/\/root:«a\/b»@db\/x"}`, `"{\"dsn\":\"mysql:\\\/\\\/root:«abc»@db\"}"`, `https:\u002F\u002Fu:«abc»\u0040h`,
+		"postgresql+psycopg://app:«Zq12/LEAK#lll»@db:5432/x refused", "amqp://app:«a?b»@mq", "redis://:«/a#b»@cache", "https://u:«a/b@c»@h/ada@example.org",
+		"postgres://app:«12/ab»@db:5432/x", "http://a:80/x,postgres://u:«p/q»@db",
+		`parse "postgres://app:«Zq12/ab»@db": invalid port ":«Zq12»" after host`,
+		"OperationalError: postgresql+//app:«Zq12»/ refused", "jdbc://app:«hunter»/",
+		"/cb?next=https%3A%2F%2Fu%3A«abc»%40h%2F%3Ftoken%3D«def»&order=7", "?a=https%253A%252F%252Fu%253A«abc»%2540h",
+		"['curl', '-u', 'bob:«a b»', '--password', '«SECRET»'] returned 22", `[\"login\",\"--api-key\",\"«abc»\"]`,
+		"login --password «SECRET» --host db", "[login --client-secret «abc»]", `login --password "«a b»"`, "curl --user=bob:«abc» -f",
+		"map[Accept:[a=b] Cookie:[sid=«abc»; b=«d»]] order=7", "Cookie: b=«abc»; id=«d==» order=7", "{'Cookie': 'sid=«abc»', 'q': 'a=b'}",
+		"map[Set-Cookie:[sid=«abc»; Path=/; HttpOnly id=«d»]]", "'set-cookie': [ 'sid=«abc»; Max-Age=9', 'id=«d»' ]",
+		"https://«ghp_SECRET»@github.com/acme/x.git", "https://«9f86d081884c7d659a2feaa0c55ad015»@sentry.io/7", "https://«glpat-abc»:«x»@gitlab.com",
+		`<wsse:Password Type="PasswordText">«a b»</wsse:Password>`, "<Password>«abc»<", "<dbPassword><![CDATA[«abc»]]></dbPassword>", `\u003cPassword\u003e«abc»\u003c/Password\u003e`,
+		"https://hooks.slack.com/services/T000/B000/«abc» failed", "(host='hooks.slack.com'): url: /services/T000/B000/«abc»",
+		"https://api.telegram.org/bot123:«AAb-c»/sendMessage",
 	} {
 		var want strings.Builder
 		for part := range strings.SplitSeq(marked, "«") {
@@ -69,6 +83,17 @@ func TestWithoutCredentials_leaves_ordinary_text(t *testing.T) {
 		"authorization=AUTH12345678 was declined", "authorization token expired", "Basic validation failed",
 		"duplicate key=ORD-1234567", "routing_key: orders.v2.created", "http://shop:8080,ada@example.org", "https://shop:8443/users/ada@example.org",
 		"password=# for Bearer #", "password=(hidden)", "password=***", "password=",
+		"http://localhost:4873/@scope/pkg", "https://registry.npmjs.org/@scope%2fpkg", "https://shop:8443?to=ada@example.org", "http://shop:80#ada@example.org",
+		`http:\/\/shop:8080\/users\/ada@example.org`, "?next=https%3A%2F%2Fshop%3A8443%2Fada%40example.org%3Fpage%3D2", "100% of 5%2",
+		"http://[::1]:8080/ada@example.org", "http://shop:${PORT}/ada@example.org", "http://shop:undefined/@me/a@b", "file://C:/Users/ada@example.org",
+		"postgres://db:5432/x?user=ada@db:5432", "oci://registry:5000/app@sha256:12ab", "http://metrics:9090/targets/app@db:5432",
+		"mailto:ada@example.org", "git@github.com:acme/x.git", "ssh://git@host:22/x.git", "ssh://git@github.com:acme/x.git@v1",
+		"https://ada@example.org/x", "sftp://deploy-user-2024-production@host", "refused by //db:5432/ and //#.shop:#/", "//go:embed a/b", "http://shop:abc/",
+		"--password is required", "usage: login [--password PASSWORD] --token <token>", "--password --host db", "--password-file /run/pw", "psql --no-password shop",
+		"unknown flag '--password' given", "--page-token CiAKGjBp", "--key orders.created", "docker run -u 1000:1000 app", "curl -u bob https://shop", "reset-password failed",
+		"no cookie, user=7", "invalid cookie: too long", "map[Cookie:[]] order=7", "cookie_count=3",
+		"login <password> or <token>", `<Password nil="true"/>text</a>`, "<PasswordPolicy>strict</PasswordPolicy>", "<HasPassword>true</HasPassword>", "<Password> </Password>",
+		"https://shop/services/TAX/BILLING/rates", "https://hooks.slack.com/services/", "api.telegram.org via http://bot1:8080/",
 	} {
 		if got := WithoutCredentials(text); got != text {
 			t.Errorf("%s\nbecomes %s", text, got)
@@ -83,8 +108,16 @@ func TestWithoutCredentials_masks_the_value_of_a_known_header(t *testing.T) {
 	}
 }
 
+func TestWithoutURLPasswords_masks_only_URLs(t *testing.T) {
+	got := WithoutURLPasswords(`{"a":"https:\/\/u:abc@h","b":"https://ghp_abc@h","c":"db://u:a/b@h","token":"a1b2c3d4"}`)
+	if got != `{"a":"https:\/\/u:xxxxx@h","b":"https://xxxxx@h","c":"db://u:xxxxx@h","token":"a1b2c3d4"}` {
+		t.Error(got)
+	}
+}
+
 func FuzzFindCredentials(f *testing.F) {
 	f.Add(`password="a\`)
+	f.Add(`curl -u a:b --token 'c' Cookie:[d=e] <secret>f</ g:\/\/h:i/j%40k \u00 %4`)
 	f.Add("a://b:c@d?token=e Bearer f1g2h3i4 \xff secret:[")
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, s := range FindCredentials(text) {

@@ -22,8 +22,11 @@ func WithoutPasswords(text string) string {
 	return urlPassword.ReplaceAllString(text, "${1}"+CredentialMask+"@")
 }
 
-// WithoutURLPasswords masks only the passwords of URLs. It is for data, in which a name such as token says too little.
-func WithoutURLPasswords(text string) string { return MaskSpans(text, findURLPasswords(text)) }
+// WithoutURLPasswords masks only the logins of URLs and the paths of webhooks. It is for data, in which a name such as
+// token says too little.
+func WithoutURLPasswords(text string) string {
+	return MaskSpans(text, sortSpans(findThroughEscapes(text, maxEscapeDepth, findInURLs)))
+}
 
 // portAndMore is what stands between a host and a mail address in a row such as http://shop:8080,ada@example.org.
 var portAndMore = regexp.MustCompile(`^\d+[,;|<]`)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -16,10 +17,11 @@ import (
 // ErrorMasker returns the masker that [Of] would have. It spares a caller of [ByRules] a second reading of the body.
 func (m *Message) ErrorMasker() *redact.Masker {
 	var known []string
-	headers := m.original.Message.Headers
-	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		if mayQuote(name) {
-			known = append(known, textfmt.CredentialsIn(triage.Text(headers[name]))...)
+	for _, version := range append([]*broker.Message{m.original.Message}, m.versions...) {
+		for name, value := range version.Headers {
+			if mayQuote(name) {
+				known = append(known, textfmt.CredentialsIn(triage.Text(value))...)
+			}
 		}
 	}
 	slices.Sort(known)
@@ -38,7 +40,7 @@ func mayQuote(header string) bool {
 // maskCredentialsInBody masks the passwords of URLs, and the credentials in the errors of a wrapper.
 func (m *Message) maskCredentialsInBody() {
 	text := string(m.Body.Text)
-	if !utf8.ValidString(text) || !m.HasCredentials(text) {
+	if !utf8.ValidString(text) || !strings.Contains(text, `\`) && !m.HasCredentials(text) { // an escape may hide one
 		return
 	}
 	var changed bool

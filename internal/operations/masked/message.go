@@ -24,6 +24,7 @@ type Message struct {
 	HiddenBytes int            // of the body
 
 	original    *broker.Stored
+	versions    []*broker.Message
 	bodyChanged bool
 	masksErrors bool
 }
@@ -53,7 +54,7 @@ func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Mess
 
 // read masks the hidden fields of the body, and returns a mask for each hidden header.
 func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message) (*Message, map[string]any) {
-	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored}
+	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored, versions: versions}
 	var values []string
 	m.Body, m.Hidden, values = m.AddBody(stored.Message)
 	for _, value := range values {

@@ -78,6 +78,20 @@ func TestOf_hides_an_error_in_a_binary_wrapper(t *testing.T) {
 	}
 }
 
+func TestOf_masks_both_versions_of_an_edit_alike(t *testing.T) {
+	const untouched = `"esc":"https:\/\/u:hunter@h/d","error":"ran\n--password sesame"}`
+	before := stored(`{"dsn":"db://u:abc@h",`+untouched, map[string]any{"callback": "https://u:sk9fQ2xLmZ7@h", "note": "sk9fQ2xLmZ7"})
+	after := stored(`{"dsn":"x",`+untouched, map[string]any{"callback": "y", "note": "sk9fQ2xLmZ7"})
+	for _, shown := range []*Message{Of(redact.Rules{}, before, after.Message), Of(redact.Rules{}, after, before.Message)} {
+		if !strings.HasSuffix(string(shown.Body.Text), `"esc":"https://u:xxxxx@h/d","error":"ran\n--password xxxxx"}`) || shown.Headers["note"] != "xxxxx" {
+			t.Errorf("%s %v", shown.Body.Text, shown.Headers)
+		}
+		if echo := shown.Mask(string(after.Message.Body)); strings.Contains(echo, "hunter") || strings.Contains(echo, "sesame") {
+			t.Error(echo)
+		}
+	}
+}
+
 func BenchmarkOf(b *testing.B) {
 	trace := failure + strings.Repeat("\n\tat com.shop.orders.PaymentService.charge(PaymentService.java:117)", 30)
 	for name, body := range map[string]string{"nothing hidden": `{"order":7712}`, "hidden": `{"order":7712,"name":["Eva Lindgren","DE89370400440532013000",99.5]}`} {

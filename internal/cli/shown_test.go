@@ -31,8 +31,8 @@ import (
 
 // Each planted value begins with Zq, and its name says where it is.
 const (
-	plantedError = "declined ORD-7712 for Zq7header and Zq7policy: https://svc:Zq7errorurl@bank/pay, password=Zqnamed, Bearer Zq7quoted"
-	plantedBody  = `{"order":"ORD-7712","email":"Zq7policy","hook":"https://svc:Zq7bodyurl@shop/done"}`
+	plantedError = "declined ORD-7712 for Zq7header and Zq7policy: https://svc:Zq7errorurl@bank/pay, password=Zqnamed, Bearer Zq7quoted, db://app:Zqlooseurl/x@db"
+	plantedBody  = `{"order":"ORD-7712","email":"Zq7policy","hook":"https://svc:Zq7bodyurl@shop/done","esc":"https:\/\/u:Zq7bodyurl@h"}`
 )
 
 var (
@@ -87,6 +87,7 @@ var shownRows = []struct {
 	{"import EXPORT --dry-run", "", onBroker, keepsNothing},
 	{"replay orders --dry-run", "", anywhere, keepsNothing},
 	{"replay orders --set body.order=1 --filter header.callback=*shop* --dry-run", "ORD-7712", anywhere, keepsNothing},
+	{"replay orders --set body.hook=x --set header.callback=y --dry-run", "ORD-7712", anywhere, keepsNothing},
 	{"edit orders a --set-header callback=none --dry-run", "shop/done", anywhere, keepsNothing},
 	{"discard orders --filter body.hook=*shop* --dry-run", "declined", anywhere, keepsNothing},
 	{"resume orders --yes", "", onBroker, keepsNothing},

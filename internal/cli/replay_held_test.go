@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 )
 
@@ -115,4 +117,18 @@ func TestParked_knows_a_queue_in_which_nothing_was_ever_parked(t *testing.T) {
 	f.want(f.run("parked", "bills"), cmdutil.ExitOK, "bills: 1 waiting", "nothing is parked in bills", "holdfast doctor")
 	f.want(f.run("parked", "bils"), cmdutil.ExitUsage, "bils.parked")
 	f.want(f.run("parked"), cmdutil.ExitOK, "holdfast doctor looks for that")
+}
+
+func TestParked_summarizes_a_queue_beside_dead_letters_of_unknown_origin(t *testing.T) {
+	f := newFake(t)
+	f.DeclareQueue("bills")
+	f.publishWork("bills")
+	f.park("orders.dlq", "unreadable", nil)
+	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
+		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
+	}
+	f.want(f.run("parked", "bills"), cmdutil.ExitOK, "bills: 1 waiting", "? parked", "not read: orders.dlq")
+	for _, flag := range []string{"--output=json", "--filter=body.n=1"} {
+		f.want(f.run("parked", "bills", flag), cmdutil.ExitOK, "waiting", "orders.dlq")
+	}
 }

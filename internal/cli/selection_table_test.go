@@ -145,7 +145,7 @@ func (o *storeFixture) storeTable() {
 }
 
 // echoedWords are the places in which a command repeats what it was given.
-var echoedWords = regexp.MustCompile(`(?m)id:\S+|--id \S+|the id is "[^"]*"|no such message: .*|^no broker is named.*`)
+var echoedWords = regexp.MustCompile(`(?m)id:\S+|--id \S+|the id is "[^"]*"|no such message: .*|left alone: .*|^no broker is named.*`)
 
 func namesIn(output string) string {
 	output = echoedWords.ReplaceAllString(output, "")

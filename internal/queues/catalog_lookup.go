@@ -181,7 +181,7 @@ func (c *Catalog) addHold(ctx context.Context, l *Listing, source string) {
 	case isAbsent(err), errors.Is(err, broker.ErrUnsupported):
 	case err != nil:
 		l.addGap(hold, err)
-	case !depth.Empty():
+	case !depth.Empty(), c.Topology != nil && depth.Consumers > 0: // a sweep may have all its messages
 		l.add(c.ours(hold, RoleHold, source))
 	}
 }

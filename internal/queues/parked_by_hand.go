@@ -43,7 +43,15 @@ func WasParkedAs(m *broker.Stored, id string) bool {
 		return false
 	}
 	isSequence := len(id) < 12 && strings.Trim(id, "0123456789") == "" // a hash has 12 digits
-	return !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBy) || HasIDInHeader(m, id)
+	return !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBy) || wasParkedAt(m, id) || HasIDInHeader(m, id)
+}
+
+var partitionAndOffset = regexp.MustCompile(`^[0-9]+@[0-9]+$`)
+
+// wasParkedAt is for the id of a Kafka record without its topic.
+func wasParkedAt(m *broker.Stored, id string) bool {
+	whole, _, _ := strings.Cut(m.Capture.Cause, parkedBy)
+	return strings.HasSuffix(whole, "-"+id) && partitionAndOffset.MatchString(id)
 }
 
 // Displacement begins the error text of a healthy Kafka record that is parked to reach a later one.

@@ -28,6 +28,8 @@ func TestACopyKeepsTheIDsThatParkTook(t *testing.T) {
 	}{
 		{"orders-0@14", "orders-0@14", true},
 		{"orders-0@140", "orders-0@14", false},
+		{"orders-0@14", "0@14", true},
+		{"orders-10@14", "0@14", false},
 		{"123456789012", "123456789012", true},
 		{"5310", "5310", false},
 		{"5310", "9d1f", true},

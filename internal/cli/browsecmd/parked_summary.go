@@ -65,7 +65,7 @@ func (l *parkedListing) noteBacklogs() {
 		case s.Waiting <= 0, !l.asksForLiveFailures():
 		case !l.selection.Empty():
 			l.notes = append(l.notes, fmt.Sprintf("%s has %s, so copies may still fail, or block it: look again in a minute", s.Queue, waiting))
-		default:
+		case s.Waiting > s.WithConsumers:
 			l.notes = append(l.notes, fmt.Sprintf("%s itself has %s. A consumer takes none while it is paused or its health check fails", s.Queue, waiting))
 		}
 	}

@@ -324,7 +324,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 	}
 	f.NoteInexact(v.Runtime, pick)
 	if goal == 0 && len(selection.IDs) > 0 && !f.Incomplete {
-		return nil, 0, queuesession.NoSuchMessage(selection)
+		return nil, 0, pick.NotFound(selection.IDs)
 	}
 	return steps, goal, nil
 }

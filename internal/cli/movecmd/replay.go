@@ -45,6 +45,8 @@ type replayFlags struct {
 	dryRun         bool
 	changes        cmdutil.PatchFlags
 	schedule       storebackend.Schedule
+
+	takesHeld bool // held messages follow the parked ones
 }
 
 // NewReplay returns the command holdfast replay.
@@ -190,7 +192,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 		err = f.location.CheckComplete()
 	}
 	if err == nil && len(o.Select.IDs) > 0 && all.Moved+all.Refused+all.Failed == 0 {
-		err = queuesession.NoSuchMessage(o.Select)
+		err = f.selector.NotFound(o.Select.IDs)
 	}
 	if err == nil { // what becomes of the others must not hide it
 		err = f.selector.CheckAllFound()
@@ -235,6 +237,7 @@ func (f *replayFlags) newRun(r *cmdutil.Runtime, gate *moves.Gate, from string, 
 // replayQueue replays from one queue.
 func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, at queuesession.Target, o triage.ReplayOptions, proof *replayWatcher) (triage.Outcome, error) {
 	run := f.newRun(r, gate, at.Queue, o)
+	run.heldFollow = f.takesHeld
 	run.fansOut = o.Route == triage.RouteOrigin
 	err := run.resolveDestinations(ctx, b, at)
 	if f.confirmsOrigins(o.Named) {
@@ -249,7 +252,9 @@ func (f *replayFlags) replayQueue(ctx context.Context, r *cmdutil.Runtime, b app
 	if len(run.destinations) > 0 {
 		err = errors.Join(err, run.run(ctx, b, &f.location))
 	}
-	warnUnmatched(r, at.Queue, o.Select, run.outcome)
+	if !f.takesHeld {
+		warnUnmatched(r, at.Queue, o.Select, run.outcome)
+	}
 	f.adviseOnCopies(ctx, b, run)
 	err = run.ensureJSONResult(err)
 	return run.outcome, err
@@ -305,6 +310,8 @@ type replayRun struct {
 	expectedRefusals int // how many were refused when they were counted
 
 	warnedOfEdit bool
+	missedHeld   bool // counted messages may still be in the hold
+	heldFollow   bool // their result makes that of an empty queue needless
 }
 
 func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Location) error {
@@ -315,6 +322,9 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Lo
 	}
 	v.hidden = f.Hidden(v.source.Queue)
 	v.options.Window = triage.WindowOf(depth)
+	if depth.Empty() && v.hidden == 0 && v.heldFollow && !v.JSON() {
+		return nil
+	}
 	if depth.Empty() && !v.dryRun {
 		v.replayID = v.options.ID
 		return v.finish(triage.Outcome{}, nil)

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -36,7 +37,9 @@ func (f *replayFlags) findHeld(ctx context.Context, r *cmdutil.Runtime, gate *mo
 		return heldInsteadOfParked(m) && m.OtherNamespace == "" && !moves.IsSecret(gate.Secrets, m)
 	})
 	for _, h := range holds {
+		f.location.Incomplete = f.location.Incomplete || h.Unsure
 		if h.Count > 0 {
+			f.takesHeld = true
 			r.Notef("%s: the replay includes %s held after the last attempt%s", h.Queue, textfmt.Count(h.Count, "message"), map[bool]string{true: ", as far as --limit allows"}[o.Limit > 0])
 		}
 		h.NoteLeft(r, &f.selector, "resume")
@@ -73,6 +76,10 @@ func (f *replayFlags) replayHolds(ctx context.Context, b app.Broker, holds []que
 			v.options.Limit = limit - used
 		}
 		failed := v.ensureJSONResult(v.runHeld(ctx, b, &f.location, h))
+		if v.missedHeld {
+			f.location.Incomplete = true
+			queuesession.Hold{Queue: h.Queue, Source: h.Source, Unsure: true}.NoteLeft(v.Runtime, &f.selector, "resume")
+		}
 		all.Add(v.outcome)
 		stopped = ctx.Err() != nil
 		err = errors.Join(err, failed)
@@ -91,10 +98,10 @@ func (v *replayRun) runHeld(ctx context.Context, b app.Broker, f *queuesession.L
 	if err := v.checkTarget(ctx, b, h.Source); err != nil {
 		return err
 	}
-	if v.dryRun {
-		return v.runDry(ctx, b, f)
-	}
 	goal := queuesession.CapAtLimit(h.Count, v.options.Limit)
+	if v.dryRun {
+		return v.rehearseHeld(ctx, b, f, goal)
+	}
 	if err := v.checkDestinations(ctx, goal); err != nil {
 		return err
 	}
@@ -103,11 +110,50 @@ func (v *replayRun) runHeld(ctx context.Context, b app.Broker, f *queuesession.L
 		return err
 	}
 	v.options.Bounds = v.withProgress(v.options.Bounds, goal)
-	outcome, _, err := v.gate.Replay(ctx, b, v.source, v.options)
+	outcome, err := v.sendHeld(ctx, b, f, h.Count)
 	v.progress.Clear()
-	if n := goal - outcome.Moved - outcome.Failed - outcome.Refused; n > 0 && err == nil {
+	if n := goal - outcome.Moved - outcome.Failed - outcome.Refused; n > 0 && err == nil && !v.missedHeld {
 		v.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", h.Queue, textfmt.Count(n, "held message"))
 	}
 	v.replayID = v.options.ID
 	return v.finish(outcome, err)
+}
+
+// rehearseHeld scans only once, because it prints as it goes.
+func (v *replayRun) rehearseHeld(ctx context.Context, b app.Broker, f *queuesession.Location, goal int) error {
+	_, err := f.ScanHold(ctx, v.source.Queue, func(q readcost.Queue) (queuesession.HoldScan, error) {
+		v.options.Window = triage.WindowOf(q.Depth)
+		return queuesession.HoldScan{Done: true}, v.runDry(ctx, b, f)
+	})
+	v.missedHeld = err == nil && v.outcome.Moved+v.outcome.Refused < goal
+	return err
+}
+
+// sendHeld scans again for the counted messages that a sweep has hidden. No scan takes one that an earlier scan has taken.
+func (v *replayRun) sendHeld(ctx context.Context, b app.Broker, f *queuesession.Location, counted int) (all triage.Outcome, err error) {
+	limit := v.options.Limit
+	complete, err := f.ScanHold(ctx, v.source.Queue, func(q readcost.Queue) (queuesession.HoldScan, error) {
+		o := v.options
+		o.Window = triage.WindowOf(q.Depth)
+		o.Limit = max(limit-all.Moved-all.Failed, 0)
+		last, _, err := v.gate.Replay(ctx, b, v.source, o)
+		all = afterRescan(all, last)
+		tried := all.Moved + all.Failed
+		return queuesession.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: tried+all.Refused >= counted || limit > 0 && tried >= limit}, err
+	})
+	v.missedHeld = err == nil && !complete
+	if v.missedHeld {
+		all.Incomplete = "the hold was changing, or its consumer had some of the messages"
+	}
+	return all, err
+}
+
+// afterRescan adds a scan of the same queue, which has met the refused and failed messages again as not matching.
+func afterRescan(before, last triage.Outcome) triage.Outcome {
+	last.Total += before.Moved
+	last.Moved += before.Moved
+	last.Failed += before.Failed
+	last.Refused += before.Refused
+	last.Unmatched = max(last.Unmatched-before.Failed-before.Refused, 0)
+	return last
 }

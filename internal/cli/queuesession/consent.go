@@ -122,7 +122,7 @@ func (f *Location) DepthOfDiscovered(ctx context.Context, r *cmdutil.Runtime, s 
 		depth, err = f.DepthWithConsent(ctx, r, s, triage.Place{Queue: w.Name})
 		return depth, "", err
 	}
-	q, err := readcost.Inspect(ctx, s, w.Name)
+	q, err := f.inspectFound(ctx, r, s, w)
 	switch {
 	case cmdutil.IsAny(err, broker.ErrMissing): // gone since
 		return broker.Depth{}, "", nil

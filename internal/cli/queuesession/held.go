@@ -33,6 +33,8 @@ type Hold struct {
 	Count  int            // of those
 	Left   int            // it selects them too, but leaves them
 	Unread int
+
+	Unsure bool // the look may have missed messages
 }
 
 // holdQueues returns the holds of the named queues, or all that were discovered. Whoever gives --from means no other queue.
@@ -49,44 +51,54 @@ func (f *Location) holdQueues() []queues.FailureQueue {
 
 // FindHeld counts the held messages that s selects. takes picks those that the command moves, and may be nil.
 // A position names a message of one queue only, so it finds none.
-func (f *Location) FindHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection, takes func(*broker.Stored) bool) (all []Hold) {
+func (f *Location) FindHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection, takes func(*broker.Stored) bool) []Hold {
+	s.Found = nil
+	return f.findHeld(ctx, r, s, takes)
+}
+
+func (f *Location) findHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection, takes func(*broker.Stored) bool) (all []Hold) {
 	if slices.ContainsFunc(s.IDs, IsPosition) {
 		return nil
 	}
-	s.Found = nil
 	ctx = filter.WithExact(ctx, nil)
 	for _, q := range f.holdQueues() {
 		h, err := f.readHold(ctx, q, s, takes)
 		if err != nil && !errors.Is(err, broker.ErrMissing) {
 			r.Warnf("the held messages in %s could not be read: %s", q.Name, render.FirstLine(err.Error()))
 		}
-		if h.Count+h.Left+h.Unread > 0 {
+		if h.Count+h.Left+h.Unread > 0 || h.Unsure {
 			all = append(all, h)
 		}
 	}
 	return all
 }
 
-func (f *Location) readHold(ctx context.Context, q queues.FailureQueue, s triage.Selection, takes func(*broker.Stored) bool) (Hold, error) {
-	h := Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
-	depth, err := readcost.Inspect(ctx, f.Broker.Broker, q.Name)
-	if err != nil {
-		return h, err
-	}
+func (f *Location) readHold(ctx context.Context, q queues.FailureQueue, s triage.Selection, takes func(*broker.Stored) bool) (h Hold, err error) {
+	var seen triage.Outcome
+	complete, err := f.ScanHold(ctx, q.Name, func(depth readcost.Queue) (_ HoldScan, err error) {
+		h, seen, err = f.readHoldOnce(ctx, q, depth, s, takes)
+		return HoldScan{Gone: seen.Gone}, err
+	})
+	h.Unsure = err == nil && (!complete || seen.Incomplete != "")
+	return h, err
+}
+
+func (f *Location) readHoldOnce(ctx context.Context, q queues.FailureQueue, depth readcost.Queue, s triage.Selection, takes func(*broker.Stored) bool) (h Hold, seen triage.Outcome, err error) {
+	h = Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
 	h.Unread = q.TakenBeside(depth.Depth)
 	switch {
 	case depth.Messages == 0:
-		return h, nil
+		return h, seen, nil
 	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named the queue, so no consent covers it
 		h.Unread += depth.Messages
-		return h, nil
+		return h, seen, nil
 	}
 	options := triage.ListOptions{Select: s, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
 	if takes == nil {
 		options.Look = maxReadToName
 		h.Unread += max(depth.Messages-maxReadToName, 0)
 	}
-	_, err = triage.List(ctx, f.Broker.Broker, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
+	seen, err = triage.List(ctx, f.Broker.Broker, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
 		switch {
 		case m.Capture == nil, triage.Source(m) == "": // the queue of a neighbour may have that name
 		case takes != nil && h.Source != "" && triage.Source(m) == h.Source && takes(m):
@@ -97,7 +109,7 @@ func (f *Location) readHold(ctx context.Context, q queues.FailureQueue, s triage
 		}
 		return nil
 	})
-	return h, err
+	return h, seen, err
 }
 
 // NameHeld names the held messages that a command selects, but does not take. verb is the command that takes them.
@@ -106,7 +118,9 @@ func (f *Location) NameHeld(ctx context.Context, r *cmdutil.Runtime, pick *Selec
 	if err != nil { // the command reports it
 		return
 	}
-	for _, h := range f.FindHeld(ctx, r, s, nil) {
+	pick.held = map[string]bool{}
+	s.Found = func(id string) { pick.held[id] = true }
+	for _, h := range f.findHeld(ctx, r, s, nil) {
 		h.NoteLeft(r, pick, verb)
 	}
 }
@@ -119,6 +133,8 @@ func (f *Location) NameHeldID(ctx context.Context, r *cmdutil.Runtime, err error
 	for _, h := range f.FindHeld(ctx, r, triage.Selection{IDs: []string{id}}, nil) {
 		if h.Left > 0 && h.Source != "" {
 			r.Notef("that message is held, so name its queue:   %s", SuggestedCommand(r, verb, &Location{From: h.Queue}, h.Source, id))
+		} else if h.Unsure {
+			h.warnOfDoubt(r)
 		}
 	}
 }
@@ -132,11 +148,19 @@ func (h Hold) NoteLeft(r *cmdutil.Runtime, pick *Selector, verb string) {
 	if h.Unread > 0 {
 		counts = append(counts, textfmt.Count(h.Unread, "held message")+" that it has not looked at")
 	}
-	if len(counts) == 0 {
-		return
+	if len(counts) > 0 {
+		r.Notef("this leaves %s in %s. They come back by themselves while a consumer runs", strings.Join(counts, ", and "), h.Queue)
 	}
-	r.Notef("this leaves %s in %s. They come back by themselves while a consumer runs", strings.Join(counts, ", and "), h.Queue)
-	r.Notef("  for those:   %s", h.command(r, pick, verb))
+	if h.Unsure {
+		h.warnOfDoubt(r)
+	}
+	if len(counts) > 0 || h.Unsure {
+		r.Notef("  for those:   %s", h.command(r, pick, verb))
+	}
+}
+
+func (h Hold) warnOfDoubt(r *cmdutil.Runtime) {
+	r.Warnf("%s may have more held messages that match: it was changing, or its consumer had some of them", h.Queue)
 }
 
 func (h Hold) command(r *cmdutil.Runtime, pick *Selector, verb string) string {
@@ -144,6 +168,7 @@ func (h Hold) command(r *cmdutil.Runtime, pick *Selector, verb string) string {
 		verb = "replay"
 	}
 	words := append([]string{verb}, pick.Args()...)
+	words = append(words, cmdutil.FlagArgs("limit", render.UnlessZero("", pick.Limit))...)
 	if r.BrokerURL != "" { // it may have a password
 		words = append(words, "--broker URL")
 	}
@@ -216,7 +241,7 @@ func holdQueueOf(ctx context.Context, r *cmdutil.Runtime, source string) string 
 
 // depthOfHold calls a hold empty unless it is known to have messages, because a scan may have to recall them from their consumer.
 func (f *Location) depthOfHold(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue) (broker.Depth, error) {
-	depth, err := readcost.Inspect(ctx, f.Broker.Broker, q.Name)
+	depth, err := f.inspectFound(ctx, r, f.Broker.Broker, q)
 	if err != nil || depth.Messages == 0 || !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead() {
 		return broker.Depth{}, ctx.Err() // NotBrowsed names it
 	}

@@ -231,7 +231,7 @@ func (f *Location) adviceOnOther(source string, chosen, other queues.FailureQueu
 
 // MayHaveMessages is also true if a store has taken them, or if the broker may have deleted them.
 func (f *Location) MayHaveMessages(ctx context.Context, q queues.FailureQueue) bool {
-	return q.Messages+q.Unacked > 0 || f.Catalog.HasMessages(ctx, q.Name) || q.Role == queues.RoleDead && (q.Removals != "" || f.Broker.IsMarkedDrained(ctx, q.Name))
+	return q.Messages+q.Unacked > 0 || f.isOccupiedHold(ctx, q) || f.Catalog.HasMessages(ctx, q.Name) || q.Role == queues.RoleDead && (q.Removals != "" || f.Broker.IsMarkedDrained(ctx, q.Name))
 }
 
 // isUnconfirmed reports whether only a doubtful name speaks for q.

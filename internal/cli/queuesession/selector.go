@@ -3,6 +3,7 @@ package queuesession
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -37,6 +38,7 @@ type Selector struct {
 	filters   []string
 
 	Found map[string]bool // the ids that have selected a message
+	held  map[string]bool // those of held messages that the command leaves
 }
 
 // Add registers the flags. cmd must have its RunE.
@@ -78,7 +80,19 @@ func (f *Selector) CheckAllFound() error {
 	if len(missing) == 0 || f.Limit > 0 { // a limit may end a command before it finds them
 		return nil
 	}
-	return NoSuchMessage(triage.Selection{IDs: missing})
+	return f.NotFound(missing)
+}
+
+// NotFound is the error for ids that have selected nothing. It tells those of held messages apart.
+func (f *Selector) NotFound(ids []string) (err error) {
+	unknown := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return f.held[id] })
+	if len(unknown) > 0 {
+		err = NoSuchMessage(triage.Selection{IDs: unknown})
+	}
+	if held := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !f.held[id] }); len(held) > 0 {
+		err = errors.Join(err, cmdutil.Incomplete("held, and so left alone: "+strings.Join(held, ", ")))
+	}
+	return err
 }
 
 // Selection parses and checks the flags.

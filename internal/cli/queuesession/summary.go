@@ -34,10 +34,13 @@ const (
 type Summary struct {
 	Type     string `json:"type"` // always "queue_summary"
 	Queue    string `json:"queue"`
-	Waiting  int64  `json:"waiting"`
+	Waiting  int64  `json:"waiting"` // with those that consumers have
 	Retrying int64  `json:"retrying"`
 	Held     int64  `json:"held"`
 	Parked   int64  `json:"parked"` // with the dead letters
+
+	// WithConsumers is how many of Waiting are delivered, but not acknowledged.
+	WithConsumers int64 `json:"with_consumers,omitempty"`
 
 	// ParkedAtMost says that Parked may include messages of other queues.
 	ParkedAtMost bool `json:"parked_at_most,omitempty"`
@@ -63,7 +66,14 @@ type Tally struct {
 
 // Counts words the numbers.
 func (s *Summary) Counts(now time.Time) string {
-	return fmt.Sprintf("%s waiting, %s retrying, %s held%s, %s parked", CountText(s.Waiting), CountText(s.Retrying), CountText(s.Held), s.untilText(now), s.ParkedText())
+	return fmt.Sprintf("%s waiting%s, %s retrying, %s held%s, %s parked", CountText(s.Waiting), s.consumersText(), CountText(s.Retrying), CountText(s.Held), s.untilText(now), s.ParkedText())
+}
+
+func (s *Summary) consumersText() string {
+	if s.WithConsumers == 0 {
+		return ""
+	}
+	return " (" + CountText(s.WithConsumers) + " of them with consumers)"
 }
 
 // CountText shows an unknown count as a question mark.
@@ -113,7 +123,7 @@ func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[st
 	b := f.Broker.Broker
 	depth, err := b.Depth(ctx, l.Source)
 	if err == nil && !depth.Retained {
-		s.Waiting = int64(depth.Messages)
+		f.countWaiting(ctx, &s, depth)
 	}
 	for _, q := range l.Queues {
 		tally, counted := known[q.Name]
@@ -123,20 +133,40 @@ func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[st
 		if tally.Messages > 0 && (!counted || q.Role == queues.RoleRetry) {
 			tally.Newest = f.addErrors(ctx, &s, q)
 		}
+		if f.readOf(q.Name).busy {
+			tally = Tally{Messages: Uncounted}
+		}
 		s.add(q.Role, tally)
 	}
 	isTopic := depth.Retained || cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) // or it is gone
-	unlisted := slices.ContainsFunc(l.Gaps, func(g queues.Gap) bool { return g.Queue == "" })
+	unlisted := isUnlisted(l)
 	if _, showsRetries := b.(optional.RetryPlacer); s.Retrying == 0 && (isTopic || unlisted || !showsRetries) {
 		s.Retrying = Uncounted
 	}
 	if s.Held == 0 && (isTopic || !f.showsHold(ctx, l)) {
 		s.Held = Uncounted
 	}
-	if s.Parked == 0 && unlisted {
+	if s.Parked == 0 && (unlisted || len(l.Kept()) == 0 && len(l.Gaps) > 0) {
 		s.Parked = Uncounted
 	}
 	return s
+}
+
+// countWaiting adds the messages that consumers have, as serve does. Without their number, an empty queue proves nothing.
+func (f *Location) countWaiting(ctx context.Context, s *Summary, depth broker.Depth) {
+	known := true
+	if counter, can := f.Broker.Broker.(optional.TotalsCounter); can {
+		totals, err := counter.Totals(ctx, s.Queue)
+		s.WithConsumers = totals.Unsettled
+		known = err == nil
+	} else if f.Catalog.Topology != nil {
+		listed := f.APIInfo(ctx, f.Broker.Runtime, s.Queue)
+		s.WithConsumers = int64(listed.Unacked)
+		known = listed.Counted || depth.Consumers == 0
+	}
+	if n := int64(depth.Messages) + s.WithConsumers; n > 0 || known {
+		s.Waiting = n
+	}
 }
 
 func (s *Summary) add(role queues.Role, t Tally) {
@@ -172,7 +202,7 @@ func (f *Location) count(ctx context.Context, q queues.FailureQueue) Tally {
 		t.Messages = f.Broker.countAnywhere(ctx, q.Name)
 		return t
 	}
-	depth, err := readcost.Inspect(ctx, f.Broker.Broker, q.Name)
+	depth, err := f.inspectFound(ctx, f.Broker.Runtime, f.Broker.Broker, q)
 	switch {
 	case errors.Is(err, broker.ErrMissing):
 	case err != nil, !q.Role.Returns() && f.Broker.IsMarkedDrained(ctx, q.Name): // a store that is not open has them
@@ -219,9 +249,15 @@ func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQu
 	return all.Newest
 }
 
-// HasNoFailureQueue reports whether the source of l exists, and is known to have no parked or dead-letter queue.
+// isUnlisted reports whether the search for failure queues has failed as a whole.
+func isUnlisted(l queues.Listing) bool {
+	return slices.ContainsFunc(l.Gaps, func(g queues.Gap) bool { return g.Queue == "" })
+}
+
+// HasNoFailureQueue reports whether the source of l exists, and a search has found no parked or dead-letter queue.
+// The caller names the single queues that could not be read, which may be anybody's.
 func (f *Location) HasNoFailureQueue(ctx context.Context, l queues.Listing) bool {
-	if l.Source == "" || len(l.Kept())+len(l.Gaps) > 0 {
+	if l.Source == "" || len(l.Kept()) > 0 || isUnlisted(l) {
 		return false
 	}
 	depth, err := broker.DescribeQueue(ctx, f.Broker.Broker, l.Source)

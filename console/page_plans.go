@@ -84,8 +84,9 @@ type draftPage struct {
 	Compared  map[int64]string
 	Kind      failures.Kind
 	Malformed int64
-	Again     bool // it sends messages that were sent before
-	Foreign   bool // Holdfast has not parked all of the messages
+	Again     bool          // it sends messages that were sent before
+	Foreign   bool          // Holdfast has not parked all of the messages
+	Holding   []queueStatus // its queues that also have held messages
 	Policy    failures.Policy
 	Admin     bool
 	Once      string
@@ -146,6 +147,9 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 			page.Foreign = page.Foreign || !broker.Reason(reason).Valid()
 		}
 	}
+	page.Holding = slices.DeleteFunc(s.queues, func(q queueStatus) bool {
+		return q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
+	})
 	return page, err
 }
 

@@ -85,7 +85,6 @@ type ServedBroker struct {
 	queuePatterns, deadLetterPatterns []queuePattern
 
 	watchSettings
-	takesNothing bool // see [ServeConfig.OnlyWatches]
 
 	// An entry with virtual_hosts has a pattern and a list. A broker that it has found has only foundHost.
 	hostPattern triage.Glob
@@ -96,6 +95,8 @@ type ServedBroker struct {
 	guard  *drainGuard
 	finder *queueFinder
 	watch  *queueWatch
+
+	takesNothing bool // see [ServeConfig.OnlyWatches]
 }
 
 // ServedInbox is the inbox of a queue's consumer. Without a URL, it is in the store's database.

@@ -179,7 +179,9 @@ func (w *queueWatch) noteNew(all []incident.Queue, look console.Look) {
 	for i, q := range all {
 		all[i].IsNew = w.present != nil && !w.present[q.Queue]
 	}
-	if w.present == nil && (w.whyUnlisted(&brokerView{Look: look}) != nil || errors.Is(w.deadLetters().err, errNotScanned)) {
+	found := w.deadLetters()
+	isPartial := w.whyUnlisted(&brokerView{Look: look}) != nil || found.err != nil && len(found.left) == 0
+	if w.present == nil && isPartial {
 		return
 	}
 	if w.present == nil || len(w.present) > 10*maxWatchedQueues {

@@ -76,9 +76,6 @@ func (c *ServeConfig) chooseMode(external bool) {
 	if external && c.OnlyWatches() {
 		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
 	}
-	for _, b := range c.Brokers {
-		b.takesNothing = c.OnlyWatches()
-	}
 }
 
 // IngestFlag is the [Named].Where of a queue that was given with that flag.

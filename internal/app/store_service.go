@@ -163,6 +163,7 @@ func (k *StoreService) Server(ctx context.Context, logger *slog.Logger) (*failur
 
 // openBroker returns as much as it could open, and all errors.
 func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
+	b.takesNothing = k.Config.OnlyWatches()
 	opened, err := k.openDriver(ctx, b)
 	if err != nil {
 		return out, b.errorf("%w", err)

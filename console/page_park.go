@@ -156,7 +156,7 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 		look = suspectsLook{parker.Look(ctx, page.Queue, 0), time.Now()}
 		rc.suspects.Store(page.Source, look)
 	}
-	page.CanPark = page.LooksUnwell() || !look.IsEmpty()
+	page.CanPark = page.LooksUnwell() && page.Backlog != incident.Unknown || !look.IsEmpty()
 	if len(look.Evidence) > 0 || page.LooksUnwell() { // one look at a busy partition proves nothing
 		page.Suspects = look.Report
 	}

@@ -60,6 +60,15 @@ func (page *queuePage) addGroups(rc *requestContext, status *failures.Status, po
 	return err
 }
 
+// NewestGroup returns the group that has failed last, if there are several.
+func (page queuePage) NewestGroup() *advisedGroup {
+	if len(page.Groups.Failures) < 2 {
+		return nil
+	}
+	newest := slices.MaxFunc(page.Groups.Failures, func(a, b advisedGroup) int { return a.LastAt.Compare(b.LastAt) })
+	return &newest
+}
+
 // lacksErrorText is true if messages fail, and only those on the broker may say why.
 func (page *queuePage) lacksErrorText() bool {
 	untitled := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" })

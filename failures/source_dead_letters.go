@@ -14,18 +14,23 @@ type deadLetterCounts struct {
 	listed   map[incident.Source][]incident.FailureQueue
 	complete map[string]bool          // by broker
 	followed map[incident.Source]bool // the dead-letter queues that some queue has counted before
+	full     map[incident.Source]bool
 }
 
 func countDeadLetters(t *tx, all sourceRecords, listings []incident.Listing) *deadLetterCounts {
 	c := &deadLetterCounts{
 		takes:  t.takesMessages() && !t.mirrored(),
 		listed: map[incident.Source][]incident.FailureQueue{}, complete: map[string]bool{}, followed: map[incident.Source]bool{},
+		full: map[incident.Source]bool{},
 	}
 	if c.takes {
 		c.stored = countStored(t, all)
 	}
 	for _, listing := range listings {
 		c.complete[listing.Broker] = listing.Complete
+		for _, name := range listing.Full {
+			c.full[incident.Source{Broker: listing.Broker, Queue: name}] = true
+		}
 		for _, q := range listing.Untaken {
 			owner := incident.Source{Broker: listing.Broker, Queue: q.Source}
 			c.listed[owner] = append(c.listed[owner], q)
@@ -46,8 +51,11 @@ func (c *deadLetterCounts) of(q *queuestate.Queue, isNew bool) incident.DeadLett
 		letters.Counts = append(letters.Counts, c.stored[q.Source])
 	}
 	for _, place := range c.listed[q.Source] {
-		wasMissing := (isNew || q.Track.HasListedDeadLetters()) && !c.followed[incident.Source{Broker: q.Broker, Queue: place.Queue}]
-		letters.Counts = append(letters.Counts, incident.LetterCount{Place: place.Queue, Messages: place.Messages, Waiting: place.Messages, IsNew: wasMissing})
+		in := incident.Source{Broker: q.Broker, Queue: place.Queue}
+		wasMissing := (isNew || q.Track.HasListedDeadLetters()) && !c.followed[in]
+		letters.Counts = append(letters.Counts, incident.LetterCount{
+			Place: place.Queue, Messages: place.Messages, Waiting: place.Messages, IsNew: wasMissing, IsFull: c.full[in],
+		})
 	}
 	return letters
 }

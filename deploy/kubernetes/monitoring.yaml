@@ -439,9 +439,11 @@ spec:
             reports an error.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: '{{ $labels.queue }} has messages and no consumer'
-        expr: holdfast_queue_messages{role="source"} > 0 and on (broker, vhost, queue)
-          holdfast_queue_consumers{role="source"} == 0
-        for: 5m
+        expr: holdfast_queue_alarm{role="source",state="no_consumer"} == 1 or count_over_time((holdfast_queue_messages{role="source"}
+          > 0 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} ==
+          0 unless on (broker, vhost, queue) holdfast_queue_alarm)[5m:1m]) >= 5
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: critical
       - alert: HoldfastQueueUnfetched
@@ -450,10 +452,13 @@ spec:
             reports an error.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: Nobody fetches the messages of {{ $labels.queue }} any more
-        expr: holdfast_queue_ready{role="fetched"} > 0 and on (broker, vhost, queue) increase(holdfast_queue_finished_total[15m])
+        expr: holdfast_queue_alarm{role="fetched",state="no_consumer"} == 1 or count_over_time((holdfast_queue_ready{role="fetched"}
+          > 0 and on (broker, vhost, queue) increase(holdfast_queue_finished_total[15m])
           == 0 and on (broker, vhost, queue) count_over_time((increase(holdfast_queue_finished_total[5m])
-          > 0)[6h:5m]) > 36
-        for: 5m
+          > 0)[6h:5m]) > 36 unless on (broker, vhost, queue) holdfast_queue_alarm)[5m:1m])
+          >= 5
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: critical
       - alert: HoldfastQueueQuiet
@@ -462,14 +467,15 @@ spec:
             service is connected and looks healthy.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: '{{ $labels.queue }} has consumers and messages, but nothing moves'
-        expr: min_over_time(holdfast_queue_ready{role="source"}[10m]) > 0 and on (broker,
-          vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m]) == 0 and on
-          (broker, vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m]) >= 0
-          and on (broker, vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m])
-          > 0 unless on (broker, vhost, queue) increase(holdfast_queue_finished_total[10m])
+        expr: holdfast_queue_alarm{state="stuck"} == 1 or count_over_time((min_over_time(holdfast_queue_ready{role="source"}[10m])
+          > 0 and on (broker, vhost, queue) changes(holdfast_queue_unacked{role="source"}[10m])
+          == 0 and on (broker, vhost, queue) deriv(holdfast_queue_ready{role="source"}[10m])
+          >= 0 unless on (broker, vhost, queue) min_over_time(holdfast_queue_consumers{role="source"}[10m])
+          == 0 unless on (broker, vhost, queue) increase(holdfast_queue_finished_total[10m])
           > 0 unless on (queue) sum by (queue) (increase(holdfast_settled_total[10m]))
-          > 0
-        for: 5m
+          > 0 unless on (broker, vhost, queue) holdfast_queue_alarm)[5m:1m]) >= 5
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: critical
       - alert: HoldfastBacklogGrows
@@ -479,11 +485,35 @@ spec:
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/consumer-crash.md#detection
           summary: '{{ $labels.queue }} receives messages faster than its consumers process
             them'
-        expr: min_over_time(holdfast_queue_messages{role="source"}[30m]) > 100 and on
-          (broker, vhost, queue) delta(holdfast_queue_messages{role="source"}[30m]) >
-          100 and on (broker, vhost, queue) holdfast_queue_consumers{role="source"} >
-          0
-        for: 15m
+        expr: holdfast_queue_alarm{state="falling_behind"} == 1 or count_over_time((min_over_time(holdfast_queue_messages{role="source"}[30m])
+          > 100 and on (broker, vhost, queue) delta(holdfast_queue_messages{role="source"}[30m])
+          > 100 unless on (broker, vhost, queue) holdfast_queue_consumers{role="source"}
+          == 0 unless on (broker, vhost, queue) holdfast_queue_alarm)[15m:1m]) >= 15
+        for: 0m
+        keep_firing_for: 2m
+        labels:
+          severity: warning
+      - alert: HoldfastQueueFailing
+        annotations:
+          description: 'What users see: work from this queue is late, or does not happen.'
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/failing-service.md#detection
+          summary: Most messages of {{ $labels.queue }} fail
+        expr: holdfast_queue_alarm{state=~"failing|braked"} == 1
+        for: 0m
+        keep_firing_for: 2m
+        labels:
+          severity: critical
+      - alert: HoldfastQueueAlarm
+        annotations:
+          description: 'What users see: some work from this queue is late, or does not
+            happen.'
+          runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
+          summary: '{{ $labels.queue }} {{ if eq $labels.state "dead_letters" }}gets new
+            dead letters{{ else if eq $labels.state "held" }}has held messages{{ else
+            }}is still paused{{ end }}'
+        expr: holdfast_queue_alarm{state=~"dead_letters|held|paused"} == 1
+        for: 0m
+        keep_firing_for: 2m
         labels:
           severity: warning
     - name: holdfast-broker

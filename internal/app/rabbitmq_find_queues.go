@@ -67,7 +67,7 @@ var ownRoles = map[doctor.Role]queues.Role{
 func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	out := queues.FailureQueue{
 		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
-		Overdue: int(q.DeadLetter),
+		Overdue: int(q.DeadLetter), Full: policies.IsFull(q),
 	}
 	if l.facts.RabbitMQ.ListsClients() {
 		out.Unacked = int(min(q.Unacked, l.unacked[q.Name]+l.unackedOfAny))

@@ -116,9 +116,15 @@ func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSo
 	return sources, nil
 }
 
-func (b *siteBroker) unlisted() []string {
-	if err := b.finder.current().err; err != nil {
-		return []string{"queues of " + b.Name + " may be missing: " + err.Error()}
+func (b *siteBroker) unlisted() (problems []string) {
+	found := b.finder.current()
+	if found.err != nil {
+		problems = append(problems, "queues of "+b.Name+" may be missing: "+found.err.Error())
 	}
-	return nil
+	for _, q := range found.left {
+		if q.Full {
+			problems = append(problems, q.Name+" is at its length limit, so its count does not show whether the copy is current")
+		}
+	}
+	return problems
 }

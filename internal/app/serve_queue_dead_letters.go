@@ -32,6 +32,9 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 			watched = append(watched, w.keeperOfDeadLetters(q.Name, 0))
 		}
 		l.Untaken = append(l.Untaken, incident.FailureQueue{Queue: q.Name, Source: source, Messages: count})
+		if q.Full {
+			l.Full = append(l.Full, q.Name)
+		}
 	}
 	for _, name := range stored.keepDeadLetters {
 		if _, counted := found.counts[name]; !counted && !l.Complete && w.onlyWatches && byTopic[name] == nil {

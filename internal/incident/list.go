@@ -64,6 +64,8 @@ type Entry struct {
 	DeadLetterEnding string   `json:",omitempty"`
 	DeadLetterRate   int64    `json:",omitempty"`
 
+	MayHaveLost bool `json:",omitempty"` // see [Verdict].MayLose
+
 	Told map[string]Told `json:",omitempty"` // by receiver
 }
 
@@ -92,6 +94,8 @@ func (e *Entry) Ending() string {
 	case in.Dismissal != "", in.Unchecked:
 	case e.DeadLetterEnding != "":
 		return strings.TrimSuffix(afterFailures, mayNeedReplay) + ". " + e.DeadLetterEnding
+	case e.MayHaveLost:
+		return strings.TrimSuffix(afterFailures, mayNeedReplay) + ". The broker may have dropped messages meanwhile"
 	case e.DeadLettersIn != "":
 		return afterFailures + ". Meanwhile " + e.DeadLettersIn + " got new dead letters"
 	}

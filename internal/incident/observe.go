@@ -27,6 +27,7 @@ type Verdict struct {
 	Unwatched bool
 	Busy      bool // its consumers have had messages lately
 	Flowing   bool
+	MayLose   bool // its broker deletes messages
 
 	DeadLetters DeadLetterNews
 }
@@ -140,6 +141,7 @@ func (o observer) raiseConsumer(v Verdict) {
 	e := o.list.Open[key]
 	e.Event = cmp.Or(event, e.Event+v.Reminder)
 	e.Began = cmp.Or(e.Began, v.Began)
+	e.MayHaveLost = e.MayHaveLost || v.MayLose
 	e.noteDeadLetters(v.DeadLetters)
 	if v.Due && (v.Relapsed || !e.isPartOf(o.list.Open[v.holdKey()])) {
 		e.Pending = false

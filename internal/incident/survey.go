@@ -53,6 +53,7 @@ type LetterCount struct {
 	Waiting  int64
 
 	IsNew  bool // the place did not exist at the last count
+	IsFull bool // it is at its length limit, so Messages no longer grows
 	NoNews bool // any new ones failed long ago, or belong to muted groups
 }
 
@@ -112,6 +113,9 @@ type Listing struct {
 
 	// Sources has the queues whose failures go to each dead-letter queue, as far as the broker says.
 	Sources map[string][]string
+
+	// Full has those that are at their length limit.
+	Full []string
 
 	// OnlyWatched is true if the store is meant to take none of them.
 	OnlyWatched bool

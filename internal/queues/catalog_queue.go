@@ -76,6 +76,9 @@ type FailureQueue struct {
 
 	// Removals says when the broker removes messages from it, and is empty for never.
 	Removals string
+
+	// Full says that it is at its length limit, so its count hides new messages.
+	Full bool
 }
 
 // OnlySource returns "" unless the failures of exactly one queue are known to go there.

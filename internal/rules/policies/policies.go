@@ -39,6 +39,12 @@ func Removals(q *management.Queue) string {
 	return strings.Join(rules, ", and ")
 }
 
+// IsFull reports whether q has reached its length limit.
+func IsFull(q *management.Queue) bool {
+	limit, has := q.InForce().Number(topology.ArgMaxLength)
+	return has && limit >= 0 && q.Ready >= limit
+}
+
 func setBy(q *management.Queue, argument string, value int64) string {
 	switch own, has := q.Arguments.Number(argument); {
 	case has && own == value:

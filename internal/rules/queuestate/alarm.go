@@ -18,6 +18,7 @@ type alarm struct {
 	Backlog      int64         `json:",omitempty"` // when it began
 
 	ShortWaitsSince time.Time `json:",omitzero"`
+	Moves           int       `json:",omitempty"` // looks at which messages had left
 
 	// While only held messages keep it on, new trouble is a relapse, and is announced again.
 	OnlyHeldSince time.Time `json:",omitzero"`
@@ -37,6 +38,12 @@ func (a *alarm) raise(backlog int64, limit time.Duration, now time.Time) {
 	a.Limit = limit
 	a.ShortWaitsSince = time.Time{}
 	a.OnlyHeldSince = time.Time{}
+}
+
+func (a *alarm) noteDone(n int64) {
+	if n > 0 && a.isOn() {
+		a.Moves++
+	}
 }
 
 func (a *alarm) end(now time.Time) {
@@ -131,10 +138,19 @@ func (j *judge) vanishing() finding {
 	switch {
 	case t.countsAcknowledgements() && s.Consumers == 0 && s.LastSuccess.Before(t.Alarm.Since.Add(-settleTime)) && j.limit <= t.Alarm.Limit:
 		return finding{state: NoConsumer, kind: incident.Stalled, since: t.Alarm.Since, reason: "Its messages have gone unfinished, and still nobody consumes it"}
+	case j.offsetsWereReset():
+		return finding{state: NoConsumer, kind: incident.Stalled, since: t.Alarm.Since, reason: "Its offsets have moved, and still nobody consumes it"}
 	case j.onlyFailuresShow():
 		return finding{state: Failing, kind: incident.Failing, since: t.Alarm.Since, reason: onlyFailuresText}
 	}
 	return finding{}
+}
+
+// offsetsWereReset is for a Kafka group whose members left before the alarm. A worker that only comes briefly moves them again.
+func (j *judge) offsetsWereReset() bool {
+	t := &j.Track
+	membersLeft := j.status.Consumers == 0 && !t.ConsumedAt.IsZero() && t.ConsumedAt.Before(t.Alarm.Since)
+	return len(t.Waits.Partitions) > 0 && membersLeft && t.Alarm.Moves < 2 && j.limit <= t.Alarm.Limit
 }
 
 const onlyFailuresText = "Messages become dead letters. Nothing says whether others succeed"

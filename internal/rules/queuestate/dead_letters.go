@@ -59,6 +59,7 @@ type letterMark struct {
 	Low      int64     `json:",omitempty"`
 	LowSince time.Time `json:",omitzero"`
 	Waiting  int64     `json:",omitempty"`
+	Full     bool      `json:",omitempty"`
 	SeenAt   time.Time
 }
 
@@ -104,6 +105,7 @@ func (l *letters) count(seen incident.DeadLetters, now time.Time) (added int64, 
 		}
 		mark.SeenAt = now
 		mark.Waiting = c.Waiting
+		mark.Full = c.IsFull && c.Waiting > 0
 		n := mark.add(c.Messages, now)
 		if n == 0 || c.NoNews {
 			continue
@@ -191,7 +193,7 @@ func (l *letters) endWave(counted bool, now time.Time) {
 	w := &l.Wave
 	isTrickle := counted && l.HourLetters*trickleShare <= l.HourDone || !counted && w.Peak <= uncountedTrickle
 	switch {
-	case !w.isOn():
+	case !w.isOn(), l.fullPlace() != "":
 		return
 	case now.Sub(l.LastAt) >= l.quietTime():
 		if isTrickle && w.Peak <= max(smallWave, l.Usual+1) {
@@ -241,6 +243,16 @@ func (l *letters) waiting() (n int64) {
 		n += m.Waiting
 	}
 	return n
+}
+
+// fullPlace returns a dead-letter queue that is at its length limit, or "".
+func (l *letters) fullPlace() (first string) {
+	for place, m := range l.Marks {
+		if m.Full && m.SeenAt.Equal(l.CountedAt) && (first == "" || place < first) {
+			first = place
+		}
+	}
+	return first
 }
 
 // DeadLetterQueues returns the places on the broker whose counts it follows.

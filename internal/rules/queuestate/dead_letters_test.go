@@ -141,3 +141,21 @@ func TestAnAlarmSaysWhenTheBrokerDeletesMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestAFullDeadLetterQueueIsNeverWell(t *testing.T) {
+	s := newSite("full")
+	s.lettersLimit = 20
+	s.letters = 20
+	s.run(faultAt, prompt(2))
+	if s.status.State != Unknown || !strings.Contains(s.status.Reason, "dead is full") {
+		t.Errorf("%+v", s.status)
+	}
+	s.letters = 0
+	s.run(600, prompt(2))
+	s.letters = 20
+	s.run(hour, prompt(2))
+	s.want(t, "untaken")
+	s.letters = 0
+	s.run(hour+120, prompt(2))
+	s.want(t, "untaken", "over")
+}

@@ -22,6 +22,8 @@ func (j *judge) orDeadLetters(f finding) finding {
 	l := &j.Track.Letters
 	isCurrent := j.now.Sub(l.CountedAt) <= maxGap+j.Track.Every
 	switch {
+	case !l.Wave.isOn() && f.kind == "" && f.state.Well() && l.fullPlace() != "":
+		return finding{state: Unknown, since: l.CountedAt, reason: l.describeFull()}
 	case !l.Wave.isOn(), f.state == Paused, f.due && !j.isSilenced(f):
 		return f
 	case !isCurrent && f.kind == "":
@@ -35,10 +37,17 @@ func (j *judge) orDeadLetters(f finding) finding {
 func (l *letters) describe(now time.Time) string {
 	w := &l.Wave
 	text := fmt.Sprintf("%s in the last %s", textfmt.Amount(w.Count, "new dead letter"), formatWait(max(now.Sub(w.Since), time.Minute)))
+	if l.fullPlace() != "" {
+		return text + ". " + l.describeFull()
+	}
 	if waiting := l.waiting(); waiting != w.Count {
 		return text + ". " + l.describeWaiting("")
 	}
 	return text + l.where(", in ")
+}
+
+func (l *letters) describeFull() string {
+	return "The dead-letter queue " + l.fullPlace() + " is full, so the broker may drop dead letters, and serve cannot count new ones"
 }
 
 // where names the dead-letter queues of the wave.
@@ -89,6 +98,8 @@ func (j *judge) deletion(f finding) string {
 		return ""
 	case t.Waits.Requeued.size() > 0 && t.Limits.DeliveryLimit != nil:
 		return fmt.Sprintf("The broker deletes a message at its delivery limit of %d, because the queue has no dead-letter queue", *t.Limits.DeliveryLimit)
+	case t.Waits.Requeued.size() > 0:
+		return ""
 	case f.state == Failing && t.Baseline != nil && j.now.Sub(t.Baseline.DroppedAt) < maxGap && t.Baseline.Aside+t.Baseline.Retrying == 0:
 		return "The broker deletes what consumers reject, because the queue has no dead-letter queue"
 	}

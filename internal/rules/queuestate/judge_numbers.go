@@ -59,7 +59,7 @@ func (j *judge) describeWaits() {
 	s, w := &j.status, &j.Track.Waits
 	switch {
 	case j.Track.NeverConsumed && j.Track.FirstBacklog > 0:
-		s.Warnings = append(s.Warnings, "it had a backlog and no consumer when serve first looked, so it does not alarm until it has had one")
+		s.Warnings = append(s.Warnings, "it seems abandoned, with an old backlog and no consumer since serve first looked, so it does not alarm until it has had one")
 	case j.Track.Replaced:
 		s.Warnings = append(s.Warnings, "it belonged to one process, which another has replaced, so it does not alarm")
 	}

@@ -78,9 +78,12 @@ func (j *judge) requeued() finding {
 	if len(j.reporting) > 0 || circling.size() == 0 || !j.stands(circling) && j.Track.Progress.Run.Failed < minFailures {
 		return finding{}
 	}
+	reason := "Messages are requeued again and again"
+	if rate := j.status.FailedPerMinute; rate > 1 {
+		reason += ": " + textfmt.Number(rate) + " times a minute"
+	}
 	return finding{
-		state: Failing, kind: incident.Failing, since: circling.since(), due: j.isLate() || j.Track.Progress.Run.hasLasted(),
-		reason: fmt.Sprintf("Messages are requeued again and again: %s times a minute", textfmt.Number(max(j.status.FailedPerMinute, 0))),
+		state: Failing, kind: incident.Failing, since: circling.since(), due: j.isLate() || j.Track.Progress.Run.hasLasted(), reason: reason,
 		advice: "Find the message that the consumer rejects with holdfast park: a restart does not remove it",
 	}
 }

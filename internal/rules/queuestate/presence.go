@@ -11,11 +11,15 @@ import (
 
 const (
 	// A queue is in use if it has had messages for leastUse, the last of them within recentUse.
-	leastUse  = 2 * time.Minute
+	leastUse  = time.Minute
 	recentUse = 5 * time.Minute
 
 	// missedFor is how long a queue that has vanished stays an incident.
 	missedFor = 24 * time.Hour
+
+	// A backlog is abandoned if it has piled up for abandonedAfter. Its pace is taken over burstTime at least.
+	abandonedAfter = 24 * time.Hour
+	burstTime      = 10 * time.Minute
 
 	// deployTime is how long before a process leaves its replacement may have come.
 	deployTime = 10 * time.Minute
@@ -62,12 +66,16 @@ func (q *Queue) troubleOf(seen incident.Queue, now time.Time) incident.Trouble {
 }
 
 // suggestsService is for a queue on which no consumer shows. Only one that had its backlog before serve came may be abandoned.
-// If that backlog doubles soon, somebody has emptied it lately.
 func (t *Track) suggestsService(sizeBefore int64) bool {
-	blind := t.Consumers == incident.Unknown
-	wasConsumed := t.Baseline != nil && t.Baseline.Finished.Or(0) > t.Baseline.Redelivered
-	doubled := t.backlog() > 2*t.FirstBacklog && t.Waits.longest() < time.Hour
-	return blind && t.backlog() < sizeBefore || (blind || wasConsumed || t.FirstBacklog == 0) && doubled
+	isBlind := t.Consumers == incident.Unknown
+	return isBlind && t.backlog() < sizeBefore || t.wasEmptiedLately()
+}
+
+// wasEmptiedLately works out the age of the first backlog from the pace at which it has grown since.
+func (t *Track) wasEmptiedLately() bool {
+	growth := float64(t.backlog() - t.FirstBacklog)
+	watched := t.Waits.longest() + burstTime
+	return growth*abandonedAfter.Seconds() > float64(t.FirstBacklog)*watched.Seconds()
 }
 
 // MarkReplaced finds the queues of single processes that a deploy has left behind. A generated name alone is no

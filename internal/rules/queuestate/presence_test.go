@@ -16,7 +16,8 @@ func TestAWorkerThatNeverStartsAlarmsUnlessItsQueueWasAbandonedBefore(t *testing
 	}{
 		"a new queue":          {true, 5, []string{"stalled"}},
 		"an empty one":         {false, 0, []string{"stalled"}},
-		"one that nobody read": {false, 5, nil},
+		"one that nobody read": {false, 500_000, nil},
+		"one whose worker died shortly before serve came": {false, 500, []string{"stalled"}},
 	} {
 		s := newSite(name)
 		s.guessed = true
@@ -49,6 +50,11 @@ func TestAQueueThatVanishesAlarmsIfItWasInUseAndHasAStableName(t *testing.T) {
 		s.want(t, c.kinds...)
 		if forgotten := s.queue.Track.Trouble == incident.Deleted; forgotten != (c.kinds == nil) {
 			t.Errorf("%s: %+v", c.queue, s.queue.Track)
+		}
+		s.trouble = ""
+		s.run(1200, prompt(c.gap))
+		if c.kinds != nil && (len(s.list.Ended) != 1 || !strings.Contains(s.list.Ended[0].Ending(), "may have dropped")) {
+			t.Errorf("%s is back: %v", c.queue, s.announced)
 		}
 	}
 }
@@ -143,4 +149,33 @@ func TestHeldMessagesKeepAnAlarmOpenAndHideNoRelapse(t *testing.T) {
 		s.run(3*hour, prompt(1))
 		s.want(t, "stuck", "stuck", "over")
 	})
+}
+
+func TestResetOffsetsAreNoRecovery(t *testing.T) {
+	s := newSite("reset")
+	s.partitions = []partitionLog{{}}
+	log := &s.partitions[0]
+	works := func(*site) {
+		log.end++
+		log.commit = log.end
+	}
+	s.run(faultAt, works)
+	s.consumers = 0
+	s.run(900, func(*site) { log.end++ })
+	log.commit = log.end
+	s.run(1500, func(*site) {})
+	s.want(t, "stalled")
+	s.consumers = 1
+	s.run(1800, works)
+	s.want(t, "stalled", "over")
+}
+
+func TestAWaitGoesOnAcrossAGapInWhichNothingWasFinished(t *testing.T) {
+	s := newSite("gap")
+	s.maxWait = 20 * time.Minute
+	s.run(faultAt, prompt(2))
+	s.run(faultAt+600, piling)
+	s.restartServe(t, 300)
+	s.run(faultAt+1320, piling)
+	s.want(t, "stuck")
 }

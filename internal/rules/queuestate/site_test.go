@@ -30,6 +30,7 @@ type site struct {
 	random                                *rand.Rand
 
 	letters            int64 // in its dead-letter queue
+	lettersLimit       int64
 	isNew, delaysTasks bool
 	rules              plainRules
 
@@ -88,6 +89,7 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 	seen.IsNew = s.isNew
 	seen.MayHoldDelayedTasks = s.delaysTasks
 	seen.DeadLetters = incident.DeadLetters{Complete: true, Counts: []incident.LetterCount{{Place: "dead", Messages: s.letters, Waiting: s.letters}}}
+	seen.DeadLetters.Counts[0].IsFull = s.lettersLimit > 0 && s.letters >= s.lettersLimit
 	if s.uncounted {
 		seen.Totals = nil
 	}

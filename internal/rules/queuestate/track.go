@@ -120,6 +120,7 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 // forgetCounters keeps a long wait, and what an alarm rests on: a gap is no recovery.
 func (t *Track) forgetCounters() {
 	w := &t.Waits
+	last := t.Baseline
 	t.Baseline = nil
 	t.Progress.Steps = nil
 	if t.Alarm.isOn() {
@@ -128,9 +129,13 @@ func (t *Track) forgetCounters() {
 	t.Progress = progress{}
 	w.Overdue = backlog{}
 	w.Requeued = backlog{}
-	if w.Queue.wait(w.CountedAt) < maxDrainTime {
-		w.Queue = backlog{}
+	if w.Queue.wait(w.CountedAt) >= maxDrainTime {
+		return
 	}
+	if last != nil && w.Queue.size() > 0 {
+		w.BeforeGap = beforeGap{Since: w.Queue.since(), Finished: last.Finished}
+	}
+	w.Queue = backlog{}
 }
 
 // Observe takes a server's look. stored counts the queue's failed messages in the store so far. It returns a minute that has ended.
@@ -169,6 +174,7 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	if newLetters > 0 || seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable {
 		t.Letters.follow(newLetters, places, q.doneIn(counted, reported), now)
 	}
+	t.Alarm.noteDone(counted.Done)
 	q.follow(now)
 	t.noteAbandoned(counted.abandoned)
 	q.addToMinute(counted, reported, now)

@@ -19,6 +19,7 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 		t.Baseline = nil
 	default:
 		t.Baseline = &baseline{Totals: *seen.Totals, At: countedAt, DeadLetters: deadLetters}
+		t.Waits.bridgeGap(seen.Totals.Finished)
 	}
 	limit, _ := q.limit()
 	r := reading{now: now, took: now.Sub(t.Waits.CountedAt), limit: limit, alarmed: t.Alarm.isOn()}

@@ -20,15 +20,17 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	s.Muted = j.isSilenced(f)
 	s.Due = f.due && !s.Muted
 	s.NewDeadLetters = f.kind == incident.Untaken
-	if deletion := j.deletion(f); deletion != "" {
+	deletion := j.deletion(f)
+	if deletion != "" {
 		s.Reason += ". " + deletion
 	}
 	s.SuggestedMaxWaitSeconds = int64(q.suggestedLimit().Seconds())
-	s.Acceptable = s.SuggestedMaxWaitSeconds > 0
+	s.Acceptable = s.SuggestedMaxWaitSeconds > 0 && j.vanished().state == ""
 	if f.kind != "" && q.Control.TakenAt.After(q.Track.WellAt) {
 		s.TakenBy = q.Control.TakenBy
 	}
 	v := j.verdict(f)
+	v.MayLose = deletion != "" || j.vanished().due
 	s.Advice = v.Incident.Remedy()
 	return *s, v
 }

@@ -11,6 +11,8 @@ type waits struct {
 	CountedAt time.Time `json:",omitzero"`
 	Inherited time.Time `json:",omitzero"` // the messages of the next count have waited since then
 
+	BeforeGap beforeGap `json:",omitzero"`
+
 	Queue      backlog     `json:",omitzero"` // unless it has partitions
 	Partitions []partition `json:",omitempty"`
 	Overdue    backlog     `json:",omitzero"` // retries that the broker has not returned
@@ -23,6 +25,20 @@ type waits struct {
 	// Overtaken is how many messages consumers keep while they finish later ones, as Celery keeps scheduled tasks.
 	Overtaken          int64 `json:",omitempty"`
 	UnsettledAtSuccess int64 `json:",omitempty"`
+}
+
+// beforeGap is a wait that goes on if nothing was finished while nobody looked.
+type beforeGap struct {
+	Since    time.Time
+	Finished optional.Count `json:",omitzero"`
+}
+
+// bridgeGap is for the first counters after a gap.
+func (w *waits) bridgeGap(finished optional.Count) {
+	if finished.Since(w.BeforeGap.Finished).Or(1) == 0 {
+		w.Inherited = w.BeforeGap.Since
+	}
+	w.BeforeGap = beforeGap{}
 }
 
 type partition struct {

@@ -176,13 +176,13 @@ export class App {
   afterMessage(hook: Hook): this;
   /** Consumes until SIGINT or SIGTERM, and then ends the process with the binary's exit code. */
   run(): Promise<never>;
-  /** Resolves once all queues are attached or the broker is found to be away, and leaves signals to the program. If the binary ends before `stop`, so does the process. */
+  /** Resolves once all queues are attached or the broker is found to be away, and leaves signals to the program. If the binary ends before `stop`, the process gets SIGTERM. */
   start(): Promise<void>;
   /** Lets running handlers finish. It may be called early, or twice. */
   stop(): Promise<void>;
   /** Gives one message to a handler, without a broker. */
   test(queue: string, body: unknown, fields?: Partial<Omit<Message, "body" | "signal" | "publish">>): Promise<Result>;
-  /** For tests: while `work` runs, `publish` sends nothing. Resolves to the messages that it was given. */
+  /** For tests: while `work` runs, `publish` sends nothing, and `start` runs only the hooks. Resolves to the messages that it was given. */
   recording(work: () => unknown): Promise<Result["published"]>;
 }
 

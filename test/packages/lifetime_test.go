@@ -54,6 +54,11 @@ func TestTheProgramEndsWithItsBinary(t *testing.T) {
 		} else {
 			app.wantExit(137)
 		}
+		if background { // as a web server finishes its requests, which need what the hook closes
+			if _, after, _ := strings.Cut(p.output(), "the last request has ended, live false"); !strings.Contains(after, "the stop hook ran") {
+				t.Error("the stop hook did not follow the program's own shutdown")
+			}
+		}
 		p.await("the stop hook ran")
 		testenv.Eventually(t, patience, "both messages are back", func() bool { return p.depth("a") == 2 })
 	})

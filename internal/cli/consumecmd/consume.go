@@ -47,7 +47,7 @@ type consumeFlags struct {
 
 // NewConsume returns the command holdfast consume.
 func NewConsume(r *cmdutil.Runtime) *cobra.Command {
-	f := consumeFlags{queue: newQueueFlags("")}
+	f := consumeFlags{queue: newQueueFlags(""), log: daemon.LogFlags{Terminal: newTerminalLog}}
 	cmd := &cobra.Command{
 		Use:   "consume (--queue Q (--http URL | --exec CMD) | --config FILE)",
 		Short: "Consume queues for a service in any language: over HTTP, with a command, or with a worker",
@@ -83,6 +83,9 @@ func NewConsume(r *cmdutil.Runtime) *cobra.Command {
 func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 	logger, mistakes := f.log.Logger(r)
 	c, err := f.config(cmd.Flags(), r)
+	if errors.Is(err, errOnlyMasked) {
+		return nil
+	}
 	if f.stdio && mistakes == nil {
 		logError := f.log.CaptureOutput(r, logger)
 		defer func() { err = logError(err) }()

@@ -67,11 +67,17 @@ func (p *parentProgram) reportAway(why error) {
 	}
 }
 
+// errOnlyMasked ends a sidecar that has done all that its program wanted.
+var errOnlyMasked = errors.New("the program has only asked to mask a text")
+
 // connectProgram takes over stdout, and returns the program's settings.
 func connectProgram(r *cmdutil.Runtime) (*parentProgram, []byte, error) {
 	parent := os.Getppid()
 	program, firstLine, err := sidecar.NewProgram(r.Stdin, r.Stdout)
 	r.Stdout = r.Stderr
+	if err == nil && program.AnswerMask(firstLine) {
+		return nil, nil, errOnlyMasked
+	}
 	return &parentProgram{Program: program, parent: parent}, firstLine, err
 }
 
@@ -130,7 +136,11 @@ func (w programWatcher) start() (end func()) {
 	if len(w.consumers.list) == 0 {
 		w.ReportAttached()
 	}
-	finish := w.Start(sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Stop: w.stop, Health: w.consumers.programHealth})
+	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Stop: w.stop, Health: w.consumers.programHealth}
+	if log, isTerminal := w.logger.Handler().(terminalLog); isTerminal {
+		cfg.ShowsFailure = log.showsFailure
+	}
+	finish := w.Start(cfg)
 	away := time.AfterFunc(awayAfter, func() { w.reportAway(errors.New("not all queues are attached yet")) })
 	var watching sync.WaitGroup
 	watching.Go(func() { w.watch(ctx) })

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 
 	"github.com/spf13/cobra"
@@ -16,12 +17,19 @@ type LogFlags struct {
 	format string
 	level  string
 	cmd    *cobra.Command
+
+	// Terminal makes the log for a terminal, unless --log is given. It may be nil.
+	Terminal func(io.Writer, *slog.HandlerOptions) slog.Handler
 }
 
 // Add registers --log and --log-level.
 func (f *LogFlags) Add(cmd *cobra.Command) {
 	f.cmd = cmd
-	cmd.Flags().StringVar(&f.format, "log", cmdutil.OutputText, "text or json: the form of the log on stderr")
+	usage := "text or json: the form of the log on stderr"
+	if f.Terminal != nil {
+		usage += "; without this flag, a terminal gets short lines"
+	}
+	cmd.Flags().StringVar(&f.format, "log", cmdutil.OutputText, usage)
 	cmd.Flags().StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 }
 
@@ -37,6 +45,9 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 		}
 		return timeInUTC(groups, WithoutCredentials(groups, a))
 	}}
+	if f.Terminal != nil && r.StderrTerminal && !f.cmd.Flags().Changed("log") {
+		return slog.New(f.Terminal(r.Stderr, o)), nil
+	}
 	switch f.format {
 	case cmdutil.OutputText:
 		return slog.New(slog.NewTextHandler(r.Stderr, o)), nil

@@ -78,6 +78,9 @@ type ProgramConfig struct {
 	Publisher *Publisher
 	Stop      func()
 	Health    func() ProgramHealth
+
+	// ShowsFailure reports whether the sidecar's log prints a handler's stack trace for a person. It may be nil.
+	ShowsFailure func(programHasLog bool) bool
 }
 
 // Start reads until the input ends. finish waits for the messages that are being published, and writes the last lines.
@@ -117,6 +120,8 @@ func (p *Program) read() {
 			p.send(healthLine{in.Health, p.cfg.Health()})
 		case in.Checked != "":
 			p.endCheck(in.Checked, in)
+		case in.Mask != "":
+			p.mask(&in.maskRequest)
 		}
 	}
 	p.End(cmp.Or(p.input.Err(), ErrProgramEnded))

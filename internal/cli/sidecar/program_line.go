@@ -2,7 +2,6 @@ package sidecar
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,7 +121,7 @@ func (c pendingCall) giveResult(resp *workerResponse) {
 		c.result <- callResult{}
 	default:
 		err := fmt.Errorf("the handler was cancelled: %w", c.line.cancelled)
-		c.result <- callResult{err: withText(err, cmp.Or(c.line.stack.timeoutText(), resp.Exception.timeoutText()))}
+		c.result <- callResult{err: withText(err, resp.cancelledText(c.line.stack))}
 	}
 }
 

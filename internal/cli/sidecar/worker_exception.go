@@ -35,12 +35,39 @@ func (e *workerException) text() string {
 	return b.String()
 }
 
-// timeoutText says where a cancelled handler was. It is empty if e is nil or has no frames.
-func (e *workerException) timeoutText() string {
-	if e == nil || len(e.Frames) == 0 {
-		return ""
+// cancelledText says where a cancelled handler was, and what it has made of that. stack may be nil.
+func (resp *workerResponse) cancelledText(stack *workerException) string {
+	if resp.OwnError && resp.Exception != nil {
+		return resp.Exception.causedBy(stack.asTimeout()).text()
 	}
-	return (&workerException{Type: "TimeoutError", Message: "the handler took too long", Frames: e.Frames}).text()
+	if timeout := cmp.Or(stack.asTimeout(), resp.Exception.asTimeout()); timeout != nil {
+		return timeout.text()
+	}
+	return ""
+}
+
+// asTimeout returns nil if e is nil or has no frames.
+func (e *workerException) asTimeout() *workerException {
+	if e == nil || len(e.Frames) == 0 {
+		return nil
+	}
+	return &workerException{Type: "TimeoutError", Message: "the handler took too long", Frames: e.Frames}
+}
+
+// causedBy returns a copy of e whose causes end with timeout, which takes the place of the language's own cancellation.
+// timeout may be nil.
+func (e *workerException) causedBy(timeout *workerException) *workerException {
+	chain := *e
+	inner := &chain.Context
+	if e.Cause != nil {
+		inner = &chain.Cause
+	}
+	if *inner == nil || (*inner).Type == "AbortError" || strings.HasSuffix((*inner).Type, ".CancelledError") {
+		*inner = cmp.Or(timeout, *inner)
+	} else {
+		*inner = (*inner).causedBy(timeout)
+	}
+	return &chain
 }
 
 // anyInChain reports whether e, which may be nil, or one of its causes matches.

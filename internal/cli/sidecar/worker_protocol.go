@@ -100,6 +100,9 @@ type workerResponse struct {
 	Publications []workerPublication `json:"publish"`
 	HTTP         *httpFailure        `json:"http"`
 
+	// OwnError says that the exception of a cancelled call is more than the cancellation.
+	OwnError bool `json:"own_error"`
+
 	parseErr error // if a field has the wrong type, the others are still set
 }
 
@@ -112,6 +115,7 @@ type httpFailure struct {
 // programInput is a line from a [Program]: a verdict, or one of the lines that no worker sends.
 type programInput struct {
 	workerResponse
+	maskRequest
 
 	Stop      bool   `json:"stop"`
 	Cancelled string `json:"cancelled"`

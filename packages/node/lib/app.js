@@ -13,11 +13,22 @@ const { Sidecar, exitError } = require("./sidecar");
 
 /** @import { App as DeclaredApp, AppOptions, Middleware, Result } from "../index" */
 /** @typedef {Record<"start" | "stop" | "cleanup" | "parked" | "health", Function[]> & { middleware: Middleware[] }} Hooks */
+/** @typedef {Pick<Sidecar, "ready" | "broken" | "exited" | "stop" | "finishHooks">} Consumer */
+/**
+ * @typedef {object} Lifetime one start of the app
+ * @property {Promise<Consumer>} sidecar
+ * @property {Promise<number>} ended the exit code, after the stop hooks
+ * @property {boolean} stopping
+ * @property {boolean} [inBackground] start has resolved
+ * @property {() => void} [resume] is set once the binary has failed, and lets the stop hooks run
+ */
 
 // A wrapper such as npm may pass on a signal that the terminal has sent to both.
 const duplicateSignalMs = 1000;
 // In a broken program, a hook may wait for a connection that a hung handler never returns.
 const brokenHooksMs = 10_000;
+// A program whose binary has failed must end, even if its own shutdown does not.
+const shutdownMs = 60_000;
 const maxPublishSeconds = 3600;
 
 /** @type {import("node:async_hooks").AsyncLocalStorage<Result["published"]>} */
@@ -31,7 +42,7 @@ class App {
   #queues = new Map();
   /** @type {Hooks} */
   #hooks = { start: [], stop: [], cleanup: [], parked: [], health: [], middleware: [] };
-  /** @type {{ sidecar: Promise<Sidecar>, ended: Promise<number>, stopping: boolean } | undefined} */
+  /** @type {Lifetime | undefined} */
   #running;
   /** @type {Sidecar | undefined} the one that start or run has made last */
   #consumer;
@@ -124,13 +135,14 @@ class App {
   }
 
   async health() {
-    if (!this.#consumer?.answers) return { live: true, ready: false, reason: "the app is not running" };
+    if (this.#recordings.size > 0) return { live: true, ready: true, reason: "" };
+    if (!this.#consumer?.answers) return { live: !this.#running?.resume, ready: false, reason: "the app is not running" };
     const { live = false, ready = false, reason, error } = await this.#consumer.ask("health", {});
     return { live, ready, reason: reason ?? error ?? "" };
   }
 
   async run() {
-    const running = this.#begin();
+    const running = this.#begin(false);
     const sidecar = await running.sidecar;
     if (this.#queues.size === 0) {
       this.#log.error("the program names no queue: register a handler before run. Publishing needs no run");
@@ -154,10 +166,11 @@ class App {
   }
 
   async start() {
-    const running = this.#begin();
+    const running = this.#begin(this.#recordings.size > 0);
     const sidecar = await running.sidecar;
     const early = await Promise.race([sidecar.ready, running.ended]);
     if (early !== undefined && !running.stopping) throw exitError(early);
+    running.inBackground = true;
     void running.ended.then((code) => (running.stopping ? undefined : this.#endProgram(code)));
   }
 
@@ -165,9 +178,10 @@ class App {
     const running = this.#running;
     if (!running) return this.#stopPublisher();
     running.stopping = true;
+    running.resume?.();
     (await running.sidecar).stop();
     const code = await running.ended;
-    if (code !== 0) throw exitError(code);
+    if (code !== 0 && !running.resume) throw exitError(code);
   }
 
   /** @type {DeclaredApp["test"]} */
@@ -216,26 +230,51 @@ class App {
     await this.#publisher?.exited.catch(() => {}); // each publish has had that error
   }
 
-  #begin() {
+  /** @param {boolean} onlyHooks */
+  #begin(onlyHooks) {
     if (this.#running) throw new Error("the app is running already");
-    const sidecar = this.#startConsumer();
-    const ended = sidecar.then((consumer) => consumer.exited.finally(() => this.#finish(consumer))).finally(() => (this.#running = undefined));
+    const sidecar = this.#startConsumer(onlyHooks);
+    const ended = sidecar.then((consumer) => this.#awaitEnd(consumer)).finally(() => (this.#running = undefined));
     ended.catch(() => {}); // the caller gets a failed start from sidecar
     this.#running = { sidecar, ended, stopping: false };
     return this.#running;
   }
 
-  async #startConsumer() {
+  /** @type {(onlyHooks: boolean) => Promise<Consumer>} */
+  async #startConsumer(onlyHooks) {
     for (const hook of this.#hooks.start) await hook();
+    if (onlyHooks) return consumerWithoutBinary();
     this.#consumer = new Sidecar(this.#options, this.#queues, this.#hooks, this.#log);
     return this.#consumer;
   }
 
-  /** @param {Sidecar} consumer */
-  async #finish(consumer) {
-    await consumer.finishHooks();
-    await this.#log.runHooks("onStop", this.#hooks.stop);
-    await this.#stopPublisher();
+  /** @param {Consumer} consumer */
+  async #awaitEnd(consumer) {
+    try {
+      const code = await consumer.exited;
+      const running = this.#running;
+      if (code !== 0 && running?.inBackground && !running.stopping) await this.#shutDownProgram(running, code);
+      return code;
+    } finally {
+      await consumer.finishHooks();
+      await this.#log.runHooks("onStop", this.#hooks.stop);
+      await this.#stopPublisher();
+    }
+  }
+
+  /**
+   * Lets a web server finish its requests, which may still need what the stop hooks close. Resolves when it calls stop.
+   * @type {(running: Lifetime, code: number) => Promise<void>}
+   */
+  #shutDownProgram(running, code) {
+    this.#log.error(exitError(code).message);
+    process.once("exit", (own) => (process.exitCode = own || code));
+    setTimeout(() => this.#exit(code), shutdownMs).unref();
+    return new Promise((resolve) => {
+      running.resume = resolve;
+      process.once("beforeExit", () => resolve());
+      if (!process.emit("SIGTERM", "SIGTERM")) resolve();
+    });
   }
 
   /**
@@ -243,7 +282,6 @@ class App {
    * @param {number} code
    */
   async #endProgram(code) {
-    if (code !== 0) this.#log.error(exitError(code).message);
     if (code !== 0 || !process.emit("SIGTERM", "SIGTERM")) await this.#exit(code);
   }
 
@@ -252,6 +290,14 @@ class App {
     await flushSentry().catch(() => {}); // the log has the same failures
     return process.exit(code);
   }
+}
+
+/** @returns {Consumer} */
+function consumerWithoutBinary() {
+  let stop = () => {};
+  /** @type {Promise<number>} */
+  const exited = new Promise((resolve) => (stop = () => resolve(0)));
+  return { ready: Promise.resolve(), broken: new Promise(() => {}), exited, stop, finishHooks: async () => {} };
 }
 
 module.exports = { App };

@@ -3,11 +3,11 @@
 
 const { AsyncLocalStorage } = process.getBuiltinModule?.("node:async_hooks") ?? require("node:async_hooks");
 const { isUtf8 } = process.getBuiltinModule?.("node:buffer") ?? require("node:buffer");
-const { spawn } = process.getBuiltinModule?.("node:child_process") ?? require("node:child_process");
+const { spawn, spawnSync } = process.getBuiltinModule?.("node:child_process") ?? require("node:child_process");
 const { realpathSync } = process.getBuiltinModule?.("node:fs") ?? require("node:fs");
 const { createRequire } = process.getBuiltinModule?.("node:module") ?? require("node:module");
 const { constants } = process.getBuiltinModule?.("node:os") ?? require("node:os");
 const { isDeepStrictEqual, types } = process.getBuiltinModule?.("node:util") ?? require("node:util");
 const { promiseHooks } = process.getBuiltinModule?.("node:v8") ?? require("node:v8");
 
-module.exports = { AsyncLocalStorage, constants, createRequire, isDeepStrictEqual, isUtf8, promiseHooks, realpathSync, spawn, types };
+module.exports = { AsyncLocalStorage, constants, createRequire, isDeepStrictEqual, isUtf8, promiseHooks, realpathSync, spawn, spawnSync, types };

@@ -8,7 +8,7 @@ const { verdictLine } = require("./protocol");
 const { inOwnScope } = require("./sentry");
 
 /** @import { Result } from "../index" */
-/** @import { Log } from "./log" */
+/** @import { Ask, Log } from "./log" */
 /** @import { Queue } from "./queue" */
 
 const unloggedVerdicts = new Set(["done", "busy", "discard"]);
@@ -23,6 +23,7 @@ class Call {
   #queue;
   #requests;
   #log;
+  #ask;
   #messages;
   #cancellation = new AbortController();
   #awaits;
@@ -33,11 +34,13 @@ class Call {
    * @param {Queue} queue
    * @param {Record<string, any>[]} requests
    * @param {Log} log
+   * @param {Ask} ask
    */
-  constructor(queue, requests, log) {
+  constructor(queue, requests, log, ask) {
     this.#queue = queue;
     this.#requests = requests;
     this.#log = log;
+    this.#ask = ask;
     this.#messages = requests.map((request) => new ReceivedMessage(request, this.#cancellation));
     this.#awaits = requests[0].attempt > 1 ? new AwaitTracker() : undefined; // only a retry pays for it
   }
@@ -52,11 +55,20 @@ class Call {
     const results = await (this.#awaits?.run(work) ?? work());
     return results.map((result, i) => {
       const { id } = this.#requests[i];
-      // The error of an aborted handler shows who aborted it, and not where it was.
-      if (this.#timeout && result.verdict === "retry") return verdictLine(id, { ...result, error: this.#timeout });
+      // The error of the signal shows who aborted the handler, and not where it was.
+      if (this.#timeout && this.#isAbort(result.error)) return verdictLine(id, { ...result, error: this.#timeout });
       if (isLogged(result)) this.#report(this.#messages[i], "has failed", result.error);
-      return verdictLine(id, result);
+      return verdictLine(id, result, Boolean(this.#timeout));
     });
+  }
+
+  /**
+   * Node's own functions wrap the signal's reason in an AbortError.
+   * @param {any} error
+   */
+  #isAbort(error) {
+    const { reason } = this.#cancellation.signal;
+    return error === reason || (error?.name === "AbortError" && error.cause === reason);
   }
 
   /** Returns where the handler waits, or else where it was registered. */
@@ -78,7 +90,9 @@ class Call {
   #report(message, event, error) {
     const { name, settings } = this.#queue;
     const shown = settings.sensitive_keys?.length > 0 ? (describe(error).type ?? "an error") : error; // its text may quote the message
-    this.#log.failure(name, `${message.id ? `message ${JSON.stringify(message.id)}` : "a message"} of ${name} ${event} at attempt ${message.attempt}`, shown);
+    const headers = Object.fromEntries(Object.entries(message.headers ?? {}).filter(([, value]) => typeof value === "string")); // a handler can change them
+    const subject = message.id ? `message ${JSON.stringify(message.id)}` : "a message";
+    this.#log.failure(name, `${subject} of ${name} ${event} at attempt ${message.attempt}`, shown, { ask: this.#ask, headers });
   }
 }
 

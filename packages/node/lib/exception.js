@@ -10,6 +10,8 @@ const maxCauses = 10;
 const maxReasons = 10;
 const maxReasonLength = 500;
 const maxReasonDepth = 4;
+// By name, because in a bundle the package's folder is the program's.
+const plumbing = /[\\/]holdfast-mq[\\/]lib[\\/]|^node:internal\/process\/task_queues$/;
 const reasonFields = ["message", "detail", "msg", "errors", "error_description", "error", "title"];
 
 /**
@@ -84,10 +86,12 @@ function describe(error) {
 
 /** @type {(stack: unknown) => Frame[]} */
 function parseFrames(stack) {
-  return String(stack).split("\n").flatMap((text) => {
+  const frames = String(stack).split("\n").flatMap((text) => {
     const match = /^ {4}at (?:async )?(?:([^(]*) \()?(.+):(\d+):\d+\)?$/.exec(text);
     return match ? [{ function: match[1], file: match[2], line: Number(match[3]) }] : [];
   });
+  const ofProgram = frames.filter((frame) => !plumbing.test(frame.file));
+  return ofProgram.length > 0 ? ofProgram : frames.slice(0, 1);
 }
 
 /** @type {(exception: Exception) => string} */

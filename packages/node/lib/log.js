@@ -1,15 +1,20 @@
 "use strict";
 // Tells the program's logger and Sentry of failures, at a bounded rate.
 
+const { findBinary } = require("./binary");
+const { spawnSync } = require("./builtins");
 const { describe, stackTrace } = require("./exception");
 const { captureInSentry } = require("./sentry");
+const { Verdict } = require("./verdicts");
 
 /** @import { AppOptions } from "../index" */
+/** @import { Exception } from "./exception" */
+/** @typedef {(line: Record<string, unknown>) => Promise<Record<string, any>>} Ask has the running binary mask a text */
 /** @typedef {NonNullable<AppOptions["logger"]>} Logger */
 
 const periodMs = 60_000;
-const maxOfOneKind = 5; // so that a flood does not hide another bug
-const maxOfAllKinds = 60;
+const maxPerSource = 20;
+const maskMs = 5000;
 
 /** @type {Logger} */
 const jsonLogger = { error: (msg) => console.error(JSON.stringify({ time: new Date(), level: "ERROR", msg })) };
@@ -17,8 +22,8 @@ const jsonLogger = { error: (msg) => console.error(JSON.stringify({ time: new Da
 class Log {
   #logger;
   #periodStart = -Infinity;
-  /** @type {string[]} the kind of each failure that was logged in this period */
-  #logged = [];
+  /** @type {Map<string, Set<string>>} for each source, the kinds of failure that were logged in this period */
+  #logged = new Map();
   #leftOut = 0;
 
   /** @param {AppOptions} options */
@@ -41,19 +46,26 @@ class Log {
   }
 
   /**
-   * source is a queue, or the name of a hook.
-   * @type {(source: string, text: string, error: unknown) => void}
+   * source is a queue, or the name of a hook. The binary masks the error's credentials, so that all logs follow the same rules.
+   * @type {(source: string, text: string, error: unknown, call?: { ask: Ask, headers: object }) => void}
    */
-  failure(source, text, error) {
+  failure(source, text, error, call) {
     const exception = describe(error);
-    if (!this.#admit(JSON.stringify([source, exception.type, exception.frames[0]]))) {
+    if (!this.#admit(source, kindOf(exception))) {
       this.#leftOut++;
       return;
     }
     const note = this.#leftOut > 0 ? ` (${this.#leftOut} earlier failures were not logged)` : "";
     this.#leftOut = 0;
     contain(() => captureInSentry(error, source));
-    this.error(`${text}${note}: ${stackTrace(exception)}`);
+    const deliberate = error instanceof Verdict && !exception.cause && !error.cause; // its frames would show no bug
+    const request = { text: stackTrace(deliberate ? { ...exception, frames: [] } : exception), headers: call?.headers, own_log: Boolean(this.#logger) };
+    /** @param {Record<string, any>} answer */
+    const write = (answer) => {
+      if (!answer.shown) this.error(`${text}${note}: ${answer.text ?? maskAlone(request) ?? stackTrace({ ...exception, message: "", cause: undefined })}`);
+    };
+    if (call) void call.ask(request).then(write);
+    else write({});
   }
 
   /**
@@ -70,15 +82,38 @@ class Log {
     }
   }
 
-  /** @param {string} kind */
-  #admit(kind) {
+  /** @type {(source: string, kind: string) => boolean} */
+  #admit(source, kind) {
     if (performance.now() - this.#periodStart >= periodMs) {
       this.#periodStart = performance.now();
-      this.#logged = [];
+      this.#logged.clear();
     }
-    if (this.#logged.length >= maxOfAllKinds || this.#logged.filter((other) => other === kind).length >= maxOfOneKind) return false;
-    this.#logged.push(kind);
+    const kinds = this.#logged.get(source) ?? new Set();
+    if (kinds.has(kind) || kinds.size >= maxPerSource) return false;
+    this.#logged.set(source, kinds.add(kind));
     return true;
+  }
+}
+
+/**
+ * Tells failures apart by where they and their causes were thrown. A text counts only if there are no frames.
+ * @type {(exception: Exception) => string}
+ */
+function kindOf({ type, message, frames, cause }) {
+  return JSON.stringify([type, frames.length > 0 ? frames : message]) + (cause ? kindOf(cause) : "");
+}
+
+/**
+ * Starts the binary for this one text, since a hook can fail while none runs. Returns undefined if that fails.
+ * @type {(request: object) => string | undefined}
+ */
+function maskAlone(request) {
+  try {
+    const input = `${JSON.stringify({ ...request, mask: "1" })}\n`;
+    const { stdout } = spawnSync(findBinary(), ["consume", "--stdio"], { input, encoding: "utf8", timeout: maskMs, maxBuffer: Infinity });
+    return JSON.parse(stdout).text;
+  } catch {
+    return undefined;
   }
 }
 

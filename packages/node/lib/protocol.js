@@ -17,9 +17,9 @@ function snakeCaseEntries(options) {
     .map(([name, value]) => [name.replace(/[A-Z]+/g, (capitals) => `_${capitals.toLowerCase()}`), value]);
 }
 
-/** @type {(id: string, result: Result) => object} */
-function verdictLine(id, { verdict, error, published, reply }) {
-  if (verdict !== "done") return { id, verdict, ...failure(error) };
+/** @type {(id: string, result: Result, ownError?: boolean) => object} */
+function verdictLine(id, { verdict, error, published, reply }, ownError) {
+  if (verdict !== "done") return { id, verdict, ...failure(error), own_error: ownError || undefined };
   const publish = published.length > 0 ? published.map(publication) : undefined;
   return { id, verdict, publish, reply: reply?.body.toString("base64"), content_type: reply?.contentType };
 }

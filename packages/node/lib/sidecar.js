@@ -46,6 +46,7 @@ class Sidecar {
   #ended = false;
   #reportReady = () => {};
   #reportBroken = () => {};
+  #askToMask = this.ask.bind(this, "mask");
 
   /**
    * Starts at once. Without queues it only publishes, and lets the program exit whenever no answer is due.
@@ -95,9 +96,10 @@ class Sidecar {
 
   /**
    * Never rejects. If the binary ends first, the answer has an error.
-   * @type {(kind: "send" | "health", line: Line) => Promise<Line>}
+   * @type {(kind: "send" | "health" | "mask", line: Line) => Promise<Line>}
    */
   ask(kind, line) {
+    if (this.#ended) return Promise.resolve({ error: "holdfast has ended" });
     this.#lastQuestion++;
     line[kind] = String(this.#lastQuestion);
     this.#unwritten.push(JSON.stringify(line));
@@ -146,7 +148,7 @@ class Sidecar {
   #receive(line) {
     const queue = this.#queues.get(line.queue);
     if (queue) void this.#call(queue, line.messages);
-    else if (line.sent || line.health) this.#answered(line.sent ?? line.health, line);
+    else if (line.sent || line.health || line.masked) this.#answered(line.sent ?? line.health ?? line.masked, line);
     else if (line.cancel) this.#cancel(line.cancel);
     else if (line.check) void this.#check(line.check);
     else if (line.parked) void this.#parked(line.parked);
@@ -168,7 +170,7 @@ class Sidecar {
 
   /** @type {(queue: Queue, requests: Line[]) => Promise<void>} */
   async #call(queue, requests) {
-    const call = new Call(queue, requests, this.#log);
+    const call = new Call(queue, requests, this.#log, this.#askToMask);
     this.#calls.set(requests[0].id, call);
     const verdicts = await call.run();
     this.#calls.delete(requests[0].id);

@@ -44,8 +44,9 @@ function chosenVerdict(error) {
   }
   const verdicts = leaves.filter((leaf) => leaf instanceof Verdict);
   const chosen = words.map(([kind]) => verdicts.find((verdict) => verdict instanceof kind)).find(Boolean);
-  // Beside another error, a Discard would drop work that has failed.
-  return chosen instanceof Discard && verdicts.length < leaves.length ? undefined : chosen;
+  // Beside another error, these would give up work that a retry can mend.
+  const givesUp = chosen instanceof Park || chosen instanceof Malformed || chosen instanceof Discard;
+  return givesUp && verdicts.length < leaves.length ? undefined : chosen;
 }
 
 /** @type {(error: unknown) => Result} */

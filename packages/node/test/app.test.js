@@ -93,7 +93,7 @@ test("a batch has a verdict for each message", async () => {
 
 test("a cleanup that fails is logged, and changes no verdict", async (t) => {
   const logged = t.mock.method(console, "error", () => {});
-  assert.equal((await appWith(() => {}).afterMessage(assert.fail).afterMessage(assert.fail).test("q", 1)).verdict, "done");
+  assert.equal((await appWith(() => {}).afterMessage(assert.fail).afterMessage(() => assert.fail()).test("q", 1)).verdict, "done");
   assert.equal(logged.mock.callCount(), 2);
 });
 

@@ -20,11 +20,12 @@ function answer({ send, message: { queue } }) {
   for (const sent of unanswered.splice(0)) say({ sent, ...answers.refused });
 }
 
-[{ started: true }, { attached: true }, ...script].forEach(say);
 createInterface({ input: process.stdin }).on("line", (text) => {
   appendFileSync(process.env.HEARD, `${text}\n`);
   const line = JSON.parse(text);
+  if (line.protocol) [{ started: true }, { attached: true }, ...script].forEach(say);
   if (line.send) answer(line);
+  if (line.mask) say({ masked: line.mask, text: line.text.replaceAll("hunter2", "xxxxx"), shown: "TERMINAL" in process.env });
   if (line.verdict || line.checked) verdictsDue--;
   stopping ||= line.stop;
   if (stopping && verdictsDue <= 0) process.exit(0);

@@ -65,6 +65,7 @@ test("a verdict inside an AggregateError counts", async () => {
     [[new Error(), new AggregateError([new Outage()])], "outage"],
     [[new Park(), new Busy()], "busy"],
     [[new Discard(), new Error()], "retry"],
+    [[new Park(), new Error()], "retry"],
     [[], "retry"],
   ]) {
     assert.equal((await lineFor(new AggregateError(errors))).verdict, verdict);
@@ -110,13 +111,13 @@ test("a flood of failures is bounded, and hides no other failure", async (t) => 
   let error = new RangeError();
   const app = new App({ logger: { error: (text) => logged.push(text) } }).handler("q", () => {}).afterMessage(() => Promise.reject(error));
   for (let i = 0; i < 100; i++) await app.test("q", 1);
-  assert.equal(logged.length, 5);
+  assert.equal(logged.length, 1);
   error = new TypeError();
   for (let i = 0; i < 100; i++) await app.test("q", 1);
-  assert.match(logged[5], /95 earlier failures.*TypeError\n {4}at /);
+  assert.match(logged[1], /99 earlier failures.*TypeError\n {4}at /);
   now.mock.mockImplementation(() => 60_000);
   await app.test("q", 1);
-  assert.equal(logged.length, 11);
+  assert.equal(logged.length, 3);
 });
 
 test("the outbox refuses an ORM's client outside a transaction", async () => {

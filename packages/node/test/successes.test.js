@@ -15,11 +15,11 @@ const fail = (error) => () => nextTurn().then(() => Promise.reject(error));
 const call = (queue, bodies, attempt = 1) => ({ queue, messages: bodies.map((body, i) => ({ id: `${queue} ${i}`, message_id: `m${i}`, body: btoa(body), attempt })) });
 const heard = (field) => readFileSync(process.env.HEARD, "utf8").trim().split("\n").map((text) => JSON.parse(text)).filter((line) => field in line);
 
-function newApp(t) {
+function newApp(t, logged = []) {
   const folder = mkdtempSync(join(tmpdir(), "holdfast"));
   Object.assign(process.env, { HOLDFAST_BINARY: join(folder, "holdfast"), HEARD: join(folder, "heard"), SAY: "[]" });
   writeFileSync(process.env.HOLDFAST_BINARY, `#!/bin/sh\nexec "${process.execPath}" "${join(__dirname, "scripted-binary.js")}"\n`, { mode: 0o700 });
-  const app = new mq.App({ logger: { error() {} } });
+  const app = new mq.App({ logger: { error: (text) => logged.push(text) } });
   t.after(() => app.stop().finally(() => rmSync(folder, { recursive: true })));
   return app;
 }
@@ -138,4 +138,48 @@ test("the clean-up follows a health check, also one that fails", async (t) => {
   await consume(app, { check: "1" });
   assert.deepEqual(calls, ["check", "clean-up"]);
   assert.deepEqual(heard("checked"), [{ checked: "1", error: "gone away" }]);
+});
+
+test("the log gets an error as the binary has masked it, and nothing that the binary shows", async (t) => {
+  const logged = [];
+  const error = new Error("no route to //bob:hunter2@db");
+  const app = newApp(t, logged).handler("q", fail(error)).handler("park", fail(new mq.Park("negative"))).onStop(fail(error));
+  await consume(app, call("q", ["1"]), call("park", ["1"]));
+  assert.deepEqual(logged.map((text) => /xxxxx@db\n {4}at |Park: negative$/.test(text)), [true, true, true]);
+  assert.doesNotMatch(logged.join(), /hunter2/);
+
+  process.env.TERMINAL = "";
+  t.after(() => delete process.env.TERMINAL);
+  await consume(app.handler("shown", fail(error)), call("shown", ["1"]));
+  assert.equal(logged.length, 3);
+});
+
+test("without a binary to mask it, an error's text is left out of the log", async (t) => {
+  const logged = [];
+  const app = newApp(t, logged).handler("q", () => {}).afterMessage(fail(new RangeError("hunter2")));
+  process.env.HOLDFAST_BINARY += "-missing";
+  await app.test("q", 1);
+  assert.match(logged[0], /has failed: RangeError\n/);
+});
+
+test("after a timeout, a handler's own error is kept", async (t) => {
+  const app = newApp(t);
+  const wait = (signal) => once(process, "never", { signal });
+  app.handler("own", (_, { signal }) => wait(signal).catch(fail(new Error("the bank is slow"))));
+  app.handler("plain", (_, { signal }) => wait(signal));
+  const lines = await consume(app, call("own", ["1"]), call("plain", ["1"]), { cancel: "own 0" }, { cancel: "plain 0" });
+  assert.deepEqual(lines.map((line) => [line.own_error, line.exception.message]), [[true, "the bank is slow"], [undefined, "the handler is out of time"]]);
+});
+
+test("a recording app runs its hooks, and no binary", async (t) => {
+  const calls = [];
+  const app = newApp(t).handler("q", () => {}).onStart(() => calls.push("start")).onStop(() => calls.push("stop"));
+  process.env.HOLDFAST_BINARY += "-missing";
+  await app.recording(async () => {
+    await app.start();
+    assert.deepEqual(await app.health(), { live: true, ready: true, reason: "" });
+    await app.stop();
+  });
+  assert.deepEqual(calls, ["start", "stop"]);
+  assert.deepEqual(await app.health(), { live: true, ready: false, reason: "the app is not running" });
 });

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ._binary import Command
 from ._handler import Decoder
 from ._health import Health
-from ._hooks import Hook, Hooks, Middleware, call_hook, logging_failure
+from ._hooks import Hook, Hooks, Middleware, call_hook
 from ._log import log
 from ._message import Parked, Publication
 from ._publisher import Publisher
@@ -142,7 +142,7 @@ class App:
             return Health(live=True, ready=True)
         sidecar = self._sidecar
         if sidecar is None or not sidecar.is_running():
-            return Health(live=False, ready=False, reason="the app is not running")
+            return Health(live=sidecar is None, ready=False, reason="the app is not running")
         answer = await Request("health").ask(sidecar.submit, ANSWER_MARGIN_SECONDS)
         return Health(live=bool(answer.get("live")), ready=bool(answer.get("ready")), reason=answer.get("reason") or answer.get("error", ""))
 
@@ -219,7 +219,7 @@ class App:
             yield
         finally:
             for hook in reversed(self._hooks.on_stop):
-                with logging_failure("on_stop"):
+                with self._hooks.logging_failure("on_stop"):
                     await call_hook(hook, self._hook_threads)
 
     @asynccontextmanager

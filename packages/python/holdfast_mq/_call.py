@@ -10,7 +10,8 @@ from typing import Any
 
 from ._body import encode
 from ._errors import coroutine_frames, thread_frames, timeout_at
-from ._hooks import Hooks, Middleware, call_hook, is_async, logging_failure
+from ._hooks import Hooks, Middleware, call_hook, is_async
+from ._masking import Submit
 from ._message import Message
 from ._routing import Queue
 from ._sentry import own_scope
@@ -36,7 +37,7 @@ class Call:
         self._results: dict[Message, Result] = {}
         self._thread_id = 0
         self._awaits_thread = False
-        self._interrupted = False
+        self._late = False
         # With this, a record in the log has the trace and the tags that middleware had set for the handler.
         self._handler_context: contextvars.Context | None = None
 
@@ -58,24 +59,28 @@ class Call:
 
     def interrupt(self, task: "asyncio.Task[None]") -> TimeoutError:
         """Returns where the call is. A thread cannot be cancelled, and may still succeed."""
+        self._late = True
         if self._awaits_thread:
             return timeout_at(thread_frames(self._thread_id))
-        self._interrupted = True
         task.cancel()
         return timeout_at(coroutine_frames(task.get_coro()))
 
-    def log_timeout(self, error: TimeoutError) -> None:
-        self._log(self._messages[0], failed(error))
+    def is_own_error(self, result: Result) -> bool:
+        """Reports whether a call that is out of time has failed with more than its cancellation."""
+        return self._late and result.error is not None and not isinstance(result.error, asyncio.CancelledError)
 
-    def log_failures(self, results: list[Result]) -> None:
+    def log_timeout(self, error: TimeoutError, submit: Submit) -> None:
+        self._log(self._messages[0], failed(error), submit)
+
+    def log_failures(self, results: list[Result], submit: Submit) -> None:
         for message, result in zip(self._messages, results, strict=True):
-            logged_as_timeout = self._interrupted and isinstance(result.error, asyncio.CancelledError)
+            logged_as_timeout = self._late and not self.is_own_error(result)
             if result.error is not None and not logged_as_timeout:
-                self._log(message, result)
+                self._log(message, result, submit)
 
-    def _log(self, message: Message, result: Result) -> None:
+    def _log(self, message: Message, result: Result, submit: Submit) -> None:
         context = self._handler_context or contextvars.copy_context()
-        context.run(self._queue.failure_log.report, message, result)
+        context.run(self._queue.failure_log.report, message, result, submit)
 
     async def _inside(self, middleware: Sequence[Middleware]) -> None:
         if not middleware:
@@ -141,7 +146,7 @@ class Call:
         """Runs the hooks that _call_blocking does not."""
         for hook in self._hooks.after_message:
             if self._handler.is_async or is_async(hook):
-                with suppress(asyncio.CancelledError), logging_failure("after_message"):
+                with suppress(asyncio.CancelledError), self._hooks.logging_failure("after_message"):
                     await call_hook(hook, self._handler.threads)
 
     def _begin(self) -> dict[Message, Any]:

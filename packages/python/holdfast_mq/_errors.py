@@ -1,11 +1,17 @@
 """Looks into exceptions, and into calls that have not ended."""
 
+import os
 import sys
+import traceback
 from collections.abc import Iterator, Sequence
 from types import FrameType, TracebackType
 from typing import Any
 
 MAX_CAUSES = 10
+
+_PACKAGE = os.path.dirname(__file__)
+# The files that call the program's handlers, middleware and hooks.
+_CALLERS = {os.path.join(_PACKAGE, name) for name in ("_call.py", "_hooks.py")}
 
 
 def is_group(error: BaseException) -> bool:
@@ -35,6 +41,29 @@ def error_text(error: BaseException) -> str:
         return str(error)
     except Exception:  # noqa: BLE001 - the message needs a verdict in any case
         return "(its text cannot be printed)"
+
+
+def program_traceback(error: BaseException) -> TracebackType | None:
+    """Leaves out how the package has got to the program's function. An error of the package's own keeps its last frame."""
+    traces = []
+    trace = error.__traceback__
+    while trace is not None:
+        traces.append(trace)
+        trace = trace.tb_next
+    calls = [i for i, trace in enumerate(traces) if trace.tb_frame.f_code.co_filename in _CALLERS]
+    if not calls:
+        return error.__traceback__
+    after_call = traces[calls[-1] :]
+    return next((trace for trace in after_call if not _is_plumbing(trace)), traces[-1])
+
+
+def _is_plumbing(trace: TracebackType) -> bool:
+    path = trace.tb_frame.f_code.co_filename
+    return os.path.dirname(path) == _PACKAGE or os.path.basename(path) == "contextlib.py"
+
+
+def traceback_text(error: BaseException) -> str:
+    return "".join(traceback.format_exception(type(error), error, program_traceback(error))).rstrip()
 
 
 def thread_frames(thread_id: int) -> list[FrameType]:

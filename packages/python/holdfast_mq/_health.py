@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._errors import error_text
-from ._hooks import Hook, Hooks, call_hook, is_async, logging_failure
+from ._hooks import Hook, Hooks, call_hook, is_async
 from ._threads import Threads
 
 _CHECK_SECONDS = 5
@@ -47,7 +47,7 @@ class HealthChecks:
         finally:
             for hook in self._hooks.after_message:
                 if awaited or is_async(hook):
-                    with logging_failure("after_message"):
+                    with self._hooks.logging_failure("after_message"):
                         await call_hook(hook, self._threads)
 
     def _run_blocking(self, check: Hook) -> Any:

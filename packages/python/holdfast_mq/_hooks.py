@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._log import log
+from ._log import FailureLog
 from ._message import Parked
 from ._threads import Threads
 
@@ -20,14 +20,6 @@ def is_async(function: Callable[..., Any]) -> bool:
 async def call_hook(hook: Callable[..., Any], threads: Threads, *arguments: object) -> Any:
     value = hook(*arguments) if is_async(hook) else await threads.run(lambda: hook(*arguments))
     return await value if inspect.isawaitable(value) else value
-
-
-@contextmanager
-def logging_failure(hook_name: str) -> Iterator[None]:
-    try:
-        yield
-    except Exception:  # noqa: BLE001 - it is logged
-        log.exception("a hook of %s has failed", hook_name)
 
 
 class Middleware:
@@ -57,10 +49,18 @@ class Hooks:
     after_message: list[Hook] = field(default_factory=list)
     health_checks: list[Hook] = field(default_factory=list)
     middleware: list[Middleware] = field(default_factory=list)
+    failure_log: FailureLog = field(default_factory=lambda: FailureLog(sensitive=False))
+
+    @contextmanager
+    def logging_failure(self, hook_name: str) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # noqa: BLE001 - it is logged
+            self.failure_log.report_hook(hook_name, error)
 
     def clean_up_thread(self) -> None:
         """Runs those hooks of after_message that block, in this thread."""
         for hook in self.after_message:
             if not is_async(hook):
-                with logging_failure("after_message"):
+                with self.logging_failure("after_message"):
                     hook()

@@ -8,7 +8,7 @@ from dataclasses import fields
 from datetime import timedelta
 from typing import Any
 
-from ._errors import MAX_CAUSES, error_text, is_group
+from ._errors import MAX_CAUSES, error_text, is_group, program_traceback, traceback_text
 from ._http import http_answer
 from ._message import Message, Parked, Publication
 from ._verdicts import Result, Verdict, deciding_error
@@ -46,10 +46,12 @@ def cancelled_line(call_id: str, error: BaseException | None) -> bytes:
     return json.dumps(line).encode()
 
 
-def verdict_line(call_id: str, result: Result) -> bytes:
+def verdict_line(call_id: str, result: Result, own_error: bool = False) -> bytes:
     line: dict[str, Any] = {"id": call_id, "verdict": result.verdict}
     if result.error is not None:
         line |= _failure(result.error)
+    if own_error:
+        line["own_error"] = True
     if result.published:
         line["publish"] = [publication_entry(p) for p in result.published]
     if result.reply:
@@ -78,7 +80,7 @@ def _failure(error: BaseException) -> dict[str, Any]:
         error = error.__cause__
     data["exception"] = _exception(error, MAX_CAUSES)
     if is_group(error):  # its members are no chain
-        data["error"] = "".join(traceback.format_exception(error))
+        data["error"] = traceback_text(error)
     return data
 
 
@@ -90,7 +92,7 @@ def _exception(error: BaseException, causes_left: int) -> dict[str, Any]:
         "message": error_text(error),
         "frames": [
             {"file": frame.filename, "line": frame.lineno, "function": frame.name, "source": frame.line}
-            for frame in reversed(traceback.extract_tb(error.__traceback__, -_MAX_FRAMES))
+            for frame in reversed(traceback.extract_tb(program_traceback(error), -_MAX_FRAMES))
         ],
     }
     if causes_left and error.__cause__ is not None:

@@ -74,7 +74,7 @@ class PendingRequests:
         with self._lock:
             for line in lines:
                 self.started = self.started or "started" in line
-                request = self._waiting.pop(line.get("sent") or line.get("health", ""), None)
+                request = self._waiting.pop(line.get("sent") or line.get("masked") or line.get("health", ""), None)
                 if request:
                     answered.append((request, line))
         _hand_over(answered)

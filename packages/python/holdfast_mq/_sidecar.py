@@ -10,8 +10,9 @@ from typing import Any
 from ._binary import Command
 from ._call import Call
 from ._health import HealthChecks
-from ._hooks import Hooks, call_hook, logging_failure
+from ._hooks import Hooks, call_hook
 from ._log import log
+from ._process import Line, Process
 from ._protocol import (
     STOP_LINE,
     cancelled_line,
@@ -20,11 +21,10 @@ from ._protocol import (
     settings_line,
     verdict_line,
 )
-from ._requests import PendingRequests, Request
+from ._requests import Request
 from ._routing import Queue
 from ._threads import Threads
 
-_MAX_LINE = 1 << 30
 _CANCEL_SECONDS = 2
 _HOOK_SECONDS = 5
 
@@ -42,20 +42,21 @@ class Sidecar:
         self._calls: dict[str, tuple[Call, asyncio.Task[None]]] = {}
         self._hook_tasks: set[asyncio.Task[None]] = set()
         self._parked_turn = asyncio.Lock()
-        self._parked_threads = Threads()
-        self._pending = PendingRequests()
+        self._threads = Threads()
         self._stopping = False
-        self._stdin: asyncio.StreamWriter | None = None
         settings = {name: queue.settings for name, queue in queues.items()}
-        self._unsent = [settings_line(settings, health_check=bool(hooks.health_checks), parked=bool(hooks.on_parked))]
+        self._process = Process(command, settings_line(settings, health_check=bool(hooks.health_checks), parked=bool(hooks.on_parked)))
+        self._pending = self._process.pending
+        self._output_ended: asyncio.Future[None] = self._loop.create_future()
         # Done when the queues are attached, or the broker is known to be away.
         self.started: asyncio.Future[None] = self._loop.create_future()
         self.broken: asyncio.Future[None] = self._loop.create_future()
-        self.exited = asyncio.create_task(self._run(command))
+        self.exited = asyncio.create_task(self._run())
+        self._process.read_in_loop(self._receive_all)
 
     def stop(self) -> None:
         self._stopping = True
-        self._send(STOP_LINE)
+        self._process.send(STOP_LINE)
 
     def is_running(self) -> bool:
         """Is false in a forked child, which has no share in the pipes."""
@@ -68,30 +69,34 @@ class Sidecar:
 
     def submit(self, request: Request) -> None:
         """Any thread may call this."""
-        self._pending.add(request)
-        if threading.get_ident() == self._thread_id:
-            self._send_soon(request.line)
-        else:
-            self._loop.call_soon_threadsafe(self._send_soon, request.line)
+        self._process.submit(request)
 
-    async def _run(self, command: Command) -> int:
-        process = await asyncio.create_subprocess_exec(
-            *command.arguments(), env=command.environment(), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, limit=_MAX_LINE
-        )
-        assert process.stdin and process.stdout
-        self._stdin = process.stdin
-        self._flush()
+    def _submit_for_log(self, request: Request) -> None:
+        """The answer gets a turn of its own, because an error of the program's logging must not end the reading."""
+        write_entry = request.deliver
+        request.deliver = lambda answer: self._loop.call_soon(write_entry, answer)
+        self._process.submit(request)
+
+    async def _run(self) -> int:
         try:
-            while (line := await process.stdout.readline()).endswith(b"\n"):
-                self._receive(json.loads(line))
+            await self._output_ended
         finally:
-            process.stdin.close()
-            self._pending.fail_all()
+            self._process.close()
             await self._end_tasks()
-        code = await process.wait()
-        return code if code >= 0 else 128 - code
+        return await self._threads.run(self._process.wait)
 
-    def _receive(self, line: dict[str, Any]) -> None:
+    def _receive_all(self, lines: list[Line] | None) -> None:
+        if lines is None:
+            _complete(self._output_ended)
+            return
+        try:
+            for line in lines:
+                self._receive(line)
+        except Exception as error:  # noqa: BLE001 - exited raises it
+            if not self._output_ended.done():
+                self._output_ended.set_exception(error)
+
+    def _receive(self, line: Line) -> None:
         if "messages" in line:
             ids = [request["id"] for request in line["messages"]]
             call = Call(self._queues[line["queue"]], self._hooks, [read_message(request) for request in line["messages"]])
@@ -115,21 +120,23 @@ class Sidecar:
     async def _answer(self, call: Call, ids: list[str]) -> None:
         try:
             results = await call.run()
-            for call_id, result in zip(ids, results, strict=True):
-                self._send(verdict_line(call_id, result))
-            if not self._pending.failure:
-                call.log_failures(results)
+            try:
+                if not self._pending.failure:
+                    call.log_failures(results, self._submit_for_log)  # first, because the binary may exit after the last verdict
+            finally:
+                lines = [verdict_line(call_id, result, call.is_own_error(result)) for call_id, result in zip(ids, results, strict=True)]
+                self._process.send_now(b"\n".join(lines))  # if the next handler crashes, these must have left
         finally:
             del self._calls[ids[0]]
 
     def _cancel(self, call_id: str) -> None:
         if call_id not in self._calls:
-            self._send(cancelled_line(call_id, None))
+            self._process.send_now(cancelled_line(call_id, None))
             return
         call, task = self._calls[call_id]
         error = call.interrupt(task)
-        self._send(cancelled_line(call_id, error))
-        call.log_timeout(error)
+        self._process.send_now(cancelled_line(call_id, error))
+        call.log_timeout(error, self._submit_for_log)
 
     def _start_hook(self, work: Coroutine[None, None, None]) -> None:
         task = self._loop.create_task(work)
@@ -138,35 +145,19 @@ class Sidecar:
 
     async def _check(self, check_id: str) -> None:
         failure = await self._health_checks.failure()
-        self._send(json.dumps({"checked": check_id, "error": failure}).encode())
+        self._process.send_now(json.dumps({"checked": check_id, "error": failure}).encode())
 
     async def _report_parked(self, data: dict[str, Any]) -> None:
         async with self._parked_turn:  # or a burst would start a thread for each message
             for hook in self._hooks.on_parked:
-                with logging_failure("on_parked"):
-                    await call_hook(hook, self._parked_threads, read_parked(data))
+                with self._hooks.logging_failure("on_parked"):
+                    await call_hook(hook, self._threads, read_parked(data))
 
     async def _end_tasks(self) -> None:
         await _cancel_all([task for _, task in self._calls.values()])
         if self._hook_tasks:
             await asyncio.wait(self._hook_tasks, timeout=_HOOK_SECONDS)
         await _cancel_all(list(self._hook_tasks))
-
-    def _send(self, line: bytes) -> None:
-        """Writes at once: if the next handler crashes, this verdict must have left."""
-        self._unsent.append(line)
-        self._flush()
-
-    def _send_soon(self, line: bytes) -> None:
-        """The lines of one turn of the loop share a write."""
-        if not self._unsent:
-            self._loop.call_soon(self._flush)
-        self._unsent.append(line)
-
-    def _flush(self) -> None:
-        if self._unsent and self._stdin and not self._stdin.is_closing():
-            self._stdin.write(b"\n".join(self._unsent) + b"\n")
-            self._unsent.clear()
 
 
 def _complete(event: "asyncio.Future[None]") -> None:

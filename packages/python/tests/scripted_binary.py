@@ -44,6 +44,8 @@ def main() -> None:
             line = json.loads(text)
             if "send" in line:
                 answer(line, unanswered)
+            if "mask" in line:
+                say({"masked": line["mask"], "text": line["text"].replace("hunter2", "xxxxx"), "shown": "TERMINAL" in os.environ})
             verdicts_due -= "verdict" in line or "checked" in line
             stopping = stopping or "stop" in line
             if stopping and verdicts_due <= 0:

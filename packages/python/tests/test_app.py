@@ -120,9 +120,10 @@ class AppTest(unittest.TestCase):
         app = app_with(lambda _: threads.append(threading.current_thread()))
         app.after_message(lambda: 1 / 0)
         app.after_message(lambda: threads.append(threading.current_thread()))
-        for _ in range(2):
-            with self.assertLogs("holdfast_mq"):
+        with self.assertLogs("holdfast_mq") as logs:
+            for _ in range(2):
                 self.assertEqual(asyncio.run(app.test_async("q", 1)).verdict, "done")
+        self.assertEqual(len(logs.records), 1)
         self.assertEqual(threads, [threads[0]] * 4)
         self.assertIsNot(threads[0], threading.current_thread())
 

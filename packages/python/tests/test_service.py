@@ -42,7 +42,7 @@ def new_call(app, body):
 
 def consume(app, *body):
     call = new_call(app, body)
-    call.log_failures(asyncio.run(call.run()))
+    call.log_failures(asyncio.run(call.run()), lambda request: request.deliver(json.loads(request.line)))
 
 
 class MiddlewareTest(unittest.TestCase):

@@ -35,6 +35,9 @@ const actions = {
       throw new Park("unpaid", { cause });
     }
   },
+  bug: () => charge(),
+  leak: ({ headers }) => Promise.reject(new Error(`refused ${headers.authorization} at ${process.env.LEAK}`)),
+  explain: ({ signal }) => once(process, "SIGUSR2", { signal }).catch((cause) => Promise.reject(new Error("the bank is slow", { cause }))),
   publish: (message, queue) =>
     traces.getTracer("obey").startActiveSpan("work", (span) => {
       console.log("trace", span.spanContext().traceId);
@@ -56,13 +59,19 @@ function obeyAll(orders, messages) {
 }
 
 app.onStart(() => console.log("started with", process.env.DATABASE_URL));
+app.onStop(() => process.env.LEAK && Promise.reject(new Error(`cannot close ${process.env.LEAK}`)));
 app.onStop(() => console.log("the stop hook ran"));
 for (const [queue, settings] of Object.entries(config.queues)) {
   app.handler(queue, { body: "text", ...settings }, settings.batch ? obeyAll : obey);
 }
 const server = setInterval(() => {}, 1000); // keeps the process alive
 if (config.background) {
-  process.on("SIGTERM", () => app.stop().then(() => clearInterval(server)));
+  process.on("SIGTERM", async () => {
+    await sleep(30);
+    console.log("the last request has ended, live", (await app.health()).live);
+    await app.stop();
+    clearInterval(server);
+  });
   app.start().then(() => console.log("attached in the background"));
 } else {
   app.run();

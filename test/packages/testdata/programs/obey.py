@@ -53,6 +53,15 @@ async def obey(order: str, message: Message):
                 charge()
             except LookupError as error:
                 raise Park("unpaid") from error
+        case "bug":
+            charge()
+        case "leak":
+            raise OSError(f"refused {message.headers['authorization']} at {os.environ['LEAK']}")
+        case "explain":
+            try:
+                await released.wait()
+            except asyncio.CancelledError as error:
+                raise OSError("the bank is slow") from error
         case "publish":
             with TracerProvider().get_tracer("obey").start_as_current_span("work") as span:
                 say("trace", f"{span.get_span_context().trace_id:032x}")
@@ -78,6 +87,13 @@ async def in_background():
     async with app:
         say("attached in the background")
         await ended.wait()
+        say("the last request has ended, live", json.dumps((await app.health()).live))
+
+
+@app.on_stop
+def leak():
+    if "LEAK" in os.environ:
+        raise OSError("cannot close " + os.environ["LEAK"])
 
 
 app.on_stop(lambda: say("the stop hook ran"))

@@ -1,0 +1,183 @@
+package consumecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+const (
+	maxErrorSummary = 160 // in characters
+	maxKnownErrors  = 1000
+)
+
+var (
+	// detailFields are for searching a log. A terminal has them only at level debug.
+	detailFields = []string{"capture_id", "exchange", "key", "fingerprint", "duration"}
+
+	// handlerPrefix is what the sidecar puts before a handler's own error.
+	handlerPrefix = regexp.MustCompile(`^(?:\[group: .*\]\n)?(?:the worker said (\w+)|the handler was cancelled: it took longer[^:\n]*): `)
+
+	// recordedTitles keep a shortened error in its group.
+	recordedTitles = regexp.MustCompile(`(\n\[(now )?grouped .*\])+$`)
+)
+
+// terminalLog is the log for a person: a short line for each event, and each new error's stack trace once.
+type terminalLog struct {
+	*terminalOutput
+	options *slog.HandlerOptions
+	attrs   []slog.Attr
+}
+
+// terminalOutput is shared by a log and those derived from it.
+type terminalOutput struct {
+	mu            sync.Mutex
+	w             io.Writer
+	knownErrors   map[string]bool
+	programLogsIt bool // the program's own log has the stack traces of its handlers
+}
+
+func newTerminalLog(w io.Writer, options *slog.HandlerOptions) slog.Handler {
+	return terminalLog{terminalOutput: &terminalOutput{w: w, knownErrors: map[string]bool{}}, options: options}
+}
+
+func (l terminalLog) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= l.options.Level.Level()
+}
+
+func (l terminalLog) WithAttrs(attrs []slog.Attr) slog.Handler {
+	l.attrs = slices.Concat(l.attrs, attrs)
+	return l
+}
+
+func (l terminalLog) WithGroup(string) slog.Handler { return l }
+
+// showsFailure decides who prints the stack trace of a program's handler: this log, or else the program.
+func (l terminalLog) showsFailure(programHasLog bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.programLogsIt = programHasLog || l.options.Level.Level() > slog.LevelInfo // a retry has that level
+	return !l.programLogsIt
+}
+
+// terminalEntry has the parts of a line.
+type terminalEntry struct{ queue, id, fields, text, failure string }
+
+func (l terminalLog) Handle(_ context.Context, record slog.Record) error {
+	e := l.entryOf(record)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	summary, trace := l.describeLocked(e.queue, e.failure)
+	event := strings.TrimSpace(strings.TrimPrefix(record.Message, "holdfast: ")+" "+e.id) + e.fields
+	parts := slices.DeleteFunc([]string{e.queue, event, e.text, summary}, func(part string) bool { return part == "" })
+	text := fmt.Sprintf("%s %-5s %s\n", record.Time.Format(time.TimeOnly), record.Level, render.Printable(strings.Join(parts, ": ")))
+	for line := range strings.Lines(trace) {
+		text += "    " + render.Printable(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")) + "\n"
+	}
+	_, err := io.WriteString(l.w, text)
+	return err
+}
+
+func (l terminalLog) entryOf(record slog.Record) (e terminalEntry) {
+	attrs := slices.Concat(l.attrs, slices.Collect(record.Attrs))
+	for _, attr := range attrs {
+		attr = l.options.ReplaceAttr(nil, attr)
+		value := attr.Value.Resolve().String()
+		switch {
+		case attr.Key == "queue":
+			e.queue = value
+		case attr.Key == "message_id":
+			e.id = quotedIfNeeded(value)
+		case "holdfast: "+attr.Key == record.Message:
+			e.id = value
+		case attr.Key == "text":
+			e.text = value
+		case attr.Key == "error":
+			e.failure = value
+		case !isDetail(attr.Key, value) || l.options.Level.Level() <= slog.LevelDebug:
+			e.fields += " " + attr.Key + "=" + quotedIfNeeded(value)
+		}
+	}
+	return e
+}
+
+func isDetail(key, value string) bool {
+	return slices.Contains(detailFields, key) || key == "reason" && value == string(holdfast.ReasonVerdict)
+}
+
+func quotedIfNeeded(value string) string {
+	if value == "" || strings.ContainsAny(value, ` ="`) {
+		return strconv.Quote(value)
+	}
+	return value
+}
+
+// describeLocked returns an error in one line, and the whole of it if it is new and that line leaves something out.
+func (o *terminalOutput) describeLocked(queue, text string) (summary, trace string) {
+	if text == "" {
+		return "", ""
+	}
+	isNew := o.rememberLocked(queue + "\n" + fingerprint.ID(text))
+	prefix := handlerPrefix.FindStringSubmatch(text)
+	if prefix != nil {
+		text = text[len(prefix[0]):]
+	}
+	switch {
+	case !strings.Contains(text, "\n") && isNew:
+		return text, ""
+	case !strings.Contains(text, "\n"):
+		return shortened(text), ""
+	case !isNew, prefix != nil && (o.programLogsIt || isDeliberate(prefix[1])):
+		return errorLine(text), ""
+	}
+	return errorLine(text), recordedTitles.ReplaceAllString(text, "")
+}
+
+// isDeliberate reports whether a handler has chosen this verdict. Its stack trace would then show no bug.
+func isDeliberate(verdict string) bool { return verdict != "" && verdict != "retry" }
+
+func (o *terminalOutput) rememberLocked(key string) (isNew bool) {
+	if o.knownErrors[key] {
+		return false
+	}
+	if len(o.knownErrors) >= maxKnownErrors {
+		clear(o.knownErrors)
+	}
+	o.knownErrors[key] = true
+	return true
+}
+
+// errorLine names the error that was raised last, and its cause if that is another.
+func errorLine(trace string) string {
+	raised := fingerprint.RaisedLine(trace)
+	if strings.Contains(trace, "\n    at ") && strings.Contains(trace, "\nCaused by: ") { // such a trace begins with it
+		raised, _, _ = strings.Cut(trace, "\n")
+	}
+	cause := fingerprint.Line(trace)
+	if strings.Contains(cause, strings.TrimSuffix(raised, ":")) {
+		return shortened(cause)
+	}
+	if strings.Contains(raised, cause) {
+		return shortened(raised)
+	}
+	return shortened(raised + ", from " + cause)
+}
+
+func shortened(line string) string {
+	characters := []rune(line)
+	if len(characters) <= maxErrorSummary {
+		return line
+	}
+	return string(characters[:maxErrorSummary-1]) + "…"
+}

@@ -1,0 +1,41 @@
+package sidecar
+
+import (
+	"encoding/json"
+
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+)
+
+// maskRequest has a text that a program wants to log. It asks the sidecar, so that there is only one set of rules for credentials.
+type maskRequest struct {
+	Mask    string         `json:"mask"`
+	Text    string         `json:"text"`
+	Headers map[string]any `json:"headers"` // of the message, whose credentials the text may quote
+	OwnLog  bool           `json:"own_log"` // the program has set up a log for it
+}
+
+type maskAnswer struct {
+	ID    string `json:"masked"`
+	Text  string `json:"text"`
+	Shown bool   `json:"shown,omitempty"` // the sidecar's log shows this failure to a person, so the program prints nothing
+}
+
+func (r *maskRequest) answer() maskAnswer {
+	return maskAnswer{ID: r.Mask, Text: errortext.CredentialsOf(r.Headers).Mask(r.Text)}
+}
+
+func (p *Program) mask(r *maskRequest) {
+	answer := r.answer()
+	answer.Shown = p.cfg.ShowsFailure != nil && p.cfg.ShowsFailure(r.OwnLog)
+	p.send(answer)
+}
+
+// AnswerMask serves a program that has started the sidecar only to mask one text. It does nothing for any other first line.
+func (p *Program) AnswerMask(firstLine []byte) (answered bool) {
+	in := parseProgramInput(firstLine)
+	if in.Mask == "" {
+		return false
+	}
+	_ = json.NewEncoder(p.output).Encode(in.answer()) // without an answer, the program leaves the text out
+	return true
+}

@@ -1,0 +1,30 @@
+"""Has the binary take the credentials out of a text, so that all logs follow the same rules."""
+
+from collections.abc import Callable, Mapping
+
+from ._binary import Command
+from ._process import Process
+from ._requests import Request
+
+Submit = Callable[[Request], None]
+
+_ANSWER_SECONDS = 5
+
+
+def mask_request(text: str, headers: Mapping[str, object], own_log: bool) -> Request:
+    texts = {name: value for name, value in headers.items() if isinstance(value, str)}
+    return Request("mask", text=text, headers=texts, own_log=own_log)
+
+
+def mask_alone(text: str, headers: Mapping[str, object]) -> str | None:
+    """Starts the binary for this one text, since a hook can fail while none runs. Returns None if that fails."""
+
+    def start(request: Request) -> None:
+        process = Process(Command(None, {}), request.line, quiet=True)
+        process.pending.add(request)
+        process.read_in_thread(process.receive_answers)
+
+    try:
+        return mask_request(text, headers, own_log=True).ask_blocking(start, _ANSWER_SECONDS).get("text")
+    except (OSError, RuntimeError):  # no binary, or no process or thread to spare
+        return None

@@ -34,14 +34,6 @@ func TestFirstExample(t *testing.T) {
 	}
 }
 
-func TestFirstExampleIsInTheManual(t *testing.T) {
-	for _, l := range []language{python, node} {
-		if !strings.Contains(shell(t, `cat "docs/consume/$1.md"`, l.name), shell(t, `cat "examples/$1/app$2"`, l.name, l.extension)) {
-			t.Errorf("docs/consume/%s.md has another example", l.name)
-		}
-	}
-}
-
 func connect(t *testing.T, u *url.URL) *pgx.Conn {
 	conn, err := pgx.Connect(t.Context(), u.String())
 	must(t, err)

@@ -84,34 +84,77 @@ var scriptRuns = map[string]*sync.Once{librariesScript: {}, sourceScript: {}, in
 
 func install(t *testing.T) { prepare(t, installScript) }
 
-func prepare(t *testing.T, projectScript string) {
-	var libraries []string
-	for _, name := range []string{"python", "node"} {
-		dir := shell(t, `HOLDFAST_LIBRARIES=test/packages/testdata scripts/libraries where "$1"`, name)
-		if _, err := os.Stat(dir); err != nil {
-			testenv.Skip(t, "packages", "their tests' libraries are not in the cache (scripts/setup packages)")
-		}
-		libraries = append(libraries, dir)
+func librariesOf(t *testing.T, name string) string {
+	dir := shell(t, `HOLDFAST_LIBRARIES=test/packages/testdata scripts/libraries where "$1"`, name)
+	if _, err := os.Stat(dir); err != nil {
+		testenv.Skip(t, "packages", "their tests' libraries are not in the cache (scripts/setup packages)")
 	}
+	return dir
+}
+
+func prepare(t *testing.T, projectScript string) {
+	libraries := []string{librariesOf(t, "python"), librariesOf(t, "node")}
 	for _, script := range []string{librariesScript, projectScript} {
 		scriptRuns[script].Do(func() { shell(t, script, home, testenv.Command(t), libraries[0], libraries[1]) })
 	}
 }
 
+var (
+	pipInstall       = claimSample(python, "pip install")
+	npmInstall       = claimSample(node, "make -C")
+	severalPlatforms = claimSample(node, "./vendor/")
+)
+
 func TestPipBuildsFromSource(t *testing.T) {
+	libraries := librariesOf(t, "python")
 	root, err := filepath.Abs("../..")
 	must(t, err)
-	for name, source := range map[string]string{"clone": root, "git_URL": "git+file://" + root} {
+	for name, command := range map[string]string{"clone": pipInstall.text(t), "git_URL": `pip install "git+file://$2"`} {
 		t.Run(name, func(t *testing.T) {
 			out := shell(t, `cd "$1"
+				ln -s "$2" holdfast
 				python3 -m venv venv
-				venv/bin/pip install --quiet --no-index --no-cache-dir --disable-pip-version-check "$2"
-				venv/bin/python -c 'from holdfast_mq import App'
-				venv/bin/holdfast version`, t.TempDir(), source)
+				echo "$3"/venv/lib/*/site-packages >"$(echo venv/lib/*/site-packages)/libraries.pth"
+				export PATH="$PWD/venv/bin:$PATH" PIP_QUIET=1 PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+				`+command+`
+				python -c 'from holdfast_mq import App'
+				venv/bin/holdfast version`, t.TempDir(), root, libraries)
 			if !strings.Contains(out, "v0.0.0-dev.0") {
 				t.Errorf("its version is %q", out)
 			}
 		})
+	}
+}
+
+// The project has zod already, so nothing is downloaded.
+func TestNpmInstallsFromAClone(t *testing.T) {
+	out := shell(t, `git clone --quiet . "$1/holdfast"
+		mkdir "$1/project"
+		cd "$1/project"
+		cp -R "$2/node_modules/zod" ../zod
+		echo '{"dependencies":{"zod":"file:../zod"}}' >package.json
+		export npm_config_offline=true npm_config_audit=false npm_config_ignore_scripts=true
+		`+npmInstall.text(t)+`
+		node -e 'require("holdfast-mq"); require("zod")'
+		node_modules/.bin/holdfast version`, t.TempDir(), librariesOf(t, "node"))
+	if !strings.Contains(out, "v0.0.0-dev.0") {
+		t.Errorf("its version is %q", out)
+	}
+}
+
+// Any file can stand in for a binary.
+func TestALockFileHasSeveralPlatforms(t *testing.T) {
+	out := shell(t, `for target in linux/amd64 darwin/arm64; do
+			go run ./packages/pack -version v0.1.0 -target $target -binary go.mod -out "$1/vendor"
+		done
+		cd "$1"
+		echo '{}' >package.json
+		npm_config_offline=true npm_config_audit=false bash -ec "$2"
+		cat package-lock.json`, t.TempDir(), severalPlatforms.text(t))
+	for _, name := range []string{"holdfast-mq", "holdfast-mq-linux-x64", "holdfast-mq-darwin-arm64"} {
+		if !strings.Contains(out, `"node_modules/`+name+`"`) {
+			t.Errorf("the lock file lacks %s:\n%s", name, out)
+		}
 	}
 }
 

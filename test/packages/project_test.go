@@ -113,7 +113,10 @@ type program struct {
 }
 
 func (p *project) start(args ...string) *program {
-	cmd := p.newCommand(context.Background(), p.interpreter, args...)
+	return p.startCommand(p.newCommand(context.Background(), p.interpreter, args...))
+}
+
+func (p *project) startCommand(cmd *exec.Cmd) *program {
 	cmd.Stdout = p.log
 	cmd.Stderr = io.MultiWriter(p.log) // a pipe, so Wait waits for all who have it
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -3,17 +3,12 @@
 package packages
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
@@ -28,16 +23,7 @@ func (p *pythonProject) putShopOnKafka() {
 	server := testenv.NeedKafka(p.t, "kafka4")
 	topic := "shop" + strings.ToLower(rand.Text())
 	p.env = append(p.env, "HOLDFAST_BROKER="+server.URL, "HOLDFAST_MANAGEMENT=", "SHOP_EXCHANGE="+topic)
-	admin, err := kadm.NewOptClient(kgo.SeedBrokers(server.Address))
-	must(p.t, err)
-	p.t.Cleanup(func() {
-		defer admin.Close()
-		topics, err := admin.ListTopics(context.Background())
-		must(p.t, err)
-		own := slices.DeleteFunc(topics.Names(), func(name string) bool { return !strings.Contains(name, topic) })
-		_, err = admin.DeleteTopics(context.Background(), own...)
-		must(p.t, err)
-	})
+	p.deleteTopicsLater(server, topic)
 }
 
 func TestPythonShopBillsEachOrderOnce(t *testing.T) {

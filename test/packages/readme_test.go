@@ -14,15 +14,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
-	install(t)
-	blocks := regexp.MustCompile("(?s)```python\n(.*?)```\\s+```sh\n(.*?)\n```").FindStringSubmatch(shell(t, "cat README.md"))
-	lines := strings.Split(blocks[2], "\n")
+// pythonProgramOfREADME returns its code, and the commands that follow it.
+func pythonProgramOfREADME(t *testing.T) (code string, lines []string) {
+	blocks := regexp.MustCompile("(?s)```python\n(.*?)```\\s+```sh\n(.*?)\n```").FindStringSubmatch(readFile(t, "../../README.md"))
+	lines = strings.Split(blocks[2], "\n")
 	if len(lines) != 5 {
 		t.Fatalf("this test knows five lines, not %q", lines)
 	}
+	return blocks[1], lines
+}
+
+func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
+	install(t)
+	code, lines := pythonProgramOfREADME(t)
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(blocks[1]), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(code), 0o600))
 	sh := testenv.CLI{T: t, Patience: patience, Command: func(ctx context.Context, commands ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, "sh", "-euc", lines[0]+"\n"+strings.Join(commands, "\n"))
 		cmd.Dir = dir
@@ -31,8 +37,8 @@ func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 	}}
 	await := func(command string) {
 		testenv.Eventually(t, patience, command, func() bool {
-			_, code := sh.Try(command)
-			return code == 0
+			_, exitCode := sh.Try(command)
+			return exitCode == 0
 		})
 	}
 	sh.Run(0, lines[1:3])
@@ -40,12 +46,12 @@ func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 	await("grep parked log")
 
 	// A folder in the invoice's place makes a plain error.
-	sh.Run(0, []string{"mkdir invoices/2", `holdfast publish --queue orders --body '{"id":2,"cents":200}'`})
+	sh.Run(0, []string{"mkdir invoices/2", `holdfast publish --queue shop/orders --body '{"id":2,"cents":200}'`})
 	await("grep IsADirectoryError log")
 	sh.Run(0, []string{"rmdir invoices/2"})
 	await("grep 200 invoices/2")
 
-	sh.Run(0, []string{"mv invoices away", `holdfast publish --queue orders --body '{"id":3,"cents":300}'`})
+	sh.Run(0, []string{"mv invoices away", `holdfast publish --queue shop/orders --body '{"id":3,"cents":300}'`})
 	await("grep 'the consumer is paused' log")
 	sh.Run(0, []string{"mv away invoices"})
 	await("grep 300 invoices/3")
@@ -56,7 +62,7 @@ func TestThePythonProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 	// With Busy in the place of Park, the order comes again, and is still at its first attempt.
 	busy := strings.NewReplacer("App, Park", "App, Busy", "order: dict", "order: dict, message",
 		"raise Park", `print(message.attempt, file=open("attempts", "a"), flush=True); raise Busy`)
-	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(busy.Replace(blocks[1])), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "app.py"), []byte(busy.Replace(code)), 0o600))
 	sh.Run(0, lines[2:3])
 	stop = sh.Start("exec >log 2>&1 " + lines[3])
 	await(`test "$(wc -l <attempts)" -ge 2`)

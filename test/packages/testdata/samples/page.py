@@ -1,0 +1,100 @@
+"""Gives the page's other samples what they refer to, and checks what they do."""
+# ruff: noqa: F401, F821, F841
+
+import asyncio
+import os
+import time
+import unittest
+from contextlib import asynccontextmanager
+from urllib.request import urlopen
+
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+from holdfast_mq import App, Message, Park
+from pydantic import BaseModel
+from sqlalchemy import create_engine, text
+
+
+class Order(BaseModel):
+    id: int
+
+
+class Click(BaseModel):
+    page: str
+
+
+class Refund:
+    FromString = staticmethod(lambda content: int(content))
+
+
+class CardDeclined(Exception):
+    pass
+
+
+def api_of(app):
+    # sample: async def lifespan(
+    api = FastAPI(lifespan=lifespan)
+
+    @api.post("/orders")
+    async def place(order: Order):
+        await app.publish(order, exchange="shop", key="shop.order.placed")
+
+    return api
+
+
+def eventually(condition):
+    deadline = time.monotonic() + 90
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+class Samples(unittest.TestCase):
+    def test_types(self):
+        app = App()
+        # sample: decoder=Refund.FromString
+        cases = [({"id": 1}, "placed", "done"), (b"7", "refunded", "done"), (b"x", "refunded", "malformed"), (b"7", "other", "park")]
+        for body, key, verdict in cases:
+            self.assertEqual(app.test("shop/orders", body, key=f"shop.order.{key}").verdict, verdict)
+
+    def test_health_check(self):
+        app = App()
+        url = os.environ["DATABASE_URL"].replace("postgres:", "postgresql+psycopg:")
+        # sample: @app.health_check
+        self.assertIsNot(ask_database(), False)
+        self.assertEqual(engine.pool.checkedin(), 1)
+        engine.dispose()
+
+    def test_settings(self):
+        url = os.environ["HOLDFAST_BROKER"]
+        address = os.environ["ADDRESS"]
+        # sample: listen=address
+        calls = []
+        app.after_message(lambda: calls.append(None))
+        app.publish_blocking({"id": 1, "customer": 2}, queue="shop/orders", declare=True)
+        app.publish_blocking({"page": "/"}, queue="site/clicks", declare=True)
+        with TestClient(api_of(app)), urlopen(f"http://{address}/health/live") as response:
+            self.assertEqual(response.status, 200)
+            eventually(lambda: len(calls) == 2)
+
+    def test_middleware(self):
+        app = App()
+        app.handler("q")(self.decline)
+        # sample: except CardDeclined
+        self.assertEqual(app.test("q", 1).verdict, "park")
+
+    def decline(self, _):
+        raise CardDeclined
+
+    def test_testing(self):
+        app = App("none://")
+
+        @app.handler("shop/orders")
+        def ship(order: Order) -> None: ...
+
+        api = api_of(app)
+        # sample: app.test(
+        # sample: app.recording()
+
+
+unittest.main()

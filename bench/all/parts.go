@@ -232,7 +232,7 @@ var parts = []part{
 		About: "`holdfast serve --webhook` on SQLite, with 2,000 consumers of JetStream, until its metrics have the wait of each. " +
 			"Its peak memory is compared with that of a serve with one queue. The NATS server counts the requests, including the doctor's. " +
 			"Another serve watches a dead-letter stream that gets a million messages of 1 KB, and is then asked to read them.",
-		commands: []string{"test ./test/serve -run ^$ -benchtime 1x -timeout 0 -bench Watch|Flood"},
+		commands: []string{"test ./test/serve -run ^$ -benchtime 1x -timeout 0 -bench Watch", "test ./test/serve -run ^$ -benchtime 1x -timeout 0 -bench Flood"},
 	},
 	{
 		Name: "search", Title: "Searching the failure store",

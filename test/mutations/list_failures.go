@@ -94,7 +94,7 @@ var failureStoreMutations = []mutation{
 		harm: "Serve calls a crash loop over when one message succeeds.",
 		file: "internal/rules/queuestate/backlog.go",
 		from: "if !finished.Known() && isBrisk && !r.alarmed {",
-		to:   "if gone > 0 {",
+		to:   "if gone > 0 || isBrisk {",
 		pkg:  "internal/rules/queuestate", test: "TestAnIncidentWithSomeSuccessesHasNoFalseEnd/a_crash_loop",
 	},
 	{
@@ -103,7 +103,7 @@ var failureStoreMutations = []mutation{
 		file: "internal/rules/queuestate/alarm.go",
 		from: "return s.Backlog > max(a.Backlog*3/4, s.DonePerMinute/2)",
 		to:   "return s.Backlog < 0",
-		pkg:  "internal/rules/queuestate", test: "TestRetriesThatAcknowledgeEachFailureGiveNoOver",
+		pkg:  "internal/rules/queuestate", test: "TestShortWaitsGiveNoOverWhileTheBacklogGrows",
 	},
 	{
 		name: "redrive-hides-the-next-wave", part: store,

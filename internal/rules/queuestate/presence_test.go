@@ -179,3 +179,17 @@ func TestAWaitGoesOnAcrossAGapInWhichNothingWasFinished(t *testing.T) {
 	s.run(faultAt+1320, piling)
 	s.want(t, "stuck")
 }
+
+func TestShortWaitsGiveNoOverWhileTheBacklogGrows(t *testing.T) {
+	s := newSite("republished")
+	s.run(600, piling)
+	s.run(900, func(s *site) {
+		backlog := s.ready
+		s.finish(18)
+		s.ready = backlog + 1
+	})
+	s.want(t, "stuck")
+	if s.status.Wait() > time.Minute || !strings.Contains(s.status.Reason, "has grown") {
+		t.Errorf("%+v", s.status)
+	}
+}

@@ -91,11 +91,11 @@ var failureStoreMutations = []mutation{
 	},
 	{
 		name: "one-success-ends-the-wait", part: store,
-		harm: "Serve calls a crash loop over when one message succeeds.",
+		harm: "Serve calls an incident over while only a part of the work is done.",
 		file: "internal/rules/queuestate/backlog.go",
 		from: "if !finished.Known() && isBrisk && !r.alarmed {",
 		to:   "if gone > 0 || isBrisk {",
-		pkg:  "internal/rules/queuestate", test: "TestAnIncidentWithSomeSuccessesHasNoFalseEnd/a_crash_loop",
+		pkg:  "internal/rules/queuestate", test: "TestAnIncidentWithSomeSuccessesHasNoFalseEnd/a_third_of_the_work",
 	},
 	{
 		name: "over-while-the-backlog-grows", part: store,

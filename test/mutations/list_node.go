@@ -249,4 +249,12 @@ var nodeMutations = []mutation{
 		to:   "false",
 		pkg:  "test/packages", test: "TestNodeTakesATransactionOfDrizzle",
 	},
+	{
+		name: "node-log-unmasked", part: packages,
+		harm: "Node logs a password when the binary cannot be started.",
+		file: "packages/node/lib/log.js",
+		from: `?? maskAlone(request) ??`,
+		to:   `?? maskAlone(request) ?? request.text ??`,
+		pkg:  "packages", test: "TestUnitTests/node/successes.test.js",
+	},
 }

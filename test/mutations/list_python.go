@@ -257,4 +257,28 @@ var pythonMutations = []mutation{
 		to:   "pass",
 		pkg:  "packages", test: "TestUnitTests/python/test_health.py",
 	},
+	{
+		name: "python-line-loses-start", part: packages,
+		harm: "Python reads only the end of a large message.",
+		file: "packages/python/holdfast_mq/_process.py",
+		from: `self._unfinished_line.append(rest)`,
+		to:   `pass`,
+		pkg:  "packages", test: "TestUnitTests/python/test_lifetime.py",
+	},
+	{
+		name: "python-log-keeps-exception", part: packages,
+		harm: "Python's log prints an exception that has a password.",
+		file: "packages/python/holdfast_mq/_log.py",
+		from: `if masked == text else None`,
+		to:   `if masked else None`,
+		pkg:  "packages", test: "TestUnitTests/python/test_log.py",
+	},
+	{
+		name: "python-log-unmasked", part: packages,
+		harm: "Python logs a password when the binary cannot be started.",
+		file: "packages/python/holdfast_mq/_masking.py",
+		from: `        return None`,
+		to:   `        return text`,
+		pkg:  "packages", test: "TestUnitTests/python/test_log.py",
+	},
 }

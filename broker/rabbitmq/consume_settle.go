@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/replyaddress"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -193,7 +194,7 @@ func (d *delivery) reply(r *broker.Reply, done func(error)) {
 		return
 	}
 	to := d.msg.ReplyTo
-	if to != "" && !isGeneratedReplyAddress(to) && !s.sub.MayReplyTo(to) {
+	if to != "" && !replyaddress.IsGenerated(to) && !s.sub.MayReplyTo(to) {
 		d.onSettled(classified(broker.ErrUnsupported, "the request asks for its reply in queue %q: "+
 			"allow that address, or let callers use a server-named queue or direct reply-to", to), done)
 		return
@@ -209,7 +210,7 @@ func (d *delivery) reply(r *broker.Reply, done func(error)) {
 		}
 		var rejected *offence // RabbitMQ 3 closes the whole connection for an address that it did not make
 		// A caller decides what its own queue takes. Waiting for it would take up the places of all other callers.
-		unwanted := isGeneratedReplyAddress(to) && errors.Is(err, broker.ErrRefused)
+		unwanted := replyaddress.IsGenerated(to) && errors.Is(err, broker.ErrRefused)
 		if errors.Is(err, broker.ErrUnrouted) || errors.As(err, &rejected) || unwanted {
 			s.notify(broker.Notice{Kind: broker.NoticeReplyUnrouted, Text: to})
 			err = nil

@@ -1,5 +1,7 @@
 /// <reference types="node" />
 
+type Value = string | number | boolean | readonly string[] | undefined;
+type Logger = { error(text: string): unknown };
 type Hook = () => unknown;
 
 /** The part of Standard Schema that is used. Zod, Valibot and ArkType have it. */
@@ -27,15 +29,18 @@ export interface AppOptions {
   log?: string | undefined;
   logLevel?: string | undefined;
   namespace?: string | undefined;
-  release?: string | undefined;
+  release?: string | number | undefined;
+  output?: string | undefined;
   serve?: string | undefined;
-  untilIdle?: string | undefined;
-  check?: boolean | undefined;
-  rawOutput?: boolean | undefined;
-  serveRequired?: boolean | undefined;
-  shared?: boolean | undefined;
+  untilIdle?: string | 0 | undefined;
+  check?: boolean | string | undefined;
+  rawOutput?: boolean | string | undefined;
+  serveRequired?: boolean | string | undefined;
+  shared?: boolean | string | undefined;
   /** A second name of `listen`. */
   healthAddr?: string | undefined;
+  yes?: boolean | string | undefined;
+  [flag: string]: Value | Logger;
 }
 
 /** The flags of `holdfast consume` for one queue, in camel case. */
@@ -70,21 +75,35 @@ export interface QueueOptions<F extends Format = Format> {
   laps?: number | string | undefined;
   prefetch?: number | string | undefined;
   tries?: number | string | undefined;
-  batchWait?: string | undefined;
-  brakeProbe?: string | undefined;
-  brakeWindow?: string | undefined;
+  batchWait?: string | 0 | undefined;
+  brakeProbe?: string | 0 | undefined;
+  brakeWindow?: string | 0 | undefined;
   exchangeType?: string | undefined;
   exhausted?: string | undefined;
   healthUrl?: string | undefined;
-  hold?: string | undefined;
+  hold?: string | 0 | undefined;
   replyTo?: readonly string[] | string | undefined;
   sensitiveKeys?: readonly string[] | string | undefined;
-  transientExchange?: boolean | undefined;
-  transientQueue?: boolean | undefined;
+  transientExchange?: boolean | string | undefined;
+  transientQueue?: boolean | string | undefined;
+  [flag: string]: Value | Schema;
 }
 
+type Named<T> = { [K in keyof T as string extends K ? never : number extends K ? never : K]: T[K] };
+type Separated<S> = S extends `${infer First}${infer Rest}` ? `${First extends Lowercase<First> ? First : `${"_" | "-"}${Lowercase<First>}`}${Separated<Rest>}` : S;
+type Respelled<T> = { [K in keyof T as Exclude<Separated<K>, K>]?: T[K] | string | undefined };
+
+/** AppOptions without unknown names, so that a typo fails. `logLevel` may also be `log_level` or `"log-level"`. */
+export type AppSettings = Named<AppOptions> & Respelled<Named<AppOptions>>;
+
+/** QueueOptions without unknown names, so that a typo fails. `brakeMin` may also be `brake_min` or `"brake-min"`. */
+export type QueueSettings<F extends Format = Format> = Omit<Named<QueueOptions>, "body"> & Respelled<Named<QueueOptions>> & { body?: F; healthURL?: string | undefined };
+
+/** The type QueueOptions does not say whether a value has a batch. It counts as having none. */
+type WithoutBatch<O, F extends Format> = O extends { batch: number } ? never : O extends object ? QueueSettings<F> : O;
+
 /** A body for which `decoder` throws is malformed, unless it throws a verdict. */
-type DecoderOptions<T> = Omit<QueueOptions, "body" | "decoder"> & { decoder: (body: Buffer) => T | Promise<T> };
+type DecoderOptions<T> = Omit<QueueSettings, "body" | "decoder"> & { decoder: (body: Buffer) => T | Promise<T> };
 
 /**
  * Runs around a call, and must call `next` once. It may throw another error, but a failure stays one if it throws none.
@@ -107,7 +126,22 @@ export interface PublishOptions<Key = string> {
   mandatory?: boolean;
   /** Creates the destination if it is missing. */
   declare?: boolean;
+  /** With `declare`, these mean what they do for a handler. An exchange takes only `exchangeType` and `transientExchange`. */
+  exact?: boolean;
+  queueType?: "quorum" | "classic";
+  queueArg?: readonly string[];
+  transientQueue?: boolean;
+  bind?: readonly string[];
+  exchangeType?: string;
+  transientExchange?: boolean;
 }
+
+/** It travels as text. An object needs a toString of its own. */
+type Text = string | number | bigint | boolean | { toString(): string };
+
+/** Options whose keys, ids and headers need not be strings yet. */
+type WithTexts<Options> = Omit<Options, "headers" | "orderingKey" | "correlationId"> & { headers?: Record<string, Text | null | undefined>; orderingKey?: Text; correlationId?: Text };
+type OutgoingOptions = WithTexts<Omit<PublishOptions, "id" | "key">> & { id?: Text; key?: Text };
 
 /** A received message. A text that it lacks is empty. */
 export interface Message {
@@ -136,7 +170,7 @@ export interface Message {
   /** Aborts at the timeout, and at the end of the grace period. */
   readonly signal: AbortSignal;
   /** Sends `body` if the handler succeeds. The broker confirms it before this message is acknowledged. */
-  publish(body: unknown, options: PublishOptions<string | Uint8Array>): void;
+  publish(body: unknown, options: PublishOptions<string | Uint8Array> | OutgoingOptions): void;
 }
 
 /** What a handler has made of a message. */
@@ -148,13 +182,14 @@ export interface Result {
 }
 
 export class App {
-  constructor(options?: AppOptions);
+  constructor(options?: AppSettings);
   handler(queue: string, handle: (body: unknown, message: Message) => unknown): this;
-  handler<F extends Format = "json">(queue: string, options: QueueOptions<F> & { batch?: undefined }, handle: (body: Body<F>, message: Message) => unknown): this;
+  handler<F extends Format = "json">(queue: string, options: QueueSettings<F> & { batch?: undefined }, handle: (body: Body<F>, message: Message) => unknown): this;
   /** A handler of batches may return an array with one entry for each message. An Error there fails only that one. */
-  handler<F extends Format = "json">(queue: string, options: QueueOptions<F> & { batch: number }, handle: (bodies: Body<F>[], messages: Message[]) => unknown): this;
+  handler<F extends Format = "json">(queue: string, options: QueueSettings<F> & { batch: number }, handle: (bodies: Body<F>[], messages: Message[]) => unknown): this;
   handler<T>(queue: string, options: DecoderOptions<T> & { batch?: undefined }, handle: (body: T, message: Message) => unknown): this;
   handler<T>(queue: string, options: DecoderOptions<T> & { batch: number }, handle: (bodies: T[], messages: Message[]) => unknown): this;
+  handler<O, F extends Format = "json">(queue: string, options: WithoutBatch<O, F>, handle: (body: Body<F>, message: Message) => unknown): this;
   /** Adds a middleware for all handlers. The first one is the outermost. */
   use(middleware: Middleware): this;
   /** Runs once the broker has confirmed a parked message. A crash can lose this call, but not the message. */
@@ -167,7 +202,7 @@ export class App {
    * Sends now, and resolves to the message's id once the broker has confirmed it. It needs no handler and no start.
    * It rejects with a PublishError within `timeout` seconds, 10 by default.
    */
-  publish(body: unknown, options: PublishOptions<string | Uint8Array> & { timeout?: number }): Promise<string>;
+  publish(body: unknown, options: PublishOptions<string | Uint8Array> & { timeout?: number } | OutgoingOptions & { timeout?: number }): Promise<string>;
   /** Runs before the first message. If it fails, the app does not start. */
   onStart(hook: Hook): this;
   /** Runs after the last message. The last one registered runs first. */
@@ -231,7 +266,9 @@ type DrizzleMySQLTransaction = { execute(sql: string): unknown; rollback(): neve
 type DrizzleTransaction = { _: { session: unknown }; rollback(): unknown };
 type PrismaTransaction = Record<"$queryRawUnsafe", (sql: string, ...values: unknown[]) => PromiseLike<unknown>>;
 
-export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "exchange" | "queue" | "key" | "mandatory" | "declare"> {
+type Declaring = "declare" | "exact" | "queueType" | "queueArg" | "transientQueue" | "bind" | "exchangeType" | "transientExchange";
+
+export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "exchange" | "queue" | "key" | "mandatory" | Declaring> {
   replyTo?: string;
   notBefore?: Date;
   expiresAt?: Date;
@@ -243,6 +280,6 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
 export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
 
 /** Adds a message for the relay, and resolves to its id. */
-export function addToOutbox(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array>): Promise<string>;
+export function addToOutbox(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array> | WithTexts<OutboxOptions>): Promise<string>;
 
 export {};

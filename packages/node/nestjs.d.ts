@@ -1,20 +1,20 @@
-import { type CustomTransportStrategy, Server } from "@nestjs/microservices";
-import type { App, Message, QueueOptions } from "./index";
+import { type CustomTransportStrategy, type Deserializer, type Serializer, Server } from "@nestjs/microservices";
+import type { App, Message, QueueSettings } from "./index";
 
 type Source =
-  /** Replaces Transport.RMQ, and works on every broker. */
-  | { queue: string; groupId?: undefined; postfixId?: undefined }
+  /** Replaces Transport.RMQ. Events work on every broker, and requests on RabbitMQ. */
+  | { queue: string; groupId?: undefined; postfixId?: undefined; serializer?: Serializer; deserializer?: Deserializer }
   /** Replaces Transport.KAFKA: each pattern is a topic. As in NestJS, the group's name ends in `postfixId`, "-server" by default. */
-  | { queue?: undefined; groupId: string; postfixId?: string };
+  | { queue?: undefined; groupId: string; postfixId?: string; serializer?: undefined; deserializer?: undefined };
 
-export type HoldfastServerOptions = Source & Omit<QueueOptions, "batch" | "batchWait" | "body" | "decoder" | "replyTo" | "request" | "type">;
+export type HoldfastServerOptions = Source & Omit<QueueSettings, "batch" | "batchWait" | "batch_wait" | "batch-wait" | "body" | "decoder" | "request" | "type">;
 
 /** What `@Ctx()` gives. It is also an RmqContext, or with `groupId` a KafkaContext. */
 export interface HoldfastContext {
   readonly message: Message;
 }
 
-/** Gives messages to the handlers of `@EventPattern`. It starts and stops the app, which several servers may share. */
+/** Gives messages to the handlers of `@EventPattern` and `@MessagePattern`. It starts and stops the app, which several servers may share. */
 export class HoldfastServer extends Server implements CustomTransportStrategy {
   constructor(app: App, options: HoldfastServerOptions);
   listen(callback: (error?: unknown) => void): Promise<void>;

@@ -11,7 +11,7 @@ import (
 var (
 	typeScriptComment = regexp.MustCompile(`(?s:/\*.*?\*/)|//.*`)
 	typeScriptBlock   = regexp.MustCompile(`(?m)^(export |declare )?(class|interface) (\w+)([^{]*)(\{\}|\{\n(?s:.*?)\n\})`)
-	typeScriptAlias   = regexp.MustCompile(`^(?:export )?type (\w+)(?:<\w+>)? = (.*)`)
+	typeScriptAlias   = regexp.MustCompile(`^(?:export )?type (\w+)(?:<[^>]*>)? = (.*)`)
 	typeScriptCall    = regexp.MustCompile(`^(?:export function )?(\w+)(?:<[^(]*>)?\((.*)\)(?:: (.*))?$`)
 	typeScriptField   = regexp.MustCompile(`^(?:readonly )?(\w+|"[^"]+"|\[[^\]]+\])(\??): (.*)`)
 )

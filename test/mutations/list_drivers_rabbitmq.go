@@ -125,7 +125,7 @@ var rabbitMQMutations = []mutation{
 		name: "rabbitmq-refused-reply-is-done", part: rabbit,
 		harm: "It acknowledges a request whose reply a full queue has refused.",
 		file: "broker/rabbitmq/consume_settle.go",
-		from: "isGeneratedReplyAddress(to) && errors.Is(err, broker.ErrRefused)",
+		from: "replyaddress.IsGenerated(to) && errors.Is(err, broker.ErrRefused)",
 		to:   "errors.Is(err, broker.ErrRefused)",
 		pkg:  "test/conformance", test: "TestNoLossOnRabbitMQ/rabbitmq4/refused/a_reply_keeps_the_request",
 	},

@@ -73,4 +73,56 @@ var successMutations = []mutation{
 		to:   "out.MessageID, line.Send, holdfast.NewMessageID()",
 		pkg:  "internal/cli/sidecar", test: "TestSend_gives_equal_lines_ids_of_their_own",
 	},
+	{
+		name: "sidecar-failed-request-runs-again", part: sidecar,
+		harm: "A request has its effect after its caller was told that it has failed.",
+		file: "internal/cli/sidecar/program_request.go",
+		from: `return discard.outcome(errRequestFailed, 0)`,
+		to:   `return errors.Join(failure, errRequestFailed)`,
+		pkg:  "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
+	},
+	{
+		name: "sidecar-event-taken-for-request", part: sidecar,
+		harm: "A failed event with a reply address is acknowledged.",
+		file: "internal/cli/sidecar/program_request.go",
+		from: `case replies.ifFailure == nil:
+		return failure
+	case failure`,
+		to: `case replies.ifFailure == nil:
+		return nil
+	case failure`,
+		pkg: "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
+	},
+	{
+		name: "sidecar-request-fails-at-stop", part: sidecar,
+		harm: "A caller gets an error for a request that goes back to the broker.",
+		file: "internal/cli/sidecar/program_request.go",
+		from: `case c.ctx.Err() != nil, errors.Is(`,
+		to:   `case errors.Is(`,
+		pkg:  "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
+	},
+	{
+		name: "sidecar-reply-to-any-queue", part: sidecar,
+		harm: "The sender of a request can have a program write to any queue.",
+		file: "internal/cli/sidecar/program_replier.go",
+		from: `!sub.MayReplyTo(address)`,
+		to:   `sub.MayReplyTo(address)`,
+		pkg:  "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
+	},
+	{
+		name: "node-nestjs-request-error-lost", part: packages,
+		harm: "A caller of NestJS loses the error that its handler has chosen.",
+		file: "packages/node/lib/nestjs-requests.js",
+		from: `hasFailed() ? "failure" : "done"`,
+		to:   `"done"`,
+		pkg:  "test/packages", test: "TestNestJSRequests/same",
+	},
+	{
+		name: "node-nestjs-event-taken-for-request", part: packages,
+		harm: "A failed event is discarded as if it were a request.",
+		file: "packages/node/lib/nestjs.js",
+		from: `if (event.requestId !== undefined) {`,
+		to:   `if (message.replyTo || event.requestId !== undefined) {`,
+		pkg:  "test/packages", test: "TestNestJSRequests/failures",
+	},
 }

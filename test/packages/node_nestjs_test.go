@@ -5,6 +5,7 @@ package packages
 import (
 	"crypto/rand"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"syscall"
@@ -23,6 +24,32 @@ func TestNestJSTransport(t *testing.T) {
 			p.start(p.copyPrograms(nodePrograms)+"/nestjs.js", part, "nest"+rand.Text()).wantExit(0)
 		})
 	}
+}
+
+func TestNestJSRequests(t *testing.T) {
+	for part, counters := range map[string][]string{
+		"same":     {"ours0: received 33: done 16, delayed 0, held 0, parked 0, discarded 17"},
+		"failures": {"mixed: received 7: done 2, delayed 1, held 0, parked 0, discarded 4", "slow: received 3: done 1, delayed 0, held 0, parked 0, discarded 2"},
+		"warnings": nil,
+	} {
+		t.Run(part, func(t *testing.T) {
+			t.Parallel()
+			p := newSourceProject(t, node)
+			p.start(p.copyPrograms(nodePrograms)+"/nestjs-requests.js", part, t.TempDir()).wantExit(0)
+			for _, text := range counters {
+				if !strings.Contains(p.output(), text) {
+					t.Errorf("the log lacks %q", text)
+				}
+			}
+		})
+	}
+}
+
+func TestNestJSAsOnThePage(t *testing.T) {
+	p := newSourceProject(t, node)
+	path := p.copyPrograms(nodePrograms) + "/nestjs-page.mjs"
+	must(t, os.WriteFile(path, []byte(withSamples(t, path)), 0o600))
+	p.start(path).wantExit(0)
 }
 
 func TestNestJSExample(t *testing.T) {

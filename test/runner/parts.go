@@ -164,6 +164,7 @@ var parts = []part{
 	{name: "compatibility", in: bothTargets, cores: 0.5, needs: append([]string{"mariadb", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade", skip: slowUpgrades},
+		{packages: "./test/packages", run: "^TestNodeProgramOfAReleaseCompilesAndRuns$"},
 	}},
 	{name: "stores", in: makeTest, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/sqlite ./test/embedded"},

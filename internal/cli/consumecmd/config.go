@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
@@ -90,13 +91,6 @@ func setUnlessFlagGiven[T any](flags *pflag.FlagSet, name string, flag *T, value
 	}
 }
 
-var flagInText = regexp.MustCompile(`--[a-z-]+`)
-
-// settingName is the name of a flag in the file.
-func settingName(flag string) string {
-	return strings.ReplaceAll(strings.TrimPrefix(flag, "--"), "-", "_")
-}
-
 func (c *consumeConfig) readQueues(v settings.Value) {
 	v.Each(func(name string, key, v settings.Value) {
 		if strings.Contains(name, "://") && strings.Contains(name, "@") { // the log would show it
@@ -105,7 +99,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		q, fields := newQueueFlags(name), settings.Fields{}
 		q.program = c.program
 		q.flags.VisitAll(func(flag *pflag.Flag) {
-			fields[settingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
+			fields[declaration.SettingName(flag.Name)] = func(v settings.Value) { q.readSetting(flag, v) }
 		})
 		q.addBackoffAlias(fields)
 		if c.program != nil {
@@ -115,7 +109,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		if err := q.validateAndFill(); err != nil {
 			for line := range strings.Lines(err.Error()) {
 				line = strings.TrimPrefix(strings.TrimSpace(line), fmt.Sprintf("holdfast: %v: ", broker.ErrConfig))
-				key.Fail("has a mistake in this entry: %s", flagInText.ReplaceAllStringFunc(line, settingName))
+				key.Fail("has a mistake in this entry: %s", declaration.WithSettingNames(line))
 			}
 		}
 		c.queues = append(c.queues, q)

@@ -107,7 +107,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 
 func (c *consumeConfig) completeNames(ctx context.Context, b app.Broker) (err error) {
 	for _, q := range c.queues {
-		if q.name, err = app.FullQueueName(ctx, b, q.name, q.declare.declaration()); err != nil {
+		if q.name, err = app.FullQueueName(ctx, b, q.name, q.declaration()); err != nil {
 			return err
 		}
 	}
@@ -143,7 +143,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		if f.stdio {
 			cfg.Observer = holdfast.Observers(cfg.Observer, c.program.observeQueue(cfg.Serve.Required))
 		}
-		cfg.Tracer = newTracer(m, exporters)
+		cfg.Tracer = f.newTracer(m, exporters)
 		consumer, err := holdfast.NewConsumer(b, cfg)
 		if err != nil {
 			return cmdutil.AsUsage(err)
@@ -196,7 +196,8 @@ func (f *consumeFlags) serveHealth(c *consumeConfig, handler http.Handler, logge
 // connectQueues gives the queues what they share. Their consumers stop with ctx.
 func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b app.Broker, c *consumeConfig) (disconnect func()) {
 	publisher := sidecar.NewPublisher(b)
-	publisher.BinaryKeys = strings.HasPrefix(strings.ToLower(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)), "kafka")
+	url := strings.ToLower(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables))
+	publisher.BinaryKeys = strings.HasPrefix(url, "kafka")
 	for _, q := range c.queues {
 		q.token = r.Getenv(sidecar.TokenVariable)
 		q.publisher = publisher
@@ -204,19 +205,33 @@ func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b 
 			q.rawOutput = r.Stderr
 		}
 	}
-	if f.stdio {
-		c.program.stopping = ctx.Done()
-		c.program.publisher = publisher
+	if !f.stdio {
+		return publisher.Close
 	}
-	return publisher.Close
+	c.program.stopping = ctx.Done()
+	c.program.publisher = publisher
+	if strings.HasPrefix(url, "amqp") {
+		c.program.replier = sidecar.NewReplier(b)
+	}
+	return func() {
+		publisher.Close()
+		c.program.replier.Close()
+	}
 }
 
-// newTracer starts spans only if they are exported. Otherwise the service continues the producer's trace.
-func newTracer(m *daemon.Metrics, exporters otlp.Exporters) holdfast.Tracer {
-	if exporters.TracerProvider == nil {
-		return sidecar.Tracer{Fields: m.TraceFields}
+// newTracer starts spans only if they are exported. A service continues such a span, or else the producer's trace.
+// A program always continues the producer's: the variables that we inherit from it are meant for its own SDK.
+func (f *consumeFlags) newTracer(m *daemon.Metrics, exporters otlp.Exporters) holdfast.Tracer {
+	tracer := sidecar.Tracer{Fields: m.TraceFields}
+	if exporters.TracerProvider != nil {
+		tracer.Spans = m
 	}
-	return sidecar.Tracer{Spans: m, Fields: m.TraceFields}
+	if f.stdio {
+		tracer.Fields = func(_ context.Context, message *holdfast.Message) map[string]string {
+			return m.TraceFields(context.Background(), message)
+		}
+	}
+	return tracer
 }
 
 var errBraked = errors.New("the brake has paused the consumer, since most messages failed, and the rest are still in the queue: see holdfast parked; " +
@@ -256,9 +271,9 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 	_, filters := b.(optional.Filterer)
 	for _, q := range queues {
 		switch depth, err := b.Depth(ctx, q.name); {
-		case q.declare.enabled && !declares && !filters:
+		case q.declare.Declare && !declares && !filters:
 			return cmdutil.Usagef("--declare works only on RabbitMQ, Kafka and JetStream: leave it out, and create %s with the broker's own tools", q.name)
-		case q.declare.enabled && declares && errors.Is(err, broker.ErrMissing):
+		case q.declare.Declare && declares && errors.Is(err, broker.ErrMissing):
 			r.Notef("%s does not exist, and will be created at the start", q.name)
 		case err == nil:
 			r.Notef("%s exists; messages there now: %d", q.name, depth.Messages)
@@ -280,7 +295,7 @@ func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, que
 // checkStart finds as many faults of a start as the driver can without making one.
 func checkStart(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q *queueFlags) error {
 	if checker, can := b.(optional.StartChecker); can {
-		warnings, err := checker.CheckStart(ctx, broker.Subscription{Queue: q.name, Rungs: q.policy.Ladder}, q.declare.declaration())
+		warnings, err := checker.CheckStart(ctx, broker.Subscription{Queue: q.name, Rungs: q.policy.Ladder}, q.declaration())
 		for _, text := range warnings {
 			r.Warnf("%s", text)
 		}

@@ -32,6 +32,9 @@ func (s typedSettings) fields(t *testing.T, declaration string) map[string]strin
 	_, body, _ := strings.Cut(string(source), declaration)
 	body, _, _ = strings.Cut(body, s.end)
 	fields := map[string]string{}
+	if strings.HasPrefix(body, "(Declaration") { // its base class
+		fields = s.fields(t, "class Declaration")
+	}
 	for _, m := range typedField.FindAllStringSubmatch(body, -1) {
 		fields[strings.ToLower(capital.ReplaceAllString(strings.ReplaceAll(m[1], "_", "-"), "-$0"))] = m[2]
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/brake"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
@@ -53,7 +54,7 @@ type queueFlags struct {
 	healthCheck  sidecar.Probe
 	programQueue *sidecar.ProgramQueue
 
-	declare declareFlags
+	declare declaration.Settings
 
 	http    string
 	token   string // for the endpoint, from the environment
@@ -101,7 +102,7 @@ func newQueueFlags(name string) *queueFlags {
 	flags.StringVar(&q.orderBy, "order-by", "", "work on messages with the same `KEY` one at a time, in order: ordering_key, body.FIELD, header.NAME, key or correlation_id")
 	flags.BoolVar(&q.strictOrder, "strict-order", false, "let later messages of a key wait while an earlier one is retried (docs/consume/order.md)")
 	flags.StringArrayVar(&q.sensitiveKeys, "sensitive-keys", nil, "discard messages whose original key matches this `GLOB` instead of parking them (repeatable; queue:NAME matches a whole queue); use it for messages that carry a token or password")
-	q.declare.add(flags)
+	q.declare.Add(flags)
 	q.addPolicy()
 	q.addBrake()
 	return q
@@ -147,7 +148,8 @@ func (q *queueFlags) validateAndFill() (mistakes error) {
 	var err error
 	q.policy.Ladder, err = cmdutil.ParseBackoff(q.backoff, q.request)
 	_, orderErr := sidecar.OrderKey(q.orderBy, nil)
-	return errors.Join(mistakes, err, orderErr, q.declare.validate(), q.checkLimits(), q.checkURL(), q.checkHealthURL())
+	_, declareErr := q.declare.ForQueue()
+	return errors.Join(mistakes, err, orderErr, declareErr, q.checkLimits(), q.checkURL(), q.checkHealthURL())
 }
 
 func (q *queueFlags) checkHandler(need func(ok bool, format string, args ...any)) {
@@ -178,13 +180,19 @@ func (q *queueFlags) checkURL() (err error) {
 	return err
 }
 
+// declaration returns nil without --declare.
+func (q *queueFlags) declaration() *holdfast.Declaration {
+	d, _ := q.declare.ForQueue() // validateAndFill reports the mistakes
+	return d
+}
+
 // maxInFlight is how many messages can be worked on at once.
 func (q *queueFlags) maxInFlight() int { return cmp.Or(q.concurrency, 1) * max(q.batch, 1) }
 
 func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 	cfg := holdfast.ConsumerConfig{
 		Queue: q.name, ReplyTo: q.replyTo, Policy: q.policy, Concurrency: q.maxInFlight(), SensitiveKeys: q.sensitiveKeys,
-		Prefetch: cmp.Or(q.prefetch, q.usualPrefetch()), Declare: q.declare.declaration(), Rate: q.rate,
+		Prefetch: cmp.Or(q.prefetch, q.usualPrefetch()), Declare: q.declaration(), Rate: q.rate,
 	}
 	if !q.choosesParking() {
 		cfg.Policy.Ladder = nil
@@ -232,6 +240,7 @@ func (q *queueFlags) configWithHandler(secrets []string, logger *slog.Logger) (h
 		q.programQueue = q.program.Queue(sidecar.ProgramQueueConfig{
 			Name: q.givenName, Concurrency: cmp.Or(q.concurrency, 1), Batch: q.batch, BatchWait: q.batchWait,
 			Timeout: timeout, Reply: q.request, Publisher: q.publisher, Stopping: q.program.stopping, HealthCheck: q.healthCheck,
+			ReplyTo: q.replyTo, Logger: logger.With("queue", q.name),
 		})
 		return q.configForLines(timeout, q.programQueue.Handle), nil, nil
 	}

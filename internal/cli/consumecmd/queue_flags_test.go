@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
 )
 
 // TestConsume_worker_has_time_after_a_batch that has used up --timeout: the consumer must not cut its messages off.
@@ -29,8 +31,8 @@ func TestEveryQueueSettingIsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	newQueueFlags("").flags.VisitAll(func(flag *pflag.Flag) {
-		if !strings.Contains(string(text), "`"+settingName(flag.Name)+"`") {
-			t.Errorf("docs/consume/http.md lacks the setting %s", settingName(flag.Name))
+		if !strings.Contains(string(text), "`"+declaration.SettingName(flag.Name)+"`") {
+			t.Errorf("docs/consume/http.md lacks the setting %s", declaration.SettingName(flag.Name))
 		}
 	})
 }

@@ -36,6 +36,7 @@ type parentProgram struct {
 	awaitedEvents atomic.Int64
 	awayOnce      sync.Once
 	publisher     *sidecar.Publisher
+	replier       *sidecar.Replier
 
 	// From its first line.
 	statedPID      string
@@ -136,7 +137,7 @@ func (w programWatcher) start() (end func()) {
 	if len(w.consumers.list) == 0 {
 		w.ReportAttached()
 	}
-	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Stop: w.stop, Health: w.consumers.programHealth}
+	cfg := sidecar.ProgramConfig{AnswersEveryCall: w.hasProtocol2(), Publisher: w.publisher, Replier: w.replier, Stop: w.stop, Health: w.consumers.programHealth}
 	if log, isTerminal := w.logger.Handler().(terminalLog); isTerminal {
 		cfg.ShowsFailure = log.showsFailure
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 )
@@ -26,7 +27,7 @@ type publishFlags struct {
 	key      string
 	headers  []string
 	body     cmdutil.BodyFlags
-	newQueue cmdutil.NewQueueFlags
+	newQueue declaration.NewQueue
 }
 
 // NewPublish returns the command holdfast publish.

@@ -76,6 +76,7 @@ type ProgramConfig struct {
 	AnswersEveryCall bool
 
 	Publisher *Publisher
+	Replier   *Replier
 	Stop      func()
 	Health    func() ProgramHealth
 
@@ -114,6 +115,8 @@ func (p *Program) read() {
 			p.confirmCancel(in)
 		case in.Verdict != "":
 			p.deliver(&in.workerResponse)
+		case in.Send != "" && in.When != "":
+			p.sender.beginReply(in, p.reply)
 		case in.Send != "":
 			p.sender.begin(in)
 		case in.Health != "":

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -20,6 +21,10 @@ type ProgramQueueConfig struct {
 	BatchWait, Timeout time.Duration
 	Reply              bool
 	Publisher          *Publisher
+
+	// These are for the requests among events. ReplyTo is that of the consumer.
+	ReplyTo []string
+	Logger  *slog.Logger
 
 	// HealthCheck is that of the consumer, or nil.
 	HealthCheck Probe
@@ -82,7 +87,12 @@ func (q *ProgramQueue) sendBatches() {
 // Handle is the [Handler].
 func (q *ProgramQueue) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
 	c := &call{ctx: ctx, message: m, result: make(chan callResult, 1)}
-	for ctx.Err() == nil {
+	reply, err := q.run(c)
+	return reply, q.answerCaller(c, err)
+}
+
+func (q *ProgramQueue) run(c *call) (*holdfast.Reply, error) {
+	for c.ctx.Err() == nil {
 		if err := q.admit(c); err != nil {
 			return nil, err
 		}

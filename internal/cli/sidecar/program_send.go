@@ -16,6 +16,8 @@ import (
 
 const defaultSendTimeout = 10 * time.Second
 
+var errStopped = errors.New("the sidecar has stopped")
+
 // sentLine answers a program's send.
 type sentLine struct {
 	Sent      string `json:"sent"`
@@ -60,6 +62,17 @@ func (s *programSender) begin(line *programInput) {
 	})
 }
 
+// beginReply is begin for a reply. The program keeps their order, by waiting for each answer.
+func (s *programSender) beginReply(line *programInput, reply func(*programInput) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		s.report(line.Send, &line.Message, errStopped)
+		return
+	}
+	s.running.Go(func() { s.report(line.Send, &line.Message, reply(line)) })
+}
+
 func (s *programSender) checkLocked(line *programInput, out *workerPublication) error {
 	switch {
 	case line.parseErr != nil:
@@ -71,7 +84,7 @@ func (s *programSender) checkLocked(line *programInput, out *workerPublication) 
 	case out.BinaryKey && !s.publisher.BinaryKeys:
 		return errBinaryKey
 	case s.closed:
-		return errors.New("the sidecar has stopped")
+		return errStopped
 	}
 	return nil
 }

@@ -86,6 +86,9 @@ type call struct {
 	unwatch  func() bool     // after this, the end of ctx kills no worker
 	result   chan callResult // buffered
 
+	replies       lastReplies // only a program has these
+	publishFailed bool
+
 	id      string
 	request []byte // for the next line; set by encode, with id
 }
@@ -226,6 +229,7 @@ func (c *call) outcome(resp *workerResponse, replies bool, publisher *Publisher)
 	}
 	if err == nil {
 		err = publisher.publish(c.ctx, c.message, resp.Publications)
+		c.publishFailed = err != nil
 	}
 	if err != nil {
 		return nil, err

@@ -126,6 +126,10 @@ type programInput struct {
 	Message workerPublication `json:"message"`
 	Declare bool              `json:"declare"`
 	Timeout float64           `json:"timeout"`
+
+	// These make a send a reply.
+	Call string    `json:"call"`
+	When replyTime `json:"when"`
 }
 
 func parseProgramInput(line []byte) *programInput {

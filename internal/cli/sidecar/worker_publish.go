@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
@@ -37,15 +38,26 @@ type workerPublication struct {
 	CorrelationID string            `json:"correlation_id"`
 	ContentType   string            `json:"content_type"`
 	Type          string            `json:"type"`
-	Declare       bool              `json:"declare"`
 	Mandatory     *bool             `json:"mandatory"`  // nil means true
 	BinaryKey     bool              `json:"binary_key"` // Key stands for bytes, and must not arrive as text
+
+	declaration.Settings
 }
 
 // mayBeUnrouted reports whether it is an event that needs no subscriber.
 func (out workerPublication) mayBeUnrouted() bool {
 	return out.Exchange != "" && out.Mandatory != nil && !*out.Mandatory
 }
+
+// declared is nil unless the destination is to be created.
+func (out workerPublication) declared() (*holdfast.Declaration, error) {
+	if out.Exchange != "" {
+		return out.ForExchange(out.Exchange)
+	}
+	return out.ForQueue()
+}
+
+type producerKey struct{ exchange, queue, declaration string }
 
 // Publisher sends what workers publish. It is safe for concurrent use. A nil Publisher sends nothing, for holdfast try.
 type Publisher struct {
@@ -55,12 +67,12 @@ type Publisher struct {
 	broker broker.Publisher
 
 	mu        sync.Mutex
-	producers map[holdfast.ProducerConfig]*holdfast.Producer
+	producers map[producerKey]*holdfast.Producer
 }
 
 // NewPublisher opens nothing before the first message.
 func NewPublisher(b broker.Publisher) *Publisher {
-	return &Publisher{broker: b, producers: map[holdfast.ProducerConfig]*holdfast.Producer{}}
+	return &Publisher{broker: b, producers: map[producerKey]*holdfast.Producer{}}
 }
 
 // Close leaves the broker open.
@@ -101,7 +113,7 @@ func (p *Publisher) publish(ctx context.Context, received *holdfast.Message, all
 
 // send tries until ctx ends.
 func (p *Publisher) send(ctx context.Context, out workerPublication) error {
-	producer, kept, err := p.producerFor(holdfast.ProducerConfig{Exchange: out.Exchange, Queue: out.Queue, Declare: out.Declare, Timeout: maxWait})
+	producer, kept, err := p.producerFor(out)
 	if err != nil {
 		return err
 	}
@@ -115,17 +127,27 @@ func (p *Publisher) send(ctx context.Context, out workerPublication) error {
 	return err
 }
 
-func (p *Publisher) producerFor(cfg holdfast.ProducerConfig) (producer *holdfast.Producer, kept bool, err error) {
+func (p *Publisher) producerFor(out workerPublication) (producer *holdfast.Producer, kept bool, err error) {
+	declared, err := out.declared()
+	if err != nil {
+		return nil, false, errors.New(declaration.WithSettingNames(err.Error()))
+	}
+	key := producerKey{exchange: out.Exchange, queue: out.Queue}
+	if declared != nil {
+		key.declaration = fmt.Sprintf("%#v", *declared)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if known := p.producers[cfg]; known != nil {
+	if known := p.producers[key]; known != nil {
 		return known, true, nil
 	}
-	producer, err = holdfast.NewProducer(p.broker, cfg)
+	producer, err = holdfast.NewProducer(p.broker, holdfast.ProducerConfig{
+		Exchange: out.Exchange, Queue: out.Queue, Declare: out.Declare, Declaration: declared, Timeout: maxWait,
+	})
 	if err != nil || len(p.producers) >= maxProducers {
 		return producer, false, err
 	}
-	p.producers[cfg] = producer
+	p.producers[key] = producer
 	return producer, true, nil
 }
 

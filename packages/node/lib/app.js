@@ -67,6 +67,17 @@ class App {
   }
 
   /**
+   * For the NestJS transport. Resolves to the binary's error, if it has one.
+   * @type {(app: App, when: string, request?: import("../index").Message, message?: object) => Promise<string | undefined>}
+   */
+  static async reply(app, when, request, message) {
+    const call = request && ReceivedMessage.callIdOf(request);
+    if (request ? !call : !app.#consumer?.answers) return undefined; // a test has no binary
+    if (!app.#consumer?.answers) return "the app has stopped";
+    return (await app.#consumer.ask("send", { when, call, message })).error;
+  }
+
+  /**
    * @param {string} name
    * @param {object | Function} options
    * @param {Function} [handle]

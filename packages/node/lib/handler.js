@@ -58,10 +58,9 @@ class Handler {
 
   /** @type {(bodies: unknown[], messages: ReceivedMessage[]) => Promise<Result[]>} */
   async #call(bodies, messages) {
-    const trace = messages.length === 1 ? messages[0].trace : {};
     const work = () => this.#settle(bodies, messages);
     try {
-      const settled = await continueTrace(trace, this.#middleware.length > 0 ? () => runMiddleware(this.#middleware, [...messages], work) : work);
+      const settled = await continueTrace(messages, this.#middleware.length > 0 ? () => runMiddleware(this.#middleware, [...messages], work) : work);
       return settled.map((entry, i) => (entry.status === "fulfilled" ? this.#result(messages[i], entry.value) : failed(entry.reason)));
     } catch (error) {
       messages.forEach(ReceivedMessage.takePublished);

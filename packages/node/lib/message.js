@@ -2,11 +2,12 @@
 
 const { outgoing } = require("./outgoing");
 
-/** @import { Message, PublishOptions, Result } from "../index" */
+/** @import { Message, Result } from "../index" */
 
 /** @implements {Message} */
 class ReceivedMessage {
   #cancellation;
+  #callId;
   /** @type {Result["published"] | undefined} */
   #published = [];
 
@@ -16,6 +17,7 @@ class ReceivedMessage {
    */
   constructor(request, cancellation) {
     this.#cancellation = cancellation;
+    this.#callId = request.id;
     this.body = Buffer.from(request.body, "base64");
     this.id = request.message_id ?? "";
     this.queue = request.queue ?? "";
@@ -44,11 +46,19 @@ class ReceivedMessage {
     return this.#cancellation.signal;
   }
 
-  /** @type {(body: unknown, options: PublishOptions<string | Uint8Array>) => void} */
+  /** @type {Message["publish"]} */
   publish = (body, options) => {
     if (!this.#published) throw new Error("the handler of this message has ended, so it can publish no more");
     this.#published.push(outgoing(body, options));
   };
+
+  /**
+   * A message of app.test has none.
+   * @type {(message: Message) => string | undefined}
+   */
+  static callIdOf(message) {
+    return #callId in message ? message.#callId : undefined;
+  }
 
   /** @param {ReceivedMessage} message */
   static takePublished(message) {

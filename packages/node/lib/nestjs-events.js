@@ -4,10 +4,11 @@
 const { KafkaContext, KafkaHeaders, KafkaParser, RmqContext } = require("@nestjs/microservices");
 const { addFailure } = require("./nestjs-failures");
 const { keyBytes } = require("./text");
-const { Malformed, Park, Retry } = require("./verdicts");
+const { Malformed, Park, Retry, Verdict } = require("./verdicts");
 
+/** @import { Deserializer } from "@nestjs/microservices" */
 /** @import { Message } from "../index" */
-/** @typedef {{ pattern: string, data: unknown, context: object, wantsReply: boolean }} Event */
+/** @typedef {{ pattern: string, data: unknown, context: object, requestId?: unknown }} Event */
 
 const parser = new KafkaParser();
 const envelopeFields = new Set(["pattern", "data", "id"]);
@@ -24,8 +25,8 @@ function kafkaEvent(message) {
   });
   const byTheBinary = async () => {};
   const context = new KafkaContext(/** @type {any} */ ([record, partition, topic, { commitOffsets: byTheBinary }, byTheBinary]));
-  const wantsReply = Boolean(headers[KafkaHeaders.REPLY_TOPIC] && headers[KafkaHeaders.CORRELATION_ID]);
-  return { pattern: topic, data: record.value ?? record, context: Object.assign(context, { message }), wantsReply };
+  const requestId = headers[KafkaHeaders.REPLY_TOPIC] ? headers[KafkaHeaders.CORRELATION_ID] : undefined;
+  return { pattern: topic, data: record.value ?? record, context: Object.assign(context, { message }), requestId };
 }
 
 /** @param {Message} message */
@@ -39,24 +40,53 @@ function parseBody({ body, contentType, tombstone }) {
   }
 }
 
+/** @type {(body: any, message: Message) => boolean} */
+function isEnvelope(body, { type, correlationId }) {
+  if (body?.pattern === undefined) return false;
+  if (correlationId !== "" && body.id === correlationId) return true; // a request, to which a serializer may have added fields
+  return Object.keys(body).every((name) => envelopeFields.has(name)) && ("data" in body || !type);
+}
+
+/** @type {(packet: { pattern?: unknown, data?: unknown, id?: unknown }, message: Message) => Event} */
+function packetEvent(packet, message) {
+  const pattern = typeof packet.pattern === "string" ? packet.pattern : String(JSON.stringify(packet.pattern));
+  return { pattern, data: packet.data, context: rmqContext(message, pattern), requestId: packet.id };
+}
+
+/** @type {(message: Message, deserializer: Deserializer) => Promise<Event>} */
+async function deserializedEvent(message, deserializer) {
+  let body = message.body.toString();
+  try {
+    body = JSON.parse(body);
+  } catch {
+    // NestJS passes the text then
+  }
+  try {
+    return packetEvent(await deserializer.deserialize(body, propertiesOf(message)), message);
+  } catch (cause) {
+    throw cause instanceof Verdict ? cause : new Malformed("", { cause });
+  }
+}
+
+/** @param {Message} message */
+function propertiesOf({ id, type, headers, correlationId, replyTo, contentType, appId }) {
+  const given = Object.entries({ messageId: id, type, headers, correlationId, replyTo, contentType, appId }).filter(([, value]) => value);
+  return Object.fromEntries(given);
+}
+
 /** @type {(message: Message, hasHandler: (pattern: string) => boolean) => Event} */
 function queueEvent(message, hasHandler) {
   const body = parseBody(message);
-  const isEnvelope = body?.pattern !== undefined && Object.keys(body).every((name) => envelopeFields.has(name));
-  if (isEnvelope && ("data" in body || !message.type)) {
-    const pattern = typeof body.pattern === "string" ? body.pattern : JSON.stringify(body.pattern);
-    return { pattern, data: body.data, context: rmqContext(message, pattern), wantsReply: body.id !== undefined };
-  }
+  if (isEnvelope(body, message)) return packetEvent(body, message);
   const names = message.partition === undefined ? [message.key, message.exchange] : [message.exchange, message.key]; // Kafka's key is usually data
   const pattern = message.type || (names.find(hasHandler) ?? names[0]);
-  return { pattern, data: body, context: rmqContext(message, pattern), wantsReply: false };
+  return { pattern, data: body, context: rmqContext(message, pattern) };
 }
 
 /** @type {(message: Message, pattern: string) => object} */
 function rmqContext(message, pattern) {
-  const { body, exchange, key, redelivered, id, type, headers, correlationId, replyTo, contentType, appId } = message;
-  const given = Object.entries({ messageId: id, type, headers, correlationId, replyTo, contentType, appId }).filter(([, value]) => value);
-  const delivery = { content: body, fields: { exchange, routingKey: key, redelivered }, properties: Object.fromEntries(given) };
+  const { body, exchange, key, redelivered } = message;
+  const delivery = { content: body, fields: { exchange, routingKey: key, redelivered }, properties: propertiesOf(message) };
   /** @type {(delivery: unknown, requeue?: boolean) => void} */
   const reject = (_, requeue = true) => addFailure(context, new (requeue ? Retry : Park)("the handler has rejected the message"));
   /** @type {(delivery: unknown, allUpTo?: boolean, requeue?: boolean) => void} */
@@ -65,4 +95,4 @@ function rmqContext(message, pattern) {
   return Object.assign(context, { message });
 }
 
-module.exports = { kafkaEvent, queueEvent };
+module.exports = { deserializedEvent, kafkaEvent, queueEvent };

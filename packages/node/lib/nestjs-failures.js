@@ -5,13 +5,28 @@
 // errors: an interceptor misses those of guards, and a global filter those that another filter takes. So this wraps the
 // one method through which they all pass. It leaves the calls of other transports alone.
 
-const { RpcException } = require("@nestjs/microservices");
+const { HttpException } = require("@nestjs/common");
+const { BaseRpcExceptionFilter, RpcException } = require("@nestjs/microservices");
 const { RpcExceptionsHandler } = require("@nestjs/microservices/exceptions/rpc-exceptions-handler.js");
-const { Verdict, isError } = require("./verdicts");
+const { Discard, Verdict, isError } = require("./verdicts");
 
-/** @type {WeakMap<object, { error: unknown }[]>} by the context of a call */
+/** @typedef {{ error: unknown, filtered?: boolean }} Failure */
+
+/** @type {WeakMap<object, Failure[]>} by the context of a call */
 const failures = new WeakMap();
+/** @type {WeakSet<Failure[]>} those of the calls whose caller waits */
+const ofRequests = new WeakSet();
 let observing = false;
+
+const unknownErrorText = "Internal server error";
+
+/** NestJS's default filter without its log, which has all properties of an error. */
+class QuietFilter extends BaseRpcExceptionFilter {
+  /** @override */
+  handleUnknownError() {
+    return /** @type {any} */ (this).catch(new RpcException(unknownErrorText));
+  }
+}
 
 /**
  * Waits for a promise or an Observable, and for those that it yields.
@@ -40,8 +55,14 @@ function observeExceptions() {
   RpcExceptionsHandler.prototype.handle = function (exception, host) {
     const list = host.getArgs().map((argument) => failures.get(argument)).find(Boolean);
     if (!list) return handle.call(this, exception, host);
+    /** @type {Failure} */
     const failure = { error: unwrapped(exception) };
     list.push(failure);
+    if (ofRequests.has(list)) {
+      const reply = this.invokeCustomFilters(exception, host);
+      failure.filtered = Boolean(reply);
+      return reply || new QuietFilter().catch(exception, host);
+    }
     // The default filter is left out: it logs every error, with all its properties.
     return complete(Promise.resolve().then(() => this.invokeCustomFilters(exception, host))).catch((error) => {
       if (unwrapped(error) instanceof Verdict) failure.error = unwrapped(error);
@@ -59,12 +80,38 @@ function addFailure(context, error) {
  * @type {(handler: Function, data: unknown, context: object) => Promise<void>}
  */
 async function callHandler(handler, data, context) {
-  /** @type {{ error: unknown }[]} */
+  /** @type {Failure[]} */
   const list = [];
   failures.set(context, list);
   await complete(handler(data, context)).catch((error) => addFailure(context, error));
-  const errors = list.map((failure) => failure.error);
-  if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors);
+  if (list.length > 0) throw joined(list);
 }
 
-module.exports = { addFailure, callHandler, observeExceptions };
+/**
+ * Like callHandler, but filters and NestJS's own rules make the errors for the caller.
+ * @type {(context: object, work: (hasFailed: () => boolean) => Promise<void>) => Promise<void>}
+ */
+async function callForReply(context, work) {
+  /** @type {Failure[]} */
+  const list = [];
+  failures.set(context, list);
+  ofRequests.add(list);
+  await work(() => list.length > 0).catch((error) => addFailure(context, error));
+  if (list.length > 0) throw list.every(isMeantForCaller) ? new Discard("the caller gets the error", { cause: joined(list) }) : joined(list);
+}
+
+/**
+ * NestJS does not log these either.
+ * @param {Failure} failure
+ */
+function isMeantForCaller({ error, filtered }) {
+  return filtered || error instanceof RpcException || error instanceof HttpException;
+}
+
+/** @param {Failure[]} list */
+function joined(list) {
+  const errors = list.map((failure) => failure.error);
+  return errors.length === 1 ? errors[0] : new AggregateError(errors);
+}
+
+module.exports = { addFailure, callForReply, callHandler, observeExceptions, unknownErrorText };

@@ -1,15 +1,17 @@
 "use strict";
-// A transport for NestJS: it gives the messages of a queue to the handlers of @EventPattern.
+// A transport for NestJS: it gives the messages of a queue to the handlers of @EventPattern and @MessagePattern.
 
 const { Logger } = require("@nestjs/common");
 const { Server, Transport } = require("@nestjs/microservices");
 const { App } = require("./app");
-const { kafkaEvent, queueEvent } = require("./nestjs-events");
+const { deserializedEvent, kafkaEvent, queueEvent } = require("./nestjs-events");
 const { callHandler, observeExceptions } = require("./nestjs-failures");
+const { Request } = require("./nestjs-requests");
 const { Park } = require("./verdicts");
 
 /** @import { Message } from "../index" */
 /** @import { HoldfastServerOptions } from "../nestjs" */
+/** @import { Event } from "./nestjs-events" */
 
 /** @type {WeakMap<App, { beforeStart: (() => void)[], started?: Promise<void> | undefined }>} the servers of one app start together */
 const lifetimes = new WeakMap();
@@ -25,10 +27,12 @@ function matches([first, ...rest], words) {
 }
 
 const maxRoutingKeyLength = 255;
+const noRepliesOnKafka = "requests beside events are answered only on RabbitMQ";
 
 class HoldfastServer extends Server {
   #app;
   #lifetime;
+  #logger = new Logger("Holdfast");
 
   /**
    * @param {App} app
@@ -39,21 +43,25 @@ class HoldfastServer extends Server {
     if (!(app instanceof App) || !options?.queue === !options?.groupId) throw new TypeError("HoldfastServer takes an App, and options with either queue or groupId");
     const refused = ["batch", "body", "decoder", "request", "type"].find((name) => name in options);
     if (refused) throw new TypeError(`HoldfastServer has no option ${refused}: use app.handler for this queue`);
+    if (options.groupId && (options.serializer || options.deserializer)) throw new TypeError("serializer and deserializer need queue, not groupId");
     observeExceptions();
-    App.logOf(app).defaultTo(new Logger("Holdfast"));
+    App.logOf(app).defaultTo(this.#logger);
     this.#app = app;
     this.#lifetime = lifetimes.get(app) ?? { beforeStart: [] };
     lifetimes.set(app, this.#lifetime);
 
-    const { queue, groupId, postfixId = "-server", ...settings } = options;
+    const { queue, groupId, postfixId = "-server", serializer, deserializer, ...settings } = options;
+    this.initializeSerializer({ serializer });
     this.transportId = queue ? Transport.RMQ : Transport.KAFKA;
     if (queue) {
+      const hasHandler = (/** @type {string} */ pattern) => Boolean(this.#handlerOf(pattern));
+      const read = (/** @type {Message} */ message) => (deserializer ? deserializedEvent(message, deserializer) : queueEvent(message, hasHandler));
       // NestJS's producer declares the queue too, and RabbitMQ refuses that if the arguments differ.
-      this.#consume(queue, { exact: settings.declare, ...settings }, (message) => queueEvent(message, (pattern) => Boolean(this.#handlerOf(pattern))));
+      this.#consume(queue, { exact: settings.declare, ...settings }, read);
     }
     this.#lifetime.beforeStart.push(() => {
       const patterns = [...this.getHandlers().keys()].sort();
-      if (patterns.length === 0) throw new Error(`no controller has an @EventPattern for ${queue ?? groupId}`);
+      if (patterns.length === 0) throw new Error(`no controller has an @EventPattern or a @MessagePattern for ${queue ?? groupId}`);
       if (groupId) this.#consume(`${patterns.join(",")}/${groupId}${postfixId}`, settings, kafkaEvent);
     });
   }
@@ -61,7 +69,7 @@ class HoldfastServer extends Server {
   /** @param {(error?: unknown) => void} callback */
   listen(callback) {
     this.#lifetime.started ??= this.#start();
-    return this.#lifetime.started.then(() => callback(), callback);
+    return this.#lifetime.started.then(() => this.#warnOfRequests()).then(() => callback(), callback);
   }
 
   close() {
@@ -83,15 +91,44 @@ class HoldfastServer extends Server {
     await this.#app.start();
   }
 
-  /** @type {(queue: string, settings: object, read: (message: Message) => import("./nestjs-events").Event) => void} */
+  async #whyNoReplies() {
+    return this.transportId === Transport.KAFKA ? noRepliesOnKafka : App.reply(this.#app, "never");
+  }
+
+  async #warnOfRequests() {
+    const patterns = [...this.getHandlers()].filter(([, handler]) => !handler.isEventHandler).map(([pattern]) => pattern);
+    if (patterns.length === 0) return;
+    const why = await this.#whyNoReplies();
+    if (why) this.#logger.warn(`holdfast: requests for ${patterns.join(", ")} will be parked, and their callers get no answer: ${why}`);
+  }
+
+  /** @type {(queue: string, settings: object, read: (message: Message) => Event | Promise<Event>) => void} */
   #consume(queue, settings, read) {
-    this.#app.handler(queue, { ...settings, body: "bytes" }, (/** @type {Buffer} */ _, /** @type {Message} */ message) => {
-      const { pattern, data, context, wantsReply } = read(message);
-      const handler = this.#handlerOf(pattern);
-      if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(pattern.slice(0, 200))}`);
-      if (wantsReply && !handler.isEventHandler) throw new Park("HoldfastServer sends no replies: use emit, or keep this pattern on NestJS's own transport");
-      return callHandler(handler, data, context);
+    this.#app.handler(queue, { ...settings, body: "bytes" }, async (/** @type {Buffer} */ _, /** @type {Message} */ message) => {
+      await this.#dispatch(await read(message), message);
     });
+  }
+
+  /** @type {(event: Event, message: Message) => Promise<void>} */
+  async #dispatch(event, message) {
+    const handler = this.#handlerOf(event.pattern);
+    if (event.requestId !== undefined) {
+      const request = new Request(this.#app, message, this.serializer);
+      const why = this.transportId === Transport.KAFKA ? noRepliesOnKafka : await request.open();
+      if (!why && handler) return request.answer(this, handler, event);
+      if (!why) await request.refuseUnknownPattern(event.requestId);
+      else if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${why}`);
+    }
+    if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(event.pattern.slice(0, 200))}`);
+    return callHandler(handler, event.data, event.context);
+  }
+
+  /**
+   * Where nobody could be answered, the handler of an event takes a request for one.
+   * @type {(handler: { isEventHandler?: boolean }, message: Message) => Promise<boolean>}
+   */
+  async #takesAsEvent(handler, message) {
+    return Boolean(handler.isEventHandler && (!message.replyTo || (await this.#whyNoReplies())));
   }
 
   /** @param {string} pattern */

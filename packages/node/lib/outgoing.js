@@ -5,7 +5,7 @@ const { encode } = require("./body");
 const { asKey, asText, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
 
-/** @import { PublishOptions, Result } from "../index" */
+/** @import { Message, Result } from "../index" */
 /** @typedef {Result["published"][number] & { binaryKey?: boolean }} Outgoing */
 
 /** @type {(name: string, value: unknown) => string} */
@@ -14,16 +14,26 @@ function asFlag(name, value) {
   return String(value);
 }
 
+/** @type {(name: string, value: unknown) => string[]} */
+function asTexts(name, value) {
+  if (!Array.isArray(value)) throw new TypeError(`${name} must be an array`);
+  return value.map((entry) => asText(name, entry));
+}
+
+/** @typedef {(name: string, value: unknown) => string | string[]} Converter */
+
+/** @type {Map<string, Converter>} */
 const converters = new Map(
   Object.entries({
     exchange: asText, queue: asText, id: asText, type: asText, correlationId: asText, contentType: asText, mandatory: asText,
-    key: asKey, orderingKey: asKey, declare: asFlag,
+    key: asKey, orderingKey: asKey,
+    declare: asFlag, exact: asFlag, queueType: asText, queueArg: asTexts, transientQueue: asFlag, bind: asTexts, exchangeType: asText, transientExchange: asFlag,
   }),
 );
 
 /**
  * Sets a field if it has a value, and an object as its text.
- * @type {(fields: Record<string, any>, name: string, value: unknown, convert: typeof asText) => void}
+ * @type {(fields: Record<string, any>, name: string, value: unknown, convert: Converter) => void}
  */
 function setChecked(fields, name, value, convert) {
   if (value === undefined || value === null) return;
@@ -31,7 +41,7 @@ function setChecked(fields, name, value, convert) {
   fields[name] = typeof value === "object" ? text : value;
 }
 
-/** @type {(body: unknown, options: PublishOptions<string | Uint8Array>) => Outgoing} */
+/** @type {(body: unknown, options: Parameters<Message["publish"]>[1]) => Outgoing} */
 function outgoing(body, options) {
   if (!options?.exchange === !options?.queue) throw new TypeError("publish takes either an exchange or a queue");
   /** @type {Outgoing} */

@@ -14,7 +14,7 @@ const { chosenVerdict } = require("./verdicts");
 function snakeCaseEntries(options) {
   return Object.entries(options)
     .filter(([, value]) => value !== undefined && value !== null)
-    .map(([name, value]) => [name.replace(/[A-Z]+/g, (capitals) => `_${capitals.toLowerCase()}`), value]);
+    .map(([name, value]) => [name.replace(/[A-Z]+/g, (capitals) => `_${capitals.toLowerCase()}`).replaceAll("-", "_"), value]);
 }
 
 /** @type {(id: string, result: Result, ownError?: boolean) => object} */
@@ -41,6 +41,13 @@ function publication(message) {
     headers: headers.length > 0 ? Object.fromEntries(headers.map(([name, value]) => [name, String(value)])) : undefined,
     mandatory: message.mandatory !== false,
     declare: message.declare,
+    exact: message.exact,
+    queue_type: message.queueType,
+    queue_arg: message.queueArg,
+    transient_queue: message.transientQueue,
+    bind: message.bind,
+    exchange_type: message.exchangeType,
+    transient_exchange: message.transientExchange,
   };
 }
 

@@ -1,28 +1,50 @@
 "use strict";
-// Continues traces, if the program has OpenTelemetry.
+// Continues traces, if the program has set up OpenTelemetry.
 
-function loadOpenTelemetry() {
-  try {
-    return require("@opentelemetry/api");
-  } catch {
-    return undefined;
-  }
+/** @import { Context, ContextManager, TextMapPropagator } from "@opentelemetry/api" */
+/** @import { Message } from "../index" */
+
+// All copies of its API share this global. An import would miss the program's copy under pnpm, and in a bundle.
+const registryKey = Symbol.for("opentelemetry.js.api.1");
+
+/** @type {() => { context?: ContextManager, propagation?: TextMapPropagator }} */
+const registry = () => Reflect.get(globalThis, registryKey) ?? {};
+
+/** @typedef {Record<string, string>} Fields */
+const getter = { keys: Object.keys, get: (/** @type {Fields} */ fields, /** @type {string} */ name) => fields[name] };
+const setter = { set: (/** @type {Fields} */ fields, /** @type {string} */ name, /** @type {string} */ value) => (fields[name] = value) };
+
+/** @type {(values: Map<symbol, unknown>) => Context} */
+function newContext(values) {
+  return {
+    getValue: (key) => values.get(key),
+    setValue: (key, value) => newContext(new Map(values).set(key, value)),
+    deleteValue: (key) => newContext(new Map(values).set(key, undefined)),
+  };
 }
 
-const api = loadOpenTelemetry();
+// The active context is that of the app's start, which is no parent for a message.
+const rootContext = newContext(new Map());
 
-/** @type {<T>(fields: Record<string, string>, work: () => T) => T} */
-function continueTrace(fields, work) {
-  return api ? api.context.with(api.propagation.extract(api.ROOT_CONTEXT, fields), work) : work();
+/**
+ * The headers are for other propagators than W3C's, such as B3. A batch has no single trace.
+ * @type {<T>(messages: Message[], work: () => T) => T}
+ */
+function continueTrace(messages, work) {
+  const { context, propagation } = registry();
+  if (!context) return work();
+  const fields = messages.length === 1 ? { ...messages[0].headers, ...messages[0].trace } : {};
+  return context.with(propagation?.extract(rootContext, fields, getter) ?? rootContext, work);
 }
 
 /**
  * Returns the headers of an outgoing message.
- * @type {(headers?: Record<string, string>) => Record<string, string>}
+ * @type {<T>(headers?: Record<string, T>) => Record<string, T | string>}
  */
 function withTrace(headers) {
+  const { context, propagation } = registry();
   const fields = {};
-  api?.propagation.inject(api.context.active(), fields);
+  propagation?.inject(context?.active() ?? rootContext, fields, setter);
   return { ...fields, ...headers };
 }
 

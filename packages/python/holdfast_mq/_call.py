@@ -48,7 +48,7 @@ class Call:
             in_loop = [middleware for middleware in in_loop if middleware.is_async]
         sensitive = bool(self._queue.settings.get("sensitive_keys"))
         try:
-            with own_scope(sensitive), continue_trace(self._messages[0].trace if len(self._messages) == 1 else {}):
+            with own_scope(sensitive), continue_trace(self._messages):
                 await self._inside(in_loop)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))

@@ -2,10 +2,15 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from ._body import encode
+from ._settings import Declaration
 from ._text import as_key, as_text, is_binary_key
 from ._trace import with_trace
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -25,6 +30,7 @@ class Publication:
     mandatory: bool
     declare: bool = False
     _binary_key: bool = field(default=False, repr=False)
+    _declaration: Mapping[str, object] = field(default_factory=dict, repr=False)
 
 
 @dataclass(kw_only=True, eq=False)
@@ -60,15 +66,16 @@ class Message:
         *,
         exchange: str = "",
         queue: str = "",
-        key: str | bytes = "",
-        headers: Mapping[str, str] | None = None,
-        id: str = "",
+        key: object = "",
+        headers: Mapping[str, object] | None = None,
+        id: object = "",
         type: str = "",
-        ordering_key: str | bytes | int = "",
-        correlation_id: str = "",
+        ordering_key: object = "",
+        correlation_id: object = "",
         content_type: str = "",
         mandatory: bool = True,
         declare: bool = False,
+        **declaration: "Unpack[Declaration]",
     ) -> None:
         """Sends body if the handler succeeds. The broker confirms it before this message is acknowledged.
 
@@ -89,6 +96,7 @@ class Message:
             content_type=content_type,
             mandatory=mandatory,
             declare=declare,
+            **declaration,
         )
         self._published.append(publication)
 
@@ -112,15 +120,16 @@ def new_publication(
     *,
     exchange: str = "",
     queue: str = "",
-    key: str | bytes = "",
-    headers: Mapping[str, str] | None = None,
-    id: str = "",
+    key: object = "",
+    headers: Mapping[str, object] | None = None,
+    id: object = "",
     type: str = "",
-    ordering_key: str | bytes | int = "",
-    correlation_id: str = "",
+    ordering_key: object = "",
+    correlation_id: object = "",
     content_type: str = "",
     mandatory: bool = True,
     declare: bool = False,
+    **declaration: "Unpack[Declaration]",
 ) -> Publication:
     if bool(exchange) == bool(queue):
         raise TypeError("publish takes either an exchange or a queue")
@@ -143,4 +152,22 @@ def new_publication(
         mandatory=bool(mandatory),
         declare=bool(declare),
         _binary_key=is_binary_key(key),
+        _declaration={name: _declared(name, value) for name, value in declaration.items()},
     )
+
+
+def _declared(name: str, value: object) -> object:
+    """Checks the type of a setting of Declaration. The binary checks its value."""
+    if name not in Declaration.__annotations__:
+        raise TypeError(f"publish got an unexpected keyword argument {name!r}")
+    if value is None:
+        return None
+    if name in ("bind", "queue_arg"):
+        if not isinstance(value, (list, tuple)):
+            raise TypeError(f"{name} must be a list")
+        return [as_text(name, entry) for entry in value]
+    if name in ("exchange_type", "queue_type"):
+        return as_text(name, value)
+    if not isinstance(value, bool):
+        raise TypeError(f"{name} must be True or False")
+    return value

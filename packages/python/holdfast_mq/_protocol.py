@@ -62,6 +62,8 @@ def verdict_line(call_id: str, result: Result, own_error: bool = False) -> bytes
 def publication_entry(publication: Publication) -> dict[str, Any]:
     data = vars(publication) | {"body": b64encode(publication.body).decode()}
     data["message_id"] = data.pop("id")
+    data.update(publication._declaration)
+    del data["_declaration"]
     binary_key = data.pop("_binary_key")
     if binary_key:
         data["binary_key"] = True

@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import TypedDict
 from uuid import uuid4
 
 from ._message import Publication, new_publication
 from ._protocol import publication_entry
 from ._requests import Answer, Request
+from ._settings import Declaration
 
 # The binary keeps the timeout. This much later, the package gives up on the binary.
 ANSWER_MARGIN_SECONDS = 5
@@ -16,15 +16,15 @@ _MAX_TIMEOUT_SECONDS = 24 * 60 * 60
 _MAX_LINE = 256 << 20
 
 
-class PublishOptions(TypedDict, total=False):
+class PublishOptions(Declaration, total=False):
     exchange: str
     queue: str
-    key: str | bytes
-    headers: Mapping[str, str] | None
-    id: str
+    key: object
+    headers: Mapping[str, object] | None
+    id: object
     type: str
-    ordering_key: str | bytes | int
-    correlation_id: str
+    ordering_key: object
+    correlation_id: object
     content_type: str
     mandatory: bool
     declare: bool

@@ -27,11 +27,22 @@ class AppSettings(TypedDict, total=False):
     yes: bool | None
 
 
-class QueueSettings(TypedDict, total=False):
+class Declaration(TypedDict, total=False):
+    """What `declare` creates, for a handler and for publish."""
+
+    bind: Texts | None
+    exact: bool | None
+    exchange_type: Literal["topic", "direct", "fanout"] | None
+    queue_arg: Texts | None
+    queue_type: Literal["quorum", "classic"] | None
+    transient_exchange: bool | None
+    transient_queue: bool | None
+
+
+class QueueSettings(Declaration, total=False):
     backoff: Sequence[Duration] | None
     batch: int | None
     batch_wait: Duration | None
-    bind: Texts | None
     brake: float | None
     brake_min: int | None
     brake_probe: Duration | None
@@ -39,8 +50,6 @@ class QueueSettings(TypedDict, total=False):
     concurrency: int | None
     crashes: int | None
     declare: bool | None
-    exact: bool | None
-    exchange_type: Literal["topic", "direct", "fanout"] | None
     exhausted: Literal["park", "hold"] | None
     health_url: str | None
     hold: Duration | None
@@ -48,14 +57,10 @@ class QueueSettings(TypedDict, total=False):
     laps: int | None
     order_by: str | None
     prefetch: int | None
-    queue_arg: Texts | None
-    queue_type: Literal["quorum", "classic"] | None
     rate: float | None
     reply_to: Texts | None
     request: bool | None
     sensitive_keys: Texts | None
     strict_order: bool | None
     timeout: Duration | None
-    transient_exchange: bool | None
-    transient_queue: bool | None
     tries: int | None

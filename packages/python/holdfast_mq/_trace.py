@@ -1,14 +1,19 @@
 """Continues traces, if the program has imported OpenTelemetry."""
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._message import Message
 
 
-def continue_trace(fields: Mapping[str, str]) -> AbstractContextManager[None]:
-    if not fields or "opentelemetry.trace" not in sys.modules:
+def continue_trace(messages: Sequence["Message"]) -> AbstractContextManager[None]:
+    """The headers are for other propagators than W3C's, such as B3. A batch has no single trace."""
+    if "opentelemetry.trace" not in sys.modules:
         return nullcontext()
-    return _attached(fields)
+    return _attached({**messages[0].headers, **messages[0].trace} if len(messages) == 1 else {})
 
 
 @contextmanager
@@ -22,11 +27,11 @@ def _attached(fields: Mapping[str, str]) -> Iterator[None]:
         context.detach(token)
 
 
-def with_trace(headers: Mapping[str, str] | None) -> dict[str, str]:
+def with_trace(headers: Mapping[str, object] | None) -> dict[str, object]:
     """Returns the headers of an outgoing message."""
     fields: dict[str, str] = {}
     if "opentelemetry.trace" in sys.modules:
         from opentelemetry import propagate
 
         propagate.inject(fields)
-    return fields | dict(headers or {})
+    return {**fields, **(headers or {})}

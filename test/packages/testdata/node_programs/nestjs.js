@@ -1,39 +1,13 @@
-// The transport, with NestJS's own producers. It applies decorators by hand, so it needs no compiler.
-require("reflect-metadata");
+// The transport, with NestJS's own producers.
+const { filter, newService } = require("./nestjs-support");
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { Catch, Controller, Module, Scope, UseFilters, UseGuards, UseInterceptors, UsePipes } = require("@nestjs/common");
-const { NestFactory } = require("@nestjs/core");
-const { ClientKafka, ClientRMQ, Ctx, EventPattern, MessagePattern, Payload, RpcException, ServerKafka, ServerTCP } = require("@nestjs/microservices");
+const { Scope, UseGuards, UseInterceptors, UsePipes } = require("@nestjs/common");
+const { ClientKafka, ClientRMQ, EventPattern, MessagePattern, RpcException, ServerKafka, ServerTCP } = require("@nestjs/microservices");
 const { App, Busy, Discard, Park } = require("holdfast-mq");
 const { HoldfastServer } = require("holdfast-mq/nestjs");
 const { EMPTY, concat, lastValueFrom, map, mergeMap, of, throwError, timer } = require("rxjs");
 const { eventually } = require("./support");
-
-/** Each method is a function, followed by its decorators. */
-async function newService(t, strategy, methods, scope) {
-  class Events {}
-  methods.forEach(([handle, ...decorators], i) => {
-    const descriptor = { value: (...args) => handle(...args) };
-    Payload()(Events.prototype, `on${i}`, 0);
-    Ctx()(Events.prototype, `on${i}`, 1);
-    Object.defineProperty(Events.prototype, `on${i}`, Reflect.decorate(decorators, Events.prototype, `on${i}`, descriptor));
-  });
-  Controller({ scope })(Events);
-  class Root {}
-  Module({ controllers: [Events] })(Root);
-  const nest = await NestFactory.createMicroservice(Root, { strategy, logger: false });
-  t.after(() => nest.close());
-  return nest.init();
-}
-
-function filter(handle) {
-  class Filter {
-    catch = handle;
-  }
-  Catch()(Filter);
-  return UseFilters(new Filter());
-}
 
 const fail = (error) => () => Promise.reject(error);
 const succeed = () => {};
@@ -70,7 +44,7 @@ function verdicts() {
     ["the second of two handlers", "retry", [[() => EMPTY, event], [fail(bug), event]], /no such card/],
     ["a Discard beside an error", "retry", [[fail(new Discard()), event], [fail(bug), event]]],
     ["an unknown pattern", "park", [[succeed, EventPattern("*")]], /no handler/],
-    ["a request", "park", [[succeed, MessagePattern("order.placed")]], /no replies/],
+    ["a request without an address", "park", [[succeed, MessagePattern("order.placed")]], /no reply address/],
   ]) {
     test(name, async (t) => {
       for (const scope of [Scope.DEFAULT, Scope.REQUEST]) {

@@ -1,6 +1,6 @@
 import type { MySql2Database } from "drizzle-orm/mysql2";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
-import { App, addToOutbox, once } from "holdfast-mq";
+import { App, type QueueOptions, addToOutbox, once } from "holdfast-mq";
 import { HoldfastServer } from "holdfast-mq/nestjs";
 import type { PoolConnection } from "mysql2/promise";
 import type { EntityManager } from "typeorm";
@@ -17,7 +17,30 @@ app.handler("d", { body: "text", batch: 5 }, (texts, messages) => texts[0].trim(
 void db.transaction((tx) => once(tx, "billing", "1"));
 void once(onMySQL, "billing", "1");
 void drizzleOnMySQL.transaction((tx) => once(tx, "billing", "1"));
+void app.publish("", { queue: "a", id: 7, key: 7, correlationId: 7n, headers: { count: 1, urgent: true, tenant: undefined }, timeout: 5 });
+app.handler("e", (_, message) => message.publish("", { queue: "a", headers: { count: 1 }, declare: true, exact: true, queueArg: ["x-max-priority=5"] }));
+void db.transaction((tx) => addToOutbox(tx, "shop", "paid", {}, { headers: { count: 1 } }));
+new HoldfastServer(app, { queue: "f", replyTo: ["replies"], brake_min: 30, serializer: { serialize: (packet) => packet } });
+declare const shared: QueueOptions;
 
+// @ts-expect-error a typo
+app.handler("e", { brake_mni: 30 }, () => {});
+// @ts-expect-error a typo
+app.handler("e", { ...shared, concurency: 4 }, () => {});
+// @ts-expect-error a typo
+app.handler("e", { batch: 5, batch_wiat: "1s" }, () => {});
+// @ts-expect-error a typo
+app.handler("e", { decoder: (bytes: Buffer) => bytes, concurency: 4 }, () => {});
+// @ts-expect-error a batch is an array
+app.handler("e", { body: "text", batch: 5 }, (text: string) => text.trim());
+// @ts-expect-error a typo
+new App({ "log-levle": "warn" });
+// @ts-expect-error a typo
+void app.publish("", { queue: "a", declare: true, excat: true });
+// @ts-expect-error an object has no text
+void app.publish("", { queue: "a", headers: { user: { id: 1 } } });
+// @ts-expect-error the outbox declares nothing
+void db.transaction((tx) => addToOutbox(tx, "shop", "paid", {}, { exact: true }));
 // @ts-expect-error a typo
 new App({ lisen: "x" });
 // @ts-expect-error a typo

@@ -1,13 +1,18 @@
 """Strict mypy fails if a line that is marked has no such error."""
 
 from datetime import timedelta
+from uuid import uuid4
 
-from holdfast_mq import App, add_to_outbox
+from holdfast_mq import App, Message, add_to_outbox
 
 app = App(listen=None, grace=timedelta(seconds=5))
 app.handler("a", ladder=[], bind=["shop=#"], rate=5, decoder=bytes.decode)
 app.handler("a", ladder=["1s", timedelta(minutes=1)])
+app.publish_blocking("", queue="a", id=uuid4(), ordering_key=uuid4(), correlation_id=7, headers={"count": 1, "tenant": None})
+Message().publish("", queue="a", id=uuid4(), ordering_key=uuid4(), headers={"count": 1.5}, declare=True, exact=True)
 
+app.publish_blocking("", queue="a", excat=True)  # type: ignore[call-arg]
+Message().publish("", queue="a", queue_arg="x-max-priority=5")  # type: ignore[arg-type]
 App(lisen="127.0.0.1:0")  # type: ignore[call-arg]
 app.handler("a", concurency=4)  # type: ignore[call-arg]
 app.handler("a", timeout=30)  # type: ignore[arg-type]

@@ -1,0 +1,81 @@
+// Package declaration says what --declare creates. Flags, a queue's settings and a worker's publications share it.
+package declaration
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// Settings describe a queue with its bindings, or an exchange.
+type Settings struct {
+	NewQueue
+
+	Declare           bool     `json:"declare"`
+	Bindings          []string `json:"bind"`
+	ExchangeType      string   `json:"exchange_type"`
+	TransientExchange bool     `json:"transient_exchange"`
+}
+
+// Add adds the flags of a consumer.
+func (s *Settings) Add(flags *pflag.FlagSet) {
+	flags.BoolVar(&s.Declare, "declare", false, "create the queue and what --bind names, if they are missing (RabbitMQ, Kafka and JetStream)")
+	flags.StringArrayVar(&s.Bindings, "bind", nil, "with --declare, bind the queue to `EXCHANGE=KEY`; on JetStream, STREAM=SUBJECT; on RocketMQ, TOPIC=TAG; on Kafka, only TOPIC=# (repeatable)")
+	flags.StringVar(&s.ExchangeType, "exchange-type", "", "the `TYPE` of the RabbitMQ exchanges that --bind creates: topic (the default), direct or fanout")
+	flags.BoolVar(&s.TransientExchange, "transient-exchange", false, "the RabbitMQ exchanges that --bind creates are not durable")
+	s.NewQueue.Add(flags)
+}
+
+// ForQueue returns the declaration of a queue, which is nil without Declare, and all mistakes.
+func (s *Settings) ForQueue() (*broker.Declaration, error) {
+	d, err := s.Declaration(s.Declare)
+	found := mistakes{err}
+	found.need(s.Declare || len(s.Bindings) == 0, "--bind needs --declare")
+	found.need(len(s.Bindings) > 0 || s.ExchangeType == "", "--exchange-type needs --bind")
+	found.need(len(s.Bindings) > 0 || !s.TransientExchange, "--transient-exchange needs --bind")
+	s.checkExchangeType(&found)
+	found.need(!slices.ContainsFunc(s.Bindings, func(b string) bool { return strings.Index(b, "=") < 1 }),
+		"--bind must be EXCHANGE=KEY, such as shop=order.*, or shop= for a fanout exchange")
+	if d != nil {
+		for _, b := range s.Bindings {
+			exchange, key, _ := strings.Cut(b, "=")
+			d.Bindings = append(d.Bindings, s.binding(strings.TrimSpace(exchange), strings.TrimSpace(key)))
+		}
+	}
+	return d, errors.Join(found...)
+}
+
+// ForExchange is ForQueue for a producer that creates only its exchange.
+func (s *Settings) ForExchange(name string) (*broker.Declaration, error) {
+	var found mistakes
+	found.need(s.QueueType == "" && len(s.Arguments) == 0 && !s.Transient && len(s.Bindings) == 0,
+		"--queue-type, --queue-arg, --transient-queue and --bind describe a queue, but the destination is an exchange")
+	found.need(s.Declare || !s.Exact, "--exact needs --declare")
+	found.need(s.Declare || s.ExchangeType == "", "--exchange-type needs --declare")
+	found.need(s.Declare || !s.TransientExchange, "--transient-exchange needs --declare")
+	s.checkExchangeType(&found)
+	if !s.Declare {
+		return nil, errors.Join(found...)
+	}
+	return &broker.Declaration{Bindings: []broker.Binding{s.binding(name, "")}}, errors.Join(found...)
+}
+
+func (s *Settings) checkExchangeType(found *mistakes) {
+	found.need(slices.Contains([]string{"", "topic", "direct", "fanout"}, s.ExchangeType), "--exchange-type must be topic, direct or fanout")
+}
+
+func (s *Settings) binding(exchange, key string) broker.Binding {
+	return broker.Binding{Exchange: exchange, Key: key, ExchangeType: s.ExchangeType, TransientExchange: s.TransientExchange}
+}
+
+type mistakes []error
+
+func (m *mistakes) need(ok bool, text string) {
+	if !ok {
+		*m = append(*m, errors.New(text))
+	}
+}

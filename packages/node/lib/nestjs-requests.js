@@ -1,0 +1,98 @@
+"use strict";
+// Answers a request of NestJS's client as its own server does. The binary sees to it that a request which has failed never runs again.
+
+const { RpcException } = require("@nestjs/microservices");
+const { NO_MESSAGE_HANDLER } = require("@nestjs/microservices/constants.js");
+const { App } = require("./app");
+const { addFailure, callForReply, unknownErrorText } = require("./nestjs-failures");
+const { asText } = require("./text");
+const { Park } = require("./verdicts");
+
+/** @import { Serializer, Server, WritePacket } from "@nestjs/microservices" */
+/** @import { Message } from "../index" */
+/** @import { Event } from "./nestjs-events" */
+
+const unknownError = { err: { status: "error", message: unknownErrorText }, isDisposed: true };
+
+class Request {
+  #app;
+  #message;
+  #serializer;
+
+  /**
+   * @param {App} app
+   * @param {Message} message
+   * @param {Serializer} serializer
+   */
+  constructor(app, message, serializer) {
+    this.#app = app;
+    this.#message = message;
+    this.#serializer = serializer;
+  }
+
+  /** Resolves to the reason for which the caller cannot be answered, if there is one. From then on, any failure is the caller's answer. */
+  async open() {
+    if (!this.#message.replyTo) return "it names no reply address";
+    return this.#ask("failure", unknownError);
+  }
+
+  /** @param {unknown} id */
+  refuseUnknownPattern(id) {
+    return this.#reply("failure", { id, err: NO_MESSAGE_HANDLER, status: "error" });
+  }
+
+  /**
+   * Rejects if the handler has failed, whatever its caller gets.
+   * @type {(server: Server, handler: Function, event: Event) => Promise<void>}
+   */
+  answer(server, handler, { data, context }) {
+    return callForReply(context, async (hasFailed) => {
+      const last = await this.#stream(server, server.transformToObservable(await handler(data, context)));
+      if (last.err && !hasFailed()) addFailure(context, last.err instanceof Error ? last.err : new RpcException(last.err));
+      await this.#reply(hasFailed() ? "failure" : "done", last);
+    });
+  }
+
+  /**
+   * Sends each value as it comes, and resolves to the last packet. That waits for the verdict.
+   * @type {(server: Server, values: any) => Promise<WritePacket>}
+   */
+  async #stream(server, values) {
+    let sent = Promise.resolve();
+    /** @type {WritePacket} */
+    const last = await new Promise((resolve) => {
+      const subscription = server.send(values, (packet) => {
+        if (packet.isDisposed) return resolve(packet);
+        sent = sent.then(() => {
+          this.#message.signal.throwIfAborted();
+          return this.#reply("now", packet);
+        });
+        sent.catch(() => subscription.unsubscribe()); // or an endless stream would outlive its caller
+      });
+    });
+    await sent;
+    return last;
+  }
+
+  /** @type {(when: string, packet: object) => Promise<void>} */
+  async #reply(when, packet) {
+    const error = await this.#ask(when, packet);
+    if (error) throw new Park(`the reply was not sent: ${error}`);
+  }
+
+  /** @type {(when: string, packet: object) => Promise<string | undefined>} */
+  async #ask(when, packet) {
+    const content = this.#serializer.serialize({ ...packet });
+    const options = content.options;
+    delete content.options;
+    const headers = Object.entries(options?.headers ?? {}).filter(([, value]) => value !== undefined && value !== null);
+    return App.reply(this.#app, when, this.#message, {
+      body: Buffer.from(JSON.stringify(content)).toString("base64"),
+      headers: Object.fromEntries(headers.map(([name, value]) => [name, asText(name, value)])),
+      content_type: options?.contentType,
+      type: options?.type,
+    });
+  }
+}
+
+module.exports = { Request };

@@ -264,6 +264,8 @@ export interface Transaction {
 type MySQL2Connection = { threadId: number; escapeId(name: string): string };
 type DrizzleMySQLTransaction = { execute(sql: string): unknown; rollback(): never };
 type DrizzleTransaction = { _: { session: unknown }; rollback(): unknown };
+type KnexTransaction = { isCompleted(): boolean; executionPromise: PromiseLike<unknown> };
+type SequelizeTransaction = { afterCommit(hook: never): void; rollback(): PromiseLike<void> };
 type PrismaTransaction = Record<"$queryRawUnsafe", (sql: string, ...values: unknown[]) => PromiseLike<unknown>>;
 
 type Declaring = "declare" | "exact" | "queueType" | "queueArg" | "transientQueue" | "bind" | "exchangeType" | "transientExchange";
@@ -277,9 +279,9 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
 }
 
 /** Records a message, or an id, in the inbox. It resolves to true if that is new. */
-export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
+export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
 
 /** Adds a message for the relay, and resolves to its id. */
-export function addToOutbox(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array> | WithTexts<OutboxOptions>): Promise<string>;
+export function addToOutbox(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, destination: string, key: string, body: unknown, options?: OutboxOptions<string | Uint8Array> | WithTexts<OutboxOptions>): Promise<string>;
 
 export {};

@@ -46,7 +46,7 @@ var tlsParameters = map[string]string{
 var foreignParameters = strings.Fields(`serverversion charset collation encoding characterencoding useunicode binaryprefix
 	pool reconnect autoreconnect connectionlimit pooltimeout sockettimeout checkouttimeout reapingfrequency preparedstatements statementcachesize
 	parsetime loc timezone servertimezone interpolateparams multistatements multiplestatements clientfoundrows autocommit initcommand sqlmode
-	timeout readtimeout writetimeout allowpublickeyretrieval rewritebatchedstatements`)
+	timeout readtimeout writetimeout allowpublickeyretrieval rewritebatchedstatements rejectreadonly`)
 
 var withoutSeparators = strings.NewReplacer("-", "", "_", "")
 

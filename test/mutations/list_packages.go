@@ -4,7 +4,7 @@ var packageMutations = []mutation{
 	{
 		name: "python-once-on-pool", part: packages,
 		harm: "Python's `once_async` accepts a pool, which commits the record before the effect.",
-		file: "packages/python/holdfast_mq/_sql.py",
+		file: "packages/python/holdfast_mq/_clients.py",
 		from: `if hasattr(transaction, "acquire"):`,
 		to:   "if False:",
 		pkg:  "packages", test: "TestUnitTests/python/test_app.py",
@@ -12,7 +12,7 @@ var packageMutations = []mutation{
 	{
 		name: "python-add-never-awaited", part: packages,
 		harm: "Python's `add_to_outbox` accepts an async session, and so never runs its statement.",
-		file: "packages/python/holdfast_mq/_sql.py",
+		file: "packages/python/holdfast_mq/_clients.py",
 		from: `raise TypeError("this connection is async: await once_async or add_to_outbox_async")`,
 		to:   "pass",
 		pkg:  "packages", test: "TestUnitTests/python/test_app.py",
@@ -36,8 +36,8 @@ var packageMutations = []mutation{
 	{
 		name: "node-once-on-pool", part: packages,
 		harm: "Node's `once` accepts a pool, which commits the record before the effect.",
-		file: "packages/node/lib/sql.js",
-		from: `"idleCount" in transaction`,
+		file: "packages/node/lib/clients.js",
+		from: `connection?.idleCount !== undefined`,
 		to:   "false",
 		pkg:  "packages", test: "TestUnitTests/node/app.test.js",
 	},
@@ -60,7 +60,7 @@ var packageMutations = []mutation{
 	{
 		name: "node-mysql-no-row-is-duplicate", part: packages,
 		harm: "On MySQL, Node's `once` takes an answer without a row for a duplicate.",
-		file: "packages/node/lib/mysql.js",
+		file: "packages/node/lib/clients.js",
 		from: `"affectedRows" in answer`,
 		to:   "false",
 		pkg:  "packages", test: "TestUnitTests/node/app.test.js",

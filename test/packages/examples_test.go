@@ -41,8 +41,8 @@ func connect(t *testing.T, u *url.URL) *pgx.Conn {
 	return conn
 }
 
-// useDatabase returns a function that asks for one text.
-func (p *project) useDatabase() func(query string) string {
+// useDatabase runs the statements in a new database, and returns a function that asks for one text.
+func (p *project) useDatabase(statements ...string) func(query string) string {
 	t := p.t
 	execute := func(conn *pgx.Conn, statement string) {
 		_, err := conn.Exec(context.Background(), statement)
@@ -61,6 +61,9 @@ func (p *project) useDatabase() func(query string) string {
 	p.holdfast("migrate")
 	db := connect(t, u)
 	execute(db, "CREATE TABLE payments (id serial, order_id int, amount int CHECK (amount > 0))")
+	for _, statement := range append(statements, "SET application_name = judge") {
+		execute(db, statement)
+	}
 	return func(query string) (text string) {
 		must(t, db.QueryRow(t.Context(), "SELECT coalesce(("+query+")::text, '')").Scan(&text))
 		return text
@@ -97,12 +100,19 @@ func TestFrameworks(t *testing.T) {
 }
 
 func TestDatabaseDrivers(t *testing.T) {
-	inBoth(t, newSourceProject, func(t *testing.T, p *project) {
-		ask := p.useDatabase()
-		p.start("drivers" + p.extension).wantExit(0)
-		got := ask(`SELECT count(*) FROM holdfast.outbox WHERE payload = '\xff' AND ordering_key = '7' AND headers->>'tenant' = 'acme'`)
-		if want := map[language]string{python: "4", node: "1"}[p.language]; got != want {
-			t.Errorf("the outbox has %s such messages, want %s", got, want)
-		}
-	})
+	for l, want := range map[language]string{python: "4", node: "7"} {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			s := newService(t, l)
+			ask := s.useDatabase()
+			s.write("postgres-values"+l.extension, withSamples(t, "testdata/clients/postgres-values"+l.extension))
+			s.run("postgres-values")
+			if got := ask(`SELECT count(*) FROM holdfast.outbox WHERE payload = '\xff' AND ordering_key = '7' AND headers->>'tenant' = 'acme'`); got != want {
+				t.Errorf("the outbox has %s such messages, want %s", got, want)
+			}
+			if got := ask("SELECT count(*) FROM holdfast.outbox WHERE not_before > now() + '30 min'"); got != "1" {
+				t.Errorf("the outbox has %s messages for later, want 1", got)
+			}
+		})
+	}
 }

@@ -18,14 +18,14 @@ func (p *project) useMySQL(db testenv.MySQL) {
 func TestPythonClientsOnMySQL(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
 		p := newSourceProject(t, python)
-		p.checkMySQLClients(db, 9, p.copyPrograms("testdata/python_programs")+"/mysql_clients.py")
+		p.checkMySQLClients(db, 12, p.copyPrograms("testdata/python_programs")+"/mysql_clients.py")
 	})
 }
 
 func TestNodeClientsOnMySQL(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
-		p := newSourceProject(t, node)
-		p.checkMySQLClients(db, 6, p.copyPrograms(nodePrograms)+"/mysql-clients.js", db.Name)
+		s := newService(t, node)
+		s.checkMySQLClients(db, 9, s.programs+"/mysql-values.js", db.Name)
 	})
 }
 

@@ -63,15 +63,6 @@ func TestNodeBrokenProgramExitsAndLogsOnlyJSON(t *testing.T) {
 	}
 }
 
-func TestNodeTakesATransactionOfDrizzle(t *testing.T) {
-	p := newSourceProject(t, node)
-	ask := p.useDatabase()
-	p.start(p.copyPrograms(nodePrograms) + "/drizzle.js").wantExit(0)
-	if got := ask("SELECT string_agg(encode(payload, 'hex'), ' ') FROM holdfast.outbox"); got != "ff" {
-		t.Errorf("the outbox has %q", got)
-	}
-}
-
 func TestNodeProgramOfAReleaseCompilesAndRuns(t *testing.T) {
 	p := newSourceProject(t, node)
 	dir := p.copyPrograms(nodePrograms)

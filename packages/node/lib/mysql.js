@@ -1,61 +1,55 @@
 "use strict";
-// Recognizes a connection to MySQL or MariaDB, and calls the procedures there.
+// Calls the procedures of MySQL and MariaDB.
 
-const { guardTransaction } = require("./deadlocks");
+const { randomUUID } = require("./builtins");
+const { firstValue } = require("./clients");
 const { bytesOf } = require("./text");
 
-/** @typedef {{ query(sql: string, values: unknown[]): Promise<unknown> }} Connection */
+/** @import { Client } from "./clients" */
 
 /**
- * Returns undefined for any other database.
- * @type {(transaction: any) => Connection | undefined}
- */
-function mysqlConnection(transaction) {
-  const dataSource = transaction.dataSource ?? transaction.connection ?? transaction; // of TypeORM
-  if (["mysql", "mariadb"].includes(dataSource.options?.type)) {
-    const runner = transaction.queryRunner ?? transaction;
-    if (!runner.isTransactionActive) throw new TypeError("TypeORM commits each statement by itself here: give the argument of transaction's function");
-    return transaction;
-  }
-  const client = transaction.session?.client ?? transaction; // Drizzle wraps mysql2
-  if (typeof client.escapeId !== "function") return undefined;
-  if (client.getConnection) throw new TypeError("a pool commits each statement by itself: give the connection of your transaction");
-  return client.promise?.() ?? client;
-}
-
-/** @type {(connection: any) => Promise<object>} */
-async function driverConnection(connection) {
-  const runner = connection.queryRunner ?? connection; // of TypeORM
-  return "isTransactionActive" in runner ? runner.connect() : (connection.connection ?? connection);
-}
-
-/**
- * Resolves to the procedure's only value, as text.
  * The arguments go in Base64, which no character set or SQL mode changes.
- * @type {(connection: Connection, procedure: string, values: unknown[]) => Promise<string>}
+ * @param {unknown[]} values
  */
-async function callProcedure(connection, procedure, values) {
-  const parameters = values.map(() => "FROM_BASE64(?)").join(", ");
-  const encoded = values.map((value) => (value === undefined ? null : (bytesOf(value) ?? Buffer.from(String(value))).toString("base64")));
-  let answer = await connection.query(`CALL \`${procedure}\`(${parameters})`, encoded);
-  guardTransaction(await driverConnection(connection)); // the call has proved that there is a transaction
-  // The depth depends on the library, and on settings such as nestTables.
-  while (answer && typeof answer === "object" && !bytesOf(answer)) {
-    if ("affectedRows" in answer) break; // no row: its first value is a 0 that would pass for a duplicate
-    answer = Object.values(answer)[0];
-  }
-  return String(answer);
+function encoded(values) {
+  return values.map((value) => (value === undefined ? null : (bytesOf(value) ?? Buffer.from(String(value))).toString("base64")));
+}
+
+/** @type {(client: Client, procedure: string, values: unknown[]) => Promise<unknown>} */
+function call(client, procedure, values) {
+  return client.query(`CALL \`${procedure}\`(${values.map(() => "FROM_BASE64(?)").join(", ")})`, encoded(values));
 }
 
 /**
- * A procedure has no named arguments, so all but the first four go into one JSON object.
- * @type {(named: Record<string, unknown>) => unknown[]}
+ * Resolves to undefined if the answer cannot be read.
+ * @type {(client: Client, prefix: string, consumer: string, id: unknown) => Promise<boolean | undefined>}
  */
-function addArguments({ destination, key, payload, ordering_key: orderingKey, headers, ...options }) {
+async function callOnce(client, prefix, consumer, id) {
+  let answer = await call(client, `${prefix}_once`, [consumer, id]);
+  if (client.garblesCalls) {
+    answer = await client.query(`SELECT duplicates = 0 FROM \`${prefix}_inbox\` WHERE consumer = FROM_BASE64(?) AND id = FROM_BASE64(?)`, encoded([consumer, id]));
+  }
+  return { 0: false, 1: true, false: false, true: true }[firstValue(answer) ?? ""]; // the program's typeCast may make booleans
+}
+
+/**
+ * Resolves to the message's id. A procedure has no named arguments, so all but the first four go into one JSON object.
+ * @type {(client: Client, prefix: string, named: Record<string, unknown>) => Promise<string>}
+ */
+async function callAdd(client, prefix, { destination, key, payload, ordering_key: orderingKey, headers, ...options }) {
   for (const [name, value] of Object.entries(options)) {
     if (JSON.stringify(value) === "null") throw new TypeError(`${name} is not valid`); // an invalid Date would mean "no time"
   }
-  return [destination, key, payload, orderingKey, JSON.stringify({ ...options, headers: JSON.parse(String(headers)) })];
+  if (client.garblesCalls) options.id ??= newID();
+  const json = JSON.stringify({ ...options, headers: JSON.parse(String(headers)) });
+  const answer = await call(client, `${prefix}_add`, [destination, key, payload, orderingKey, json]);
+  return String(client.garblesCalls ? options.id : firstValue(answer)).toLowerCase();
 }
 
-module.exports = { addArguments, callProcedure, mysqlConnection };
+/** Returns a UUID of version 7, as the procedure does. */
+function newID() {
+  const time = Date.now().toString(16).padStart(12, "0");
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
+module.exports = { callAdd, callOnce };

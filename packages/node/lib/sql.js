@@ -3,13 +3,16 @@
 
 const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
-const { addArguments, callProcedure, mysqlConnection } = require("./mysql");
+const { clientOf } = require("./clients");
+const { guardTransaction } = require("./commits");
+const { callAdd, callOnce } = require("./mysql");
 const { snakeCaseEntries } = require("./protocol");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
 const { Park } = require("./verdicts");
 
 /** @import * as declared from "../index" */
+/** @import { Client } from "./clients" */
 
 /** @type {Record<string, string | undefined>} */
 const argumentTypes = { headers: "jsonb", id: "uuid", not_before: "timestamptz", expires_at: "timestamptz", leave: "boolean" };
@@ -25,26 +28,18 @@ function quoted(name) {
   return `"${checked(name)}"`;
 }
 
-/** @type {(transaction: any, sql: string, values: unknown[]) => ReturnType<declared.Transaction["query"]>} */
-function query(transaction, sql, values) {
-  if ("idleCount" in transaction) throw new TypeError("a pool commits each statement by itself: give the client of your transaction");
-  if (typeof transaction.query === "function") return transaction.query(sql, values);
-  if (typeof transaction.$queryRawUnsafe === "function") {
-    if (transaction.$connect) throw new TypeError("Prisma's client commits each statement by itself: give the argument of $transaction's function");
-    return transaction.$queryRawUnsafe(sql, ...values);
-  }
-  if (typeof transaction._?.session?.prepareQuery === "function") {
-    if (!transaction.rollback) throw new TypeError("Drizzle's database commits each statement by itself: give the argument of transaction's function");
-    const params = values.map((value) => (types.isDate(value) ? value.toISOString() : value)); // Drizzle turns off the driver's conversion
-    return transaction._.session.prepareQuery({ sql, params }).execute();
-  }
-  throw new TypeError("give a transaction of node-postgres, mysql2, TypeORM, Drizzle or Prisma, or an object with query(sql, values)");
+/** @type {(client: Client, call: string, values: unknown[]) => Promise<unknown>} */
+async function select(client, call, values) {
+  const answer = await client.query(`SELECT ${call} AS result`, values);
+  return (Array.isArray(answer) ? answer : answer.rows)[0].result;
 }
 
-/** @type {(transaction: object, call: string, values: unknown[]) => Promise<unknown>} */
-async function select(transaction, call, values) {
-  const answer = await query(transaction, `SELECT ${call} AS result`, values);
-  return (Array.isArray(answer) ? answer : answer.rows)[0].result;
+/** @type {(transaction: object, statement: (client: Client) => Promise<unknown>) => Promise<unknown>} */
+async function write(transaction, statement) {
+  const client = await clientOf(transaction);
+  const answer = await statement(client);
+  if (client.driver) guardTransaction(client.driver);
+  return answer;
 }
 
 /** @param {any} message or an id */
@@ -65,17 +60,12 @@ function outboxArgument([name, value]) {
   return argumentTypes[name] ? value : asText(name, value); // the database checks what is not text
 }
 
-/** @type {(transaction: object, schema: string, consumer: string, id: unknown) => Promise<unknown>} */
-async function record(transaction, schema, consumer, id) {
-  const mysql = mysqlConnection(transaction);
-  if (!mysql) return select(transaction, `${quoted(schema)}.once($1, $2)`, [consumer, id]);
-  const answer = await callProcedure(mysql, `${checked(schema)}_once`, [asText("consumer", consumer), id]);
-  return { 0: false, 1: true, false: false, true: true }[answer]; // the program's typeCast may make booleans
-}
-
 /** @type {typeof declared.once} */
 async function once(transaction, consumer, message, { schema = "holdfast" } = {}) {
-  const isNew = await record(transaction, schema, consumer, inboxId(message));
+  const id = inboxId(message);
+  const isNew = await write(transaction, (client) =>
+    client.isMySQL ? callOnce(client, checked(schema), asText("consumer", consumer), id) : select(client, `${quoted(schema)}.once($1, $2)`, [consumer, id]),
+  );
   // Taking an answer that we cannot read for a duplicate would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");
   return isNew;
@@ -95,13 +85,12 @@ async function addToOutbox(transaction, destination, key, body, { schema = "hold
     headers: toJSON(Object.fromEntries(headers)),
   });
   const values = entries.map(outboxArgument);
-  const mysql = mysqlConnection(transaction);
-  if (mysql) {
-    const byName = Object.fromEntries(entries.map(([name], i) => [name, values[i]]));
-    return callProcedure(mysql, `${checked(schema)}_add`, addArguments(byName));
-  }
-  const named = entries.map(([name], i) => `${quoted(name)} => $${i + 1}::${argumentTypes[name] ?? (Buffer.isBuffer(values[i]) ? "bytea" : "text")}`);
-  return String(await select(transaction, `${quoted(schema)}.add(${named.join(", ")})`, values));
+  const id = await write(transaction, (client) => {
+    if (client.isMySQL) return callAdd(client, checked(schema), Object.fromEntries(entries.map(([name], i) => [name, values[i]])));
+    const named = entries.map(([name], i) => `${quoted(name)} => $${i + 1}::${argumentTypes[name] ?? (Buffer.isBuffer(values[i]) ? "bytea" : "text")}`);
+    return select(client, `${quoted(schema)}.add(${named.join(", ")})`, values);
+  });
+  return String(id);
 }
 
 module.exports = { addToOutbox, once };

@@ -9,6 +9,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from ._body import encode
+from ._commits import expect_commits
 from ._errors import coroutine_frames, thread_frames, timeout_at
 from ._hooks import Hooks, Middleware, call_hook, is_async
 from ._masking import Submit
@@ -48,7 +49,7 @@ class Call:
             in_loop = [middleware for middleware in in_loop if middleware.is_async]
         sensitive = bool(self._queue.settings.get("sensitive_keys"))
         try:
-            with own_scope(sensitive), continue_trace(self._messages):
+            with own_scope(sensitive), continue_trace(self._messages), expect_commits():
                 await self._inside(in_loop)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))

@@ -1,35 +1,29 @@
-"""Recognizes a connection to MySQL or MariaDB, and writes the calls of the procedures there."""
+"""Writes the statements for MySQL and MariaDB, and knows which errors end a transaction there."""
 
 import json
 from base64 import b64encode
 from collections.abc import Mapping
 from typing import Any
 
-_DRIVERS = {"MySQLdb", "aiomysql", "asyncmy", "pymysql"}
+ENDED = "MySQL has ended this transaction, as it does after a deadlock: roll back, and run all of it again"
+
+# A deadlock, a full lock table, and a conflict with MariaDB's snapshot.
+_ROLLBACK_CODES = (1213, 1206, 1020)
 
 
-def is_mysql(transaction: Any) -> bool:
-    if hasattr(transaction, "scalar"):
-        return _dialect_name(transaction) in ("mysql", "mariadb")
-    if hasattr(transaction, "vendor"):
-        return bool(transaction.vendor == "mysql")
-    return any(kind.__module__.partition(".")[0] in _DRIVERS for kind in transaction.__class__.__mro__)
-
-
-def _dialect_name(transaction: Any) -> str:
-    try:
-        from sqlalchemy import text
-
-        bind = transaction.get_bind(clause=text("")) if hasattr(transaction, "get_bind") else transaction
-        return str(bind.dialect.name)
-    except Exception:  # noqa: BLE001 (a wrapper or a sharded session can run a statement without naming its database)
-        return ""
+def ends_transaction(error: BaseException) -> bool:
+    return bool(error.args) and isinstance(error.args[0], int) and error.args[0] in _ROLLBACK_CODES
 
 
 def call(procedure: str, arguments: Mapping[str, str | bytes | None]) -> tuple[str, dict[str, str | None]]:
     """Sends the arguments in Base64, which no driver, character set or SQL mode changes."""
     parameters = ", ".join(f"FROM_BASE64({{{name}}})" for name in arguments)
     return f"CALL `{procedure}`({parameters})", {name: _base64(value) for name, value in arguments.items()}
+
+
+def find_record(table: str, consumer: str | None, message_id: str) -> tuple[str, dict[str, str | None]]:
+    sql = f"SELECT 1 FROM `{table}` WHERE consumer = FROM_BASE64({{consumer}}) AND id = FROM_BASE64({{id}})"
+    return sql, {"consumer": _base64(consumer), "id": _base64(message_id)}
 
 
 def _base64(value: str | bytes | None) -> str | None:

@@ -8,6 +8,8 @@ from unittest import TestCase
 from uuid import UUID
 
 import aiomysql
+import mysql.connector
+import mysql.connector.aio
 import pymysql
 from django.db import connection, transaction
 from holdfast_mq import Message, add_to_outbox, add_to_outbox_async, once, once_async
@@ -137,6 +139,9 @@ async def use_async_clients():
         await db.begin()
         await write_async("aiomysql", db)
         await db.commit()
+    async with await mysql.connector.aio.connect(database=DATABASE, ssl_disabled=True, **LOGIN) as db:  # it fails on a server without TLS otherwise
+        await write_async("oracle-async", db)
+        await db.commit()
 
 
 @contextmanager
@@ -153,6 +158,13 @@ def in_pymysql():
         db.commit()
 
 
+@contextmanager
+def in_oracle():
+    with mysql.connector.connect(database=DATABASE, **LOGIN) as db:
+        yield db
+        db.commit()
+
+
 def by_cursor(db, statement):
     with db.cursor() as sql:
         sql.execute(statement)
@@ -163,25 +175,21 @@ def by_sqlalchemy(db, statement):
 
 
 set_up_django()
+with raises(KeyError, "undo"), in_django() as db:  # the package watches from its first call on
+    once(db, "first", ID)
+    raise KeyError("undo")
 use_framework("django", in_django, by_cursor)
 want_refusal(connection, NO_TRANSACTION)
 with raises(KeyError, "own"), in_django() as db:  # the program's error is not replaced
     assert once(db, "nested", ID)
     catch_deadlock(db, by_cursor)
     raise KeyError("own")
-with raises(RuntimeError, ENDED), in_django(), raises(Exception, "SAVEPOINT"), transaction.atomic():  # Django would roll back quietly
-    assert once(connection, "nested", ID)
-    catch_deadlock(connection, by_cursor)
-try:
-    raise KeyError("earlier")
-except KeyError:  # this error is not on its way out of the transaction
-    with raises(RuntimeError, ENDED), in_django(), raises(Exception, "SAVEPOINT"), transaction.atomic():
-        assert once(connection, "nested", ID)
-        catch_deadlock(connection, by_cursor)
 with in_pymysql() as bare:
     catch_deadlock(bare, by_cursor)
     want_refusal(bare, NO_TRANSACTION)
 use("pymysql", in_pymysql, by_cursor)
+use("oracle", in_oracle, by_cursor)
+use("oracle-session", sessionmaker(create_engine(URL._replace(scheme="mysql+mysqlconnector").geturl())).begin, by_sqlalchemy)
 engine = create_engine(URL._replace(scheme="mysql+pymysql").geturl())
 use_framework("session", sessionmaker(engine).begin, by_sqlalchemy)
 use_framework("connection", engine.begin, by_sqlalchemy)

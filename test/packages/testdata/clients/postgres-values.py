@@ -2,13 +2,16 @@
 
 import asyncio
 import os
-from datetime import UTC, datetime
+from dataclasses import make_dataclass
+from datetime import UTC, datetime, timedelta, timezone  # noqa: F401 (for the sample)
 from unittest import TestCase
 
 import asyncpg
 import psycopg
 from holdfast_mq import Message, add_to_outbox, add_to_outbox_async, once, once_async
+from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import sessionmaker
 
 URL = os.environ["DATABASE_URL"]
 OPTIONS = {"ordering_key": 7, "headers": {"tenant": "acme"}, "not_before": datetime.now(UTC), "leave": False}
@@ -48,3 +51,7 @@ with psycopg.connect(URL, autocommit=True, cursor_factory=psycopg.ClientCursor, 
     with db.transaction():
         assert once(db, "psycopg", "1")
         add_to_outbox(db, "shop", "psycopg", b"\xff", **OPTIONS)
+
+Session = sessionmaker(create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(URL)))
+order = make_dataclass("Order", ["id"])(1)
+# sample: "review.due"

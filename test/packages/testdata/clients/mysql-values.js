@@ -5,6 +5,7 @@ const { drizzle } = require("drizzle-orm/mysql2");
 const { addToOutbox, once } = require("holdfast-mq");
 const mysql = require("mysql2/promise");
 const { DataSource } = require("typeorm");
+const { clients } = require("./clients");
 
 const uri = process.env.DATABASE_URL;
 const id = "é'\\😀";
@@ -53,6 +54,10 @@ async function use(name, transaction, execute = (db, sql) => db.query(sql)) {
     });
     await assert.rejects(signalled, isEnded);
   }
+  await write(name, transaction);
+}
+
+async function write(name, transaction) {
   const undone = transaction(async (db) => {
     assert.equal(await once(db, name, id), true);
     assert.equal(await once(db, "another consumer", id), true);
@@ -102,6 +107,15 @@ async function main() {
   await use("typeorm", (work) => source.transaction(work));
   await use("query-runner", (work) => source.transaction((manager) => work(manager.queryRunner)));
   await source.destroy();
+
+  for (const name of ["knex", "prisma", "sequelize"]) {
+    const client = await clients[name]();
+    await wantRefusal(client.outside, /by itself/);
+    await write(name, client.transaction);
+    await wantRefusal(await client.transaction(async (tx) => ({ tx })).then(({ tx }) => tx), /has ended|already closed/);
+    await client.close();
+  }
+  await inMySQL2({})((db) => wantRefusal({ query: (sql, values) => db.query(sql, values) }, /this object leads to MySQL/));
 }
 
 main();

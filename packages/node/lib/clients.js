@@ -1,0 +1,161 @@
+"use strict";
+// Runs a statement through any client of a database, and finds out which database that is.
+
+const { types } = require("./builtins");
+const { bytesOf } = require("./text");
+
+/**
+ * @typedef {object} Client
+ * @property {(sql: string, values: unknown[]) => Promise<any>} query
+ * @property {boolean} [isMySQL]
+ * @property {object} [identity] stays the same for one database, so that we ask only once which that is
+ * @property {any} [driver] the connection that will get the COMMIT, if we can watch that
+ * @property {boolean} [garblesCalls] it cannot read the answer of a procedure
+ */
+
+const supported = "a transaction of node-postgres, mysql2, Drizzle, Knex, Prisma, Sequelize or TypeORM";
+
+/** @type {WeakMap<object, boolean>} */
+const isMySQLByAnswer = new WeakMap();
+
+/** @type {(transaction: any) => Promise<Client>} */
+async function clientOf(transaction) {
+  const client = await unwrap(transaction);
+  client.isMySQL ??= await asksMySQL(client, transaction);
+  if (client.isMySQL && !client.driver && !client.garblesCalls) {
+    throw new TypeError(`${nameOf(transaction)} leads to MySQL, but hides the connection whose deadlocks we must see: give ${supported}`);
+  }
+  return client;
+}
+
+/** @type {(transaction: any) => Client | Promise<Client>} */
+function unwrap(transaction) {
+  if (transaction?.queryBuilder && transaction.client?.acquireConnection) return ofKnex(transaction);
+  if (transaction?.getQueryInterface || (transaction?.sequelize && transaction.afterCommit)) return ofSequelize(transaction);
+  if (typeof transaction?.query !== "function" && typeof transaction?.$queryRawUnsafe === "function") return ofPrisma(transaction);
+  if (transaction?.session?.client?.escapeId) return ofDriver(transaction.session.client); // Drizzle wraps mysql2
+  if (typeof transaction?.query !== "function" && typeof transaction?._?.session?.prepareQuery === "function") return ofDrizzle(transaction);
+  if ((transaction?.dataSource ?? transaction?.connection ?? transaction)?.options?.type && transaction.query) return ofTypeORM(transaction);
+  return ofDriver(transaction);
+}
+
+/** @type {(connection: any, name?: string) => Client} */
+function ofDriver(connection, name = nameOf(connection)) {
+  if (connection?.idleCount !== undefined || (connection?.escapeId && connection.getConnection)) {
+    throw new TypeError("a pool commits each statement by itself: give the connection of your transaction");
+  }
+  if (typeof connection?.query !== "function") throw new TypeError(`the inbox and the outbox cannot use ${name}: give ${supported}, on PostgreSQL or MySQL`);
+  if (typeof connection.escapeId !== "function") {
+    return { query: (sql, values) => connection.query(sql, values), identity: connection, driver: ofNodePostgres(connection) };
+  }
+  const promises = connection.promise?.() ?? connection;
+  /** @type {Client["query"]} */
+  const query = (sql, values) => {
+    const answer = promises.query(sql, values);
+    if (typeof answer?.then !== "function") throw new TypeError(`${name} has no promises: give ${supported}`);
+    return answer;
+  };
+  return { query, isMySQL: true, driver: connection.connection ?? connection };
+}
+
+/** @type {(connection: any) => object | undefined} */
+function ofNodePostgres(connection) {
+  return connection?.escapeIdentifier ? connection : undefined;
+}
+
+/** @type {(transaction: any) => Promise<Client>} */
+async function ofKnex(transaction) {
+  if (!transaction.isTransaction) throw new TypeError("Knex commits each statement by itself here: give the argument of transaction's function");
+  if (transaction.isCompleted()) throw new TypeError("this transaction of Knex has ended");
+  const driver = await transaction.client.acquireConnection(); // a transaction has only one
+  if (!driver.escapeId) return ofDriver(driver, `Knex on ${transaction.client.dialect}`);
+  return { query: (sql, values) => transaction.raw(sql, values), isMySQL: true, driver };
+}
+
+/** @type {(transaction: any) => Client} */
+function ofSequelize(transaction) {
+  if (!transaction.afterCommit) throw new TypeError("Sequelize commits each statement by itself here: give the argument of transaction's function");
+  for (let outer = transaction; outer; outer = outer.parent) {
+    if (outer.finished) throw new TypeError("this transaction of Sequelize has ended"); // another one may have its connection
+  }
+  return ofDriver(transaction.connection, `Sequelize on ${transaction.sequelize.getDialect()}`);
+}
+
+/** @type {(transaction: any) => Client} */
+function ofPrisma(transaction) {
+  if (transaction.$connect) throw new TypeError("Prisma's client commits each statement by itself: give the argument of $transaction's function");
+  return { query: (sql, values) => transaction.$queryRawUnsafe(sql, ...values), identity: transaction._engine ?? transaction, garblesCalls: true };
+}
+
+/** @type {(transaction: any) => Client} */
+function ofDrizzle(transaction) {
+  if (!transaction.rollback) throw new TypeError("Drizzle's database commits each statement by itself: give the argument of transaction's function");
+  const { session } = transaction._;
+  /** @type {Client["query"]} */
+  const query = (sql, values) => {
+    const params = values.map((value) => (types.isDate(value) ? value.toISOString() : value)); // Drizzle turns off the driver's conversion
+    return session.prepareQuery({ sql, params }).execute();
+  };
+  return { query, identity: transaction.dialect ?? transaction, driver: ofNodePostgres(session.client) };
+}
+
+/** @type {(transaction: any) => Promise<Client>} */
+async function ofTypeORM(transaction) {
+  const dataSource = transaction.dataSource ?? transaction.connection ?? transaction;
+  const runner = transaction.queryRunner ?? transaction;
+  const driver = runner.isTransactionActive ? await runner.connect() : undefined;
+  /** @type {Client["query"]} */
+  const query = (sql, values) => transaction.query(sql, values);
+  if (!["mysql", "mariadb"].includes(dataSource.options.type)) return { query, identity: dataSource, driver: ofNodePostgres(driver) };
+  if (!driver) throw new TypeError("TypeORM commits each statement by itself here: give the argument of transaction's function");
+  return { query, isMySQL: true, driver };
+}
+
+/**
+ * The version of MySQL and MariaDB begins with its number. PostgreSQL, and what stands in for it, has a name there.
+ * @type {(client: Client, transaction: unknown) => Promise<boolean>}
+ */
+async function asksMySQL({ query, identity = {} }, transaction) {
+  const known = isMySQLByAnswer.get(identity);
+  if (known !== undefined) return known;
+  let answer;
+  try {
+    answer = await query("SELECT version() AS result", []);
+  } catch (cause) {
+    if (!(await isAlive(query))) throw cause;
+    throw new TypeError(`the inbox and the outbox need PostgreSQL, MySQL or MariaDB, and ${nameOf(transaction)} leads to another database`, { cause });
+  }
+  const isMySQL = /^\d+\.\d/.test(firstValue(answer?.rows ?? answer) ?? "");
+  isMySQLByAnswer.set(identity, isMySQL);
+  return isMySQL;
+}
+
+/** @param {Client["query"]} query */
+async function isAlive(query) {
+  try {
+    await query("SELECT 1", []);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Returns the first column of the first row as text. Its depth depends on the library, and on settings such as nestTables.
+ * @type {(answer: any) => string | undefined}
+ */
+function firstValue(answer) {
+  while (answer && typeof answer === "object" && !bytesOf(answer)) {
+    if ("affectedRows" in answer) return undefined; // no row: its first value is a 0 that would pass for a duplicate
+    answer = Object.values(answer)[0];
+  }
+  return answer === undefined ? undefined : String(bytesOf(answer) ?? answer);
+}
+
+/** @param {any} transaction */
+function nameOf(transaction) {
+  const name = transaction?.constructor?.name;
+  return name && name !== "Object" ? `this ${name}` : `this ${typeof transaction}`;
+}
+
+module.exports = { clientOf, firstValue };

@@ -1,0 +1,151 @@
+"""Runs a statement through any client of a database, and finds out which database that is."""
+
+import inspect
+import re
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from . import _sqlalchemy
+
+# A statement has a {name} for each of its parameters.
+Statement = tuple[str, dict[str, Any]]
+
+_VERSION: Statement = ("SELECT version()", {})
+_ANYTHING: Statement = ("SELECT 1", {})
+
+_is_mysql_by_name = {"mysql": True, "mariadb": True, "postgresql": False}
+_is_mysql_by_answer: WeakKeyDictionary[Any, bool] = WeakKeyDictionary()
+
+
+def is_django(transaction: Any) -> bool:
+    return hasattr(transaction, "vendor") and hasattr(transaction, "on_commit")
+
+
+def is_sqlalchemy(transaction: Any) -> bool:
+    return hasattr(transaction, "scalar")
+
+
+def is_mysql(transaction: Any) -> bool:
+    """Returns False for PostgreSQL, and refuses the rest."""
+    if hasattr(transaction, "fetchval") or any(inspect.iscoroutinefunction(getattr(transaction, name, None)) for name in ("execute", "commit")):
+        raise TypeError("this connection is async: await once_async or add_to_outbox_async")
+    known = _known_database(transaction)
+    if known is not None:
+        return known
+    try:
+        version = select(transaction, _VERSION)
+    except Exception as error:
+        try:
+            select(transaction, _ANYTHING)
+        except Exception:  # noqa: BLE001 (the connection or its transaction is broken, which the first error says)
+            raise error from None
+        raise _refusal(transaction) from error
+    return _learn_database(transaction, version)
+
+
+async def is_mysql_async(transaction: Any) -> bool:
+    if hasattr(transaction, "acquire"):
+        raise TypeError("a pool commits each statement by itself: give the connection of your transaction")
+    if is_django(transaction):
+        raise TypeError("Django's transactions are not async: call once or add_to_outbox in a plain function")
+    known = _known_database(transaction)
+    if known is not None:
+        return known
+    try:
+        version = await select_async(transaction, _VERSION)
+    except Exception as error:
+        try:
+            await select_async(transaction, _ANYTHING)
+        except Exception:  # noqa: BLE001 (as in is_mysql)
+            raise error from None
+        raise _refusal(transaction) from error
+    return _learn_database(transaction, version)
+
+
+def _known_database(transaction: Any) -> bool | None:
+    if not any(hasattr(transaction, method) for method in ("scalar", "fetchval", "cursor")):
+        raise TypeError(f"{_type_name(transaction)} is no connection: give one of Django or of a driver, or a session of SQLAlchemy")
+    known = _is_mysql_by_name.get(_database_name(transaction))
+    with suppress(TypeError):  # not each object can be a weak key
+        return _is_mysql_by_answer.get(transaction, known)
+    return known
+
+
+def _database_name(transaction: Any) -> str:
+    if is_sqlalchemy(transaction):
+        return str(getattr(_sqlalchemy.dialect_of(transaction), "name", ""))
+    return str(getattr(transaction, "vendor", ""))
+
+
+def _learn_database(transaction: Any, version: object) -> bool:
+    """The version of MySQL and MariaDB begins with its number. PostgreSQL, and what stands in for it, has a name there."""
+    text = version.decode() if isinstance(version, (bytes, bytearray)) else str(version)
+    mysql = re.match(r"\d+\.\d", text) is not None
+    with suppress(TypeError):
+        _is_mysql_by_answer[transaction] = mysql
+    return mysql
+
+
+def _type_name(transaction: Any) -> str:
+    return f"{type(transaction).__module__}.{type(transaction).__qualname__}"
+
+
+def _refusal(transaction: Any) -> TypeError:
+    return TypeError(f"the inbox and the outbox need PostgreSQL, MySQL or MariaDB, not {_database_name(transaction) or _type_name(transaction)}")
+
+
+def _fill(statement: Statement, placeholder: Callable[[int, str], str]) -> str:
+    sql, values = statement
+    return sql.format_map({name: placeholder(n, name) for n, name in enumerate(values, 1)})
+
+
+def _for_sqlalchemy(statement: Statement) -> tuple[Any, dict[str, Any]]:
+    from sqlalchemy import text
+
+    return text(_fill(statement, lambda _, name: f":{name}")), statement[1]
+
+
+def for_cursor(statement: Statement) -> tuple[str, list[Any]]:
+    return _fill(statement, lambda *_: "%s"), list(statement[1].values())
+
+
+def _is_call(statement: Statement) -> bool:
+    return statement[0].startswith("CALL ")
+
+
+def _first_column(row: Any) -> Any:
+    return next(iter(row.values())) if isinstance(row, dict) else row[0]
+
+
+def select(transaction: Any, statement: Statement) -> Any:
+    if is_sqlalchemy(transaction):
+        if _is_call(statement) and getattr(_sqlalchemy.dialect_of(transaction), "driver", "") == "mysqlconnector":
+            return _sqlalchemy.scalar_of_call(transaction.execute(*_for_sqlalchemy(statement)))
+        return transaction.scalar(*_for_sqlalchemy(statement))
+    opened = transaction.cursor()
+    with opened if hasattr(opened, "__enter__") else closing(opened) as cursor:
+        cursor.execute(*for_cursor(statement))
+        row = cursor.fetchone()
+        if _is_call(statement):  # a status follows the rows
+            cursor.fetchall()
+            while cursor.nextset():
+                pass
+        return _first_column(row)
+
+
+async def select_async(transaction: Any, statement: Statement) -> Any:
+    if is_sqlalchemy(transaction):
+        return await transaction.scalar(*_for_sqlalchemy(statement))
+    if hasattr(transaction, "fetchval"):
+        return await transaction.fetchval(_fill(statement, lambda n, _: f"${n}"), *statement[1].values())
+    opened = transaction.cursor()
+    async with opened if hasattr(opened, "__aenter__") else await opened as cursor:
+        await cursor.execute(*for_cursor(statement))
+        row = await cursor.fetchone()
+        if _is_call(statement):
+            await cursor.fetchall()
+            while await cursor.nextset():
+                pass
+        return _first_column(row)

@@ -1,0 +1,44 @@
+"""Fails a handler's call if one of its transactions has ended without a commit, and without telling the handler."""
+
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+from ._log import log
+
+ROLLED_BACK = "the transaction was rolled back, but nothing has said so: catch errors outside it, or around a savepoint"
+
+# By what was written, so that a handler may run its transaction again.
+_uncommitted: ContextVar[dict[Hashable, Exception] | None] = ContextVar("uncommitted", default=None)
+
+
+@contextmanager
+def expect_commits() -> Iterator[None]:
+    uncommitted: dict[Hashable, Exception] = {}
+    token = _uncommitted.set(uncommitted)
+    try:
+        yield
+    finally:
+        _uncommitted.reset(token)
+    for error in uncommitted.values():
+        raise error
+
+
+class Write:
+    """A record of the inbox or a message of the outbox, in the call that has made it."""
+
+    def __init__(self, name: Hashable) -> None:
+        self._name = name
+        self._uncommitted = _uncommitted.get()
+
+    def committed(self) -> None:
+        if self._uncommitted is not None:
+            self._uncommitted.pop(self._name, None)
+
+    def failed(self, why: str, cause: BaseException | None) -> None:
+        error = RuntimeError(why)
+        error.__cause__ = cause
+        if self._uncommitted is None:
+            log.error("%s", why, exc_info=error)  # there is no call to fail
+        else:
+            self._uncommitted[self._name] = error

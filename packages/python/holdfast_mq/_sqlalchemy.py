@@ -1,0 +1,103 @@
+"""Fails the commit of a transaction that has used the inbox or the outbox, if the database has rolled it back.
+
+After a caught error, PostgreSQL takes COMMIT for ROLLBACK. After a caught deadlock, MySQL begins a new transaction.
+The events change nothing for any other transaction.
+"""
+
+import sys
+from functools import cache
+from typing import Any
+from weakref import WeakSet
+
+from . import _mysql
+from ._commits import ROLLED_BACK
+
+_watched_connections: WeakSet[Any] = WeakSet()
+_used: WeakSet[Any] = WeakSet()
+_failed: WeakSet[Any] = WeakSet()
+_ended: WeakSet[Any] = WeakSet()
+
+
+def dialect_of(transaction: Any) -> Any:
+    try:
+        from sqlalchemy import text
+
+        bind = transaction.get_bind(clause=text("")) if hasattr(transaction, "get_bind") else transaction
+        return bind.dialect
+    except Exception:  # noqa: BLE001 (a wrapper or a sharded session can run a statement without naming its database)
+        return None
+
+
+def connection_of(transaction: Any) -> Any:
+    """Returns what runs the statements, which an async session wants awaited. A wrapper may hide it."""
+    if dialect_of(transaction) is None:
+        return None
+    if hasattr(transaction, "get_bind") and hasattr(transaction, "connection"):
+        from sqlalchemy import text
+
+        return transaction.connection(bind_arguments={"clause": text("")})
+    return transaction
+
+
+def guard(connection: Any) -> None:
+    """Call it after a write."""
+    from sqlalchemy import event
+
+    _watch_errors()
+    connection = getattr(connection, "sync_connection", connection)
+    current = connection.get_transaction() if hasattr(connection, "get_transaction") else None
+    if current is None:
+        return
+    _used.add(current)
+    if connection not in _watched_connections:
+        event.listen(connection, "commit", _check_commit)
+        _watched_connections.add(connection)
+    if current in _ended:
+        raise RuntimeError(_mysql.ENDED)
+
+
+def scalar_of_call(result: Any) -> Any:
+    """Oracle's driver runs nothing else until somebody has read the status that follows a procedure's rows."""
+    rows = result.cursor.fetchall()
+    while result.cursor.nextset():
+        pass
+    result.close()
+    return rows[0][0]
+
+
+@cache
+def _watch_errors() -> None:
+    from sqlalchemy import engine, event
+
+    event.listen(engine.Engine, "handle_error", _note_error)
+
+
+def _note_error(context: Any) -> None:
+    transaction = context.connection and context.connection.get_transaction()
+    if transaction is not None:
+        _failed.add(transaction)
+        if _mysql.ends_transaction(context.original_exception):
+            _ended.add(transaction)
+
+
+def _check_commit(connection: Any) -> None:
+    from sqlalchemy.exc import DBAPIError
+
+    transaction = connection.get_transaction()
+    if transaction not in _used or transaction not in _failed:
+        return
+    if transaction in _ended:
+        connection.connection.rollback()  # SQLAlchemy sends none after a failed commit
+        raise RuntimeError(_mysql.ENDED)
+    try:
+        connection.exec_driver_sql("SELECT 1").close()
+    except DBAPIError as error:
+        if error.connection_invalidated:
+            raise
+        connection.connection.rollback()
+        raise RuntimeError(ROLLED_BACK) from error
+
+
+# A deadlock may come before the first write.
+if "sqlalchemy" in sys.modules:
+    _watch_errors()

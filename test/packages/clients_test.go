@@ -1,0 +1,174 @@
+//go:build unix
+
+package packages
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+// databaseClients has every client that the manual names, as testdata/clients opens it.
+var databaseClients = map[language]struct{ both, postgres, mysql string }{
+	python: {
+		both:     "django django_save django_inner_atomic sqlalchemy sqlalchemy_async",
+		postgres: "psycopg psycopg2 asyncpg",
+		mysql:    "pymysql aiomysql oracle oracle_pure sqlalchemy_oracle",
+	},
+	node: {
+		both:     "drizzle knex prisma sequelize typeorm",
+		postgres: "pg",
+		mysql:    "mysql2 connector sequelize_connector prisma_by_hand",
+	},
+}
+
+var transactionFaults = strings.Fields("commit repeat caught_error caught_lock_timeout deadlock caught_deadlock kill caught_kill")
+
+// service has a database with the tables payments and locks, and the programs of testdata/clients.
+type service struct {
+	*project
+	programs string
+	onMySQL  bool
+	outbox   string
+	ask      func(query string) string
+}
+
+func onEachDatabase(t *testing.T, l language, test func(*testing.T, *service)) {
+	t.Run("postgres", func(t *testing.T) {
+		s := newService(t, l)
+		s.ask = s.useDatabase(
+			"CREATE TABLE locks (id int PRIMARY KEY, n int)",
+			"INSERT INTO locks VALUES (1, 0), (2, 0)",
+			"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET deadlock_timeout = 10', current_database()); END $$",
+			// PostgreSQL looks for a deadlock only once, so the rival must wait first.
+			`CREATE FUNCTION await_rival() RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+				WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))) LOOP END LOOP;
+				RETURN 1;
+			END $$`)
+		s.outbox = "holdfast.outbox"
+		test(t, s)
+	})
+	testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
+		s := newService(t, l)
+		s.useMySQL(db)
+		db.SQL(t, `CREATE TABLE payments (id serial, order_id int); CREATE TABLE locks (id int PRIMARY KEY, n int);
+			INSERT INTO locks VALUES (1, 0), (2, 0), `+strings.Join(numbered("(1%02d, 0)", 99), ", "))
+		s.ask = func(query string) string { return db.SQL(t, query) }
+		s.onMySQL = true
+		s.outbox = "holdfast_outbox"
+		test(t, s)
+	})
+}
+
+func newService(t *testing.T, l language) *service {
+	s := &service{project: newSourceProject(t, l)}
+	s.programs = s.copyPrograms("testdata/clients")
+	s.write("clients"+l.extension, withSamples(t, "testdata/clients/clients"+l.extension))
+	return s
+}
+
+func (s *service) write(name, text string) {
+	path := filepath.Join(s.programs, name)
+	must(s.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must(s.t, os.WriteFile(path, []byte(text), 0o600))
+}
+
+func (s *service) run(program string, args ...string) {
+	s.t.Helper()
+	s.start(append([]string{filepath.Join(s.programs, program+s.extension)}, args...)...).wantExit(0)
+}
+
+func (s *service) clients() []string {
+	clients := databaseClients[s.language]
+	if s.onMySQL {
+		return strings.Fields(clients.both + " " + clients.mysql)
+	}
+	return strings.Fields(clients.both + " " + clients.postgres)
+}
+
+// counts returns how often each value occurs in a column.
+func (s *service) counts(table, column string) map[string]int {
+	list := "string_agg(" + column + "::text, ',')"
+	if s.onMySQL {
+		list = "group_concat(" + column + ")"
+	}
+	counts := map[string]int{}
+	for value := range strings.SplitSeq(s.ask("SELECT "+list+" FROM "+table), ",") {
+		counts[value]++
+	}
+	return counts
+}
+
+// blockWith returns the block of code on a page that has a text.
+func blockWith(t *testing.T, page, part string) string {
+	t.Helper()
+	for _, match := range codeBlock.FindAllStringSubmatch(readFile(t, "../../docs/"+page), -1) {
+		if strings.Contains(match[1], part) {
+			return match[1]
+		}
+	}
+	t.Fatalf("no sample of %s has %q", page, part)
+	return ""
+}
+
+func TestEachClientPaysEachOrderOnce(t *testing.T) {
+	for l := range databaseClients {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			onEachDatabase(t, l, payEachOrderOnce)
+		})
+	}
+}
+
+func payEachOrderOnce(t *testing.T, s *service) {
+	var orders []string
+	for _, client := range s.clients() {
+		for _, fault := range transactionFaults {
+			orders = append(orders, fmt.Sprintf("%s/%s/%d", client, fault, len(orders)))
+		}
+	}
+	s.env = append(s.env, "RECIPE="+blockWith(t, "outbox/sql.md", "CALL holdfast_once"))
+	s.run("faults", orders...)
+	payments := s.counts("payments", "order_id")
+	events := s.counts(s.outbox, "ordering_key")
+	for i, order := range orders {
+		if id := fmt.Sprint(i); payments[id] != 1 || events[id] != 1 {
+			t.Errorf("%s has %d payments and %d events", order, payments[id], events[id])
+		}
+	}
+}
+
+func TestDjangoIsDoneOnlyAfterACommitOrByChoice(t *testing.T) {
+	onEachDatabase(t, python, func(_ *testing.T, s *service) { s.run("django_blocks") })
+}
+
+func TestAServicesOwnMigrationsCreateTheTablesOnMySQL(t *testing.T) {
+	const page = "brokers/mysql.md"
+	for _, tool := range []string{"with_django", "with_django_tests", "with_alembic"} {
+		t.Run(tool, func(t *testing.T) {
+			testenv.EachMySQL(t, func(t *testing.T, db testenv.MySQL) {
+				s := newService(t, python)
+				s.env = append(s.env, "DATABASE_URL="+db.URL)
+				s.write("shop/migrations/__init__.py", "")
+				s.write("shop/migrations/0001_initial.py", "from django.db.migrations import Migration\n")
+				s.write("shop/migrations/0002_holdfast.py", blockWith(t, page, "RunSQL"))
+				s.write("shop/__init__.py", "")
+				s.write("revisions/versions/holdfast.py", blockWith(t, page, "def upgrade")+"revision, down_revision = '1', None\n")
+				s.write("revisions/env.py", `from alembic import context
+from sqlalchemy import MetaData, create_engine
+connection = create_engine(context.config.attributes["url"]).connect()
+target_metadata = MetaData()
+`+blockWith(t, page, "context.configure")+"with context.begin_transaction():\n    context.run_migrations()\nconnection.close()\n")
+				for _, dir := range []string{"shop/migrations", "revisions/versions"} {
+					shell(t, `cd "$1"; PATH=$2; `+blockWith(t, page, "--print"), filepath.Join(s.programs, dir), s.dir+"/venv/bin")
+				}
+				s.run("migrations", tool)
+				s.holdfast("migrate --check", "as this version expects")
+			})
+		})
+	}
+}

@@ -1,0 +1,102 @@
+// Opens each client that the manual names. transaction runs a function, and bill runs the client's sample.
+/* eslint-disable no-unused-vars -- the samples use them */
+const { addToOutbox, once } = require("holdfast-mq");
+
+const url = new URL(process.env.DATABASE_URL);
+const onMySQL = url.protocol === "mysql:";
+const login = { host: url.hostname, port: Number(url.port), user: url.username, password: url.password, database: url.pathname.slice(1) };
+const ignore = () => {};
+
+async function connect() {
+  if (onMySQL) return (await require("mysql2/promise").createConnection(login)).on("error", ignore);
+  const db = new (require("pg").Client)(login).on("error", ignore);
+  await db.connect();
+  return db;
+}
+
+function ofDriver(open) {
+  const withConnection = async (work) => {
+    const db = await open();
+    try {
+      await work(db);
+    } finally {
+      await db.end().catch(ignore);
+    }
+  };
+  return {
+    execute: (db, sql) => db.query(sql),
+    transaction: (work) => withConnection((db) => db.query("BEGIN").then(() => work(db)).then(() => db.query("COMMIT"))),
+    bill: (order, message, pay) =>
+      withConnection(async (db) => {
+        // sample: await db.query("BEGIN");
+      }),
+    close: ignore,
+  };
+}
+
+function ofORM(orm, execute, close) {
+  async function bill(order, message, pay) {
+    // sample: await orm.transaction(
+  }
+  return { outside: orm, execute, transaction: (work) => orm.transaction(work), bill, close };
+}
+
+function openPrisma() {
+  const { PrismaClient } = require(onMySQL ? "prisma-mysql" : "prisma-postgres");
+  const adapter = onMySQL
+    ? new (require("@prisma/adapter-mariadb").PrismaMariaDb)({ ...login, connectionLimit: 1, allowPublicKeyRetrieval: true })
+    : new (require("@prisma/adapter-pg").PrismaPg)(login);
+  const prisma = new PrismaClient({ adapter, transactionOptions: { maxWait: 60_000, timeout: 60_000 } });
+  async function bill(order, message, pay) {
+    // sample: await prisma.$transaction(
+  }
+  return { outside: prisma, execute: (tx, sql) => tx.$executeRawUnsafe(sql), transaction: (work) => prisma.$transaction(work), bill, close: () => prisma.$disconnect() };
+}
+
+// Follows the recipe for the procedures, with the client that cannot read their rows.
+function openPrismaByHand() {
+  const client = openPrisma();
+  const bill = (order, _, pay) =>
+    client.transaction(async (tx) => {
+      const [, record, ask, add, , check] = process.env.RECIPE.replaceAll("4711", order.id).split(/;.*\n/);
+      await client.execute(tx, record);
+      const [row] = await tx.$queryRawUnsafe(ask);
+      if (!(row.duplicates > 0)) {
+        await client.execute(tx, add);
+        await pay(tx, order);
+      }
+      await client.execute(tx, check);
+    });
+  return { ...client, bill };
+}
+
+function openSequelize(dialect) {
+  const dialectOptions = dialect === "mariadb" ? { allowPublicKeyRetrieval: true } : {};
+  const orm = new (require("sequelize").Sequelize)({ ...login, username: login.user, dialect, dialectOptions, logging: false });
+  return ofORM(orm, (transaction, sql) => orm.query(sql, { transaction }), () => orm.close());
+}
+
+const clients = {
+  pg: () => ofDriver(connect),
+  mysql2: () => ofDriver(connect),
+  connector: () => ofDriver(async () => (await require("mariadb").createConnection({ ...login, allowPublicKeyRetrieval: true })).on("error", ignore)),
+  prisma: openPrisma,
+  prisma_by_hand: openPrismaByHand,
+  sequelize: () => openSequelize(onMySQL ? "mysql" : "postgres"),
+  sequelize_connector: () => openSequelize("mariadb"),
+  knex() {
+    const orm = require("knex")({ client: onMySQL ? "mysql2" : "pg", connection: { ...login }, pool: { min: 0 } });
+    return ofORM(orm, (tx, sql) => tx.raw(sql), () => orm.destroy());
+  },
+  drizzle() {
+    const pool = onMySQL ? require("mysql2/promise").createPool(login) : new (require("pg").Pool)(login).on("error", ignore).on("connect", (db) => db.on("error", ignore));
+    const orm = require(onMySQL ? "drizzle-orm/mysql2" : "drizzle-orm/node-postgres").drizzle(pool);
+    return ofORM(orm, (tx, sql) => tx.execute(sql), () => pool.end());
+  },
+  async typeorm() {
+    const orm = await new (require("typeorm").DataSource)({ ...login, username: login.user, type: onMySQL ? "mysql" : "postgres" }).initialize();
+    return ofORM(orm, (tx, sql) => tx.query(sql), () => orm.destroy());
+  },
+};
+
+module.exports = { clients, connect, onMySQL };

@@ -24,6 +24,9 @@ var tables = []string{"outbox", "relays", "leases", "inbox", "marks", "set_aside
 func (s *Store) Check(ctx context.Context) error {
 	var want, have []schema.Object
 	err := s.run(ctx, "checking the tables", func(ctx context.Context, c conn) (err error) {
+		if err := reportOldServer(ctx, c); err != nil {
+			return err
+		}
 		// Verify would take a table that the user may not see for a missing one.
 		if _, err := readVersion(ctx, c); err != nil && serverError(err).Number != codeNoTable {
 			return err

@@ -53,7 +53,7 @@ func (l Layout) downStatements() ([]string, error) {
 }
 
 // Script returns the SQL that creates the tables and procedures of a layout, or with down the SQL that removes them. It is
-// for the mysql client, or a migration tool that knows DELIMITER. The SQL records the version, so that [Store.Check] accepts
+// for the mysql client, or a migration tool that knows DELIMITER. Empty lines divide the statements that create. The SQL records the version, so that [Store.Check] accepts
 // the tables.
 func Script(l Layout, down bool) (string, error) {
 	if err := l.validate(); err != nil {
@@ -77,6 +77,9 @@ func Script(l Layout, down bool) (string, error) {
 // for each other. If one is killed, the next finishes its work.
 func (s *Store) Migrate(ctx context.Context) error {
 	return s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) {
+		if err := reportOldServer(ctx, c); err != nil {
+			return nil, err
+		}
 		version, err := readVersion(ctx, c)
 		if err != nil && serverError(err).Number != codeNoTable {
 			return nil, err

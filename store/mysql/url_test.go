@@ -11,10 +11,10 @@ import (
 
 func TestURLsOfOtherClientsAreRead(t *testing.T) {
 	for raw, want := range map[string]string{
-		"mysql://u:p%2F@db/shop":                                         "u p/ db:3306 shop preferred",
-		"mysql2://u:p@[::1]:1/shop?pool=5&ssl_mode=required":             "u p [::1]:1 shop required",
-		"jdbc:mysql://db/shop?user=u&password=p&sslMode=VERIFY_IDENTITY": "u p db:3306 shop verifyidentity",
-		"mysql+pymysql://u:p@/shop?unix_socket=/run/db&charset=utf8mb4":  "u p /run/db shop disabled",
+		"mysql://u:p%2F@db/shop": "u p/ db:3306 shop preferred",
+		"mysql2://u:p@[::1]:1/shop?rejectReadOnly=true&pool=5&ssl_mode=required": "u p [::1]:1 shop required",
+		"jdbc:mysql://db/shop?user=u&password=p&sslMode=VERIFY_IDENTITY":         "u p db:3306 shop verifyidentity",
+		"mysql+pymysql://u:p@/shop?unix_socket=/run/db&charset=utf8mb4":          "u p /run/db shop disabled",
 	} {
 		e, err := parseURL(raw)
 		if err != nil {

@@ -68,6 +68,16 @@ func TestMySQL_in_the_commands(t *testing.T) {
 	})
 }
 
+// MariaDB can claim any version.
+func TestMySQL_migrate_knows_a_server_that_is_too_old(t *testing.T) {
+	node := testenv.StartMySQLNode(t, "mariadb", "--version=10.6.21-MariaDB")
+	h, _ := newMySQLHost(t, "DATABASE_URL="+node.URL)
+	h.run(2, "migrate --check", "too old", "MariaDB 10.6.21 lacks RANDOM_BYTES")
+	h.run(0, "migrate", "lacks RANDOM_BYTES") // Go services work there
+	h.run(2, "migrate --check", "too old", "upgrade to 10.11")
+	h.run(0, "relay --until-idle 1s")
+}
+
 func TestMySQL_a_relay_is_idle_while_rows_wait_behind_a_failed_one(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		const addUnrouted = "CALL holdfast_add('amq.topic', 'nowhere', '{}', 'customer-7', NULL);"

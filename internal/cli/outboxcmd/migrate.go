@@ -64,10 +64,26 @@ func (f *migrateFlags) printSQL(r *cmdutil.Runtime) error {
 }
 
 func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
-	switch {
-	case f.down:
+	if f.down {
 		return f.dropTables(ctx, r, s)
-	case !f.check:
+	}
+	var server schema.OldServer
+	err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { server = old }), r, s)
+	if server.Fails && f.check {
+		return fmt.Errorf("%w: the server is too old: %s", store.ErrConfig, server.Problem)
+	}
+	if server.Problem != "" {
+		r.Warnf("%s", server.Problem)
+	}
+	if err != nil {
+		return err
+	}
+	r.Notef("the tables are as this version expects: those of the outbox and the inbox. For the failure store, see holdfast store migrate")
+	return nil
+}
+
+func (f *migrateFlags) migrateAndCheck(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
+	if !f.check {
 		if err := s.Migrate(ctx); err != nil {
 			return err
 		}
@@ -75,11 +91,7 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	ctx = schema.ReportPending(ctx, func(version, latest int64) {
 		r.Warnf("migration %d of %d is the last that has run. SQL functions and older producers may need the others: run holdfast migrate as the tables' owner", version, latest)
 	})
-	if err := s.Check(ctx); err != nil {
-		return err
-	}
-	r.Notef("the tables are as this version expects: those of the outbox and the inbox. For the failure store, see holdfast store migrate")
-	return nil
+	return s.Check(ctx)
 }
 
 // dropTables asks first, and says what would be lost.

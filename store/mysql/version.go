@@ -1,0 +1,44 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/database/schema"
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+)
+
+// reportOldServer only reports, because a relay or a Go service may have run on such a server for long.
+func reportOldServer(ctx context.Context, c conn) error {
+	report := schema.OldServerReport(ctx)
+	if report == nil {
+		return nil
+	}
+	version, err := storesql.ScanValue[string](c.queryRow(ctx, `SELECT VERSION()`))
+	if old, isOld := judgeVersion(version); isOld {
+		report(old)
+	}
+	return err
+}
+
+func judgeVersion(version string) (old schema.OldServer, isOld bool) {
+	name, tested, working, lacks := "MySQL", []int{8, 4}, []int{8, 0, 29}, "CREATE PROCEDURE IF NOT EXISTS"
+	if strings.Contains(version, "MariaDB") {
+		name, tested, working, lacks = "MariaDB", []int{10, 11}, []int{10, 10}, "RANDOM_BYTES, which the procedure add needs"
+		version = strings.TrimPrefix(version, "5.5.5-") // for old clients
+	}
+	var major, minor, patch int
+	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
+		return schema.OldServer{Problem: fmt.Sprintf("the server's version %q cannot be read", version)}, true
+	}
+	number := []int{major, minor, patch}
+	problem := "is not tested"
+	old.Fails = slices.Compare(number, working) < 0
+	if old.Fails {
+		problem = "lacks " + lacks
+	}
+	old.Problem = fmt.Sprintf("%s %d.%d.%d %s: upgrade to %d.%d or later", name, major, minor, patch, problem, tested[0], tested[1])
+	return old, slices.Compare(number, tested) < 0
+}

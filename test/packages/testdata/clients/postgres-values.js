@@ -11,6 +11,13 @@ async function useORM(name) {
   const client = await clients[name]();
   if (name !== "typeorm") await assert.rejects(addToOutbox(client.outside, "shop", "outside", {}), /commits each statement/);
   await client.transaction((tx) => addToOutbox(tx, "shop", name, Buffer.of(255), options));
+  await client.transaction(async (tx) => {
+    assert.equal(await once(tx, name, "1"), true);
+    await client.execute(tx, "SAVEPOINT optional"); // it keeps the transaction alive
+    await assert.rejects(async () => client.execute(tx, "SELECT 1 / 0"));
+    await client.execute(tx, "ROLLBACK TO SAVEPOINT optional");
+  });
+  assert.equal(await client.transaction((tx) => once(tx, name, "1")), false);
   await client.close();
 }
 

@@ -9,7 +9,7 @@ from unittest import TestCase
 import asyncpg
 import psycopg
 from holdfast_mq import Message, add_to_outbox, add_to_outbox_async, once, once_async
-from sqlalchemy import create_engine
+from sqlalchemy import create_engine, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import sessionmaker
 
@@ -53,5 +53,11 @@ with psycopg.connect(URL, autocommit=True, cursor_factory=psycopg.ClientCursor, 
         add_to_outbox(db, "shop", "psycopg", b"\xff", **OPTIONS)
 
 Session = sessionmaker(create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(URL)))
+with Session.begin() as session:  # a savepoint keeps the transaction alive
+    assert once(session, "savepoint", "1")
+    with raises(Exception, "division by zero"), session.begin_nested():
+        session.execute(text("SELECT 1 / 0"))
+with Session.begin() as session:
+    assert not once(session, "savepoint", "1")
 order = make_dataclass("Order", ["id"])(1)
 # sample: "review.due"

@@ -218,6 +218,14 @@ var pythonMutations = []mutation{
 		pkg:  "test/packages", test: "TestEachClientPaysEachOrderOnce/python/mariadb",
 	},
 	{
+		name: "python-uncommitted-call-is-done", part: packages,
+		harm: "A Python call is done although the package knows that its transaction was rolled back.",
+		file: "packages/python/holdfast_mq/_commits.py",
+		from: "raise error",
+		to:   "pass",
+		pkg:  "test/packages", test: "TestDjangoIsDoneOnlyAfterACommitOrByChoice/postgres",
+	},
+	{
 		name: "python-django-commits-nothing", part: packages,
 		harm: "Django commits what the database has rolled back, and the message is done.",
 		file: "packages/python/holdfast_mq/_django.py",

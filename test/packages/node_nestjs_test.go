@@ -30,6 +30,7 @@ func TestNestJSRequests(t *testing.T) {
 	for part, counters := range map[string][]string{
 		"same":     {"ours0: received 33: done 16, delayed 0, held 0, parked 0, discarded 17"},
 		"failures": {"mixed: received 7: done 2, delayed 1, held 0, parked 0, discarded 4", "slow: received 3: done 1, delayed 0, held 0, parked 0, discarded 2"},
+		"crashes":  {"done 0, delayed 0, held 0, parked 0, discarded 1"},
 		"warnings": nil,
 	} {
 		t.Run(part, func(t *testing.T) {

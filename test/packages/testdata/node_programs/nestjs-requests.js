@@ -1,6 +1,7 @@
 // Requests of NestJS's own client. Its own server says what is right.
 const { filter, newService } = require("./nestjs-support");
 const assert = require("node:assert/strict");
+const { spawn } = require("node:child_process");
 const { once } = require("node:events");
 const { test } = require("node:test");
 const { NotFoundException, Scope, UseGuards, UseInterceptors, UsePipes, ValidationPipe } = require("@nestjs/common");
@@ -139,6 +140,17 @@ function failures() {
     assert.ok(ended);
   });
 
+  test("a stop lets a running request be answered", async (t) => {
+    let stopped;
+    const stopFirst = () => {
+      stopped = app.stop();
+      return interval(1).pipe(take(2));
+    };
+    const app = await serve(t, "stopping", [[stopFirst, MessagePattern("stop")]]);
+    assert.deepEqual(await call(newClient(t, "stopping"), "stop"), { values: [0, 1] });
+    await stopped;
+  });
+
   test("a reply goes only to a named queue that is allowed", async (t) => {
     const connection = await amqp.connect(urls[0]);
     t.after(() => connection.close());
@@ -156,6 +168,19 @@ function failures() {
   });
 }
 
+/** Runs a service in a process of its own, which its handler ends. */
+function crashes(role) {
+  const methods = [[() => process.kill(process.pid, "SIGKILL"), MessagePattern("crash")]];
+  if (role === "service") return serve({ after() {} }, "crashing", methods, { crashes: 3 });
+  return test("the caller of a request that crashes its service gets an error", async (t) => {
+    const answer = call(newClient(t, "crashing"), "crash");
+    const service = spawn(process.execPath, [__filename, "crashes", "service"], { stdio: ["ignore", "ignore", "pipe"] });
+    await once(service.stderr.resume(), "close"); // its binary has ended too
+    await serve(t, "crashing", methods, { crashes: 3 });
+    assert.deepEqual(await answer, { values: [], error: unknownError });
+  });
+}
+
 function warnings(folder) {
   for (const [broker, decorator, want] of [[`embedded:${folder}`, MessagePattern, 1], [`embedded:${folder}`, EventPattern, 0], [urls[0], MessagePattern, 0]]) {
     test(`the start has ${want} warnings`, async (t) => {
@@ -168,4 +193,4 @@ function warnings(folder) {
   }
 }
 
-({ same, failures, warnings })[process.argv[2]](process.argv[3]);
+({ same, failures, crashes, warnings })[process.argv[2]](process.argv[3]);

@@ -4,12 +4,13 @@ from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from ._log import log
+from ._log import FailureLog
 
 ROLLED_BACK = "the transaction was rolled back, but nothing has said so: catch errors outside it, or around a savepoint"
 
 # By what was written, so that a handler may run its transaction again.
 _uncommitted: ContextVar[dict[Hashable, Exception] | None] = ContextVar("uncommitted", default=None)
+_failure_log = FailureLog(sensitive=False)
 
 
 @contextmanager
@@ -39,6 +40,6 @@ class Write:
         error = RuntimeError(why)
         error.__cause__ = cause
         if self._uncommitted is None:
-            log.error("%s", why, exc_info=error)  # there is no call to fail
+            _failure_log.report_outside_call(error, "%s", why)  # there is no call to fail
         else:
             self._uncommitted[self._name] = error

@@ -56,7 +56,7 @@ class Hooks:
         try:
             yield
         except Exception as error:  # noqa: BLE001 - it is logged
-            self.failure_log.report_hook(hook_name, error)
+            self.failure_log.report_outside_call(error, "a hook of %s has failed with %s", hook_name, type(error).__name__)
 
     def clean_up_thread(self) -> None:
         """Runs those hooks of after_message that block, in this thread."""

@@ -70,11 +70,11 @@ class FailureLog:
         else:
             self._finish_when_masked(entry, message.headers, submit)
 
-    def report_hook(self, name: str, error: BaseException) -> None:
-        entry = _Entry(logging.ERROR, "a hook of %s has failed with %s", (name, type(error).__name__), error)
+    def report_outside_call(self, error: BaseException, text: str, *arguments: object) -> None:
+        entry = _Entry(logging.ERROR, text, arguments, error)
         if self._admit(entry):
-            text = traceback_text(error)
-            self._finish(entry, text, mask_alone(text, {}) if log.isEnabledFor(entry.level) else None)
+            trace = traceback_text(error)
+            self._finish(entry, trace, mask_alone(trace, {}) if log.isEnabledFor(entry.level) else None)
 
     def _finish_when_masked(self, entry: _Entry, headers: Mapping[str, object], submit: Submit) -> None:
         text = traceback_text(entry.error)

@@ -25,9 +25,10 @@ var mayUse = map[string]string{
 	"failures/plan_risks.go":     ".action",                         // in checkedAction
 	"failures/plan_publisher.go": ".OpenCourier",                    // it has only the actions of checkedAction
 
-	"internal/cli/publishcmd/publish.go":     ".Publish", // new messages
-	"internal/cli/sidecar/worker_publish.go": ".Publish", // new messages
-	"internal/app/open_embedded_names.go":    ".Publish", // it is the driver's own method
+	"internal/cli/publishcmd/publish.go":      ".Publish",             // new messages
+	"internal/cli/sidecar/worker_publish.go":  ".Publish",             // new messages
+	"internal/cli/sidecar/program_replier.go": ".Publish .OpenOutlet", // replies, which are new messages
+	"internal/app/open_embedded_names.go":     ".Publish",             // it is the driver's own method
 }
 
 // TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/operations/moves.

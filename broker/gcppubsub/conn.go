@@ -36,6 +36,8 @@ type conn struct {
 	pingsFindMissing atomic.Pointer[bool] // nil until it was tried
 	emulator         atomic.Pointer[bool] // nil until the server has answered
 
+	destinations destinationCache
+
 	mu          sync.Mutex
 	err         error                // once dead is closed
 	subscribers map[string]time.Time // by topic: when a subscription was seen

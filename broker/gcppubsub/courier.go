@@ -34,8 +34,7 @@ type copyBuilder struct {
 	targets  sift.TargetCache[destination]
 	verifyMu sync.Mutex // lets one lookup of a topic verify many copies
 
-	// The routes to subscriptions that Holdfast does not consume.
-	publications, imports, returns sift.TargetCache[destination]
+	returns sift.TargetCache[destination] // the routes to subscriptions that Holdfast does not consume
 }
 
 func (p *copyBuilder) resolveTarget(ctx context.Context, to broker.Target) (destination, error) {

@@ -26,14 +26,27 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 	if err != nil {
 		return err
 	}
-	to, out, err := (&copyBuilder{broker: b, conn: c}).addressPublished(ctx, target, m)
+	isOld, err := b.publishOnce(ctx, c, target, m)
+	if isOld && isAny(err, broker.ErrUnrouted, broker.ErrRefused) { // the subscription may have been made again
+		c.destinations.forget(target.Queue)
+		_, err = b.publishOnce(ctx, c, target, m)
+	}
+	return err
+}
+
+func (b *Broker) publishOnce(ctx context.Context, c *conn, target broker.Target, m *broker.Message) (destinationIsOld bool, err error) {
+	to, isOld, err := b.destinationOf(ctx, c, target, m)
+	if err != nil {
+		return false, err
+	}
+	out, err := to.encodeChecked(m, target)
 	switch {
 	case err != nil:
-		return err
+		return isOld, err
 	case to.verifier == nil:
-		return c.publishToTopic(ctx, to.topic, out)
+		return false, c.publishToTopic(ctx, to.topic, out)
 	}
-	return to.verifier.store(ctx, []*pubsubpb.PubsubMessage{out})[0]
+	return isOld, to.verifier.store(ctx, []*pubsubpb.PubsubMessage{out})[0]
 }
 
 // PublishMany implements [broker.Serial]. Messages with one ordering key go one after the other.
@@ -45,7 +58,11 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 				return p, err
 			}
 		}
-		to, out, err := copies.addressPublished(ctx, target, m)
+		to, _, err := b.destinationOf(ctx, copies.conn, target, m)
+		if err != nil {
+			return p, err
+		}
+		out, err := to.encodeChecked(m, target)
 		if err != nil {
 			return p, err
 		}
@@ -57,34 +74,9 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 	})
 }
 
-func (p *copyBuilder) addressPublished(ctx context.Context, target broker.Target, m *broker.Message) (destination, *pubsubpb.PubsubMessage, error) {
-	to, err := p.targets.Get(target, func() (destination, error) { return p.broker.resolveTarget(ctx, p.conn, target) })
-	if err != nil {
-		return to, nil, err
-	}
-	if to.subscription != nil && !isReplay(m) { // no preview has named the other subscriptions
-		to, err = p.exclusiveDestination(ctx, to, m)
-	}
-	if err != nil {
-		return to, nil, err
-	}
-	out, err := to.encodePublished(m, target)
-	return to, out, cmp.Or(err, to.checkFilter(m, out, isReplay(m)))
-}
-
-// exclusiveDestination returns a route by which m reaches only the subscription of to, which Holdfast does not consume.
-func (p *copyBuilder) exclusiveDestination(ctx context.Context, to destination, m *broker.Message) (destination, error) {
-	imported := m.Headers[broker.HeaderImported] != nil
-	cache := &p.publications
-	if imported {
-		cache = &p.imports
-	}
-	return cache.Get(broker.Target{Queue: to.source.queue}, func() (destination, error) {
-		if imported && p.conn.keepsFailures(ctx, to.subscription) {
-			return p.broker.backDestination(ctx, p.conn, to.source)
-		}
-		return to, p.broker.checkOnlySubscription(ctx, p.conn, to.subscription)
-	})
+func (w destination) encodeChecked(m *broker.Message, target broker.Target) (*pubsubpb.PubsubMessage, error) {
+	out, err := w.encodePublished(m, target)
+	return out, cmp.Or(err, w.checkFilter(m, out, isReplay(m)))
 }
 
 func (w destination) encodePublished(m *broker.Message, target broker.Target) (*pubsubpb.PubsubMessage, error) {
@@ -234,6 +226,7 @@ func (b *Broker) resolveTarget(ctx context.Context, c *conn, target broker.Targe
 	}
 	to := subscriptionDestination(c, sub, from)
 	to.verifier.usersOwn = true
+	to.verifier.filter = sub.GetFilter()
 	to.source = src
 	to.subscription = sub
 	return to, nil

@@ -45,24 +45,34 @@ type subscriptionVerifier struct {
 	run   func(func()) // starts a goroutine that its owner waits for
 	topic string
 
-	usersOwn bool // the subscription is not ours, so it may push, filter or export
+	usersOwn bool   // the subscription is not ours, so it may push, filter or export
+	filter   string // that it had then
 
-	// With a sessionCtx, a watch stands in for most lookups. Only verifyLoop uses it.
+	// onFailure is set for a publisher, whose messages keep the watch going, and wait for no other messages.
+	onFailure func()
+
+	// With a sessionCtx, a watch stands in for most lookups. Only verifyLoop uses these.
 	sessionCtx context.Context
 	watch      *subscriptionWatch
+	nextCheck  time.Time
 
-	mu         sync.Mutex
-	missing    bool   // or unreadable, at the last lookup
-	instance   string // of the subscription that was there last
-	waiting    []pendingVerification
-	running    bool
-	lastLookup time.Time // start of the last lookup
+	mu       sync.Mutex
+	missing  bool   // or unreadable, at the last lookup
+	instance string // of the subscription that was there last
+	waiting  []pendingVerification
+	running  bool
 }
 
 // pendingVerification waits for the next lookup. Without an instance id, any subscription passes.
 type pendingVerification struct {
 	instance *string
 	done     func(mark string, err error)
+}
+
+// servePublisher must be called before the first use.
+func (p *subscriptionVerifier) servePublisher(onFailure func()) {
+	p.onFailure = onFailure
+	p.sessionCtx = context.Background()
 }
 
 func (p *subscriptionVerifier) hasInstance() bool {
@@ -140,6 +150,9 @@ func (p *subscriptionVerifier) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.missing = true
+	if p.onFailure != nil {
+		p.onFailure()
+	}
 }
 
 // await is the blocking form of verify.
@@ -162,16 +175,12 @@ func (p *subscriptionVerifier) enqueue(w pendingVerification) {
 // verifyLoop runs lookups until no verification is pending.
 func (p *subscriptionVerifier) verifyLoop() {
 	for {
-		p.mu.Lock()
-		wait := verifyInterval - time.Since(p.lastLookup)
-		p.mu.Unlock()
-		p.conn.sleep(wait)
+		p.conn.sleep(time.Until(p.nextCheck))
 		p.mu.Lock()
 		list, missing := p.waiting, p.missing
 		p.running = len(list) > 0
 		if p.running {
 			p.waiting = nil
-			p.lastLookup = time.Now()
 		}
 		p.mu.Unlock()
 		if len(list) == 0 {
@@ -179,18 +188,30 @@ func (p *subscriptionVerifier) verifyLoop() {
 		}
 		instance, err := p.check(missing)
 		for _, w := range list {
-			if err == nil && w.instance != nil && *w.instance != instance {
-				w.done("", fmt.Errorf("gcppubsub: subscription %s was made again, and may not have the copy: %w", p.queue.id, broker.ErrUnrouted))
-				continue
-			}
-			w.done(instance, err)
+			p.answer(w, instance, err)
 		}
 	}
 }
 
+func (p *subscriptionVerifier) answer(w pendingVerification, instance string, err error) {
+	if err == nil && w.instance != nil && *w.instance != instance {
+		instance = ""
+		err = fmt.Errorf("gcppubsub: subscription %s was made again, and may not have the copy: %w", p.queue.id, broker.ErrUnrouted)
+	}
+	if err != nil && p.onFailure != nil {
+		p.onFailure()
+	}
+	w.done(instance, err)
+}
+
 // check asks the watch, or else looks the subscription up and begins to watch it.
 func (p *subscriptionVerifier) check(missing bool) (instance string, err error) {
-	if !missing && p.watch != nil && p.watch.confirm(p.sessionCtx) {
+	began := time.Now()
+	isWatched := !missing && p.watch != nil && p.watch.confirm(p.sessionCtx)
+	if !isWatched || p.onFailure == nil {
+		p.nextCheck = began.Add(verifyInterval)
+	}
+	if isWatched {
 		return p.watch.instance, nil
 	}
 	p.watch = nil
@@ -200,7 +221,9 @@ func (p *subscriptionVerifier) check(missing bool) (instance string, err error) 
 	if now := time.Now(); p.conn.pingsWork(p.sessionCtx, p.queue.project) {
 		w := &subscriptionWatch{conn: p.conn, path: p.queue.subscription(), instance: instance, until: now.Add(lookupInterval), seenAt: now}
 		p.watch = w
-		p.run(func() { w.run(p.sessionCtx) })
+		if p.onFailure == nil {
+			p.run(func() { w.run(p.sessionCtx) })
+		}
 	}
 	return instance, nil
 }
@@ -211,6 +234,8 @@ func (p *subscriptionVerifier) lookUp() (instance string, err error) {
 	for try := 0; ; try++ {
 		sub, err := p.conn.subscription(context.Background(), p.queue.subscription())
 		switch {
+		case err == nil && p.usersOwn && sub.GetFilter() != p.filter:
+			return p.recordLookup("", "has another filter now")
 		case err == nil && p.usersOwn && sub.GetTopic() == p.topic && !sub.GetDetached():
 			return p.recordLookup("", "")
 		case err == nil:

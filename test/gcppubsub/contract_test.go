@@ -207,6 +207,60 @@ func TestContract_failures_cost_six_administrator_calls_a_minute_at_most(t *test
 	must(t, idle.session.Probe(ctx(t)))
 }
 
+func TestContract_a_thousand_publications_cost_twenty_administrator_calls_at_most(t *testing.T) {
+	t.Parallel()
+	for name, consumed := range map[string]bool{"Holdfast's": true, "another client's": false} {
+		s, b := newOrders(t, sourceKind{})
+		if consumed {
+			s.openSession(t, "orders", nil)
+		}
+		s.behave(t, behaviour{})
+		var all sync.WaitGroup
+		for range 10 {
+			all.Go(func() {
+				for range 100 {
+					if err := b.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("{}")}); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+		if t.Logf("%s subscription: %d calls", name, s.counted("admin")); s.counted("admin") > 20 {
+			t.Fail()
+		}
+	}
+}
+
+func TestContract_a_publisher_notices_a_deleted_subscription_and_a_new_filter(t *testing.T) {
+	t.Parallel()
+	s, b := newOrders(t, sourceKind{})
+	s.behave(t, behaviour{validatesFirst: true})
+	publish := func() error {
+		return b.Publish(ctx(t), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("{}")})
+	}
+	remove := func() {
+		must(t, s.subs.DeleteSubscription(ctx(t), &pubsubpb.DeleteSubscriptionRequest{Subscription: subName("orders")}))
+	}
+	create := func(filter string) {
+		_, err := s.subs.CreateSubscription(ctx(t), &pubsubpb.Subscription{Name: subName("orders"), Topic: topicName("orders"), AckDeadlineSeconds: ackDeadline, Filter: filter})
+		must(t, err)
+	}
+	must(t, publish())
+	remove()
+	if err := publish(); !errors.Is(err, broker.ErrUnrouted) {
+		t.Errorf("without a subscription: %v", err)
+	}
+	create("")
+	must(t, publish())
+	remove()
+	create(`attributes.region = "eu"`)
+	if err := publish(); !errors.Is(err, broker.ErrRefused) {
+		t.Errorf("with a filter: %v", err)
+	}
+}
+
 func TestContract_park_between_lookups_notices_a_deleted_subscription(t *testing.T) {
 	t.Parallel()
 	for _, first := range []bool{false, true} {

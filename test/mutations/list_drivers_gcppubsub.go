@@ -50,6 +50,14 @@ var pubSubMutations = []mutation{
 		pkg:  "test/gcppubsub", test: "TestContract_park_between_lookups_notices_a_deleted_subscription",
 	},
 	{
+		name: "pubsub-publisher-trusts-old-filter", part: pubSub,
+		harm: "A publisher confirms a message that the filter of a new subscription has dropped.",
+		file: "broker/gcppubsub/subscription_verifier.go",
+		from: "sub.GetFilter() != p.filter:",
+		to:   "false:",
+		pkg:  "test/gcppubsub", test: "TestContract_a_publisher_notices_a_deleted_subscription_and_a_new_filter",
+	},
+	{
 		name: "pubsub-new-subscription-keeps", part: pubSub,
 		harm: "It believes that a subscription has a copy from before it was made.",
 		file: "broker/gcppubsub/subscription_verifier.go",

@@ -22,6 +22,7 @@ type Broker struct {
 
 	mu         sync.Mutex
 	urls       map[string]string // of queues that are given by name
+	listedAt   time.Time         // when urls last got all queues of the account
 	identities map[string]identity
 }
 

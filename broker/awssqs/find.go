@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 
@@ -107,7 +108,18 @@ func (b *Broker) listQueues(ctx context.Context) (names []string, err error) {
 			return nil, err
 		}
 	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.listedAt = time.Now()
 	return names, nil
+}
+
+// wasJustMissing reports whether a list has lacked a queue a moment ago. That saves the doctor a billed request.
+func (b *Broker) wasJustMissing(queue string) bool {
+	const listLifetime = 30 * time.Second
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.listedAt) < listLifetime && queue == nameOf(queue) && b.urls[queue] == ""
 }
 
 func (s *queueSearch) queues(ctx context.Context) error {

@@ -38,6 +38,9 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 	if err := b.checkOpen(); err != nil {
 		return broker.Survey{}, err
 	}
+	if len(queues) > 1 {
+		_, _ = b.listQueues(ctx) // it saves four lookups for each queue, which are made without it
+	}
 	v := broker.Survey{Product: "Amazon SQS"}
 	for _, queue := range queues {
 		s := broker.SourceSurvey{Queue: queue, Consumers: -1, Unknown: []string{"how old the oldest message is: " + ageUnknown}}
@@ -142,6 +145,10 @@ func (b *Broker) inspectOwnQueues(ctx context.Context, s *broker.SourceSurvey, s
 	parked := b.names.parkedOf(s.Queue)
 	missing := 0
 	for _, queue := range []string{parked, b.names.holdOf(s.Queue)} {
+		if b.wasJustMissing(queue) {
+			missing++
+			continue
+		}
 		a, _, err := b.queueAttributes(ctx, queue)
 		switch {
 		case errors.Is(err, broker.ErrMissing):

@@ -58,6 +58,9 @@ type GatherConfig struct {
 	// KnownQueues are examined if Service names none, and the driver cannot list any.
 	KnownQueues []string
 
+	// Surveys may be nil.
+	Surveys *SurveyMemo
+
 	// Recount also counts the rows of a failure store, which takes a second for a million.
 	Recount bool
 
@@ -314,7 +317,7 @@ func (c GatherConfig) gatherHistory(ctx context.Context, f *doctor.Facts) {
 
 // brokerProbe asks a broker that is not RabbitMQ through its driver.
 func (c GatherConfig) brokerProbe() sourceProbe {
-	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: func(ctx context.Context) (func(*doctor.Facts), error) {
+	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.around(c.Broker.URL, func(ctx context.Context) (func(*doctor.Facts), error) {
 		if err := c.Broker.checkExists(); err != nil {
 			return nil, err
 		}
@@ -342,7 +345,7 @@ func (c GatherConfig) brokerProbe() sourceProbe {
 				f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+gap)
 			}
 		}, nil
-	}}
+	})}
 }
 
 // discoverNamespaces returns the given namespace and those of other services, recognised by their exchanges ns and

@@ -39,6 +39,21 @@ func TestServiceProbesOfAReceivingSessionShareOneLookup(t *testing.T) {
 	}
 }
 
+func TestASurveyOfSeveralQueuesAsksOnceAboutEach(t *testing.T) {
+	t.Parallel()
+	queues := []string{newBacklog(t, 1).name(), newBacklog(t, 1).name()}
+	count := &callCounter{calls: map[string]int{}}
+	b := openWith(t, emulator(), patientWith(count))
+	count.begin()
+	seen, err := b.(broker.Surveyor).Survey(t.Context(), queues)
+	noError(t, err)
+	for i, queue := range queues {
+		if calls := count.of(queue); len(calls) != 1 || calls["GetQueueAttributes"] != 1 || !seen.Sources[i].OtherClient {
+			t.Errorf("%v for %+v", calls, seen.Sources[i])
+		}
+	}
+}
+
 // BenchmarkConsumerRequests counts all requests of a consumer on its defaults, from its start to its stop.
 func BenchmarkConsumerRequests(b *testing.B) {
 	n := *benchMessages

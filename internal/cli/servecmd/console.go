@@ -126,7 +126,7 @@ func (f *consoleFlags) serve(ctx context.Context, r *cmdutil.Runtime, k *app.Sto
 	monitor := app.NewBrokerMonitor(app.BrokerMonitorConfig{
 		Every: defaultServeEvery, Timeout: defaultServeEvery, Logger: slog.New(slog.DiscardHandler), // the page of findings shows its errors
 		Examine: newGatherFunc(app.GatherConfig{
-			Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open,
+			Broker: b.Config, Management: b.Management, VHost: app.VHostOf(b.Config.URL), Open: r.Open, Surveys: &app.SurveyMemo{},
 		}, b.Surveyed),
 	})
 	pages, err := k.Console(ctx, monitor, r.LocalUserName(), logger)

@@ -35,6 +35,7 @@ type serveFlags struct {
 	console      string
 	allowRemote  bool
 	every        time.Duration
+	everyIsSet   bool
 	checkOnly    bool
 	testWebhooks bool
 	config       daemon.ConfigFlags
@@ -75,7 +76,10 @@ func NewServe(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast serve\n  holdfast serve --webhook https://hooks.example.com/holdfast\n  holdfast serve --ingest orders --store sqlite:failures.db\n  holdfast serve --config serve.yaml --check\n" +
 			"  holdfast serve --prometheus http://prometheus:9090 --listen 127.0.0.1:9500",
 		Args: cmdutil.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), r) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			f.everyIsSet = cmd.Flags().Changed("every")
+			return f.run(cmd.Context(), r)
+		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.address, "listen", defaultServeAddress, "serve on this `ADDRESS`; $HOLDFAST_LISTEN replaces the default")
@@ -167,6 +171,9 @@ func (f *serveFlags) watch(ctx context.Context, r *cmdutil.Runtime, cfg app.Gath
 }
 
 func (f *serveFlags) monitorConfig(cfg app.GatherConfig, sources func() []string, logger *slog.Logger) app.BrokerMonitorConfig {
+	if !f.everyIsSet {
+		cfg.Surveys = &app.SurveyMemo{}
+	}
 	return app.BrokerMonitorConfig{Every: f.every, Timeout: cfg.Timeout + headBrowseTimeout, Logger: logger, Examine: newGatherFunc(cfg, sources)}
 }
 

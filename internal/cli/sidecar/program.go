@@ -58,14 +58,13 @@ type Program struct {
 // NewProgram also returns the program's first line, which has the settings.
 func NewProgram(input io.Reader, output io.Writer) (p *Program, settings []byte, err error) {
 	p = &Program{
-		input: bufio.NewScanner(input), output: output,
+		input: newLineScanner(input, int(inputfile.Line)), output: output,
 		hasUnsent: make(chan struct{}, 1), ended: make(chan struct{}),
 		pending: map[string]pendingCall{}, cancels: map[string]*programLine{}, checks: map[string]chan *programInput{},
 	}
 	p.checkLimiter.run = p.runHealthCheck
-	p.input.Buffer(nil, int(inputfile.Line))
 	if !p.input.Scan() {
-		return nil, nil, fmt.Errorf("stdin has no line with settings (see docs/consume/workers.md): %w", cmp.Or(p.input.Err(), io.EOF))
+		return nil, nil, fmt.Errorf("stdin has no line with settings (see docs/consume/workers.md): %w", cmp.Or(p.inputError(), io.EOF))
 	}
 	return p, []byte(p.input.Text()), nil
 }
@@ -127,7 +126,14 @@ func (p *Program) read() {
 			p.mask(&in.maskRequest)
 		}
 	}
-	p.End(cmp.Or(p.input.Err(), ErrProgramEnded))
+	p.End(cmp.Or(p.inputError(), ErrProgramEnded))
+}
+
+func (p *Program) inputError() error {
+	if errors.Is(p.input.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("the program wrote a line of more than %d MiB", inputfile.Line>>20)
+	}
+	return p.input.Err()
 }
 
 // write sends all waiting lines at once. Calls never wait for the pipe, so they time out even if nobody reads it.

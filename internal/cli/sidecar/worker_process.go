@@ -155,8 +155,7 @@ func (p *process) awaitExit(alive context.Context, cmd *exec.Cmd) {
 }
 
 func (p *process) readStdout(r io.Reader) {
-	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxLine)
+	lines := newLineScanner(r, maxLine)
 	ready := false
 	for lines.Scan() {
 		output, resp := splitResponse(lines.Bytes())

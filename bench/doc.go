@@ -2,6 +2,6 @@
 // memory, and the cost of the delivery count in each driver's reader. bench/README.md explains each row.
 //
 // Every figure is a ratio inside one run: the variants take turns in this
-// one process, on the same broker, with the same connection parameters. On
-// JetStream the broker is in this process too. It is not a test. A target that is missed is marked, and the exit code stays 0.
+// one process, on the same broker, with the same connection parameters.
+// It is not a test. A target that is missed is marked, and the exit code stays 0.
 package main

@@ -10,8 +10,6 @@ import (
 	"os/signal"
 	"syscall"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
 	"github.com/holdfast-mq/holdfast/bench/figure"
 )
 
@@ -63,12 +61,6 @@ func run(ctx context.Context, o options) error {
 		}
 		measureServer(ctx, s, o, add)
 	}
-	if o.has("jetstream") {
-		add(measureScenarios(ctx, jetTestbed{}, jetLabel(), jetScenarios(o), o))
-	}
-	if o.has("recovery") {
-		add(recoveryBenchmark{testbed: jetTestbed{}, label: jetLabel(), queue: jetQueue, open: openJetStream, crash: crashJetStream}.measure(ctx, o.rounds))
-	}
 	if o.has("binary") {
 		add(measureBinary(ctx))
 	}
@@ -78,19 +70,6 @@ func run(ctx context.Context, o options) error {
 func measureServer(ctx context.Context, s rabbitServer, o options, add func([]figure.Row, error)) {
 	if o.has("rabbitmq") {
 		add(measureScenarios(ctx, s, s.label, rabbitScenarios(o), o))
-	}
-	if o.has("recovery") {
-		for _, queueType := range []string{amqp.QueueTypeQuorum, amqp.QueueTypeClassic} {
-			g := s
-			g.queueType = queueType
-			add(recoveryBenchmark{testbed: g, label: s.label + ", " + queueType, queue: source, open: openRabbitMQ, crash: crashRabbitMQ}.measure(ctx, o.rounds))
-		}
-	}
-	if o.has("producer") {
-		add(measureProducer(ctx, s, o))
-	}
-	if o.has("doctor") {
-		add(measureDoctor(ctx, s, o))
 	}
 	if o.has("memory") {
 		add(measureMemory(ctx, s, o.soakMessages))

@@ -19,8 +19,8 @@ const (
 
 // parts are the values of -parts. Those in onRabbitMQ run once for each server.
 var (
-	onRabbitMQ = []string{"rabbitmq", "producer", "recovery", "doctor", "memory"}
-	parts      = append([]string{"core", "readers", "jetstream", "binary"}, onRabbitMQ...)
+	onRabbitMQ = []string{"rabbitmq", "memory"}
+	parts      = append([]string{"core", "readers", "binary"}, onRabbitMQ...)
 )
 
 // scenarioTitles maps the values of -only to their titles in a report.
@@ -39,7 +39,6 @@ type options struct {
 	successMessages int // messages in each run on the happy path
 	copyMessages    int // and where each message is copied
 	soakMessages    int // in the memory run
-	queues          int // of the broker that the doctor examines
 }
 
 func readOptions(args []string) (options, error) {
@@ -48,11 +47,10 @@ func readOptions(args []string) (options, error) {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&wanted, "parts", strings.Join(parts, ","), "the `parts` to measure")
 	f.StringVar(&brokers, "brokers", "rabbitmq4,rabbitmq3", "the RabbitMQ `servers` to measure on, if they run")
-	f.StringVar(&only, "only", strings.Join(slices.Sorted(maps.Keys(scenarioTitles)), ","), "the `paths` to measure in the parts rabbitmq and jetstream")
+	f.StringVar(&only, "only", strings.Join(slices.Sorted(maps.Keys(scenarioTitles)), ","), "the `paths` to measure in the part rabbitmq")
 	f.IntVar(&o.rounds, "rounds", 5, "how often each variant runs")
 	f.IntVar(&o.successMessages, "messages", 20_000, "messages in a run of the happy path; half as many in one of park and retry")
 	f.IntVar(&o.soakMessages, "memory-messages", 1_000_000, "messages in the memory run")
-	f.IntVar(&o.queues, "queues", 5000, "queues of the broker that the doctor examines; a tenth of them have a message")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -88,9 +86,6 @@ func (o options) check() error {
 	}
 	if o.soakMessages < 2*firstCheckpoint {
 		errs = append(errs, fmt.Errorf("-memory-messages must be at least %d, not %d", 2*firstCheckpoint, o.soakMessages))
-	}
-	if o.queues < busyOneIn {
-		errs = append(errs, fmt.Errorf("-queues must be at least %d, not %d", busyOneIn, o.queues))
 	}
 	return errors.Join(errs...)
 }

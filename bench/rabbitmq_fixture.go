@@ -10,10 +10,11 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 )
 
 // cleanupTimeout allows for the doctor's thousands of queues. If the removal fails, `make bench` drops the rows of the part.
-const cleanupTimeout = importTimeout
+const cleanupTimeout = 5 * time.Minute
 
 // rabbitFixture is a virtual host.
 type rabbitFixture struct {

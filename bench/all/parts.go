@@ -56,16 +56,10 @@ var parts = []part{
 		omit:     `^RabbitMQ 4\S*: `,
 	},
 	{
-		Name: "jetstream", Title: "Failing on JetStream",
-		About:    "Every message fails and is copied. The server is embedded, so it shares one process with its clients.",
-		commands: []string{consumer + "jetstream -messages 60000"},
-		omit:     `, embedded`,
-	},
-	{
 		Name: "kafka", Title: "Consuming from Kafka",
 		About:    "Records of 256 bytes with 1,000 keys, and a prefetch of 100. The loops use franz-go, as Holdfast does.",
 		needs:    []string{"kafka4"},
-		commands: []string{"run -C bench/kafka . -parts loops,slow", "run -C bench/kafka . -parts memory"},
+		commands: []string{"run -C bench/kafka . -parts loops,allocations,slow", "run -C bench/kafka . -parts memory"},
 		details:  `^live heap`,
 	},
 	{
@@ -73,14 +67,6 @@ var parts = []part{
 		About:    "Six partitions and a prefetch of 100, with 2 ms added to each round trip. The sidecar's memory is measured without that delay.",
 		needs:    []string{"kafka4"},
 		commands: []string{"run -C bench/kafka . -parts steady,keys,backlog -rounds 3"},
-	},
-	{
-		Name: "kafka-peers", Title: "Spring Kafka",
-		About: "Holdfast is tuned here, with a prefetch of 500 and 32 slow handlers or one empty one. Spring uses `@RetryableTopic`, and one handler for each partition. " +
-			"Both keep the order of keys, except for retried records.",
-		needs:    []string{"kafka4"},
-		commands: []string{"run -C bench/kafka . -parts peers -rounds 3"},
-		omit:     ` with @RetryableTopic`,
 	},
 	{
 		Name: "order", Title: "Order per key",
@@ -95,14 +81,6 @@ var parts = []part{
 		commands: []string{"run ./bench/sidecar"},
 	},
 	{
-		Name: "producer", Title: "The producer",
-		About:    "Messages of 256 bytes to a quorum queue on RabbitMQ 4, with about 1,000 unconfirmed at a time.",
-		needs:    []string{"rabbitmq4"},
-		commands: []string{consumer + "producer -brokers rabbitmq4 -messages 50000"},
-		details:  "limited to",
-		omit:     `^RabbitMQ 4\S*: `,
-	},
-	{
 		Name: "sqs", Title: "Replaying on SQS",
 		About:    "Small messages on an emulator, with 80 ms added to each call. The peer receives, sends and deletes in batches of ten with the SDK.",
 		commands: []string{"test -C test/awssqs -run ^$ -benchtime 1x -timeout 0 -bench Replay"},
@@ -112,20 +90,6 @@ var parts = []part{
 		About: "One handler works off a backlog on an emulator, with 2 ms added to each call. Batches of ten need 0.2 requests for each message. " +
 			"An idle consumer is counted for two minutes. Its default poll takes 5 s, because a stop must wait for it.",
 		commands: []string{"test -C test/awssqs -run ^$ -benchtime 1x -timeout 0 -bench ConsumerRequests"},
-	},
-	{
-		Name: "recovery", Title: "Recovery",
-		About:    "The rate of a consumer after a deploy, a crash or a lost connection, on RabbitMQ and JetStream.",
-		needs:    []string{"rabbitmq4", "rabbitmq3"},
-		commands: []string{consumer + "recovery -rounds 3"},
-		series:   []string{"after"},
-	},
-	{
-		Name: "condition", Title: "A service in trouble",
-		About: "Sidecars on their defaults call a service that refuses, fails or hangs. The failovers have three Go consumers. " +
-			"Each case runs once, and fails if a healthy message is parked. A dash means 0.",
-		needs:    []string{"rabbitmq4", "kafka4"},
-		commands: []string{"run ./bench/condition"},
 	},
 	{
 		Name: "hold", Title: "A long hold queue",
@@ -159,13 +123,6 @@ var parts = []part{
 		About:    "A backlog of rows of 256 bytes, from PostgreSQL to a classic queue on RabbitMQ, with confirms.",
 		needs:    []string{"rabbitmq4", "postgres"},
 		commands: []string{"run -C bench/outbox . -parts relay -only bare,large,bare-large -rounds 2"},
-	},
-	{
-		Name: "stuck", Title: "The relay beside stuck rows",
-		About:    "Single rows, 20 a second, while a backlog for a missing exchange waits in the same table.",
-		needs:    []string{"rabbitmq4", "postgres"},
-		commands: []string{"run -C bench/outbox . -parts waiting -beside missing -waiting 1600000 -singles 1200 -rounds 1"},
-		omit:     ` for a missing exchange`,
 	},
 	{
 		Name: "outbox", Title: "The outbox",
@@ -277,13 +234,6 @@ var parts = []part{
 		About:    "Dead letters of 1 KB in 50 classic queues on RabbitMQ, timed from the start of the command.",
 		needs:    []string{"rabbitmq4"},
 		commands: []string{"test -C test/console -run ^$ -benchtime 1x -timeout 0 -bench FirstGroups"},
-	},
-	{
-		Name: "doctor", Title: "The doctor",
-		About:    "RabbitMQ 4 with 5,000 queues, 5,000 exchanges and 20,000 bindings.",
-		needs:    []string{"rabbitmq4"},
-		commands: []string{consumer + "doctor -brokers rabbitmq4 -rounds 3"},
-		omit:     `^RabbitMQ 4\S*, `,
 	},
 	{
 		Name: "binary", Title: "The command",

@@ -16,7 +16,7 @@ var questions = []struct{ text, part, row string }{
 	{"What do batches gain?", "headline", "^RabbitMQ: batches.*best peer"},
 	{"How fast is it in Python?", "packages", "holdfast-mq / FastStream"},
 	{"And in Node?", "packages", "^Node, 2 ms: holdfast-mq"},
-	{"How soon does work go on after an outage?", "condition", "with a health URL: from the recovery"},
+	{"What does serve need to watch 2,000 queues?", "watch", "^more memory"},
 	{"How fast is a replay?", "plans", "^PostgreSQL.*shovel"},
 	{"How fast is the outbox?", "outbox", "Watermill"},
 	{"How many requests does SQS bill?", "sqs-cost", "^a handler of 2ms"},

@@ -14,14 +14,14 @@ import (
 )
 
 var (
-	chosen  = flag.String("parts", "loops,slow,memory,peers,steady,keys,backlog", "what to measure")
+	chosen  = flag.String("parts", "loops,allocations,slow,memory,steady,keys,backlog", "what to measure")
 	rounds  = flag.Int("rounds", 5, "runs of each variant")
 	records = flag.Int("records", 200_000, "records in a run with an empty handler; a run with a slow one has fewer")
 	waiting = flag.Int("waiting", 1_000_000, "retries that wait in the part memory")
 )
 
 var parts = map[string]func(context.Context, *testbed) ([]figure.Row, error){
-	"loops": compareLoops, "slow": compareSlowHandlers, "memory": compareMemory, "peers": comparePeers,
+	"loops": compareLoops, "allocations": countAllocations, "slow": compareSlowHandlers, "memory": compareMemory,
 	"steady": compareSteadyTraffic, "keys": compareKeyPatterns, "backlog": measureBacklog,
 }
 

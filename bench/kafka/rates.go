@@ -17,7 +17,6 @@ const (
 	slowWork = 10 * time.Millisecond
 
 	peerPartitions = 6
-	peerPrefetch   = 500 // Spring's max.poll.records
 )
 
 func compareLoops(ctx context.Context, b *testbed) ([]figure.Row, error) {
@@ -50,28 +49,6 @@ func compareSlowHandlers(ctx context.Context, b *testbed) ([]figure.Row, error) 
 		figure.Compare("10 ms handler, one partition, concurrency 32 / a serial loop", unit, r[0], r[2]).Least(25),
 		figure.Compare("10 ms handler: 1 % of records fail / none fail", unit, r[1], r[0]).Least(0.9),
 	}, nil
-}
-
-func comparePeers(ctx context.Context, b *testbed) (rows []figure.Row, err error) {
-	spring, cleanUp, err := buildSpring(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer cleanUp()
-	for _, c := range []struct {
-		name                 string
-		work                 time.Duration
-		records, concurrency int
-	}{{"10 ms handler", slowWork, *records / 80, 32}, {"empty handler", 0, *records, 1}} {
-		r, err := b.rates(ctx, peerPartitions, variant{holdfastConsumer(peerPrefetch, c.concurrency), c.records, c.work, true},
-			variant{spring, c.records, c.work, true})
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows,
-			figure.Compare(c.name+", 6 partitions, 1 % fail / Spring Kafka with @RetryableTopic", unit, r[0], r[1]).Least(1))
-	}
-	return rows, nil
 }
 
 func holdfastConsumer(prefetch, concurrency int) func(context.Context, *run) error {

@@ -27,6 +27,9 @@ type settings struct {
 	deduplicate bool
 }
 
+// exampleConcurrency is all that the README's Go example sets.
+const exampleConcurrency = 16
+
 func (s settings) isDefault() bool { return s == settings{} }
 
 var (
@@ -89,6 +92,7 @@ func compareTransactions(title string, open func(*testbed) (paymentBroker, error
 		loopOnce := add("a plain loop", broker.loop, inboxSettings, 800)
 		millOnce := add("Watermill", broker.watermill, inboxSettings, 800)
 		oursDefault := add("Holdfast", holdfastPayments, settings{}, 100)
+		example := add("the README's Go example", examplePayments, settings{}, 800)
 		millDefault := add("Watermill", broker.watermill, settings{}, 100)
 		if err := takeTurns(b, broker, all); err != nil {
 			return nil, err
@@ -105,6 +109,7 @@ func compareTransactions(title string, open func(*testbed) (paymentBroker, error
 			row(batches, bestOnce, ", the best peer").Least(10).MeasuredLimit(batchesAlone.name, row(batchesAlone, bestOnce, "").Ratio).In(deduplicated),
 			row(batches, otherOnce, "").In(deduplicated),
 			row(oursDefault, millDefault, ", both on defaults").In(onDefaults),
+			row(example, millDefault, "").Least(0.95).In(onDefaults),
 			figure.Paired(title+": A/A", "msg/s", twin.rates, ours.rates).RatioOnly().In(noise),
 		}, nil
 	}

@@ -28,6 +28,14 @@ func holdfastPayments(ctx context.Context, s *service) error {
 	return runHoldfast(ctx, s.url, conf)
 }
 
+// examplePayments has the short backoff of the others, because a turn ends with its last retry.
+func examplePayments(ctx context.Context, s *service) error {
+	return runHoldfast(ctx, s.url, holdfast.ConsumerConfig{
+		Queue: s.queue, Observer: holdfast.Observers(), Concurrency: exampleConcurrency, Policy: holdfast.Policy{Ladder: []time.Duration{retryDelay}},
+		Handler: func(ctx context.Context, m *holdfast.Message) error { return s.table.apply(ctx, m.Body) },
+	})
+}
+
 // routePayments runs Watermill's router, which answers a failure with a nack.
 func routePayments(ctx context.Context, s *service, from message.Subscriber, topic string, subscriptions int) error {
 	defer from.Close()

@@ -23,6 +23,7 @@ const (
 
 	// resizeRetryWait is how long a resize is put off if it could change the order.
 	resizeRetryWait = 15 * time.Second
+	shrinkRetryWait = time.Second // memory fills meanwhile
 )
 
 // adaptivePrefetch is owned by the dispatcher. It is nil if the prefetch is fixed.
@@ -83,6 +84,9 @@ func (d *dispatcher) receive(ctx context.Context) (broker.Delivery, error) {
 		a.sizer.Starved(waited)
 	}
 	if err == nil {
+		if counter, counts := a.driver.(prefetch.ArrivalCounter); counts {
+			a.sizer.Arrived(counter.ArrivedBodies())
+		}
 		a.sizer.Received(len(delivery.Message().Body))
 	}
 	if d.mode == flowPrefetch && !a.resizeDue {
@@ -123,6 +127,14 @@ func (a *adaptivePrefetch) mustResize() bool {
 	return a != nil && a.resizeDue && !time.Now().Before(a.notBefore)
 }
 
+func (a *adaptivePrefetch) putOffResize() {
+	pause := resizeRetryWait
+	if a.sizer.IsTooLarge() {
+		pause = shrinkRetryWait
+	}
+	a.notBefore = time.Now().Add(pause)
+}
+
 // reset takes back all growth.
 func (a *adaptivePrefetch) reset() {
 	if a != nil {
@@ -142,7 +154,7 @@ func (d *dispatcher) resize(ctx context.Context, mode flowMode) error {
 	}
 	d.fillPrefetch(ctx)
 	if mode == d.mode && d.pauseMayReorder() {
-		d.adaptive.notBefore = time.Now().Add(resizeRetryWait)
+		d.adaptive.putOffResize()
 		return nil
 	}
 	if err := d.pauseAndBuffer(ctx); err != nil {

@@ -24,6 +24,9 @@ type conn struct {
 	dead           chan struct{} // closed when the connection is gone
 	largePublishes atomic.Int32  // how many large messages are being written, or wait for their confirm
 	activeScans    atomic.Int32  // how many scans run
+	polls          pollChannels
+	sharedChecks   sharedChecks
+	largeBodies    *wire.LargeBodies
 
 	mu          sync.Mutex
 	err         error       // why it is gone, or is about to be

@@ -125,7 +125,7 @@ func (l *lazyConn) dialHost(at endpoint, within time.Duration) (*conn, error) {
 	sock := wire.NewSocket(raw)
 	stop := context.AfterFunc(ctx, func() { sock.Close() })
 	defer stop()
-	client, err := l.handshake(ctx, at, sock)
+	client, frames, err := l.handshake(ctx, at, sock)
 	if err == nil && !stop() {
 		err = ctx.Err()
 	}
@@ -142,7 +142,7 @@ func (l *lazyConn) dialHost(at endpoint, within time.Duration) (*conn, error) {
 	sock.SetTimeout(readTimeout(client.Config.Heartbeat))
 	return &conn{
 		Connection: client, sock: sock, endpoint: at, server: readServerVersion(client.Properties), timeout: l.conf.CallTimeout,
-		dead: make(chan struct{}), listeners: map[*blockListener]bool{},
+		dead: make(chan struct{}), listeners: map[*blockListener]bool{}, largeBodies: &frames.Large,
 	}, nil
 }
 
@@ -152,10 +152,10 @@ func readTimeout(heartbeat time.Duration) time.Duration {
 	return heartbeat + max(heartbeat/2, minHeartbeatSlack)
 }
 
-func (l *lazyConn) handshake(ctx context.Context, at endpoint, sock *wire.Socket) (*amqp.Connection, error) {
+func (l *lazyConn) handshake(ctx context.Context, at endpoint, sock *wire.Socket) (*amqp.Connection, *wire.FrameSanitizer, error) {
 	stream, err := l.wrapTLS(ctx, at, sock)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ahead := sock.Reader()
 	if at.secure {
@@ -176,7 +176,7 @@ func (l *lazyConn) handshake(ctx context.Context, at endpoint, sock *wire.Socket
 	if err == nil {
 		in.SetMaxFrame(client.Config.FrameSize)
 	}
-	return client, err
+	return client, in, err
 }
 
 // wrapTLS is sock, with TLS where the URL asks for it.

@@ -17,7 +17,7 @@ import (
 // A queue without a majority answers them only when it has one again, and RabbitMQ closes the whole
 // connection for it after about a minute (measured on 3.10.8 and 4.3.6). So they have a connection of
 // their own, and a request about another queue that fails along with it is repeated.
-func (b *Broker) probeQuorum(ctx context.Context, queue string) error {
+func (b *Broker) probeQuorum(ctx context.Context, queue string, isIdle func() bool) error {
 	if err := b.acquire(); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (b *Broker) probeQuorum(ctx context.Context, queue string) error {
 		if err != nil {
 			return ctx.Err() // one more connection may not be allowed; that is no reason to give up the others
 		}
-		err = attachIdleConsumer(ctx, c, queue)
+		err = attachIdleConsumer(ctx, c, queue, isIdle)
 		switch {
 		case err == nil, errors.Is(err, context.Canceled):
 			return err
@@ -53,7 +53,7 @@ func (s *session) Renew(ctx context.Context) error {
 	case s.conn.server.atLeast(4, 0):
 		return classified(broker.ErrUnsupported, "every consumer of queue %q takes a message", s.sub.Queue)
 	}
-	err := attachIdleConsumer(ctx, s.conn, s.sub.Queue)
+	err := attachIdleConsumer(ctx, s.conn, s.sub.Queue, func() bool { return false })
 	if breaksConnection(err) {
 		s.broker.pool.isolate(s.sub.Queue)
 	}
@@ -62,9 +62,9 @@ func (s *session) Renew(ctx context.Context) error {
 
 // attachIdleConsumer stops waiting when ctx ends, but its requests go on until they are answered or the connection is
 // dropped. A consumer that nobody cancels would take a message, and keep it.
-func attachIdleConsumer(ctx context.Context, c *conn, queue string) error {
+func attachIdleConsumer(ctx context.Context, c *conn, queue string, isIdle func() bool) error {
 	ended := make(chan error, 1)
-	go func() { ended <- runIdleConsumer(context.WithoutCancel(ctx), c, queue) }()
+	go func() { ended <- runIdleConsumer(context.WithoutCancel(ctx), c, queue, isIdle) }()
 	select {
 	case err := <-ended:
 		return err
@@ -76,18 +76,18 @@ func attachIdleConsumer(ctx context.Context, c *conn, queue string) error {
 // runIdleConsumer starts a consumer that takes nothing, and ends it. RabbitMQ 4 has no consumers
 // without credit, so there it uses the lowest priority. Such a consumer gets a message only if no
 // other has room, and the calling session does have room.
-func runIdleConsumer(ctx context.Context, c *conn, queue string) error {
-	ch, err := openChannel(ctx, c)
-	if err != nil {
-		return err
-	}
+//
+// Unless the queue has stayed idle, its channel is closed, which returns a message that is still on its way.
+func runIdleConsumer(ctx context.Context, c *conn, queue string, isIdle func() bool) error {
 	args := noCreditArgs()
 	if c.server.atLeast(4, 0) {
 		args = amqp.Table{"x-priority": int32(math.MinInt32)}
 	}
-	if err := consumeAndCancel(ctx, c, ch, queue, args); err != nil {
-		return err
-	}
-	_ = ch.Nack(0, true, true) // in case a message came anyway
-	return closeChannel(ctx, c, ch)
+	return c.withPollChannel(ctx, func(ch *amqp.Channel) (keep bool, err error) {
+		if err := consumeAndCancel(ctx, c, ch, queue, args); err != nil {
+			return false, err
+		}
+		_ = ch.Nack(0, true, true) // in case a message came anyway
+		return isIdle(), nil
+	})
 }

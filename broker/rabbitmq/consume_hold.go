@@ -118,7 +118,7 @@ func holdError(queue string, err error) error {
 // returnDue sends back the messages that are due, and says when to look again.
 func (r *holdReturner) returnDue() (time.Duration, error) {
 	s := r.session
-	q, err := inspectQueue(r.ctx, s.conn, r.queue)
+	q, err := pollQueue(r.ctx, s.conn, r.queue)
 	if err != nil {
 		return r.schedule.idlePause(), err
 	}

@@ -16,7 +16,7 @@ func (s *session) Probe(ctx context.Context) error {
 		return err
 	}
 	receives, before := s.conn.trackInbound(), s.activeTag()
-	q, err := inspectQueue(ctx, s.conn, s.sub.Queue)
+	q, err := pollQueue(ctx, s.conn, s.sub.Queue)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) && receives() {
 			return nil // the answer is behind a large message
@@ -44,11 +44,23 @@ func (s *session) probeConsumer(ctx context.Context, tag string, q amqp.Queue) e
 	if s.checkStarved(consuming && !proven && q.Messages > 0) {
 		return classified(broker.ErrDetached, "%d messages wait in queue %q and the broker gives us none", q.Messages, s.sub.Queue)
 	}
-	if consuming && !proven && s.queueType != queueClassic {
-		return s.broker.probeQuorum(ctx, s.sub.Queue)
+	if !consuming || proven || s.queueType == queueClassic {
+		s.idleProbes.Store(0)
+		return nil
 	}
-	return nil
+	if s.idleProbes.Add(1)%probesPerProof != 1 {
+		return nil
+	}
+	before := s.latestTag.Load()
+	err := s.broker.probeQuorum(ctx, s.sub.Queue, func() bool { return q.Messages == 0 && s.latestTag.Load() == before })
+	if err != nil {
+		s.idleProbes.Store(0)
+	}
+	return err
 }
+
+// probesPerProof spares the broker, which writes each proof of a majority to the disks of all members.
+const probesPerProof = 3
 
 func (s *session) activeTag() string {
 	s.mu.Lock()

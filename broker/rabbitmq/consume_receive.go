@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"context"
+	"reflect"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -81,4 +82,19 @@ func (s *session) newDelivery(m *amqp.Delivery) *delivery {
 func (s *session) wakeReceivers() {
 	close(s.changed)
 	s.changed = make(chan struct{})
+}
+
+// ArrivedBodies implements [prefetch.ArrivalCounter].
+func (s *session) ArrivedBodies() (count, bytes int64) {
+	arrived := s.conn.largeBodies.Take(s.channelNumber)
+	return arrived.Count, arrived.Bytes
+}
+
+// channelNumber reads a field that the client does not export. It is 0, on which no message arrives, if that has gone.
+func channelNumber(ch *amqp.Channel) uint16 {
+	id := reflect.ValueOf(ch).Elem().FieldByName("id")
+	if !id.CanUint() {
+		return 0
+	}
+	return uint16(id.Uint())
 }

@@ -22,6 +22,7 @@ type session struct {
 	conns              connPair
 	conn               *conn
 	ch                 *amqp.Channel
+	channelNumber      uint16
 	sub                broker.Subscription
 	queueType          queueType
 	names              names
@@ -46,6 +47,7 @@ type session struct {
 	rpc        chan struct{} // has room for one request at a time on ch
 	standby    *standby      // while the session waits for its turn; guarded by rpc
 	lock       consumerLock  // guarded by rpc
+	idleProbes atomic.Int64  // in a row, between which nothing came
 	latestTag  atomic.Uint64 // the tag of the last delivery
 	awaitedTag atomic.Uint64 // the tag that Receive waits for
 
@@ -70,8 +72,9 @@ type session struct {
 }
 
 var (
-	_ prefetch.Adaptive   = (*session)(nil)
-	_ optional.AckBatcher = (*session)(nil)
+	_ prefetch.Adaptive       = (*session)(nil)
+	_ prefetch.ArrivalCounter = (*session)(nil)
+	_ optional.AckBatcher     = (*session)(nil)
 )
 
 func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscription, l layout, holdLimited bool) (*session, error) {
@@ -96,6 +99,8 @@ func newSession(ctx context.Context, b *Broker, over connPair, sub broker.Subscr
 	if source == queueQuorum { // on a classic queue, only a copy at its end can count a crash
 		s.capabilities.Order = broker.OrderQueue
 	}
+	s.channelNumber = channelNumber(ch)
+	s.ArrivedBodies() // those are of an earlier channel with that number
 	s.returnRoute.session = s
 	s.lock = consumerLock{session: s, dead: deadHolders{session: s}}
 	s.ctx, s.cancel = context.WithCancel(b.ctx)

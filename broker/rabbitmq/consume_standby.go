@@ -67,7 +67,7 @@ func (b *standby) run() {
 
 func (b *standby) trySubscribe(ctx context.Context) (subscribed bool, err error) {
 	s := b.session
-	q, err := inspectQueue(ctx, s.conn, s.sub.Queue)
+	q, err := pollQueue(ctx, s.conn, s.sub.Queue)
 	if err != nil {
 		return false, err
 	}

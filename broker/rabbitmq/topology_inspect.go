@@ -28,6 +28,26 @@ func inspectQueue(ctx context.Context, c *conn, queue string) (amqp.Queue, error
 	if err != nil {
 		return amqp.Queue{}, err
 	}
+	q, err := askForDepth(ctx, c, ch, queue)
+	if err != nil {
+		return q, err
+	}
+	return q, closeChannel(ctx, c, ch)
+}
+
+// pollQueue is inspectQueue for a question that is repeated.
+func pollQueue(ctx context.Context, c *conn, queue string) (q amqp.Queue, err error) {
+	if err := checkName(queue); err != nil {
+		return q, err
+	}
+	err = c.withPollChannel(ctx, func(ch *amqp.Channel) (keep bool, err error) {
+		q, err = askForDepth(ctx, c, ch, queue)
+		return true, err
+	})
+	return q, err
+}
+
+func askForDepth(ctx context.Context, c *conn, ch *amqp.Channel, queue string) (amqp.Queue, error) {
 	for answers := 1; ; answers++ {
 		asked := time.Now()
 		q, err := call(ctx, c, func() (amqp.Queue, error) {
@@ -45,7 +65,21 @@ func inspectQueue(ctx context.Context, c *conn, queue string) (amqp.Queue, error
 		}
 		doubtful := q.Messages == 0 && q.Consumers == 0 && time.Since(asked) > slowAnswer
 		if !doubtful || answers == maxInspectTries {
-			return q, closeChannel(ctx, c, ch)
+			return q, nil
 		}
 	}
+}
+
+// pollExchange checks that an exchange exists.
+func pollExchange(ctx context.Context, c *conn, name string) error {
+	return c.withPollChannel(ctx, func(ch *amqp.Channel) (keep bool, err error) {
+		err = callErr(ctx, c, func() error {
+			defer closeIfAbandoned(ctx, ch)
+			return ch.ExchangeDeclarePassive(name, amqp.ExchangeDirect, true, false, false, false, nil)
+		})
+		if err != nil {
+			return false, classifyRefusal(name, nil, err)
+		}
+		return true, nil
+	})
 }

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
@@ -53,7 +51,10 @@ func (r *returnRoute) check(ctx context.Context) error {
 // Refused: binding at every probe. That writes to the cluster's metadata, and would tell nobody of those copies.
 func (r *returnRoute) repair(ctx context.Context) error {
 	s := r.session
-	q, err := inspectQueue(ctx, s.conn, s.names.Strays())
+	unrouted, err := s.conn.sharedChecks.check(ctx, r, "queue "+s.names.Strays(), func() (int, error) {
+		q, err := pollQueue(ctx, s.conn, s.names.Strays())
+		return q.Messages, err
+	})
 	if errors.Is(err, broker.ErrMissing) {
 		return r.redeclare(ctx, fmt.Sprintf("queue %q", s.names.Strays()))
 	}
@@ -63,7 +64,7 @@ func (r *returnRoute) repair(ctx context.Context) error {
 	if err != nil {
 		return nil // all sources share that queue, so its trouble must not end their sessions
 	}
-	if n := int64(q.Messages); r.unroutedSeen.Swap(n) == n || n == 0 {
+	if n := int64(unrouted); r.unroutedSeen.Swap(n) == n || n == 0 {
 		return nil
 	}
 	d := &declarer{ctx: ctx, conn: s.conn}
@@ -79,19 +80,16 @@ func (r *returnRoute) repair(ctx context.Context) error {
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf(
 		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q; "+
 			"queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
-		s.names.Strays(), q.Messages, s.returnPath.exchange(), s.sub.Queue)})
+		s.names.Strays(), unrouted, s.returnPath.exchange(), s.sub.Queue)})
 	return nil
 }
 
 // deletedExchange returns an exchange behind the delay queues that is known to be gone, or nothing.
 func (r *returnRoute) deletedExchange(ctx context.Context) string {
 	s := r.session
-	d := &declarer{ctx: ctx, conn: s.conn}
-	defer d.close()
 	for _, name := range []string{s.returnPath.exchange(), s.names.Strays()} {
-		switch err := d.request(name, nil, func(ch *amqp.Channel) error {
-			return ch.ExchangeDeclarePassive(name, amqp.ExchangeDirect, true, false, false, false, nil)
-		}); {
+		_, err := s.conn.sharedChecks.check(ctx, r, "exchange "+name, func() (int, error) { return 0, pollExchange(ctx, s.conn, name) })
+		switch {
 		case errors.Is(err, broker.ErrMissing):
 			return name
 		case err != nil:

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -246,7 +247,7 @@ func (p *fixture) callsSinceLast(m *methodCounter, s broker.Session) map[string]
 	}
 	calls := m.take()
 	// The probe inspects the source, the unrouted queue, and the two exchanges behind the delay queues.
-	for asked, n := range map[string]int{"channel.open": 3, "queue.declare": 2, "exchange.declare": 2, "channel.close": 3} {
+	for asked, n := range map[string]int{"queue.declare": 2, "exchange.declare": 2} {
 		if calls[asked] -= n; calls[asked] == 0 {
 			delete(calls, asked)
 		}
@@ -272,5 +273,52 @@ func TestAConsumerThatWaitsInLineLeavesAtOnce(t *testing.T) {
 		if got := m.take(); got["basic.cancel"] != 1 {
 			t.Errorf("the pause asks %v, not for one cancel", got)
 		}
+	})
+}
+
+func TestIdleSessionsOpenNoChannelAndShareTheirChecks(t *testing.T) {
+	t.Parallel()
+	const queues, rounds = 4, 3
+	each(t, func(t *testing.T, r testenv.RabbitMQ) {
+		p := newFixture(t, r)
+		m, through := p.metered()
+		b := p.open(func(c *rabbitmq.Config) { c.URL = through })
+		var sessions []broker.Session
+		for i := range queues {
+			p.declare(fmt.Sprint("orders", i), quorum)
+			sessions = append(sessions, p.session(b, broker.Subscription{Queue: fmt.Sprint("orders", i)}))
+			p.consume(sessions[i], 5)
+		}
+		probeAll := func() map[string]int {
+			for i := range rounds * queues {
+				if err := p.probe(sessions[i%queues]); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return m.take()
+		}
+		probeAll()
+		got := probeAll()
+		if got["channel.open"] > 0 || got["basic.cancel"] != queues || got["exchange.declare"] > 2*(rounds+1) {
+			t.Errorf("%d rounds of probes ask %v", rounds, got)
+		}
+	})
+}
+
+func TestLargeBodiesAreCountedWhenTheyArrive(t *testing.T) {
+	t.Parallel()
+	eachSource(t, func(p *fixture, _ string) {
+		s := p.session(p.open(), broker.Subscription{Queue: "orders"})
+		for _, size := range []int{10, prefetch.LargeBody, 20, 1 << 20, 30} {
+			p.publish("", "orders", amqp.Publishing{Body: make([]byte, size)})
+		}
+		p.consume(s, 5)
+		var count, bytes int64
+		testenv.Eventually(p, waitTimeout, "both are counted before a Receive", func() bool {
+			more, size := s.(prefetch.ArrivalCounter).ArrivedBodies()
+			count += more
+			bytes += size
+			return count == 2 && bytes == prefetch.LargeBody+1<<20
+		})
 	})
 }

@@ -26,6 +26,12 @@ type Resizer interface {
 	Resize(size, base int)
 }
 
+// ArrivalCounter is an Adaptive session that sees large bodies before they are received.
+type ArrivalCounter interface {
+	// ArrivedBodies returns how many large bodies have arrived since the last call, and their size in all.
+	ArrivedBodies() (count, bytes int64)
+}
+
 // RoundTrips is a moving average. Concurrent calls are safe, and may lose a sample.
 type RoundTrips struct{ average atomic.Int64 }
 

@@ -9,6 +9,9 @@ const (
 	// MaxBytes bounds the bodies that wait for a handler.
 	MaxBytes = 8 << 20
 
+	// LargeBody is the size from which an [ArrivalCounter] counts a body.
+	LargeBody = 32 << 10
+
 	// A period ends after two prefetches. If they take longer than maxPeriod, a grown prefetch is of no use.
 	maxPeriod = 3 * time.Second
 
@@ -32,6 +35,7 @@ type Sizer struct {
 
 	bodyBytes int // a moving average
 	bodies    int // how many it covers, up to bodySamples
+	waiting   bodiesWaiting
 }
 
 // period holds the measurements since the last decision.
@@ -51,7 +55,25 @@ func (s *Sizer) Received(bodyBytes int) {
 	s.period.received++
 	s.bodies = min(s.bodies+1, bodySamples)
 	s.bodyBytes += (bodyBytes - s.bodyBytes) / s.bodies
+	if s.waiting.bytes > MaxBytes {
+		s.bodyBytes = max(s.bodyBytes, int(s.waiting.bytes/s.waiting.count))
+	}
+	if bodyBytes >= LargeBody && s.waiting.count > 0 {
+		s.waiting = bodiesWaiting{s.waiting.count - 1, s.waiting.bytes - int64(bodyBytes)}
+	}
+	if s.waiting.count == 0 {
+		s.waiting.bytes = 0
+	}
 }
+
+// Arrived records large bodies that still wait behind others. An average would notice them only when all are in memory.
+func (s *Sizer) Arrived(count, bytes int64) {
+	s.waiting.count += count
+	s.waiting.bytes += bytes
+}
+
+// bodiesWaiting are large bodies that have arrived, but have not been received.
+type bodiesWaiting struct{ count, bytes int64 }
 
 // Starved records that a free handler has waited for a delivery.
 func (s *Sizer) Starved(d time.Duration) { s.period.starved += d }
@@ -69,7 +91,7 @@ func (s *Sizer) Begin(now time.Time) int {
 // Review reports whether the prefetch should change. The caller then gets the new one from Begin.
 // It avoids small changes, because some brokers need a new subscription for each.
 func (s *Sizer) Review(now time.Time, link func() Link) bool {
-	if 3*s.fitting() < 2*s.size {
+	if s.IsTooLarge() {
 		s.shrunkAt = now
 		return true
 	}
@@ -86,6 +108,9 @@ func (s *Sizer) Review(now time.Time, link func() Link) bool {
 	s.period = period{began: now}
 	return s.moveTo(wanted, l.Ceiling, now)
 }
+
+// IsTooLarge reports whether the bodies of a full prefetch would take far more than MaxBytes.
+func (s *Sizer) IsTooLarge() bool { return 3*s.fitting() < 2*s.size }
 
 func (s *Sizer) moveTo(wanted, ceiling int, now time.Time) (changed bool) {
 	if wanted < s.size {

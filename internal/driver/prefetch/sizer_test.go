@@ -61,3 +61,20 @@ func TestAPrefetchReturnsToItsCeilingAfterASmallDip(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeBodiesShrinkThePrefetchBeforeTheirTurn(t *testing.T) {
+	now := time.Now()
+	s := NewSizer(100, 1)
+	s.Begin(now)
+	for range bodySamples {
+		s.Received(100)
+	}
+	arrived := 0
+	for ; !s.Review(now, func() Link { return Link{} }) && arrived < 100; arrived++ {
+		s.Arrived(1, 1<<20)
+		s.Received(100)
+	}
+	if size := s.Begin(now); arrived != 9 || size != 9 {
+		t.Errorf("the prefetch is %d after %d large bodies", size, arrived)
+	}
+}

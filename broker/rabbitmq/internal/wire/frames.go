@@ -52,6 +52,8 @@ const (
 // message's headers, and the broker then redelivers that message for ever. So the sanitizer moves such
 // headers into a value that the client can read. Everything else passes unchanged.
 type FrameSanitizer struct {
+	Large LargeBodies
+
 	in       *bufio.Reader
 	own      OwnHeaders
 	maxFrame atomic.Int64 // of a frame as a whole
@@ -110,6 +112,7 @@ func (f *FrameSanitizer) next() error {
 	if size <= int64(f.in.Size()) {
 		frame, err := f.in.Peek(int(size))
 		if err != nil || f.readable(frame) {
+			f.Large.note(frame)
 			f.passThrough = int64(len(frame))
 			return nil
 		}
@@ -118,6 +121,7 @@ func (f *FrameSanitizer) next() error {
 	var b bytes.Buffer
 	_, err = io.CopyN(&b, f.in, size)
 	f.rewritten = b.Bytes()
+	f.Large.note(f.rewritten)
 	if err == nil && !f.readable(f.rewritten) {
 		f.rewritten = f.sanitize(f.rewritten)
 	}
@@ -131,6 +135,9 @@ func (f *FrameSanitizer) passThroughSize(b []byte) (n int64) {
 		size := frameSize(b)
 		if b[0] == frameContent && (size > int64(len(b)) || !f.readable(b[:size])) {
 			return n
+		}
+		if b[0] == frameContent {
+			f.Large.note(b[:size])
 		}
 		n += size
 		if size >= int64(len(b)) {

@@ -76,8 +76,15 @@ class _Watcher:
         self.transaction = _Transaction()
         self.error: Exception | None = None  # of the last statement, unless that only cleaned up
         self.at_savepoint = False  # the last statement has rolled back to a savepoint
-        self._survived = self._rollback_cause()
+        self.rollback_is_chosen = False
+        self._set_rollback = connection.set_rollback
+        connection.set_rollback = self._note_choice
         connection.execute_wrappers.insert(0, self)  # the program's execute_wrapper block removes the last one
+
+    def _note_choice(self, rollback: bool) -> None:
+        """Django has no hook for it, and marks its own rollbacks without this method."""
+        self._set_rollback(rollback)
+        self.rollback_is_chosen = rollback
 
     def __call__(self, execute: Callable[..., Any], sql: object, params: object, many: bool, context: dict[str, Any]) -> Any:
         if not self.connection.in_atomic_block:
@@ -97,7 +104,7 @@ class _Watcher:
         self.at_savepoint = text.startswith("ROLLBACK TO SAVEPOINT")
         if not self.at_savepoint:  # Django runs nothing else in a transaction that it will roll back
             self.error = None
-            self._survived = self._rollback_cause()
+            self.rollback_is_chosen = False
         return result
 
     def end(self, why: str) -> None:
@@ -111,14 +118,6 @@ class _Watcher:
     def forget(self, transaction: _Transaction) -> None:
         if self.transaction is transaction:
             self.transaction = _Transaction()
-
-    def last_error(self) -> Exception | None:
-        """Returns an error that no statement has followed. A save() can fail before it reaches the database."""
-        cause = self._rollback_cause()
-        return self.error or (cause if cause is not self._survived else None)
-
-    def _rollback_cause(self) -> Exception | None:
-        return getattr(self.connection, "rollback_exc", None)
 
 
 class _Callback:
@@ -165,18 +164,18 @@ class _Callback:
         if self._write is not None:
             self._transaction.has_write = False
             if self._is_unnoticed():
-                self._write.failed(ROLLED_BACK, self._watcher.last_error())
+                self._write.failed(ROLLED_BACK, self._watcher.error or getattr(self._watcher.connection, "rollback_exc", None))
         if not self._transaction.callbacks:
             self._watcher.forget(self._transaction)
 
     def _is_unnoticed(self) -> bool:
-        """The program has chosen a rollback if an exception leaves the block, or if no error has asked for one."""
+        """The program has chosen a rollback if an exception leaves the block, or if it has called set_rollback."""
         from django.db import InterfaceError, OperationalError
 
         if self._watcher.connection.in_atomic_block and not self._watcher.at_savepoint:
             return True  # the connection was closed
         leaving = sys.exc_info()[1]
         if leaving is None or leaving is self._outer_exception:
-            return self._watcher.last_error() is not None
+            return not self._watcher.rollback_is_chosen
         # Django swallows the error of its own rollback on a lost connection.
         return isinstance(leaving, (InterfaceError, OperationalError)) and leaving is not self._watcher.error

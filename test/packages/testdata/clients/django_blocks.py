@@ -58,6 +58,19 @@ def caught_delete(block):
         fail()
 
 
+def caught_in_bulk_create(block):
+    with block(), suppress(ValueError):
+        Lock.objects.bulk_create([Lock(id=3, n="many")])
+
+
+def caught_after_a_chosen_rollback(block):
+    with block():
+        with transaction.atomic():
+            transaction.set_rollback(True)
+        with suppress(ValueError):
+            Lock.objects.bulk_create([Lock(id=3, n="many")])
+
+
 def caught_in_an_except_block(block):
     try:
         raise KeyError
@@ -98,6 +111,13 @@ def set_rollback_after_a_savepoint(block):
         transaction.set_rollback(True)
 
 
+def set_rollback_after_an_error(block):
+    with block():
+        with suppress(IntegrityError):
+            fail()
+        transaction.set_rollback(True)
+
+
 def own_exception(block):
     with suppress(KeyError), block():
         raise KeyError
@@ -125,7 +145,8 @@ def run_again(block):
 
 
 FAILED = [caught_save, caught_value_error, caught_delete, caught_in_an_except_block, caught_in_a_savepoint_of_its_own, caught_with_only_the_outbox, closed, unseen_by_the_wrapper]
-CHOSEN = [set_rollback, set_rollback_after_a_savepoint, own_exception, caught_outside, caught_outside_its_savepoint]
+FAILED += [caught_in_bulk_create, caught_after_a_chosen_rollback]
+CHOSEN = [set_rollback, set_rollback_after_a_savepoint, set_rollback_after_an_error, own_exception, caught_outside, caught_outside_its_savepoint]
 COMMITTED = [caught_around_a_savepoint, run_again]
 
 

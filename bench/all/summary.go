@@ -38,4 +38,6 @@ func summarize(sections []section) (rows []figure.Row) {
 	return rows
 }
 
-func anchorOf(title string) string { return strings.ReplaceAll(strings.ToLower(title), " ", "-") }
+func anchorOf(title string) string {
+	return strings.NewReplacer(" ", "-", ",", "").Replace(strings.ToLower(title))
+}

@@ -32,6 +32,9 @@ const (
 
 // ConsumerConfig configures a consumer. [NewConsumer] copies it, fills in the defaults
 // and checks all of it.
+//
+// Most services set five fields: Queue, Handler, HealthCheck, Concurrency and Policy, for
+// its Timeout. Only Queue and a handler are required.
 type ConsumerConfig struct {
 	// Queue is the queue to consume. It must exist, unless Declare is set. Its
 	// declaration is never changed. Required.
@@ -102,7 +105,8 @@ type ConsumerConfig struct {
 	// the consumer, so its attempts start again in a new process.
 	//
 	// Without OrderBy, the key is the broker's own (message group, ordering key, record key), or
-	// else the whole queue. Run fails at once on a queue that cannot keep the order: see docs/consume/order.md.
+	// else the whole queue. Run fails at once on a queue that cannot keep the order. See
+	// https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/order.md.
 	StrictOrder bool
 
 	// Grace is how long running handlers may take to finish after a stop: up to 1 h.

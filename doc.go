@@ -4,7 +4,7 @@
 //
 // You write a [Handler] that returns an error. The library does the rest:
 //
-//	rmq, err := rabbitmq.Open(ctx, rabbitmq.Config{URL: os.Getenv("AMQP_URL")})
+//	rmq, err := rabbitmq.Open(ctx, rabbitmq.Config{URL: os.Getenv("HOLDFAST_BROKER")})
 //	…
 //	c, err := holdfast.NewConsumer(rmq, holdfast.ConsumerConfig{
 //		Queue:       "orders.billing",
@@ -15,6 +15,21 @@
 //	})
 //	…
 //	err = c.Run(ctx) // runs until ctx ends, then drains and returns nil
+//
+// # Which packages you need
+//
+// A service needs two packages: this one, and the driver for its broker.
+//
+//   - RabbitMQ: [github.com/holdfast-mq/holdfast/broker/rabbitmq]
+//   - Kafka: [github.com/holdfast-mq/holdfast/broker/kafka]
+//   - NATS JetStream: [github.com/holdfast-mq/holdfast/broker/jetstream]
+//   - Amazon SQS: [github.com/holdfast-mq/holdfast/broker/awssqs]
+//   - Google Pub/Sub: [github.com/holdfast-mq/holdfast/broker/gcppubsub]
+//   - RocketMQ: [github.com/holdfast-mq/holdfast/broker/rocketmq]
+//   - in memory, for your tests: [github.com/holdfast-mq/holdfast/broker/membroker]
+//
+// Start with [Consume] to receive messages, and with [NewProducer] to send them. The other packages are optional:
+// they hold the outbox, the inbox, telemetry and the parts of the holdfast command.
 //
 // # Verdicts
 //
@@ -28,9 +43,25 @@
 //
 // A delivery is acknowledged only after its fate is durable: the handler has succeeded,
 // or a copy is confirmed and routed elsewhere. Until then there is always a durable
-// copy. Delivery is at least once, so handlers must be idempotent. docs/reference/guarantees.md
+// copy. Delivery is at least once, so handlers must be idempotent. [Guarantees]
 // lists what can be duplicated, and when.
 //
 // The package imports only the standard library and the packages below it, such as
-// broker. Each driver is a package of its own.
+// broker. Your program contains only the drivers that it imports.
+//
+// # Where to go next
+//
+//   - [A consumer in Go] has a whole program.
+//   - [When a handler fails] explains retries, outages and parking.
+//   - [Publishing] and [Batches] cover the producer and batch handlers.
+//   - [Brokers] says how the brokers differ.
+//   - [The manual] lists all pages.
+//
+// [Guarantees]: https://github.com/holdfast-mq/holdfast/blob/main/docs/reference/guarantees.md
+// [A consumer in Go]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/go.md
+// [When a handler fails]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/when-a-handler-fails.md
+// [Publishing]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/publishing.md
+// [Batches]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/batches.md
+// [Brokers]: https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/README.md
+// [The manual]: https://github.com/holdfast-mq/holdfast/blob/main/docs/README.md
 package holdfast

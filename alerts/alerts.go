@@ -1,7 +1,9 @@
 // Package alerts embeds a Grafana dashboard, and Prometheus rules for failures that raise
 // no error. The rules in services.yml use the metrics of package telemetry. Those in
-// broker.yml use `holdfast serve` and RabbitMQ's own exporter. Each rule links to a page in
-// docs/runbooks.
+// broker.yml use `holdfast serve` and RabbitMQ's own exporter. Each rule links to one of the
+// [runbooks].
+//
+// [runbooks]: https://github.com/holdfast-mq/holdfast/tree/main/docs/runbooks
 package alerts
 
 import (

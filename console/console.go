@@ -4,7 +4,9 @@
 //	mux.Handle("/failures/", http.StripPrefix("/failures", h))
 //
 // All its links are relative, so it works under any prefix. It only reads and writes the store. A [failures.Server] must run
-// somewhere to fill the store and to carry out plans. See docs/fix/console.md.
+// somewhere to fill the store and to carry out plans. See the manual's page on [the console].
+//
+// [the console]: https://github.com/holdfast-mq/holdfast/blob/main/docs/fix/console.md
 package console
 
 import (

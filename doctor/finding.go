@@ -76,7 +76,7 @@ type Finding struct {
 	// Limits states the caveats of the finding.
 	Limits string `json:"limits,omitempty"`
 
-	// Runbook is a page of docs/runbooks, as poison-message.md; empty where
-	// Remedy says it all.
+	// Runbook names a page, such as poison-message.md. It is empty where Remedy says it all. The pages are in
+	// https://github.com/holdfast-mq/holdfast/tree/main/docs/runbooks.
 	Runbook string `json:"runbook,omitempty"`
 }

@@ -12,9 +12,13 @@ import (
 )
 
 // Notification says that a group, a queue, a plan or a team needs a person, or no longer does.
+//
+// [Monitoring] lists the kinds.
+//
+// [Monitoring]: https://github.com/holdfast-mq/holdfast/blob/main/docs/run/monitoring.md
 type Notification struct {
 	ID    string `json:"id"`   // the same if it is sent again
-	Kind  string `json:"kind"` // such as new, stalled or over: see docs/run/monitoring.md
+	Kind  string `json:"kind"` // such as new, stalled or over
 	Text  string `json:"text"`
 	Group string `json:"group,omitempty"`
 	Plan  int64  `json:"plan,omitempty"`

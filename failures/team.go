@@ -13,7 +13,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// Team owns some source queues. It has its own notes, notifications, retention and size limit. See docs/run/access.md.
+// Team owns some source queues. It has its own notes, notifications, retention and size limit. See the manual's page on [access].
+//
+// [access]: https://github.com/holdfast-mq/holdfast/blob/main/docs/run/access.md
 type Team struct {
 	// Name has up to 63 lower-case letters, digits, - and _, with a letter first.
 	Name string `json:"name"`

@@ -7,7 +7,7 @@
 // your service's own mux.
 //
 // Metrics follow OpenTelemetry's conventions for messaging if there is one. The names
-// of all others begin with holdfast. docs/run/monitoring.md lists them. No metric has an id,
+// of all others begin with holdfast. [Monitoring] lists them. No metric has an id,
 // a routing key or a text as a label. The number of different names from a broker or a
 // database is limited: further ones count as "other".
 //
@@ -15,4 +15,6 @@
 // context, which [Inject] puts into a message, and to the attempt that failed first. So
 // a message that is retried for days does not make a trace of days, and each attempt
 // still leads to the others.
+//
+// [Monitoring]: https://github.com/holdfast-mq/holdfast/blob/main/docs/run/monitoring.md
 package telemetry

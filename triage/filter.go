@@ -15,7 +15,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
-// Filter selects messages in the language of docs/reference/filters.md. The zero value selects every message.
+// Filter selects messages in the [filter language]. The zero value selects every message.
+//
+// [filter language]: https://github.com/holdfast-mq/holdfast/blob/main/docs/reference/filters.md
 type Filter struct {
 	text string
 	root *filter.Node

@@ -16,6 +16,8 @@
 // Content-Encoding, Type, App-Id and Timestamp. A body that SQS cannot carry as text has the attribute
 // Content-Transfer-Encoding: base64. On a FIFO queue the message group is the key of the message's origin.
 //
-// docs/brokers/awssqs.md says what is guaranteed, what each operation costs,
+// The manual's page on [Amazon SQS] says what is guaranteed, what each operation costs,
 // and which permissions it takes.
+//
+// [Amazon SQS]: https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/awssqs.md
 package awssqs

@@ -7,9 +7,11 @@
 // the source is empty, the parked queue holds only what belongs there, and nothing more comes back from a delay queue or a hold.
 //
 // The last topic, [Contract], lists the behaviour that the same handler and policy get on every broker.
-// The project's docs/dev/conformance.md has a column for each of its cases and a row for each configuration.
+// The project's [conformance table] has a column for each of its cases and a row for each configuration.
 //
 // There are no skips. A case that needs a capability that the driver does not declare is not run, and another proves instead
 // that the capability is refused. A case is also not run if the author did not supply a hook that it needs. The log of [Run]
 // and its [Result] list these cases, with the reasons.
+//
+// [conformance table]: https://github.com/holdfast-mq/holdfast/blob/main/docs/dev/conformance.md
 package brokertest

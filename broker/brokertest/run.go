@@ -7,7 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Contract is the topic whose cases are the columns of docs/dev/conformance.md.
+// Contract is the topic whose cases are the columns of the [conformance table].
+//
+// [conformance table]: https://github.com/holdfast-mq/holdfast/blob/main/docs/dev/conformance.md
 const Contract = "contract"
 
 // topic is a group of cases. Topics run one after the other, the cases of one

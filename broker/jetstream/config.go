@@ -40,7 +40,8 @@ type Config struct {
 	// InProcess is set.
 	//
 	// Its parameters are domain, max_bytes, server_name_indication, and the files creds, nkey, cacertfile, certfile and
-	// keyfile, which are read at each connect. See docs/brokers/jetstream.md.
+	// keyfile, which are read at each connect. See
+	// https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/jetstream.md.
 	URL string
 
 	// InProcess is dialled in place of URL: a server in this process.

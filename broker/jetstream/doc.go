@@ -14,6 +14,8 @@
 // reads from both consumers.
 //
 // Every copy has its PubAck before the original is acknowledged, and every acknowledgement is answered by the server.
-// JetStream answers both once it has handed them to the operating system: docs/brokers/jetstream.md says what a loss of power can
-// undo.
+// JetStream answers both once it has handed them to the operating system. The manual's page on [NATS JetStream] says
+// what a loss of power can undo.
+//
+// [NATS JetStream]: https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/jetstream.md
 package jetstream

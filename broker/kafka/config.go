@@ -57,7 +57,8 @@ const (
 // Config says how to reach a cluster and where copies are kept. It is copied, defaulted and checked whole by [Open].
 type Config struct {
 	// URL is kafka://host:9092, with several addresses separated by commas. Required. It may have a login, which turns
-	// TLS on, and the parameters in docs/brokers/kafka-operations.md. A field that is set overrides its parameter.
+	// TLS on, and parameters. A field that is set overrides its parameter. See
+	// https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/kafka-operations.md.
 	URL string
 
 	// TLS replaces the URL's parameters for TLS. It may be nil.

@@ -15,5 +15,7 @@
 //
 // A copy runs at the member that owns its source partition.
 // Records with one key run one after the other. A retry lets later records of its key go first, unless the consumer
-// has StrictOrder. See docs/brokers/kafka.md.
+// has StrictOrder. See the manual's page on [Kafka].
+//
+// [Kafka]: https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/kafka.md
 package kafka

@@ -17,8 +17,10 @@
 //
 // RocketMQ cannot remove a message from a topic. A message that an operator replays or discards gets a tombstone in a
 // companion topic. The files of both are deleted when the broker's retention ends: fileReservedTime, 72 hours by
-// default. Read docs/brokers/rocketmq.md before parking for longer.
+// default. Read the manual's page on [RocketMQ] before parking for longer.
 //
 // The driver speaks RocketMQ's remoting protocol directly, in wire.go, conn.go and conn_requests.go: the Go client for
 // that protocol cannot pop.
+//
+// [RocketMQ]: https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/rocketmq.md
 package rocketmq

@@ -16,7 +16,8 @@ import (
 
 // Config says which database to use, and what the tables are called.
 type Config struct {
-	// URL is mysql://user:password@host:3306/database, with the parameters of docs/brokers/mysql.md. Required.
+	// URL is mysql://user:password@host:3306/database. Required. For its parameters, see
+	// https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/mysql.md.
 	URL string
 
 	Layout

@@ -8,5 +8,7 @@
 //
 // Your service's own transactions should take the write lock when they begin (_txlock=immediate in the driver's DSN), and
 // wait for other writers (_pragma=busy_timeout(5000)). Otherwise a transaction that first reads and then writes may fail
-// at once, and you must roll it back. docs/brokers/sqlite.md says what the file guarantees.
+// at once, and you must roll it back. The manual's page on [SQLite] says what the file guarantees.
+//
+// [SQLite]: https://github.com/holdfast-mq/holdfast/blob/main/docs/brokers/sqlite.md
 package sqlite

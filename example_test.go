@@ -2,6 +2,7 @@ package holdfast_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -44,6 +45,37 @@ func stopAfter(n int, stop func()) holdfast.Observer {
 			}
 		}
 	})
+}
+
+// Consume is all that most services need. It runs until its context ends, which in a
+// service comes from signal.NotifyContext.
+func ExampleConsume() {
+	b := brokerWith("orders", `{"ID":1,"Amount":9.5}`, `{"ID":2,"Amount":-1}`) // or rabbitmq.Open, kafka.Open, …
+	defer b.Close()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	bill := func(_ context.Context, o order, _ *holdfast.Message) error {
+		if o.Amount < 0 {
+			return holdfast.Park(errors.New("negative amount")) // any other error is retried
+		}
+		fmt.Println("billed order", o.ID)
+		return nil
+	}
+	err := holdfast.Consume(ctx, b, holdfast.ConsumerConfig{
+		Queue:       "orders",
+		Handler:     holdfast.JSON(bill),
+		HealthCheck: func(context.Context) error { return nil }, // such as db.PingContext
+		Observer:    stopAfter(2, stop),                         // only to end this example
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, m := range b.Messages("orders.parked") {
+		fmt.Println("parked:", m.Capture.Error)
+	}
+	// Output:
+	// billed order 1
+	// parked: negative amount
 }
 
 // A consumer with a typed handler: a body that is no order is parked by
@@ -104,6 +136,72 @@ func ExampleBusy() {
 	// Output:
 	// attempt 1
 	// attempt 1
+}
+
+// A batch handler gives each message its own verdict, and those without an error are done.
+// Do not return BatchErrors from a transaction that then rolls back, because the work for
+// the other messages would be lost. For a transaction, use Batch of package inbox.
+func ExampleBatchHandler() {
+	b := brokerWith("orders", `{"ID":1}`, `{"ID":`, `{"ID":3}`)
+	defer b.Close()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	index := func(_ context.Context, batch []*holdfast.Message) error {
+		failed := holdfast.BatchErrors{}
+		for i, m := range batch {
+			var o order
+			if err := json.Unmarshal(m.Body, &o); err != nil {
+				failed[i] = holdfast.Malformed(err)
+				continue
+			}
+			fmt.Println("indexed order", o.ID) // a service collects them for one bulk request
+		}
+		if len(failed) > 0 {
+			return failed
+		}
+		return nil
+	}
+	err := holdfast.Consume(ctx, b, holdfast.ConsumerConfig{
+		Queue:    "orders",
+		Batch:    holdfast.BatchConfig{Handler: index, Size: 50},
+		Observer: stopAfter(3, stop),
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, m := range b.Messages("orders.parked") {
+		fmt.Printf("parked as %s: %s\n", m.Capture.Reason, m.Message.Body)
+	}
+	// Unordered output:
+	// indexed order 1
+	// indexed order 3
+	// parked as malformed: {"ID":
+}
+
+// Publish returns nil once the broker has stored the message. A message that no queue takes is an error.
+func ExampleProducer() {
+	b := membroker.New()
+	defer b.Close()
+	b.DeclareQueue("billing")
+	b.Bind("shop", "order.placed", "billing")
+
+	p, err := holdfast.NewProducer(b, holdfast.ProducerConfig{Exchange: "shop"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer p.Close()
+	ctx := context.Background()
+	m := &holdfast.Message{OrderingKey: "customer-7", Body: []byte(`{"ID":1}`)}
+	if err := p.Publish(ctx, "order.placed", m); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("billing has %s\n", b.Messages("billing")[0].Message.Body)
+
+	err = p.Publish(ctx, "order.viewed", m)
+	fmt.Println("no subscriber:", errors.Is(err, broker.ErrUnrouted))
+	// Output:
+	// billing has {"ID":1}
+	// no subscriber: true
 }
 
 // Hold waits for a fixed time, and spends no attempt. Busy or a health check recovers sooner.

@@ -87,6 +87,29 @@ func ExampleOnce() {
 	// order-7 duplicate
 }
 
+// A batch is applied in one transaction, without its duplicates. In a service, give Handle to
+// a consumer, as holdfast.BatchConfig{Handler: charges.Handle}.
+func ExampleBatch() {
+	s := openShop()
+	defer s.close()
+	charges := inbox.Batch[*sql.Tx]{
+		Consumer:    "billing",
+		Transaction: s.tables.InTx(s.DB),
+		Each: func(ctx context.Context, tx *sql.Tx, m *holdfast.Message) error {
+			fmt.Println("charging", m.ID)
+			_, err := tx.ExecContext(ctx, "INSERT INTO charges VALUES (?)", m.ID)
+			return err
+		},
+	}
+	ctx := context.Background()
+	check(charges.Handle(ctx, []*holdfast.Message{{ID: "order-7"}, {ID: "order-8"}}))
+	check(charges.Handle(ctx, []*holdfast.Message{{ID: "order-8"}, {ID: "order-9"}}))
+	// Unordered output:
+	// charging order-7
+	// charging order-8
+	// charging order-9
+}
+
 // Each effect is idempotent by itself: storing a file under its own name.
 func ExampleAfter() {
 	s := openShop()

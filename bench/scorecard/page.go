@@ -15,7 +15,7 @@ import (
 //go:embed page.tmpl
 var pageText string
 
-// A metric is a column of a fault's table. Less is always better.
+// A metric is a figure by which libraries are compared. Less is always better.
 type metric struct {
 	name           string
 	of             func(result) float64
@@ -91,14 +91,6 @@ func (c cell) summary() string {
 	return cmp.Or(strings.Join(found, ", "), noHarm)
 }
 
-func (c cell) person() string {
-	needed := slices.DeleteFunc(slices.Clone(c), func(r result) bool { return r.Person == "" })
-	if len(needed) == 0 {
-		return "no"
-	}
-	return fmt.Sprintf("in %d of %d: %s", len(needed), len(c), strings.Join(distinct(needed, func(r result) string { return r.Person }), "; "))
-}
-
 func distinct(results []result, of func(result) string) []string {
 	var all []string
 	for _, r := range results {
@@ -134,65 +126,6 @@ func summary(faults []fault, libraries []library, results []result) string {
 	}
 	if len(harmless) > 0 {
 		table += fmt.Sprintf("\n**Every library was ok in the other %d cases:** %s.\n", len(harmless), strings.Join(harmless, ", "))
-	}
-	return table
-}
-
-// A column is one of a fault's table.
-type column struct {
-	name string
-	of   func(cell) string
-}
-
-// shownColumns leaves out the figures that say nothing under this fault.
-func shownColumns(f fault, results []result) (shown []column) {
-	runs := cell(slices.DeleteFunc(slices.Clone(results), func(r result) bool { return r.Fault != f.name }))
-	if len(runs) == 0 {
-		return nil
-	}
-	for _, m := range metrics {
-		if spreadOf(runs, m.of).high <= m.noise || m.name == "back" && runs.hasOnePause() {
-			continue
-		}
-		shown = append(shown, column{m.name, func(c cell) string { return spreadOf(c, m.of).String() }})
-	}
-	if spreadOf(runs, neededPerson.of).high > 0 {
-		shown = append(shown, column{neededPerson.name, cell.person})
-	}
-	return shown
-}
-
-// details is a fault's table, or empty if it has no columns. Libraries with equal figures share a row.
-func details(f fault, libraries []library, results []result) string {
-	shown := shownColumns(f, results)
-	if len(shown) == 0 {
-		return ""
-	}
-	shown = slices.Insert(shown, 0, column{"runs", func(c cell) string { return strconv.Itoa(len(c)) }})
-	var rows [][]string
-	for _, l := range libraries {
-		c := cellOf(results, f, l)
-		if len(c) == 0 {
-			continue
-		}
-		cells := []string{l.title}
-		for _, column := range shown {
-			cells = append(cells, column.of(c))
-		}
-		same := slices.IndexFunc(rows, func(r []string) bool { return slices.Equal(r[1:], cells[1:]) })
-		if same >= 0 {
-			rows[same][0] += ", " + l.title
-			continue
-		}
-		rows = append(rows, cells)
-	}
-	names := []string{"library"}
-	for _, column := range shown {
-		names = append(names, column.name)
-	}
-	table := tableHeader(names...)
-	for _, cells := range rows {
-		table += row(cells...)
 	}
 	return table
 }
@@ -278,7 +211,7 @@ func librariesBelow(bound float64, metric metric, f fault, libraries []library, 
 func renderPage(faults []fault, libraries []library, results []result, messages int) (string, error) {
 	var sections []object
 	for _, f := range faults {
-		sections = append(sections, object{"Title": f.title, "Text": f.text, "Table": details(f, libraries, results)})
+		sections = append(sections, object{"Title": f.title, "Name": f.name, "Text": f.text})
 	}
 	settings := tableHeader("library", "settings", "sources")
 	reactions := tableHeader("library", "when the service is sick")

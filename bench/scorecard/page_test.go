@@ -31,9 +31,7 @@ func TestThePage(t *testing.T) {
 	for _, want := range []string{
 		"| process and broker | Other | 1.2 | 4.3.6 | 3 | 2027-01-03 |  | 0 |\n",
 		"| Killed | innocents 1.5 (0–3) | lost 0 (0–80), needs a person |\n| Full | not run | not run |\n", // a median must not hide a loss
-		"| library | runs | lost | innocents | twice | unmarked | pause | back | person |\n",               // the others are 0 in every run
-		"| Ours | 2 | 0 | 1.5 (0–3) | 5.5 (2–9) | 1 | 1.5 | 5.5 (5–6) | no |\n",
-		"| Other | 3 | 0 (0–80) | 0 | 1 (1–2) | 0 | 1 | 1 (1–2) | in 1 of 3: restart |\n",
+		"### Killed\n\n`kill`: It is killed.\n\n### Full",
 		// Not twice, whose ranges touch, and not pause, which differs by less than a second.
 		"Ours is careful.\n\n| fault | figure | ours | better |\n|---|---|---|---|\n| Killed | back | Ours 5.5 (5–6) | Other 1 (1–2) |\n\nWe",
 		// A reason covers only the figures that it names. One run with innocents is enough.

@@ -3,7 +3,7 @@
 //
 // Run it from the root of the tree, with the services running:
 //
-//	make mutations                            all of them; writes docs/dev/mutations.md
+//	make mutations                            all of them
 //	go run ./test/mutations NAME...           only these, with the output of their tests
 //	go run ./test/mutations -part outbox      those whose part matches this regular expression, in any case
 //	go run ./test/mutations -file ^broker/    those whose file matches
@@ -25,7 +25,10 @@ import (
 	"time"
 )
 
-const logDir = "test-logs/mutations"
+const (
+	logDir    = "test-logs/mutations"
+	listFiles = "test/mutations/list_*.go"
+)
 
 // choice selects the mutations that meet all its conditions.
 type choice struct {
@@ -93,11 +96,6 @@ func run(c choice) error {
 			return err
 		}
 	}
-	if len(chosen) == len(mutations) {
-		if err := os.WriteFile(pagePath, page(results), 0o644); err != nil {
-			return err
-		}
-	}
 	if countCaught(results) < len(results) {
 		return errors.New(score(results))
 	}
@@ -108,7 +106,7 @@ func run(c choice) error {
 func (c choice) choose(all []mutation) (chosen []mutation, err error) {
 	for _, name := range c.names {
 		if !slices.ContainsFunc(all, func(m mutation) bool { return m.name == name }) {
-			return nil, fmt.Errorf("no mutation is named %q: %s lists them", name, pagePath)
+			return nil, fmt.Errorf("no mutation is named %q: see %s", name, listFiles)
 		}
 	}
 	part, partErr := regexp.Compile("(?i)" + c.part)
@@ -124,7 +122,7 @@ func (c choice) choose(all []mutation) (chosen []mutation, err error) {
 		}
 	}
 	if len(chosen) == 0 {
-		return nil, fmt.Errorf("no mutation matches: %s lists them", pagePath)
+		return nil, fmt.Errorf("no mutation matches: see %s", listFiles)
 	}
 	return chosen, nil
 }

@@ -10,7 +10,7 @@ import (
 // mutation is one way to break Holdfast, and the test that must notice it.
 type mutation struct {
 	name string
-	part string // of Holdfast; a heading of the page
+	part string // of Holdfast, which the flag -part selects
 	harm string // what the broken program does
 
 	// In file, the text from must occur exactly once. It is replaced by to. Change the body of a function, or the value
@@ -37,6 +37,19 @@ type result struct {
 	mutation
 	outcome outcome
 	details string
+}
+
+func score(results []result) string {
+	return fmt.Sprintf("%d of %d mutations caught", countCaught(results), len(results))
+}
+
+func countCaught(results []result) (n int) {
+	for _, r := range results {
+		if r.outcome == caught {
+			n++
+		}
+	}
+	return n
 }
 
 // apply returns the broken content of the mutation's file.

@@ -13,17 +13,17 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-var update = flag.Bool("update", false, "write the list of checks in docs/fix/doctor.md anew")
+var update = flag.Bool("update", false, "write the list of checks in docs/reference/checks.md anew")
 
 const (
 	listBegin = "<!-- checks: go test ./doctor/report -run List -update -->\n"
 	listEnd   = "<!-- end of the checks -->"
 )
 
-// TestListOfChecks keeps docs/fix/doctor.md complete. After a change that is meant:
+// TestListOfChecks keeps docs/reference/checks.md complete. After a change that is meant:
 // go test ./doctor/report -run List -update.
 func TestListOfChecks(t *testing.T) {
-	path := filepath.Join("..", "..", "docs", "fix", "doctor.md")
+	path := filepath.Join("..", "..", "docs", "reference", "checks.md")
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -119,7 +119,7 @@ func TestPagesNameOnlyAlertsThatExist(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no runbooks", err)
 	}
-	for _, page := range append(pages, filepath.Join(repoRoot, "docs/run/monitoring.md")) {
+	for _, page := range append(pages, filepath.Join(repoRoot, "docs/reference/alerts.md")) {
 		for _, name := range alertsNamedIn(t, page) {
 			if !slices.ContainsFunc(alerts.All(), func(r alerts.Rule) bool { return r.Name == name }) {
 				t.Errorf("%s names %s, which is no alert", page, name)
@@ -129,10 +129,10 @@ func TestPagesNameOnlyAlertsThatExist(t *testing.T) {
 }
 
 func TestTheTableOfAlertsHasThemAll(t *testing.T) {
-	names := alertsNamedIn(t, filepath.Join(repoRoot, "docs/run/monitoring.md"))
+	names := alertsNamedIn(t, filepath.Join(repoRoot, "docs/reference/alerts.md"))
 	for _, r := range alerts.All() {
 		if !slices.Contains(names, r.Name) {
-			t.Errorf("docs/run/monitoring.md does not name %s", r.Name)
+			t.Errorf("docs/reference/alerts.md does not name %s", r.Name)
 		}
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/nats-io/nats.go"
 )
 
 const (
@@ -43,8 +41,7 @@ type fixture interface {
 
 // runEnv gives one run of a variant its broker and its stopwatch.
 type runEnv struct {
-	url   string                     // where the broker is, or
-	local nats.InProcessConnProvider // the broker itself
+	url   string // of the broker
 	clock *stopwatch
 }
 

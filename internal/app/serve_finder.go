@@ -80,12 +80,7 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 			found.left = append(found.left, q)
 			f.countUntaken(ctx, q, found)
 		case taker == f:
-			if !slices.Contains(f.named, q.Name) {
-				found.matched[q.Name] = match
-			}
-			if q.Namespace != "" && q.Namespace != f.served.Config.Namespace && !slices.Contains(found.namespaces, q.Namespace) {
-				found.namespaces = append(found.namespaces, q.Namespace)
-			}
+			f.take(q, match, found)
 		}
 	}
 	if err != nil {
@@ -94,6 +89,15 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 	found.deadLetterSources = f.completeSources(found)
 	f.latest.Store(found)
 	return found
+}
+
+func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *foundQueues) {
+	if !slices.Contains(f.named, q.Name) {
+		found.matched[q.Name] = match
+	}
+	if q.Namespace != "" && q.Namespace != f.served.Config.Namespace && !slices.Contains(found.namespaces, q.Namespace) {
+		found.namespaces = append(found.namespaces, q.Namespace)
+	}
 }
 
 // recount renews the numbers of the last scan, without its list.

@@ -179,8 +179,6 @@ func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
 
 func (o observer) observeHold(v Verdict) {
 	key := v.holdKey()
-	state := o.announced(v.consumerKey())
-	toldOtherwise := v.Incident.Kind == Stalled && v.Due || v.Incident.Kind != "" && state != nil && !state.IsWave()
 	switch {
 	case v.Unwatched:
 		o.dismiss(key, v.Dismissal)
@@ -190,11 +188,18 @@ func (o observer) observeHold(v Verdict) {
 		delete(o.list.Open, key)
 	case v.Held == 0:
 		o.clear(key)
-	case (toldOtherwise && !v.Incident.Muted || v.Incident.Kind == Paused) && o.announced(key) == nil:
+	case o.explainsHold(v) && o.announced(key) == nil:
 		delete(o.list.Open, key)
 	default:
 		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages", Snoozed: v.Incident.Snoozed})
 	}
+}
+
+// explainsHold reports whether people are told of the queue's trouble anyway, or have paused it.
+func (o observer) explainsHold(v Verdict) bool {
+	state := o.announced(v.consumerKey())
+	toldOtherwise := v.Incident.Kind == Stalled && v.Due || v.Incident.Kind != "" && state != nil && !state.IsWave()
+	return toldOtherwise && !v.Incident.Muted || v.Incident.Kind == Paused
 }
 
 // observeBrokers takes a broker for lost only if no server has had an answer about any of its queues.

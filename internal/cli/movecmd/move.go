@@ -336,10 +336,7 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 		s.total = depth.Messages
 		return nil
 	}
-	if v.irreversible && v.StdinTerminal && !v.Yes { // the question may wait for long
-		s.Counted = triage.Counted{}
-	}
-	if depth.Approximate && (v.exactCount || s.Limit > 0) { // the next queue gets the rest of the limit
+	if v.keepsCounted(depth, s) {
 		s.Counted = triage.Counted{}
 	}
 	found, err := countMatching(ctx, v.Runtime, b, s.Place, depth, &s.Bounds)
@@ -409,4 +406,10 @@ func (v *moveRun) runSteps(steps []moveStep, do func(triage.Place, triage.Bounds
 // removalGate returns the check for a command that copies nothing.
 func removalGate(f *queuesession.Location) *moves.Gate {
 	return moves.New(f.WithSources(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: f.Broker.Broker}))
+}
+
+// keepsCounted reports whether the move must take exactly the messages that were counted.
+func (v *moveRun) keepsCounted(depth broker.Depth, s *moveStep) bool {
+	questionMayWait := v.irreversible && v.StdinTerminal && !v.Yes
+	return questionMayWait || depth.Approximate && (v.exactCount || s.Limit > 0) // the next queue gets the rest of the limit
 }

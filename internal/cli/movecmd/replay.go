@@ -188,14 +188,8 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	if runs+held.Total == 0 {
 		err = (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
 	}
-	if err == nil && !f.dryRun {
-		err = f.location.CheckComplete()
-	}
-	if err == nil && len(o.Select.IDs) > 0 && all.Moved+all.Refused+all.Failed == 0 {
-		err = f.selector.NotFound(o.Select.IDs)
-	}
-	if err == nil { // what becomes of the others must not hide it
-		err = f.selector.CheckAllFound()
+	if err == nil { // what becomes of the others must not hide a missing one
+		err = f.checkNoneIsMissed(o, all)
 	}
 	for _, h := range holds {
 		proof.addParked(b, h.Source)
@@ -205,6 +199,19 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 		r.Notef("  %s", f.followUpCommand(ctx, b, r, o.ID, queues))
 	}
 	return proof.waitAndReport(ctx, b, o.ID, err)
+}
+
+func (f *replayFlags) checkNoneIsMissed(o triage.ReplayOptions, all triage.Outcome) (err error) {
+	if !f.dryRun {
+		err = f.location.CheckComplete()
+	}
+	if err == nil && len(o.Select.IDs) > 0 && all.Moved+all.Refused+all.Failed == 0 {
+		err = f.selector.NotFound(o.Select.IDs)
+	}
+	if err == nil {
+		err = f.selector.CheckAllFound()
+	}
+	return err
 }
 
 func (f *replayFlags) newGate(r *cmdutil.Runtime, b app.Broker, o triage.ReplayOptions) (*moves.Gate, error) {
@@ -333,6 +340,10 @@ func (v *replayRun) run(ctx context.Context, s broker.Sifter, f *queuesession.Lo
 		(&preview{r: v.Runtime, selection: v.options.Select}).describe()
 		return v.runDry(ctx, s, f)
 	}
+	return v.confirmAndSend(ctx, s, f, depth)
+}
+
+func (v *replayRun) confirmAndSend(ctx context.Context, s broker.Sifter, f *queuesession.Location, depth broker.Depth) error {
 	found, err := v.countExpected(ctx, s, depth)
 	f.WarnIfDoubtful(v.Runtime, v.source.Queue, found)
 	goal := found.Moved
@@ -435,15 +446,7 @@ func (v *replayRun) countTarget(m *broker.Stored) {
 // the messages say where they go.
 func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter, depth broker.Depth) (triage.Outcome, error) {
 	o := v.options
-	unfiltered := o.Select.Empty() && len(o.RefuseKeys) == 0 && v.gate.Change == nil
-	skip := unfiltered && v.source.Of == ""
-	if depth.Approximate { // each scan is paid for, so only a question is worth one
-		skip = (v.Yes || !v.StdinTerminal || unfiltered && depth.Messages > 0) && (!o.Force || v.source.Of == "")
-	}
-	if o.Force && depth.Charge == "" && !v.gate.Move.Ours { // their origins may differ
-		skip = false
-	}
-	if o.Route == triage.RouteQueue && skip && !v.gate.MayHaveLostPlaces(ctx, v.source.Queue, o.Queue) {
+	if o.Route == triage.RouteQueue && v.mayGoByDepth(depth) && !v.gate.MayHaveLostPlaces(ctx, v.source.Queue, o.Queue) {
 		return triage.Outcome{Moved: queuesession.CapAtLimit(depth.Messages, o.Limit)}, nil
 	}
 	v.options.Counted = triage.Counted{}
@@ -457,6 +460,19 @@ func (v *replayRun) countExpected(ctx context.Context, s broker.Sifter, depth br
 	v.unknown.warn(v.Runtime, v.source)
 	v.expectedRefusals = outcome.Refused
 	return outcome, err
+}
+
+// mayGoByDepth reports whether the replay needs no scan to count its messages.
+func (v *replayRun) mayGoByDepth(depth broker.Depth) bool {
+	o := v.options
+	unfiltered := o.Select.Empty() && len(o.RefuseKeys) == 0 && v.gate.Change == nil
+	switch {
+	case o.Force && depth.Charge == "" && !v.gate.Move.Ours: // their origins may differ
+		return false
+	case depth.Approximate: // each scan is paid for, so only a question is worth one
+		return (v.Yes || !v.StdinTerminal || unfiltered && depth.Messages > 0) && (!o.Force || v.source.Of == "")
+	}
+	return unfiltered && v.source.Of == ""
 }
 
 func (v *replayRun) confirmReplay(ctx context.Context, found triage.Outcome, depth broker.Depth) error {

@@ -139,8 +139,14 @@ func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[st
 		s.add(q.Role, tally)
 	}
 	isTopic := depth.Retained || cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) // or it is gone
+	f.markUncounted(ctx, &s, l, isTopic)
+	return s
+}
+
+// markUncounted replaces each 0 that nobody has counted.
+func (f *Location) markUncounted(ctx context.Context, s *Summary, l queues.Listing, isTopic bool) {
 	unlisted := isUnlisted(l)
-	if _, showsRetries := b.(optional.RetryPlacer); s.Retrying == 0 && (isTopic || unlisted || !showsRetries) {
+	if _, showsRetries := f.Broker.Broker.(optional.RetryPlacer); s.Retrying == 0 && (isTopic || unlisted || !showsRetries) {
 		s.Retrying = Uncounted
 	}
 	if s.Held == 0 && (isTopic || !f.showsHold(ctx, l)) {
@@ -149,7 +155,6 @@ func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[st
 	if s.Parked == 0 && (unlisted || len(l.Kept()) == 0 && len(l.Gaps) > 0) {
 		s.Parked = Uncounted
 	}
-	return s
 }
 
 // countWaiting adds the messages that consumers have, as serve does. Without their number, an empty queue proves nothing.

@@ -141,7 +141,7 @@ func (t *Track) forgetCounters() {
 // Observe takes a server's look. stored counts the queue's failed messages in the store so far. It returns a minute that has ended.
 func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended Point) {
 	t := &q.Track
-	mayHaveNoService := seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero() || t.KeepsDeadLetters)
+	mayHaveNoService := t.mayHaveNoService(seen)
 	isFirstAnswer := t.AnsweredAt.IsZero() || t.KeepsDeadLetters
 	sizeBefore := t.backlog()
 	seen.Trouble = q.troubleOf(seen, now)
@@ -171,7 +171,7 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	if q.pauseHolds(now) {
 		t.Progress = progress{}
 	}
-	if newLetters > 0 || seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable {
+	if newLetters > 0 || t.hasCountedLetters(seen) {
 		t.Letters.follow(newLetters, places, q.doneIn(counted, reported), now)
 	}
 	t.Alarm.noteDone(counted.Done)
@@ -179,6 +179,14 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	t.noteAbandoned(counted.abandoned)
 	q.addToMinute(counted, reported, now)
 	return ended
+}
+
+func (t *Track) mayHaveNoService(seen incident.Queue) bool {
+	return seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero() || t.KeepsDeadLetters)
+}
+
+func (t *Track) hasCountedLetters(seen incident.Queue) bool {
+	return seen.DeadLetters.AreCounted() && t.Trouble != incident.Unreachable
 }
 
 // takeSettings takes what the server knows of the queue beside its numbers.

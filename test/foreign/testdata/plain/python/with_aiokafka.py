@@ -1,3 +1,4 @@
+# ruff: noqa: BLE001 (any failure of the handler makes a dead letter)
 import asyncio
 import os
 import traceback

@@ -14,7 +14,7 @@ async def on_message(m):
     try:
         handle(m.data)
     except Exception:
-        logging.exception("message %d has failed", m.metadata.sequence.stream)
+        logging.getLogger(__name__).exception("message %d has failed", m.metadata.sequence.stream)
         await m.nak(delay=5)
     else:
         await m.ack()
@@ -26,7 +26,7 @@ async def main():
     while True:
         try:
             await on_message((await subscription.fetch())[0])
-        except asyncio.TimeoutError:
+        except (nats.errors.TimeoutError, TimeoutError):
             pass
 
 

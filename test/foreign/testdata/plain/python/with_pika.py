@@ -13,7 +13,7 @@ def on_message(channel, method, properties, body):
     try:
         handle(body)
     except Exception:
-        logging.exception("message %s has failed", properties.message_id)
+        logging.getLogger(__name__).exception("message %s has failed", properties.message_id)
         channel.basic_reject(method.delivery_tag, requeue=False)
     else:
         channel.basic_ack(method.delivery_tag)

@@ -226,6 +226,14 @@ var pythonMutations = []mutation{
 		pkg:  "test/packages", test: "TestDjangoIsDoneOnlyAfterACommitOrByChoice/postgres",
 	},
 	{
+		name: "python-thread-pool-hides-rollback", part: packages,
+		harm: "Django rolls back quietly in a thread pool that the handler waits for, and the message is done.",
+		file: "packages/python/holdfast_mq/_commits.py",
+		from: "self._uncommitted = message._uncommitted",
+		to:   "pass",
+		pkg:  "test/packages", test: "TestDjangoIsDoneOnlyAfterACommitOrByChoice/postgres",
+	},
+	{
 		name: "python-django-commits-nothing", part: packages,
 		harm: "Django commits what the database has rolled back, and the message is done.",
 		file: "packages/python/holdfast_mq/_django.py",

@@ -49,7 +49,7 @@ class Call:
             in_loop = [middleware for middleware in in_loop if middleware.is_async]
         sensitive = bool(self._queue.settings.get("sensitive_keys"))
         try:
-            with own_scope(sensitive), continue_trace(self._messages), expect_commits():
+            with own_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages):
                 await self._inside(in_loop)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))

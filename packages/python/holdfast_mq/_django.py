@@ -5,7 +5,7 @@ So an execute wrapper notes the errors, and a callback of on_commit learns how t
 """
 
 import sys
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from typing import Any
 
 from . import _mysql
@@ -23,13 +23,13 @@ def guard(connection: Any) -> None:
             watcher.await_end()
 
 
-def expect_commit(connection: Any, name: Hashable, lookup: tuple[str, list[Any]] | None = None) -> None:
+def expect_commit(connection: Any, write: Write, lookup: tuple[str, list[Any]] | None = None) -> None:
     """Call it after a write. lookup is a query that finds the written row."""
     if connection.in_atomic_block:
         watcher = _watcher_of(connection)
         if lookup or not watcher.transaction.has_write:  # one callback serves any number of messages
             watcher.transaction.has_write = True
-            watcher.await_end(Write(name), lookup)
+            watcher.await_end(write, lookup)
 
 
 def _watcher_of(connection: Any) -> "_Watcher":

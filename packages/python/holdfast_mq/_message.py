@@ -1,6 +1,6 @@
 """Incoming and outgoing messages."""
 
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -59,6 +59,7 @@ class Message:
     partition: int | None = None
     offset: int | None = None
     _published: list[Publication] | None = field(default_factory=list, init=False, repr=False)
+    _uncommitted: dict[Hashable, Exception] | None = field(default=None, init=False, repr=False)  # of its call, while that runs
 
     def publish(
         self,

@@ -10,6 +10,7 @@ from uuid import UUID
 from . import _clients, _django, _mysql, _sqlalchemy
 from ._body import encode
 from ._clients import Statement
+from ._commits import Write
 from ._message import Message
 from ._text import BYTES, as_key, as_text, is_binary_key
 from ._trace import with_trace
@@ -44,7 +45,8 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
     is_new = _is_new(_write(transaction, mysql, _once(mysql, schema, consumer, message_id)))
     if is_new and _clients.is_django(transaction):
         lookup = _clients.for_cursor(_find_record(mysql, schema, consumer, message_id))
-        _django.expect_commit(transaction, (schema, consumer, as_key("the id", message_id)), lookup)
+        write = Write((schema, consumer, as_key("the id", message_id)), message if isinstance(message, Message) else None)
+        _django.expect_commit(transaction, write, lookup)
     return is_new
 
 
@@ -60,7 +62,7 @@ def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *,
     mysql = _clients.is_mysql(transaction)
     message_id = _id_text(_write(transaction, mysql, _add(mysql, schema, destination, key, body, options)))
     if _clients.is_django(transaction):
-        _django.expect_commit(transaction, (destination, key))
+        _django.expect_commit(transaction, Write((destination, key)))
     return message_id
 
 

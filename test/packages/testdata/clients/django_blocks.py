@@ -1,6 +1,7 @@
 """Ends an atomic block in each way. A call is done only if its payment exists, or if the handler has chosen to roll back."""
 
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from threading import Thread
 from unittest import TestCase
@@ -83,6 +84,15 @@ def caught_in_a_savepoint_of_its_own(block):
         caught_save(block)
 
 
+def in_a_thread_pool(handle, block):
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(handle, block).result()
+
+
+def caught_in_a_thread_pool(block):
+    in_a_thread_pool(caught_save, block)
+
+
 def caught_with_only_the_outbox(_):
     with transaction.atomic(), suppress(IntegrityError):
         add_to_outbox(connection, "shop", "order.paid", {})
@@ -144,10 +154,15 @@ def run_again(block):
         pass
 
 
+def run_again_in_a_thread_pool(block):
+    caught_save(block)
+    in_a_thread_pool(caught_around_a_savepoint, block)
+
+
 FAILED = [caught_save, caught_value_error, caught_delete, caught_in_an_except_block, caught_in_a_savepoint_of_its_own, caught_with_only_the_outbox, closed, unseen_by_the_wrapper]
-FAILED += [caught_in_bulk_create, caught_after_a_chosen_rollback]
+FAILED += [caught_in_bulk_create, caught_after_a_chosen_rollback, caught_in_a_thread_pool]
 CHOSEN = [set_rollback, set_rollback_after_a_savepoint, set_rollback_after_an_error, own_exception, caught_outside, caught_outside_its_savepoint]
-COMMITTED = [caught_around_a_savepoint, run_again]
+COMMITTED = [caught_around_a_savepoint, run_again, run_again_in_a_thread_pool]
 
 
 def check(order, handle, verdict, payments, middleware=None):

@@ -234,6 +234,14 @@ var pythonMutations = []mutation{
 		pkg:  "test/packages", test: "TestDjangoIsDoneOnlyAfterACommitOrByChoice/postgres",
 	},
 	{
+		name: "python-any-savepoint-is-a-choice", part: packages,
+		harm: "A rollback to a later savepoint excuses a missing record of the inbox, and the message is done.",
+		file: "packages/python/holdfast_mq/_django.py",
+		from: "self.savepoints.get(name, 0)",
+		to:   "0",
+		pkg:  "test/packages", test: "TestDjangoIsDoneOnlyAfterACommitOrByChoice/postgres",
+	},
+	{
 		name: "python-django-commits-nothing", part: packages,
 		harm: "Django commits what the database has rolled back, and the message is done.",
 		file: "packages/python/holdfast_mq/_django.py",

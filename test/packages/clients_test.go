@@ -125,9 +125,13 @@ func TestEachClientPaysEachOrderOnce(t *testing.T) {
 }
 
 func payEachOrderOnce(t *testing.T, s *service) {
+	faults := transactionFaults
+	if s.language == python {
+		faults = append([]string{"caught_early_deadlock"}, faults...)
+	}
 	var orders []string
 	for _, client := range s.clients() {
-		for _, fault := range transactionFaults {
+		for _, fault := range faults {
 			orders = append(orders, fmt.Sprintf("%s/%s/%d", client, fault, len(orders)))
 		}
 	}

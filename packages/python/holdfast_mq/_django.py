@@ -4,12 +4,16 @@ After a caught error, Django may roll back quietly, or commit what the database 
 So an execute wrapper notes the errors, and a callback of on_commit learns how the transaction ends.
 """
 
+import re
 import sys
 from collections.abc import Callable
 from typing import Any
 
 from . import _mysql
 from ._commits import ROLLED_BACK, Write
+
+# Only Django's own names, since the wrapper sees each of those being made.
+_SAVEPOINT = re.compile(r'(ROLLBACK TO )?SAVEPOINT ["`](s\d+_x\d+)["`]')
 
 _watched_aliases: set[str] = set()
 
@@ -66,6 +70,19 @@ class _Transaction:
         self.used = False
         self.has_write = False
         self.ended = ""  # why, if MySQL has rolled it back
+        self.savepoints: dict[str, int] = {}  # how many records of the inbox each comes after
+        self.records = 0
+        self.undone: set[int] = set()  # the numbers of those that a rollback to a savepoint has removed
+
+    def note_savepoint(self, sql: str) -> None:
+        match = _SAVEPOINT.fullmatch(sql) if self.callbacks else None
+        if match is None:
+            return
+        rolls_back, name = match.groups()
+        if rolls_back:
+            self.undone.update(range(self.savepoints.get(name, 0), self.records))
+        else:
+            self.savepoints[name] = self.records
 
 
 class _Watcher:
@@ -101,6 +118,7 @@ class _Watcher:
             if self.connection.vendor == "mysql" and _mysql.ends_transaction(error):
                 self.end(_mysql.ENDED)
             raise
+        self.transaction.note_savepoint(text)
         self.at_savepoint = text.startswith("ROLLBACK TO SAVEPOINT")
         if not self.at_savepoint:  # Django runs nothing else in a transaction that it will roll back
             self.error = None
@@ -131,6 +149,9 @@ class _Callback:
         self._outer_exception = sys.exc_info()[1]  # if the transaction runs in an except block
         self._called = False
         self._transaction.callbacks += 1
+        self._record = self._transaction.records
+        if lookup:
+            self._transaction.records += 1
 
     def __call__(self) -> None:
         self._called = True
@@ -145,6 +166,8 @@ class _Callback:
             # Raising would skip the program's callbacks, after a commit that has probably succeeded.
             self._write.failed("the commit could not be checked", error)
             return
+        if not found and self._record in self._transaction.undone:
+            return  # by savepoint_rollback, a choice: an atomic block would have dropped this callback
         if not found:
             raise RuntimeError(ROLLED_BACK) from self._watcher.error
         self._write.committed()

@@ -12,7 +12,8 @@ from holdfast_mq import add_to_outbox, add_to_outbox_async, once, once_async
 URL = urlsplit(os.environ["DATABASE_URL"])
 ON_MYSQL = URL.scheme == "mysql"
 LOGIN = {"host": URL.hostname, "port": URL.port, "user": URL.username, "password": URL.password, "database": URL.path[1:]}
-CHECK = "CALL holdfast_check_transaction(TRUE)" if ON_MYSQL else "SELECT 1"
+BEGIN = "SAVEPOINT billing" if ON_MYSQL else "BEGIN"
+CHECK = "RELEASE SAVEPOINT billing" if ON_MYSQL else "SELECT 1"
 
 
 class Client(NamedTuple):
@@ -111,8 +112,8 @@ def open_postgres_driver(name):
 
 def open_mysql_driver(name, **options):
     def bill(order, message, pay):
-        db = __import__(name, fromlist=["connect"]).connect(autocommit=True, **LOGIN, **options)
-        # sample: cursor.execute("BEGIN")
+        db = __import__(name, fromlist=["connect"]).connect(**LOGIN, **options)
+        # sample: cursor.execute("SAVEPOINT billing")
 
     return Client(bill, by_cursor)
 
@@ -121,7 +122,7 @@ def open_async_driver(connect, execute):
     async def bill(order, message, pay):
         db = await connect()
         try:
-            await execute(db, "BEGIN")
+            await execute(db, BEGIN)
             await bill_async(db, order, message, pay)
             await execute(db, CHECK)
             await execute(db, "COMMIT")
@@ -134,7 +135,7 @@ def open_async_driver(connect, execute):
 
 def connect_aiomysql():
     login = dict(LOGIN)
-    return __import__("aiomysql").connect(db=login.pop("database"), autocommit=True, **login)
+    return __import__("aiomysql").connect(db=login.pop("database"), **login)
 
 
 CLIENTS = {

@@ -104,9 +104,14 @@ def closed(block):
         connection.close()
 
 
-def unseen_by_the_wrapper(block):
-    with block(), connection.connection.cursor() as cursor, suppress(connection.Database.Error):
+def fail_unseen():
+    with connection.connection.cursor() as cursor, suppress(connection.Database.Error):
         cursor.execute("ROLLBACK" if ON_MYSQL else "SELECT 1 / 0")
+
+
+def unseen_by_the_wrapper(block):
+    with block():
+        fail_unseen()
 
 
 def set_rollback(block):
@@ -126,6 +131,20 @@ def set_rollback_after_an_error(block):
         with suppress(IntegrityError):
             fail()
         transaction.set_rollback(True)
+
+
+def savepoint_rollback(block):
+    with transaction.atomic():
+        savepoint = transaction.savepoint()
+        with block():
+            pass
+        transaction.savepoint_rollback(savepoint)
+
+
+def unseen_after_a_later_savepoint(block):
+    with block():
+        transaction.savepoint_rollback(transaction.savepoint())
+        fail_unseen()
 
 
 def own_exception(block):
@@ -160,8 +179,8 @@ def run_again_in_a_thread_pool(block):
 
 
 FAILED = [caught_save, caught_value_error, caught_delete, caught_in_an_except_block, caught_in_a_savepoint_of_its_own, caught_with_only_the_outbox, closed, unseen_by_the_wrapper]
-FAILED += [caught_in_bulk_create, caught_after_a_chosen_rollback, caught_in_a_thread_pool]
-CHOSEN = [set_rollback, set_rollback_after_a_savepoint, set_rollback_after_an_error, own_exception, caught_outside, caught_outside_its_savepoint]
+FAILED += [caught_in_bulk_create, caught_after_a_chosen_rollback, caught_in_a_thread_pool, unseen_after_a_later_savepoint]
+CHOSEN = [savepoint_rollback, set_rollback, set_rollback_after_a_savepoint, set_rollback_after_an_error, own_exception, caught_outside, caught_outside_its_savepoint]
 COMMITTED = [caught_around_a_savepoint, run_again, run_again_in_a_thread_pool]
 
 

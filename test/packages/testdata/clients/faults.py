@@ -1,4 +1,4 @@
-"""Delivers one order for each argument CLIENT/FAULT/ID, until it is done. The fault hits the first attempt, just before the commit."""
+"""Delivers one order for each argument CLIENT/FAULT/ID, until it is done. The fault hits the first attempt, just before the commit, or if early before the payment."""
 
 import inspect
 import re
@@ -74,13 +74,13 @@ FAULTS = {
 
 
 def deliver(client, name, order_id):
-    fault, words = FAULTS.get(name.removeprefix("caught_"), (None, ""))
+    fault, words = FAULTS.get(name.removeprefix("caught_").removeprefix("early_"), (None, ""))
     hits = []
 
-    def statements(order):
-        yield f"INSERT INTO payments (order_id) VALUES ({order.id})"
-        if fault and not hits:
-            yield from fault()
+    def steps(order):
+        payment = [f"INSERT INTO payments (order_id) VALUES ({order.id})"]
+        failure = fault() if fault and not hits else []
+        return (failure, payment) if "early_" in name else (payment, failure)
 
     def note(error):
         hits.append(error)
@@ -88,18 +88,20 @@ def deliver(client, name, order_id):
             raise error
 
     def pay(db, order):
-        try:
-            for statement in statements(order):
-                client.execute(db, statement)
-        except Exception as error:  # noqa: BLE001 (each driver has its own classes)
-            note(error)
+        for step in steps(order):
+            try:
+                for statement in step:
+                    client.execute(db, statement)
+            except Exception as error:  # noqa: BLE001 (each driver has its own classes)
+                note(error)
 
     async def pay_async(db, order):
-        try:
-            for statement in statements(order):
-                await client.execute(db, statement)
-        except Exception as error:  # noqa: BLE001
-            note(error)
+        for step in steps(order):
+            try:
+                for statement in step:
+                    await client.execute(db, statement)
+            except Exception as error:  # noqa: BLE001
+                note(error)
 
     def handle(order: dict, message):
         try:

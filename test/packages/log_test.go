@@ -38,6 +38,15 @@ func TestATerminalShowsEachEventAndEachTraceOnce(t *testing.T) {
 	})
 }
 
+func TestPythonsLoggingRepeatsNothingInATerminal(t *testing.T) {
+	p := newSourceProject(t, python)
+	p.send("a", "bug")
+	app := p.obeyOnTerminal(`{"logging":{},"queues":{"a":{}}}`)
+	p.await("a: delayed bug attempt=2")
+	app.stop()
+	p.wantInOutput(map[string]int{`in charge`: 1, `has failed`: 0})
+}
+
 func TestATerminalObeysTheSettingOfTheLog(t *testing.T) {
 	inBoth(t, newSourceProject, func(_ *testing.T, p *project) {
 		p.send("a", "bug")

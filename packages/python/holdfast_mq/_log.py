@@ -2,6 +2,8 @@
 
 import contextvars
 import logging
+import re
+import sys
 import threading
 import time
 import traceback
@@ -9,7 +11,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from ._errors import causes, error_text, program_traceback, traceback_text
+from ._errors import causes, program_traceback, traceback_text
 from ._http import http_answer
 from ._masking import Submit, mask_alone, mask_request
 from ._message import Message
@@ -21,6 +23,9 @@ log = logging.getLogger("holdfast_mq")
 
 _PERIOD_SECONDS = 60
 _RECORDS_PER_PERIOD = 20
+
+# What a terminal would obey: control characters but tab and newline, and those that reorder text.
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 
 
 @dataclass
@@ -38,11 +43,18 @@ class _Entry:
         exc_info = (type(self.error), self.error, program_traceback(self.error)) if masked == text else None
         path, line, function, _ = log.findCaller()
         record = log.makeRecord(log.name, self.level, path, line, self.message, self.arguments, exc_info, function, self.extra)
-        if exc_info is None:
-            record.exc_text = masked
-        elif isinstance(self.error, Verdict) and self.error.__cause__ is None:  # its frames would show no bug
-            record.exc_text = f"{type(self.error).__name__}: {error_text(self.error)}"
+        if masked is not None:
+            printed = _escaped(self._without_needless_frames(masked))
+            if exc_info is None or printed != text:
+                record.exc_text = printed
         log.handle(record)
+
+    def _without_needless_frames(self, trace: str) -> str:
+        """The frames of a verdict without a cause would show no bug."""
+        if not isinstance(self.error, Verdict) or self.error.__cause__ is not None:
+            return trace
+        headings = list(re.finditer(rf"(?m)^(?:\S+\.)?({re.escape(type(self.error).__name__)})(?::|$)", trace))
+        return trace[headings[-1].start(1) :] if headings else trace
 
 
 class FailureLog:
@@ -65,8 +77,10 @@ class FailureLog:
         entry = _Entry(_level(result.verdict, error), "a message of %s has failed on attempt %d with %s", arguments, error, {"holdfast": facts})
         if not self._admit(entry):
             return
-        if self._sensitive or not log.isEnabledFor(entry.level):  # an error's text and its frames' variables can hold the body
+        if not log.isEnabledFor(entry.level):
             self._finish(entry, "", None)
+        elif self._sensitive:  # an error's text and its frames' variables can hold the body
+            self._finish_without_text(entry, submit)
         else:
             self._finish_when_masked(entry, message.headers, submit)
 
@@ -76,6 +90,13 @@ class FailureLog:
             trace = traceback_text(error)
             self._finish(entry, trace, mask_alone(trace, {}) if log.isEnabledFor(entry.level) else None)
 
+    def _finish_without_text(self, entry: _Entry, submit: Submit) -> None:
+        """Asks the binary only whether it shows the failure."""
+        context = contextvars.copy_context()
+        request = mask_request("", {}, own_log=_has_own_log())
+        request.deliver = lambda answer: context.run(self._finish, entry, "", None, bool(answer.get("shown")))
+        submit(request)
+
     def _finish_when_masked(self, entry: _Entry, headers: Mapping[str, object], submit: Submit) -> None:
         text = traceback_text(entry.error)
         context = contextvars.copy_context()
@@ -84,7 +105,7 @@ class FailureLog:
             masked = answer["text"] if "text" in answer else mask_alone(text, headers)
             context.run(self._finish, entry, text, masked, bool(answer.get("shown")))
 
-        request = mask_request(text, headers, own_log=log.hasHandlers())
+        request = mask_request(text, headers, own_log=_has_own_log())
         request.deliver = finish
         submit(request)
 
@@ -112,6 +133,26 @@ class FailureLog:
                 entry.message += f" ({self._left_out} earlier failures were not logged)"
             self._left_out = 0
             return True
+
+
+def _has_own_log() -> bool:
+    """A handler that only prints to the terminal, as after basicConfig, would repeat what the binary shows there."""
+    logger: logging.Logger | None = log
+    while logger is not None:
+        if not all(_prints_to_terminal(handler) for handler in logger.handlers):
+            return True
+        logger = logger.parent if logger.propagate else None
+    return False
+
+
+def _prints_to_terminal(handler: logging.Handler) -> bool:
+    if type(handler) is not logging.StreamHandler or handler.stream not in (sys.__stdout__, sys.__stderr__):
+        return False
+    return handler.stream is not None and not handler.stream.closed and bool(handler.stream.isatty())
+
+
+def _escaped(text: str) -> str:
+    return _CONTROL.sub(lambda match: match[0].encode("unicode_escape").decode(), text)
 
 
 def _origin(error: BaseException) -> object:

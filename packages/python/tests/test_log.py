@@ -63,6 +63,29 @@ class Log(test_successes.WithBinary):
         with mock.patch.dict(os.environ, TERMINAL=""), self.assertNoLogs("holdfast_mq"):
             self.consume(call("q", "1"))
 
+    def test_what_the_binary_shows_of_a_sensitive_queue_is_not_printed_again(self) -> None:
+        self.app.handler("q", sensitive_keys=["*"])(lambda _: connect())
+        with mock.patch.dict(os.environ, TERMINAL=""), self.assertNoLogs("holdfast_mq"):
+            self.consume(call("q", "1"))
+
+    def test_a_verdict_with_a_credential_has_no_traceback(self) -> None:
+        @self.app.handler("q")
+        def refuse(_: str) -> None:
+            raise mq.Park(f"password={PASSWORD}")
+
+        with self.assertLogs("holdfast_mq") as logs:
+            self.consume(call("q", "1"))
+        self.assertEqual((logs.records[0].exc_info, logs.records[0].exc_text), (None, "Park: password=xxxxx"))
+
+    def test_an_escape_code_stays_text(self) -> None:
+        @self.app.handler("q")
+        def bug(_: str) -> None:
+            raise ValueError("bad \x1b[2J\r\x9b name")
+
+        with self.assertLogs("holdfast_mq") as logs:
+            self.consume(call("q", "1"))
+        self.assertTrue(logs.output[0].endswith(r"ValueError: bad \x1b[2J\r\x9b name"), logs.output)
+
     def test_only_an_error_beyond_the_cancellation_is_the_handlers_own(self) -> None:
         @self.app.handler("q")
         async def wait(body: str) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import multiprocessing
 import os
 import signal
@@ -11,6 +12,8 @@ import threading
 from holdfast_mq import App, Busy, Message, Outage, Park
 
 config = json.loads(sys.argv[1])
+if "logging" in config:
+    logging.basicConfig(**config["logging"])
 app = App(**config.get("flags", {}))
 gathered, everybody, released, refused = [], asyncio.Event(), asyncio.Event(), set()
 if config.get("traces"):

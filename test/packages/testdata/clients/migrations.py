@@ -2,6 +2,7 @@
 
 import sys
 from pathlib import Path
+from unittest import TestCase
 
 from clients import set_up_django, url_for
 from holdfast_mq import App, once
@@ -24,7 +25,7 @@ def with_django_tests():
     import unittest
 
     from django.db import connection, transaction
-    from django.test import TestCase
+    from django.test import TestCase as DjangoTestCase
     from django.test.utils import setup_databases
 
     app = App()
@@ -35,7 +36,7 @@ def with_django_tests():
         with transaction.atomic():
             answers.append(once(connection, "billing", message))
 
-    class BillingTest(TestCase):
+    class BillingTest(DjangoTestCase):
         def test_an_order_is_billed_once(self):
             with self.captureOnCommitCallbacks(execute=True):
                 self.assertEqual([app.test("orders", {}, id="1").verdict for _ in range(2)], ["done", "done"])
@@ -51,6 +52,8 @@ def with_alembic():
 
     config = Config(attributes={"url": url_for("pymysql")})
     config.set_main_option("script_location", str(HERE / "revisions"))
+    with TestCase().assertRaisesRegex(RuntimeError, "--sql cannot"):
+        command.upgrade(config, "head", sql=True)
     command.upgrade(config, "head")
     command.check(config)  # raises if autogenerate would write anything
 

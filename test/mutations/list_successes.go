@@ -77,8 +77,8 @@ var successMutations = []mutation{
 		name: "sidecar-failed-request-runs-again", part: sidecar,
 		harm: "A request has its effect after its caller was told that it has failed.",
 		file: "internal/cli/sidecar/program_request.go",
-		from: `return discard.outcome(errRequestFailed, 0)`,
-		to:   `return errors.Join(failure, errRequestFailed)`,
+		from: `return discard.outcome(failed, 0)`,
+		to:   `return errors.Join(failure, failed)`,
 		pkg:  "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
 	},
 	{
@@ -86,19 +86,17 @@ var successMutations = []mutation{
 		harm: "A failed event with a reply address is acknowledged.",
 		file: "internal/cli/sidecar/program_request.go",
 		from: `case replies.ifFailure == nil:
-		return failure
-	case failure`,
+		return failure`,
 		to: `case replies.ifFailure == nil:
-		return nil
-	case failure`,
+		return nil`,
 		pkg: "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
 	},
 	{
-		name: "sidecar-request-fails-at-stop", part: sidecar,
-		harm: "A caller gets an error for a request that goes back to the broker.",
+		name: "sidecar-redelivered-request-runs-again", part: sidecar,
+		harm: "A request has its effect twice after a crash or a lost connection.",
 		file: "internal/cli/sidecar/program_request.go",
-		from: `case c.ctx.Err() != nil, errors.Is(`,
-		to:   `case errors.Is(`,
+		from: `replyIfFailure && mayHaveBegun(c.message):`,
+		to:   `replyIfFailure && false:`,
 		pkg:  "internal/cli/sidecar", test: "TestRequest_ends_with_one_last_reply_and_never_runs_again",
 	},
 	{

@@ -28,9 +28,16 @@ func TestNestJSTransport(t *testing.T) {
 
 func TestNestJSRequests(t *testing.T) {
 	for part, counters := range map[string][]string{
-		"same":     {"ours0: received 33: done 16, delayed 0, held 0, parked 0, discarded 17"},
+		"same": {
+			"ours0: received 33: done 16, delayed 0, held 0, parked 0, discarded 17",
+			`\"RpcException of a text\" has failed: RpcException: sold out`, `\"plain error\" has failed: RangeError: no such card`,
+			`\"no handler\" has failed: Discard: no handler has this pattern`,
+		},
 		"failures": {"mixed: received 7: done 2, delayed 1, held 0, parked 0, discarded 4", "slow: received 3: done 1, delayed 0, held 0, parked 0, discarded 2"},
-		"crashes":  {"done 0, delayed 0, held 0, parked 0, discarded 1"},
+		"crashes":  {"done 1, delayed 0, held 0, parked 1, discarded 0"},
+		"cuts":     {"cut-quorum: received 6: done 4, delayed 0, held 0, parked 0"},
+		"stops":    {"done 0, delayed 0, held 0, parked 0, discarded 1"},
+		"pauses":   nil,
 		"warnings": nil,
 	} {
 		t.Run(part, func(t *testing.T) {

@@ -103,6 +103,7 @@ func (c *consumeConfig) readQueues(v settings.Value) {
 		})
 		q.addBackoffAlias(fields)
 		if c.program != nil {
+			fields["has_requests"] = func(v settings.Value) { q.hasRequests = v.Bool() }
 			refuseByName(v, fields)
 		}
 		v.Fields(fields)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -139,7 +140,7 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		cfg.Release = f.release
 		cfg.Serve = f.serve.config(r)
 		q.brokerID = string(app.BrokerIDOf(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)))
-		cfg.Observer = holdfast.Observers(holdfast.LogObserver(logger), idle, m)
+		cfg.Observer = holdfast.Observers(withFailedRequests(holdfast.LogObserver(logger)), idle, m)
 		if f.stdio {
 			cfg.Observer = holdfast.Observers(cfg.Observer, c.program.observeQueue(cfg.Serve.Required))
 		}
@@ -212,6 +213,10 @@ func (f *consumeFlags) connectQueues(ctx context.Context, r *cmdutil.Runtime, b 
 	c.program.publisher = publisher
 	if strings.HasPrefix(url, "amqp") {
 		c.program.replier = sidecar.NewReplier(b)
+	}
+	canReply := sync.OnceValue(func() bool { return !f.checkOnly && c.program.replier.Check() == nil })
+	for _, q := range c.queues {
+		q.hasRequests = q.hasRequests && canReply()
 	}
 	return func() {
 		publisher.Close()

@@ -63,6 +63,10 @@ type queueFlags struct {
 	request bool
 	replyTo []string
 
+	// hasRequests says that a program answers requests beside this queue's events. A pause would leave their callers waiting,
+	// and run the requests after those have given up.
+	hasRequests bool
+
 	healthURL string
 	rate      float64
 	brokerID  string
@@ -201,7 +205,7 @@ func (q *queueFlags) config(handle sidecar.Handler) holdfast.ConsumerConfig {
 		cfg.Answer = handle
 		return cfg
 	}
-	if q.brake.Share > 0 {
+	if q.brake.Share > 0 && (!q.hasRequests || q.choosesBrake()) {
 		cfg.Brake = q.brake
 	}
 	cfg.Handler = func(ctx context.Context, m *holdfast.Message) error {

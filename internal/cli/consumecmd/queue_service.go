@@ -35,7 +35,7 @@ func (q *queueFlags) newHealthCheck(logger *slog.Logger) (sidecar.Probe, error) 
 	switch {
 	case q.healthURL != "":
 		return sidecar.HealthProbe(q.healthURL, logger.With("queue", q.name))
-	case q.program != nil && q.program.hasHealthCheck:
+	case q.program != nil && q.program.hasHealthCheck && !q.hasRequests:
 		return q.program.CheckHealth, nil
 	}
 	return nil, nil

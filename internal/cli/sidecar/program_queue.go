@@ -46,6 +46,7 @@ type ProgramQueue struct {
 	calls    *batching.Queue[*call] // nil without batches
 	slots    chan struct{}          // has an entry for each call that runs in the program
 	liveness *programLiveness
+	begun    begunRequests
 }
 
 // Queue adds a queue, which works until the program has ended.
@@ -86,6 +87,9 @@ func (q *ProgramQueue) sendBatches() {
 
 // Handle is the [Handler].
 func (q *ProgramQueue) Handle(ctx context.Context, m *holdfast.Message) (*holdfast.Reply, error) {
+	if first := q.begun.find(m); first != nil {
+		return nil, first.awaitOutcome(ctx.Done())
+	}
 	c := &call{ctx: ctx, message: m, result: make(chan callResult, 1)}
 	reply, err := q.run(c)
 	return reply, q.answerCaller(c, err)

@@ -52,8 +52,8 @@ func (r *Replier) Close() {
 	}
 }
 
-// check returns why no reply can be sent. Only the broker's refusal counts, and not its absence.
-func (r *Replier) check() error {
+// Check returns why no reply can be sent. Only the broker's refusal counts, and not its absence.
+func (r *Replier) Check() error {
 	if r == nil {
 		return errNoReplies
 	}

@@ -7,7 +7,7 @@ import (
 	"maps"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 )
 
 // replyTime says when a program's reply is sent.
@@ -20,16 +20,23 @@ const (
 	replyIfFailure replyTime = "failure" // it makes the message a request
 )
 
-var (
-	errCallEnded       = errors.New("the call has ended")
-	errRequestFailed   = errors.New("a request has failed, and its caller gets the error")
-	errCrashingRequest = errors.New("the process has crashed with this request, which is near its limit of crashes")
-)
+var errCallEnded = errors.New("the call has ended")
+
+// RequestError discards a request whose caller gets the error.
+type RequestError struct {
+	Name string // from the program
+	Text string // of the handler's error, without credentials
+}
+
+func (*RequestError) Error() string { return "a request has failed, and its caller gets the error" }
 
 // lastReplies are those of a request, of which its caller gets one. The program's lock guards them.
 type lastReplies struct {
 	ifDone, ifFailure *workerPublication
 	taken             bool
+	name              string
+	begun             *begunRequest // set with the first ifFailure
+	isRepeat          bool          // it was refused, because it may have begun before
 }
 
 // reply sends a reply, or keeps it for the end of its call.
@@ -37,7 +44,7 @@ func (p *Program) reply(line *programInput) error {
 	if line.parseErr != nil {
 		return fmt.Errorf("the reply cannot be read: %w", line.parseErr)
 	}
-	if err := p.cfg.Replier.check(); err != nil || line.When == replyNever {
+	if err := p.cfg.Replier.Check(); err != nil || line.When == replyNever {
 		return err
 	}
 	maps.DeleteFunc(line.Message.Headers, func(name, _ string) bool { return name == "CC" || name == "BCC" }) // it has one address
@@ -68,12 +75,15 @@ func (p *Program) keepReply(line *programInput) (*call, error) {
 		return nil, err
 	}
 	switch {
+	case line.When == replyIfFailure && mayHaveBegun(c.message):
+		c.replies.isRepeat = true
+		return nil, errMayHaveBegun
 	case line.When == replyIfFailure:
-		isFirst := c.replies.ifFailure == nil
-		c.replies.ifFailure = &line.Message
-		if isFirst && handlercall.IsNearCrashLimit(c.ctx) { // once it is parked, nobody would tell its caller
-			return nil, errCrashingRequest
+		if c.replies.begun == nil {
+			c.replies.begun = c.line.queue.begun.add(c.message)
+			c.replies.name = line.Name
 		}
+		c.replies.ifFailure = &line.Message
 	case c.replies.ifFailure == nil:
 		return nil, errors.New(`the first reply must be for "failure"`)
 	case line.When == replyIfDone:
@@ -92,34 +102,38 @@ func (p *Program) takeReplies(c *call) lastReplies {
 }
 
 // answerCaller gives a request its last reply, and returns the handler's error. A caller that learns of a failure acts
-// on it, so its request must never run again. One that goes back to the broker is answered by its next call.
+// on it, so its request must never run again.
 func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 	if c.message.ReplyTo == "" {
 		return failure
 	}
 	replies := q.program.takeReplies(c)
 	switch {
+	case replies.isRepeat:
+		return park.outcome(errMayHaveBegun, 0)
 	case replies.ifFailure == nil:
 		return failure
-	case failure == nil:
+	}
+	defer close(replies.begun.ended)
+	if failure == nil {
 		if replies.ifDone != nil && !q.sendLastReply(c, replies.ifDone) {
 			q.sendLastReply(c, replies.ifFailure)
 		}
 		return nil
-	case c.ctx.Err() != nil, errors.Is(failure, handlercall.ErrNotStarted):
-		return failure
 	}
 	if c.publishFailed {
 		q.cfg.Logger.Warn("holdfast: a request has failed, because its messages were not published", "error", textOf(failure))
 	}
 	q.sendLastReply(c, replies.ifFailure)
-	return discard.outcome(errRequestFailed, 0)
+	failed := &RequestError{Name: replies.name, Text: errortext.CredentialsOf(c.message.Headers).Mask(failure.Error())}
+	return discard.outcome(failed, 0)
 }
 
 // sendLastReply returns false if the caller still waits for certain. The work has been done, so nothing runs again for a reply.
 func (q *ProgramQueue) sendLastReply(c *call, reply *workerPublication) bool {
 	err := q.program.cfg.Replier.send(context.WithoutCancel(c.ctx), c.message, *reply)
 	if err == nil {
+		c.replies.begun.answered = true
 		return true
 	}
 	q.cfg.Logger.Warn("holdfast: a reply is lost", "error", textOf(err))

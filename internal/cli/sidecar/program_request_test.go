@@ -14,7 +14,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 // callers is a default exchange. It records the types of the replies, and refuses "large" and "unheard".
@@ -62,23 +61,28 @@ func TestRequest_ends_with_one_last_reply_and_never_runs_again(t *testing.T) {
 		steps            []string // a reply's when and type, a line, or something that happens
 		address, refused string
 		refusal          error
-		nearCrashLimit   bool
+		redelivered      map[string]any // its headers
 		verdict          verdict
 		replies          string
 	}{
-		"success":             {steps: []string{"failure error", "now 1", "done 2", isDone}, verdict: done, replies: "1 2"},
-		"failure":             {steps: []string{"failure error", "failure own", fails}, verdict: discard, replies: "own"},
-		"failure_after_all":   {steps: []string{"failure error", "done 1", `{"id":"ID","verdict":"park"}`}, verdict: discard, replies: "error"},
-		"failed_publication":  {steps: []string{"failure error", "done 1", `{"id":"ID","verdict":"done","publish":[{"exchange":"x","queue":"q"}]}`}, verdict: discard, replies: "error"},
-		"reply_is_too_large":  {steps: []string{"failure error", "done large", isDone}, verdict: done, replies: "error"},
-		"caller_is_gone":      {steps: []string{"failure error", "now unheard", "done unheard", isDone}, verdict: done},
-		"hangs":               {steps: []string{"failure error", "timeout"}, verdict: discard, replies: "error"},
-		"goes_back_at_a_stop": {steps: []string{"failure error", "stop"}, verdict: retry},
-		"near_a_crash_limit":  {steps: []string{"failure error", fails}, nearCrashLimit: true, refused: "crashed", verdict: discard, replies: "error"},
-		"event":               {steps: []string{fails}, verdict: retry},
-		"is_not_open":         {steps: []string{"now 1", fails}, refused: "first reply", verdict: retry},
-		"other_address":       {steps: []string{"failure error", fails}, address: "payments", refused: "allow that address", verdict: retry},
-		"no_permission":       {steps: []string{"failure error", fails}, refusal: broker.ErrPermission, refused: "cannot be sent", verdict: retry},
+		"success":            {steps: []string{"failure error", "now 1", "done 2", isDone}, verdict: done, replies: "1 2"},
+		"failure":            {steps: []string{"failure error", "failure own", fails}, verdict: discard, replies: "own"},
+		"failure_after_all":  {steps: []string{"failure error", "done 1", `{"id":"ID","verdict":"park"}`}, verdict: discard, replies: "error"},
+		"failed_publication": {steps: []string{"failure error", "done 1", `{"id":"ID","verdict":"done","publish":[{"exchange":"x","queue":"q"}]}`}, verdict: discard, replies: "error"},
+		"reply_is_too_large": {steps: []string{"failure error", "done large", isDone}, verdict: done, replies: "error"},
+		"caller_is_gone":     {steps: []string{"failure error", "now unheard", "done unheard", isDone}, verdict: done},
+		"hangs":              {steps: []string{"failure error", "timeout"}, verdict: discard, replies: "error"},
+		"outlasts_the_grace": {steps: []string{"failure error", "stop"}, verdict: discard, replies: "error"},
+		"redelivered":        {steps: []string{"failure error", fails}, redelivered: map[string]any{}, refused: "may have run", verdict: park},
+		"copy_with_a_crash":  {steps: []string{"failure error", fails}, redelivered: map[string]any{broker.HeaderVersion: 1, broker.HeaderCrashes: int64(1)}, refused: "may have run", verdict: park},
+		"counted_crash":      {steps: []string{"failure error", fails}, redelivered: map[string]any{"x-acquired-count": 1, "x-delivery-count": 1}, refused: "may have run", verdict: park},
+		"given_back":         {steps: []string{"failure error", "done 1", isDone}, redelivered: map[string]any{"x-acquired-count": 1}, verdict: done, replies: "1"},
+		"given_back_as_copy": {steps: []string{"failure error", "done 1", isDone}, redelivered: map[string]any{broker.HeaderVersion: 1}, verdict: done, replies: "1"},
+		"redelivered_event":  {steps: []string{isDone}, redelivered: map[string]any{}, verdict: done},
+		"event":              {steps: []string{fails}, verdict: retry},
+		"is_not_open":        {steps: []string{"now 1", fails}, refused: "first reply", verdict: retry},
+		"other_address":      {steps: []string{"failure error", fails}, address: "payments", refused: "allow that address", verdict: retry},
+		"no_permission":      {steps: []string{"failure error", fails}, refusal: broker.ErrPermission, refused: "cannot be sent", verdict: retry},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -86,10 +90,7 @@ func TestRequest_ends_with_one_last_reply_and_never_runs_again(t *testing.T) {
 				f := startProgramFixture(t, ProgramConfig{Replier: NewReplier(exchange)})
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
-				if c.nearCrashLimit {
-					ctx = handlercall.AsNearCrashLimit(ctx)
-				}
-				result := f.beginRequest(ctx, cmp.Or(c.address, "amq.gen-1"))
+				result := f.beginRequest(ctx, &holdfast.Message{ReplyTo: cmp.Or(c.address, "amq.gen-1"), CorrelationID: "c1", Redelivered: c.redelivered != nil, Headers: c.redelivered})
 				refused := f.playRequest(c.steps, stop)
 				got := done
 				if err := <-result; err != nil {
@@ -103,11 +104,11 @@ func TestRequest_ends_with_one_last_reply_and_never_runs_again(t *testing.T) {
 	}
 }
 
-func (f programFixture) beginRequest(ctx context.Context, address string) <-chan error {
+func (f programFixture) beginRequest(ctx context.Context, m *holdfast.Message) <-chan error {
 	q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, Stopping: f.Ended(), Publisher: NewPublisher(&callers{}), Logger: slog.New(slog.DiscardHandler)})
 	result := make(chan error, 1)
 	go func() {
-		_, err := q.Handle(ctx, &holdfast.Message{ReplyTo: address, CorrelationID: "c1"})
+		_, err := q.Handle(ctx, m)
 		result <- err
 	}()
 	return result

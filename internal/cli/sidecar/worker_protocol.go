@@ -130,6 +130,7 @@ type programInput struct {
 	// These make a send a reply.
 	Call string    `json:"call"`
 	When replyTime `json:"when"`
+	Name string    `json:"name"` // of the request, for the log
 }
 
 func parseProgramInput(line []byte) *programInput {

@@ -67,14 +67,22 @@ class App {
   }
 
   /**
-   * For the NestJS transport. Resolves to the binary's error, if it has one.
-   * @type {(app: App, when: string, request?: import("../index").Message, message?: object) => Promise<string | undefined>}
+   * For the NestJS transport, which learns of its controllers after it has registered its queue.
+   * @type {(app: App, queue: string) => void}
    */
-  static async reply(app, when, request, message) {
+  static expectRequests(app, queue) {
+    Object.assign(app.#queues.get(queue)?.settings ?? {}, { has_requests: true });
+  }
+
+  /**
+   * For the NestJS transport. Resolves to the binary's error, if it has one.
+   * @type {(app: App, when: string, request?: import("../index").Message, message?: object, name?: string) => Promise<string | undefined>}
+   */
+  static async reply(app, when, request, message, name) {
     const call = request && ReceivedMessage.callIdOf(request);
     if (request ? !call : !app.#consumer?.answers) return undefined; // a test has no binary
     if (!app.#consumer?.answers) return "the app has stopped";
-    return (await app.#consumer.ask("send", { when, call, message })).error;
+    return (await app.#consumer.ask("send", { when, call, message, name })).error;
   }
 
   /**

@@ -97,7 +97,7 @@ async function callForReply(context, work) {
   failures.set(context, list);
   ofRequests.add(list);
   await work(() => list.length > 0).catch((error) => addFailure(context, error));
-  if (list.length > 0) throw list.every(isMeantForCaller) ? new Discard("the caller gets the error", { cause: joined(list) }) : joined(list);
+  if (list.length > 0) throw list.every(isMeantForCaller) ? new Discard("", { cause: joined(list) }) : joined(list);
 }
 
 /**

@@ -1,5 +1,5 @@
 "use strict";
-// Answers a request of NestJS's client as its own server does. The binary sees to it that a request which has failed never runs again.
+// Answers a request of NestJS's client as its own server does. The binary sees to it that a request never runs twice.
 
 const { RpcException } = require("@nestjs/microservices");
 const { NO_MESSAGE_HANDLER } = require("@nestjs/microservices/constants.js");
@@ -30,10 +30,13 @@ class Request {
     this.#serializer = serializer;
   }
 
-  /** Resolves to the reason for which the caller cannot be answered, if there is one. From then on, any failure is the caller's answer. */
-  async open() {
+  /**
+   * Resolves to the reason for which the request must not run, if there is one. From then on, any failure is the caller's answer.
+   * @param {string} pattern
+   */
+  async open(pattern) {
     if (!this.#message.replyTo) return "it names no reply address";
-    return this.#ask("failure", unknownError);
+    return this.#ask("failure", unknownError, pattern.slice(0, 200));
   }
 
   /** @param {unknown} id */
@@ -80,8 +83,8 @@ class Request {
     if (error) throw new Park(`the reply was not sent: ${error}`);
   }
 
-  /** @type {(when: string, packet: object) => Promise<string | undefined>} */
-  async #ask(when, packet) {
+  /** @type {(when: string, packet: object, name?: string) => Promise<string | undefined>} */
+  async #ask(when, packet, name) {
     const content = this.#serializer.serialize({ ...packet });
     const options = content.options;
     delete content.options;
@@ -91,7 +94,7 @@ class Request {
       headers: Object.fromEntries(headers.map(([name, value]) => [name, asText(name, value)])),
       content_type: options?.contentType,
       type: options?.type,
-    });
+    }, name);
   }
 }
 

@@ -7,7 +7,7 @@ const { App } = require("./app");
 const { deserializedEvent, kafkaEvent, queueEvent } = require("./nestjs-events");
 const { callHandler, observeExceptions } = require("./nestjs-failures");
 const { Request } = require("./nestjs-requests");
-const { Park } = require("./verdicts");
+const { Discard, Park } = require("./verdicts");
 
 /** @import { Message } from "../index" */
 /** @import { HoldfastServerOptions } from "../nestjs" */
@@ -63,6 +63,7 @@ class HoldfastServer extends Server {
       const patterns = [...this.getHandlers().keys()].sort();
       if (patterns.length === 0) throw new Error(`no controller has an @EventPattern or a @MessagePattern for ${queue ?? groupId}`);
       if (groupId) this.#consume(`${patterns.join(",")}/${groupId}${postfixId}`, settings, kafkaEvent);
+      if (queue && this.#requestPatterns().length > 0) App.expectRequests(app, queue);
     });
   }
 
@@ -95,8 +96,12 @@ class HoldfastServer extends Server {
     return this.transportId === Transport.KAFKA ? noRepliesOnKafka : App.reply(this.#app, "never");
   }
 
+  #requestPatterns() {
+    return [...this.getHandlers()].filter(([, handler]) => !handler.isEventHandler).map(([pattern]) => pattern);
+  }
+
   async #warnOfRequests() {
-    const patterns = [...this.getHandlers()].filter(([, handler]) => !handler.isEventHandler).map(([pattern]) => pattern);
+    const patterns = this.#requestPatterns();
     if (patterns.length === 0) return;
     const why = await this.#whyNoReplies();
     if (why) this.#logger.warn(`holdfast: requests for ${patterns.join(", ")} will be parked, and their callers get no answer: ${why}`);
@@ -114,10 +119,13 @@ class HoldfastServer extends Server {
     const handler = this.#handlerOf(event.pattern);
     if (event.requestId !== undefined) {
       const request = new Request(this.#app, message, this.serializer);
-      const why = this.transportId === Transport.KAFKA ? noRepliesOnKafka : await request.open();
+      const why = this.transportId === Transport.KAFKA ? noRepliesOnKafka : await request.open(event.pattern);
       if (!why && handler) return request.answer(this, handler, event);
-      if (!why) await request.refuseUnknownPattern(event.requestId);
-      else if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${why}`);
+      if (!why) {
+        await request.refuseUnknownPattern(event.requestId);
+        throw new Discard("no handler has this pattern");
+      }
+      if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${why}`);
     }
     if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(event.pattern.slice(0, 200))}`);
     return callHandler(handler, event.data, event.context);

@@ -1,16 +1,19 @@
 // Requests of NestJS's own client. Its own server says what is right.
 const { filter, newService } = require("./nestjs-support");
 const assert = require("node:assert/strict");
-const { spawn } = require("node:child_process");
+const { execFile, spawn } = require("node:child_process");
 const { once } = require("node:events");
+const { connect, createServer } = require("node:net");
+const { pipeline } = require("node:stream");
 const { test } = require("node:test");
+const { promisify } = require("node:util");
 const { NotFoundException, Scope, UseGuards, UseInterceptors, UsePipes, ValidationPipe } = require("@nestjs/common");
 const { ClientRMQ, EventPattern, MessagePattern, RpcException, ServerRMQ } = require("@nestjs/microservices");
 const amqp = require("amqplib");
 const { IsInt } = require("class-validator");
 const { App, Busy, Park } = require("holdfast-mq");
 const { HoldfastServer } = require("holdfast-mq/nestjs");
-const { EMPTY, Subject, concat, finalize, firstValueFrom, interval, lastValueFrom, map, mergeMap, of, range, take, throwError, timer } = require("rxjs");
+const { EMPTY, Subject, concat, finalize, firstValueFrom, interval, lastValueFrom, map, mergeMap, of, range, take, throwError, timeout, timer } = require("rxjs");
 const { eventually } = require("./support");
 
 const urls = [process.env.HOLDFAST_BROKER];
@@ -168,16 +171,109 @@ function failures() {
   });
 }
 
+/** Resolves to a URL of the broker, and a function that cuts its connections. */
+async function newProxy(t) {
+  const url = new URL(urls[0]);
+  const { hostname, port } = url;
+  const sockets = [];
+  const proxy = createServer((near) => {
+    const far = connect(Number(port), hostname);
+    sockets.push(near, far);
+    pipeline(near, far, near, () => {});
+  }).listen(0, "127.0.0.1");
+  t.after(() => proxy.close());
+  await once(proxy, "listening");
+  url.host = `127.0.0.1:${proxy.address().port}`;
+  return { broker: String(url), cut: () => sockets.splice(0).forEach((socket) => socket.destroy()) };
+}
+
+function cuts() {
+  for (const queueType of ["classic", "quorum"]) {
+    test(`a lost connection repeats no request of a ${queueType} queue`, async (t) => {
+      const { broker, cut } = await newProxy(t);
+      const queue = `cut-${queueType}`;
+      const charges = [];
+      let finish, isBack;
+      const finished = new Promise((resolve) => (finish = resolve));
+      const charge = (id) => charges.push(id) && finished.then(() => id);
+      const server = new HoldfastServer(new App({ broker }), { queue, declare: true, queueType, concurrency: 8 });
+      const methods = [[charge, MessagePattern("charge")], [() => "pong", MessagePattern("ping")], [() => (isBack = true), EventPattern("back")]];
+      await (await newService(t, server, methods)).listen();
+      const client = newClient(t, queue, { noAssert: true });
+      const answers = Promise.all([1, 2].map((id) => call(client, "charge", id)));
+      await eventually(() => charges.length === 2);
+      cut();
+      await lastValueFrom(client.emit("back", 1)); // a request could still go to the lost connection
+      await eventually(() => isBack);
+      finish();
+      assert.deepEqual(await answers, [{ values: [1] }, { values: [2] }]);
+      await call(client, "ping"); // behind the redeliveries
+      assert.deepEqual(charges, [1, 2]);
+    });
+  }
+}
+
 /** Runs a service in a process of its own, which its handler ends. */
 function crashes(role) {
-  const methods = [[() => process.kill(process.pid, "SIGKILL"), MessagePattern("crash")]];
-  if (role === "service") return serve({ after() {} }, "crashing", methods, { crashes: 3 });
-  return test("the caller of a request that crashes its service gets an error", async (t) => {
-    const answer = call(newClient(t, "crashing"), "crash");
+  if (role === "service") return serve({ after() {} }, "crashing", [[() => process.kill(process.pid, "SIGKILL"), MessagePattern("charge")]]);
+  return test("after a crash, a request runs only if a person replays it", async (t) => {
+    const answer = call(newClient(t, "crashing"), "charge");
     const service = spawn(process.execPath, [__filename, "crashes", "service"], { stdio: ["ignore", "ignore", "pipe"] });
     await once(service.stderr.resume(), "close"); // its binary has ended too
-    await serve(t, "crashing", methods, { crashes: 3 });
-    assert.deepEqual(await answer, { values: [], error: unknownError });
+    let charges = 0;
+    const parked = [];
+    const app = new App().onParked(({ error }) => parked.push(error));
+    await (await newService(t, new HoldfastServer(app, { queue: "crashing" }), [[() => ++charges, MessagePattern("charge")]])).listen();
+    await eventually(() => parked.length + charges > 0);
+    assert.equal(charges, 0);
+    assert.match(parked[0], /may have run already/);
+    await promisify(execFile)(process.env.HOLDFAST_BINARY, ["replay", "crashing", "--yes"]);
+    assert.deepEqual(await answer, { values: [1] });
+  });
+}
+
+function stops() {
+  test("a request that outlasts the grace fails, and one that has waited runs in the next process", async (t) => {
+    const charges = [];
+    const hang = (id, { message }) => charges.push(id) && once(message.signal, "abort").then(fail(bug));
+    const app = new App({ grace: "1s" });
+    await (await newService(t, new HoldfastServer(app, { queue: "deployed", declare: true, queueType: "quorum" }), [[hang, MessagePattern("charge")]])).listen();
+    const client = newClient(t, "deployed", { noAssert: true });
+    const answers = Promise.all([1, 2].map((id) => call(client, "charge", id)));
+    await eventually(() => charges.length > 0);
+    await app.stop();
+    await serve(t, "deployed", [[(id) => charges.push(id), MessagePattern("charge")]], { declare: false });
+    assert.deepEqual(await answers, [{ values: [], error: unknownError }, { values: [2] }]);
+    assert.deepEqual(charges, [1, 2]);
+  });
+}
+
+function pauses() {
+  const methods = [[() => "pong", MessagePattern("ping")], [fail(bug), EventPattern("placed")]];
+  const emitMany = (client, pattern) => Promise.all(Array.from({ length: 40 }, (_, id) => lastValueFrom(client.emit(pattern, id))));
+
+  test("neither the health check nor the default brake keeps callers waiting", async (t) => {
+    let parked = 0;
+    const app = new App().healthCheck(() => false).onParked(() => parked++);
+    await (await newService(t, new HoldfastServer(app, { queue: "open", declare: true }), methods)).listen();
+    const client = newClient(t, "open");
+    await emitMany(client, "unknown");
+    await lastValueFrom(client.emit("placed", 1));
+    assert.equal(await lastValueFrom(client.send("ping", 1).pipe(timeout(20_000))), "pong");
+    await eventually(() => parked === 40);
+  });
+
+  test("a chosen brake applies", async (t) => {
+    const app = await serve(t, "braked", methods, { brake: 0.5 });
+    await emitMany(newClient(t, "braked"), "unknown");
+    await eventually(async () => /brake/.test((await app.health()).reason));
+  });
+
+  test("a queue with only events follows the health check", async (t) => {
+    const app = new App().healthCheck(() => false);
+    await (await newService(t, new HoldfastServer(app, { queue: "events", declare: true }), methods.slice(1))).listen();
+    await lastValueFrom(newClient(t, "events").emit("placed", 1));
+    await eventually(async () => /health check/.test((await app.health()).reason));
   });
 }
 
@@ -193,4 +289,4 @@ function warnings(folder) {
   }
 }
 
-({ same, failures, crashes, warnings })[process.argv[2]](process.argv[3]);
+({ same, failures, cuts, crashes, stops, pauses, warnings })[process.argv[2]](process.argv[3]);

@@ -237,14 +237,16 @@ function stops() {
     const charges = [];
     const hang = (id, { message }) => charges.push(id) && once(message.signal, "abort").then(fail(bug));
     const app = new App({ grace: "1s" });
-    await (await newService(t, new HoldfastServer(app, { queue: "deployed", declare: true, queueType: "quorum" }), [[hang, MessagePattern("charge")]])).listen();
+    await (await newService(t, new HoldfastServer(app, { queue: "deployed", declare: true, queueType: "quorum", prefetch: 10 }), [[hang, MessagePattern("charge")]])).listen();
     const client = newClient(t, "deployed", { noAssert: true });
     const answers = Promise.all([1, 2].map((id) => call(client, "charge", id)));
     await eventually(() => charges.length > 0);
+    await lastValueFrom(client.emit("charge", 3)); // once it is confirmed, the second request has left the client
     await app.stop();
-    await serve(t, "deployed", [[(id) => charges.push(id), MessagePattern("charge")]], { declare: false });
+    await serve(t, "deployed", [[(id) => charges.push(id) && id, MessagePattern("charge")]], { declare: false });
     assert.deepEqual(await answers, [{ values: [], error: unknownError }, { values: [2] }]);
-    assert.deepEqual(charges, [1, 2]);
+    await eventually(() => charges.length > 2);
+    assert.deepEqual(charges.sort(), [1, 2, 3]);
   });
 }
 

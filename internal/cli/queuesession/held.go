@@ -109,6 +109,10 @@ func (f *Location) readHoldOnce(ctx context.Context, q queues.FailureQueue, dept
 		}
 		return nil
 	})
+	if depth.Approximate && seen.Incomplete != "" { // as usual while a consumer has them, so the command names them and goes on
+		h.Unread = max(h.Unread, depth.Messages-seen.Total, 1)
+		seen.Incomplete = ""
+	}
 	return h, seen, err
 }
 

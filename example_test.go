@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
@@ -36,11 +37,12 @@ func brokerWith(queue string, bodies ...string) *membroker.Broker {
 }
 
 // stopAfter ends a consumer when n messages have met their fate.
-func stopAfter(n int, stop func()) holdfast.Observer {
+func stopAfter(n int64, stop func()) holdfast.Observer {
+	var settled atomic.Int64 // an observer is called from many goroutines
 	return holdfast.ObserverFunc(func(e holdfast.Event) {
 		switch e.Kind {
 		case holdfast.EventDone, holdfast.EventParked, holdfast.EventHeld, holdfast.EventDiscarded:
-			if n--; n == 0 {
+			if settled.Add(1) == n {
 				stop()
 			}
 		}

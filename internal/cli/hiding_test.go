@@ -56,6 +56,15 @@ func TestConfiguration_hides_values_in_every_command(t *testing.T) {
 	o.runLine("export number:1", cmdutil.ExitOK, "match sensitive_keys")
 }
 
+func TestJSON_of_a_whole_message_warns_of_its_credentials(t *testing.T) {
+	o := newStoreFixture(t)
+	o.park("orders.parked", "plain", nil)
+	o.wantUnsaid(o.runLine("peek orders -o json", cmdutil.ExitOK), "in the clear")
+	o.park("orders.parked", "a", func(_ *broker.Capture, m *broker.Message) { m.Body = []byte(`{"dsn":"db://shop:hunter@db"}`) })
+	o.runLine("peek orders -o json", cmdutil.ExitOK, "in the clear")
+	o.runLine("show orders a -o json", cmdutil.ExitOK, "in the clear")
+}
+
 // It is not parallel, because the registries are those of the process.
 func TestConfiguration_gives_each_broker_its_registry(t *testing.T) {
 	o := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db"))

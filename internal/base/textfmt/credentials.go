@@ -58,6 +58,7 @@ func findInPlainText(text string) []Span {
 	return slices.Concat(
 		findInURLs(text), findFalsePorts(text), findInQueries(text), findNamed(text, lower), findAfterSchemes(text, lower),
 		findByShape(text), findInCommands(text, lower), findCookies(text, lower), findInElements(lower),
+		findWithoutSign(text, lower), findRejectedInputs(text, lower),
 	)
 }
 
@@ -148,11 +149,18 @@ func findAfterSchemes(text, lower string) (spans []Span) {
 }
 
 var (
-	webToken = regexp.MustCompile(`eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*`)
-	mysqlDSN = regexp.MustCompile(`[\w.-]+:([^\s"']+)@(?:tcp|unix)\(`)
+	webToken  = regexp.MustCompile(`eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*`)
+	oracleDSN = regexp.MustCompile(`jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@`)
+	mysqlDSN  = regexp.MustCompile(`[\w.-]+:([^\s"']+)@(?:tcp|unix)\(`)
 )
 
-// findByShape finds JSON web tokens, and the password in an address of Go's MySQL driver.
+// issuedKey fits the keys whose issuers mark them with a prefix.
+var (
+	issuedPrefixes = []string{"sk-", "sk_live_", "sk_test_", "rk_live_", "ghp_", "gho_", "ghs_", "github_pat_", "glpat-", "xoxb-", "xoxp-"}
+	issuedKey      = regexp.MustCompile(`\b((?:` + strings.Join(issuedPrefixes, "|") + `)[\w-]{20,})`)
+)
+
+// findByShape finds JSON web tokens, keys with a known prefix, and the password in an address that is no URL.
 func findByShape(text string) (spans []Span) {
 	for _, at := range webToken.FindAllStringIndex(text, -1) {
 		spans = append(spans, Span{at[0], at[1]})
@@ -160,7 +168,10 @@ func findByShape(text string) (spans []Span) {
 	if strings.Contains(text, "@tcp(") || strings.Contains(text, "@unix(") {
 		spans = append(spans, findGroups(mysqlDSN, text)...)
 	}
-	return spans
+	if slices.ContainsFunc(issuedPrefixes, func(prefix string) bool { return strings.Contains(text, prefix) }) {
+		spans = append(spans, findGroups(issuedKey, text)...)
+	}
+	return append(spans, findGroups(oracleDSN, text)...)
 }
 
 // findGroups returns the first group of each match.

@@ -6,7 +6,7 @@ import (
 )
 
 // nameEnds are the ends of the names behind which a credential may stand.
-var nameEnds = []string{"password", "passwd", "passphrase", "pwd", "secret", "token", "key"}
+var nameEnds = []string{"password", "passwd", "passphrase", "pass", "pwd", "secret", "token", "key"}
 
 const (
 	maxNameContext = 24 // bytes before the end of a name
@@ -14,19 +14,21 @@ const (
 )
 
 var (
-	assignmentSign = regexp.MustCompile(`^(\\*["']\]?)?( *(?:=>|=|:) *)`)
+	assignmentSign = regexp.MustCompile(`^(\\*["']\]?|\])?( *(?:=>|=|:) *)`)
 	openingQuote   = regexp.MustCompile(`^b?(\\*["'])`)
+	listOfTexts    = regexp.MustCompile(`^(\[ ?)b?\\*["']`)
 	bareValue      = regexp.MustCompile(`^(?:[^\s;"'\\<]|\\[^nrt"'\\])*`)
 	nextSetting    = regexp.MustCompile(`[,&][\w.-]+[=:]`)
 
-	// These two match the text before the end of a name.
+	// These match the text before the end of a name.
 	secretKey     = regexp.MustCompile(`(?:api|access|secret|private|account)[_ -]?$`)
+	loginPass     = regexp.MustCompile(`(?:^|[^a-z_-]|(?:db|pg|sql|smtp|mail|ftp|mq|amqp|redis|proxy|auth|user|admin|default)[_-]?)$`)
 	ordinaryToken = regexp.MustCompile(`(?:expected|unrecognized|illegal|near|page|next|continuation|idempotency|cancellation|sync|fencing|lock|request|holdfast)[_ -]?$`)
 
 	// noValue is an empty value, a placeholder of a query or a template, or the start of something larger.
 	noValue = regexp.MustCompile(`(?i)^(?:(?:null|none|nil|undefined|true|false|required|\?|\$\d+|%s|%\(\w+\)s)$|[{\[=:]|\$\{)`)
 	// complaint is what a validator says about a field.
-	complaint = regexp.MustCompile(`(?i)\b(?:is|must|should|cannot|can|not|too|field) | required`)
+	complaint = regexp.MustCompile(`(?i)\b(?:is|must|should|cannot|can|not|too|field) |\brequired`)
 )
 
 // assignment is a name, a sign and a value, as programs print their settings.
@@ -66,6 +68,8 @@ func (a *assignment) namesCredential() bool {
 	switch a.nameEnd {
 	case "key":
 		return secretKey.MatchString(a.before)
+	case "pass":
+		return loginPass.MatchString(a.before)
 	case "token":
 		return !ordinaryToken.MatchString(a.before)
 	}
@@ -81,7 +85,9 @@ func (a *assignment) read(text string, from int) bool {
 	a.quotedName = sign[1] != ""
 	a.sign = sign[2]
 	start := from + len(sign[0])
-	if a.sign == ":" && strings.HasPrefix(text[start:], "[") && !a.quotedName { // as Go prints HTTP headers
+	if list := listOfTexts.FindStringSubmatch(text[start:]); list != nil { // as in a parsed query
+		start += len(list[1])
+	} else if a.sign == ":" && strings.HasPrefix(text[start:], "[") && !a.quotedName { // as Go prints HTTP headers
 		start++
 	}
 	if quote := openingQuote.FindStringSubmatch(text[start:]); quote != nil {
@@ -130,6 +136,8 @@ func (a *assignment) hasCredential() bool {
 		return false
 	case a.nameEnd == "token" && (len(a.value) < minToken || strings.Contains(a.value, " ")):
 		return false
+	case a.nameEnd == "pass": // also a count, or a word of a sentence
+		return a.isSetting() && (a.quotedValue || strings.ContainsFunc(a.value, isLetter))
 	case a.nameEnd == "pwd" && strings.HasPrefix(a.value, "/"): // the working directory
 		return false
 	}

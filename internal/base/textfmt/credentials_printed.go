@@ -56,10 +56,7 @@ func isCredentialFlag(flag string) bool {
 	if strings.HasPrefix(flag, "--no-") || strings.HasPrefix(flag, "--ask-") {
 		return false
 	}
-	return slices.ContainsFunc(nameEnds, func(end string) bool {
-		before, has := strings.CutSuffix(flag, end)
-		return has && (&assignment{nameEnd: end, before: before}).namesCredential()
-	})
+	return endsInCredentialName(flag)
 }
 
 func argumentText(text, quote string) string {

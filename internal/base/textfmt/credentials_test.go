@@ -39,7 +39,7 @@ func TestWithoutCredentials_masks(t *testing.T) {
 		"postgres://postgres:«postgres»@db/postgres",
 		"İstanbul password=«gizli»",
 		`{"dsn":"mysql:\/\/root:«a\/b»@db\/x"}`, `"{\"dsn\":\"mysql:\\\/\\\/root:«abc»@db\"}"`, `https:\u002F\u002Fu:«abc»\u0040h`,
-		"postgresql+psycopg://app:«Zq12/LEAK#lll»@db:5432/x refused", "amqp://app:«a?b»@mq", "redis://:«/a#b»@cache", "https://u:«a/b@c»@h/ada@example.org",
+		"postgresql+psycopg://app:«Zq12/LEAK#lll»@db:5432/x refused", "amqp://app:«a?b»@mq", "db://u:«p»@db/x?user=ada@b", "redis://:«/a#b»@cache", "https://u:«a/b@c»@h/ada@example.org",
 		"postgres://app:«12/ab»@db:5432/x", "http://a:80/x,postgres://u:«p/q»@db",
 		`parse "postgres://app:«Zq12/ab»@db": invalid port ":«Zq12»" after host`,
 		"OperationalError: postgresql+//app:«Zq12»/ refused", "jdbc://app:«hunter»/",
@@ -52,6 +52,12 @@ func TestWithoutCredentials_masks(t *testing.T) {
 		`<wsse:Password Type="PasswordText">«a b»</wsse:Password>`, "<Password>«abc»<", "<dbPassword><![CDATA[«abc»]]></dbPassword>", `\u003cPassword\u003e«abc»\u003c/Password\u003e`,
 		"https://hooks.slack.com/services/T000/B000/«abc» failed", "(host='hooks.slack.com'): url: /services/T000/B000/«abc»",
 		"https://api.telegram.org/bot123:«AAb-c»/sendMessage",
+		"{'password': ['«abc»'], 'token': [b'«abcdef»']}", `{"X-Api-Key":["«abc»"]}`, "{ password: [ '«abc»' ] }", "[password] => «hunter»",
+		"[(b'host', b'shop'), (b'x-api-key', b'«a1b2c3d4»')]", `[["password","«hunter22»"]]`,
+		"{ user: 'a', pass: '«abc»' }", "DB_PASS=«hunter» app", "jdbc:oracle:thin:scott/«tiger»@db:1521", "postgres://u:«p@a#x/y»@db/shop",
+		`invalid token "«a1b2c3d4e5»"`, "token «a1b2c3d4e5» has expired", "Incorrect API key provided: «sk-a1b2c3».", "the password '«hunter22»' is wrong",
+		"refused «sk-proj-a1b2c3d4e5f6g7h8i9j0k1»", "«ghp_a1b2c3d4e5f6g7h8i9j0» and «xoxb-1234567890-a1b2c3d4e5» are revoked",
+		"1 validation error for User\nlogin.password\n  String is too short [type=string_too_short, input_value='«a b»', input_type=str]",
 	} {
 		var want strings.Builder
 		for part := range strings.SplitSeq(marked, "«") {
@@ -94,6 +100,10 @@ func TestWithoutCredentials_leaves_ordinary_text(t *testing.T) {
 		"no cookie, user=7", "invalid cookie: too long", "map[Cookie:[]] order=7", "cookie_count=3",
 		"login <password> or <token>", `<Password nil="true"/>text</a>`, "<PasswordPolicy>strict</PasswordPolicy>", "<HasPassword>true</HasPassword>", "<Password> </Password>",
 		"https://shop/services/TAX/BILLING/rates", "https://hooks.slack.com/services/", "api.telegram.org via http://bot1:8080/",
+		"missing ('password', 'email')", "['token', 'address_line1']", `{"password": ["Required"]}`, "{'password': ['Missing data for required field.']}",
+		"pass=3 fail=0", "bypass='always'", "--- PASS: TestOrder1", "boarding_pass=AB12345", "first pass: order1234",
+		`secret "db-creds-v2" not found`, "token oauth2 failed", "token 550e8400-e29b-41d4-a716-446655440000", "password sha256_password is unknown",
+		"task-a1b2c3d4e5f6g7h8i9j0k1", "jdbc:oracle:thin:@db:1521/shop", "amount\n  Not a number [type=int_parsing, input_value='abc', input_type=str]",
 	} {
 		if got := WithoutCredentials(text); got != text {
 			t.Errorf("%s\nbecomes %s", text, got)

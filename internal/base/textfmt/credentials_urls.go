@@ -15,6 +15,8 @@ var (
 	// looseLogin fits a password with a /, ? or # that should have been percent-encoded. Its groups are the user, the
 	// password, and the port of the host.
 	looseLogin = regexp.MustCompile(`^([^\s:/?#"'@\[\\<>]*):([^\s"'@\\<>/?#]*[/?#][^\s"'@\\<>]*(?:@[^\s/?#"',;<>]*)?)@[\w\[][\w.-]*(:\d{2,5}\b)?`)
+	// loginWithFragment fits a password with an @ and then a #, which would otherwise be a host and its fragment.
+	loginWithFragment = regexp.MustCompile(`^[^\s:/?#"'@]*:([^\s/?#"'@]*@[^\s/?#"'@]*#[^\s"'@]*)@\w`)
 	// port also fits what a template or an unset variable leaves in its place.
 	port = regexp.MustCompile(`(?i)^(?:\d{1,5}\b|(?:port|undefined|null|none|nan|%[sdv]|\$[a-z_]+|#|\*)(?:/|$)|\$?\{)`)
 
@@ -36,6 +38,9 @@ func findInLogins(text string) (spans []Span) {
 		}
 		if name := loginName.FindStringSubmatch(url); name != nil && isToken(name[1]) {
 			spans = append(spans, Span{start, start + len(name[1])})
+		}
+		if login := loginWithFragment.FindStringSubmatchIndex(url); login != nil {
+			spans = append(spans, Span{start + login[2], start + login[3]})
 		}
 		if login := looseLogin.FindStringSubmatch(url); login != nil && isLoosePassword(text[:at], login[2], login[3] != "") {
 			start += len(login[1]) + len(":")

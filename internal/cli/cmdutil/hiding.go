@@ -1,6 +1,8 @@
 package cmdutil
 
 import (
+	"slices"
+
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
@@ -26,6 +28,7 @@ type Hiding struct {
 
 	printer *Printer
 	noted   bool
+	warned  bool
 	last    lastView
 }
 
@@ -70,7 +73,18 @@ func (h *Hiding) Stored(m *broker.Stored) *broker.Stored { return h.stored(m, h.
 
 // ForJSON is for the JSON of a whole message. Scripts import that, so only HOLDFAST_CONFIG changes it.
 func (h *Hiding) ForJSON(m *broker.Stored) *broker.Stored {
-	return h.stored(m, h.configured.wholeView(m))
+	return h.stored(m, h.viewForJSON(m))
+}
+
+// viewForJSON warns once if the JSON has what the text would hide.
+func (h *Hiding) viewForJSON(m *broker.Stored) *masked.Message {
+	whole := h.configured.wholeView(m)
+	unmasked := func(name string) bool { return whole == nil || !slices.Contains(whole.Hidden, name) }
+	if !h.warned && slices.ContainsFunc(h.view(m).Hidden, unmasked) {
+		h.warned = true
+		h.printer.Warnf("this JSON has hidden values or credentials in the clear, because scripts need whole messages: protect it")
+	}
+	return whole
 }
 
 // ForBody is for --body, which writes the exact bytes unless somebody has set a rule.
@@ -99,7 +113,7 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 	view := h.view(m)
 	payloadView := view
 	if h.printer.JSON() && show.Body {
-		payloadView = h.configured.wholeView(m)
+		payloadView = h.viewForJSON(m)
 		if show.Headers { // they have the errors, too
 			view = payloadView
 		}

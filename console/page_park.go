@@ -39,9 +39,6 @@ func (p parkPage) Shown() []parking.Suspect { return slices.Concat(p.Suspects, p
 // IsHead tells them apart by their index.
 func (p parkPage) IsHead(i int) bool { return i >= len(p.Suspects) }
 
-// CulpritGroup leaves out the healthy records.
-func (parkPage) CulpritGroup() string { return parking.CulpritGroup() }
-
 // RefusalText leaves out the code.
 func (p parkPage) RefusalText() string {
 	return queues.Reword(p.Refusal, func(queues.Code) string { return "" })

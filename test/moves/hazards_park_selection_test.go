@@ -39,7 +39,11 @@ var parkSelections = []parkRow{
 		s.wantTexts(s.holdfast("replay", s.queue, "--dry-run", "--error", "never processed"), "would replay 3", "lost their place", "!may have processed")
 		s.wantTexts(s.holdfast("parked", s.queue, "--messages"), "(partition 0, offset 4)")
 		s.wantTexts(s.holdfast("replay", s.queue, "--dry-run", "--id", logOf(s.queue)+"-0@6"), "would replay 1")
-		s.wantTexts(s.holdfast("replay", s.queue, "--yes", "--group", parking.CulpritGroup()), "replayed 2", "!lost their place")
+		printed := regexp.MustCompile(`holdfast (replay .* --filter since:\S+)`).FindStringSubmatch(said)
+		if printed == nil {
+			s.Fatalf("its replay would take the culprits of earlier incidents:\n%s", said)
+		}
+		s.wantTexts(s.holdfast(append(strings.Fields(printed[1]), s.queue, "--yes")...), "replayed 2", "!lost their place")
 		beforeTheQuestion, _, _ := strings.Cut(s.holdfast("replay", s.queue, "--yes"), ": replaying 5")
 		s.wantTexts(beforeTheQuestion, "lost their place", "!replayed")
 	}},

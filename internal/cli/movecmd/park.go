@@ -32,6 +32,7 @@ type parkRun struct {
 	*cmdutil.Runtime
 	request     parking.Request
 	dryRun      bool
+	hasStore    bool
 	askedToStop bool
 	warned      []string
 }
@@ -65,6 +66,7 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 			} else if d != nil {
 				defer d.Close()
 				d.NoteConsole()
+				p.hasStore = true
 				return p.run(ctx, d.Holds.Parker(acceptRisks))
 			}
 			return place.WithQueues(ctx, r, new([]string), func(b app.Broker) error {
@@ -78,6 +80,7 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 					return err
 				}
 				local.Audit = place.Broker.Audit
+				p.hasStore = place.Broker.Store != nil
 				return p.run(ctx, local)
 			})
 		},
@@ -205,7 +208,11 @@ func (p *parkRun) park(ctx context.Context, with parker, preview parking.Report)
 
 // printNextSteps offers no replay of the healthy records: only a person knows whether their order matters.
 func (p *parkRun) printNextSteps(r parking.Report) {
-	p.Notef("once the service is fixed:   %s", p.command("replay --group "+parking.CulpritGroup()))
+	replay := "replay " + r.ReplayFlags()
+	if p.hasStore {
+		replay += " --why fixed"
+	}
+	p.Notef("once the service is fixed:   %s", p.command(replay))
 	for _, d := range r.Displaced {
 		p.Notef("decide on %s:   %s", d.Describe(), p.command("parked --messages --group "+textfmt.ShellWord(d.Group)))
 	}

@@ -132,6 +132,7 @@ func (p Parker) park(ctx context.Context, r Request) (Report, error) {
 	if err := p.audit(ctx, "park started", report, report.Count); err != nil {
 		return report, err
 	}
+	report.ParkedAt = time.Now().UTC()
 	report.Parked, err = found.Park(ctx, r.captureOf)
 	return report, errors.Join(err, p.audit(ctx, "parked by hand", report, report.Parked))
 }

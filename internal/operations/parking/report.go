@@ -3,6 +3,7 @@ package parking
 import (
 	"cmp"
 	"encoding/hex"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -39,6 +40,17 @@ type Report struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Refusal  string   `json:"refusal,omitempty"`
 	Parked   int      `json:"parked"`
+
+	ParkedAt time.Time `json:"parked_at,omitzero"` // when the move began
+}
+
+// ReplayFlags select the culprits of this move. An earlier one may have another cause, and would block the queue again.
+func (r Report) ReplayFlags() string {
+	flags := "--group " + CulpritGroup()
+	if r.ParkedAt.IsZero() { // an older console
+		return flags
+	}
+	return flags + " --filter since:" + r.ParkedAt.UTC().Format(time.RFC3339)
 }
 
 // Suspect is a message that may block the consumer.

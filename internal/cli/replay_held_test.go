@@ -81,11 +81,27 @@ func TestPlans_name_the_held_messages(t *testing.T) {
 		o.storeFailures("the database is down")
 		o.hold("held", func(*broker.Capture) {})
 		o.watchOrders(1, 1)
-		o.runLine("replay orders --dry-run", cmdutil.ExitOK, "this leaves 1 held message", "holdfast resume orders\n")
+		o.runLine("replay orders --dry-run --limit 1", cmdutil.ExitOK, "this leaves 1 held message", "holdfast resume --limit 1 orders\n")
 		o.runLine("replay error:database --dry-run", cmdutil.ExitOK, "orders also has 1 held message", "holdfast resume orders\n")
 		r := o.runLine("discard error:database --dry-run", cmdutil.ExitOK, "orders also has 1 held message")
 		o.wantUnsaid(o.runLine("replay queue:bills --dry-run", cmdutil.ExitOK), "held")
 		o.runLine(o.suggestedCommand(r, "discard")+" --yes", cmdutil.ExitOK, "discarded 1")
+		o.wantDepth("orders.hold", 0)
+	})
+}
+
+func TestReplay_returns_held_messages_beside_a_plan(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		o.storeFailures("the database is down")
+		o.hold("held", func(*broker.Capture) {})
+		o.hold("other-error", func(c *broker.Capture) { c.Error = "no such customer" })
+		o.runLine("replay orders --error database --dry-run", cmdutil.ExitOK, "includes 1 message held after the last attempt")
+		o.runLine("replay orders --error database", cmdutil.ExitIncomplete, "nothing was done", "give --why")
+		o.wantDepth("orders.hold", 2)
+		o.serve("orders.parked")
+		o.runLine("replay orders --error database --why fixed --yes", cmdutil.ExitOK, "replaying 1 held message")
+		o.wantDepth("orders.hold", 1)
+		o.runLine("replay orders --error customer --why fixed --yes", cmdutil.ExitOK, "replaying 1 held message")
 		o.wantDepth("orders.hold", 0)
 	})
 }

@@ -169,3 +169,14 @@ func TestDrained_serve_is_not_taken_for_another_consumer(t *testing.T) {
 	}
 	o.runLine("discard orders.dlq --yes --no-store", cmdutil.ExitUsage, "somebody consumes")
 }
+
+func TestDrained_queue_still_has_a_summary(t *testing.T) {
+	o := newStoreFixture(t)
+	o.DeclareQueue("bills")
+	o.DeclareQueue("bills.dlq")
+	o.park("bills.dlq", "a", nil)
+	o.drainOnce("bills.dlq")
+	o.vars["HOLDFAST_STORE"] = ""
+	o.env.Open = func(context.Context, app.Config) (app.Broker, error) { return consumedBroker{o.Peer()}, nil }
+	o.runLine("queue show bills", cmdutil.ExitOK, "? parked")
+}

@@ -85,6 +85,16 @@ func TestAStoppedGroup_without_failures_is_a_queue_and_gives_no_record_away(t *t
 	})
 }
 
+func TestATopic_has_no_count_that_leaves_out_its_groups(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.parkOrders(1)
+		s.createTopic(s.topic + "-dlt")
+		if out, _ := s.try("parked " + s.topic); !strings.Contains(out, "? parked") {
+			s.Error(out)
+		}
+	})
+}
+
 func TestStore_replays_by_a_plan_with_receipts_and_gives_back(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		v := s.parkOrders(6)

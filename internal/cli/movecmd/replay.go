@@ -75,7 +75,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			return f.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				o.Named = queues
 				o.Queue = broker.QueueName(cmd.Context(), b, o.Queue)
-				if done, err := f.location.Broker.RedirectToPlan(cmd.Context(), f.moveRequest(queues)); done {
+				if done, err := f.runInStore(cmd.Context(), r, b, queues, o); done {
 					return err
 				} else if err != nil {
 					return (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)

@@ -44,7 +44,7 @@ func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroke
 }
 
 func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error {
-	at := queuesession.Location{ReadsAll: true, NoStore: true}
+	at := queuesession.Location{ReadsAll: true, NoStore: true, OnlySummarizes: true}
 	name := args[0]
 	return at.WithQueues(ctx, r, &args, func(b app.Broker) error {
 		l := at.Named.Listings[0]

@@ -47,6 +47,8 @@ type Location struct {
 	duplicates DuplicateQueues       // among the messages that were found without a name
 	claims     map[claimedOrigin]int // how many of those messages make each
 
+	OnlySummarizes bool // the command works on none of the failure queues
+
 	ReadOnly bool // the command leaves all messages where they are
 	TakesAll bool // it selects all, and gives none back
 

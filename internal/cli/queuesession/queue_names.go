@@ -186,6 +186,8 @@ func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Lis
 		return none, nil
 	case len(best) == 1, len(best) > 1 && f.ReadsAll:
 		return best[0], nil
+	case len(best) == 0 && f.OnlySummarizes:
+		return none, nil
 	case len(best) == 0 && !f.NoStore && f.Broker.IsMarkedDrained(ctx, kept[0].Name):
 		return kept[0], nil // its consumer is a failure store, and the command says how to reach that
 	case len(best) == 0:

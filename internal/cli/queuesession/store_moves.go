@@ -25,6 +25,9 @@ type MoveRequest struct {
 	ExportFile      string         // must have the messages before they are discarded
 	NoPlanReason    string         // why no plan does
 	Action          plancmd.Action // without its filter
+
+	// AnnounceHeld is set if the command moves held messages after the plan. It reports whether there are any.
+	AnnounceHeld func() bool
 }
 
 // command returns a command that does the same with the stored messages of f.
@@ -82,7 +85,11 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 		return false, err
 	}
 	v.Location.NoteInexact(v.Runtime, &w.Selector)
-	v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
+	if w.AnnounceHeld == nil || !w.canRun(v.Runtime) || v.unproven {
+		v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
+	} else if w.AnnounceHeld() && len(numbers) == 0 && !others && !partial {
+		return true, nil
+	}
 	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
 	done, err = v.runOrAdvise(ctx, w, f, text, others)
 	if err == nil && partial {

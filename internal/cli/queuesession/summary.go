@@ -152,7 +152,7 @@ func (f *Location) markUncounted(ctx context.Context, s *Summary, l queues.Listi
 	if s.Held == 0 && (isTopic || !f.showsHold(ctx, l)) {
 		s.Held = Uncounted
 	}
-	if s.Parked == 0 && (unlisted || len(l.Kept()) == 0 && len(l.Gaps) > 0) {
+	if s.Parked == 0 && (unlisted || (isTopic || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
 		s.Parked = Uncounted
 	}
 }

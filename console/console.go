@@ -12,6 +12,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -98,6 +99,7 @@ type Outbox interface {
 
 type console struct {
 	Config
+	copyID   string // of Mirror
 	auth     *authenticator
 	teams    *teams.Index
 	poller   *queuePoller
@@ -132,6 +134,7 @@ func Handler(config Config) (http.Handler, error) {
 
 	mux, served := http.NewServeMux(), routes()
 	if c.Mirror != nil {
+		c.copyID = rand.Text()
 		served = append(served, copyRoutes()...)
 	}
 	for _, r := range served {

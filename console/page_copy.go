@@ -1,6 +1,7 @@
 package console
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -102,6 +103,7 @@ func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unrea
 // copyBanner is on every page of a temporary copy. Only people with all queues see its counts.
 type copyBanner struct {
 	failures.MirrorStatus
+	ID                           string
 	Whole, MayRefresh, Temporary bool
 }
 
@@ -109,7 +111,7 @@ func (rc *requestContext) copyBanner() *copyBanner {
 	if rc.Mirror == nil {
 		return nil
 	}
-	return &copyBanner{rc.Mirror.Status(), rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole(), rc.isTemporary()}
+	return &copyBanner{rc.Mirror.Status(), rc.copyID, rc.storeFor(Reader).Whole(), rc.user.Role() >= Operator && rc.storeFor(Operator).Whole(), rc.isTemporary()}
 }
 
 // rewordForCopy corrects the meanings that speak of a store.
@@ -129,3 +131,11 @@ func rewordForCopy(outcomes []planOutcome) {
 
 // Partial reports whether the copy may lack messages.
 func (b *copyBanner) Partial() bool { return b.Reading || b.Incomplete+b.Newer > 0 || b.Problem != "" }
+
+// refuseFormOfOtherCopy is needed because each temporary copy gives the same numbers to other messages and plans.
+func (rc *requestContext) refuseFormOfOtherCopy() error {
+	if id := rc.params.text("copy"); id != "" && id != rc.copyID {
+		return httpErrorf(http.StatusConflict, "nothing was done: the console has begun a new copy since you opened that page, so its numbers may now mean other messages. Find the message again")
+	}
+	return nil
+}

@@ -86,6 +86,9 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if err := r.checkParams(rc.params.form); rc.api && err != nil {
 		return nil, err
 	}
+	if err := rc.refuseFormOfOtherCopy(); err != nil {
+		return nil, err
+	}
 	if key := cmp.Or(rc.r.Header.Get("Idempotency-Key"), rc.params.text("once")); key != "" && r.acceptsIdempotencyKey() {
 		return rc.runIdempotent(key, r)
 	}

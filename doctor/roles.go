@@ -202,9 +202,9 @@ func (v *vhost) getsOnlyUnroutable(queue string) bool {
 	return named > 0
 }
 
-// isReplyQueue reports whether a queue expires when unused and serves one client: no named exchange
-// leads to it, or its name was generated. An MQTT device's session also counts. Queues of failed
-// messages do not, although many are published to by name.
+// isReplyQueue reports whether a queue expires when unused and serves one client: its name has a UUID, or
+// suggests that and no named exchange leads to it. An expiry alone may come from a policy for all queues.
+// An MQTT device's session also counts. Queues of failed messages do not, although many are published to by name.
 func (v *vhost) isReplyQueue(q *managementQueue) bool {
 	if strings.HasPrefix(q.Name, "mqtt-subscription-") {
 		return true // the plugin of RabbitMQ calls them so
@@ -213,7 +213,7 @@ func (v *vhost) isReplyQueue(q *managementQueue) bool {
 	_, expires := in.Number(topology.ArgExpires)
 	_, goesOn := in.DeadLetter()
 	shared := slices.ContainsFunc(v.index.To(q.Name), func(b *topology.Binding) bool { return b.Source != "" })
-	return expires && !goesOn && !queuename.ForFailures(q.Name) && (!shared || queuerole.HasUUID(q.Name))
+	return expires && !goesOn && !queuename.ForFailures(q.Name) && (!shared && queuerole.SuggestsOneClient(q.Name) || queuerole.HasUUID(q.Name))
 }
 
 // Names recognises the queues and exchanges that broker/rabbitmq declares.

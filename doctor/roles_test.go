@@ -18,6 +18,7 @@ func TestRolesOfQueues(t *testing.T) {
 	queue(s, "unread", management.Arguments{"x-message-ttl": 60000.0, "x-dead-letter-exchange": "dlx", "x-dead-letter-routing-key": "dead"})
 	queue(s, "later", management.Arguments{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"})
 	queue(s, "a1b2-reply", management.Arguments{"x-expires": 60000.0})
+	queue(s, "thumbnails.v2", management.Arguments{"x-expires": 300000.0})
 	queue(s, "submit-order_error", nil).Totals.Delivered = 1 // somebody has looked
 	named(s, "work.dlq").Totals.Delivered = 3
 	queue(s, "ship_failed", nil).Consumers = 1 // a service reads these events
@@ -51,7 +52,7 @@ func TestRolesOfQueues(t *testing.T) {
 		"orders": RoleSource, "orders.parked": RoleParked, "orders.hold": RoleHold, "holdfast.unrouted": RoleStrays, "holdfast.retry.1000.orders": RoleRung,
 		"work": RoleSource, "work.dlq": RoleDead, "delay:1m": RoleWaiting, "unread": RoleSource, "later": RoleWaiting, "a1b2-reply": RoleReply,
 		"submit-order_error": RoleDead, "ship_failed": RoleSource, "cars.parked": RoleDead, "idle": RoleSource, "graveyard": RoleDead, "soon": RoleWaiting, "mails": RoleSource, "legal.hold": RoleSource,
-		"mail_error": RoleDead, "grave": RoleDead,
+		"mail_error": RoleDead, "grave": RoleDead, "thumbnails.v2": RoleSource,
 		"scheduler_fanout_0c1d4a7be0f94f6c9a3d5e2b7c8f1a60": RoleReply, "expires": RoleSource, "amqp-get": RoleFetched,
 		"php": RoleFetched, "last-prices": RoleLatest, "mqtt-subscription-lamp-1qos1": RoleReply, "payment.failed": RoleSource, "leftovers": RoleDead,
 	} {

@@ -15,11 +15,17 @@ var (
 	// podSuffix is what Kubernetes appends to the name of a deployment. Its alphabet has no vowels.
 	podSuffix = regexp.MustCompile(`-[bcdfghjklmnpqrstvwxz2456789]{8,10}-[bcdfghjklmnpqrstvwxz2456789]{5}\b`)
 
+	// ofOneClient is a word for answers, or a part that a program has generated.
+	ofOneClient = regexp.MustCompile(`(?i)repl(?:y|ies)|response|callback|^amq\.gen-|^celeryev\.|\.pidbox$|\d{3}|(?:\d+[a-z]+){2}\d|[0-9a-f]{8}`)
+
 	retryTopic = regexp.MustCompile(`(?i)[._-]retry[._-](\d{1,9})(ms|s|m|h)?$`)
 )
 
 // HasUUID reports whether a process has generated the name.
 func HasUUID(name string) bool { return uuid.MatchString(name) }
+
+// SuggestsOneClient reports whether a name is unlike that of a service's work queue.
+func SuggestsOneClient(name string) bool { return ofOneClient.MatchString(name) || Family(name) != "" }
 
 // Family returns what a name shares with those that other processes generate in the same way, or "" for a stable name.
 func Family(name string) string {

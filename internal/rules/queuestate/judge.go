@@ -14,6 +14,9 @@ import (
 const (
 	minFailures = 10
 
+	// Fewer rejections than one for rejectedShare successes may come from counters that were read at different times.
+	rejectedShare = 10
+
 	// Failures and outages are announced once they have lasted this long, even if no message waits.
 	failingDelay = 75 * time.Second
 	outageDelay  = 2 * time.Minute
@@ -83,7 +86,7 @@ func (j *judge) vanished() finding {
 		return finding{}
 	}
 	return finding{
-		state: NoConsumer, kind: incident.Stalled, since: t.AnsweredAt, due: j.lasted(t.AnsweredAt, outageDelay),
+		state: NoConsumer, kind: incident.Stalled, since: t.AnsweredAt, due: t.Alarm.isOn() || j.lasted(t.AnsweredAt, outageDelay),
 		reason: "Its broker no longer has the queue, or the queue's node is down. What is sent to it may be lost",
 		advice: "Check the service that declares it. If it was deleted on purpose, stop watching it",
 	}
@@ -219,7 +222,7 @@ func (j *judge) well() finding {
 	case j.Track.KeepsDeadLetters:
 		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
 	case s.DonePerMinute > 0 && s.Acknowledged:
-		return finding{state: Flowing, reason: "Its consumers acknowledge messages"}
+		return finding{state: Flowing, reason: "Its consumers acknowledge messages" + j.rejections()}
 	case s.DonePerMinute > 0:
 		return finding{state: Flowing, reason: "Its consumers finish messages"}
 	case s.FailedPerMinute >= minFailures:
@@ -236,6 +239,17 @@ func (j *judge) well() finding {
 		return finding{state: Idle, reason: "It has no backlog. Nothing says whether its messages succeed"}
 	}
 	return finding{state: Idle, reason: "It is empty"}
+}
+
+// rejections does not alarm, because a service may reject on purpose what it does not want.
+func (j *judge) rejections() string {
+	p := &j.Track.Progress
+	isSteady := len(p.Steps) > 1 && !slices.ContainsFunc(p.Steps, func(s step) bool { return s.Unexplained*rejectedShare <= s.Done })
+	if !isSteady {
+		return ""
+	}
+	n := p.perMinute(func(s step) int64 { return s.Unexplained })
+	return ", but seem to reject about " + textfmt.Number(n) + " a minute. Those are deleted, or go where serve cannot count them"
 }
 
 func (j *judge) wellWithBacklog() finding {

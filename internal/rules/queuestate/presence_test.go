@@ -59,6 +59,31 @@ func TestAQueueThatVanishesAlarmsIfItWasInUseAndHasAStableName(t *testing.T) {
 	}
 }
 
+func TestAQueueThatVanishesDuringItsAlarmHasNotCaughtUp(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(600, prompt(3))
+		s.run(900, func(s *site) { stoppages["a dead consumer"](s, 3) })
+		s.trouble = incident.Deleted
+		s.run(1500, func(*site) {})
+		s.want(t, "stalled")
+	})
+}
+
+func TestAFlowingQueueNamesTheRejectionsThatServeCannotFollow(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(300, prompt(1))
+		healthy := s.status.Reason
+		s.run(600, func(s *site) {
+			s.ready += 2
+			s.finish(2)
+			s.totals.Delivered++
+		})
+		if strings.Contains(healthy, "reject") || !strings.Contains(s.status.Reason, "reject about 60 a minute") {
+			t.Errorf("first %q, then %q", healthy, s.status.Reason)
+		}
+	})
+}
+
 func TestOnlyAGroupWithASuccessorIsLeftBehindSilently(t *testing.T) {
 	for name, appearsAt := range map[string]int64{"a deploy": 1790, "a tenant that came long ago": 60} {
 		old, other := newSite(name), newSite(name)

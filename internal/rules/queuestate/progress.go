@@ -27,6 +27,9 @@ type step struct {
 
 	Arrived int64 `json:",omitempty"`
 
+	// Unexplained deliveries were not acknowledged, and have shown up nowhere.
+	Unexplained int64 `json:",omitempty"`
+
 	deadLetters, requeued int64 // among Failed
 	abandoned             int64 // by the broker
 	extraCopies           int64 // beyond this step's acknowledgements
@@ -93,7 +96,7 @@ func (b *baseline) stepTo(next *baseline) step {
 	return step{
 		At: next.At, Took: next.At.Sub(b.At), Done: max(done, 0), Failed: failed,
 		deadLetters: min(dead, failed), requeued: min(grown(b.Redelivered, next.Redelivered), rejected), extraCopies: grown(taken, copied),
-		abandoned: abandoned,
+		abandoned: abandoned, Unexplained: grown(dead+looping+next.Retrying+grown(b.Unsettled, next.Unsettled), rejected),
 	}
 }
 

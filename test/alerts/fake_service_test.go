@@ -55,9 +55,10 @@ func healthyState(n int64) systemState {
 			Up: true, ExaminedAt: now,
 			Queues: []telemetry.QueueLook{
 				queue("orders", "source", 2, 1), queue("orders.parked", "parked", 5, 0), queue("orders.hold", "hold", 3, 1),
-				queue("holdfast.retry.1000", "rung", 4, 0), queue("holdfast.unrouted", "strays", 0, 0),
+				queue("holdfast.retry.1000", "rung", 4, 0), queue("holdfast.unrouted", "strays", 0, 0), queue("nightly", "source", 900, 0),
 			},
 			Parked: []telemetry.ParkedLook{{VHost: "/", Queue: "orders.parked", Oldest: time.Hour}},
+			Alarms: []telemetry.AlarmLook{{VHost: "/", Queue: "nightly", Role: "source"}},
 			Nodes:  []telemetry.NodeLook{{Node: "rabbit@a"}},
 		},
 		events: []holdfast.Event{{Kind: holdfast.EventDone, Queue: "orders", Attempt: 1, Duration: time.Millisecond}},
@@ -207,6 +208,10 @@ var faults = []struct {
 			s.events = nil
 		},
 		[]string{"HoldfastConsumerUnproven", "HoldfastQueueQuiet"},
+	},
+	{ // a nightly queue has exceeded its max wait
+		func(s *systemState) { s.broker.Alarms[0].State = "no_consumer" },
+		[]string{"HoldfastQueueUnconsumed"},
 	},
 	{ // the broker's disk is full
 		func(s *systemState) {

@@ -32,15 +32,19 @@ const scaledSuffix = "_soon"
 var (
 	wait   = regexp.MustCompile(`(?m)^( +for: )[1-9][0-9]*[mh]$`)
 	window = regexp.MustCompile(`(\[|offset )((?:[0-9]+[ms])+|1h)`)
+	steps  = regexp.MustCompile(`\[[0-9]+m:1m\]\) >= [0-9]+`)
+	keep   = regexp.MustCompile(`(?m)^( +keep_firing_for: )[1-9][0-9]*m$`)
 	names  = regexp.MustCompile(`(?m)^( +- alert: \w+)$`)
 	groups = regexp.MustCompile(`(?m)^( +- name: [\w-]+)$`)
 )
 
-// scaledRules returns the shipped rules under other names, with each `for` as 1 s and each window of up to
+// scaledRules returns the shipped rules under other names, with each `for` and each step as 1 s, and each window of up to
 // an hour as 4 s. Longer windows bridge outages, and stay. So do thresholds: the fake service can report
 // an age of a day at once.
 func scaledRules() string {
 	text := wait.ReplaceAllString(string(alerts.Rules), "${1}1s")
+	text = keep.ReplaceAllString(text, "${1}1s")
+	text = steps.ReplaceAllString(text, "[4s:1s]) >= 4")
 	text = window.ReplaceAllString(text, "${1}4s")
 	text = groups.ReplaceAllString(text, "${1}"+scaledSuffix)
 	return names.ReplaceAllString(text, "${1}"+scaledSuffix)

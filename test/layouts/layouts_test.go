@@ -126,10 +126,18 @@ func (s *site) wantFoundByTopic() {
 	}
 }
 
+// peeked is the queue that peek shows. It reads no retries.
+func (s *site) peeked() string {
+	if s.dead == "" && strings.HasSuffix(s.returning, "hold") {
+		return s.returning
+	}
+	return s.dead
+}
+
 func (s *site) wantPeeked() {
-	if s.dead == "" {
+	if s.peeked() == "" {
 		s.says([]string{"peek", s.source}, "not read: "+s.returning+": 3 messages")
-	} else if all := s.lines("peek", s.source); messagesIn(all, s.dead) != letters || messagesIn(all, s.live) > 0 {
+	} else if all := s.lines("peek", s.source); messagesIn(all, s.peeked()) != letters || messagesIn(all, s.live) > 0 {
 		s.Errorf("it shows %v", all)
 	}
 }
@@ -249,7 +257,7 @@ func (s *site) wantSearched() {
 func body(i int, live bool) []byte { return fmt.Appendf(nil, `{"order":"ORD-%d","live":%t}`, i, live) }
 
 func (s *site) wantSaved() {
-	if s.dead == "" {
+	if s.peeked() == "" {
 		s.says([]string{"peek", s.source, "-o", "csv"}, "INCOMPLETE", s.returning)
 		return
 	}

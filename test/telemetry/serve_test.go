@@ -142,7 +142,7 @@ func parkOne(t *testing.T, url string) {
 func vhostOf(url string) string { return url[strings.LastIndexByte(url, '/')+1:] }
 
 // TestServe_reports_broker_queues: queues by role, and how old the oldest
-// parked message is where that costs nothing.
+// parked message is, without a read where that would count.
 func TestServe_reports_broker_queues(t *testing.T) {
 	for _, r := range testenv.RabbitMQs(t) {
 		t.Run(r.Name, func(t *testing.T) {
@@ -167,9 +167,8 @@ func TestServe_reports_broker_queues(t *testing.T) {
 				`holdfast_connections_blocked 0`,
 			)
 			oldest := `holdfast_parked_oldest_seconds\{queue="work\.parked",vhost="` + vhostOf(url) + `"\} `
-			if r.Name == "rabbitmq4" {
-				s.awaitMetrics(oldest + `[0-9.e+-]*[1-9][0-9.e+-]*`)
-			} else if _, metrics := s.get("/metrics"); regexp.MustCompile(oldest).MatchString(metrics) {
+			s.awaitMetrics(oldest + `[0-9.e+-]*[1-9][0-9.e+-]*`)
+			if r.Name != "rabbitmq4" && wasDelivered(t, r, url, queue+".parked") {
 				t.Error("a look that a delivery limit may count was taken")
 			}
 			for path, want := range map[string]int{"/health": 200, "/health/live": 200, "/health/ready": 200, "/findings": 200} {
@@ -181,6 +180,15 @@ func TestServe_reports_broker_queues(t *testing.T) {
 			noSecret(t, s, r)
 		})
 	}
+}
+
+// wasDelivered asks the broker about the first message of a queue.
+func wasDelivered(t *testing.T, r testenv.RabbitMQ, url, queue string) bool {
+	t.Helper()
+	var got []struct{ Redelivered bool }
+	request := json.RawMessage(`{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}`)
+	r.Management(t, "POST", "/api/queues/"+vhostOf(url)+"/"+queue+"/get", request, &got)
+	return len(got) == 0 || got[0].Redelivered
 }
 
 func noSecret(t *testing.T, s *serveProcess, r testenv.RabbitMQ) {

@@ -118,9 +118,20 @@ func (l *letters) count(seen incident.DeadLetters, now time.Time) (added int64, 
 	}
 	if seen.Complete {
 		l.Listed = true
-		maps.DeleteFunc(l.Marks, func(_ string, m *letterMark) bool { return now.Sub(m.SeenAt) > markLifetime })
+		l.forgetUnlisted(now)
 	}
 	return added, places
+}
+
+func (l *letters) forgetUnlisted(now time.Time) {
+	for place, m := range l.Marks {
+		switch missing := now.Sub(m.SeenAt); {
+		case missing > markLifetime:
+			delete(l.Marks, place)
+		case missing > dipTime:
+			m.Waiting = 0
+		}
+	}
 }
 
 // newMark takes the messages of an unknown place for old, unless that place did not exist before.

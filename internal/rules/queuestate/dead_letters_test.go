@@ -159,3 +159,17 @@ func TestAFullDeadLetterQueueIsNeverWell(t *testing.T) {
 	s.run(hour+120, prompt(2))
 	s.want(t, "untaken", "over")
 }
+
+func TestAWaveGoesOnWhileItsDeadLettersExpireAsFastAsTheyCome(t *testing.T) {
+	s := newSite("expiring")
+	s.run(faultAt, prompt(1))
+	s.run(2*hour, func(s *site) {
+		s.ready += 2
+		s.finish(2)
+		s.totals.Delivered++
+		s.letters = min(s.letters+1, 60)
+	})
+	s.want(t, "untaken")
+	s.run(2*hour+600, prompt(1))
+	s.want(t, "untaken", "over")
+}

@@ -14,9 +14,6 @@ import (
 const (
 	minFailures = 10
 
-	// Fewer rejections than one for rejectedShare successes may come from counters that were read at different times.
-	rejectedShare = 10
-
 	// Failures and outages are announced once they have lasted this long, even if no message waits.
 	failingDelay = 75 * time.Second
 	outageDelay  = 2 * time.Minute
@@ -244,8 +241,7 @@ func (j *judge) well() finding {
 // rejections does not alarm, because a service may reject on purpose what it does not want.
 func (j *judge) rejections() string {
 	p := &j.Track.Progress
-	isSteady := len(p.Steps) > 1 && !slices.ContainsFunc(p.Steps, func(s step) bool { return s.Unexplained*rejectedShare <= s.Done })
-	if !isSteady {
+	if !p.rejectsSteadily() {
 		return ""
 	}
 	n := p.perMinute(func(s step) int64 { return s.Unexplained })

@@ -79,7 +79,7 @@ func (t *Track) wasEmptiedLately() bool {
 }
 
 // MarkReplaced finds the queues of single processes that a deploy has left behind. A generated name alone is no
-// evidence, since it may be a tenant's.
+// evidence, since it may be a tenant's. For the same reason, a newcomer ends no alarm.
 func MarkReplaced(all map[incident.Source]*Queue) {
 	familyOf := func(in incident.Source) incident.Source {
 		return incident.Source{Broker: in.Broker, Queue: queuerole.Family(in.Queue)}
@@ -92,7 +92,7 @@ func MarkReplaced(all map[incident.Source]*Queue) {
 	}
 	for in, q := range all {
 		t := &q.Track
-		if len(newest) == 0 || t.Consumers != 0 || t.ConsumedAt.IsZero() {
+		if len(newest) == 0 || t.Consumers != 0 || t.ConsumedAt.IsZero() || t.Alarm.isOn() {
 			continue
 		}
 		family := familyOf(in)

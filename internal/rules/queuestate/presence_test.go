@@ -85,7 +85,7 @@ func TestAFlowingQueueNamesTheRejectionsThatServeCannotFollow(t *testing.T) {
 }
 
 func TestOnlyAGroupWithASuccessorIsLeftBehindSilently(t *testing.T) {
-	for name, appearsAt := range map[string]int64{"a deploy": 1790, "a tenant that came long ago": 60} {
+	for name, appearsAt := range map[string]int64{"a deploy": 1790, "a tenant that came long ago": 60, "one that comes during the alarm": 2200} {
 		old, other := newSite(name), newSite(name)
 		old.queue.Queue = "config/pod-80cd0b55-11fb-4ebb-be9c-a207ec298a2b"
 		other.queue.Queue = "config/pod-594ed04a-b226-4c2e-9b0e-a79f0cdecc7f"
@@ -96,7 +96,7 @@ func TestOnlyAGroupWithASuccessorIsLeftBehindSilently(t *testing.T) {
 			other.run(s.second, prompt(20))
 			MarkReplaced(map[incident.Source]*Queue{old.queue.Source: &old.queue, other.queue.Source: &other.queue})
 		})
-		if silent := len(old.announced) == 0; silent != (name == "a deploy") {
+		if silent := len(old.announced) == 0; silent != (name == "a deploy") || len(old.announced) > 1 {
 			t.Errorf("%s: %v, %+v", name, old.announced, old.status)
 		}
 	}

@@ -188,6 +188,12 @@ func (p *progress) addStep(s step) {
 	}
 }
 
+// rejectsSteadily ignores a small share, which may come from counters that were read at different times.
+func (p *progress) rejectsSteadily() bool {
+	const successesPerRejection = 10
+	return len(p.Steps) > 1 && !slices.ContainsFunc(p.Steps, func(s step) bool { return s.Unexplained*successesPerRejection <= s.Done })
+}
+
 func (p *progress) perMinute(of func(step) int64) int64 {
 	var took time.Duration
 	var sum int64

@@ -171,6 +171,7 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	if q.pauseHolds(now) {
 		t.Progress = progress{}
 	}
+	newLetters += t.uncountedLetters(counted, now)
 	if newLetters > 0 || t.hasCountedLetters(seen) {
 		t.Letters.follow(newLetters, places, q.doneIn(counted, reported), now)
 	}
@@ -183,6 +184,14 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 
 func (t *Track) mayHaveNoService(seen incident.Queue) bool {
 	return seen.Guessed && (t.NeverConsumed || t.AskedAt.IsZero() || t.KeepsDeadLetters)
+}
+
+// uncountedLetters keep a wave on whose dead-letter queue is gone, or loses them as fast as they come.
+func (t *Track) uncountedLetters(counted step, now time.Time) int64 {
+	if t.Letters.Wave.isOn() && now.Sub(t.DeadLetterAt) > maxGap && t.Progress.rejectsSteadily() {
+		return counted.Unexplained
+	}
+	return 0
 }
 
 func (t *Track) hasCountedLetters(seen incident.Queue) bool {

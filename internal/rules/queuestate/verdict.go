@@ -77,8 +77,6 @@ func (j *judge) dismissal(f finding) string {
 	switch {
 	case !j.status.Watched:
 		return "Serve no longer watches the queue. It may not have caught up"
-	case j.status.Muted && j.Track.Replaced:
-		return "It belonged to one process, which another has replaced"
 	case j.status.Muted:
 		return "Somebody has muted this state. The queue has not caught up"
 	case !f.due && a.Limit > 0 && j.isWithinRaisedLimit() && j.status.Wait() >= a.Limit:

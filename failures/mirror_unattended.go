@@ -44,6 +44,7 @@ func (s *Server) NewMirror(ctx context.Context, copies Database, brokers ...Mirr
 	}
 	m.besideServer = true
 	s.incidents.texts.mirror = m
+	s.restores.onlyWatches = true
 	linked := m.store.db
 	linked.ofServer = &s.store.db
 	m.store = storeOn(linked)

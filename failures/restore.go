@@ -20,6 +20,7 @@ const (
 	counterRestoredFrom = "restored_from" // the last heartbeat that the backup had
 	counterSuspectedAt  = "suspected_at"  // equals restored_at while a crash would explain it as well
 	counterStorage      = "storage"       // a checksum of [sqldb.Identifier]'s value
+	counterOnlyWatches  = "only_watches"  // 1 if the last server to start takes no messages
 )
 
 // restoreWarningPeriod is how long lists warn of a restore. The audit log keeps it for good.
@@ -105,9 +106,9 @@ func stopRestoredPlans(t *tx, happened string) {
 	}
 }
 
-// restoredAt is zero for a store that has never taken a message, and so cannot have lost one.
+// restoredAt is zero if no message can be lost. An empty store alone does not show that: it may be an early backup.
 func restoredAt(t *tx) time.Time {
-	if !t.takesMessages() {
+	if t.Counters[counterOnlyWatches] != 0 && !t.takesMessages() {
 		return time.Time{}
 	}
 	return timeOf(t.Counters[counterRestoredAt])

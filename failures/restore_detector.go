@@ -16,7 +16,8 @@ const survivorWait = periodic.MaxRetryDelay + heartbeatInterval
 // restoreDetector reads the store's history when a server starts. A backup of a store in use ends without a clean
 // stop, long ago. While the server runs, it remembers its commits instead: see [failuredb.DB.WatchCommits].
 type restoreDetector struct {
-	db database
+	db          database
+	onlyWatches bool // its server shows a temporary copy
 }
 
 // atStart takes the time at which the server began to wait for its database.
@@ -37,13 +38,23 @@ func (d *restoreDetector) atStart(ctx context.Context, began time.Time) error {
 			suspectRestore(t, from, why)
 		}
 		t.ForgetOldServers()
+		d.saveMode(t)
 		return nil
 	})
 }
 
+func (d *restoreDetector) saveMode(t *tx) {
+	switch {
+	case d.onlyWatches:
+		t.SetCounter(counterOnlyWatches, 1)
+	case t.Counters[counterOnlyWatches] != 0:
+		t.SetCounter(counterOnlyWatches, 0)
+	}
+}
+
 // suspicion says since when commits may be missing, and why. why is "" if the history shows nothing.
 func (d *restoreDetector) suspicion(t *tx, began time.Time) (from time.Time, why string) {
-	if !t.takesMessages() {
+	if d.onlyWatches && !t.takesMessages() {
 		return time.Time{}, ""
 	}
 	timeline := d.db.Standbys.Timeline()

@@ -17,3 +17,5 @@ func (s *Server) Heartbeat(ctx context.Context, staying bool) error { return s.h
 func (s *Server) CheckForRestoreAfter(ctx context.Context, waited time.Duration) error {
 	return s.restores.atStart(ctx, time.Now().Add(-waited))
 }
+
+func (s *Server) SetOnlyWatches(only bool) { s.restores.onlyWatches = only }

@@ -18,6 +18,7 @@ type fleet struct {
 	restorableDB
 	replication sqldb.Replication
 	servers     map[string]*failures.Server
+	onlyWatches bool
 }
 
 func (f *fleet) FailureTables() sqldb.DB { return f }
@@ -53,6 +54,7 @@ func (f *fleet) play(t *testing.T, step string) {
 		if f.servers[name] == nil {
 			server, err := failures.NewServer(failures.New(f), failures.ServerConfig{Lease: 5 * time.Minute})
 			check(err)
+			server.SetOnlyWatches(f.onlyWatches)
 			check(server.CheckForRestore(ctx))
 			f.servers[name] = server
 		}
@@ -124,13 +126,10 @@ func TestRestore_warns_unless_the_history_of_each_server_rules_out_a_loss(t *tes
 	} {
 		t.Run(history, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := &fleet{restorableDB{openTables(t), "live"}, sqldb.Replication{Timeline: 10}, map[string]*failures.Server{}}
+				f := &fleet{restorableDB{openTables(t), "live"}, sqldb.Replication{Timeline: 10}, map[string]*failures.Server{}, false}
 				check(failures.New(f).Migrate(t.Context()))
 				steps, onlyWatches := strings.CutPrefix(history, "only-watches")
-				if !onlyWatches {
-					_, err := failures.New(f).Intake(t.Context(), "main", "parked")
-					check(err)
-				}
+				f.onlyWatches = onlyWatches
 				for step := range strings.FieldsSeq(steps) {
 					f.play(t, step)
 				}

@@ -20,7 +20,7 @@ var databaseClients = map[language]struct{ both, postgres, mysql string }{
 		mysql:    "pymysql aiomysql oracle oracle_pure sqlalchemy_oracle",
 	},
 	node: {
-		both:     "drizzle knex prisma sequelize typeorm",
+		both:     "drizzle knex knex_explicit prisma sequelize typeorm",
 		postgres: "pg",
 		mysql:    "mysql2 connector sequelize_connector prisma_by_hand",
 	},

@@ -39,6 +39,8 @@ func TestNestJSRequests(t *testing.T) {
 		"stops":    {"done 0, delayed 0, held 0, parked 0, discarded 1"},
 		"pauses":   nil,
 		"warnings": nil,
+
+		"rejections": {"rejected: received 2: done 0, delayed 0, held 0, parked 2", "late: received 2: done 1, delayed 0, held 0, parked 1"},
 	} {
 		t.Run(part, func(t *testing.T) {
 			t.Parallel()

@@ -18,6 +18,9 @@ const (
 	replyNow       replyTime = "now"
 	replyIfDone    replyTime = "done"
 	replyIfFailure replyTime = "failure" // it makes the message a request
+
+	// replyIfRejected replaces the reply for a failure, which then parks the request.
+	replyIfRejected replyTime = "rejection"
 )
 
 var errCallEnded = errors.New("the call has ended")
@@ -34,6 +37,7 @@ func (*RequestError) Error() string { return "a request has failed, and its call
 type lastReplies struct {
 	ifDone, ifFailure *workerPublication
 	taken             bool
+	isRejected        bool
 	name              string
 	begun             *begunRequest // set with the first ifFailure
 	isRepeat          bool          // it was refused, because it may have begun before
@@ -88,8 +92,11 @@ func (p *Program) keepReply(line *programInput) (*call, error) {
 		return nil, errors.New(`the first reply must be for "failure"`)
 	case line.When == replyIfDone:
 		c.replies.ifDone = &line.Message
+	case line.When == replyIfRejected:
+		c.replies.ifFailure = &line.Message
+		c.replies.isRejected = true
 	case line.When != replyNow:
-		return nil, errors.New(`when must be "failure", "now", "done" or "never"`)
+		return nil, errors.New(`when must be "failure", "rejection", "now", "done" or "never"`)
 	}
 	return c.call, nil
 }
@@ -125,6 +132,10 @@ func (q *ProgramQueue) answerCaller(c *call, failure error) error {
 		q.cfg.Logger.Warn("holdfast: a request has failed, because its messages were not published", "error", textOf(failure))
 	}
 	q.sendLastReply(c, replies.ifFailure)
+	if replies.isRejected {
+		replies.begun.answered = false                      // its redelivery must be parked too
+		return park.outcome(errors.New(failure.Error()), 0) // without the verdict within
+	}
 	failed := &RequestError{Name: replies.name, Text: errortext.CredentialsOf(c.message.Headers).Mask(failure.Error())}
 	return discard.outcome(failed, 0)
 }

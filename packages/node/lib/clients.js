@@ -67,9 +67,30 @@ function ofNodePostgres(connection) {
 async function ofKnex(transaction) {
   if (!transaction.isTransaction) throw new TypeError("Knex commits each statement by itself here: give the argument of transaction's function");
   if (transaction.isCompleted()) throw new TypeError("this transaction of Knex has ended");
+  exposeFailedCommit(transaction);
   const driver = await transaction.client.acquireConnection(); // a transaction has only one
   if (!driver.escapeId) return ofDriver(driver, `Knex on ${transaction.client.dialect}`);
   return { query: (sql, values) => transaction.raw(sql, values), isMySQL: true, driver };
+}
+
+/** @type {WeakSet<object>} */
+const exposedCommits = new WeakSet();
+
+/**
+ * Knex's commit resolves even if COMMIT has failed. Only executionPromise has the error.
+ * @param {any} transaction
+ */
+function exposeFailedCommit(transaction) {
+  if (!transaction || exposedCommits.has(transaction)) return;
+  exposedCommits.add(transaction);
+  exposeFailedCommit(transaction.parentTransaction);
+  const { commit } = transaction;
+  transaction.commit = (/** @type {unknown} */ value) => {
+    if (transaction.isCompleted()) return commit(value);
+    const committed = Promise.all([commit(value), transaction.executionPromise]).then(([answer]) => answer);
+    committed.catch(() => {}); // a program may await only the transaction
+    return committed;
+  };
 }
 
 /** @type {(transaction: any) => Client} */

@@ -2,13 +2,14 @@
 // Reads a message as NestJS's own transports do, so that handlers get the payload and the context that they know.
 
 const { KafkaContext, KafkaHeaders, KafkaParser, RmqContext } = require("@nestjs/microservices");
+const { Channel } = require("./nestjs-channel");
 const { addFailure } = require("./nestjs-failures");
 const { keyBytes } = require("./text");
-const { Malformed, Park, Retry, Verdict } = require("./verdicts");
+const { Malformed, Verdict } = require("./verdicts");
 
 /** @import { Deserializer } from "@nestjs/microservices" */
 /** @import { Message } from "../index" */
-/** @typedef {{ pattern: string, data: unknown, context: object, requestId?: unknown }} Event */
+/** @typedef {{ pattern: string, data: unknown, context: object, channel?: Channel, requestId?: unknown }} Event */
 
 const parser = new KafkaParser();
 const envelopeFields = new Set(["pattern", "data", "id"]);
@@ -50,7 +51,7 @@ function isEnvelope(body, { type, correlationId }) {
 /** @type {(packet: { pattern?: unknown, data?: unknown, id?: unknown }, message: Message) => Event} */
 function packetEvent(packet, message) {
   const pattern = typeof packet.pattern === "string" ? packet.pattern : String(JSON.stringify(packet.pattern));
-  return { pattern, data: packet.data, context: rmqContext(message, pattern), requestId: packet.id };
+  return { pattern, data: packet.data, ...rmqContext(message, pattern), requestId: packet.id };
 }
 
 /** @type {(message: Message, deserializer: Deserializer) => Promise<Event>} */
@@ -80,19 +81,17 @@ function queueEvent(message, hasHandler) {
   if (isEnvelope(body, message)) return packetEvent(body, message);
   const names = message.partition === undefined ? [message.key, message.exchange] : [message.exchange, message.key]; // Kafka's key is usually data
   const pattern = message.type || (names.find(hasHandler) ?? names[0]);
-  return { pattern, data: body, context: rmqContext(message, pattern) };
+  return { pattern, data: body, ...rmqContext(message, pattern) };
 }
 
-/** @type {(message: Message, pattern: string) => object} */
+/** @type {(message: Message, pattern: string) => { context: object, channel: Channel }} */
 function rmqContext(message, pattern) {
   const { body, exchange, key, redelivered } = message;
   const delivery = { content: body, fields: { exchange, routingKey: key, redelivered }, properties: propertiesOf(message) };
-  /** @type {(delivery: unknown, requeue?: boolean) => void} */
-  const reject = (_, requeue = true) => addFailure(context, new (requeue ? Retry : Park)("the handler has rejected the message"));
-  /** @type {(delivery: unknown, allUpTo?: boolean, requeue?: boolean) => void} */
-  const nack = (rejected, _, requeue) => reject(rejected, requeue);
-  const context = new RmqContext([delivery, { ack() {}, nack, reject }, pattern]);
-  return Object.assign(context, { message });
+  const channel = new Channel((verdict) => addFailure(context, verdict));
+  /** @type {RmqContext} */
+  const context = new RmqContext([delivery, channel, pattern]);
+  return { channel, context: Object.assign(context, { message }) };
 }
 
 module.exports = { deserializedEvent, kafkaEvent, queueEvent };

@@ -48,11 +48,12 @@ class Request {
    * Rejects if the handler has failed, whatever its caller gets.
    * @type {(server: Server, handler: Function, event: Event) => Promise<void>}
    */
-  answer(server, handler, { data, context }) {
+  answer(server, handler, { data, context, channel }) {
     return callForReply(context, async (hasFailed) => {
       const last = await this.#stream(server, server.transformToObservable(await handler(data, context)));
       if (last.err && !hasFailed()) addFailure(context, last.err instanceof Error ? last.err : new RpcException(last.err));
       await this.#reply(hasFailed() ? "failure" : "done", last);
+      if (channel?.rejection) await this.#reply("rejection", last);
     });
   }
 

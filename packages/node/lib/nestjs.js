@@ -4,6 +4,7 @@
 const { Logger } = require("@nestjs/common");
 const { Server, Transport } = require("@nestjs/microservices");
 const { App } = require("./app");
+const { LateSettlements } = require("./nestjs-channel");
 const { deserializedEvent, kafkaEvent, queueEvent } = require("./nestjs-events");
 const { callHandler, observeExceptions } = require("./nestjs-failures");
 const { Request } = require("./nestjs-requests");
@@ -32,6 +33,7 @@ const noRepliesOnKafka = "requests beside events are answered only on RabbitMQ";
 class HoldfastServer extends Server {
   #app;
   #lifetime;
+  #lateSettlements;
   #logger = new Logger("Holdfast");
 
   /**
@@ -47,6 +49,7 @@ class HoldfastServer extends Server {
     observeExceptions();
     App.logOf(app).defaultTo(this.#logger);
     this.#app = app;
+    this.#lateSettlements = new LateSettlements(app, this.#logger);
     this.#lifetime = lifetimes.get(app) ?? { beforeStart: [] };
     lifetimes.set(app, this.#lifetime);
 
@@ -120,7 +123,10 @@ class HoldfastServer extends Server {
     if (event.requestId !== undefined) {
       const request = new Request(this.#app, message, this.serializer);
       const why = this.transportId === Transport.KAFKA ? noRepliesOnKafka : await request.open(event.pattern);
-      if (!why && handler) return request.answer(this, handler, event);
+      if (!why && handler) {
+        await request.answer(this, handler, event);
+        return this.#lateSettlements.watch(handler, event, message);
+      }
       if (!why) {
         await request.refuseUnknownPattern(event.requestId);
         throw new Discard("no handler has this pattern");
@@ -128,7 +134,8 @@ class HoldfastServer extends Server {
       if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${why}`);
     }
     if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(event.pattern.slice(0, 200))}`);
-    return callHandler(handler, event.data, event.context);
+    await callHandler(handler, event.data, event.context);
+    return this.#lateSettlements.wait(handler, event, message);
   }
 
   /**

@@ -34,10 +34,23 @@ async function select(client, call, values) {
   return (Array.isArray(answer) ? answer : answer.rows)[0].result;
 }
 
+/** @type {WeakMap<object, Promise<unknown>>} */
+const lastWrites = new WeakMap();
+
+/**
+ * Lets the calls on one transaction take turns. Where once needs two statements, two calls for one id would both see a duplicate.
+ * @type {(transaction: object, work: () => Promise<unknown>) => Promise<unknown>}
+ */
+function inTurn(transaction, work) {
+  const result = Promise.resolve(lastWrites.get(transaction)).then(work, work);
+  lastWrites.set(transaction, result);
+  return result;
+}
+
 /** @type {(transaction: object, statement: (client: Client) => Promise<unknown>) => Promise<unknown>} */
 async function write(transaction, statement) {
   const client = await clientOf(transaction);
-  const answer = await statement(client);
+  const answer = await (client.garblesCalls ? inTurn(transaction, () => statement(client)) : statement(client));
   if (client.driver) guardTransaction(client.driver);
   return answer;
 }

@@ -88,6 +88,20 @@ const clients = {
     const orm = require("knex")({ client: onMySQL ? "mysql2" : "pg", connection: { ...login }, pool: { min: 0 } });
     return ofORM(orm, (tx, sql) => tx.raw(sql), () => orm.destroy());
   },
+  knex_explicit() {
+    const { outside, execute, close } = clients.knex();
+    async function transaction(work) {
+      const tx = await outside.transaction();
+      try {
+        await work(tx);
+        await tx.commit();
+      } catch (error) {
+        await tx.rollback();
+        throw error;
+      }
+    }
+    return ofORM({ transaction }, execute, close);
+  },
   drizzle() {
     const pool = onMySQL ? require("mysql2/promise").createPool(login) : new (require("pg").Pool)(login).on("error", ignore).on("connect", (db) => db.on("error", ignore));
     const orm = require(onMySQL ? "drizzle-orm/mysql2" : "drizzle-orm/node-postgres").drizzle(pool);

@@ -62,6 +62,7 @@ async function write(name, transaction) {
     assert.equal(await once(db, name, id), true);
     assert.equal(await once(db, "another consumer", id), true);
     for (const other of distinctIds) assert.equal(await once(db, name, other), true);
+    assert.deepEqual((await Promise.all([once(db, name, "twice"), once(db, name, "twice")])).sort(), [false, true]);
     await addToOutbox(db, "", "events", {});
     throw new Error("undo");
   });

@@ -279,6 +279,29 @@ function pauses() {
   });
 }
 
+function rejections() {
+  const nack = (context, requeue) => context.getChannelRef().nack(context.getMessage(), false, requeue);
+
+  test("a request that its handler rejects is parked", async (t) => {
+    const parked = [];
+    const app = new App().onParked(({ error }) => parked.push(error));
+    await (await newService(t, new HoldfastServer(app, { queue: "rejected", declare: true }), [[(requeue, context) => nack(context, requeue) ?? "sorry", MessagePattern("charge")]])).listen();
+    const client = newClient(t, "rejected");
+    for (const requeue of [true, false]) assert.deepEqual(await call(client, "charge", requeue), { values: ["sorry"] });
+    await eventually(() => parked.length === 2);
+  });
+
+  test("a nack after the handler has returned loses nothing", async (t) => {
+    const parked = [];
+    const app = new App().onParked(({ error }) => parked.push(error));
+    const later = (_, context) => void setImmediate(nack, context, false);
+    await (await newService(t, new HoldfastServer(app, { queue: "late", declare: true }), [[later, EventPattern("placed")]])).listen();
+    await lastValueFrom(newClient(t, "late").emit("placed", 1));
+    await eventually(() => parked.length === 1);
+    assert.match(parked[0], /has rejected/);
+  });
+}
+
 function warnings(folder) {
   for (const [broker, decorator, want] of [[`embedded:${folder}`, MessagePattern, 1], [`embedded:${folder}`, EventPattern, 0], [urls[0], MessagePattern, 0]]) {
     test(`the start has ${want} warnings`, async (t) => {
@@ -291,4 +314,4 @@ function warnings(folder) {
   }
 }
 
-({ same, failures, cuts, crashes, stops, pauses, warnings })[process.argv[2]](process.argv[3]);
+({ same, failures, cuts, crashes, stops, pauses, rejections, warnings })[process.argv[2]](process.argv[3]);

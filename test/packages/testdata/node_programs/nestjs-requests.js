@@ -208,7 +208,7 @@ function cuts() {
       finish();
       assert.deepEqual(await answers, [{ values: [1] }, { values: [2] }]);
       await call(client, "ping"); // behind the redeliveries
-      assert.deepEqual(charges, [1, 2]);
+      assert.deepEqual(charges.sort(), [1, 2]); // they begin at once, in any order
     });
   }
 }

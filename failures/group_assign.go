@@ -105,18 +105,19 @@ func (mg *messageGrouper) sourceOf(r *parsedMessage) Source {
 func (mg *messageGrouper) groupFor(r *parsedMessage, queue Source) *groupRecord {
 	own := mg.group(r.entry.Group)
 	if own != nil {
-		if other, former := mg.otherFormerGroup(r, own); other != nil {
-			return mg.partFor(other, former, queue)
+		if old := mg.unjoinedOldGroup(r, own); old.record != nil {
+			return mg.partFor(old.record, old.reading, queue)
 		}
 		return mg.partFor(own, r.group, queue)
 	}
 	g := &groupRecord{ID: r.entry.Group, Title: r.group.Title}
-	parent, former := mg.formerGroup(r) // its id, owner and mute go on
+	old := mg.newestOldGroup(r)
+	parent := old.record // its id, owner and mute go on
 	switch {
 	case parent == nil:
-		parent = mg.formerPattern(r)
+		parent = mg.oldPattern(r)
 	case parent.Split > 0, parent.ByField != nil && parent.Root != parent.ID:
-		return mg.partFor(parent, former, queue)
+		return mg.partFor(parent, old.reading, queue)
 	default:
 		g.Former = parent.ID
 	}

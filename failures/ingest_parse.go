@@ -160,7 +160,7 @@ type parsedMessage struct {
 	libraryID string
 	masked    maskedError // set by mask
 
-	keptInFormerGroup bool // group is that of former rules
+	keptInOldGroup bool // group is that of former rules
 }
 
 func parseMessages(messages []storedMessage) []*parsedMessage {
@@ -261,7 +261,7 @@ func regroupMessages(t *tx, parsed []*parsedMessage) (groups []string) {
 	bySeq, seqs := indexBySeq(parsed)
 	grouper, change, moved := newMessageGrouper(t, parsed), bucketCounts{}, map[int64][]int64{}
 	states := loadStates(t, seqs)
-	grouper.keepFormerGroups(bySeq, states)
+	grouper.keepOldGroups(bySeq, states)
 	grouper.findPatterns(parsed)
 	for _, m := range states {
 		r := bySeq[m.seq]

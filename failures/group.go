@@ -1,0 +1,141 @@
+package failures
+
+import (
+	"time"
+)
+
+const (
+	hoursShown   = 24
+	minutesShown = 120
+)
+
+// Group is the messages that failed for the same reason, in any queue.
+type Group struct {
+	ID    string `json:"id"`
+	Title string `json:"title"` // the error, with # for what differs between its messages
+
+	// Headline is Title with the values that all of several messages share. Hint says how to get a cause from a service
+	// that answers with a stock error page, or from a library that has recorded none.
+	Headline string `json:"headline,omitempty"`
+	Hint     string `json:"hint,omitempty"`
+
+	// Example is the error of one message, without hidden values. It is set only if Headline is mostly #.
+	Example string `json:"example,omitempty"`
+
+	// Count is how many of its messages match the filter. The maps divide that number.
+	Count   int64            `json:"count"`
+	Queues  map[string]int64 `json:"queues"`
+	Reasons map[string]int64 `json:"reasons"`
+	States  map[State]int64  `json:"states"`
+
+	// These describe all failures of the group, even those that were removed. Hours and Minutes end
+	// with the current one.
+	FirstAt      time.Time           `json:"first_failed_at"`
+	LastAt       time.Time           `json:"last_failed_at"`
+	FirstRelease string              `json:"first_release,omitempty"`
+	LastRelease  string              `json:"last_release,omitempty"`
+	Hours        [hoursShown]int64   `json:"hours"`
+	Minutes      [minutesShown]int64 `json:"-"`
+
+	// Undated is true if some of its messages do not say when they failed. For those, the times above say when the
+	// store got them.
+	Undated bool `json:"undated,omitempty"`
+
+	// Spans has these times and releases for each queue in which messages match. Each may have a service of its own.
+	Spans map[Source]Span `json:"-"`
+
+	// New: it began within 24 hours. Back: it has happened since it was resolved or emptied. Growing:
+	// the last two hours had at least ten failures, and twice as many as the two before.
+	New     bool `json:"new,omitempty"`
+	Back    bool `json:"back,omitempty"`
+	Growing bool `json:"growing,omitempty"`
+	Muted   bool `json:"muted,omitempty"`
+
+	// Notes has only what holds for all of Teams, which is empty in a store without teams.
+	Notes
+	Teams []TeamNotes `json:"teams,omitempty"`
+
+	// Joined are the groups that were joined to this one. Blanks say what each # stood for.
+	Joined []string `json:"joined,omitempty"`
+	Blanks []Blank  `json:"blanks,omitempty"`
+
+	// Split is the #, counted from 1, whose values have a group each. Those groups have its messages.
+	Split int `json:"split,omitempty"`
+
+	// SplitBy is the field whose values have a group each. Those groups name it in PartBy.
+	SplitBy string `json:"split_by,omitempty"`
+	PartBy  string `json:"part_by,omitempty"`
+
+	splitAt   time.Time
+	emptiedAt time.Time
+	madeAt    time.Time // of its first bin
+	titleOf   string    // the group that gave the title
+
+	visibleBins []int64
+
+	// In a store with teams, byTeam has the part of each team as a group of its own. Those have team.
+	byTeam map[string]*Group
+	team   string
+}
+
+func newGroup(id string) *Group {
+	return &Group{ID: id, Queues: map[string]int64{}, Reasons: map[string]int64{}, States: map[State]int64{}, Spans: map[Source]Span{}}
+}
+
+// Source is a queue that a service consumes.
+type Source struct{ Broker, Queue string }
+
+// Span is the time range between the first and the last failure of a group in one queue.
+type Span struct {
+	FirstAt, LastAt           time.Time
+	FirstRelease, LastRelease string
+}
+
+func (s Span) extendedBy(b *bin) Span {
+	if s.FirstAt.IsZero() || b.firstAt.Before(s.FirstAt) {
+		s.FirstAt = b.firstAt
+		s.FirstRelease = b.firstRelease
+	}
+	if b.lastAt.After(s.LastAt) {
+		s.LastAt = b.lastAt
+		s.LastRelease = b.lastRelease
+	}
+	return s
+}
+
+// Notes holds the annotations that people have added to a group.
+type Notes struct {
+	Owner      string    `json:"owner,omitempty"`
+	Note       string    `json:"note,omitempty"`
+	Link       string    `json:"link,omitempty"`
+	ResolvedBy string    `json:"resolved_by,omitempty"`
+	ResolvedAt time.Time `json:"resolved_at,omitzero"`
+	MutedUntil time.Time `json:"muted_until,omitzero"`
+}
+
+// Blank counts the values behind one placeholder (#) of a title. If there were more than 20, Many is true, and Values
+// has only frequent or recent ones, with counts that may be too low.
+type Blank struct {
+	Values map[string]int64 `json:"values"`
+	Many   bool             `json:"many,omitempty"`
+}
+
+const (
+	maxValues = 20
+	maxBlanks = 8
+)
+
+// countValue counts a value by the method of Misra and Gries, which keeps the frequent ones.
+func (b *Blank) countValue(value string) {
+	if b.Values[value] > 0 || len(b.Values) < maxValues {
+		b.Values[value]++
+		return
+	}
+	b.Many = true
+	for v := range b.Values {
+		b.Values[v]--
+		if b.Values[v] == 0 {
+			delete(b.Values, v)
+		}
+	}
+}

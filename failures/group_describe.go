@@ -1,0 +1,149 @@
+package failures
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+// binsOfGroups returns the bins of some groups and of those that were joined to them, whatever the scope.
+func binsOfGroups(t *tx, roots ...string) (all []*namedBin) {
+	var b namedBin
+	t.Each(`SELECT `+binColumns+`, g.root, p.broker, b.made_at FROM {groups} g JOIN {bins} b ON b.group_id = g.id JOIN {places} p ON p.id = b.place
+		WHERE g.root = ANY($1)`, sqlArgs{roots}, append(b.scanTargets(), &b.root, &b.broker, (*micros)(&b.madeAt)), func() { all = append(all, new(b)) })
+	return all
+}
+
+// describeGroups fills in what does not depend on a filter.
+func describeGroups(t *tx, groups []Group) {
+	if len(groups) == 0 {
+		return
+	}
+	byID := map[string]*Group{}
+	byBin := map[int64][]*Group{}
+	binsByID := map[string][]*namedBin{}
+	for i := range groups {
+		byID[groups[i].ID] = &groups[i]
+	}
+	ids := slices.Sorted(maps.Keys(byID))
+	for _, b := range binsOfGroups(t, ids...) {
+		binsByID[b.root] = append(binsByID[b.root], b)
+		if t.scope.has(b.source()) {
+			byBin[b.id] = byID[b.root].withTeamPart(t, b)
+		}
+		for _, g := range byBin[b.id] {
+			g.addBin(b)
+		}
+	}
+	var records map[string]*groupRecord
+	var notes map[string]groupNotes
+	t.Together(func() { addHistograms(t, byBin) }, func() { records = groupsByID(t, ids) }, func() {
+		if t.hasTeams() {
+			notes = loadSettings[groupNotes](t, notesKeys(ids)...)
+		}
+	})
+	for id, record := range records {
+		g := byID[id]
+		g.describe(t, record, binsByID[id])
+		g.setEmptied(record)
+		if t.hasTeams() {
+			g.describeTeams(t, notes[failuredb.PrefixNotes+id].withFormer(t, record, binsByID[id]))
+		} else {
+			g.Notes = record.Notes
+			g.judge(t.Now)
+		}
+	}
+}
+
+func addHistograms(t *tx, byBin map[int64][]*Group) {
+	var bin, age, n int64
+	var unit string
+	t.Each(`SELECT 'hour', bin, $2 - hour, n FROM {hours} WHERE bin = ANY($1) AND hour <= $2 AND hour > $3
+		UNION ALL SELECT 'minute', bin, $4 - minute, n FROM {minutes} WHERE bin = ANY($1) AND minute <= $4 AND minute > $5`,
+		sqlArgs{slices.Sorted(maps.Keys(byBin)), hourOf(t.Now), hourOf(t.Now) - hoursShown, minuteOf(t.Now), minuteOf(t.Now) - minutesShown},
+		sqlArgs{&unit, &bin, &age, &n}, func() {
+			for _, g := range byBin[bin] {
+				if unit == "hour" {
+					g.Hours[hoursShown-1-age] += n
+				} else {
+					g.Minutes[minutesShown-1-age] += n
+				}
+			}
+		})
+}
+
+// describe fills in the title, the blanks and the splits.
+func (g *Group) describe(t *tx, record *groupRecord, bins []*namedBin) {
+	g.Undated = record.Undated || anyUndated(t, g.Joined)
+	if t.scope.hasAll(sourcesOf(bins)) { // the values may come from any queue
+		g.Blanks = record.Blanks
+	} else if t.hasTeams() {
+		record = g.recordVisibleToTeam(t, record, bins)
+	}
+	g.Title = record.shownTitle()
+	g.titleOf = record.ID
+	g.Split = record.Split
+	g.Headline = g.headline()
+	g.Hint = fingerprint.StockPageHint(record.unsplitTitle())
+	g.PartBy = record.PartBy
+	g.splitAt = record.SplitAt
+	if record.hasSeparateParts(t) {
+		g.SplitBy = record.ByField.Field
+	}
+}
+
+// recordVisibleToTeam returns root, unless its title is an error that only other teams have had. Then it returns a joined group.
+func (g *Group) recordVisibleToTeam(t *tx, root *groupRecord, bins []*namedBin) *groupRecord {
+	if len(g.Joined) == 0 || slices.ContainsFunc(bins, func(b *namedBin) bool { return b.group == root.ID && t.scope.has(b.source()) }) {
+		return root
+	}
+	id := slices.Min(g.Joined)
+	own := groupsByID(t, []string{id})[id]
+	if own == nil || slices.Contains(fingerprint.Patterns(own.Title), fingerprint.Pattern(root.Title)) {
+		return root
+	}
+	return own
+}
+
+// judge says whether a group with its notes needs attention.
+func (g *Group) judge(now time.Time) {
+	g.New = now.Sub(g.FirstAt) < day
+	g.Muted = now.Before(g.MutedUntil)
+	g.Back = g.refilled() || !g.clearedAt().IsZero() && g.LastAt.After(g.clearedAt())
+	last := g.Hours[hoursShown-4:]
+	g.Growing = last[2]+last[3] >= max(10, 2*(last[0]+last[1]))
+}
+
+// anyUndated judges by a sample, because a group may have thousands of parts.
+func anyUndated(t *tx, ids []string) bool {
+	if len(ids) == 0 {
+		return false
+	}
+	for _, g := range groupsByID(t, ids[:min(len(ids), Samples)]) {
+		if g.Undated {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *Group) addBin(b *namedBin) {
+	g.visibleBins = append(g.visibleBins, b.id)
+	all := Span{g.FirstAt, g.LastAt, g.FirstRelease, g.LastRelease}.extendedBy(&b.bin)
+	g.FirstAt = all.FirstAt
+	g.LastAt = all.LastAt
+	g.FirstRelease = all.FirstRelease
+	g.LastRelease = all.LastRelease
+	if span, matches := g.Spans[b.source()]; matches {
+		g.Spans[b.source()] = span.extendedBy(&b.bin)
+	}
+	if g.madeAt.IsZero() || b.madeAt.Before(g.madeAt) {
+		g.madeAt = b.madeAt
+	}
+	if b.group != g.ID && !oneOf(b.group, g.Joined...) {
+		g.Joined = append(g.Joined, b.group)
+	}
+}

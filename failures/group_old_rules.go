@@ -1,0 +1,123 @@
+package failures
+
+// A new version of the grouping rules can give an error another group id. The group that older rules have stored for it
+// may have an owner, a mute or a split, so its failures must still reach it.
+
+import (
+	"iter"
+
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+const (
+	previousRules = currentRules - 1
+
+	// firstJoiningRules are those of release be28898d, the first that joined groups by patterns.
+	firstJoiningRules = 1
+)
+
+// oldGroup is a group that older rules have stored for an error. Its record is nil if there is none.
+type oldGroup struct {
+	record  *groupRecord
+	reading fingerprint.Group // the error, as those rules read it
+}
+
+// oldGroups yields those that have another id than the message's group, from the newest rules down to oldestRules.
+func (mg *messageGrouper) oldGroups(m *parsedMessage, oldestRules int) iter.Seq[oldGroup] {
+	return func(yield func(oldGroup) bool) {
+		for version := previousRules; version >= oldestRules; version-- {
+			reading := m.reading.Group(version)
+			record := mg.group(reading.ID)
+			if record == nil || record.Rules > version || reading.ID == m.entry.Group {
+				continue
+			}
+			if !yield(oldGroup{record, reading}) {
+				return
+			}
+		}
+	}
+}
+
+func (mg *messageGrouper) newestOldGroup(m *parsedMessage) oldGroup {
+	for old := range mg.oldGroups(m, 0) {
+		return old
+	}
+	return oldGroup{}
+}
+
+// oldPattern returns the pattern to which older rules would have joined this error, or nil.
+func (mg *messageGrouper) oldPattern(m *parsedMessage) *groupRecord {
+	for version := previousRules; version >= firstJoiningRules; version-- {
+		reading := m.reading.Group(version)
+		if reading.ID == m.entry.Group {
+			continue
+		}
+		if pattern := mg.storedPattern(reading.Title); pattern != nil && pattern.Rules <= version {
+			return pattern
+		}
+	}
+	return nil
+}
+
+// unjoinedOldGroup matters where newer rules make one group of several. That group was joined to only one of them, so
+// the others must go on getting their failures directly.
+func (mg *messageGrouper) unjoinedOldGroup(m *parsedMessage, current *groupRecord) (unjoined oldGroup) {
+	if m.keptInOldGroup || !fingerprint.MayHaveMoved(m.errorText) {
+		return oldGroup{}
+	}
+	successor := current
+	for old := range mg.oldGroups(m, firstJoiningRules) {
+		if !successor.continues(old.record) {
+			unjoined = old
+		}
+		successor = old.record
+	}
+	return unjoined
+}
+
+// continues reports whether the messages of g show where those of old do.
+func (g *groupRecord) continues(old *groupRecord) bool {
+	return old.ID == g.ID || old.ID == g.Former || old.Root == g.Root && old.Split <= 0
+}
+
+// keepOldGroups is for messages that are read again.
+func (mg *messageGrouper) keepOldGroups(bySeq map[int64]*parsedMessage, states []messageState) {
+	groupOfBin := map[int64]string{}
+	for _, state := range states {
+		storedIn, known := groupOfBin[state.bin]
+		if !known {
+			storedIn = queryValue[string](mg.t, `SELECT group_id FROM {bins} WHERE id = $1`, state.bin)
+			groupOfBin[state.bin] = storedIn
+		}
+		m := bySeq[state.seq]
+		current := mg.groups[m.entry.Group]
+		if storedIn != m.entry.Group && (current == nil || current.Split == 0) {
+			mg.keepOldGroup(m, storedIn)
+		}
+	}
+}
+
+// keepOldGroup prefers the group in which the message is stored, and then the newest.
+func (mg *messageGrouper) keepOldGroup(m *parsedMessage, storedIn string) {
+	for old := range mg.oldGroups(m, 0) {
+		if !m.keptInOldGroup || old.record.ID == storedIn {
+			m.entry.Group = old.reading.ID
+			m.group = old.reading
+			m.keptInOldGroup = true
+		}
+	}
+}
+
+// countedGroups returns the groups that may have counted the values of a message with that group.
+func (r *parsedMessage) countedGroups(storedIn string) (groups []fingerprint.Group) {
+	for version := currentRules; version >= 0; version-- {
+		g := r.reading.Group(version)
+		if g.ID == storedIn {
+			return []fingerprint.Group{g}
+		}
+		if len(groups) == 0 || groups[len(groups)-1].ID != g.ID {
+			groups = append(groups, g)
+		}
+	}
+	return groups
+}

@@ -73,7 +73,7 @@ func (l messageList) Varies() map[string]bool {
 
 // sampleValues reads the messages of a list, as far as the person may, and reports whether there are more.
 func (rc *requestContext) sampleValues(l *messageList) (rows map[int64]map[string]string, more bool, err error) {
-	if !l.Later && (l.Next == 0 || !l.SearchedTo.IsZero()) { // a second search would find no more, and may be slow
+	if !l.AfterFirstPage && (l.Next == 0 || !l.SearchedTo.IsZero()) { // a second search would find no more, and may be slow
 		rows, err = rc.storeFor(Operator).Messages.Fields(rc.ctx, l.Messages)
 		return rows, l.Next != 0, err
 	}

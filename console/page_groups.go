@@ -90,13 +90,13 @@ func showGroups(rc *requestContext) (groupList, error) {
 
 type groupPage struct {
 	advisedGroup
-	Waiting int64            `json:"waiting"`
-	Example string           `json:"example,omitempty"` // the whole error of a recent message
-	History []failures.Event `json:"history"`
-	List    messageList      `json:"list"`
-	Common  *columns.Common  `json:"common,omitempty"` // of the messages that List selects; only for operators
-	May     bool             `json:"-"`
-	Movable int64            `json:"-"` // those of Waiting that the person's plan would take
+	Waiting    int64            `json:"waiting"`
+	Example    string           `json:"example,omitempty"` // the whole error of a recent message
+	History    []failures.Event `json:"history"`
+	List       messageList      `json:"list"`
+	Common     *columns.Common  `json:"common,omitempty"` // of the messages that List selects; only for operators
+	MayOperate bool             `json:"-"`
+	Movable    int64            `json:"-"` // those of Waiting that the person's plan would take
 
 	sample        map[int64]map[string]string
 	samplePartial bool
@@ -124,7 +124,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		return err
 	}, func() (err error) {
 		acting, err = rc.storeFor(Operator).Groups.Get(rc.ctx, id)
-		page.May = err == nil
+		page.MayOperate = err == nil
 		return nil
 	}, func() error {
 		history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Group: id}, failures.Paging{Size: 8})
@@ -145,10 +145,10 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	// person's.
 	page.Blanks = acting.Blanks
 	page.Movable = page.Waiting
-	if page.May {
+	if page.MayOperate {
 		page.Movable = acting.States[failures.Waiting]
 	}
-	if page.May && page.sample != nil {
+	if page.MayOperate && page.sample != nil {
 		page.Common = columns.Compare(page.sample, page.samplePartial || int64(len(page.sample)) < page.List.Count.N)
 	}
 	return page, err
@@ -176,7 +176,7 @@ func (page *groupPage) describeListed(rc *requestContext, own failures.Filter, l
 		page.Example, err = exampleError(rc, own, l.Messages)
 		return err
 	}, func() (err error) {
-		if !l.May || len(l.Messages) == 0 {
+		if !l.MayOperate || len(l.Messages) == 0 {
 			return nil
 		}
 		page.sample, page.samplePartial, err = rc.sampleValues(l)

@@ -77,9 +77,9 @@ type outagesPage struct {
 
 	Obstacles []queuestate.Obstacle `json:"-"` // of the queue that was resumed
 
-	Resumed int64           `json:"-"` // by the person, a moment ago
-	Watched int             `json:"-"`
-	May     map[string]bool `json:"-"` // by broker/queue
+	Resumed    int64           `json:"-"` // by the person, a moment ago
+	Watched    int             `json:"-"`
+	MayOperate map[string]bool `json:"-"` // by broker/queue
 }
 
 // StalledList is for the table.
@@ -101,10 +101,10 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	if _, err := s.loadStates(rc); err != nil {
 		return page, err
 	}
-	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: staleWarnings(s.queues), Resumed: rc.params.number("resumed"), May: map[string]bool{}}
+	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: staleWarnings(s.queues), Resumed: rc.params.number("resumed"), MayOperate: map[string]bool{}}
 	for _, q := range s.queues {
 		page.Held += q.Hold.Held
-		page.May[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
+		page.MayOperate[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
 		if q.Ready >= 0 {
 			page.Watched++
 		}

@@ -29,7 +29,7 @@ type outboxPage struct {
 	Warnings    []string        `json:"warnings,omitempty"`
 	SetAside    []setAsideGroup `json:"set_aside"`
 
-	May bool `json:"-"`
+	MayOperate bool `json:"-"`
 }
 
 type outboxGroup struct {
@@ -68,7 +68,7 @@ func showOutbox(rc *requestContext) (page outboxPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	page = outboxPage{There: true, May: rc.storeFor(Operator).Whole()}
+	page = outboxPage{There: true, MayOperate: rc.storeFor(Operator).Whole()}
 	page.addStatus(status, time.Now())
 	return page, page.addRows(rc.ctx, rc.Outbox)
 }

@@ -340,10 +340,11 @@ type planPage struct {
 	Items    []failures.Item    `json:"items"`
 	Next     int64              `json:"next,omitempty"`
 
-	Status    *failures.Status `json:"-"`
-	Admin     bool             `json:"-"`
-	All, May  bool             `json:"-"`
-	UndoUntil time.Time        `json:"-"`
+	Status     *failures.Status `json:"-"`
+	Admin      bool             `json:"-"`
+	All        bool             `json:"-"`
+	MayOperate bool             `json:"-"`
+	UndoUntil  time.Time        `json:"-"`
 }
 
 // planOutcome counts the messages of a plan that have ended in one way.
@@ -370,7 +371,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		page.UndoUntil = until
 	}
 	_, err = rc.storeFor(Operator).Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
-	page.May = err == nil
+	page.MayOperate = err == nil
 	page.Admin = rc.user.Role() >= Admin
 	for id := range p.Groups {
 		g, _ := rc.scoped.Groups.Get(rc.ctx, id) // retention may have removed it, and then the id has to do

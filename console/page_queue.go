@@ -40,7 +40,7 @@ type queuePage struct {
 	OnlyWatches bool              `json:"-"`
 	Chart       *historyChart     `json:"-"`
 	Hours       int64             `json:"-"`
-	May         bool              `json:"-"`
+	MayOperate  bool              `json:"-"`
 	CanPark     bool              `json:"-"`
 	Suspects    parking.Report    `json:"-"`
 }
@@ -101,7 +101,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	if rc.Mirror != nil {
 		page.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
 	}
-	page.May = rc.canOperate(in.Broker, in.Queue)
+	page.MayOperate = rc.canOperate(in.Broker, in.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
 	page.OnlyWatches = rc.poller.onlyWatches()
 	overview, err := rc.scoped.SourceQueues().Overview(rc.ctx, seen, in.Queue)

@@ -29,7 +29,7 @@ func TestACancelledPlanDoesNotClaimThatAllAreSent(t *testing.T) {
 	for total, want := range map[int64]string{120: "It has not reached 119, which stay failed. It expects news of 1.", 1: "All are sent. It expects news of 1."} {
 		p := &failures.Plan{Stage: failures.Cancelled}
 		p.Kind, p.Total, p.Fates = failures.Replay, total, map[failures.State]int64{failures.Retrying: 1}
-		if got := renderMain(t, "plan", planPage{Plan: p, Status: &failures.Status{}, May: true}); !strings.Contains(got, want) {
+		if got := renderMain(t, "plan", planPage{Plan: p, Status: &failures.Status{}, MayOperate: true}); !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
 		}
 	}
@@ -52,7 +52,7 @@ func TestAPlanSaysWhatItHasNotDone(t *testing.T) {
 	p := &failures.Plan{Stage: failures.Finished}
 	p.Kind, p.Total, p.Fates = failures.Replay, 3, map[failures.State]int64{failures.Done: 2}
 	p.Skipped, p.Refused = map[string]int64{"the queue is full": 1}, map[string]int64{malformed: 1}
-	got := renderMain(t, "plan", planPage{Plan: p, Outcomes: planOutcomes(p), Items: []failures.Item{{Note: malformed}}, Status: &failures.Status{}, May: true})
+	got := renderMain(t, "plan", planPage{Plan: p, Outcomes: planOutcomes(p), Items: []failures.Item{{Note: malformed}}, Status: &failures.Status{}, MayOperate: true})
 	for _, want := range []string{"2 done, none failed again, 1 not sent</h1>", "dropped it on purpose", "tick “Also replay”"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in %s", want, got)
@@ -125,12 +125,12 @@ func TestAStartAcceptsOnlyALengthLimitThatThePageShows(t *testing.T) {
 		p.Targets = []failures.Target{{Count: 2, Bytes: 10, Seen: failures.Sighting{At: at, Consumers: 1, Limits: []string{"the queue drops its oldest messages at 9 bytes"}}}}
 		p.Total = 2
 		status := &failures.Status{Served: true}
-		refused := renderMain(t, "plan", planPage{Plan: p, Status: status, May: true})
+		refused := renderMain(t, "plan", planPage{Plan: p, Status: status, MayOperate: true})
 		if strings.Contains(refused, "accept_overflow") || strings.Contains(refused, `type="checkbox" name="accept_risk" value="overflow"`) != want {
 			t.Errorf("without a rate, want a box to tick: %s", refused)
 		}
 		p.Rate = 1
-		inSight, _, _ := strings.Cut(renderMain(t, "plan", planPage{Plan: p, Warnings: p.Warnings(status), Status: status, May: true}), "more-warnings")
+		inSight, _, _ := strings.Cut(renderMain(t, "plan", planPage{Plan: p, Warnings: p.Warnings(status), Status: status, MayOperate: true}), "more-warnings")
 		if strings.Contains(inSight, "accept_overflow") != want || strings.Contains(inSight, "above 9 bytes") != want {
 			t.Errorf("want %v: %s", want, inSight)
 		}

@@ -139,7 +139,7 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 	e := Entry{
 		Type: "message", Queue: m.Queue, Position: m.Position + 1,
 		MessageID: m.Message.ID, Lap: m.Message.Lap,
-		OriginKnown: from.Queue != "", OriginHearsay: from.routeUntrusted, QueueHearsay: from.queueUnconfirmed,
+		OriginKnown: from.Queue != "", OriginHearsay: from.routeUntrusted(), QueueHearsay: from.queueUnconfirmed(),
 		OriginQueue: from.Queue, Exchange: from.Exchange, Key: from.Key,
 		FailedAt: jsonSafeTime(FailedAt(m)), DeadLettered: m.DeadLettered, Deaths: Deaths(m),
 		Replays: Replays(m), ReplayID: ReplayID(m),

@@ -53,23 +53,41 @@ func Republisher(m *broker.Stored) string {
 	return ""
 }
 
-// provenance is a message's origin, and how far it can be trusted.
-type provenance struct {
-	broker.Origin // Queue is empty if it is not known
+// originOf returns where m comes from. All operations and the failure store use it.
+func originOf(m *broker.Stored) provenance {
+	switch p := statedOrigin(m); {
+	case p.fromLibrary:
+		return p
+	case !p.known:
+		return originAfterReplay(m, p)
+	case m.DeadLettered == "expired" && !parkedByHoldfast(m) && claimOf(m).Queue != p.Queue:
+		return originAfterExpiry(m, p)
+	default:
+		return p
+	}
+}
 
-	known            bool // otherwise Exchange and Key only say how the message came to the queue that it is in
-	fromLibrary      bool // all of it comes from the headers of a library, and nothing from the driver
-	routeUntrusted   bool // a producer may have chosen Exchange and Key
-	queueUnconfirmed bool // a producer may have chosen Queue, too
-	mayBeDelay       bool // Queue is unconfirmed because it may be a delay queue
-	routeUnknown     bool // Exchange and Key may not lead to Queue
+// originAfterReplay returns the origin of a replayed copy that its consumer has published to this queue. Its
+// headers say where it was replayed to, and count as much as those of a library.
+func originAfterReplay(m *broker.Stored, p provenance) provenance {
+	headers := m.Message.Headers
+	c := dlqformat.Claim{Queue: textOf(headers[broker.HeaderQueue]), Exchange: textOf(headers[broker.HeaderExchange]), Key: textOf(headers[broker.HeaderKey])}
+	if m.Capture == nil || ReplayID(m) == "" || c.Queue == "" || c.Queue == m.Queue || max(len(c.Queue), len(c.Exchange), len(c.Key)) > dlqformat.MaxRoute {
+		return p
+	}
+	p = movedOrigin(m, p, c.OnKafka(letterOf(m)))
+	p.routeTrust = routeUnknown
+	return p
 }
 
 // recordedOrigin returns the origin in the failure headers or in the broker's dead-letter record. If a
 // consumer has published a replayed message to this queue itself, the driver shows this queue as its
 // origin, which says nothing.
 func recordedOrigin(m *broker.Stored) provenance {
-	p := provenance{Origin: m.Message.Origin, routeUntrusted: m.Hearsay}
+	p := provenance{Origin: m.Message.Origin}
+	if m.Hearsay {
+		p.routeTrust = routeClaimed
+	}
 	p.known = m.Capture != nil && p.Queue != m.Queue || m.DeadLettered != ""
 	if !p.known {
 		p.Queue = ""
@@ -82,7 +100,7 @@ func statedOrigin(m *broker.Stored) provenance {
 	p := recordedOrigin(m)
 	// Our own copies have no x-death. With one, a library may have copied forged failure headers here.
 	_, died := m.Message.Headers["x-death"]
-	if !died && (parkedByHoldfast(m) || p.known && !p.routeUntrusted && m.DeadLettered == "") {
+	if !died && (parkedByHoldfast(m) || p.known && !p.routeUntrusted() && m.DeadLettered == "") {
 		return p
 	}
 	c := claimOf(m)
@@ -92,7 +110,7 @@ func statedOrigin(m *broker.Stored) provenance {
 	case p.isDirect() && c.Queue == p.Queue && c.Exchange != "": // rascal has published it to its queue again
 		p.Exchange = c.Exchange
 		p.Key = c.Key
-		p.routeUntrusted = true
+		p.routeTrust = routeClaimed
 	}
 	return p
 }
@@ -108,12 +126,16 @@ func movedOrigin(m *broker.Stored, recorded provenance, c dlqformat.Claim) prove
 	died := m.DeadLettered != "" && (c.Delays == "" || !strings.HasPrefix(recorded.Queue, c.Delays))
 	placed := c.Owns(m.Queue)
 	if died && (recorded.Queue == c.Queue || !placed && m.DeadLettered != "expired") { // an expiry may be the end of a delay
-		recorded.routeUntrusted = true
-		recorded.queueUnconfirmed = c.Disputed || recorded.Queue != c.Queue
+		recorded.routeTrust = routeClaimed
+		if c.Disputed || recorded.Queue != c.Queue {
+			recorded.queueTrust = queueClaimed
+		}
 		return recorded
 	}
 	p := claimedOrigin(c)
-	p.queueUnconfirmed = !placed || died || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil
+	if !placed || died || c.Disputed || m.Message.Headers[broker.HeaderUnconfirmed] != nil {
+		p.queueTrust = queueClaimed
+	}
 	return p
 }
 
@@ -122,7 +144,11 @@ func claimedOrigin(c dlqformat.Claim) provenance {
 	if o.Exchange == "" {
 		o.Key = cmp.Or(o.Key, o.Queue)
 	}
-	return provenance{Origin: o, known: o != broker.Origin{}, fromLibrary: true, routeUntrusted: true, routeUnknown: c.KeyOnly}
+	p := provenance{Origin: o, known: o != broker.Origin{}, fromLibrary: true, routeTrust: routeClaimed}
+	if c.KeyOnly {
+		p.routeTrust = routeUnknown
+	}
+	return p
 }
 
 // claimOf returns what the headers of other libraries say about the origin of m.

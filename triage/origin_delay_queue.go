@@ -9,36 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/expiry"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
-	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
-
-// originOf returns where m comes from. All operations and the failure store use it.
-func originOf(m *broker.Stored) provenance {
-	switch p := statedOrigin(m); {
-	case p.fromLibrary:
-		return p
-	case !p.known:
-		return originAfterReplay(m, p)
-	case m.DeadLettered == "expired" && !parkedByHoldfast(m) && claimOf(m).Queue != p.Queue:
-		return originAfterExpiry(m, p)
-	default:
-		return p
-	}
-}
-
-// originAfterReplay returns the origin of a replayed copy that its consumer has published to this queue. Its
-// headers say where it was replayed to, and count as much as those of a library.
-func originAfterReplay(m *broker.Stored, p provenance) provenance {
-	headers := m.Message.Headers
-	c := dlqformat.Claim{Queue: textOf(headers[broker.HeaderQueue]), Exchange: textOf(headers[broker.HeaderExchange]), Key: textOf(headers[broker.HeaderKey])}
-	if m.Capture == nil || ReplayID(m) == "" || c.Queue == "" || c.Queue == m.Queue || max(len(c.Queue), len(c.Exchange), len(c.Key)) > dlqformat.MaxRoute {
-		return p
-	}
-	p = movedOrigin(m, p, c.OnKafka(letterOf(m)))
-	p.routeUnknown = true
-	return p
-}
 
 // originAfterExpiry returns the origin of a message that has only ever expired. Either that brought it here, or
 // it only ended a delay, and a consumer has published the message here with the old record.
@@ -52,18 +24,18 @@ func originAfterExpiry(m *broker.Stored, p provenance) provenance {
 			return p.expiredIn(d)
 		}
 	}
-	last, route := deaths[0], expiry.Route(m.Native)
-	others := slices.DeleteFunc(slices.Clone(deaths), func(d Death) bool { return expiry.IsDelay(d.Queue) })
-	switch direct := slices.Contains(route, m.Queue); {
-	case direct && len(others) == 1:
-		return p.expiredIn(others[0])
-	case !direct && endedADelay(last.Queue, route):
+	last := deaths[0]
+	route := expiry.Route(m.Native)
+	inWorkQueues := slices.DeleteFunc(slices.Clone(deaths), func(d Death) bool { return expiry.IsDelay(d.Queue) })
+	switch routedHere := slices.Contains(route, m.Queue); {
+	case routedHere && len(inWorkQueues) == 1:
+		return p.expiredIn(inWorkQueues[0])
+	case !routedHere && endedADelay(last.Queue, route):
 		return originAfterDelay(last, expiry.WorkQueue(m.Queue, last.Queue, route))
-	case len(others) > 0:
-		p = p.expiredIn(others[len(others)-1])
+	case len(inWorkQueues) > 0:
+		p = p.expiredIn(inWorkQueues[len(inWorkQueues)-1])
 	}
-	p.queueUnconfirmed = true
-	p.mayBeDelay = true
+	p.queueTrust = queueMayBeDelay
 	return p
 }
 
@@ -97,7 +69,7 @@ func (p provenance) expiredIn(d Death) provenance {
 	if d.Queue != p.Queue {
 		p.Origin = broker.Origin{Queue: d.Queue, Exchange: broker.CutText(d.Exchange, dlqformat.MaxRoute), Key: d.key()}
 		p.fromLibrary = true
-		p.routeUntrusted = true
+		p.routeTrust = routeClaimed
 	}
 	return p
 }
@@ -110,20 +82,12 @@ func originAfterDelay(d Death, queue string) provenance {
 	}
 	return provenance{
 		Origin: broker.Origin{Queue: queue, Key: cmp.Or(key, queue)},
-		known:  true, fromLibrary: queue != "", routeUntrusted: true, routeUnknown: true,
+		known:  true, fromLibrary: queue != "", routeTrust: routeUnknown,
 	}
-}
-
-// unconfirmedReason says why a person must confirm the queue.
-func (p provenance) unconfirmedReason() string {
-	if p.mayBeDelay {
-		return queues.UnknownQueue.Refusef("it expired in %q, which may be a delay queue: name that queue if a service consumes it", p.Queue)
-	}
-	return queues.UnprovenOrigin.Refusef("its producer may have chosen the queue that it shows, %q: name that queue to confirm it", p.Queue)
 }
 
 // MayBeDelayed reports whether the [Source] of m may be a delay queue, which nobody consumes.
-func MayBeDelayed(m *broker.Stored) bool { return originOf(m).mayBeDelay }
+func MayBeDelayed(m *broker.Stored) bool { return originOf(m).queueTrust == queueMayBeDelay }
 
 // correctDelayQueueOrigin fixes exports of earlier releases, which name a delay queue as the origin.
 func correctDelayQueueOrigin(e *Entry, m *broker.Message) {
@@ -138,6 +102,6 @@ func correctDelayQueueOrigin(e *Entry, m *broker.Message) {
 		e.Key = p.Key
 		e.OriginKnown = p.Queue != ""
 		e.OriginHearsay = true
-		e.QueueHearsay = p.queueUnconfirmed
+		e.QueueHearsay = p.queueUnconfirmed()
 	}
 }

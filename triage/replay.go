@@ -330,13 +330,13 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 // originRefusal says why m must not be published again.
 func (o *ReplayOptions) originRefusal(m *broker.Stored, from provenance) string {
 	switch {
-	case from.routeUnknown:
+	case from.routeTrust == routeUnknown:
 		return queues.UnusableRoute.Refusef("its consumer has published it again, so its first exchange is not known: replay it to its queue")
-	case from.mayBeDelay && o.queueRefusal(m, from) != "":
+	case from.queueTrust == queueMayBeDelay && o.queueRefusal(m, from) != "":
 		return from.unconfirmedReason()
 	case len(extraRoutingKeys(m, from.Queue)) > 0:
 		return queues.UnusableRoute.Refusef("it had several routing keys (CC), and a copy with only the first may miss its queue: replay it to its queue")
-	case from.routeUntrusted && !o.AcceptOrigin:
+	case from.routeUntrusted() && !o.AcceptOrigin:
 		return queues.UnprovenOrigin.Refusef("its producer may have chosen the origin that it shows, so a replay to its queue is safer")
 	}
 	return ""
@@ -351,7 +351,7 @@ func (o *ReplayOptions) queueRefusal(m *broker.Stored, from provenance) string {
 		return queues.UnknownQueue.Refusef("nothing says in which queue it failed")
 	case from.Queue != o.queueOf(from.Origin):
 		return queues.OtherQueue.Refusef("it belongs to queue %q", from.Queue)
-	case from.queueUnconfirmed && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
+	case from.queueUnconfirmed() && o.Queue == "" && !slices.Contains(o.Named, from.Queue) && !o.AcceptOrigin:
 		return from.unconfirmedReason()
 	}
 	return ""
@@ -373,7 +373,7 @@ func (o *ReplayOptions) keyRefusal(m *broker.Stored, from provenance) string {
 	switch {
 	case o.AcceptOrigin:
 		return ""
-	case from.routeUntrusted:
+	case from.routeUntrusted():
 		return queues.UnprovenOrigin.Refusef("its producer may have chosen the original key that it shows, to get past those that are refused")
 	case from.isDirect():
 		return queues.UnprovenOrigin.Refusef("it came to its queue directly, perhaps from a library that republishes failed messages, so its first key is not known")

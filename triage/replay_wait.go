@@ -227,7 +227,7 @@ func (w *replayWait) recordSighting(name, place string, s sighting) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	fate := w.fates[name]
-	if fate == nil || s.from.Queue != "" && s.from.Queue != fate.Queue && !s.from.queueUnconfirmed {
+	if fate == nil || s.from.Queue != "" && s.from.Queue != fate.Queue && !s.from.queueUnconfirmed() {
 		return false
 	}
 	fate.Found = place

@@ -16,12 +16,12 @@ var messageReference = regexp.MustCompile(`^(#?\d+|[[:xdigit:]]{8}[[:xdigit:]-]*
 
 // refuseStrayOperands stops a move if one of several operands is no queue. It was probably meant to
 // narrow the selection, and the command would take every message of the other operands.
-func (v *Broker) refuseStrayOperands(ctx context.Context, w MoveRequest) error {
-	if len(w.Queues) < 2 {
+func (v *Broker) refuseStrayOperands(ctx context.Context, request MoveRequest) error {
+	if len(request.Queues) < 2 {
 		return nil
 	}
-	for _, name := range w.Queues {
-		stray, err := v.isStray(ctx, w, name)
+	for _, name := range request.Queues {
+		stray, err := v.isStray(ctx, request, name)
 		if err != nil {
 			return err
 		}
@@ -33,29 +33,42 @@ func (v *Broker) refuseStrayOperands(ctx context.Context, w MoveRequest) error {
 	return nil
 }
 
-func (v *Broker) isStray(ctx context.Context, w MoveRequest, name string) (bool, error) {
+func (v *Broker) isStray(ctx context.Context, request MoveRequest, name string) (bool, error) {
 	place := v.Location.QueueFor(v, name)
-	err := v.lookUpOperand(ctx, name, place)
-	missing := cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig)
+	lookupErr := v.lookUpOperand(ctx, name, place)
 	switch {
-	case err == nil:
+	case lookupErr == nil:
 		return false, nil
 	case messageReference.MatchString(name):
 		return true, nil
-	case w.Action.Kind != failures.Discard && !missing:
-		return false, nil // a replay loses nothing, and reports the error itself
-	case w.Action.Kind != failures.Discard: // scripts expect a replay to go on after a queue that is gone
-		return v.isMessageID(ctx, w.Queues, name)
-	case place.Of == "" && missing:
-		return true, nil
-	case place.Of == "":
-		return false, fmt.Errorf("nothing was done: cannot tell whether %q is a queue: %w", name, err)
+	case request.Action.Kind == failures.Discard:
+		return v.isStrayInDiscard(ctx, name, place, lookupErr)
 	}
-	// A shared queue may hold the messages of a source that has been deleted, or that the user may not see.
-	place.Strict = true
-	found, err := v.hasMessage(ctx, place, triage.Selection{})
-	return !found, err
+	return v.isStrayInReplay(ctx, name, request.Queues, lookupErr)
 }
+
+// isStrayInReplay needs proof, because a replay loses nothing, and scripts expect it to go on after a queue that is gone.
+func (v *Broker) isStrayInReplay(ctx context.Context, name string, operands []string, lookupErr error) (bool, error) {
+	if !isNoSuchQueue(lookupErr) {
+		return false, nil // the replay reports it
+	}
+	return v.isMessageID(ctx, operands, name)
+}
+
+// isStrayInDiscard needs proof that name is a queue. A shared failure queue can give that for one that is deleted or hidden.
+func (v *Broker) isStrayInDiscard(ctx context.Context, name string, place triage.Place, lookupErr error) (bool, error) {
+	if isShared := place.Of != ""; isShared {
+		place.Strict = true
+		found, err := v.hasMessage(ctx, place, triage.Selection{})
+		return !found, err
+	}
+	if isNoSuchQueue(lookupErr) {
+		return true, nil
+	}
+	return false, fmt.Errorf("nothing was done: cannot tell whether %q is a queue: %request", name, lookupErr)
+}
+
+func isNoSuchQueue(err error) bool { return cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) }
 
 // lookUpOperand returns nil if name is a queue, or has a failure queue of its own.
 func (v *Broker) lookUpOperand(ctx context.Context, name string, place triage.Place) error {
@@ -86,7 +99,7 @@ func (v *Broker) isMessageID(ctx context.Context, operands []string, id string) 
 
 func (v *Broker) hasMessage(ctx context.Context, place triage.Place, selection triage.Selection) (found bool, err error) {
 	depth, err := v.Location.DepthWithConsent(ctx, v.Runtime, v, place)
-	if cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) {
+	if isNoSuchQueue(err) {
 		return false, nil
 	}
 	if err != nil {

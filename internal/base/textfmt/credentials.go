@@ -149,12 +149,12 @@ func findAfterSchemes(text, lower string) (spans []Span) {
 }
 
 var (
-	webToken  = regexp.MustCompile(`eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*`)
+	webToken  = regexp.MustCompile(`(eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*)`)
 	oracleDSN = regexp.MustCompile(`jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@`)
 	mysqlDSN  = regexp.MustCompile(`[\w.-]+:([^\s"']+)@(?:tcp|unix)\(`)
 )
 
-// issuedKey fits the keys whose issuers mark them with a prefix.
+// Some issuers mark their keys with a prefix.
 var (
 	issuedPrefixes = []string{"sk-", "sk_live_", "sk_test_", "rk_live_", "ghp_", "gho_", "ghs_", "github_pat_", "glpat-", "xoxb-", "xoxp-"}
 	issuedKey      = regexp.MustCompile(`\b((?:` + strings.Join(issuedPrefixes, "|") + `)[\w-]{20,})`)
@@ -162,8 +162,8 @@ var (
 
 // findByShape finds JSON web tokens, keys with a known prefix, and the password in an address that is no URL.
 func findByShape(text string) (spans []Span) {
-	for _, at := range webToken.FindAllStringIndex(text, -1) {
-		spans = append(spans, Span{at[0], at[1]})
+	if strings.Contains(text, "eyJ") {
+		spans = findGroups(webToken, text)
 	}
 	if strings.Contains(text, "@tcp(") || strings.Contains(text, "@unix(") {
 		spans = append(spans, findGroups(mysqlDSN, text)...)
@@ -171,7 +171,10 @@ func findByShape(text string) (spans []Span) {
 	if slices.ContainsFunc(issuedPrefixes, func(prefix string) bool { return strings.Contains(text, prefix) }) {
 		spans = append(spans, findGroups(issuedKey, text)...)
 	}
-	return append(spans, findGroups(oracleDSN, text)...)
+	if strings.Contains(text, "jdbc:oracle:") {
+		spans = append(spans, findGroups(oracleDSN, text)...)
+	}
+	return spans
 }
 
 // findGroups returns the first group of each match.

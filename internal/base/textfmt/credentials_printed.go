@@ -115,5 +115,8 @@ var secretElement = regexp.MustCompile(`<[\w.:-]*(?:password|passwd|passphrase|s
 
 // findInElements finds the text of XML elements such as Password.
 func findInElements(lower string) []Span {
+	if !strings.Contains(lower, "<") {
+		return nil
+	}
 	return slices.DeleteFunc(findGroups(secretElement, lower), func(s Span) bool { return s.of(lower) == "true" || s.of(lower) == "false" })
 }

@@ -64,9 +64,9 @@ var parts = []part{
 	},
 	{
 		Name: "kafka-cost", Title: "Commits and latency on Kafka",
-		About:    "Six partitions and a prefetch of 100, with 2 ms added to each round trip. The sidecar's memory is measured without that delay.",
+		About:    "Six partitions and a prefetch of 100, with 2 ms added to each round trip. The sidecar's memory and idle requests are measured without that delay.",
 		needs:    []string{"kafka4"},
-		commands: []string{"run -C bench/kafka . -parts steady,keys,backlog -rounds 3"},
+		commands: []string{"run -C bench/kafka . -parts steady,keys,backlog,idle -rounds 3"},
 	},
 	{
 		Name: "order", Title: "Order per key",

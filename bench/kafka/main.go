@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	chosen  = flag.String("parts", "loops,allocations,slow,memory,steady,keys,backlog", "what to measure")
+	chosen  = flag.String("parts", "loops,allocations,slow,memory,steady,keys,backlog,idle", "what to measure")
 	rounds  = flag.Int("rounds", 5, "runs of each variant")
 	records = flag.Int("records", 200_000, "records in a run with an empty handler; a run with a slow one has fewer")
 	waiting = flag.Int("waiting", 1_000_000, "retries that wait in the part memory")
@@ -22,7 +22,7 @@ var (
 
 var parts = map[string]func(context.Context, *testbed) ([]figure.Row, error){
 	"loops": compareLoops, "allocations": countAllocations, "slow": compareSlowHandlers, "memory": compareMemory,
-	"steady": compareSteadyTraffic, "keys": compareKeyPatterns, "backlog": measureBacklog,
+	"steady": compareSteadyTraffic, "keys": compareKeyPatterns, "backlog": measureBacklog, "idle": countIdleRequests,
 }
 
 func main() {

@@ -33,8 +33,10 @@ type delivery struct {
 	counted   openRecord // as it was claimed
 	flow      int
 
-	message *broker.Message // made during the commit, when the handlers have nothing to do
-	facts   broker.Facts
+	message    *broker.Message // made during the commit, when the handlers have nothing to do
+	capture    *broker.Capture
+	captureErr error
+	crashes    int
 
 	// The session's lock guards these.
 	state  deliveryState
@@ -65,8 +67,9 @@ func (d *delivery) decode() {
 	if c != nil {
 		c.Origin.Queue = s.sub.Queue
 	}
-	d.facts = broker.Facts{Redelivered: d.counted.delivered, Capture: c, CaptureErr: err}
-	m.Attempt, d.facts.Crashes = broker.Count(c, broker.Deliveries(int64(d.counted.deliveries)), false)
+	d.capture = c
+	d.captureErr = err
+	m.Attempt, d.crashes = broker.Count(c, broker.Deliveries(int64(d.counted.deliveries)), false)
 	m.Redelivered = d.counted.delivered || c != nil
 	orderingkey.Receive(&m, m.Origin.Key)
 	d.message = &m
@@ -91,7 +94,9 @@ func (d *delivery) recordedQueue() string {
 func (d *delivery) Message() *broker.Message { return d.message }
 
 // Facts implements [broker.Delivery].
-func (d *delivery) Facts() broker.Facts { return d.facts }
+func (d *delivery) Facts() broker.Facts {
+	return broker.Facts{Redelivered: d.counted.delivered, Crashes: d.crashes, Capture: d.capture, CaptureErr: d.captureErr}
+}
 
 // Lapsed implements [broker.Delivery]. On false the caller starts work. On true it never settles the delivery.
 func (d *delivery) Lapsed() bool {

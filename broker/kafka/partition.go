@@ -55,7 +55,8 @@ type partition struct {
 	bytes    int      // of waiting
 	minDelay time.Duration
 
-	reservation reservation
+	reservation  reservation
+	lastSnapshot []openRecord
 
 	paused     bool // its buffer is full
 	revoking   bool
@@ -241,13 +242,14 @@ func (p *partition) advance() {
 	}
 }
 
-// snapshot returns the ledger to commit.
+// snapshot returns the ledger to commit. The next call overwrites it.
 func (p *partition) snapshot() ledger {
 	p.open = slices.DeleteFunc(p.open, func(e *entry) bool { return e.settled })
-	l := ledger{next: p.next, open: make([]openRecord, len(p.open))}
-	for i, e := range p.open {
-		l.open[i] = e.openRecord
+	p.lastSnapshot = p.lastSnapshot[:0]
+	for _, e := range p.open {
+		p.lastSnapshot = append(p.lastSnapshot, e.openRecord)
 	}
+	l := ledger{next: p.next, open: p.lastSnapshot}
 	l.reserved = int(max(p.reservation.inherited, p.reservation.wanted, p.next) - p.next)
 	return l
 }

@@ -49,6 +49,7 @@ type session struct {
 	finished   chan struct{} // closed when they have ended
 	fetchNow   signal
 	fetchSizer fetchSizer
+	fetchWaits fetchWaits
 
 	client  *kgo.Client // set by the first Consume, before any goroutine starts
 	member  *groupMember
@@ -188,7 +189,7 @@ func (s *session) Receive(ctx context.Context) (broker.Delivery, error) {
 	case d == nil:
 		return nil, broker.ErrPaused
 	}
-	if c := d.facts.Capture; d.partition.kind == holdTopic && c != nil && !d.facts.Redelivered {
+	if c := d.capture; d.partition.kind == holdTopic && c != nil && !d.counted.delivered {
 		s.notices.notify(broker.NoticeReturned, c.ID)
 	}
 	return d, nil

@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -11,9 +12,6 @@ import (
 )
 
 const (
-	// fetchWait is short, because a resumed partition waits for the end of the fetch that is under way.
-	fetchWait = 200 * time.Millisecond
-
 	// A partition is not fetched while its buffer is above its limit. The source's partitions share sourceBuffer.
 	sourceBuffer = 32 << 20
 	copyBuffer   = 4 << 20
@@ -102,6 +100,7 @@ func (s *session) buffer(f kgo.FetchTopicPartition) (problem string) {
 	}
 	problem = s.checkContinuity(p, f)
 	now := time.Now()
+	p.waiting = slices.Grow(p.waiting, len(f.Records))
 	for _, r := range f.Records {
 		if r.Attrs.IsControl() || p.kind == holdTopic && r.Value == nil {
 			p.skipTo(r.Offset + 1)
@@ -186,8 +185,10 @@ func (s *session) setPaused(p *partition, paused bool) {
 	which := map[string][]int32{p.topic: {p.index}}
 	p.paused = paused
 	if paused {
+		s.fetchWaits.addPaused(1)
 		s.client.PauseFetchPartitions(which)
 	} else {
+		s.fetchWaits.addPaused(-1)
 		s.client.ResumeFetchPartitions(which)
 	}
 }

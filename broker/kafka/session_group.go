@@ -62,6 +62,7 @@ type groupMember struct {
 // onAssigned ends the session if the client has joined again under a new id. Others may have had its partitions meanwhile.
 func (m *groupMember) onAssigned(_ context.Context, client *kgo.Client, _ map[string][]int32) {
 	s := m.session
+	s.fetchWaits.noteChange()
 	id, _ := client.GroupMetadata()
 	s.mu.Lock()
 	m.id = cmp.Or(m.id, id)
@@ -134,6 +135,7 @@ func (m *groupMember) fetchOffsets(_ context.Context, offsets map[string]map[int
 // onRevoked hands partitions over: it takes back the records that have not started, waits for the others, and commits.
 func (m *groupMember) onRevoked(ctx context.Context, _ *kgo.Client, revoked map[string][]int32) {
 	s := m.session
+	s.fetchWaits.noteChange()
 	if len(revoked) == 0 {
 		return
 	}

@@ -93,8 +93,9 @@ func (s *session) join() error {
 		kgo.WithContext(ctx), kgo.ConsumerGroup(s.topology.group), kgo.ConsumeTopics(s.topology.consumed.names()...),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.KeepControlRecords(), kgo.WithHooks(&s.commits.lostAnswer, &s.fetchSizer),
 		kgo.FetchMaxWait(fetchWait), kgo.FetchMaxBytes(firstFetchBytes), kgo.FetchMaxPartitionBytes(firstFetchPartitionBytes),
+		kgo.Dialer(s.fetchWaits.around(conf.dialForLogin)),
 		kgo.SessionTimeout(conf.SessionTimeout), kgo.RebalanceTimeout(conf.RevokeTimeout + conf.CallTimeout),
-		kgo.HeartbeatInterval(min(conf.SessionTimeout/10, 500*time.Millisecond)), // a member hears of a rebalance by its heartbeat
+		kgo.HeartbeatInterval(min(conf.SessionTimeout/10, time.Second)), // a member hears of a rebalance by its heartbeat
 		kgo.OnPartitionsAssigned(s.member.onAssigned), kgo.OnOffsetsFetched(s.member.onOffsetsFetched), kgo.AdjustFetchOffsetsFn(s.member.fetchOffsets),
 		kgo.OnPartitionsRevoked(s.member.onRevoked), kgo.OnPartitionsLost(s.member.onLost),
 	})

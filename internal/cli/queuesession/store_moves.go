@@ -71,7 +71,7 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	if err := v.refuseStrayOperands(ctx, w); err != nil {
 		return false, err
 	}
-	named := len(w.Queues) > 0 || v.Location.From != ""
+	named := v.namesQueues(w)
 	places, others, err := v.queuesInStore(ctx, w.Queues, named)
 	if err != nil || len(places) == 0 {
 		return false, err
@@ -85,17 +85,26 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 		return false, err
 	}
 	v.Location.NoteInexact(v.Runtime, &w.Selector)
-	if w.AnnounceHeld == nil || !w.canRun(v.Runtime) || v.unproven {
-		v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
-	} else if w.AnnounceHeld() && len(numbers) == 0 && !others && !partial {
-		return true, nil
+	done = v.announceHeld(ctx, &w) && len(numbers) == 0 && !others
+	if !done {
+		f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
+		done, err = v.runOrAdvise(ctx, w, f, text, others)
 	}
-	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
-	done, err = v.runOrAdvise(ctx, w, f, text, others)
 	if err == nil && partial {
 		err = cmdutil.Incomplete("this leaves out the messages whose queue is not known, or not confirmed")
 	}
 	return done, err
+}
+
+func (v *Broker) namesQueues(w MoveRequest) bool { return len(w.Queues) > 0 || v.Location.From != "" }
+
+// announceHeld reports whether the command will move held messages. It names those that stay.
+func (v *Broker) announceHeld(ctx context.Context, w *MoveRequest) bool {
+	if w.AnnounceHeld != nil && w.canRun(v.Runtime) && !v.unproven {
+		return w.AnnounceHeld()
+	}
+	v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
+	return false
 }
 
 // runOrAdvise takes the results of equivalentPlan. others says that some of the command's queues are not in the store.

@@ -65,7 +65,7 @@ func (v *Broker) isStrayInDiscard(ctx context.Context, name string, place triage
 	if isNoSuchQueue(lookupErr) {
 		return true, nil
 	}
-	return false, fmt.Errorf("nothing was done: cannot tell whether %q is a queue: %request", name, lookupErr)
+	return false, fmt.Errorf("nothing was done: cannot tell whether %q is a queue: %w", name, lookupErr)
 }
 
 func isNoSuchQueue(err error) bool { return cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) }

@@ -218,6 +218,14 @@ var nodeMutations = []mutation{
 		pkg:  "test/packages", test: "TestNestJSRequests/rejections",
 	},
 	{
+		name: "node-nestjs-channel-unwatched", part: packages,
+		harm: "The NestJS transport does not see the nack of a request, or a late one.",
+		file: "packages/node/lib/nestjs-events.js",
+		from: "return { channel, context:",
+		to:   "return { context:",
+		pkg:  "test/packages", test: "TestNestJSRequests/rejections",
+	},
+	{
 		name: "node-knex-failed-commit", part: packages,
 		harm: "With Knex's own commit, a message is done although COMMIT has failed.",
 		file: "packages/node/lib/clients.js",

@@ -283,20 +283,26 @@ function rejections() {
   const nack = (context, requeue) => context.getChannelRef().nack(context.getMessage(), false, requeue);
 
   test("a request that its handler rejects is parked", async (t) => {
-    const parked = [];
-    const app = new App().onParked(({ error }) => parked.push(error));
-    await (await newService(t, new HoldfastServer(app, { queue: "rejected", declare: true }), [[(requeue, context) => nack(context, requeue) ?? "sorry", MessagePattern("charge")]])).listen();
+    const app = await serve(t, "rejected", [[(requeue, context) => nack(context, requeue) ?? "sorry", MessagePattern("charge")]]);
     const client = newClient(t, "rejected");
     for (const requeue of [true, false]) assert.deepEqual(await call(client, "charge", requeue), { values: ["sorry"] });
-    await eventually(() => parked.length === 2);
+    await app.stop();
+    const connection = await amqp.connect(urls[0]);
+    t.after(() => connection.close());
+    const channel = await connection.createChannel();
+    assert.equal((await channel.checkQueue("rejected.parked")).messageCount, 2);
   });
 
   test("a nack after the handler has returned loses nothing", async (t) => {
     const parked = [];
     const app = new App().onParked(({ error }) => parked.push(error));
-    const later = (_, context) => void setImmediate(nack, context, false);
+    const publish = t.mock.method(app, "publish");
+    let nacks = 0;
+    const later = (_, context) => void setImmediate(() => nack(context, false) ?? nacks++);
     await (await newService(t, new HoldfastServer(app, { queue: "late", declare: true }), [[later, EventPattern("placed")]])).listen();
     await lastValueFrom(newClient(t, "late").emit("placed", 1));
+    await eventually(() => nacks > 0);
+    assert.equal(publish.mock.callCount(), 1);
     await eventually(() => parked.length === 1);
     assert.match(parked[0], /has rejected/);
   });

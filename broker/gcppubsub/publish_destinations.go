@@ -79,7 +79,7 @@ func (b *Broker) destinationOf(ctx context.Context, c *conn, target broker.Targe
 	return c.destinations.get(ctx, p, func() (destination, error) {
 		to, err := b.findDestination(context.WithoutCancel(ctx), c, p) // others may wait for it
 		if err == nil {
-			to.verifier.servePublisher(func() { c.destinations.forget(p.queue) })
+			to.verifier.onFailure = func() { c.destinations.forget(p.queue) }
 		}
 		return to, err
 	})

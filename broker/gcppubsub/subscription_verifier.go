@@ -48,7 +48,7 @@ type subscriptionVerifier struct {
 	usersOwn bool   // the subscription is not ours, so it may push, filter or export
 	filter   string // that it had then
 
-	// onFailure is set for a publisher, whose messages keep the watch going, and wait for no other messages.
+	// onFailure is set for a publisher. That has no watch: a ping does not show a replaced topic or subscription.
 	onFailure func()
 
 	// With a sessionCtx, a watch stands in for most lookups. Only verifyLoop uses these.
@@ -67,12 +67,6 @@ type subscriptionVerifier struct {
 type pendingVerification struct {
 	instance *string
 	done     func(mark string, err error)
-}
-
-// servePublisher must be called before the first use.
-func (p *subscriptionVerifier) servePublisher(onFailure func()) {
-	p.onFailure = onFailure
-	p.sessionCtx = context.Background()
 }
 
 func (p *subscriptionVerifier) hasInstance() bool {
@@ -186,6 +180,9 @@ func (p *subscriptionVerifier) verifyLoop() {
 		if len(list) == 0 {
 			return
 		}
+		if len(list) > 1 || p.onFailure == nil { // a lone publisher has nobody to share a lookup with
+			p.nextCheck = time.Now().Add(verifyInterval)
+		}
 		instance, err := p.check(missing)
 		for _, w := range list {
 			p.answer(w, instance, err)
@@ -206,12 +203,7 @@ func (p *subscriptionVerifier) answer(w pendingVerification, instance string, er
 
 // check asks the watch, or else looks the subscription up and begins to watch it.
 func (p *subscriptionVerifier) check(missing bool) (instance string, err error) {
-	began := time.Now()
-	isWatched := !missing && p.watch != nil && p.watch.confirm(p.sessionCtx)
-	if !isWatched || p.onFailure == nil {
-		p.nextCheck = began.Add(verifyInterval)
-	}
-	if isWatched {
+	if !missing && p.watch != nil && p.watch.confirm(p.sessionCtx) {
 		return p.watch.instance, nil
 	}
 	p.watch = nil
@@ -221,9 +213,7 @@ func (p *subscriptionVerifier) check(missing bool) (instance string, err error) 
 	if now := time.Now(); p.conn.pingsWork(p.sessionCtx, p.queue.project) {
 		w := &subscriptionWatch{conn: p.conn, path: p.queue.subscription(), instance: instance, until: now.Add(lookupInterval), seenAt: now}
 		p.watch = w
-		if p.onFailure == nil {
-			p.run(func() { w.run(p.sessionCtx) })
-		}
+		p.run(func() { w.run(p.sessionCtx) })
 	}
 	return instance, nil
 }

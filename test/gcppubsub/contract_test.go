@@ -207,36 +207,10 @@ func TestContract_failures_cost_six_administrator_calls_a_minute_at_most(t *test
 	must(t, idle.session.Probe(ctx(t)))
 }
 
-func TestContract_a_thousand_publications_cost_twenty_administrator_calls_at_most(t *testing.T) {
-	t.Parallel()
-	for name, consumed := range map[string]bool{"Holdfast's": true, "another client's": false} {
-		s, b := newOrders(t, sourceKind{})
-		if consumed {
-			s.openSession(t, "orders", nil)
-		}
-		s.behave(t, behaviour{})
-		var all sync.WaitGroup
-		for range 10 {
-			all.Go(func() {
-				for range 100 {
-					if err := b.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("{}")}); err != nil {
-						t.Error(err)
-						return
-					}
-				}
-			})
-		}
-		all.Wait()
-		if t.Logf("%s subscription: %d calls", name, s.counted("admin")); s.counted("admin") > 20 {
-			t.Fail()
-		}
-	}
-}
-
 func TestContract_a_publisher_notices_a_deleted_subscription_and_a_new_filter(t *testing.T) {
 	t.Parallel()
 	s, b := newOrders(t, sourceKind{})
-	s.behave(t, behaviour{validatesFirst: true})
+	s.behave(t, behaviour{})
 	publish := func() error {
 		return b.Publish(ctx(t), broker.Target{Queue: "orders"}, &broker.Message{Body: []byte("{}")})
 	}

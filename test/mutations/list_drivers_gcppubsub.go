@@ -58,6 +58,14 @@ var pubSubMutations = []mutation{
 		pkg:  "test/gcppubsub", test: "TestContract_a_publisher_notices_a_deleted_subscription_and_a_new_filter",
 	},
 	{
+		name: "pubsub-publisher-trusts-old-topic", part: pubSub,
+		harm: "A publisher confirms a message that went to the topic of a subscription that was replaced.",
+		file: "broker/gcppubsub/subscription_verifier.go",
+		from: "p.usersOwn && sub.GetTopic() == p.topic &&",
+		to:   "p.usersOwn &&",
+		pkg:  "test/gcppubsub", test: "TestNoLoss_when_a_subscription_is_replaced_between_two_publications",
+	},
+	{
 		name: "pubsub-new-subscription-keeps", part: pubSub,
 		harm: "It believes that a subscription has a copy from before it was made.",
 		file: "broker/gcppubsub/subscription_verifier.go",

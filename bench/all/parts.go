@@ -143,7 +143,7 @@ var parts = []part{
 		Name: "mysql", Title: "The outbox on MySQL",
 		About:    "The rows and the queue are the same as for the relay. Watermill uses its queue schema on the same server, with batches of 1,000 and confirms.",
 		needs:    []string{"rabbitmq4", "postgres", "mysql", "mariadb"},
-		commands: []string{"run -C bench/outbox . -parts mysql", "run -C bench/outbox . -parts mysql -mysql mariadb"},
+		commands: []string{"run -C bench/outbox . -parts mysql -rows 10000", "run -C bench/outbox . -parts mysql -mysql mariadb -rows 10000"},
 		series:   []string{"round trips"},
 	},
 	{

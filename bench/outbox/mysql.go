@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/bench/host"
 	"github.com/holdfast-mq/holdfast/internal/simulation/netfault"
 	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/mysql"
 )
 
@@ -111,7 +112,22 @@ func relayOnMySQL(ctx context.Context, g *testbed, queue string, rows int) (fixt
 		d.drop()
 		return fixture{}, err
 	}
-	return fixture{publishWith(g, d.store, 0), d.drop}, nil
+	publish := func(ctx context.Context, m *stopwatch) error {
+		return publishWith(g, timedFromFirstClaim{d.store, m}, 0)(ctx, m)
+	}
+	return fixture{publish, d.drop}, nil
+}
+
+// timedFromFirstClaim leaves out the warm-up. The relay has up to 4,000 rows in flight when that ends, so a
+// short run would get most of their work for free.
+type timedFromFirstClaim struct {
+	*mysql.Store
+	stopwatch *stopwatch
+}
+
+func (s timedFromFirstClaim) Claim(ctx context.Context, request store.Claim) ([]store.Row, error) {
+	s.stopwatch.startNow()
+	return s.Store.Claim(ctx, request)
 }
 
 // countMySQLTrips counts on the wire what the first outbox.Add of a connection costs.

@@ -28,6 +28,15 @@ func newStopwatch(total int) *stopwatch {
 	return &stopwatch{warm: total / 10, total: total, done: make(chan struct{})}
 }
 
+// startNow starts it without a warm-up, unless it runs already.
+func (m *stopwatch) startNow() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.began.at.IsZero() {
+		m.began = usageSample{rows: m.seen, at: time.Now(), cpu: host.ProcessTime()}
+	}
+}
+
 // add says that n more rows are done: published, confirmed, and recorded.
 func (m *stopwatch) add(n int) {
 	m.mu.Lock()
@@ -35,7 +44,7 @@ func (m *stopwatch) add(n int) {
 	before := m.seen
 	m.seen += n
 	now := usageSample{rows: m.seen, at: time.Now(), cpu: host.ProcessTime()}
-	if before < m.warm && m.seen >= m.warm {
+	if m.began.at.IsZero() && m.seen >= m.warm {
 		m.began = now
 	}
 	if before < m.total && m.seen >= m.total {

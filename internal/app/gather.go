@@ -317,7 +317,7 @@ func (c GatherConfig) gatherHistory(ctx context.Context, f *doctor.Facts) {
 
 // brokerProbe asks a broker that is not RabbitMQ through its driver.
 func (c GatherConfig) brokerProbe() sourceProbe {
-	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.around(c.Broker.URL, func(ctx context.Context) (func(*doctor.Facts), error) {
+	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.around(c.Broker.URL, c.pingBroker, func(ctx context.Context) (func(*doctor.Facts), error) {
 		if err := c.Broker.checkExists(); err != nil {
 			return nil, err
 		}

@@ -2,10 +2,13 @@ package app
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // billedSurveyInterval is for SQS, which charges for each request. Serve counts its queues apart from that.
@@ -19,14 +22,18 @@ type SurveyMemo struct {
 
 type surveyFunc = func(context.Context) (func(*doctor.Facts), error)
 
-// around returns survey itself if m is nil, or the broker does not charge.
-func (m *SurveyMemo) around(brokerURL string, survey surveyFunc) surveyFunc {
+// around returns survey itself if m is nil, or the broker does not charge. A survey is reused only while ping succeeds.
+func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, survey surveyFunc) surveyFunc {
 	if m == nil || !strings.HasPrefix(brokerURL, "sqs:") {
 		return survey
 	}
 	return func(ctx context.Context) (func(*doctor.Facts), error) {
 		const slack = 5 * time.Second // polls come a little early
 		if time.Since(m.at) < billedSurveyInterval-slack {
+			if err := ping(ctx); err != nil {
+				*m = SurveyMemo{}
+				return nil, err
+			}
 			return m.apply, nil
 		}
 		began := time.Now()
@@ -36,4 +43,24 @@ func (m *SurveyMemo) around(brokerURL string, survey surveyFunc) surveyFunc {
 		}
 		return apply, err
 	}
+}
+
+// pingBroker lists the queues. A login that may not do that has still had an answer.
+func (c GatherConfig) pingBroker(ctx context.Context) error {
+	b, err := c.Open(ctx, c.Broker)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = b.Close() }()
+	lister, ok := b.(optional.QueueLister)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	_, err = lister.QueueNames(ctx)
+	if err == nil || errors.Is(err, broker.ErrPermission) {
+		return nil
+	}
+	return classifyTimeout(ctx, err)
 }

@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +19,7 @@ func TestOnlyASurveyThatIsBilledAndHasWorkedIsReused(t *testing.T) {
 	}{{"sqs:eu-west-1", nil, 30}, {"sqs:eu-west-1", broker.ErrUnreachable, 120}, {"kafka://localhost", nil, 120}} {
 		synctest.Test(t, func(t *testing.T) {
 			surveys := 0
-			poll := new(SurveyMemo).around(c.url, func(context.Context) (func(*doctor.Facts), error) {
+			poll := new(SurveyMemo).around(c.url, func(context.Context) error { return nil }, func(context.Context) (func(*doctor.Facts), error) {
 				surveys++
 				return func(*doctor.Facts) {}, c.err
 			})
@@ -30,5 +31,18 @@ func TestOnlyASurveyThatIsBilledAndHasWorkedIsReused(t *testing.T) {
 				t.Errorf("%d surveys in an hour for %+v", surveys, c)
 			}
 		})
+	}
+}
+
+func TestASurveyIsNotReusedInAnOutage(t *testing.T) {
+	var outage error
+	ping := func(context.Context) error { return outage }
+	poll := new(SurveyMemo).around("sqs:eu-west-1", ping, func(context.Context) (func(*doctor.Facts), error) {
+		return func(*doctor.Facts) {}, outage
+	})
+	for _, outage = range []error{nil, nil, broker.ErrUnreachable, broker.ErrUnreachable, nil} {
+		if _, err := poll(t.Context()); !errors.Is(err, outage) {
+			t.Errorf("the poll says %v, and the broker %v", err, outage)
+		}
 	}
 }

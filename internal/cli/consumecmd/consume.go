@@ -171,7 +171,8 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 		defer programWatcher{parentProgram: c.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}.start()()
 	}
 	err = daemon.RunUntilOneEnds(ctx, work)
-	if err = cmp.Or(err, printCounters(r, all)); err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
+	err = cmp.Or(err, printCounters(r, all), c.program.refusedInput())
+	if err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
 		return errBraked
 	}
 	return err

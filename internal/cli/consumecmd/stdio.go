@@ -61,6 +61,17 @@ func (p *parentProgram) addFields(fields settings.Fields) {
 // hasProtocol2 is false for a nil p.
 func (p *parentProgram) hasProtocol2() bool { return p != nil && p.protocol == "2" }
 
+// refusedInput says why the sidecar has stopped reading from a program that still runs. p may be nil.
+func (p *parentProgram) refusedInput() error {
+	if p == nil {
+		return nil
+	}
+	if _, why := p.Unanswered(); errors.Is(why, sidecar.ErrLineTooLong) {
+		return why
+	}
+	return nil
+}
+
 // reportAway does nothing once all queues have been attached.
 func (p *parentProgram) reportAway(why error) {
 	if p.hasProtocol2() && p.awaitedEvents.Load() > 0 {

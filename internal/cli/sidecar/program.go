@@ -21,6 +21,7 @@ const stuckAfter = 10 * time.Second
 var (
 	ErrProgramEnded = errors.New("the program has ended")
 	ErrProgramStuck = errors.New("the program does not answer after a timeout: does a handler block its event loop?")
+	ErrLineTooLong  = fmt.Errorf("the program wrote a line of more than %d MiB", inputfile.Line>>20)
 )
 
 // Program is a worker that has started the sidecar itself. It handles many messages of several queues at once, and cannot
@@ -131,7 +132,7 @@ func (p *Program) read() {
 
 func (p *Program) inputError() error {
 	if errors.Is(p.input.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("the program wrote a line of more than %d MiB", inputfile.Line>>20)
+		return ErrLineTooLong
 	}
 	return p.input.Err()
 }

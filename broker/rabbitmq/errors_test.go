@@ -47,7 +47,7 @@ func TestClassifyRefusal(t *testing.T) {
 		"a mismatch in other words": {brokerError(406, "PRECONDITION_FAILED - odd"), broker.ErrMismatch, []string{"odd", "delete or rename it"}},
 		"one queue too many": {
 			brokerError(406, "PRECONDITION_FAILED - cannot declare queue 'ns.retry.1.q': queue limit in vhost 'v' (5) is reached"), broker.ErrPermission,
-			[]string{"raise that limit", "(5)"},
+			[]string{"raise that limit", "(5)", "--shared", "--backoff", "--exhausted hold"},
 		},
 		"exclusive":     {brokerError(405, "RESOURCE_LOCKED - cannot obtain exclusive access"), broker.ErrPermission, []string{"exclusive"}},
 		"anything else": {brokerError(541, "INTERNAL_ERROR"), broker.ErrUnreachable, []string{"INTERNAL_ERROR"}},

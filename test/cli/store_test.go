@@ -212,6 +212,7 @@ func TestStore_tells_what_became_of_each_message(t *testing.T) {
 	})
 	s.runLine("plan show 1 --watch=1ms", 4, "no news yet 1, done 1, failed again 1")
 	s.runLine("plan show 1 --messages", 0, `\n1 .* done`, `\n2 .* failed again, now message 4: bank answered 503`, `\n3 .* no news yet`)
+	s.runLine(suggestion(s.runLine("plan show 1 --troubled", 0), "replay"), 0, "would replay 1 stored message")
 	s.runLine("show 4", 0, "the failed replay of message 2")
 	s.runLine("show 2", 0, "now message 4")
 }

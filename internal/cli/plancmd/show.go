@@ -290,12 +290,26 @@ func (p *View) listItems(ctx context.Context, troubled bool, page storesession.P
 	if len(t.Rows) == 0 {
 		p.Notef("the store has no such messages of plan %d", p.Plan.ID)
 	}
+	p.suggestAnotherReplay(items.Items)
 	flag := "--messages"
 	if troubled {
 		flag = "--troubled"
 	}
 	page.SuggestNextPage(p.Session, items.Next, fmt.Sprint("plan show ", p.Plan.ID), "", flag)
 	return nil
+}
+
+// suggestAnotherReplay is for the messages that have come back. A plan that is continued does not send them again.
+func (p *View) suggestAnotherReplay(items []failures.Item) {
+	var numbers []int64
+	for _, item := range items {
+		if item.State == failures.FailedAgain && item.Again > 0 {
+			numbers = append(numbers, item.Again)
+		}
+	}
+	if len(numbers) > 0 && p.Plan.Stage.Final() && !p.Plan.CanChangeEdit() {
+		p.Suggest("after a fix", p.ReplayCommand(storebackend.NumberFilter(numbers...), "--dry-run"))
+	}
 }
 
 // ItemText says what has become of a message in a plan.

@@ -35,7 +35,9 @@ var unreadableBodyTerm = searchindex.Field("body", "unreadable")
 // searchableTexts returns everything of a message that a search sees. r is [parsedMessage.asShown].
 func (r *parsedMessage) searchableTexts(body []byte) []string {
 	searched := broker.CutText(string(body[:min(len(body), Searched+utf8.UTFMax)]), Searched)
-	texts := append([]string{searched, r.errorText}, searchedFields(&r.entry)...)
+	const usualTexts = 24
+	texts := append(make([]string, 0, usualTexts), searched, r.errorText)
+	texts = append(texts, searchedFields(&r.entry)...)
 	if start := idPrefix(r.id()); len(searchindex.Phrase(start)) == 1 { // "order-20" would add the word 20
 		texts = append(texts, start)
 	}

@@ -167,7 +167,8 @@ func NewEntry(m *broker.Stored, show Detail) Entry {
 		e.setLibraryRecord(f)
 	}
 	if show.Headers {
-		e.Headers, e.Binary = typed.Table(m.Message.Headers), e.binaryProperties()
+		e.Headers = typed.Table(m.Message.Headers)
+		e.Binary = binaryProperties(e)
 		if e.Key == "" && m.Native[dlqformat.KafkaEmptyKey] != "" {
 			e.Binary["key"] = []byte{}
 		}
@@ -197,7 +198,8 @@ func (e *Entry) properties() map[string]*string {
 	}
 }
 
-func (e *Entry) binaryProperties() map[string][]byte {
+// binaryProperties takes a copy, or every entry would be made on the heap.
+func binaryProperties(e Entry) map[string][]byte {
 	exact := map[string][]byte{}
 	for name, text := range e.properties() {
 		if !utf8.ValidString(*text) {

@@ -30,6 +30,9 @@ type Masker struct {
 	known       []string // credentials of the message
 
 	found map[string][]span // by text, since a message has its error in several places
+
+	lastSearched    string // for credentials
+	lastCredentials []textfmt.Span
 }
 
 // span is a range of bytes.
@@ -46,6 +49,7 @@ func (m *Masker) WithCredentials(known []string) *Masker {
 	wider := *m
 	wider.credentials = true
 	wider.known = known
+	wider.lastSearched = ""
 	return &wider
 }
 
@@ -61,7 +65,11 @@ func (m *Masker) findCredentials(text string) []textfmt.Span {
 	if !m.credentials || text == "" {
 		return nil
 	}
-	return textfmt.FindCredentials(text, m.known...)
+	if text != m.lastSearched {
+		m.lastSearched = text
+		m.lastCredentials = textfmt.FindCredentials(text, m.known...)
+	}
+	return m.lastCredentials
 }
 
 // Empty reports whether it has no hidden values.

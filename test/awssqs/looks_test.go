@@ -46,7 +46,7 @@ func newQueueToLookAt(t *testing.T, url string, place looks.Place) looks.Queue {
 	}
 	q := looks.Queue{
 		Broker: "sqs:eu-west-1?endpoint=" + url, Address: strings.TrimPrefix(url, "http://"),
-		Source: source, Name: source, Cost: looks.Limited, Limit: limit, Unordered: true,
+		Source: source, Name: source, Cost: looks.Limited, Limit: limit, Forwards: true, Unordered: true,
 	}
 	if place == looks.DeadLetters {
 		q.Name = dead

@@ -16,7 +16,7 @@ func TestLooks(t *testing.T) {
 	t.Parallel()
 	looks.Run(t, looks.Column{
 		Name: "dead-letter-policy", Places: []looks.Place{looks.Parked, looks.DeadLetters, looks.Work}, NewQueue: newQueueToLookAt,
-		OneAtATime: true, // or the emulators answer so late that a scan ends early
+		AtOnce: 6, // or the emulators answer so late that a scan ends early
 		Unsupported: map[string]string{
 			"park-dry-run":           "parking by hand works on",
 			"parked/triage-list":     "Pub/Sub has no such call",
@@ -39,7 +39,7 @@ func newQueueToLookAt(t *testing.T, place looks.Place) looks.Queue {
 	})
 	q := looks.Queue{
 		Broker: "gcppubsub:" + project + "?emulator=" + s.front.addr, Address: s.front.addr,
-		Source: "orders", Name: "orders", Cost: looks.Limited, Limit: limit, Unordered: true,
+		Source: "orders", Name: "orders", Cost: looks.Limited, Limit: limit, Forwards: true, Unordered: true,
 	}
 	var attributes map[string]string
 	if place == looks.DeadLetters {

@@ -110,6 +110,11 @@ func (c *cell) repeat(r row) {
 	}
 }
 
+// mustBeLastLook heeds the warning where Holdfast cannot replace the messages by copies.
+func (c *cell) mustBeLastLook(said string) bool {
+	return (c.ReadOnly || c.Forwards) && strings.Contains(said, "no look left")
+}
+
 // checkFetches does not rely on the counts, which a copy starts again.
 func (c *cell) checkFetches(r row) {
 	switch {

@@ -64,7 +64,7 @@ func (c *cell) holdfast(line string) outcome {
 	o := outcome{text: fmt.Sprintf("holdfast %s: exit code %d\n%s", line, code, said), failed: code != 0}
 	o.announced = strings.Contains(line, consentFlag) && strings.Contains(stderr.String(), announcement)
 	o.refused = !o.announced && strings.Contains(said, consentFlag)
-	o.last = c.ReadOnly && strings.Contains(said, "no look left")
+	o.last = c.mustBeLastLook(said)
 	return o
 }
 

@@ -31,7 +31,7 @@ func refreshConsole(c *cell) outcome {
 			text := fmt.Sprintf("read %d. %s %s", q.Read, q.SideEffect, q.Problem)
 			return outcome{
 				text: text, refused: q.NeedsConsent, announced: c.consents && q.SideEffect != "",
-				last: c.ReadOnly && strings.Contains(text, "no look left"),
+				last: c.mustBeLastLook(text),
 			}
 		}
 	}

@@ -5,6 +5,7 @@
 package looks
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"slices"
@@ -68,6 +69,7 @@ type Queue struct {
 	ByOffset  bool   // a read hides nothing from others
 	Unordered bool
 	ReadOnly  bool // the login may not write
+	Forwards  bool // at the limit, the broker moves a message to the dead-letter queue that the limit names
 	Shared    bool // another reader has the first messages
 
 	// TakeAll reads all messages with the broker's own client.
@@ -84,6 +86,9 @@ type Column struct {
 	// OneAtATime is for cells that would disturb each other, as on a broker without virtual hosts.
 	OneAtATime bool
 
+	// AtOnce, if it is not 0, bounds the cells that run together.
+	AtOnce int
+
 	// Unsupported has a part of the error for each ROW or PLACE/ROW that this broker cannot do.
 	Unsupported map[string]string
 }
@@ -96,19 +101,22 @@ func Run(t *testing.T, columns ...Column) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for _, column := range columns {
+		turns := make(chan struct{}, cmp.Or(column.AtOnce, cap(slots)))
 		for _, place := range column.Places {
 			for _, r := range rows() {
 				if slices.Contains(r.places, place) && (!r.cut || !column.NoProxy) {
-					column.start(t, &running, place, r)
+					column.start(t, &running, turns, place, r)
 				}
 			}
 		}
 	}
 }
 
-func (column Column) start(t *testing.T, running *sync.WaitGroup, place Place, r row) {
+func (column Column) start(t *testing.T, running *sync.WaitGroup, turns chan struct{}, place Place, r row) {
 	name := string(place) + "/" + r.name
 	startTest(t, running, column.Name+"/"+name, func(t *testing.T) {
+		turns <- struct{}{}
+		defer func() { <-turns }()
 		c := newCell(t, place, column.NewQueue(t, place))
 		c.unsupported = column.Unsupported[strings.TrimSuffix(name, "-killed")] + column.Unsupported[r.name]
 		c.run(r)

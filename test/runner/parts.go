@@ -117,7 +117,10 @@ var parts = []part{
 	}},
 	// Beside other parts, the emulators answer so slowly that leases end.
 	{name: "sqs", in: makeTestAll, cores: 2, needs: []string{"elasticmq", "moto"}, steps: []step{
-		{dir: "test/awssqs", packages: "./...", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
+		{dir: "test/awssqs", packages: "./...", skip: "^TestLooks$", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
+	}},
+	{name: "sqs-looks", in: makeTestAll, cores: 0.5, steps: []step{
+		{dir: "test/awssqs", packages: "./...", run: "^TestLooks$"},
 	}},
 	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
 		{packages: "./test/kafkaops"},
@@ -139,10 +142,13 @@ var parts = []part{
 		{script: "scripts/fuzz", env: []string{"GOMAXPROCS=1"}},
 	}},
 	{name: "pubsub", in: makeTestAll, steps: []step{
-		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_"},
+		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$"},
 	}},
 	{name: "pubsub-service", in: makeTestAll, cores: 0.25, steps: []step{ // it mostly waits for its round trips
 		{packages: "./test/gcppubsub", run: "^TestOwnProject$|^TestSuite_"},
+	}},
+	{name: "pubsub-looks", in: makeTestAll, cores: 0.5, steps: []step{
+		{packages: "./test/gcppubsub", run: "^TestLooks$"},
 	}},
 	{name: "jetstream", in: makeTestAll, cores: 0.5, steps: []step{
 		{packages: "./test/jetstream ./test/natsserver", race: true},

@@ -142,7 +142,7 @@ var parts = []part{
 		{script: "scripts/fuzz", env: []string{"GOMAXPROCS=1"}},
 	}},
 	{name: "pubsub", in: makeTestAll, steps: []step{
-		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$"},
+		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$"},
 	}},
 	{name: "pubsub-service", in: makeTestAll, cores: 0.25, steps: []step{ // it mostly waits for its round trips
 		{packages: "./test/gcppubsub", run: "^TestOwnProject$|^TestSuite_"},

@@ -270,7 +270,7 @@ func classifyRefusal(what string, needs []grant, err error) error {
 			return classified(broker.ErrPermission,
 				"%s cannot be declared, since there are as many queues as the broker allows: raise that limit, or delete queues that nobody needs. "+
 					"Holdfast needs fewer with one parked queue for all (--shared), and with fewer different delays "+
-					"(--backoff 10s,10s,10s --exhausted hold). The libraries have the same settings. Then delete Holdfast's unused queues once they are empty (%s)", what, amqpErr.Reason)
+					"(--backoff 10s,10s,10s --exhausted hold). The libraries have the same settings (%s)", what, amqpErr.Reason)
 		}
 		return &declareError{mismatchError(what, amqpErr.Reason), mismatchedArgument(err), amqpErr.Reason}
 	}

@@ -38,19 +38,26 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 	if err := b.checkOpen(); err != nil {
 		return broker.Survey{}, err
 	}
-	if len(queues) > 1 {
-		_, _ = b.listQueues(ctx) // it saves four lookups for each queue, which are made without it
+	if len(queues) != 1 {
+		// The list saves four lookups for each queue. Without queues, it shows whether SQS answers.
+		if _, err := b.listQueues(ctx); len(queues) == 0 && endsSurvey(err) {
+			return broker.Survey{}, err
+		}
 	}
 	v := broker.Survey{Product: "Amazon SQS"}
 	for _, queue := range queues {
 		s := broker.SourceSurvey{Queue: queue, Consumers: -1, Unknown: []string{"how old the oldest message is: " + ageUnknown}}
 		s.Err = b.inspectSource(ctx, &s)
-		if errors.Is(s.Err, broker.ErrUnreachable) || errors.Is(s.Err, broker.ErrCredentials) {
+		if endsSurvey(s.Err) {
 			return broker.Survey{}, s.Err
 		}
 		v.Sources = append(v.Sources, s)
 	}
 	return v, ctx.Err()
+}
+
+func endsSurvey(err error) bool {
+	return errors.Is(err, broker.ErrUnreachable) || errors.Is(err, broker.ErrCredentials)
 }
 
 func (b *Broker) inspectSource(ctx context.Context, s *broker.SourceSurvey) error {

@@ -31,17 +31,26 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 	if err != nil {
 		return broker.Survey{}, err
 	}
+	if len(queues) == 0 { // only a call shows whether Pub/Sub answers
+		if _, err := c.listSubscriptions(ctx, "projects/"+b.names.project); endsSurvey(err) {
+			return broker.Survey{}, err
+		}
+	}
 	v := &survey{broker: b, conn: c}
 	v.result.Product = "Google Cloud Pub/Sub"
 	for _, queue := range queues {
 		s := broker.SourceSurvey{Queue: queue, Consumers: -1}
 		s.Err = v.inspectSource(ctx, &s)
-		if isAny(s.Err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrClosed) {
+		if endsSurvey(s.Err) {
 			return broker.Survey{}, s.Err
 		}
 		v.result.Sources = append(v.result.Sources, s)
 	}
 	return v.result, ctx.Err()
+}
+
+func endsSurvey(err error) bool {
+	return isAny(err, broker.ErrUnreachable, broker.ErrCredentials, broker.ErrClosed)
 }
 
 func (v *survey) inspectSource(ctx context.Context, s *broker.SourceSurvey) error {

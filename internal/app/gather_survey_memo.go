@@ -18,11 +18,13 @@ const billedSurveyInterval = 2 * time.Minute
 type SurveyMemo struct {
 	at    time.Time
 	apply func(*doctor.Facts)
+
+	pingRefused bool // some logins may never list the queues
 }
 
 type surveyFunc = func(context.Context) (func(*doctor.Facts), error)
 
-// around returns survey itself if m is nil, or the broker does not charge. A survey is reused only while ping succeeds.
+// around returns survey itself if m is nil, or the broker does not charge. A survey is reused only while ping gets the same kind of answer.
 func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, survey surveyFunc) surveyFunc {
 	if m == nil || !strings.HasPrefix(brokerURL, "sqs:") {
 		return survey
@@ -30,22 +32,29 @@ func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, 
 	return func(ctx context.Context) (func(*doctor.Facts), error) {
 		const slack = 5 * time.Second // polls come a little early
 		if time.Since(m.at) < billedSurveyInterval-slack {
-			if err := ping(ctx); err != nil {
-				*m = SurveyMemo{}
+			err := ping(ctx)
+			if errors.Is(err, broker.ErrUnreachable) || errors.Is(err, broker.ErrCredentials) {
+				m.at = time.Time{}
 				return nil, err
 			}
-			return m.apply, nil
+			refused := err != nil
+			if refused == m.pingRefused {
+				return m.apply, nil
+			}
+			m.pingRefused = refused
+			m.at = time.Time{}
 		}
 		began := time.Now()
 		apply, err := survey(ctx)
 		if err == nil {
-			*m = SurveyMemo{began, apply}
+			m.at = began
+			m.apply = apply
 		}
 		return apply, err
 	}
 }
 
-// pingBroker lists the queues. A login that may not do that has still had an answer.
+// pingBroker lists the queues.
 func (c GatherConfig) pingBroker(ctx context.Context) error {
 	b, err := c.Open(ctx, c.Broker)
 	if err != nil {
@@ -59,8 +68,5 @@ func (c GatherConfig) pingBroker(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	_, err = lister.QueueNames(ctx)
-	if err == nil || errors.Is(err, broker.ErrPermission) {
-		return nil
-	}
 	return classifyTimeout(ctx, err)
 }

@@ -46,3 +46,22 @@ func TestASurveyIsNotReusedInAnOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestARefusedPingCostsOneSurvey(t *testing.T) {
+	var refusal error
+	surveys := 0
+	ping := func(context.Context) error { return refusal }
+	poll := new(SurveyMemo).around("sqs:eu-west-1", ping, func(context.Context) (func(*doctor.Facts), error) {
+		surveys++
+		return func(*doctor.Facts) {}, nil
+	})
+	for i, step := range []struct {
+		refusal error
+		surveys int
+	}{{nil, 1}, {nil, 1}, {broker.ErrPermission, 2}, {broker.ErrPermission, 2}, {nil, 3}, {errors.New("throttled"), 4}} {
+		refusal = step.refusal
+		if _, err := poll(t.Context()); err != nil || surveys != step.surveys {
+			t.Errorf("poll %d says %v after %d surveys, want %d", i, err, surveys, step.surveys)
+		}
+	}
+}

@@ -61,6 +61,9 @@ type pollResult struct {
 	facts      *doctor.Facts // of the last one that was answered
 	report     doctor.Report // made of them
 	err        error         // why the last one was not answered
+
+	access    queueAccess
+	readAllAt time.Time // like completeAt, but without an error of access. That must not end readiness, which would hide the findings
 }
 
 // NewBrokerMonitor returns a monitor that has not polled yet.
@@ -117,10 +120,16 @@ func (l *BrokerMonitor) poll(ctx context.Context) {
 		s.facts = facts
 		s.report = report
 		s.err = nil
-		if len(facts.Missed) == 0 {
-			s.completeAt = time.Now()
+		s.access = s.access.after(facts.Broker)
+		if len(facts.Missed) > 0 {
+			return
+		}
+		s.completeAt = time.Now()
+		if s.access.err == nil {
+			s.readAllAt = s.completeAt
 		}
 	})
+	l.logAccessChange(last.access, l.lastResult().access)
 	l.logSourceChanges(last, facts)
 }
 
@@ -183,11 +192,11 @@ func (l *BrokerMonitor) lastResult() pollResult {
 // Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
 func (l *BrokerMonitor) Metrics() telemetry.BrokerLook {
 	s := l.lastResult()
-	look := telemetry.BrokerLook{ExaminedAt: s.completeAt}
+	look := telemetry.BrokerLook{ExaminedAt: s.readAllAt}
 	if s.facts == nil || s.err != nil && time.Since(s.facts.Now) > maxResultAge {
 		return look
 	}
-	look.Up = s.err == nil && (s.facts.RabbitMQ != nil || s.facts.Broker != nil)
+	look.Up = s.err == nil && (s.facts.RabbitMQ != nil || s.facts.Broker != nil && !s.access.readNone)
 	switch {
 	case s.facts.RabbitMQ != nil:
 		look.Queues = queueMetrics(s.facts)

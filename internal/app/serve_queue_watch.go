@@ -60,6 +60,8 @@ type queueWatch struct {
 	limitsAt map[string]time.Time // by queue
 	latest   atomic.Pointer[watchCoverage]
 
+	unreachable atomic.Bool // at the last look
+
 	mu      sync.Mutex
 	nextAt  map[string]time.Time // by queue
 	answers map[string]answer    // by queue
@@ -127,6 +129,7 @@ func (s *Site) watchQueues() {
 				return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
 			})
 			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind())
+			w.unreachable.Store(survey.Unreachable[w.Name])
 		}
 		return survey
 	})

@@ -17,6 +17,9 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	for _, b := range s.brokers {
 		stops = append(stops, t.WatchBroker(func() telemetry.BrokerLook {
 			look := b.monitor.Metrics()
+			if len(look.Queues) == 0 && b.watch.unreachable.Load() { // the monitor was given no queue to ask about
+				look.Up = false
+			}
 			b.addAlarms(&look, s.Server.Alarms())
 			if len(s.brokers) > 1 {
 				look.Broker = b.Name

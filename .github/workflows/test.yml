@@ -115,7 +115,7 @@ jobs:
         exclude:
           - part: fuzz
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 150 # the looks take longest
     container:
       image: buildpack-deps:bookworm
       options: --privileged --init --shm-size 2g

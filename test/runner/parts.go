@@ -1,6 +1,12 @@
 package main
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
+
+// looksTimeout is for the table of looks. It has about a thousand cells for each RabbitMQ, and those of SQS and RocketMQ take turns.
+const looksTimeout = 2 * time.Hour
 
 // concurrent is the code that make test runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
@@ -83,7 +89,10 @@ var parts = []part{
 		{packages: "./test/platform"},
 	}},
 	{name: "rocketmq", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
-		{packages: "./test/rocketmq"},
+		{packages: "./test/rocketmq", skip: "^TestLooks$"},
+	}},
+	{name: "rocketmq-looks", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
+		{packages: "./test/rocketmq", run: "^TestLooks$", timeout: looksTimeout},
 	}},
 	{name: "outbox", in: makeTestAll, cores: 0.5, needs: slices.Concat(allServers, mySQLs), steps: []step{
 		{packages: "./test/outbox ./test/inbox", race: true},
@@ -120,16 +129,21 @@ var parts = []part{
 		{dir: "test/awssqs", packages: "./...", skip: "^TestLooks$", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
 	}},
 	{name: "sqs-looks", in: makeTestAll, cores: 0.5, steps: []step{
-		{dir: "test/awssqs", packages: "./...", run: "^TestLooks$"},
+		{dir: "test/awssqs", packages: "./...", run: "^TestLooks$", timeout: looksTimeout},
 	}},
 	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
 		{packages: "./test/kafkaops"},
 	}},
+	{name: "rabbitmq3-looks", in: makeTestAll, cores: 2, needs: []string{"rabbitmq3"}, steps: []step{
+		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq3$", timeout: looksTimeout},
+	}},
+	{name: "rabbitmq42-looks", in: makeTestAll, cores: 2, needs: []string{"rabbitmq4.2"}, steps: []step{
+		{packages: "./test/looks", run: `^TestRabbitMQ$/^rabbitmq4\.2$`, timeout: looksTimeout},
+	}},
+	{name: "rabbitmq4-looks", in: makeTestAll, cores: 2, needs: []string{"rabbitmq4"}, steps: []step{
+		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq4$", timeout: looksTimeout},
+	}},
 	{name: "looks", in: makeTestAll, needs: append([]string{"kafka4"}, allServers...), steps: []step{
-		// One step would exceed the time that a package has.
-		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq3$"},
-		{packages: "./test/looks", run: `^TestRabbitMQ$/^rabbitmq4\.2$`},
-		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq4$"},
 		{packages: "./test/looks", skip: `^TestRabbitMQ$/^rabbitmq3$|^TestRabbitMQ$/^rabbitmq4\.2$|^TestRabbitMQ$/^rabbitmq4$`},
 	}},
 	{name: "worlds", in: makeTestAll, cores: 2, steps: []step{

@@ -27,6 +27,7 @@ type step struct {
 	run, skip string // as go test takes them, but without a | inside parentheses
 	race      bool
 	env       []string
+	timeout   time.Duration // of each package; 0 means packageTimeout
 
 	mustPass   []mutationTest // withMutationTests sets them
 	binaries   []testBinary   // linkTests sets them
@@ -82,7 +83,8 @@ var goTestFlags = strings.Fields("bench benchmem benchtime blockprofile count cp
 	"mutexprofile outputdir parallel run short shuffle skip timeout trace v")
 
 func (s step) flags(extra []string) []string {
-	flags := []string{"-test.paniconexit0", "-test.timeout=" + packageTimeout.String(), "-test.run=" + s.run + s.standInRun, "-test.skip=" + s.skip}
+	timeout := cmp.Or(s.timeout, packageTimeout)
+	flags := []string{"-test.paniconexit0", "-test.timeout=" + timeout.String(), "-test.run=" + s.run + s.standInRun, "-test.skip=" + s.skip}
 	for _, arg := range extra {
 		bare := strings.TrimLeft(arg, "-")
 		if name, _, _ := strings.Cut(bare, "="); bare != arg && slices.Contains(goTestFlags, name) {

@@ -3,6 +3,7 @@ package awssqs
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -72,4 +73,14 @@ func TestServe_is_not_up_while_its_queues_are_denied(t *testing.T) {
 	awaitMetric("holdfast_broker_up 0")
 	denied.Store(false)
 	awaitMetric("holdfast_broker_up 1")
+}
+
+func TestServe_is_not_up_while_it_may_not_find_queues_to_watch(t *testing.T) {
+	t.Parallel()
+	layer := newContractLayer(t, kumoEnv(t).url, behaviour{denied: func(string, string) bool { return true }})
+	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer webhook.Close()
+	awaitMetric := startServe(t, layer.url, "--webhook", webhook.URL, "--console", "off")
+	awaitMetric("holdfast_examined_timestamp_seconds") // before the first poll, no broker is up
+	awaitMetric("holdfast_broker_up 0")
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +126,19 @@ func TestASurveyWithoutReadPermission(t *testing.T) {
 	}
 	if _, err := openWith(t, "http://127.0.0.1:1", unchanged).(broker.Surveyor).Survey(t.Context(), []string{queue}); !errors.Is(err, broker.ErrUnreachable) {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestASurveyOfNoQueueStillAsksTheService(t *testing.T) {
+	t.Parallel()
+	cutting := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer cutting.Close()
+	if _, err := openWith(t, cutting.URL, unchanged).(broker.Surveyor).Survey(t.Context(), nil); !errors.Is(err, broker.ErrUnreachable) {
+		t.Errorf("the error is %v", err)
+	}
+	mayNotList := openWith(t, cutting.URL, withHTTPClient(denyingClient{"ListQueues": true}))
+	if _, err := mayNotList.(broker.Surveyor).Survey(t.Context(), nil); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -144,3 +144,15 @@ func TestSurvey_without_read_permission(t *testing.T) {
 	}
 	wantFindings(t, v, "HF120")
 }
+
+func TestSurvey_of_no_queue_still_asks_the_service(t *testing.T) {
+	t.Parallel()
+	for code, want := range map[codes.Code]error{codes.Unauthenticated: broker.ErrCredentials, codes.PermissionDenied: nil} {
+		s := newTestEnv(t, counting, on("ListSubscriptions", func(any) error { return status.Error(code, "no") }))
+		b := s.open(t)
+		if _, err := b.(broker.Surveyor).Survey(ctx(t), nil); !errors.Is(err, want) {
+			t.Errorf("%v gives %v, want %v", code, err, want)
+		}
+		must(t, b.Close())
+	}
+}

@@ -130,6 +130,14 @@ var failureStoreMutations = []mutation{
 		pkg:  "internal/app", test: "TestQueueWatch_takes_no_absent_counter_for_zero",
 	},
 	{
+		name: "denied-queues-are-up", part: store,
+		harm: "Serve tells Prometheus that all is well while it may read no queue.",
+		file: "internal/app/monitor_queue_access.go",
+		from: "next.readNone = true",
+		to:   "next.readNone = false",
+		pkg:  "internal/app", test: "TestQueuesThatCannotBeReadAreNoAllClear",
+	},
+	{
 		name: "guard-hides-error", part: store,
 		harm: "Serve acknowledges a batch that the store has not taken.",
 		file: "internal/app/serve_drain_guard.go",

@@ -74,7 +74,7 @@ var parts = []part{
 	{name: "scenarios-defaults", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestDefaults$"},
 	}},
-	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"kafka4", "libraries", "packages"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "scenarios-long", in: makeTestAll, needs: append([]string{"rabbitmq4.2", "kafka4", "libraries", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestLong"},
 	}},
 	{name: "packages", in: makeTestAll, cores: 2, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "mysql", "packages"}, rabbitMQAndPostgres...), steps: []step{

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
@@ -35,6 +36,7 @@ type foundQueues struct {
 	left              []queues.FailureQueue   // all that it does not take
 	untaken           []console.Untaken       // only those with messages
 	counts            map[string]int64        // of those in left that could be counted
+	uncountedSince    map[string]time.Time    // of those that could be counted before
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
 	err               error                   // why queues may be missing
 	blind             bool                    // because of err, the scan has seen no queue
@@ -105,6 +107,7 @@ func (f *queueFinder) recount(ctx context.Context) {
 	found := *f.current()
 	found.untaken = nil
 	found.counts = map[string]int64{}
+	found.uncountedSince = nil
 	for _, q := range found.left {
 		q.Counted = false
 		f.countUntaken(ctx, q, &found)
@@ -209,6 +212,7 @@ func (f *queueFinder) countUntaken(ctx context.Context, q queues.FailureQueue, f
 		depth, err := f.driver.Depth(ctx, q.Name)
 		if err != nil && !errors.Is(err, broker.ErrMissing) {
 			found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", q.Name, err))
+			found.noteUncounted(q.Name, f.current())
 			return
 		}
 		if q.Doubtful() && depth.Consumers > 0 { // such as a service that reads payment.failed
@@ -220,6 +224,20 @@ func (f *queueFinder) countUntaken(ctx context.Context, q queues.FailureQueue, f
 	if q.Messages > 0 {
 		found.untaken = append(found.untaken, console.Untaken{Queue: q.Name, Messages: int64(q.Messages), Source: onlySource(q)})
 	}
+}
+
+func (found *foundQueues) noteUncounted(queue string, before *foundQueues) {
+	since := before.uncountedSince[queue]
+	if _, wasCounted := before.counts[queue]; wasCounted {
+		since = time.Now()
+	}
+	if since.IsZero() {
+		return
+	}
+	if found.uncountedSince == nil {
+		found.uncountedSince = map[string]time.Time{}
+	}
+	found.uncountedSince[queue] = since
 }
 
 // onlySource goes by the name unless the broker shows exactly one source.

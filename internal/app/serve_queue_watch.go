@@ -128,7 +128,8 @@ func (s *Site) watchQueues() {
 			answered := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool {
 				return q.Broker == w.Name && q.Ready != incident.Unknown && !q.KeepsDeadLetters
 			})
-			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind())
+			refused := slices.ContainsFunc(survey.Queues, func(q incident.Queue) bool { return q.Broker == w.Name && q.Trouble == incident.Refused })
+			survey.Unreachable[w.Name] = !answered && (w.lost || w.isBlind() || w.onlyWatches && refused)
 			w.unreachable.Store(survey.Unreachable[w.Name])
 		}
 		return survey
@@ -241,6 +242,9 @@ func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 	}
 	if err := w.whyUnlisted(view); w.matches != nil && err != nil && !errors.Is(err, errNotScanned) && (w.onlyWatches || !errors.Is(err, errNoQueueList)) {
 		c.gaps = append(c.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
+	}
+	if lost := slices.Sorted(maps.Keys(w.deadLetters().uncountedSince)); len(lost) > 0 {
+		c.gaps = append(c.gaps, fmt.Sprintf("Serve can no longer count the dead letters in %.100q on %s, so new ones raise no alarm", lost[0], w.Name))
 	}
 	if len(c.gaps) > len(w.current().gaps) {
 		w.logger.Warn("holdfast: " + strings.Join(c.gaps, ". "))

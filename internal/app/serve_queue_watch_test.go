@@ -1,9 +1,11 @@
 package app
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
@@ -13,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
 func TestQueueWatch_tells_a_deleted_queue_from_one_that_it_cannot_see(t *testing.T) {
@@ -93,6 +96,43 @@ func TestHostOfHasNoLoginAndNoParameters(t *testing.T) {
 	} {
 		if got := hostOf(url); got != want {
 			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+// denyingBroker refuses to count one queue.
+type denyingBroker struct {
+	*listingBroker
+	denied string
+}
+
+func (b *denyingBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	if queue == b.denied {
+		return broker.Depth{}, broker.ErrPermission
+	}
+	return b.listingBroker.Depth(ctx, queue)
+}
+
+func TestQueueWatch_reports_dead_letters_that_it_can_no_longer_count(t *testing.T) {
+	b := &denyingBroker{listingBroker: newListingBroker(t, "dead")}
+	finder := &queueFinder{driver: b}
+	finder.neighbours = []*queueFinder{finder}
+	finder.latest.Store(&foundQueues{left: []queues.FailureQueue{{Name: "dead"}}})
+	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
+	w.deadLetters = finder.current
+	served := &siteBroker{ServedBroker: &ServedBroker{finder: finder, watch: w}}
+	for i, step := range []struct {
+		denied   string
+		reported bool
+	}{{"dead", false}, {"", false}, {"dead", true}, {"dead", true}, {"", false}} {
+		b.denied = step.denied
+		finder.recount(t.Context())
+		w.poll(t.Context(), console.Look{}, storedQueues{})
+		later := time.Now().Add(time.Hour)
+		look := telemetry.BrokerLook{ExaminedAt: later}
+		served.addBlindSpots(&look)
+		if gaps := w.current().gaps; len(gaps) > 0 != step.reported || look.ExaminedAt.Before(later) != step.reported {
+			t.Errorf("count %d has the gaps %q, and was complete at %v", i, gaps, look.ExaminedAt)
 		}
 	}
 }

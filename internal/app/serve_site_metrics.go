@@ -17,9 +17,7 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	for _, b := range s.brokers {
 		stops = append(stops, t.WatchBroker(func() telemetry.BrokerLook {
 			look := b.monitor.Metrics()
-			if len(look.Queues) == 0 && b.watch.unreachable.Load() { // the monitor was given no queue to ask about
-				look.Up = false
-			}
+			b.addBlindSpots(&look)
 			b.addAlarms(&look, s.Server.Alarms())
 			if len(s.brokers) > 1 {
 				look.Broker = b.Name
@@ -30,6 +28,18 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	return func() {
 		for _, stop := range stops {
 			stop()
+		}
+	}
+}
+
+// addBlindSpots is for what the monitor cannot know, since it asks only about the source queues that serve has found.
+func (b *siteBroker) addBlindSpots(look *telemetry.BrokerLook) {
+	if len(look.Queues) == 0 && b.watch.unreachable.Load() {
+		look.Up = false
+	}
+	for _, since := range b.finder.current().uncountedSince {
+		if since.Before(look.ExaminedAt) {
+			look.ExaminedAt = since
 		}
 	}
 }

@@ -21,6 +21,7 @@ type Verdict struct {
 	Relapsed  bool   // it had recovered, but for its held messages
 
 	Answered, Unreachable bool // about its broker
+	Refused, EverAnswered bool // a login may never have had the right to ask
 
 	Began     time.Time
 	Dismissal string // if it is set, an alert ends at once
@@ -204,11 +205,12 @@ func (o observer) explainsHold(v Verdict) bool {
 
 // observeBrokers takes a broker for lost only if no server has had an answer about any of its queues.
 func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
-	answered := map[string]bool{}
+	answered, refused := map[string]bool{}, map[string]bool{}
 	silent := map[string][]Source{}
 	for _, v := range verdicts {
 		answered[v.Broker] = answered[v.Broker] || v.Answered
-		if v.Unreachable {
+		refused[v.Broker] = refused[v.Broker] || v.Refused
+		if v.Unreachable || v.Refused && v.EverAnswered {
 			silent[v.Broker] = append(silent[v.Broker], v.Source)
 		}
 	}
@@ -220,7 +222,7 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	}
 	for name, sources := range silent {
 		if !answered[name] {
-			o.raiseLostBroker(name, cmp.Or(s.Hosts[name], name), sources)
+			o.raiseLostBroker(name, lostBrokerText(cmp.Or(s.Hosts[name], name), refused[name]), sources)
 		}
 	}
 	for name, works := range answered {
@@ -230,7 +232,14 @@ func (o observer) observeBrokers(s Survey, verdicts []Verdict) {
 	}
 }
 
-func (o observer) raiseLostBroker(name, shown string, sources []Source) {
+func lostBrokerText(host string, refused bool) string {
+	if refused {
+		return "Serve has no permission to ask the broker " + host + " about its queues, so their state is unknown"
+	}
+	return "Serve cannot reach the broker " + host + ", so the state of its queues is unknown"
+}
+
+func (o observer) raiseLostBroker(name, text string, sources []Source) {
 	if len(sources) == 0 {
 		sources = []Source{{Broker: name}}
 	}
@@ -241,7 +250,6 @@ func (o observer) raiseLostBroker(name, shown string, sources []Source) {
 	}
 	for team, own := range byTeam {
 		key := BrokerLost + "/" + Source{Broker: name, Queue: team}.key()
-		text := "Serve cannot reach the broker " + shown + ", so the state of its queues is unknown"
 		o.judged[key] = true
 		o.list.Raise(key, key, Incident{Kind: BrokerLost, Sources: own, Team: team, Owner: team, Text: text, Link: "queues"}, o.now)
 	}

@@ -173,3 +173,23 @@ func TestAWaveGoesOnWhileItsDeadLettersExpireAsFastAsTheyCome(t *testing.T) {
 	s.run(2*hour+600, prompt(1))
 	s.want(t, "untaken", "over")
 }
+
+func TestAWaveOfAQueueWithoutAKnownServiceEndsOnlyByACount(t *testing.T) {
+	for _, backlog := range []int64{0, 5} {
+		s := newSite("unseen service")
+		s.guessed = true
+		s.consumers = 0
+		s.ready = backlog
+		quiet, failing := func(*site) {}, func(s *site) { s.letters++ }
+		s.run(faultAt, quiet)
+		s.run(600, failing)
+		s.lettersUncounted = true
+		s.run(1800, failing)
+		s.want(t, "untaken")
+		s.lettersUncounted = false
+		s.run(hour, quiet)
+		if len(s.list.Ended) != 1 || !strings.Contains(s.list.Ended[0].Ending(), "1,500 still wait in dead") {
+			t.Errorf("with a backlog of %d, these have ended: %+v", backlog, s.list.Ended)
+		}
+	}
+}

@@ -26,7 +26,7 @@ func (j *judge) orDeadLetters(f finding) finding {
 		return finding{state: Unknown, since: l.CountedAt, reason: l.describeFull()}
 	case !l.Wave.isOn(), f.state == Paused, f.due && !j.isSilenced(f):
 		return f
-	case !isCurrent && f.kind == "":
+	case !isCurrent && (f.kind == "" || j.isSilenced(f)):
 		return finding{state: Unknown, since: l.CountedAt, reason: "It got dead letters, and serve cannot count them now"}
 	case !isCurrent, f.kind == incident.Failing && !j.lasted(l.Wave.Since, maxWaveDelay):
 		return f

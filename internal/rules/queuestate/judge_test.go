@@ -58,6 +58,7 @@ var faults = map[string]struct {
 		s.totals.Redelivered += 100
 	}, Failing, "failing"},
 	"a lost broker":   {func(s *site) { s.trouble = incident.Unreachable }, Unknown, "broker_lost"},
+	"a revoked grant": {func(s *site) { s.trouble = incident.Refused }, Unknown, "broker_lost"},
 	"a deleted queue": {func(s *site) { s.trouble = incident.Missing }, NoConsumer, "stalled"},
 }
 

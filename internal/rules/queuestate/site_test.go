@@ -31,6 +31,7 @@ type site struct {
 
 	letters            int64 // in its dead-letter queue
 	lettersLimit       int64
+	lettersUncounted   bool
 	isNew, delaysTasks bool
 	rules              plainRules
 
@@ -90,6 +91,9 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 	seen.MayHoldDelayedTasks = s.delaysTasks
 	seen.DeadLetters = incident.DeadLetters{Complete: true, Counts: []incident.LetterCount{{Place: "dead", Messages: s.letters, Waiting: s.letters}}}
 	seen.DeadLetters.Counts[0].IsFull = s.lettersLimit > 0 && s.letters >= s.lettersLimit
+	if s.lettersUncounted {
+		seen.DeadLetters = incident.DeadLetters{}
+	}
 	if s.uncounted {
 		seen.Totals = nil
 	}

@@ -60,6 +60,7 @@ func (j *judge) verdict(f finding) incident.Verdict {
 	return incident.Verdict{
 		Source: j.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: s.Due, Reminder: f.reminder, Relapsed: relapsed,
 		Answered: j.fresh && !t.KeepsDeadLetters || t.Trouble == incident.Uncounted, Unreachable: !j.fresh && t.Trouble == incident.Unreachable,
+		Refused: !j.fresh && t.Trouble == incident.Refused && s.Watched, EverAnswered: !t.AnsweredAt.IsZero(),
 		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Flowing: f.state == Flowing,
 		Busy:        j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
 		DeadLetters: incident.DeadLetterNews{LastAt: t.Letters.LastAt, Places: t.Letters.Wave.Places, Rate: t.Letters.Wave.rate(j.now), Ending: t.Letters.ending()},
@@ -77,7 +78,7 @@ func (j *judge) dismissal(f finding) string {
 	switch {
 	case !j.status.Watched:
 		return "Serve no longer watches the queue. It may not have caught up"
-	case j.status.Muted:
+	case slices.Contains(j.Control.Muted, f.state):
 		return "Somebody has muted this state. The queue has not caught up"
 	case !f.due && a.Limit > 0 && j.isWithinRaisedLimit() && j.status.Wait() >= a.Limit:
 		return "Its max wait was raised to " + formatWait(j.limit) + ", and the wait is within that"

@@ -16,7 +16,7 @@ import (
 )
 
 func TestLooks(t *testing.T) {
-	url := kumoURL(t)
+	url := newContractLayer(t, kumoURL(t), behaviour{}).url // kumo alone answers the invalid receive that tests a permission
 	for name, value := range map[string]string{
 		"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_EC2_METADATA_DISABLED": "true",
 	} {

@@ -49,7 +49,7 @@ func (p *testEnv) exhaust(n int) {
 	}
 	p.eventually("all are exhausted", func() bool {
 		info := p.consumerInfo("ORDERS", "billing")
-		return info.NumPending == 0 && info.NumAckPending == 0
+		return info.Delivered.Consumer >= uint64(2*n) && info.NumAckPending == 0 // NumPending lags behind a publication
 	})
 }
 

@@ -90,7 +90,7 @@ func TestTheGoProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 			continue
 		}
 		stop := f.start("sh", "-c", "exec "+line)
-		f.awaitDepth("orders.parked", 1)
+		f.awaitDepth("shop/orders.parked", 1)
 		f.wantText(stop(), "parked")
 	}
 	f.wantText(last, "negative amount", "holdfast replay")
@@ -108,7 +108,7 @@ func TestTheGoProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 
 func (f *fixture) sendOrders(channel *amqp.Channel, cents int, ids ...int) {
 	for _, id := range ids {
-		f.must(channel.Publish("", "orders", false, false, amqp.Publishing{Body: fmt.Appendf(nil, `{"id":%d,"cents":%d}`, id, cents)}))
+		f.must(channel.Publish("", "shop/orders", false, false, amqp.Publishing{Body: fmt.Appendf(nil, `{"id":%d,"cents":%d}`, id, cents)}))
 	}
 }
 
@@ -123,28 +123,28 @@ func (f *fixture) wantPauseInAnOutage(channel *amqp.Channel) {
 	f.shell("mv invoices away")
 	f.sendOrders(channel, 100, 3, 4, 5)
 	testenv.Eventually(f.T, patience, "the consumer leaves the orders in their queue", func() bool {
-		q, err := channel.QueueDeclarePassive("orders", true, false, false, false, nil)
+		q, err := channel.QueueDeclarePassive("shop/orders", true, false, false, false, nil)
 		return err == nil && q.Messages == 3 && q.Consumers == 0
 	})
 	f.shell("mv away invoices")
 	f.awaitInvoices("2 3 4 5")
-	f.awaitDepth("orders.parked", 1)
+	f.awaitDepth("shop/orders.parked", 1)
 }
 
 func (f *fixture) wantParkingDespiteADeletedQueue(channel *amqp.Channel) {
-	_, err := channel.QueueDelete("orders.parked", false, false, false)
+	_, err := channel.QueueDelete("shop/orders.parked", false, false, false)
 	f.must(err)
 	f.sendOrders(channel, -5, 6, 7)
-	f.must(channel.Publish("", "orders", false, false, amqp.Publishing{Body: []byte("no JSON")}))
-	f.awaitDepth("orders.parked", 3)
+	f.must(channel.Publish("", "shop/orders", false, false, amqp.Publishing{Body: []byte("no JSON")}))
+	f.awaitDepth("shop/orders.parked", 3)
 }
 
 func (f *fixture) wantReplayOfOneGroup(group string) {
 	f.shell(`sed 's/o.Cents < 0/o.Cents < -100/' main.go > fixed; mv fixed main.go; go build`)
 	defer f.start("./billing")()
-	f.holdfast(0, "replay", "orders", "--group", group, "--dry-run")
-	f.awaitDepth("orders.parked", 3)
-	f.holdfast(0, "replay", "orders", "--group", group, "--yes")
+	f.holdfast(0, "replay", "shop/orders", "--group", group, "--dry-run")
+	f.awaitDepth("shop/orders.parked", 3)
+	f.holdfast(0, "replay", "shop/orders", "--group", group, "--yes")
 	f.awaitInvoices("2 3 4 5 6 7")
-	f.awaitDepth("orders.parked", 1)
+	f.awaitDepth("shop/orders.parked", 1)
 }

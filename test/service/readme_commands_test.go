@@ -31,7 +31,7 @@ func TestTheCommandsOfTheREADMEWorkBesideAnotherClient(t *testing.T) {
 	_, err = channel.Consume("mails", "", false, false, false, false, nil) // it never acknowledges
 	f.must(err)
 	reject := func(id int) {
-		f.sendOrders(channel, 100, id)
+		f.sendOrders(channel, "orders", 100, id)
 		f.must((<-orders).Reject(false))
 		f.awaitDepth("orders.dlq", id)
 	}

@@ -106,9 +106,9 @@ func TestTheGoProgramOfTheREADMEKeepsItsPromises(t *testing.T) {
 	f.shell(`grep "$MODULE $VERSION" go.mod; go version -m "$GOBIN/holdfast" | grep "$VERSION"`)
 }
 
-func (f *fixture) sendOrders(channel *amqp.Channel, cents int, ids ...int) {
+func (f *fixture) sendOrders(channel *amqp.Channel, queue string, cents int, ids ...int) {
 	for _, id := range ids {
-		f.must(channel.Publish("", "shop/orders", false, false, amqp.Publishing{Body: fmt.Appendf(nil, `{"id":%d,"cents":%d}`, id, cents)}))
+		f.must(channel.Publish("", queue, false, false, amqp.Publishing{Body: fmt.Appendf(nil, `{"id":%d,"cents":%d}`, id, cents)}))
 	}
 }
 
@@ -118,10 +118,10 @@ func (f *fixture) awaitInvoices(ids string) {
 }
 
 func (f *fixture) wantPauseInAnOutage(channel *amqp.Channel) {
-	f.sendOrders(channel, 100, 2)
+	f.sendOrders(channel, "shop/orders", 100, 2)
 	f.awaitInvoices("2")
 	f.shell("mv invoices away")
-	f.sendOrders(channel, 100, 3, 4, 5)
+	f.sendOrders(channel, "shop/orders", 100, 3, 4, 5)
 	testenv.Eventually(f.T, patience, "the consumer leaves the orders in their queue", func() bool {
 		q, err := channel.QueueDeclarePassive("shop/orders", true, false, false, false, nil)
 		return err == nil && q.Messages == 3 && q.Consumers == 0
@@ -134,7 +134,7 @@ func (f *fixture) wantPauseInAnOutage(channel *amqp.Channel) {
 func (f *fixture) wantParkingDespiteADeletedQueue(channel *amqp.Channel) {
 	_, err := channel.QueueDelete("shop/orders.parked", false, false, false)
 	f.must(err)
-	f.sendOrders(channel, -5, 6, 7)
+	f.sendOrders(channel, "shop/orders", -5, 6, 7)
 	f.must(channel.Publish("", "shop/orders", false, false, amqp.Publishing{Body: []byte("no JSON")}))
 	f.awaitDepth("shop/orders.parked", 3)
 }

@@ -153,8 +153,13 @@ func TestProgram_with_a_broken_pool_costs_later_messages_nothing(t *testing.T) {
 			}
 		}
 		result := callWith(t, q, holdfast.Message{ID: "d"})
-		if line := f.next(); line["broken"] == nil {
-			t.Fatalf("the next line is %v", line)
+		var line struct {
+			Broken   any
+			Messages [1]struct{ ID string }
+		}
+		if err := f.lines.Decode(&line); err != nil || line.Broken == nil {
+			t.Errorf("the next line is %+v, %v", line, err)
+			f.say(`{"id":"ID","verdict":"done"}`, line.Messages[0].ID) // or the call would outlast the test
 		}
 		close(stopping)
 		if err := <-result; !errors.Is(err, handlercall.ErrNotStarted) {

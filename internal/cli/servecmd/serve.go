@@ -121,13 +121,18 @@ func (f *serveFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 		return err
 	}
 	logger.Info("holdfast: only watching; pass --webhook for alarms and the console, --ingest or --config to run a failure store, or see dead letters with holdfast console")
-	if cfg.Broker.URL != "" && app.VHostOf(cfg.Broker.URL) == "" && len(cfg.Service.Queues) == 0 {
-		logger.Warn("holdfast: no queue is watched, only whether the broker answers: name them with --queue, or pass --webhook")
-	}
+	warnIfNoQueueIsWatched(cfg, logger)
 	if f.checkOnly {
 		return daemon.ReportCheck(r, app.CheckReachable(ctx, cfg))
 	}
 	return f.watch(ctx, r, cfg, logger)
+}
+
+// warnIfNoQueueIsWatched is for serve without a store, which finds queues by itself only on RabbitMQ.
+func warnIfNoQueueIsWatched(cfg app.GatherConfig, logger *slog.Logger) {
+	if cfg.Broker.URL != "" && app.VHostOf(cfg.Broker.URL) == "" && len(cfg.Service.Queues) == 0 {
+		logger.Warn("holdfast: no queue is watched, only whether the broker answers: name them with --queue, or pass --webhook")
+	}
 }
 
 func (f *serveFlags) runWithStore(ctx context.Context, r *cmdutil.Runtime, k *app.StoreService, logger *slog.Logger) error {

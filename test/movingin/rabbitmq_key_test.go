@@ -42,7 +42,7 @@ func TestRabbitMQ_keyed_copies_keep_their_count_and_origin(t *testing.T) {
 		s.cli.Start("consume", "--queue", "orders", "--http", s.endpoint, "--ladder", "100ms,100ms,1h")
 		s.sendFailing("retry")
 		s.awaitMessages("holdfast.retry.3600000-keyed.orders", 1)
-		s.run(0, "peek --from holdfast.retry.3600000-keyed.orders -o json", `"key":"`+orderKey+`"`, `"attempt":4`)
+		s.run(0, "peek --from holdfast.retry.3600000-keyed.orders -o json --allow-side-effects", `"key":"`+orderKey+`"`, `"attempt":4`) // 4.2 counts the look
 		s.run(0, "doctor", "!holdfast.re")
 	})
 }

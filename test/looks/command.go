@@ -68,6 +68,14 @@ func (c *cell) holdfast(line string) outcome {
 	return o
 }
 
+// ifUnlisted returns the words that a command needs where it cannot find the queue by itself.
+func (c *cell) ifUnlisted(words string) string {
+	if c.Unlisted {
+		return " " + words
+	}
+	return ""
+}
+
 // ask runs a person's command, with the flag once that was demanded.
 func (c *cell) ask(line string) outcome {
 	if c.consents {

@@ -51,7 +51,7 @@ var askedRows = []row{
 	{name: "replay-held-dry-run", places: []Place{Held}, look: whateverItFinds("replay SOURCE --dry-run")},
 	{name: "discard-beside-held", places: []Place{Held}, look: whateverItFinds("discard SOURCE --filter body.n>199 --dry-run")},
 	{name: "peek-held", places: []Place{Held}, look: whateverItFinds("peek SOURCE --limit 3")},
-	{name: "queue", places: allPlaces, look: whateverItFinds("queue")},
+	{name: "queue", places: allPlaces, look: showQueues},
 	{name: "park-dry-run", places: []Place{Work}, look: command("park SOURCE --dry-run --observe 1ms"), readsWork: true},
 	{name: "console", places: failedPlaces, look: refreshConsole, shows: all},
 	{name: "triage-list", places: failedPlaces, look: listWithLibrary, shows: all},
@@ -110,6 +110,8 @@ func declined(line string) func(*cell) outcome {
 func whateverItFinds(line string) func(*cell) outcome {
 	return func(c *cell) outcome { return outcome{text: c.holdfast(line).text} }
 }
+
+func showQueues(c *cell) outcome { return whateverItFinds("queue" + c.ifUnlisted("SOURCE"))(c) }
 
 // unasked is for a command without the flag, which may still advise it.
 func unasked(line string) func(*cell) outcome {

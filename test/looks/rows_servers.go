@@ -12,6 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
+func (c *cell) startConsole() *server { return c.startServer("console" + c.ifUnlisted("SOURCE")) }
+
 // refreshConsole starts the console at the first look. A refresh that names a queue accepts its cost.
 func refreshConsole(c *cell) outcome {
 	consent := ""
@@ -19,7 +21,7 @@ func refreshConsole(c *cell) outcome {
 		consent = c.Name
 	}
 	if c.server == nil {
-		c.server = c.startServer("console")
+		c.server = c.startConsole()
 	} else if o := c.server.request(http.MethodPost, "/api/v1/copy/refresh", fmt.Sprintf(`{"queue":%q}`, consent)); o.failed {
 		return o
 	}
@@ -47,7 +49,7 @@ func (s *server) visitQueue() outcome {
 
 // openQueuePage starts anew for each look, as the next rows do, because a server keeps its answers for a while.
 func openQueuePage(c *cell) outcome {
-	s := c.startServer("console")
+	s := c.startConsole()
 	defer s.stop()
 	return s.visitQueue()
 }
@@ -55,7 +57,7 @@ func openQueuePage(c *cell) outcome {
 func (c *cell) startServe() *server {
 	webhook := startReceiver()
 	c.Cleanup(webhook.Close)
-	s := c.startServer("serve --store sqlite:DIR/watch.db --webhook " + webhook.URL)
+	s := c.startServer("serve --store sqlite:DIR/watch.db --webhook " + webhook.URL + c.ifUnlisted("--queue SOURCE"))
 	s.await("/findings", "examined_at")
 	return s
 }

@@ -70,6 +70,7 @@ type Queue struct {
 	Unordered bool
 	ReadOnly  bool // the login may not write
 	Forwards  bool // at the limit, the broker moves a message to the dead-letter queue that the limit names
+	Unlisted  bool // the broker cannot list its queues, so a command must name them
 	Shared    bool // another reader has the first messages
 
 	// TakeAll reads all messages with the broker's own client.

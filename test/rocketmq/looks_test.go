@@ -23,14 +23,16 @@ func TestLooks(t *testing.T) {
 	s.queues = 1
 	looks.Run(t, looks.Column{
 		Name: "max-retries", Places: []looks.Place{looks.Parked, looks.DeadLetters, looks.Work}, NoProxy: true, OneAtATime: true,
-		NewQueue: s.newQueueToLookAt, Unsupported: map[string]string{"park-dry-run": "parking by hand works on"},
+		NewQueue: s.newQueueToLookAt, Unsupported: map[string]string{
+			"park-dry-run": "parking by hand works on", "parked": "cannot list its queues", "replay-all-dry-run": "cannot list its queues",
+		},
 	})
 }
 
 func (s *testEnv) newQueueToLookAt(t *testing.T, place looks.Place) looks.Queue {
 	source := s.newQueue(t)
 	topic, group, _ := strings.Cut(source, "/")
-	q := looks.Queue{Broker: s.server.URL(), Source: source, Name: topic, ByOffset: true}
+	q := looks.Queue{Broker: s.server.URL(), Source: source, Name: topic, ByOffset: true, Unlisted: true}
 	properties := map[string]string{}
 	if place == looks.DeadLetters {
 		q.Name = "%DLQ%" + group

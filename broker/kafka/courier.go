@@ -41,6 +41,10 @@ func (c *copyBuilder) resolve(ctx context.Context, t broker.Target) (destination
 	return c.targets.Get(t, func() (destination, error) { return c.broker.cluster.resolveTarget(ctx, t) })
 }
 
+func (c *copyBuilder) membersOf(ctx context.Context, group string) (groupMembers, error) {
+	return c.members.Get(broker.Target{Queue: group}, func() (groupMembers, error) { return c.broker.cluster.describeMembers(ctx, group) })
+}
+
 // checkRead refuses a copy that would be stranded in a retry topic.
 func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destination, r record) error {
 	topic, group, isGroup := strings.Cut(t.Queue, "/")
@@ -50,8 +54,7 @@ func (c *copyBuilder) checkRead(ctx context.Context, t broker.Target, to destina
 	if to.sources != nil {
 		topic = parsePartition(cmp.Or(r.home, r.position)).topic
 	}
-	t.Key = ""
-	members, err := c.members.Get(t, func() (groupMembers, error) { return c.broker.cluster.describeMembers(ctx, group) })
+	members, err := c.membersOf(ctx, group)
 	if why := members.unreadRetries(source{topic, group}, to.name); why != "" {
 		return fmt.Errorf("kafka: %s: %w", why, broker.ErrUnrouted)
 	}

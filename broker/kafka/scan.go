@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,9 @@ const (
 
 	// removalsInterval is how often a long scan looks at what others have removed meanwhile.
 	removalsInterval = time.Second
+
+	// returnMargin is the time for a held record's copy and tombstone, and for its consumer to notice that.
+	returnMargin = 4*time.Second + removalsMaxAge
 )
 
 // Depth implements [broker.Sifter]. For TOPIC/GROUP it counts the records and replays that wait for the group. For a
@@ -90,7 +94,11 @@ func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) er
 			return cmp.Or(ctx.Err(), err)
 		}
 		m := r.stored(s.backlog.queue)
-		if mover.Visit(ctx, m, scannedRecord{s, r, m}) {
+		returning, err := s.leavesToConsumer(ctx, r, m.Message.Origin.Queue)
+		if err != nil {
+			return err
+		}
+		if !returning && mover.Visit(ctx, m, scannedRecord{s, r, m}) {
 			return nil
 		}
 		if s.backlog.group == nil && time.Since(loadedAt) > removalsInterval {
@@ -101,6 +109,19 @@ func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) er
 		}
 	}
 	return nil
+}
+
+// leavesToConsumer applies [sift.WithoutDueHolds] to a record that came from queue.
+func (s *scanRun) leavesToConsumer(ctx context.Context, r waitingRecord, queue string) (bool, error) {
+	_, group, isGroup := strings.Cut(queue, "/")
+	if r.log.kind != holdTopic || !isGroup || !sift.SkipsDueHolds(ctx) {
+		return false, nil
+	}
+	if _, due := dueTime(r.Record, time.Now()); time.Until(due) > returnMargin {
+		return false, nil
+	}
+	members, err := s.copies.membersOf(ctx, group)
+	return len(members) > 0, err
 }
 
 // scannedRecord implements [sift.Message].

@@ -234,6 +234,14 @@ var kafkaMutations = []mutation{
 		pkg:  "test/kafka", test: "TestNoLoss/kafka4/refused/a_courier_reports_it",
 	},
 	{
+		name: "kafka-replay-repeats-due-holds", part: kafka,
+		harm: "A replay copies a held record that its consumer is returning, so it runs twice.",
+		file: "broker/kafka/scan.go",
+		from: "return len(members) > 0, err",
+		to:   "return len(members) < 0, err",
+		pkg:  "test/kafkaops", test: "TestReplay_leaves_a_held_record_that_its_consumer_is_returning/kafka4",
+	},
+	{
 		name: "kafka-replay-removes-uncopied", part: kafka,
 		harm: "A replay removes a letter whose copy was refused.",
 		file: "broker/kafka/scan.go",

@@ -21,11 +21,13 @@ import (
 func (k *kafkaDeployment) rollUnderLoad(previous string) {
 	const partitions = 6
 	k.createTopic(kafkaTopic, partitions, nil)
-	service := &detourService{calls: map[string][]string{}}
+	service := &detourService{calls: map[string][]string{}, history: map[string]string{}}
 	endpoint := httptest.NewServer(service)
 	k.t.Cleanup(endpoint.Close)
+	started := 0
 	start := func(program string) (stop func()) {
-		line := fmt.Sprintf("consume --queue %s --http %s --ladder 2s --hold 2s --concurrency 8 --brake 0", k.queue, endpoint.URL)
+		started++
+		line := fmt.Sprintf("consume --queue %s --http %s/pod%d --ladder 2s --hold 2s --concurrency 8 --brake 0", k.queue, endpoint.URL, started)
 		return k.start(program, line, "--health-addr", "/ready")
 	}
 	replay := "replay --no-store --yes " + k.queue
@@ -51,7 +53,7 @@ func (k *kafkaDeployment) rollUnderLoad(previous string) {
 	stop()
 	for body, calls := range service.calls {
 		if want := []string{"1/0", "2/0", "2/1", "1/0"}; !slices.Equal(calls, want) {
-			k.t.Fatalf("record %s had the attempts and laps %v, want %v", body, calls, want)
+			k.t.Fatalf("record %s had the attempts and laps %v, want %v:%s", body, calls, want, service.history[body])
 		}
 	}
 	k.t.Logf("%d records", sent)
@@ -82,6 +84,8 @@ var detourVerdicts = []string{"retry", "hold", "park", "done"}
 type detourService struct {
 	mu    sync.Mutex
 	calls map[string][]string // ATTEMPT/LAP by body
+
+	history map[string]string // for a failure's report
 }
 
 func (s *detourService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -93,6 +97,7 @@ func (s *detourService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 	earlier := s.calls[string(body)]
 	s.calls[string(body)] = append(earlier, r.Header.Get("Holdfast-Attempt")+"/"+r.Header.Get("Holdfast-Lap"))
+	s.history[string(body)] += fmt.Sprintf("\n%s %s %v", time.Now().UTC().Format(time.StampMilli), r.URL.Path, r.Header)
 	w.Header().Set("Holdfast-Verdict", detourVerdicts[min(len(earlier), len(detourVerdicts)-1)])
 }
 

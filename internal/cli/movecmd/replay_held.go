@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -136,7 +137,7 @@ func (v *replayRun) sendHeld(ctx context.Context, b app.Broker, f *queuesession.
 		o := v.options
 		o.Window = triage.WindowOf(q.Depth)
 		o.Limit = max(limit-all.Moved-all.Failed, 0)
-		last, _, err := v.gate.Replay(ctx, b, v.source, o)
+		last, _, err := v.gate.Replay(sift.WithoutDueHolds(ctx), b, v.source, o)
 		all = afterRescan(all, last)
 		tried := all.Moved + all.Failed
 		return queuesession.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: tried+all.Refused >= counted || limit > 0 && tried >= limit}, err

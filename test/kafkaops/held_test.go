@@ -1,0 +1,53 @@
+package kafkaops
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+)
+
+// A held record stays in its topic until its next call has ended.
+func TestReplay_leaves_a_held_record_that_its_consumer_is_returning(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		const callAfterHold = 3
+		var calls atomic.Int32
+		replayed := make(chan struct{})
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodPost {
+				return
+			}
+			if calls.Add(1) < callAfterHold {
+				w.WriteHeader(http.StatusInternalServerError)
+				return
+			}
+			select {
+			case <-replayed:
+			case <-s.Context().Done():
+			}
+		}))
+		s.Cleanup(server.Close)
+		s.produce(orders(s.topic, 1)...)
+		s.start("consume --queue $Q --ladder 100ms --hold 1s --exhausted hold --brake 0 --timeout 5m --log-level error --http " + server.URL)
+		s.eventually("the hold has ended", func() bool { return calls.Load() == callAfterHold })
+
+		s.run(0, "replay $Q --yes", "returns them itself", "!replayed 1")
+		close(replayed)
+		s.awaitDepth(s.driver.HoldPlace(s.queue), 0)
+		s.awaitDepth(s.queue, 0)
+		if n := calls.Load(); n != callAfterHold {
+			s.Errorf("the record had %d calls, want %d", n, callAfterHold)
+		}
+	})
+}
+
+func TestReplay_takes_a_due_held_record_that_nobody_returns(t *testing.T) {
+	onEachKafka(t, func(s *site) {
+		s.produce(orders(s.topic, 1)...)
+		v := s.startService(http.StatusInternalServerError, "--exhausted hold --hold 4s --laps 100")
+		s.awaitDepth(s.driver.HoldPlace(s.queue), 1)
+		v.stop()
+		s.run(0, "replay $Q --yes", "replayed 1")
+		s.awaitDepth(s.driver.HoldPlace(s.queue), 0)
+	})
+}

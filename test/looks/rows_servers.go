@@ -57,7 +57,13 @@ func openQueuePage(c *cell) outcome {
 func (c *cell) startServe() *server {
 	webhook := startReceiver()
 	c.Cleanup(webhook.Close)
-	s := c.startServer("serve --store sqlite:DIR/watch.db --webhook " + webhook.URL + c.ifUnlisted("--queue SOURCE"))
+	flags := "--store sqlite:DIR/watch.db"
+	if c.Unlisted {
+		c.Chdir(c.dir) // for the default database: with --store, serve would move the messages of a named queue
+		c.writeServeFile("queues", c.Source)
+		flags = "--config DIR/serve.yaml"
+	}
+	s := c.startServer("serve " + flags + " --webhook " + webhook.URL)
 	s.await("/findings", "examined_at")
 	return s
 }
@@ -80,9 +86,13 @@ func searchInServe(c *cell) outcome {
 	return o
 }
 
-func checkServe(c *cell) outcome {
-	config := fmt.Sprintf("brokers: {default: {dead_letters: [%q]}}", c.Name)
+func (c *cell) writeServeFile(list, queue string) {
+	config := fmt.Sprintf("brokers: {default: {%s: [%q]}}", list, queue)
 	must(c.T, os.WriteFile(filepath.Join(c.dir, "serve.yaml"), []byte(config), 0o600))
+}
+
+func checkServe(c *cell) outcome {
+	c.writeServeFile("dead_letters", c.Name)
 	return unasked("serve --check --config DIR/serve.yaml --store sqlite:DIR/store.db")(c)
 }
 

@@ -39,6 +39,7 @@ func (b *Broker) inspectSource(ctx context.Context, s *broker.SourceSurvey) erro
 	if err != nil {
 		return err
 	}
+	s.Dead = deadLetterPrefix + src.group // no limit applies to Holdfast, but the group may have had another client
 	if err := b.inspectBacklog(ctx, s, src); err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (b *Broker) inspectSource(ctx context.Context, s *broker.SourceSurvey) erro
 		note("how old the oldest parked message is", err)
 	}
 	if s.OtherClient {
-		s.Unknown = append(s.Unknown, "whether its client has dead letters: see holdfast parked --from "+deadLetterPrefix+src.group)
+		s.Unknown = append(s.Unknown, "whether its client has dead letters: see holdfast parked --from "+s.Dead)
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func (found *foundQueues) sources() (all []string) {
 
 // scan lists the broker's queues, and replaces the finder's result.
 func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQueues {
-	listed, err := catalog.Known(ctx)
+	listed, err := f.list(ctx, catalog)
 	found := &foundQueues{matched: f.stillMatched(ctx, catalog), err: err, blind: err != nil && len(listed) == 0, counts: map[string]int64{}}
 	for _, q := range listed {
 		if f.served.takesNothing && f.served.leavesOutFailures(q) {
@@ -91,6 +91,20 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 	found.deadLetterSources = f.completeSources(found)
 	f.latest.Store(found)
 	return found
+}
+
+// list asks about the named queues if serve watches only those, and the broker has no list.
+func (f *queueFinder) list(ctx context.Context, catalog *queues.Catalog) ([]queues.FailureQueue, error) {
+	listed, err := catalog.Known(ctx)
+	watchesByName := f.served.takesNothing && len(f.served.Queues) > 0 && !f.served.HasPatterns()
+	if !watchesByName || !errors.Is(err, queues.ErrNoList) {
+		return listed, err
+	}
+	var sources []string
+	for _, q := range f.served.Queues {
+		sources = append(sources, q.Name)
+	}
+	return catalog.KnownOf(ctx, sources), nil
 }
 
 func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *foundQueues) {

@@ -42,8 +42,8 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 
 // failurePath says where the failed messages of queue go, if anywhere. That shows a service even while it is down.
 func (c *Catalog) failurePath(ctx context.Context, queue string) string {
-	if dead := c.surveyedDeadLetters(ctx, queue); dead != "" {
-		return "its own dead letters go to " + dead
+	if s := c.survey(ctx, queue); s.NativeLimit > 0 && s.Dead != "" {
+		return "its own dead letters go to " + s.Dead
 	}
 	parked, shared := c.Driver.ParkedPlace(queue)
 	depth, err := broker.DescribeQueue(ctx, c.Driver, parked)
@@ -55,16 +55,16 @@ func (c *Catalog) failurePath(ctx context.Context, queue string) string {
 	return ""
 }
 
-func (c *Catalog) surveyedDeadLetters(ctx context.Context, source string) string {
+func (c *Catalog) survey(ctx context.Context, source string) broker.SourceSurvey {
 	s, can := c.Driver.(broker.Surveyor)
 	if !can {
-		return ""
+		return broker.SourceSurvey{}
 	}
 	survey, _ := s.Survey(ctx, []string{source}) // without it the messages decide
-	if len(survey.Sources) != 1 || survey.Sources[0].NativeLimit == 0 {
-		return ""
+	if len(survey.Sources) != 1 {
+		return broker.SourceSurvey{}
 	}
-	return survey.Sources[0].Dead
+	return survey.Sources[0]
 }
 
 // sample is what the first messages of a queue show.

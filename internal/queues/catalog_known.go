@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
@@ -13,6 +14,26 @@ import (
 func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 	listed, err := c.list(ctx)
 	return slices.DeleteFunc(slices.Clone(listed), func(q FailureQueue) bool { return q.Role == "" || q.Role.Returns() }), err
+}
+
+// KnownOf stands in for [Catalog.Known] on a broker without a list. A queue that does not answer is included.
+func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQueue) {
+	for _, source := range sources {
+		l := Listing{Source: source}
+		parked, _ := c.Driver.ParkedPlace(source)
+		if _, err := broker.DescribeQueue(ctx, c.Driver, parked); !isAbsent(err) {
+			l.add(c.ours(parked, RoleParked, source))
+		}
+		c.addSurveyed(ctx, &l)
+		for _, q := range l.Queues {
+			if i := slices.IndexFunc(all, func(known FailureQueue) bool { return known.Name == q.Name }); i >= 0 {
+				all[i].Sources = append(all[i].Sources, source)
+			} else {
+				all = append(all, q)
+			}
+		}
+	}
+	return all
 }
 
 // WorkQueues returns the queues that services may consume, sorted. It browses nothing, and may return queues with an error.

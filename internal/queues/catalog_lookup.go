@@ -142,12 +142,14 @@ func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []Fail
 }
 
 func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) {
-	dead := c.surveyedDeadLetters(ctx, l.Source)
+	dead := c.survey(ctx, l.Source).Dead
 	if dead == "" {
 		return
 	}
 	if _, err := broker.DescribeQueue(ctx, c.Driver, dead); !isAbsent(err) {
-		l.add(c.routed(dead, l.Source))
+		q := c.routed(dead, l.Source)
+		q.Shared = c.isGroup(l.Source) // with the group's other topics
+		l.add(q)
 	}
 }
 

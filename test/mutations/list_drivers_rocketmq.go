@@ -2,6 +2,14 @@ package main
 
 var rocketMQMutations = []mutation{
 	{
+		name: "rocketmq-dead-letters-unwatched", part: rocketMQ,
+		harm: "Serve raises no alarm for the dead letters of a queue that its file names.",
+		file: "internal/app/serve_finder.go",
+		from: "return catalog.KnownOf(ctx, sources), nil",
+		to:   "return catalog.KnownOf(ctx, sources[:0]), err",
+		pkg:  "test/rocketmq", test: "TestDeadLetters_of_a_named_queue_raise_an_alarm",
+	},
+	{
 		name: "rocketmq-unflushed-is-stored", part: rocketMQ,
 		harm: "It takes a copy for stored that the broker could not write to its disk.",
 		file: "broker/rocketmq/errors.go",

@@ -49,6 +49,8 @@ func TestWrappers_arrive_with_only_the_edit(t *testing.T) {
 			for name, value := range m.Headers {
 				headers[name] = value
 			}
+			calls.Lock()
+			defer calls.Unlock()
 			confirm, err := channel.PublishWithDeferredConfirm("", queue, true, false, amqp.Publishing{Headers: headers, Body: []byte(m.Body)})
 			must(t, err)
 			confirm.Wait()

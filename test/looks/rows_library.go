@@ -2,6 +2,7 @@ package looks
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -35,5 +36,9 @@ func findOldestParked(c *cell) outcome {
 	must(c.T, err)
 	defer b.Close()
 	oldest, found, err := triage.OldestParked(b, c.Source)(c.Context())
-	return outcome{text: fmt.Sprintln(oldest, found, err), refused: err != nil, failed: !found}
+	text := fmt.Sprintln(oldest, found, err)
+	if c.Shared { // the other reader has the oldest, so any answer would let the inbox prune too much
+		return outcome{text: text, failed: !strings.Contains(text, "another client has messages")}
+	}
+	return outcome{text: text, refused: err != nil, failed: !found}
 }

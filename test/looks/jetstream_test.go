@@ -25,12 +25,15 @@ func newJetStreamQueue(t *testing.T, place Place) Queue {
 	must(t, err)
 	q := Queue{Broker: url, Address: strings.TrimPrefix(url, "nats://"), Source: "orders/billing", Name: "orders", ByOffset: true}
 	reader := declareStream(t, js, q.Name)
+	header := nats.Header{}
 	if place == DeadLetters {
+		header.Set("Original-Subject", "orders.new") // without it, a replay has no way back
 		q.Name = "orders_dlq"
 		reader = declareStream(t, js, q.Name)
 	}
 	for i := range Messages {
-		_, err := js.Publish(t.Context(), q.Name+".new", []byte(Body(i)), jetstream.WithMsgID(ID(i)))
+		m := &nats.Msg{Subject: q.Name + ".new", Header: header, Data: []byte(Body(i))}
+		_, err := js.PublishMsg(t.Context(), m, jetstream.WithMsgID(ID(i)))
 		must(t, err)
 	}
 	if place == Parked {

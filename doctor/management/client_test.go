@@ -149,6 +149,22 @@ func TestSnapshotTellsServicesFromPeople(t *testing.T) {
 	}
 }
 
+func TestSnapshotNeedsNoAdministratorToSeeThatAConsumerHasGone(t *testing.T) {
+	for denied, passing := range map[string]int64{"permissions": 1, "policies": 1, "nodes": 0, "consumers": 0} {
+		a := &fakeAPI{
+			answers: map[string]string{"queues": `[{"name": "gone", "vhost": "/", "consumers": 1}]`},
+			codes:   map[string]int{denied: http.StatusForbidden},
+		}
+		s, err := a.client(t, "").Snapshot(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(s.Denied) != 1 || s.Queues[0].Passing != passing {
+			t.Errorf("with %q, %d only pass, want %d", s.Denied, s.Queues[0].Passing, passing)
+		}
+	}
+}
+
 func TestSnapshotOfOneVirtualHost(t *testing.T) {
 	a := &fakeAPI{answers: map[string]string{
 		"permissions": `[{"user": "u", "vhost": "a/b"}, {"user": "u", "vhost": "other"}]`,

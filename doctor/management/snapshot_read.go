@@ -81,9 +81,11 @@ func (c *Client) readList(ctx context.Context, l listEndpoint) (*Snapshot, error
 
 // ListsClients reports whether the lists of channels and consumers could be read.
 func (s *Snapshot) ListsClients() bool {
-	return !s.Overview.StatsOff && !slices.ContainsFunc(s.Denied, func(line string) bool {
-		return strings.HasPrefix(line, listName("channels")) || strings.HasPrefix(line, listName("consumers"))
-	})
+	return !s.Overview.StatsOff && !s.lacksList("channels") && !s.lacksList("consumers")
+}
+
+func (s *Snapshot) lacksList(path string) bool {
+	return slices.ContainsFunc(s.Denied, func(line string) bool { return strings.HasPrefix(line, listName(path)) })
 }
 
 // countConsumers takes the greater of two numbers: that of a queue is some seconds old,
@@ -108,7 +110,7 @@ func (c Consumer) Passing() bool { return strings.HasPrefix(c.Tag, scanTagPrefix
 // countNonServiceConsumers tells the consumers of services from the others. The list of consumers is
 // newer than the number that a queue has; without the list nobody can tell.
 func (s *Snapshot) countNonServiceConsumers() {
-	if len(s.Denied) > 0 {
+	if !s.ListsClients() || s.lacksList("nodes") { // without the tag monitoring, the list may have only the user's own
 		return
 	}
 	serve := map[[2]string]int64{}

@@ -134,7 +134,8 @@ func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQue
 		return queues.RoleDead
 	case role == doctor.RoleWaiting && len(known.Sources) > 0:
 		return queues.RoleRetry
-	case (l.consumed[q.Name] || known.Conventional) && q.Ready+int64(known.Unacked) > 0: // while its consumer keeps up, nothing waits there
+	case (l.consumed[q.Name] || known.Conventional) && q.Ready+q.Unacked > 0:
+		// While its consumer keeps up, nothing waits there. A client that has gone may have given its messages back.
 		return queues.RoleDead
 	}
 	return ""

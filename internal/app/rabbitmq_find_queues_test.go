@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -45,6 +46,20 @@ func TestListRabbitMQ_ignores_stale_unacked_counts(t *testing.T) {
 		if err != nil || len(found) != 1 || found[0].Messages != 43 || found[0].Unacked != want {
 			t.Errorf("%+v, %v; want %d taken", found, err, want)
 		}
+	}
+}
+
+// The queue's numbers are from the middle of a look that has ended since.
+func TestListRabbitMQ_finds_dead_letters_that_were_just_given_back(t *testing.T) {
+	facts := &doctor.Facts{RabbitMQ: &management.Snapshot{Queues: []management.Queue{{}}}}
+	q := &facts.RabbitMQ.Queues[0]
+	q.Name = "orders.dlq"
+	q.Consumers = 1
+	q.Messages = 300
+	q.Unacked = 300
+	list := rabbitMQList{facts: facts}
+	if found := list.describe(q); found.Role != queues.RoleDead {
+		t.Errorf("%+v", found)
 	}
 }
 

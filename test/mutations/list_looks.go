@@ -2,6 +2,14 @@ package main
 
 var lookMutations = []mutation{
 	{
+		name: "look-hides-queue-from-next", part: looks,
+		harm: "Just after a look, the next one says that nothing is parked.",
+		file: "internal/app/rabbitmq_find_queues.go",
+		from: "q.Ready+q.Unacked > 0",
+		to:   "q.Ready+int64(known.Unacked) > 0",
+		pkg:  "internal/app", test: "TestListRabbitMQ_finds_dead_letters_that_were_just_given_back",
+	},
+	{
 		name: "look-limit-ignored", part: looks,
 		harm: "A read counts as harmless despite a delivery limit.",
 		file: "internal/driver/readcost/cost.go",

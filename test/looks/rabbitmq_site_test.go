@@ -174,6 +174,7 @@ func (v *site) awaitReady(n int) {
 type statistics struct {
 	Messages int
 	Unacked  int `json:"messages_unacknowledged"`
+	Limit    any `json:"delivery_limit"` // a number or a word
 	Totals   struct {
 		Redeliver int
 	} `json:"message_stats"`
@@ -188,7 +189,8 @@ func (v *site) statistics(queue string) (s statistics) {
 func (v *site) queue() Queue {
 	poll(v.t, time.Second, "the management API knows the messages", func() bool {
 		s := v.statistics(v.name)
-		return s.Messages == Messages && s.Unacked == len(v.taken)
+		awaitsPolicy := v.has("unlimited") && s.Limit == float64(defaultLimit)
+		return !awaitsPolicy && s.Messages == Messages && s.Unacked == len(v.taken)
 	})
 	q := Queue{
 		Broker: v.url, Management: v.node.ManagementURL, Address: v.parse(v.url).Host, Source: source, Name: v.name,

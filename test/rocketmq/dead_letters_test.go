@@ -76,6 +76,13 @@ func TestDeadLetters_of_a_named_queue_raise_an_alarm(t *testing.T) {
 	defer stop()
 	testenv.AwaitPage(t, startTakes, "http://"+address+"/metrics", `{broker="default",queue="orders/billing"`)
 
-	s.addDeadLetter(t, "orders/billing", "an-order")
-	testenv.Eventually(t, 3*time.Minute, "the webhook hears of the dead letter", alarmed.Load)
+	failures := time.Tick(5 * time.Second) // the letters of serve's first count are old ones
+	testenv.Eventually(t, 3*time.Minute, "the webhook hears of the dead letters", func() bool {
+		select {
+		case <-failures:
+			s.addDeadLetter(t, "orders/billing", "an-order")
+		default:
+		}
+		return alarmed.Load()
+	})
 }

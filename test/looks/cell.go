@@ -83,10 +83,17 @@ func (c *cell) run(r row) {
 	if c.Cost != Counts && (c.Cost != CountsIfCut || !r.cut) {
 		c.checkCounts(left)
 	}
-	copiedToTail := c.Cost == Limited && c.announced >= c.Limit
-	if !c.Unordered && !copiedToTail && (!r.cut && !r.overlaps || c.Cost == Free) {
+	if !c.Unordered && !c.copiesToTail(r) && (!r.cut && !r.overlaps || c.Cost == Free) {
 		c.checkOrder(left)
 	}
+}
+
+// copiesToTail reports whether the looks replace messages, to keep them below a limit that is near or cannot be seen.
+func (c *cell) copiesToTail(r row) bool {
+	if c.Cost == Limited {
+		return c.announced >= c.Limit
+	}
+	return c.Cost == Counts && r.withoutAPI && c.Shared && !c.ReadOnly
 }
 
 func (c *cell) repeat(r row) {

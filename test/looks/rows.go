@@ -16,6 +16,7 @@ type row struct {
 	cut        bool // its connection ends as soon as it has a message
 	readsWork  bool
 	overlaps   bool // with a look of its own, which may change the order
+	withoutAPI bool // it cannot see RabbitMQ's policies
 }
 
 // lastID names the last message, so that a search passes all others.
@@ -54,7 +55,7 @@ var askedRows = []row{
 	{name: "queue", places: allPlaces, look: showQueues},
 	{name: "park-dry-run", places: []Place{Work}, look: command("park SOURCE --dry-run --observe 1ms"), readsWork: true},
 	{name: "console", places: failedPlaces, look: refreshConsole, shows: all},
-	{name: "triage-list", places: failedPlaces, look: listWithLibrary, shows: all},
+	{name: "triage-list", places: failedPlaces, look: listWithLibrary, shows: all, withoutAPI: true},
 	{name: "serve-search", places: []Place{Held, Retrying}, look: searchInServe},
 }
 

@@ -104,7 +104,7 @@ func (f *queueFinder) list(ctx context.Context, catalog *queues.Catalog) ([]queu
 	for _, q := range f.served.Queues {
 		sources = append(sources, q.Name)
 	}
-	return catalog.KnownOf(ctx, sources), nil
+	return catalog.KnownOf(ctx, sources)
 }
 
 func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *foundQueues) {

@@ -42,7 +42,7 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 
 // failurePath says where the failed messages of queue go, if anywhere. That shows a service even while it is down.
 func (c *Catalog) failurePath(ctx context.Context, queue string) string {
-	if s := c.survey(ctx, queue); s.NativeLimit > 0 && s.Dead != "" {
+	if s, _ := c.survey(ctx, queue); s.NativeLimit > 0 && s.Dead != "" { // without a survey the messages decide
 		return "its own dead letters go to " + s.Dead
 	}
 	parked, shared := c.Driver.ParkedPlace(queue)
@@ -55,16 +55,16 @@ func (c *Catalog) failurePath(ctx context.Context, queue string) string {
 	return ""
 }
 
-func (c *Catalog) survey(ctx context.Context, source string) broker.SourceSurvey {
+func (c *Catalog) survey(ctx context.Context, source string) (broker.SourceSurvey, error) {
 	s, can := c.Driver.(broker.Surveyor)
 	if !can {
-		return broker.SourceSurvey{}
+		return broker.SourceSurvey{}, nil
 	}
-	survey, _ := s.Survey(ctx, []string{source}) // without it the messages decide
+	survey, err := s.Survey(ctx, []string{source})
 	if len(survey.Sources) != 1 {
-		return broker.SourceSurvey{}
+		return broker.SourceSurvey{}, err
 	}
-	return survey.Sources[0]
+	return survey.Sources[0], err
 }
 
 // sample is what the first messages of a queue show.

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -17,14 +18,15 @@ func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 }
 
 // KnownOf stands in for [Catalog.Known] on a broker without a list. A queue that does not answer is included.
-func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQueue) {
+func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQueue, err error) {
 	for _, source := range sources {
 		l := Listing{Source: source}
 		parked, _ := c.Driver.ParkedPlace(source)
 		if _, err := broker.DescribeQueue(ctx, c.Driver, parked); !isAbsent(err) {
 			l.add(c.ours(parked, RoleParked, source))
 		}
-		c.addSurveyed(ctx, &l)
+		surveyErr := c.addSurveyed(ctx, &l)
+		err = cmp.Or(err, surveyErr)
 		for _, q := range l.Queues {
 			if i := slices.IndexFunc(all, func(known FailureQueue) bool { return known.Name == q.Name }); i >= 0 {
 				all[i].Sources = append(all[i].Sources, source)
@@ -33,7 +35,7 @@ func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQ
 			}
 		}
 	}
-	return all
+	return all, err
 }
 
 // WorkQueues returns the queues that services may consume, sorted. It browses nothing, and may return queues with an error.

@@ -110,7 +110,8 @@ func (c *Catalog) addListed(ctx context.Context, l *Listing) {
 		found, err = c.list(ctx)
 	}
 	if errors.Is(err, ErrNoList) {
-		c.addSurveyed(ctx, l)
+		err = c.addSurveyed(ctx, l)
+		l.addGap("", err)
 		return
 	}
 	if !fromDriver || !isAbsent(err) {
@@ -141,16 +142,18 @@ func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []Fail
 	}
 }
 
-func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) {
-	dead := c.survey(ctx, l.Source).Dead
+func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
+	survey, err := c.survey(ctx, l.Source)
+	dead := survey.Dead
 	if dead == "" {
-		return
+		return err
 	}
 	if _, err := broker.DescribeQueue(ctx, c.Driver, dead); !isAbsent(err) {
 		q := c.routed(dead, l.Source)
 		q.Shared = c.isGroup(l.Source) // with the group's other topics
 		l.add(q)
 	}
+	return nil
 }
 
 // addGuessed tries the usual names where no list has all queues.

@@ -65,6 +65,7 @@ func TestReplay_refuses_a_group_with_a_push_consumer(t *testing.T) {
 	defer closeBroker(t, b)
 	awaitUnread(t, b, queue, true)
 	awaitDepth(t, b, "%DLQ%g1", 2)
+	s.cli(t, dir).Run(0, []string{"peek", queue}, "%DLQ%g1", "order")
 
 	const replay = "replay T1/g1 --from %DLQ%g1 --yes"
 	wantRefusal(replay)

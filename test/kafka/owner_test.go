@@ -85,7 +85,7 @@ func (s *scene) startPods(n int, option func(*kafka.Config)) *podLog {
 	return log
 }
 
-// finishDetours replays n records once they are parked.
+// finishDetours replays what is parked, once n records have been parked in all.
 func (s *scene) finishDetours(n int) {
 	s.Helper()
 	s.await(holdfast.EventParked, n)
@@ -104,13 +104,17 @@ func (l *podLog) wantAllOn(t testing.TB, body, pod string) {
 
 // wantCopiesAtOwners needs four partitions. Each of four pods thus gets a quarter of the replays.
 func (s *scene) wantCopiesAtOwners(option func(*kafka.Config)) {
-	const pods, each = 4, 30
+	const pods, each, perRound = 4, 30, 5
 	log := s.startPods(pods, option)
 	owners := s.awaitOwners(s.topic, pods, pods)
-	for p := range pods {
-		s.publishTo(p, numbered(fmt.Sprint("k", p, "-"), each)...)
+	// Rounds are short, because a pod without a success for half a minute hands its partitions over.
+	for end := perRound; end <= each; end += perRound {
+		for p := range pods {
+			bodies := numbered(fmt.Sprint("k", p, "-"), each)
+			s.publishTo(p, bodies[end-perRound:end]...)
+		}
+		s.finishDetours(pods * end)
 	}
-	s.finishDetours(pods * each)
 	for p, owner := range owners {
 		for _, body := range numbered(fmt.Sprint("k", p, "-"), each) {
 			log.wantAllOn(s, body, owner)

@@ -274,7 +274,7 @@ var parts = []part{
 		{packages: "./test/movingin"},
 	}},
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
-		{packages: "./test/moves"},
+		{packages: "./test/moves", timeout: time.Hour},
 	}},
 	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony", "kafka4", "mariadb", "mysql"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},

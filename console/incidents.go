@@ -18,6 +18,7 @@ func (q queueStatus) numbers() incident.Queue {
 	numbers := incident.Queue{Source: q.source(), Ready: q.Ready, Consumers: q.Consumers, Held: incident.Unknown, Trouble: q.trouble, Guessed: !q.configured}
 	if q.Hold.counted {
 		numbers.Held = q.Hold.Held
+		numbers.HeldIsGuess = q.Hold.isGuess
 	}
 	return numbers
 }

@@ -88,6 +88,7 @@ type holdStatus struct {
 
 	lapStartedAt time.Time // this lap
 	counted      bool      // the broker has answered
+	isGuess      bool      // they may all be ordinary retries
 }
 
 // IsZero keeps an empty hold out of the API.

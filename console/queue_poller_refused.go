@@ -29,6 +29,7 @@ func (b *Broker) listedQueues() (names []string) {
 
 func (h *holdStatus) addRefused(found refused.Found, err error, errorLine func(*broker.Stored) string) {
 	h.Refused = found.Messages
+	h.isGuess = h.Held == 0 && found.IsGuess()
 	h.Held += found.Messages
 	h.counted = err == nil || h.Held > 0
 	if m := found.Example; m != nil && h.Error == "" {

@@ -203,6 +203,7 @@ func (w *queueWatch) addRefused(ctx context.Context, q *incident.Queue, listed [
 		return
 	}
 	found, err := w.refused.Find(ctx, w.Driver, q.Queue, listed)
+	q.HeldIsGuess = q.Held == 0 && found.IsGuess()
 	q.Held += found.Messages
 	if err != nil && q.Held == 0 && !errors.Is(err, broker.ErrPermission) { // or no hold would ever be over
 		q.Held = incident.Unknown

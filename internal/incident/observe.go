@@ -11,7 +11,8 @@ import (
 // Verdict is what the state of a queue means for the list.
 type Verdict struct {
 	Source
-	Held int64 // may be [Unknown]
+	Held        int64 // may be [Unknown]
+	HeldIsGuess bool  // they may all be ordinary retries
 
 	// Incident has no Kind if the queue is well, or Undecided.
 	Incident  Incident
@@ -144,9 +145,17 @@ func (o observer) raiseConsumer(v Verdict) {
 	e.Began = cmp.Or(e.Began, v.Began)
 	e.MayHaveLost = e.MayHaveLost || v.MayLose
 	e.noteDeadLetters(v.DeadLetters)
-	if v.Due && (v.Relapsed || !e.isPartOf(o.list.Open[v.holdKey()])) {
+	if v.Due && (v.Relapsed || !e.isPartOf(o.leadingHold(v))) {
 		e.Pending = false
 	}
+}
+
+// leadingHold returns the hold that may stand for a queue's alarm, or nil. No alarm waits for a guess, whose notification is milder.
+func (o observer) leadingHold(v Verdict) *Entry {
+	if v.HeldIsGuess {
+		return o.announced(v.holdKey())
+	}
+	return o.list.Open[v.holdKey()]
 }
 
 // isPartOf reports whether a hold has begun at about the same time. Its notification says more, since it has the error.
@@ -192,7 +201,18 @@ func (o observer) observeHold(v Verdict) {
 	case o.explainsHold(v) && o.announced(key) == nil:
 		delete(o.list.Open, key)
 	default:
-		o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages", Snoozed: v.Incident.Snoozed})
+		o.raiseHold(v)
+	}
+}
+
+// raiseHold lets a failing queue's own alarm overtake a guess, because the broker's counters lag behind its depth.
+func (o observer) raiseHold(v Verdict) {
+	const guessDelay = queueDelay + time.Minute
+	key := v.holdKey()
+	yields := v.HeldIsGuess && v.Incident.Kind == Failing && o.announced(key) == nil
+	o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages", Snoozed: v.Incident.Snoozed})
+	if hold := o.list.Open[key]; yields && o.now.Sub(hold.Since) < guessDelay {
+		hold.Pending = true
 	}
 }
 

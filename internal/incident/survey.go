@@ -17,6 +17,7 @@ const Unknown = -1
 type Queue struct {
 	Source
 	Ready, Consumers, Held int64
+	HeldIsGuess            bool // they may all be ordinary retries
 
 	// Totals is nil if the broker gives none. They were counted TotalsAge ago.
 	Totals    *optional.Totals

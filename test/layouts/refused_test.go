@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -96,4 +97,43 @@ func (s *site) wantRefusedAnnounced(url, setting string, fill func(name string) 
 	if browsable := !strings.Contains(s.Name(), "rabbitmq3"); browsable && heard("buggy") {
 		s.Error("ordinary retries were announced as held")
 	}
+}
+
+// Serve takes no sample of so many retries, and can only guess that they are held.
+func TestServe_announces_a_flood_of_retries_as_failing(t *testing.T) {
+	t.Parallel()
+	testenv.EachRabbitMQ(t, func(t *testing.T, r testenv.RabbitMQ) {
+		const flood = 300
+		var first atomic.Value
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			switch {
+			case r.Method == http.MethodOptions:
+			case r.URL.Path != "/hook":
+				http.Error(w, "a bug", http.StatusInternalServerError)
+			case strings.Contains(string(body), `"queue":"orders"`):
+				first.CompareAndSwap(nil, string(body))
+			}
+		}))
+		t.Cleanup(server.Close)
+		s := newRabbitMQSite(t, r)
+		s.declare("orders", nil)
+		for range flood / letters {
+			s.publish("", "orders", nil)
+		}
+		health := testenv.FreeAddress(s)
+		s.start("consume", "--queue", "orders", "--listen", health, "--log-level", "warn", "--http", server.URL, "--ladder", "1h")
+		s.eventually("the service is failing", func() bool { return strings.Contains(get(health, "/health"), `"failing"`) })
+		s.serve(fmt.Sprintf("store: {url: 'sqlite:failures.db'}\nwebhook: {url: %q}\nbrokers:\n  default: {url: %q, namespace: %s, queues: [orders], management: %q}\n",
+			server.URL+"/hook", s.url, s.namespace, r.ManagementURL))
+		traffic := time.Tick(2 * time.Second)
+		testenv.Eventually(s, 2*patience, "serve announces the queue", func() bool {
+			<-traffic
+			s.publish("", "orders", nil)
+			return first.Load() != nil
+		})
+		if heard := first.Load().(string); !strings.Contains(heard, `"kind":"failing"`) {
+			t.Errorf("the first notification: %s", heard)
+		}
+	})
 }

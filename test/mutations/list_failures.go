@@ -90,6 +90,14 @@ var failureStoreMutations = []mutation{
 		pkg:  "internal/rules/queuestate", test: "TestAStoppageIsAnnouncedWithinFourMinutesEachTime",
 	},
 	{
+		name: "guessed-hold-hides-failures", part: store,
+		harm: "A service that fails every message gets only a warning about held messages.",
+		file: "internal/incident/observe.go",
+		from: "if v.HeldIsGuess {",
+		to:   "if false {",
+		pkg:  "internal/rules/queuestate", test: "TestOnlyAKnownHoldIsAnnouncedInPlaceOfFailures",
+	},
+	{
 		name: "one-success-ends-the-wait", part: store,
 		harm: "Serve calls an incident over while only a part of the work is done.",
 		file: "internal/rules/queuestate/backlog.go",

@@ -232,6 +232,41 @@ func TestTheTurnsOfOneHeldMessageAreAnnouncedOnce(t *testing.T) {
 	})
 }
 
+func TestOnlyAKnownHoldIsAnnouncedInPlaceOfFailures(t *testing.T) {
+	for isGuess, want := range map[bool]string{false: "held", true: "failing"} {
+		eachSeed(t, func(s *site) {
+			s.heldIsGuess = isGuess
+			s.run(faultAt, func(s *site) {
+				s.ready++
+				s.finish(1)
+			})
+			s.run(faultAt+600, func(s *site) {
+				s.ready++
+				s.finish(1)
+				s.totals.Copies++
+				s.totals.Aside++
+				s.held = max(s.totals.Aside-11, 0) // the first two delays are too short to count
+			})
+			s.want(t, want)
+		})
+	}
+}
+
+func TestAGuessedHoldIsAnnouncedIfItsFailuresNeverAlarm(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.held = 3
+		s.heldIsGuess = true
+		s.run(200, func(s *site) {
+			s.totals = optional.Totals{Delivered: s.second, Copies: s.second, Aside: s.held}
+			s.finished = s.second
+		})
+		if s.status.State != Failing {
+			t.Errorf("the queue is %s", s.status.State)
+		}
+		s.want(t, "held")
+	})
+}
+
 func TestOldNumbersAreNoEvidence(t *testing.T) {
 	eachSeed(t, func(s *site) {
 		s.run(600, bursts)

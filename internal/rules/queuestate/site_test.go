@@ -19,6 +19,7 @@ type site struct {
 	second, ready, consumers, deadLetters int64
 	totals, snapshot                      optional.Totals
 	held, finished                        int64
+	heldIsGuess                           bool
 	partitions                            []partitionLog // on Kafka
 	downUntil                             int64          // serve
 	busyUntil                             int64          // the consumer
@@ -86,6 +87,7 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 		seen = s.lookAtKafka()
 	}
 	seen.Guessed = s.guessed
+	seen.HeldIsGuess = s.heldIsGuess
 	seen.MaxWait = s.maxWait
 	seen.IsNew = s.isNew
 	seen.MayHoldDelayedTasks = s.delaysTasks

@@ -47,6 +47,7 @@ type Track struct {
 	// These are the broker's last answer. Nobody waits for Passed of Ready.
 	AnsweredAt             time.Time `json:",omitzero"`
 	Ready, Consumers, Held int64
+	HeldIsGuess            bool      `json:",omitempty"`
 	Passed                 int64     `json:",omitempty"`
 	Baseline               *baseline `json:",omitempty"`
 
@@ -115,6 +116,7 @@ func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t.Ready = seen.Ready
 	t.Consumers = seen.Consumers
 	t.Held = seen.Held
+	t.HeldIsGuess = seen.HeldIsGuess
 }
 
 // forgetCounters keeps a long wait, and what an alarm rests on: a gap is no recovery.

@@ -61,7 +61,7 @@ func (j *judge) verdict(f finding) incident.Verdict {
 		Source: j.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: s.Due, Reminder: f.reminder, Relapsed: relapsed,
 		Answered: j.fresh && !t.KeepsDeadLetters || t.Trouble == incident.Uncounted, Unreachable: !j.fresh && t.Trouble == incident.Unreachable,
 		Refused: !j.fresh && t.Trouble == incident.Refused && s.Watched, EverAnswered: !t.AnsweredAt.IsZero(),
-		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Flowing: f.state == Flowing,
+		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Flowing: f.state == Flowing, HeldIsGuess: t.HeldIsGuess,
 		Busy:        j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
 		DeadLetters: incident.DeadLetterNews{LastAt: t.Letters.LastAt, Places: t.Letters.Wave.Places, Rate: t.Letters.Wave.rate(j.now), Ending: t.Letters.ending()},
 	}

@@ -33,11 +33,17 @@ const (
 // usualDelays are the default backoff schedule, longest first.
 var usualDelays = []time.Duration{90 * time.Second, 30 * time.Second, 10 * time.Second, time.Second}
 
+// errOtherReader usually means that another server is taking its sample, so the next look can tell.
+var errOtherReader = errors.New("somebody else is reading the delay queue")
+
 // Found is what waits for one source. The zero value is nothing.
 type Found struct {
 	Messages int64          // an estimate
 	Example  *broker.Stored // nil if they could only be counted
 }
+
+// IsGuess reports whether the messages may all be ordinary retries.
+func (f Found) IsGuess() bool { return f.Messages > 0 && f.Example == nil }
 
 // Finder is for one broker, and may be used concurrently. Its zero value is ready.
 type Finder struct {
@@ -62,10 +68,15 @@ func (f *Finder) Find(ctx context.Context, driver broker.Sifter, source string, 
 			return Found{}, err
 		}
 		some := Found{Messages: int64(depth.Messages)}
-		if long && depth.Messages > 0 && depth.AllowsSample(ctx) {
-			if some, err = sample(ctx, driver, p.name, depth.Messages); err != nil {
-				return Found{}, err
-			}
+		switch {
+		case !long, depth.Messages == 0:
+		case depth.AllowsSample(ctx):
+			some, err = sample(ctx, driver, p.name, depth.Messages)
+		case depth.Consumers > 0:
+			err = errOtherReader
+		}
+		if err != nil {
+			return Found{}, err
 		}
 		found.Messages += some.Messages
 		found.Example = cmp.Or(found.Example, some.Example)

@@ -117,6 +117,7 @@ func (w *eventWriter) selected(patterns []string) bool {
 		if action == "skip" { // its subtests never began
 			levels = patterns[:min(len(names), len(patterns))]
 		}
+		names = names[:min(len(names), len(levels))] // a subtest with a slash in its name has no parent at each level
 		if slices.EqualFunc(levels, names, func(pattern, name string) bool { return regexp.MustCompile(pattern).MatchString(name) }) {
 			return true
 		}

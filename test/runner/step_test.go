@@ -28,6 +28,8 @@ func TestARunFailsAndSaysWhy(t *testing.T) {
 		"it does not compile":     {body: `missing()`, want: "undefined: missing"},
 		"a test was renamed":      {run: "^TestOne$|^TestOld$", want: "no test matches ^TestOld$"},
 		"a subtest was renamed":   {run: "^TestOne$/^old$", want: "no test matches"},
+		"a name has a slash":      {body: `t.Run("broker/cell", func(*testing.T) {})`, run: "^TestOne$/^broker$", want: "2 passed", passes: true},
+		"it has another prefix":   {body: `t.Run("broker/cell", func(*testing.T) {})`, run: "^TestOne$/^old$", want: "no test matches"},
 		"a required one is gone":  {body: `notRun("postgres: not running")`, want: "missing: postgres"},
 		"an optional one is gone": {body: `notRun("node: not installed")`, want: "node: not installed", passes: true},
 		"the parent is skipped":   {body: `(*testing.T).SkipNow(t)`, run: "^TestOne$/^sub$", want: "0 passed, 0 failed, 1 skipped", passes: true},

@@ -2,37 +2,49 @@ package rocketmq
 
 import (
 	"encoding/json"
+	"sync"
 	"time"
 )
 
 // heartbeatInterval is the time between heartbeats. Brokers forget a consumer after two minutes.
 const heartbeatInterval = 30 * time.Second
 
+// heartbeatTimeout bounds the wait for a heartbeat's answer, which the end of a session shares.
+const heartbeatTimeout = 5 * time.Second
+
 // heartbeatLoop lets operators see the consumer. Popping does not depend on it.
 func (t *transport) heartbeatLoop() {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
-		t.sendToAllBrokers(reqHeartbeat)
+		t.heartbeat()
 		select {
 		case <-tick.C:
 		case <-t.session.Done():
-			t.sendToAllBrokers(reqUnregister)
+			t.unregister()
 			return
 		}
 	}
 }
 
-func (t *transport) sendToAllBrokers(what int) {
+// heartbeat waits for the answers. A broker works on requests in parallel: if it unregistered us first, it would count
+// a consumer that has stopped.
+func (t *transport) heartbeat() {
 	body, err := json.Marshal(t.heartbeatBody())
 	if err != nil {
 		return // it is made of text
 	}
+	var answers sync.WaitGroup
+	answers.Add(len(t.source.nodes))
 	for _, at := range t.source.nodes {
-		cmd := command{code: what, body: body}
-		if what == reqUnregister {
-			cmd = command{code: what, fields: map[string]string{"clientID": t.broker.clientID, "consumerGroup": t.source.group}}
-		}
+		at.conn.invokeAsync(command{code: reqHeartbeat, body: body}, heartbeatTimeout, func(*command, error) { answers.Done() })
+	}
+	answers.Wait()
+}
+
+func (t *transport) unregister() {
+	for _, at := range t.source.nodes {
+		cmd := command{code: reqUnregister, fields: map[string]string{"clientID": t.broker.clientID, "consumerGroup": t.source.group}}
 		at.conn.invokeAsync(cmd, t.broker.conf.CallTimeout, func(*command, error) {}) // the connection's end is seen elsewhere
 	}
 }

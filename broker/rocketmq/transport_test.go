@@ -1,10 +1,6 @@
 package rocketmq
 
 import (
-	"bufio"
-	"context"
-	"net"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,29 +34,13 @@ func TestAForgedCaptureGainsNothing(t *testing.T) {
 // hand the message out twice.
 func TestALeaseWithAnUnknownHandleIsNotReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ours, theirs := net.Pipe()
-		c, err := dial(t.Context(), Config{
-			DialTimeout: time.Second, CallTimeout: time.Second,
-			Dial: func(context.Context, string, string) (net.Conn, error) { return ours, nil },
-		}, "broker")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.close()
-		var asked atomic.Int32
-		go func() {
-			for r := bufio.NewReader(theirs); ; asked.Add(1) {
-				if _, err := readCommand(r); err != nil {
-					return
-				}
-			}
-		}()
+		c, requests := recordingConn(t)
 		l := decodingTransport(source{"T", "g"})
 		l.session.Start()
 		l.session.Enqueue(l.newDelivery(&brokerNode{conn: c}, &record{properties: properties{}}, receiptHandle{}, time.Now()))
 		<-l.session.Done()
 		l.session.Wait(t.Context())
-		if n := asked.Load(); n != 1 {
+		if n := len(requests); n != 1 {
 			t.Errorf("%d requests", n)
 		}
 	})

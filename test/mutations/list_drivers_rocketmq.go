@@ -42,6 +42,14 @@ var rocketMQMutations = []mutation{
 		pkg:  "broker/rocketmq", test: "TestNoLoss_when_the_broker_refuses_a_copy",
 	},
 	{
+		name: "rocketmq-stopped-consumer-counts", part: rocketMQ,
+		harm: "A consumer that has stopped stays registered, so the doctor misses a queue that nobody reads.",
+		file: "broker/rocketmq/heartbeat.go",
+		from: "answers.Wait()",
+		to:   "go answers.Wait()",
+		pkg:  "broker/rocketmq", test: "TestAConsumerUnregistersOnlyAfterItsHeartbeat",
+	},
+	{
 		name: "rocketmq-retry-acks", part: rocketMQ,
 		harm: "It acknowledges a message that should come again.",
 		file: "broker/rocketmq/transport.go",

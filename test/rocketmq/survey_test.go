@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func surveyOfAGroup(t *testing.T, s *testEnv) {
@@ -32,4 +33,19 @@ func surveyOfAGroup(t *testing.T, s *testEnv) {
 		t.Errorf("the survey has %+v", got)
 	}
 	s.run(t, 1, "doctor --queue "+queue+" --queue "+topic+"/nobody", "1 waiting", "1 message parked", topic+"/nobody", "!cannot examine")
+}
+
+func stoppedConsumer(t *testing.T, s *testEnv) {
+	queue := s.newQueue(t)
+	b := s.open(t)
+	defer closeBroker(t, b)
+	session := consume(t, b, queue, 1)
+	must(t, session.Close(t.Context()))
+	// The first heartbeat creates this topic. Before that, no consumer is counted in any case.
+	_, group, _ := strings.Cut(queue, "/")
+	awaitDepth(t, b, "%RETRY%"+group, 0)
+	testenv.Eventually(t, time.Minute, "a group without consumers", func() bool {
+		depth, err := b.(broker.Sifter).Depth(t.Context(), queue)
+		return err == nil && depth.Consumers == 0
+	})
 }

@@ -1,12 +1,8 @@
 package rocketmq
 
 import (
-	"bufio"
-	"context"
-	"net"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -39,30 +35,4 @@ func TestAConsumerUnregistersOnlyAfterItsHeartbeat(t *testing.T) {
 			})
 		})
 	}
-}
-
-// recordingConn is connected to a broker that answers nothing.
-func recordingConn(t *testing.T) (*conn, <-chan *command) {
-	t.Helper()
-	ours, theirs := net.Pipe()
-	c, err := dial(t.Context(), Config{
-		DialTimeout: time.Second, CallTimeout: time.Second,
-		Dial: func(context.Context, string, string) (net.Conn, error) { return ours, nil },
-	}, "broker")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.close)
-	requests := make(chan *command, 16)
-	go func() {
-		reader := bufio.NewReader(theirs)
-		for {
-			request, err := readCommand(reader)
-			if err != nil {
-				return
-			}
-			requests <- request
-		}
-	}()
-	return c, requests
 }

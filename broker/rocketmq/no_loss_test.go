@@ -2,7 +2,6 @@ package rocketmq
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"net"
 	"slices"
@@ -17,15 +16,7 @@ import (
 // and returns the codes of all requests.
 func requestsFor(t *testing.T, use func(*testing.T, *delivery)) (codes []int) {
 	synctest.Test(t, func(t *testing.T) {
-		ours, theirs := net.Pipe()
-		c, err := dial(t.Context(), Config{
-			DialTimeout: time.Second, CallTimeout: time.Second,
-			Dial: func(context.Context, string, string) (net.Conn, error) { return ours, nil },
-		}, "broker")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.close()
+		c, theirs := pipeConn(t)
 		go func() { codes = refuseMessages(theirs) }()
 		l := decodingTransport(source{"T", "g"})
 		l.session.Start()

@@ -307,5 +307,8 @@ func (c *Consumer) batchMustHurry() bool {
 	if s.stopCtx.Err() != nil || c.status.snapshot().OneAtATime || c.counts.snapshot().InFlight >= int64(s.maxUnsettled()) {
 		return true
 	}
+	if c.condition.view().BrakedBy != "" { // its probes come one at a time
+		return true
+	}
 	return c.keys.hasWaiting() || s.strict.hasWaiting()
 }

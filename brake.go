@@ -75,8 +75,11 @@ func (s *consumerSession) brakeProbeWait() time.Duration {
 	return askCondition(c, func(*condition.Machine, time.Time) time.Duration { return c.brake.rules.ProbeWait(s.policy) })
 }
 
-func (c *Consumer) brakeSign() string {
-	return askCondition(c, func(_ *condition.Machine, now time.Time) string { return c.brake.rules.Sign(now) })
+func (j *job) brakeSign() string {
+	c := j.session.consumer
+	return askCondition(c, func(_ *condition.Machine, now time.Time) string {
+		return c.brake.rules.Sign(j.session.policy, j.decision, now)
+	})
 }
 
 func (c *Consumer) releaseBrake() bool {

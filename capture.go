@@ -90,7 +90,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	if d.Fate == broker.FatePark {
 		c.Reason = d.Reason
 		c.RefusedSince = time.Time{}
-		c.Brake = j.session.consumer.brakeSign()
+		c.Brake = j.brakeSign()
 	}
 	j.captureID = c.ID
 	return &c

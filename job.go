@@ -136,10 +136,10 @@ func (j *job) try(ctx context.Context, slot *handlerSlot) (timedOut, abandoned b
 	if j.facts.Alone {
 		ctx = batching.Alone(ctx)
 	}
-	if j.brakeProbe {
-		ctx = handlercall.AsBrakeProbe(ctx)
-	}
 	policy := j.session.policy
+	if j.brakeProbe {
+		ctx = handlercall.AsBrakeProbe(ctx, handlercall.BrakeProbe{IgnoresPoison: policy.BrakeIgnoresPoison})
+	}
 	if crashes := max(j.driverFacts.Crashes, j.facts.Unsettled(policy)); crashes > 0 && crashes+provenCrashes >= policy.Crashes {
 		ctx = handlercall.AsNearCrashLimit(ctx)
 	}

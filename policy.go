@@ -127,6 +127,7 @@ func (c *Consumer) rulesFor(caps broker.Capabilities) *decide.Policy {
 	brakeIsChosen := c.cfg.Brake.On() && !c.service.BrakeIsDefault
 	rules.ParkOnEvidence = c.unset.retries && !brakeIsChosen && !rules.Request && !rules.StrictOrder
 	rules.BrakeProbesNew = c.cfg.Brake.On() && !brakeIsChosen && !rules.StrictOrder
+	rules.BrakeIgnoresPoison = rules.BrakeProbesNew && !c.secrets.On()
 	return rules
 }
 

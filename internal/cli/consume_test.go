@@ -90,11 +90,33 @@ func TestConsume_answers_requests(t *testing.T) {
 	}
 }
 
+func TestConsume_parks_poison_without_the_default_brake(t *testing.T) {
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnprocessableEntity) }))
+	defer service.Close()
+	const worker = `echo '{"ready":true}'; while read -r line; do echo "$line" | sed 's/.*"id":"\([^"]*\)".*/{"id":"\1","verdict":"malformed"}/'; done`
+	for name, target := range map[string][]string{
+		"http": {"--http", service.URL}, "exec": {"--exec", "exit 65"}, "worker": {"--worker", "--exec", worker},
+	} {
+		t.Run(name, func(t *testing.T) {
+			consume := append([]string{"consume", "--queue", "orders", "--until-idle", "200ms"}, target...)
+			f := newFake(t)
+			f.send(30)
+			f.want(f.run(consume...), cmdutil.ExitOK, "held 0, parked 30,")
+			f.send(30)
+			f.want(f.run(append(consume, "--brake", "0.5")...), cmdutil.ExitIncomplete, "parked 19,")
+			f.send(19)
+			f.want(f.run(append(consume, "--sensitive-keys", "queue:orders")...), cmdutil.ExitIncomplete, "discarded 19,")
+		})
+	}
+}
+
 // TestConsume_has_a_brake that keeps a queue out of parking without being asked to.
 func TestConsume_has_a_brake(t *testing.T) {
 	f := newFake(t)
 	f.send(100)
-	consume := []string{"consume", "--queue", "orders", "--exec", "echo no such table >&2; exit 65", "--until-idle", "200ms"}
+	noSuchRoute := httptest.NewServer(http.NotFoundHandler())
+	defer noSuchRoute.Close()
+	consume := []string{"consume", "--queue", "orders", "--http", noSuchRoute.URL, "--until-idle", "200ms"}
 	f.want(f.run(consume...), cmdutil.ExitIncomplete, "parked 19,", `msg="holdfast: braked"`, "fix the cause, then run the same command again")
 	f.wantDepth("orders", 81)
 	f.want(f.run(append(consume, "--brake-min", "5")...), cmdutil.ExitIncomplete, "parked 4,")

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 )
 
 const queue = "orders"
@@ -42,6 +43,12 @@ func withConsumer(t *testing.T, cfg holdfast.ConsumerConfig, f func(*fixture), o
 // withConsumerAfter runs before first, while there is no consumer yet.
 func withConsumerAfter(t *testing.T, cfg holdfast.ConsumerConfig, before, f func(*fixture), opts ...membroker.Option) {
 	t.Helper()
+	withServiceAfter(t, handlercall.Service{}, cfg, before, f, opts...)
+}
+
+// withServiceAfter also tells the consumer what the sidecar would.
+func withServiceAfter(t *testing.T, service handlercall.Service, cfg holdfast.ConsumerConfig, before, f func(*fixture), opts ...membroker.Option) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		tr := &fixture{T: t, broker: membroker.New(opts...), ended: make(chan error, 1)}
 		tr.broker.DeclareQueue(queue)
@@ -54,7 +61,7 @@ func withConsumerAfter(t *testing.T, cfg holdfast.ConsumerConfig, before, f func
 			t.Fatal(err)
 		}
 		tr.consumer = c
-		ctx, cancel := context.WithCancel(t.Context())
+		ctx, cancel := context.WithCancel(handlercall.WithService(t.Context(), service))
 		tr.cancel = cancel
 		before(tr)
 		go func() { tr.ended <- c.Run(ctx) }()

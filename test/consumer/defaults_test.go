@@ -99,9 +99,14 @@ func TestDefaults_the_sidecars_brake_spares_a_bad_deploy(t *testing.T) {
 		t.Error("too many calls have failed")
 	}
 	deploy.ignored = 0.1
-	deploy.outageErr = func(context.Context, string) error { return holdfast.Park(errNoTariff) }
+	deploy.outageErr = func(context.Context, string) error { return holdfast.Park(errWrongRoute) }
 	if r := deploy.play(t); r.goodParked > 100 || r.goodLeft > 0 {
-		t.Error("a flood of verdicts was parked")
+		t.Error("a wrong route has parked a flood")
+	}
+	deploy.config.SensitiveKeys = []string{"queue:" + queue}
+	deploy.outageErr = func(context.Context, string) error { return holdfast.Park(errNoTariff) }
+	if r := deploy.play(t); r.goodLeft > 100 {
+		t.Error("a flood of verdicts was discarded")
 	}
 }
 

@@ -1,11 +1,13 @@
 package scenario
 
-// These faults meet a service that has chosen no schedule and no brake. Each outlasts the default retries.
+// These faults meet a service that has chosen no schedule and no brake. Those without a verdict outlast the default retries.
 
 import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/holdfast-mq/holdfast"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 
 	// plainError is no verdict: it stands for an exception, or for a 500.
 	plainError = "error"
+
+	brakedLine = "holdfast: " + string(holdfast.EventBraked)
 
 	// healthyStart is how many events come before any bad one, so that each replica has seen the service work.
 	healthyStart = 8 * roundSize
@@ -140,5 +144,22 @@ func (b badEvents) inject(r *run) {
 	}
 	if longestWait > *patience {
 		r.t.Error("healthy events have stalled behind the bad ones")
+	}
+}
+
+// refusedBurst sends healthy events behind a backlog that the handler parks. It is so long that each replica could trip a brake.
+func refusedBurst(verdict error, answer string) func(*plan) {
+	burst := badEvents{count: 200, oneIn: 1}
+	return func(p *plan) {
+		onDefaults(2, func(r *run) {
+			r.sendEvents(healthyStart - r.sentEvents)
+			r.awaitOutcomes()
+			r.sendEvents(burst.count + roundSize)
+			parked, _ := r.awaitOutcomes()
+			if pauses := r.log.count("", brakedLine); len(parked) != burst.count || pauses > 0 {
+				r.t.Errorf("%d of %d bad events are parked, and the brake has paused a replica %d times", len(parked), burst.count, pauses)
+			}
+		})(p)
+		p.flaw = flaw{picks: burst.includes, while: unfixed, act: returns(verdict), answer: answer, parks: true}
 	}
 }

@@ -150,6 +150,8 @@ var onlyByName = map[string][]value{
 		{"broken-replica", onDefaults(3, brokenReplica)},
 		{"bad-deploy", onDefaults(2, badDeploy)},
 		{"bad-burst", badEvents{count: 300, oneIn: 1}.set},
+		{"parked-burst", refusedBurst(holdfast.Park(errFlaw), "park")},
+		{"malformed-burst", refusedBurst(holdfast.Malformed(errFlaw), "malformed")},
 		{"poison", badEvents{count: 10, oneIn: 33}.set},
 		// The node of the queue's leader goes down. The working replica is connected to another one, unless the name says so.
 		{"election", election{end: killNode}.set},
@@ -162,7 +164,7 @@ const (
 	elections    = "fault=election|election-kills-own-node|election-stops-own-node "
 	troubles     = "fault=rate-limit|sick-tenant|replica-500|replica-503|replica-hangs "
 	serviceFails = "fault=busy-outage|quiet-outage|broken-replica|bad-deploy "
-	defaultsOnly = "fault=busy-outage|quiet-outage|broken-replica|bad-deploy|bad-burst|poison "
+	defaultsOnly = "fault=busy-outage|quiet-outage|broken-replica|bad-deploy|bad-burst|parked-burst|malformed-burst|poison "
 )
 
 // holds shorten Policy.Hold where the manual says that a message waits for all of it. The first match counts.

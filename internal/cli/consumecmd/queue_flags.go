@@ -126,7 +126,7 @@ func (q *queueFlags) addPolicy() {
 
 func (q *queueFlags) addBrake() {
 	flags, b := q.flags, &q.brake
-	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: pause the consumer before more than this `SHARE` of them is parked; 0 turns it off")
+	flags.Float64Var(&b.Share, "brake", defaultBrake.Share, "the brake: pause the consumer when more than this `SHARE` of the messages fail; 0 turns it off; without the brake's flags, --strict-order and sensitive keys, park and malformed count only as 404 or 415")
 	flags.IntVar(&b.Min, "brake-min", defaultBrake.Min, "the brake: how many messages must fail before it pauses the consumer")
 	flags.DurationVar(&b.Window, "brake-window", defaultBrake.Window, "the brake: the period over which it counts failures")
 	flags.DurationVar(&b.Probe, "brake-probe", defaultBrake.Probe, "the brake: how often to try one message; if that succeeds, the pause ends; 0 is never")

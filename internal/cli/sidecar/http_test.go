@@ -93,6 +93,12 @@ func TestHTTP_tells_a_refusal_from_a_verdict_about_the_message(t *testing.T) {
 		{503, "Holdfast-Verdict", "hold", false, "hold", handlercall.NoHint},
 		{429, "Holdfast-Verdict", "retry", false, "retry", handlercall.Throttled},
 		{500, "Holdfast-Verdict", "busy", true, "busy", handlercall.NoHint},
+		{404, "X", "", false, "park", handlercall.WrongRoute},
+		{415, "X", "", false, "malformed", handlercall.WrongRoute},
+		{404, "Holdfast-Verdict", "park", false, "park", handlercall.NoHint},
+		{400, "X", "", false, "malformed", handlercall.NoHint},
+		{409, "X", "", false, "park", handlercall.NoHint},
+		{422, "X", "", false, "malformed", handlercall.NoHint},
 	} {
 		h := serve(t, HTTPConfig{HoldsRefused: c.ownHold}, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set(c.header, c.value)

@@ -120,13 +120,15 @@ func verdictForStatus(code int) verdict {
 	}
 }
 
-// withStatusHint tells the consumer whether a refusal comes from a service that works.
+// withStatusHint tells the consumer whether a refusal comes from a service that works, and whether any handler need have seen the message.
 func withStatusHint(err error, code int) error {
 	switch code {
 	case http.StatusTooManyRequests:
 		return handlercall.WithHint(err, handlercall.Throttled)
 	case http.StatusServiceUnavailable:
 		return handlercall.WithHint(err, handlercall.Unavailable)
+	case http.StatusNotFound, http.StatusUnsupportedMediaType:
+		return handlercall.WithHint(err, handlercall.WrongRoute)
 	}
 	return err
 }

@@ -34,17 +34,19 @@ func (c *call) identity() uint64 {
 
 // processAnswers is what one worker has answered, or a program for one of its queues.
 type processAnswers struct {
-	count          int
-	firstSucceeded bool
-	curedRetry     bool     // it has succeeded on a message that had failed before
-	lastFailed     bool     // with any verdict
-	failedInRow    []uint64 // the messages that it has asked to retry since its last success, up to maxFailuresInRow
+	count           int
+	firstSucceeded  bool
+	curedRetry      bool     // it has succeeded on a message that had failed before
+	lastFailed      bool     // with any verdict
+	failedOtherwise bool     // since its last success, it has given another verdict than park and malformed
+	failedInRow     []uint64 // the messages that it has asked to retry since its last success, up to maxFailuresInRow
 }
 
 func (a *processAnswers) add(c *call, resp *workerResponse) {
 	v := resp.verdict()
 	a.count++
 	a.lastFailed = v != done
+	a.failedOtherwise = a.lastFailed && (a.failedOtherwise || v != park && v != malformed)
 	switch {
 	case v == done:
 		a.firstSucceeded = a.firstSucceeded || a.count == 1
@@ -58,6 +60,13 @@ func (a *processAnswers) add(c *call, resp *workerResponse) {
 func (a *processAnswers) mayBeBrokenFor(c *call) bool {
 	othersFailed := slices.ContainsFunc(a.failedInRow, func(id uint64) bool { return id != c.identity() })
 	return len(a.failedInRow) == maxFailuresInRow || othersFailed && c.message.Attempt >= lateAttempt
+}
+
+// maySpoilProbe reports whether c is the brake's probe, and a failure since the last success may have broken the worker.
+// Where the brake ignores poison, a start for each such message would delay the good ones behind it.
+func (a *processAnswers) maySpoilProbe(c *call) bool {
+	probe, isProbe := handlercall.BrakeProbeOf(c.ctx)
+	return isProbe && (a.failedOtherwise || !probe.IgnoresPoison)
 }
 
 // replacementBudget keeps a run of bad messages from costing a start each.
@@ -96,7 +105,7 @@ func (slot *workerSlot) mustReplace(p *process, calls []*call) bool {
 		return false
 	}
 	now := time.Now()
-	probe := slices.ContainsFunc(calls, func(c *call) bool { return handlercall.IsBrakeProbe(c.ctx) })
+	probe := slices.ContainsFunc(calls, answers.maySpoilProbe)
 	if answers.curedRetry && slot.budget.lastCost > 0 {
 		slot.budget.curedAt = now
 	}

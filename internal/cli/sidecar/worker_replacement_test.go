@@ -34,8 +34,23 @@ func TestWorker_is_replaced_before_a_call_that_decides(t *testing.T) {
 		t.Errorf("a late attempt: %v", err)
 	}
 	w.wants("park", "park", "")
-	if _, err := w.Handle(handlercall.AsBrakeProbe(t.Context()), &holdfast.Message{Body: []byte("a")}); err != nil {
+	if _, err := w.Handle(handlercall.AsBrakeProbe(t.Context(), handlercall.BrakeProbe{}), &holdfast.Message{Body: []byte("a")}); err != nil {
 		t.Errorf("the brake's probe: %v", err)
+	}
+}
+
+func TestWorker_is_not_replaced_for_poison_that_the_brake_ignores(t *testing.T) {
+	t.Parallel()
+	w := newWorkerFixture(t, `echo >> starts; ready; while next; do say $body; done`, nil)
+	probe := handlercall.AsBrakeProbe(t.Context(), handlercall.BrakeProbe{IgnoresPoison: true})
+	for i, c := range []struct {
+		verdict string
+		starts  int
+	}{{"park", 1}, {"malformed", 1}, {"park", 1}, {"retry", 1}, {"park", 2}, {"done", 2}} {
+		_, err := w.Handle(probe, &holdfast.Message{Body: []byte(c.verdict)})
+		if starts := len(w.read("starts")); verdictOf(err) != c.verdict || starts != c.starts {
+			t.Errorf("probe %d: %s after %d starts, want %+v", i, verdictOf(err), starts, c)
+		}
 	}
 }
 

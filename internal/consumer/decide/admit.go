@@ -16,7 +16,9 @@ func Admit(p *Policy, f *Facts) Decision {
 	case f.Crashes >= p.Crashes, f.Unsettled(p) >= p.Crashes:
 		return Park(f, broker.ReasonCrashLoop)
 	case f.Unreadable:
-		return Park(f, broker.ReasonMalformed)
+		d := Park(f, broker.ReasonMalformed)
+		d.Poison = true
+		return d
 	case f.Unstamped:
 		// The crash count must be durable before the message can cause another crash.
 		return stamp(f)

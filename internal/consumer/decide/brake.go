@@ -21,6 +21,7 @@ type Brake struct {
 	newSuccesses int  // in a row
 	probeWait    time.Duration
 	oldProbeAt   time.Time // the last probe with a message that had failed before
+	oldIgnored   bool      // that probe was ignored, so the next such message need not wait
 }
 
 // NewBrake needs a configuration with its defaults.
@@ -31,8 +32,14 @@ func NewBrake(cfg brake.Config, service *condition.Machine) *Brake {
 // Counts reports whether the brake takes d for a failure, and so needs its fingerprint.
 func (b *Brake) Counts(d Decision) bool { return d.Fate == broker.FatePark || d.HeldForService() }
 
+// brakeIgnores reports whether d is no evidence for or against the service, and stands even while the brake is on.
+func (p *Policy) brakeIgnores(d Decision) bool { return p.BrakeIgnoresPoison && d.Poison }
+
 // Review counts a fate, which may trip the brake. While that is on, it keeps the message from being parked.
 func (b *Brake) Review(p *Policy, f *Facts, d Decision, fingerprint string, now time.Time) Decision {
+	if p.brakeIgnores(d) {
+		return d
+	}
 	b.noteNewMessage(f, d)
 	if !b.isOn() && !b.service.PassesBrake(now) {
 		b.count(p, d, f.firstAttemptAt(p, now), fingerprint, now)
@@ -44,9 +51,10 @@ func (b *Brake) Review(p *Policy, f *Facts, d Decision, fingerprint string, now 
 }
 
 // Sign returns what a message that is parked now says about the brake: see [broker.Capture]. b may be nil.
-func (b *Brake) Sign(now time.Time) string {
+// An ignored message says nothing, because serve would blame its group for the brake.
+func (b *Brake) Sign(p *Policy, d Decision, now time.Time) string {
 	switch {
-	case b == nil, b.service.PassesBrake(now):
+	case b == nil, b.service.PassesBrake(now), p.brakeIgnores(d):
 	case b.isOn():
 		return broker.BrakeOn
 	case b.window.Near():

@@ -29,10 +29,12 @@ const (
 func (b *Brake) AdmitProbe(p *Policy, f *Facts, since, now time.Time) (d Decision, isProbe bool) {
 	d = Admit(p, f)
 	if d.Action == Run && mayPostpone(p, f) && !f.isNew() {
-		if now.Sub(since) < quietTime || now.Sub(b.oldProbeAt) < b.cfg.Probe {
+		tooSoon := now.Sub(since) < quietTime || now.Sub(b.oldProbeAt) < b.cfg.Probe
+		if tooSoon && !b.oldIgnored {
 			return postpone(p, f), false
 		}
 		b.oldProbeAt = now
+		b.oldIgnored = false
 	}
 	return d, d.Fate != broker.FateDelay // one that still waits would prove nothing
 }
@@ -41,6 +43,11 @@ func (b *Brake) AdmitProbe(p *Policy, f *Facts, since, now time.Time) (d Decisio
 func (b *Brake) ReviewProbe(p *Policy, f *Facts, d Decision, fingerprint string, now time.Time) Decision {
 	if !b.isOn() {
 		return b.Review(p, f, d, fingerprint, now)
+	}
+	if p.brakeIgnores(d) { // it has proved nothing, so the next message takes its place
+		b.probeWait = noProbeWait
+		b.oldIgnored = b.oldIgnored || !f.isNew()
+		return d
 	}
 	b.noteNewMessage(f, d)
 	judgedAsNew := p.BrakeProbesNew && f.isNew()

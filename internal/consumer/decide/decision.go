@@ -35,6 +35,7 @@ type Decision struct {
 	Kept      bool // of FateDelay: the delivery stays open, and waits in the consumer
 	IsTurn    bool // it spends nothing. As FateHold, it lasts for Wait, and not for Policy.Hold
 	Exhausted bool // of FateHold: it follows the last attempt, and no verdict
+	Poison    bool // of FatePark: the handler or the driver blames the message itself
 }
 
 // HeldForService reports whether d holds an exhausted message because the service may be at fault.

@@ -21,6 +21,10 @@ type Policy struct {
 	// BrakeProbesNew makes the brake judge the service by new messages. The user has chosen no brake.
 	BrakeProbesNew bool
 
+	// BrakeIgnoresPoison lets the brake neither count nor hold a [Decision].Poison. The user has chosen no brake and no sensitive
+	// keys: a replay undoes the parks of a wrong deploy, but nothing undoes its discards.
+	BrakeIgnoresPoison bool
+
 	HoldIsDefault bool
 	Request       bool // a caller waits
 	StrictOrder   bool

@@ -57,9 +57,9 @@ func (c *call) choose() Decision {
 	case cause == Unwanted:
 		return settleAs(broker.FateDiscard, f)
 	case cause == Rejected:
-		return Park(f, broker.ReasonVerdict)
+		return c.parkAsTold(broker.ReasonVerdict)
 	case cause == Malformed:
-		return Park(f, broker.ReasonMalformed)
+		return c.parkAsTold(broker.ReasonMalformed)
 	case cause == NotStarted:
 		return Requeue(f)
 	case f.Stopping: // the handler was cut off: its failure says nothing of the message
@@ -70,6 +70,12 @@ func (c *call) choose() Decision {
 		return c.outage()
 	}
 	return c.later()
+}
+
+func (c *call) parkAsTold(reason broker.Reason) Decision {
+	d := Park(c.facts, reason)
+	d.Poison = !c.result.MayBeMisrouted
+	return d
 }
 
 func (c *call) act(action Action, wait time.Duration) Decision {

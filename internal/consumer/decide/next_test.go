@@ -74,12 +74,13 @@ func TestDecide(t *testing.T) {
 		{"spent laps park", testPolicy(), defaultInput(lap(2)), hold, Decision{Fate: broker.FatePark, Reason: broker.ReasonLapsExhausted, Attempt: 1, Lap: 2}},
 		{"a lower cap does not invalidate laps", testPolicy(), defaultInput(lap(50)), hold, Decision{Fate: broker.FatePark, Reason: broker.ReasonLapsExhausted, Attempt: 1, Lap: 50}},
 		{"no way back, no hold", testPolicy(), defaultInput(noHold), hold, Decision{Fate: broker.FatePark, Reason: broker.ReasonNoncanonicalRoute, Attempt: 1}},
-		{"park parks on the first attempt", testPolicy(tries), defaultInput(), park, Decision{Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1}},
-		{"malformed has its own reason", testPolicy(), defaultInput(), Result{Cause: Malformed}, Decision{Fate: broker.FatePark, Reason: broker.ReasonMalformed, Attempt: 1}},
+		{"park parks on the first attempt", testPolicy(tries), defaultInput(), park, Decision{Poison: true, Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1}},
+		{"malformed has its own reason", testPolicy(), defaultInput(), Result{Cause: Malformed}, Decision{Poison: true, Fate: broker.FatePark, Reason: broker.ReasonMalformed, Attempt: 1}},
+		{"a wrong route blames no message", testPolicy(), defaultInput(), Result{Cause: Rejected, MayBeMisrouted: true}, Decision{Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1}},
 		{"discard discards", testPolicy(), defaultInput(), Result{Cause: Unwanted}, Decision{Fate: broker.FateDiscard, Attempt: 1}},
 		{"a handler that returned starts with no crashes", testPolicy(), defaultInput(func(f *Facts) { f.Crashes = 2 }), retry, Decision{Fate: broker.FateDelay, Wait: time.Second, Attempt: 2}},
 		{"and so does one that holds", testPolicy(), defaultInput(func(f *Facts) { f.Crashes = 2 }), hold, Decision{Fate: broker.FateHold, Wait: defaultHold, Attempt: 1, Lap: 1}},
-		{"a parked copy keeps the count", testPolicy(), defaultInput(func(f *Facts) { f.Crashes = 2 }), park, Decision{Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1, Crashes: 2}},
+		{"a parked copy keeps the count", testPolicy(), defaultInput(func(f *Facts) { f.Crashes = 2 }), park, Decision{Poison: true, Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1, Crashes: 2}},
 		{"no room for a rung", testPolicy(), defaultInput(oversize), retry, Decision{Fate: broker.FatePark, Reason: broker.ReasonOversize, Attempt: 1}},
 		{"no room for a hold", testPolicy(), defaultInput(oversize), hold, Decision{Fate: broker.FatePark, Reason: broker.ReasonOversize, Attempt: 1}},
 		{"a broker without delays", testPolicy(), defaultInput(noDelay), retry, Decision{Fate: broker.FatePark, Reason: broker.ReasonExhausted, Attempt: 1}},
@@ -93,7 +94,7 @@ func TestDecide(t *testing.T) {
 		{"a suspect is a retry that is charged a crash", testPolicy(tries), defaultInput(func(f *Facts) { f.Crashes = 1 }), Result{Cause: Crashed}, Decision{Fate: broker.FateDelay, Wait: time.Second, Attempt: 2, Crashes: 2}},
 		{"cut off by the shutdown, nothing is spent", testPolicy(), defaultInput(attempt(4), stopping), retry, Decision{Fate: broker.FateRelease, Attempt: 4}},
 		{"cut off by the shutdown, no lap is spent", testPolicy(), defaultInput(stopping), hold, Decision{Fate: broker.FateRelease, Attempt: 1}},
-		{"a park is a park, also at the end", testPolicy(), defaultInput(stopping), park, Decision{Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1}},
+		{"a park is a park, also at the end", testPolicy(), defaultInput(stopping), park, Decision{Poison: true, Fate: broker.FatePark, Reason: broker.ReasonVerdict, Attempt: 1}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

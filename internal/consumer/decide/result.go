@@ -62,6 +62,9 @@ type Result struct {
 	// Unexplained is a Busy that names neither a wait nor a rate limit.
 	Unexplained bool
 
+	// MayBeMisrouted is a Rejected or Malformed that a wrong route would give to every message.
+	MayBeMisrouted bool
+
 	Ready   func(context.Context) error // of Awaited
 	Failure error                       // of Awaited: what counts if the dependency is up
 	Probe   ProbeAnswer
@@ -122,6 +125,7 @@ func Classify(err error, addVerdict func(error) error, timedOut bool) (r Result)
 	r, _ = readVerdict(err)
 	hint := handlercall.HintOf(err)
 	r.refine(err, hint)
+	r.MayBeMisrouted = r.IsPark() && hint == handlercall.WrongRoute
 	r.Service = r.outcome(hint, timedOut)
 	return r
 }

@@ -14,6 +14,7 @@ const (
 	Unavailable      // the service refuses the call, and may be broken
 	Timeout          // the service gave no answer in time, which may be no fault of the message
 	CutOff           // something ended early: a connection, or the body of the message
+	WrongRoute       // every message gets this answer if the sidecar calls the wrong URL
 )
 
 type hintError struct {

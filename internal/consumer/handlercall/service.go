@@ -37,12 +37,21 @@ func ServiceOf(ctx context.Context) Service {
 	return s
 }
 
-type brakeProbeKey struct{}
-
-// AsBrakeProbe marks the call that decides whether the brake is released.
-func AsBrakeProbe(ctx context.Context) context.Context {
-	return context.WithValue(ctx, brakeProbeKey{}, true)
+// BrakeProbe describes the call that decides whether the brake is released.
+type BrakeProbe struct {
+	// IgnoresPoison says that the verdicts park and malformed decide nothing.
+	IgnoresPoison bool
 }
 
-// IsBrakeProbe reports whether ctx comes from AsBrakeProbe.
-func IsBrakeProbe(ctx context.Context) bool { return ctx.Value(brakeProbeKey{}) != nil }
+type brakeProbeKey struct{}
+
+// AsBrakeProbe marks such a call.
+func AsBrakeProbe(ctx context.Context, probe BrakeProbe) context.Context {
+	return context.WithValue(ctx, brakeProbeKey{}, probe)
+}
+
+// BrakeProbeOf returns the value of AsBrakeProbe.
+func BrakeProbeOf(ctx context.Context) (probe BrakeProbe, isProbe bool) {
+	probe, isProbe = ctx.Value(brakeProbeKey{}).(BrakeProbe)
+	return probe, isProbe
+}

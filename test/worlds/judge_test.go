@@ -21,7 +21,7 @@ type outcome struct {
 	Seen, Parked seconds // of a bad one
 }
 
-// promises were fixed before the first world was played. Never loosen one to raise a share.
+// Never loosen a promise to raise a share.
 var promises = []struct {
 	name   string
 	isKept func(world, outcome) bool
@@ -30,6 +30,7 @@ var promises = []struct {
 	// No more good messages are parked than the samples, or two trips of a brake.
 	{"kept", func(w world, o outcome) bool { return o.GoodParked <= 3*w.Replicas && o.ParkedAsTold <= 40*w.Replicas }},
 	{"flow", func(_ world, o outcome) bool { return o.Wait <= 5*minute }},
+	{"poison", func(w world, o outcome) bool { return !w.hasOnlyPoison() || max(o.Wait, o.Parked) <= minute }},
 	{"recover", func(_ world, o outcome) bool { return o.Recovery <= 15*minute }},
 	{"seen", func(_ world, o outcome) bool { return o.Seen <= 15*minute }},
 	{"parked", func(_ world, o outcome) bool { return o.Parked <= 150*minute }},

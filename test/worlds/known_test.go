@@ -96,6 +96,20 @@ func TestKnown_healthy_messages_pass_bad_ones_with_an_own_backoff(t *testing.T) 
 	})
 }
 
+func TestKnown_poison_delays_nobody(t *testing.T) {
+	burst := oneFault(1, fault{Kind: badBurst, How: parkVerdict, Count: 1000})
+	playEach(t, map[string]world{
+		"burst":             burst,
+		"the_broker_counts": burst.with(func(w *world) { w.Broker = countingBroker }),
+		"most_messages": oneFault(0.5, fault{Kind: badBurst, How: parkVerdict, Count: 10}).with(func(w *world) {
+			w.Bad = 0.8
+			w.BadHow = parkVerdict
+		}),
+	}, "no wait of over a second, and each bad one parked at its first call", func(_ world, o outcome) bool {
+		return o.Wait <= 1 && o.Parked <= 1 && o.MostFailed == 1 && o.GoodParked+o.GoodLeft+o.BadLeft == 0
+	})
+}
+
 func TestKnown_a_held_message_survives_another_error(t *testing.T) {
 	flakyAfterOutage := oneFault(1, fault{Kind: outage, For: 7 * minute}).with(func(w *world) {
 		w.Faults = append(w.Faults, fault{Kind: flakyCalls, At: w.calm() + 3*minute, For: 9 * minute, Share: 0.05})

@@ -2,6 +2,7 @@ package worlds
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 )
 
@@ -53,6 +54,12 @@ func (w world) calm() (at seconds) {
 		at = max(at, f.end())
 	}
 	return at
+}
+
+// hasOnlyPoison reports whether the handler parks each message that fails, and needs no further call to find it. A chosen brake counts those.
+func (w world) hasOnlyPoison() bool {
+	isOther := func(f fault) bool { return f.Kind != badBurst || f.How != parkVerdict }
+	return !w.Brake && w.Batch == 0 && (w.Bad == 0 || w.BadHow == parkVerdict) && !slices.ContainsFunc(w.Faults, isOther)
 }
 
 type checkKind string

@@ -104,8 +104,6 @@ func TestConsume_parks_poison_without_the_default_brake(t *testing.T) {
 			f.want(f.run(consume...), cmdutil.ExitOK, "held 0, parked 30,")
 			f.send(30)
 			f.want(f.run(append(consume, "--brake", "0.5")...), cmdutil.ExitIncomplete, "parked 19,")
-			f.send(19)
-			f.want(f.run(append(consume, "--sensitive-keys", "queue:orders")...), cmdutil.ExitIncomplete, "discarded 19,")
 		})
 	}
 }

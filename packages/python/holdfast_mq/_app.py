@@ -85,7 +85,7 @@ class App:
         return middleware
 
     def health_check(self, check: H) -> H:
-        """While check raises or returns False, messages wait and spend no attempts. It has five seconds."""
+        """While check raises or returns False, messages wait and spend no attempts. An async one is cancelled after 30 seconds."""
         self._refuse_if_running("health checks")
         self._hooks.health_checks.append(check)
         return check

@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+from collections.abc import Awaitable
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,7 +10,9 @@ from ._errors import error_text
 from ._hooks import Hook, Hooks, call_hook, is_async
 from ._threads import Threads
 
-_CHECK_SECONDS = 5
+# A check that passes late is no outage, so this is above the limit that the manual's pools give a statement.
+# Refused: no limit, because only a cancellation frees a silent connection without a restart.
+_CHECK_SECONDS = 30
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -43,7 +46,7 @@ class HealthChecks:
         try:
             outcome = check() if is_async(check) else await self._threads.run(lambda: self._run_blocking(check))
             awaited = inspect.isawaitable(outcome)
-            return await asyncio.wait_for(outcome, _CHECK_SECONDS) if awaited else outcome
+            return await _within_limit(outcome) if awaited else outcome
         finally:
             for hook in self._hooks.after_message:
                 if awaited or is_async(hook):
@@ -56,3 +59,14 @@ class HealthChecks:
             return check()
         finally:
             self._hooks.clean_up_thread()
+
+
+async def _within_limit(outcome: Awaitable[Any]) -> Any:
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + _CHECK_SECONDS
+    try:
+        return await asyncio.wait_for(outcome, _CHECK_SECONDS)
+    except asyncio.TimeoutError:  # noqa: UP041 - another class in Python 3.10
+        if loop.time() >= deadline:  # an earlier one is the check's own
+            raise TimeoutError(f"the health check has not ended within {_CHECK_SECONDS} s") from None
+        raise

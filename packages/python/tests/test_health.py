@@ -1,5 +1,6 @@
 """A health check is a call like any other."""
 
+import asyncio
 import threading
 from unittest import mock
 
@@ -49,3 +50,24 @@ class HealthChecks(test_successes.WithBinary):
         with mock.patch("holdfast_mq._health._CHECK_SECONDS", 0):
             self.consume({"check": "1"}, {"check": "2"})
         self.assertEqual([line["error"] for line in self.heard("checked")], ["", ""])
+
+    def check_on_a_fast_clock(self, seconds: float) -> str:
+        """Returns the error of an async check that passes after that time."""
+
+        @self.app.health_check
+        async def ask() -> None:
+            loop = asyncio.get_running_loop()
+            real_time = loop.time
+            passed = asyncio.Event()
+            loop.call_later(seconds, loop.call_soon, passed.set)
+            loop.time = lambda: real_time() + min(seconds, 60)  # the loop ends with this test
+            await passed.wait()
+
+        self.consume({"check": "1"})
+        return self.heard("checked")[0]["error"]
+
+    def test_an_async_check_that_passes_late_has_passed(self) -> None:
+        self.assertEqual(self.check_on_a_fast_clock(25), "")
+
+    def test_an_async_check_that_hangs_is_cancelled(self) -> None:
+        self.assertEqual(self.check_on_a_fast_clock(3600), "TimeoutError: the health check has not ended within 30 s")

@@ -1,4 +1,4 @@
-"""Reads the server's answer from an error of httpx, requests, aiohttp or urllib. The binary decides what it means."""
+"""Reads the server's answer from an error of httpx, requests, aiohttp, urllib or Stripe. The binary decides what it means."""
 
 import re
 from typing import Any
@@ -25,8 +25,8 @@ def _read(error: BaseException) -> dict[str, Any]:
         if type(error).__name__ in ("MaxRetryError", "RetryError") and type(error).__module__.startswith(("urllib3", "requests")):  # urllib3 keeps the status only in its text
             return {"status": int(re.findall(r"too many (\d+) error responses", str(error))[0]), "retry_after": ""}
         response: Any = getattr(error, "response", error)
-        status = getattr(response, "status_code", None) or response.status
+        status = getattr(response, "status_code", None) or getattr(response, "http_status", None) or response.status
         headers = response.headers or {}
-        return {"status": int(status), "retry_after": str(headers.get("Retry-After", ""))}
+        return {"status": int(status), "retry_after": str(headers.get("Retry-After") or headers.get("retry-after", ""))}
     except Exception:  # noqa: BLE001 - it is another kind of error, whose properties may raise anything
         return {}

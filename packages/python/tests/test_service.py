@@ -153,6 +153,13 @@ class EvidenceTest(unittest.TestCase):
             error.__cause__ = HTTPError("", 429, "", {"Retry-After": "7"}, None)
             self.assertEqual(line_for(error).get("http"), facts)
 
+    def test_stripe_has_its_status_in_the_error(self):
+        for name in "Retry-After", "retry-after":
+            error = RuntimeError()
+            error.http_status = 429
+            error.headers = {name: "7"}
+            self.assertEqual(line_for(error).get("http"), {"status": 429, "retry_after": "7"})
+
     def test_busy_takes_a_date(self):
         with patch("time.time", return_value=0):
             self.assertEqual(mq.Busy(after="Thu, 01 Jan 1970 00:01:00 GMT").after, 60)

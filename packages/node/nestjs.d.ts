@@ -3,9 +3,17 @@ import type { App, Message, QueueSettings } from "./index";
 
 type Source =
   /** Replaces Transport.RMQ. Events work on every broker, and requests on RabbitMQ. */
-  | { queue: string; groupId?: undefined; postfixId?: undefined; serializer?: Serializer; deserializer?: Deserializer }
+  | {
+      queue: string;
+      groupId?: undefined;
+      postfixId?: undefined;
+      serializer?: Serializer;
+      deserializer?: Deserializer;
+      /** If false, an event is done only at its `ack`. Without one, it keeps its place in `concurrency` until `timeout`, and is then retried. */
+      noAck?: boolean;
+    }
   /** Replaces Transport.KAFKA: each pattern is a topic. As in NestJS, the group's name ends in `postfixId`, "-server" by default. */
-  | { queue?: undefined; groupId: string; postfixId?: string; serializer?: undefined; deserializer?: undefined };
+  | { queue?: undefined; groupId: string; postfixId?: string; serializer?: undefined; deserializer?: undefined; noAck?: undefined };
 
 export type HoldfastServerOptions = Source & Omit<QueueSettings, "batch" | "batchWait" | "batch_wait" | "batch-wait" | "body" | "decoder" | "request" | "type">;
 

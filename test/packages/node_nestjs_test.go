@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -22,6 +24,16 @@ func TestNestJSTransport(t *testing.T) {
 				p.env = append(p.env, "HOLDFAST_BROKER="+testenv.NeedKafka(t, "kafka4").URL)
 			}
 			p.start(p.copyPrograms(nodePrograms)+"/nestjs.js", part, "nest"+rand.Text()).wantExit(0)
+		})
+	}
+}
+
+func TestNestJSAcks(t *testing.T) {
+	for _, part := range []string{"rules", "withheld", "late"} {
+		t.Run(part, func(t *testing.T) {
+			t.Parallel()
+			p := newSourceProject(t, node)
+			p.start(p.copyPrograms(nodePrograms)+"/nestjs-acks.js", part).wantExit(0)
 		})
 	}
 }
@@ -73,19 +85,25 @@ func TestNestJSExample(t *testing.T) {
 	for _, broker := range []string{"embedded", "rabbitmq", "kafka"} {
 		t.Run(broker, func(t *testing.T) {
 			p := newProject(t, node)
+			const invalid = `{"id":4,"amount":-1}`
+			sendInvalid := func() {
+				p.holdfast("publish --exchange " + name + " --key " + name + ".orders --type order.placed --body " + invalid)
+			}
 			switch broker {
+			case "rabbitmq":
+				sendInvalid = func() { p.publish(name+"/"+name, amqp.Publishing{Type: "order.placed", Body: []byte(invalid)}) }
 			case "embedded":
 				p.env = append(p.env, "HOLDFAST_BROKER=embedded:"+t.TempDir())
 			case "kafka":
 				p.env = append(p.env, "HOLDFAST_BROKER="+testenv.NeedKafka(t, "kafka4").URL)
 			}
-			visitNestJSShop(t, p, dir+"/dist/main.js", name)
+			visitNestJSShop(t, p, dir+"/dist/main.js", name, sendInvalid)
 		})
 	}
 }
 
 // visitNestJSShop brings a duplicate, an invalid event and lost connections.
-func visitNestJSShop(t *testing.T, p *project, main, name string) {
+func visitNestJSShop(t *testing.T, p *project, main, name string, sendInvalid func()) {
 	ask := p.useDatabase()
 	p.env = append(p.env, "PORT=0", "REVIEW_AFTER_SECONDS=1")
 	app := p.start(main)
@@ -111,7 +129,7 @@ func visitNestJSShop(t *testing.T, p *project, main, name string) {
 	testenv.Eventually(t, patience, "the duplicate is seen", func() bool { return ask("SELECT sum(duplicates) FROM holdfast.inbox") == "1" })
 	ask("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = current_database() AND usename = user AND pid <> pg_backend_pid()")
 	order(`{"id":3,"amount":7}`)
-	p.holdfast("publish --exchange " + name + " --key " + name + `.orders --type order.placed --body {"id":4,"amount":-1}`)
+	sendInvalid()
 
 	command := *p
 	command.interpreter = p.command

@@ -3,34 +3,55 @@
 
 const { Park, Retry } = require("./verdicts");
 
-/** @import { App } from "./app" */
-/** @import { Message } from "../index" */
-/** @import { Event } from "./nestjs-events" */
-
+/** Each message has its own. */
 class Channel {
   isSettled = false;
   /** @type {Error | undefined} */
   rejection;
   /** @type {() => void} called at the first ack or nack */
   onSettled = () => {};
+  /** @type {(delivery: any, allUpTo?: boolean) => Channel[]} the channels of the messages that an ack or nack means */
+  select = () => [this];
   #onRejected;
 
-  /** @param {(verdict: Error) => void} onRejected */
-  constructor(onRejected) {
+  /**
+   * @param {object} fields those of its delivery
+   * @param {(verdict: Error) => void} onRejected
+   */
+  constructor(fields, onRejected) {
+    this.fields = fields;
     this.#onRejected = onRejected;
   }
 
-  ack = () => this.#settle();
+  /** @type {(delivery?: unknown, allUpTo?: boolean) => void} */
+  ack = (delivery, allUpTo) => this.select(delivery, allUpTo).forEach((channel) => channel.#settle());
 
   /** @type {(delivery: unknown, allUpTo?: boolean, requeue?: boolean) => void} */
-  nack = (rejected, _, requeue) => this.reject(rejected, requeue);
+  nack = (delivery, allUpTo, requeue = true) => this.select(delivery, allUpTo).forEach((channel) => channel.#reject(requeue));
 
   /** @type {(delivery: unknown, requeue?: boolean) => void} */
-  reject = (_, requeue = true) => {
+  reject = (delivery, requeue) => this.nack(delivery, false, requeue);
+
+  /**
+   * Resolves at the first ack or nack, and rejects at the call's timeout.
+   * @type {(signal: AbortSignal) => Promise<void>}
+   */
+  async settlement(signal) {
+    if (this.isSettled) return;
+    await new Promise((resolve) => {
+      this.onSettled = () => resolve(undefined);
+      signal.addEventListener("abort", resolve);
+      if (signal.aborted) resolve(undefined);
+    });
+    if (!this.isSettled) throw new Error("the handler has returned, but has not called ack or nack in time");
+  }
+
+  /** @param {boolean} requeue */
+  #reject(requeue) {
     this.rejection = new (requeue ? Retry : Park)("the handler has rejected the message");
     this.#onRejected(this.rejection);
     this.#settle();
-  };
+  }
 
   #settle() {
     if (this.isSettled) return;
@@ -39,66 +60,4 @@ class Channel {
   }
 }
 
-/** Follows the handlers that return first, and acknowledge when their work has ended. Only the first such call shows that. */
-class LateSettlements {
-  /** @type {WeakSet<Function>} */
-  #handlers = new WeakSet();
-  #app;
-  #logger;
-
-  /**
-   * @param {App} app
-   * @param {{ warn(text: string): void, error(text: string): void }} logger
-   */
-  constructor(app, logger) {
-    this.#app = app;
-    this.#logger = logger;
-  }
-
-  /**
-   * Call it when the handler of an event has returned. It rejects if the message is rejected.
-   * @type {(handler: Function, event: Event, message: Message) => Promise<void>}
-   */
-  async wait(handler, event, message) {
-    const { channel } = event;
-    if (!channel) return;
-    if (!channel.isSettled && this.#handlers.has(handler)) await settlementOf(channel, message.signal);
-    if (channel.rejection) throw channel.rejection;
-    this.watch(handler, event, message);
-  }
-
-  /**
-   * Call it when the message counts as done.
-   * @type {(handler: Function, event: Event, message: Message) => void}
-   */
-  watch(handler, { channel, pattern }, message) {
-    if (!channel) return;
-    channel.onSettled = () => {
-      if (!this.#handlers.has(handler)) {
-        this.#logger.warn(`holdfast: the handler of ${JSON.stringify(pattern)} returns before its ack or nack, so a crash can lose a message: return the promise of its work`);
-      }
-      this.#handlers.add(handler);
-      if (channel.rejection) void this.#publishAgain(message);
-    };
-  }
-
-  /** @param {Message} message */
-  async #publishAgain({ body, queue, id, type, contentType, correlationId, orderingKey, headers }) {
-    try {
-      await this.#app.publish(body, { queue, id, type, contentType, correlationId, orderingKey, headers });
-    } catch (error) {
-      this.#logger.error(`holdfast: message ${JSON.stringify(id)} of ${queue} is lost: it was rejected after its handler had returned, and ${error}`);
-    }
-  }
-}
-
-/** @type {(channel: Channel, signal: AbortSignal) => Promise<void>} */
-function settlementOf(channel, signal) {
-  return new Promise((resolve, reject) => {
-    signal.throwIfAborted();
-    signal.addEventListener("abort", () => reject(signal.reason));
-    channel.onSettled = resolve;
-  });
-}
-
-module.exports = { Channel, LateSettlements };
+module.exports = { Channel };

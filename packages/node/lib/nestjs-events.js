@@ -88,7 +88,7 @@ function queueEvent(message, hasHandler) {
 function rmqContext(message, pattern) {
   const { body, exchange, key, redelivered } = message;
   const delivery = { content: body, fields: { exchange, routingKey: key, redelivered }, properties: propertiesOf(message) };
-  const channel = new Channel((verdict) => addFailure(context, verdict));
+  const channel = new Channel(delivery.fields, (verdict) => addFailure(context, verdict));
   /** @type {RmqContext} */
   const context = new RmqContext([delivery, channel, pattern]);
   return { channel, context: Object.assign(context, { message }) };

@@ -4,10 +4,10 @@
 const { Logger } = require("@nestjs/common");
 const { Server, Transport } = require("@nestjs/microservices");
 const { App } = require("./app");
-const { LateSettlements } = require("./nestjs-channel");
 const { deserializedEvent, kafkaEvent, queueEvent } = require("./nestjs-events");
-const { callHandler, observeExceptions } = require("./nestjs-failures");
+const { observeExceptions } = require("./nestjs-failures");
 const { Request } = require("./nestjs-requests");
+const { LateSettlements, RequiredSettlements } = require("./nestjs-settlements");
 const { Discard, Park } = require("./verdicts");
 
 /** @import { Message } from "../index" */
@@ -34,6 +34,8 @@ class HoldfastServer extends Server {
   #app;
   #lifetime;
   #lateSettlements;
+  /** @type {RequiredSettlements | undefined} */
+  #requiredSettlements;
   #logger = new Logger("Holdfast");
 
   /**
@@ -46,6 +48,8 @@ class HoldfastServer extends Server {
     const refused = ["batch", "body", "decoder", "request", "type"].find((name) => name in options);
     if (refused) throw new TypeError(`HoldfastServer has no option ${refused}: use app.handler for this queue`);
     if (options.groupId && (options.serializer || options.deserializer)) throw new TypeError("serializer and deserializer need queue, not groupId");
+    if (typeof (options.noAck ?? true) !== "boolean") throw new TypeError("noAck must be true or false");
+    if (options.groupId && options.noAck !== undefined) throw new TypeError("noAck needs queue, not groupId: a KafkaContext has no ack");
     observeExceptions();
     App.logOf(app).defaultTo(this.#logger);
     this.#app = app;
@@ -53,7 +57,8 @@ class HoldfastServer extends Server {
     this.#lifetime = lifetimes.get(app) ?? { beforeStart: [] };
     lifetimes.set(app, this.#lifetime);
 
-    const { queue, groupId, postfixId = "-server", serializer, deserializer, ...settings } = options;
+    const { queue, groupId, postfixId = "-server", serializer, deserializer, noAck, ...settings } = options;
+    if (noAck === false) this.#requiredSettlements = new RequiredSettlements();
     this.initializeSerializer({ serializer });
     this.transportId = queue ? Transport.RMQ : Transport.KAFKA;
     if (queue) {
@@ -120,12 +125,13 @@ class HoldfastServer extends Server {
   /** @type {(event: Event, message: Message) => Promise<void>} */
   async #dispatch(event, message) {
     const handler = this.#handlerOf(event.pattern);
+    if (event.channel) this.#requiredSettlements?.share(event.channel);
     if (event.requestId !== undefined) {
       const request = new Request(this.#app, message, this.serializer);
       const why = this.transportId === Transport.KAFKA ? noRepliesOnKafka : await request.open(event.pattern);
       if (!why && handler) {
         await request.answer(this, handler, event);
-        return this.#lateSettlements.watch(handler, event, message);
+        return this.#lateSettlements.watchRequest(handler, event, message);
       }
       if (!why) {
         await request.refuseUnknownPattern(event.requestId);
@@ -134,8 +140,7 @@ class HoldfastServer extends Server {
       if (handler && !(await this.#takesAsEvent(handler, message))) throw new Park(`the request cannot be answered: ${why}`);
     }
     if (!handler) throw new Park(`no handler for the pattern ${JSON.stringify(event.pattern.slice(0, 200))}`);
-    await callHandler(handler, event.data, event.context);
-    return this.#lateSettlements.wait(handler, event, message);
+    return (this.#requiredSettlements ?? this.#lateSettlements).handle(handler, event, message);
   }
 
   /**

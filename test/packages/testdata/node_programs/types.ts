@@ -27,6 +27,7 @@ void app.publish("", { queue: "a", id: 7, key: 7, correlationId: 7n, headers: { 
 app.handler("e", (_, message) => message.publish("", { queue: "a", headers: { count: 1 }, declare: true, exact: true, queueArg: ["x-max-priority=5"] }));
 void db.transaction((tx) => addToOutbox(tx, "shop", "paid", {}, { headers: { count: 1 } }));
 new HoldfastServer(app, { queue: "f", replyTo: ["replies"], brake_min: 30, serializer: { serialize: (packet) => packet } });
+new HoldfastServer(app, { queue: "f", noAck: false });
 declare const shared: QueueOptions;
 
 // @ts-expect-error a typo
@@ -53,6 +54,8 @@ new App({ lisen: "x" });
 app.handler("e", { declare: true, concurency: 4 }, () => {});
 // @ts-expect-error a typo
 new HoldfastServer(app, { queue: "f", concurency: 4 });
+// @ts-expect-error a KafkaContext has no ack
+new HoldfastServer(app, { groupId: "f", noAck: false });
 // @ts-expect-error a duration is a text
 app.handler("g", { hold: 30000 }, () => {});
 // @ts-expect-error no transaction

@@ -1,0 +1,124 @@
+"use strict";
+// Decides when an event of NestJS is done: at its ack, or when its handler has returned.
+
+const { callHandler } = require("./nestjs-failures");
+
+/** @import { App } from "./app" */
+/** @import { Message } from "../index" */
+/** @import { Channel } from "./nestjs-channel" */
+/** @import { Event } from "./nestjs-events" */
+
+const returnsEarly = "returns before its ack or nack, so a crash can lose a message";
+
+/** With noAck: false, an event is done only at its ack. */
+class RequiredSettlements {
+  /** @type {WeakMap<object, Channel>} by the fields of a delivery, which a shallow copy shares */
+  #channels = new WeakMap();
+  /** @type {Set<Channel>} those of the events that are running, oldest first */
+  #running = new Set();
+
+  /**
+   * amqplib has one channel for all messages, so a service may keep the first, or acknowledge a whole batch through the last.
+   * @param {Channel} channel
+   */
+  share(channel) {
+    this.#channels.set(channel.fields, channel);
+    channel.select = (delivery, allUpTo) => {
+      const named = this.#channels.get(delivery?.fields) ?? channel;
+      if (!allUpTo) return [named];
+      const running = [...this.#running];
+      const earlier = running.slice(0, Math.max(0, running.indexOf(named)));
+      return [...earlier.filter((other) => !other.isSettled), named];
+    };
+  }
+
+  /**
+   * Resolves when the event is done.
+   * @type {(handler: Function, event: Event, message: Message) => Promise<void>}
+   */
+  async handle(handler, { data, context, channel }, message) {
+    if (!channel) throw new TypeError("this event has no channel for its ack");
+    this.#running.add(channel);
+    try {
+      await callHandler(handler, data, context);
+      await channel.settlement(message.signal);
+    } finally {
+      this.#running.delete(channel);
+    }
+    if (channel.rejection) throw channel.rejection;
+  }
+}
+
+/**
+ * By default, an event is done when its handler has returned. This follows the handlers that acknowledge later,
+ * when their work has ended. Only the first such call shows that.
+ */
+class LateSettlements {
+  /** @type {WeakSet<Function>} */
+  #handlers = new WeakSet();
+  #hasNamedOption = false;
+  #app;
+  #logger;
+
+  /**
+   * @param {App} app
+   * @param {{ warn(text: string): void, error(text: string): void }} logger
+   */
+  constructor(app, logger) {
+    this.#app = app;
+    this.#logger = logger;
+  }
+
+  /**
+   * Resolves when the event is done.
+   * @type {(handler: Function, event: Event, message: Message) => Promise<void>}
+   */
+  async handle(handler, event, message) {
+    const { data, context, channel, pattern } = event;
+    await callHandler(handler, data, context);
+    if (!channel) return;
+    if (this.#handlers.has(handler)) await channel.settlement(message.signal);
+    if (channel.rejection) throw channel.rejection;
+    if (channel.isSettled && !this.#hasNamedOption) this.#nameOption(pattern, "calls ack, but an event that it does not acknowledge counts as done too");
+    this.#watch(handler, channel, message, () => this.#nameOption(pattern, returnsEarly));
+  }
+
+  /**
+   * Call it when a request has its reply. It is done then, also with noAck: false, because it never runs again.
+   * @type {(handler: Function, event: Event, message: Message) => void}
+   */
+  watchRequest(handler, { channel, pattern }, message) {
+    if (channel) this.#watch(handler, channel, message, () => this.#warn(pattern, `${returnsEarly}: return the promise of its work`));
+  }
+
+  /** @type {(handler: Function, channel: Channel, message: Message, warn: () => void) => void} */
+  #watch(handler, channel, message, warn) {
+    channel.onSettled = () => {
+      if (!this.#handlers.has(handler)) warn();
+      this.#handlers.add(handler);
+      if (channel.rejection) void this.#publishAgain(message);
+    };
+  }
+
+  /** @type {(pattern: string, fault: string) => void} */
+  #nameOption(pattern, fault) {
+    this.#hasNamedOption = true;
+    this.#warn(pattern, `${fault}: give HoldfastServer the option noAck: false, and acknowledge in each handler`);
+  }
+
+  /** @type {(pattern: string, text: string) => void} */
+  #warn(pattern, text) {
+    this.#logger.warn(`holdfast: the handler of ${JSON.stringify(pattern)} ${text}`);
+  }
+
+  /** @param {Message} message */
+  async #publishAgain({ body, queue, id, type, contentType, correlationId, orderingKey, headers }) {
+    try {
+      await this.#app.publish(body, { queue, id, type, contentType, correlationId, orderingKey, headers });
+    } catch (error) {
+      this.#logger.error(`holdfast: message ${JSON.stringify(id)} of ${queue} is lost: it was rejected after its handler had returned, and ${error}`);
+    }
+  }
+}
+
+module.exports = { LateSettlements, RequiredSettlements };

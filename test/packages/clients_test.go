@@ -4,6 +4,7 @@ package packages
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,9 +16,9 @@ import (
 // databaseClients has every client that the manual names, as testdata/clients opens it.
 var databaseClients = map[language]struct{ both, postgres, mysql string }{
 	python: {
-		both:     "django django_save django_inner_atomic sqlalchemy sqlalchemy_async",
+		both:     "django django_save django_inner_atomic sqlalchemy sqlalchemy_async atomic_session atomic_session_async",
 		postgres: "psycopg psycopg2 asyncpg",
-		mysql:    "pymysql aiomysql oracle oracle_pure sqlalchemy_oracle",
+		mysql:    "pymysql aiomysql oracle oracle_pure sqlalchemy_oracle atomic_session_oracle",
 	},
 	node: {
 		both:     "drizzle knex knex_explicit prisma sequelize typeorm",
@@ -148,6 +149,27 @@ func payEachOrderOnce(t *testing.T, s *service) {
 
 func TestDjangoIsDoneOnlyAfterACommitOrByChoice(t *testing.T) {
 	onEachDatabase(t, python, func(_ *testing.T, s *service) { s.run("django_blocks") })
+}
+
+func TestSQLAlchemysHelpersMayCommit(t *testing.T) {
+	onEachDatabase(t, python, func(_ *testing.T, s *service) { s.run("sqlalchemy_blocks") })
+}
+
+func TestThePagesHandlerOutlivesAFailureAfterItsHelpersCommit(t *testing.T) {
+	onEachDatabase(t, python, func(t *testing.T, s *service) {
+		s.write("helper_commits.py", withSamples(t, "testdata/clients/helper_commits.py"))
+		orders := numbered(`{"id":%d}`, 5)
+		s.send("orders", append(orders, orders...)...)
+		app := s.start(filepath.Join(s.programs, "helper_commits.py"))
+		testenv.Eventually(t, patience, "each order is done twice", func() bool { return strings.Count(s.output(), "billed order") == 10 })
+		app.stop()
+		want := map[string]int{"0": 1, "1": 1, "2": 1, "3": 1, "4": 1}
+		payments := s.counts("payments", "order_id")
+		events := s.counts(s.outbox, "ordering_key")
+		if !maps.Equal(payments, want) || !maps.Equal(events, want) {
+			t.Errorf("the payments are %v, and the events %v", payments, events)
+		}
+	})
 }
 
 func TestAServicesOwnMigrationsCreateTheTablesOnMySQL(t *testing.T) {

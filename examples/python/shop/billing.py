@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 
-from holdfast_mq import Message, Park, add_to_outbox_async, once_async
+from holdfast_mq import Message, Park, add_to_outbox_async, atomic_session, once_async
 
 from .database import Payment, Session
 from .messaging import EXCHANGE, QUEUE, Order, app
@@ -12,7 +12,7 @@ from .messaging import EXCHANGE, QUEUE, Order, app
 async def bill(order: Order, message: Message) -> None:
     if order.amount <= 0:
         raise Park("there is nothing to pay")
-    async with Session.begin() as session:
+    async with atomic_session(Session) as session:
         if await once_async(session, "billing", message):
             session.add(Payment(order_id=order.id, amount=order.amount))
             await add_to_outbox_async(session, EXCHANGE, order.key, order, type="order.paid")

@@ -1,6 +1,7 @@
 """Message handlers with retries, holds and parking. The rules are in the holdfast binary, which this package runs."""
 
 from ._app import App
+from ._atomic_session import atomic_session
 from ._health import Health
 from ._message import Message, Parked, Publication
 from ._publishing import PublishError
@@ -24,6 +25,7 @@ __all__ = [
     "Retry",
     "add_to_outbox",
     "add_to_outbox_async",
+    "atomic_session",
     "once",
     "once_async",
 ]

@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from ._body import encode
-from ._commits import expect_commits
+from ._commits import CallWrites, expect_commits
 from ._errors import coroutine_frames, thread_frames, timeout_at
 from ._hooks import Hooks, Middleware, call_hook, is_async
 from ._masking import Submit
@@ -48,12 +48,16 @@ class Call:
         if not self._handler.is_async:
             in_loop = [middleware for middleware in in_loop if middleware.is_async]
         sensitive = bool(self._queue.settings.get("sensitive_keys"))
+        writes = CallWrites()
         try:
-            with own_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages):
+            with own_scope(sensitive), continue_trace(self._messages), expect_commits(self._messages, writes):
                 await self._inside(in_loop)
         except BaseException as error:  # noqa: BLE001 - also a cancellation, and sys.exit in a library
             self._results = dict.fromkeys(self._messages, failed(error))
         results = [self._finish(message) for message in self._messages]
+        if writes.records:
+            with suppress(Exception):  # the program's logging may raise
+                writes.warn_of_skipped_retries(self._messages, results)
         if self._hooks.after_message:
             await self._clean_up()
         return results

@@ -1,52 +1,86 @@
-"""Fails a handler's call if one of its transactions has ended without a commit, and without telling the handler."""
+"""Compares the end of a handler's call with the ends of its transactions.
+
+The call fails if one of them has ended without a commit, and without telling the handler.
+"""
 
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from ._log import FailureLog
+from ._log import FailureLog, log
 from ._message import Message
+from ._verdicts import Result
 
 ROLLED_BACK = "the transaction was rolled back, but nothing has said so: catch errors outside it, or around a savepoint"
+_SKIPPED_RETRY = (
+    "message %r of %s has failed after its record in the inbox was committed, so once will skip its retry. "
+    "Do all its work before that commit: with SQLAlchemy, in atomic_session"
+)
 
-# By what was written, so that a handler may run its transaction again.
-_uncommitted: ContextVar[dict[Hashable, Exception] | None] = ContextVar("uncommitted", default=None)
 _failure_log = FailureLog(sensitive=False)
 
 
+class CallWrites:
+    """What one call has written to the inbox and the outbox."""
+
+    def __init__(self) -> None:
+        # By what was written, so that a handler may run its transaction again.
+        self.uncommitted: dict[Hashable, Exception] = {}
+        self.records: list[Write] = []
+
+    def warn_of_skipped_retries(self, messages: Sequence[Message], results: Sequence[Result]) -> None:
+        """Only warns, because many handlers do further work after their commit on purpose."""
+        recorded = {record.message for record in self.records if record.is_committed}
+        if not recorded:
+            return
+        failed = [message for message, result in zip(messages, results, strict=True) if result.verdict not in ("done", "discard")]
+        # A bare id may be that of any message of a batch.
+        has_bare_id = None in recorded and len(failed) == len(messages)
+        for message in failed:
+            if has_bare_id or message in recorded:
+                log.warning(_SKIPPED_RETRY, message.id, message.queue)
+
+
+_current_writes: ContextVar[CallWrites | None] = ContextVar("writes", default=None)
+
+
 @contextmanager
-def expect_commits(messages: Sequence[Message]) -> Iterator[None]:
-    uncommitted: dict[Hashable, Exception] = {}
-    token = _uncommitted.set(uncommitted)
+def expect_commits(messages: Sequence[Message], writes: CallWrites) -> Iterator[None]:
+    token = _current_writes.set(writes)
     for message in messages:
-        message._uncommitted = uncommitted
+        message._writes = writes
     try:
         yield
     finally:
-        _uncommitted.reset(token)
+        _current_writes.reset(token)
         for message in messages:
-            message._uncommitted = None
-    for error in uncommitted.values():
+            message._writes = None
+    for error in writes.uncommitted.values():
         raise error
 
 
 class Write:
     """A record of the inbox or a message of the outbox, in the call that has made it."""
 
-    def __init__(self, name: Hashable, message: Message | None = None) -> None:
-        self._name = name
-        self._uncommitted = _uncommitted.get()
-        if message is not None and message._uncommitted is not None:  # the context does not follow into a thread pool
-            self._uncommitted = message._uncommitted
+    def __init__(self, name: Hashable, message: Message | None = None, *, is_record: bool = False) -> None:
+        self.name = name
+        self.message = message
+        self.is_committed = False
+        self._writes = _current_writes.get()
+        if message is not None and message._writes is not None:  # the context does not follow into a thread pool
+            self._writes = message._writes
+        if is_record and self._writes is not None:
+            self._writes.records.append(self)
 
     def committed(self) -> None:
-        if self._uncommitted is not None:
-            self._uncommitted.pop(self._name, None)
+        self.is_committed = True
+        if self._writes is not None:
+            self._writes.uncommitted.pop(self.name, None)
 
     def failed(self, why: str, cause: BaseException | None) -> None:
         error = RuntimeError(why)
         error.__cause__ = cause
-        if self._uncommitted is None:
+        if self._writes is None:
             _failure_log.report_outside_call(error, "%s", why)  # there is no call to fail
         else:
-            self._uncommitted[self._name] = error
+            self._writes.uncommitted[self.name] = error

@@ -1,8 +1,8 @@
 """Incoming and outgoing messages."""
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from ._body import encode
 from ._settings import Declaration
@@ -59,7 +59,7 @@ class Message:
     partition: int | None = None
     offset: int | None = None
     _published: list[Publication] | None = field(default_factory=list, init=False, repr=False)
-    _uncommitted: dict[Hashable, Exception] | None = field(default=None, init=False, repr=False)  # of its call, while that runs
+    _writes: Any = field(default=None, init=False, repr=False)  # the CallWrites of its call, while that runs
 
     def publish(
         self,

@@ -1,6 +1,5 @@
 """The inbox and the outbox: calls of their SQL functions on PostgreSQL, or procedures on MySQL, in the program's transaction."""
 
-import inspect
 import json
 from collections.abc import Mapping
 from datetime import datetime
@@ -12,6 +11,7 @@ from ._body import encode
 from ._clients import Statement
 from ._commits import Write
 from ._message import Message
+from ._outer_transaction import outer_transaction_of, run_async
 from ._text import BYTES, as_key, as_text, is_binary_key
 from ._trace import with_trace
 from ._verdicts import Park
@@ -38,23 +38,32 @@ class OutboxOptions(TypedDict, total=False):
 def once(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast") -> bool:
     """Records a message, or an id, and returns True if it is new.
 
-    transaction is a connection of Django or of a driver, or a session or connection of SQLAlchemy.
+    transaction is a connection of Django or of a driver, or a session or connection of SQLAlchemy, best that of atomic_session.
     """
     message_id = _inbox_id(message)
     mysql = _clients.is_mysql(transaction)
-    is_new = _is_new(_write(transaction, mysql, _once(mysql, schema, consumer, message_id)))
+    statement = _once(mysql, schema, consumer, message_id)
+    if outer := outer_transaction_of(transaction):
+        return outer.record(_record(schema, consumer, message), lambda connection: _is_new(_write(connection, mysql, statement)))
+    is_new = _is_new(_write(transaction, mysql, statement))
     if is_new and _clients.is_django(transaction):
         lookup = _clients.for_cursor(_find_record(mysql, schema, consumer, message_id))
-        write = Write((schema, consumer, as_key("the id", message_id)), message if isinstance(message, Message) else None)
-        _django.expect_commit(transaction, write, lookup)
+        _django.expect_commit(transaction, _record(schema, consumer, message), lookup)
+    if is_new and _clients.is_sqlalchemy(transaction):
+        _sqlalchemy.follow_record(_sqlalchemy.connection_of(transaction), _record(schema, consumer, message))
     return is_new
 
 
 async def once_async(transaction: Any, consumer: str, message: Message | str | bytes, *, schema: str = "holdfast") -> bool:
     """Like once, for asyncpg and the async classes of SQLAlchemy and psycopg."""
     message_id = _inbox_id(message)
+    if outer := outer_transaction_of(transaction):
+        return await run_async(lambda: once(outer.session, consumer, message, schema=schema))
     mysql = await _clients.is_mysql_async(transaction)
-    return _is_new(await _write_async(transaction, _once(mysql, schema, consumer, message_id)))
+    is_new = _is_new(await _write_async(transaction, _once(mysql, schema, consumer, message_id)))
+    if is_new and _clients.is_sqlalchemy(transaction):
+        _sqlalchemy.follow_record(await _sqlalchemy.connection_of_async(transaction), _record(schema, consumer, message))
+    return is_new
 
 
 def add_to_outbox(transaction: Any, destination: str, key: str, body: object, *, schema: str = "holdfast", **options: "Unpack[OutboxOptions]") -> str:
@@ -101,6 +110,11 @@ def _inbox_id(message: Message | str | bytes) -> Any:
     if not id_text:
         raise Park("the message has no id for the inbox: let its producer set one, or give once an id from the body")
     return id_text if isinstance(message_id, BYTES) else message_id  # the driver spells any other id, as in the records that exist
+
+
+def _record(schema: str, consumer: str, message: Message | str | bytes) -> Write:
+    name = (schema, consumer, as_key("the id", _inbox_id(message)))
+    return Write(name, message if isinstance(message, Message) else None, is_record=True)
 
 
 def _find_record(mysql: bool, schema: str, consumer: str, message_id: object) -> Statement:
@@ -160,6 +174,5 @@ def _write(transaction: Any, mysql: bool, statement: Statement) -> Any:
 async def _write_async(transaction: Any, statement: Statement) -> Any:
     answer = await _clients.select_async(transaction, statement)
     if _clients.is_sqlalchemy(transaction):
-        connection = _sqlalchemy.connection_of(transaction)
-        _sqlalchemy.guard(await connection if inspect.iscoroutine(connection) else connection)
+        _sqlalchemy.guard(await _sqlalchemy.connection_of_async(transaction))
     return answer

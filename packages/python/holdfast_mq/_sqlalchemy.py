@@ -4,13 +4,14 @@ After a caught error, PostgreSQL takes COMMIT for ROLLBACK. After a caught deadl
 The events change nothing for any other transaction.
 """
 
+import inspect
 import sys
 from functools import cache
 from typing import Any
 from weakref import WeakSet
 
-from . import _mysql
-from ._commits import ROLLED_BACK
+from . import _mysql, _records
+from ._commits import ROLLED_BACK, Write
 
 _watched_connections: WeakSet[Any] = WeakSet()
 _used: WeakSet[Any] = WeakSet()
@@ -20,12 +21,16 @@ _ended: WeakSet[Any] = WeakSet()
 
 def dialect_of(transaction: Any) -> Any:
     try:
-        from sqlalchemy import text
-
-        bind = transaction.get_bind(clause=text("")) if hasattr(transaction, "get_bind") else transaction
-        return bind.dialect
+        return bind_of(transaction).dialect
     except Exception:  # noqa: BLE001 (a wrapper or a sharded session can run a statement without naming its database)
         return None
+
+
+def bind_of(transaction: Any) -> Any:
+    """Returns the engine or the connection that a session uses for our statements, and begins no transaction."""
+    from sqlalchemy import text
+
+    return transaction.get_bind(clause=text("")) if hasattr(transaction, "get_bind") else transaction
 
 
 def connection_of(transaction: Any) -> Any:
@@ -37,6 +42,18 @@ def connection_of(transaction: Any) -> Any:
 
         return transaction.connection(bind_arguments={"clause": text("")})
     return transaction
+
+
+async def connection_of_async(transaction: Any) -> Any:
+    connection = connection_of(transaction)
+    return await connection if inspect.iscoroutine(connection) else connection
+
+
+def follow_record(connection: Any, record: Write) -> None:
+    """Call it after guard."""
+    connection = getattr(connection, "sync_connection", connection)
+    if hasattr(connection, "get_transaction"):
+        _records.records_of(connection).add(record)
 
 
 def guard(connection: Any) -> None:
@@ -76,6 +93,7 @@ def _note_error(context: Any) -> None:
     transaction = context.connection and context.connection.get_transaction()
     if transaction is not None:
         _failed.add(transaction)
+        _records.note_error(context.connection)
         if _mysql.ends_transaction(context.original_exception):
             _ended.add(transaction)
 

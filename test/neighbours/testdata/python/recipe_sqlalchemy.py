@@ -20,10 +20,11 @@ class Payment(Base):
     amount: Mapped[int]
 
 
-Session = sessionmaker(create_engine("postgresql+psycopg://"))
+engine = create_engine("postgresql+psycopg://")
+Session = sessionmaker(engine)
 with Session.begin() as session:
     session.execute(select(func.holdfast.add("shop", "bytes", b"\x00\x96\x01")))
 
 app = FastAPI()
-exec(sys.argv[2], {"app": app, "Header": Header, "Session": Session, "Payment": Payment, "cast": cast, "func": func, "select": select, "JSONB": JSONB})  # noqa: S102 - the manual's text is what we test
+exec(sys.argv[2], {"app": app, "Header": Header, "engine": engine, "Session": Session, "Payment": Payment, "cast": cast, "func": func, "select": select, "JSONB": JSONB})  # noqa: S102 - the manual's text is what we test
 uvicorn.run(app, host="127.0.0.1", port=int(sys.argv[1]))

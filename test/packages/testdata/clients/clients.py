@@ -7,7 +7,13 @@ from contextlib import nullcontext
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from holdfast_mq import add_to_outbox, add_to_outbox_async, once, once_async
+from holdfast_mq import (
+    add_to_outbox,
+    add_to_outbox_async,
+    atomic_session,
+    once,
+    once_async,
+)
 
 URL = urlsplit(os.environ["DATABASE_URL"])
 ON_MYSQL = URL.scheme == "mysql"
@@ -70,16 +76,22 @@ def url_for(driver):
     return URL._replace(scheme=f"{'mysql' if ON_MYSQL else 'postgresql'}+{driver}").geturl().partition("?")[0]
 
 
-def open_sqlalchemy(driver):
+def open_sqlalchemy(driver, *, is_atomic=False):
     from sqlalchemy import create_engine, orm, text
 
     Session = orm.sessionmaker(create_engine(url_for(driver)))
 
     def bill(order, message, pay):
-        # sample: with Session.begin() as session:    # SQLAlchemy
+        # sample: with atomic_session(Session) as session:    # SQLAlchemy
         return
 
-    return Client(bill, lambda session, statement: session.execute(text(statement)).close())
+    def bill_in_own_transaction(order, message, pay):
+        with Session.begin() as session:
+            if once(session, "billing", message):
+                add_to_outbox(session, "shop", "shop.order.paid", order, ordering_key=order.id)
+                pay(session, order)
+
+    return Client(bill if is_atomic else bill_in_own_transaction, lambda session, statement: session.execute(text(statement)).close())
 
 
 async def bill_async(db, order, message, pay):
@@ -88,14 +100,14 @@ async def bill_async(db, order, message, pay):
         await pay(db, order)
 
 
-def open_sqlalchemy_async(driver):
+def open_sqlalchemy_async(driver, *, is_atomic=False):
     from sqlalchemy import NullPool, text
     from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
     sessions = async_sessionmaker(create_async_engine(url_for(driver), poolclass=NullPool))
 
     async def bill(order, message, pay):
-        async with sessions.begin() as session:
+        async with atomic_session(sessions) if is_atomic else sessions.begin() as session:
             await bill_async(session, order, message, pay)
 
     return Client(bill, lambda session, statement: session.execute(text(statement)))
@@ -145,6 +157,9 @@ CLIENTS = {
     "sqlalchemy": lambda: open_sqlalchemy("pymysql" if ON_MYSQL else "psycopg"),
     "sqlalchemy_oracle": lambda: open_sqlalchemy("mysqlconnector"),
     "sqlalchemy_async": lambda: open_sqlalchemy_async("aiomysql" if ON_MYSQL else "asyncpg"),
+    "atomic_session": lambda: open_sqlalchemy("pymysql" if ON_MYSQL else "psycopg", is_atomic=True),
+    "atomic_session_oracle": lambda: open_sqlalchemy("mysqlconnector", is_atomic=True),
+    "atomic_session_async": lambda: open_sqlalchemy_async("aiomysql" if ON_MYSQL else "asyncpg", is_atomic=True),
     "psycopg": lambda: open_postgres_driver("psycopg"),
     "psycopg2": lambda: open_postgres_driver("psycopg2"),
     "asyncpg": lambda: open_async_driver(lambda: __import__("asyncpg").connect(**LOGIN), lambda db, statement: db.execute(statement)),

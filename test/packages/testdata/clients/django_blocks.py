@@ -216,6 +216,19 @@ with transaction.atomic():  # as in a TestCase
     transaction.set_rollback(True)
 
 
+def fails_after_its_commit(order, message):
+    with billing(order, message):
+        pass
+    raise TimeoutError
+
+
+late_app = App()
+late_app.handler("orders")(fails_after_its_commit)
+with TestCase().assertLogs("holdfast_mq") as logs:
+    assert late_app.test("orders", 103).verdict == "retry"
+assert "once will skip its retry" in logs.output[0]
+
+
 def deadlock_before_the_first_write(refusal):
     with raises(RuntimeError, refusal), transaction.atomic():
         with suppress(DatabaseError):

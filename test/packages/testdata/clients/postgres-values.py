@@ -8,7 +8,14 @@ from unittest import TestCase
 
 import asyncpg
 import psycopg
-from holdfast_mq import Message, add_to_outbox, add_to_outbox_async, once, once_async
+from holdfast_mq import (
+    Message,
+    add_to_outbox,
+    add_to_outbox_async,
+    atomic_session,  # noqa: F401 (for the sample)
+    once,
+    once_async,
+)
 from sqlalchemy import create_engine, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import sessionmaker

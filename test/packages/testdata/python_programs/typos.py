@@ -3,7 +3,9 @@
 from datetime import timedelta
 from uuid import uuid4
 
-from holdfast_mq import App, Message, add_to_outbox
+from holdfast_mq import App, Message, add_to_outbox, atomic_session
+from sqlalchemy import create_engine
+from sqlalchemy.ext.asyncio import async_sessionmaker
 
 app = App(listen=None, grace=timedelta(seconds=5))
 app.handler("a", ladder=[], bind=["shop=#"], rate=5, decoder=bytes.decode)
@@ -20,3 +22,10 @@ app.handler("a", bind="shop=#")  # type: ignore[arg-type]
 app.publish_blocking("", queue="a", delay=5)  # type: ignore[call-arg]
 add_to_outbox(None, "shop", "key", "", mandatory=False)  # type: ignore[call-arg]
 assert app.test("a", "").verdict != "parked"  # type: ignore[comparison-overlap]
+with atomic_session(create_engine("")) as session:
+    session.comit()  # type: ignore[attr-defined]
+
+
+async def forgets_await() -> None:
+    async with atomic_session(async_sessionmaker()) as session:
+        session.commit()  # type: ignore[unused-coroutine]

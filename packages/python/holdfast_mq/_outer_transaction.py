@@ -1,0 +1,146 @@
+"""A transaction around a session of SQLAlchemy, in which the session's own commits and rollbacks end only a savepoint."""
+
+from collections.abc import Callable, Hashable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from . import _clients, _sqlalchemy
+from ._commits import Write
+from ._records import records_of
+
+T = TypeVar("T")
+
+_open_by_connection: dict[Any, "OuterTransaction"] = {}
+
+
+@dataclass
+class _KeptRecord:
+    """The session's rollback leaves it, or else it is inserted again before the commit."""
+
+    write: Write
+    insert: Callable[[Any], bool]
+    has_seen_rollback: bool = False
+
+
+class OuterTransaction:
+    """Begins at once. session is a plain Session: for an async one, call everything through run_async."""
+
+    def __init__(self, session: Any) -> None:
+        self.session = session
+        self._kept: dict[Hashable, _KeptRecord] = {}
+        with ExitStack() as cleanup:
+            self._begin(cleanup)
+            self._cleanup = cleanup.pop_all()
+
+    def _begin(self, cleanup: ExitStack) -> None:
+        from sqlalchemy import Connection, event
+
+        bind = _bind_of(self.session)
+        self._connection = bind if isinstance(bind, Connection) else cleanup.enter_context(bind.connect())
+        if self._connection in _open_by_connection:
+            raise TypeError("this connection is inside atomic_session already: use its session")
+        # A test's fixture may have begun a transaction, which it will roll back.
+        is_nested = self._connection.in_transaction()
+        self._transaction = self._connection.begin_nested() if is_nested else self._connection.begin()
+        cleanup.callback(self._transaction.close)
+        _begin_on_sqlite(self._connection)
+        _sqlalchemy.guard(self._connection)
+        self._records = records_of(self._connection)
+        self._session_depth = self._records.depth + 1
+        event.listen(self._connection, "rollback_savepoint", self._note_rollback)
+        cleanup.callback(event.remove, self._connection, "rollback_savepoint", self._note_rollback)
+        _open_by_connection[self._connection] = self
+        cleanup.callback(_open_by_connection.pop, self._connection)
+        self._join_session(bind, cleanup)
+        if not is_nested:  # before the session closes: after a deadlock, MySQL has lost its savepoint, and that error would hide the real one
+            cleanup.callback(self._transaction.close)
+
+    def _join_session(self, bind: Any, cleanup: ExitStack) -> None:
+        """Refused: the session's argument bind, which binds and a subclass's own get_bind overrule."""
+        own_get_bind = self.session.get_bind
+
+        def get_bind(*arguments: Any, **options: Any) -> Any:
+            chosen = own_get_bind(*arguments, **options)
+            return self._connection if chosen is bind else chosen
+
+        self.session.join_transaction_mode = "create_savepoint"
+        self.session.get_bind = get_bind
+        cleanup.callback(delattr, self.session, "get_bind")
+        cleanup.callback(self.session.close)
+
+    def record(self, write: Write, insert: Callable[[Any], bool]) -> bool:
+        """insert takes a connection, and returns True if the record is new.
+
+        It passes the session by, so that it opens no savepoint: a first record then stays locked through every rollback.
+        """
+        earlier = self._kept.get(write.name)
+        if earlier and earlier.has_seen_rollback:  # False could skip work that was rolled back, and True could repeat work that was not
+            raise RuntimeError("once has recorded this message before the session's rollback: run the whole atomic_session again")
+        if self.session.in_nested_transaction():  # begin_nested sends its savepoint only with the session's next statement
+            _sqlalchemy.connection_of(self.session)
+        if not insert(self._connection):
+            return False
+        self._records.add(write)
+        self._kept[write.name] = _KeptRecord(write, insert)
+        return True
+
+    def _note_rollback(self, *_: Any) -> None:
+        """Runs after the listener of Records. A savepoint of the program's own takes its records with it, as a batch needs."""
+        if self._records.depth < self._session_depth:
+            for kept in self._kept.values():
+                kept.has_seen_rollback = True
+        else:
+            self._kept = {name: kept for name, kept in self._kept.items() if kept.has_seen_rollback or self._records.has(kept.write)}
+
+    def commit(self) -> None:
+        """Also closes."""
+        with self._cleanup:
+            if self.session.in_transaction():
+                self.session.commit()
+            if not self._transaction.is_active:
+                raise RuntimeError("something has ended the transaction of atomic_session: commit and roll back only the session, not its connection")
+            self._restore_records()
+            self._transaction.commit()
+
+    def _restore_records(self) -> None:
+        for kept in self._kept.values():
+            if self._records.has(kept.write):
+                continue
+            if not kept.insert(self._connection):
+                raise RuntimeError("another call has recorded this message since the session's rollback")
+            self._records.add(kept.write)
+
+    def close(self) -> None:
+        """Rolls back."""
+        self._cleanup.close()
+
+
+def outer_transaction_of(transaction: Any) -> OuterTransaction | None:
+    if not _open_by_connection or not _clients.is_sqlalchemy(transaction) or _sqlalchemy.dialect_of(transaction) is None:
+        return None
+    bind = _sqlalchemy.bind_of(transaction)
+    return _open_by_connection.get(getattr(bind, "sync_connection", bind))
+
+
+async def run_async(work: Callable[[], T]) -> T:
+    """Lets plain calls use an async driver, as all of SQLAlchemy's async classes do."""
+    from sqlalchemy.util import greenlet_spawn
+
+    result: T = await greenlet_spawn(work)
+    return result
+
+
+def _bind_of(session: Any) -> Any:
+    from sqlalchemy.exc import UnboundExecutionError
+
+    try:
+        return _sqlalchemy.bind_of(session)
+    except UnboundExecutionError as error:
+        raise TypeError("atomic_session needs the engine that has the inbox: give the sessionmaker a bind") from error
+
+
+def _begin_on_sqlite(connection: Any) -> None:
+    """Python's driver sends no BEGIN before a savepoint, whose release would then commit."""
+    if connection.dialect.name == "sqlite" and not connection.connection.driver_connection.in_transaction:
+        connection.exec_driver_sql("BEGIN")

@@ -1,0 +1,69 @@
+"""Follows the inbox's records through the savepoints and transactions of a connection of SQLAlchemy."""
+
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from ._commits import Write
+
+_by_connection: "WeakKeyDictionary[Any, Records]" = WeakKeyDictionary()
+
+
+class Records:
+    """SQLAlchemy ends the innermost savepoint first, so counting them is enough."""
+
+    def __init__(self) -> None:
+        self.depth = 0  # open savepoints, apart from those that are older than this object
+        self._depths: dict[Write, int] = {}
+        self._committing: list[Write] = []
+
+    def add(self, record: Write) -> None:
+        self._depths[record] = self.depth
+
+    def has(self, record: Write) -> bool:
+        """Is false once a rollback has removed the record."""
+        return record in self._depths
+
+    def note_error(self) -> None:
+        """The event of a commit comes before the statement, so an error before the next begin is that of the commit."""
+        for record in self._committing:
+            record.is_committed = False
+
+    def _begin(self, _: Any) -> None:
+        self._depths.clear()
+        self._committing = []
+
+    def _commit(self, _: Any) -> None:
+        self._committing = list(self._depths)
+        for record in self._committing:
+            record.committed()
+
+    def _savepoint(self, *_: Any) -> None:
+        self.depth += 1
+
+    def _release_savepoint(self, *_: Any) -> None:
+        self.depth -= 1
+        self._depths = {record: min(depth, self.depth) for record, depth in self._depths.items()}
+
+    def _rollback_savepoint(self, *_: Any) -> None:
+        self.depth -= 1
+        self._depths = {record: depth for record, depth in self._depths.items() if depth <= self.depth}
+
+
+def records_of(connection: Any) -> Records:
+    """Call it after guard, whose listener must be the first to see a commit, since it may refuse that."""
+    from sqlalchemy import event
+
+    if connection not in _by_connection:
+        records = Records()
+        event.listen(connection, "begin", records._begin)
+        event.listen(connection, "commit", records._commit)
+        event.listen(connection, "savepoint", records._savepoint)
+        event.listen(connection, "release_savepoint", records._release_savepoint)
+        event.listen(connection, "rollback_savepoint", records._rollback_savepoint)
+        _by_connection[connection] = records
+    return _by_connection[connection]
+
+
+def note_error(connection: Any) -> None:
+    if connection in _by_connection:
+        _by_connection[connection].note_error()

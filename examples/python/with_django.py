@@ -15,7 +15,13 @@ from holdfast_mq import App, Message, Outage, add_to_outbox, once
 from pydantic import BaseModel
 
 # In a project, set DJANGO_SETTINGS_MODULE instead, and import your models after setup.
-settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"], "CONN_MAX_AGE": 600}})
+database = {
+    "ENGINE": "django.db.backends.postgresql",
+    "NAME": os.environ["PGDATABASE"],
+    "CONN_MAX_AGE": 600,
+    "OPTIONS": {"options": "-c statement_timeout=25s"},  # the server ends a statement behind a lock
+}
+settings.configure(DATABASES={"default": database})
 django.setup()
 
 

@@ -172,6 +172,17 @@ func TestThePagesHandlerOutlivesAFailureAfterItsHelpersCommit(t *testing.T) {
 	})
 }
 
+func TestThePagesPoolsEndAStatementOnTheServer(t *testing.T) {
+	for l := range databaseClients {
+		t.Run(l.name, func(t *testing.T) {
+			onEachDatabase(t, l, func(t *testing.T, s *service) {
+				s.write("pool"+l.extension, withSamples(t, "testdata/clients/pool"+l.extension))
+				s.run("pool")
+			})
+		})
+	}
+}
+
 func TestAServicesOwnMigrationsCreateTheTablesOnMySQL(t *testing.T) {
 	const page = "brokers/mysql.md"
 	for _, tool := range []string{"with_django", "with_django_tests", "with_alembic"} {

@@ -7,8 +7,12 @@ import asyncpg
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-# asyncpg reads the same URL as holdfast does, with options such as sslmode.
-engine = create_async_engine("postgresql+asyncpg://", async_creator=lambda: asyncpg.connect(os.environ["DATABASE_URL"]), pool_pre_ping=True)
+engine = create_async_engine(
+    "postgresql+asyncpg://",
+    # asyncpg reads the same URL as holdfast does, with options such as sslmode. The server ends a statement behind a lock.
+    async_creator=lambda: asyncpg.connect(os.environ["DATABASE_URL"], server_settings={"statement_timeout": "25s"}),
+    pool_pre_ping=True,
+)
 Session = async_sessionmaker(engine)
 
 

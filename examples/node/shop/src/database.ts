@@ -3,7 +3,12 @@ import { Pool, type PoolClient } from "pg";
 
 @Injectable()
 export class Database {
-  private readonly pool = new Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 5000 });
+  private readonly pool = new Pool({
+    connectionString: process.env.DATABASE_URL,
+    connectionTimeoutMillis: 5000,
+    statement_timeout: 25_000, // the server ends a statement behind a lock
+    query_timeout: 30_000, // the client gives up a silent connection
+  });
 
   constructor() {
     const warn = (error: Error) => Logger.warn(error.message); // without a listener, a lost connection ends the process

@@ -12,6 +12,9 @@
 // two minutes may be gone. [Options.SyncAlways] flushes before each
 // acknowledgement, which a disk can do some hundred or thousand times a second.
 //
+// The server deletes a stream that it cannot open. So [Start] first checks the files, and keeps a second link to each
+// until the server has read them. It refuses a folder that would lose a stream or a consumer, and warns of a damaged block.
+//
 // # Who may use it
 //
 // One server at a time: the folder is locked, and a second start is

@@ -3,7 +3,11 @@ package embedded
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"runtime"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
 // ErrInUse means that another server has the folder; the error is an
@@ -20,7 +24,8 @@ type InUseError struct {
 	// URL is where that process listens; empty where it does not.
 	URL string
 
-	owner lockOwner
+	owner       lockOwner
+	lockRemoved bool
 }
 
 // Login is URL with the token that a client needs; empty where the process does
@@ -32,6 +37,9 @@ func (e *InUseError) Is(target error) bool { return target == ErrInUse }
 
 // Error names the process and what to do.
 func (e *InUseError) Error() string {
+	if e.lockRemoved {
+		return fmt.Sprintf("embedded: %s is in use by another process, whose %s was removed: wait for it to stop its broker, or end it if it is paused", e.Dir, lockName)
+	}
 	who := "another process"
 	switch {
 	case e.PID == os.Getpid():
@@ -43,4 +51,33 @@ func (e *InUseError) Error() string {
 		return fmt.Sprintf("embedded: %s is in use by %s, which listens on %s: other commands reach it by embedded:%s", e.Dir, who, e.URL, e.Dir)
 	}
 	return fmt.Sprintf("embedded: %s is in use by %s, which does not listen: end it, or start it with a listener", e.Dir, who)
+}
+
+// NoBrokerError means that no broker has run on a folder, or that its data is gone. It matches [fs.ErrNotExist].
+type NoBrokerError struct {
+	Dir string // absolute
+
+	folderExists bool
+}
+
+// Is reports whether target is [fs.ErrNotExist].
+func (e *NoBrokerError) Is(target error) bool { return target == fs.ErrNotExist }
+
+func (e *NoBrokerError) Error() string {
+	if e.folderExists {
+		return fmt.Sprintf("embedded: the folder %s has no broker's data", e.Dir)
+	}
+	return fmt.Sprintf("embedded: the folder %s does not exist", e.Dir)
+}
+
+// accessAdvice returns the end of an error's text, for a file in dir that could not be opened or written.
+func accessAdvice(dir string, err error) string {
+	if !errors.Is(err, fs.ErrPermission) {
+		return ""
+	}
+	if runtime.GOOS == "windows" {
+		return "; give this user full control of " + dir
+	}
+	return fmt.Sprintf("; if another user has used the folder, as under sudo, take it back with `sudo chown -R %d %s`, and otherwise check its permissions",
+		os.Geteuid(), textfmt.ShellWord(dir))
 }

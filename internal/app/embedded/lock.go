@@ -6,13 +6,22 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 )
 
 const lockName = "holdfast.lock"
 
 // dirLock is an exclusive lock on a folder. The operating system releases it however the process ends, so
 // it is never stale; the file stays. Its content is for people, and for local clients that may read it.
-type dirLock struct{ file *os.File }
+type dirLock struct {
+	file   *os.File
+	folder *os.File // locked too where that is possible, because somebody may delete the file
+
+	hasFileIDs bool // the file system tells the locked file from a new one of its name
+
+	mu    sync.Mutex
+	owner lockOwner // as last written; the zero value after release
+}
 
 // lockOwner is the content of the file.
 type lockOwner struct {
@@ -20,8 +29,10 @@ type lockOwner struct {
 	URL   string `json:"url,omitempty"`
 	Token string `json:"token,omitempty"` // that the listener asks for
 
-	Starting   bool `json:"starting,omitempty"`
+	Starting   bool `json:"starting,omitempty"` // or stopping: others wait in both cases
 	SyncAlways bool `json:"sync_always,omitempty"`
+
+	WriteFailure string `json:"write_failure,omitempty"` // why the server needs a restart
 }
 
 // isPrivate reports whether the owner's server runs, and has no listener.
@@ -31,31 +42,84 @@ func (o lockOwner) isPrivate() bool { return o.PID != 0 && !o.Starting && o.URL 
 func lockDir(dir string) (*dirLock, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("embedded: the folder cannot be written: %w", err)
+		return nil, fmt.Errorf("embedded: the folder cannot be written: %w%s", err, accessAdvice(dir, err))
 	}
-	l := &dirLock{f}
 	free, err := tryLock(f)
-	switch {
-	case err != nil:
-		err = fmt.Errorf("embedded: %s cannot be locked: %w", f.Name(), err)
-	case !free:
-		h := l.readOwner()
-		err = &InUseError{Dir: dir, PID: h.PID, URL: h.URL, owner: h}
-	default:
-		err = l.writeOwner(lockOwner{Starting: true})
-	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close())
+		return nil, errors.Join(fmt.Errorf("embedded: %s cannot be locked: %w", f.Name(), err), f.Close())
+	}
+	if !free {
+		h := readOwner(dir)
+		return nil, errors.Join(&InUseError{Dir: dir, PID: h.PID, URL: h.URL, owner: h}, f.Close())
+	}
+	folder, err := lockFolder(dir)
+	if err != nil {
+		return nil, errors.Join(err, unlock(f), f.Close())
+	}
+	l := &dirLock{file: f, folder: folder}
+	l.hasFileIDs = !l.isReplaced()
+	if err := l.writeOwner(lockOwner{Starting: true}); err != nil {
+		return nil, errors.Join(err, l.release())
 	}
 	return l, nil
 }
 
-// writeOwner writes who has the lock, in one write, since others may be reading.
+// lockFolder returns an [InUseError] while a server that has lost its lock file has not stopped yet.
+func lockFolder(dir string) (*os.File, error) {
+	folder, err := os.Open(dir)
+	if err != nil {
+		return nil, fmt.Errorf("embedded: the folder cannot be read: %w%s", err, accessAdvice(dir, err))
+	}
+	if free, err := tryLock(folder); err == nil && !free { // Windows and NFS lock no folders
+		return nil, errors.Join(&InUseError{Dir: dir, lockRemoved: true}, folder.Close())
+	}
+	return folder, nil
+}
+
+// isInPlace reports whether the folder still has its name, the locked file and the server's data.
+func (l *dirLock) isInPlace() bool {
+	return countMissingEntries(l.folder.Name()) == 0 && (!l.hasFileIDs || !l.isReplaced())
+}
+
+// isReplaced is false if it cannot tell.
+func (l *dirLock) isReplaced() bool {
+	locked, err := l.file.Stat()
+	if err != nil {
+		return false
+	}
+	named, err := os.Stat(l.file.Name())
+	return err == nil && !os.SameFile(locked, named)
+}
+
+// writeOwner writes who has the lock.
 func (l *dirLock) writeOwner(h lockOwner) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h.WriteFailure = l.owner.WriteFailure
+	return l.writeLocked(h)
+}
+
+// noteWriteFailure tells the other processes, and reports whether it is the first. The file's one block has room for
+// it, also on a full disk.
+func (l *dirLock) noteWriteFailure(reason string) (first bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.owner
+	if h.PID == 0 || h.WriteFailure != "" {
+		return false
+	}
+	h.WriteFailure = reason
+	_ = l.writeLocked(h) // the others then name this process as one that does not answer
+	return true
+}
+
+// writeLocked uses one write, since others may be reading.
+func (l *dirLock) writeLocked(h lockOwner) error {
 	h.PID = os.Getpid()
 	if h.URL == "" {
 		h.Token = ""
 	}
+	l.owner = h
 	content, err := json.Marshal(h)
 	if err == nil {
 		err = l.file.Chmod(0o600) // it may be older than the token
@@ -73,8 +137,8 @@ func (l *dirLock) writeOwner(h lockOwner) error {
 }
 
 // readOwner returns the zero value if the owner has not written the file yet.
-func (l *dirLock) readOwner() (h lockOwner) {
-	content, err := os.ReadFile(l.file.Name())
+func readOwner(dir string) (h lockOwner) {
+	content, err := os.ReadFile(filepath.Join(dir, lockName))
 	if err != nil || json.Unmarshal(content, &h) != nil {
 		return lockOwner{}
 	}
@@ -84,5 +148,10 @@ func (l *dirLock) readOwner() (h lockOwner) {
 // release gives up the lock. The file is not removed: another
 // process may have opened it and would then lock a file that nobody finds.
 func (l *dirLock) release() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.owner = lockOwner{}
+	_ = unlock(l.folder) // it fails where the lock has failed
+	closeFolder(l.folder)
 	return errors.Join(l.file.Truncate(0), unlock(l.file), l.file.Close())
 }

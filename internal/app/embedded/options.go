@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -32,8 +33,11 @@ type Options struct {
 	// power loss costs nothing that was acknowledged.
 	SyncAlways bool
 
-	// Logger gets the errors of the running server. Start returns startup errors, and other log lines are
-	// dropped. Nil drops everything.
+	// MustExist refuses a folder on which no broker has run, with a [NoBrokerError].
+	MustExist bool
+
+	// Logger gets the errors of the running server, and warnings about damaged files. Start returns startup errors, and
+	// other log lines are dropped. Nil drops everything.
 	Logger *slog.Logger
 }
 
@@ -43,6 +47,8 @@ func (o Options) wait() time.Duration {
 	}
 	return defaultWait
 }
+
+func (o Options) logger() *slog.Logger { return cmp.Or(o.Logger, slog.New(slog.DiscardHandler)) }
 
 // Check reports an option that can never work; Start returns the same.
 func (o Options) Check() error { return o.apply(new(server.Options)) }

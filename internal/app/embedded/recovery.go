@@ -3,70 +3,130 @@ package embedded
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// globalAccount is the account of clients that do not log in.
-const globalAccount = "$G"
+// While it reads a folder, the server can lose data in these ways:
+//
+//   - It deletes a stream if any step of opening it fails. listStreams refuses the causes that can be seen beforehand,
+//     and a backup undoes the others, such as a disk that is full or fails.
+//   - It skips a stream whose description it cannot read: checkRestored.
+//   - It skips a consumer whose files it cannot read, and an interest stream then drops that consumer's messages: prepareConsumers.
+//   - It cuts a block off at the first damaged message: warnOfShortenedBlocks.
 
-// checkRestored refuses a folder with a stream whose messages the server could not read. The server would
-// only log that and start without the stream, and creating it again would overwrite the messages.
-func (s *Server) checkRestored() error {
-	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true})
+// recoverFolder starts the server, and returns when that has read the folder.
+func (s *Server) recoverFolder() error {
+	b := backup{dir: s.dir}
+	if _, err := b.restore(); err != nil { // a kill may have ended the last start
+		return err
+	}
+	if err := b.remove(); err != nil {
+		return err
+	}
+	streams, err := s.prepareStreams()
 	if err != nil {
-		return fmt.Errorf("embedded: the broker on %s: %w", s.dir, err)
+		return err
 	}
-	restored := map[string]bool{}
-	for _, stream := range account.Streams {
-		restored[stream.Name] = true
+	if err := b.create(streams); err != nil {
+		return err
 	}
-	streams := filepath.Join(s.dir, server.JetStreamStoreDir, globalAccount, "streams")
-	entries, err := os.ReadDir(streams)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("embedded: %w", err)
+	s.nats.Start()
+	s.warnOfShortenedBlocks(streams, b)
+	restored, err := b.restore()
+	if err != nil {
+		return err
 	}
-	for _, e := range entries {
-		dir := filepath.Join(streams, e.Name())
-		// A name with a dot is a stream that was being deleted.
-		if restored[e.Name()] || strings.HasPrefix(e.Name(), ".") || !hasMessages(dir) {
-			continue
+	_ = b.remove() // some file systems keep the links of open files; the next start removes them
+	if len(restored) > 0 {
+		return s.unreadableStreamError(restored[0])
+	}
+	if err := s.checkStarted(); err != nil {
+		return err
+	}
+	return s.checkRestored(streams)
+}
+
+// prepareStreams changes no file unless it can open all of them.
+func (s *Server) prepareStreams() ([]storedStream, error) {
+	streams, err := listStreams(s.dir)
+	if err != nil {
+		return nil, err
+	}
+	for i := range streams {
+		if err := streams[i].prepareConsumers(s.logger); err != nil {
+			return nil, err
 		}
-		return fmt.Errorf("embedded: stream %q cannot be read and its messages are still there: put a good copy of %s in its place, or move it away (%s)",
-			e.Name(), dir, s.log.recentLines())
+		if err := streams[i].removeUnsafeIndex(); err != nil {
+			return nil, err
+		}
+	}
+	return streams, nil
+}
+
+// checkStarted checks that the server is fully up. The server reports startup failures only in its log.
+func (s *Server) checkStarted() error {
+	if why := s.log.fatalLine(); why != "" {
+		return fmt.Errorf("embedded: the broker on %s did not start: %s", s.dir, why)
+	}
+	if !s.nats.JetStreamEnabled() {
+		return fmt.Errorf("embedded: the broker on %s did not start: no JetStream; %s", s.dir, s.log.recentLines())
 	}
 	return nil
 }
 
-// removeIncompleteMetadata removes the description of each stream or consumer that a kill has left without
-// its checksum. The server has skipped it. It would make it again without writing the checksum,
-// and then fail to read it at the next start. checkRestored has checked that it has no messages.
-func removeIncompleteMetadata(dir string) (err error) {
-	for _, pattern := range []string{"jetstream/*/streams/*/meta.inf", "jetstream/*/streams/*/obs/*/meta.inf"} {
-		found, _ := fs.Glob(os.DirFS(dir), pattern) // only a bad pattern fails
-		for _, file := range found {
-			if _, sum := os.Stat(filepath.Join(dir, filepath.Dir(file), "meta.sum")); errors.Is(sum, fs.ErrNotExist) {
-				err = errors.Join(err, os.Remove(filepath.Join(dir, file)))
+// checkRestored refuses a folder with a stream or a consumer that the server has started without. It would
+// only log that, and creating the stream again would overwrite the messages.
+func (s *Server) checkRestored(streams []storedStream) error {
+	account, err := s.nats.JszAccount(&server.JSzOptions{Account: globalAccount, Streams: true})
+	if err != nil {
+		return fmt.Errorf("embedded: the broker on %s: %w", s.dir, err)
+	}
+	isRestored := map[string]bool{}
+	for _, stream := range account.Streams {
+		isRestored[stream.Name] = true
+	}
+	for _, stream := range streams {
+		if isRestored[stream.name] {
+			continue
+		}
+		if stream.hasMessages() {
+			return s.unreadableStreamError(stream.name)
+		}
+		// Its creation was cut off. Over an old description, the server would write no checksum for the next one.
+		if err := stream.remove(server.JetStreamMetaFile); err != nil {
+			return err
+		}
+	}
+	if stream, consumer, why := s.log.firstSkippedConsumer(); stream != "" {
+		return unreadableConsumerError(filepath.Join(streamsDir(s.dir), stream, consumersName, consumer), errors.New(why))
+	}
+	return nil
+}
+
+func (s *Server) unreadableStreamError(name string) error {
+	dir := filepath.Join(streamsDir(s.dir), name)
+	if isMissing(dir) {
+		return fmt.Errorf("embedded: stream %q cannot be read, and the server has deleted it: put a good copy of %s in its place (%s)", name, dir, s.log.recentLines())
+	}
+	return fmt.Errorf("embedded: stream %q cannot be read and its messages are still there: if the disk is full, make room; otherwise put a good copy of %s in its place, or move it away (%s)",
+		name, dir, s.log.recentLines())
+}
+
+// warnOfShortenedBlocks does not refuse, because a kill, a power loss or a full disk can leave half a message.
+func (s *Server) warnOfShortenedBlocks(streams []storedStream, b backup) {
+	for _, stream := range streams {
+		for name, before := range stream.files {
+			if !strings.HasSuffix(name, blockSuffix) {
+				continue
+			}
+			if lost := b.bytesCutOff(stream, name, before); lost > 0 {
+				s.logger.Warn("holdfast: the embedded broker has cut off the end of a torn or damaged file, and the messages there are lost. "+
+					"A kill or a full disk tears at most one, which was never confirmed",
+					"file", stream.path(name), "bytes_lost", lost, "bytes_kept", before.Size()-lost)
 			}
 		}
 	}
-	return err
-}
-
-// hasMessages tells a stream with messages from one whose creation was cut off.
-func hasMessages(dir string) bool {
-	blocks, err := filepath.Glob(filepath.Join(dir, "msgs", "*.blk"))
-	if err != nil {
-		return false
-	}
-	for _, b := range blocks {
-		if info, err := os.Stat(b); err == nil && info.Size() > 0 {
-			return true
-		}
-	}
-	return false
 }

@@ -4,25 +4,32 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// Server is a running server on one folder. Its methods may be called
-// concurrently.
+// placeCheckInterval bounds how long a server goes on confirming messages into a folder that was removed.
+const placeCheckInterval = 50 * time.Millisecond
+
+// Server is a running server on one folder. It stops by itself if that folder or its lock file is removed or moved.
+// Its methods may be called concurrently.
 type Server struct {
-	dir   string
-	url   string
-	token string
-	nats  *server.Server
-	lock  *dirLock
-	log   *serverLog
-	close func() error
+	dir    string
+	url    string
+	token  string
+	nats   *server.Server
+	lock   *dirLock
+	log    *serverLog
+	logger *slog.Logger
+
+	close    func() error
+	displace func()        // logs that the folder is gone, and closes
+	stopping chan struct{} // closed when close begins
 }
 
 // Start starts a server on dir, and creates dir with owner-only access if needed. It returns when
@@ -37,18 +44,20 @@ func Start(dir string, o Options) (*Server, error) {
 	if err := o.apply(opts); err != nil {
 		return nil, err
 	}
-	dir, err := makeFolder(dir)
+	dir, err := prepareFolder(dir, o.MustExist)
 	if err != nil {
 		return nil, err
 	}
-	opts.StoreDir = dir
 	l, err := lockDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{dir: dir, lock: l, log: new(serverLog), token: rand.Text()}
+	opts.StoreDir = handlePath(l.folder)
+	s := &Server{dir: dir, lock: l, logger: o.logger(), token: rand.Text(), stopping: make(chan struct{})}
+	s.log = &serverLog{storeDir: opts.StoreDir, dir: dir, onWriteFailure: s.reportWriteFailure}
 	opts.CustomClientAuthentication = tokenAuth{s.token}
 	s.close = sync.OnceValue(s.stop)
+	s.displace = sync.OnceFunc(s.stopDisplaced)
 	if s.nats, err = server.NewServer(opts); err != nil {
 		return nil, errors.Join(fmt.Errorf("embedded: the broker on %s: %w", dir, err), l.release())
 	}
@@ -56,40 +65,22 @@ func Start(dir string, o Options) (*Server, error) {
 	if err := s.start(o); err != nil {
 		return nil, err
 	}
-	s.log.forwardTo(o.Logger)
+	s.log.forwardTo(s.logger)
+	go s.watchFolder()
 	return s, nil
-}
-
-func makeFolder(dir string) (string, error) {
-	if dir == "" {
-		return "", errors.New("embedded: a folder must be named")
-	}
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return "", fmt.Errorf("embedded: %w", err)
-	}
-	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
-		return "", fmt.Errorf("embedded: %s is a file; the broker needs a folder", dir)
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", fmt.Errorf("embedded: the folder cannot be made: %w", err)
-	}
-	return dir, nil
 }
 
 // start waits until the server is ready and tells the lock file where it
 // listens. When it fails, everything is closed.
 func (s *Server) start(o Options) error {
 	wait := o.wait()
-	started := make(chan struct{})
-	go func() {
-		defer close(started)
-		s.nats.Start()
-	}()
+	started := make(chan error, 1)
+	go func() { started <- s.recoverFolder() }()
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
+	var err error
 	select {
-	case <-started:
+	case err = <-started:
 	case <-timer.C:
 		// The lock is kept until reading has ended: nobody else may open the
 		// folder under it.
@@ -99,8 +90,10 @@ func (s *Server) start(o Options) error {
 		}()
 		return fmt.Errorf("embedded: the broker on %s is not ready after %v: it is still reading what it holds", s.dir, wait)
 	}
-	err := s.checkStarted()
 	if err == nil {
+		if addr := s.nats.Addr(); addr != nil {
+			s.url = "nats://" + addr.String()
+		}
 		err = s.lock.writeOwner(lockOwner{URL: s.url, Token: s.token, SyncAlways: o.SyncAlways})
 	}
 	if err != nil {
@@ -109,24 +102,52 @@ func (s *Server) start(o Options) error {
 	return nil
 }
 
-// checkStarted checks that the server is fully up. The server reports startup failures only in its log.
-func (s *Server) checkStarted() error {
-	if why := s.log.fatalLine(); why != "" {
-		return fmt.Errorf("embedded: the broker on %s did not start: %s", s.dir, why)
+func (s *Server) watchFolder() {
+	tick := time.NewTicker(placeCheckInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.stopping:
+			return
+		case <-tick.C:
+			if s.stopIfDisplaced() {
+				return
+			}
+		}
 	}
-	if !s.nats.JetStreamEnabled() {
-		return fmt.Errorf("embedded: the broker on %s did not start: no JetStream; %s", s.dir, s.log.recentLines())
+}
+
+// stopIfDisplaced reports whether the server has stopped, now or earlier, because its folder is gone. Other processes
+// could no longer find it, and would start a second one.
+func (s *Server) stopIfDisplaced() bool {
+	if s.lock.isInPlace() && !s.isStopping() {
+		return false
 	}
-	if addr := s.nats.Addr(); addr != nil {
-		s.url = "nats://" + addr.String()
+	s.displace()
+	return true
+}
+
+func (s *Server) isStopping() bool {
+	select {
+	case <-s.stopping:
+		return true
+	default:
+		return false
 	}
-	if err := s.checkRestored(); err != nil {
-		return err
+}
+
+func (s *Server) stopDisplaced() {
+	if !s.isStopping() { // after a stop, the folder may go
+		s.logger.Error("holdfast: the embedded broker stops, because its folder or lock file was removed or moved; this process will use the next broker there", "folder", s.dir)
 	}
-	if err := removeIncompleteMetadata(s.dir); err != nil {
-		return fmt.Errorf("embedded: clearing up after a killed process: %w", err)
+	_ = s.Close() // it can only fail at the lock file, which is gone
+}
+
+func (s *Server) reportWriteFailure(reason string) {
+	if s.lock.noteWriteFailure(reason) {
+		s.logger.Error("holdfast: the embedded broker could not write to its disk: make room there, then restart this process",
+			"folder", s.dir, "pid", os.Getpid(), "error", reason)
 	}
-	return nil
 }
 
 // InProcessConn returns a new connection to the server that uses no network,
@@ -149,6 +170,8 @@ func (s *Server) Dir() string { return s.dir }
 func (s *Server) Close() error { return s.close() }
 
 func (s *Server) stop() error {
+	close(s.stopping)
+	_ = s.lock.writeOwner(lockOwner{Starting: true}) // only a courtesy: others wait, and their errors name this process
 	s.nats.Shutdown()
 	s.nats.WaitForShutdown()
 	return s.lock.release()

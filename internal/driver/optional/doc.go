@@ -1,2 +1,3 @@
-// Package optional has the optional methods of a driver and of its session, for order, partitions, takeovers and the turns of refused messages.
+// Package optional has the optional methods of a driver and of its session, for order, partitions, takeovers and the turns of refused messages,
+// and those of an embedded server.
 package optional

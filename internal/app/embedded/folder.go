@@ -1,0 +1,60 @@
+package embedded
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// brokerEntries are what a broker adds to its folder. Either one shows that a broker has run there.
+var brokerEntries = []string{lockName, server.JetStreamStoreDir}
+
+// CheckExists returns a [NoBrokerError] unless a broker has run on dir. It creates nothing.
+func CheckExists(dir string) error {
+	_, err := prepareFolder(dir, true)
+	return err
+}
+
+// prepareFolder returns the absolute path of dir. It creates the folder, unless that must have a broker already.
+func prepareFolder(dir string, mustExist bool) (string, error) {
+	if dir == "" {
+		return "", errors.New("embedded: a folder must be named")
+	}
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", fmt.Errorf("embedded: %w", err)
+	}
+	info, err := os.Stat(dir)
+	if err == nil && !info.IsDir() {
+		return "", fmt.Errorf("embedded: %s is a file; the broker needs a folder", dir)
+	}
+	if mustExist {
+		if countMissingEntries(dir) == len(brokerEntries) {
+			return "", &NoBrokerError{Dir: dir, folderExists: err == nil}
+		}
+		return dir, nil
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", fmt.Errorf("embedded: the folder cannot be made: %w", err)
+	}
+	return dir, nil
+}
+
+func countMissingEntries(dir string) (missing int) {
+	for _, name := range brokerEntries {
+		if isMissing(filepath.Join(dir, name)) {
+			missing++
+		}
+	}
+	return missing
+}
+
+// isMissing is false if it cannot tell.
+func isMissing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}

@@ -1,0 +1,61 @@
+package embedded
+
+import (
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+// OwnerError says what is wrong with the process that runs the broker of a folder.
+type OwnerError struct {
+	PID int
+
+	// Ended means that the next process takes over. In all other cases, the text has the cure.
+	Ended bool
+
+	text string
+}
+
+func (e *OwnerError) Error() string { return e.text }
+
+// Is reports whether target is [optional.ErrServerProcess].
+func (e *OwnerError) Is(target error) bool { return target == optional.ErrServerProcess }
+
+// ownerProcess is the process that ran the server when a connection was made.
+type ownerProcess struct {
+	dir    string
+	owner  lockOwner
+	isSelf bool
+}
+
+func (p ownerProcess) String() string {
+	return fmt.Sprintf("process %d, which runs the embedded broker on %s", p.owner.PID, p.dir)
+}
+
+// Explain implements [optional.ServerProcess].
+func (p ownerProcess) Explain(symptom optional.Symptom) error {
+	now := readOwner(p.dir)
+	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token
+	switch {
+	case hasStopped && p.isSelf:
+		return nil // the server has logged why
+	case hasStopped:
+		text := fmt.Sprintf("process %d has ended, or no longer runs the embedded broker on %s", p.owner.PID, p.dir)
+		return &OwnerError{PID: p.owner.PID, Ended: true, text: text}
+	case now.WriteFailure != "":
+		return p.errorf("could not write to its disk (%s), and does not recover by itself: restart process %d once there is room", now.WriteFailure, p.owner.PID)
+	case symptom == optional.OutOfStorage:
+		return p.errorf("has used up three quarters of the disk space that was free at its start: restart process %d once there is more room", p.owner.PID)
+	case symptom == optional.Silent && !p.isSelf:
+		return p.silenceError()
+	}
+	return nil
+}
+
+func (p ownerProcess) silenceError() error {
+	return p.errorf("does not answer: if it is paused, as by Ctrl-Z or a debugger, resume it or end it")
+}
+
+func (p ownerProcess) errorf(format string, args ...any) error {
+	return &OwnerError{PID: p.owner.PID, text: p.String() + ", " + fmt.Sprintf(format, args...)}
+}

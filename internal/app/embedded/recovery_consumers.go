@@ -1,0 +1,104 @@
+package embedded
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// positionName is the file that says which messages a consumer has got and acknowledged.
+const positionName = "o.dat"
+
+// prepareConsumers repairs or refuses each consumer that the server would skip.
+func (s *storedStream) prepareConsumers(log *slog.Logger) error {
+	consumers := map[string]bool{}
+	for name := range s.files {
+		if folder := filepath.Dir(name); filepath.Dir(folder) == consumersName {
+			consumers[folder] = true
+		}
+	}
+	for folder := range consumers {
+		if err := s.prepareConsumer(folder, log); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *storedStream) prepareConsumer(folder string, log *slog.Logger) error {
+	descriptionFile := filepath.Join(folder, server.JetStreamMetaFile)
+	positionFile := filepath.Join(folder, positionName)
+	description, err := s.readIfListed(descriptionFile)
+	if err != nil {
+		return unreadableConsumerError(s.path(folder), err)
+	}
+	position, err := s.readIfListed(positionFile)
+	if err != nil {
+		return unreadableConsumerError(s.path(folder), err)
+	}
+	var config server.FileConsumerInfo
+	isDescribed := json.Unmarshal(description, &config) == nil
+	isComplete := s.files[descriptionFile] != nil && s.files[filepath.Join(folder, server.JetStreamMetaFileSum)] != nil
+	switch {
+	case isComplete && !isDescribed && len(position) > 0:
+		return unreadableConsumerError(s.path(folder), fmt.Errorf("%s is damaged", server.JetStreamMetaFile))
+	case !isComplete || !isDescribed:
+		// A crash has cut off its creation or deletion. Over an old description, the server would write no new one.
+		if len(position) > 0 {
+			log.Warn("holdfast: the embedded broker starts without a consumer whose files are incomplete: unless it was deleted, declare its queue again", "folder", s.path(folder))
+		}
+		return s.remove(descriptionFile)
+	case len(position) == 0 || isValidPosition(position):
+		return nil
+	case config.DeliverPolicy != server.DeliverAll: // without its position, it could start after messages that it has not got
+		return unreadableConsumerError(s.path(folder), errors.New(positionName+" is damaged"))
+	}
+	log.Warn("holdfast: the embedded broker has found a consumer's position damaged, and delivers the messages of its stream again", "file", s.path(positionFile))
+	return s.remove(positionFile)
+}
+
+func (s *storedStream) readIfListed(name string) ([]byte, error) {
+	if s.files[name] == nil {
+		return nil, nil
+	}
+	return os.ReadFile(s.path(name))
+}
+
+func unreadableConsumerError(dir string, why error) error {
+	return fmt.Errorf("embedded: consumer %q cannot be read (%w): put a good copy of %s in its place, or move it away and declare its queue again",
+		filepath.Base(dir), why, dir)
+}
+
+// isValidPosition reports whether content has the form that the server decodes: a mark, a version, and then varints.
+// It leaves a version that it does not know to the server.
+func isValidPosition(content []byte) bool {
+	const mark, version = 22, 2
+	if len(content) < 2 || content[0] != mark || content[1] == 0 {
+		return false
+	}
+	if content[1] != version {
+		return true
+	}
+	var numbers []uint64
+	for rest := content[2:]; len(rest) > 0; {
+		number, size := binary.Uvarint(rest)
+		if size <= 0 {
+			return false
+		}
+		numbers = append(numbers, number)
+		rest = rest[size:]
+	}
+	// Four sequences are followed by the count of pending messages, a time if there are any, and three numbers for each.
+	const sequences = 4
+	if len(numbers) <= sequences {
+		return false
+	}
+	pending := numbers[sequences]
+	return pending == 0 || pending <= uint64(max(len(numbers)-sequences-2, 0)/3)
+}

@@ -1,0 +1,166 @@
+package embedded
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// The server's names for its files.
+const (
+	globalAccount = "$G" // that of clients that do not log in
+	messagesName  = "msgs"
+	consumersName = "obs"
+	blockSuffix   = ".blk"
+	indexName     = "index.db"
+)
+
+// probeName is a file that tests whether a folder can be written. It is always the same, so that kills leave no more than one.
+const probeName = "holdfast.probe"
+
+func streamsDir(dir string) string {
+	return filepath.Join(dir, server.JetStreamStoreDir, globalAccount, "streams")
+}
+
+// storedStream is the folder of a stream, as it was before the server read it.
+type storedStream struct {
+	name  string
+	dir   string
+	files map[string]fs.FileInfo // by their path below dir
+}
+
+func (s *storedStream) path(name string) string { return filepath.Join(s.dir, name) }
+
+// listStreams refuses a folder with a file for which the server would delete or skip a stream.
+func listStreams(dir string) ([]storedStream, error) {
+	streams, err := readStreams(streamsDir(dir))
+	if _, failed := errors.AsType[*fs.PathError](err); failed {
+		advice := cmp.Or(accessAdvice(dir, err), "; if the disk is full, make room, and otherwise repair that file or move it away")
+		return nil, fmt.Errorf("embedded: the broker does not start, because it would lose messages: %w%s", err, advice)
+	}
+	return streams, err
+}
+
+func readStreams(dir string) (streams []storedStream, err error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) { // the server creates it, or says why it cannot
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		s := storedStream{name: e.Name(), dir: filepath.Join(dir, e.Name()), files: map[string]fs.FileInfo{}}
+		if e.Type().IsRegular() {
+			continue
+		}
+		if strings.HasPrefix(s.name, ".") {
+			// The server removes the description before it gives a deleted stream such a name.
+			if !isMissing(s.path(server.JetStreamMetaFile)) {
+				return nil, fmt.Errorf("embedded: the broker would delete %s, because that name begins with a dot: move it out of %s", s.dir, dir)
+			}
+			continue
+		}
+		if err := s.readFolder("."); err != nil {
+			return nil, err
+		}
+		if s.files[server.JetStreamMetaFileKey] != nil {
+			return nil, fmt.Errorf("embedded: the broker would delete stream %q, because %s says that it is encrypted: move the stream out of %s",
+				s.name, s.path(server.JetStreamMetaFileKey), dir)
+		}
+		streams = append(streams, s)
+	}
+	return streams, checkWritable(dir, 0)
+}
+
+// readFolder opens each file as the server will. It follows symbolic links, because the server does.
+func (s *storedStream) readFolder(folder string) error {
+	if err := checkWritable(s.path(folder), 0); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(s.path(folder))
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		name := filepath.Join(folder, e.Name())
+		info, err := os.Stat(s.path(name))
+		switch {
+		case err != nil:
+		case info.IsDir() && (folder != messagesName || !strings.HasSuffix(name, blockSuffix)):
+			err = s.readFolder(name)
+		default:
+			s.files[name], err = statWritable(s.path(name))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func statWritable(path string) (fs.FileInfo, error) {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return f.Stat()
+}
+
+// checkWritable writes size bytes into a new file in dir, and removes it.
+func checkWritable(dir string, size int) error {
+	probe := filepath.Join(dir, probeName)
+	err := os.WriteFile(probe, make([]byte, size), 0o600)
+	removal := os.Remove(probe)
+	if failure, failed := errors.AsType[*fs.PathError](cmp.Or(err, removal)); failed {
+		return &fs.PathError{Op: "write in", Path: dir, Err: failure.Err}
+	}
+	return nil
+}
+
+// hasMessages tells a stream with messages from one whose creation was cut off.
+func (s *storedStream) hasMessages() bool {
+	for name, info := range s.files {
+		if strings.HasSuffix(name, blockSuffix) && info.Size() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// remove removes a file of the stream, if it has that file.
+func (s *storedStream) remove(name string) error {
+	delete(s.files, name)
+	if err := os.Remove(s.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("embedded: clearing up after a crash: %w", err)
+	}
+	return nil
+}
+
+// removeUnsafeIndex makes the server check every block, as after a kill, if it must read the blocks for its timers.
+// With an index it would trust them, and a damaged one would then crash the process.
+func (s *storedStream) removeUnsafeIndex() error {
+	indexPath := filepath.Join(messagesName, indexName)
+	index := s.files[indexPath]
+	description, err := os.ReadFile(s.path(server.JetStreamMetaFile))
+	var config server.StreamConfig
+	if index == nil || err != nil || json.Unmarshal(description, &config) != nil {
+		return nil // there is no index, or the server skips the stream
+	}
+	for name, isUsed := range map[string]bool{"sched.db": config.AllowMsgSchedules, "thw.db": config.AllowMsgTTL} {
+		timers := s.files[filepath.Join(messagesName, name)] // the server writes them after the index
+		if isUsed && (timers == nil || timers.Size() == 0 || timers.ModTime().Before(index.ModTime())) {
+			return s.remove(indexPath)
+		}
+	}
+	return nil
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/reconnect"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const defaultPublishTimeout = 30 * time.Second
@@ -78,6 +79,7 @@ func (c ProducerConfig) declaration() *Declaration {
 type Producer struct {
 	cfg    ProducerConfig
 	sender *producerSender
+	server optional.ServerProcessFinder // nil unless the broker is embedded
 
 	mu     sync.Mutex
 	closed bool
@@ -95,7 +97,8 @@ func NewProducer(b broker.Publisher, cfg ProducerConfig) (*Producer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("holdfast: %w: %w", broker.ErrConfig, err)
 	}
-	return &Producer{cfg: cfg, sender: newProducerSender(b, cfg)}, nil
+	server, _ := b.(optional.ServerProcessFinder)
+	return &Producer{cfg: cfg, sender: newProducerSender(b, cfg), server: server}, nil
 }
 
 // Publish sends a copy of m, and returns nil once the broker has stored it. key is the
@@ -134,10 +137,18 @@ func (p *Producer) PublishBatch(ctx context.Context, key string, messages []*Mes
 	for i, m := range all {
 		if err := m.result(ctx); err != nil {
 			memo.ReleaseDeduplicationID(m.message.DeduplicationID)
-			errs[i] = fmt.Errorf("holdfast: publishing to %q: %w", cmp.Or(p.cfg.Exchange, p.cfg.Queue), err)
+			errs[i] = fmt.Errorf("holdfast: publishing to %q: %w", cmp.Or(p.cfg.Exchange, p.cfg.Queue), p.explainTimeout(err))
 		}
 	}
 	return errs
+}
+
+// explainTimeout is needed because the producer can give up before the driver has an error.
+func (p *Producer) explainTimeout(err error) error {
+	if p.server == nil || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return optional.WithExplanation(err, p.server.ServerProcess(), optional.Silent)
 }
 
 func (p *Producer) sendUntilFinal(ctx context.Context, key string, pending []*outgoingMessage) {

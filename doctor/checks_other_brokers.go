@@ -286,7 +286,7 @@ var brokerChecks = []Check{
 					Severity: Warning, Subject: subject, Summary: cmp.Or(summary, "the broker reports a problem"),
 					Evidence: []string{"reported by " + f.Broker.Product},
 					Notice:   "nothing yet; when a machine or disk fails, messages can be out of reach, refused or lost",
-					Remedy:   []string{"Tell whoever runs the broker."},
+					Remedy:   []string{troubleRemedy(summary)},
 				})
 			}
 			return found
@@ -473,3 +473,11 @@ func backlogText(s *broker.SourceSurvey) string {
 
 // longestNormalDowntime is how long a healthy service may be stopped.
 const longestNormalDowntime = 7 * 24 * time.Hour
+
+// troubleRemedy repeats the cure with which a driver ends its report of a full disk.
+func troubleRemedy(summary string) string {
+	if _, server, found := strings.Cut(summary, ": restart "); found {
+		return "Check that its disk has room, and restart " + server + "."
+	}
+	return "Tell whoever runs the broker."
+}

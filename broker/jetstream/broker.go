@@ -145,7 +145,7 @@ func (b *Broker) connection(ctx context.Context) (*conn, error) {
 	case <-done:
 		return c, err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("jetstream: connect: %w: %w", broker.ErrUnreachable, ctx.Err())
+		return nil, fmt.Errorf("jetstream: connect: %w: %w", broker.ErrUnreachable, serverProcessOf(b.conf).explain(ctx.Err()))
 	}
 }
 

@@ -31,6 +31,7 @@ type conn struct {
 	callTimeout time.Duration
 	dead        chan struct{}
 	params      urlParams
+	process     serverProcess
 	limit       workLimit
 	subjects    streamSubjects
 
@@ -55,22 +56,26 @@ func dial(conf Config) (*conn, error) {
 		return nil, classify("connect", err) // not permanent: the files may be rotating
 	}
 	nc, err := nats.Connect(conf.URL, append(fromFiles, c.options(conf)...)...)
+	process := serverProcessOf(&conf)
 	if err != nil {
 		if advice := tlsfiles.Advice(err); advice != "" {
 			err = fmt.Errorf("%w: %w; %s", broker.ErrCredentials, err, advice)
 		}
-		return nil, classify("connect", err)
+		return nil, classify("connect", process.explain(err))
 	}
 	c.nc = nc
+	c.mu.Lock()
+	c.process = process // markClosed may run already
+	c.mu.Unlock()
 	if c.js, err = jetstream.NewWithAPIPrefix(nc, inDomain(c.params.domain, apiPrefix)); err == nil {
-		c.requests, err = newRequestMux(nc, c.params.domain)
+		c.requests, err = newRequestMux(nc, c.params.domain, process)
 	}
 	if err != nil {
 		nc.Close()
 		if c.requests != nil {
 			c.requests.end(err)
 		}
-		return nil, classify("connect", err)
+		return nil, classify("connect", process.explain(err))
 	}
 	go func() {
 		<-c.dead
@@ -133,7 +138,7 @@ func (c *conn) markClosed(err error) {
 		return
 	}
 	c.closed = true
-	c.err = classify("the connection was lost", err)
+	c.err = classify("the connection was lost", c.process.explain(err))
 	if err == nil {
 		c.err = fmt.Errorf("jetstream: %w: the connection was closed", broker.ErrUnreachable)
 	}
@@ -204,7 +209,7 @@ func request[T any](ctx context.Context, c *conn, what, subject string, do func(
 	var none T
 	select {
 	case r := <-results:
-		return r.value, classify(what, c.explain(r.err))
+		return r.value, classify(what, c.process.explain(c.explain(r.err)))
 	case text := <-denied.text:
 		return none, fmt.Errorf("jetstream: %s: %w: %s; %s", what, broker.ErrPermission, text, permissionsPage)
 	case <-c.dead:
@@ -270,5 +275,5 @@ func (c *conn) apiRequest(ctx context.Context, what, subject string, body []byte
 func (c *conn) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.callTimeout)
 	defer cancel()
-	return classify("flush", c.nc.FlushWithContext(ctx))
+	return classify("flush", c.process.explain(c.nc.FlushWithContext(ctx)))
 }

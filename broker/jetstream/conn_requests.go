@@ -36,6 +36,8 @@ type requestMux struct {
 	prefix string
 	stop   chan struct{}
 
+	process serverProcess
+
 	mu       sync.Mutex
 	next     uint64
 	pending  map[uint64]pendingRequest
@@ -50,8 +52,8 @@ type pendingRequest struct {
 
 const timeoutCheckInterval = 250 * time.Millisecond
 
-func newRequestMux(nc *nats.Conn, domain string) (*requestMux, error) {
-	c := &requestMux{nc: nc, domain: domain, prefix: nc.NewInbox() + ".", stop: make(chan struct{}), pending: map[uint64]pendingRequest{}}
+func newRequestMux(nc *nats.Conn, domain string, process serverProcess) (*requestMux, error) {
+	c := &requestMux{nc: nc, domain: domain, process: process, prefix: nc.NewInbox() + ".", stop: make(chan struct{}), pending: map[uint64]pendingRequest{}}
 	sub, err := nc.Subscribe(c.prefix+"*", c.onResponse)
 	if err != nil {
 		return nil, err
@@ -78,15 +80,19 @@ func (c *requestMux) send(m *nats.Msg, within time.Duration, done responseHandle
 	c.mu.Unlock()
 	m.Subject = inDomain(c.domain, m.Subject)
 	m.Reply = c.prefix + strconv.FormatUint(number, 36)
-	if err := c.nc.PublishMsg(m); err != nil {
-		c.finish(number, nil, fmt.Errorf("%w: %w", errUnsent, err))
+	err := c.nc.PublishMsg(m)
+	if errors.Is(err, nats.ErrMaxPayload) {
+		err = fmt.Errorf("%w: the server takes %d bytes in one message, with its headers, and the body has %d", err, c.nc.MaxPayload(), len(m.Data))
+	}
+	if err != nil {
+		c.finish(number, nil, fmt.Errorf("%w: %w", errUnsent, c.process.explain(err)))
 	}
 }
 
 func (c *requestMux) onResponse(m *nats.Msg) {
 	number, _ := strconv.ParseUint(strings.TrimPrefix(m.Subject, c.prefix), 36, 64) // no call has number 0
 	if len(m.Data) == 0 && m.Header.Get("Status") == statusNoResponders {
-		c.finish(number, nil, errNoResponders)
+		c.finish(number, nil, c.process.explain(errNoResponders))
 		return
 	}
 	c.finish(number, m, nil)
@@ -113,6 +119,9 @@ func (c *requestMux) fail(err error, which func(pendingRequest) bool) {
 		}
 	}
 	c.mu.Unlock()
+	if len(failed) > 0 && errors.Is(err, errNoResponse) {
+		err = c.process.explain(err)
+	}
 	for _, call := range failed {
 		call.done(nil, err)
 	}

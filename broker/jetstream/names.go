@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -80,6 +81,13 @@ func (n names) part(s source, stream, id string, i int) string {
 	}
 	return n.wait(s, waitRetry, token)
 }
+
+// partSubject matches the end of a part's subject in the work stream, with either form of partsID. The id of a
+// delivery has two dashes.
+var partSubject = regexp.MustCompile(`\.wait\.[^.]+\.[^.]+\.` + waitRetry + `\.([0-9a-f]{32}|[A-Z2-7]{26,})-[0-9]+$`)
+
+// isPartSubject tells a part from the retries, whose subjects it shares.
+func isPartSubject(subject string) bool { return partSubject.MatchString(subject) }
 
 func (n names) workSubjects() []string   { return []string{n.ns + ".wait.>", n.ns + ".back.>"} }
 func (n names) parkedSubjects() []string { return []string{n.ns + ".parked.>"} }

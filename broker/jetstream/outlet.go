@@ -155,6 +155,7 @@ func (o *outlet) onResponse(p *pendingPublish, answer *nats.Msg, err error) {
 			o.addUnrouted(p)
 			return
 		}
+		err = o.conn.process.explain(err)
 	}
 	if errors.Is(err, errOtherStream) {
 		o.conn.subjects.forget(o.stream)

@@ -36,7 +36,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	n, err := ranges[0].count(ctx)
-	return broker.Depth{Messages: n, Approximate: p.kind == kindRetry}, err // parts share the subjects of retries
+	return broker.Depth{Messages: n}, err
 }
 
 func (b *Broker) sourceDepth(ctx context.Context, c *conn, s source) (broker.Depth, error) {
@@ -80,14 +80,16 @@ func redeliveryTime(cfg jetstream.ConsumerConfig) (sum time.Duration) {
 	return sum + time.Duration(left)*last
 }
 
-// count counts the messages of the stream that match the range's filter.
+// count counts the messages of the stream that match the range's filter. A message in parts counts as one.
 func (r *sequenceRange) count(ctx context.Context) (n int, err error) {
 	if r.filter == ">" {
 		return int(r.stream.CachedInfo().State.Msgs), nil
 	}
 	counts, err := r.conn.subjectCounts(ctx, r.stream, r.filter)
-	for _, messages := range counts {
-		n += int(messages)
+	for subject, messages := range counts {
+		if r.ownNames == nil || !isPartSubject(subject) {
+			n += int(messages)
+		}
 	}
 	return n, err
 }

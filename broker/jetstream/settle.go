@@ -174,8 +174,8 @@ func (d *delivery) copyThenAck(m outgoing, stream string, done func(error)) {
 			s.acks[d.feed].add(d, done)
 		case errors.Is(err, errNoResponse) && s.conn.alive():
 			d.abortSettlement()
-			done(fmt.Errorf("jetstream: stream %s does not confirm the copy: %w; if that goes on while all servers are up, restart nats-server: "+
-				"a stream whose disk was full takes nothing until then", stream, broker.ErrRefused))
+			done(fmt.Errorf("jetstream: stream %s does not confirm the copy: %w; if that goes on while all servers are up, restart %v: "+
+				"a stream whose disk was full takes nothing until then", stream, broker.ErrRefused, s.conn.process))
 		case errors.Is(err, broker.ErrUnknown):
 			s.end(err)
 			s.finishSettlements(err, pendingSettlement{d, done})
@@ -190,7 +190,7 @@ func (d *delivery) copyThenAck(m outgoing, stream string, done func(error)) {
 func (c *conn) send(list []outgoing, stream string, done func(error)) {
 	c.requests.send(list[0], c.callTimeout, func(answer *nats.Msg, err error) {
 		if err = publishResult(answer, stream, err); err != nil || len(list) == 1 {
-			done(err)
+			done(c.process.explain(err))
 			return
 		}
 		c.send(list[1:], stream, done)

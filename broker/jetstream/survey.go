@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 var _ broker.Surveyor = (*Broker)(nil)
@@ -40,6 +41,7 @@ func (b *Broker) Survey(ctx context.Context, queues []string) (broker.Survey, er
 	v := &survey{broker: b, conn: c, account: b.newAccountIndex(c), streams: map[string]streamLookup{}, writeTested: map[string]bool{}}
 	v.copies = b.newUnreadCopyFinder(ctx, c)
 	v.result.Product = "NATS JetStream " + c.nc.ConnectedServerVersion()
+	v.reportServerProcess(optional.Unspecific)
 	v.inspectStorage(ctx)
 	for _, queue := range queues {
 		s := broker.SourceSurvey{Queue: queue, Consumers: -1}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // inspectOwnQueues checks the work and parked streams. The first session creates missing ones.
@@ -61,9 +62,22 @@ func (v *survey) testWrite(ctx context.Context, want jetstream.StreamConfig, str
 	switch {
 	case errors.Is(err, broker.ErrPermission):
 		v.result.Unknown = append(v.result.Unknown, "whether stream "+want.Name+" takes messages: "+err.Error())
+	case isOutOfStorage(err):
+		v.reportServerProcess(optional.OutOfStorage)
 	case errors.Is(err, broker.ErrUnknown):
 		v.result.Trouble = append(v.result.Trouble, "stream "+want.Name+": it answers and stores nothing, so that nothing can be retried, held or parked in it; "+
-			"its disk was full, and it does not recover by itself: restart nats-server")
+			"its disk was full, and it does not recover by itself: restart "+v.conn.process.String())
+	}
+}
+
+// reportServerProcess also covers the streams that get no test message.
+func (v *survey) reportServerProcess(symptom optional.Symptom) {
+	trouble := v.conn.process.trouble(symptom)
+	if trouble == nil {
+		return
+	}
+	if text := "the embedded broker: " + trouble.Error(); !slices.Contains(v.result.Trouble, text) {
+		v.result.Trouble = append(v.result.Trouble, text)
 	}
 }
 

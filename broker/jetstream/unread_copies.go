@@ -74,7 +74,7 @@ func (f *unreadCopyFinder) count(ctx context.Context, s source) (map[queueKind]i
 	waiting, err := f.conn.subjectCounts(ctx, f.work, n.wait(s, "*", "*"))
 	counts := map[queueKind]int{}
 	for subject, messages := range waiting {
-		if p, ok := parseQueueRef(n.failureQueueOf(subject)); ok && p.scheduled() {
+		if p, ok := parseQueueRef(n.failureQueueOf(subject)); ok && p.scheduled() && !isPartSubject(subject) {
 			counts[p.kind] += int(messages)
 		}
 	}

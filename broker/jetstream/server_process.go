@@ -1,0 +1,77 @@
+package jetstream
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+// Codes with which a server refuses messages while its storage is used up.
+const (
+	codeAccountFull jetstream.ErrorCode = 10002
+	codeServerFull  jetstream.ErrorCode = 10023
+)
+
+// serverProcess lets errors name the process that runs an embedded broker. The zero value stands for any other server.
+type serverProcess struct{ known optional.ServerProcess }
+
+// serverProcessOf returns the process that has got the latest connection of conf.
+func serverProcessOf(conf *Config) serverProcess {
+	if finder, can := conf.InProcess.(optional.ServerProcessFinder); can {
+		return serverProcess{finder.ServerProcess()}
+	}
+	return serverProcess{}
+}
+
+// String is what a person must restart.
+func (p serverProcess) String() string {
+	if p.known == nil {
+		return "nats-server"
+	}
+	return p.known.String()
+}
+
+// explain adds what is wrong with the process to an error that it may have caused. It returns others as they are.
+func (p serverProcess) explain(err error) error {
+	if p.known == nil || err == nil {
+		return err
+	}
+	symptom, isSymptom := symptomOf(err)
+	if !isSymptom {
+		return err
+	}
+	return optional.WithExplanation(err, p.known, symptom)
+}
+
+// trouble returns what the process has reported about itself, or nil.
+func (p serverProcess) trouble(symptom optional.Symptom) error {
+	if p.known == nil {
+		return nil
+	}
+	return p.known.Explain(symptom)
+}
+
+func symptomOf(err error) (optional.Symptom, bool) {
+	socket, isSocket := errors.AsType[*net.OpError](err)
+	api, isAPI := errors.AsType[*jetstream.APIError](err)
+	switch {
+	case isAny(err, errNoResponse, context.DeadlineExceeded, nats.ErrStaleConnection, nats.ErrTimeout), isSocket && socket.Timeout():
+		return optional.Silent, true
+	case isSocket, isAny(err, io.EOF, io.ErrUnexpectedEOF):
+		return optional.Disconnected, true
+	case isOutOfStorage(err):
+		return optional.OutOfStorage, true
+	}
+	// A server that stops ends JetStream before its connections.
+	return optional.Unspecific, isAny(err, errNoResponders, nats.ErrNoResponders, nats.ErrConnectionClosed) || isAPI && api.Code == 503
+}
+
+func isOutOfStorage(err error) bool {
+	return isCode(err, codeServerFull) || isCode(err, codeAccountFull)
+}

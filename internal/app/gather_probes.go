@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 	"github.com/holdfast-mq/holdfast/store"
@@ -115,7 +116,7 @@ func fillFromMySQL(tables *doctor.StoreFacts) func(*doctor.Facts) {
 	}
 }
 
-// checkExists keeps a probe from creating the folder of an embedded broker.
+// checkExists keeps a probe from creating an embedded broker.
 func (c Config) checkExists() error {
 	if schemeOf(c.URL) != "embedded" {
 		return nil
@@ -124,8 +125,8 @@ func (c Config) checkExists() error {
 	if err != nil {
 		return nil // for the broker to refuse
 	}
-	if _, err := os.Stat(dir); err != nil {
-		return fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
+	if err := embedded.CheckExists(dir); err != nil {
+		return &EmbeddedError{err}
 	}
 	return nil
 }

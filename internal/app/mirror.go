@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
@@ -18,8 +20,8 @@ import (
 // Each name is a queue or its dead-letter queue. Without names, it finds the queues.
 func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
 	b := k.Config.Watched()
-	if b.Config.checkExists() != nil { // the path may be mistyped
-		cmp.Or(logger, slog.Default()).Warn("holdfast: the folder of the embedded broker does not exist, and is created empty")
+	if missing, isNew := errors.AsType[*embedded.NoBrokerError](b.Config.checkExists()); isNew { // the path may be mistyped
+		cmp.Or(logger, slog.Default()).Warn("holdfast: the embedded broker does not exist, and is created empty", "folder", missing.Dir)
 	}
 	opened, err := k.openDriver(ctx, b)
 	if err != nil {

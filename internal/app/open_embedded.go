@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/jetstream"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // embeddedStartTimeout is enough for a folder of many million messages to be read
@@ -28,10 +29,21 @@ type embeddedBroker struct {
 	fullNames sync.Map // by plain name
 }
 
+// ServerProcess implements [optional.ServerProcessFinder].
+func (b *embeddedBroker) ServerProcess() optional.ServerProcess { return b.server.ServerProcess() }
+
 // Close ends the driver's connections before their server.
 func (b *embeddedBroker) Close() error {
 	return errors.Join(b.Broker.Close(), b.server.Close())
 }
+
+// EmbeddedError is a [broker.ErrUnreachable] that says why the folder of an embedded broker cannot be used.
+type EmbeddedError struct{ err error }
+
+func (e *EmbeddedError) Error() string { return e.err.Error() }
+
+// Unwrap returns the class and the cause.
+func (e *EmbeddedError) Unwrap() []error { return []error{broker.ErrUnreachable, e.err} }
 
 // openEmbedded starts the broker of a folder, or connects to the process that has it.
 func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
@@ -40,10 +52,11 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 		return nil, fmt.Errorf("%w: %w", broker.ErrConfig, err)
 	}
 	o.Wait = embeddedStartTimeout
+	o.MustExist = cfg.MustExist
 	o.Logger = slog.Default()
 	server, err := embedded.Share(ctx, dir, o)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", broker.ErrUnreachable, err)
+		return nil, &EmbeddedError{err}
 	}
 	cfg.URL = ""
 	b, err := openJetStream(ctx, cfg, server, nats.TokenHandler(server.Token))

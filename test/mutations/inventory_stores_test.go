@@ -24,6 +24,10 @@ var storeInventory = inventory{
 		"internal/cli/outboxcmd/inbox.go inboxPruneFlags.run": "prune-ignores-parked",
 	},
 	harmless: map[string]string{
+		"internal/app/embedded/recovery.go Server.checkRestored":                   "it removes the description of a stream without messages",
+		"internal/app/embedded/recovery_backup.go backup.create":                   "it removes second links, before the server starts",
+		"internal/app/embedded/recovery_streams.go storedStream.removeUnsafeIndex": "it removes an index, which the server makes again from the messages",
+
 		"internal/cli/servecmd/console_folder.go hasEnded": "it releases the handle of a process",
 		"console/page_park.go parkByHand":                  "it forgets a cached look",
 		"store/postgres/leases.go Store.Yield":             onlyRelays,

@@ -17,6 +17,7 @@ const (
 	console  = "Access to the console"
 	sidecar  = "The sidecar"
 	looks    = "Reading and returning messages"
+	embedded = "The embedded broker"
 	ids      = "Ids by which a duplicate is dropped"
 )
 
@@ -38,6 +39,7 @@ var mutations = slices.Concat(
 	postgresMutations,
 	mysqlMutations,
 	sqliteMutations,
+	embeddedMutations,
 	programMutations,
 	packageMutations,
 	pythonMutations,

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
@@ -133,6 +134,8 @@ func ErrorAdvice(err error) string {
 		return refusalAdvice(refused.Risk)
 	case errors.As(err, &usage), errors.As(err, &missed), IsAny(err, triage.ErrCallerGone, store.ErrDamaged):
 		return ""
+	case IsAboutEmbeddedBroker(err):
+		return embeddedAdvice(err)
 	case errors.Is(err, broker.ErrCredentials):
 		return "the broker answers and refuses the login: check --broker, HOLDFAST_BROKER or AMQP_URL"
 	case errors.Is(err, broker.ErrUnreachable):
@@ -142,7 +145,7 @@ func ErrorAdvice(err error) string {
 	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):
 		return "the broker refused the copy, so its original stays: the target may be full, or the message too large; fix that, then run the same command again"
 	case errors.Is(err, broker.ErrUnknown):
-		return "the broker did not say whether it stored the last copies, so their originals stay: running the same command again may duplicate those"
+		return unconfirmedAdvice
 	case errors.Is(err, store.ErrUnreachable):
 		return "check that the database is up, and the address in --store, HOLDFAST_STORE or DATABASE_URL"
 	case errors.Is(err, context.Canceled):
@@ -150,6 +153,30 @@ func ErrorAdvice(err error) string {
 	default:
 		return ""
 	}
+}
+
+const unconfirmedAdvice = "the broker did not say whether it stored the last copies, so their originals stay: running the same command again may duplicate those"
+
+// IsAboutEmbeddedBroker reports whether err names the folder or the process of an embedded broker as its cause. The usual
+// guesses would then mislead.
+func IsAboutEmbeddedBroker(err error) bool {
+	return errors.As(err, new(*embedded.OwnerError)) || errors.As(err, new(*embedded.NoBrokerError)) || errors.As(err, new(*app.EmbeddedError))
+}
+
+// embeddedAdvice adds nothing to the errors that have their cure.
+func embeddedAdvice(err error) string {
+	owner, isOwner := errors.AsType[*embedded.OwnerError](err)
+	switch {
+	case errors.As(err, new(*embedded.NoBrokerError)):
+		return "check the folder in --broker or HOLDFAST_BROKER: a relative path starts at the current directory. The first program that publishes or consumes creates the broker"
+	case isOwner && owner.Ended && errors.Is(err, broker.ErrUnknown):
+		return fmt.Sprintf("the next process takes over from process %d: run the command again, which may duplicate the last messages", owner.PID)
+	case isOwner && owner.Ended:
+		return fmt.Sprintf("the next process takes over from process %d: run the command again", owner.PID)
+	case errors.Is(err, broker.ErrUnknown):
+		return unconfirmedAdvice
+	}
+	return ""
 }
 
 // fateError reports the result of replayed messages by its exit code.

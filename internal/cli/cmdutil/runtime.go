@@ -79,12 +79,27 @@ func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 	return cfg, nil
 }
 
-// WithBroker opens the broker for as long as do runs.
+// WithBroker opens the broker for as long as do runs. It creates no embedded broker, because a mistyped folder would
+// then pass for one without failures.
 func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broker) error) error {
 	cfg, err := r.BrokerConfig(shared)
 	if err != nil {
 		return err
 	}
+	cfg.MustExist = true
+	return r.withOpenBroker(ctx, cfg, do)
+}
+
+// WithBrokerCreated is WithBroker for a command that publishes or consumes, and so may be the first to use an embedded broker.
+func (r *Runtime) WithBrokerCreated(ctx context.Context, shared bool, do func(app.Broker) error) error {
+	cfg, err := r.BrokerConfig(shared)
+	if err != nil {
+		return err
+	}
+	return r.withOpenBroker(ctx, cfg, do)
+}
+
+func (r *Runtime) withOpenBroker(ctx context.Context, cfg app.Config, do func(app.Broker) error) error {
 	b, err := r.Open(ctx, cfg)
 	if err != nil {
 		return err

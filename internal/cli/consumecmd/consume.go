@@ -98,7 +98,7 @@ func (f *consumeFlags) run(cmd *cobra.Command, r *cmdutil.Runtime) (err error) {
 		r.IgnoreSignals()
 	}
 	f.release = cmp.Or(f.release, r.Getenv("HOLDFAST_RELEASE"), failures.UnknownRelease)
-	return r.WithBroker(cmd.Context(), f.shared, func(b app.Broker) error {
+	return r.WithBrokerCreated(cmd.Context(), f.shared, func(b app.Broker) error {
 		if err := c.completeNames(cmd.Context(), b); err != nil {
 			return err
 		}

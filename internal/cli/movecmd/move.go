@@ -156,6 +156,8 @@ func (v *moveRun) checkComplete(o triage.Outcome) error {
 	switch {
 	case cmdutil.IsAny(v.failure, broker.ErrPermission):
 		return fmt.Errorf("%s could not be sent, and nothing is lost: %w", textfmt.Count(o.Failed, "message"), v.failure)
+	case o.Failed > 0 && cmdutil.IsAboutEmbeddedBroker(v.failure):
+		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %v\n%s", textfmt.Count(o.Failed, "message"), v.failure, cmdutil.ErrorAdvice(v.failure)))
 	case v.fansOut && cmdutil.IsAny(v.failure, broker.ErrRefused):
 		return cmdutil.Incomplete(fmt.Sprintf("the copies of %s failed, so they stay. If one subscriber's queue is full, the others may have got these copies, "+
 			"and get them again with each replay: check that before you run the same command again", textfmt.Count(o.Failed, "message")))

@@ -77,7 +77,7 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 		}
 	}
 	return f.store.WithStore(ctx, r, func(s app.Store) error {
-		return r.WithBroker(ctx, false, func(b app.Broker) error {
+		return r.WithBrokerCreated(ctx, false, func(b app.Broker) error {
 			m, err := daemon.NewMetrics(r.Version)
 			if err != nil {
 				return err

@@ -44,7 +44,7 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 			if err := f.readMessage(r); err != nil {
 				return err
 			}
-			return r.WithBroker(cmd.Context(), false, func(b app.Broker) error { return f.publish(cmd.Context(), r, b) })
+			return r.WithBrokerCreated(cmd.Context(), false, func(b app.Broker) error { return f.publish(cmd.Context(), r, b) })
 		},
 	}
 	flags := cmd.Flags()
@@ -153,6 +153,8 @@ func (f *publishFlags) explain(err error) error {
 	switch {
 	case cmdutil.IsAny(err, broker.ErrUnknown, broker.ErrPartly):
 		advice = "the message may have arrived: to send it again, give --id with its id, " + f.message.ID
+	case cmdutil.IsAboutEmbeddedBroker(err):
+		return err
 	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "":
 		advice = "if the queue is missing, check its name, or create it: --declare does that on RabbitMQ, Kafka and JetStream"
 	case errors.Is(err, broker.ErrUnrouted):

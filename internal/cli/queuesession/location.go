@@ -205,6 +205,8 @@ func (f *Location) DiscoverQueues(ctx context.Context, r *cmdutil.Runtime) ([]qu
 		f.Gaps = []queues.Gap{{Why: "this covers only the queues of the failure store: " + render.FirstLine(err.Error())}}
 	case errors.Is(err, queues.ErrNoList):
 		return nil, cmdutil.Usagef("%v: %s", err, nameQueuesHint)
+	case cmdutil.IsAboutEmbeddedBroker(err):
+		return nil, err
 	default:
 		return nil, fmt.Errorf("%w\nor %s", err, nameQueuesHint)
 	}

@@ -15,8 +15,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-const patience = 30 * time.Second
-
 // removals take the folder from a running server. Windows allows none of them.
 var removals = map[string]func(dir string) error{
 	"removed":      os.RemoveAll,

@@ -85,7 +85,9 @@ func (s *Server) start(o Options) error {
 		// The lock is kept until reading has ended: nobody else may open the
 		// folder under it.
 		go func() {
-			<-started
+			if err := <-started; err != nil {
+				s.logger.Error("holdfast: the embedded broker has failed to start", "error", err)
+			}
 			_ = s.Close()
 		}()
 		return fmt.Errorf("embedded: the broker on %s is not ready after %v: it is still reading what it holds", s.dir, wait)

@@ -145,7 +145,7 @@ func libpqVariables(at *url.URL) []string {
 func (s *scene) publishPricedOrders() {
 	for id := 1; id <= orders; id++ {
 		body := fmt.Appendf(nil, `{"id":%d,"amount":%d}`, id, min(id%5, 1))
-		must(s.T, s.channel.Publish("", queue, false, false, amqp.Publishing{MessageId: fmt.Sprint("köln/", id), ContentType: "application/json", Body: body}))
+		must(s.T, s.channel.Publish("", queue, false, false, amqp.Publishing{MessageId: fmt.Sprint("köln/", id), Body: body}))
 	}
 }
 

@@ -69,7 +69,7 @@ func newScene(t *testing.T) *scene {
 
 func (s *scene) publish() {
 	for id := 1; id <= orders; id++ {
-		must(s.T, s.channel.Publish("", queue, false, false, amqp.Publishing{MessageId: fmt.Sprint(id), ContentType: "application/json", Body: body(id)}))
+		must(s.T, s.channel.Publish("", queue, false, false, amqp.Publishing{MessageId: fmt.Sprint(id), Body: body(id)}))
 	}
 }
 

@@ -218,6 +218,38 @@ func TestHTTP_posts_the_message(t *testing.T) {
 	}
 }
 
+func TestHTTP_labels_only_untyped_JSON_objects_and_arrays(t *testing.T) {
+	event := map[string]any{"ce_specversion": "1.0", "ce_id": "1", "ce_source": "shop", "ce_type": "order", "ce_datacontenttype": "text/plain"}
+	for name, c := range map[string]struct {
+		message holdfast.Message
+		want    string
+	}{
+		"an object":         {holdfast.Message{Body: []byte(`{"id":1}`)}, "application/json"},
+		"an indented array": {holdfast.Message{Body: []byte("\r\n [1, 2]\n")}, "application/json"},
+		"a number":          {holdfast.Message{Body: []byte(`4711`)}, ""},
+		"a string":          {holdfast.Message{Body: []byte(`"text"`)}, ""},
+		"broken JSON":       {holdfast.Message{Body: []byte(`{"id":`)}, ""},
+		"lines of JSON":     {holdfast.Message{Body: []byte("{}\n{}")}, ""},
+		"nothing":           {holdfast.Message{}, ""},
+		"its own type":      {holdfast.Message{Body: []byte(`{}`), ContentType: "text/plain"}, "text/plain"},
+		"a CloudEvent's":    {holdfast.Message{Body: []byte(`{}`), Headers: event}, "text/plain"},
+	} {
+		var got string
+		var body []byte
+		h := serve(t, HTTPConfig{}, func(_ http.ResponseWriter, r *http.Request) {
+			got = r.Header.Get("Content-Type")
+			body, _ = io.ReadAll(r.Body)
+		})
+		m := c.message
+		if _, err := h(t.Context(), &m); err != nil {
+			t.Fatal(err)
+		}
+		if got != c.want || string(body) != string(c.message.Body) || m.ContentType != c.message.ContentType {
+			t.Errorf("%s: posted %q as %q, want %q; the message now has %q", name, body, got, c.want, m.ContentType)
+		}
+	}
+}
+
 func TestHTTP_keeps_both_ends_of_an_error(t *testing.T) {
 	h := serve(t, HTTPConfig{}, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(500)

@@ -26,6 +26,8 @@ const (
 var (
 	errNotReady  = errors.New("the service does not answer, so this consumer does not join its group yet")
 	errUnhealthy = errors.New("the service's health check fails; if the service is well, correct the check")
+
+	errUnhealthyAtStart = fmt.Errorf("the service's health check has not passed within %v of the start; if the service is well, correct the check", serviceStartTime)
 )
 
 // rememberingError returns check, which then also keeps its last result for withHealthError.
@@ -34,8 +36,13 @@ func (c *Consumer) rememberingError(check func(context.Context) error) func(cont
 		return nil
 	}
 	return func(ctx context.Context) error {
+		began := time.Now()
 		err := check(ctx)
-		c.healthErr.Store(&err)
+		shown := err
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
+			shown = fmt.Errorf("no answer within %v", time.Since(began).Round(100*time.Millisecond))
+		}
+		c.healthErr.Store(&shown)
 		return err
 	}
 }
@@ -114,7 +121,7 @@ func (s *consumerSession) awaitService(ctx context.Context) {
 	if _, owns := s.driver.(optional.Member); owns {
 		c.probeAtStart(ctx, c.service.Reachable, errNotReady)
 	}
-	c.probeAtStart(ctx, c.cfg.HealthCheck, errUnhealthy)
+	c.probeAtStart(ctx, c.cfg.HealthCheck, errUnhealthyAtStart)
 }
 
 func (c *Consumer) probeAtStart(ctx context.Context, ready func(context.Context) error, cause error) {

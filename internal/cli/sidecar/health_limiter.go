@@ -11,6 +11,12 @@ import (
 const (
 	healthTimeout = 5 * time.Second
 
+	// A pass after more than maxSlowCheck is the end of a hang, and says nothing about the time of the next check.
+	maxSlowCheck = time.Minute
+
+	// slowCheckMemory is how long a late pass makes the limiter patient.
+	slowCheckMemory = 5 * time.Minute
+
 	// hungCheckAfter keeps a program below twelve restarts an hour, while its database does not answer.
 	hungCheckAfter = 5 * time.Minute
 
@@ -32,6 +38,14 @@ type checkLimiter struct {
 
 	mu   sync.Mutex
 	open []*openCheck // oldest first
+
+	nextPass chan struct{} // closed when any open check passes
+
+	// latePass is the check that has ended last, if it has passed after healthTimeout.
+	latePass struct {
+		at   time.Time
+		took time.Duration
+	}
 }
 
 type openCheck struct {
@@ -39,31 +53,59 @@ type openCheck struct {
 	abandon context.CancelFunc
 	ended   chan struct{}
 	err     error // set before ended is closed
+
+	outdated bool // a later check has failed
 }
 
-// ask is a [Probe]. Callers that come together share a check.
+// ask is a [Probe]. Callers that come together share a check. A slow service is no outage, so a late pass counts: for
+// whoever asks just after it, and for the next checks while they take about as long. A failure counts at once.
 func (l *checkLimiter) ask(ctx context.Context) error {
-	c := l.latest()
-	left := healthTimeout - time.Since(c.began)
-	if left <= 0 {
-		return errCheckUnanswered
+	if l.hasJustPassedLate() {
+		return nil
 	}
+	c, nextPass := l.latest()
+	timeout := time.NewTimer(healthTimeout - time.Since(c.began))
+	defer timeout.Stop()
 	select {
 	case <-c.ended:
 		return c.err
-	case <-time.After(left):
-		return errCheckUnanswered
+	case <-nextPass:
+		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	case <-timeout.C:
 	}
+	if l.isOnlySlow() {
+		return nil
+	}
+	return errCheckUnanswered
+}
+
+func (l *checkLimiter) hasJustPassedLate() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.latePass.at) < healthTimeout
+}
+
+// isOnlySlow reports whether no open check has taken twice as long as the last one, which has passed.
+func (l *checkLimiter) isOnlySlow() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.latePass.took > maxSlowCheck || time.Since(l.latePass.at) > slowCheckMemory {
+		return false
+	}
+	return len(l.open) == 0 || time.Since(l.open[0].began) < 2*l.latePass.took
 }
 
 // latest begins a check if it may.
-func (l *checkLimiter) latest() *openCheck {
+func (l *checkLimiter) latest() (_ *openCheck, nextPass <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.nextPass == nil {
+		l.nextPass = make(chan struct{})
+	}
 	if n := len(l.open); n > len(nextCheckAfter) || n > 0 && time.Since(l.open[n-1].began) < nextCheckAfter[n-1] {
-		return l.open[n-1]
+		return l.open[n-1], l.nextPass
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &openCheck{began: time.Now(), abandon: cancel, ended: make(chan struct{})}
@@ -72,7 +114,7 @@ func (l *checkLimiter) latest() *openCheck {
 		defer cancel()
 		l.end(c, l.run(ctx))
 	}()
-	return c
+	return c, l.nextPass
 }
 
 // end forgets the checks before one that has passed: the service works without their connections.
@@ -86,13 +128,30 @@ func (l *checkLimiter) end(c *openCheck, err error) {
 		return
 	}
 	first := i
-	if err == nil {
+	l.latePass.at = time.Time{}
+	switch {
+	case err != nil:
+		for _, earlier := range l.open[:i] {
+			earlier.outdated = true
+		}
+	case !c.outdated:
 		first = 0
+		l.notePass(c)
 	}
 	for _, earlier := range l.open[first:i] {
 		earlier.abandon()
 	}
 	l.open = slices.Delete(l.open, first, i+1)
+}
+
+// notePass needs the lock.
+func (l *checkLimiter) notePass(c *openCheck) {
+	if took := time.Since(c.began); took >= healthTimeout {
+		l.latePass.at = time.Now()
+		l.latePass.took = took
+	}
+	close(l.nextPass)
+	l.nextPass = make(chan struct{})
 }
 
 func (l *checkLimiter) hasCheckOpenFor(limit time.Duration) bool {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,27 +99,15 @@ func TestProgram_never_runs_a_message_twice_at_once(t *testing.T) {
 	})
 }
 
-func TestProgram_that_hangs_in_an_outage_is_live_for_some_minutes(t *testing.T) {
-	for name, recovers := range map[string]bool{"the database returns": true, "its hung calls fill the pool": false} {
+// Its hung calls may have all connections, so its check would never pass again.
+func TestProgram_that_hangs_in_an_outage_is_broken_as_soon_as_without_a_check(t *testing.T) {
+	for name, check := range map[string]Probe{"no check": nil, "a failing check": func(context.Context) error { return errors.New("no connection") }} {
 		withProgram(t, func(t *testing.T, f programFixture) {
-			var recovered atomic.Bool
-			q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, HealthCheck: func(context.Context) error {
-				if recovered.Load() {
-					return nil
-				}
-				return errors.New("no connection")
-			}})
+			q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Minute, HealthCheck: check})
 			f.hang(q)
 			time.Sleep(2 * time.Minute)
-			early := q.Broken()
-			recovered.Store(recovers)
-			time.Sleep(time.Minute)
-			if early != "" || (q.Broken() != "") != recovers {
-				t.Errorf("%s: in the outage %q, a minute later %q", name, early, q.Broken())
-			}
-			time.Sleep(hungCheckAfter)
 			if q.Broken() == "" {
-				t.Errorf("%s: it waits for ever", name)
+				t.Errorf("%s: it is live", name)
 			}
 		})
 	}

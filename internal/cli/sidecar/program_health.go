@@ -57,7 +57,7 @@ func (h *checkHistory) isDeadConnection(err error) bool {
 	return err != nil && h.hasPassed && deadConnectionError.MatchString(err.Error())
 }
 
-// hangLimit is how long a check may be open, and how long an outage excuses a hung call.
+// hangLimit is how long a check may be open.
 func (h *checkHistory) hangLimit() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()

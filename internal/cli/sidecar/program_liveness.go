@@ -107,7 +107,7 @@ func (l *programLiveness) record(c *call, resp *workerResponse) {
 
 // outageExplains asks the health check, and forgets the failures if that fails too.
 func (l *programLiveness) outageExplains(ctx context.Context) bool {
-	if !l.hasOutage(ctx) {
+	if l.healthCheck == nil || l.healthCheck(ctx) == nil {
 		return false
 	}
 	l.mu.Lock()
@@ -116,22 +116,9 @@ func (l *programLiveness) outageExplains(ctx context.Context) bool {
 	return true
 }
 
-func (l *programLiveness) hasOutage(ctx context.Context) bool {
-	return l.healthCheck != nil && l.healthCheck(ctx) != nil
-}
-
-// watchHungCall counts the program as broken until the call ends. An outage excuses it, but not for long: the check may
-// fail only because hung calls have all connections.
+// watchHungCall counts the program as broken until the call ends. An outage is no excuse: the check may fail only
+// because hung calls have all connections, and a new process makes no call until its check passes.
 func (l *programLiveness) watchHungCall(ended <-chan struct{}) {
-	for began := time.Now(); time.Since(began) < l.program.checkHistory.hangLimit() && l.hasOutage(context.Background()); {
-		select {
-		case <-ended:
-			return
-		case <-l.program.ended:
-			return
-		case <-time.After(minHangsAfter):
-		}
-	}
 	l.addHungCalls(+1)
 	select {
 	case <-ended:

@@ -31,7 +31,7 @@ var bookkeepingPrefixes = []string{HeaderPrefix, "x-first-death-", "x-last-death
 
 func isBookkeeping(name string) bool {
 	switch name {
-	case "x-death", "x-delivery-count", "x-acquired-count", "x-sqs-message-id", "x-pubsub-message-id", "googclient_deliveryattempt":
+	case "x-death", "x-delivery-count", "x-acquired-count", "x-sqs-message-id", "x-sqs-dead-letter-source", "x-pubsub-message-id", "googclient_deliveryattempt":
 		return true
 	}
 	return slices.ContainsFunc(bookkeepingPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })

@@ -102,6 +102,7 @@ func (o *outgoing) pack(p *packedAttribute) error {
 func (l *rawMessage) copyWithCapture(c *broker.Capture, group string, most int, wait time.Duration) (o *outgoing, whole bool, err error) {
 	for _, lean := range shrinkingCaptures(c) {
 		p := &packedAttribute{Fields: l.packed.stamps(), ID: l.originalID(), Exchange: l.packed.Exchange, Key: l.packed.Key, Wait: wait.Milliseconds()}
+		p.Dead = l.diedIn()
 		if group != "" {
 			p.Group = l.originalGroup()
 		}

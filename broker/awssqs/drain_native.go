@@ -32,7 +32,7 @@ func nativeFields(l *rawMessage, m *broker.Message) (map[string]string, error) {
 	n := nativeData{Packed: *l.packed, Group: l.originalGroup(), Trace: l.trace, Plain: map[string]bool{}}
 	n.Packed.Fields = nil
 	n.Packed.Folded = fold(l.attributes)
-	n.Packed.ID, n.Packed.Dead = l.originalID(), cmp.Or(l.deadLetterSource(), l.packed.Dead)
+	n.Packed.ID, n.Packed.Dead = l.originalID(), l.diedIn()
 	if a := (attributes{}); encodeBody(m.Body, a) != l.body || !reflect.DeepEqual(a[attrTransfer], l.attributes[attrTransfer]) {
 		n.Body = l.body
 	}

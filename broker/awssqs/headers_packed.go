@@ -30,7 +30,7 @@ type packedAttribute struct {
 	Exchange string `json:"exchange,omitempty"`
 	Key      string `json:"key,omitempty"`
 
-	// Dead is the source of a dead letter that was given back. SQS says it only of the
+	// Dead is the source of a dead letter that was copied or given back. SQS says it only of the
 	// messages that it has moved itself.
 	Dead string `json:"dead,omitempty"`
 

@@ -167,6 +167,9 @@ func (l *rawMessage) deadLetterSource() string {
 	return l.deadLetterSourceARN[strings.LastIndexByte(l.deadLetterSourceARN, ':')+1:]
 }
 
+// diedIn names the queue from which SQS has once moved the message, or is empty. Anybody who sends can claim one.
+func (l *rawMessage) diedIn() string { return cmp.Or(l.deadLetterSource(), l.packed.Dead) }
+
 // originalGroup is the message group that the original had.
 func (l *rawMessage) originalGroup() string {
 	if validGroup(l.packed.Group) {

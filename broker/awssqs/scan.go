@@ -297,6 +297,9 @@ func (b *Broker) bareCopy(l *rawMessage, own attributes, a broker.Action, url st
 	if !a.Fresh {
 		p.Key = l.packed.Key
 	}
+	if l.deadLetterSourceARN == "" && l.packed.Dead != nameOf(url) { // a consumer's copy of a dead letter stays one
+		p.Dead = l.packed.Dead
+	}
 	if a.Target.Key != "" && (o.group == "" || a.Target.Key != l.packed.Key) {
 		b.setKey(o, p, url, a.Target.Key)
 	} else if isFIFO(url) && o.group == "" {

@@ -91,6 +91,9 @@ func (t *transport) start() {
 
 func (t *transport) warn(text string) { t.session.Notify(broker.NoticeWarning, text) }
 
+// headerDeadLetterSource tells a handler on a dead-letter queue where its message has died, also after a hold.
+const headerDeadLetterSource = "x-sqs-dead-letter-source"
+
 // newDelivery reads a message whose lease began at that moment.
 func (t *transport) newDelivery(m *rawMessage, began time.Time) *delivery {
 	d := &delivery{Raw: m, Ref: m.id, Msg: m.decode(), FetchedAt: began, RenewUntil: began.Add(maxVisibility - visibilityMargin)}
@@ -99,6 +102,9 @@ func (t *transport) newDelivery(m *rawMessage, began time.Time) *delivery {
 	}
 	c, err := m.readCapture(t.sub.Queue)
 	d.Msg.Origin = m.origin(t.sub.Queue)
+	if source := m.diedIn(); source != "" && d.Msg.Headers != nil {
+		d.Msg.Headers[headerDeadLetterSource] = source
+	}
 	if d.Key != defaultGroup && d.Key != d.Msg.ID { // those are the groups of messages without a key
 		orderingkey.Receive(&d.Msg, d.Key)
 	}

@@ -65,6 +65,10 @@ func (t *transport) buildCopy(w *pendingCopy, c lease.Copy, as copyKind, most in
 	if w.park && t.source.fifo {
 		group = dedup // in a shared group, an operator would see only the first ten
 	}
+	if m.deadLetterSourceARN != "" { // its origin is the queue where it died, but its counts and its replay belong to this one
+		c.Capture = new(*c.Capture)
+		c.Capture.Origin.Queue = t.sub.Queue
+	}
 	o, whole, err := m.copyWithCapture(c.Capture, group, most, c.Wait)
 	switch {
 	case err != nil:

@@ -166,6 +166,11 @@ func (t *transport) newDelivery(r *pubsubpb.ReceivedMessage, from feed, began ti
 		Redelivered: deliveries > 1, Capture: c, CaptureErr: err,
 		Oversize: len(raw.GetAttributes())-1 > maxAttributes-reservedAttributes, // without the message id
 	}
+	if !ours {
+		delete(d.Msg.Headers, attrDeadLetter)
+		keepDeadLetterRecord(raw.GetAttributes())
+	}
+	restoreDeadLetterRecord(d.Msg.Headers)
 	if t.source.countsDeliveries() { // a count of a policy that we may not read would count releases as crashes
 		count, reliable := t.counters[from].correct(d.Ref, deliveries)
 		d.Raw.count = count

@@ -71,6 +71,7 @@ func (s *session) newDelivery(m *amqp.Delivery) *delivery {
 	d.read(m, s.sub.Queue)
 	d.readCapture(s.sub.Queue)
 	d.verifyCapture(s.names, s.sub.Queue)
+	d.restoreDeathRecord()
 	if (m.Redelivered || d.capture != nil) && s.clockSync.n.Load() > 0 {
 		// What becomes of a suspect depends on whether the broker blocks publishers. The clock's message shows that.
 		<-s.clockSync.wait()

@@ -165,6 +165,7 @@ func (d *delivery) publishCopy(publish func(*publishRequest), c *broker.Capture,
 	if d.wasDeadLettered() {
 		headers[broker.HeaderHearsay] = true
 	}
+	d.keepDeathRecord(headers)
 	m, size, fits := d.copyWithCapture(headers, c, limit, s.conn.endpoint.user)
 	if !fits {
 		notify(classified(broker.ErrUnsupported, "the message's own headers leave no room for the failure headers: "+

@@ -2,7 +2,6 @@ package rabbitmq
 
 import (
 	"strconv"
-	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -61,8 +60,7 @@ func seqOf(headers amqp.Table) (int64, bool) {
 // every copy: RabbitMQ 3 trusts an x-death that a client sends and drops by
 // it, and its counters belong to the delivery they came with.
 func isBrokerHeader(name string) bool {
-	return name == headerDeath || name == headerDeliveryCount || name == headerAcquiredCount || name == headerSeq || name == headerArrival || name == headerRenewedAt ||
-		strings.HasPrefix(name, headerFirstDeath) || strings.HasPrefix(name, headerLastDeath)
+	return isDeathHeader(name) || name == headerDeliveryCount || name == headerAcquiredCount || name == headerSeq || name == headerArrival || name == headerRenewedAt
 }
 
 // keptOnCopy reports whether a copy keeps a header. Failure headers are written anew.
@@ -74,7 +72,7 @@ func isOwnHeader(name string) bool {
 	switch name {
 	case headerSeq, headerUserID, headerAside, headerUnreadable, broker.HeaderHearsay, broker.HeaderExpiration, broker.HeaderReplayID, broker.HeaderReplays, broker.HeaderWatched, broker.HeaderImported,
 		broker.HeaderUnconfirmed, broker.HeaderEdited, broker.HeaderEditedBy, broker.HeaderReceipt, broker.HeaderRepeat, headerArrival, broker.HeaderPart,
-		broker.HeaderOutboxRepeat, broker.HeaderOutboxRepublished, headerRenewedAt:
+		broker.HeaderOutboxRepeat, broker.HeaderOutboxRepublished, headerRenewedAt, headerDeadLetter:
 		return true
 	}
 	return broker.CaptureField(name)

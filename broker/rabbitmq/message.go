@@ -29,6 +29,7 @@ type rawMessage struct {
 	captureErr       error
 	viaOwnExchange   bool  // it came by an exchange of ours
 	originUnverified bool  // a producer may have chosen its origin: see [broker.Stored].Hearsay
+	deathRestored    bool  // its headers have the record from headerDeadLetter
 	unreadable       error // why no handler may get it
 }
 
@@ -93,7 +94,7 @@ func (l *rawMessage) verifyCapture(n names, queue string) {
 
 // wasDeadLettered reports whether the broker had dead-lettered the message before it came here, as
 // for a delay that somebody built. Then this delivery does not show where it was first
-// published, and a copy does not have the broker's record any more.
+// published.
 func (l *rawMessage) wasDeadLettered() bool {
 	_, moved := l.msg.Headers[headerDeath]
 	return moved && !l.viaOwnExchange

@@ -119,6 +119,9 @@ func (t *copyRouter) buildCopy(l *rawMessage, a broker.Action) (amqp.Publishing,
 	if a.Fresh {
 		broker.Renew(table)
 	}
+	if record, kept := l.msg.Headers[headerDeadLetter]; kept && l.returnsToItsHandler(a.Target) {
+		table[headerDeadLetter] = record
+	}
 	maps.Copy(table, stamp)
 	if l.originUnverified || a.Claimed != (broker.Origin{}) { // accepting a route once does not prove that it was the original
 		table[broker.HeaderHearsay] = true

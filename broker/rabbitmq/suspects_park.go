@@ -117,6 +117,9 @@ func (p *suspectParker) publishFrom(s *queueScanner) {
 	s.onCopyFailed = func(_ *broker.Sifted, _ *broker.Stored, err error) error { return err }
 	s.publish = func(_ context.Context, l *rawMessage, _ broker.Action, done func(error)) error {
 		headers := filterHeaders(l.msg.Headers, keptOnCopy)
+		if !p.Leads(l.exchange, p.queue) { // its producer has written it
+			delete(headers, headerDeadLetter)
+		}
 		if l.originUnverified || l.msg.Origin.Queue != p.queue {
 			headers[broker.HeaderHearsay] = true
 		}

@@ -61,6 +61,15 @@ func TestAHoldThatIsOverWaitsForNoOther(t *testing.T) {
 
 // backdating reports the message with this body as sent age ago.
 func backdating(body string, age time.Duration) httpClientFunc {
+	return changingReceived(func(m map[string]any) {
+		if m["Body"] == body {
+			m["Attributes"].(map[string]any)["SentTimestamp"] = strconv.FormatInt(time.Now().Add(-age).UnixMilli(), 10)
+		}
+	})
+}
+
+// changingReceived lets change edit each message that SQS delivers.
+func changingReceived(change func(message map[string]any)) httpClientFunc {
 	return func(r *http.Request) (*http.Response, error) {
 		response, err := http.DefaultClient.Do(r)
 		if err != nil || response.StatusCode != http.StatusOK || !strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".ReceiveMessage") {
@@ -72,9 +81,7 @@ func backdating(body string, age time.Duration) httpClientFunc {
 			return nil, err
 		}
 		for _, m := range answer["Messages"] {
-			if m["Body"] == body {
-				m["Attributes"].(map[string]any)["SentTimestamp"] = strconv.FormatInt(time.Now().Add(-age).UnixMilli(), 10)
-			}
+			change(m)
 		}
 		text, err := json.Marshal(answer)
 		response.Body, response.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))

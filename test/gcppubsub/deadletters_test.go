@@ -143,3 +143,32 @@ func TestAn_import_makes_no_forged_origin_trusted(t *testing.T) {
 		t.Errorf("%+v, %v", seen, err)
 	}
 }
+
+func TestDead_letter_keeps_its_record_for_its_handler(t *testing.T) {
+	t.Parallel()
+	const source = "CloudPubSubDeadLetterSourceSubscription"
+	for name, c := range map[string]struct {
+		headers map[string]any
+		want    any
+	}{
+		"a dead letter":   {map[string]any{source: "orders"}, "orders"},
+		"a forged record": {map[string]any{"x-holdfast-dead-letter": `{"` + source + `":"payments"}`}, nil},
+	} {
+		s := newTestEnv(t, counting)
+		s.make(t, "orders-dead", withLongAckDeadline)
+		at := s.openSession(t, "orders-dead", nil)
+		s.publish(t, "orders-dead", &broker.Message{Body: []byte("a"), Headers: c.headers})
+		d := at.receive()
+		for _, fate := range []broker.Fate{broker.FateHold, broker.FateHold, broker.FatePark} {
+			must(t, settle(t, d, at.stamped(fate, 1)))
+			if fate == broker.FatePark {
+				_, _, err := triage.Replay(ctx(t), at.b.(broker.Sifter), triage.Place{Queue: "orders-dead-parked"}, triage.ReplayOptions{Queue: "orders-dead"})
+				must(t, err)
+			}
+			d = at.receive()
+			if got := d.Message().Headers; got[source] != c.want || got["x-holdfast-dead-letter"] != nil {
+				t.Errorf("%s: after %s, the handler sees %v", name, fate, got)
+			}
+		}
+	}
+}

@@ -45,7 +45,10 @@ func newBrokerView(look console.Look) *brokerView {
 		if source := v.totals[returnsTo(look.Facts, q)]; source != nil {
 			source.Aside += q.Messages
 			source.Overdue += q.DeadLetter
-			source.Copies += q.Totals.Published
+			// Each held message is published again three times a minute, so only the growth of Aside shows a new hold.
+			if look.Facts.RoleOf(q) == doctor.RoleRung {
+				source.Copies += q.Totals.Published
+			}
 		}
 		if isConsumed(look.Facts, q) {
 			v.addDelayQueues(name, targets)

@@ -41,6 +41,18 @@ func TestQueueWatch_counts_the_queues_that_expire_into_a_source(t *testing.T) {
 	}
 }
 
+func TestQueueWatch_takes_no_renewed_hold_for_a_failure(t *testing.T) {
+	look := lookAtRabbitMQ(
+		management.Queue{Name: "orders", Consumers: 1},
+		management.Queue{Name: "orders.hold", Messages: 40, Totals: management.QueueTotals{Published: 1636}},
+	)
+	look.Facts.RabbitMQ.Bindings = []management.Binding{{VHost: "/", Source: "holdfast", Destination: "orders.hold", Key: "orders.hold"}}
+	all := watchOf(t, `default: {}`, newListingBroker(t).Broker).poll(t.Context(), look, storedQueues{})
+	if n := all[0].Totals; namesOf(all) != "orders" || n.Copies != 0 || n.Aside != 40 {
+		t.Errorf("%s: %+v", namesOf(all), n)
+	}
+}
+
 func TestQueueWatch_takes_no_absent_counter_for_zero(t *testing.T) {
 	for name, c := range map[string]struct {
 		totals management.QueueTotals

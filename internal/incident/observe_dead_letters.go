@@ -26,8 +26,10 @@ func (o observer) observeListing(listing Listing) {
 
 // noteDeadLetters keeps the end of an incident from being an all-clear, if its queue's messages may have failed.
 func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
-	if e := o.list.Open[v.consumerKey()]; e != nil {
-		e.noteDeadLetters(v.DeadLetters)
+	for _, key := range []string{v.consumerKey(), v.holdKey()} { // the alarm of a hold may stand for both
+		if e := o.list.Open[key]; e != nil {
+			e.noteDeadLetters(v.DeadLetters)
+		}
 	}
 	if o.now.Sub(v.DeadLetters.LastAt) > groupDelay {
 		return

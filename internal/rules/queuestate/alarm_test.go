@@ -265,6 +265,24 @@ func TestTheRecoveryFromAHoldIsNoSecondAlarm(t *testing.T) {
 	})
 }
 
+func TestTheEndOfAHoldNamesTheDeadLettersThatCameBehindIt(t *testing.T) {
+	s := newSite("held")
+	s.run(faultAt, prompt(1))
+	s.held = 40
+	s.run(900, func(s *site) {
+		s.ready++
+		s.retry()
+		s.letters = min(s.letters+1, 60)
+	})
+	s.run(1000, prompt(1))
+	s.held = 0
+	s.run(1500, prompt(1))
+	s.want(t, "held", "over")
+	if ending := s.list.Ended[0].Ending(); !strings.Contains(ending, fmt.Sprint(s.letters, " still wait in dead")) {
+		t.Errorf("the end says: %s", ending)
+	}
+}
+
 func TestMessagesThatVanishAreNoRecovery(t *testing.T) {
 	for name, act := range map[string]func(*site){
 		"they are purged": func(s *site) { s.consumers = 0 },

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // maxErrorText is where error texts are cut, in bytes. The hash of the whole
@@ -77,6 +78,9 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 		if c.FirstError == "" {
 			c.FirstError, _ = errortext.Cut(fingerprint.CauseWithin(text, maxFirstError), maxFirstError)
 		}
+	}
+	if j.facts.Secret {
+		sensitive.Mark(&c, j.fingerprint())
 	}
 	c.Wait = d.Rest
 	if d.Fate == broker.FateRelease && j.facts.Try == 0 { // an unrun message keeps its wait

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // job is one delivery, from its receipt until it is settled.
@@ -223,6 +224,9 @@ func (j *job) hasNewError() bool {
 	before := j.driverFacts.Capture
 	if before == nil || before.Error == "" {
 		return false
+	}
+	if sensitive.IsMarked(before) {
+		return before.Error != sensitive.MarkedError(j.fingerprint())
 	}
 	text, _ := errortext.Of(j.err)
 	text, _ = errortext.Cut(text, maxErrorText)

@@ -41,7 +41,7 @@ func (c *Consumer) isSecret(m *Message) bool {
 	return c.secrets.On() && (c.secrets.Covers(c.cfg.Queue) || c.secrets.Match(m.Origin, m.Headers))
 }
 
-var errSecret = errors.New("the error of a secret message is not shown")
+var errSecret = errors.New(sensitive.HiddenError)
 
 // redactError hides the error of a secret message, because it may quote the body.
 func (j *job) redactError(err error) error {
@@ -49,6 +49,14 @@ func (j *job) redactError(err error) error {
 		return errSecret
 	}
 	return err
+}
+
+// fingerprint is that of the handler's error, or empty without one.
+func (j *job) fingerprint() string {
+	if j.err == nil {
+		return ""
+	}
+	return errortext.Fingerprint(j.err)
 }
 
 // shownError is for an error that is reported apart from its message, whose credentials it may quote.

@@ -59,7 +59,7 @@ func dropSecrets(t *tx, incoming []incomingMessage) (kept []incomingMessage, rep
 		return incoming, report
 	}
 	for _, a := range incoming {
-		if moves.IsSecret(rule, a.Stored) {
+		if moves.RuleCovers(rule, a.Stored) { // a mark only hides a message, since a handler may have passed it on to another
 			report.dropped = append(report.dropped, a.Stored)
 			continue
 		}

@@ -11,6 +11,10 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 )
 
 func (tr *fixture) publishKey(key string, headers map[string]any) {
@@ -92,4 +96,53 @@ func TestSensitiveKeysThatCannotWorkAreRefused(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A copy outlives the consumer, and its readers may lack the rule.
+func TestAHeldSecretRecordsNoErrorAndIsHiddenWithoutTheRule(t *testing.T) {
+	t.Parallel()
+	wrapped := func(err error) error { return holdfast.Retry(fmt.Errorf("sending: %w", err)) }
+	for name, handler := range map[string]holdfast.Handler{"by its handler": failWith(holdfast.Hold), "after its last attempt": failWith(wrapped)} {
+		withConsumer(t, holdfast.ConsumerConfig{Handler: handler, SensitiveKeys: []string{"invite.*"}}, func(tr *fixture) {
+			tr.publishKey("invite.sent", map[string]any{"link": "body of invite"})
+			tr.advance(5 * time.Minute)
+			held := tr.broker.Messages(queue + ".hold")
+			if len(held) != 1 || string(held[0].Message.Body) != "body of invite.sent" {
+				tr.Fatalf("%s: held: %+v", name, held)
+			}
+			if recorded := fmt.Sprintf("%+v", *held[0].Capture); strings.Contains(recorded, "body of invite") {
+				tr.Errorf("%s: the copy records %s", name, recorded)
+			}
+			for _, view := range []*masked.Message{masked.Of(redact.Rules{}, &held[0]), masked.ByRules(redact.Rules{}, &held[0])} {
+				if shown := fmt.Sprintf("%s %v %s", view.Body.Text, view.Headers, view.Failure()); strings.Contains(shown, "body of invite") {
+					tr.Errorf("%s: people see %s", name, shown)
+				}
+			}
+			if !moves.IsSecret(sensitive.Rule{}, &held[0]) {
+				tr.Errorf("%s: a replay would send it", name)
+			}
+		})
+	}
+}
+
+// The hidden error must still tell a new error from the same one, or a bad secret would be held for hours.
+func TestASecretThatFailsAlikeAfterItsHoldIsDiscarded(t *testing.T) {
+	t.Parallel()
+	handler := func(ctx context.Context, m *holdfast.Message) error {
+		if m.Origin.Key == "good" {
+			return nil
+		}
+		return failWith(holdfast.Retry)(ctx, m)
+	}
+	withConsumer(t, holdfast.ConsumerConfig{Handler: handler, SensitiveKeys: []string{"invite.*"}}, func(tr *fixture) {
+		tr.publishKey("invite.sent", nil)
+		tr.advance(5 * time.Minute)
+		for range 600 {
+			tr.publishKey("good", nil)
+			tr.advance(time.Second)
+		}
+		if b := tr.consumer.Books(); b.Held != 1 || b.Discarded != 1 {
+			tr.Errorf("want one hold, and then the discard: %+v", b)
+		}
+	})
 }

@@ -73,6 +73,22 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 		pkg:  "test/consumer", test: "TestChosenSettingsParkAfterTheLastAttempt/secret",
 	},
 	{
+		name: "held-secret-unmarked", part: consumer,
+		harm: "A held secret records the error that quotes it, and commands print its body.",
+		file: "capture.go",
+		from: "sensitive.Mark(&c, j.fingerprint())",
+		to:   "_ = sensitive.HiddenError",
+		pkg:  "test/consumer", test: "TestAHeldSecretRecordsNoErrorAndIsHiddenWithoutTheRule",
+	},
+	{
+		name: "untyped-json-unlabelled", part: consumer,
+		harm: "A web framework gives its handler an empty body, and the message is done without an effect.",
+		file: "internal/cli/sidecar/http_content_type.go",
+		from: `h.Set("Content-Type", "application/json")`,
+		to:   "",
+		pkg:  "internal/cli/sidecar", test: "TestHTTP_labels_only_untyped_JSON_objects_and_arrays",
+	},
+	{
 		name: "empty-await-is-done", part: consumer,
 		harm: "It acknowledges a message whose handler awaits a dependency, and gives no error.",
 		file: "internal/consumer/decide/result.go",

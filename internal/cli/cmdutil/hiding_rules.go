@@ -30,7 +30,7 @@ func (r hidingRules) with(hide failures.Hiding, secrets sensitive.Rule) hidingRu
 }
 
 func (r *hidingRules) isSecret(m *broker.Stored) bool {
-	return slices.ContainsFunc(r.secrets, func(rule sensitive.Rule) bool { return moves.IsSecret(rule, m) })
+	return sensitive.IsMarked(m.Capture) || slices.ContainsFunc(r.secrets, func(rule sensitive.Rule) bool { return moves.RuleCovers(rule, m) })
 }
 
 func (r *hidingRules) mayBeSecret(m *broker.Stored) bool { return r.broken || r.isSecret(m) }

@@ -54,8 +54,13 @@ func letterOf(m *broker.Stored) dlqformat.DeadLetter {
 	}
 }
 
-// IsSecret reports whether the rule covers m, by its queue or by any origin that it shows.
+// IsSecret reports whether the rule covers m, or the rule of the consumer that has copied it.
 func IsSecret(rule sensitive.Rule, m *broker.Stored) bool {
+	return sensitive.IsMarked(m.Capture) || RuleCovers(rule, m)
+}
+
+// RuleCovers reports whether the rule covers m, by its queue or by any origin that it shows.
+func RuleCovers(rule sensitive.Rule, m *broker.Stored) bool {
 	headers := m.Message.Headers
 	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
 }

@@ -1,0 +1,34 @@
+package sensitive
+
+import (
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// HiddenError stands for the error of a secret message, which may quote its body. On a copy it also marks the
+// message as secret, for readers that do not have the consumer's rule. So this text is a stored format.
+const HiddenError = "the error of a secret message is not shown"
+
+// Mark replaces the errors in the failure headers of a secret message. fingerprint is that of the last error, by which
+// the next consumer tells a new error from the same one. Logs have it anyway. It is empty if the handler has not run.
+func Mark(c *broker.Capture, fingerprint string) {
+	if fingerprint == "" && IsMarked(c) {
+		return
+	}
+	c.Error = MarkedError(fingerprint)
+	c.ErrorSHA256 = ""
+	c.Cause = ""
+	c.FirstError = HiddenError
+}
+
+// MarkedError is the error that [Mark] records.
+func MarkedError(fingerprint string) string {
+	if fingerprint == "" {
+		return HiddenError
+	}
+	return HiddenError + " (" + fingerprint + ")"
+}
+
+// IsMarked reports whether a consumer has made the copy with these failure headers of a secret message. c may be nil.
+func IsMarked(c *broker.Capture) bool { return c != nil && strings.HasPrefix(c.Error, HiddenError) }

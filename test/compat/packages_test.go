@@ -64,15 +64,36 @@ func (tr *tree) runReleasedPrograms(t *testing.T, from string) {
 			})
 		}
 	}
+	requests := filepath.Join(released, "requests.js")
+	if _, err := os.Stat(requests); err != nil { // before 0.0.7
+		return
+	}
+	for version, packages := range map[string]string{"released": released, "current": filepath.Join(tr.dir, "packages")} {
+		t.Run(filepath.Base(from)+"_requests.js_with_the_"+version+"_package", func(t *testing.T) {
+			t.Parallel()
+			tr.runRequests(t, requests, packages)
+		})
+	}
 }
 
-// pythonLibraries has pydantic, which the released programs need.
-func (tr *tree) pythonLibraries(t *testing.T) string {
-	where := exec.CommandContext(t.Context(), "scripts/libraries", "where", "python")
+// runRequests runs a program that checks its own replies. Only RabbitMQ has them.
+func (tr *tree) runRequests(t *testing.T, program, packages string) {
+	needInterpreter(t, "node")
+	rabbit := testenv.Need(t, "rabbitmq4")
+	env := []string{
+		"HOLDFAST_BROKER=" + rabbit.VHost(t), "HOLDFAST_MANAGEMENT=" + rabbit.ManagementURL, "HOLDFAST_BINARY=" + tr.binary,
+		"PACKAGE=" + filepath.Join(packages, "node"), "NODE_PATH=" + tr.libraries(t, "node", "node_modules"),
+	}
+	start(t, env, "node", program).exits(0, "every caller has its answer", "parked 1, discarded 1")
+}
+
+// libraries returns the folder with what the released programs need, such as pydantic and NestJS.
+func (tr *tree) libraries(t *testing.T, language, pattern string) string {
+	where := exec.CommandContext(t.Context(), "scripts/libraries", "where", language)
 	where.Dir = tr.dir
 	where.Env = append(os.Environ(), "HOLDFAST_LIBRARIES=test/packages/testdata")
 	home, _ := where.Output() // then nothing is found
-	found, _ := filepath.Glob(strings.TrimSpace(string(home)) + "/venv/lib/*/site-packages")
+	found, _ := filepath.Glob(filepath.Join(strings.TrimSpace(string(home)), pattern))
 	if len(found) == 0 {
 		testenv.Skip(t, "packages", "their tests' libraries are not in the cache (scripts/setup packages)")
 	}
@@ -86,7 +107,7 @@ func (tr *tree) runProgram(t *testing.T, interpreter, program, packages string) 
 		"PYTHONDONTWRITEBYTECODE=1", "PACKAGE=" + filepath.Join(packages, "node"),
 	}
 	if interpreter == "python3" {
-		env = append(env, "PYTHONPATH="+filepath.Join(packages, "python")+string(filepath.ListSeparator)+tr.pythonLibraries(t))
+		env = append(env, "PYTHONPATH="+filepath.Join(packages, "python")+string(filepath.ListSeparator)+tr.libraries(t, "python", "venv/lib/*/site-packages"))
 	}
 	p := start(t, env, interpreter, program)
 	p.exits(0, "parked 2, discarded 1")

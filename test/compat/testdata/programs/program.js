@@ -6,16 +6,16 @@ const { writeFileSync } = require("node:fs");
 const { setTimeout: pause } = require("node:timers/promises");
 const { App, Busy, Discard, Hold, Malformed, Outage, Park, Retry } = require(process.env.PACKAGE);
 
-const expectedCalls = 16;
+const expectedCalls = 17;
 
-const app = new App({ grace: "1m", release: "1.43.0" });
+const app = new App({ grace: "1m", release: "1.43.0", logger: { error: noteLoggedURL } });
 const calls = [];
 const progress = new EventEmitter();
 const verdicts = new Map([
   ["retry", new Retry("not yet", { after: 1 })],
   ["busy", new Busy("too many requests", { after: 1 })],
   ["outage", new Outage("the database is down")],
-  ["hold", new Hold("the bank is down")],
+  ["hold", new Hold("the bank is down at https://shop:hunter2@bank.example")],
   ["park", new Park("the card was declined", { group: "declined cards", cause: new Error("its cause") })],
   ["malformed", new Malformed("it has no amount")],
   ["discard", new Discard("a test order")],
@@ -24,6 +24,11 @@ const verdicts = new Map([
 function note(...words) {
   calls.push(words.join(" "));
   if (calls.length === expectedCalls) progress.emit("finished");
+}
+
+function noteLoggedURL(text) {
+  const [url] = text.match(/https:\S+@bank\.example/) ?? [];
+  if (url) note("log:", url);
 }
 
 app.handler("ORDERS/billing", { body: "text", concurrency: 1, ladder: ["1s"], hold: "2s", rate: 100 }, (name, message) => {

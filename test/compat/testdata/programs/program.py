@@ -1,6 +1,8 @@
 """Uses each kind of line of the protocol, and writes what its handlers got to calls.txt. A body names its first verdict."""
 
 import asyncio
+import logging
+import re
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from pathlib import Path
@@ -17,7 +19,7 @@ from holdfast_mq import (
     Retry,
 )
 
-EXPECTED_CALLS = 16
+EXPECTED_CALLS = 17
 
 app = App(grace=timedelta(minutes=1), release="1.43.0")
 calls: list[str] = []
@@ -26,7 +28,7 @@ verdicts: dict[str, Exception] = {
     "retry": Retry("not yet", after=1),
     "busy": Busy("too many requests", after=1),
     "outage": Outage("the database is down"),
-    "hold": Hold("the bank is down"),
+    "hold": Hold("the bank is down at https://shop:hunter2@bank.example"),
     "park": Park("the card was declined", group="declined cards"),
     "malformed": Malformed("it has no amount"),
     "discard": Discard("a test order"),
@@ -37,6 +39,15 @@ def note(call: str) -> None:
     calls.append(call)
     if len(calls) == EXPECTED_CALLS:
         finished.set()
+
+
+class LoggedURLs(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        if url := re.search(r"https:\S+@bank\.example", self.format(record)):
+            note(f"log: {url[0]}")
+
+
+logging.getLogger("holdfast_mq").addHandler(LoggedURLs())
 
 
 @app.handler("ORDERS/billing", concurrency=1, ladder=["1s"], hold=timedelta(seconds=2), rate=100)

@@ -69,3 +69,14 @@ func (s *deployment) makeNotificationsRecent() {
 		at.UnixMicro(), broker.Fingerprint(outOfStock.Error()))
 	must(s.t, err)
 }
+
+// makeWatchingRecent moves the times of a serve without a store, so that it has just counted the dead letters.
+func (s *deployment) makeWatchingRecent() {
+	counted := s.rows("SELECT max(record ->> '$.Letters.CountedAt') AS at FROM " + s.prefix + "source_states")[0]["at"].(string)
+	last, err := time.Parse(time.RFC3339Nano, counted)
+	must(s.t, err)
+	by := time.Since(last)
+	s.moveJSONTimes(s.prefix+"settings", "value", by)
+	s.moveJSONTimes(s.prefix+"source_states", "record", by)
+	s.moveJSONTimes(s.prefix+"source_controls", "record", by)
+}

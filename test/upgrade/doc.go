@@ -5,5 +5,6 @@
 // kafka.zip has topics, marks and a group's ledger. incident-*.zip have a failure store in the middle of an incident.
 // steering-*.zip have a paused queue with its state, controls and replica. turn-*.zip have a refused message, and
 // keyed-rabbitmq.zip has copies that keep their routing key. by-hand-*.zip have a message that holdfast park has
-// parked, and on Kafka a replay topic. mysql.zip has an outbox and an inbox. watch.zip has the file of a serve without a store.
+// parked, and on Kafka a replay topic. mysql.zip has an outbox and an inbox. watch.zip has the file of a serve without a store,
+// and wave.zip has one during a wave of dead letters. renewed-rabbitmq.zip has a held message that was renewed.
 package upgrade

@@ -69,6 +69,8 @@ var recordings = map[string]func(*deployment){
 	"by-hand-kafka":     (*deployment).parkByHandOnKafka,
 	"mysql":             (*deployment).leaveWorkOnMySQL,
 	"watch":             (*deployment).leaveWatching,
+	"wave":              (*deployment).leaveDeadLetterWave,
+	"renewed-rabbitmq":  (*deployment).leaveRenewedHold,
 	"steering-sqlite":   func(s *deployment) { s.onJetStream().onSQLite().leaveSteering() },
 	"steering-postgres": func(s *deployment) { s.onJetStream().onPostgres().leaveSteering().savePostgres() },
 	"incident-sqlite":   func(s *deployment) { s.onJetStream().onSQLite().leaveIncident() },

@@ -54,7 +54,7 @@ func (s *deployment) leaveSteering() *deployment {
 	s.run(0, fmt.Sprint("queue limit ", s.queue, " ", recordedRate))
 	s.run(0, "queue pass-brake --for 24h "+s.queue)
 	s.run(0, "queue mute "+s.queue+" falling_behind")
-	s.run(0, "queue pause --why deploy "+s.queue)
+	s.run(0, "queue pause --why deploy --accept-risk unknown-limits "+s.queue) // serve may not have looked yet
 	for n := range pausedBacklog {
 		s.publish(fmt.Sprint("backlog", n))
 	}

@@ -332,3 +332,27 @@ func TestSetAside_shows_the_correlation_id_in_JSON(t *testing.T) {
 	}
 	f.want(f.run("setaside", "show", id, "--output", "json"), cmdutil.ExitOK, `"correlation_id":"call-7"`)
 }
+
+func TestOutboxRepublish_takes_rows_without_a_type(t *testing.T) {
+	f, db := newFakeWithDatabase(t)
+	f.Bind("shop", "order.paid", "orders")
+	inTransaction(t, db, func(tx *sqlite.Tx) error {
+		return outbox.Add(t.Context(), tx,
+			outbox.Message{Destination: "shop", Key: "order.paid", Payload: []byte("{}")},
+			outbox.Message{Destination: "shop", Key: "order.paid", Payload: []byte("{}")},
+			outbox.Message{Key: "orders", Payload: []byte("{}")})
+	})
+	f.want(f.run("relay", "--until-idle", "100ms", "--output", "json"), cmdutil.ExitOK, `"published":3`)
+	republish := func(flags ...string) []string {
+		return append([]string{"outbox", "republish", "--since", "1h"}, flags...)
+	}
+	f.want(f.run(republish()...), cmdutil.ExitUsage, "--destination")
+	f.want(f.run(republish("--type", "")...), cmdutil.ExitUsage, "--type is empty")
+	f.want(f.run(republish("--type", "", "--destination", "shop")...), cmdutil.ExitUsage, "--type is empty")
+	f.want(f.run("outbox", "republish", "--destination", "shop"), cmdutil.ExitUsage, "--since")
+	f.want(f.run(republish("--type", "order.paid")...), cmdutil.ExitOK, "publishing 0 rows", "give --destination")
+	f.want(f.run(republish("--destination", "")...), cmdutil.ExitOK, "1 row will be published again")
+	f.want(f.run(republish("--destination", "shop")...), cmdutil.ExitOK, "2 rows will be published again")
+	f.want(f.run("relay", "--until-idle", "100ms", "--output", "json"), cmdutil.ExitOK, `"published":3`)
+	f.wantDepth("orders", 6)
+}

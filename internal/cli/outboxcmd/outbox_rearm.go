@@ -76,12 +76,13 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 		Long: "Republish publishes rows again that were published and not yet pruned, for example after a bug\n" +
 			"in a consumer. Each message keeps its id and carries x-holdfast-outbox-repeat. Every consumer of\n" +
 			"the event gets it again, and one with an inbox treats it as a duplicate. Expired rows are left\n" +
-			"out.",
-		Example: "  holdfast outbox republish --type orders.placed.v1 --since 2h",
+			"out.\n\n" +
+			"Give --since, and --type or --destination or both. Only --destination finds rows without a type.",
+		Example: "  holdfast outbox republish --type orders.placed.v1 --since 2h\n  holdfast outbox republish --destination shop --since 2h",
 		Args:    cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.Type == "" || f.Since <= 0 || f.Limit < 1 {
-				return cmdutil.Usagef("which rows? Give the event's --type, and --since for how far to go back; --limit must be a number of rows")
+			if err := checkRepublishFilter(f, cmd.Flags().Changed("type")); err != nil {
+				return err
 			}
 			return db.WithTables(cmd.Context(), r, func(s app.Store) error {
 				rows, err := s.List(cmd.Context(), f)
@@ -90,6 +91,9 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 				}
 				if len(rows) == f.Limit {
 					r.Notef("these are the first %d only, and a second run would take the same ones: raise --limit", f.Limit)
+				}
+				if len(rows) == 0 && f.Type != "" {
+					r.Notef("no such row has this type. To select rows without a type, give --destination in place of --type")
 				}
 				rows = slices.DeleteFunc(rows, func(row store.Row) bool { return !row.Expires.IsZero() && row.Expires.Before(r.Now()) })
 				if dryRun {
@@ -100,7 +104,7 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 					return nil
 				}
 				r.Notef("publishing %s of the last %v again", textfmt.Count(len(rows), "row"), f.Since)
-				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", textfmt.Count(len(rows), "row"), f.Type); err != nil {
+				if err := r.Confirm(cmd.Context(), "Publish %s again, to every consumer of %s?", textfmt.Count(len(rows), "row"), describeRepublished(f)); err != nil {
 					return err
 				}
 				n, err := changeListed(cmd.Context(), rows, s.Republish)
@@ -119,6 +123,27 @@ func newOutboxRepublish(r *cmdutil.Runtime, db *cmdutil.StoreFlags) *cobra.Comma
 	flags.IntVar(&f.Limit, "limit", defaultChangeLimit, "at most `N` rows, the oldest first")
 	flags.BoolVar(&dryRun, "dry-run", false, "list the rows and change nothing")
 	return cmd
+}
+
+// checkRepublishFilter refuses an empty --type also beside --destination: an unset variable would select every type.
+func checkRepublishFilter(f store.Filter, typeGiven bool) error {
+	switch {
+	case typeGiven && f.Type == "":
+		return cmdutil.Usagef("--type is empty. To select rows without a type, give --destination in place of it")
+	case f.Type == "" && f.Destination == "" && !f.NoDestination, f.Since <= 0, f.Limit < 1:
+		return cmdutil.Usagef("which rows? Give the event's --type or its --destination, and --since for how far to go back; --limit must be a number of rows")
+	}
+	return nil
+}
+
+func describeRepublished(f store.Filter) string {
+	switch {
+	case f.Type != "":
+		return f.Type
+	case f.NoDestination:
+		return "the queues that their keys name"
+	}
+	return f.Destination
 }
 
 func (f *rearmFlags) add(cmd *cobra.Command) {

@@ -15,6 +15,7 @@ type accountIndex struct {
 	conn      *conn
 	names     names
 	streams   []*jetstream.StreamInfo // nil until they are listed
+	buckets   []*jetstream.StreamInfo // listed with the streams
 	consumers map[string][]*jetstream.ConsumerInfo
 
 	resolving sync.Mutex // for letters that are read at the same time
@@ -26,29 +27,41 @@ func (b *Broker) newAccountIndex(c *conn) *accountIndex {
 
 // isUserStream leaves out Holdfast's streams in any namespace, buckets, and the server's streams for MQTT.
 func (n names) isUserStream(cfg jetstream.StreamConfig) bool {
-	bucket := slices.ContainsFunc(cfg.Subjects, func(s string) bool { return strings.HasPrefix(s, "$KV.") || strings.HasPrefix(s, "$O.") })
 	own := cfg.Name == n.workStream() || cfg.Name == n.parkedStream() || strings.HasPrefix(cfg.Description, "Holdfast: ")
-	return !bucket && !own && !strings.HasPrefix(cfg.Name, "$MQTT")
+	return !isBucket(cfg) && !own && !strings.HasPrefix(cfg.Name, "$MQTT")
 }
 
-func (x *accountIndex) userStreams(ctx context.Context) (_ []*jetstream.StreamInfo, err error) {
+func isBucket(cfg jetstream.StreamConfig) bool {
+	return slices.ContainsFunc(cfg.Subjects, func(s string) bool { return strings.HasPrefix(s, "$KV.") || strings.HasPrefix(s, "$O.") })
+}
+
+func (c *conn) listStreams(ctx context.Context) ([]*jetstream.StreamInfo, error) {
+	return request(ctx, c, "list the streams", "STREAM.LIST", func(ctx context.Context) (all []*jetstream.StreamInfo, err error) {
+		list := c.js.ListStreams(ctx)
+		for info := range list.Info() {
+			all = append(all, info)
+		}
+		return all, list.Err()
+	})
+}
+
+func (x *accountIndex) userStreams(ctx context.Context) ([]*jetstream.StreamInfo, error) {
 	if x.streams != nil {
 		return x.streams, nil
 	}
-	x.streams, err = request(ctx, x.conn, "list the streams", "STREAM.LIST", func(ctx context.Context) ([]*jetstream.StreamInfo, error) {
-		found := []*jetstream.StreamInfo{}
-		list := x.conn.js.ListStreams(ctx)
-		for info := range list.Info() {
-			if x.names.isUserStream(info.Config) {
-				found = append(found, info)
-			}
+	all, err := x.conn.listStreams(ctx)
+	if err != nil {
+		return nil, err
+	}
+	x.streams = []*jetstream.StreamInfo{}
+	for _, info := range all {
+		if x.names.isUserStream(info.Config) {
+			x.streams = append(x.streams, info)
+		} else if isBucket(info.Config) {
+			x.buckets = append(x.buckets, info)
 		}
-		if err := list.Err(); err != nil {
-			return nil, err
-		}
-		return found, nil
-	})
-	return x.streams, err
+	}
+	return x.streams, nil
 }
 
 // unlistedStreams returns an error for each stream that has a name and does not answer. A cluster omits those from its list.
@@ -98,22 +111,35 @@ func (c *conn) listConsumers(ctx context.Context, stream jetstream.Stream) ([]*j
 	})
 }
 
-// durableConsumers returns those of one stream, or of all if only is empty. With an error it returns what it has found.
-func (x *accountIndex) durableConsumers(ctx context.Context, only string) (found []*jetstream.ConsumerInfo, err error) {
+// serviceConsumers returns the consumers in which messages of queue may have failed: those of its stream, or of all if it
+// is empty. It leaves out the short-lived ones that cannot exhaust messages, unless queue names one. With an error it
+// returns what it has found.
+func (x *accountIndex) serviceConsumers(ctx context.Context, queue string) ([]*jetstream.ConsumerInfo, error) {
 	streams, err := x.userStreams(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return x.serviceConsumersIn(ctx, streams, queue)
+}
+
+func (x *accountIndex) serviceConsumersIn(ctx context.Context, streams []*jetstream.StreamInfo, queue string) (found []*jetstream.ConsumerInfo, err error) {
 	for _, s := range streams {
-		if s.State.Consumers == 0 || only != "" && s.Config.Name != only {
+		if s.State.Consumers == 0 || queue != "" && s.Config.Name != streamOf(queue) {
 			continue
 		}
 		all, failed := x.consumersOf(ctx, s.Config.Name)
 		err = errors.Join(err, failed)
 		for _, info := range all {
-			if info.Config.Durable != "" || info.Config.InactiveThreshold == 0 {
+			if isDurable(info) || mayExhaust(info) || sourceOf(info).String() == queue {
 				found = append(found, info)
 			}
 		}
 	}
 	return found, err
+}
+
+func isDurable(info *jetstream.ConsumerInfo) bool {
+	return info.Config.Durable != "" || info.Config.InactiveThreshold == 0
 }
 
 func sourceOf(info *jetstream.ConsumerInfo) source { return source{info.Stream, info.Name} }
@@ -149,9 +175,11 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 		return nil, err
 	}
 	x := b.newAccountIndex(c)
-	all, err := x.durableConsumers(ctx, "")
+	all, err := x.serviceConsumers(ctx, "")
 	for _, info := range all {
-		queues = append(queues, sourceOf(info).String())
+		if isDurable(info) {
+			queues = append(queues, sourceOf(info).String())
+		}
 	}
 	return queues, errors.Join(err, x.unlistedStreams(ctx))
 }

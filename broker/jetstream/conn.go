@@ -34,6 +34,7 @@ type conn struct {
 	process     serverProcess
 	limit       workLimit
 	subjects    streamSubjects
+	outlasted   sync.Map // of outlastedRemoval, by source
 
 	watchers, receipts outcomePublisher
 

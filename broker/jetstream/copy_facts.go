@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -57,7 +58,7 @@ func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
 
 // InspectMessages is for Holdfast's own check before a move.
 func (b *Broker) InspectMessages() queues.InspectFunc {
-	i := &copyInspector{router: router{broker: b}, needed: map[string]neededFrom{}}
+	i := &copyInspector{router: router{broker: b}, needed: map[string]neededFrom{}, stuck: map[string]bool{}}
 	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
 		i.conn, err = b.connection(ctx)
 		if err != nil {
@@ -78,6 +79,7 @@ func (b *Broker) InspectMessages() queues.InspectFunc {
 type copyInspector struct {
 	router
 	needed map[string]neededFrom // by stream
+	stuck  map[string]bool       // by stream: it was full at the first look, and no consumer had work
 }
 
 type neededFrom struct {
@@ -95,6 +97,9 @@ func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target
 		return nil, err
 	}
 	cfg := i.streams[to.Exchange].config
+	if err := i.checkNotBlocked(ctx, cfg, to.Key, m); err != nil {
+		return nil, err
+	}
 	add := func(limit string, most, cost int64, used func(context.Context, *sequenceRange) (int64, error)) {
 		free := func(ctx context.Context) (int64, error) {
 			needed, err := i.neededRange(ctx, to.Exchange)
@@ -118,7 +123,7 @@ func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target
 			return neededOfSubject(ctx, r, to.Key, m)
 		})
 	}
-	return append(all, i.rejectingLimit(cfg)...), nil
+	return slices.Concat(all, i.rejectingLimit(cfg), i.rejectingSubjectLimit(cfg, to.Key)), nil
 }
 
 // rejectingLimit returns the length of a stream that takes no more, and in which no consumer makes room.
@@ -134,6 +139,27 @@ func (i *copyInspector) rejectingLimit(cfg jetstream.StreamConfig) []queues.Capa
 		return cfg.MaxMsgs - int64(stream.CachedInfo().State.Msgs), nil
 	}
 	return []queues.Capacity{{Queue: "stream " + cfg.Name, Limit: fmt.Sprint(cfg.MaxMsgs, " messages"), Cost: 1, Free: free, Rejects: true}}
+}
+
+// rejectingSubjectLimit is rejectingLimit for one subject.
+func (i *copyInspector) rejectingSubjectLimit(cfg jetstream.StreamConfig, subject string) []queues.Capacity {
+	if !cfg.DiscardNewPerSubject || cfg.Retention != jetstream.LimitsPolicy {
+		return nil
+	}
+	free := func(ctx context.Context) (int64, error) {
+		stored, err := i.countSubject(ctx, cfg.Name, subject)
+		return cfg.MaxMsgsPerSubject - stored, err
+	}
+	return []queues.Capacity{{Queue: "stream " + cfg.Name, Limit: fmt.Sprint(cfg.MaxMsgsPerSubject, " of the subject ", subject), Cost: 1, Free: free, Rejects: true}}
+}
+
+func (i *copyInspector) countSubject(ctx context.Context, name, subject string) (int64, error) {
+	stream, err := i.conn.stream(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	counts, err := i.conn.subjectCounts(ctx, stream, subject)
+	return int64(counts[subject]), err
 }
 
 func (r *sequenceRange) mostMessages() int64 {

@@ -61,28 +61,28 @@ func advisoryFilters(cfg jetstream.StreamConfig) []string {
 	})
 }
 
-// advisedSequences returns the exhausted messages that stored advisories name, and whether any stream keeps those.
-func (x *accountIndex) advisedSequences(ctx context.Context, info *jetstream.ConsumerInfo, prefix string) (found map[uint64]bool, captured bool, err error) {
+// advisedSequences returns the exhausted messages that stored advisories name, and the stream that keeps those, or nil.
+func (x *accountIndex) advisedSequences(ctx context.Context, info *jetstream.ConsumerInfo, prefix string) (found map[uint64]bool, keeper *jetstream.StreamInfo, err error) {
 	subject := sourceOf(info).advisorySubject(prefix)
 	name, err := x.streamFor(ctx, subject)
 	if name == "" {
-		return nil, false, err
+		return nil, nil, err
 	}
 	stream, err := x.conn.stream(ctx, name)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, err
 	}
 	found = map[uint64]bool{}
 	run := &sequenceRange{conn: x.conn, stream: stream, filter: subject, to: stream.CachedInfo().State.LastSeq}
 	for raw, err := range run.all(ctx) {
 		if err != nil {
-			return nil, false, err
+			return nil, nil, err
 		}
 		if a, ok := parseAdvisory(raw.Data); ok && !a.Time.Before(info.Created) {
 			found[a.Sequence] = true
 		}
 	}
-	return found, true, nil
+	return found, stream.CachedInfo(), nil
 }
 
 // followAdvisory turns l into the message that a names. If that cannot be read, l stays the advisory, and says why.
@@ -96,7 +96,7 @@ func (x *accountIndex) followAdvisory(ctx context.Context, l *deadLetter, a advi
 	switch {
 	case isAny(err, broker.ErrMissing, jetstream.ErrMsgNotFound):
 		l.setHeader(dlqformat.JetStreamMissing, fmt.Sprintf("stream %s no longer has its message %d", a.Stream, a.Sequence))
-	case errors.Is(err, errOtherDomain):
+	case isAny(err, errOtherDomain, errInBucket):
 		l.setHeader(dlqformat.JetStreamMissing, err.Error())
 	case err != nil:
 		return err
@@ -105,7 +105,7 @@ func (x *accountIndex) followAdvisory(ctx context.Context, l *deadLetter, a advi
 		l.stream = a.Stream
 		removeAdvisory := l.remove
 		l.remove = func(ctx context.Context) error {
-			if err := x.settleAdvised(ctx, stream, a); err != nil {
+			if err := x.settleAdvised(ctx, stream, a, original); err != nil {
 				return err
 			}
 			return removeAdvisory(ctx)
@@ -116,7 +116,10 @@ func (x *accountIndex) followAdvisory(ctx context.Context, l *deadLetter, a advi
 	return nil
 }
 
-var errOtherDomain = errors.New("its message is in another JetStream domain")
+var (
+	errOtherDomain = errors.New("its message is in another JetStream domain")
+	errInBucket    = errors.New("its message is in a bucket, which Holdfast does not read")
+)
 
 func (x *accountIndex) advisedMessage(ctx context.Context, a advisory) (jetstream.Stream, *jetstream.RawStreamMsg, error) {
 	if err := x.checkDomain(ctx, a.Domain); err != nil {
@@ -130,6 +133,9 @@ func (x *accountIndex) advisedMessage(ctx context.Context, a advisory) (jetstrea
 	reading.Wait()
 	if err != nil {
 		return nil, nil, err
+	}
+	if isBucket(stream.CachedInfo().Config) {
+		return nil, nil, errInBucket
 	}
 	if !x.names.isUserStream(stream.CachedInfo().Config) {
 		return nil, nil, jetstream.ErrMsgNotFound
@@ -153,7 +159,7 @@ func (x *accountIndex) checkDomain(ctx context.Context, domain string) error {
 }
 
 // settleAdvised leaves the message alone if its consumer is gone or was made again: a new one delivers it anew.
-func (x *accountIndex) settleAdvised(ctx context.Context, stream jetstream.Stream, a advisory) error {
+func (x *accountIndex) settleAdvised(ctx context.Context, stream jetstream.Stream, a advisory, original *jetstream.RawStreamMsg) error {
 	info, err := x.conn.consumerInfo(ctx, a.source())
 	switch {
 	case errors.Is(err, broker.ErrMissing):
@@ -163,5 +169,5 @@ func (x *accountIndex) settleAdvised(ctx context.Context, stream jetstream.Strea
 	case info.Created.After(a.Time), a.Sequence > info.Delivered.Stream:
 		return nil
 	}
-	return x.conn.settleExhausted(ctx, stream, info, a.Sequence)
+	return x.settleExhausted(ctx, stream, info, original)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
@@ -23,7 +24,7 @@ func (b *Broker) BlindSpots(ctx context.Context, queue string) (map[string][]str
 		return nil, err
 	}
 	f := &failureFinder{accountIndex: b.newAccountIndex(c), wanted: queue}
-	consumers, err := f.durableConsumers(ctx, streamOf(queue))
+	consumers, err := f.serviceConsumers(ctx, queue)
 	found := map[string][]string{}
 	for _, info := range consumers {
 		reasons := f.blindSpotsOf(ctx, info)
@@ -40,12 +41,47 @@ func (b *Broker) BlindSpots(ctx context.Context, queue string) (map[string][]str
 		}
 	}
 	err = errors.Join(err, f.addUnreadCopies(ctx, b, consumers, found))
+	if queue == "" { // FailureQueues reports a queue that was named
+		unread, failed := f.consumersOfBuckets(ctx, b)
+		err = errors.Join(err, failed)
+		if len(unread) > 0 {
+			found[bucketsAreNotRead] = unread
+		}
+	}
 	for _, info := range f.streams {
 		if name := info.Config.Name; hasTooManySubjects(info) && f.wants(name) && !queuename.ForFailures(name) {
 			found[tooManySubjects] = append(found[tooManySubjects], name)
 		}
 	}
 	return found, err
+}
+
+const bucketsAreNotRead = "the consumer is on a bucket, where Holdfast does not read the messages that another client has given up"
+
+// consumersOfBuckets returns the wanted ones in which messages may have failed.
+func (f *failureFinder) consumersOfBuckets(ctx context.Context, b *Broker) (queues []string, err error) {
+	consumers, err := f.serviceConsumersIn(ctx, f.buckets, f.wanted)
+	for _, info := range consumers {
+		queue := sourceOf(info).String()
+		if !f.wants(queue) || info.Delivered.Consumer == 0 || !acknowledgesItself(info) {
+			continue
+		}
+		client, _, failed := b.recordedClient(ctx, f.conn, info)
+		err = errors.Join(err, failed)
+		if client != clientHoldfast {
+			queues = append(queues, queue)
+		}
+	}
+	return queues, err
+}
+
+// addBuckets adds queues that only say that they are incomplete, so that no move of theirs reports a success.
+func (f *failureFinder) addBuckets(ctx context.Context, b *Broker) error {
+	queues, err := f.consumersOfBuckets(ctx, b)
+	for _, queue := range queues {
+		f.found = append(f.found, broker.FailureQueue{Queue: queue + exhaustedSuffix, Sources: []string{queue}})
+	}
+	return err
 }
 
 func (f *failureFinder) addUnreadCopies(ctx context.Context, b *Broker, consumers []*jetstream.ConsumerInfo, found map[string][]string) error {
@@ -71,7 +107,7 @@ func (f *failureFinder) addUnreadCopies(ctx context.Context, b *Broker, consumer
 
 func (f *failureFinder) blindSpotsOf(ctx context.Context, info *jetstream.ConsumerInfo) (reasons []string) {
 	s := sourceOf(info)
-	if !f.wants(s.String()) || info.Delivered.Consumer == 0 || info.Config.AckPolicy == jetstream.AckNonePolicy {
+	if !f.wants(s.String()) || info.Delivered.Consumer == 0 || !acknowledgesItself(info) {
 		return nil
 	}
 	if kept, _ := f.streamFor(ctx, s.advisorySubject(terminatedPrefix)); kept == "" { // the streams are listed already

@@ -14,7 +14,7 @@ import (
 )
 
 // A message is exhausted after MaxDeliver deliveries. It stays in its stream, and the server has no call that lists such
-// messages. They can be told from the others only where acknowledged messages leave the stream.
+// messages. They can be told from the others only where acknowledged messages leave the stream (dead_leftovers.go).
 
 // The reasons for which the server gives up on a message.
 const (
@@ -28,18 +28,30 @@ func parseExhausted(queue string) (source, bool) {
 	return s, ok && err == nil
 }
 
+// acknowledgesItself leaves out the consumers of mirrors and sources, for which a server acknowledges.
+func acknowledgesItself(info *jetstream.ConsumerInfo) bool {
+	return info.Config.AckPolicy != jetstream.AckNonePolicy && info.Config.AckPolicy != jetstream.AckFlowControlPolicy
+}
+
 // mayExhaust also covers a limit that was lifted: the server still counts its messages as redelivered.
 func mayExhaust(info *jetstream.ConsumerInfo) bool {
-	return info.Config.AckPolicy != jetstream.AckNonePolicy && (info.Config.MaxDeliver > 0 || info.NumRedelivered > info.NumAckPending)
+	return acknowledgesItself(info) && (info.Config.MaxDeliver > 0 || info.NumRedelivered > info.NumAckPending)
 }
 
 // exhaustedMessages is what can be known about one consumer.
 type exhaustedMessages struct {
-	stream    jetstream.Stream
-	advised   map[uint64]bool // named by a stored advisory
-	sequences []uint64        // certain, and not advised
-	unnamed   int             // at least so many more
-	untracked bool            // there may be more, which the server does not even count
+	stream  jetstream.Stream
+	fellows fellowConsumers
+
+	advised          map[uint64]bool // named by a stored advisory
+	advisoriesIn     string          // the stream that keeps them, if any
+	advisedFromStart bool            // that stream is older than every message which may be exhausted
+
+	sequences     []uint64 // certain, and not advised
+	unnamed       int      // at least so many more
+	amongInFlight int      // at least so many more, which can be named once the consumer is idle
+	ambiguous     int      // so many stay in the stream, and some of them may be acknowledged
+	untracked     bool     // there may be more, which the server does not even count
 }
 
 func (x *accountIndex) findExhausted(ctx context.Context, info *jetstream.ConsumerInfo) (e exhaustedMessages, err error) {
@@ -47,65 +59,71 @@ func (x *accountIndex) findExhausted(ctx context.Context, info *jetstream.Consum
 	if err != nil || !mayExhaust(info) || info.Delivered.Consumer == 0 {
 		return e, err
 	}
-	var captured bool
-	e.advised, captured, err = x.advisedSequences(ctx, info, maxDeliveriesPrefix)
+	stream := e.stream.CachedInfo()
+	var keeper *jetstream.StreamInfo
+	e.advised, keeper, err = x.advisedSequences(ctx, info, maxDeliveriesPrefix)
 	if err != nil && !errors.Is(err, broker.ErrPermission) { // this user would not see those advisories either
 		return e, err
 	}
-	if !keepsOnlyUnacked(e.stream.CachedInfo(), info) {
-		e.unnamed = max(info.NumRedelivered-info.NumAckPending-len(e.advised), 0)
-		e.untracked = !captured && !x.conn.countsExhausted(info)
+	if keeper != nil {
+		e.advisoriesIn = keeper.Config.Name
+		e.advisedFromStart = keeper.Created.Before(info.Created) || stream.State.Msgs == 0 || keeper.Created.Before(stream.State.FirstTime)
+	}
+	if !removesAcknowledged(stream, info) {
+		e.countUnnamed(x.conn, info)
 		return e, nil
 	}
-	return e, e.collectUnacked(ctx, x.conn, info)
-}
-
-// countsExhausted reports whether the count of redelivered messages includes all exhausted ones, and no others.
-func (c *conn) countsExhausted(info *jetstream.ConsumerInfo) bool {
-	modern := checkVersion(c.nc.ConnectedServerVersion()) == nil
-	return modern && info.Config.MaxDeliver != 1 && (info.NumAckPending == 0 || info.NumRedelivered == 0)
-}
-
-// keepsOnlyUnacked reports whether a delivered message that is still in the stream cannot have been acknowledged.
-func keepsOnlyUnacked(stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) bool {
-	alone := stream.State.Consumers == 1 && info.Config.DeliverPolicy == jetstream.DeliverAllPolicy
-	return stream.Config.Retention == jetstream.WorkQueuePolicy || stream.Config.Retention == jetstream.InterestPolicy && alone
-}
-
-// collectUnacked only counts the messages above the ack floor while any is in flight: it could be any of them.
-func (e *exhaustedMessages) collectUnacked(ctx context.Context, c *conn, info *jetstream.ConsumerInfo) error {
-	doubtful := 0
-	for _, filter := range filtersOf(info.Config) {
-		run := &sequenceRange{conn: c, stream: e.stream, filter: filter, to: info.Delivered.Stream}
-		for raw, err := range run.all(ctx) {
-			switch {
-			case err != nil:
-				return err
-			case e.advised[raw.Sequence]:
-			case info.NumAckPending == 0 || raw.Sequence <= info.AckFloor.Stream:
-				e.sequences = append(e.sequences, raw.Sequence)
-			default:
-				doubtful++
-			}
-		}
+	e.fellows, err = x.fellowsOf(ctx, stream, info)
+	if err != nil {
+		return e, err
 	}
-	e.unnamed = max(doubtful-info.NumAckPending, 0)
-	return nil
+	err = e.inferExhausted(ctx, x.conn, info)
+	return e, err
 }
+
+// countUnnamed goes by the count of redelivered messages, which also includes those that are in flight again.
+func (e *exhaustedMessages) countUnnamed(c *conn, info *jetstream.ConsumerInfo) {
+	rest := info.NumRedelivered - len(e.advised) - len(e.sequences)
+	exact := c.countsExhausted(info) && (info.NumAckPending == 0 || rest <= 0)
+	e.unnamed = max(rest-info.NumAckPending, 0)
+	e.untracked = !e.advisedFromStart && !exact
+}
+
+// countsExhausted reports whether the count of redelivered messages includes all exhausted ones.
+func (c *conn) countsExhausted(info *jetstream.ConsumerInfo) bool {
+	return c.isModern() && info.Config.MaxDeliver != 1
+}
+
+func (c *conn) isModern() bool { return checkVersion(c.nc.ConnectedServerVersion()) == nil }
 
 // incomplete says which messages cannot be shown, and what to do about it.
 func (e *exhaustedMessages) incomplete(info *jetstream.ConsumerInfo) string {
-	keep := "To see future ones, keep its advisories: nats stream add ADVISORIES --subjects " + textfmt.ShellWord(maxDeliveriesPrefix+">,"+terminatedPrefix+">")
-	some := fmt.Sprintf("at least %s of %v reached MaxDeliver", textfmt.Amount(int64(e.unnamed), "message"), sourceOf(info))
+	s := sourceOf(info)
+	some := func(n int) string {
+		return fmt.Sprintf("at least %s of %v reached MaxDeliver", textfmt.Amount(int64(n), "message"), s)
+	}
 	switch {
-	case e.unnamed > 0 && keepsOnlyUnacked(e.stream.CachedInfo(), info):
-		return some + ", and cannot be told from those in flight. Look again when the consumer is idle"
 	case e.unnamed > 0:
-		return some + ", and JetStream does not say which. " + keep
+		return some(e.unnamed) + ", and JetStream does not say which. " + e.advice(s)
+	case e.amongInFlight > 0:
+		return some(e.amongInFlight) + ", and cannot be told from those in flight. Look again when the consumer is idle"
+	case e.ambiguous > 0:
+		return fmt.Sprintf("stream %s still has %s that %v has passed, and JetStream does not say whether they were acknowledged or reached MaxDeliver. %s",
+			s.stream, textfmt.Amount(int64(e.ambiguous), "message"), s, e.advice(s))
+	case e.untracked && e.advisoriesIn != "":
+		return fmt.Sprintf("JetStream does not say whether messages of %v reached MaxDeliver before stream %s was created. %s", s, e.advisoriesIn, e.advice(s))
 	case e.untracked:
-		return fmt.Sprintf("JetStream does not say whether messages of %v reached MaxDeliver. %s", sourceOf(info), keep)
+		return fmt.Sprintf("JetStream does not say whether messages of %v reached MaxDeliver. %s", s, e.advice(s))
 	}
 	return ""
+}
+
+func (e *exhaustedMessages) advice(s source) string {
+	park := "If the service's log names one, run holdfast park " + textfmt.ShellOperands(s.String()) + " SEQUENCE"
+	if e.advisoriesIn != "" {
+		return park
+	}
+	return park + ". To see future ones, keep its advisories: nats stream add ADVISORIES --subjects " + textfmt.ShellWord(maxDeliveriesPrefix+">,"+terminatedPrefix+">")
 }
 
 // openExhausted leaves out the messages that have an advisory, so that none is in two queues.
@@ -119,6 +137,9 @@ func (x *accountIndex) openExhausted(ctx context.Context, s source) (*deadLetter
 		return nil, err
 	}
 	q := &deadLetterQueue{count: len(e.sequences), incomplete: e.incomplete(info), keeps: e.stream.CachedInfo().Config.MaxAge}
+	if isBucket(e.stream.CachedInfo().Config) {
+		q.incomplete = bucketsAreNotRead
+	}
 	q.letters = readAhead(func(after uint64, n int) ([]readItem[deadLetter], error) {
 		rest := e.sequences[after:]
 		letters, err := readEach(x.conn, rest[:min(n, len(rest))], func(sequence uint64) (item readItem[deadLetter], err error) {
@@ -131,7 +152,7 @@ func (x *accountIndex) openExhausted(ctx context.Context, s source) (*deadLetter
 			}
 			l := newDeadLetter(s.stream, raw)
 			l.setServerRecord(s, reasonMaxDeliver, sequence, info.Config.MaxDeliver)
-			l.remove = func(ctx context.Context) error { return x.conn.settleExhausted(ctx, e.stream, info, sequence) }
+			l.remove = func(ctx context.Context) error { return x.settleExhausted(ctx, e.stream, info, raw) }
 			return readItem[deadLetter]{value: l, bytes: len(raw.Data)}, nil
 		})
 		for i := range letters {
@@ -142,17 +163,22 @@ func (x *accountIndex) openExhausted(ctx context.Context, s source) (*deadLetter
 	return q, nil
 }
 
-// settleExhausted makes the consumer forget a message. It stays in a stream that keeps acknowledged messages.
-func (c *conn) settleExhausted(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo, sequence uint64) error {
+// settleExhausted makes the consumer forget a message. It stays in a stream that keeps acknowledged messages, and while
+// another consumer may need it. It may be called concurrently.
+func (x *accountIndex) settleExhausted(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo, raw *jetstream.RawStreamMsg) error {
 	if info.Config.AckPolicy == jetstream.AckExplicitPolicy { // any other ack would cover earlier messages, too
-		if err := c.acknowledge(sourceOf(info), sequence); err != nil {
+		if err := x.conn.acknowledge(sourceOf(info), raw.Sequence); err != nil {
 			return err
 		}
 	}
-	if !keepsOnlyUnacked(stream.CachedInfo(), info) || c.isDeleted(ctx, info.Stream, sequence) {
+	if !removesAcknowledged(stream.CachedInfo(), info) || x.conn.isDeleted(ctx, info.Stream, raw.Sequence) {
 		return nil
 	}
-	return (&sequenceRange{conn: c, stream: stream, removable: true}).delete(ctx, sequence)
+	fellows, err := x.fellowsOf(ctx, stream.CachedInfo(), info)
+	if err != nil || fellows.partial || fellows.need(raw) { // the server removes it after the last acknowledgement
+		return err
+	}
+	return (&sequenceRange{conn: x.conn, stream: stream, removable: true}).delete(ctx, raw.Sequence)
 }
 
 // acknowledge settles a message that was delivered to another client.

@@ -179,10 +179,13 @@ func (x *accountIndex) resolveCopy(ctx context.Context, l *deadLetter, said dlqf
 	if stream == "" {
 		return err
 	}
-	readers, err := x.durableConsumers(ctx, stream)
+	readers, err := x.serviceConsumers(ctx, stream)
 	readers = slices.DeleteFunc(readers, func(info *jetstream.ConsumerInfo) bool {
 		return !consumerMatches(info.Config, said.Subject) || said.Consumer != "" && said.Consumer != info.Name
 	})
+	if slices.ContainsFunc(readers, isDurable) { // a short-lived one beside it may only be watching
+		readers = slices.DeleteFunc(readers, func(info *jetstream.ConsumerInfo) bool { return !isDurable(info) })
+	}
 	queue := stream
 	if len(readers) == 1 && (said.Stream == "" || said.Stream == stream) {
 		queue = sourceOf(readers[0]).String()

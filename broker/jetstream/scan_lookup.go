@@ -25,12 +25,15 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.Fail
 		return nil, err
 	}
 	f := &failureFinder{accountIndex: b.newAccountIndex(c), wanted: queue}
-	f.durable, err = f.durableConsumers(ctx, streamOf(queue))
+	f.services, err = f.serviceConsumers(ctx, queue)
 	err = errors.Join(err, f.unlistedStreams(ctx), f.addOwnQueues(ctx))
-	if queue != "" && !slices.ContainsFunc(f.durable, func(info *jetstream.ConsumerInfo) bool { return f.wants(sourceOf(info).String()) }) {
+	if queue != "" { // for all queues, that is only a blind spot: serve has nothing to drain there
+		err = errors.Join(err, f.addBuckets(ctx, b))
+	}
+	if queue != "" && !slices.ContainsFunc(f.services, func(info *jetstream.ConsumerInfo) bool { return f.wants(sourceOf(info).String()) }) {
 		return f.found, err
 	}
-	for _, info := range f.durable {
+	for _, info := range f.services {
 		if s := sourceOf(info).String(); mayExhaust(info) && f.wants(s) {
 			f.found = append(f.found, broker.FailureQueue{Queue: s + exhaustedSuffix, Sources: []string{s}})
 		}
@@ -44,9 +47,9 @@ func (b *Broker) FailureQueues(ctx context.Context, queue string) ([]broker.Fail
 // failureFinder holds the state of one search.
 type failureFinder struct {
 	*accountIndex
-	wanted  string
-	durable []*jetstream.ConsumerInfo
-	found   []broker.FailureQueue
+	wanted   string
+	services []*jetstream.ConsumerInfo
+	found    []broker.FailureQueue
 }
 
 // wants takes STREAM/CONSUMER, or a stream that stands for any of its consumers.
@@ -108,7 +111,7 @@ func (f *failureFinder) addStream(ctx context.Context, info *jetstream.StreamInf
 		return err
 	}
 	sources, partial, err := f.sampleSources(ctx, name)
-	for _, consumer := range f.durable {
+	for _, consumer := range f.services {
 		s := sourceOf(consumer)
 		if matchesAny(info.Config.Subjects, s.advisorySubject(maxDeliveriesPrefix)) || matchesAny(info.Config.Subjects, s.advisorySubject(terminatedPrefix)) {
 			sources = append(sources, s.String())

@@ -39,7 +39,7 @@ func (v *survey) findStranded(ctx context.Context, s *broker.SourceSurvey, info 
 	for _, sequence := range sequences {
 		s.Stranded = append(s.Stranded, strconv.FormatUint(sequence, 10))
 	}
-	s.MoreStranded = e.unnamed
+	s.MoreStranded = max(e.unnamed, e.amongInFlight)
 }
 
 // firstUnacked returns the first delivered message above the ack floor, or nil.
@@ -94,7 +94,7 @@ func (v *survey) findRedeliveryLoop(ctx context.Context, s *broker.SourceSurvey,
 	case err != nil:
 		s.Unknown = append(s.Unknown, "which message is delivered again and again: "+err.Error())
 	case first != nil && info.TimeStamp.Sub(first.Time) >= 2*info.Config.AckWait:
-		s.Looping = fmt.Sprintf("%s unacknowledged after at least %d redeliveries in all; the first has sequence %d, and is %s old",
-			textfmt.Amount(looping, "message"), repeats, first.Sequence, textfmt.Age(info.TimeStamp.Sub(first.Time)))
+		s.Looping = fmt.Sprintf("%s unacknowledged after at least %d redeliveries in all; the first has sequence %d, and is %s old. The ack wait is %v",
+			textfmt.Amount(looping, "message"), repeats, first.Sequence, textfmt.Age(info.TimeStamp.Sub(first.Time)), info.Config.AckWait)
 	}
 }

@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -37,8 +38,9 @@ type suspectSearch struct {
 	info   *jetstream.ConsumerInfo
 	stream jetstream.Stream
 
-	found queues.Suspects
-	raw   map[string]*jetstream.RawStreamMsg // by the ids of the suspects
+	found  queues.Suspects
+	raw    map[string]*jetstream.RawStreamMsg // by the ids of the suspects
+	closed int                                // how many of the suspects are no longer open
 }
 
 func (s *suspectSearch) describeConsumer(ctx context.Context) (err error) {
@@ -63,7 +65,7 @@ func (s *suspectSearch) doubt(format string, args ...any) {
 }
 
 func (s *suspectSearch) add(raw *jetstream.RawStreamMsg, as queues.Suspect) {
-	as.ID = strconv.FormatUint(raw.Sequence, 10)
+	as.ID = cmp.Or(as.ID, strconv.FormatUint(raw.Sequence, 10))
 	as.Stored = s.source.toStored(s.Queue, raw, false)
 	s.raw[as.ID] = raw
 	s.found.Messages = append(s.found.Messages, as)
@@ -84,11 +86,14 @@ func (s *suspectSearch) findFirst(ctx context.Context) error {
 		s.doubt("JetStream does not say which message is open: give its stream sequence, from the service's log")
 		return err
 	case looping == 0:
-		s.doubt("nothing was delivered twice yet, so it may still be running. The server tries again after %s", textfmt.Age(info.Config.AckWait))
+		s.doubt("nothing was delivered twice yet, so it may still be running. The server tries again after the ack wait of %v", info.Config.AckWait)
 	case looping > 1:
 		s.doubt("JetStream names only the first of them: look again once that is parked, or select them all with a filter")
 	}
 	why := "it is the first message that is not acknowledged, and is " + textfmt.Age(info.TimeStamp.Sub(first.Time)) + " old"
+	if looping > 0 {
+		why += fmt.Sprintf(". The ack wait is %v: if the handler takes longer, healthy messages come back too", info.Config.AckWait)
+	}
 	s.add(first, queues.Suspect{Why: why, Chosen: looping > 0, Likely: looping == 1 || looping > 1 && redeliveries(info) >= loopDeliveries*looping})
 	return nil
 }
@@ -112,7 +117,7 @@ func (s *suspectSearch) observe(ctx context.Context) (stands bool, err error) {
 }
 
 func (s *suspectSearch) check(ctx context.Context) error {
-	if s.info.Config.AckPolicy != jetstream.AckExplicitPolicy {
+	if s.info.Config.AckPolicy != jetstream.AckExplicitPolicy && s.closed < len(s.found.Messages) {
 		return unsupported("parking by hand for %v, where an acknowledgement covers other messages too", s.source)
 	}
 	have, err := s.conn.streamConfig(ctx, s.broker.names.parkedStream())
@@ -139,10 +144,18 @@ func (s *suspectSearch) park(ctx context.Context, captureOf func(queues.Suspect)
 		if err := s.conn.publish(ctx, parts, n.parkedStream()); err != nil {
 			return parked, err
 		}
-		if err := s.conn.acknowledge(s.source, raw.Sequence); err != nil {
+		if err := s.letPass(raw.Sequence); err != nil {
 			return parked, fmt.Errorf("the copy is parked, but the consumer may still get the message: %w", err)
 		}
 		parked++
 	}
 	return parked, nil
+}
+
+// letPass does nothing where that would cover other messages. check admits only closed ones there.
+func (s *suspectSearch) letPass(sequence uint64) error {
+	if s.info.Config.AckPolicy != jetstream.AckExplicitPolicy {
+		return nil
+	}
+	return s.conn.acknowledge(s.source, sequence)
 }

@@ -2,9 +2,11 @@ package jetstream
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -19,13 +21,13 @@ func sequenceOf(id string) (sequence uint64, ok bool) {
 }
 
 // findSelected looks among the delivered messages, because only those can be acknowledged. A number in IDs is a stream
-// sequence. One in MessageIDs is that only if no message has it as its id.
+// sequence, and may name a message that is no longer open. One in MessageIDs is a sequence only if no message has it as its id.
 func (s *suspectSearch) findSelected(ctx context.Context) error {
 	var sequences []string
 	others := s.Selection
 	others.IDs = nil
 	for _, id := range s.IDs {
-		if _, is := sequenceOf(id); is {
+		if _, is := sequenceOf(strings.TrimPrefix(id, s.closedPrefix())); is {
 			sequences = append(sequences, id)
 		} else {
 			others.IDs = append(others.IDs, id)
@@ -37,12 +39,79 @@ func (s *suspectSearch) findSelected(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, id := range append(sequences, picker.Wanted...) {
+	var closed []string
+	for _, id := range sequences {
+		number, named := strings.CutPrefix(id, s.closedPrefix())
+		sequence, _ := sequenceOf(number)
+		if sequence <= closedUpTo(s.info) && (named || !s.Parks) {
+			closed = append(closed, number)
+		} else if err := s.findBySequence(ctx, number); err != nil {
+			return err
+		}
+	}
+	for _, id := range picker.Wanted {
 		if err := s.findBySequence(ctx, id); err != nil {
 			return err
 		}
 	}
-	return s.checkOpen(ctx)
+	if err := s.checkOpen(ctx); err != nil {
+		return err
+	}
+	return s.findClosed(ctx, closed)
+}
+
+// closedPrefix begins the id of a suspect that is no longer open. A move takes such a message only by this id: it gets plain
+// sequences from its preview, whatever has selected them, and the service may have finished those since.
+func (s *suspectSearch) closedPrefix() string { return s.source.stream + "@" }
+
+// findClosed finds messages that are no longer open. Only a person knows whether they have failed.
+func (s *suspectSearch) findClosed(ctx context.Context, sequences []string) error {
+	if len(sequences) == 0 {
+		return nil
+	}
+	listedIn, err := s.advisedIn(ctx)
+	if err != nil {
+		return err
+	}
+	for _, id := range sequences {
+		sequence, _ := sequenceOf(id)
+		passed := s.conn.aboveAckFloor(s.stream, s.info)
+		passed.from = max(sequence, 1)
+		passed.to = sequence
+		raw, err := passed.next(ctx, 0)
+		closedID := s.closedPrefix() + strconv.FormatUint(sequence, 10)
+		switch {
+		case err != nil:
+			return err
+		case raw == nil || s.Filter != nil && !s.Filter(s.source.toStored(s.Queue, raw, false)):
+			s.found.Missing = append(s.found.Missing, id)
+		case listedIn[sequence] != "": // a parked copy would be replayed beside it
+			s.found.Missing = append(s.found.Missing, id)
+			s.doubt("message %d is listed already, through its advisory: holdfast replay --from %s --id %s %s",
+				sequence, textfmt.ShellWord(listedIn[sequence]), textfmt.ShellWord(closedID), textfmt.ShellOperands(s.Queue))
+		case s.raw[closedID] == nil:
+			s.add(raw, queues.Suspect{ID: closedID, Chosen: true})
+			s.closed++
+			s.found.Warnings = append(s.found.Warnings, fmt.Sprintf("message %d is no longer open, so it may have succeeded. If it has, its replay repeats it", sequence))
+		}
+	}
+	return nil
+}
+
+// advisedIn returns the stream that keeps an advisory, by the sequence of its message.
+func (s *suspectSearch) advisedIn(ctx context.Context) (map[uint64]string, error) {
+	account := s.broker.newAccountIndex(s.conn)
+	streams := map[uint64]string{}
+	for _, prefix := range []string{maxDeliveriesPrefix, terminatedPrefix} {
+		advised, keeper, err := account.advisedSequences(ctx, s.info, prefix)
+		if err != nil && !errors.Is(err, broker.ErrPermission) { // this user could not replay them either
+			return nil, err
+		}
+		for sequence := range advised {
+			streams[sequence] = keeper.Config.Name
+		}
+	}
+	return streams, nil
 }
 
 func (s *suspectSearch) searchDelivered(ctx context.Context, picker *queues.Picker) error {

@@ -16,6 +16,18 @@ var _ = addHazards(
 	fullStream("full_stream_by_bytes", func(c *jetstream.StreamConfig, s jetstream.StreamState) { c.MaxBytes = int64(s.Bytes) }),
 	fullStream("full_subject", func(c *jetstream.StreamConfig, s jetstream.StreamState) { c.MaxMsgsPerSubject = int64(s.Msgs) }),
 	hazard{
+		name: "subject_that_takes_no_copy", code: queues.Unreachable, cases: "jetstream replay edit import go" + plans,
+		reasons: map[string]string{discards: noCopy, "give-back": notToWork, resumes + "setaside": onlyOurs, "rabbitmq kafka": "they have no limit for each subject"},
+		test: func(s *site) {
+			s.server.(*jetStream).deadLetterWithRoom(2, 0)
+			s.wantMove(0, "takes no more than 2 messages of each subject")
+		},
+		twin: func(s *site) {
+			s.server.(*jetStream).deadLetterWithRoom(2, 2)
+			s.wantMove(2)
+		},
+	},
+	hazard{
 		name: "newer_value_in_a_compacted_topic", code: queues.Superseded,
 		cases: "kafka replay edit import go" + plans,
 		reasons: map[string]string{

@@ -76,6 +76,15 @@ func (j *jetStream) deadLetter(n int, readers ...string) {
 	})
 }
 
+// deadLetterWithRoom makes n dead letters in a stream that refuses all but so many further messages of their subject.
+func (j *jetStream) deadLetterWithRoom(n, room int) {
+	j.deadLetter(n, "billing")
+	_, err := j.js.UpdateStream(j.Context(), jetstream.StreamConfig{
+		Name: logOf(j.queue), Discard: jetstream.DiscardNew, DiscardNewPerSubject: true, MaxMsgsPerSubject: int64(n + room),
+	})
+	j.must(err)
+}
+
 func (j *jetStream) setTTL(queue string, ttl time.Duration) {
 	_, err := j.js.UpdateStream(j.Context(), jetstream.StreamConfig{Name: logOf(queue), MaxAge: ttl})
 	j.must(err)

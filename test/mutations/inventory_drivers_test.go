@@ -25,6 +25,7 @@ var driverInventory = inventory{
 		"broker/awssqs/transport.go transport.Ack":                               "sqs-retry-deletes",
 		"broker/jetstream/dead_exhausted.go conn.acknowledge":                    "park-jetstream-without-copy",
 		"broker/kafka/suspects_park.go recordParker.commit":                      "park-kafka-without-copy",
+		"broker/jetstream/suspects.go suspectSearch.letPass":                     "park-jetstream-without-copy",
 		"broker/jetstream/acker.go ackDone":                                      "jetstream-release-acks",
 		"broker/jetstream/acker.go ackNak":                                       "jetstream-release-acks",
 		"broker/jetstream/acker.go acker.flush":                                  "jetstream-ack-after-silence",

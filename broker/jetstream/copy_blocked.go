@@ -1,0 +1,92 @@
+package jetstream
+
+// A stream that refuses new messages at its limit can be full of the failed ones themselves. No replay gets past that,
+// because it removes an original only after its copy is confirmed.
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+)
+
+// checkNotBlocked refuses the copy of m if the stream has no room for it, and repeating the replay would not help.
+func (i *copyInspector) checkNotBlocked(ctx context.Context, cfg jetstream.StreamConfig, subject string, m *broker.Stored) error {
+	if cfg.Discard != jetstream.DiscardNew {
+		return nil
+	}
+	limit, err := i.reachedLimit(ctx, cfg, subject)
+	if limit == "" {
+		return err
+	}
+	full := fmt.Sprintf("stream %s takes no more than %s", cfg.Name, limit)
+	if cfg.Retention == jetstream.LimitsPolicy {
+		return &unreachableError{full + ", and keeps those that are processed. Raise that limit: nats stream edit " + textfmt.ShellWord(cfg.Name)}
+	}
+	headers := encodeHeaders(m.Message)
+	stored, err := i.hasOriginal(ctx, cfg.Name, firstValue(headers, dlqformat.JetStreamSequence), m)
+	if !stored {
+		return err
+	}
+	queue := textfmt.ShellWord(firstValue(headers, dlqformat.JetStreamQueue))
+	return &unreachableError{fmt.Sprintf("%s, and the failed message itself takes up that room. Raise that limit, or move the failed messages through a file: "+
+		"holdfast export %s --remove --file failed.jsonl, and then holdfast import failed.jsonl --to-queue %s", full, queue, queue)}
+}
+
+// reachedLimit returns the limit at which the stream refuses a copy under subject, in words, or "".
+func (i *copyInspector) reachedLimit(ctx context.Context, cfg jetstream.StreamConfig, subject string) (string, error) {
+	if cfg.MaxMsgs > 0 && cfg.Retention != jetstream.LimitsPolicy { // rejectingLimit has the others
+		switch stuck, err := i.isStuck(ctx, cfg.Name); {
+		case err != nil:
+			return "", err
+		case stuck:
+			return textfmt.Amount(cfg.MaxMsgs, "message"), nil
+		}
+	}
+	if !cfg.DiscardNewPerSubject {
+		return "", nil
+	}
+	stored, err := i.countSubject(ctx, cfg.Name, subject)
+	if err != nil || stored < cfg.MaxMsgsPerSubject {
+		return "", err
+	}
+	return textfmt.Amount(cfg.MaxMsgsPerSubject, "message") + " of each subject", nil
+}
+
+// isStuck looks only before the first copy: later the stream may be full of copies, which a service is about to take.
+func (i *copyInspector) isStuck(ctx context.Context, name string) (bool, error) {
+	if stuck, known := i.stuck[name]; known {
+		return stuck, nil
+	}
+	stream, err := i.conn.stream(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	i.stuck[name] = false
+	if info := stream.CachedInfo(); int64(info.State.Msgs) < info.Config.MaxMsgs {
+		return false, nil
+	}
+	consumers, err := i.conn.listConsumers(ctx, stream)
+	hasWork := func(info *jetstream.ConsumerInfo) bool { return info.NumPending > 0 || info.NumAckPending > 0 }
+	i.stuck[name] = err == nil && !slices.ContainsFunc(consumers, hasWork) // without the list, the copy itself shows it
+	return i.stuck[name], nil
+}
+
+func (i *copyInspector) hasOriginal(ctx context.Context, stream, recorded string, m *broker.Stored) (bool, error) {
+	sequence, is := sequenceOf(recorded)
+	if !is || sequence == 0 || m.Message.Headers[dlqformat.JetStreamStream] != stream {
+		return false, nil
+	}
+	raw, err := i.conn.getMessage(ctx, stream, getRequest{Sequence: sequence})
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return false, nil
+	}
+	return err == nil && bytes.Equal(raw.Data, m.Message.Body), err
+}

@@ -1,0 +1,169 @@
+package jetstream
+
+// A work queue and an interest stream remove what is acknowledged, so what stays behind a consumer is usually exhausted.
+// But an acknowledged message stays, too:
+//
+//   - until every other consumer has it. That includes mirrors and sources, whose consumers even a work queue admits;
+//   - after such a consumer is deleted, because a work queue then removes nothing;
+//   - for a moment after the acknowledgement, and in a cluster until the removal is replicated or repeated;
+//   - after a server was killed between the two.
+//
+// So does one that the consumer has skipped, after a reset or a change of its filter. This file tells them apart.
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+// A healthy server removes an acknowledged message within removalLag, and a healthy cluster within replicatedRemovalLag.
+const (
+	removalLag           = 250 * time.Millisecond
+	replicatedRemovalLag = time.Second
+)
+
+// removesAcknowledged reports whether the stream removes a message once this consumer, and any mirror, has acknowledged it.
+func removesAcknowledged(stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) bool {
+	alone := stream.State.Consumers == 1 && info.Config.DeliverPolicy == jetstream.DeliverAllPolicy
+	return stream.Config.Retention == jetstream.WorkQueuePolicy || stream.Config.Retention == jetstream.InterestPolicy && alone
+}
+
+// fellowConsumers are the other consumers of a stream.
+type fellowConsumers struct {
+	listed  []*jetstream.ConsumerInfo
+	partial bool // this login may not list them, or the list lacks one
+}
+
+// fellowsOf may be called concurrently.
+func (x *accountIndex) fellowsOf(ctx context.Context, stream *jetstream.StreamInfo, info *jetstream.ConsumerInfo) (fellowConsumers, error) {
+	if stream.State.Consumers < 2 {
+		return fellowConsumers{}, nil
+	}
+	x.resolving.Lock()
+	defer x.resolving.Unlock()
+	all, err := x.consumersOf(ctx, info.Stream)
+	if err != nil && !errors.Is(err, broker.ErrPermission) {
+		return fellowConsumers{}, err
+	}
+	others := slices.DeleteFunc(slices.Clone(all), func(other *jetstream.ConsumerInfo) bool { return other.Name == info.Name })
+	// Older servers remove a message from a work queue at its first acknowledgement.
+	return fellowConsumers{listed: others, partial: len(all) < stream.State.Consumers && x.conn.isModern()}, nil
+}
+
+// need reports whether a listed consumer may not have acknowledged the message yet.
+func (f fellowConsumers) need(raw *jetstream.RawStreamMsg) bool {
+	return slices.ContainsFunc(f.listed, func(other *jetstream.ConsumerInfo) bool {
+		return raw.Sequence > other.AckFloor.Stream && consumerMatches(other.Config, raw.Subject)
+	})
+}
+
+// leftovers are the messages that a consumer has passed, and that are still in a stream which removes acknowledged ones.
+type leftovers struct {
+	unexplained     []uint64 // neither in flight, nor needed by another consumer
+	amongInFlight   int      // above the ack floor, and without an advisory
+	neededByFellows int
+}
+
+// closedUpTo is the sequence up to which no message is in flight.
+func closedUpTo(info *jetstream.ConsumerInfo) uint64 {
+	if info.NumAckPending == 0 {
+		return info.Delivered.Stream
+	}
+	return info.AckFloor.Stream
+}
+
+func (e *exhaustedMessages) readLeftovers(ctx context.Context, c *conn, info *jetstream.ConsumerInfo) (l leftovers, err error) {
+	for _, filter := range filtersOf(info.Config) {
+		run := &sequenceRange{conn: c, stream: e.stream, filter: filter, to: info.Delivered.Stream}
+		for raw, err := range run.all(ctx) {
+			switch {
+			case err != nil:
+				return l, err
+			case e.fellows.need(raw):
+				l.neededByFellows++
+			case raw.Sequence <= closedUpTo(info):
+				l.unexplained = append(l.unexplained, raw.Sequence)
+			case !e.advised[raw.Sequence]:
+				l.amongInFlight++
+			}
+		}
+	}
+	return l, nil
+}
+
+// inferExhausted takes a leftover for exhausted if it outlasts the lag of a removal, and if the server's count allows that.
+func (e *exhaustedMessages) inferExhausted(ctx context.Context, c *conn, info *jetstream.ConsumerInfo) error {
+	l, err := e.readLeftovers(ctx, c, info)
+	if err != nil {
+		return err
+	}
+	counted := c.countsExhausted(info)
+	exact := counted && info.NumAckPending == 0 && l.neededByFellows == 0 // otherwise the count may include other messages
+	proven := func() bool { return exact && len(l.unexplained) == info.NumRedelivered }
+	if !proven() {
+		l.unexplained, err = c.outlastRemoval(ctx, e.stream, info, l.unexplained)
+		if err != nil {
+			return err
+		}
+	}
+	tooMany := counted && len(l.unexplained) > info.NumRedelivered
+	if tooMany || e.fellows.partial && len(l.unexplained) > 0 && !proven() {
+		e.countUnnamed(c, info)
+		if !e.advisedFromStart {
+			e.ambiguous = len(l.unexplained)
+		}
+		return nil
+	}
+	e.sequences = slices.DeleteFunc(l.unexplained, func(sequence uint64) bool { return e.advised[sequence] })
+	if l.neededByFellows > 0 {
+		e.countUnnamed(c, info)
+	}
+	e.amongInFlight = max(l.amongInFlight-info.NumAckPending, 0)
+	if counted {
+		e.amongInFlight = min(e.amongInFlight, info.NumRedelivered-len(e.sequences))
+	}
+	return nil
+}
+
+// outlastedRemoval records that the messages of a consumer up to a sequence have had time to be removed.
+type outlastedRemoval struct {
+	consumerCreated time.Time
+	sequence        uint64
+}
+
+// outlastRemoval returns those of the sequences that are still stored once a removal would have happened. It waits only
+// once for the same messages, because a command or serve opens a queue many times.
+func (c *conn) outlastRemoval(ctx context.Context, stream jetstream.Stream, info *jetstream.ConsumerInfo, sequences []uint64) ([]uint64, error) {
+	if len(sequences) == 0 {
+		return nil, nil
+	}
+	last := slices.Max(sequences)
+	known, _ := c.outlasted.Load(sourceOf(info))
+	if before, is := known.(outlastedRemoval); is && before.consumerCreated.Equal(info.Created) && last <= before.sequence {
+		return sequences, nil
+	}
+	lag := removalLag
+	if stream.CachedInfo().Config.Replicas > 1 {
+		lag = replicatedRemovalLag
+	}
+	if !wait.Sleep(ctx, lag) {
+		return nil, ctx.Err()
+	}
+	again := &exhaustedMessages{stream: stream}
+	l, err := again.readLeftovers(ctx, c, info)
+	if err != nil {
+		return nil, err
+	}
+	c.outlasted.Store(sourceOf(info), outlastedRemoval{info.Created, last})
+	slices.Sort(l.unexplained)
+	return slices.DeleteFunc(sequences, func(sequence uint64) bool {
+		_, stored := slices.BinarySearch(l.unexplained, sequence)
+		return !stored
+	}), nil
+}

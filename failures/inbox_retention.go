@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // OldestParked returns a function for inbox.Retention. It is [triage.OldestParked] for source
 // queues whose parked messages are in this store, or will be one day.
 func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
-	onBroker := triage.OldestParked(struct{ triage.Parking }{b}, queues...) // hides the marks, which it refuses
+	onBroker := triage.OldestParked(withoutDrainMarks{b}, queues...)
 	return func(ctx context.Context) (time.Time, bool, error) {
 		// Messages move from the broker to the store. In the other order, both reads could miss one.
 		parked, found, err := onBroker(ctx)
@@ -35,6 +36,13 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 		}
 		return parked, found, nil
 	}
+}
+
+// withoutDrainMarks hides the marks of a failure store, which [triage.OldestParked] refuses.
+type withoutDrainMarks struct{ triage.Parking }
+
+func (w withoutDrainMarks) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
+	return optional.FindParkedQueues(ctx, w.Parking, queue)
 }
 
 // filterFieldsFor returns the filter fields that find the messages of these queues. As on the broker, everything in a

@@ -21,9 +21,16 @@ type Parking interface {
 // does not say when it was parked, the function returns an error, because nobody knows then which records
 // its replay needs. It also returns one if a failure store empties the parked queue: use the store's
 // OldestParked then. And it returns one instead of reading a queue that is known to have a delivery limit.
+//
+// b must have the consumer's settings. If another namespace or a shared queue parks for one of the queues, the function returns
+// an error. If nothing parks for it, as with another client, it warns once through [slog.Default], and finds no message.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
+	check := &parkedQueueCheck{broker: b}
 	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
 		for _, queue := range queues {
+			if err := check.run(ctx, queue); err != nil {
+				return time.Time{}, false, err
+			}
 			place := Place{}
 			var shared bool
 			if place.Queue, shared = b.ParkedPlace(queue); shared {

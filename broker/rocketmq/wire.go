@@ -28,6 +28,7 @@ const (
 	reqUnregister          = 35
 	reqRoute               = 105
 	reqClusterInfo         = 106
+	reqTopicList           = 206
 	reqCreateGroup         = 200
 	reqConnections         = 203
 	reqDeleteTopic         = 215

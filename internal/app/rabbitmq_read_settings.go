@@ -128,3 +128,14 @@ func (r *readSettings) recentFailure() error {
 	}
 	return nil
 }
+
+// QueueNames implements [optional.QueueLister].
+func (r *readSettings) QueueNames(ctx context.Context) ([]string, error) {
+	if err := r.recentFailure(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.api.Timeout)
+	defer cancel()
+	names, err := r.client.QueueNames(ctx)
+	return names, classifyTimeout(ctx, err)
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/awssqs"
 	"github.com/holdfast-mq/holdfast/test/losstest"
 )
 
@@ -21,6 +22,9 @@ func TestNoLoss(t *testing.T) {
 	losstest.Run(t, losstest.Env{
 		Env:    env("SQS", s),
 		Faults: []losstest.Fault{losstest.Refused, losstest.EntryRefused, losstest.Unknown},
+		OpenElsewhere: func(t *testing.T) broker.Broker {
+			return openWith(t, s.url, func(c *awssqs.Config) { c.Namespace = "acme" })
+		},
 		OpenFaulty: func(t *testing.T, injector *losstest.Injector) broker.Broker {
 			return openWith(t, s.url, withHTTPClient(faultyClient(injector)))
 		},

@@ -22,6 +22,13 @@ func TestNoLossOnRabbitMQ(t *testing.T) {
 		losstest.Run(t, losstest.Env{
 			Env:    rabbitEnv(r, rabbitCapabilities()),
 			Faults: []losstest.Fault{losstest.Refused, losstest.Unrouted, losstest.Unknown},
+			OpenElsewhere: func(t *testing.T) broker.Broker {
+				b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: r.url, SharedParked: true})
+				if err != nil {
+					t.Fatal(err)
+				}
+				return b
+			},
 			OpenFaulty: func(t *testing.T, injector *losstest.Injector) broker.Broker {
 				b, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: injector.BeforeRabbitMQ(t, r.url)})
 				if err != nil {
@@ -44,6 +51,13 @@ func TestNoLossOnJetStream(t *testing.T) {
 	losstest.Run(t, losstest.Env{
 		Env:    env,
 		Faults: []losstest.Fault{losstest.Refused, losstest.Unrouted, losstest.Unknown, losstest.Unanswered},
+		OpenElsewhere: func(t *testing.T) broker.Broker {
+			b, err := jetstream.Open(t.Context(), jetstream.Config{URL: external.server.URL(), Namespace: "acme.eu"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return b
+		},
 		AsDeadLetters: func(t *testing.T, queue string) string {
 			stream, consumer, _ := strings.Cut(queue, "/")
 			if err := j.plain.DeleteConsumer(t.Context(), stream, consumer); err != nil {

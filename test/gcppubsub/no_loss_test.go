@@ -24,6 +24,13 @@ func TestNoLoss(t *testing.T) {
 		Env:       env(s),
 		Faults:    []losstest.Fault{losstest.Refused, losstest.Unrouted, losstest.Unknown},
 		CountHeld: func(queue string) int { return s.stored(queue + "-hold") },
+		OpenElsewhere: func(t *testing.T) broker.Broker {
+			conf := s.config(s.front.addr)
+			conf.Namespace = "acme"
+			b, err := driver.Open(t.Context(), conf)
+			must(t, err)
+			return b
+		},
 		OpenFaulty: func(t *testing.T, injector *losstest.Injector) broker.Broker {
 			conf := s.config(s.front.addr)
 			conf.Options = []option.ClientOption{option.WithGRPCDialOption(grpc.WithChainUnaryInterceptor(failPublications(injector)))}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/kafka"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 	"github.com/holdfast-mq/holdfast/test/losstest"
 )
@@ -24,6 +25,9 @@ func TestNoLoss(t *testing.T) {
 			AsDeadLetters: func(_ *testing.T, queue string) string {
 				topic, _ := split(queue)
 				return topic
+			},
+			OpenElsewhere: func(t *testing.T) broker.Broker {
+				return e.open(t, func(c *kafka.Config) { c.Namespace = "acme.eu" })
 			},
 			OpenFaulty: func(t *testing.T, injector *losstest.Injector) broker.Broker { return e.openFaulty(t, injector) },
 		})

@@ -36,6 +36,9 @@ type Env struct {
 	// OpenFaulty returns a client that asks the injector about each of its publications.
 	OpenFaulty func(*testing.T, *Injector) broker.Broker
 
+	// OpenElsewhere returns a client that parks in another queue, as one in another namespace does.
+	OpenElsewhere func(*testing.T) broker.Broker
+
 	// AsDeadLetters turns a source into a dead-letter queue, and returns its name. It is nil if any source can be one.
 	AsDeadLetters func(t *testing.T, queue string) string
 
@@ -70,7 +73,7 @@ func LargeBody() string {
 	return body.String()
 }
 
-// Run runs all cases in parallel, as FAULT/CASE, interrupted/CASE or neighbours/CASE.
+// Run runs all cases in parallel, as FAULT/CASE, interrupted/CASE, neighbours/CASE or pruning/CASE.
 func Run(t *testing.T, env Env) {
 	t.Helper()
 	b := env.Open(t)
@@ -85,6 +88,7 @@ func Run(t *testing.T, env Env) {
 	}
 	runGroup(t, "interrupted", &env, Unanswered, interrupted)
 	runGroup(t, "neighbours", &env, "", neighbourCases)
+	runGroup(t, "pruning", &env, "", pruneCases)
 }
 
 func runGroup(t *testing.T, group string, env *Env, fault Fault, cases map[string]func(*fixture)) {

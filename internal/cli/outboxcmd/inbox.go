@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -96,14 +98,23 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	return r.PrintResult(rowsResult{"result", "pruned", n, 0}, removed, 0, 0)
 }
 
-// checkQueues refuses a wrong name, which would look like a queue without parked messages.
+// checkQueues refuses a wrong name, which would look like a queue without parked messages. It does so at every run, and
+// not only when pruning is due.
 func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
+	const mustMatch = "nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer"
 	for _, queue := range f.queues {
+		found, _ := optional.FindParkedQueues(ctx, b, queue) // OldestParked reports what this cannot read
+		if err := queues.CheckNotParkedElsewhere(queue, found); err != nil {
+			return cmdutil.Usagef("%s: %w", mustMatch, err)
+		}
 		parked, _ := b.ParkedPlace(queue)
 		for _, name := range []string{queue, parked} {
 			if _, err := b.Depth(ctx, name); err != nil {
-				return fmt.Errorf("nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer: %w", err)
+				return fmt.Errorf("%s: %w", mustMatch, err)
 			}
+		}
+		if found.Missing { // JetStream counts a parked queue wherever its source exists
+			return cmdutil.Usagef("%s: none has run on %s in this namespace", mustMatch, queue)
 		}
 	}
 	return nil

@@ -1,3 +1,3 @@
-// Package optional has the optional methods of a driver and of its session, for order, partitions, takeovers and the turns of refused messages,
-// and those of an embedded server.
+// Package optional has the optional methods of a driver and of its session, for order, partitions, takeovers, parked queues and the turns of
+// refused messages, and those of an embedded server.
 package optional

@@ -1,0 +1,38 @@
+package gcppubsub
+
+import (
+	"context"
+	"path"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+// FindParkedQueues is for Holdfast's own check before it prunes an inbox. No other queue counts as empty: only a pull
+// would show that.
+func (b *Broker) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
+	found, err := optional.FindOwnParkedQueue(ctx, b, queue)
+	src, invalid := names{project: b.names.project}.source(queue)
+	if err != nil || invalid != nil {
+		return found, err
+	}
+	c, err := b.connection(ctx)
+	if err != nil {
+		return found, err
+	}
+	all, err := c.listSubscriptions(ctx, "projects/"+b.names.project)
+	exists := map[string]bool{}
+	for _, sub := range all {
+		exists[path.Base(sub.GetName())] = true
+	}
+	for _, sub := range all {
+		id := path.Base(sub.GetName())
+		before, parked := strings.CutSuffix(id, parkedSuffix)
+		namespace, is := queuename.NamespaceBefore(before, src.base, func(id string) bool { return exists[id] })
+		if parked && is && namespace != b.names.namespace {
+			found.Others = append(found.Others, optional.OtherParkedQueue{Name: id, Namespace: namespace})
+		}
+	}
+	return found, err
+}

@@ -1,0 +1,69 @@
+package jetstream
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+// FindParkedQueues is for Holdfast's own check before it prunes an inbox.
+func (b *Broker) FindParkedQueues(ctx context.Context, queue string) (found optional.ParkedQueues, err error) {
+	s, invalid := parseSource(queue)
+	if invalid != nil {
+		return optional.ParkedQueues{Missing: true}, nil
+	}
+	c, err := b.connection(ctx)
+	if err != nil {
+		return found, err
+	}
+	used, _, err := c.describeParked(ctx, b.names, s)
+	if err != nil {
+		return found, err
+	}
+	found.Missing = !used
+	streams, err := c.listStreams(ctx)
+	for _, stream := range streams {
+		for _, subject := range stream.Config.Subjects {
+			namespace, is := strings.CutSuffix(subject, ".parked.>")
+			other := names{namespace}
+			if !is || other == b.names || other.parkedStream() != stream.Config.Name {
+				continue
+			}
+			used, empty, failed := c.describeParked(ctx, other, s)
+			err = errors.Join(err, failed)
+			if used {
+				found.Others = append(found.Others, optional.OtherParkedQueue{Name: "stream " + other.parkedStream(), Namespace: namespace, Empty: empty})
+			}
+		}
+	}
+	return found, err
+}
+
+// describeParked reports whether a namespace parks for s. A parked queue is only a subject, so an empty one shows in the
+// consumer for returned copies. A drain marker alone shows nothing: serve makes one for any queue that it is given.
+func (c *conn) describeParked(ctx context.Context, n names, s source) (used, empty bool, err error) {
+	stream, err := c.stream(ctx, n.parkedStream())
+	if err != nil {
+		return false, false, ignoreMissing(err)
+	}
+	counts, err := c.subjectCounts(ctx, stream, n.parked(s))
+	if err != nil || len(counts) > 0 {
+		return err == nil, false, err
+	}
+	back, err := c.consumerInfo(ctx, source{n.workStream(), s.backConsumer()})
+	if err != nil || !wasReadBySession(back) {
+		return false, false, ignoreMissing(err)
+	}
+	_, err = c.consumerInfo(ctx, n.drainMarker(s.String()+parkedSuffix))
+	return true, errors.Is(err, broker.ErrMissing), nil
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, broker.ErrMissing) {
+		return nil
+	}
+	return err
+}

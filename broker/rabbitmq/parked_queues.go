@@ -1,0 +1,65 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/topology"
+)
+
+// FindParkedQueues is for Holdfast's own check before it prunes an inbox. Only the name of a shared queue depends on the namespace.
+func (b *Broker) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
+	found, err := optional.FindOwnParkedQueue(ctx, b, queue)
+	if err != nil {
+		return found, err
+	}
+	namespaces, err := b.listNamespaces(ctx)
+	candidates := []optional.OtherParkedQueue{{Name: namesOf(b.conf.Namespace).Parked(queue, false)}}
+	for _, namespace := range namespaces {
+		candidates = append(candidates, optional.OtherParkedQueue{Name: namesOf(namespace).Parked(queue, true), Namespace: namespace, Shared: true})
+	}
+	own, _ := b.ParkedPlace(queue)
+	for _, other := range candidates {
+		if other.Name == own {
+			continue
+		}
+		depth, failed := b.Depth(ctx, other.Name)
+		if failed == nil {
+			other.Empty = !other.Shared && b.isUnused(ctx, other.Name, depth)
+			found.Others = append(found.Others, other)
+		} else if !errors.Is(failed, broker.ErrMissing) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return found, err
+}
+
+func (b *Broker) isUnused(ctx context.Context, queue string, depth broker.Depth) bool {
+	drained, err := b.Drained(ctx, queue)
+	return err == nil && !drained && depth.Empty() && depth.Consumers == 0
+}
+
+// listNamespaces returns the driver's own and the default. AMQP lists nothing, so only the management API shows others.
+func (b *Broker) listNamespaces(ctx context.Context) (namespaces []string, err error) {
+	namespaces = []string{b.conf.Namespace, DefaultNamespace}
+	var queues []string
+	if api, lists := readcost.ManagementOf(b.ctx).(optional.QueueLister); lists {
+		queues, err = api.QueueNames(ctx)
+	}
+	if err != nil { // AMQP works, so this is no outage to wait for
+		err = fmt.Errorf("rabbitmq: %w: a list of the queues: %s", broker.ErrUnsupported, err.Error())
+	}
+	for _, queue := range queues {
+		if namespace, is := strings.CutSuffix(queue, topology.ParkedSuffix); is && slices.Contains(queues, namesOf(namespace).Strays()) {
+			namespaces = append(namespaces, namespace)
+		}
+	}
+	slices.Sort(namespaces)
+	return slices.Compact(namespaces), err
+}

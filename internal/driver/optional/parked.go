@@ -1,0 +1,58 @@
+package optional
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-mq/holdfast/broker"
+)
+
+// ParkedFinder is a driver on whose broker consumers with other settings park in other queues.
+type ParkedFinder interface {
+	// FindParkedQueues receives no message. If it cannot search for the others, it still says whether its own is missing.
+	FindParkedQueues(ctx context.Context, queue string) (ParkedQueues, error)
+}
+
+// ParkedQueues says where the consumers of one source park.
+type ParkedQueues struct {
+	// Missing says that no consumer with the driver's settings has a parked queue for it.
+	Missing bool
+
+	Others []OtherParkedQueue
+}
+
+// OtherParkedQueue is where a consumer with other settings parks.
+type OtherParkedQueue struct {
+	Name      string // on the broker
+	Namespace string // empty if the name has none
+
+	// Shared says that any source may park there, so only its messages show whether this one does.
+	Shared bool
+
+	// Empty says that it certainly has no message, and that no failure store takes them. It is not set if Shared is.
+	Empty bool
+}
+
+// ParkingDriver names its parked queues, and counts them.
+type ParkingDriver interface {
+	broker.Sifter
+	broker.Places
+}
+
+// FindParkedQueues asks any driver.
+func FindParkedQueues(ctx context.Context, d ParkingDriver, queue string) (ParkedQueues, error) {
+	if finder, can := d.(ParkedFinder); can {
+		return finder.FindParkedQueues(ctx, broker.QueueName(ctx, d, queue))
+	}
+	return FindOwnParkedQueue(ctx, d, queue)
+}
+
+// FindOwnParkedQueue is for brokers on which the first session of a consumer creates its parked queue.
+func FindOwnParkedQueue(ctx context.Context, d ParkingDriver, queue string) (ParkedQueues, error) {
+	parked, _ := d.ParkedPlace(queue)
+	_, err := broker.DescribeQueue(ctx, d, parked)
+	if errors.Is(err, broker.ErrMissing) {
+		return ParkedQueues{Missing: true}, nil
+	}
+	return ParkedQueues{}, err
+}

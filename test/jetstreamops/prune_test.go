@@ -1,0 +1,27 @@
+package jetstreamops
+
+import (
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/jetstream"
+)
+
+func TestInboxPrune_needs_the_namespace_of_the_consumer(t *testing.T) {
+	const prune = "inbox prune --consumer billing --queue ORDERS/billing"
+	s := currentSite(t)
+	s.orders(nats.LimitsPolicy, nats.ConsumerConfig{})
+	s.env = []string{"HOLDFAST_STORE=sqlite:inbox.db"}
+	s.run(0, "migrate")
+	s.run(2, prune, "nothing was removed", "none has run")
+	driver, err := jetstream.Open(s.Context(), jetstream.Config{URL: s.url, Namespace: "acme"})
+	s.must(err)
+	defer driver.Close()
+	session, err := driver.Open(s.Context(), broker.Subscription{Queue: "ORDERS/billing"})
+	s.must(err)
+	s.must(session.Close(s.Context()))
+	s.run(2, prune, "nothing was removed", `namespace "acme"`)
+	s.run(0, prune+" --namespace acme", "removed 0 records")
+}

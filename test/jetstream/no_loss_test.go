@@ -199,27 +199,32 @@ func (p *testEnv) discardAll(queue string) int {
 
 func TestNoLoss_of_a_message_in_flight_when_exhausted_ones_are_discarded(t *testing.T) {
 	t.Parallel()
-	p := newTestEnv(t)
-	queue := p.queue(func(c *natsjs.ConsumerConfig) { c.MaxDeliver = 3 })
-	p.publish("in flight")
-	p.nextOfBilling()
-	if n := p.discardAll(queue + ".exhausted"); n != 0 || p.countStored("ORDERS") != 1 {
-		t.Errorf("%d are discarded, and %d are left", n, p.countStored("ORDERS"))
+	for _, maxDeliver := range []int{3, 1} { // with 1, no count of the server protects it
+		p := newTestEnv(t)
+		queue := p.queue(withMaxDeliver(maxDeliver))
+		p.publish("in flight")
+		p.nextOfBilling()
+		if n := p.discardAll(queue + ".exhausted"); n != 0 || p.countStored("ORDERS") != 1 {
+			t.Errorf("MaxDeliver %d: %d are discarded, and %d are left", maxDeliver, n, p.countStored("ORDERS"))
+		}
 	}
 }
 
 func TestNoLoss_for_other_consumers_when_an_advisory_is_discarded(t *testing.T) {
 	t.Parallel()
-	p := newTestEnv(t)
-	p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy })
-	p.stream("KEPT", func(c *natsjs.StreamConfig) { c.Subjects = []string{"$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.>"} })
-	p.consumer("ORDERS", "billing")
-	p.consumer("ORDERS", "shipping")
-	p.publish("a")
-	p.must(p.nextOfBilling().Term())
-	p.wantStored("KEPT", 1)
-	if n := p.discardAll("KEPT"); n != 1 || p.countStored("ORDERS") != 1 {
-		t.Errorf("%d are discarded, and %d are left", n, p.countStored("ORDERS"))
+	for _, consumers := range [][]string{{"billing", "shipping"}, {"billing"}} { // the stream also keeps it for those that come later
+		p := newTestEnv(t)
+		p.stream("ORDERS", func(c *natsjs.StreamConfig) { c.Retention = natsjs.LimitsPolicy })
+		p.stream("KEPT", func(c *natsjs.StreamConfig) { c.Subjects = []string{"$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.>"} })
+		for _, name := range consumers {
+			p.consumer("ORDERS", name)
+		}
+		p.publish("a")
+		p.must(p.nextOfBilling().Term())
+		p.wantStored("KEPT", 1)
+		if n := p.discardAll("KEPT"); n != 1 || p.countStored("ORDERS") != 1 {
+			t.Errorf("%v: %d are discarded, and %d are left", consumers, n, p.countStored("ORDERS"))
+		}
 	}
 }
 

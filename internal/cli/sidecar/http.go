@@ -268,7 +268,7 @@ func setHeaders(h http.Header, m *holdfast.Message) {
 	for _, f := range headersOf(m, survivesHTTP) {
 		set("Holdfast-Header-"+f.name, f.value)
 	}
-	labelJSON(h, m.Body)
+	describeBody(h, m.Body)
 }
 
 // validName reports whether s is a token of RFC 9110.

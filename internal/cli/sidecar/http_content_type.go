@@ -2,20 +2,64 @@ package sidecar
 
 import (
 	"bytes"
+	"compress/gzip"
+	"compress/zlib"
 	"encoding/json"
+	"io"
 	"net/http"
+	"regexp"
+	"strings"
 )
 
-// labelJSON gives a request without a content type that of its body, if that is a JSON object or array. Plain producers
-// set none, and web frameworks then refuse the body, or hand their handler an empty one. A number or a quoted word
-// may just as well be text, and strict JSON parsers refuse it.
-func labelJSON(h http.Header, body []byte) {
-	if h.Get("Content-Type") == "" && isJSONObjectOrArray(body) {
+// sniffedBytes is how much of a compressed body is unpacked to see its beginning.
+const sniffedBytes = 1 << 10
+
+var (
+	byteOrderMark = []byte("\xef\xbb\xbf")
+
+	// jsonBeginning is that of an object, or of an array of objects, arrays or strings. A log line such as "[INFO] …" has another.
+	jsonBeginning = regexp.MustCompile(`^\s*(\{\s*["}]|\[\s*["{\[\]])`)
+)
+
+// describeBody sets the content type and encoding of a request as web frameworks need them. Plain producers set no
+// type, and a framework then refuses the body, or hands its handler an empty one, which can pass for a success.
+func describeBody(h http.Header, body []byte) {
+	encoding := strings.ToLower(h.Get("Content-Encoding"))
+	if encoding == "utf-8" || encoding == "utf8" { // AMQP's clients name the charset there, and HTTP's servers refuse that
+		h.Del("Content-Encoding")
+	}
+	if h.Get("Content-Type") == "" && isMeantAsJSON(unpackedBeginning(body, encoding)) {
 		h.Set("Content-Type", "application/json")
 	}
 }
 
-func isJSONObjectOrArray(body []byte) bool {
-	text := bytes.TrimLeft(body, " \t\r\n")
-	return len(text) > 0 && (text[0] == '{' || text[0] == '[') && json.Valid(text)
+// isMeantAsJSON is true for an object or an array, also for one that is cut off or has a NaN: the service must parse
+// that, or say that it cannot. It is false for lines of JSON, and for a number or a quoted word, which may be text.
+func isMeantAsJSON(body []byte) bool {
+	text := bytes.TrimSpace(bytes.TrimPrefix(body, byteOrderMark))
+	if len(text) == 0 || text[0] != '{' && text[0] != '[' {
+		return false
+	}
+	if json.Valid(text) {
+		return true
+	}
+	hasSeveralValues := json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)) == nil
+	return jsonBeginning.Match(text) && !hasSeveralValues
+}
+
+// unpackedBeginning returns the whole body if it is not compressed, or cannot be unpacked.
+func unpackedBeginning(body []byte, encoding string) []byte {
+	var unpacked io.Reader
+	var err error
+	switch encoding {
+	case "gzip":
+		unpacked, err = gzip.NewReader(bytes.NewReader(body))
+	case "deflate":
+		unpacked, err = zlib.NewReader(bytes.NewReader(body))
+	}
+	if unpacked == nil || err != nil {
+		return body
+	}
+	beginning, _ := io.ReadAll(io.LimitReader(unpacked, sniffedBytes)) // the service reports any damage
+	return beginning
 }

@@ -1,6 +1,8 @@
 package sidecar
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -218,6 +220,24 @@ func TestHTTP_posts_the_message(t *testing.T) {
 	}
 }
 
+func gzipped(text string) []byte {
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, _ = w.Write([]byte(text)) // a buffer cannot fail
+	_ = w.Close()
+	return packed.Bytes()
+}
+
+func TestHTTP_takes_no_charset_for_a_compression(t *testing.T) {
+	for encoding, want := range map[string]string{"UTF-8": "", "utf8": "", "gzip": "gzip"} {
+		var got string
+		h := serve(t, HTTPConfig{}, func(_ http.ResponseWriter, r *http.Request) { got = r.Header.Get("Content-Encoding") })
+		if _, err := h(t.Context(), &holdfast.Message{Body: []byte("{}"), ContentEncoding: encoding}); err != nil || got != want {
+			t.Errorf("%s is posted as %q, want %q: %v", encoding, got, want, err)
+		}
+	}
+}
+
 func TestHTTP_labels_only_untyped_JSON_objects_and_arrays(t *testing.T) {
 	event := map[string]any{"ce_specversion": "1.0", "ce_id": "1", "ce_source": "shop", "ce_type": "order", "ce_datacontenttype": "text/plain"}
 	for name, c := range map[string]struct {
@@ -228,7 +248,14 @@ func TestHTTP_labels_only_untyped_JSON_objects_and_arrays(t *testing.T) {
 		"an indented array": {holdfast.Message{Body: []byte("\r\n [1, 2]\n")}, "application/json"},
 		"a number":          {holdfast.Message{Body: []byte(`4711`)}, ""},
 		"a string":          {holdfast.Message{Body: []byte(`"text"`)}, ""},
-		"broken JSON":       {holdfast.Message{Body: []byte(`{"id":`)}, ""},
+		"broken JSON":       {holdfast.Message{Body: []byte(`{"id":`)}, "application/json"},
+		"Python's NaN":      {holdfast.Message{Body: []byte(`{"price": NaN}`)}, "application/json"},
+		"a byte order mark": {holdfast.Message{Body: []byte("\ufeff{}")}, "application/json"},
+		"a log line":        {holdfast.Message{Body: []byte(`[2027-01-03] started`)}, ""},
+		"a template":        {holdfast.Message{Body: []byte(`{{name}} has paid`)}, ""},
+		"gzipped JSON":      {holdfast.Message{Body: gzipped(`{"note":"` + strings.Repeat("x", 5000) + `"}`), ContentEncoding: "gzip"}, "application/json"},
+		"gzipped text":      {holdfast.Message{Body: gzipped("text"), ContentEncoding: "gzip"}, ""},
+		"broken gzip":       {holdfast.Message{Body: []byte("text"), ContentEncoding: "gzip"}, ""},
 		"lines of JSON":     {holdfast.Message{Body: []byte("{}\n{}")}, ""},
 		"nothing":           {holdfast.Message{}, ""},
 		"its own type":      {holdfast.Message{Body: []byte(`{}`), ContentType: "text/plain"}, "text/plain"},

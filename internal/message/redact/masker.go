@@ -26,6 +26,8 @@ type Masker struct {
 	unreadable string // the bytes that have them, in lower case
 	overflowed bool   // there are too many to keep
 
+	harmless func(text string) bool // may be nil
+
 	credentials bool     // it also masks what [textfmt.FindCredentials] finds
 	known       []string // credentials of the message
 
@@ -41,8 +43,10 @@ type span struct{ start, end int }
 // Masker returns a masker without values.
 func (r Rules) Masker() *Masker { return &Masker{rules: r} }
 
-// MaskAll returns a masker that leaves nothing of any text.
-func MaskAll() *Masker { return &Masker{overflowed: true} }
+// MaskAll returns a masker that leaves nothing of any text, unless that is known to be harmless.
+func MaskAll(harmless func(text string) bool) *Masker {
+	return &Masker{overflowed: true, harmless: harmless}
+}
 
 // WithCredentials returns a masker that also masks the credentials in any text, and the known ones wherever they stand.
 func (m *Masker) WithCredentials(known []string) *Masker {
@@ -118,7 +122,7 @@ func (m *Masker) find(text string) []span {
 // findValues reads the text both with and without its escapes, since a backslash may be just that.
 func (m *Masker) findValues(text string) []span {
 	switch {
-	case m.Empty() || text == "":
+	case m.Empty(), text == "", m.harmless != nil && m.harmless(text):
 		return nil
 	case m.overflowed, len(text) > maxTextBytes:
 		return []span{{0, len(text)}}

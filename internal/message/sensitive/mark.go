@@ -1,7 +1,7 @@
 package sensitive
 
 import (
-	"strings"
+	"regexp"
 
 	"github.com/holdfast-mq/holdfast/broker"
 )
@@ -30,5 +30,10 @@ func MarkedError(fingerprint string) string {
 	return HiddenError + " (" + fingerprint + ")"
 }
 
+var markedError = regexp.MustCompile(`^` + HiddenError + `( \([0-9a-f]+\))?$`)
+
+// IsMarkedError reports whether text is an error that [Mark] records, and so quotes nothing.
+func IsMarkedError(text string) bool { return markedError.MatchString(text) }
+
 // IsMarked reports whether a consumer has made the copy with these failure headers of a secret message. c may be nil.
-func IsMarked(c *broker.Capture) bool { return c != nil && strings.HasPrefix(c.Error, HiddenError) }
+func IsMarked(c *broker.Capture) bool { return c != nil && IsMarkedError(c.Error) }

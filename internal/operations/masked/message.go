@@ -92,7 +92,7 @@ func (m *Message) withHeaders(changed map[string]any) *Message {
 // Entirely masks the body, the errors and all headers of a message.
 func Entirely(stored *broker.Stored) *Message {
 	m := &Message{
-		Masker: redact.MaskAll(), Body: content.Body{Text: []byte(redact.Mask)}, Headers: map[string]any{},
+		Masker: redact.MaskAll(sensitive.IsMarkedError), Body: content.Body{Text: []byte(redact.Mask)}, Headers: map[string]any{},
 		Hidden: []string{redact.WholeBody}, HiddenBytes: len(stored.Message.Body), original: stored, bodyChanged: true, masksErrors: true,
 	}
 	for name := range stored.Message.Headers {

@@ -250,6 +250,7 @@ type Consumer struct {
 	hanging          atomic.Bool // see dispatcher_hanging.go
 	healthErr        atomic.Pointer[error]
 	healthyUntil     atomic.Pointer[time.Time]
+	recheckingHealth atomic.Bool
 	defaultLog       defaultLog
 	counts           deliveryCounts
 	status           healthState

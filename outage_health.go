@@ -21,13 +21,16 @@ const (
 
 	// A good answer counts for this many times as long as it took. So a slow check costs a run of bad messages little.
 	healthTrustFactor = 4
+
+	// An answer that counts for longer than this is checked again after a failure.
+	recheckedTrust = 2 * time.Second
 )
 
 var (
 	errNotReady  = errors.New("the service does not answer, so this consumer does not join its group yet")
 	errUnhealthy = errors.New("the service's health check fails; if the service is well, correct the check")
 
-	errUnhealthyAtStart = fmt.Errorf("the service's health check has not passed within %v of the start; if the service is well, correct the check", serviceStartTime)
+	errUnhealthyAtStart = fmt.Errorf("the service's health check has not passed within %v of the start, so the consumer waits until it does", serviceStartTime)
 )
 
 // rememberingError returns check, which then also keeps its last result for withHealthError.
@@ -73,6 +76,9 @@ func (c *Consumer) askHealth(r decide.Result, failure error) decide.Result {
 func (c *Consumer) serviceIsHealthy() bool {
 	asked := time.Now()
 	if until := c.healthyUntil.Load(); until != nil && asked.Before(*until) {
+		if until.Sub(asked) > recheckedTrust {
+			c.recheckHealth()
+		}
 		return true
 	}
 	if !dependencyIsUp(c.handlerCtx, c.cfg.HealthCheck) {
@@ -81,6 +87,20 @@ func (c *Consumer) serviceIsHealthy() bool {
 	until := time.Now().Add(healthTrustFactor * time.Since(asked))
 	c.healthyUntil.Store(&until)
 	return true
+}
+
+// recheckHealth asks without making a message wait. Otherwise a slow check would hide an outage for as long as it is trusted.
+func (c *Consumer) recheckHealth() {
+	if !c.recheckingHealth.CompareAndSwap(false, true) {
+		return
+	}
+	go func() { // it ends with the handlers' context
+		defer c.recheckingHealth.Store(false)
+		if !dependencyIsUp(c.handlerCtx, c.cfg.HealthCheck) && c.handlerCtx.Err() == nil {
+			c.healthyUntil.Store(nil)
+			c.beginOutage(c.withHealthError(errUnhealthy), c.cfg.HealthCheck)
+		}
+	}()
 }
 
 // allProbes skips those that are nil.

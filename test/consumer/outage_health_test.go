@@ -1,8 +1,10 @@
 package consumer_test
 
 import (
+	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +42,37 @@ func TestARateLimitAsksNoHealthCheck(t *testing.T) {
 		f.advance(time.Second)
 		if shown := f.consumer.Health().Outage; shown != "" {
 			t.Errorf("it has begun an outage: %s", shown)
+		}
+	})
+}
+
+// The pass of a slow check is trusted for long, so that bad messages do not each wait for it.
+func TestASlowCheckHidesAnOutageNoLongerThanItTakes(t *testing.T) {
+	t.Parallel()
+	const takes = 6 * time.Second
+	var down atomic.Bool
+	check := func(ctx context.Context) error {
+		select {
+		case <-time.After(takes):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if down.Load() {
+			return errDatabaseDown
+		}
+		return nil
+	}
+	withConsumer(t, holdfast.ConsumerConfig{Handler: failWith(holdfast.Retry), HealthCheck: check, Concurrency: 4}, func(tr *fixture) {
+		tr.advance(time.Minute)
+		tr.publish("bad")
+		tr.advance(takes)
+		down.Store(true)
+		for range takes/time.Second + 2 {
+			tr.publish("good")
+			tr.advance(time.Second)
+		}
+		if tr.consumer.Health().Outage == "" {
+			tr.Errorf("no outage has begun: %+v", tr.consumer.Books())
 		}
 	})
 }

@@ -14,6 +14,9 @@ const (
 	// A pass after more than maxSlowCheck is the end of a hang, and says nothing about the time of the next check.
 	maxSlowCheck = time.Minute
 
+	// slowCheckWait is how long a caller waits for the real answer of a slow check. A consumer gives up after 10 s.
+	slowCheckWait = 9 * time.Second
+
 	// slowCheckMemory is how long a late pass makes the limiter patient.
 	slowCheckMemory = 5 * time.Minute
 
@@ -63,22 +66,23 @@ func (l *checkLimiter) ask(ctx context.Context) error {
 	if l.hasJustPassedLate() {
 		return nil
 	}
+	asked := time.Now()
 	c, nextPass := l.latest()
-	timeout := time.NewTimer(healthTimeout - time.Since(c.began))
-	defer timeout.Stop()
-	select {
-	case <-c.ended:
-		return c.err
-	case <-nextPass:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timeout.C:
+	for _, deadline := range []time.Time{c.began.Add(healthTimeout), asked.Add(slowCheckWait)} {
+		select {
+		case <-c.ended:
+			return c.err
+		case <-nextPass:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Until(deadline)):
+		}
+		if !l.isOnlySlow() {
+			return errCheckUnanswered
+		}
 	}
-	if l.isOnlySlow() {
-		return nil
-	}
-	return errCheckUnanswered
+	return nil
 }
 
 func (l *checkLimiter) hasJustPassedLate() bool {

@@ -93,3 +93,23 @@ func TestCheck_that_has_hung_makes_nobody_patient(t *testing.T) {
 		}
 	})
 }
+
+func TestCheck_that_was_slow_and_fails_as_slowly_is_no_pass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var down atomic.Bool
+		l := &slowService{}
+		l.run = func(context.Context) error {
+			time.Sleep(6 * time.Second) // fake time
+			if down.Load() {
+				return errors.New("connection refused")
+			}
+			return nil
+		}
+		l.askUntil(true)
+		time.Sleep(time.Minute)
+		down.Store(true)
+		if l.ask(t.Context()) == nil {
+			t.Error("it passes")
+		}
+	})
+}

@@ -3,6 +3,8 @@ package gcppubsub
 import (
 	"encoding/json"
 
+	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
@@ -41,5 +43,12 @@ func restoreDeadLetterRecord(headers map[string]any) {
 		if isDeadLetterRecord(name) {
 			headers[name] = value
 		}
+	}
+}
+
+// passOnDeadLetterRecord is for a replay. A consumer's own copy that returns to the same handler needs the record again.
+func (w destination) passOnDeadLetterRecord(replay, original *pubsubpb.PubsubMessage, returnsToItsHandler bool) {
+	if record := original.GetAttributes()[attrDeadLetter]; record != "" && returnsToItsHandler && w.ours() {
+		replay.Attributes[attrDeadLetter] = record
 	}
 }

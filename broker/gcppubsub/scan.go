@@ -269,9 +269,7 @@ func (w destination) copyForAction(p *pubsubpb.PubsubMessage, stored *broker.Sto
 		want = exceptFailureHeaders
 	}
 	bare := copyOf(p, copyHeaders(p.GetAttributes(), want))
-	if record := p.GetAttributes()[attrDeadLetter]; record != "" && ours && w.ours() && a.Target.Queue == stored.Message.Origin.Queue {
-		bare.Attributes[attrDeadLetter] = record // its handler needs it again
-	}
+	w.passOnDeadLetterRecord(bare, p, ours && a.Target.Queue == stored.Message.Origin.Queue)
 	stamp := map[string]string{}
 	for name, v := range a.Stamp {
 		stamp[name] = formatValue(v)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -24,13 +25,27 @@ var (
 // describeBody sets the content type and encoding of a request as web frameworks need them. Plain producers set no
 // type, and a framework then refuses the body, or hands its handler an empty one, which can pass for a success.
 func describeBody(h http.Header, body []byte) {
-	encoding := strings.ToLower(h.Get("Content-Encoding"))
-	if encoding == "utf-8" || encoding == "utf8" { // AMQP's clients name the charset there, and HTTP's servers refuse that
-		h.Del("Content-Encoding")
+	encoding := withoutCharset(h.Get("Content-Encoding"))
+	h.Del("Content-Encoding")
+	if encoding != "" {
+		h.Set("Content-Encoding", encoding)
 	}
 	if h.Get("Content-Type") == "" && isMeantAsJSON(unpackedBeginning(body, encoding)) {
 		h.Set("Content-Type", "application/json")
 	}
+}
+
+// withoutCharset is needed because AMQP's clients name the charset in the encoding, which HTTP's servers refuse. These
+// charsets say nothing that a service would not assume.
+func withoutCharset(encoding string) string {
+	names := strings.FieldsFunc(encoding, func(r rune) bool { return strings.ContainsRune(",: ", r) })
+	kept := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.Contains([]string{"utf-8", "utf8", "us-ascii", "ascii", "binary"}, strings.ToLower(name))
+	})
+	if len(kept) == len(names) {
+		return encoding
+	}
+	return strings.Join(kept, ", ")
 }
 
 // isMeantAsJSON is true for an object or an array, also for one that is cut off or has a NaN: the service must parse
@@ -51,7 +66,7 @@ func isMeantAsJSON(body []byte) bool {
 func unpackedBeginning(body []byte, encoding string) []byte {
 	var unpacked io.Reader
 	var err error
-	switch encoding {
+	switch strings.ToLower(encoding) {
 	case "gzip":
 		unpacked, err = gzip.NewReader(bytes.NewReader(body))
 	case "deflate":

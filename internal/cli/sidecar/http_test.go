@@ -229,7 +229,7 @@ func gzipped(text string) []byte {
 }
 
 func TestHTTP_takes_no_charset_for_a_compression(t *testing.T) {
-	for encoding, want := range map[string]string{"UTF-8": "", "utf8": "", "gzip": "gzip"} {
+	for encoding, want := range map[string]string{"UTF-8": "", "binary": "", "gzip, UTF-8": "gzip", "gzip:UTF-8": "gzip", "identity": "identity", "gzip": "gzip"} {
 		var got string
 		h := serve(t, HTTPConfig{}, func(_ http.ResponseWriter, r *http.Request) { got = r.Header.Get("Content-Encoding") })
 		if _, err := h(t.Context(), &holdfast.Message{Body: []byte("{}"), ContentEncoding: encoding}); err != nil || got != want {

@@ -66,6 +66,14 @@ var embeddedMutations = []mutation{
 		pkg:  "internal/app/embedded", test: "TestRecovery_warns_of_a_damaged_block/a_changed_byte",
 	},
 	{
+		name: "embedded-missing-block-silent", part: embedded,
+		harm: "Nobody learns that a file of messages is gone.",
+		file: "internal/app/embedded/recovery_index.go",
+		from: "if isEmptied || isRemoved {",
+		to:   "if isEmptied && isRemoved {",
+		pkg:  "internal/app/embedded", test: "TestRecovery_warns_of_a_block_that_is_gone",
+	},
+	{
 		name: "embedded-displaced-server-goes-on", part: embedded,
 		harm: "A server confirms messages into a folder that was removed.",
 		file: "internal/app/embedded/server.go",

@@ -19,8 +19,11 @@ type dirLock struct {
 
 	hasFileIDs bool // the file system tells the locked file from a new one of its name
 
-	mu    sync.Mutex
-	owner lockOwner // as last written; the zero value after release
+	wasReleased bool // by a server that has stopped cleanly
+
+	mu        sync.Mutex
+	owner     lockOwner // as last written; the zero value after release
+	hasServed bool      // the server has got through its start
 }
 
 // lockOwner is the content of the file.
@@ -40,6 +43,7 @@ func (o lockOwner) isPrivate() bool { return o.PID != 0 && !o.Starting && o.URL 
 
 // lockDir takes the lock of dir, or returns an [InUseError].
 func lockDir(dir string) (*dirLock, error) {
+	isNew := isMissing(filepath.Join(dir, lockName))
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("embedded: the folder cannot be written: %w%s", err, accessAdvice(dir, err))
@@ -58,6 +62,9 @@ func lockDir(dir string) (*dirLock, error) {
 	}
 	l := &dirLock{file: f, folder: folder}
 	l.hasFileIDs = !l.isReplaced()
+	if info, err := f.Stat(); err == nil {
+		l.wasReleased = !isNew && info.Size() == 0
+	}
 	if err := l.writeOwner(lockOwner{Starting: true}); err != nil {
 		return nil, errors.Join(err, l.release())
 	}
@@ -120,6 +127,7 @@ func (l *dirLock) writeLocked(h lockOwner) error {
 		h.Token = ""
 	}
 	l.owner = h
+	l.hasServed = l.hasServed || !h.Starting
 	content, err := json.Marshal(h)
 	if err == nil {
 		err = l.file.Chmod(0o600) // it may be older than the token
@@ -150,8 +158,13 @@ func readOwner(dir string) (h lockOwner) {
 func (l *dirLock) release() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	var content []byte
+	if l.owner.WriteFailure != "" || !l.wasReleased && !l.hasServed {
+		content = []byte("{}") // no owner, but the indexes may still be outdated
+	}
 	l.owner = lockOwner{}
-	_ = unlock(l.folder) // it fails where the lock has failed
+	_, _ = l.file.WriteAt(content, 0) // otherwise the remnant says the same
+	_ = unlock(l.folder)              // it fails where the lock has failed
 	closeFolder(l.folder)
-	return errors.Join(l.file.Truncate(0), unlock(l.file), l.file.Close())
+	return errors.Join(l.file.Truncate(int64(len(content))), unlock(l.file), l.file.Close())
 }

@@ -16,6 +16,7 @@ import (
 //   - It skips a stream whose description it cannot read: checkRestored.
 //   - It skips a consumer whose files it cannot read, and an interest stream then drops that consumer's messages: prepareConsumers.
 //   - It cuts a block off at the first damaged message: warnOfShortenedBlocks.
+//   - It goes on without a block that is missing or empty: warnOfMissingBlocks.
 
 // recoverFolder starts the server, and returns when that has read the folder.
 func (s *Server) recoverFolder() error {
@@ -56,6 +57,7 @@ func (s *Server) prepareStreams() ([]storedStream, error) {
 		return nil, err
 	}
 	for i := range streams {
+		streams[i].warnOfMissingBlocks(s.lock.wasReleased, s.logger)
 		if err := streams[i].prepareConsumers(s.logger); err != nil {
 			return nil, err
 		}

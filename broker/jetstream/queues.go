@@ -178,6 +178,11 @@ func (p queueRef) ownStreamRanges(ctx context.Context, n names, c *conn, stream,
 	if m, err := run.next(ctx, 0); err != nil || m != nil {
 		return []*sequenceRange{run}, err
 	}
+	if s.CachedInfo().State.Msgs > 0 { // the server counts a damaged message, but answers "not found" for it
+		if counted, err := run.count(ctx); err != nil || counted > 0 {
+			return []*sequenceRange{run}, err
+		}
+	}
 	_, err = c.existingConsumer(ctx, p.source)
 	return nil, err
 }

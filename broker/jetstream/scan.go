@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
@@ -174,7 +175,25 @@ func (s *scanRun) scan(ctx context.Context, run *sequenceRange) (over bool, err 
 			return true, mover.Finish(err)
 		}
 	}
-	return false, mover.Finish(nil)
+	if err := mover.Finish(nil); err != nil || s.kind == kindSource {
+		return false, err
+	}
+	return false, s.noteUnreadable(ctx, run)
+}
+
+// noteUnreadable reports messages that the server still counts after a whole scan, although it has not handed them out.
+// If the stream has grown meanwhile, they may be new.
+func (s *scanRun) noteUnreadable(ctx context.Context, run *sequenceRange) error {
+	counted, err := run.count(ctx)
+	if err != nil {
+		return err
+	}
+	left := s.Sum.Seen - s.Sum.Copied - s.Sum.Dropped
+	if counted > left && run.stream.CachedInfo().State.LastSeq == run.to {
+		s.Sum.Incomplete = fmt.Sprintf("the server counts %s that it cannot read: a file of the stream %s may be damaged",
+			textfmt.Count(counted-left, "message"), run.streamName())
+	}
+	return nil
 }
 
 func (s *scanRun) forPick(ctx context.Context, run *sequenceRange, raw *jetstream.RawStreamMsg) *broker.Stored {

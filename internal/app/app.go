@@ -34,7 +34,7 @@ type Config struct {
 	// RescueDir gets the messages that a read has made RabbitMQ drop, if they cannot be put back. It may be empty.
 	RescueDir string
 
-	// MustExist refuses the folder of an embedded broker that has never run. An empty broker would show no failures.
+	// MustExist refuses the folder of an embedded broker that has no stream. An empty broker would show no failures.
 	MustExist bool
 
 	// Name is shown to operators beside the connection.

@@ -118,14 +118,15 @@ func fillFromMySQL(tables *doctor.StoreFacts) func(*doctor.Facts) {
 
 // checkExists keeps a probe from creating an embedded broker.
 func (c Config) checkExists() error {
-	if schemeOf(c.URL) != "embedded" {
-		return nil
+	dir := EmbeddedFolder(c.URL)
+	if dir == "" {
+		return nil // a malformed URL is for the broker to refuse
 	}
-	dir, _, err := ParseEmbedded(c.URL)
-	if err != nil {
-		return nil // for the broker to refuse
+	check := embedded.CheckExists
+	if c.MustExist {
+		check = embedded.CheckHasStreams
 	}
-	if err := embedded.CheckExists(dir); err != nil {
+	if err := check(dir); err != nil {
 		return &EmbeddedError{err}
 	}
 	return nil

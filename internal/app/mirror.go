@@ -20,7 +20,8 @@ import (
 // Each name is a queue or its dead-letter queue. Without names, it finds the queues.
 func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
 	b := k.Config.Watched()
-	if missing, isNew := errors.AsType[*embedded.NoBrokerError](b.Config.checkExists()); isNew { // the path may be mistyped
+	existing := Config{URL: b.Config.URL, MustExist: true}
+	if missing, isNew := errors.AsType[*embedded.NoBrokerError](existing.checkExists()); isNew { // the path may be mistyped
 		cmp.Or(logger, slog.Default()).Warn("holdfast: the embedded broker does not exist, and is created empty", "folder", missing.Dir)
 	}
 	opened, err := k.openDriver(ctx, b)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -51,6 +52,11 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", broker.ErrConfig, err)
 	}
+	if cfg.MustExist {
+		if err := cfg.checkExists(); err != nil {
+			return nil, err
+		}
+	}
 	o.Wait = embeddedStartTimeout
 	o.MustExist = cfg.MustExist
 	o.Logger = slog.Default()
@@ -64,6 +70,18 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 		return nil, errors.Join(err, server.Close())
 	}
 	return &embeddedBroker{Broker: b, server: server}, nil
+}
+
+// EmbeddedFolder returns the full path of the folder in an embedded broker's URL, and "" for any other URL.
+func EmbeddedFolder(address string) string {
+	dir, _, err := ParseEmbedded(address)
+	if schemeOf(address) != "embedded" || err != nil {
+		return ""
+	}
+	if full, err := filepath.Abs(dir); err == nil {
+		return full
+	}
+	return dir
 }
 
 // ParseEmbedded reads embedded:DIR?listen=127.0.0.1:4222&sync=always. It is no

@@ -143,6 +143,7 @@ func TestCommands_name_an_owner_that_is_paused(t *testing.T) {
 	s := newSite(t)
 	owner := startProcess(t, "listen", s.data)
 	owner.Line()
+	s.publish("one")
 	pause(t, owner.PID())
 	s.Run(3, []string{"parked"}, processName(owner.PID()), s.data, "paused", "!broker is up", "!name the queues")
 }
@@ -205,4 +206,49 @@ func TestCommands_count_a_large_body_once_and_name_the_limit(t *testing.T) {
 	s.Run(0, []string{"publish", "--queue", shopQueue, "--file", "body"})
 	s.Run(0, []string{"parked", shopQueue}, " 0 retrying", "1 waiting")
 	s.Run(2, []string{"publish", "--exchange", "shop", "--key", "shop.order", "--file", "body"}, "takes 1048576 bytes", "has 2000000")
+}
+
+func TestCommands_take_a_broker_without_streams_for_none(t *testing.T) {
+	s := newSite(t)
+	if out, code := s.Try("publish", "--queue", shopQueue, "--body", "x"); code == 0 {
+		t.Fatalf("the queue exists: %s", out)
+	}
+	for _, line := range []string{"parked", "replay shop/orders --yes", "queue", "doctor"} {
+		s.Run(3, strings.Fields(line), s.data+" has no broker's data", "!nothing is parked")
+	}
+	s.startLogged("console", "--listen", "127.0.0.1:0")
+	s.await("log", "is created empty", s.data)
+}
+
+func TestCommands_name_the_folder_in_which_nothing_has_failed(t *testing.T) {
+	s := newSite(t)
+	s.publish("one")
+	for _, line := range []string{
+		"parked", "parked shop/orders", "peek shop/orders", "export shop/orders", "replay shop/orders --yes", "discard shop/orders --reason malformed --yes", "doctor",
+	} {
+		if out, _ := s.Try(strings.Fields(line)...); strings.Count(out, "embedded broker in "+s.data) != 1 {
+			t.Errorf("%s says: %s", line, out)
+		}
+	}
+}
+
+func TestCommands_give_no_all_clear_for_a_damaged_message(t *testing.T) {
+	for name, bodies := range map[string][]string{"alone": {"damaged"}, "among others": {"first", "damaged", "last"}} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			for _, body := range bodies {
+				s.publish(body)
+			}
+			s.Run(0, append(consumeArgs("exit 65"), "--until-idle", "2s"))
+			const block = "data/jetstream/$G/streams/holdfast-parked/msgs/1.blk"
+			must(t, os.WriteFile(filepath.Join(s.dir, block), []byte(strings.Replace(s.read(block), "damaged", "Damaged", 1)), 0o600))
+			texts := []string{"may be damaged", "!somebody else", "!another client", "!no failed messages", "!nothing is parked", "!nothing to export"}
+			for _, look := range []string{"parked", "parked shop/orders", "peek shop/orders"} {
+				s.Run(0, strings.Fields(look), texts...)
+			}
+			for _, move := range []string{"export shop/orders", "replay shop/orders --yes"} {
+				s.Run(1, strings.Fields(move), texts...)
+			}
+		})
+	}
 }

@@ -53,7 +53,7 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("embedded: %s is in use by %s, which does not listen: end it, or start it with a listener", e.Dir, who)
 }
 
-// NoBrokerError means that no broker has run on a folder, or that its data is gone. It matches [fs.ErrNotExist].
+// NoBrokerError means that no broker has stored anything in a folder, or that its data is gone. It matches [fs.ErrNotExist].
 type NoBrokerError struct {
 	Dir string // absolute
 
@@ -78,6 +78,9 @@ func accessAdvice(dir string, err error) string {
 	if runtime.GOOS == "windows" {
 		return "; give this user full control of " + dir
 	}
-	return fmt.Sprintf("; if another user has used the folder, as under sudo, take it back with `sudo chown -R %d %s`, and otherwise check its permissions",
+	if owner := otherOwner(dir); owner != 0 { // a folder of root's is usually left by sudo
+		return fmt.Sprintf("; the folder belongs to user %d: run this as its owner", owner)
+	}
+	return fmt.Sprintf("; if another user has used the folder, as under sudo, take it back with `sudo chown -R %d %s`; otherwise run this as its owner, or check its permissions",
 		os.Geteuid(), textfmt.ShellWord(dir))
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -17,6 +18,28 @@ var brokerEntries = []string{lockName, server.JetStreamStoreDir}
 func CheckExists(dir string) error {
 	_, err := prepareFolder(dir, true)
 	return err
+}
+
+// CheckHasStreams is CheckExists for somebody who looks for messages. A broker without streams has never had any: a
+// command that failed in the wrong directory leaves one.
+func CheckHasStreams(dir string) error {
+	dir, err := prepareFolder(dir, true)
+	if err != nil {
+		return err
+	}
+	if hasNoFolders(streamsDir(dir)) && hasNoFolders(backup{dir}.path()) {
+		return &NoBrokerError{Dir: dir, folderExists: true}
+	}
+	return nil
+}
+
+// hasNoFolders is false if it cannot tell.
+func hasNoFolders(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !e.Type().IsRegular() })
 }
 
 // prepareFolder returns the absolute path of dir. It creates the folder, unless that must have a broker already.

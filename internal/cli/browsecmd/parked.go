@@ -280,7 +280,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	}
 	l.location.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
 	expectsNoReader := s.Found.Role == "" || s.Found.Role == queues.RoleParked // others have consumers of their own
-	if outcome.Gone > 0 && !expectsNoReader {
+	if queuesession.TakenByOthers(outcome) > 0 && !expectsNoReader {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: shut.Messages + outcome.Gone, Why: cmp.Or(shut.Why, "another client has just taken them; look again")}
 		depth.Messages -= outcome.Gone
 		outcome.Total -= outcome.Gone
@@ -289,7 +289,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	if shut.Why != "" {
 		l.skipped = append(l.skipped, shut)
 	} else if expectsNoReader {
-		l.location.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+outcome.Gone)
+		l.location.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+queuesession.TakenByOthers(outcome))
 	}
 	own := make([]*sourceSummary, 0, len(shares))
 	for _, of := range shares {

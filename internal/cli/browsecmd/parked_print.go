@@ -146,6 +146,7 @@ func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
 		l.notes = append(l.notes, "holdfast doctor checks what becomes of a message that fails there")
 	}
 	_, err := fmt.Fprintln(l.Stdout, l.scope(looked).Empty(question))
+	l.NoteEmbeddedFolder()
 	return err
 }
 

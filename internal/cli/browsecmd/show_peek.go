@@ -277,5 +277,6 @@ func (p *peekPrinter) reportNothing(ctx context.Context, f *queuesession.Locatio
 	}
 	if scope := f.Scope(f.QueueFor(f.Broker, source).Queue); !scope.Complete() || !p.JSON() {
 		p.Notef("%s", scope.Empty(coverage.Failures))
+		p.NoteEmbeddedFolder()
 	}
 }

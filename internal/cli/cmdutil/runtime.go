@@ -3,6 +3,7 @@ package cmdutil
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -31,6 +32,8 @@ type Runtime struct {
 	hiding    *Hiding         // see [Runtime.Hiding]
 	policy    failures.Policy // see [Runtime.UsePolicy]
 	warnedURL string          // see [Runtime.WarnAboutURL]
+
+	notedFolder sync.Once // see [Runtime.NoteEmbeddedFolder]
 }
 
 // Execute builds the command tree, runs one command line and returns its exit code.
@@ -77,6 +80,19 @@ func (r *Runtime) BrokerConfig(shared bool) (app.Config, error) {
 		cfg.Management, _ = app.ManagementURL(r.FlagOrEnv(r.ManagementURL, ManagementVariables), url) // whoever needs the API reports it
 	}
 	return cfg, nil
+}
+
+// NoteEmbeddedFolder goes with an empty answer, which may be about the wrong broker: a relative folder depends on the
+// current directory.
+func (r *Runtime) NoteEmbeddedFolder() {
+	r.notedFolder.Do(func() { r.NoteEmbeddedFolderOf(r.FlagOrEnv(r.BrokerURL, BrokerVariables)) })
+}
+
+// NoteEmbeddedFolderOf prints nothing for another kind of broker.
+func (r *Runtime) NoteEmbeddedFolderOf(url string) {
+	if dir := app.EmbeddedFolder(url); dir != "" {
+		r.Notef("this is about the embedded broker in %s", dir)
+	}
 }
 
 // WithBroker opens the broker for as long as do runs. It creates no embedded broker, because a mistyped folder would

@@ -55,6 +55,9 @@ func (d *doctorRun) printReport(rep doctor.Report) error {
 	lines("not looked at", rep.Blind)
 	b.WriteString(doctorSummary(rep) + "\n")
 	_, err := io.WriteString(d.Stdout, b.String())
+	for _, t := range d.targets {
+		d.NoteEmbeddedFolderOf(t.Broker.URL)
+	}
 	return err
 }
 

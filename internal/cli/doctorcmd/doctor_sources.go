@@ -63,6 +63,7 @@ func (f *sourceFlags) config(r *cmdutil.Runtime) (app.GatherConfig, error) {
 	c.Broker, _ = r.BrokerConfig(f.shared)
 	c.Broker.Namespace = r.Namespace
 	c.Broker.SharedParked = f.shared
+	c.Broker.MustExist = true
 	c.Store, _ = f.store.Config(r)
 	c.StoreOptional = f.store.Guessed(r)
 	var err error

@@ -249,6 +249,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 		f.location.Incomplete = f.location.Incomplete || slices.ContainsFunc(steps, func(s moveStep) bool { return s.unchecked })
 		if !f.location.Incomplete {
 			v.Notef("nothing to export")
+			v.NoteEmbeddedFolder()
 		}
 		return nil
 	}

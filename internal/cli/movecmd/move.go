@@ -166,7 +166,7 @@ func (v *moveRun) checkComplete(o triage.Outcome) error {
 			"The originals are still in their queue: fix the cause, then run the same command again", textfmt.Count(o.Failed, "message")))
 	case o.Failed > 0:
 		return cmdutil.Incomplete(fmt.Sprintf("%s could not be sent: %s", textfmt.Count(o.Failed, "message"), cmdutil.ErrorAdvice(v.failure)))
-	case o.Gone > 0 && !v.mayLeave:
+	case queuesession.TakenByOthers(o) > 0 && !v.mayLeave:
 		return cmdutil.Incomplete(fmt.Sprintf("%s that had been counted could not be found: somebody else took them, or is looking at them; run the same command again to find out",
 			textfmt.Count(o.Gone, "message")))
 	case o.Incomplete != "" && !v.mayLeave:
@@ -204,6 +204,9 @@ func (v *moveRun) printOutcome(o triage.Outcome, err error) error {
 		text += "; replay id " + v.replayID
 	}
 	_, printErr := fmt.Fprintln(v.Stdout, text)
+	if o.Total == 0 && err == nil {
+		v.NoteEmbeddedFolder()
+	}
 	return printErr
 }
 
@@ -358,7 +361,7 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 	s.total = max(s.Window, found.Total)
 	f.WarnIfDoubtful(v.Runtime, s.Queue, found)
 	f.NoteSkipped(v.Runtime, s.Queue, found)
-	if found.Gone > 0 {
+	if queuesession.TakenByOthers(found) > 0 {
 		v.Warnf("%s: %s could not be looked at: another client has them unacknowledged, as a replay does", s.Queue, textfmt.Count(found.Gone, "message"))
 		f.Incomplete = true
 	}

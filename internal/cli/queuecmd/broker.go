@@ -107,6 +107,7 @@ func unassigned(ctx context.Context, c *queues.Catalog, read queues.Listing) (ga
 func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
 	if len(all) == 0 {
 		r.Notef("no queue was found on this broker")
+		r.NoteEmbeddedFolder()
 		return nil
 	}
 	table := render.Table{Headers: []string{"QUEUE", "WAITING", "RETRYING", "HELD", "PARKED", "ERROR"}}

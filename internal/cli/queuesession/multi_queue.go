@@ -86,6 +86,7 @@ func (f *Location) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.B
 		r.Notef("nothing was selected, but some messages were left out: see the warnings")
 	default:
 		r.Notef("%s; holdfast parked shows what has failed%s", f.Scope("the parked and dead-letter queues").Empty(coverage.Matches), NoMatchHint(pick))
+		r.NoteEmbeddedFolder()
 	}
 	return nil
 }
@@ -121,7 +122,7 @@ func (f *Location) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.
 	if len(sources) == 0 { // otherwise the command's own scan tells
 		f.WarnIfDoubtful(r, w.Name, outcome)
 	}
-	f.WarnOfOtherReaders(r, w.Name, depth.Consumers+outcome.Gone)
+	f.WarnOfOtherReaders(r, w.Name, depth.Consumers+TakenByOthers(outcome))
 	if BrowseForbidden(w, err) {
 		return nil, NoPermission, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // queueRead is what a command has learned about reading one queue.
@@ -100,4 +101,12 @@ func (f *Location) WarnOfOtherReaders(r *cmdutil.Runtime, queue string, signs in
 	r.Warnf("somebody else has unacknowledged messages of %s, and they are left out. If that is a browse or a replay, run the same command again. "+
 		"Holdfast cannot take them from a service", queue)
 	f.Gaps = append(f.Gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
+}
+
+// TakenByOthers returns how many counted messages a scan has missed, unless the driver has named another cause.
+func TakenByOthers(o triage.Outcome) int {
+	if o.Incomplete != "" {
+		return 0
+	}
+	return o.Gone
 }

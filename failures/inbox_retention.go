@@ -21,10 +21,14 @@ func (s *Store) OldestParked(b triage.Parking, queues ...string) func(context.Co
 		if err != nil {
 			return time.Time{}, false, err
 		}
-		if err := s.checkNoneElsewhere(ctx, b, queues); err != nil {
+		sources, err := optional.SourceNames(ctx, b, queues)
+		if err != nil {
 			return time.Time{}, false, err
 		}
-		for field, names := range filterFieldsFor(b, queues) {
+		if err := s.checkNoneElsewhere(ctx, b, sources); err != nil {
+			return time.Time{}, false, err
+		}
+		for field, names := range filterFieldsFor(b, sources) {
 			stored, inStore, err := s.Messages.oldestFailureTime(ctx, field, names...)
 			switch {
 			case err != nil && !errors.Is(err, ErrNoStore):
@@ -43,6 +47,10 @@ type withoutDrainMarks struct{ triage.Parking }
 
 func (w withoutDrainMarks) FindParkedQueues(ctx context.Context, queue string) (optional.ParkedQueues, error) {
 	return optional.FindParkedQueues(ctx, w.Parking, queue)
+}
+
+func (w withoutDrainMarks) SourceName(ctx context.Context, queue string) (string, error) {
+	return optional.SourceName(ctx, w.Parking, queue)
 }
 
 // filterFieldsFor returns the filter fields that find the messages of these queues. As on the broker, everything in a

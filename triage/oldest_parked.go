@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
@@ -27,7 +28,11 @@ type Parking interface {
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
 	check := &parkedQueueCheck{broker: b}
 	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
-		for _, queue := range queues {
+		sources, err := optional.SourceNames(ctx, b, queues)
+		if err != nil {
+			return time.Time{}, false, err
+		}
+		for _, queue := range sources {
 			if err := check.run(ctx, queue); err != nil {
 				return time.Time{}, false, err
 			}

@@ -29,6 +29,11 @@ func FullQueueName(ctx context.Context, b Broker, queue string, d *broker.Declar
 	return queue, nil
 }
 
+// SourceName implements [optional.SourceNamer].
+func (b *embeddedBroker) SourceName(ctx context.Context, queue string) (string, error) {
+	return b.fullName(ctx, queue, broker.Declaration{})
+}
+
 func isPlainName(queue string) bool { return queue != "" && !strings.Contains(queue, "/") }
 
 // consumerName replaces the dots, which JetStream does not allow.

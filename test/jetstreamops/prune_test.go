@@ -25,3 +25,16 @@ func TestInboxPrune_needs_the_namespace_of_the_consumer(t *testing.T) {
 	s.run(2, prune, "nothing was removed", `namespace "acme"`)
 	s.run(0, prune+" --namespace acme", "removed 0 records")
 }
+
+func TestInboxPrune_takes_the_plain_names_of_the_embedded_broker(t *testing.T) {
+	s := currentSite(t)
+	s.url = "embedded:data"
+	s.env = []string{"HOLDFAST_STORE=sqlite:inbox.db"}
+	s.run(0, "migrate")
+	for queue, flags := range map[string]string{"billing": " --bind shop=#", "mail": ""} {
+		stop := s.start("consume --declare --exec cat --queue " + queue + flags)
+		s.awaitOutput("inbox prune --consumer z --queue "+queue, "removed 0 records")
+		stop()
+	}
+	s.run(2, "inbox prune --consumer z --queue shop", "nothing was removed")
+}

@@ -274,6 +274,14 @@ var jetStreamMutations = []mutation{
 		pkg:  "triage", test: "TestOldestParked_beside_other_parked_queues",
 	},
 	{
+		name: "prune-keeps-plain-name", part: jetStream,
+		harm: "Pruning looks for the parked queue of a plain name, finds none, and removes the record of a parked message.",
+		file: "internal/app/open_embedded_names.go",
+		from: "return b.fullName(ctx, queue, broker.Declaration{})",
+		to:   "return queue, nil",
+		pkg:  "internal/app", test: "TestEmbedded_is_pruned_by_each_name_that_a_consumer_takes",
+	},
+	{
 		name: "jetstream-drain-deletes-next", part: jetStream,
 		harm: "A drain deletes the message after the one that it has stored.",
 		file: "broker/jetstream/drain_reader.go",

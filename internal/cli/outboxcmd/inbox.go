@@ -102,7 +102,11 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 // not only when pruning is due.
 func (f *inboxPruneFlags) checkQueues(ctx context.Context, b app.Broker) error {
 	const mustMatch = "nothing was removed; --queue, --namespace and --shared must be those of a Holdfast consumer"
-	for _, queue := range f.queues {
+	sources, err := optional.SourceNames(ctx, b, f.queues)
+	if err != nil {
+		return fmt.Errorf("nothing was removed: %w", err)
+	}
+	for _, queue := range sources {
 		found, _ := optional.FindParkedQueues(ctx, b, queue) // OldestParked reports what this cannot read
 		if err := queues.CheckNotParkedElsewhere(queue, found); err != nil {
 			return cmdutil.Usagef("%s: %w", mustMatch, err)

@@ -33,6 +33,34 @@ type OtherParkedQueue struct {
 	Empty bool
 }
 
+// SourceNamer is a driver whose consumers take a short name for their queue.
+type SourceNamer interface {
+	// SourceName returns the name under which a consumer of queue parks. Unlike [broker.QueueNamer], it returns an error
+	// if it cannot tell.
+	SourceName(ctx context.Context, queue string) (string, error)
+}
+
+// SourceName asks driver, if that is a [SourceNamer].
+func SourceName(ctx context.Context, driver any, queue string) (string, error) {
+	if namer, can := driver.(SourceNamer); can {
+		return namer.SourceName(ctx, queue)
+	}
+	return queue, nil
+}
+
+// SourceNames is [SourceName] for each queue.
+func SourceNames(ctx context.Context, driver any, queues []string) ([]string, error) {
+	var sources []string
+	for _, queue := range queues {
+		source, err := SourceName(ctx, driver, queue)
+		if err != nil {
+			return nil, err
+		}
+		sources = append(sources, source)
+	}
+	return sources, nil
+}
+
 // ParkingDriver names its parked queues, and counts them.
 type ParkingDriver interface {
 	broker.Sifter

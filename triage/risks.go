@@ -103,6 +103,9 @@ func (c *riskCheck) admit(ctx context.Context, m *broker.Stored, a broker.Action
 	if refusal == "" {
 		t.copies++
 		t.bytes += size
+		for _, r := range c.room.TakeHeadroom(move.Message) {
+			c.report(ctx, t, r)
+		}
 	}
 	return refusal, err
 }

@@ -58,13 +58,13 @@ func (b *Broker) DescribeBacklog(ctx context.Context, t *queues.Target) error {
 
 // InspectMessages is for Holdfast's own check before a move.
 func (b *Broker) InspectMessages() queues.InspectFunc {
-	i := &copyInspector{router: router{broker: b}, needed: map[string]neededFrom{}, stuck: map[string]bool{}}
+	i := &copyInspector{router: router{broker: b}, needed: map[string]neededFrom{}, stuck: map[string]bool{}, before: map[string]jetstream.StreamState{}}
 	return func(ctx context.Context, m *broker.Stored, to broker.Target, facts *queues.Message) (err error) {
 		i.conn, err = b.connection(ctx)
 		if err != nil {
 			return err
 		}
-		facts.Capacities, err = i.capacities(ctx, m, to, facts.Growth)
+		err = i.inspect(ctx, m, to, facts)
 		if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 			facts.Unreachable = unreachable.why
 		}
@@ -78,8 +78,9 @@ func (b *Broker) InspectMessages() queues.InspectFunc {
 // copyInspector holds what one move has looked up.
 type copyInspector struct {
 	router
-	needed map[string]neededFrom // by stream
-	stuck  map[string]bool       // by stream: it was full at the first look, and no consumer had work
+	needed map[string]neededFrom            // by stream
+	stuck  map[string]bool                  // by stream: it was full at the first look, and no consumer had work
+	before map[string]jetstream.StreamState // by stream: at the first look
 }
 
 type neededFrom struct {
@@ -87,19 +88,31 @@ type neededFrom struct {
 	readAt   time.Time
 }
 
-// capacities returns the limits at which a user's stream would delete a message for the copy of m.
-func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target broker.Target, growth int64) (all []queues.Capacity, err error) {
+// inspect adds the facts about a copy of m that goes to a user's stream.
+func (i *copyInspector) inspect(ctx context.Context, m *broker.Stored, target broker.Target, facts *queues.Message) error {
 	to, err := i.redirectCopy(ctx, target, m)
 	if err != nil || to.Queue != "" || !validName(to.Exchange) {
-		return nil, err
+		return err
 	}
 	if err := i.checkOrigin(ctx, to.Exchange, to.Key); err != nil {
-		return nil, err
+		return err
 	}
 	cfg := i.streams[to.Exchange].config
 	if err := i.checkNotBlocked(ctx, cfg, to.Key, m); err != nil {
-		return nil, err
+		return err
 	}
+	facts.Capacities = i.capacities(cfg, m, to, facts.Growth)
+	addSizeLimit(cfg, m, target, facts)
+	return i.addHeadrooms(ctx, cfg, mostStoredSize(m, to.Key)+facts.Growth, facts)
+}
+
+// mostStoredSize is how many bytes a stream may count for the copy of m.
+func mostStoredSize(m *broker.Stored, subject string) int64 {
+	return int64(2*len(subject) + headersSize(encodeHeaders(m.Message)) + len(m.Message.Body) + copyOverhead)
+}
+
+// capacities returns the limits at which a user's stream would delete a message for the copy of m.
+func (i *copyInspector) capacities(cfg jetstream.StreamConfig, m *broker.Stored, to broker.Target, growth int64) (all []queues.Capacity) {
 	add := func(limit string, most, cost int64, used func(context.Context, *sequenceRange) (int64, error)) {
 		free := func(ctx context.Context) (int64, error) {
 			needed, err := i.neededRange(ctx, to.Exchange)
@@ -114,21 +127,20 @@ func (i *copyInspector) capacities(ctx context.Context, m *broker.Stored, target
 		}
 	}
 	if cfg.Discard == jetstream.DiscardOld {
-		size := 2*len(to.Key) + headersSize(encodeHeaders(m.Message)) + len(m.Message.Body) + copyOverhead
 		add("messages", cfg.MaxMsgs, 1, func(_ context.Context, r *sequenceRange) (int64, error) { return r.mostMessages(), nil })
-		add("bytes", cfg.MaxBytes, int64(size)+growth, neededBytes)
+		add("bytes", cfg.MaxBytes, mostStoredSize(m, to.Key)+growth, neededBytes)
 	}
 	if !cfg.DiscardNewPerSubject {
 		add("of the subject "+to.Key, cfg.MaxMsgsPerSubject, 1, func(ctx context.Context, r *sequenceRange) (int64, error) {
 			return neededOfSubject(ctx, r, to.Key, m)
 		})
 	}
-	return slices.Concat(all, i.rejectingLimit(cfg), i.rejectingSubjectLimit(cfg, to.Key)), nil
+	return slices.Concat(all, i.rejectingLimit(cfg), i.rejectingSubjectLimit(cfg, to.Key))
 }
 
 // rejectingLimit returns the length of a stream that takes no more, and in which no consumer makes room.
 func (i *copyInspector) rejectingLimit(cfg jetstream.StreamConfig) []queues.Capacity {
-	if cfg.Discard != jetstream.DiscardNew || cfg.Retention != jetstream.LimitsPolicy || cfg.MaxMsgs <= 0 || cfg.MaxMsgsPerSubject > 0 {
+	if cfg.Discard != jetstream.DiscardNew || !onlyGrows(cfg) || cfg.MaxMsgs <= 0 {
 		return nil
 	}
 	free := func(ctx context.Context) (int64, error) {
@@ -139,6 +151,11 @@ func (i *copyInspector) rejectingLimit(cfg jetstream.StreamConfig) []queues.Capa
 		return cfg.MaxMsgs - int64(stream.CachedInfo().State.Msgs), nil
 	}
 	return []queues.Capacity{{Queue: "stream " + cfg.Name, Limit: fmt.Sprint(cfg.MaxMsgs, " messages"), Cost: 1, Free: free, Rejects: true}}
+}
+
+// onlyGrows reports whether neither an acknowledgement nor a copy removes a message from the stream.
+func onlyGrows(cfg jetstream.StreamConfig) bool {
+	return cfg.Retention == jetstream.LimitsPolicy && cfg.MaxMsgsPerSubject <= 0
 }
 
 // rejectingSubjectLimit is rejectingLimit for one subject.

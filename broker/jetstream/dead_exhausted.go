@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // A message is exhausted after MaxDeliver deliveries. It stays in its stream, and the server has no call that lists such
@@ -47,7 +48,8 @@ type exhaustedMessages struct {
 	advisoriesIn     string          // the stream that keeps them, if any
 	advisedFromStart bool            // that stream is older than every message which may be exhausted
 
-	sequences     []uint64 // certain, and not advised
+	sequences     []uint64 // inferred, and not advised
+	uncounted     bool     // the server has no count to check them against
 	unnamed       int      // at least so many more
 	amongInFlight int      // at least so many more, which can be named once the consumer is idle
 	ambiguous     int      // so many stay in the stream, and some of them may be acknowledged
@@ -152,6 +154,9 @@ func (x *accountIndex) openExhausted(ctx context.Context, s source) (*deadLetter
 			}
 			l := newDeadLetter(s.stream, raw)
 			l.setServerRecord(s, reasonMaxDeliver, sequence, info.Config.MaxDeliver)
+			if e.uncounted {
+				l.setHeader(dlqformat.JetStreamInferred, "true")
+			}
 			l.remove = func(ctx context.Context) error { return x.settleExhausted(ctx, e.stream, info, raw) }
 			return readItem[deadLetter]{value: l, bytes: len(raw.Data)}, nil
 		})

@@ -121,6 +121,7 @@ func (e *exhaustedMessages) inferExhausted(ctx context.Context, c *conn, info *j
 		return nil
 	}
 	e.sequences = slices.DeleteFunc(l.unexplained, func(sequence uint64) bool { return e.advised[sequence] })
+	e.uncounted = !counted
 	if l.neededByFellows > 0 {
 		e.countUnnamed(c, info)
 	}

@@ -234,6 +234,9 @@ func (c *checker) checkReplay() {
 
 func (c *checker) checkRepeats() {
 	m := &c.move.Message
+	if m.Inferred {
+		c.addOfMessage(InferredFailure, Note)
+	}
 	if m.RedrivenBy != "" {
 		c.addOfMessage(Redriven, Refuse, m.RedrivenBy)
 	} else if m.ReadBy != "" {

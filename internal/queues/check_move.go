@@ -52,6 +52,9 @@ type Message struct {
 	// Unrecorded says that it has no record of a failure.
 	Unrecorded bool
 
+	// Inferred says that the broker does not confirm its failure.
+	Inferred bool
+
 	// Secret says that it matches sensitive_keys.
 	Secret bool
 
@@ -86,6 +89,12 @@ type Message struct {
 	// Capacities are the limits that depend on the route of its copy.
 	Capacities []Capacity
 
+	// Oversized says why the broker would reject its copy for its size. That loses nothing, so only a dry run refuses it.
+	Oversized string
+
+	// Headrooms are the limits at which the broker may reject its copy.
+	Headrooms []Headroom
+
 	// AlsoIn are the other queues that got a copy of the same original. That copy was sent from SentFrom, or has left
 	// GoneFrom, which is its source's own dead-letter queue. AbsentFrom lacks it too, but may never have had it.
 	AlsoIn                         []string
@@ -96,6 +105,15 @@ type Message struct {
 
 	LargeHeaders   bool
 	OtherNamespace string
+}
+
+// Headroom is a limit at which a broker rejects copies, where no count shows whether a move reaches it.
+type Headroom struct {
+	// Queue and Limit identify it, in words for people.
+	Queue, Limit string
+
+	// Copies is how many are sure to fit.
+	Copies int64
 }
 
 // Origins sums up where the messages of a move have failed. Plans keep it as JSON.

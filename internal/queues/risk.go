@@ -55,6 +55,8 @@ const (
 	RetryPermission Code = "retry-permission"
 	LargeHeaders    Code = "large-headers"
 	OtherNamespace  Code = "other-namespace"
+	LittleRoom      Code = "little-room"
+	InferredFailure Code = "inferred-failure"
 )
 
 // Acceptable lists the risks that a person can accept.

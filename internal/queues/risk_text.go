@@ -12,6 +12,10 @@ import (
 const LargeHeadersText = "some messages have very large headers. On RabbitMQ, a copy keeps at most 120 KiB of them: " +
 	"the longest values are cut, and x-holdfast-cut names them. An export of the original has them whole"
 
+// InferredFailureText is the text of [InferredFailure].
+const InferredFailureText = "some messages may have succeeded: JetStream has no count or advisory for them, and a deleted mirror or source " +
+	"can leave acknowledged ones behind. To confirm future failures, let a stream keep '$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>'"
+
 // wordings say what may happen, and how to get past a refusal safely. They name no flag, because the console shows
 // them, too. None begins with a name, whose first letter the console would change.
 var wordings = map[Code]struct{ what, wayOn string }{
@@ -49,7 +53,9 @@ var wordings = map[Code]struct{ what, wayOn string }{
 	OtherCopies:     {"dead letters of {queue} also go to {names}: replay only one copy of each", ""},
 	RetryPermission: {"the user of {names} needs write on the exchange <namespace>.replay.{queue}. " +
 		"Without it, a copy that fails is lost at its first retry, and nobody is told", ""},
-	LargeHeaders: {LargeHeadersText, ""},
+	LittleRoom:      {"the broker may refuse some copies, because {queue} takes no more than {detail}. Their originals then stay", ""},
+	InferredFailure: {InferredFailureText, ""},
+	LargeHeaders:    {LargeHeadersText, ""},
 	OtherNamespace: {"messages were parked in another namespace, {names}. If their service still uses it, " +
 		"the copies lose their original exchange, and nobody hears what became of them", ""},
 }

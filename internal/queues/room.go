@@ -45,7 +45,8 @@ type Room struct {
 	// Predicts also refuses what the broker would reject. It is for a dry run that no move follows.
 	Predicts bool
 
-	uses map[[2]string]*capacityUse
+	uses   map[[2]string]*capacityUse
+	copies map[[2]string]int64 // by headroom
 }
 
 type capacityUse struct {
@@ -58,6 +59,9 @@ type capacityUse struct {
 
 // Take makes room for the copy of move.Message, or says why that message stays.
 func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string, err error) {
+	if r.Predicts && move.Message.Oversized != "" {
+		return Limit.Refusef("%s", move.Message.Oversized), nil
+	}
 	all := r.capacities(move, to)
 	// No count includes the copies in flight. So only a paced move may use the room that a service makes meanwhile.
 	keepsUp := move.Paced && to.Consumers > 0
@@ -80,6 +84,21 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 		}
 	}
 	return "", nil
+}
+
+// TakeHeadroom counts a copy for which [Room.Take] has made room, and returns a warning for each limit that it may exceed.
+func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
+	if r.copies == nil {
+		r.copies = map[[2]string]int64{}
+	}
+	for _, room := range m.Headrooms {
+		key := [2]string{room.Queue, room.Limit}
+		r.copies[key]++
+		if r.copies[key] > room.Copies {
+			risks = append(risks, Risk{Code: LittleRoom, Level: Note, OfMessage: true, Queue: room.Queue, Detail: room.Limit})
+		}
+	}
+	return risks
 }
 
 func (r *Room) capacities(move Move, to *Target) []Capacity {

@@ -11,7 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -171,6 +173,9 @@ func (l *parkedListing) noteCaveats(m *broker.Stored, e triage.Entry) {
 	d.mayBeDelay = d.mayBeDelay || e.QueueHearsay && triage.MayBeDelayed(m)
 	d.possible = slices.Compact(slices.Sorted(slices.Values(append(d.possible, e.PossibleQueues...))))
 	l.caveats[e.Group] = d
+	if dlqformat.FailureIsInferred(m.Message.Headers) && !slices.Contains(l.notes, queues.InferredFailureText) {
+		l.notes = append(l.notes, queues.InferredFailureText)
+	}
 }
 
 // advisePossibleQueues offers each queue in which the messages of g may have failed, and reports whether there are any.

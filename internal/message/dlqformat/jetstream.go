@@ -18,6 +18,7 @@ const (
 	JetStreamFailedAt   = JetStreamPrefix + "failed-at"
 	JetStreamStoredAs   = JetStreamPrefix + "stored-as" // the subject in the dead-letter stream
 	JetStreamMissing    = JetStreamPrefix + "missing"   // why an advisory is shown in place of its message
+	JetStreamInferred   = JetStreamPrefix + "inferred"  // no count and no advisory confirms that it has failed
 )
 
 var jetStream = library{
@@ -47,6 +48,9 @@ func jetStreamRefusal(l DeadLetter) string {
 	}
 	return ""
 }
+
+// FailureIsInferred reports whether a message only counts as failed because it has stayed in its stream.
+func FailureIsInferred(headers map[string]any) bool { return table(headers).has(JetStreamInferred) }
 
 // NATSCopy is what a service has written on its own copy of a failed message.
 type NATSCopy struct{ Subject, Stream, Consumer, Error, Deliveries string }

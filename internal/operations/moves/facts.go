@@ -17,6 +17,7 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 		Secret:         IsSecret(secrets, m),
 		LargeHeaders:   triage.LargeHeaders(m.Message, a.Fresh),
 		OtherNamespace: m.OtherNamespace,
+		Inferred:       dlqformat.FailureIsInferred(m.Message.Headers),
 	}
 	facts.Origins = originsOf(m, a.Target.Queue)
 	if m.Capture == nil || m.Capture.Reason == "" {

@@ -272,6 +272,9 @@ func (g *Gate) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *
 	refusal, err = g.room.Take(ctx, move, &t.Target)
 	if refusal == "" && err == nil {
 		g.copies.add(m, t)
+		for _, r := range g.room.TakeHeadroom(move.Message) {
+			g.warn(r)
+		}
 	}
 	return refusal, err
 }

@@ -1,0 +1,62 @@
+package jetstream
+
+// A stream rejects a copy that is too large, and with discard=new one for which it has no room. That loses nothing, but a
+// dry run should foresee it.
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// addSizeLimit compares the copy of m with max_msg_size, which counts headers too. A move adds some that are not known
+// yet, so a copy just below the limit is only in doubt.
+func addSizeLimit(cfg jetstream.StreamConfig, m *broker.Stored, target broker.Target, facts *queues.Message) {
+	if cfg.MaxMsgSize <= 0 {
+		return
+	}
+	original := &jetstream.RawStreamMsg{Header: encodeHeaders(m.Message), Data: m.Message.Body}
+	fresh := copyForAction(m, original, broker.Action{Target: target, Fresh: true})
+	least := int64(headersSize(fresh.Header)+len(fresh.Data)) + facts.Growth
+	limit := fmt.Sprint(cfg.MaxMsgSize, " bytes in one message, with its headers")
+	switch {
+	case least > int64(cfg.MaxMsgSize):
+		facts.Oversized = fmt.Sprintf("stream %s takes no more than %s, and the copy has at least %d. Raise that limit: nats stream edit %s",
+			cfg.Name, limit, least, textfmt.ShellWord(cfg.Name))
+	case least+copyOverhead > int64(cfg.MaxMsgSize):
+		facts.Headrooms = append(facts.Headrooms, queues.Headroom{Queue: "stream " + cfg.Name, Limit: limit})
+	}
+}
+
+// addHeadrooms says how many copies of that size fit before the move. More may fit, because a service or the removal of
+// an original can make room meanwhile.
+func (i *copyInspector) addHeadrooms(ctx context.Context, cfg jetstream.StreamConfig, size int64, facts *queues.Message) error {
+	limitsLength := cfg.MaxMsgs > 0 && !onlyGrows(cfg) // rejectingLimit has the others
+	if cfg.Discard != jetstream.DiscardNew || !limitsLength && cfg.MaxBytes <= 0 {
+		return nil
+	}
+	if _, known := i.before[cfg.Name]; !known {
+		stream, err := i.conn.stream(ctx, cfg.Name)
+		if err != nil {
+			return err
+		}
+		i.before[cfg.Name] = stream.CachedInfo().State
+	}
+	state := i.before[cfg.Name]
+	add := func(most int64, used uint64, unit string, cost int64) {
+		limit := fmt.Sprintf("%s, and has %d", textfmt.Amount(most, unit), used)
+		facts.Headrooms = append(facts.Headrooms, queues.Headroom{Queue: "stream " + cfg.Name, Limit: limit, Copies: (most - int64(used)) / cost})
+	}
+	if limitsLength {
+		add(cfg.MaxMsgs, state.Msgs, "message", 1)
+	}
+	if cfg.MaxBytes > 0 {
+		add(cfg.MaxBytes, state.Bytes, "byte", size)
+	}
+	return nil
+}

@@ -8,15 +8,15 @@ vulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
-# Tests and checks compile alike, so that they share Go's cache, also between clones. They need no debug information, and
+# The demo, the tests and the checks compile alike, so that they share Go's cache, also between clones. They need no debug information, and
 # trade memory for CPU. Benchmarks and what people install get none of this.
 test_flags   := -trimpath -gcflags=all=-dwarf=false
-test_targets := quick test test-all test-parts integration fuzz mutations chart-test screenshots cli-docs
+test_targets := demo quick test test-servers test-all test-parts integration fuzz mutations chart-test screenshots cli-docs
 $(test_targets) fmt fmt-check vet lint workflows: export GOFLAGS := $(strip $(filter-out $(test_flags),$(shell go env GOFLAGS)) $(test_flags))
 $(test_targets) fmt fmt-check vet workflows: export GOGC ?= 400
 
 .DEFAULT_GOAL := help
-.PHONY: help demo recording screenshots setup services services-stop quick test test-all test-parts integration chaos race fuzz mutations bench scorecard check cli-docs site fmt fmt-check vet lint lint-scripts workflows vulnerabilities build packages release chart-test release-test clean
+.PHONY: help demo recording screenshots setup services services-stop quick test test-servers test-all test-parts integration chaos race fuzz mutations bench scorecard check cli-docs site fmt fmt-check vet lint lint-scripts workflows vulnerabilities build packages release chart-test release-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):[^#]*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
@@ -39,15 +39,19 @@ quick: ## while you work: compile everything, run what has changed and needs no 
 	go test $(TESTFLAGS) ./test/consumer $$(go list ./... | grep -v '^$(module)/test/')
 	go test $(TESTFLAGS) ./test/conformance -run 'TestJetStream/embedded/^(settle|retry|hold|park|failures|replay|books)$$'
 
-test: ## the tests for every change; installs and starts what they need; PARTS=unit,race chooses
+test: ## the tests that need only Go, and install nothing; PARTS=unit,core chooses
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner $(PARTS)
 
-test-all: ## every test but those of the chart and of a release, in several hours; PARTS chooses
+test-servers: ## the other tests for every change; installs and starts the servers that they need; PARTS chooses
+	@go build -o bin/test-runner ./test/runner
+	@exec bin/test-runner -servers $(PARTS)
+
+test-all: ## every test but those of the chart and of a release, in several hours; skips what has passed on this commit; PARTS chooses
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner -all $(PARTS)
 
-test-parts: ## list the parts of both
+test-parts: ## list the parts of all three
 	@go run ./test/runner -list
 
 integration: ## run only the tests that need servers
@@ -57,7 +61,7 @@ chaos: build ## the long run of holdfast chaos: 500 faults on each of six setups
 	scripts/chaos $(SETUPS)
 
 race: ## run the concurrent code that needs no server with the race detector
-	@$(MAKE) --no-print-directory test PARTS=race,race-rest
+	@$(MAKE) --no-print-directory test-servers PARTS=race,race-rest
 
 fuzz: ## fuzz every parser for 20 s (FUZZTIME)
 	@scripts/fuzz

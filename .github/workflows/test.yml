@@ -1,4 +1,4 @@
-# make test, the chart, and the first commands on Windows and macOS for every change.
+# Both tiers of tests, the chart, and the first commands on Windows and macOS for every change.
 # Each night and before a release, every part of make test-all runs
 # as a job of its own. The mutations run each night.
 # lint.yml has the rest of .ci/run.
@@ -34,7 +34,7 @@ jobs:
           fetch-depth: 0 # the examples of earlier releases
           persist-credentials: false
       - uses: ./.github/actions/debian
-      - run: make test
+      - run: make --keep-going test test-servers
       - name: Keep the logs
         if: failure()
         uses: actions/upload-artifact@v6
@@ -42,7 +42,7 @@ jobs:
           name: test-logs
           path: test-logs/
 
-  # The README's two commands, with RabbitMQ 4.2, PostgreSQL and MySQL from conda-forge.
+  # The README's commands, with RabbitMQ 4.2, PostgreSQL and MySQL from conda-forge.
   without-root:
     needs: list-parts # so it runs on the same occasions
     runs-on: ubuntu-24.04
@@ -64,7 +64,7 @@ jobs:
           cp -R . /home/tester/holdfast
           chown -R tester: /home/tester
           cd /home/tester/holdfast
-          runuser -u tester -- env -i HOME=/home/tester PATH="$PATH" HOLDFAST_REQUIRE=rabbitmq4.2,postgres,mysql,kafka4,packages make demo test
+          runuser -u tester -- env -i HOME=/home/tester PATH="$PATH" HOLDFAST_REQUIRE=rabbitmq4.2,postgres,mysql,kafka4,packages make demo test test-servers
 
   platform:
     strategy:

@@ -43,7 +43,7 @@ func main() {
 	flag.StringVar(&c.file, "file", "", "run the mutations whose file matches this `regexp`")
 	flag.StringVar(&c.pkg, "pkg", "", "run the mutations whose test is in a folder that matches this `regexp`")
 	flag.Func("shard", "run only share `I/N` of the mutations, such as 2/6", c.shard.set)
-	tests := flag.Bool("tests", false, "print the tests that make test must run as JSON, and run nothing")
+	tests := flag.Bool("tests", false, "print the tests that make test and make test-servers must run as JSON, and run nothing")
 	flag.Parse()
 	c.names = flag.Args()
 	var err error

@@ -18,7 +18,7 @@ type mutation struct {
 	file, from, to string
 
 	// test is the whole name of a test or a subtest in the folder pkg.
-	// make test runs it, unless it needs RocketMQ or a cluster.
+	// make test or make test-servers runs it, unless it needs RocketMQ or a cluster.
 	pkg, test string
 
 	needsCluster bool // of brokers

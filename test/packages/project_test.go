@@ -53,7 +53,7 @@ func newProject(t *testing.T, l language) *project {
 	return newProjectIn(t, l, "project", installScript)
 }
 
-// newSourceProject is for the tests against loss, which make test runs. It installs nothing.
+// newSourceProject is for the tests against loss, which make test-servers runs. It installs nothing.
 func newSourceProject(t *testing.T, l language) *project {
 	p := newProjectIn(t, l, "source", sourceScript)
 	p.env = append(p.env, "HOLDFAST_BINARY="+testenv.Command(t))

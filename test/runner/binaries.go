@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path"
@@ -34,7 +35,7 @@ type linkGroup struct {
 }
 
 // linkTests gives each step its binaries. Steps with the same package share one.
-func linkTests(ctx context.Context, chosen []part) error {
+func linkTests(ctx context.Context, out io.Writer, chosen []part) error {
 	root, err := filepath.Abs(binaryDir)
 	if err != nil {
 		return err
@@ -60,10 +61,13 @@ func linkTests(ctx context.Context, chosen []part) error {
 			}
 		}
 	}
+	linked := 0
 	for g, packages := range groups {
 		if err := g.link(ctx, packages); err != nil {
 			return err
 		}
+		linked++
+		fmt.Fprintf(out, "Compiled %d of %d groups of tests.\n", linked, len(groups))
 	}
 	return nil
 }

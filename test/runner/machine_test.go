@@ -36,8 +36,8 @@ func TestAPartialRunSaysSoInItsLastLines(t *testing.T) {
 		{part: "loss", notRun: []string{"rabbitmq4.2: not running"}},
 	}
 	var out strings.Builder
-	must(t, summarize(&out, results, []string{"rabbitmq4"}, 0))
-	const want = "PARTIAL RUN, without rabbitmq4.2.\nThe rest needs: micromamba.\nWith that, this completes the run: make test PARTS=loss\n"
+	must(t, summarize(&out, results, []string{"rabbitmq4"}, 0, makeTestServers))
+	const want = "PARTIAL RUN, without rabbitmq4.2.\nThe rest needs: micromamba.\nWith that, this completes the run: make test-servers PARTS=loss\n"
 	if !strings.HasSuffix(out.String(), want) {
 		t.Error(&out)
 	}

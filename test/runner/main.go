@@ -1,8 +1,9 @@
-// Command runner is `make test` and `make test-all`. It runs the parts in parts.go, as many at once as the cores allow, and
-// installs and starts only the servers that a part needs. Run it at the root of the tree.
+// Command runner is `make test`, `make test-servers` and `make test-all`. It runs the parts in parts.go, as many at once as
+// the cores allow, and installs and starts only the servers that a part needs. Run it at the root of the tree.
 //
-//	go run ./test/runner           the parts of make test
-//	go run ./test/runner -all      every test
+//	go run ./test/runner           the parts of make test, which need only Go
+//	go run ./test/runner -servers  the parts of make test-servers
+//	go run ./test/runner -all      every test that has not passed on this commit
 //	go run ./test/runner NAME...   only these parts
 //	go run ./test/runner -list     the parts, and what they need
 //	go run ./test/runner -names    the names of the chosen parts as JSON, for a matrix in CI
@@ -15,9 +16,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"runtime"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -26,7 +30,8 @@ import (
 const maxCores = 4
 
 func main() {
-	all := flag.Bool("all", false, "run every test")
+	servers := flag.Bool("servers", false, "run the tests for every change that need servers or the race detector")
+	all := flag.Bool("all", false, "run every test that has not passed on this commit")
 	list := flag.Bool("list", false, "list the parts")
 	names := flag.Bool("names", false, "print the names of the chosen parts as JSON, and run nothing")
 	flag.Parse()
@@ -34,13 +39,20 @@ func main() {
 		listParts(os.Stdout)
 		return
 	}
-	chosen, err := chooseParts(*all, flag.Args())
+	wanted := makeTest
+	switch {
+	case *all:
+		wanted = makeTestAll
+	case *servers:
+		wanted = makeTestServers
+	}
+	chosen, err := chooseParts(wanted, flag.Args())
 	switch {
 	case err != nil:
 	case *names:
 		err = printNames(os.Stdout, chosen)
 	default:
-		err = runParts(chosen)
+		err = runParts(chosen, wanted)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -48,24 +60,59 @@ func main() {
 	}
 }
 
-func runParts(chosen []part) error {
+func runParts(chosen []part, wanted target) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	began := time.Now()
-	chosen, err := withMutationTests(ctx, chosen)
-	if err != nil {
+	out := newProgress(os.Stdout)
+	go out.breakSilences(ctx) // it ends with this function
+	var records ledger
+	if wanted == makeTestAll {
+		var err error
+		if records, chosen, err = resume(ctx, out, chosen); err != nil || len(chosen) == 0 {
+			return err
+		}
+	}
+	chosen, err := prepare(ctx, out, chosen)
+	if err != nil && ctx.Err() == nil {
 		return err
 	}
-	if err := prepare(ctx, chosen); err != nil && ctx.Err() == nil {
-		return err
-	}
-	fmt.Printf("Prepared in %s.\n", time.Since(began).Round(time.Second))
-	cores := min(runtime.GOMAXPROCS(0), maxCores)
+	fmt.Fprintf(out, "Prepared in %s.\n", time.Since(began).Round(time.Second))
 	pool := newServerPool(chosen)
-	results := schedule(ctx, chosen, cores, func(p part) *result { return p.run(ctx, pool, os.Stdout) })
+	results := runAll(ctx, out, chosen, pool, records)
 	err = pool.close(context.WithoutCancel(ctx))
 	if ctx.Err() != nil {
 		return errors.Join(errors.New("interrupted; the servers are stopped"), err)
 	}
-	return errors.Join(err, summarize(os.Stdout, results, requiredNames(chosen), time.Since(began)))
+	err = errors.Join(err, summarize(out, results, requiredNames(chosen), time.Since(began), wanted))
+	if wanted == makeTest && err == nil {
+		fmt.Fprintln(out, "make test-servers runs the second tier: RabbitMQ, Kafka, PostgreSQL, MariaDB, a browser and the race detector. It installs them.")
+	}
+	return err
+}
+
+// resume leaves out the parts that have passed on this commit.
+func resume(ctx context.Context, out io.Writer, chosen []part) (ledger, []part, error) {
+	records, whyNot, err := openLedger(ctx)
+	if whyNot != "" {
+		fmt.Fprintf(out, "This run skips and records nothing, because %s.\n", whyNot)
+	}
+	left, passed := records.split(chosen)
+	if len(passed) > 0 {
+		fmt.Fprintf(out, "%d of %d parts have passed on this commit: %s. To repeat them, remove %s.\n", len(passed), len(chosen), strings.Join(passed, " "), ledgerFile)
+	}
+	return records, left, err
+}
+
+func runAll(ctx context.Context, out *progress, chosen []part, pool *serverPool, records ledger) []*result {
+	var ended atomic.Int32
+	return schedule(ctx, chosen, min(runtime.GOMAXPROCS(0), maxCores), func(p part) *result {
+		defer out.begin(p.name)()
+		r := p.run(ctx, pool, out)
+		if err := records.record(ctx, r); err != nil {
+			r.fail(ledgerFile, err.Error())
+		}
+		r.say(fmt.Sprintf("ends, as part %d of %d", ended.Add(1), len(chosen)))
+		return r
+	})
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// lossPart gets the tests of the mutations that no other step of make test runs.
+// lossPart gets the tests of the mutations that no other step of the two tiers runs.
 const lossPart = "loss"
 
 // mutationTest is the test that catches a mutation of test/mutations.
@@ -40,7 +40,7 @@ func withMutationTests(ctx context.Context, chosen []part) ([]part, error) {
 	}), nil
 }
 
-// assignTests gives each test to a step of make test that runs all of it, or else to a new step of lossPart.
+// assignTests gives each test to a step of the two tiers that runs all of it, or else to a new step of lossPart.
 func assignTests(all []part, tests []mutationTest) []part {
 	all = slices.Clone(all)
 	for i := range all {
@@ -69,7 +69,7 @@ func assignTests(all []part, tests []mutationTest) []part {
 func findStep(all []part, t mutationTest) *step {
 	for _, p := range all {
 		for i, s := range p.steps {
-			if p.in&makeTest != 0 && p.hasServerOf(t.Name) && s.runsAllOf(t) {
+			if p.in&everyChange != 0 && p.hasServerOf(t.Name) && s.runsAllOf(t) {
 				return &p.steps[i]
 			}
 		}

@@ -18,7 +18,7 @@ func TestMakeTestRunsTheTestOfEveryMutation(t *testing.T) {
 	assigned := assignTests(parts, tests)
 	for _, test := range tests {
 		if findStep(assigned, test) == nil {
-			t.Errorf("make test cannot run %+v: name a test on a server of the part %s", test, lossPart)
+			t.Errorf("neither tier can run %+v: name a test on a server of the part %s", test, lossPart)
 		}
 		if !isDeclared(test) {
 			t.Errorf("%s has no test %s: correct the mutation %s in test/mutations", test.Folder, test.Name, test.Mutation)

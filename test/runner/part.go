@@ -21,13 +21,22 @@ const logDir = "test-logs"
 type target int
 
 const (
-	makeTest target = 1 << iota
+	makeTest target = 1 << iota // its parts need only Go
+	makeTestServers
 	makeTestAll
-	bothTargets = makeTest | makeTestAll
+
+	// everyChange are the two tiers that CI runs.
+	everyChange = makeTest | makeTestServers
 )
 
 func (t target) String() string {
-	return map[target]string{makeTest: "test", makeTestAll: "test-all", bothTargets: "both"}[t]
+	var names []string
+	for i, name := range []string{"test", "test-servers", "test-all"} {
+		if t&(1<<i) != 0 {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ",")
 }
 
 // part is a sequence of steps that has its servers to itself, so its tests may break them for a while.
@@ -46,16 +55,12 @@ type part struct {
 }
 
 // chooseParts returns the named parts or, without names, those of a target.
-func chooseParts(all bool, names []string) ([]part, error) {
+func chooseParts(wanted target, names []string) ([]part, error) {
 	names = splitList(strings.Join(names, " "))
 	for _, name := range names {
 		if !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {
 			return nil, fmt.Errorf("no part is named %q; make test-parts lists them", name)
 		}
-	}
-	wanted := makeTest
-	if all {
-		wanted = makeTestAll
 	}
 	var chosen []part
 	for _, p := range parts {

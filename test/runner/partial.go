@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -33,6 +34,12 @@ func isAbout(line, name string) bool {
 	return strings.HasPrefix(line, name+":") || strings.HasPrefix(line, name+" ")
 }
 
+// isForLackOfSomething is false for a line about a test that runs only on request.
+func isForLackOfSomething(line string) bool {
+	names := append(slices.Collect(maps.Keys(prerequisites)), "mutation")
+	return slices.ContainsFunc(names, func(name string) bool { return isAbout(line, name) })
+}
+
 // describePartialRun returns the last lines of a run that lacked something, or "".
 func describePartialRun(results []*result) string {
 	var lacked, needed, partNames []string
@@ -48,7 +55,7 @@ func describePartialRun(results []*result) string {
 	if len(lacked) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("PARTIAL RUN, without %s.\nThe rest needs: %s.\nWith that, this completes the run: make test PARTS=%s\n",
+	return fmt.Sprintf("PARTIAL RUN, without %s.\nThe rest needs: %s.\nWith that, this completes the run: make test-servers PARTS=%s\n",
 		joinDistinct(lacked, ", "), joinDistinct(needed, "; "), joinDistinct(partNames, ","))
 }
 

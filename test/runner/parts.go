@@ -8,7 +8,7 @@ import (
 // looksTimeout is for the table of looks. It has about a thousand cells for each RabbitMQ, and those of SQS and RocketMQ take turns.
 const looksTimeout = 2 * time.Hour
 
-// concurrent is the code that make test runs with the race detector.
+// concurrent is the code that make test-servers runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
 	"./internal/driver/hold ./internal/driver/lease ./internal/simulation/netfault ./internal/driver/sift ./internal/cli/sidecar"
 
@@ -59,7 +59,22 @@ var (
 	allServers          = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4", "postgres"}
 )
 
-// parts start in this order, so the long ones come first. A part that only make test has is a sample of other parts.
+// raceSteps are the core's tests. make test runs them without the race detector, and make test-servers with it.
+var raceSteps = []step{
+	{packages: concurrent, except: sequentialPackages + " " + simulatingPackages, race: true},
+	{packages: simulatingPackages, skip: simulations, race: true},
+	{packages: sequentialPackages, skip: sequentialTests, race: true},
+}
+
+func withoutRace(steps []step) []step {
+	steps = slices.Clone(steps)
+	for i := range steps {
+		steps[i].race = false
+	}
+	return steps
+}
+
+// parts start in this order, so the long ones come first. A part that make test-all lacks is a sample of other parts.
 var parts = []part{
 	// Its clients load the broker at a fixed rate. With less than two cores, the broker's statistics fall behind.
 	{name: "doctor-systems", in: makeTestAll, cores: 2, needs: append([]string{"prometheus"}, rabbitMQs...), steps: []step{
@@ -181,57 +196,16 @@ var parts = []part{
 	{name: "console", in: makeTestAll, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/console", packages: "./..."},
 	}},
-	{name: "compatibility", in: bothTargets, cores: 0.5, needs: append([]string{"mariadb", "packages"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "compatibility", in: makeTestServers | makeTestAll, cores: 0.5, needs: append([]string{"mariadb", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/compat", packages: "./...", skip: "^TestReleasedExamples$"},
 		{packages: "./test/upgrade", skip: slowUpgrades},
+		{packages: "./packages/..."},
 		{packages: "./test/packages", run: "^TestNodeProgramOfAReleaseCompilesAndRuns$"},
 	}},
-	{name: "stores", in: makeTest, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
-		{packages: "./test/sqlite ./test/embedded"},
+	{name: "stores", in: makeTestServers, cores: 0.5, needs: []string{"postgres", "mariadb"}, steps: []step{
 		{packages: "./test/postgres", skip: harmlessOnPostgres},
 		{packages: "./test/mysql", skip: "^TestAServerOfItsOwn|^TestAMigrationCanBeKilled|^TestAWaitingMigration"},
 		{packages: "./test/failures", skip: harmlessInFailures},
-	}},
-	{name: "unit", in: bothTargets, steps: []step{
-		{packages: "./...", except: "./test/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages},
-		{packages: slowPackages, skip: slowTests},
-		{packages: "./test/consumer", run: consumerSimulations},
-		{packages: "./test/worlds", skip: "^TestMany$"},
-		{dir: "contrib/hfwatermill", packages: "./..."},
-		{packages: "./test ./test/runner ./test/conformance/ledger"},
-	}},
-	{name: "unit-slow", in: makeTestAll, steps: []step{
-		{packages: slowPackages, run: slowTests},
-		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
-		{packages: sequentialPackages, run: sequentialTests},
-	}},
-	{name: lossPart, in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/rabbitmq", run: holdLosses},
-	}},
-	{name: "looks-sample", in: makeTest, cores: 0.5, needs: append([]string{"rabbitmq4.2"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/looks", run: "^TestSample"},
-	}},
-	{name: "main-job", in: makeTest, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/conformance", run: "^TestProgram"},
-		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
-		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestWatch_shows_|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$"},
-		{packages: "./test/bodies", run: "^TestFormats_"},
-		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},
-		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
-		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
-	}},
-	{name: "rabbitmq-contract", in: makeTest, cores: 0.5, needs: []string{"rabbitmq4"}, steps: []step{
-		{packages: "./test/conformance", run: lossTopics(rabbitMQSuite, "outlet") + "|^TestNoLossOnRabbitMQ$", skip: slowCases(rabbitMQSuite)},
-		{packages: "./test/rabbitmq", run: rabbitMQLosses, skip: holdLosses},
-	}},
-	{name: "senders", in: bothTargets, cores: 0.5, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
-		{packages: "./test/senders"},
-		{packages: "./test/gcppubsub", run: "^TestSenders$"},
-		{dir: "test/awssqs", packages: "./...", run: "^TestSenders$"},
-	}},
-	{name: "kafka-contract", in: makeTest, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
-		{packages: "./test/kafka", run: lossTopics(kafkaSuite, "outlet"), skip: slowCases(kafkaSuite)},
-		{packages: "./test/kafka", run: kafkaLosses + "|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram|^TestRebalance_does_not"},
 	}},
 	// The next three mostly wait for leases and polls.
 	{name: "jetstream-contract", in: makeTest, cores: 0.25, steps: []step{
@@ -248,15 +222,57 @@ var parts = []part{
 		run:  lossTopics(sqsSuite) + "|^TestKumo$/FIFO_SNS$/^contract$|^TestService|" + sqsLosses,
 		skip: slowCases(sqsSuite),
 	}}},
-	{name: "scenario-sample", in: makeTest, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
+	{name: "unit", in: makeTest | makeTestAll, steps: []step{
+		{packages: "./...", except: "./test/... ./packages/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages},
+		{packages: slowPackages, skip: slowTests},
+		{packages: "./test/consumer", run: consumerSimulations},
+		{packages: "./test/worlds", skip: "^TestMany$"},
+		{dir: "contrib/hfwatermill", packages: "./..."},
+		{packages: "./test ./test/runner ./test/conformance/ledger"},
+	}},
+	{name: "embedded", in: makeTest, cores: 0.25, steps: []step{
+		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
+		{packages: "./test/sqlite ./test/embedded"},
+	}},
+	{name: "core", in: makeTest, cores: 0.5, steps: withoutRace(raceSteps)},
+	{name: "unit-slow", in: makeTestAll, steps: []step{
+		{packages: slowPackages, run: slowTests},
+		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
+		{packages: sequentialPackages, run: sequentialTests},
+	}},
+	{name: lossPart, in: makeTestServers, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/rabbitmq", run: holdLosses},
+	}},
+	{name: "looks-sample", in: makeTestServers, cores: 0.5, needs: append([]string{"rabbitmq4.2"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/looks", run: "^TestSample"},
+	}},
+	{name: "main-job", in: makeTestServers, cores: 0.5, needs: append([]string{"mariadb", "chromium"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/conformance", run: "^TestProgram"},
+		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
+		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestWatch_shows_|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$"},
+		{packages: "./test/bodies", run: "^TestFormats_"},
+		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},
+		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
+		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
+	}},
+	{name: "rabbitmq-contract", in: makeTestServers, cores: 0.5, needs: []string{"rabbitmq4"}, steps: []step{
+		{packages: "./test/conformance", run: lossTopics(rabbitMQSuite, "outlet") + "|^TestNoLossOnRabbitMQ$", skip: slowCases(rabbitMQSuite)},
+		{packages: "./test/rabbitmq", run: rabbitMQLosses, skip: holdLosses},
+	}},
+	{name: "senders", in: makeTestServers | makeTestAll, cores: 0.5, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
+		{packages: "./test/senders"},
+		{packages: "./test/gcppubsub", run: "^TestSenders$"},
+		{dir: "test/awssqs", packages: "./...", run: "^TestSenders$"},
+	}},
+	{name: "kafka-contract", in: makeTestServers, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
+		{packages: "./test/kafka", run: lossTopics(kafkaSuite, "outlet"), skip: slowCases(kafkaSuite)},
+		{packages: "./test/kafka", run: kafkaLosses + "|^TestOrder_|^TestStrictOrder_hands_over|^TestRecords_|^TestProgram|^TestRebalance_does_not"},
+	}},
+	{name: "scenario-sample", in: makeTestServers, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
 			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/rabbitmq.*verdict=crash"},
 	}},
-	{name: "race", in: bothTargets, cores: 0.5, steps: []step{
-		{packages: concurrent, except: sequentialPackages + " " + simulatingPackages, race: true},
-		{packages: simulatingPackages, skip: simulations, race: true},
-		{packages: sequentialPackages, skip: sequentialTests, race: true},
-	}},
+	{name: "race", in: makeTestServers | makeTestAll, cores: 0.5, steps: raceSteps},
 	{name: "race-rest", in: makeTestAll, steps: []step{
 		{packages: simulatingPackages, run: simulations, race: true},
 		{

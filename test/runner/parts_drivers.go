@@ -17,7 +17,7 @@ func slowCases(configuration string) string {
 	return configuration + "/" + strings.Join(cases, "|"+configuration+"/")
 }
 
-// The configurations on which make test runs them.
+// The configurations on which the two tiers run them.
 const (
 	rabbitMQSuite  = "^TestRabbitMQ$/./^quorum$"
 	kafkaSuite     = "^TestSuite$/."

@@ -55,12 +55,25 @@ func runWhole(steps []step) bool {
 	})
 }
 
+func TestMakeTestNeedsOnlyGo(t *testing.T) {
+	chosen, err := chooseParts(makeTest, nil)
+	must(t, err)
+	for _, p := range chosen {
+		if len(p.needs) > 0 || slices.ContainsFunc(p.steps, func(s step) bool { return s.race || s.script != "" }) {
+			t.Errorf("the part %s needs a server, a script or the race detector: give it to make test-servers", p.name)
+		}
+		if p.in&makeTestServers != 0 {
+			t.Errorf("both tiers run the part %s", p.name)
+		}
+	}
+}
+
 func TestChooseParts(t *testing.T) {
-	chosen, err := chooseParts(false, []string{"unit,doctor"})
+	chosen, err := chooseParts(makeTest, []string{"unit,doctor"})
 	if err != nil || len(chosen) != 2 || chosen[0].name != "doctor" || chosen[1].name != "unit" {
 		t.Errorf("chose %v, %v", chosen, err)
 	}
-	if _, err := chooseParts(true, []string{"docter"}); err == nil || !strings.Contains(err.Error(), "docter") {
+	if _, err := chooseParts(makeTestAll, []string{"docter"}); err == nil || !strings.Contains(err.Error(), "docter") {
 		t.Errorf("an unknown name gives %v", err)
 	}
 }

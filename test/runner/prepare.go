@@ -6,25 +6,43 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
+// installNotice comes before anything outside the clone is changed.
+const installNotice = `These parts need: %s.
+What is missing of that is installed now. On Debian, with root or a sudo that asks no password, that includes system packages.
+All else goes to a cache, by default ~/.cache/holdfast. docs/dev/testing.md#removing-it-all lists the packages, and says how to remove everything.
+`
+
 // prepare installs and compiles before any test runs: a compiler takes every core, and would starve the servers. It
-// changes the parts to what can run on this machine.
-func prepare(ctx context.Context, chosen []part) error {
+// returns the parts as they can run on this machine.
+func prepare(ctx context.Context, out *progress, chosen []part) ([]part, error) {
+	fmt.Fprintln(out, "Compiling the tests. The first time, this takes several minutes.")
+	defer out.begin("compiling")()
+	chosen, err := withMutationTests(ctx, chosen)
+	if err != nil {
+		return nil, err
+	}
 	var needs []string
 	for _, p := range chosen {
 		needs = append(needs, p.needs...)
 	}
-	slices.Sort(needs)
-	fmt.Println("Installing what is missing, and compiling. The first time, this takes several minutes.")
+	needs = slices.Compact(slices.Sorted(slices.Values(needs)))
 	var here machine
 	var setUpErr error
 	var installing sync.WaitGroup
-	installing.Go(func() { here, setUpErr = setUpMachine(ctx, slices.Compact(needs)) })
-	err := linkTests(ctx, chosen)
+	if len(needs) > 0 {
+		fmt.Fprintf(out, installNotice, strings.Join(needs, ", "))
+	}
+	installing.Go(func() {
+		defer out.begin("installing")()
+		here, setUpErr = setUpMachine(ctx, needs)
+	})
+	err = linkTests(ctx, out, chosen)
 	if err == nil {
 		err = buildTools()
 	}
@@ -32,7 +50,7 @@ func prepare(ctx context.Context, chosen []part) error {
 	for i, p := range chosen {
 		chosen[i] = here.fit(p)
 	}
-	return errors.Join(err, setUpErr)
+	return chosen, errors.Join(err, setUpErr)
 }
 
 // buildTools builds the programs that tests start, and spares each test binary from asking the go command for them.

@@ -31,3 +31,11 @@ func output(cmd *exec.Cmd) (string, error) {
 	}
 	return string(out), nil
 }
+
+// cpuTimeOf includes the processes for which cmd has waited. It is 0 if cmd has not run.
+func cpuTimeOf(cmd *exec.Cmd) time.Duration {
+	if cmd.ProcessState == nil {
+		return 0
+	}
+	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+}

@@ -15,7 +15,7 @@ type result struct {
 	part          string
 	progress, log io.Writer
 
-	took                    time.Duration
+	took, cpu               time.Duration
 	passed, failed, skipped int      // tests and subtests
 	failures                []string // the output of each failed package or step
 	notRun                  []string // "NAME: REASON (PACKAGE)", as testenv records it
@@ -41,7 +41,7 @@ func requiredNames(chosen []part) []string {
 }
 
 // summarize prints the end of a run, and returns an error if it has failed.
-func summarize(w io.Writer, results []*result, required []string, took time.Duration) error {
+func summarize(w io.Writer, results []*result, required []string, took time.Duration, ran target) error {
 	var total result
 	var failedParts []string
 	var table strings.Builder
@@ -62,7 +62,7 @@ func summarize(w io.Writer, results []*result, required []string, took time.Dura
 	fmt.Fprintf(w, "%d passed, %d failed, %d skipped\n", total.passed, total.failed, total.skipped)
 	fmt.Fprint(w, describePartialRun(results))
 	if len(failedParts) > 0 {
-		err = errors.Join(err, fmt.Errorf("to repeat what failed: make test PARTS=%s", strings.Join(failedParts, ",")))
+		err = errors.Join(err, fmt.Errorf("to repeat what failed: make %s PARTS=%s", ran, strings.Join(failedParts, ",")))
 	}
 	return err
 }

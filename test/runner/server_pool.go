@@ -22,7 +22,7 @@ func newServerPool(chosen []part) *serverPool {
 }
 
 // reusesServers is false for the slow suites, which leave much behind and gain little.
-func (p part) reusesServers() bool { return p.in&makeTest != 0 && len(p.servers) > 0 }
+func (p part) reusesServers() bool { return p.in&everyChange != 0 && len(p.servers) > 0 }
 
 // take returns the idle set that lacks the fewest of the part's servers, or else a new one.
 func (pool *serverPool) take(p part) *serverSet {

@@ -48,7 +48,9 @@ func (s step) String() string {
 func (s step) execute(ctx context.Context, env []string, r *result) error {
 	env = slices.Concat(env, s.env)
 	if s.script != "" {
-		out, err := output(command(ctx, env, s.script))
+		script := command(ctx, env, s.script)
+		out, err := output(script)
+		r.cpu += cpuTimeOf(script)
 		if err != nil {
 			fmt.Fprintln(r.log, err)
 			return err
@@ -66,7 +68,8 @@ func (s step) execute(ctx context.Context, env []string, r *result) error {
 			r.notRun = append(r.notRun, "race detector: needs cgo and a C compiler (part "+r.part+")")
 		}
 		began := time.Now()
-		err := b.run(ctx, env, s.flags(extra), events)
+		cpu, err := b.run(ctx, env, s.flags(extra), events)
+		r.cpu += cpu
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -96,24 +99,24 @@ func (s step) flags(extra []string) []string {
 }
 
 // run does not let test2json start the binary: it would wait for ever for the output of a process that a test has left.
-func (b testBinary) run(ctx context.Context, env, flags []string, events io.Writer) error {
+func (b testBinary) run(ctx context.Context, env, flags []string, events io.Writer) (cpu time.Duration, err error) {
 	program, err := testenv.BuildTool(test2json)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	converter := command(ctx, nil, program)
 	converter.Stdout = events
 	text, err := converter.StdinPipe()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := converter.Start(); err != nil {
-		return err
+		return 0, err
 	}
 	tests := command(ctx, slices.Concat(env, []string{"PWD=" + b.dir}), b.path, flags...)
 	tests.Dir = b.dir
 	tests.Stdout = io.MultiWriter(text) // not the file itself, to which WaitDelay does not apply
 	tests.Stderr = tests.Stdout
 	err = tests.Run()
-	return errors.Join(err, text.Close(), converter.Wait())
+	return cpuTimeOf(tests), errors.Join(err, text.Close(), converter.Wait())
 }

@@ -48,10 +48,10 @@ func TestARunFailsAndSaysWhy(t *testing.T) {
 			}
 			sample := part{name: "sample", steps: []step{{packages: ".", run: c.run}}}
 			var out strings.Builder
-			err := linkTests(t.Context(), []part{sample})
+			err := linkTests(t.Context(), io.Discard, []part{sample})
 			if err == nil {
 				r := sample.run(t.Context(), &serverPool{}, io.Discard)
-				err = summarize(&out, []*result{r}, []string{"postgres"}, 0)
+				err = summarize(&out, []*result{r}, []string{"postgres"}, 0, makeTest)
 			}
 			if err != nil {
 				out.WriteString(err.Error())

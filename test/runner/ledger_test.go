@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+func git(t *testing.T, args ...string) {
+	t.Helper()
+	identity := []string{"-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"}
+	_, err := output(command(t.Context(), nil, "git", append(identity, args...)...))
+	must(t, err)
+}
+
+func inNewClone(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		testenv.Skip(t, "git", "it is not installed")
+	}
+	t.Chdir(t.TempDir())
+	t.Setenv("TESTFLAGS", "")
+	t.Setenv("HOLDFAST_NORACE", "")
+	must(t, os.WriteFile(".gitignore", []byte(logDir), 0o600))
+	git(t, "init")
+	git(t, "add", ".")
+	git(t, "commit", "-m", "first")
+}
+
+func mustOpenLedger(t *testing.T) ledger {
+	t.Helper()
+	l, _, err := openLedger(t.Context())
+	must(t, err)
+	return l
+}
+
+func wantSkipped(t *testing.T, when, want string) {
+	t.Helper()
+	_, passed := mustOpenLedger(t).split([]part{{name: "a"}, {name: "b"}, {name: "c"}})
+	if got := strings.Join(passed, " "); got != want {
+		t.Errorf("%s, it skips %q, want %q", when, got, want)
+	}
+}
+
+func TestLedgerSkipsWhatHasLastPassedOnThisCommit(t *testing.T) {
+	inNewClone(t)
+	l := mustOpenLedger(t)
+	for _, r := range []*result{
+		{part: "a"}, {part: "b"}, {part: "b", failures: []string{"TestB"}},
+		{part: "c", notRun: []string{"aws: it runs only on request (test/awssqs)"}},
+	} {
+		must(t, l.record(t.Context(), r))
+	}
+	wantSkipped(t, "on the same commit", "a c")
+	must(t, os.WriteFile("new.go", nil, 0o600))
+	wantSkipped(t, "with a new file", "")
+	git(t, "add", ".")
+	git(t, "commit", "-m", "second")
+	wantSkipped(t, "on the next commit", "")
+}
+
+func TestLedgerRecordsNoRunThatDoesNotStandForItsCommit(t *testing.T) {
+	inNewClone(t)
+	l := mustOpenLedger(t)
+	interrupted, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	must(t, l.record(interrupted, &result{part: "a"}))
+	must(t, l.record(t.Context(), &result{part: "b", notRun: []string{"kafka4: it is not installed (test/kafka)"}}))
+	must(t, l.record(t.Context(), &result{part: "c", notRun: []string{"mutation x: its test TestX was skipped (outbox)"}}))
+	wantSkipped(t, "after an interrupt and a lack", "")
+
+	must(t, os.WriteFile("new.go", nil, 0o600))
+	must(t, l.record(t.Context(), &result{part: "a"}))
+	changed := mustOpenLedger(t)
+	must(t, os.Remove("new.go"))
+	must(t, changed.record(t.Context(), &result{part: "b"}))
+	wantSkipped(t, "after uncommitted changes", "")
+
+	t.Setenv("TESTFLAGS", "-run TestA")
+	must(t, mustOpenLedger(t).record(t.Context(), &result{part: "a"}))
+	t.Setenv("TESTFLAGS", "")
+	wantSkipped(t, "after a filtered run", "")
+}

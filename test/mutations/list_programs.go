@@ -74,12 +74,12 @@ var programMutations = []mutation{
 		pkg:  "internal/cli/sidecar", test: "TestRestart_needs_evidence_that_a_useless_restart_takes_away",
 	},
 	{
-		name: "health-check-ignored-for-hang", part: sidecar,
+		name: "health-check-ignored-for-restart", part: sidecar,
 		harm: "It restarts a program whose health check shows an outage.",
 		file: "internal/cli/sidecar/program_liveness.go",
-		from: "return l.healthCheck != nil &&",
-		to:   "return false &&",
-		pkg:  "internal/cli/sidecar", test: "TestProgram_that_hangs_in_an_outage_is_live_for_some_minutes",
+		from: "l.healthCheck == nil || l.healthCheck(ctx) == nil",
+		to:   "true",
+		pkg:  "internal/cli/sidecar", test: "TestProgram_that_fails_for_long_in_an_outage_is_not_broken",
 	},
 	{
 		name: "health-checks-pile-up", part: sidecar,

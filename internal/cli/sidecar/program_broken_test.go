@@ -272,3 +272,27 @@ func TestProgram_that_fails_for_long_stays_live_if_its_check_passes(t *testing.T
 		})
 	}
 }
+
+func TestProgram_that_fails_for_long_in_an_outage_is_not_broken(t *testing.T) {
+	withProgram(t, func(t *testing.T, f programFixture) {
+		q := f.Queue(ProgramQueueConfig{Concurrency: 1, Timeout: time.Hour, HealthCheck: func(context.Context) error { return errors.New("no connection") }})
+		f.answer(q, "done", time.Second)
+		for range 4 {
+			f.answer(q, "retry", 10*time.Minute)
+		}
+		result := callWith(t, q, holdfast.Message{ID: "next"})
+		var line struct {
+			Broken   any
+			Messages [1]struct{ ID string }
+		}
+		for line.Messages[0].ID == "" && f.lines.Decode(&line) == nil {
+			if line.Broken != nil {
+				t.Errorf("it is told that it is broken: %v", line.Broken)
+			}
+		}
+		f.say(`{"id":"ID","verdict":"done"}`, line.Messages[0].ID)
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -2,6 +2,10 @@ package embedded
 
 import (
 	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
@@ -35,7 +39,7 @@ func (p ownerProcess) String() string {
 // Explain implements [optional.ServerProcess].
 func (p ownerProcess) Explain(symptom optional.Symptom) error {
 	now := readOwner(p.dir)
-	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token
+	hasStopped := symptom == optional.Disconnected || now.Token != p.owner.Token || symptom == optional.Unspecific && p.refusesConnections()
 	switch {
 	case hasStopped && p.isSelf:
 		return nil // the server has logged why
@@ -50,6 +54,20 @@ func (p ownerProcess) Explain(symptom optional.Symptom) error {
 		return p.silenceError()
 	}
 	return nil
+}
+
+// refusesConnections shows a kill, which leaves the lock file as it was. The system still accepts connections for a paused process.
+func (p ownerProcess) refusesConnections() bool {
+	listener, err := url.Parse(p.owner.URL)
+	if err != nil || listener.Host == "" {
+		return false
+	}
+	conn, err := net.DialTimeout("tcp", listener.Host, time.Second)
+	if err != nil {
+		return !os.IsTimeout(err)
+	}
+	_ = conn.Close() // nothing was sent
+	return false
 }
 
 func (p ownerProcess) silenceError() error {

@@ -17,10 +17,11 @@ import (
 
 // removals take the folder from a running server. Windows allows none of them.
 var removals = map[string]func(dir string) error{
-	"removed":      os.RemoveAll,
-	"moved":        func(dir string) error { return os.Rename(dir, dir+".old") },
-	"lock removed": func(dir string) error { return os.Remove(filepath.Join(dir, lockName)) },
-	"data removed": func(dir string) error { return os.RemoveAll(filepath.Join(dir, "jetstream")) },
+	"removed":               os.RemoveAll,
+	"moved":                 func(dir string) error { return os.Rename(dir, dir+".old") },
+	"lock removed":          func(dir string) error { return os.Remove(filepath.Join(dir, lockName)) },
+	"data removed":          func(dir string) error { return os.RemoveAll(filepath.Join(dir, "jetstream")) },
+	"backup copied over it": func(dir string) error { return os.WriteFile(filepath.Join(dir, lockName), nil, 0o600) },
 	"lock replaced": func(dir string) error {
 		return errors.Join(os.WriteFile(dir+"/new", nil, 0o600), os.Rename(dir+"/new", filepath.Join(dir, lockName)))
 	},

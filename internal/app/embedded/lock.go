@@ -1,9 +1,11 @@
 package embedded
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -23,6 +25,7 @@ type dirLock struct {
 
 	mu        sync.Mutex
 	owner     lockOwner // as last written; the zero value after release
+	written   []byte    // the file's content, or nil if that is not known
 	hasServed bool      // the server has got through its start
 }
 
@@ -85,7 +88,19 @@ func lockFolder(dir string) (*os.File, error) {
 
 // isInPlace reports whether the folder still has its name, the locked file and the server's data.
 func (l *dirLock) isInPlace() bool {
-	return countMissingEntries(l.folder.Name()) == 0 && (!l.hasFileIDs || !l.isReplaced())
+	return countMissingEntries(l.folder.Name()) == 0 && (!l.hasFileIDs || !l.isReplaced()) && !l.isOverwritten()
+}
+
+// isOverwritten shows that a backup was copied over the folder, which leaves each file its identity. It is false if it cannot tell.
+func (l *dirLock) isOverwritten() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.written == nil {
+		return false
+	}
+	content := make([]byte, len(l.written))
+	n, err := l.file.ReadAt(content, 0)
+	return (err == nil || errors.Is(err, io.EOF)) && !bytes.Equal(content[:n], l.written)
 }
 
 // isReplaced is false if it cannot tell.
@@ -127,6 +142,7 @@ func (l *dirLock) writeLocked(h lockOwner) error {
 		h.Token = ""
 	}
 	l.owner = h
+	l.written = nil
 	l.hasServed = l.hasServed || !h.Starting
 	content, err := json.Marshal(h)
 	if err == nil {
@@ -141,6 +157,7 @@ func (l *dirLock) writeLocked(h lockOwner) error {
 	if err != nil {
 		return fmt.Errorf("embedded: the folder cannot be written: %w", err)
 	}
+	l.written = content
 	return nil
 }
 
@@ -163,6 +180,7 @@ func (l *dirLock) release() error {
 		content = []byte("{}") // no owner, but the indexes may still be outdated
 	}
 	l.owner = lockOwner{}
+	l.written = nil
 	_, _ = l.file.WriteAt(content, 0) // otherwise the remnant says the same
 	_ = unlock(l.folder)              // it fails where the lock has failed
 	closeFolder(l.folder)

@@ -140,7 +140,7 @@ func (s *Server) isStopping() bool {
 
 func (s *Server) stopDisplaced() {
 	if !s.isStopping() { // after a stop, the folder may go
-		s.logger.Error("holdfast: the embedded broker stops, because its folder or lock file was removed or moved; this process will use the next broker there", "folder", s.dir)
+		s.logger.Error("holdfast: the embedded broker stops, because its folder or lock file was overwritten, removed or moved; this process will use the next broker there", "folder", s.dir)
 	}
 	_ = s.Close() // it can only fail at the lock file, which is gone
 }

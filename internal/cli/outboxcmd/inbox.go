@@ -92,6 +92,7 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	if err != nil {
 		return fmt.Errorf("%s: %w", removed, err)
 	}
+	r.NoteEmbeddedFolder()
 	if n == 0 {
 		r.Notef("records are removed once in 24 hours, from the second day on, unless a parked message may need them")
 	}

@@ -30,6 +30,20 @@ type embeddedBroker struct {
 	fullNames sync.Map // by plain name
 }
 
+// CheckOwnerAnswers fails if the process that runs an embedded broker is paused. A command would otherwise wait for it at
+// each name that it looks up, and those lookups report no error.
+func CheckOwnerAnswers(ctx context.Context, b Broker) error {
+	local, isEmbedded := b.(*embeddedBroker)
+	if !isEmbedded {
+		return nil
+	}
+	_, err := local.Sources(ctx)
+	if owner, is := errors.AsType[*embedded.OwnerError](err); is && !owner.Ended {
+		return err
+	}
+	return nil // the command meets any other error itself
+}
+
 // ServerProcess implements [optional.ServerProcessFinder].
 func (b *embeddedBroker) ServerProcess() optional.ServerProcess { return b.server.ServerProcess() }
 

@@ -146,6 +146,7 @@ func TestCommands_name_an_owner_that_is_paused(t *testing.T) {
 	s.publish("one")
 	pause(t, owner.PID())
 	s.Run(3, []string{"parked"}, processName(owner.PID()), s.data, "paused", "!broker is up", "!name the queues")
+	s.Run(3, []string{"replay", "orders", "--yes"}, processName(owner.PID()), "paused")
 }
 
 func TestCommands_name_an_owner_that_has_ended(t *testing.T) {

@@ -29,6 +29,9 @@ func (l *parkedListing) print(looked []queuesession.ListedQueue) error {
 		return err
 	}
 	if l.JSON() {
+		if len(groups) == 0 {
+			l.NoteEmbeddedFolder()
+		}
 		if err := errors.Join(l.emitRetries(), l.emitGaps()); err != nil {
 			return err
 		}

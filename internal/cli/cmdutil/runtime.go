@@ -103,7 +103,12 @@ func (r *Runtime) WithBroker(ctx context.Context, shared bool, do func(app.Broke
 		return err
 	}
 	cfg.MustExist = true
-	return r.withOpenBroker(ctx, cfg, do)
+	return r.withOpenBroker(ctx, cfg, func(b app.Broker) error {
+		if err := app.CheckOwnerAnswers(ctx, b); err != nil {
+			return err
+		}
+		return do(b)
+	})
 }
 
 // WithBrokerCreated is WithBroker for a command that publishes or consumes, and so may be the first to use an embedded broker.

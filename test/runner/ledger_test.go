@@ -49,7 +49,9 @@ func TestLedgerSkipsWhatHasLastPassedOnThisCommit(t *testing.T) {
 	inNewClone(t)
 	l := mustOpenLedger(t)
 	for _, r := range []*result{
-		{part: "a"}, {part: "b"}, {part: "b", failures: []string{"TestB"}},
+		{part: "a"},
+		{part: "b"},
+		{part: "b", failures: []string{"TestB"}},
 		{part: "c", notRun: []string{"aws: it runs only on request (test/awssqs)"}},
 	} {
 		must(t, l.record(t.Context(), r))

@@ -87,7 +87,7 @@ func TestCheck_that_was_slow_still_shows_an_outage(t *testing.T) {
 func TestCheck_that_has_hung_makes_nobody_patient(t *testing.T) {
 	withSlowService(t, 4*time.Minute, func(t *testing.T, s *slowService) {
 		s.askUntil(true)
-		time.Sleep(10 * time.Second)
+		time.Sleep(3 * time.Minute) // the checks that began during the hang end too
 		if unnoticed := s.askUntil(false); unnoticed > healthTimeout {
 			t.Errorf("the next hang is noticed after %v", unnoticed)
 		}

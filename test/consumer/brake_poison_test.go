@@ -21,7 +21,7 @@ type verdictHandler struct {
 }
 
 func (h *verdictHandler) handle(_ context.Context, m *holdfast.Message) error {
-	time.Sleep(time.Millisecond)
+	time.Sleep(time.Millisecond) // fake time
 	switch body := string(m.Body); {
 	case body == "park", body == "error" && h.parksErrors.Load():
 		return holdfast.Park(errNoTariff)

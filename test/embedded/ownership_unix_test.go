@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 // nobody is the user whom root becomes, because root may open any file.
@@ -115,7 +116,7 @@ func TestFolder_with_a_file_of_another_user_is_refused_and_kept(t *testing.T) {
 
 func TestFolder_of_another_user_is_not_to_be_taken(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give a folder away")
+		testenv.Skip(t, "root", "only root can give a folder away")
 	}
 	const owner = 65533
 	dir := userFolder(t)

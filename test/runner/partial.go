@@ -26,7 +26,7 @@ var prerequisites = map[string]string{
 	"kafka3": "Java 17 with Maven", "kafka4": "Java 17 with Maven", "rocketmq": "Java 17 with Maven", "elasticmq": "Java 17 with Maven",
 	"node": "Node.js with npm", "axe-core": "Node.js with npm", "python3": "Python with venv", "moto": "Python with venv",
 	"packages": "Node.js with npm, and Python with venv", "libraries": "Node.js, Python and Java, with npm, venv and Maven",
-	"nats2.9": "Go's module proxy", "nats2.10": "Go's module proxy", "race detector": "a C compiler", "git": "Git",
+	"nats2.9": "Go's module proxy", "nats2.10": "Go's module proxy", "race detector": "a C compiler", "git": "Git", "root": "root",
 }
 
 // isAbout reports whether a line of what did not run begins with this name, and not with a longer one.

@@ -1,0 +1,151 @@
+// Package groupblock prints failed messages as one block for each group, so that a list, a replay and a discard name
+// the same failure in the same way:
+//
+//	56  TaxError: no rate for order #                     e03ae33fa455
+//	    in with_tax (tax.py) ← handle (checkout.py)
+//	    7m to 16s ago; 55 held, 1 parked
+package groupblock
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rivo/uniseg"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+const (
+	errorWidth    = 48 // to which short errors are padded, so that the ids line up
+	minErrorWidth = 20 // on a narrow terminal
+)
+
+// Block describes one group. Its texts must be masked already, and need not be printable.
+type Block struct {
+	ID       string
+	Count    int64
+	Headline string // with the frames, as a group has it
+
+	// Only [Print] shows these. Each may be empty.
+	Example string // the error of one message, if Headline says too little
+	Details string // when the messages failed, and where they are
+	Hint    string // may have several lines
+}
+
+// OfStored describes a group of a failure store, which has masked it.
+func OfStored(g *failures.Group) Block {
+	return Block{ID: g.ID, Count: g.Count, Headline: cmp.Or(g.Headline, g.Title), Example: g.Example, Hint: g.Hint}
+}
+
+// PrintShort writes one line for each of the largest groups. w is the printer's Stdout or Stderr.
+func PrintShort(p *cmdutil.Printer, w io.Writer, blocks []Block) error {
+	l := newLayout(p, blocks)
+	var lines []string
+	for _, b := range l.shown {
+		lines = append(lines, l.firstLine(b))
+	}
+	return write(w, append(lines, l.rest()...))
+}
+
+// Print writes the whole blocks of the largest groups to stdout, with an empty line before each.
+func Print(p *cmdutil.Printer, blocks []Block) error {
+	l := newLayout(p, blocks)
+	var lines []string
+	for _, b := range l.shown {
+		lines = append(lines, "", l.firstLine(b))
+		if b.Example != "" {
+			lines = append(lines, l.indented("for example: "+b.Example))
+		}
+		if frames := fingerprint.Place(b.Headline); frames != "" {
+			lines = append(lines, p.Dim(l.indented(frames)))
+		}
+		if b.Details != "" {
+			lines = append(lines, l.indented(b.Details))
+		}
+		for hint := range strings.Lines(b.Hint) { // not cut, because people copy from it
+			lines = append(lines, l.indent()+render.Printable(strings.TrimSuffix(hint, "\n")))
+		}
+	}
+	if rest := l.rest(); len(rest) > 0 {
+		lines = append(append(lines, ""), rest...)
+	}
+	return write(p.Stdout, lines)
+}
+
+// Ages says when the first and the last message failed. It is empty if last is zero.
+func Ages(first, last, now time.Time) string {
+	oldest, newest := render.Age(first, now), render.Age(last, now)
+	switch {
+	case last.IsZero():
+		return ""
+	case first.IsZero(), oldest == newest:
+		return newest + " ago"
+	}
+	return oldest + " to " + newest + " ago"
+}
+
+func write(w io.Writer, lines []string) error {
+	if len(lines) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
+	return err
+}
+
+// layout has the widths that all blocks share.
+type layout struct {
+	shown, others []Block
+	width         int // of the terminal; 0 is no limit
+	countWidth    int
+}
+
+func newLayout(p *cmdutil.Printer, blocks []Block) layout {
+	blocks = slices.Clone(blocks)
+	slices.SortStableFunc(blocks, func(a, b Block) int { return cmp.Compare(b.Count, a.Count) })
+	n := min(len(blocks), render.MaxGroups)
+	l := layout{shown: blocks[:n], others: blocks[n:], width: p.TextWidth(), countWidth: 4}
+	if n > 0 {
+		l.countWidth = max(l.countWidth, len(textfmt.Number(blocks[0].Count))+1)
+	}
+	return l
+}
+
+func (l layout) indent() string { return strings.Repeat(" ", l.countWidth+2) }
+
+func (l layout) indented(text string) string {
+	return render.Truncate(l.indent()+render.Printable(text), l.width)
+}
+
+// firstLine shortens the error and never the id, which people copy.
+func (l layout) firstLine(b Block) string {
+	id := render.Printable(b.ID)
+	title := render.Printable(fingerprint.ShortTitle(b.Headline))
+	padding := errorWidth
+	if l.width > 0 {
+		room := max(l.width-len(l.indent())-2-uniseg.StringWidth(id), minErrorWidth)
+		title = render.Truncate(title, room)
+		padding = min(padding, room)
+	}
+	line := fmt.Sprintf("%*s  %s  %s", l.countWidth, textfmt.Number(b.Count), render.Pad(title, padding), id)
+	return strings.TrimRight(line, " ")
+}
+
+// rest counts the messages of the groups that are left out, so that the counts still add up.
+func (l layout) rest() []string {
+	if len(l.others) == 0 {
+		return nil
+	}
+	var messages int64
+	for _, b := range l.others {
+		messages += b.Count
+	}
+	return []string{fmt.Sprintf("%*s  in %s (--output json lists all)", l.countWidth, textfmt.Number(messages), textfmt.Count(len(l.others), "more group"))}
+}

@@ -5,27 +5,16 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/triage"
 )
-
-// heldInsteadOfParked reports whether a held message has spent retries, or the brake has kept it from being parked, which
-// counts no lap. Any other waits because its handler has asked for that.
-func heldInsteadOfParked(m *broker.Stored) bool {
-	c := m.Capture
-	if c.Lap == 0 {
-		return c.RefusedSince.IsZero() && c.Wait == 0
-	}
-	return c.Attempt > 1
-}
 
 // findHeld announces the held messages that the replay also sends, and names those that it leaves. A held message is
 // still on its way to its queue, so only --from sends it elsewhere or changes it.
@@ -34,9 +23,7 @@ func (f *replayFlags) findHeld(ctx context.Context, r *cmdutil.Runtime, gate *mo
 		f.location.NameHeld(ctx, r, &f.selector, "replay "+strings.Join(flags, " "))
 		return nil
 	}
-	holds := f.location.FindHeld(ctx, r, o.Select, func(m *broker.Stored) bool {
-		return heldInsteadOfParked(m) && m.OtherNamespace == "" && !moves.IsSecret(gate.Secrets, m)
-	})
+	holds := f.location.FindHeld(ctx, r, o.Select, gate.TakesHeld)
 	for _, h := range holds {
 		f.location.Incomplete = f.location.Incomplete || h.Unsure
 		if h.Count > 0 {
@@ -111,7 +98,8 @@ func (v *replayRun) runHeld(ctx context.Context, b app.Broker, f *queuesession.L
 		return err
 	}
 	v.options.Bounds = v.withProgress(v.options.Bounds, goal)
-	outcome, err := v.sendHeld(ctx, b, f, h.Count)
+	outcome, err := v.gate.ReplayHeld(ctx, f.Holds, contents.Hold(h), v.options)
+	v.missedHeld = outcome.Incomplete == moves.HoldWasChanging
 	v.progress.Clear()
 	if n := goal - outcome.Moved - outcome.Failed - outcome.Refused; n > 0 && err == nil && !v.missedHeld {
 		v.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", h.Queue, textfmt.Count(n, "held message"))
@@ -122,39 +110,10 @@ func (v *replayRun) runHeld(ctx context.Context, b app.Broker, f *queuesession.L
 
 // rehearseHeld scans only once, because it prints as it goes.
 func (v *replayRun) rehearseHeld(ctx context.Context, b app.Broker, f *queuesession.Location, goal int) error {
-	_, err := f.ScanHold(ctx, v.source.Queue, func(q readcost.Queue) (queuesession.HoldScan, error) {
+	_, err := f.Holds.Scan(ctx, v.source.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
 		v.options.Window = triage.WindowOf(q.Depth)
-		return queuesession.HoldScan{Done: true}, v.runDry(ctx, b, f)
+		return contents.HoldScan{Done: true}, v.runDry(ctx, b, f)
 	})
 	v.missedHeld = err == nil && v.outcome.Moved+v.outcome.Refused < goal
 	return err
-}
-
-// sendHeld scans again for the counted messages that a sweep has hidden. No scan takes one that an earlier scan has taken.
-func (v *replayRun) sendHeld(ctx context.Context, b app.Broker, f *queuesession.Location, counted int) (all triage.Outcome, err error) {
-	limit := v.options.Limit
-	complete, err := f.ScanHold(ctx, v.source.Queue, func(q readcost.Queue) (queuesession.HoldScan, error) {
-		o := v.options
-		o.Window = triage.WindowOf(q.Depth)
-		o.Limit = max(limit-all.Moved-all.Failed, 0)
-		last, _, err := v.gate.Replay(sift.WithoutDueHolds(ctx), b, v.source, o)
-		all = afterRescan(all, last)
-		tried := all.Moved + all.Failed
-		return queuesession.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: tried+all.Refused >= counted || limit > 0 && tried >= limit}, err
-	})
-	v.missedHeld = err == nil && !complete
-	if v.missedHeld {
-		all.Incomplete = "the hold was changing, or its consumer had some of the messages"
-	}
-	return all, err
-}
-
-// afterRescan adds a scan of the same queue, which has met the refused and failed messages again as not matching.
-func afterRescan(before, last triage.Outcome) triage.Outcome {
-	last.Total += before.Moved
-	last.Moved += before.Moved
-	last.Failed += before.Failed
-	last.Refused += before.Refused
-	last.Unmatched = max(last.Unmatched-before.Failed-before.Refused, 0)
-	return last
 }

@@ -15,27 +15,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// maxReadToName is how many held messages a command reads that takes none of them.
-const maxReadToName = 1000
-
-// Hold is what a selection finds in one hold queue.
-type Hold struct {
-	Queue  string
-	Source string // empty if the queue's name does not show it
-
-	Taken  triage.Counted // the messages that the command moves
-	Count  int            // of those
-	Left   int            // it selects them too, but leaves them
-	Unread int
-
-	Unsure bool // the look may have missed messages
-}
+// Hold is what a selection finds in one hold queue, with the words for it.
+type Hold contents.Hold
 
 // holdQueues returns the holds of the named queues, or all that were discovered. Whoever gives --from means no other queue.
 func (f *Location) holdQueues() []queues.FailureQueue {
@@ -62,58 +50,15 @@ func (f *Location) findHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Se
 	}
 	ctx = filter.WithExact(ctx, nil)
 	for _, q := range f.holdQueues() {
-		h, err := f.readHold(ctx, q, s, takes)
+		h, err := f.Holds.Read(ctx, q, contents.HoldQuery{Select: s, Takes: takes})
 		if err != nil && !errors.Is(err, broker.ErrMissing) {
 			r.Warnf("the held messages in %s could not be read: %s", q.Name, render.FirstLine(err.Error()))
 		}
 		if h.Count+h.Left+h.Unread > 0 || h.Unsure {
-			all = append(all, h)
+			all = append(all, Hold(h))
 		}
 	}
 	return all
-}
-
-func (f *Location) readHold(ctx context.Context, q queues.FailureQueue, s triage.Selection, takes func(*broker.Stored) bool) (h Hold, err error) {
-	var seen triage.Outcome
-	complete, err := f.ScanHold(ctx, q.Name, func(depth readcost.Queue) (_ HoldScan, err error) {
-		h, seen, err = f.readHoldOnce(ctx, q, depth, s, takes)
-		return HoldScan{Gone: seen.Gone}, err
-	})
-	h.Unsure = err == nil && (!complete || seen.Incomplete != "")
-	return h, err
-}
-
-func (f *Location) readHoldOnce(ctx context.Context, q queues.FailureQueue, depth readcost.Queue, s triage.Selection, takes func(*broker.Stored) bool) (h Hold, seen triage.Outcome, err error) {
-	h = Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
-	h.Unread = q.TakenBeside(depth.Depth)
-	switch {
-	case depth.Messages == 0:
-		return h, seen, nil
-	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named the queue, so no consent covers it
-		h.Unread += depth.Messages
-		return h, seen, nil
-	}
-	options := triage.ListOptions{Select: s, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
-	if takes == nil {
-		options.Look = maxReadToName
-		h.Unread += max(depth.Messages-maxReadToName, 0)
-	}
-	seen, err = triage.List(ctx, f.Broker.Broker, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
-		switch {
-		case m.Capture == nil, triage.Source(m) == "": // the queue of a neighbour may have that name
-		case takes != nil && h.Source != "" && triage.Source(m) == h.Source && takes(m):
-			h.Taken.Add(m)
-			h.Count++
-		default:
-			h.Left++
-		}
-		return nil
-	})
-	if depth.Approximate && seen.Incomplete != "" { // as usual while a consumer has them, so the command names them and goes on
-		h.Unread = max(h.Unread, depth.Messages-seen.Total, 1)
-		seen.Incomplete = ""
-	}
-	return h, seen, err
 }
 
 // NameHeld names the held messages that a command selects, but does not take. verb is the command that takes them.

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -35,6 +36,7 @@ type Location struct {
 
 	Broker     *Broker // set by WithQueues
 	Catalog    *queues.Catalog
+	Holds      *contents.Holds
 	Named      operands
 	discovered []queues.FailureQueue // the queues that were found without a name
 	Gaps       []queues.Gap          // that a warning or an error has reported

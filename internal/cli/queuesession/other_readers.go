@@ -20,7 +20,6 @@ type queueRead struct {
 	delayed bool // the broker may be what hides them
 
 	warnedOfReaders bool
-	busy            bool // it is a hold, and somebody had messages of it at the last count
 	browsed         bool // it is a hold, and BrowseEach has read it
 }
 

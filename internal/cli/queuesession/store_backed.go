@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -58,6 +59,7 @@ func (f *Location) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(a
 	err := f.WithLook(ctx, r, func(b app.Broker) error {
 		v.Broker = b
 		f.Catalog = f.newCatalog(r, b)
+		f.Holds = &contents.Holds{Driver: b, Swept: f.Catalog.Topology != nil}
 		f.SideEffectAccepted = map[string]bool{}
 		if url, vhost, err := f.Management.Address(r, r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); err == nil { // whoever needs the API reports it
 			app.FollowExpiries(b, url, vhost)

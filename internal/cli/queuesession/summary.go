@@ -133,7 +133,7 @@ func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[st
 		if tally.Messages > 0 && (!counted || q.Role == queues.RoleRetry) {
 			tally.Newest = f.addErrors(ctx, &s, q)
 		}
-		if f.readOf(q.Name).busy {
+		if f.Holds.WasBusy(q.Name) {
 			tally = Tally{Messages: Uncounted}
 		}
 		s.add(q.Role, tally)

@@ -43,6 +43,10 @@ type ReplayOptions struct {
 	// Force sends messages to Queue, whatever their origin is.
 	Force bool
 
+	// BelongsToQueue is asked about each message that does not say where it failed. If it returns true, the message goes
+	// to Queue. Otherwise, or if it is nil, the message is refused. It is for a dead-letter queue that only Queue uses.
+	BelongsToQueue func(*broker.Stored) bool
+
 	// ID is written on every copy. If it is empty, Replay makes a new one.
 	ID string
 
@@ -317,6 +321,8 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 		return queues.Unreplayable.Refusef("it is only a part of a large message, which can only be replayed from a queue that has all its parts")
 	case !o.Malformed && m.Capture != nil && m.Capture.Reason == broker.ReasonMalformed:
 		return queues.MalformedRefusal
+	case o.claims(m, from):
+		return ""
 	case !from.known && (o.Route == RouteOrigin || !o.Force):
 		return queues.UnknownQueue.Refusef("nothing says where it came from")
 	case o.Route == RouteOrigin:
@@ -325,6 +331,12 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 		return o.queueRefusal(m, from)
 	}
 	return ""
+}
+
+// claims reports whether the caller vouches for the queue of a message that names none.
+func (o *ReplayOptions) claims(m *broker.Stored, from provenance) bool {
+	isUnknown := from.Queue == "" && len(boundQueues(m)) == 0
+	return isUnknown && o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil && o.BelongsToQueue(m)
 }
 
 // originRefusal says why m must not be published again.

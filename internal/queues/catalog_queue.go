@@ -1,6 +1,12 @@
 package queues
 
-import "github.com/holdfast-mq/holdfast/internal/driver/readcost"
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
 
 // Role says why messages wait in a failure queue.
 type Role string
@@ -87,6 +93,16 @@ func (q FailureQueue) OnlySource() string {
 		return ""
 	}
 	return q.Sources[0]
+}
+
+// IsOwnOf reports whether q is named after source, and no route leads there from another queue. A letter in it that does
+// not say where it failed is then one of source. The caller still has to rule out the other groups of a topic, and
+// letters that name another source.
+func (q FailureQueue) IsOwnOf(source string) bool {
+	topic, _, _ := strings.Cut(source, "/")
+	named := queuename.NamedAfter(q.Name, source) || queuename.NamedAfter(q.Name, topic)
+	hasOthers := slices.ContainsFunc(q.Sources, func(other string) bool { return other != source && other != topic })
+	return q.Role == RoleDead && named && !q.Shared && !hasOthers
 }
 
 // Doubtful reports whether it may just as well have live work.

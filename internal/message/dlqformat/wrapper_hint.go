@@ -16,3 +16,25 @@ func ErrorFieldHint(body []byte) string {
 	}
 	return ""
 }
+
+// MayBeWrapper reports whether a replay would send the whole body of l, although that has an error beside what may be the
+// message. It is a guess, so it may only lead to a warning or a question.
+func MayBeWrapper(l DeadLetter) bool {
+	if lib, _ := libraryOf(l); lib.name != "" || l.DeadLettered || slices.Contains(InUse().Payload, wholeBody) {
+		return false
+	}
+	w := wrapper{letter: l, fields: parseObject(l.Body)}
+	hasDocument := len(w.payloadCandidates()) > 0
+	var hasReason, hasError, hasObject bool
+	for name, value := range w.fields {
+		switch {
+		case !errorLike.MatchString(strings.TrimSuffix(name, "s")):
+			hasObject = hasObject || (payloadField{value: value}).isDocument()
+		case name == "reason": // many events have one, and some object beside it
+			hasReason = true
+		default:
+			hasError = true
+		}
+	}
+	return hasReason && hasDocument || hasError && (hasDocument || hasObject)
+}

@@ -65,3 +65,10 @@ func RuleCovers(rule sensitive.Rule, m *broker.Stored) bool {
 	headers := m.Message.Headers
 	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
 }
+
+// MayBeWrapper reports whether the copy of m would look like a report of its failure, and not like the message itself.
+// What Holdfast has parked or held is as its consumer got it.
+func MayBeWrapper(m *broker.Stored) bool {
+	isOurs := m.Capture != nil && (m.Capture.Reason != "" || m.Capture.Attempt > 0)
+	return !isOurs && dlqformat.MayBeWrapper(letterOf(m))
+}

@@ -76,6 +76,11 @@ func (g Gap) String() string { return cmp.Or(g.Queue, "queues may be missing") +
 // IsFinal reports whether only a parked queue was looked up: its name was given, or the broker does not answer.
 func (l *Listing) IsFinal() bool { return l.final }
 
+// IsUnlisted reports whether the search for failure queues has failed as a whole.
+func (l *Listing) IsUnlisted() bool {
+	return slices.ContainsFunc(l.Gaps, func(g Gap) bool { return g.Queue == "" })
+}
+
 func (l *Listing) has(queue string) bool {
 	return slices.ContainsFunc(l.Queues, func(q FailureQueue) bool { return q.Name == queue })
 }

@@ -23,6 +23,8 @@ var rowsOfReaders = map[string]string{
 	"internal/cli/browsecmd/show_peek.go":         "show peek",
 	"internal/cli/browsecmd/try.go":               "try",
 	"internal/cli/movecmd/move.go":                "discard-dry-run resume-declined",
+	"internal/operations/contents/count_held.go":  "queue console-queue-page serve",
+	"internal/operations/contents/read_ahead.go":  "parked",
 	"internal/operations/moves/operations.go":     "export replay-dry-run",
 	"internal/operations/parking/parking.go":      "park-dry-run parked-of-blocked",
 	"internal/operations/returning/search.go":     "serve-search",

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -134,6 +135,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		return err
 	}
 	suspects := l.findSuspects(ctx)
+	l.location.Broker.ReadAhead(ctx, spots, l.selector.Limit)
 	var errs []error
 	var looked []queuesession.ListedQueue
 	for _, s := range spots {
@@ -258,8 +260,12 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	}
 	shares := map[string]*sourceSummary{}
 	var total triage.Summary
+	postponed := 0
 	outcome, live, err := l.scan(ctx, b, s, depth, func(m *broker.Stored) error {
 		total.Add(m)
+		if s.Found.Role == queues.RoleHold && !contents.HasFailed(m) {
+			postponed++
+		}
 		return l.add(shares, s, m)
 	})
 	if live > 0 {
@@ -298,7 +304,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	slices.SortFunc(own, func(a, b *sourceSummary) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Source, b.Source)) })
 	l.summaries = append(l.summaries, own...)
 	l.noteLeftOut(s, depth, outcome)
-	l.tally(s, depth, shut.Messages, live, outcome, total)
+	l.tally(s, depth, shut.Messages, live, outcome, total, postponed)
 	if held := l.heldIn(s.Found); held != nil {
 		held.unread = shut.Messages + max(depth.Messages-outcome.Total-outcome.MoreParts, 0)
 	}

@@ -14,9 +14,12 @@ import (
 )
 
 // tally keeps what a scan has found, so that the summary agrees with the list and counts nothing twice.
-func (l *parkedListing) tally(s queuesession.ListedQueue, depth broker.Depth, unread, live int, o triage.Outcome, shown triage.Summary) {
+func (l *parkedListing) tally(s queuesession.ListedQueue, depth broker.Depth, unread, live int, o triage.Outcome, shown triage.Summary, postponed int) {
 	unseen := max(depth.Messages-o.Total-o.MoreParts, 0) + unread
 	t := queuesession.Tally{Messages: o.Total - o.Elsewhere - o.Unknown - live + unseen, AtMost: len(s.Also) > 0 || s.Of != "" && unseen > 0}
+	t.Read = shown.Count
+	t.Postponed = postponed
+	t.Approximate = depth.Approximate
 	if shown.Count == t.Messages {
 		t.Newest = shown.Newest
 	}

@@ -77,13 +77,14 @@ func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) error {
 		if len(names) > maxCounted {
 			read.Gaps = append(read.Gaps, queues.Gap{Why: fmt.Sprintf("only the first %d of %d were counted: name another with holdfast queue show", maxCounted, len(names))})
 		}
-		var all []queuesession.Summary
+		var listings []queues.Listing
 		for _, name := range names[:min(len(names), maxCounted)] {
 			if l := at.Catalog.Of(ctx, name); l.Source == name {
-				all = append(all, at.Summarize(ctx, l, nil))
+				listings = append(listings, l)
 				read.Merge(l)
 			}
 		}
+		all := at.SummarizeAll(ctx, listings, nil)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

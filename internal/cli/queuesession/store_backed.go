@@ -35,6 +35,7 @@ type Broker struct {
 	unproven     bool                       // only a name connects a stored queue with this broker
 	masked       bool                       // a console has left hidden values out of a scanned message
 	retriedOpen  bool                       // without optionalStoreTimeout
+	ahead        contents.ReadAhead
 }
 
 // optionalStoreTimeout is how long a command waits for a database server that it may not need.
@@ -209,12 +210,34 @@ func (v *Broker) storedSources(queue string) map[string]int {
 // countAnywhere counts the messages of a queue on the broker and in the store, and announces nothing.
 func (v *Broker) countAnywhere(ctx context.Context, queue string) int {
 	depth, _ := v.Broker.Depth(ctx, queue) // it is only for a warning
+	return depth.Messages + v.countStored(queue)
+}
+
+func (v *Broker) countStored(queue string) (n int) {
 	for _, p := range v.storeQueues(false) {
 		if p.Queue == queue {
-			depth.Messages += int(v.Store.Snapshot.WaitingIn(p))
+			n += int(v.Store.Snapshot.WaitingIn(p))
 		}
 	}
-	return depth.Messages
+	return n
+}
+
+// ReadAhead counts and reads several discovered queues at once, on a broker where each takes seconds. A list then finds
+// them in memory, if it reads limit messages of each.
+func (v *Broker) ReadAhead(ctx context.Context, listed []ListedQueue, limit int) {
+	if !v.Location.Catalog.CostlyList || len(listed) < 2 {
+		return
+	}
+	var onBroker []queues.FailureQueue
+	for _, s := range listed {
+		if s.Found.Role == "" {
+			continue
+		}
+		if stored, err := v.locate(ctx, s.Queue); stored == nil && err == nil { // the list reports the error
+			onBroker = append(onBroker, s.Found)
+		}
+	}
+	v.ahead = contents.NewReadAhead(ctx, v.Broker, onBroker, limit)
 }
 
 // addStoreQueues adds the queues of the store to the queues that a broker lists. There, a dead-letter
@@ -246,7 +269,7 @@ func (v *Broker) WarnIfGroupInStore(ctx context.Context, groups []string) (found
 
 // Depth counts the messages of a queue wherever they wait.
 func (v *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	depth, failed := v.Broker.Depth(ctx, queue)
+	depth, failed := v.ahead.Depth(ctx, v.Broker, queue)
 	if cmdutil.IsAny(failed, broker.ErrUnreachable, broker.ErrCredentials) && v.Store == nil {
 		return depth, failed
 	}
@@ -326,7 +349,7 @@ func (v *Broker) Sift(
 		return sum, err
 	}
 	if p == nil {
-		return v.Broker.Sift(ctx, queue, o, pick)
+		return v.ahead.Sift(ctx, v.Broker, queue, o, pick)
 	}
 	err = v.Store.Payloads.Scan(ctx, p, func(number int64, m *broker.Stored) error {
 		if m.Queue != p.Queue && m.Queue != "" { // the name has a wildcard

@@ -2,11 +2,11 @@ package queuesession
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -15,16 +15,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 const (
 	// Uncounted is the count of messages that were not counted.
-	Uncounted = -1
+	Uncounted = contents.Uncounted
 
 	summarySample = 200 // messages of each queue
 	summaryErrors = 3   // of each queue
@@ -34,10 +34,16 @@ const (
 type Summary struct {
 	Type     string `json:"type"` // always "queue_summary"
 	Queue    string `json:"queue"`
-	Waiting  int64  `json:"waiting"` // with those that consumers have
-	Retrying int64  `json:"retrying"`
+	Waiting  int64  `json:"waiting"`  // with those that consumers have
+	Retrying int64  `json:"retrying"` // in delay queues; people are told [Summary.AllRetrying]
 	Held     int64  `json:"held"`
 	Parked   int64  `json:"parked"` // with the dead letters
+
+	// Failed is Parked and the held messages that are not Postponed.
+	queues.FailedCount
+
+	// Postponed is how many of Held wait because their handler has asked for that. They have not failed.
+	Postponed int64 `json:"postponed,omitempty"`
 
 	// WithConsumers is how many of Waiting are delivered, but not acknowledged.
 	WithConsumers int64 `json:"with_consumers,omitempty"`
@@ -58,10 +64,14 @@ type SummaryError struct {
 }
 
 // Tally is what a command has found in one failure queue.
-type Tally struct {
-	Messages int
-	AtMost   bool      // some may be of other queues
-	Newest   time.Time // of their failures; zero unless all were read
+type Tally = contents.Tally
+
+// AllRetrying counts the messages that will be tried again, and have not failed for good. It may be [Uncounted].
+func (s *Summary) AllRetrying() int64 {
+	if s.Retrying < 0 && s.Postponed == 0 {
+		return Uncounted
+	}
+	return max(s.Retrying, 0) + s.Postponed
 }
 
 // Counts words the numbers.
@@ -119,103 +129,49 @@ func (s *Summary) Print(r *cmdutil.Runtime) error {
 // Summarize counts the messages of the source of l. It counts only the failure queues that are not among known, and reads
 // errors only where that is free.
 func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[string]Tally) Summary {
-	s := Summary{Type: "queue_summary", Queue: l.Source, Waiting: Uncounted}
-	b := f.Broker.Broker
-	depth, err := b.Depth(ctx, l.Source)
-	if err == nil && !depth.Retained {
-		f.countWaiting(ctx, &s, depth)
-	}
-	for _, q := range l.Queues {
-		tally, counted := known[q.Name]
-		if !counted {
-			tally = f.count(ctx, q)
+	return f.SummarizeAll(ctx, []queues.Listing{l}, known)[0]
+}
+
+// SummarizeAll is [Location.Summarize] for several queues at once.
+func (f *Location) SummarizeAll(ctx context.Context, listings []queues.Listing, known map[string]Tally) (all []Summary) {
+	for i, c := range f.newCounter().Count(ctx, listings, known) {
+		s := Summary{
+			Type: "queue_summary", Queue: listings[i].Source, Waiting: c.Waiting, WithConsumers: c.WithConsumers, Retrying: c.Retrying,
+			Held: c.Held, Postponed: c.Postponed, Parked: c.Parked, ParkedAtMost: c.ParkedAtMost, FailedCount: c.FailedCount,
 		}
-		if tally.Messages > 0 && (!counted || q.Role == queues.RoleRetry) {
-			tally.Newest = f.addErrors(ctx, &s, q)
+		for _, q := range listings[i].Queues {
+			tally := c.Places[q.Name]
+			if _, shown := known[q.Name]; tally.Messages > 0 && (!shown || q.Role == queues.RoleRetry) {
+				tally.Newest = f.addErrors(ctx, &s, q)
+			}
+			if q.Role == queues.RoleHold {
+				s.LastHeldAt = tally.Newest
+			}
 		}
-		if f.Holds.WasBusy(q.Name) {
-			tally = Tally{Messages: Uncounted}
+		all = append(all, s)
+	}
+	return all
+}
+
+func (f *Location) newCounter() *contents.Counter {
+	var mu sync.Mutex // a location is for one goroutine
+	c := &contents.Counter{Driver: f.Broker.Broker, Holds: f.Holds}
+	c.Stored = func(ctx context.Context, queue string, answered bool) (int, bool) {
+		if f.Broker.isStored(queue) {
+			return f.Broker.countStored(queue), true
 		}
-		s.add(q.Role, tally)
+		mu.Lock()
+		defer mu.Unlock()
+		return Uncounted, answered && f.Broker.IsMarkedDrained(ctx, queue)
 	}
-	isTopic := depth.Retained || cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) // or it is gone
-	f.markUncounted(ctx, &s, l, isTopic)
-	return s
-}
-
-// markUncounted replaces each 0 that nobody has counted.
-func (f *Location) markUncounted(ctx context.Context, s *Summary, l queues.Listing, isTopic bool) {
-	unlisted := isUnlisted(l)
-	if _, showsRetries := f.Broker.Broker.(optional.RetryPlacer); s.Retrying == 0 && (isTopic || unlisted || !showsRetries) {
-		s.Retrying = Uncounted
+	if f.Catalog.Topology != nil {
+		c.Statistics = func(ctx context.Context, queue string) queues.FailureQueue {
+			mu.Lock()
+			defer mu.Unlock()
+			return f.APIInfo(ctx, f.Broker.Runtime, queue)
+		}
 	}
-	if s.Held == 0 && (isTopic || !f.showsHold(ctx, l)) {
-		s.Held = Uncounted
-	}
-	if s.Parked == 0 && (unlisted || (isTopic || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
-		s.Parked = Uncounted
-	}
-}
-
-// countWaiting adds the messages that consumers have, as serve does. Without their number, an empty queue proves nothing.
-func (f *Location) countWaiting(ctx context.Context, s *Summary, depth broker.Depth) {
-	known := true
-	if counter, can := f.Broker.Broker.(optional.TotalsCounter); can {
-		totals, err := counter.Totals(ctx, s.Queue)
-		s.WithConsumers = totals.Unsettled
-		known = err == nil
-	} else if f.Catalog.Topology != nil {
-		listed := f.APIInfo(ctx, f.Broker.Runtime, s.Queue)
-		s.WithConsumers = int64(listed.Unacked)
-		known = listed.Counted || depth.Consumers == 0
-	}
-	if n := int64(depth.Messages) + s.WithConsumers; n > 0 || known {
-		s.Waiting = n
-	}
-}
-
-func (s *Summary) add(role queues.Role, t Tally) {
-	sum := &s.Parked
-	switch role {
-	case queues.RoleRetry:
-		sum = &s.Retrying
-	case queues.RoleHold:
-		sum = &s.Held
-		s.LastHeldAt = t.Newest
-	default:
-		s.ParkedAtMost = s.ParkedAtMost || t.AtMost && t.Messages > 0
-	}
-	if t.Messages < 0 || *sum < 0 {
-		*sum = Uncounted
-		return
-	}
-	*sum += int64(t.Messages)
-}
-
-// showsHold is false where held messages wait out of sight, or may not be counted.
-func (f *Location) showsHold(ctx context.Context, l queues.Listing) bool {
-	if slices.ContainsFunc(l.Queues, func(q queues.FailureQueue) bool { return q.Role == queues.RoleHold }) {
-		return true
-	}
-	_, err := broker.DescribeQueue(ctx, f.Broker.Broker, f.Broker.HoldPlace(l.Source))
-	return err == nil || cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig)
-}
-
-func (f *Location) count(ctx context.Context, q queues.FailureQueue) Tally {
-	t := Tally{AtMost: q.Shared || len(q.Sources) > 1 || q.Doubtful()}
-	if f.Broker.isStored(q.Name) {
-		t.Messages = f.Broker.countAnywhere(ctx, q.Name)
-		return t
-	}
-	depth, err := f.inspectFound(ctx, f.Broker.Runtime, f.Broker.Broker, q)
-	switch {
-	case errors.Is(err, broker.ErrMissing):
-	case err != nil, !q.Role.Returns() && f.Broker.IsMarkedDrained(ctx, q.Name): // a store that is not open has them
-		t.Messages = Uncounted
-	default:
-		t.Messages = depth.Messages + q.TakenBeside(depth.Depth) + q.Overdue
-	}
-	return t
+	return c
 }
 
 var summaryStates = map[queues.Role]string{queues.RoleRetry: "retrying", queues.RoleHold: "held", queues.RoleParked: "parked", queues.RoleDead: "parked"}
@@ -254,15 +210,10 @@ func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQu
 	return all.Newest
 }
 
-// isUnlisted reports whether the search for failure queues has failed as a whole.
-func isUnlisted(l queues.Listing) bool {
-	return slices.ContainsFunc(l.Gaps, func(g queues.Gap) bool { return g.Queue == "" })
-}
-
 // HasNoFailureQueue reports whether the source of l exists, and a search has found no parked or dead-letter queue.
 // The caller names the single queues that could not be read, which may be anybody's.
 func (f *Location) HasNoFailureQueue(ctx context.Context, l queues.Listing) bool {
-	if l.Source == "" || len(l.Kept()) > 0 || isUnlisted(l) {
+	if l.Source == "" || len(l.Kept()) > 0 || l.IsUnlisted() {
 		return false
 	}
 	depth, err := broker.DescribeQueue(ctx, f.Broker.Broker, l.Source)

@@ -1,0 +1,208 @@
+package contents
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const (
+	// holdSampleSize is how many held messages are read to tell the failed ones from the postponed.
+	holdSampleSize = 200
+
+	// A hold is read again after holdSampleLifetime. While its count changes, that is after pausePerMessage for each
+	// message of the last sample, so that a long outage causes little reading.
+	holdSampleLifetime = time.Minute
+	pausePerMessage    = holdSampleLifetime / holdSampleSize
+
+	// maxHoldSampleAge is how long a sample stands in for a hold that cannot be read.
+	maxHoldSampleAge = 5 * time.Minute
+)
+
+// HoldReading says which holds a count may read. It never reads one where that leaves a trace.
+type HoldReading uint8
+
+// The choices.
+const (
+	ReadUnbilled HoldReading = iota // not on SQS, which bills each request
+	ReadNone
+	ReadOneIfBilled
+)
+
+// HoldCount says how to count the held messages of a queue.
+type HoldCount struct {
+	// Listed is the hold queue, with the numbers of RabbitMQ's management API if there are any.
+	Listed queues.FailureQueue
+
+	// QueueNames has the broker's queues, if they are known. Only they show another backoff schedule on RabbitMQ.
+	QueueNames []string
+
+	Reading HoldReading
+}
+
+// Held is the messages of a queue that wait for the end of an outage or a bug.
+type Held struct {
+	// Messages are those in the hold queue, and Refused. It may be [Uncounted].
+	Messages int64
+
+	// Refused wait for a turn in a delay queue. If IsGuess is true, all of Messages may be ordinary retries.
+	Refused int64
+	IsGuess bool
+
+	// Failed counts those that are held after their last attempt.
+	Failed queues.FailedCount
+
+	Example *broker.Stored // one of the oldest; nil unless it could be read
+	Charge  string         // what a read costs, if that needs consent
+	Err     error          // of the question about the hold queue
+}
+
+// Held counts the held messages of a source, for a caller that asks again and again.
+func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
+	how.Listed.Name = c.Driver.HoldPlace(source)
+	hold := c.countHold(ctx, how)
+	h := Held{Messages: Uncounted, Failed: hold.failedInHold(), Example: hold.example, Err: hold.Err}
+	if isAbsent(hold.Err) { // RabbitMQ also calls a queue missing while its node is down
+		h.Failed = queues.FailedCount{}
+		if how.Listed.Counted {
+			h.Failed = queues.CountFailed(Uncounted)
+		}
+	}
+	if hold.Err != nil || hold.Messages == Uncounted {
+		return h
+	}
+	h.Charge = hold.charge
+	found, err := c.refused.Find(ctx, c.Driver, source, how.QueueNames)
+	h.Refused = found.Messages
+	h.IsGuess = hold.Messages == 0 && found.IsGuess()
+	h.Example = cmp.Or(h.Example, found.Example)
+	h.Messages = int64(hold.Messages) + found.Messages
+	if err != nil && h.Messages == 0 && !errors.Is(err, broker.ErrPermission) { // or no hold would ever be over
+		h.Messages = Uncounted
+	}
+	return h
+}
+
+// ForgetSamples makes the next count read each hold again, as after a resume.
+func (c *Counter) ForgetSamples() { c.samples.Clear() }
+
+// failedInHold takes an unread message for a failed one, which needs a person. That is in doubt unless some were read,
+// and all of those have failed.
+func (t Tally) failedInHold() queues.FailedCount {
+	failed := queues.CountFailed(int64(t.Messages - t.Postponed))
+	failed.FailedAtMost = t.Read < t.Messages && (t.Read == 0 || t.Postponed > 0)
+	return failed
+}
+
+type countedHold struct {
+	Tally
+	example *broker.Stored
+	charge  string
+}
+
+func (c *Counter) countHold(ctx context.Context, how HoldCount) (hold countedHold) {
+	listed := how.Listed
+	q, busy, err := c.Holds.Inspect(ctx, listed.Name)
+	if err == nil && !busy && c.Holds.Swept && q.Messages < listed.Messages && wait.Sleep(ctx, sweepPoll) {
+		q, busy, err = c.Holds.Inspect(ctx, listed.Name) // a classic queue does not show a sweep
+	}
+	if err != nil {
+		return countedHold{Tally: tallyOfError(err)}
+	}
+	hold.Messages = q.Messages + listed.TakenBeside(q.Depth) + listed.Overdue
+	if busy {
+		hold.Messages = cmp.Or(max(hold.Messages, listed.Messages), Uncounted)
+	}
+	if hold.Messages <= 0 {
+		c.samples.Delete(listed.Name)
+		return hold
+	}
+	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
+		hold.charge = cost.Warning()
+	}
+	sample := c.sampleHold(ctx, q, how.Reading)
+	hold.Read = min(sample.read, hold.Messages)
+	hold.Postponed = min(sample.postponed, hold.Messages)
+	hold.example = sample.example
+	return hold
+}
+
+// readRestOfHold is for a caller that has counted a hold, but has not seen all of its messages.
+func (c *Counter) readRestOfHold(ctx context.Context, q queues.FailureQueue, known Tally) Tally {
+	if known.Read >= holdSampleSize || known.Approximate {
+		return known
+	}
+	if own := c.Place(ctx, q); own.Read > known.Read {
+		known.Read = min(own.Read, known.Messages)
+		known.Postponed = min(own.Postponed, known.Messages)
+	}
+	return known
+}
+
+// holdSample is what the first messages of a hold have shown.
+type holdSample struct {
+	at              time.Time
+	depth           int
+	read, postponed int
+	example         *broker.Stored
+}
+
+func (s holdSample) isCurrent(depth int) bool {
+	if depth == s.depth {
+		return time.Since(s.at) < holdSampleLifetime
+	}
+	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage
+}
+
+func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading HoldReading) holdSample {
+	kept, _ := c.samples.Load(q.Name)
+	last, _ := kept.(holdSample)
+	if time.Since(last.at) > maxHoldSampleAge {
+		last = holdSample{}
+	}
+	size := sampleSizeOf(ctx, q, reading)
+	if size == 0 || last.isCurrent(q.Messages) {
+		return last
+	}
+	s := holdSample{at: time.Now(), depth: q.Messages}
+	options := triage.ListOptions{Look: size, Window: triage.WindowOf(q.Depth)}
+	_, err := triage.List(ctx, c.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
+		s.read++
+		if !HasFailed(m) {
+			s.postponed++
+		}
+		if s.example == nil && m.Capture != nil {
+			s.example = m
+		}
+		return nil
+	})
+	if err != nil || s.read == 0 { // the number has to do
+		return last
+	}
+	c.samples.Store(q.Name, s)
+	return s
+}
+
+func sampleSizeOf(ctx context.Context, q readcost.Queue, reading HoldReading) int {
+	switch {
+	case reading == ReadNone, q.Messages == 0, !q.AllowsSample(ctx):
+		return 0
+	case !isBilled(ctx, q):
+		return min(q.Messages, holdSampleSize)
+	case reading == ReadOneIfBilled:
+		return 1
+	}
+	return 0
+}
+
+// isBilled reports whether a read of q takes many requests, each of which is paid for.
+func isBilled(ctx context.Context, q readcost.Queue) bool {
+	return q.Approximate && q.Cost(ctx, readcost.OwnQueue).Level != readcost.Free
+}

@@ -41,6 +41,7 @@ type cell struct {
 	proxy       *proxy  // nil without an Address
 	server      *server // of the rows that keep one running
 
+	looksOften bool // although its limit does not need that
 	atTerminal bool
 	consents   bool // a look was refused, so the next ones accept the cost
 	announced  int  // looks
@@ -96,9 +97,24 @@ func (c *cell) copiesToTail(r row) bool {
 	return c.Cost == Counts && r.withoutAPI && c.Shared && !c.ReadOnly
 }
 
+// numberOfLooks passes the limit where a read counts towards one. Elsewhere, two looks show whether the first has
+// changed what the second finds, and the broker's counts show a delivery that was spent.
+func (c *cell) numberOfLooks(r row) int {
+	const beyondLimit = 3 // a refusal, the last delivery, and one more
+	switch {
+	case *repeats > 0:
+		return *repeats
+	case c.looksOften:
+		return manyLooks
+	case c.Cost == Limited, c.Cost == LimitedIfCut && r.cut:
+		return c.Limit + beyondLimit
+	}
+	return 2
+}
+
 func (c *cell) repeat(r row) {
 	wrong := false
-	for i := range *repeats {
+	for i := range c.numberOfLooks(r) {
 		o := r.look(c)
 		c.lastText = o.text
 		if fault := c.faultOf(r, o); fault != "" && !wrong {

@@ -21,20 +21,27 @@ func TestRabbitMQ(t *testing.T) {
 	t.Parallel()
 	var columns []Column
 	for _, node := range testenv.RabbitMQs(t) {
-		for _, queueType := range []string{"classic", "quorum"} {
-			for _, rights := range []string{"all-rights", "read-only"} {
-				for _, policy := range []string{"no-policy", "limit"} {
-					for _, company := range []string{"alone", "beside"} {
-						columns = append(columns, settings{node, []string{queueType, rights, policy, company}}.column())
-					}
-				}
-			}
-		}
-		if node.Name != rabbitMQ310 { // the cure that a refusal prints
-			columns = append(columns, settings{node, []string{"quorum", "read-only", "unlimited", "alone"}}.column())
+		for _, s := range settingsOf(node) {
+			columns = append(columns, s.column())
 		}
 	}
 	Run(t, columns...)
+}
+
+func settingsOf(node testenv.RabbitMQ) (all []settings) {
+	for _, queueType := range []string{"classic", "quorum"} {
+		for _, rights := range []string{"all-rights", "read-only"} {
+			for _, policy := range []string{"no-policy", "limit"} {
+				for _, company := range []string{"alone", "beside"} {
+					all = append(all, settings{node, []string{queueType, rights, policy, company}})
+				}
+			}
+		}
+	}
+	if node.Name != rabbitMQ310 { // the cure that a refusal prints
+		all = append(all, settings{node, []string{"quorum", "read-only", "unlimited", "alone"}})
+	}
+	return all
 }
 
 // settings are one column of RabbitMQ.
@@ -55,9 +62,24 @@ func (s settings) column() Column {
 		unsupported["park-dry-run"] = "do not stop the consumers"
 	}
 	return Column{
-		Name: s.node.Name + "/" + strings.Join(s.words, ","), Places: places, Unsupported: unsupported,
+		Name: s.node.Name + "/" + strings.Join(s.words, ","), Places: places, Unsupported: unsupported, WaitsForTurn: s.waitsForTurn,
 		NewQueue: func(t *testing.T, place Place) Queue { return s.newSite(t, place).fill().queue() },
 	}
+}
+
+// loginsAndReaders take turns. A pairwise table would be smaller, but a loss can need a version, a type of queue, a
+// limit and an operation at once, so each turn has all combinations of those.
+var loginsAndReaders = [][2]string{{"all-rights", "alone"}, {"read-only", "alone"}, {"all-rights", "beside"}, {"read-only", "beside"}}
+
+// waitsForTurn is false where reads count against a limit on 4.2, which has lost messages. It is also false for the
+// column "unlimited", which has only one login and reader.
+func (s settings) waitsForTurn(turn int, place Place, row int) bool {
+	if s.cost(place) == Limited && s.node.Name == rabbitMQ42 || s.has("unlimited") {
+		return false
+	}
+	offset := row + slices.Index(allPlaces, place) // so that each turn has all logins and readers
+	words := loginsAndReaders[(turn+offset)%len(loginsAndReaders)]
+	return !s.has(words[0]) || !s.has(words[1])
 }
 
 func (s settings) policy() map[string]any {

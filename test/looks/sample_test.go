@@ -51,7 +51,9 @@ func TestSampleCells(t *testing.T) {
 	} {
 		for name := range strings.FieldsSeq(s.rows) {
 			startTest(t, &running, fmt.Sprintf("%s/%s/%s/%s", s.node, s.words, s.place, name), func(t *testing.T) {
-				newSite(t, s.node, s.words, s.place).fill().cell().run(rowNamed(t, name))
+				c := newSite(t, s.node, s.words, s.place).fill().cell()
+				c.looksOften = s.words == "unlimited" // for a fault that needs many looks, and no limit
+				c.run(rowNamed(t, name))
 			})
 		}
 	}

@@ -17,7 +17,16 @@ import (
 // Messages is how many wait in each queue. It exceeds what a scan takes at once.
 const Messages = 300
 
-var repeats = flag.Int("looks", 25, "how often each cell reads; the default exceeds RabbitMQ's delivery limit")
+// manyLooks exceeds RabbitMQ's default delivery limit.
+const manyLooks = 25
+
+// wholeTable is the turn that has every cell, each with manyLooks.
+const wholeTable = -1
+
+var (
+	repeats = flag.Int("looks", 0, "how often each cell reads; by default 25 times, or with -turn only as often as its limit needs")
+	turn    = flag.Int("turn", wholeTable, "run only the cells of this turn; four turns in a row run all")
+)
 
 // marker is in each body, and nowhere else.
 const marker = "looked-at-"
@@ -84,6 +93,9 @@ type Column struct {
 	NewQueue func(*testing.T, Place) Queue
 	NoProxy  bool // its queues have no Address
 
+	// WaitsForTurn, if set, reports whether a turn leaves out the row with this index.
+	WaitsForTurn func(turn int, place Place, row int) bool
+
 	// OneAtATime is for cells that would disturb each other, as on a broker without virtual hosts.
 	OneAtATime bool
 
@@ -104,13 +116,21 @@ func Run(t *testing.T, columns ...Column) {
 	for _, column := range columns {
 		turns := make(chan struct{}, cmp.Or(column.AtOnce, cap(slots)))
 		for _, place := range column.Places {
-			for _, r := range rows() {
-				if slices.Contains(r.places, place) && (!r.cut || !column.NoProxy) {
-					column.start(t, &running, turns, place, r)
-				}
+			for _, r := range column.rowsOf(place, *turn) {
+				column.start(t, &running, turns, place, r)
 			}
 		}
 	}
+}
+
+func (column Column) rowsOf(place Place, turn int) (chosen []row) {
+	for i, r := range rows() {
+		waits := turn != wholeTable && column.WaitsForTurn != nil && column.WaitsForTurn(turn, place, i)
+		if slices.Contains(r.places, place) && (!r.cut || !column.NoProxy) && !waits {
+			chosen = append(chosen, r)
+		}
+	}
+	return chosen
 }
 
 func (column Column) start(t *testing.T, running *sync.WaitGroup, turns chan struct{}, place Place, r row) {
@@ -120,6 +140,7 @@ func (column Column) start(t *testing.T, running *sync.WaitGroup, turns chan str
 		defer func() { <-turns }()
 		c := newCell(t, place, column.NewQueue(t, place))
 		c.unsupported = column.Unsupported[strings.TrimSuffix(name, "-killed")] + column.Unsupported[r.name]
+		c.looksOften = *turn == wholeTable
 		c.run(r)
 	})
 	if column.OneAtATime {

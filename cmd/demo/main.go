@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
+	"slices"
 	"syscall"
 
 	"github.com/spf13/pflag"
@@ -21,7 +23,8 @@ func main() {
 	flags := demorun.AddFlags(pflag.CommandLine)
 	pflag.Parse()
 	if pflag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "demo: it takes only flags; go run ./cmd/holdfast has the other commands")
+		_, holdfast := suggestedCommands()
+		fmt.Fprintf(os.Stderr, "demo: it takes only flags; %s has the other commands\n", holdfast)
 		os.Exit(exitUsage)
 	}
 	err := run(flags)
@@ -46,8 +49,18 @@ func run(flags *demorun.Flags) error {
 
 	stdout := int(os.Stdout.Fd())
 	width, _, _ := term.GetSize(stdout) // 0 without a terminal
+	demoCommand, holdfastCommand := suggestedCommands()
 	return flags.Run(ctx, demorun.Env{
 		Stdout: os.Stdout, Stderr: os.Stderr, StdoutTerminal: term.IsTerminal(stdout), Width: width,
-		DemoCommand: demorun.ProgramName("./cmd/demo"), HoldfastCommand: "go run ./cmd/holdfast",
+		DemoCommand: demoCommand, HoldfastCommand: holdfastCommand,
 	})
+}
+
+// suggestedCommands compile with the flags that this program had, because Go would compile everything again for others.
+func suggestedCommands() (demo, holdfast string) {
+	makefileFlag := debug.BuildSetting{Key: "-gcflags", Value: "all=-dwarf=false"}
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, makefileFlag) {
+		return "scripts/run demo", "scripts/run holdfast"
+	}
+	return demorun.ProgramName("./cmd/demo"), "go run ./cmd/holdfast"
 }

@@ -49,10 +49,33 @@ func TestTheFirstCommandWorksAsTyped(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"300 orders come in", "0 lost", "The counters add up", "go run ./cmd/demo --keep", "go run ./cmd/holdfast consume --help"} {
+	for _, want := range []string{"300 orders come in", "0 lost", "The counters add up", "scripts/run demo --keep", "scripts/run holdfast consume --help"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
+	}
+}
+
+// The demo suggests scripts/run. With other flags than the Makefile's, it would compile everything again.
+func TestTheDemosHintsCompileAsTheMakefileDoes(t *testing.T) {
+	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	flags := regexp.MustCompile(`(?m)^test_flags +:= (.*)$`).FindSubmatch(makefile)
+	if flags == nil {
+		t.Fatal("the Makefile has no test_flags")
+	}
+	bin := t.TempDir()
+	if err := os.WriteFile(filepath.Join(bin, "go"), []byte("#!/bin/sh\nprintf '%s|' \"$@\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	script := exec.Command(filepath.Join(root, "scripts/run"), "holdfast", "--why", "it is fixed")
+	script.Env = []string{"PATH=" + bin}
+	got, err := script.CombinedOutput()
+	want := "run|" + strings.ReplaceAll(string(flags[1]), " ", "|") + "|./cmd/holdfast|--why|it is fixed|"
+	if err != nil || string(got) != want {
+		t.Errorf("go gets %s (%v), want %s", got, err, want)
 	}
 }
 

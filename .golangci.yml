@@ -1,5 +1,8 @@
 version: "2"
 
+run:
+  build-tags: [release] # the tests of make release-test
+
 linters:
   default: none
   enable:

@@ -8,8 +8,12 @@ vulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 module  := github.com/holdfast-mq/holdfast
 version := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
+# The folder of each Go module, except in test data and in what was built or installed.
+not_source := -path './.*' -o -path ./bin -o -path ./dist -o -path ./test-logs -o -name testdata -o -name node_modules
+modules     = $(sort $(patsubst %/go.mod,%,$(shell find . \( $(not_source) \) -prune -o -name go.mod -print)))
+
 # The demo, the tests and the checks compile alike, so that they share Go's cache, also between clones. They need no debug information, and
-# trade memory for CPU. Benchmarks and what people install get none of this.
+# trade memory for CPU. Benchmarks and what people install get none of this. scripts/run has the same flags.
 test_flags   := -trimpath -gcflags=all=-dwarf=false
 test_targets := demo quick test test-servers test-all test-parts integration fuzz mutations chart-test screenshots cli-docs
 $(test_targets) fmt fmt-check vet lint workflows: export GOFLAGS := $(strip $(filter-out $(test_flags),$(shell go env GOFLAGS)) $(test_flags))
@@ -95,14 +99,9 @@ fmt-check:
 
 vet:
 	go vet -tags release ./...
-	go vet -C bench/kafka ./...
-	go vet -C bench/network ./...
-	go vet -C bench/outbox ./...
-	go vet -C bench/scorecard ./...
 
-lint:
-	go run $(golangci) run
-	code=0; for module in contrib/*/go.mod test/*/go.mod; do go run -C "$${module%/*}" $(golangci) run || code=1; done; exit $$code
+lint: # golangci-lint includes vet
+	code=0; for module in $(modules); do echo "lint: $$module"; go run -C "$$module" $(golangci) run || code=1; done; exit $$code
 
 lint-scripts:
 	scripts/lint

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
-	wnats "github.com/ThreeDotsLabs/watermill-nats/v2/pkg/nats"
+	watermillnats "github.com/ThreeDotsLabs/watermill-nats/v2/pkg/nats"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -73,7 +73,7 @@ func (jetStreamPayments) loop(ctx context.Context, s *service) error {
 
 // watermill creates a push consumer of its own.
 func (jetStreamPayments) watermill(ctx context.Context, s *service) error {
-	conf := wnats.SubscriberConfig{URL: s.url, QueueGroupPrefix: "watermill"}
+	conf := watermillnats.SubscriberConfig{URL: s.url, QueueGroupPrefix: "watermill"}
 	conf.JetStream.DurablePrefix = "watermill"
 	conf.JetStream.SubscribeOptions = []nats.SubOpt{nats.ManualAck()}
 	if !s.isDefault() {
@@ -81,7 +81,7 @@ func (jetStreamPayments) watermill(ctx context.Context, s *service) error {
 		conf.JetStream.AckAsync = true
 		conf.JetStream.SubscribeOptions = append(conf.JetStream.SubscribeOptions, nats.MaxAckPending(s.prefetch))
 	}
-	subscriber, err := wnats.NewSubscriber(conf, watermill.NopLogger{})
+	subscriber, err := watermillnats.NewSubscriber(conf, watermill.NopLogger{})
 	if err != nil {
 		return err
 	}

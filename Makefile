@@ -51,9 +51,9 @@ test-servers: ## the other tests for every change; installs and starts the serve
 	@go build -o bin/test-runner ./test/runner
 	@exec bin/test-runner -servers $(PARTS)
 
-test-all: ## every test but those of the chart and of a release, in several hours; skips what has passed on this commit; PARTS chooses
+test-all: ## the slow suites too, in hours; skips what has passed on this commit; FULL=1 for the full tables and all versions; PARTS chooses
 	@go build -o bin/test-runner ./test/runner
-	@exec bin/test-runner -all $(PARTS)
+	@exec bin/test-runner -all $(if $(FULL),-full) $(if $(TURN),-turn $(TURN)) $(PARTS)
 
 test-parts: ## list the parts of all three
 	@go run ./test/runner -list

@@ -1,6 +1,6 @@
 # Both tiers of tests, the chart, and the first commands on Windows and macOS for every change.
 # Each night and before a release, every part of make test-all runs
-# as a job of its own. The mutations run each night.
+# as a job of its own, with the full tables and all versions. The mutations run each night.
 # lint.yml has the rest of .ci/run.
 name: Test
 
@@ -112,8 +112,6 @@ jobs:
       fail-fast: false
       matrix:
         part: ${{ fromJSON(needs.list-parts.outputs.parts) }}
-        exclude:
-          - part: fuzz
     runs-on: ubuntu-24.04
     timeout-minutes: 150 # the looks take longest
     container:
@@ -125,7 +123,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/debian
-      - run: make test-all PARTS="$PART"
+      - run: make test-all FULL=1 PARTS="$PART"
         env:
           PART: ${{ matrix.part }}
       - name: Keep the logs
@@ -135,7 +133,6 @@ jobs:
           name: test-logs-${{ matrix.part }}
           path: test-logs/
 
-  # Unlike the part of that name, this uses every core.
   fuzz:
     needs: list-parts # so it runs on the same occasions
     runs-on: ubuntu-24.04

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 )
@@ -46,6 +47,9 @@ func linkTests(ctx context.Context, out io.Writer, chosen []part) error {
 	for _, p := range chosen {
 		for i := range p.steps {
 			s := &p.steps[i]
+			if s.linuxOnly && runtime.GOOS != "linux" {
+				continue
+			}
 			packages, err := lists.of(ctx, *s)
 			if err != nil {
 				return err

@@ -12,12 +12,13 @@ import (
 	"strings"
 )
 
-// ledgerFile has a line for each part that make test-all has run whole.
+// ledgerFile has a line for each part that make test-all has run to its end.
 const ledgerFile = logDir + "/results.jsonl"
 
 type ledgerEntry struct {
 	Part       string `json:"part"`
 	Commit     string `json:"commit"`
+	Reduction  string `json:"reduction,omitempty"` // as in part
 	Passed     bool   `json:"passed"`
 	Seconds    int    `json:"seconds"`
 	CPUSeconds int    `json:"cpu_seconds"` // of the tests and of what they start, without the part's servers
@@ -26,12 +27,12 @@ type ledgerEntry struct {
 // ledger lets a run of several hours continue where another has ended. The zero value records and skips nothing.
 type ledger struct {
 	commit string
-	passed map[string]bool // by part, on that commit
+	passed map[string][]string // the reductions with which each part has passed on that commit, since it last failed
 }
 
 // openLedger returns the zero value, and says why, if this run's results would not stand for its commit.
 func openLedger(ctx context.Context) (l ledger, whyNot string, err error) {
-	for _, variable := range []string{"TESTFLAGS", "HOLDFAST_NORACE"} {
+	for _, variable := range []string{"TESTFLAGS", "HOLDFAST_NORACE", "HOLDFAST_BINARY"} {
 		if os.Getenv(variable) != "" {
 			return ledger{}, variable + " is set", nil
 		}
@@ -44,11 +45,15 @@ func openLedger(ctx context.Context) (l ledger, whyNot string, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return ledger{}, "", err
 	}
-	l = ledger{commit: commit, passed: map[string]bool{}}
+	l = ledger{commit: commit, passed: map[string][]string{}}
 	for line := range bytes.Lines(content) {
 		var e ledgerEntry
-		if json.Unmarshal(line, &e) == nil && e.Commit == commit { // a kill may have torn a line
-			l.passed[e.Part] = e.Passed
+		switch {
+		case json.Unmarshal(line, &e) != nil, e.Commit != commit: // a kill may have torn a line
+		case e.Passed:
+			l.passed[e.Part] = append(l.passed[e.Part], e.Reduction)
+		default:
+			delete(l.passed, e.Part)
 		}
 	}
 	return l, "", nil
@@ -64,10 +69,11 @@ func cleanCommit(ctx context.Context) string {
 	return strings.TrimSpace(commit)
 }
 
-// split tells the parts that must run from the names of those that have passed.
+// split tells the parts that must run from the names of those that have passed. A part that has passed whole
+// stands for each of its turns, and a reduced one only for itself.
 func (l ledger) split(chosen []part) (left []part, passed []string) {
 	for _, p := range chosen {
-		if l.passed[p.name] {
+		if slices.Contains(l.passed[p.name], "") || slices.Contains(l.passed[p.name], p.reduction) {
 			passed = append(passed, p.name)
 		} else {
 			left = append(left, p)
@@ -81,7 +87,7 @@ func (l ledger) record(ctx context.Context, r *result) error {
 	if l.commit == "" || ctx.Err() != nil || slices.ContainsFunc(r.notRun, isForLackOfSomething) || cleanCommit(ctx) != l.commit {
 		return nil
 	}
-	line, err := json.Marshal(ledgerEntry{r.part, l.commit, len(r.failures) == 0, int(r.took.Seconds()), int(r.cpu.Seconds())})
+	line, err := json.Marshal(ledgerEntry{r.part, l.commit, r.reduction, len(r.failures) == 0, int(r.took.Seconds()), int(r.cpu.Seconds())})
 	if err != nil {
 		return err
 	}

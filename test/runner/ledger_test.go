@@ -24,6 +24,7 @@ func inNewClone(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TESTFLAGS", "")
 	t.Setenv("HOLDFAST_NORACE", "")
+	t.Setenv("HOLDFAST_BINARY", "")
 	must(t, os.WriteFile(".gitignore", []byte(logDir), 0o600))
 	git(t, "init")
 	git(t, "add", ".")
@@ -62,6 +63,48 @@ func TestLedgerSkipsWhatHasLastPassedOnThisCommit(t *testing.T) {
 	git(t, "add", ".")
 	git(t, "commit", "-m", "second")
 	wantSkipped(t, "on the next commit", "")
+}
+
+func TestLedgerLetsAReducedRunStandOnlyForItself(t *testing.T) {
+	inNewClone(t)
+	given := []part{{name: "versions", versions: rabbitMQs}, {name: "table", steps: []step{{turnArgs: looksInTurn}}}, {name: "plain"}}
+	run := func(sc scope, failures ...string) {
+		for _, p := range sc.apply(given) {
+			r := p.newResult(nil)
+			r.failures = failures
+			must(t, mustOpenLedger(t).record(t.Context(), r))
+		}
+	}
+	wantSkippedIn := func(sc scope, want string) {
+		t.Helper()
+		if _, passed := mustOpenLedger(t).split(sc.apply(given)); strings.Join(passed, " ") != want {
+			t.Errorf("%s skips %q, want %q", sc.commandFor(makeTestAll), passed, want)
+		}
+	}
+	turn := func(n int) scope { return scope{reduced: true, turn: n} }
+
+	run(turn(0))
+	wantSkippedIn(turn(0), "versions table plain")
+	wantSkippedIn(turn(1), "plain")
+	wantSkippedIn(turn(len(rabbitMQs)), "versions plain")
+	wantSkippedIn(scope{}, "plain")
+
+	run(scope{}, "TestA")
+	wantSkippedIn(turn(0), "")
+
+	run(scope{})
+	wantSkippedIn(scope{}, "versions table plain")
+	wantSkippedIn(turn(1), "versions table plain")
+}
+
+func TestLedgerHasOneTurnForEachCommit(t *testing.T) {
+	inNewClone(t)
+	for want := 1; want <= 2; want++ {
+		if got := chooseScope(t.Context(), makeTestAll, false, -1); got != (scope{reduced: true, turn: want}) {
+			t.Errorf("commit %d has %+v", want, got)
+		}
+		git(t, "commit", "--allow-empty", "-m", "next")
+	}
 }
 
 func TestLedgerRecordsNoRunThatDoesNotStandForItsCommit(t *testing.T) {

@@ -52,16 +52,15 @@ func (m machine) fit(p part) part {
 			continue
 		}
 		p.needs = append(without(p.needs, []string{standIn}), standIn)
+		if !slices.Contains(p.outOfTurn, missing) {
+			p.outOfTurn = without(p.outOfTurn, []string{standIn})
+		}
 		for i := range p.steps {
 			p.steps[i].standInRun += alternativesFor(p.steps[i].run, missing, standIn)
 		}
 	}
 	p.servers = without(p.needs, without(p.needs, m.installed))
-	if !m.runsScripts {
-		isScript := func(s step) bool { return s.script != "" }
-		p.lacksScripts = len(p.needs) > 0 || slices.ContainsFunc(p.steps, isScript)
-		p.steps = slices.DeleteFunc(p.steps, isScript)
-	}
+	p.lacksScripts = !m.runsScripts && len(p.needs) > 0
 	return p
 }
 

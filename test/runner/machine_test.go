@@ -22,7 +22,7 @@ func TestAStandInRunsTheTestsOfAMissingServer(t *testing.T) {
 
 func TestWithoutTheScriptsOnlyGoRuns(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	p := part{needs: []string{"postgres"}, steps: []step{{script: "scripts/fuzz"}, {packages: "."}}}
+	p := part{needs: []string{"postgres"}, steps: []step{{packages: "."}}}
 	here, err := setUpMachine(t.Context(), p.needs)
 	must(t, err)
 	if got := here.fit(p); !got.lacksScripts || len(got.servers) > 0 || len(got.steps) != 1 || got.steps[0].packages != "." {
@@ -36,7 +36,7 @@ func TestAPartialRunSaysSoInItsLastLines(t *testing.T) {
 		{part: "loss", notRun: []string{"rabbitmq4.2: not running"}},
 	}
 	var out strings.Builder
-	must(t, summarize(&out, results, []string{"rabbitmq4"}, 0, makeTestServers))
+	must(t, summarize(&out, results, []string{"rabbitmq4"}, 0, "make test-servers"))
 	const want = "PARTIAL RUN, without rabbitmq4.2.\nThe rest needs: micromamba.\nWith that, this completes the run: make test-servers PARTS=loss\n"
 	if !strings.HasSuffix(out.String(), want) {
 		t.Error(&out)
@@ -44,7 +44,7 @@ func TestAPartialRunSaysSoInItsLastLines(t *testing.T) {
 }
 
 func TestEveryNeedHasItsPrerequisite(t *testing.T) {
-	for _, p := range parts {
+	for _, p := range (scope{}).apply(parts) {
 		for _, name := range p.needs {
 			if prerequisites[name] == "" {
 				t.Errorf("a run without %s would not call itself partial: add it in partial.go", name)

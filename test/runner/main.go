@@ -3,7 +3,7 @@
 //
 //	go run ./test/runner           the parts of make test, which need only Go
 //	go run ./test/runner -servers  the parts of make test-servers
-//	go run ./test/runner -all      every test that has not passed on this commit
+//	go run ./test/runner -all      every part that has not passed on this commit; -full for whole tables and all versions
 //	go run ./test/runner NAME...   only these parts
 //	go run ./test/runner -list     the parts, and what they need
 //	go run ./test/runner -names    the names of the chosen parts as JSON, for a matrix in CI
@@ -31,7 +31,9 @@ const maxCores = 4
 
 func main() {
 	servers := flag.Bool("servers", false, "run the tests for every change that need servers or the race detector")
-	all := flag.Bool("all", false, "run every test that has not passed on this commit")
+	all := flag.Bool("all", false, "run every part that has not passed on this commit")
+	full := flag.Bool("full", false, "with -all, run the full tables, on all versions")
+	turn := flag.Int("turn", -1, "with -all, choose the cells, versions and seeds of this turn; by default the number of commits")
 	list := flag.Bool("list", false, "list the parts")
 	names := flag.Bool("names", false, "print the names of the chosen parts as JSON, and run nothing")
 	flag.Parse()
@@ -52,7 +54,7 @@ func main() {
 	case *names:
 		err = printNames(os.Stdout, chosen)
 	default:
-		err = runParts(chosen, wanted)
+		err = runParts(chosen, wanted, chooseScope(context.Background(), wanted, *full, *turn))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -60,12 +62,14 @@ func main() {
 	}
 }
 
-func runParts(chosen []part, wanted target) error {
+func runParts(chosen []part, wanted target, sc scope) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	began := time.Now()
 	out := newProgress(os.Stdout)
 	go out.breakSilences(ctx) // it ends with this function
+	chosen = sc.apply(chosen)
+	fmt.Fprint(out, sc.describeReductions(chosen))
 	var records ledger
 	if wanted == makeTestAll {
 		var err error
@@ -84,7 +88,7 @@ func runParts(chosen []part, wanted target) error {
 	if ctx.Err() != nil {
 		return errors.Join(errors.New("interrupted; the servers are stopped"), err)
 	}
-	err = errors.Join(err, summarize(out, results, requiredNames(chosen), time.Since(began), wanted))
+	err = errors.Join(err, summarize(out, results, requiredNames(chosen), time.Since(began), sc.commandFor(wanted)))
 	if wanted == makeTest && err == nil {
 		fmt.Fprintln(out, "make test-servers runs the second tier: RabbitMQ, Kafka, PostgreSQL, MariaDB, a browser and the race detector. It installs them.")
 	}

@@ -35,9 +35,13 @@ func withMutationTests(ctx context.Context, chosen []part) ([]part, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(assignTests(parts, tests), func(p part) bool {
-		return !slices.ContainsFunc(chosen, func(c part) bool { return c.name == p.name })
-	}), nil
+	chosen = slices.Clone(chosen)
+	for _, p := range assignTests(parts, tests) {
+		if i := slices.IndexFunc(chosen, func(c part) bool { return c.name == p.name }); i >= 0 && p.in&everyChange != 0 {
+			chosen[i].steps = p.steps // no turn reduces the two tiers
+		}
+	}
+	return chosen, nil
 }
 
 // assignTests gives each test to a step of the two tiers that runs all of it, or else to a new step of lossPart.

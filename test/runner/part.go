@@ -46,8 +46,15 @@ type part struct {
 	needs []string // as scripts/setup names them
 	steps []step
 
+	// versions of one broker take turns, unless the run is full. One that a test names must also be among needs.
+	versions []string
+
 	// cores is how many it keeps busy on average, with its servers: 0.5 if it mostly waits. 0 means 1.
 	cores float64
+
+	// scope.apply sets these, and adds the other versions to needs.
+	outOfTurn []string // the versions on which only the tests that name them run
+	reduction string   // what a turn has chosen, or "" for the whole part
 
 	// machine.fit sets these.
 	servers      []string // the needs that scripts/services can start here
@@ -84,7 +91,7 @@ func printNames(w io.Writer, chosen []part) error {
 func listParts(w io.Writer) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "part\ttarget\tneeds\truns")
-	for _, p := range parts {
+	for _, p := range (scope{}).apply(parts) {
 		var steps []string
 		for _, s := range p.steps {
 			steps = append(steps, s.String())
@@ -94,8 +101,12 @@ func listParts(w io.Writer) {
 	table.Flush()
 }
 
+func (p part) newResult(progress io.Writer) *result {
+	return &result{part: p.name, reduction: p.reduction, progress: progress}
+}
+
 func (p part) run(ctx context.Context, pool *serverPool, progress io.Writer) *result {
-	r := &result{part: p.name, progress: progress}
+	r := p.newResult(progress)
 	r.say("starts")
 	began := time.Now()
 	if err := p.runSteps(ctx, pool, r); err != nil && ctx.Err() == nil {
@@ -133,7 +144,7 @@ func (p part) runSteps(ctx context.Context, pool *serverPool, r *result) (err er
 		return err
 	}
 	notRun := filepath.Join(dir, "not-run.txt")
-	env = slices.Concat(env, versionsEnv(p.needs), []string{"HOLDFAST_NOT_RUN=" + notRun})
+	env = slices.Concat(env, p.versionsEnv(), []string{"HOLDFAST_NOT_RUN=" + notRun})
 	for _, s := range p.steps {
 		err = errors.Join(err, s.execute(ctx, env, r))
 	}

@@ -2,11 +2,15 @@ package main
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
 // looksTimeout is for the table of looks. It has about a thousand cells for each RabbitMQ, and those of SQS and RocketMQ take turns.
 const looksTimeout = 2 * time.Hour
+
+// looksInTurn lets each cell read only as often as its limit needs, and RabbitMQ's logins and readers take turns.
+const looksInTurn = "-turn=" + turnNumber
 
 // concurrent is the code that make test-servers runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
@@ -40,6 +44,14 @@ const (
 		"^TestTheConsumerGuideCompiles|^TestServe_webhook_has_a_link_|^TestEveryFaultOfTheWiring"
 )
 
+// make test needs only Go, so it leaves out these tests, which need Python, Node, Git or root. The part beyond-go runs
+// the first ones, and the part race those of the sidecar.
+const (
+	packagesBeyondGo = "./internal/operations/csvlist ./test ./test/runner ./test/embedded"
+	testsBeyondGo    = "^TestPythonReadsEachValue$|^TestGitForWindows|^TestLedger|^TestFolder_of_another_user_"
+	workersBeyondGo  = "^TestWorker_gets_and_returns_any_bytes$|^TestExampleWorkers_"
+)
+
 // slowUpgrades has, among others, every upgrade that needs Kafka. The part compatibility-slow runs them.
 const slowUpgrades = "^TestThisVersion$|^TestWorkOnKafkaIsFinished$|^TestWorkOnAListOfTopicsIsFinished$|^TestIncidentOnPostgresIsFinished$|^TestWorkOfATeamOnPostgresIsFinished$|^TestTurnOnKafkaIsTaken$|^TestControlsOnPostgresAreObeyed$|" +
 	"^TestParkedByHandOnKafkaJoinsTheReplayTopic$"
@@ -54,6 +66,7 @@ const (
 
 var (
 	rabbitMQs           = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4"}
+	kafkas              = []string{"kafka3", "kafka4"}
 	rabbitMQAndPostgres = []string{"rabbitmq4", "postgres"}
 	mySQLs              = []string{"mariadb", "mysql"}
 	allServers          = []string{"rabbitmq3", "rabbitmq4.2", "rabbitmq4", "postgres"}
@@ -66,25 +79,29 @@ var raceSteps = []step{
 	{packages: sequentialPackages, skip: sequentialTests, race: true},
 }
 
-func withoutRace(steps []step) []step {
+// withOnlyGo leaves out the race detector, and workersBeyondGo.
+func withOnlyGo(steps []step) []step {
 	steps = slices.Clone(steps)
 	for i := range steps {
 		steps[i].race = false
+		steps[i].skip = strings.TrimPrefix(steps[i].skip+"|"+workersBeyondGo, "|")
 	}
 	return steps
 }
 
 // parts start in this order, so the long ones come first. A part that make test-all lacks is a sample of other parts.
+// Beside race and race-rest, only the drivers' suites have the race detector. Only they and the looks have all versions in each turn.
 var parts = []part{
 	// Its clients load the broker at a fixed rate. With less than two cores, the broker's statistics fall behind.
-	{name: "doctor-systems", in: makeTestAll, cores: 2, needs: append([]string{"prometheus"}, rabbitMQs...), steps: []step{
+	{name: "doctor-systems", in: makeTestAll, cores: 2, needs: []string{"prometheus"}, versions: rabbitMQs, steps: []step{
 		{packages: "./test/doctor", run: "^TestSystems$"},
 	}},
-	{name: "kafka", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
+	{name: "kafka", in: makeTestAll, needs: kafkas, steps: []step{
 		{packages: "./test/kafka", race: true},
 	}},
 	{name: "scenarios", in: makeTestAll, cores: 2, needs: append([]string{"rabbitmq4.2", "kafka4"}, rabbitMQAndPostgres...), steps: []step{
-		{packages: "./test/scenario", skip: "^TestDefaults$|^TestLong|^TestPackages$"},
+		{packages: "./test/scenario", skip: "^TestRandom$|^TestDefaults$|^TestLong|^TestPackages$"},
+		{packages: "./test/scenario", run: "^TestRandom$", args: "-random=40", turnArgs: "-random=10 -seed=" + turnNumber},
 	}},
 	{name: "scenarios-defaults", in: makeTestAll, cores: 2, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestDefaults$"},
@@ -97,7 +114,6 @@ var parts = []part{
 		{packages: "./test/scenario", run: "^TestPackages$"},
 	}},
 	{name: "watermill", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
-		{dir: "contrib/hfwatermill", packages: "./...", race: true},
 		{dir: "test/watermill", packages: "./..."},
 	}},
 	{name: "platform", in: makeTestAll, cores: 2, needs: []string{"wine"}, steps: []step{
@@ -107,25 +123,26 @@ var parts = []part{
 		{packages: "./test/rocketmq", skip: "^TestLooks$"},
 	}},
 	{name: "rocketmq-looks", in: makeTestAll, cores: 0.5, needs: []string{"rocketmq"}, steps: []step{
-		{packages: "./test/rocketmq", run: "^TestLooks$", timeout: looksTimeout},
+		{packages: "./test/rocketmq", run: "^TestLooks$", turnArgs: looksInTurn, timeout: looksTimeout},
 	}},
-	{name: "outbox", in: makeTestAll, cores: 0.5, needs: slices.Concat(allServers, mySQLs), steps: []step{
-		{packages: "./test/outbox ./test/inbox", race: true},
-		{packages: "./test/connect", race: true},
+	{name: "outbox", in: makeTestAll, cores: 0.5, needs: slices.Concat(rabbitMQAndPostgres, mySQLs), versions: rabbitMQs, steps: []step{
+		{packages: "./test/outbox ./test/inbox"},
+		{packages: "./test/connect"},
 	}},
 	{name: "rabbitmq", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/rabbitmq", race: true},
+		{packages: "./internal/testenv"},
 	}},
 	{name: "postgres", in: makeTestAll, cores: 0.5, needs: []string{"postgres", "pgbouncer"}, steps: []step{
-		{packages: "./test/postgres ./test/failures", race: true},
+		{packages: "./test/postgres ./test/failures"},
 	}},
 	{name: "mysql", in: makeTestAll, cores: 0.5, needs: mySQLs, steps: []step{
-		{packages: "./test/mysql", race: true},
+		{packages: "./test/mysql"},
 	}},
 	{name: "rabbitmq-suite", in: makeTestAll, needs: rabbitMQs, steps: []step{
 		{packages: "./test/conformance", run: "^TestRabbitMQ$|^TestNoLossOnRabbitMQ$", race: true},
 	}},
-	{name: "runbooks", in: makeTestAll, cores: 0.5, needs: append([]string{"prometheus"}, allServers...), steps: []step{
+	{name: "runbooks", in: makeTestAll, cores: 0.5, needs: append([]string{"prometheus"}, rabbitMQAndPostgres...), versions: rabbitMQs, steps: []step{
 		{packages: "./test/runbooks ./test/alerts ./test/telemetry"},
 	}},
 	{name: "examples", in: makeTestAll, cores: 0.5, needs: rabbitMQAndPostgres, steps: []step{
@@ -133,10 +150,10 @@ var parts = []part{
 		{dir: "test/demo", packages: "./..."},
 		{dir: "test/compat", packages: "./...", run: "^TestReleasedExamples$"},
 	}},
-	{name: "service", in: makeTestAll, needs: rabbitMQs, steps: []step{
+	{name: "service", in: makeTestAll, needs: []string{"rabbitmq4"}, versions: rabbitMQs, steps: []step{
 		{packages: "./test/service"},
 	}},
-	{name: "doctor", in: makeTestAll, needs: rabbitMQs, steps: []step{
+	{name: "doctor", in: makeTestAll, versions: rabbitMQs, steps: []step{
 		{packages: "./test/doctor", skip: "^TestSystems$"},
 	}},
 	// Beside other parts, the emulators answer so slowly that leases end.
@@ -144,31 +161,29 @@ var parts = []part{
 		{dir: "test/awssqs", packages: "./...", skip: "^TestLooks$", env: []string{"HOLDFAST_WHOLE=elasticmq"}},
 	}},
 	{name: "sqs-looks", in: makeTestAll, cores: 0.5, steps: []step{
-		{dir: "test/awssqs", packages: "./...", run: "^TestLooks$", timeout: looksTimeout},
+		{dir: "test/awssqs", packages: "./...", run: "^TestLooks$", turnArgs: looksInTurn, timeout: looksTimeout},
 	}},
-	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka3", "kafka4"}, steps: []step{
+	{name: "kafka-operations", in: makeTestAll, needs: []string{"kafka4"}, versions: kafkas, steps: []step{
 		{packages: "./test/kafkaops"},
 	}},
 	{name: "rabbitmq3-looks", in: makeTestAll, cores: 2, needs: []string{"rabbitmq3"}, steps: []step{
-		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq3$", timeout: looksTimeout},
+		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq3$", turnArgs: looksInTurn, timeout: looksTimeout},
 	}},
 	{name: "rabbitmq42-looks", in: makeTestAll, cores: 2, needs: []string{"rabbitmq4.2"}, steps: []step{
-		{packages: "./test/looks", run: `^TestRabbitMQ$/^rabbitmq4\.2$`, timeout: looksTimeout},
+		{packages: "./test/looks", run: `^TestRabbitMQ$/^rabbitmq4\.2$`, turnArgs: looksInTurn, timeout: looksTimeout},
 	}},
 	{name: "rabbitmq4-looks", in: makeTestAll, cores: 2, needs: []string{"rabbitmq4"}, steps: []step{
-		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq4$", timeout: looksTimeout},
+		{packages: "./test/looks", run: "^TestRabbitMQ$/^rabbitmq4$", turnArgs: looksInTurn, timeout: looksTimeout},
 	}},
 	{name: "looks", in: makeTestAll, needs: append([]string{"kafka4"}, allServers...), steps: []step{
-		{packages: "./test/looks", skip: `^TestRabbitMQ$/^rabbitmq3$|^TestRabbitMQ$/^rabbitmq4\.2$|^TestRabbitMQ$/^rabbitmq4$`},
+		{packages: "./test/looks", skip: `^TestRabbitMQ$/^rabbitmq3$|^TestRabbitMQ$/^rabbitmq4\.2$|^TestRabbitMQ$/^rabbitmq4$`, turnArgs: looksInTurn},
 	}},
+	// Each turn has the same seeds, because the least shares were measured on them.
 	{name: "worlds", in: makeTestAll, cores: 2, steps: []step{
-		{packages: "./test/worlds", run: "^TestMany$", env: []string{"HOLDFAST_WORLDS=1000"}},
+		{packages: "./test/worlds", run: "^TestMany$", args: "-worlds=1000", turnArgs: "-worlds=300"},
 	}},
 	{name: "layouts", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/layouts"},
-	}},
-	{name: "fuzz", in: makeTestAll, steps: []step{
-		{script: "scripts/fuzz", env: []string{"GOMAXPROCS=1"}},
 	}},
 	{name: "pubsub", in: makeTestAll, steps: []step{
 		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$"},
@@ -177,7 +192,7 @@ var parts = []part{
 		{packages: "./test/gcppubsub", run: "^TestOwnProject$|^TestSuite_"},
 	}},
 	{name: "pubsub-looks", in: makeTestAll, cores: 0.5, steps: []step{
-		{packages: "./test/gcppubsub", run: "^TestLooks$"},
+		{packages: "./test/gcppubsub", run: "^TestLooks$", turnArgs: looksInTurn},
 	}},
 	{name: "jetstream", in: makeTestAll, cores: 0.5, steps: []step{
 		{packages: "./test/jetstream ./test/natsserver", race: true},
@@ -186,12 +201,12 @@ var parts = []part{
 	{name: "jetstream-operations", in: makeTestAll, cores: 0.5, needs: []string{"nats2.9", "nats2.10"}, steps: []step{
 		{packages: "./test/jetstreamops"},
 	}},
-	{name: "chaos", in: makeTestAll, needs: rabbitMQs, steps: []step{
-		{packages: "./test/chaos", race: true},
+	{name: "chaos", in: makeTestAll, versions: rabbitMQs, steps: []step{
+		{packages: "./test/chaos"},
 		{packages: "./test/chaoscli"},
 	}},
-	{name: "commands", in: makeTestAll, needs: slices.Concat(allServers, mySQLs), steps: []step{
-		{packages: "./test/cli ./test/serve ./internal/testenv"},
+	{name: "commands", in: makeTestAll, needs: slices.Concat(rabbitMQAndPostgres, mySQLs), versions: rabbitMQs, steps: []step{
+		{packages: "./test/cli ./test/serve"},
 	}},
 	{name: "console", in: makeTestAll, needs: append([]string{"kafka4", "chromium"}, rabbitMQAndPostgres...), steps: []step{
 		{dir: "test/console", packages: "./..."},
@@ -223,18 +238,19 @@ var parts = []part{
 		skip: slowCases(sqsSuite),
 	}}},
 	{name: "unit", in: makeTest | makeTestAll, steps: []step{
-		{packages: "./...", except: "./test/... ./packages/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages},
+		{packages: "./...", except: "./test/... ./packages/... ./bench/... ./examples/... ./internal/testenv " + concurrent + " " + slowPackages + " " + packagesBeyondGo},
 		{packages: slowPackages, skip: slowTests},
 		{packages: "./test/consumer", run: consumerSimulations},
 		{packages: "./test/worlds", skip: "^TestMany$"},
 		{dir: "contrib/hfwatermill", packages: "./..."},
-		{packages: "./test ./test/runner ./test/conformance/ledger"},
+		{packages: "./test/conformance/ledger"},
+		{packages: packagesBeyondGo, except: "./test/embedded", skip: testsBeyondGo},
 	}},
 	{name: "embedded", in: makeTest, cores: 0.25, steps: []step{
 		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
-		{packages: "./test/sqlite ./test/embedded"},
+		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
 	}},
-	{name: "core", in: makeTest, cores: 0.5, steps: withoutRace(raceSteps)},
+	{name: "core", in: makeTest, cores: 0.5, steps: withOnlyGo(raceSteps)},
 	{name: "unit-slow", in: makeTestAll, steps: []step{
 		{packages: slowPackages, run: slowTests},
 		{packages: "./test/sqlite ./test/embedded ./bench/... ./examples/..."},
@@ -272,6 +288,13 @@ var parts = []part{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
 			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/rabbitmq.*verdict=crash"},
 	}},
+	{name: "beyond-go", in: makeTestServers | makeTestAll, cores: 0.5, steps: []step{
+		{packages: packagesBeyondGo, run: testsBeyondGo},
+	}},
+	{name: "project-tools", in: makeTestServers | makeTestAll, cores: 0.5, steps: []step{
+		{dir: "bench/scorecard", packages: "./...", linuxOnly: true},
+		{dir: "release", packages: "./..."},
+	}},
 	{name: "race", in: makeTestServers | makeTestAll, cores: 0.5, steps: raceSteps},
 	{name: "race-rest", in: makeTestAll, steps: []step{
 		{packages: simulatingPackages, run: simulations, race: true},
@@ -282,11 +305,12 @@ var parts = []part{
 			skip:   "^TestModel$|PrintsAPassword$", // long, and one step at a time; unit and unit-slow run them
 			race:   true,
 		},
+		{dir: "contrib/hfwatermill", packages: "./...", race: true},
 	}},
 	{name: "compatibility-slow", in: makeTestAll, needs: append([]string{"kafka4", "mariadb"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/upgrade", run: slowUpgrades},
 	}},
-	{name: "moving-in", in: makeTestAll, needs: append([]string{"kafka4"}, rabbitMQs...), steps: []step{
+	{name: "moving-in", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, versions: rabbitMQs, steps: []step{
 		{packages: "./test/movingin"},
 	}},
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"path"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -10,6 +10,27 @@ import (
 	"testing/synctest"
 	"time"
 )
+
+// chartModule has a target and a job of its own, because Kubernetes' packages take minutes to compile.
+const chartModule = "deploy"
+
+// findModules returns the folder of each go.mod, except in test data and in what was built or installed.
+func findModules(t *testing.T) (dirs []string) {
+	must(t, filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil, path == ".":
+			return err
+		case !entry.IsDir():
+			if entry.Name() == "go.mod" {
+				dirs = append(dirs, filepath.ToSlash(filepath.Dir(path)))
+			}
+		case strings.HasPrefix(path, "."), slices.Contains([]string{"bin", "dist", logDir}, path), entry.Name() == "testdata", entry.Name() == "node_modules":
+			return fs.SkipDir
+		}
+		return nil
+	}))
+	return dirs
+}
 
 // A package is run whole by one step, or by several of which one skips exactly what one or all of the others select.
 func TestMakeTestAllLeavesOutNoTest(t *testing.T) {
@@ -33,11 +54,12 @@ func TestMakeTestAllLeavesOutNoTest(t *testing.T) {
 			}
 		}
 	}
-	nested, _ := filepath.Glob("test/*/go.mod")
-	for _, file := range append(nested, "go.mod") {
-		for _, pkg := range list(step{dir: path.Dir(file), packages: "./..."}) {
-			if !runWhole(steps[pkg]) {
-				t.Errorf("make test-all does not run all of %s: add it to a part in parts.go", pkg)
+	for _, dir := range without(findModules(t), []string{chartModule}) {
+		packages, err := listPackages(t.Context(), dir)
+		must(t, err)
+		for _, pkg := range packages {
+			if !runWhole(steps[pkg.importPath]) {
+				t.Errorf("make test-all does not run all of %s: add it to a part in parts.go", pkg.importPath)
 			}
 		}
 	}
@@ -59,11 +81,33 @@ func TestMakeTestNeedsOnlyGo(t *testing.T) {
 	chosen, err := chooseParts(makeTest, nil)
 	must(t, err)
 	for _, p := range chosen {
-		if len(p.needs) > 0 || slices.ContainsFunc(p.steps, func(s step) bool { return s.race || s.script != "" }) {
-			t.Errorf("the part %s needs a server, a script or the race detector: give it to make test-servers", p.name)
+		if len(p.needs)+len(p.versions) > 0 || slices.ContainsFunc(p.steps, func(s step) bool { return s.race }) {
+			t.Errorf("the part %s needs a server or the race detector: give it to make test-servers", p.name)
 		}
 		if p.in&makeTestServers != 0 {
 			t.Errorf("both tiers run the part %s", p.name)
+		}
+	}
+}
+
+func TestOnlyTheSecondTierRunsWhatNeedsMoreThanGo(t *testing.T) {
+	t.Chdir("../..")
+	for _, test := range []mutationTest{
+		{Folder: "internal/operations/csvlist", Name: "TestPythonReadsEachValue"},
+		{Folder: "internal/cli/sidecar", Name: "TestWorker_gets_and_returns_any_bytes"},
+		{Folder: "internal/cli/sidecar", Name: "TestExampleWorkers_give_their_verdicts"},
+		{Folder: "test/embedded", Name: "TestFolder_of_another_user_is_not_to_be_taken"},
+		{Folder: "test", Name: "TestGitForWindowsKeepsTheLineEndings"},
+		{Folder: "test/runner", Name: "TestLedgerSkipsWhatHasLastPassedOnThisCommit"},
+	} {
+		var runIn target
+		for _, p := range parts {
+			if slices.ContainsFunc(p.steps, func(s step) bool { return s.runsAllOf(test) }) {
+				runIn |= p.in
+			}
+		}
+		if !isDeclared(test) || runIn&everyChange != makeTestServers {
+			t.Errorf("%s of %s is missing, or runs in %s", test.Name, test.Folder, runIn)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 // result is what came of a part.
 type result struct {
 	part          string
+	reduction     string // as in part
 	progress, log io.Writer
 
 	took, cpu               time.Duration
@@ -32,7 +33,7 @@ func (r *result) fail(what, output string) {
 func requiredNames(chosen []part) []string {
 	names := splitList(os.Getenv("HOLDFAST_REQUIRE"))
 	if os.Getenv("CI") != "" {
-		names = append(names, "race detector", "axe-core", "mutation")
+		names = append(names, "race detector", "axe-core", "mutation", "python3", "node", "git")
 		for _, p := range chosen {
 			names = append(names, p.needs...)
 		}
@@ -41,7 +42,7 @@ func requiredNames(chosen []part) []string {
 }
 
 // summarize prints the end of a run, and returns an error if it has failed.
-func summarize(w io.Writer, results []*result, required []string, took time.Duration, ran target) error {
+func summarize(w io.Writer, results []*result, required []string, took time.Duration, command string) error {
 	var total result
 	var failedParts []string
 	var table strings.Builder
@@ -51,7 +52,8 @@ func summarize(w io.Writer, results []*result, required []string, took time.Dura
 			outcome, failedParts = "FAIL", append(failedParts, r.part)
 			fmt.Fprintf(w, "\n%s failed. Its log is %s/%[1]s/output.txt.\n\n%[3]s\n", r.part, logDir, strings.Join(r.failures, "\n"))
 		}
-		fmt.Fprintf(&table, "%-16s %-5s %s\n", r.part, outcome, r.took.Round(time.Second))
+		row := fmt.Sprintf("%-16s %-5s %-8s %s", r.part, outcome, r.took.Round(time.Second), r.reduction)
+		fmt.Fprintln(&table, strings.TrimSpace(row))
 		total.passed += r.passed
 		total.failed += max(r.failed, len(r.failures))
 		total.skipped += r.skipped
@@ -62,7 +64,7 @@ func summarize(w io.Writer, results []*result, required []string, took time.Dura
 	fmt.Fprintf(w, "%d passed, %d failed, %d skipped\n", total.passed, total.failed, total.skipped)
 	fmt.Fprint(w, describePartialRun(results))
 	if len(failedParts) > 0 {
-		err = errors.Join(err, fmt.Errorf("to repeat what failed: make %s PARTS=%s", ran, strings.Join(failedParts, ",")))
+		err = errors.Join(err, fmt.Errorf("to repeat what failed: %s PARTS=%s", command, strings.Join(failedParts, ",")))
 	}
 	return err
 }

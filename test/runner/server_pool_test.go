@@ -8,13 +8,14 @@ import (
 
 func TestServersAreReusedOnlyAfterAPartHasPassed(t *testing.T) {
 	t.Chdir(t.TempDir())
+	t.Setenv("TESTFLAGS", "")
 	must(t, os.Mkdir("scripts", 0o700))
 	must(t, os.WriteFile("scripts/services", []byte("#!/bin/sh\necho $HOLDFAST_SET $* >>calls\ntouch .services-$HOLDFAST_SET.env\n"), 0o700))
 	kafka := []string{"kafka4"}
 	chosen := []part{
 		{name: "passes", in: makeTest, servers: []string{"kafka4", "postgres"}},
 		{name: "slow", in: makeTestAll, servers: kafka},
-		{name: "fails", in: makeTest, servers: kafka, steps: []step{{script: "false"}}},
+		{name: "fails", in: makeTest, servers: kafka, steps: []step{{run: "^TestThatIsMissing$"}}},
 		{name: "after the failure", in: makeTest, servers: kafka},
 		{name: "never starts", in: makeTest, servers: kafka},
 	}

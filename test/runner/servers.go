@@ -60,10 +60,10 @@ func (s *serverSet) services(ctx context.Context, verb string, servers ...string
 	return err
 }
 
-// versionsEnv keeps the tests to the versions among needs, whatever else runs in their set.
-func versionsEnv(needs []string) []string {
+// versionsEnv keeps the tests to the versions that the part has in this turn, whatever else runs in their set.
+func (p part) versionsEnv() []string {
 	versionsOf := func(products ...string) string {
-		return strings.Join(slices.DeleteFunc(slices.Clone(needs), func(name string) bool {
+		return strings.Join(slices.DeleteFunc(without(p.needs, p.outOfTurn), func(name string) bool {
 			return !slices.Contains(products, strings.TrimRight(name, "0123456789."))
 		}), ",")
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -19,7 +18,7 @@ const (
 	packageTimeout = 30 * time.Minute
 )
 
-// step runs the tests of some packages, one package at a time, or a script.
+// step runs the tests of some packages, one package at a time.
 type step struct {
 	dir       string // of a nested module
 	packages  string // patterns for go list, separated by spaces
@@ -28,16 +27,18 @@ type step struct {
 	race      bool
 	env       []string
 	timeout   time.Duration // of each package; 0 means packageTimeout
+	linuxOnly bool          // its packages compile nowhere else
+
+	args     string // flags that its packages define, separated by spaces
+	turnArgs string // replace args in a reduced run
 
 	mustPass   []mutationTest // withMutationTests sets them
 	binaries   []testBinary   // linkTests sets them
 	standInRun string         // machine.fit sets it; it continues run, but may select nothing
-
-	script string // runs in place of tests
 }
 
 func (s step) String() string {
-	name := cmp.Or(s.script, s.dir, strings.ReplaceAll(s.packages, "./test/", "test/"))
+	name := cmp.Or(s.dir, strings.ReplaceAll(s.packages, "./test/", "test/"))
 	if s.run+s.skip+s.except != "" {
 		name += " (some)"
 	}
@@ -47,19 +48,6 @@ func (s step) String() string {
 // execute enters failed tests in r. It returns an error only for a failure that they do not explain.
 func (s step) execute(ctx context.Context, env []string, r *result) error {
 	env = slices.Concat(env, s.env)
-	if s.script != "" {
-		script := command(ctx, env, s.script)
-		out, err := output(script)
-		r.cpu += cpuTimeOf(script)
-		if err != nil {
-			fmt.Fprintln(r.log, err)
-			return err
-		}
-		fmt.Fprint(r.log, out)
-		r.passed++
-		r.say("ok    " + s.script)
-		return nil
-	}
 	extra := strings.Fields(os.Getenv("TESTFLAGS"))
 	events := newEventWriter(r)
 	failures := len(r.failures)
@@ -88,6 +76,7 @@ var goTestFlags = strings.Fields("bench benchmem benchtime blockprofile count cp
 func (s step) flags(extra []string) []string {
 	timeout := cmp.Or(s.timeout, packageTimeout)
 	flags := []string{"-test.paniconexit0", "-test.timeout=" + timeout.String(), "-test.run=" + s.run + s.standInRun, "-test.skip=" + s.skip}
+	flags = append(flags, strings.Fields(s.args)...)
 	for _, arg := range extra {
 		bare := strings.TrimLeft(arg, "-")
 		if name, _, _ := strings.Cut(bare, "="); bare != arg && slices.Contains(goTestFlags, name) {

@@ -51,7 +51,7 @@ func TestARunFailsAndSaysWhy(t *testing.T) {
 			err := linkTests(t.Context(), io.Discard, []part{sample})
 			if err == nil {
 				r := sample.run(t.Context(), &serverPool{}, io.Discard)
-				err = summarize(&out, []*result{r}, []string{"postgres"}, 0, makeTest)
+				err = summarize(&out, []*result{r}, []string{"postgres"}, 0, "make test")
 			}
 			if err != nil {
 				out.WriteString(err.Error())

@@ -1,12 +1,10 @@
 package worlds
 
 import (
-	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -15,7 +13,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed of TestMany")
-	count     = flag.Uint64("worlds", 0, "how many seeds TestMany plays, each with and without a health check; default $HOLDFAST_WORLDS, or 100")
+	count     = flag.Uint64("worlds", 100, "how many seeds TestMany plays, each with and without a health check")
 	chosen    = flag.String("world", "", "a seed or a world in JSON, for TestSample to play in place of its own")
 	trace     = flag.Bool("trace", false, "log each event")
 )
@@ -112,8 +110,7 @@ var leastPercent = map[string]int{onDefaultsWithCheck: 62, withOwnBackoff: 70, c
 func TestMany(t *testing.T) {
 	board := scoreboard{shares: map[string]share{}}
 	t.Run("seed", func(t *testing.T) {
-		ofPart, _ := strconv.ParseUint(os.Getenv("HOLDFAST_WORLDS"), 10, 64) // 0 if it is not set
-		for seed := *firstSeed; seed < *firstSeed+cmp.Or(*count, ofPart, 100); seed++ {
+		for seed := *firstSeed; seed < *firstSeed+*count; seed++ {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				board.playPair(t, generate(seed))

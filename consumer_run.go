@@ -27,7 +27,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/reconnect"
 	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 // shutdownMargin is how long a stop may take beyond the grace period: for handlers to return once their context has ended, and
@@ -56,7 +55,6 @@ func (c *Consumer) Run(ctx context.Context) error {
 }
 
 func (c *Consumer) consume(ctx context.Context) error {
-	c.prefetchIsDefault = c.prefetchIsDefault || prefetch.IsDefault(ctx)
 	var cancelHandlers, cancelShutdown context.CancelFunc
 	c.handlerCtx, cancelHandlers = context.WithCancel(handlercall.WithAttemptLimit(context.WithoutCancel(ctx), c.timeouts.attemptLimit))
 	c.handlerCtx = batching.WithHurry(c.handlerCtx, c.batchMustHurry)
@@ -73,6 +71,7 @@ func (c *Consumer) consume(ctx context.Context) error {
 		}
 	})()
 	c.service = handlercall.ServiceOf(ctx)
+	c.prefetchIsDefault = c.prefetchIsDefault || c.service.PrefetchIsDefault
 	c.warnOfOwnBackoff()
 	c.withCondition(func(m *condition.Machine, _ time.Time) { m.SetRate(c.cfg.Rate) })
 	c.rate.Set(c.cfg.Rate)

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 )
 
@@ -47,7 +48,25 @@ type SiftOptions struct {
 	// Paced says that pick spaces out the copies. A driver should then not let them
 	// queue up while it connects.
 	Paced bool
+
+	// Native fills [Stored].Native as a drain does, so that a [Courier] can send the messages. Other scans save that work.
+	Native bool
+
+	// SkipDueHolds passes over the held messages that a consumer is about to return. It matters on Kafka, where a scan
+	// hides nothing from consumers, so that both would return the message.
+	SkipDueHolds bool
+
+	// Exhaustive is called by a driver that reads a log by position. Such a scan cannot miss a message, even if it sees
+	// fewer than were counted. It may be nil.
+	Exhaustive func()
+
+	// Rescue may be nil.
+	Rescue Rescue
 }
+
+// Rescue saves the messages that a scan has made the broker drop, and that the driver cannot put back. It returns the path
+// of a file that can be imported. It may be called concurrently.
+type Rescue func(messages iter.Seq2[*Stored, error]) (path string, err error)
 
 // Fail is for drivers. It records that m stays because err kept its copy from arriving:
 // it counts m in sum and calls Failed. If err also concerns other messages, Fail
@@ -117,6 +136,10 @@ type Depth struct {
 	// Redelivers is how long the broker goes on delivering a message that nobody settles,
 	// before it dead-letters it. 0 means for ever, or not known.
 	Redelivers time.Duration
+
+	// ReadFacts is how Holdfast's own drivers tell its readers more than Charge does. Other drivers leave it nil, and
+	// a wrapper passes it on.
+	ReadFacts any `json:"-"`
 }
 
 // Empty reports whether it is certain that no message waits.

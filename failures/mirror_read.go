@@ -165,14 +165,14 @@ func (q *mirroredQueue) read(ctx context.Context, request readRequest) error {
 	if err := r.begin(ctx, cost); err != nil || skip {
 		return err
 	}
-	ctx, estimate := sift.WithEstimate(ctx, depth.Messages)
+	estimate := sift.Estimate{Messages: depth.Messages}
 	if depth.Approximate {
 		depth.Messages = 0 // no limit
 	}
 	if !depth.Empty() {
 		ctx := readcost.WithLook(ctx)
 		end := readcost.Begin(ctx, false)
-		sum, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages}, r.add)
+		sum, err := q.driver.Sift(ctx, q.queue, broker.SiftOptions{Limit: depth.Messages, Exhaustive: estimate.Dismiss}, r.add)
 		outlooks, shortfall := end()
 		if err != nil {
 			return err

@@ -6,7 +6,8 @@
 // operation is killed at any point, each message is in its queue, or at its destination, or in both. Run
 // the operation again, and it continues where it ended.
 //
-// No operation sends a copy that is known to lose a message: see [RiskOptions].
+// No operation sends a copy that is known to lose a message: see [RiskOptions]. If reading a queue makes RabbitMQ
+// drop messages that cannot be put back, they are saved in a file: see [RescueTo].
 //
 // The package imports only the standard library, packages broker and store, and a few small internal
 // packages.

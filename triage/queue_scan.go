@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
@@ -132,6 +131,9 @@ type Bounds struct {
 	Veto Veto
 
 	Risks RiskOptions
+
+	// SkipDueHolds works as in [broker.SiftOptions].
+	SkipDueHolds bool
 }
 
 // WindowOf returns the Window of [Bounds] for a queue. If its depth is approximate, the result is negative and limits
@@ -156,7 +158,6 @@ type queueScan struct {
 	act              actionFunc
 	limiter          wait.Limiter
 	connecting       bool // the first move may spend its time slot on connecting
-	removes          bool // it selects only exact matches
 	matcher          *matcher
 
 	seen           int
@@ -175,9 +176,8 @@ func newQueueScan(place Place, b Bounds, a actionFunc) *queueScan {
 
 // newRemoval is newQueueScan for an operation after which the broker has no copy of the messages.
 func newRemoval(place Place, b Bounds, a actionFunc) *queueScan {
-	p := newQueueScan(place, b, a)
-	p.removes = true
-	return p
+	b.Select.Exact = true
+	return newQueueScan(place, b, a)
 }
 
 func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
@@ -199,13 +199,18 @@ func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 		p.outcome.Total = p.scanLimit
 	}
 	p.place.Of, p.place.Also = broker.QueueName(ctx, s, p.place.Of), queueNames(ctx, s, p.place.Also)
-	p.matcher = p.Select.compile(time.Now(), p.removes || filter.ExactOf(ctx) != nil)
+	p.matcher = p.Select.compile(time.Now(), p.Select.Exact)
 	estimated := max(^p.Window, 0)
 	estimated = min(cmp.Or(p.scanLimit, estimated), estimated)
-	ctx, estimate := sift.WithEstimate(ctx, estimated)
-	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{Limit: p.scanLimit, Settled: p.onSettled, Failed: p.Failed, Paced: p.Rate > 0}, p.pick)
+	estimate := sift.Estimate{Messages: estimated}
+	done, err := s.Sift(ctx, p.place.Queue, broker.SiftOptions{
+		Limit: p.scanLimit, Settled: p.onSettled, Failed: p.Failed, Paced: p.Rate > 0,
+		SkipDueHolds: p.SkipDueHolds, Exhaustive: estimate.Dismiss, Rescue: defaultRescue,
+	}, p.pick)
 	p.onSettled(done)
-	filter.ExactOf(ctx).Record(p.place.Queue, p.inexact)
+	if p.Select.LeftOut != nil {
+		p.Select.LeftOut(p.place.Queue, p.inexact)
+	}
 	if err == nil && !p.stopped {
 		p.outcome.Gone = max(p.outcome.Total-done.Seen, 0)
 		p.outcome.Incomplete = estimate.Incomplete(done)

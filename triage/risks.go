@@ -26,13 +26,16 @@ type RiskOptions struct {
 
 	// Warn gets each risk that refuses nothing, once for each queue. If it is nil, the grave ones go to [slog.Default].
 	Warn func(code, text string)
+
+	// CheckedByVeto turns the check off, for a caller whose [Veto] knows more facts and refuses the same losses.
+	CheckedByVeto bool
 }
 
 var provenLosses = []queues.Code{queues.Overflow, queues.Expiry, queues.Superseded, queues.Unread, queues.Unreachable}
 
 // after returns a veto that asks first, and then checks what that lets pass.
 func (o RiskOptions) after(ctx context.Context, first Veto, driver queues.Counter, move queues.Move, dryRun bool) Veto {
-	if queues.HasOwnCheck(ctx) {
+	if o.CheckedByVeto {
 		return first
 	}
 	accepted, invalid := queues.ParseCodes(o.Accept)

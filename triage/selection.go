@@ -56,6 +56,13 @@ type Selection struct {
 
 	// Filter also has negation, alternatives and comparisons.
 	Filter Filter
+
+	// Exact makes any operation take only exact matches, so that a [List] previews a removal.
+	Exact bool
+
+	// LeftOut is called after each scan with the number of messages that were left out only because they are no exact
+	// match. It may be nil.
+	LeftOut func(queue string, messages int)
 }
 
 // minIDPrefix is how much of a capture id must be given. A shorter prefix would match other messages too.

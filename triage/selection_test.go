@@ -2,6 +2,7 @@ package triage_test
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -193,7 +194,7 @@ func TestEntry_cuts_a_body_between_characters(t *testing.T) {
 // Commands take an empty selection for the whole queue, so Empty must know every field.
 func TestEmptyKnowsEveryFieldOfASelection(t *testing.T) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[triage.Selection]()) {
-		if field.Name == "Found" { // it reports, and selects nothing
+		if slices.Contains([]string{"Found", "LeftOut", "Exact"}, field.Name) { // alone, they leave no message out
 			continue
 		}
 		var s triage.Selection
@@ -210,6 +211,25 @@ func TestEmptyKnowsEveryFieldOfASelection(t *testing.T) {
 		}
 		if s.Empty() {
 			t.Errorf("Empty ignores %s", field.Name)
+		}
+	}
+}
+
+func TestList_with_an_exact_selection_previews_a_removal(t *testing.T) {
+	d := newFixture(t)
+	for id, key := range map[string]string{"same": "order.eu", "other-case": "Order.EU"} {
+		d.put(parked, newCapture(id, func(c *broker.Capture) { c.Origin.Key = key }), nil)
+	}
+	key, err := triage.ParseGlob("order.eu")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for exact, want := range map[bool]int{false: 2, true: 1} {
+		leftOut := map[string]int{}
+		s := triage.Selection{Keys: []triage.Glob{key}, Exact: exact, LeftOut: func(queue string, n int) { leftOut[queue] = n }}
+		listed, err := triage.List(t.Context(), d, place, triage.ListOptions{Select: s}, func(*broker.Stored) error { return nil })
+		if err != nil || listed.Moved != want || leftOut[parked] != 2-want {
+			t.Errorf("exact %v: listed %d, left out %v, %v", exact, listed.Moved, leftOut, err)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	}
 	facts := b.readFacts(queue, a)
 	facts.Effect = d.Charge
-	readcost.Supply(ctx, queue, readcost.Fixed(facts))
+	d.ReadFacts = readcost.Fixed(facts)
 	return d, nil
 }
 
@@ -88,7 +88,7 @@ func (b *Broker) Sift(
 		return broker.Sifted{}, err
 	}
 	grouped := isFIFO(queue) && !b.names.isCompanion(queue, b.names.parked)
-	source := &scanSource{leaseQueue: leaseQueue{storedReader: storedReader{broker: b, queue: queue}, url: url}, counted: readyCount(a) + inFlightCount(a), grouped: grouped}
+	source := &scanSource{leaseQueue: leaseQueue{storedReader: storedReader{broker: b, queue: queue}, url: url}, counted: readyCount(a) + inFlightCount(a), grouped: grouped, native: opts.Native}
 	cost := readcost.Of(b.readFacts(queue, a))
 	run := &sift.Run{Options: opts, Pick: pick}
 	_, err = sift.Scan(ctx, run, source, sift.ScanConfig{

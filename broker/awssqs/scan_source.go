@@ -64,6 +64,7 @@ type scanSource struct {
 	leaseQueue
 	counted int  // when the scan began, with the hidden ones
 	grouped bool // a FIFO queue whose messages share groups
+	native  bool // see [broker.SiftOptions]
 
 	highestCount int // of receives
 }
@@ -71,7 +72,7 @@ type scanSource struct {
 func (s *scanSource) Read(ctx context.Context, l *rawMessage) (*broker.Stored, error) {
 	s.highestCount = max(s.highestCount, l.receiveCount)
 	m, err := s.toStored(ctx, l)
-	if err == nil && (sift.WantsNative(ctx) || l.hasOwnForm()) {
+	if err == nil && (s.native || l.hasOwnForm()) {
 		m.Native, err = nativeFields(l, m.Message)
 	}
 	return m, err

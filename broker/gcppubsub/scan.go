@@ -43,6 +43,7 @@ func (b *Broker) Sift(
 	for _, at := range list {
 		source := reader.newSource(ctx, at, scanWait)
 		source.notBefore = earlierLeasesEnd
+		source.native = opts.Native
 		over, err := sift.Scan(ctx, run, source, source.config())
 		if run.Sum.Kept > 0 {
 			readcost.LookOf(ctx).Note(queue, readcost.Of(at.readFacts()).Outlook(source.highestCount))
@@ -99,6 +100,8 @@ type scanSource struct {
 	timedOut, hasKeys    bool
 
 	targets map[broker.Target]destination // only Send uses it
+
+	native bool // see [broker.SiftOptions]
 }
 
 func (s *scanSource) config() sift.ScanConfig {
@@ -168,7 +171,7 @@ func (s *scanSource) Delete(ctx context.Context, ids []string) []error {
 func (s *scanSource) Read(ctx context.Context, m *pubsubpb.ReceivedMessage) (*broker.Stored, error) {
 	s.highestCount = max(s.highestCount, int(m.GetDeliveryAttempt()))
 	stored, err := s.reader.read(ctx, s.at, m)
-	if err == nil && sift.WantsNative(ctx) {
+	if err == nil && s.native {
 		stored.Native = nativeFields(m.GetMessage(), stored.Message, s.at)
 	}
 	return stored, err

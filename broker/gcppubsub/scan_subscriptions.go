@@ -122,10 +122,9 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	facts := list[0].readFacts()
-	if readcost.Supply(ctx, queue, readcost.Fixed(facts)) && list[0].ours && facts.Limit.Known() {
-		return sum, nil // only a scan that somebody has accepted finds out
-	}
-	pulls := list[0].ours && !facts.Limit.Known() || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, list[0].queue)
+	sum.ReadFacts = readcost.Fixed(facts)
+	ownAndLimited := list[0].ours && facts.Limit.Known()
+	pulls := list[0].ours && !ownAndLimited || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, list[0].queue)
 	for _, at := range list {
 		var d broker.Depth
 		switch {
@@ -136,8 +135,11 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		default:
 			err = unsupported("to count what waits in %s: Pub/Sub has no such call; give Config.Backlog, or look at num_undelivered_messages in Cloud Monitoring", src.path)
 		}
+		if err != nil && ownAndLimited {
+			return sum, readcost.UncountedError{Err: err}
+		}
 		if err != nil {
-			return broker.Depth{Detour: sum.Detour, Fanout: sum.Fanout}, err
+			return broker.Depth{Detour: sum.Detour, Fanout: sum.Fanout, ReadFacts: sum.ReadFacts}, err
 		}
 		sum.Messages += d.Messages
 		sum.Consumers = max(sum.Consumers, d.Consumers)
@@ -156,8 +158,9 @@ func (b *Broker) DescribeQueue(ctx context.Context, queue string) (broker.Depth,
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	readcost.Supply(ctx, queue, readcost.Fixed(list[0].readFacts()))
-	return b.describe(ctx, c, src, list[0])
+	depth, err := b.describe(ctx, c, src, list[0])
+	depth.ReadFacts = readcost.Fixed(list[0].readFacts())
+	return depth, err
 }
 
 func (b *Broker) describe(ctx context.Context, c *conn, src source, at scannedSubscription) (broker.Depth, error) {

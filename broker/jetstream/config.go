@@ -69,6 +69,10 @@ type Config struct {
 	// connection.
 	Options []nats.Option
 
+	// AddBindings lets Declare add keys to a stream and a consumer that exist. Set it only if nobody else owns them, as on
+	// a server that your program embeds.
+	AddBindings bool
+
 	params urlParams
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
-	"github.com/holdfast-mq/holdfast/internal/driver/rebind"
 )
 
 var _ broker.Declarer = (*Broker)(nil)
@@ -22,19 +21,19 @@ const declaredDescription = "Declared by Holdfast"
 
 // Declare implements [broker.Declarer]. A new stream S takes the subjects S and S.>, and the
 // bindings' keys. A new consumer reads those keys, or else the whole stream. If an existing
-// stream or consumer lacks a key, the error is [broker.ErrMismatch]: adding it would change them.
+// stream or consumer lacks a key, the error is [broker.ErrMismatch]: adding it would change them. [Config].AddBindings allows that.
 func (b *Broker) Declare(ctx context.Context, queue string, d broker.Declaration) error {
 	c, err := b.connection(ctx)
 	if err != nil {
 		return err
 	}
-	if err = c.declare(ctx, queue, d, b.conf.Replicas); errors.Is(err, broker.ErrRefused) { // an invalid setting or an account's limit
+	if err = c.declare(ctx, queue, d, b.conf.Replicas, b.conf.AddBindings); errors.Is(err, broker.ErrRefused) { // an invalid setting or an account's limit
 		return fmt.Errorf("%w: %s", broker.ErrConfig, strings.Replace(err.Error(), broker.ErrRefused.Error()+": ", "", 1))
 	}
 	return err
 }
 
-func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, replicas int) (err error) {
+func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, replicas int, addBindings bool) (err error) {
 	if queue == "" {
 		for _, binding := range d.Bindings {
 			err = errors.Join(err, c.declareStream(ctx, binding.Exchange, nil, replicas))
@@ -53,7 +52,7 @@ func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, 
 	if slices.Contains(subjects, ">") { // all that the stream has; no stream may take every subject
 		added = nil
 	}
-	if rebind.Allowed(ctx) {
+	if addBindings {
 		c.addBindings(ctx, src, added, subjects)
 	}
 	if err := c.declareStream(ctx, src.stream, added, replicas); err != nil {

@@ -102,7 +102,7 @@ func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	sift.DismissEstimate(ctx)
+	sift.ReportExhaustive(opts)
 	if isDeadLetterQueue(queue) {
 		run := sift.Run{Options: opts, Pick: pick}
 		err := b.scanDeadLetters(ctx, queue, &run)
@@ -171,7 +171,7 @@ func (s *scanRun) scan(ctx context.Context, run *sequenceRange) (over bool, err 
 		if err == nil && s.kind == kindRetry && isPart(raw) {
 			continue
 		}
-		if err != nil || mover.Visit(ctx, s.forPick(ctx, run, raw), scannedMessage{s, run, raw}) {
+		if err != nil || mover.Visit(ctx, s.forPick(run, raw), scannedMessage{s, run, raw}) {
 			return true, mover.Finish(err)
 		}
 	}
@@ -196,9 +196,9 @@ func (s *scanRun) noteUnreadable(ctx context.Context, run *sequenceRange) error 
 	return nil
 }
 
-func (s *scanRun) forPick(ctx context.Context, run *sequenceRange, raw *jetstream.RawStreamMsg) *broker.Stored {
+func (s *scanRun) forPick(run *sequenceRange, raw *jetstream.RawStreamMsg) *broker.Stored {
 	m := s.toStored(run, raw)
-	if sift.WantsNative(ctx) {
+	if s.Options.Native {
 		m.Native = nativeFields(raw.Header, m.Message)
 	}
 	return m

@@ -58,12 +58,12 @@ func (b *Broker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions,
 	pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	sift.DismissEstimate(ctx)
+	sift.ReportExhaustive(opts)
 	q, err := b.backlogOf(ctx, queue)
 	if err != nil {
 		return broker.Sifted{}, err
 	}
-	s := &scanRun{broker: b, backlog: q, copies: copyBuilder{broker: b}}
+	s := &scanRun{broker: b, backlog: q, copies: copyBuilder{broker: b}, skipDueHolds: opts.SkipDueHolds}
 	prepare := sync.OnceValue(func() error { return b.removals.prepare(context.WithoutCancel(ctx), q) })
 	run := sift.Run{Options: opts, Pick: func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		a, err := pick(ctx, m)
@@ -85,6 +85,8 @@ type scanRun struct {
 	broker  *Broker
 	backlog *backlog
 	copies  copyBuilder
+
+	skipDueHolds bool
 }
 
 func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) error {
@@ -111,10 +113,10 @@ func (s *scanRun) scan(ctx context.Context, mover *sift.Mover[scannedRecord]) er
 	return nil
 }
 
-// leavesToConsumer applies [sift.WithoutDueHolds] to a record that came from queue.
+// leavesToConsumer applies [broker.SiftOptions].SkipDueHolds to a record that came from queue.
 func (s *scanRun) leavesToConsumer(ctx context.Context, r waitingRecord, queue string) (bool, error) {
 	_, group, isGroup := strings.Cut(queue, "/")
-	if r.log.kind != holdTopic || !isGroup || !sift.SkipsDueHolds(ctx) {
+	if r.log.kind != holdTopic || !isGroup || !s.skipDueHolds {
 		return false, nil
 	}
 	if _, due := dueTime(r.Record, time.Now()); time.Until(due) > returnMargin {

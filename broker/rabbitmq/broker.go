@@ -17,8 +17,9 @@ import (
 // Broker is one RabbitMQ. Its connections are made when the first session
 // needs them. It may be used from many goroutines at once.
 type Broker struct {
-	conf        *Config   // a pointer, because fmt may print the fields of a Broker without asking String
-	endpoint    *endpoint // the same
+	conf        *Config        // a pointer, because fmt may print the fields of a Broker without asking String
+	endpoint    *endpoint      // the same
+	api         *managementAPI // nil without Config.Management
 	pool        *connPool
 	connPair              // the shared ones of the pool
 	quorumProbe *lazyConn // see [Broker.probeQuorum]
@@ -62,8 +63,12 @@ func Open(ctx context.Context, conf Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+	api, err := newManagementAPI(conf, at.url.VHost)
+	if err != nil {
+		return nil, fmt.Errorf("rabbitmq: Config.Management: %w", err)
+	}
 	b := &Broker{
-		conf: &conf, endpoint: &at, sessions: map[*session]bool{}, outlets: map[*outlet]bool{},
+		conf: &conf, endpoint: &at, api: api, sessions: map[*session]bool{}, outlets: map[*outlet]bool{},
 		conversionFailures: map[string]conversionFailure{}, declareSlots: make(semaphore, maxConcurrentDeclares), clock: newBrokerClock(conf.Clock),
 	}
 	b.ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx))

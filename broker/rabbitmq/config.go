@@ -98,6 +98,17 @@ type Config struct {
 	// Credentials replaces the URL's user and password, and is asked at each connect. If the password is an OAuth 2
 	// token (a JWT), it is also asked at least once a minute, and open connections switch to a new token.
 	Credentials credentials.Source
+
+	// Management is the URL of the management API, such as https://host:15671. Only that API shows a policy's delivery
+	// limit, and before RabbitMQ 4.3 each scan of a quorum queue counts towards it. With the URL, a scan keeps messages
+	// below the limit, or is refused. Without it, a scan can only put back what the limit has dropped.
+	//
+	// If the URL has no user, it gets the broker's login, and the TLS parameters of the broker's URL. It is never printed.
+	// An API that does not answer fails no scan.
+	Management string
+
+	// Rescue replaces that of each scan. Package triage has one by default, and triage.RescueTo chooses its folder.
+	Rescue broker.Rescue
 }
 
 func (c Config) withDefaults() Config {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -49,8 +48,8 @@ func (b *Broker) isUnused(ctx context.Context, queue string, depth broker.Depth)
 func (b *Broker) listNamespaces(ctx context.Context) (namespaces []string, err error) {
 	namespaces = []string{b.conf.Namespace, DefaultNamespace}
 	var queues []string
-	if api, lists := readcost.ManagementOf(b.ctx).(optional.QueueLister); lists {
-		queues, err = api.QueueNames(ctx)
+	if b.api != nil {
+		queues, err = b.api.queueNames(ctx)
 	}
 	if err != nil { // AMQP works, so this is no outage to wait for
 		err = fmt.Errorf("rabbitmq: %w: a list of the queues: %s", broker.ErrUnsupported, err.Error())

@@ -39,9 +39,8 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if err != nil {
 		return broker.Depth{}, withoutDeclareAdvice(err)
 	}
-	readcost.Supply(ctx, queue, b.readSource(c, queue))
 	q.Messages += readcost.LookOf(ctx).Taken(openReadKey{b, queue})
-	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning()}
+	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning(), ReadFacts: readSource{b, c, queue}}
 	if depth.Charge == "" && depth.Consumers > 0 {
 		return depth, nil
 	}
@@ -92,7 +91,9 @@ func (b *Broker) Sift(
 	properties := &propertyReader{broker: b, queue: queue}
 	for moreParts := 0; ; { // of the removed messages
 		before, known, gone := sum, keptCount(sum), removedCount(sum)+moreParts
-		next := broker.SiftOptions{Limit: max(opts.Limit-gone, 1), Paced: opts.Paced, Failed: opts.Failed, Settled: progressAfter(before, opts.Settled)}
+		next := opts
+		next.Limit = max(opts.Limit-gone, 1)
+		next.Settled = progressAfter(before, opts.Settled)
 		lacksProperties := false
 		s, err := b.scanOnce(ctx, b.consume, queue, next, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 			known--
@@ -211,10 +212,13 @@ func (b *Broker) scanOnce(
 	}
 	scanner := queueScanner{
 		conn: c, names: targets.layout.names, queue: queue, limit: opts.Limit, window: scanWindow, maxUnackedTime: cmp.Or(found.consumerTimeout, defaultConsumerTimeout) * 4 / 5, queueType: found.queueType, useGet: over == b.consume && found.mayAutoDelete(queue), copies: copies, cleanupCtx: last, awaitRequeued: true,
-		pick: pick, onProgress: opts.Settled, publish: carry,
+		pick: pick, onProgress: opts.Settled, publish: carry, native: opts.Native, save: opts.Rescue,
 		onCopyFailed: func(sum *broker.Sifted, m *broker.Stored, err error) error {
 			return opts.Fail(sum, m, opts.OfCopy(err))
 		},
+	}
+	if b.conf.Rescue != nil {
+		scanner.save = b.conf.Rescue
 	}
 	if over == b.consume {
 		scanner.broker = b

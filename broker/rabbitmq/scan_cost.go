@@ -53,8 +53,8 @@ func (s serverVersion) defaultLimit() (limit optional.Count) {
 // infoForScan asks the management API for a type that AMQP does not show.
 func (b *Broker) infoForScan(ctx context.Context, c *conn, queue string) (queueInfo, error) {
 	info, err := b.queueInfos.getForScan(ctx, c, queue)
-	if api := readcost.ManagementOf(b.ctx); api != nil && err == nil && info.queueType == queueUnknown {
-		if settings, unknown := api.Settings(ctx, queue, c.server.defaultLimit()); unknown == nil {
+	if b.api != nil && err == nil && info.queueType == queueUnknown {
+		if settings, unknown := b.api.settings(ctx, queue, c.server.defaultLimit()); unknown == nil {
 			info.queueType = parseQueueType(settings.Type)
 			info.onlyType = true
 		}
@@ -66,8 +66,8 @@ func (b *Broker) infoForScan(ctx context.Context, c *conn, queue string) (queueI
 func (b *Broker) readFacts(ctx context.Context, c *conn, queue string) readcost.Facts {
 	info, _ := b.infoForScan(ctx, c, queue) // an unknown type is the worst case
 	f := c.server.readFacts(info)
-	if api := readcost.ManagementOf(b.ctx); api != nil && info.queueType != queueClassic {
-		settings, err := api.Settings(ctx, queue, c.server.defaultLimit())
+	if b.api != nil && info.queueType != queueClassic {
+		settings, err := b.api.settings(ctx, queue, c.server.defaultLimit())
 		if err == nil {
 			f = c.server.effectiveFacts(settings)
 		} else {
@@ -78,7 +78,7 @@ func (b *Broker) readFacts(ctx context.Context, c *conn, queue string) readcost.
 	return f
 }
 
-func (s serverVersion) effectiveFacts(settings readcost.Settings) readcost.Facts {
+func (s serverVersion) effectiveFacts(settings queueSettings) readcost.Facts {
 	f := s.readFacts(queueInfo{queueType: queueQuorum})
 	f.Unknown = ""
 	f.Limit = settings.Limit
@@ -90,13 +90,21 @@ func (s serverVersion) effectiveFacts(settings readcost.Settings) readcost.Facts
 	return f
 }
 
-func (b *Broker) readSource(c *conn, queue string) readcost.Source {
-	source := readcost.Source{Facts: func(ctx context.Context) readcost.Facts { return b.readFacts(ctx, c, queue) }}
-	if api := readcost.ManagementOf(b.ctx); api != nil {
-		source.Statistics = func(ctx context.Context) (readcost.Statistics, bool) {
-			s, err := api.Statistics(ctx, queue)
-			return s, err == nil
-		}
+// readSource implements [readcost.Source] and [readcost.StatisticsSource].
+type readSource struct {
+	broker *Broker
+	conn   *conn
+	queue  string
+}
+
+func (s readSource) Facts(ctx context.Context) readcost.Facts {
+	return s.broker.readFacts(ctx, s.conn, s.queue)
+}
+
+func (s readSource) Statistics(ctx context.Context) (counts readcost.Statistics, known bool) {
+	if s.broker.api == nil {
+		return counts, false
 	}
-	return source
+	counts, err := s.broker.api.statistics(ctx, s.queue)
+	return counts, err == nil
 }

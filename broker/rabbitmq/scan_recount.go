@@ -84,11 +84,10 @@ func (s *scanRun) handleShortfall(ctx context.Context, missing int) {
 
 // rescue returns a sentence on where the messages are now, or "".
 func (s *scanRun) rescue(tags []uint64) string {
-	save := readcost.RescueOf(s.broker.ctx)
-	if save == nil {
+	if s.save == nil {
 		return ""
 	}
-	path, err := save(func(yield func(*broker.Stored, error) bool) {
+	path, err := s.save(func(yield func(*broker.Stored, error) bool) {
 		for _, tag := range tags {
 			if !yield(s.reader.taken.stored(tag)) {
 				return

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
 const (
@@ -49,6 +48,10 @@ type queueScanner struct {
 
 	// singly takes as few messages as it can beyond those that pick sees.
 	singly bool
+
+	// native and save are Native and Rescue of [broker.SiftOptions].
+	native bool
+	save   broker.Rescue
 
 	// These are unset for a consumer's own scans. staysOpen leaves the messages to the look's next scan.
 	broker    *Broker
@@ -382,7 +385,7 @@ func (s *scanRun) handleMessage(ctx context.Context, m messageParts) error {
 	l.readCapture("")
 	stored := l.toStored(s.names, s.conn.server, s.queue, m.position())
 	stored.MoreParts = len(m) - 1
-	if sift.WantsNative(ctx) {
+	if s.native {
 		l.addNative(stored, s.names, s.queue)
 	}
 	action, err := s.pick(ctx, stored)

@@ -143,7 +143,7 @@ func (s *scanRun) scan(ctx context.Context, run *offsetRange) (over bool, err er
 			return false, nil
 		}
 		stored := s.broker.names.toStored(s.queue, s.ref, m)
-		if sift.WantsNative(ctx) {
+		if s.Options.Native {
 			stored.Native = nativeFields(m, stored.Message, k.node)
 		}
 		return mover.Visit(ctx, stored, scannedMessage{s, k.node, m, stored}), nil

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/rebind"
 )
 
 // maxOwnerChanges is how often the process that has the broker may exit during one lookup.
@@ -100,7 +99,7 @@ func (b *embeddedBroker) Declare(ctx context.Context, queue string, d broker.Dec
 	if err != nil {
 		return err
 	}
-	return b.Broker.Declare(rebind.Allow(ctx), queue, d)
+	return b.Broker.Declare(ctx, queue, d)
 }
 
 // Publish implements [broker.Publisher].

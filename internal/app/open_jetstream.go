@@ -28,5 +28,6 @@ func openJetStream(ctx context.Context, cfg Config, inProcess nats.InProcessConn
 	}
 	return jetstream.Open(ctx, withRotatingLogin(jetstream.Config{
 		URL: cfg.URL, InProcess: inProcess, Options: options, Namespace: cfg.Namespace, Name: cfg.Name,
+		AddBindings: inProcess != nil, // on any other server, streams and consumers have an owner
 	}, cfg.URL))
 }

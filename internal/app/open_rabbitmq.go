@@ -6,15 +6,20 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
-	ctx = readcost.WithRescue(ctx, cfg.rescue)
-	b, err := rabbitmq.Open(withReadSettings(ctx, cfg), rabbitmq.Config{
+	conf := rabbitmq.Config{
 		URL: cfg.URL, Namespace: cfg.Namespace, SharedParked: cfg.SharedParked, Name: cfg.Name,
 		Credentials: rotation.Credentials(cfg.URL, amqpurl.Login),
-	})
+		Management:  cfg.Management, Rescue: triage.RescueTo(cfg.RescueDir),
+	}
+	b, err := rabbitmq.Open(ctx, conf)
+	if err != nil { // a wrong URL of the API is left to whoever needs the API for more
+		conf.Management = ""
+		b, err = rabbitmq.Open(ctx, conf)
+	}
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
 	}

@@ -10,12 +10,11 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor/management"
+	"github.com/holdfast-mq/holdfast/internal/connection/managementurl"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
 )
-
-const apiNotFound = "its policies show only in the management API, which was not found: give its URL"
 
 // ManagementAPI says where RabbitMQ's rules can be looked up.
 type ManagementAPI struct {
@@ -52,7 +51,7 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		}
 		switch {
 		case !api.Named && errors.Is(err, broker.ErrUnreachable):
-			return queues.Rules{Unknown: apiNotFound, Unsettled: true}
+			return queues.Rules{Unknown: managementurl.NotFound, Unsettled: true}
 		case err != nil:
 			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
@@ -153,7 +154,7 @@ func TestThePrefetchFindsItsSize(t *testing.T) {
 				q.fill(2500, 10)
 				ctx := q.Context()
 				if c.sidecar {
-					ctx = prefetch.AsDefault(ctx)
+					ctx = handlercall.WithService(ctx, handlercall.Service{PrefetchIsDefault: true})
 				}
 				if sizes, _ := q.run(ctx, c.cfg, taking(c.takes)); !slices.Equal(sizes, c.want) {
 					q.Errorf("the prefetches are %v, want %v", sizes, c.want)

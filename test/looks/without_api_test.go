@@ -60,7 +60,7 @@ func unseenLimitDropsSome(t *testing.T) {
 	c.checkPresence(c.TakeAll(), bodies(0, Messages))
 }
 
-// The library never has the API, and an inbox is not pruned without this answer.
+// The library has no API by default, and an inbox is not pruned without this answer.
 func unseenLimitInTheLibrary(t *testing.T) {
 	c := newSite(t, rabbitMQ42, "limit", Parked).fill().cell()
 	b := openDriver(t, c.Broker)

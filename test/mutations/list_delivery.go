@@ -54,8 +54,8 @@ var deliveryMutations = []mutation{
 		name: "short-scan-is-complete", part: verbs,
 		harm: "It reports success although it saw fewer messages than it had counted.",
 		file: "triage/queue_scan.go",
-		from: "sift.WithEstimate(ctx, estimated)",
-		to:   "sift.WithEstimate(ctx, 0)",
+		from: "sift.Estimate{Messages: estimated}",
+		to:   "sift.Estimate{}",
 		pkg:  "internal/cli", test: "TestCloud_a_move_that_sees_fewer_than_it_counted_is_incomplete",
 	},
 	{

@@ -106,6 +106,22 @@ var lookMutations = []mutation{
 		pkg:  "test/looks", test: "TestSampleStories/a_shortfall_is_an_error",
 	},
 	{
+		name: "look-library-saves-nothing", part: looks,
+		harm: "A Go program that may not write saves none of the messages that an unseen limit has dropped.",
+		file: "triage/queue_scan.go",
+		from: "Rescue: defaultRescue,",
+		to:   "",
+		pkg:  "test/looks", test: "TestSampleStories/the_library_rescues_by_default",
+	},
+	{
+		name: "look-library-ignores-api", part: looks,
+		harm: "A Go program reads a queue up to a policy's limit, although it has named the management API.",
+		file: "broker/rabbitmq/management_api.go",
+		from: `conf.Management == ""`,
+		to:   "true",
+		pkg:  "test/looks", test: "TestSampleStories/the_library_heeds_a_policy",
+	},
+	{
 		name: "look-returns-beside-reader", part: looks,
 		harm: "A scan gives messages back at an unseen limit, although another reader would hide their loss.",
 		file: "broker/rabbitmq/scan_limit.go",

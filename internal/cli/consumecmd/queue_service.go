@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/ratelimit"
-	"github.com/holdfast-mq/holdfast/internal/driver/prefetch"
 )
 
 func (q *queueFlags) usualPrefetch() int {
@@ -87,6 +86,7 @@ func (q *queueFlags) logWithheld(environ, secrets []string, logger *slog.Logger)
 // run runs the queue's consumer and its workers, if it has any.
 func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []string, logger *slog.Logger) error {
 	service := handlercall.Service{Reachable: q.probe(secrets, consumer.workers), BatchSize: q.batch, BrakeIsDefault: !q.choosesBrake(), BrokerID: q.brokerID}
+	service.PrefetchIsDefault = q.prefetch == 0 && q.rate == 0
 	if q.program != nil && q.program.wantsParked {
 		service.OnParked = q.programQueue.ReportParked
 	}
@@ -94,9 +94,6 @@ func (q *queueFlags) run(ctx context.Context, consumer queueConsumer, secrets []
 	q.warnOfOwnBackoff(logger)
 	if consumer.workers != nil {
 		defer consumer.workers.Start()()
-	}
-	if q.prefetch == 0 && q.rate == 0 {
-		ctx = prefetch.AsDefault(ctx)
 	}
 	return consumer.Run(handlercall.WithService(ctx, service))
 }

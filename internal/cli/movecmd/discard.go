@@ -34,8 +34,9 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 		Example: "  holdfast discard orders --reason malformed\n  holdfast discard --group 5b0c8f2a91de",
 		Args:    queuesession.QueuesOrGroup,
 		RunE: func(cmd *cobra.Command, queues []string) error {
-			ctx := place.ForRemoval(cmd.Context())
-			defer place.NoteInexact(r, &pick)
+			ctx := cmd.Context()
+			pick.ForRemoval()
+			defer pick.NoteInexact(r)
 			return place.WithQueues(ctx, r, &queues, func(b app.Broker) error {
 				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: dryRun}
 				if done, err := place.Broker.RedirectToPlan(ctx, request(queues)); done {

@@ -183,9 +183,9 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 			ctx := cmd.Context()
 			verb := "export"
 			if f.remove {
-				ctx = f.location.ForRemoval(ctx)
+				f.selector.ForRemoval()
 				verb = "export --remove --file FILE"
-				defer f.location.NoteInexact(r, &f.selector)
+				defer f.selector.NoteInexact(r)
 			}
 			return f.location.WithQueues(ctx, r, &queues, func(app.Broker) error {
 				b := f.location.Broker

@@ -327,7 +327,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		steps = append(steps, s)
 		goal = goal + s.expected
 	}
-	f.NoteInexact(v.Runtime, pick)
+	pick.NoteInexact(v.Runtime)
 	if goal == 0 && len(selection.IDs) > 0 && !f.Incomplete {
 		return nil, 0, pick.NotFound(selection.IDs)
 	}

@@ -48,7 +48,8 @@ func (f *Location) findHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Se
 	if slices.ContainsFunc(s.IDs, IsPosition) {
 		return nil
 	}
-	ctx = filter.WithExact(ctx, nil)
+	s.Exact = false
+	s.LeftOut = nil
 	for _, q := range f.holdQueues() {
 		h, err := f.Holds.Read(ctx, q, contents.HoldQuery{Select: s, Takes: takes})
 		if err != nil && !errors.Is(err, broker.ErrMissing) {

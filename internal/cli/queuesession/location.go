@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -54,8 +53,7 @@ type Location struct {
 	ReadOnly bool // the command leaves all messages where they are
 	TakesAll bool // it selects all, and gives none back
 
-	NamesHeld bool          // it takes or names the held messages itself
-	exact     *filter.Exact // of a removal
+	NamesHeld bool // it takes or names the held messages itself
 
 	Incomplete bool // messages that may be meant were left out, and a warning says why
 

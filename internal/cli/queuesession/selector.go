@@ -39,6 +39,8 @@ type Selector struct {
 
 	Found map[string]bool // the ids that have selected a message
 	held  map[string]bool // those of held messages that the command leaves
+
+	inexact *inexactMatches // nil unless the command removes messages
 }
 
 // Add registers the flags. cmd must have its RunE.
@@ -99,6 +101,10 @@ func (f *Selector) NotFound(ids []string) (err error) {
 func (f *Selector) Selection() (triage.Selection, error) {
 	s := triage.Selection{
 		Error: f.errorText, Groups: f.groups, IDs: f.IDs, ReplayIDs: f.replays, OlderThan: f.older, NewerThan: f.newer,
+	}
+	if f.inexact != nil {
+		s.Exact = true
+		s.LeftOut = f.inexact.record
 	}
 	if f.Found != nil {
 		s.Found = func(id string) { f.Found[id] = true }

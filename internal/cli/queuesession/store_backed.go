@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -280,7 +279,6 @@ func (v *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if p == nil {
 		return depth, failed
 	}
-	readcost.Supply(ctx, queue, readcost.Source{}) // the store is read, and not the broker
 	waiting := v.Store.Snapshot.WaitingIn(*p)
 	if !v.Announced[queue] {
 		if len(v.Announced) == 0 {

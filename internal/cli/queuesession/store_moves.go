@@ -84,7 +84,7 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	if err != nil || len(numbers) == 0 && !named {
 		return false, err
 	}
-	v.Location.NoteInexact(v.Runtime, &w.Selector)
+	w.Selector.NoteInexact(v.Runtime)
 	done = v.announceHeld(ctx, &w) && len(numbers) == 0 && !others
 	if !done {
 		f, text := v.equivalentPlan(ctx, places, numbers, selection, w)

@@ -17,6 +17,9 @@ type Service struct {
 	// BrakeIsDefault says that nobody has chosen the consumer's brake.
 	BrakeIsDefault bool
 
+	// PrefetchIsDefault says that nobody has chosen its prefetch or its rate.
+	PrefetchIsDefault bool
+
 	// BrokerID lets serve tell this queue from one of the same name on another broker.
 	BrokerID string
 

@@ -2,7 +2,6 @@
 package prefetch
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 )
@@ -45,13 +44,3 @@ func (r *RoundTrips) Add(took time.Duration) {
 
 // Average is 0 before the first sample.
 func (r *RoundTrips) Average() time.Duration { return time.Duration(r.average.Load()) }
-
-type defaultKey struct{}
-
-// AsDefault tells a consumer that runs with ctx that its Prefetch is a default, and not its user's choice.
-func AsDefault(ctx context.Context) context.Context {
-	return context.WithValue(ctx, defaultKey{}, true)
-}
-
-// IsDefault reports whether ctx comes from AsDefault.
-func IsDefault(ctx context.Context) bool { return ctx.Value(defaultKey{}) != nil }

@@ -17,8 +17,8 @@ type fakeDriver struct {
 	source Source
 }
 
-func (d fakeDriver) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	Supply(ctx, queue, d.source)
+func (d fakeDriver) Depth(context.Context, string) (broker.Depth, error) {
+	d.depth.ReadFacts = d.source
 	return d.depth, nil
 }
 
@@ -95,6 +95,13 @@ func TestOutlook_promises_no_looks_if_a_policy_may_lower_the_limit(t *testing.T)
 	}
 }
 
+type countingSource struct {
+	Fixed
+	count func() (Statistics, bool)
+}
+
+func (s countingSource) Statistics(context.Context) (Statistics, bool) { return s.count() }
+
 func TestHidden_waits_for_statistics_that_are_behind(t *testing.T) {
 	for name, c := range map[string]struct {
 		old, fresh Statistics
@@ -105,7 +112,7 @@ func TestHidden_waits_for_statistics_that_are_behind(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			q := inspect(t, fakeDriver{broker.Depth{Messages: 150}, Source{Statistics: func(context.Context) (Statistics, bool) {
+			q := inspect(t, fakeDriver{broker.Depth{Messages: 150}, countingSource{count: func() (Statistics, bool) {
 				if time.Since(began) < 10*time.Second {
 					return c.old, true
 				}
@@ -142,5 +149,21 @@ func TestLook_releases_a_read_once_and_reports_its_error(t *testing.T) {
 				t.Errorf("after %v: %d releases, %v", idle, read.releases, err)
 			}
 		})
+	}
+}
+
+type failingDriver struct{ err error }
+
+func (d failingDriver) Depth(context.Context, string) (broker.Depth, error) {
+	return broker.Depth{Approximate: true, ReadFacts: Fixed{Counting: AlwaysCounts, Limit: optional.Counted(5)}}, d.err
+}
+
+func TestInspect_needs_no_count_where_only_a_scan_finds_it(t *testing.T) {
+	q, err := Inspect(t.Context(), failingDriver{UncountedError{broker.ErrUnsupported}}, "q")
+	if err != nil || q.Empty() || !q.Cost(t.Context(), OwnQueue).NeedsConsent() {
+		t.Errorf("%+v, %v", q, err)
+	}
+	if _, err := Inspect(t.Context(), failingDriver{broker.ErrUnsupported}, "q"); !errors.Is(err, broker.ErrUnsupported) {
+		t.Errorf("any other error is lost: %v", err)
 	}
 }

@@ -2,6 +2,7 @@ package readcost
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -19,13 +20,28 @@ const (
 	noFacts = "its driver does not show it"
 )
 
-// Source is a driver's way to look up more about a queue than its depth.
-type Source struct {
-	Facts func(context.Context) Facts
-
-	// Statistics may be nil.
-	Statistics func(context.Context) (s Statistics, known bool)
+// Source is a driver's way to look up more about a queue than its depth. It is the value of [broker.Depth].ReadFacts, so
+// its type must be comparable.
+type Source interface {
+	Facts(context.Context) Facts
 }
+
+// StatisticsSource is a [Source] that may also know of messages that are not ready.
+type StatisticsSource interface {
+	Statistics(context.Context) (s Statistics, known bool)
+}
+
+// Fixed is the source of a driver that has the facts already.
+type Fixed Facts
+
+// Facts implements [Source].
+func (f Fixed) Facts(context.Context) Facts { return Facts(f) }
+
+// UncountedError comes with the approximate depth of a queue that only a scan can count, once somebody has accepted its cost.
+type UncountedError struct{ Err error }
+
+func (e UncountedError) Error() string { return e.Err.Error() }
+func (e UncountedError) Unwrap() error { return e.Err }
 
 // Statistics count a queue's messages as they were some seconds ago. Total includes those that are not ready.
 type Statistics struct{ Total, Ready int }
@@ -44,13 +60,14 @@ type Queue struct {
 	source Source
 }
 
-type inspectionKey struct{}
-
 // Inspect counts the messages of a queue. It looks up nothing else until a method needs it.
-func Inspect(ctx context.Context, driver Counter, queue string) (q Queue, err error) {
-	inspected := &Queue{Name: queue, driver: driver}
-	inspected.Depth, err = driver.Depth(context.WithValue(ctx, inspectionKey{}, inspected), queue)
-	return *inspected, err
+func Inspect(ctx context.Context, driver Counter, queue string) (Queue, error) {
+	depth, err := driver.Depth(ctx, queue)
+	if _, uncounted := errors.AsType[UncountedError](err); uncounted {
+		err = ctx.Err()
+	}
+	source, _ := depth.ReadFacts.(Source)
+	return Queue{Depth: depth, Name: queue, driver: driver, source: source}, err
 }
 
 // Describe is [Inspect] without a count, where counting takes messages.
@@ -64,23 +81,10 @@ func (d describer) Depth(ctx context.Context, queue string) (broker.Depth, error
 	return broker.DescribeQueue(ctx, d.driver, queue)
 }
 
-// Supply is for a driver's Depth, and reports whether the caller is [Inspect]. It uses the context because callers wrap
-// their drivers.
-func Supply(ctx context.Context, queue string, s Source) bool {
-	q, inspected := ctx.Value(inspectionKey{}).(*Queue)
-	if inspected && q.Name == queue {
-		q.source = s
-	}
-	return inspected
-}
-
-// Fixed is the source of a driver that has the facts already.
-func Fixed(f Facts) Source { return Source{Facts: func(context.Context) Facts { return f }} }
-
 // Cost applies the rule. kind is what the caller knows of the queue.
 func (q Queue) Cost(ctx context.Context, kind Kind) Cost {
 	var f Facts
-	if q.source.Facts != nil {
+	if q.source != nil {
 		f = q.source.Facts(ctx)
 	} else if q.Charge != "" {
 		f = Facts{Counting: AlwaysCounts, Unknown: noFacts, Effect: q.Charge}
@@ -100,11 +104,12 @@ func (q Queue) AllowsSample(ctx context.Context) bool {
 // Statistics that have more than the depth may just be old, so until the deadline it waits for the two to agree.
 // It updates the depth meanwhile.
 func (q *Queue) Hidden(ctx context.Context, deadline time.Time) (n int, known bool) {
-	if q.source.Statistics == nil {
+	source, counts := q.source.(StatisticsSource)
+	if !counts {
 		return 0, false
 	}
 	for {
-		s, known := q.source.Statistics(ctx)
+		s, known := source.Statistics(ctx)
 		if !known || s.Total <= q.Messages {
 			return 0, known
 		}

@@ -44,11 +44,12 @@ func (s EditingSifter) Sift(
 	defer end()
 	scan := &editingScan{send: send, options: o, pick: pick}
 	o.Paced = true
+	o.Native = true
 	if o.Settled != nil {
 		o.Settled = func(sum broker.Sifted) { scan.options.Settled(scan.corrected(sum)) }
 	}
 	o.Failed = func(*broker.Stored, error) { scan.unremovable.Store(true) }
-	sum, err := s.Sifter.Sift(WithNative(ctx), queue, o, scan.visit)
+	sum, err := s.Sifter.Sift(ctx, queue, o, scan.visit)
 	if left := scan.sent - sum.Dropped; left > 0 {
 		err = errors.Join(err, fmt.Errorf("%w: %d %w, %s", broker.ErrUnknown, left, ErrOriginalsLeft, queue))
 	}

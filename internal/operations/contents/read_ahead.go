@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -22,12 +23,12 @@ type ReadAhead struct {
 
 type aheadQueue struct {
 	depth broker.Depth
-	facts readcost.Facts
 	err   error
 
-	scanned  bool
-	messages []*broker.Stored
-	sum      broker.Sifted
+	scanned    bool
+	exhaustive bool
+	messages   []*broker.Stored
+	sum        broker.Sifted
 }
 
 // NewReadAhead counts several queues at once. It also reads up to limit messages of each, or all for 0, where that needs
@@ -40,7 +41,6 @@ func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.Failur
 		if err != nil {
 			return ahead
 		}
-		ahead.facts = q.Cost(ctx, readcost.AnyQueue).Facts
 		if q.Approximate && q.Consumers == 0 && q.Cost(ctx, listed.ReadKind()).AllowsExtraRead() {
 			ahead.scan(ctx, driver, listed.Name, limit, &bytes)
 		}
@@ -60,7 +60,8 @@ func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.Failur
 func (a *aheadQueue) scan(ctx context.Context, driver broker.Sifter, queue string, limit int, bytes *atomic.Int64) {
 	var messages []*broker.Stored
 	fits := true
-	sum, err := driver.Sift(ctx, queue, broker.SiftOptions{Limit: limit}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	options := broker.SiftOptions{Limit: limit, Exhaustive: func() { a.exhaustive = true }}
+	sum, err := driver.Sift(ctx, queue, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		fits = bytes.Add(int64(len(m.Message.Body))) <= maxBytesAhead
 		if !fits {
 			return broker.Action{Verb: broker.VerbStop}, nil
@@ -82,7 +83,6 @@ func (r ReadAhead) Depth(ctx context.Context, driver broker.Sifter, queue string
 		return driver.Depth(ctx, queue)
 	}
 	delete(r.counts, queue)
-	readcost.Supply(ctx, queue, readcost.Fixed(ahead.facts))
 	return ahead.depth, ahead.err
 }
 
@@ -95,6 +95,9 @@ func (r ReadAhead) Sift(
 		return driver.Sift(ctx, queue, o, pick)
 	}
 	delete(r.scans, queue)
+	if ahead.exhaustive {
+		sift.ReportExhaustive(o)
+	}
 	for _, m := range ahead.messages {
 		action, err := pick(ctx, m)
 		sum.Seen++

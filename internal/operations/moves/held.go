@@ -5,7 +5,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -22,11 +21,12 @@ func (g *Gate) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents
 	g.Move.Ours = true
 	o.Queue = h.Source
 	o.Counted = h.Taken
+	o.SkipDueHolds = true
 	limit := o.Limit
 	complete, err := holds.Scan(ctx, h.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
 		o.Window = triage.WindowOf(q.Depth)
 		o.Limit = max(limit-all.Moved-all.Failed, 0)
-		last, _, err := g.Replay(sift.WithoutDueHolds(ctx), holds.Driver, triage.Place{Queue: h.Queue}, o)
+		last, _, err := g.Replay(ctx, holds.Driver, triage.Place{Queue: h.Queue}, o)
 		all = afterRescan(all, last)
 		tried := all.Moved + all.Failed
 		done := tried+all.Refused >= h.Count || limit > 0 && tried >= limit

@@ -36,7 +36,8 @@ func (g *Gate) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o 
 		shared++
 		would(m)
 	})
-	outcome, err := triage.Rehearse(queues.WithOwnCheck(ctx), s, p, o, would)
+	o.Risks.CheckedByVeto = true
+	outcome, err := triage.Rehearse(ctx, s, p, o, would)
 	outcome.Refused -= shared
 	outcome.Moved += shared
 	return outcome, err
@@ -75,7 +76,8 @@ func (g *Gate) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o tr
 			failed(m, err)
 		}
 	}
-	_, outcome, err = triage.Replay(queues.WithOwnCheck(ctx), s, p, o)
+	o.Risks.CheckedByVeto = true
+	_, outcome, err = triage.Replay(ctx, s, p, o)
 	if outcome.Moved+outcome.Failed != admitted {
 		g.ForgetSent()
 	}
@@ -94,7 +96,8 @@ func (g *Gate) Edit(
 ) (m *broker.Stored, removed map[string]int, err error) {
 	defer g.countOnly()() // Expect counts again
 	o.Veto = g.messageVeto(ctx)
-	m, err = triage.EditAndReplay(queues.WithOwnCheck(ctx), b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
+	o.Risks.CheckedByVeto = true
+	m, err = triage.EditAndReplay(ctx, b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
 		edit, err := compose(m)
 		if err == nil {
 			for _, t := range g.targets { // it has measured the original
@@ -116,7 +119,8 @@ func (g *Gate) Edit(
 // Resume is [triage.Resume].
 func (g *Gate) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
 	b.Veto = g.veto(ctx)
-	return triage.Resume(queues.WithOwnCheck(ctx), s, p, queue, b)
+	b.Risks.CheckedByVeto = true
+	return triage.Resume(ctx, s, p, queue, b)
 }
 
 // Discard is [triage.Discard].
@@ -148,7 +152,8 @@ func (g *Gate) Import(ctx context.Context, b triage.Importer, r io.Reader, o tri
 		}
 		return admit(ctx, m, a)
 	}
-	return triage.Import(queues.WithOwnCheck(ctx), b, r, o)
+	o.Risks.CheckedByVeto = true
+	return triage.Import(ctx, b, r, o)
 }
 
 func (g *Gate) keepsFailures(queue, source string) bool {

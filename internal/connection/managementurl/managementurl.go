@@ -1,0 +1,97 @@
+// Package managementurl completes the URL of RabbitMQ's management API from that of its broker.
+package managementurl
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
+	"github.com/holdfast-mq/holdfast/internal/connection/tlsfiles"
+)
+
+// NotFound tells people that nothing answers at the URL that [Complete] has guessed.
+const NotFound = "its policies show only in the management API, which was not found: give its URL"
+
+// Complete returns the URL of RabbitMQ's management API. It uses given, with the broker's credentials if given
+// has none. Without given, it uses the broker's hosts and the default port, or returns "" if the broker is not
+// RabbitMQ. An invalid URL is returned unchanged, for the API's client to reject.
+//
+// An https URL gets the broker's certificates, unless it names its own.
+// It fails if the password of an amqps URL would cross a network in clear.
+func Complete(given, brokerURL string) (string, error) {
+	joined, err := complete(given, brokerURL)
+	if joined != given && (rotation.Tracked(given) || rotation.Tracked(brokerURL)) {
+		rotation.Track(joined, func() (string, error) { return complete(rotation.Latest(given), rotation.Latest(brokerURL)) })
+	}
+	return joined, err
+}
+
+func complete(given, brokerURL string) (string, error) {
+	at, _ := amqpurl.Parse(brokerURL) // the driver reports a wrong parameter
+	list, err := address.ParseList(cmp.Or(given, guess(&at)))
+	if err != nil || at.Hosts == nil || list[0].Host == "" {
+		return given, nil
+	}
+	ownUser := list[0].User != nil
+	if ownUser && len(at.TLS) == 0 {
+		return given, nil
+	}
+	for _, u := range list {
+		if u.Scheme == "https" {
+			inheritTLS(u, &at)
+		}
+		if ownUser {
+			continue
+		}
+		if at.Secure && u.Scheme != "https" && !address.Loopback(u.Hostname()) {
+			return "", fmt.Errorf("%w: the URL of the management API is plain HTTP and has no user: the password of the broker's amqps URL is not sent in clear; use https, or give it a user of its own",
+				broker.ErrConfig)
+		}
+		u.User = url.UserPassword(at.User, at.Password)
+	}
+	return address.Join(list), nil
+}
+
+func guess(at *amqpurl.URL) string {
+	scheme, port := "http", "15672"
+	if at.Secure {
+		scheme = "https"
+		port = "15671"
+	}
+	var list []*url.URL
+	for i := range at.Hosts {
+		api := &url.URL{Scheme: scheme, Host: net.JoinHostPort(at.Hostname(i), port)}
+		if strings.HasSuffix(strings.ToLower(at.Hostname(i)), ".cloudamqp.com") { // https://www.cloudamqp.com/docs/http.html
+			api = &url.URL{Scheme: "https", Host: net.JoinHostPort(at.Hostname(i), "443")}
+		}
+		list = append(list, api)
+	}
+	return address.Join(slices.CompactFunc(list, func(a, b *url.URL) bool { return a.Host == b.Host }))
+}
+
+// inheritTLS gives u the broker's TLS parameters. Those that relax the check of a server apply only to the
+// broker's own hosts.
+func inheritTLS(u *url.URL, at *amqpurl.URL) {
+	query, names := u.Query(), []string{tlsfiles.CA}
+	if !query.Has(tlsfiles.Cert) {
+		names = append(names, tlsfiles.Cert, tlsfiles.Key)
+	}
+	for i := range at.Hosts {
+		if at.Hostname(i) == u.Hostname() && !query.Has(tlsfiles.CA) {
+			names = append(names, tlsfiles.ServerName, tlsfiles.Verify)
+		}
+	}
+	for _, name := range names {
+		if at.TLS.Has(name) && !query.Has(name) {
+			query[name] = at.TLS[name]
+		}
+	}
+	u.RawQuery = query.Encode()
+}

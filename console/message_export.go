@@ -36,6 +36,7 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			line := shown.Entry(triage.NewEntry(m, triage.Detail{}))
 			payload := triage.NewEntry(shown.Stored(), triage.Detail{Headers: true, Body: true, NoGroup: true})
 			line.Headers = payload.Headers
+			line.Binary = payload.Binary
 			line.Body = payload.Body
 			line.Wire = payload.Wire
 			if len(shown.Hidden) > 0 {

@@ -34,6 +34,15 @@ const (
 	headerTimestamp       = broker.HeaderPrefix + "timestamp"
 )
 
+// textColumns returns the properties that a row has as text, by the headers that keep them if they are not text.
+func textColumns(m *holdfast.Message) map[string]*string {
+	const exact = broker.HeaderPrefix + "exact-"
+	return map[string]*string{
+		exact + "message-id": &m.ID, exact + "correlation-id": &m.CorrelationID, exact + "type": &m.Type,
+		exact + "content-type": &m.ContentType, exact + "key": &m.Origin.Key,
+	}
+}
+
 // SetAside keeps m, which is valid but cannot be applied yet, in the caller's
 // transaction. Then the handler commits and returns nil, and the delivery is
 // acknowledged. From then on the row is the only copy. reason is the consumer's own
@@ -41,9 +50,9 @@ const (
 // is free text, cut at 2 KiB.
 //
 // The row keeps the payload byte for byte, and the headers with their types. It leaves
-// out headers that failures have added ([broker.FailureField]). In properties, bytes
+// out headers that failures have added ([broker.FailureField]). In its columns, bytes
 // that a database does not accept as text (invalid UTF-8, NUL) are replaced. [Restore]
-// turns the row back into a message.
+// turns the row back into a message, whose properties have those bytes again.
 //
 // Inside fn of [Once] or [After], pass the context that fn received. Then the message
 // is not recorded as handled, and it runs when it is given back to work. An earlier
@@ -137,6 +146,11 @@ func headersOf(m *holdfast.Message) map[string]any {
 			headers[name] = v
 		}
 	}
+	for name, property := range textColumns(m) {
+		if !store.IsText(*property) {
+			headers[name] = *property
+		}
+	}
 	// A replay vouches for the row's origin. After a dead-lettering, a producer may have chosen it.
 	if m.Headers[broker.HeaderHearsay] != nil || m.Headers["x-death"] != nil {
 		headers[broker.HeaderHearsay] = true
@@ -163,6 +177,9 @@ func Restore(a store.Aside) (*holdfast.Message, error) {
 		Type: a.Type, Origin: holdfast.Origin{Queue: a.Queue, Exchange: a.Exchange, Key: a.Key},
 	}
 	m.ID = cmp.Or(m.ID, popHeader[string](headers, headerMessageID))
+	for name, property := range textColumns(m) {
+		*property = cmp.Or(popHeader[string](headers, name), *property)
+	}
 	m.ReplyTo = popHeader[string](headers, headerReplyTo)
 	m.ContentEncoding = popHeader[string](headers, headerContentEncoding)
 	m.AppID = popHeader[string](headers, headerAppID)

@@ -29,6 +29,7 @@ var mutations = slices.Concat(
 	holdMutations,
 	commandMutations,
 	copyMutations,
+	fidelityMutations,
 	replayTargetMutations,
 	parkingMutations,
 	outboxMutations,

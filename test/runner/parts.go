@@ -247,6 +247,7 @@ var parts = []part{
 		{packages: packagesBeyondGo, except: "./test/embedded", skip: testsBeyondGo},
 	}},
 	{name: "embedded", in: makeTest, cores: 0.25, steps: []step{
+		{packages: "./test/fidelity", skip: "OnRabbitMQ$"},
 		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
 		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
 	}},
@@ -267,6 +268,7 @@ var parts = []part{
 		{packages: "./test/cli", run: "^TestStory$|^TestSidecar_http$|^TestReplay_from_a_plain_dead_letter_queue$|^TestStore_"},
 		{packages: "./test/serve", run: "^TestIntoTheStoreAndBack$|^TestWatch_shows_|^TestAStandbyHasOnly|^TestMySQL_in_the_commands$"},
 		{packages: "./test/bodies", run: "^TestFormats_"},
+		{packages: "./test/fidelity", run: "OnRabbitMQ$"},
 		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},
 		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
@@ -315,6 +317,7 @@ var parts = []part{
 	}},
 	{name: "moves", in: makeTestAll, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/moves", timeout: time.Hour},
+		{packages: "./test/fidelity"},
 	}},
 	{name: "libraries", in: makeTestAll, needs: append([]string{"libraries", "symfony", "kafka4", "mariadb", "mysql"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/foreign"},

@@ -39,7 +39,7 @@ func (v *site) checkAllPresent() {
 
 // The URL of the API has no user, so it must get the broker's.
 func libraryHeedsAPolicy(t *testing.T) {
-	v := newSite(t, rabbitMQ42, "limit,read-only", DeadLetters).fill()
+	v := newSite(t, rabbitMQ42, "limit,read-only", Parked).fill()
 	for range policyLimit - 1 {
 		v.crashConsumer()
 	}
@@ -61,7 +61,7 @@ func libraryRescuesToAFolder(t *testing.T) {
 }
 
 func checkLibraryRescue(t *testing.T, rescue broker.Rescue, prefix string) {
-	v := newSite(t, rabbitMQ42, "limit,read-only", DeadLetters).fill()
+	v := newSite(t, rabbitMQ42, "limit,read-only", Parked).fill()
 	for range policyLimit {
 		v.crashConsumer()
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
-	"github.com/holdfast-mq/holdfast/internal/connection/managementurl"
+	"github.com/holdfast-mq/holdfast/internal/driver/managementurl"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/rules/policies"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/connection/managementurl"
+	"github.com/holdfast-mq/holdfast/internal/driver/managementurl"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"

@@ -2,7 +2,7 @@ package app
 
 import (
 	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
-	"github.com/holdfast-mq/holdfast/internal/connection/managementurl"
+	"github.com/holdfast-mq/holdfast/internal/driver/managementurl"
 )
 
 // amqpURL holds the parts of an AMQP URL.

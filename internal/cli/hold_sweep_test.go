@@ -66,7 +66,7 @@ func TestHeld_messages_are_found_whenever_a_sweep_comes(t *testing.T) {
 		for name, s := range map[string]sweep{"count": {duringCount: once}, "scan": {duringScan: once}} {
 			t.Run(fmt.Sprint(name, at), func(t *testing.T) {
 				f := newSweptFake(t, s)
-				f.want(f.run("replay", "orders"), cmdutil.ExitOK, "includes 5 messages", "replayed 5, kept 0, failed 0;")
+				f.want(f.run("replay", "orders"), cmdutil.ExitOK, "   6  the database is down", "replayed 6, kept 0, failed 0;")
 				f.wantDepth("orders", 6)
 				f = newSweptFake(t, s)
 				f.want(f.run("discard", "orders", "--dry-run"), cmdutil.ExitOK, "leaves 5 held messages in")

@@ -98,7 +98,7 @@ func TestAQueueThatMayBeCountedAndNotRead(t *testing.T) {
 	f.want(f.run("parked"), cmdutil.ExitOK, "10 messages, ", "not looked at: orders.dlq (2 messages): your user has no permission for it",
 		"(not looked at)         2  -                 -  orders.dlq")
 	f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
-	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 8, ", "replayed 1, ")
+	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 9, ")
 }
 
 // unreadableQueueBroker is a broker on which everybody may count the messages of a queue, and its user may not read them.
@@ -153,7 +153,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 		f.want(f.run("replay", "--group", vat, "--dry-run", "--allow-side-effects"), cmdutil.ExitOK, "browsing orders.dlq has a side effect: ", why)
 		f.want(f.run("parked", "--group", refused, "--output", "json"), cmdutil.ExitOK, `"waiting":0,"not_looked_at":2,"why":"`)
 		f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
-		f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 8, ", "replayed 1, ")
+		f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 9, ")
 		f.wantDepth("orders.dlq", 2)
 	}
 }
@@ -239,8 +239,8 @@ func TestParked_without_a_management_API(t *testing.T) {
 func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
 	f := newFake(t)
 	vat, refused := f.parkIncident()
-	f.want(f.run("replay", "--group", vat, "--dry-run"), cmdutil.ExitOK, "would replay 8 of 8", "would replay 1 of 1")
-	f.want(f.run("replay", "--group", vat, "--limit", "9"), cmdutil.ExitOK, "replayed 8", "replayed 1")
+	f.want(f.run("replay", "--group", vat, "--dry-run"), cmdutil.ExitOK, "would replay 9 of 9")
+	f.want(f.run("replay", "--group", vat, "--limit", "9"), cmdutil.ExitOK, `8 to queue "orders"`, `1 to queue "bills"`, "replayed 9,")
 	f.wantDepth("orders", 8)
 	f.wantDepth("bills", 1)
 	f.want(f.run("replay", "--group", refused, "--limit", "1"), cmdutil.ExitOK, "replayed 1")
@@ -253,7 +253,7 @@ func TestAGroupIsActedOnWhereverItIs(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "vat.jsonl")
 	f.want(f.run("export", "--group", vat, "--file", path, "--remove"), cmdutil.ExitOK, "exported 9, kept 0")
 	f.want(f.run("discard", "--group", refused), cmdutil.ExitUsage, "give --yes")
-	f.want(f.run("discard", "--group", refused, "--yes"), cmdutil.ExitOK, "orders.dlq: discarding 2 of 2", "discarded 2, kept 0")
+	f.want(f.run("discard", "--group", refused, "--yes"), cmdutil.ExitOK, "   2  dial tcp", "discarded 2, kept 0")
 	f.want(f.run("discard", "orders", "bills", "--from", "holdfast.parked", "--yes"), cmdutil.ExitOK, "discarded 0")
 	f.wantDepth("orders.dlq", 0)
 	f.wantDepth("orders.hold", 1)
@@ -279,7 +279,7 @@ func TestReplay_of_messages_with_an_unknown_origin(t *testing.T) {
 func TestSeveralQueuesAtOnce(t *testing.T) {
 	f := newFake(t)
 	f.parkIncident()
-	f.want(f.run("replay", "orders", "bills", "--limit", "9"), cmdutil.ExitOK, "orders.parked: replaying 8 of 8", "bills.parked: replaying 1 of 1")
+	f.want(f.run("replay", "orders", "bills", "--limit", "9"), cmdutil.ExitOK, `8 to queue "orders"`, `1 to queue "bills"`, "replayed 9,")
 	f.wantDepth("orders", 8)
 	f.wantDepth("bills", 1)
 	f.want(f.run("discard", "orders", "bills", "--from", "orders.dlq", "--yes"), cmdutil.ExitOK, "discarded 2, kept 0")

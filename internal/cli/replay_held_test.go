@@ -26,9 +26,9 @@ func TestReplay_returns_what_was_held_after_its_last_attempt(t *testing.T) {
 	f.hold("braked", func(c *broker.Capture) { c.Attempt, c.Lap = 1, 0 })
 	f.hold("other-error", func(c *broker.Capture) { c.Error = "no such customer" })
 	group := broker.Fingerprint("the database is down")
-	f.want(f.run("replay", "orders", "--group", group, "--dry-run"), cmdutil.ExitOK, "includes 6 messages held after the last attempt", "would replay 6 of 7")
+	f.want(f.run("replay", "orders", "--group", group, "--dry-run"), cmdutil.ExitOK, "   7  the database is down", "would replay 7 of 8")
 	f.wantDepth("orders", 0)
-	f.want(f.run("replay", "orders", "--group", group, "--limit", "3"), cmdutil.ExitOK, "replayed 1", "replayed 2")
+	f.want(f.run("replay", "orders", "--group", group, "--limit", "3"), cmdutil.ExitOK, "   3  the database is down", "replayed 3,")
 	f.wantDepth("orders", 3)
 	f.waiting[2].Sources = []string{"orders"}
 	f.want(f.run("replay", "--group", group), cmdutil.ExitOK, "replayed 4")
@@ -60,7 +60,7 @@ func TestReplay_neither_redirects_nor_changes_a_held_message(t *testing.T) {
 func TestReplay_that_is_declined_or_names_a_place_leaves_the_hold(t *testing.T) {
 	f := newFake(t)
 	f.holdOutage("down")
-	f.want(f.terminal().runWith("n\n", "replay", "orders"), cmdutil.ExitIncomplete, "this leaves 5 held messages")
+	f.want(f.terminal().runWith("n\n", "replay", "orders"), cmdutil.ExitIncomplete, "Replay 6 messages to orders?", "nothing was done")
 	f.want(f.run("replay", "orders", "--id", "#1", "--yes"), cmdutil.ExitOK, "replayed 1")
 	f.want(f.run("replay", "orders", "--from", "orders.parked", "--yes"), cmdutil.ExitOK)
 	f.wantDepth("orders.hold", 5)

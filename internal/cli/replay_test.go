@@ -28,7 +28,7 @@ func TestReplay(t *testing.T) {
 	f.want(f.run("replay", "orders", "--dry-run"), cmdutil.ExitOK, "dry run: would replay 12 of 12")
 	f.wantDepth("orders.parked", 12)
 	f.want(f.run("replay", "orders", "--limit", "2"), cmdutil.ExitOK,
-		"orders.parked: replaying 2 of 12 failed messages to queue orders", "nobody consumes orders",
+		"   2  bank down", "nobody consumes orders",
 		"replayed 2, kept 10 (not reached 10), failed 0; replay id ")
 	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 10, kept 0, failed 0")
 	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 0, kept 0, failed 0")
@@ -99,7 +99,7 @@ func TestReplay_to_origin_shows_where_to(t *testing.T) {
 	f.DeclareQueue("payouts")
 	all := []string{`2 to exchange "shop" key "orders.created"`, `1 to exchange "treasury" key "payouts.execute"`, `1 to queue "payouts"`}
 	r := f.runWith("n\n", "replay", "orders", "--to", "origin")
-	f.want(r, cmdutil.ExitIncomplete, append(all, "Replay 4 messages? [y/N]")...)
+	f.want(r, cmdutil.ExitIncomplete, append(all, "Replay 4 messages to the exchanges they came from? [y/N]")...)
 	if strings.Index(r.errOut, "treasury") > strings.Index(r.errOut, "[y/N]") {
 		t.Error("it asks first")
 	}
@@ -141,10 +141,10 @@ func TestReplay_asks_on_a_terminal(t *testing.T) {
 	f := newFake(t).terminal()
 	f.parkMany(3)
 	r := f.runWith("n\n", "replay", "orders")
-	f.want(r, cmdutil.ExitIncomplete, "Replay 3 messages? [y/N]", "nothing was done")
+	f.want(r, cmdutil.ExitIncomplete, "Replay 3 messages to orders? [y/N]", "nothing was done")
 	f.wantDepth("orders.parked", 3)
 	r = f.runWith("y\n", "replay", "orders", "--limit", "1")
-	f.want(r, cmdutil.ExitOK, "Replay 1 message? [y/N]", "replayed 1")
+	f.want(r, cmdutil.ExitOK, "Replay 1 message to orders? [y/N]", "replayed 1")
 	r = f.run("replay", "orders", "--yes")
 	f.want(r, cmdutil.ExitOK, "replayed 2", "\x1b[K")
 	if strings.Contains(r.errOut, "[y/N]") {
@@ -184,11 +184,11 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 func TestDiscard(t *testing.T) {
 	f := newFake(t)
 	f.parkMany(3)
-	f.want(f.run("discard", "orders"), cmdutil.ExitUsage, "discarding 3 of 3", "give --yes")
+	f.want(f.run("discard", "orders"), cmdutil.ExitUsage, "   3  bank down", "give --yes")
 	f.want(f.run("discard", "orders", "--dry-run"), cmdutil.ExitOK, "would discard 3 of 3")
 	f.want(f.run("discard", "orders", "--dry-run", "--output", "json"), cmdutil.ExitOK, `"dry_run":true,"total":3,"moved":3`)
 	f.wantDepth("orders.parked", 3)
-	f.want(f.run("discard", "orders", "--yes", "--id", "capture-02"), cmdutil.ExitOK, "discarding 1 of 3", "discarded 1, kept 2 (not matching 2)")
+	f.want(f.run("discard", "orders", "--yes", "--id", "capture-02"), cmdutil.ExitOK, "   1  bank down", "discarded 1, kept 2 (not matching 2)")
 	f.wantDepth("orders.parked", 2)
 	f.terminal()
 	f.want(f.runWith("no\n", "discard", "orders"), cmdutil.ExitIncomplete, "This cannot be undone", "nothing was done")
@@ -212,7 +212,7 @@ func TestDiscard_takes_only_what_was_counted(t *testing.T) {
 			}
 			return "y\n"
 		})
-		f.want(f.run(append([]string{"discard", "orders"}, filter...)...), cmdutil.ExitIncomplete, "Discard 3 messages?", "discarded 0, kept 0, failed 0, gone 3", "could not be found")
+		f.want(f.run(append([]string{"discard", "orders"}, filter...)...), cmdutil.ExitIncomplete, "Discard 3 messages from orders.parked?", "discarded 0, kept 0, failed 0, gone 3", "could not be found")
 		f.wantDepth("orders.parked", 3)
 	}
 }
@@ -461,23 +461,29 @@ func TestGiveBack_asks_if_only_Holdfast_would_see_the_messages(t *testing.T) {
 // interruptedBroker is a broker whose user gets a signal just when a scan ends.
 type interruptedBroker struct {
 	*membroker.Broker
-	stop func()
+	stop      func()
+	afterMove bool // and not after a preview
 }
 
 func (b interruptedBroker) Sift(
 	ctx context.Context, queue string, opts broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (broker.Sifted, error) {
-	defer b.stop()
-	return b.Broker.Sift(ctx, queue, opts, pick)
+	done, err := b.Broker.Sift(ctx, queue, opts, pick)
+	if !b.afterMove || done.Kept < done.Seen {
+		b.stop()
+	}
+	return done, err
 }
 
-func (f *fake) runStopped(args ...string) result {
+func (f *fake) runStopped(afterMove bool, args ...string) result {
 	ctx, stop := context.WithCancel(f.t.Context())
 	defer stop()
 	var out, errOut strings.Builder
 	env := f.env
 	env.Args, env.Stdin, env.Stdout, env.Stderr = args, strings.NewReader(""), &out, &errOut
-	env.Open = func(context.Context, app.Config) (app.Broker, error) { return interruptedBroker{f.Peer(), stop}, nil }
+	env.Open = func(context.Context, app.Config) (app.Broker, error) {
+		return interruptedBroker{f.Peer(), stop, afterMove}, nil
+	}
 	code := Run(ctx, env)
 	return result{code, out.String(), errOut.String()}
 }
@@ -495,7 +501,7 @@ func newFakeWithTwoQueues(t *testing.T) *fake {
 
 func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
 	f := newFakeWithTwoQueues(t)
-	f.want(f.runStopped("replay", "orders", "bills"), cmdutil.ExitIncomplete, "stopped before bills.parked")
+	f.want(f.runStopped(true, "replay", "orders", "bills"), cmdutil.ExitIncomplete, "stopped before bills.parked")
 	f.wantDepth("orders", 1)
 	f.wantDepth("bills.parked", 1)
 }
@@ -503,7 +509,7 @@ func TestStopBetweenTwoQueuesIsNoSuccess(t *testing.T) {
 func TestStopSaysWhatIsUsedOfALimit(t *testing.T) {
 	for _, verb := range []string{"replay", "discard"} {
 		f := newFakeWithTwoQueues(t)
-		f.want(f.runStopped(verb, "orders", "bills", "--limit", "2", "--yes"), cmdutil.ExitIncomplete, "has used 1 of --limit 2")
+		f.want(f.runStopped(true, verb, "orders", "bills", "--limit", "2", "--yes"), cmdutil.ExitIncomplete, "has used 1 of --limit 2")
 	}
 }
 
@@ -514,7 +520,7 @@ func TestBrowsingDoesNotUseUpALimit(t *testing.T) {
 		{"export", "--file", filepath.Join(t.TempDir(), "all.jsonl")},
 	} {
 		f := newFakeWithTwoQueues(t)
-		got := f.runStopped(append(args, "orders", "bills", "--limit", "2")...)
+		got := f.runStopped(false, append(args, "orders", "bills", "--limit", "2")...)
 		f.want(got, cmdutil.ExitIncomplete, "stopped")
 		if text := fmt.Sprint(got); strings.Contains(text, "lower the limit") || strings.Contains(text, "to continue") {
 			t.Errorf("%s: %s", args[0], text)

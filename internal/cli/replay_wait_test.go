@@ -60,16 +60,16 @@ func TestReplay_names_the_next_command(t *testing.T) {
 	}
 	f.park("it's dead", "mine", nil)
 	f.park("it's dead", "another", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
-	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "what fails again", "\n  holdfast parked --replay-id ", " orders\n")
+	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "fail again", ":   holdfast parked --replay-id ", " orders\n")
 	f.want(f.run("replay", "bills", "--from", "it's dead"), cmdutil.ExitOK, ` --from $'it\x27s\x20dead' bills`+"\n")
 	r := f.run("replay", "orders", "--from", "it's dead")
-	if f.want(r, cmdutil.ExitOK, "\n  holdfast parked --replay-id ", " orders\n"); strings.Contains(r.errOut, "--from") {
+	if f.want(r, cmdutil.ExitOK, ":   holdfast parked --replay-id ", " orders\n"); strings.Contains(r.errOut, "--from") {
 		t.Errorf("its consumer parks what fails again:\n%s", r.errOut)
 	}
 	f.parkMany(2)
-	f.want(f.run("replay", "orders", "--limit", "1", "--to-queue", "orders.dlq"), cmdutil.ExitOK, "\n  holdfast parked --replay-id ")
+	f.want(f.run("replay", "orders", "--limit", "1", "--to-queue", "orders.dlq"), cmdutil.ExitOK, ":   holdfast parked --replay-id ")
 	f.DeclareQueue("bills.parked")
-	f.want(f.run("replay", "orders", "--to-queue", "bills"), cmdutil.ExitOK, "\n  holdfast parked --replay-id ", " bills\n")
+	f.want(f.run("replay", "orders", "--to-queue", "bills"), cmdutil.ExitOK, ":   holdfast parked --replay-id ", " bills\n")
 }
 
 // rejectingBroker has a service that rejects each copy at once, with its body as it was.
@@ -104,6 +104,9 @@ type disconnectingBroker struct {
 
 func (b *disconnectingBroker) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
 	done, err := b.Broker.Sift(ctx, queue, o, pick)
+	if done.Kept == done.Seen {
+		return done, err
+	}
 	b.lost = true
 	return done, errors.Join(err, errors.New("the last removals may not have arrived"))
 }

@@ -30,7 +30,7 @@ func TestReplay_sends_one_of_a_fanouts_copies(t *testing.T) {
 	}
 	group := fingerprint.ID("bank down")
 	f.want(f.run("parked"), cmdutil.ExitOK, "replay --group "+group+" --from orders.dlq")
-	f.want(f.run("replay", "--group", group, "--dry-run"), cmdutil.ExitOK, "would replay 1 of 1", "would replay 0 of 1")
+	f.want(f.run("replay", "--group", group, "--dry-run"), cmdutil.ExitOK, "would replay 1 of 2 (refused 1)")
 	f.want(f.run("replay", "--group", group), cmdutil.ExitOK, "replayed 1", "removed 1 other dead letter")
 	f.want(f.run("replay", "--group", group), cmdutil.ExitOK, "nothing matches")
 	f.wantDepth("orders", 1)

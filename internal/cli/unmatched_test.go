@@ -30,6 +30,6 @@ func TestDiscard_says_that_it_is_a_dry_run(t *testing.T) {
 	f := newFake(t)
 	f.want(f.run("discard", "orders", "--dry-run"), cmdutil.ExitOK, "dry run: would discard 0 of 0")
 	f.parkMany(3)
-	f.want(f.run("discard", "orders", "--dry-run", "--limit", "2"), cmdutil.ExitOK, "orders.parked: would discard 2 of 3", "dry run: would discard 2 of 3")
+	f.want(f.run("discard", "orders", "--dry-run", "--limit", "2"), cmdutil.ExitOK, "   2  bank down", "dry run: would discard 2 of 3")
 	f.wantDepth("orders.parked", 3)
 }

@@ -127,7 +127,7 @@ func TestFanout_copies_are_replayed_once(t *testing.T) {
 		s.wantDepth("pay.dlq", 1)
 		api := s.broker.ManagementURL
 		replay := s.suggestedReplay(s.withAPI(api, "parked"))
-		s.want(s.withAPI(api, append(replay[:3:3], "--dry-run")...), 0, "would replay 1 of 1", "would replay 0 of 1")
+		s.want(s.withAPI(api, append(replay[:3:3], "--dry-run")...), 0, "would replay 1 of 2")
 		s.want(s.withAPI(api, "replay", "pay", "--from", "pay.dlq", "--key", "p*", "--dry-run"), 0, "also go to mail.dlq", "peek --key 'p*' --from mail.dlq")
 		replayed := s.withAPI(api, replay...)
 		s.want(replayed, 0, "replayed 1", "also go to mail.dlq")

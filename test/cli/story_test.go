@@ -93,7 +93,7 @@ func (s *fixture) checkReplay() {
 
 func (s *fixture) checkDiscardAndExport() {
 	s.t.Helper()
-	s.want(s.holdfast("discard", queue, "--id", "bad-1"), 2, "discarding 1 of 6", "give --yes")
+	s.want(s.holdfast("discard", queue, "--id", "bad-1"), 2, "such as #", "give --yes")
 	s.want(s.holdfast("discard", queue, "--id", "bad-1", "--yes"), 0, "discarded 1, kept 5")
 	file := filepath.Join(s.t.TempDir(), "parked.jsonl")
 	s.want(s.holdfast("export", queue, "--file", file, "--reason", "verdict", "--remove"), 0, "exported 2, kept 3")

@@ -58,7 +58,7 @@ func TestReplayTopic_copies_that_fail_again_belong_to_the_same_queue(t *testing.
 		s.failAsSpring(s.group, s.records(s.replayTopic(), 3)...)
 		s.run(0, "parked $Q", "IllegalStateException")
 		s.run(0, "replay $Q --limit 1", "replayed 1")
-		s.run(0, "replay "+s.replayTopic()+"-dlt", "to queue $Q", "replayed 2")
+		s.run(0, "replay "+s.replayTopic()+"-dlt", `to queue "$Q"`, "replayed 2")
 		for _, r := range s.records(s.replayTopic(), 6) {
 			if want := orders(s.topic, 3)[r.Partition]; string(r.Key) != string(want.Key) {
 				s.Errorf("%s is in partition %d", r.Key, r.Partition)

@@ -202,7 +202,7 @@ func (s *site) wantTaken(done string, args ...string) {
 		s.says(args, s.returning)
 		return
 	}
-	if s.adopted {
+	if s.adopted && args[0] != "replay" { // only a replay takes every place
 		s.says(args, "leaves out 3 dead letters in "+s.dead)
 		args = append(args, "--from", s.dead)
 	}

@@ -44,7 +44,7 @@ var parkSelections = []parkRow{
 			s.Fatalf("its replay would take the culprits of earlier incidents:\n%s", said)
 		}
 		s.wantTexts(s.holdfast(append(strings.Fields(printed[1]), s.queue, "--yes")...), "replayed 2", "!lost their place")
-		beforeTheQuestion, _, _ := strings.Cut(s.holdfast("replay", s.queue, "--yes"), ": replaying 5")
+		beforeTheQuestion, _, _ := strings.Cut(s.holdfast("replay", s.queue, "--yes"), "replayed 5")
 		s.wantTexts(beforeTheQuestion, "lost their place", "!replayed")
 	}},
 	{"the_head_is_shown_and_never_chosen", "kafka", "command serve", func(s *blockedSite) {

@@ -2,6 +2,7 @@ package movecmd
 
 import (
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -45,16 +46,12 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 					return v.ensureJSONResult(err)
 				}
 				place.NameHeld(ctx, r, &pick, "discard")
-				doing := "discarding"
-				if dryRun {
-					doing = "would discard"
-				}
-				steps, goal, err := v.prepareSteps(ctx, b, &place, queues, &pick, doing)
+				steps, goal, err := v.prepareSteps(ctx, b, &place, queues, &pick, "")
 				if err != nil {
 					return v.ensureJSONResult(err)
 				}
 				if dryRun {
-					return v.printDryRun(steps, doing)
+					return v.printDryRun(steps, "would discard")
 				}
 				if err := v.ensureJSONResult(v.discard(ctx, b, removalGate(&place), steps, goal)); err != nil {
 					return err
@@ -77,11 +74,22 @@ func (v *moveRun) discard(ctx context.Context, b app.Broker, gate *moves.Gate, s
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
 	if goal > 0 {
-		if err := v.Confirm(ctx, "Discard %s? This cannot be undone.", textfmt.Count(goal, "message")); err != nil {
+		if err := v.Confirm(ctx, "Discard %s from %s? This cannot be undone.", textfmt.Count(goal, "message"), queuesOf(steps)); err != nil {
 			return err
 		}
 	}
 	return v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
 		return gate.Discard(ctx, b, p, bounds)
 	})
+}
+
+// queuesOf names the queues that lose messages.
+func queuesOf(steps []moveStep) string {
+	var names []string
+	for _, s := range steps {
+		if s.expected > 0 {
+			names = append(names, s.Queue)
+		}
+	}
+	return strings.Join(names, ", ")
 }

@@ -31,6 +31,7 @@ type moveRun struct {
 	readOnly     bool // the messages stay, so the next run begins with the same ones
 	fansOut      bool // a copy goes to every subscriber, so one that fails may still reach some
 	mayLeave     bool // the messages also leave by themselves
+	isPart       bool // the text has one result for all parts
 	byPosition   bool // a message is named by its position
 
 	hidden int // messages that no scan can reach: see [queuesession.Location.Hidden]
@@ -41,6 +42,7 @@ type moveRun struct {
 	unlisted      bool           // more messages stay than it has named
 	failure       error          // the first refused permission, or else the last one
 	progress      *cmdutil.Progress
+	preview       *preview // once the count has begun
 }
 
 // maxListedMessages is how many messages of a kind the text output lists. JSON has all of them.
@@ -196,6 +198,9 @@ func (v *moveRun) printOutcome(o triage.Outcome, err error) error {
 		}
 		return v.EmitJSON(line)
 	}
+	if v.isPart {
+		return nil
+	}
 	text := fmt.Sprintf("%s %d, kept %d%s, failed %d", v.pastVerb, o.Moved, o.Kept(), keptReasons(o), o.Failed)
 	if o.Gone > 0 {
 		text += fmt.Sprintf(", gone %d", o.Gone)
@@ -232,21 +237,22 @@ func keptReasons(o triage.Outcome) string {
 
 // countMatching counts the messages that a command would move or refuse, and those that could not be
 // browsed. It moves none, and restricts b to the counted messages.
-func countMatching(ctx context.Context, r *cmdutil.Runtime, s broker.Sifter, p triage.Place, depth broker.Depth, b *triage.Bounds) (triage.Outcome, error) {
+func (v *moveRun) countMatching(ctx context.Context, s broker.Sifter, p triage.Place, depth broker.Depth, b *triage.Bounds) (triage.Outcome, error) {
 	if b.Select.Empty() && p.Of == "" && b.Counted == nil && depth.Messages > 0 {
-		return triage.Outcome{Total: depth.Messages, Moved: queuesession.CapAtLimit(depth.Messages, b.Limit)}, nil
+		found := triage.Outcome{Total: depth.Messages, Moved: queuesession.CapAtLimit(depth.Messages, b.Limit)}
+		v.preview.addUnread(p.Queue, found.Moved, depth.Approximate)
+		return found, nil
 	}
 	b.Counted = triage.Counted{}
 	var unknown unknownOriginCount
-	shown := preview{r: r, selection: b.Select}
 	outcome, err := triage.List(ctx, s, p, triage.ListOptions{Select: b.Select, Limit: b.Limit, Window: b.Window}, func(m *broker.Stored) error {
 		b.Counted.Add(m)
 		unknown.add(m)
-		shown.add(m)
+		v.preview.add(m)
 		return nil
 	})
-	unknown.warn(r, p)
-	warnUnmatched(r, p.Queue, b.Select, outcome)
+	unknown.warn(v.Runtime, p)
+	warnUnmatched(v.Runtime, p.Queue, b.Select, outcome)
 	return outcome, err
 }
 
@@ -297,12 +303,16 @@ type moveStep struct {
 	unchecked bool // the filter could not judge every message
 }
 
-// prepareSteps counts and announces the messages to move in each queue. doing is a phrase such as
-// "discarding".
+// prepareSteps counts and announces the messages to move in each queue. doing is a word such as
+// "exporting", which a discard does not need.
 func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesession.Location, queues []string, pick *queuesession.Selector, doing string) (steps []moveStep, goal int, err error) {
 	selection, err := pick.Selection()
 	if err != nil {
 		return nil, 0, err
+	}
+	v.preview = &preview{r: v.Runtime, selection: selection}
+	if v.irreversible {
+		v.preview = newPreview(v.Runtime, selection)
 	}
 	f.ReadOnly = v.readOnly
 	f.TakesAll = !v.readOnly && !v.exactCount && selection.Empty() && pick.Limit == 0
@@ -323,9 +333,16 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		if err := v.countStep(ctx, b, f, depth, &s); err != nil {
 			return nil, 0, err
 		}
-		v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, f.Hidden(p.Queue), s.Bounds))
+		if !v.irreversible { // a discard has a line for each group instead
+			v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, f.Hidden(p.Queue), s.Bounds))
+		}
 		steps = append(steps, s)
 		goal = goal + s.expected
+	}
+	if v.irreversible {
+		v.preview.print(v.exactCount)
+	} else {
+		v.preview.printSelection(false)
 	}
 	pick.NoteInexact(v.Runtime)
 	if goal == 0 && len(selection.IDs) > 0 && !f.Incomplete {
@@ -339,12 +356,13 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 	if depth.Approximate && f.IsCostly(s.Queue) && !v.needsCount(s) { // such a broker would count this scan too
 		s.expected = max(depth.Messages, 1)
 		s.total = depth.Messages
+		v.preview.addUnread(s.Queue, depth.Messages, true)
 		return nil
 	}
-	if v.keepsCounted(depth, s) {
+	if v.keepsCounted(depth, s) || v.irreversible && f.MayPreview(v.Runtime, s.Queue, depth) {
 		s.Counted = triage.Counted{}
 	}
-	found, err := countMatching(ctx, v.Runtime, b, s.Place, depth, &s.Bounds)
+	found, err := v.countMatching(ctx, b, s.Place, depth, &s.Bounds)
 	if err != nil {
 		return err
 	}

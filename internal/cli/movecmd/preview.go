@@ -1,6 +1,10 @@
 package movecmd
 
 import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -8,11 +12,13 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -24,28 +30,153 @@ func warnUnmatched(r *cmdutil.Runtime, queue string, s triage.Selection, o triag
 	}
 }
 
-// preview says what a selection takes from a queue, and shows its first messages.
+// maxBodyInPreview is how many columns a preview gives to a body where the terminal does not limit them.
+const maxBodyInPreview = 200
+
+// preview says what a move takes: one line for each group, and for a selection also its first messages.
 type preview struct {
 	r         *cmdutil.Runtime
 	selection triage.Selection
-	shown     int
+	groups    *groupblock.Collector // nil for a command that prints no groups
+	unread    []groupblock.Block // the places that are only counted
+	examples  []string
+
+	// These are for a replay.
+	firstBody      string
+	wrappers       int
+	wrapperBody    string // of the first one that would be sent
+	refusedWrapper bool
+	malformed      int
 }
 
-func (p *preview) describe() {
-	if !p.selection.Empty() && !p.r.JSON() {
-		p.r.Notef("selects %s", render.Printable(queuesession.FilterOf(p.selection).Describe(time.Now())))
-	}
+// newPreview returns a preview with groups.
+func newPreview(r *cmdutil.Runtime, s triage.Selection) *preview {
+	return &preview{r: r, selection: s, groups: groupblock.NewCollector(r)}
 }
 
 func (p *preview) add(m *broker.Stored) {
-	p.shown++
-	if p.shown == 1 {
-		p.describe()
+	if p.r.JSON() {
+		return
 	}
-	if p.shown <= failures.Samples && !p.r.JSON() {
+	if p.groups != nil {
+		p.groups.Add(m)
+	}
+	if p.hasConditions() && len(p.examples) < failures.Samples {
 		e := triage.NewEntry(m, triage.Detail{})
-		failure := p.r.Hiding().Text(m, fingerprint.Line(e.Error))
-		p.r.Notef("  such as #%d %s key %q%s%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), e.Key, comparedValues(p.selection, p.r.Hiding().Stored(m)), render.UnlessZero(": ", render.Printable(broker.CutText(failure, 80))))
+		compared := comparedValues(p.selection, p.r.Hiding().Stored(m))
+		p.examples = append(p.examples, fmt.Sprintf("  such as #%d %s%s", e.Position, render.Printable(render.OrDash(triage.Name(m))), compared))
+	}
+}
+
+// hasConditions is false for a selection of whole groups, if their lines describe it.
+func (p *preview) hasConditions() bool {
+	others := p.selection
+	if p.groups != nil {
+		others.Groups = nil
+	}
+	return !others.Empty()
+}
+
+func (p *preview) addUnread(queue string, messages int, isEstimate bool) {
+	text := "in " + queue + ", not read beforehand"
+	if isEstimate {
+		text = "or so " + text
+	}
+	p.unread = append(p.unread, groupblock.Block{Count: int64(messages), Headline: text})
+}
+
+// addCopy is for a message that a replay would send.
+func (p *preview) addCopy(m *broker.Stored) {
+	if p.firstBody == "" {
+		p.firstBody = p.bodyOfCopy(m)
+	}
+	if moves.MayBeWrapper(m) {
+		p.wrappers++
+		if p.wrappers == 1 {
+			p.wrapperBody = p.bodyOfCopy(m)
+		}
+	}
+}
+
+func (p *preview) addRefused(f triage.Refusal) {
+	if queues.CodeOf(f.Why) == queues.Malformed {
+		p.malformed++
+	}
+}
+
+// refuseWrapper says, once, why a letter in the queue's own dead-letter queue is refused.
+func (p *preview) refuseWrapper() {
+	if !p.refusedWrapper {
+		p.refusedWrapper = true
+		p.r.Warnf("some letters look like a wrapper around the message, so they stay unless you confirm them in a terminal. %s", wrapperAdvice)
+	}
+}
+
+const wrapperAdvice = "To send only the message, name its field with --payload-field body.FIELD"
+
+// bodyOfCopy masks twice, because a rule may name a field of the wrapper or of the message in it.
+func (p *preview) bodyOfCopy(m *broker.Stored) string {
+	hiding := p.r.Hiding()
+	outgoing := *hiding.Stored(m)
+	inner, _ := outgoing.Unwrapped()
+	message := *inner
+	if inner == outgoing.Message {
+		message.Body = outgoing.FreshBody()
+	}
+	outgoing.Message = &message
+	e := hiding.Entry(&outgoing, triage.Detail{Body: true, Text: true, Bytes: 4 * maxBodyInPreview})
+	text := cmp.Or(e.Decoded, e.BodyText)
+	if text == "" {
+		return "(" + textfmt.Count(len(message.Body), "byte") + ", not text)"
+	}
+	return render.Printable(strings.Join(strings.Fields(text), " "))
+}
+
+// output is stdout for a dry run, whose preview is its result.
+func (p *preview) output(isResult bool) io.Writer {
+	if isResult {
+		return p.r.Stdout
+	}
+	return p.r.Stderr
+}
+
+// printSelection says how the filter was understood, and shows its first matches.
+func (p *preview) printSelection(isResult bool) {
+	if !p.r.JSON() && p.hasConditions() && (isResult || len(p.examples) > 0) {
+		p.r.Notef("selects %s", render.Printable(queuesession.FilterOf(p.selection).Describe(time.Now())))
+		p.printLines(isResult, p.examples)
+	}
+}
+
+func (p *preview) print(isResult bool) {
+	if p.r.JSON() {
+		return
+	}
+	p.printSelection(isResult)
+	blocks := append(p.groups.Blocks(), p.unread...)
+	_ = groupblock.PrintShort(&p.r.Printer, p.output(isResult), blocks) // the result line reports a closed output
+}
+
+func (p *preview) printLines(isResult bool, lines []string) {
+	if isResult && p.r.JSON() {
+		return
+	}
+	for _, line := range lines {
+		fmt.Fprintln(p.output(isResult), line)
+	}
+}
+
+// printFirstBody prefers a body that looks like a wrapper, because the warning is about that one.
+func (p *preview) printFirstBody(isResult bool) {
+	if body := cmp.Or(p.wrapperBody, p.firstBody); body != "" && !p.r.JSON() {
+		line := render.Truncate("first body: "+body, cmp.Or(p.r.TextWidth(), maxBodyInPreview))
+		p.printLines(isResult, []string{line})
+	}
+}
+
+func (p *preview) warnOfWrappers() {
+	if p.wrappers > 0 {
+		p.r.Warnf("what looks like a wrapper would be sent whole, in %s. %s", textfmt.Count(p.wrappers, "message"), wrapperAdvice)
 	}
 }
 

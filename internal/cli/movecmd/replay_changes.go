@@ -45,7 +45,7 @@ func (f *replayFlags) checkChangesAndSchedule() error {
 }
 
 // warnOfEarlierEdit warns once. Only a failure store could send the original.
-func (v *replayRun) warnOfEarlierEdit(m *broker.Stored) {
+func (v *replayPart) warnOfEarlierEdit(m *broker.Stored) {
 	if what := m.Message.Headers[broker.HeaderEdited]; what != nil && !v.warnedOfEdit {
 		v.warnedOfEdit = true
 		v.Warnf("an earlier edit stays in the copies, because the broker has no originals: #%d has %.200q", m.Position+1, triage.Text(what))

@@ -20,8 +20,8 @@ func noteRemovedCopies(r *cmdutil.Runtime, removed map[string]int) {
 }
 
 // adviseOnCopies suggests commands for the queues that still have copies of the replayed messages.
-func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *replayRun) {
-	others := v.gate.TakeOtherQueues()
+func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *replayPart) {
+	others := v.copiesIn
 	if v.outcome.Moved == 0 {
 		return
 	}
@@ -32,7 +32,7 @@ func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *repla
 	}
 }
 
-func (f *replayFlags) adviseOnQueue(v *replayRun, queue string, sources []string) {
+func (f *replayFlags) adviseOnQueue(v *replayPart, queue string, sources []string) {
 	command := func(verb string, sources ...string) string {
 		words := append([]string{verb}, f.selector.Args()...)
 		return render.Printable(queuesession.SuggestedCommand(v.Runtime, strings.Join(words, " "), &queuesession.Location{From: queue}, sources...))
@@ -41,7 +41,7 @@ func (f *replayFlags) adviseOnQueue(v *replayRun, queue string, sources []string
 		v.Notef("  look at the copies:   %s", command("peek", source))
 	}
 	switch o := v.outcome; {
-	case v.dryRun:
+	case f.dryRun:
 	case o.Refused+o.Failed+o.Gone+o.Left() > 0, slices.ContainsFunc(f.selector.IDs, queuesession.IsPosition):
 		v.Notef("  discard them, once you have replayed the rest of %s:   %s", render.Printable(v.from), command("discard", sources...))
 	default:

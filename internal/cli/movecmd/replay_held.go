@@ -5,35 +5,16 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
-	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
-
-// findHeld announces the held messages that the replay also sends, and names those that it leaves. A held message is
-// still on its way to its queue, so only --from sends it elsewhere or changes it.
-func (f *replayFlags) findHeld(ctx context.Context, r *cmdutil.Runtime, gate *moves.Gate, o triage.ReplayOptions) []queuesession.Hold {
-	if flags := f.detourArgs(); len(flags) > 0 {
-		f.location.NameHeld(ctx, r, &f.selector, "replay "+strings.Join(flags, " "))
-		return nil
-	}
-	holds := f.location.FindHeld(ctx, r, o.Select, gate.TakesHeld)
-	for _, h := range holds {
-		f.location.Incomplete = f.location.Incomplete || h.Unsure
-		if h.Count > 0 {
-			f.takesHeld = true
-			r.Notef("%s: the replay includes %s held after the last attempt%s", h.Queue, textfmt.Count(h.Count, "message"), map[bool]string{true: ", as far as --limit allows"}[o.Limit > 0])
-		}
-		h.NoteLeft(r, &f.selector, "resume")
-	}
-	return holds
-}
 
 // detourArgs returns the flags with which a copy is not simply the message, in its own queue.
 func (f *replayFlags) detourArgs() (flags []string) {
@@ -48,72 +29,129 @@ func (f *replayFlags) detourArgs() (flags []string) {
 	return flags
 }
 
-// replayHolds continues a replay that has done so much, and has ended with err.
-func (f *replayFlags) replayHolds(ctx context.Context, b app.Broker, holds []queuesession.Hold, start func(from string) *replayRun, done triage.Outcome, err error) (all triage.Outcome, _ error) {
-	stopped := ctx.Err() != nil || err != nil && (done.Refused == 0 || done.Failed+done.Left() > 0)
-	for _, h := range holds {
-		v := start(h.Queue)
-		used := done.Moved + done.Failed + all.Moved + all.Failed
-		switch limit := v.options.Limit; {
-		case h.Count == 0, limit > 0 && used >= limit:
-			continue
-		case stopped:
-			queuesession.Hold{Queue: h.Queue, Source: h.Source, Left: h.Count}.NoteLeft(v.Runtime, &f.selector, "resume")
-			continue
-		case limit > 0:
-			v.options.Limit = limit - used
-		}
-		failed := v.ensureJSONResult(v.runHeld(ctx, b, &f.location, h))
-		if v.missedHeld {
-			f.location.Incomplete = true
-			queuesession.Hold{Queue: h.Queue, Source: h.Source, Unsure: true}.NoteLeft(v.Runtime, &f.selector, "resume")
-		}
-		all.Add(v.outcome)
-		stopped = ctx.Err() != nil
-		err = errors.Join(err, failed)
+// countHolds adds the parts for the held messages that the replay sends, and names those that it leaves. A held message
+// is still on its way to its queue, so only --from sends it elsewhere or changes it. After trouble with another place,
+// all of them stay.
+func (j *replayJob) countHolds(ctx context.Context, afterTrouble bool) (err error) {
+	f := j.flags
+	switch flags := f.detourArgs(); {
+	case len(flags) > 0:
+		f.location.NameHeld(ctx, j.Runtime, &f.selector, "replay "+strings.Join(flags, " "))
+		return nil
+	case afterTrouble:
+		f.location.NameHeld(ctx, j.Runtime, &f.selector, "resume")
+		return nil
 	}
-	return all, err
+	for _, q := range f.location.HoldsFor(j.options.Select) {
+		if !j.isFull() {
+			err = errors.Join(err, j.countHold(ctx, q))
+		}
+	}
+	return err
 }
 
-// runHeld replays the counted messages of a hold. Those that leave it meanwhile are not missing: their hold has ended.
-func (v *replayRun) runHeld(ctx context.Context, b app.Broker, f *queuesession.Location, h queuesession.Hold) error {
-	v.source = triage.Place{Queue: h.Queue}
-	v.destinations = []string{h.Source}
-	v.options.Queue = h.Source
-	v.options.Counted = h.Taken
-	v.gate.Move.Ours = true
-	v.mayLeave = true
-	if err := v.checkTarget(ctx, b, h.Source); err != nil {
-		return err
+func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error {
+	f := j.flags
+	seen := heldPreview{job: j, source: q.OnlySource(), room: max(j.options.Limit-j.counted(), 0), shown: map[string]int{}}
+	query := contents.HoldQuery{Select: j.options.Select, Takes: seen.takes, Begin: seen.begin}
+	query.Select.Found = nil // the replay reports the ids that it takes
+	h, wasRead := f.location.ReadHold(ctx, j.Runtime, q, query)
+	f.location.Incomplete = f.location.Incomplete || h.Unsure || !wasRead
+	h.NoteLeft(j.Runtime, &f.selector, "resume")
+	if h.Count == 0 {
+		return nil
 	}
-	goal := queuesession.CapAtLimit(h.Count, v.options.Limit)
-	if v.dryRun {
-		return v.rehearseHeld(ctx, b, f, goal)
+	p := j.newPart(h.Queue)
+	p.hold = &h
+	p.source = triage.Place{Queue: h.Queue}
+	p.destinations = []string{h.Source}
+	p.isOurs = true
+	p.mayLeave = true
+	p.wasRead = true
+	p.goal = queuesession.CapAtLimit(seen.sendable, p.options.Limit)
+	j.gate.Move.Ours = true
+	j.watcher.addParked(j.broker, h.Source)
+	err := p.checkTarget(ctx, h.Source)
+	if err == nil && f.dryRun {
+		err = j.rehearseHeld(ctx, p)
+	} else if err == nil {
+		err = p.accept(ctx)
 	}
-	if err := v.checkDestinations(ctx, goal); err != nil {
-		return err
+	if err != nil {
+		return p.ensureJSONResult(err)
 	}
-	v.Notef("%s: replaying %s to queue %s", h.Queue, textfmt.Count(goal, "held message"), h.Source)
-	if err := v.Confirm(ctx, "Replay %s of %s?", textfmt.Count(goal, "held message"), render.Printable(h.Source)); err != nil {
-		return err
+	return nil
+}
+
+// heldPreview shows each held message once, although a sweep may make the read begin again.
+type heldPreview struct {
+	job    *replayJob
+	source string
+	room   int // that --limit leaves, or 0
+
+	shown    map[string]int // by name
+	inScan   map[string]int
+	sendable int // in this scan
+}
+
+func (h *heldPreview) begin() {
+	h.inScan = map[string]int{}
+	h.sendable = 0
+}
+
+func (h *heldPreview) takes(m *broker.Stored) bool {
+	if !h.job.gate.TakesHeld(m) {
+		return false
 	}
-	v.options.Bounds = v.withProgress(v.options.Bounds, goal)
-	outcome, err := v.gate.ReplayHeld(ctx, f.Holds, contents.Hold(h), v.options)
-	v.missedHeld = outcome.Incomplete == moves.HoldWasChanging
-	v.progress.Clear()
-	if n := goal - outcome.Moved - outcome.Failed - outcome.Refused; n > 0 && err == nil && !v.missedHeld {
-		v.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", h.Queue, textfmt.Count(n, "held message"))
+	o := h.job.options
+	o.Queue = h.source
+	if _, refusal := o.Copy(m); refusal != "" { // the replay reports it
+		return true
 	}
-	v.replayID = v.options.ID
-	return v.finish(outcome, err)
+	h.sendable++
+	name := triage.Name(m)
+	h.inScan[name]++
+	isNew := h.inScan[name] > h.shown[name]
+	if isNew && !h.job.flags.dryRun && (h.room == 0 || h.sendable <= h.room) { // a dry run scans again
+		h.shown[name]++
+		h.job.see(m, h.source)
+	}
+	return true
 }
 
 // rehearseHeld scans only once, because it prints as it goes.
-func (v *replayRun) rehearseHeld(ctx context.Context, b app.Broker, f *queuesession.Location, goal int) error {
-	_, err := f.Holds.Scan(ctx, v.source.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
-		v.options.Window = triage.WindowOf(q.Depth)
-		return contents.HoldScan{Done: true}, v.runDry(ctx, b, f)
+func (j *replayJob) rehearseHeld(ctx context.Context, p *replayPart) error {
+	goal := p.goal
+	p.options.Queue = p.hold.Source
+	p.options.Counted = p.hold.Taken
+	_, err := j.flags.location.Holds.Scan(ctx, p.from, func(q readcost.Queue) (contents.HoldScan, error) {
+		p.options.Window = triage.WindowOf(q.Depth)
+		return contents.HoldScan{Done: true}, p.runDry(ctx)
 	})
-	v.missedHeld = err == nil && v.outcome.Moved+v.outcome.Refused < goal
+	if err == nil && p.outcome.Moved+p.outcome.Refused < goal {
+		j.doubtHeld(*p.hold)
+	}
 	return err
+}
+
+// sendHeld replays the counted messages of a hold. Those that leave it meanwhile are not missing: their hold has ended.
+func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
+	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
+	outcome, err := j.gate.ReplayHeld(ctx, j.flags.location.Holds, contents.Hold(*p.hold), p.options)
+	p.progress.Clear()
+	if outcome.Incomplete == moves.HoldWasChanging {
+		j.doubtHeld(*p.hold)
+	} else if n := p.goal - outcome.Moved - outcome.Failed - outcome.Refused; n > 0 && err == nil {
+		j.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", p.from, textfmt.Count(n, "held message"))
+	}
+	return p.finish(outcome, err)
+}
+
+func (j *replayJob) leaveHeld(h queuesession.Hold) {
+	queuesession.Hold{Queue: h.Queue, Source: h.Source, Left: h.Count}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
+}
+
+func (j *replayJob) doubtHeld(h queuesession.Hold) {
+	j.flags.location.Incomplete = true
+	queuesession.Hold{Queue: h.Queue, Source: h.Source, Unsure: true}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
 }

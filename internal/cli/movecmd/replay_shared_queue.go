@@ -10,8 +10,8 @@ import (
 )
 
 // warnOfSharedQueue is for --to-queue. The gate refuses mixed origins only if the messages name them.
-func (v *replayRun) warnOfSharedQueue(ctx context.Context, catalog *queues.Catalog) {
-	if !v.options.Force || v.gate.Move.Ours {
+func (v *replayPart) warnOfSharedQueue(ctx context.Context, catalog *queues.Catalog) {
+	if !v.options.Force || v.isOurs {
 		return
 	}
 	listed, _ := catalog.Listed(ctx, v.source.Queue)

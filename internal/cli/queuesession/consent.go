@@ -106,6 +106,18 @@ func (f *Location) warnOfCost(r *cmdutil.Runtime, queue string, cost readcost.Co
 // IsCostly reports whether each scan of a queue that was counted brings its messages closer to a limit.
 func (f *Location) IsCostly(queue string) bool { return f.readOf(queue).cost.Level == readcost.Costs }
 
+// maxPreviewUnasked is the longest queue that a command reads twice for a preview that nobody has to confirm.
+const maxPreviewUnasked = 1000
+
+// MayPreview reports whether a move should read a queue beforehand, only to show its errors. Call it after the count.
+func (f *Location) MayPreview(r *cmdutil.Runtime, queue string, depth broker.Depth) bool {
+	if r.JSON() || !f.readOf(queue).cost.AllowsExtraRead() {
+		return false
+	}
+	isAsked := r.StdinTerminal && !r.Yes
+	return isAsked || !depth.Approximate && depth.Messages <= maxPreviewUnasked // where counts are approximate, reads are billed
+}
+
 // NoPermission is the reason for skipping a queue that the user may not read.
 const NoPermission = "your user has no permission for it"
 

@@ -37,27 +37,31 @@ func (f *Location) holdQueues() []queues.FailureQueue {
 	return slices.DeleteFunc(all.Queues, func(q queues.FailureQueue) bool { return q.Role != queues.RoleHold })
 }
 
-// FindHeld counts the held messages that s selects. takes picks those that the command moves, and may be nil.
-// A position names a message of one queue only, so it finds none.
-func (f *Location) FindHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection, takes func(*broker.Stored) bool) []Hold {
-	s.Found = nil
-	return f.findHeld(ctx, r, s, takes)
-}
-
-func (f *Location) findHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection, takes func(*broker.Stored) bool) (all []Hold) {
+// HoldsFor returns the holds in which s may select messages. A position names a message of one queue only, so it has none.
+func (f *Location) HoldsFor(s triage.Selection) []queues.FailureQueue {
 	if slices.ContainsFunc(s.IDs, IsPosition) {
 		return nil
 	}
-	s.Exact = false
-	s.LeftOut = nil
-	for _, q := range f.holdQueues() {
-		h, err := f.Holds.Read(ctx, q, contents.HoldQuery{Select: s, Takes: takes})
-		if err != nil && !errors.Is(err, broker.ErrMissing) {
-			r.Warnf("the held messages in %s could not be read: %s", q.Name, render.FirstLine(err.Error()))
-		}
-		if h.Count+h.Left+h.Unread > 0 || h.Unsure {
-			all = append(all, Hold(h))
-		}
+	return f.holdQueues()
+}
+
+// ReadHold is [contents.Holds.Read]. It warns of a hold that cannot be read.
+func (f *Location) ReadHold(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue, query contents.HoldQuery) (_ Hold, wasRead bool) {
+	query.Select.Exact = false
+	query.Select.LeftOut = nil
+	h, err := f.Holds.Read(ctx, q, query)
+	if err != nil && !errors.Is(err, broker.ErrMissing) {
+		r.Warnf("the held messages in %s could not be read: %s", q.Name, render.FirstLine(err.Error()))
+		return Hold(h), false
+	}
+	return Hold(h), true
+}
+
+// findHeld counts the held messages that s selects.
+func (f *Location) findHeld(ctx context.Context, r *cmdutil.Runtime, s triage.Selection) (all []Hold) {
+	for _, q := range f.HoldsFor(s) {
+		h, _ := f.ReadHold(ctx, r, q, contents.HoldQuery{Select: s})
+		all = append(all, h)
 	}
 	return all
 }
@@ -70,7 +74,7 @@ func (f *Location) NameHeld(ctx context.Context, r *cmdutil.Runtime, pick *Selec
 	}
 	pick.held = map[string]bool{}
 	s.Found = func(id string) { pick.held[id] = true }
-	for _, h := range f.findHeld(ctx, r, s, nil) {
+	for _, h := range f.findHeld(ctx, r, s) {
 		h.NoteLeft(r, pick, verb)
 	}
 }
@@ -80,7 +84,7 @@ func (f *Location) NameHeldID(ctx context.Context, r *cmdutil.Runtime, err error
 	if !errors.Is(err, triage.ErrNotFound) {
 		return
 	}
-	for _, h := range f.FindHeld(ctx, r, triage.Selection{IDs: []string{id}}, nil) {
+	for _, h := range f.findHeld(ctx, r, triage.Selection{IDs: []string{id}}) {
 		if h.Left > 0 && h.Source != "" {
 			r.Notef("that message is held, so name its queue:   %s", SuggestedCommand(r, verb, &Location{From: h.Queue}, h.Source, id))
 		} else if h.Unsure {

@@ -43,7 +43,9 @@ type Location struct {
 	askedAPI bool // the management API
 	ReadsAll bool // the command shows all failure queues of a source, not only one
 
-	InfersGroup bool // a topic stands for its only group that has dead letters
+	// TakesEveryPlace is for a replay. It takes all failure queues of a source that are no archives, and a topic stands
+	// for its only group that has dead letters.
+	TakesEveryPlace bool
 
 	duplicates DuplicateQueues       // among the messages that were found without a name
 	claims     map[claimedOrigin]int // how many of those messages make each

@@ -2,7 +2,6 @@ package queuesession
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 type Target struct {
 	triage.Place
 	Sources []string
+	Further bool // the source has another failure queue, which other commands take
 }
 
 // WithSources returns s for these sources. There must be at least one.
@@ -38,7 +38,7 @@ func (s Target) WithSources(sources []string) Target {
 func addSource(all []Target, p triage.Place, source string) []Target {
 	i := slices.IndexFunc(all, func(s Target) bool { return s.Queue == p.Queue && (s.Of == "") == (p.Of == "") })
 	if i < 0 {
-		return append(all, Target{p, []string{source}})
+		return append(all, Target{Place: p, Sources: []string{source}})
 	}
 	if !slices.Contains(all[i].Sources, source) {
 		all[i] = all[i].WithSources(append(all[i].Sources, source))
@@ -51,7 +51,7 @@ func (f *Location) NamedTargets(b broker.Places, queues []string) (all []Target)
 	for _, q := range queues {
 		all = addSource(all, f.QueueFor(b, q), q)
 	}
-	return all
+	return f.withFurtherPlaces(all, queues)
 }
 
 // findMatching scans all queues, or that of --from, and counts the selected messages by source: a
@@ -132,9 +132,9 @@ func (f *Location) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.
 	return sources, "", err
 }
 
-// replayTargets returns the queues to replay from. Without named sources, these are all queues with
+// findReplayTargets returns the places of the named sources. Without any, it returns all queues with
 // selected messages: restricted to the known sources unless whole is set.
-func (f *Location) replayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, pick triage.Selection, whole bool) (all []Target, err error) {
+func (f *Location) findReplayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, pick triage.Selection, whole bool) (all []Target, err error) {
 	if len(queues) > 0 {
 		return f.NamedTargets(b, queues), nil
 	}
@@ -145,7 +145,7 @@ func (f *Location) replayTargets(ctx context.Context, r *cmdutil.Runtime, b app.
 	}
 	err = f.findMatching(ctx, r, b, pick, func(queue string, sources map[string]int) {
 		if whole {
-			all = append(all, Target{triage.Place{Queue: queue}, slices.Collect(maps.Keys(sources))})
+			all = append(all, Target{Place: triage.Place{Queue: queue}, Sources: slices.Collect(maps.Keys(sources))})
 			return
 		}
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
@@ -161,27 +161,13 @@ func (f *Location) replayTargets(ctx context.Context, r *cmdutil.Runtime, b app.
 	return all, err
 }
 
-// ForEachTarget calls do for each queue until the limit of o is reached. An error in one queue does
-// not stop the next.
-func (f *Location) ForEachTarget(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, queues []string, o triage.ReplayOptions, do func(at Target, limit int) (triage.Outcome, error)) error {
-	stands, err := f.replayTargets(ctx, r, b, queues, o.Select, o.Force)
-	f.announce(ctx, gate, stands, o.Queue)
-	errs := []error{err}
-	tried := 0
-	for _, at := range stands {
-		if o.Limit > 0 && tried >= o.Limit {
-			break
-		}
-		if ctx.Err() != nil { // the queue before may have ended without an error
-			errs = append(errs, cmdutil.Incomplete("stopped before "+at.Queue))
-			continue
-		}
-		outcome, err := do(at, max(o.Limit-tried, 0))
-		f.NoteSkipped(r, at.Queue, outcome)
-		tried += outcome.Moved + outcome.Failed
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+// ReplayTargets returns the queues to replay from, and tells the gate what the search for them has seen.
+func (f *Location) ReplayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, queues []string, o triage.ReplayOptions) ([]Target, error) {
+	targets, err := f.findReplayTargets(ctx, r, b, queues, o.Select, o.Force)
+	byPosition := slices.ContainsFunc(o.Select.IDs, IsPosition) // it names a message of one queue only
+	targets = slices.DeleteFunc(targets, func(at Target) bool { return at.Further && (byPosition || at.Queue == o.Queue) })
+	f.announce(ctx, gate, targets, o.Queue)
+	return targets, err
 }
 
 // QueuesToScan returns the queues of the named sources, or all that have selected messages.

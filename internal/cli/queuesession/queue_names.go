@@ -25,6 +25,7 @@ type operands struct {
 	places   map[string]triage.Place        // where the command works, by name
 	chosen   map[string]queues.FailureQueue // the dead-letter queues among those, by queue
 	Others   []ListedQueue                  // the remaining failure queues
+	further  []Target                       // those of Others that a replay takes, too
 }
 
 // WithQueues is withBroker for a command whose operands name queues, or their dead-letter queues. A
@@ -67,8 +68,11 @@ func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names
 			return err
 		}
 		if !f.ReadsAll {
-			f.warnOfOthers(ctx, r, l, q)
+			further := f.sortOthers(ctx, r, l, q)
 			l.Source = f.groupOf(ctx, r, q, l.Source)
+			for _, other := range further {
+				f.addFurtherPlace(l.Source, other)
+			}
 		}
 		f.Named.add(l, q, f.byTopic())
 		(*names)[i] = cmp.Or(l.Source, name)
@@ -132,6 +136,9 @@ func (f *Location) topicListOf(ctx context.Context, queue string) string {
 }
 
 func (f *Location) noteChoice(r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
+	if f.TakesEveryPlace { // its preview names them
+		return
+	}
 	if len(l.Kept()) == 1 {
 		r.Notef("the dead letters of %s are in %s", l.Source, chosen.Name)
 	} else if !f.ReadsAll {
@@ -142,7 +149,7 @@ func (f *Location) noteChoice(r *cmdutil.Runtime, l queues.Listing, chosen queue
 // groupOf returns the queue for which the name of a topic stands, or else that name.
 func (f *Location) groupOf(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue, topic string) string {
 	groups := f.Catalog.GroupsIn(ctx, q, topic)
-	if len(groups) == 1 && f.InfersGroup {
+	if len(groups) == 1 && f.TakesEveryPlace {
 		return groups[0]
 	}
 	if len(groups) > 0 {
@@ -173,7 +180,7 @@ func placeOf(q queues.FailureQueue, source string, byTopic bool) triage.Place {
 
 // choose returns the queue of l on which a command works. It is zero if there is none, and then the command reports that.
 func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Listing) (none queues.FailureQueue, err error) {
-	if f.ReadsAll || !slices.ContainsFunc(l.Kept(), func(q queues.FailureQueue) bool { return f.Catalog.HasMessages(ctx, q.Name) }) {
+	if f.ReadsAll || f.TakesEveryPlace || !slices.ContainsFunc(l.Kept(), func(q queues.FailureQueue) bool { return f.Catalog.HasMessages(ctx, q.Name) }) {
 		f.Catalog.Search(ctx, l)
 	}
 	kept := l.Kept()
@@ -185,6 +192,8 @@ func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Lis
 		}
 		return none, nil
 	case len(best) == 1, len(best) > 1 && f.ReadsAll:
+		return best[0], nil
+	case len(best) > 1 && !slices.ContainsFunc(best, func(q queues.FailureQueue) bool { return !f.takesBeside(ctx, *l, q) }):
 		return best[0], nil
 	case len(best) == 0 && f.OnlySummarizes:
 		return none, nil
@@ -200,35 +209,49 @@ func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Lis
 	return none, cmdutil.Usagef("%s has several dead-letter queues: choose one of %s with --from", l.Source, strings.Join(names, ", "))
 }
 
-// warnOfOthers names what a command leaves out when it works on one queue. If that queue is empty, the result is
-// incomplete, so that no script takes it for an all-clear.
-func (f *Location) warnOfOthers(ctx context.Context, r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
+// sortOthers returns the other queues with messages that a command takes, and names those that it leaves. If it takes only
+// an empty queue, the result is incomplete, so that no script takes it for an all-clear.
+func (f *Location) sortOthers(ctx context.Context, r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) (further []queues.FailureQueue) {
 	empty := chosen.Name != "" && !f.Catalog.HasMessages(ctx, chosen.Name)
+	leavesOwn := false
 	for _, q := range l.Kept() {
 		if q.Name == chosen.Name || f.isUnconfirmed(ctx, q) {
 			continue
 		}
-		if n := f.Broker.countAnywhere(ctx, q.Name); n > 0 && !f.Catalog.HasOnlyOthers(ctx, q, l.Source) {
-			r.Warnf("this leaves out %s in %s: %s", textfmt.Count(n, "dead letter"), q.Name, f.adviceOnOther(l.Source, chosen, q))
-			f.Incomplete = f.Incomplete || empty && len(q.Sources) < 2 // in a shared queue they may be another service's
+		n := f.Broker.countAnywhere(ctx, q.Name)
+		mayHaveSome := f.TakesEveryPlace && f.Catalog.HasMessages(ctx, q.Name) && (n > 0 || !f.Broker.isStored(q.Name)) // n may be behind
+		switch {
+		case n > 0 && f.Catalog.HasOnlyOthers(ctx, q, l.Source):
+		case mayHaveSome && f.takesBeside(ctx, l, q):
+			further = append(further, q)
+		case n > 0 && (mayHaveSome || !f.TakesEveryPlace):
+			r.Warnf("this leaves out %s in %s: %s", textfmt.Count(n, "dead letter"), q.Name, f.adviceOnOther(ctx, l, chosen, q))
+			leavesOwn = leavesOwn || len(q.Sources) < 2 // in a shared queue they may be another service's
 		}
 	}
-	if empty {
-		for _, gap := range f.Catalog.NotKept(ctx, l) {
-			if !f.NamesHeld || gap.Queue != f.Broker.HoldPlace(l.Source) {
-				r.Notef("not read: %s", gap)
-			}
+	if !empty || len(further) > 0 {
+		return further
+	}
+	f.Incomplete = f.Incomplete || leavesOwn
+	for _, gap := range f.Catalog.NotKept(ctx, l) {
+		if !f.NamesHeld || gap.Queue != f.Broker.HoldPlace(l.Source) {
+			r.Notef("not read: %s", gap)
 		}
 	}
+	return nil
 }
 
 // adviceOnOther does not advise moving what an exchange may have copied to both queues, as for an archive.
-func (f *Location) adviceOnOther(source string, chosen, other queues.FailureQueue) string {
+func (f *Location) adviceOnOther(ctx context.Context, l queues.Listing, chosen, other queues.FailureQueue) string {
 	from := "--from " + textfmt.ShellWord(other.Name)
 	if f.Catalog.Topology != nil && chosen.Evidence == queues.EvidenceRoute && other.Evidence == queues.EvidenceRoute {
 		return "they may be copies of the same messages, which holdfast peek " + from + " shows"
 	}
-	return fmt.Sprintf("for those of %s, add %s", source, from)
+	advice := fmt.Sprintf("for those of %s, add %s", l.Source, from)
+	if !f.TakesEveryPlace {
+		return advice
+	}
+	return fmt.Sprintf("it may be an archive, because %s; %s", f.Catalog.ArchiveSign(ctx, l, other), advice)
 }
 
 // MayHaveMessages is also true if a store has taken them, or if the broker may have deleted them.

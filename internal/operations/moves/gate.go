@@ -62,6 +62,8 @@ type Gate struct {
 	warned  map[warning]bool
 	refusal queues.Code // of a whole dry run
 	growth  int64       // see [Gate.Measure]
+
+	counting bool // see [Gate.BeginCount]
 }
 
 // target is a queue, and the part of the move that goes there.

@@ -24,13 +24,39 @@ func (g *Gate) messageVeto(ctx context.Context) triage.Veto {
 	return func(m *broker.Stored, a broker.Action) (string, error) { return g.AdmitMessage(ctx, m, a) }
 }
 
+// after lets a caller's own veto, which may be nil, speak first.
+func after(own, check triage.Veto) triage.Veto {
+	if own == nil {
+		return check
+	}
+	return func(m *broker.Stored, a broker.Action) (string, error) {
+		if why, err := own(m, a); why != "" || err != nil {
+			return why, err
+		}
+		return check(m, a)
+	}
+}
+
+// BeginCount is for the rehearsals of one move from several queues. Until end, the gate remembers what they would send,
+// so that an original with a letter in each counts once.
+func (g *Gate) BeginCount() (end func()) {
+	if g.DryRun || g.counting {
+		return func() {}
+	}
+	g.counting = true
+	sent := g.copies.snapshot()
+	freeRoom := g.countOnly()
+	return func() { // the real run sees the same messages again
+		freeRoom()
+		g.copies.restore(sent)
+		g.counting = false
+	}
+}
+
 // Rehearse is [triage.Rehearse]. Pass its counts to [Gate.Expect]. Moved includes the letters that share a copy.
 func (g *Gate) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
-	if !g.DryRun { // the real run sees the same messages again
-		defer g.copies.restore(g.copies.snapshot())
-		defer g.countOnly()()
-	}
-	o.Veto = g.withChange(g.messageVeto(ctx), false)
+	defer g.BeginCount()()
+	o.Veto = after(o.Veto, g.withChange(g.messageVeto(ctx), false))
 	shared := 0
 	o.Refused = g.unlessShared(o.Refused, func(m *broker.Stored) {
 		shared++
@@ -57,6 +83,7 @@ func (g *Gate) unlessShared(refused func(triage.Refusal), shared func(*broker.St
 // Replay is [triage.Replay], followed by [Gate.RemoveCopies].
 func (g *Gate) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
 	var admitted, shared int
+	own := o.Veto
 	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
 		why, err := g.Admit(ctx, m, a)
 		if why == "" && err == nil {
@@ -68,6 +95,7 @@ func (g *Gate) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o tr
 		o.Veto = g.withChange(o.Veto, true)
 		s = sift.EditingSifter{Sifter: s}
 	}
+	o.Veto = after(own, o.Veto)
 	o.Refused = g.unlessShared(o.Refused, func(*broker.Stored) { shared++ })
 	failed := o.Failed
 	o.Failed = func(m *broker.Stored, err error) {

@@ -1,0 +1,54 @@
+package movecmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+// maxTargets is how many targets are listed one by one.
+const maxTargets = 20
+
+// targetCounts counts the destinations of a replay. Producers may have chosen them, and not the user who replays.
+type targetCounts map[broker.Target]int
+
+func (t targetCounts) add(m *broker.Stored) {
+	from := triage.Origin(m)
+	t[broker.Target{Exchange: from.Exchange, Key: from.Key}]++
+}
+
+// lines lists the targets, the most frequent first. If there are too many, it leaves out the keys of
+// exchanges. It lists every exchange and queue, so that nobody can hide one among the rest.
+func (t targetCounts) lines() []string {
+	told, keys := t, map[broker.Target]int{}
+	if len(t) > maxTargets {
+		told = targetCounts{}
+		for to, n := range t {
+			if to.Exchange != "" {
+				to.Key = ""
+			}
+			told[to] += n
+			keys[to]++
+		}
+	}
+	order := slices.SortedFunc(maps.Keys(told), func(a, b broker.Target) int {
+		return cmp.Or(told[b]-told[a], cmp.Compare(a.Exchange, b.Exchange), cmp.Compare(a.Key, b.Key))
+	})
+	lines := make([]string, 0, len(order))
+	for _, to := range order {
+		what := fmt.Sprintf("exchange %q key %q", to.Exchange, to.Key)
+		switch {
+		case to.Exchange == "":
+			what = fmt.Sprintf("queue %q", to.Key)
+		case len(keys) > 0:
+			what = fmt.Sprintf("exchange %q, %s", to.Exchange, textfmt.Count(keys[to], "key"))
+		}
+		lines = append(lines, fmt.Sprintf("%6d to %s", told[to], what))
+	}
+	return lines
+}

@@ -1,0 +1,69 @@
+package queuesession
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// takesBeside reports whether a replay also takes q, beside the queue that it has chosen.
+func (f *Location) takesBeside(ctx context.Context, l queues.Listing, q queues.FailureQueue) bool {
+	return f.TakesEveryPlace && l.Source != "" && f.Catalog.ArchiveSign(ctx, l, q) == ""
+}
+
+// addFurtherPlace lets a replay take the messages of source from q, too.
+func (f *Location) addFurtherPlace(source string, q queues.FailureQueue) {
+	f.Named.chosen[q.Name] = q
+	f.Named.further = append(f.Named.further, Target{Place: placeOf(q, source, false), Sources: []string{source}, Further: true})
+}
+
+// withFurtherPlaces adds the further places of these sources to their chosen ones.
+func (f *Location) withFurtherPlaces(chosen []Target, sources []string) []Target {
+	for _, at := range f.Named.further {
+		if !slices.Contains(sources, at.Sources[0]) {
+			continue
+		}
+		known := len(chosen)
+		chosen = addSource(chosen, at.Place, at.Sources[0])
+		if len(chosen) > known {
+			chosen[known].Further = true
+		}
+	}
+	return chosen
+}
+
+// IsOwnDeadLetterQueue reports whether only source is known to use a dead-letter queue, so that a letter in it which does
+// not say where it failed is one of source. It may read the first letters.
+func (f *Location) IsOwnDeadLetterQueue(ctx context.Context, queue, source string, depth broker.Depth) bool {
+	q, isListed := f.Named.chosen[queue]
+	if !isListed {
+		if !(queues.FailureQueue{Name: queue, Role: queues.RoleDead}).IsOwnOf(source) { // the name spares most commands a listing
+			return false
+		}
+		listed := f.Catalog.Of(ctx, source).Queues
+		i := slices.IndexFunc(listed, func(q queues.FailureQueue) bool { return q.Name == queue })
+		if i < 0 {
+			return false
+		}
+		q = listed[i]
+	}
+	if !q.IsOwnOf(source) || f.hasOtherGroups(ctx, source) {
+		return false
+	}
+	routeSuffices := depth.Approximate && q.Evidence == queues.EvidenceRoute // such a broker bills each read
+	return routeSuffices || !f.Catalog.HasOtherSources(ctx, q, source)
+}
+
+// hasOtherGroups reports whether several groups read the topic of source, or may.
+func (f *Location) hasOtherGroups(ctx context.Context, source string) bool {
+	topic, _, isGroup := strings.Cut(source, "/")
+	readers, err := app.WithReaders(ctx, f.Broker.Broker, []string{topic})
+	if isGroup {
+		return err != nil || slices.ContainsFunc(readers, func(reader string) bool { return reader != source && reader != topic })
+	}
+	return err != nil || len(readers) > 1
+}

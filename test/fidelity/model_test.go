@@ -48,7 +48,7 @@ func randomOrder(random *rand.Rand, number int) order {
 	return order{
 		id: fmt.Sprint("order-", number), captureID: fmt.Sprintf("f%07x%016x", number, random.Uint64()),
 		key: oneOf(random, keys), tenantHeader: oneOf(random, tenantHeaders), tenant: oneOf(random, tenants),
-		qty: oneOf(random, quantities), skus: []string{oneOf(random, skus), oneOf(random, skus)}, damaged: random.IntN(12) == 0,
+		qty: oneOf(random, quantities), skus: []string{oneOf(random, skus), oneOf(random, skus)}, damaged: random.IntN(8) == 0,
 		reason: oneOf(random, reasons), errorText: oneOf(random, errorTexts), age: oneOf(random, ages), replayID: oneOf(random, replayIDs),
 	}
 }

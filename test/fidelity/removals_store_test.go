@@ -163,22 +163,25 @@ func TestRemovalsByGiveBack(t *testing.T) {
 // Erase has only a value and a field. It ignores case, and takes no part of a word.
 func TestRemovalsByErase(t *testing.T) {
 	tr := newStoreTrial(t)
-	for range storeRounds {
+	for _, field := range []string{"", "header.tenant", "header.TENANT", "header.region", "body.tenant"} {
 		tr.refillStore()
-		chosen := oneOf(tr.random, tr.orders)
-		value := oneOf(tr.random, []string{chosen.id, "acme", "ACME", "Globex", "cme", "bank"})
-		field := oneOf(tr.random, []string{"", "", "header.tenant", "header.TENANT", "header.region", "body.tenant"})
-		args := []string{"erase", why}
-		if field != "" {
-			args = append(args, "--field", field)
-		}
-		tr.remove(func(o order) bool {
-			isTenant := o.tenantHeader != "" && strings.EqualFold(o.tenant, value)
-			if field != "" {
-				return isTenant && strings.EqualFold(field, "header.tenant")
-			}
-			return isTenant || o.id == value || slices.Contains(strings.Fields(strings.ToLower(o.errorText)), value)
-		}, value+"\n", args...)
-		tr.expect("the store", tr.stored(), tr.orders)
+		tr.erase(field, oneOf(tr.random, []string{"acme", "ACME", "Globex"}))
+		tr.refillStore()
+		tr.erase(field, oneOf(tr.random, []string{oneOf(tr.random, tr.orders).id, "cme", "bank"}))
 	}
+}
+
+func (tr *trial) erase(field, value string) {
+	args := []string{"erase", why}
+	if field != "" {
+		args = append(args, "--field", field)
+	}
+	tr.remove(func(o order) bool {
+		isTenant := o.tenantHeader != "" && strings.EqualFold(o.tenant, value)
+		if field != "" {
+			return isTenant && strings.EqualFold(field, "header.tenant")
+		}
+		return isTenant || o.id == value || slices.Contains(strings.Fields(strings.ToLower(o.errorText)), value)
+	}, value+"\n", args...)
+	tr.expect("the store", tr.stored(), tr.orders)
 }

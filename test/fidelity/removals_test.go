@@ -58,6 +58,9 @@ func (tr *trial) refill(add func(*order)) {
 
 // drawSelection returns one whose filter matches some message. The others are its near misses.
 func (tr *trial) drawSelection(kinds []conditionMaker) selection {
+	if tr.random.IntN(2) == 0 { // these have the most rules: case, spelling, and bodies that cannot be read
+		kinds = contentConditions
+	}
 	for {
 		s := randomSelection(tr.random, kinds, tr.orders)
 		if slices.ContainsFunc(tr.orders, func(o order) bool { return s.takes(o, false) }) {

@@ -128,7 +128,7 @@ func Handler(config Config) (http.Handler, error) {
 	c := &console{Config: config, auth: &authenticator{Access: config.Access, memos: config.Store.Memos}}
 	c.teams = c.Access.indexTeams(&configErrors{})
 	c.warnOfReach()
-	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, failing: map[queueKey]bool{}}
+	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{}}
 	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
 	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror}
 

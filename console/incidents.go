@@ -15,7 +15,7 @@ func (q queueStatus) source() incident.Source {
 }
 
 func (q queueStatus) numbers() incident.Queue {
-	numbers := incident.Queue{Source: q.source(), Ready: q.Ready, Consumers: q.Consumers, Held: incident.Unknown, Trouble: q.trouble, Guessed: !q.configured}
+	numbers := incident.Queue{Source: q.source(), Ready: q.Ready, Consumers: q.Consumers, Held: incident.Unknown, HeldFailed: q.Hold.failed, Trouble: q.trouble, Guessed: !q.configured}
 	if q.Hold.counted {
 		numbers.Held = q.Hold.Held
 		numbers.HeldIsGuess = q.Hold.isGuess
@@ -32,7 +32,9 @@ func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 		case time.Since(q.AnsweredAt) <= pollStaleAge:
 			seen.Queues = append(seen.Queues, q.numbers())
 		default:
-			seen.Queues = append(seen.Queues, unknownQueue(queueKey{q.Broker, q.Name}).numbers())
+			unknown := unknownQueue(queueKey{q.Broker, q.Name})
+			unknown.configured = q.configured
+			seen.Queues = append(seen.Queues, unknown.numbers())
 		}
 	}
 	for _, l := range p.looks() {
@@ -69,8 +71,12 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		if q.AnsweredAt.IsZero() {
 			q.Consumers = state.Consumers
 			q.Ready = state.Backlog
-			q.Hold.Held = max(state.Held, 0)
 		}
+		if !q.Hold.counted {
+			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
+		}
+		s.kept.renew(&state)
+		q.FailedCount = state.FailedCount
 		rc.poller.noteHolding(&state)
 		q.incidents = nil
 		q.Status = &state

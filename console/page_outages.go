@@ -73,6 +73,9 @@ type outagesPage struct {
 	// Retrying is how many messages wait in delay queues.
 	Retrying int64 `json:"retrying,omitempty"`
 
+	// Uncounted is the number of queues whose held messages could not be counted, or not yet.
+	Uncounted int `json:"uncounted,omitempty"`
+
 	Warnings []string `json:"warnings,omitempty"`
 
 	Obstacles []queuestate.Obstacle `json:"-"` // of the queue that was resumed
@@ -107,6 +110,9 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 		page.MayOperate[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
 		if q.Ready >= 0 {
 			page.Watched++
+		}
+		if q.Status != nil && q.Status.FailedParts.InHold.FailedAtLeast {
+			page.Uncounted++
 		}
 		if q.BrakedBy != "" {
 			page.Braked = append(page.Braked, q)
@@ -166,7 +172,10 @@ func (rc *requestContext) countDelayed() (n int64) {
 
 func resumeHold(rc *requestContext) (actionResult, error) {
 	name := rc.params.text("queue")
-	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool { return b.Name == rc.params.text("broker") && slices.Contains(b.sources(), name) })
+	i := slices.IndexFunc(rc.Brokers, func(b Broker) bool {
+		_, holds := rc.poller.holding.Load(queueKey{b.Name, name})
+		return b.Name == rc.params.text("broker") && (holds || slices.Contains(b.sources(), name))
+	})
 	if i < 0 || !rc.canOperate(rc.params.text("broker"), name) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.params.text("broker"))
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -21,6 +22,10 @@ type overviewPage struct {
 	Queues   []queueStatus   `json:"queues"`
 	Troubles []string        `json:"troubles,omitempty"`
 	Status   failures.Status `json:"status"`
+
+	// Failed counts the failed messages of all queues, wherever they lie. HeldFailed of them are held.
+	queues.FailedCount
+	HeldFailed int64 `json:"-"`
 
 	// Incidents is what needs a person, the most urgent first. Notifications announce this list.
 	Incidents []incident.Incident `json:"incidents,omitempty"`
@@ -125,6 +130,7 @@ func (f advisedGroup) sources() (all []incident.Source) {
 }
 
 func showOverview(rc *requestContext) (page overviewPage, err error) {
+	untaken := rc.poller.untaken(rc.scoped) // first, so that the snapshot has the queues of the same list
 	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
@@ -141,7 +147,13 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	page.Unwatched = rc.poller.unwatched(rc.scoped)
 	page.OnlyWatches = rc.poller.onlyWatches()
 	page.Retrying = s.countRetrying(rc)
-	page.Untaken = rc.poller.untaken(rc.scoped)
+	page.Untaken = untaken
+	page.FailedCount = s.kept.total(s.queues, page.Untaken)
+	for _, q := range s.queues {
+		if q.Status != nil {
+			page.HeldFailed += max(q.Status.HeldAfterLastAttempt(), 0)
+		}
+	}
 	for _, o := range page.Outages {
 		page.Held += o.Held
 	}

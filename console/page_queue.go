@@ -24,8 +24,9 @@ const showObstaclesFor = 5 * time.Minute
 type queuePage struct {
 	queuestate.Detail
 
-	// Failed is how many of its messages the store has for a person.
-	Failed int64 `json:"failed"`
+	// Failed is how many of its messages the store has for a person. AllFailed is the number that all pages show.
+	Failed    int64 `json:"failed"`
+	AllFailed int64 `json:"all_failed"`
 
 	// Incidents are those beside its state, such as the doctor's findings.
 	Incidents []incident.Incident `json:"incidents,omitempty"`
@@ -98,6 +99,9 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 			page.Failed += b.Waiting
 		}
 	}
+	rc.keptMessages(status.Backlogs).renew(&page.Status)
+	page.AllFailed = page.Status.Failed
+	rc.poller.noteHolding(&page.Status)
 	if rc.Mirror != nil {
 		page.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
 	}

@@ -13,6 +13,7 @@ type queuesPage struct {
 	OnlyWatches bool             `json:"-"`
 	Unwell      int              `json:"-"`
 	Troubled    int              `json:"-"`
+	Uncounted   int              `json:"-"` // queues that may have failed messages
 
 	// ParksOn is the broker of a temporary copy, which lists no queue before its first failure.
 	ParksOn string `json:"-"`
@@ -34,8 +35,11 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	}
 	page.Unwell = countRanked(s.queues, rankDue, rankOtherIncident, rankPausedOrUnseen)
 	for _, q := range s.queues {
-		if q.Waiting > 0 {
+		switch {
+		case q.Failed > 0:
 			page.Troubled++
+		case q.Failed < 0:
+			page.Uncounted++
 		}
 	}
 	return page, nil

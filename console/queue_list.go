@@ -31,7 +31,7 @@ var queueOrders = map[string]queueOrder{
 	"name": func(a, b queueStatus) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Broker, b.Broker))
 	},
-	"failed":  func(a, b queueStatus) int { return cmp.Compare(b.Waiting, a.Waiting) },
+	"failed":  func(a, b queueStatus) int { return cmp.Compare(b.Failed, a.Failed) },
 	"wait":    largestFirst(func(s *queuestate.Status) int64 { return s.WaitSeconds }),
 	"backlog": largestFirst(func(s *queuestate.Status) int64 { return s.Backlog }),
 }
@@ -56,7 +56,7 @@ func newQueueList(p *params, all []queueStatus) queueList {
 	words := strings.Fields(strings.ToLower(l.Match))
 	for _, q := range all {
 		l.ShowsBrokers = l.ShowsBrokers || q.Broker != all[0].Broker
-		l.ShowsFailed = l.ShowsFailed || q.Waiting > 0
+		l.ShowsFailed = l.ShowsFailed || q.Failed != 0
 		if q.hasWords(words) {
 			l.Rows = append(l.Rows, q)
 		}

@@ -14,11 +14,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
-	"github.com/holdfast-mq/holdfast/topology"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -26,6 +26,9 @@ import (
 type queueStatus struct {
 	Broker string `json:"broker"`
 	Name   string `json:"name"`
+
+	// Failed is the number of its failed messages, wherever they lie.
+	queues.FailedCount
 
 	// Waiting is how many of its failed messages are in the store.
 	Waiting int64     `json:"waiting"`
@@ -54,6 +57,7 @@ type queueStatus struct {
 	releasesAt time.Time // for Releases
 	trouble    incident.Trouble
 	configured bool
+	billed     bool // its broker is SQS
 
 	incidents []incident.Incident // those beside its state that are due
 	newGroup  string              // the title of a group that is new, back or growing
@@ -74,31 +78,14 @@ func staleWarnings(queues []queueStatus) []string {
 	return nil
 }
 
-// holdStatus is the messages of a queue that wait for the end of an outage. All but Held and Charge describe one of the oldest.
-type holdStatus struct {
-	Held    int64     `json:"held"`
-	Error   string    `json:"error,omitempty"`
-	Since   time.Time `json:"since,omitzero"`
-	Lap     int       `json:"lap,omitempty"`
-	Returns time.Time `json:"returns,omitzero"`
-	Charge  string    `json:"charge,omitempty"` // as in [broker.Depth]
-
-	// Refused is how many of Held wait for a turn in a delay queue, from which nobody can resume them.
-	Refused int64 `json:"refused,omitempty"`
-
-	lapStartedAt time.Time // this lap
-	counted      bool      // the broker has answered
-	isGuess      bool      // they may all be ordinary retries
-}
-
-// IsZero keeps an empty hold out of the API.
-func (h holdStatus) IsZero() bool { return h.Held == 0 }
-
 type queueKey struct{ broker, name string }
 
 const (
 	pollInterval = 5 * time.Second
 	pollTimeout  = 10 * time.Second
+
+	// billedPollInterval is for SQS, which bills each request.
+	billedPollInterval = 2 * pollInterval
 
 	// pollWait is how long a page waits if the last poll is outdated. A broker that hangs must not hold up the
 	// console.
@@ -116,12 +103,13 @@ const (
 
 // queuePoller polls the brokers for the state of their queues, but only while pages are requested.
 type queuePoller struct {
-	refusedFinders sync.Map // of *refused.Finder, by broker
-	holding        sync.Map // has the queueKey of each queue whose stored state has held messages
+	counters sync.Map // of *contents.Counter, by broker
+	holding  sync.Map // has the queueKey of each queue whose stored state has held messages
 
 	store        *failures.Store
 	brokers      []Broker
 	doctorResult func() Look
+	temporary    bool // as in holdfast console
 
 	// holdQueueMu keeps browsing a hold queue apart from resuming it. Each would miss the other's unacknowledged
 	// messages.
@@ -140,9 +128,13 @@ func (p *queuePoller) current(maxWait time.Duration) map[queueKey]queueStatus {
 	p.mu.Lock()
 	age := time.Since(p.startedAt)
 	if age > pollInterval && p.running == nil && len(p.brokers) > 0 {
+		reusable := p.latest
+		if p.startedAt.IsZero() {
+			reusable = nil
+		}
 		p.startedAt = time.Now()
 		p.running = make(chan struct{})
-		go p.poll(maps.Clone(p.failing))
+		go p.poll(maps.Clone(p.failing), reusable)
 	}
 	running := p.running
 	p.mu.Unlock()
@@ -176,9 +168,12 @@ func (p *queuePoller) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.startedAt = time.Time{}
+	for _, counter := range p.counters.Range {
+		counter.(*contents.Counter).ForgetSamples()
+	}
 }
 
-func (p *queuePoller) poll(failing map[queueKey]bool) {
+func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queueStatus) {
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
 	mayBrowse := p.holdQueueMu.TryLock()
@@ -192,21 +187,14 @@ func (p *queuePoller) poll(failing map[queueKey]bool) {
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
-		listed := b.listedQueues()
+		holds := p.newHoldPoll(&b, mayBrowse, errorLine)
 		for _, name := range p.queuesToPoll(b.Name, sources, failing) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
-				q := b.pollQueue(ctx, name)
-				q.configured = slices.Contains(sources, name)
-				if q.configured && q.Trouble == "" {
-					_, holds := p.holding.Load(queueKey{b.Name, name})
-					q.Hold = b.pollHoldQueue(ctx, b.Driver.HoldPlace(name), mayBrowse, holds, errorLine)
+				q := reusable[queueKey{b.Name, name}]
+				if !q.billed || time.Since(q.AnsweredAt) > billedPollInterval {
+					q = b.pollQueue(ctx, name, slices.Contains(sources, name), holds)
 				}
-				if q.Hold.counted {
-					found, err := p.refusedFinder(b.Name).Find(ctx, b.Driver, name, listed)
-					q.Hold.addRefused(found, err, errorLine)
-				}
-				q.AnsweredAt = time.Now()
 				<-semaphore
 				mu.Lock()
 				defer mu.Unlock()
@@ -260,7 +248,7 @@ func (p *queuePoller) queuesToPoll(brokerName string, sources []string, failing 
 }
 
 func (p *queuePoller) noteHolding(s *queuestate.Status) {
-	if at := (queueKey{s.Broker, s.Queue}); s.Held > 0 {
+	if at := (queueKey{s.Broker, s.Queue}); s.Held > 0 || s.HeldAfterLastAttempt() > 0 {
 		p.holding.Store(at, true)
 	} else {
 		p.holding.Delete(at)
@@ -271,62 +259,27 @@ func unknownQueue(at queueKey) queueStatus {
 	return queueStatus{Broker: at.broker, Name: at.name, Consumers: -1, Ready: -1}
 }
 
-func (b *Broker) pollQueue(ctx context.Context, name string) queueStatus {
+func (b *Broker) pollQueue(ctx context.Context, name string, configured bool, holds holdPoll) queueStatus {
 	q := unknownQueue(queueKey{b.Name, name})
+	q.configured = configured
 	depth, err := b.Driver.Depth(ctx, name)
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.trouble = incident.TroubleOf(err)
+	q.billed = depth.Approximate && depth.Blind
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		q.Trouble = err.Error()
+	} else if configured {
+		q.Hold = holds.ask(ctx, name)
 	}
+	q.AnsweredAt = time.Now()
 	return q
-}
-
-// pollHoldQueue browses one message, if that has no side effects. mayHaveMore says that it had messages a moment ago,
-// which a consumer or a look may have now.
-func (b *Broker) pollHoldQueue(ctx context.Context, queue string, mayBrowse, mayHaveMore bool, errorLine func(*broker.Stored) string) holdStatus {
-	hold, err := readcost.Inspect(ctx, b.Driver, queue)
-	if err != nil {
-		return holdStatus{}
-	}
-	h := holdStatus{Held: int64(hold.Messages), counted: true}
-	if mayHaveMore {
-		hidden, _ := hold.Hidden(ctx, time.Time{})
-		h.Held += int64(hidden)
-	}
-	if h.Held == 0 {
-		return h
-	}
-	if cost := hold.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
-		h.Charge = cost.Warning()
-	}
-	if mayBrowse && hold.AllowsSample(ctx) {
-		_, _ = triage.List(ctx, b.Driver, triage.Place{Queue: queue}, triage.ListOptions{Look: 1}, func(m *broker.Stored) error { // the number has to do
-			if c := m.Capture; c != nil {
-				h.Error, h.Since, h.Lap, h.lapStartedAt = short(512, errorLine(m)), heldSince(m), c.Lap, c.FailedAt
-			}
-			return nil
-		})
-	}
-	return h
-}
-
-// heldSince is zero if it is not known. The first failure of a replayed message lies before its replay, so it says nothing about an outage.
-func heldSince(m *broker.Stored) time.Time {
-	switch {
-	case triage.ReplayID(m) == "":
-		return m.Capture.FirstFailedAt
-	case m.Capture.Lap <= 1:
-		return m.Capture.FailedAt
-	}
-	return time.Time{}
 }
 
 // digest changes when a page would. It leaves out the backlog, which changes all the time in a queue that is well.
 func (p *queuePoller) digest() string {
 	var b strings.Builder
 	for _, q := range p.merge(p.current(0), nil, p.store) {
-		fmt.Fprintln(&b, q.Name, q.Consumers, q.stalled(), q.Releases, q.Trouble == "", q.Hold.Held, q.Hold.Lap)
+		fmt.Fprintln(&b, q.Name, q.Consumers, q.stalled(), q.Releases, q.Trouble == "", q.Hold.Held, q.Hold.Lap, cmp.Or(q.Hold.failed, &queues.FailedCount{Failed: queues.Uncounted}).Failed)
 	}
 	fmt.Fprintln(&b, p.countFindings(), p.untaken(p.store).Messages)
 	p.mu.Lock()
@@ -344,7 +297,9 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 	all := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
 		for _, name := range b.sources() {
-			all[queueKey{b.Name, name}] = unknownQueue(queueKey{b.Name, name})
+			q := unknownQueue(queueKey{b.Name, name})
+			q.configured = true
+			all[queueKey{b.Name, name}] = q
 		}
 	}
 	maps.Copy(all, seen)
@@ -355,6 +310,7 @@ func (p *queuePoller) merge(seen map[queueKey]queueStatus, backlogs []failures.B
 			q = unknownQueue(at)
 		}
 		q.Waiting += b.Waiting
+		q.Failed = q.Waiting
 		if q.Oldest.IsZero() || b.Oldest.Before(q.Oldest) {
 			q.Undated = b.Undated
 			q.Oldest = b.Oldest
@@ -403,13 +359,6 @@ func (l Look) addConsumers(q *queueStatus) {
 		q.Releases = append(q.Releases, advice.KnownRelease(c.Release))
 		if c.Hold > 0 && !q.Hold.lapStartedAt.IsZero() {
 			q.Hold.Returns = q.Hold.lapStartedAt.Add(c.Hold)
-		}
-	}
-	hold := topology.Hold(q.Name)
-	for i := 0; q.Consumers > 0 && i < len(l.Facts.RabbitMQ.Queues); i++ {
-		// A consumer takes the first held message for a moment, to see if it is due.
-		if other := &l.Facts.RabbitMQ.Queues[i]; other.VHost == l.VHost && other.Name == hold {
-			q.Hold.Held += min(other.Unacked, q.Consumers)
 		}
 	}
 	slices.Sort(q.Releases)

@@ -9,6 +9,7 @@ import (
 type snapshot struct {
 	queues  []queueStatus
 	advisor *advice.Advisor
+	kept    keptMessages
 
 	incidents []placedIncident // set by loadStates
 }
@@ -33,7 +34,7 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 }
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
-	s := &snapshot{queues: queues}
+	s := &snapshot{queues: queues, kept: rc.keptMessages(status.Backlogs)}
 	if err := s.markBraked(rc); err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -400,4 +401,22 @@ func TestIncident_of_an_outage_is_not_left_at_its_first_few_messages(t *testing.
 		s.work(40, 0, func() { s.fail(40, "no rate") })
 	}
 	s.heard(&s.hook, "failing")
+}
+
+func TestAlarm_has_the_number_of_failed_messages_with_the_held_ones(t *testing.T) {
+	for want, held := range map[string]int64{
+		"The queue has 86 failed messages":                                                  74,
+		"The queue has at least 12 failed messages. Its held messages could not be counted": queues.Uncounted,
+	} {
+		t.Run(want, func(t *testing.T) {
+			s := newIncidentSite(t)
+			s.see(0, 1, 0)
+			s.seen.Queues[0].HeldFailed = new(queues.CountFailed(held))
+			s.look()
+			s.fail(12, "no rate")
+			if alarm := s.expect("new")[0]; !strings.Contains(alarm.Text, want) {
+				t.Errorf("the text is %q", alarm.Text)
+			}
+		})
+	}
 }

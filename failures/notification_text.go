@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,8 +39,10 @@ type notificationTexts struct {
 func (nt *notificationTexts) notifications(ctx context.Context, due []announcement) (all []Notification, err error) {
 	titles := make([]string, len(due))
 	var rules redact.Rules
+	var failed []string
 	err = nt.db.read(ctx, "reading titles", func(t *tx) error {
 		rules = loadPolicy(t).Hide.rules()
+		failed = describeFailed(t, due)
 		for i, a := range due {
 			if group := titleGroup(t, a.of); group != "" {
 				t.asTeam(a.of.Team, func() { titles[i] = notifiedTitle(t, group) })
@@ -57,9 +60,29 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 		if a.Kind == incident.Held || a.Kind == incident.Failing && titles[i] == "" {
 			titles[i] = cmp.Or(nt.heldTitle(ctx, a.of.Sources[0], rules), titles[i])
 		}
-		all = append(all, nt.notification(a, titles[i]))
+		all = append(all, nt.notification(a, titles[i], failed[i]))
 	}
 	return all, nil
+}
+
+// describeFailed gives each alarm about one queue's failures the number that its page and the commands show.
+func describeFailed(t *tx, due []announcement) []string {
+	texts := make([]string, len(due))
+	sources := sync.OnceValue(func() sourceRecords { return loadSources(t, t.Now) })
+	stored := sync.OnceValue(func() map[incident.Source]incident.LetterCount { return countStored(t, nil) })
+	for i, a := range due {
+		in := a.of.Incident
+		aboutFailures := in.OfGroup() || in.IsWave() || oneOf(in.Kind, incident.Held, incident.Failing, incident.Braked)
+		if !aboutFailures || a.Told.Over || len(in.Sources) != 1 || sources()[in.Sources[0]] == nil {
+			continue
+		}
+		s, _ := sources()[in.Sources[0]].Judge(nil, t.Now)
+		s.SetStored(stored()[s.Source].Waiting)
+		if saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast; s.Failed != 0 && !saidAlready {
+			texts[i] = joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
+		}
+	}
+	return texts
 }
 
 // addDeadLetterTitles names the errors of dead letters that stay on their broker, where they may be read unattended.
@@ -86,7 +109,7 @@ func titleGroup(t *tx, e *incident.Entry) string {
 	return e.Group
 }
 
-func (nt *notificationTexts) notification(a announcement, title string) Notification {
+func (nt *notificationTexts) notification(a announcement, title, failed string) Notification {
 	in := a.of.Incident
 	n := Notification{
 		ID: a.ID, Kind: a.Kind, Incident: a.of.ID(), Site: nt.site, Group: in.Group, Plan: in.Plan, Owner: in.Owner, Team: in.Team,
@@ -101,7 +124,7 @@ func (nt *notificationTexts) notification(a announcement, title string) Notifica
 	if a.Kind == incident.Growing && in.OfGroup() {
 		in.Kind = incident.Growing
 	}
-	news := joinPresent(". ", in.Summary(), strings.Join(in.Evidence, ". "), in.Remedy())
+	news := joinPresent(". ", in.Summary(), failed, strings.Join(in.Evidence, ". "), in.Remedy())
 	if a.Told.Over {
 		news = a.of.Ending()
 	}

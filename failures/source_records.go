@@ -135,7 +135,9 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 		}
 		status, _ := q.Judge(nil, now)
 		changed = changed || status.State.Well() != q.Track.Shown.Well() || !status.State.Well() && status.State != q.Track.Shown || q.Track.Alarm.Since.Equal(now)
+		changed = changed || status.Failed != q.Track.ShownFailed
 		q.Track.Shown = status.State
+		q.Track.ShownFailed = status.Failed
 		rows = append(rows, []any{in.Queue, in.Broker, t.EncodeRecord(q.Track)})
 	}
 	t.Exec(`DELETE FROM {source_states}`)

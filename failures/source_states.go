@@ -29,11 +29,8 @@ func currentSources(t *tx, seen incident.Survey, names ...string) sourceRecords 
 		if numbers.Guessed && slices.Contains(dropped, numbers.Source) {
 			continue
 		}
-		if q := all[numbers.Source]; q != nil && numbers.Consumers == incident.Unknown && q.Track.Baseline != nil && t.Now.Sub(q.Track.AnsweredAt) < time.Minute {
-			continue // the depth of such a broker includes delayed messages
-		}
 		if len(names) == 0 || slices.Contains(names, numbers.Queue) {
-			all.of(numbers.Source).Glance(numbers, t.Now)
+			all.of(numbers.Source).GlanceBeside(numbers, t.Now)
 		}
 	}
 	return all

@@ -55,6 +55,9 @@ func (f *unreadCopyFinder) describe(ctx context.Context, info *jetstream.Consume
 	if err != nil || len(counts) == 0 {
 		return "", err
 	}
+	if client == clientExpected && counts[kindRetry]+counts[kindHold] == 0 { // they wait for its first start, and nothing has tried them
+		return "", nil
+	}
 	total := 0
 	var commands []string
 	for _, kind := range []queueKind{kindRetry, kindHold, kindDue} { // the first two move to the last

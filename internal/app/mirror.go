@@ -47,6 +47,7 @@ func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge 
 	k.store = failures.New(db)
 	b.watch = sources.newWatch(k.consoleBrokers[0])
 	b.watch.deadLetters = func() *foundQueues { return sources.counted(m.Status()) }
+	k.polledSources = func() []string { return sources.withHolds(m.Status()) }
 	return m, err
 }
 

@@ -27,6 +27,8 @@ type mirrorListing struct {
 	consumed, drainable, doubtful []string // for serve
 	gaps                          []queues.Gap
 	kept                          []queues.FailureQueue
+	stored                        []string // those of kept whose messages a failure store has taken
+	costly                        bool     // as [queues.Catalog].CostlyList
 	failureSources
 }
 
@@ -36,12 +38,13 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	if err != nil {
 		return nil, err
 	}
-	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept()}
+	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept(), costly: catalog.CostlyList}
 	for _, q := range l.Kept() {
 		source := mirrorSource(q)
 		source.Free = catalog.CostlyList && s.hasHarmlessDeadLetters(ctx, q)
 		sources = append(sources, source)
 		found.addSourcesOf(q, s.broker)
+		s.noteIfStored(ctx, q, found)
 		parkedFor := queues.ParkedSource(s.broker, q.Name)
 		switch {
 		case q.InUse != "" || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q):
@@ -56,6 +59,31 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	return sources, nil
 }
 
+// noteIfStored keeps a queue that a failure store has emptied from passing for one without failures.
+func (s *mirrorSources) noteIfStored(ctx context.Context, q queues.FailureQueue, found *mirrorListing) {
+	drainer, can := s.broker.(broker.Drainer)
+	if !can {
+		return
+	}
+	if marked, _ := drainer.Drained(ctx, q.Name); marked { // the read of the queue reports a broker that fails
+		found.stored = append(found.stored, q.Name)
+		found.gaps = append(found.gaps, queues.Gap{Queue: q.Name, Why: "a failure store has taken its messages: the console of holdfast serve shows them"})
+	}
+}
+
+// withHolds returns the queues whose holds an open page asks about. Where each request is paid for, those are only the
+// queues with parked messages. The others have the count of the last look.
+func (s *mirrorSources) withHolds(status failures.MirrorStatus) []string {
+	found := s.latest.Load()
+	looked := s.served.watch.latest.Load()
+	return slices.DeleteFunc(slices.Clone(found.parking), func(source string) bool {
+		parked, _ := s.broker.ParkedPlace(source)
+		hasParked := func(q failures.MirrorQueue) bool { return q.Queue == parked && q.Read > 0 }
+		isGone := looked != nil && !slices.Contains(looked.examined, source)
+		return isGone || s.served.leavesOut(source) || found.costly && !slices.ContainsFunc(status.Queues, hasParked)
+	})
+}
+
 // counted gives the states of queues what the mirror knows of their dead letters. It has no counts during a read.
 func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
 	if status.Reading {
@@ -64,6 +92,10 @@ func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
 	found := &foundQueues{left: s.latest.Load().kept, counts: map[string]int64{}}
 	for _, q := range status.Queues {
 		found.counts[q.Queue] = int64(q.Messages + q.Newer)
+	}
+	for _, queue := range s.latest.Load().stored {
+		delete(found.counts, queue)
+		found.err = errStoreTakes
 	}
 	return found
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/console"
@@ -36,6 +37,14 @@ func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local stri
 		c.Store = k.mirror.store
 	}
 	c.Look = func() console.Look { return l.look(watched) }
+	if k.polledSources != nil {
+		c.Brokers = slices.Clone(c.Brokers)
+		c.Brokers[0].Look = func() console.Look {
+			look := l.look(watched)
+			look.Sources = k.polledSources()
+			return look
+		}
+	}
 	return console.Handler(c)
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -33,13 +32,16 @@ type foundQueues struct {
 	matched           map[string]matchedQueue // by name
 	deadLetterSources []string                // of the queues that it takes
 	failureSources                            // of all queues
+	listed            []queues.FailureQueue   // all, with those that a failed list lacks
 	left              []queues.FailureQueue   // all that it does not take
 	untaken           []console.Untaken       // only those with messages
 	counts            map[string]int64        // of those in left that could be counted
-	uncountedSince    map[string]time.Time    // of those that could be counted before
+	uncountedSince    map[string]time.Time    // of the others
+	gone              map[string]bool         // those in left that no longer exist
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
-	err               error                   // why queues may be missing
-	blind             bool                    // because of err, the scan has seen no queue
+	err               error                   // why queues or counts may be missing
+	listErr           error                   // why queues may be missing
+	blind             bool                    // because of listErr, the scan has seen no queue
 }
 
 // matchedQueue is a queue that serve takes because of a pattern. A dead-letter queue has no source.
@@ -63,14 +65,24 @@ func (found *foundQueues) sources() (all []string) {
 	return all
 }
 
-// scan lists the broker's queues, and replaces the finder's result.
-func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQueues {
+// scan lists and counts the broker's queues, and replaces the finder's result. The list and each count have the whole timeout.
+func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
+	found := f.sortQueues(ctx, catalog, timeout)
+	f.count(ctx, found, timeout)
+	f.latest.Store(found)
+	return found
+}
+
+func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	listed, err := f.list(ctx, catalog)
-	found := &foundQueues{matched: f.stillMatched(ctx, catalog), err: err, blind: err != nil && len(listed) == 0, counts: map[string]int64{}}
+	found := &foundQueues{matched: f.stillMatched(ctx, catalog), listErr: err, blind: err != nil && len(listed) == 0}
 	for _, q := range listed {
 		if f.served.takesNothing && f.served.leavesOutFailures(q) {
 			continue
 		}
+		found.listed = append(found.listed, q)
 		found.addSourcesOf(q, f.driver)
 		taker, match := f.takerOf(ctx, catalog, q)
 		_, draining := found.matched[q.Name]
@@ -80,16 +92,15 @@ func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog) *foundQ
 		switch {
 		case taker == nil && !draining:
 			found.left = append(found.left, q)
-			f.countUntaken(ctx, q, found)
 		case taker == f:
 			f.take(q, match, found)
 		}
 	}
 	if err != nil {
 		f.addLiteralNames(ctx, found)
+		f.remember(found)
 	}
 	found.deadLetterSources = f.completeSources(found)
-	f.latest.Store(found)
 	return found
 }
 
@@ -116,17 +127,33 @@ func (f *queueFinder) take(q queues.FailureQueue, match matchedQueue, found *fou
 	}
 }
 
-// recount renews the numbers of the last scan, without its list.
-func (f *queueFinder) recount(ctx context.Context) {
-	found := *f.current()
-	found.untaken = nil
-	found.counts = map[string]int64{}
-	found.uncountedSince = nil
-	for _, q := range found.left {
+// remember keeps the queues that an incomplete list lacks. A pattern takes none of them on old evidence.
+func (f *queueFinder) remember(found *foundQueues) {
+	before := f.current()
+	isListed := nameSet(found.listed)
+	wasLeft := nameSet(before.left)
+	for _, q := range before.listed {
+		_, matched := found.matched[q.Name]
+		left := wasLeft[q.Name] && !before.gone[q.Name]
+		if isListed[q.Name] || !left && !matched && !slices.Contains(f.named, q.Name) {
+			continue
+		}
 		q.Counted = false
-		f.countUntaken(ctx, q, &found)
+		q.Unacked = 0
+		found.listed = append(found.listed, q)
+		found.addSourcesOf(q, f.driver)
+		if left && !matched {
+			found.left = append(found.left, q)
+		}
 	}
-	f.latest.Store(&found)
+}
+
+func nameSet(all []queues.FailureQueue) map[string]bool {
+	names := map[string]bool{}
+	for _, q := range all {
+		names[q.Name] = true
+	}
+	return names
 }
 
 // completeSources adds the sources that the names of the queues suggest, and those of earlier scans. A list may be
@@ -138,7 +165,7 @@ func (f *queueFinder) completeSources(found *foundQueues) []string {
 			all = append(all, source)
 		}
 	}
-	if found.err != nil {
+	if found.listErr != nil {
 		all = append(all, f.current().deadLetterSources...)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(all)))
@@ -216,42 +243,6 @@ func (f *queueFinder) addLiteralNames(ctx context.Context, found *foundQueues) {
 	for _, p := range f.served.deadLetterPatterns {
 		add(p.Name, matchedQueue{})
 	}
-}
-
-func (f *queueFinder) countUntaken(ctx context.Context, q queues.FailureQueue, found *foundQueues) {
-	if f != f.neighbours[0] { // that one counts for all
-		return
-	}
-	if !q.Counted {
-		depth, err := f.driver.Depth(ctx, q.Name)
-		if err != nil && !errors.Is(err, broker.ErrMissing) {
-			found.err = cmp.Or(found.err, fmt.Errorf("%s: %w", q.Name, err))
-			found.noteUncounted(q.Name, f.current())
-			return
-		}
-		if q.Doubtful() && depth.Consumers > 0 { // such as a service that reads payment.failed
-			return
-		}
-		q.Messages = depth.Messages
-	}
-	found.counts[q.Name] = int64(q.Messages)
-	if q.Messages > 0 {
-		found.untaken = append(found.untaken, console.Untaken{Queue: q.Name, Messages: int64(q.Messages), Source: onlySource(q)})
-	}
-}
-
-func (found *foundQueues) noteUncounted(queue string, before *foundQueues) {
-	since := before.uncountedSince[queue]
-	if _, wasCounted := before.counts[queue]; wasCounted {
-		since = time.Now()
-	}
-	if since.IsZero() {
-		return
-	}
-	if found.uncountedSince == nil {
-		found.uncountedSince = map[string]time.Time{}
-	}
-	found.uncountedSince[queue] = since
 }
 
 // onlySource goes by the name unless the broker shows exactly one source.

@@ -92,6 +92,11 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 		w.addFailureSource(ctx, watched, name, view)
 	}
 	watched.add(usesHoldfast, slices.Concat(view.Sources, stored.reported)...)
+	for _, name := range w.failureSources().parking {
+		if watched[name] != 0 { // however it came to be watched
+			watched.add(usesHoldfast, name)
+		}
+	}
 	watched.add(isNamed, w.Queues...)
 	maps.DeleteFunc(watched, func(name string, _ watchReason) bool { return matchesAny(w.settings.ignored, name) })
 	watched.add(usesHoldfast, stored.steered...)

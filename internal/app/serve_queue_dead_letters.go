@@ -47,6 +47,7 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 func (w *queueWatch) keeperOfDeadLetters(name string, ready int64) incident.Queue {
 	return incident.Queue{
 		Source: incident.Source{Broker: w.Name, Queue: name}, Ready: ready, Consumers: incident.Unknown, KeepsDeadLetters: true,
+		HeldFailed: &queues.FailedCount{},
 	}
 }
 

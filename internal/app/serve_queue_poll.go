@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -33,11 +35,14 @@ const (
 type answer struct {
 	at     time.Time
 	exists bool
-	held   optional.Count
+	held   *contents.Held // nil until its hold has been asked about
 }
 
 func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQueues) []incident.Queue {
 	view := newBrokerView(look)
+	if w.counter == nil {
+		w.counter = &contents.Counter{Driver: w.Driver, Holds: &contents.Holds{Driver: w.Driver, Swept: look.VHost != ""}}
+	}
 	maps.DeleteFunc(w.nextAt, func(name string, at time.Time) bool {
 		return time.Now().After(at) || view.listed[name] != nil && view.listed[name].State == "running"
 	})
@@ -54,6 +59,7 @@ func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQ
 		q.MaxWait = w.settings.maxWaitOf(name)
 		q.Ignored = matchesAny(w.settings.ignored, name)
 		q.MayHoldDelayedTasks = view.withDelayedTasks[name]
+		q.HeldFailed = w.lastFailedInHold(name, watched[name])
 		view.describe(q)
 		if w.lost {
 			q.Ready = incident.Unknown
@@ -163,50 +169,52 @@ func (w *queueWatch) countSource(ctx context.Context, q *incident.Queue) {
 		q.Consumers = q.Totals.Consumers.Or(incident.Unknown)
 		return
 	}
-	counted := w.count(ctx, q.Queue, 0)
+	counted := w.count(ctx, q.Queue)
 	q.Ready = counted.Ready
 	q.Consumers = counted.Consumers
 	q.Trouble = counted.Trouble
 }
 
+// askHold repeats the last count of a hold that is seldom asked about.
 func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *brokerView, names []string) {
 	hold := w.Driver.HoldPlace(q.Queue)
-	counted := w.count(ctx, hold, w.holdPause)
-	q.Held = w.lastHeld(q.Queue, counted)
-	if counted.Trouble == incident.Missing && view.lacks(hold) {
+	w.mu.Lock()
+	held := w.answers[q.Queue].held
+	w.mu.Unlock()
+	if held == nil || !w.isPaused(hold) {
+		how := contents.HoldCount{QueueNames: names}
+		if listed := view.listed[hold]; listed != nil {
+			how.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
+		}
+		held = new(w.counter.Held(ctx, q.Queue, how))
+		w.pauseAfter(hold, incident.TroubleOf(held.Err), w.holdPause)
+		w.keepHeld(q.Queue, held)
+	}
+	q.Held = held.Messages
+	q.HeldIsGuess = held.IsGuess
+	q.HeldFailed = &held.Failed
+	if errors.Is(held.Err, broker.ErrMissing) && view.lacks(hold) {
 		q.Held = 0
-	}
-	listed := view.listed[hold]
-	if listed != nil && q.Held != incident.Unknown {
-		q.Held = max(q.Held, listed.Messages) // the depth leaves out what a consumer or a look has at this moment
-	}
-	if counted.Ready != incident.Unknown && (len(view.listed) == 0 || listed != nil) { // otherwise another library consumes it
-		w.addRefused(ctx, q, names)
 	}
 }
 
-// lastHeld repeats the last count of a hold that is seldom asked about.
-func (w *queueWatch) lastHeld(queue string, counted incident.Queue) int64 {
+func (w *queueWatch) keepHeld(queue string, held *contents.Held) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	last := w.answers[queue]
-	if counted.Ready != incident.Unknown || counted.Trouble != "" {
-		last.held = optional.Counted(counted.Ready)
-		w.answers[queue] = last
-	}
-	return last.held.Or(incident.Unknown)
+	last.held = held
+	w.answers[queue] = last
 }
 
-// addRefused counts messages that wait for a turn as held.
-func (w *queueWatch) addRefused(ctx context.Context, q *incident.Queue, listed []string) {
-	if q.Held == incident.Unknown {
-		return
-	}
-	found, err := w.refused.Find(ctx, w.Driver, q.Queue, listed)
-	q.HeldIsGuess = q.Held == 0 && found.IsGuess()
-	q.Held += found.Messages
-	if err != nil && q.Held == 0 && !errors.Is(err, broker.ErrPermission) { // or no hold would ever be over
-		q.Held = incident.Unknown
+// lastFailedInHold is for a queue whose turn does not come in this look.
+func (w *queueWatch) lastFailedInHold(queue string, why watchReason) *queues.FailedCount {
+	switch held := w.answers[queue].held; {
+	case why < usesHoldfast:
+		return &queues.FailedCount{}
+	case held == nil:
+		return new(queues.CountFailed(queues.Uncounted))
+	default:
+		return &held.Failed
 	}
 }
 
@@ -217,12 +225,9 @@ func expires(q *management.Queue) bool {
 
 var uncountedQueue = incident.Queue{Ready: incident.Unknown, Consumers: incident.Unknown, Held: incident.Unknown}
 
-func (w *queueWatch) count(ctx context.Context, queue string, pause time.Duration) incident.Queue {
+func (w *queueWatch) count(ctx context.Context, queue string) incident.Queue {
 	q := uncountedQueue
-	w.mu.Lock()
-	_, paused := w.nextAt[queue]
-	w.mu.Unlock()
-	if paused {
+	if w.isPaused(queue) {
 		return q
 	}
 	depth, err := w.Driver.Depth(ctx, queue)
@@ -231,16 +236,28 @@ func (w *queueWatch) count(ctx context.Context, queue string, pause time.Duratio
 	}
 	q.Ready, q.Consumers = incident.Numbers(depth, err)
 	q.Trouble = incident.TroubleOf(err)
+	w.pauseAfter(queue, q.Trouble, 0)
+	return q
+}
+
+func (w *queueWatch) isPaused(queue string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, paused := w.nextAt[queue]
+	return paused
+}
+
+// pauseAfter says when a queue is asked about again.
+func (w *queueWatch) pauseAfter(queue string, trouble incident.Trouble, pause time.Duration) {
 	switch {
-	case q.Trouble == incident.Missing && w.Look().VHost != "":
+	case trouble == incident.Unreachable:
+		return
+	case trouble == incident.Missing && w.Look().VHost != "":
 		pause = max(pause, missingQueuePause)
-	case q.Trouble == incident.Uncounted:
+	case trouble == incident.Uncounted:
 		pause = w.holdPause
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if q.Trouble != incident.Unreachable {
-		w.nextAt[queue] = time.Now().Add(pause)
-	}
-	return q
+	w.nextAt[queue] = time.Now().Add(pause)
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/findings"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
-	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 )
 
 const (
@@ -55,7 +55,7 @@ type queueWatch struct {
 	holdPause time.Duration // between two questions about a hold, where those are costly
 
 	pace     askingPace
-	refused  refused.Finder
+	counter  *contents.Counter // nil before the first look
 	names    queueNameCache
 	limitsAt map[string]time.Time // by queue
 	latest   atomic.Pointer[watchCoverage]
@@ -244,7 +244,7 @@ func (w *queueWatch) noteCoverage(ranked []string, view *brokerView) {
 		c.gaps = append(c.gaps, fmt.Sprintf("Some queues of %s may not be watched: %v", w.Name, err))
 	}
 	if lost := slices.Sorted(maps.Keys(w.deadLetters().uncountedSince)); len(lost) > 0 {
-		c.gaps = append(c.gaps, fmt.Sprintf("Serve can no longer count the dead letters in %.100q on %s, so new ones raise no alarm", lost[0], w.Name))
+		c.gaps = append(c.gaps, fmt.Sprintf("Serve cannot count the dead letters in %.100q on %s, so new ones raise no alarm", lost[0], w.Name))
 	}
 	if len(c.gaps) > len(w.current().gaps) {
 		w.logger.Warn("holdfast: " + strings.Join(c.gaps, ". "))

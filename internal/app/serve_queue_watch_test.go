@@ -64,11 +64,11 @@ func TestQueueWatch_gives_dead_letters_to_their_only_queue_or_a_state_of_their_o
 	}
 	finder := &queueFinder{driver: b}
 	finder.neighbours = []*queueFinder{finder}
-	finder.latest.Store(&foundQueues{left: left, err: errors.New("no permission to list functions")})
+	finder.latest.Store(&foundQueues{left: left, listErr: errors.New("no permission to list functions")})
 	if err := b.Publish(t.Context(), broker.Target{Queue: "dead"}, &broker.Message{}); err != nil {
 		t.Fatal(err)
 	}
-	finder.recount(t.Context())
+	finder.recount(t.Context(), time.Minute)
 	w := newQueueWatch(console.Broker{Name: "main", Driver: b})
 	w.onlyWatches = true
 	w.deadLetters = finder.current
@@ -126,7 +126,7 @@ func TestQueueWatch_reports_dead_letters_that_it_can_no_longer_count(t *testing.
 		reported bool
 	}{{"dead", false}, {"", false}, {"dead", true}, {"dead", true}, {"", false}} {
 		b.denied = step.denied
-		finder.recount(t.Context())
+		finder.recount(t.Context(), time.Minute)
 		w.poll(t.Context(), console.Look{}, storedQueues{})
 		later := time.Now().Add(time.Hour)
 		look := telemetry.BrokerLook{ExaminedAt: later}

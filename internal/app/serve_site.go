@@ -131,8 +131,8 @@ func (s *Site) follow(ctx context.Context, b *siteBroker) {
 	for retry := time.Second; ; {
 		catalog := b.guard.newCatalog()
 		before := b.finder.current()
+		found := b.finder.scan(ctx, catalog, b.monitor.cfg.Timeout)
 		limited, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
-		found := b.finder.scan(limited, catalog)
 		b.guard.useCatalog(catalog)
 		if ctx.Err() == nil {
 			s.logChanges(b, before, found)
@@ -165,9 +165,7 @@ func (b *siteBroker) recountUntil(ctx context.Context, end time.Time) {
 	_, countsCheaply := b.finder.driver.(optional.TotalsCounter)
 	pause := max(b.monitor.cfg.Every, queueWatchInterval)
 	for countsCheaply && time.Until(end) > pause && wait.Sleep(ctx, pause) {
-		limited, cancel := context.WithTimeout(ctx, b.monitor.cfg.Timeout)
-		b.finder.recount(limited)
-		cancel()
+		b.finder.recount(ctx, b.monitor.cfg.Timeout)
 	}
 }
 

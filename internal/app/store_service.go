@@ -33,6 +33,7 @@ type StoreService struct {
 	inherited      *StoreService   // has the connections of the service that this one replaces; may be nil
 	brokers        map[Config]Broker
 	consoleBrokers []console.Broker
+	polledSources  func() []string // of holdfast console, which has no site; may be nil
 	databases      map[StoreConfig]Store
 }
 

@@ -170,7 +170,7 @@ func (b *ServedBroker) checkWatched(ctx context.Context, say func(string, ...any
 
 // checkFound says which queues the patterns match, and which failed messages serve leaves on the broker.
 func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any)) error {
-	found := b.finder.scan(ctx, b.guard.catalog())
+	found := b.finder.scan(ctx, b.guard.catalog(), DefaultTimeout)
 	all := b.checkDrains(ctx, failures.Broker{Driver: b.guard.driver, Queues: found.names()}, say)
 	reported := b.guard.reportLeftOut(ctx, slices.Concat(b.finder.named, found.names()), say)
 	for _, q := range found.untaken {

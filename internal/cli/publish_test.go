@@ -47,5 +47,8 @@ func TestPublish_to_a_new_queue_warns_of_no_other_client(t *testing.T) {
 			t.Errorf("%s exits with %d: %s", line, r.code, r.errOut)
 		}
 	}
+	if r := f.run("parked", "orders"); strings.Contains(r.out+r.errOut, "tried again") {
+		t.Errorf("no consumer has run yet: %s%s", r.out, r.errOut)
+	}
 	f.want(f.run("resume", "orders"), cmdutil.ExitOK, "resumed 0") // the short name leads to its hold
 }

@@ -19,6 +19,9 @@ type Queue struct {
 	Ready, Consumers, Held int64
 	HeldIsGuess            bool // they may all be ordinary retries
 
+	// HeldFailed counts those that are held after their last attempt. It is nil if nobody has asked.
+	HeldFailed *queues.FailedCount
+
 	// Totals is nil if the broker gives none. They were counted TotalsAge ago.
 	Totals    *optional.Totals
 	TotalsAge time.Duration

@@ -11,7 +11,6 @@ import (
 
 // rowsOfReaders names the rows that run each file which reads a queue.
 var rowsOfReaders = map[string]string{
-	"console/queue_poller.go":                     "console-queue-page serve",
 	"failures/inbox_retention.go":                 "oldest-parked",
 	"failures/mirror_read.go":                     "console",
 	"failures/notification_text.go":               "serve",

@@ -27,6 +27,7 @@ var mutations = slices.Concat(
 	consumerMutations,
 	driverMutations,
 	holdMutations,
+	countMutations,
 	commandMutations,
 	copyMutations,
 	fidelityMutations,

@@ -116,7 +116,7 @@ func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []stri
 		return err
 	}
 	slices.SortStableFunc(all, dueFirst)
-	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAIT", "LIMIT", "WAITING", "DONE/MIN", "FAILURES/MIN", "WHY"}}
+	table := render.Table{Headers: []string{"QUEUE", "BROKER", "TEAM", "STATE", "WAIT", "LIMIT", "WAITING", "FAILED", "DONE/MIN", "FAILURES/MIN", "WHY"}}
 	for _, s := range all {
 		why := slices.Concat(s.Warnings, s.Control.Settings())
 		if !s.State.Well() {
@@ -126,7 +126,7 @@ func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []stri
 			why = []string{s.Reason + ". " + s.Advice}
 		}
 		table.AddRow(s.Queue, s.Broker, s.Team, stateText(&s), knownWait(s.WaitSeconds), knownWait(s.MaxWaitSeconds),
-			known(s.Backlog), known(s.DonePerMinute), known(s.FailedPerMinute), strings.Join(why, "; "))
+			known(s.Backlog), s.FailedText(), known(s.DonePerMinute), known(s.FailedPerMinute), strings.Join(why, "; "))
 		d.EmitIfJSON(struct {
 			storesession.LineType
 			queuestate.Status
@@ -202,9 +202,14 @@ func printIncident(d *storesession.Session, s *queuestate.Status) {
 	}
 }
 
-// summaryOf counts as parked what the store has taken. Of any other queue, it does not know that.
+// summaryOf goes by serve's numbers. Only its store's part of the parked messages is known.
 func summaryOf(d *storesession.Session, s *queuestate.Status) *queuesession.Summary {
-	sum := &queuesession.Summary{Waiting: s.Backlog, Retrying: s.Retrying, Held: s.Held, Parked: queuesession.Uncounted}
+	sum := &queuesession.Summary{
+		Waiting: s.Backlog, Retrying: s.Retrying, Held: s.Held, Postponed: s.Postponed, Parked: queuesession.Uncounted, FailedCount: s.FailedCount,
+	}
+	if s.Held < 0 && !s.FailedAtLeast { // it has no hold, or Pub/Sub gives no other numbers
+		sum.Held = max(s.HeldAfterLastAttempt(), 0)
+	}
 	for _, b := range d.Snapshot.Backlogs {
 		if b.Broker == s.Broker && b.Queue == s.Queue {
 			sum.Parked = max(sum.Parked, 0) + b.Waiting

@@ -22,7 +22,7 @@ import (
 func Local(s *failures.Store, hiding func() *cmdutil.Hiding) Backend {
 	return Backend{
 		Records: localRecords{s}, Messages: localMessages{s.Messages, hiding}, Groups: localGroups{s.Groups, s}, Plans: localPlans{s.Plans, s, hiding},
-		Payloads: localPayloads{s.Messages, hiding}, Sources: localSources{s.SourceQueues()},
+		Payloads: localPayloads{s.Messages, hiding}, Sources: localSources{s.SourceQueues(), s},
 	}
 }
 

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -17,36 +19,81 @@ type Sources interface {
 	Steer(ctx context.Context, in incident.Source, c queuestate.Change) (warnings []string, err error)
 }
 
-type localSources struct{ queuestate.Store }
+type localSources struct {
+	queuestate.Store
+	messages *failures.Store
+}
 
 func (s localSources) List(ctx context.Context) ([]queuestate.Status, error) {
 	overview, err := s.Overview(ctx, incident.Survey{})
+	if err != nil {
+		return nil, err
+	}
+	stored, err := s.countStored(ctx)
+	for i, q := range overview.Queues {
+		overview.Queues[i].SetStored(stored[q.Source])
+	}
 	return overview.Queues, err
 }
 
 func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.Detail, error) {
-	return s.Detail(ctx, incident.Survey{}, in, time.Hour)
+	d, err := s.Detail(ctx, incident.Survey{}, in, time.Hour)
+	if err != nil {
+		return d, err
+	}
+	stored, err := s.countStored(ctx)
+	d.SetStored(stored[in])
+	return d, err
+}
+
+func (s localSources) countStored(ctx context.Context) (map[incident.Source]int64, error) {
+	status, err := s.messages.Status(ctx)
+	stored := map[incident.Source]int64{}
+	for _, b := range status.Backlogs {
+		stored[incident.Source{Broker: b.Broker, Queue: b.Queue}] += b.Waiting
+	}
+	return stored, err
 }
 
 type remoteSources struct{ api *consoleapi.Client }
 
 func (s remoteSources) List(ctx context.Context) (all []queuestate.Status, err error) {
 	var page struct {
-		Queues []struct{ Status *queuestate.Status }
+		Queues []struct {
+			Status  *queuestate.Status
+			Failed  *int64
+			Waiting int64
+		}
 	}
 	err = s.api.Get(ctx, "queues", nil, &page)
 	for _, q := range page.Queues {
 		if q.Status != nil {
-			all = append(all, withoutMissingWaits(*q.Status))
+			all = append(all, withFailed(withoutMissingWaits(*q.Status), q.Failed, q.Waiting))
 		}
 	}
 	return all, err
 }
 
 func (s remoteSources) Get(ctx context.Context, in incident.Source) (d queuestate.Detail, err error) {
-	err = s.api.Get(ctx, "queue", params("broker", in.Broker, "queue", in.Queue), &d)
-	d.Status = withoutMissingWaits(d.Status)
+	var page struct {
+		queuestate.Detail
+		AllFailed *int64 `json:"all_failed"`
+	}
+	err = s.api.Get(ctx, "queue", params("broker", in.Broker, "queue", in.Queue), &page)
+	d = page.Detail
+	d.Status = withFailed(withoutMissingWaits(d.Status), page.AllFailed, d.Failed)
 	return d, err
+}
+
+// withFailed is also for an older serve, which sends only what its store has.
+func withFailed(s queuestate.Status, all *int64, stored int64) queuestate.Status {
+	if all != nil {
+		s.Failed = *all
+		return s
+	}
+	s.FailedCount = queues.CountFailed(stored)
+	s.AddFailed(queues.CountFailed(queues.Uncounted))
+	return s
 }
 
 // withoutMissingWaits keeps what an older serve does not send from being read as 0.

@@ -120,6 +120,9 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) (hold countedHol
 	if busy {
 		hold.Messages = cmp.Or(max(hold.Messages, listed.Messages), Uncounted)
 	}
+	if q.Messages == 0 && q.Approximate && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent() { // on Pub/Sub a count is a read
+		hold.Messages = Uncounted
+	}
 	if hold.Messages <= 0 {
 		c.samples.Delete(listed.Name)
 		return hold

@@ -36,6 +36,7 @@ const (
 type letters struct {
 	Marks     map[string]*letterMark `json:",omitempty"` // by dead-letter queue; "" is the failure store
 	Listed    bool                   `json:",omitempty"` // Marks has had all dead-letter queues
+	Partial   bool                   `json:",omitempty"` // the last look may have missed some
 	CountedAt time.Time              `json:",omitzero"`
 
 	OnBroker int64     `json:",omitempty"` // all new ones so far that the store has not taken
@@ -116,6 +117,7 @@ func (l *letters) count(seen incident.DeadLetters, now time.Time) (added int64, 
 			l.OnBroker += n
 		}
 	}
+	l.Partial = !seen.Complete
 	if seen.Complete {
 		l.Listed = true
 		l.forgetUnlisted(now)

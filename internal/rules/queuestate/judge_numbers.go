@@ -26,6 +26,7 @@ func (j *judge) describe(brakes incident.Brakes) {
 		j.describeCounters(brakes)
 		j.describeWaits()
 	}
+	j.describeFailed()
 	j.describeReports()
 	j.describeControl()
 }

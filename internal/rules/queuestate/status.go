@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/consumer/report"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // State is how a queue does, in one word.
@@ -69,6 +70,11 @@ type Status struct {
 
 	// SuggestedMaxWaitSeconds is the max wait that accepting would set.
 	SuggestedMaxWaitSeconds int64 `json:"suggested_max_wait_seconds,omitempty"`
+
+	// Failed is the one number of its failed messages. Postponed is how many of Held are only retrying.
+	queues.FailedCount
+	FailedParts FailedParts `json:"-"`
+	Postponed   int64       `json:"postponed,omitempty"`
 
 	// DeadLetters wait in DeadLetterQueues or in the store. NewDeadLetters says that new ones are the reason of the state.
 	// UsualDeadLetters may come within five minutes without an alarm.

@@ -51,6 +51,8 @@ type Track struct {
 	Passed                 int64     `json:",omitempty"`
 	Baseline               *baseline `json:",omitempty"`
 
+	HeldFailed heldCount `json:",omitzero"`
+
 	DeadLetters  int64     `json:",omitempty"`
 	DeadLetterAt time.Time `json:",omitzero"`
 	Letters      letters   `json:",omitzero"`
@@ -71,8 +73,9 @@ type Track struct {
 	Minute      Point               `json:",omitzero"`
 	RecentWaits []int64             `json:",omitempty"` // see [Status]
 
-	Shown  State `json:",omitempty"` // open pages are updated when it changes
-	Unwell bool  `json:",omitempty"` // it may alarm, so its Limits are wanted
+	Shown       State `json:",omitempty"` // open pages are updated when it changes
+	ShownFailed int64 `json:",omitempty"` // likewise
+	Unwell      bool  `json:",omitempty"` // it may alarm, so its Limits are wanted
 }
 
 // Queue is all that is stored of one source queue.
@@ -104,6 +107,7 @@ func (t *Track) countsAcknowledgements() bool {
 // Glance takes current numbers from somebody who has not followed the queue, and so leaves its waits alone.
 func (q *Queue) Glance(seen incident.Queue, now time.Time) {
 	t := &q.Track
+	t.noteHeld(seen, now)
 	if seen.Ready == incident.Unknown {
 		t.Trouble = cmp.Or(seen.Trouble, t.Trouble)
 		return

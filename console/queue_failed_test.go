@@ -1,0 +1,176 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/store/sqlite"
+)
+
+// holdingBroker has the held messages of orders, and counts the requests for them.
+type holdingBroker struct {
+	*membroker.Broker
+	held     []*broker.Stored
+	holdErr  error
+	latency  time.Duration
+	billed   bool
+	requests atomic.Int64
+}
+
+func (b *holdingBroker) Depth(_ context.Context, queue string) (broker.Depth, error) {
+	b.requests.Add(1)
+	d := broker.Depth{Consumers: 1, Approximate: b.billed, Blind: b.billed}
+	if queue != b.HoldPlace("orders") {
+		return d, nil
+	}
+	if b.latency > 0 {
+		time.Sleep(b.latency)
+	}
+	if b.billed {
+		d.ReadFacts = readcost.Fixed{Counting: readcost.AlwaysCounts, CountsAttempts: true, Kind: readcost.OwnQueue}
+	}
+	d.Messages = len(b.held)
+	d.Consumers = 0
+	return d, b.holdErr
+}
+
+func (b *holdingBroker) Sift(
+	ctx context.Context, _ string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
+) (sum broker.Sifted, err error) {
+	b.requests.Add(1)
+	for _, m := range b.held[:min(o.Limit, len(b.held))] {
+		sum.Seen++
+		if _, err := pick(ctx, m); err != nil {
+			return sum, err
+		}
+	}
+	return sum, nil
+}
+
+func failedOrders(n, attempt int, reason broker.Reason) (all []*broker.Stored) {
+	for i := range n {
+		origin := broker.Origin{Queue: "orders"}
+		c := &broker.Capture{
+			ID: fmt.Sprint(reason, attempt, "-", i), Origin: origin, Reason: reason, Attempt: attempt, Lap: 1, Failures: 1,
+			Error: "no such tax rate", FirstFailedAt: time.Now(), FailedAt: time.Now(),
+		}
+		m := &broker.Message{Body: fmt.Append(nil, i), Headers: map[string]any{}, Origin: origin}
+		c.Each(func(name string, value any) { m.Headers[name] = value })
+		all = append(all, &broker.Stored{Message: m, Capture: c})
+	}
+	return all
+}
+
+var markup = regexp.MustCompile(`(<[^>]*>|\s)+`)
+
+// consoleOfOrders returns the text of each page, for a store with so many messages.
+func consoleOfOrders(t *testing.T, b *holdingBroker, stored int) func(path string) string {
+	b.Broker = membroker.New()
+	t.Cleanup(func() { _ = b.Close() })
+	db, err := sqlite.Open(t.Context(), sqlite.Config{Path: filepath.Join(t.TempDir(), "store.db")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(db.Close)
+	store := failures.New(db)
+	err = store.Migrate(t.Context())
+	if err == nil && stored > 0 {
+		intake, intakeErr := store.Intake(t.Context(), "main", "orders.parked")
+		err = errors.Join(intakeErr, intake.Keep(t.Context(), failedOrders(stored, 5, broker.ReasonExhausted)), store.CatchUp(t.Context()))
+	}
+	h, handlerErr := Handler(Config{
+		Store: store, Brokers: []Broker{{Name: "main", Driver: b, Queues: []string{"orders"}}},
+		Access: Access{Tokens: []Token{{Name: "reader", Secret: secretOf("reader"), Permission: Permission{Role: Reader}}}},
+	})
+	if err := errors.Join(err, handlerErr); err != nil {
+		t.Fatal(err)
+	}
+	return func(path string) string {
+		return markup.ReplaceAllString(doRequest(h, "reader", http.MethodGet, path).Body.String(), " ")
+	}
+}
+
+const pageOfOrders = "queue?broker=main&queue=orders"
+
+func wantOnPages(t *testing.T, page func(string) string, want map[string]string) {
+	t.Helper()
+	for path, text := range want {
+		got := page(path)
+		if !strings.Contains(strings.ReplaceAll(got, `": `, `":`), text) {
+			t.Errorf("/%s lacks %q: %s", path, text, got)
+		}
+		for _, allClear := range []string{"No failed messages", "No message is held", "No queue has failed"} {
+			if strings.Contains(got, allClear) {
+				t.Errorf("/%s says %q", path, allClear)
+			}
+		}
+	}
+}
+
+func TestEachPageHasTheSameNumberOfFailedMessages(t *testing.T) {
+	t.Parallel()
+	for _, stored := range []int{12, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			page := consoleOfOrders(t, &holdingBroker{held: append(failedOrders(86-stored, 5, ""), failedOrders(20, 1, "")...)}, stored)
+			wantOnPages(t, page, map[string]string{
+				"": "86 failed messages", "queues": "86 failed", pageOfOrders: "Failed messages 86",
+				"api/v1/overview": `"failed":86`, "api/v1/queues": `"failed":86`, "api/v1/" + pageOfOrders: `"all_failed":86`,
+			})
+			wantOnPages(t, page, map[string]string{pageOfOrders: "Retrying 20", "api/v1/" + pageOfOrders: fmt.Sprint(`"failed":`, stored, ",")})
+		})
+	}
+}
+
+func TestNoPageGivesTheAllClearWithoutACountOfHeldMessages(t *testing.T) {
+	t.Parallel()
+	for name, b := range map[string]*holdingBroker{"not yet": {latency: 8 * time.Second}, "never": {holdErr: broker.ErrUnsupported}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				wantOnPages(t, consoleOfOrders(t, b, 0), map[string]string{
+					"": "Not all is known", "queues": "? failed", "outages": "Outages", pageOfOrders: "held messages could not be counted",
+					"api/v1/overview": `"failed":-1`, "api/v1/queues": `"failed":-1`,
+				})
+				time.Sleep(time.Minute)
+			})
+		})
+	}
+}
+
+func TestTheOverviewGivesNoAllClearBeforeServeHasListedTheQueues(t *testing.T) {
+	t.Parallel()
+	b := membroker.New()
+	t.Cleanup(func() { _ = b.Close() })
+	h := newHandler(t, Broker{Name: "main", Driver: b, Look: func() Look { return Look{Broker: "main", Unlisted: errors.New("not yet")} }})
+	if got := doRequest(h, "reader", http.MethodGet, "api/v1/overview").Body.String(); !strings.Contains(got, `"failed_at_least"`) {
+		t.Error(got)
+	}
+}
+
+func TestAnOpenPageSparesABrokerThatBillsEachRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := &holdingBroker{billed: true, held: failedOrders(9, 5, "")}
+		page := consoleOfOrders(t, b, 1)
+		const polls = 10
+		for range polls {
+			wantOnPages(t, page, map[string]string{"queues": "10 failed"})
+			time.Sleep(pollInterval + time.Second)
+		}
+		if n := b.requests.Load(); n > polls+1 { // two counts in every other poll, and one read
+			t.Errorf("%d requests in %d polls", n, polls)
+		}
+	})
+}

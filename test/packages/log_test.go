@@ -29,10 +29,10 @@ func TestATerminalShowsEachEventAndEachTraceOnce(t *testing.T) {
 	inBoth(t, newSourceProject, func(_ *testing.T, p *project) {
 		p.send("a", "fail", "bug 1", "bug 2", "bug 3", "work")
 		app := p.obeyOnTerminal(`{"queues":{"a":{}}}`)
-		p.await("a: parked fail attempt=1: Park: unpaid, from ", `a: delayed "bug 3" attempt=2 wait=10s: `, "done work")
+		p.await("a: parked fail attempt=1: Park: unpaid, from ", `a: retrying "bug 3" attempt=2 wait=10s: `, "done work")
 		app.stop()
 		p.wantInOutput(map[string]int{
-			`(?m)^\d\d:\d\d:\d\d INFO  a: delayed "bug \d" attempt=1 wait=1s: \w+Error: no such card$`: 3,
+			`(?m)^\d\d:\d\d:\d\d INFO  a: retrying "bug \d" attempt=1 wait=1s: \w+Error: no such card$`: 3,
 			`in charge|at charge`: 1, `unpaid`: 1, `level=|has failed|holdfast[-_]mq/`: 0,
 		})
 	})
@@ -42,7 +42,7 @@ func TestPythonsLoggingRepeatsNothingInATerminal(t *testing.T) {
 	p := newSourceProject(t, python)
 	p.send("a", "bug")
 	app := p.obeyOnTerminal(`{"logging":{},"queues":{"a":{}}}`)
-	p.await("a: delayed bug attempt=2")
+	p.await("a: retrying bug attempt=2")
 	app.stop()
 	p.wantInOutput(map[string]int{`in charge`: 1, `has failed`: 0})
 }

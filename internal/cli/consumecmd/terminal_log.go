@@ -79,7 +79,7 @@ func (l terminalLog) Handle(_ context.Context, record slog.Record) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	summary, trace := l.describeLocked(e.queue, e.failure)
-	event := strings.TrimSpace(strings.TrimPrefix(record.Message, "holdfast: ")+" "+e.id) + e.fields
+	event := strings.TrimSpace(eventWord(record.Message)+" "+e.id) + e.fields
 	parts := slices.DeleteFunc([]string{e.queue, event, e.text, summary}, func(part string) bool { return part == "" })
 	text := fmt.Sprintf("%s %-5s %s\n", record.Time.Format(time.TimeOnly), record.Level, render.Printable(strings.Join(parts, ": ")))
 	for line := range strings.Lines(trace) {
@@ -87,6 +87,15 @@ func (l terminalLog) Handle(_ context.Context, record slog.Record) error {
 	}
 	_, err := io.WriteString(l.w, text)
 	return err
+}
+
+// eventWord is the word that the commands use. Other logs keep the event's kind, because people search them for it.
+func eventWord(message string) string {
+	kind := strings.TrimPrefix(message, "holdfast: ")
+	if kind == string(holdfast.EventDelayed) {
+		return "retrying"
+	}
+	return kind
 }
 
 func (l terminalLog) entryOf(record slog.Record) (e terminalEntry) {

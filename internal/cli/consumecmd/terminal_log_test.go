@@ -28,11 +28,11 @@ func TestTerminalLog(t *testing.T) {
 	}{
 		"a new error has its trace once": {
 			events: []holdfast.Event{bug, bug},
-			want:   "INFO  q: delayed 7 attempt=1: KeyError: 'cents'\n" + shown + "    KeyError: 'cents'\nINFO  q: delayed 7 attempt=1: KeyError: 'cents'\n",
+			want:   "INFO  q: retrying 7 attempt=1: KeyError: 'cents'\n" + shown + "    KeyError: 'cents'\nINFO  q: retrying 7 attempt=1: KeyError: 'cents'\n",
 		},
 		"a program's own log has the trace instead": {
 			events: []holdfast.Event{bug}, programHasLog: true,
-			want: "INFO  q: delayed 7 attempt=1: KeyError: 'cents'\n",
+			want: "INFO  q: retrying 7 attempt=1: KeyError: 'cents'\n",
 		},
 		"a verdict has no trace": {
 			events: []holdfast.Event{failed(holdfast.EventParked, "the worker said park: Park: unpaid\n    at f (a.js:1)\nCaused by: RangeError: no card\n    at g (a.js:2)")},

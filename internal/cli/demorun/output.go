@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -96,7 +97,7 @@ func (s *demoRun) nextSteps(in demo.ExampleIDs) string {
 	default:
 		return "Next:\n\n" +
 			formatCommands(s.DemoCommand+" --keep", "keeps running, with the web console", s.HoldfastCommand+" consume --help", "the sidecar, for a service in any language",
-				"examples/rabbitmq", "a consumer of RabbitMQ, as a program of your own")
+				s.HoldfastCommand+" console --help", "the dead letters that your broker has today")
 	}
 }
 
@@ -153,5 +154,24 @@ func ProgramName(folder string) string {
 	if builtByGoRun.MatchString(filepath.ToSlash(os.Args[0])) {
 		return "go run " + folder
 	}
-	return textfmt.ShellWord(os.Args[0])
+	return textfmt.ShellWord(nameOnPath(os.Args[0]))
+}
+
+// nameOnPath drops the folder if the bare name starts the same program. Packages for Python and Node put a launcher on
+// the PATH, which runs the binary in their own folder.
+func nameOnPath(program string) string {
+	name := strings.TrimSuffix(filepath.Base(program), ".exe")
+	found, err := exec.LookPath(name)
+	if err == nil && (isSameFile(found, program) || inPackage.MatchString(filepath.ToSlash(program))) {
+		return name
+	}
+	return program
+}
+
+var inPackage = regexp.MustCompile(`/(holdfast_mq|node_modules)/`)
+
+func isSameFile(a, b string) bool {
+	first, errFirst := os.Stat(a)
+	second, errSecond := os.Stat(b)
+	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }

@@ -55,28 +55,29 @@ type helpPage struct {
 	heading func(string) string
 }
 
+// write starts with what most people came for: examples, and the flags that they use.
 func (p helpPage) write(cmd *cobra.Command) {
-	opening := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short+"."))
-	details := ""
-	if len(CommonFlags(cmd)) > 0 {
-		opening, details, _ = strings.Cut(opening, "\n\n")
-	}
-	fmt.Fprintln(p.out, reflow(opening, p.width))
+	fmt.Fprintln(p.out, wrap("", cmd.Short+".", p.width))
+	p.section("Examples:", cmp.Or(cmd.Example, exampleOf(cmd))) // cobra adds its own commands late
 	usage := wrap("  ", cmd.UseLine(), p.width)
 	if cmd.HasAvailableSubCommands() {
 		usage += "\n  " + cmd.CommandPath() + " [command]"
 	}
 	p.section("Usage:", usage)
+	first := plainFlags
+	if len(CommonFlags(cmd)) > 0 {
+		first = commonFlags
+	}
+	groups := groupFlags(cmd)
+	i := slices.IndexFunc(groups, func(group *pflag.FlagSet) bool { return group.Name() == first })
+	p.section(first+":", p.flags(groups[i]))
 	for _, group := range cmd.Groups() {
 		p.section(group.Title, p.commands(cmd, group.ID))
 	}
 	p.section("Commands:", p.commands(cmd, ""))
-	p.section("Examples:", cmp.Or(cmd.Example, exampleOf(cmd))) // cobra adds its own commands late
-	for _, group := range groupFlags(cmd) {
+	p.section("Details:", reflow(strings.TrimSpace(cmd.Long), p.width))
+	for _, group := range slices.Delete(groups, i, i+1) {
 		p.section(group.Name()+":", p.flags(group))
-		if group.Name() == commonFlags {
-			p.section("Details:", reflow(details, p.width))
-		}
 	}
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(p.out, "\nFor more, run %s COMMAND --help.\n", cmd.CommandPath())

@@ -15,7 +15,7 @@ const (
 	globalFlags = "Global flags"
 )
 
-// commonFlagNames has an entry for each command with many flags. Its help shows them after the first paragraph of its text.
+// commonFlagNames has an entry for each command with many flags. Its help shows them right after the examples.
 var commonFlagNames = map[string]string{
 	"doctor":          "queue management watch explain fail-on",
 	"consume":         "queue http exec health-url backoff concurrency declare config",

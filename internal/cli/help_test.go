@@ -30,6 +30,9 @@ func TestHelp_of_every_command(t *testing.T) {
 		if !strings.Contains(cmd.Example, name) || !strings.Contains(help, "Examples:\n"+cmd.Example) {
 			t.Errorf("%s has no example", name)
 		}
+		if opening, _, _ := strings.Cut(help, "\nExamples:\n"); strings.Count(opening, "\n") > 2 {
+			t.Errorf("%s does not start with its examples:\n%s", name, opening)
+		}
 		for line := range strings.SplitSeq(strings.Replace(help, cmd.Example, "", 1), "\n") { // people copy examples, so those stay whole
 			if utf8.RuneCountInString(line) > f.env.Width && len(strings.Fields(line)) > 1 {
 				t.Errorf("%s: too wide: %s", name, line)
@@ -91,7 +94,7 @@ func TestHelp_with_many_flags_opens_briefly_and_picks_a_few(t *testing.T) {
 		if !cmd.IsAvailableCommand() || len(listedFlag.FindAllString(help, -1)) < manyFlags {
 			return
 		}
-		if opening, _, _ := strings.Cut(help, "\nUsage:"); len(opening) > mostOpening {
+		if opening, _, _ := strings.Cut(help, "\nExamples:"); len(opening) > mostOpening {
 			t.Errorf("%s opens with %d characters", cmd.CommandPath(), len(opening))
 		}
 		_, common, _ := strings.Cut(help, "\nCommon flags:\n")

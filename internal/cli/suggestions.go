@@ -15,14 +15,24 @@ import (
 
 func hasWord(words, word string) bool { return slices.Contains(strings.Fields(words), word) }
 
-// rejectUnknownCommands makes root and queue, which take no operands, suggest a command. line is the whole command line.
+// rejectUnknownCommands makes root and queue suggest a command. line is the whole command line.
 func rejectUnknownCommands(root *cobra.Command, line []string) {
 	for _, cmd := range append([]*cobra.Command{root}, root.Commands()...) {
 		if suggestsCommands(cmd) {
 			cmd.SuggestionsMinimumDistance = root.SuggestionsMinimumDistance
-			cmd.Args = func(cmd *cobra.Command, operands []string) error { return unknownCommand(cmd, operands, line) }
+			cmd.Args = func(cmd *cobra.Command, operands []string) error {
+				if namesQueue(cmd, operands) {
+					return nil
+				}
+				return unknownCommand(cmd, operands, line)
+			}
 		}
 	}
+}
+
+// namesQueue is true for holdfast queue NAME. A word such as list is more likely meant as a command.
+func namesQueue(cmd *cobra.Command, operands []string) bool {
+	return pathOf(cmd) == "queue" && len(operands) == 1 && len(commandsMeantBy(cmd, operands[0])) == 0
 }
 
 func suggestsCommands(cmd *cobra.Command) bool {
@@ -93,7 +103,8 @@ func takes(cmd *cobra.Command, args []string) bool {
 	if err := cmd.ParseFlags(args); err != nil {
 		return false
 	}
-	return cmd.ValidateArgs(cmd.Flags().Args()) == nil
+	operands := cmd.Flags().Args()
+	return cmd.ValidateArgs(operands) == nil && !namesQueue(cmd, operands) // queue show has a line of its own
 }
 
 // plainValue matches names, filters and reasons, but no login and no NAME=VALUE.

@@ -145,7 +145,7 @@ func ErrorAdvice(err error) string {
 	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):
 		return "the broker refused the copy, so its original stays: the target may be full, or the message too large; fix that, then run the same command again"
 	case errors.Is(err, broker.ErrUnknown):
-		return unconfirmedAdvice
+		return unconfirmedAdvice(err)
 	case errors.Is(err, store.ErrUnreachable):
 		return "check that the database is up, and the address in --store, HOLDFAST_STORE or DATABASE_URL"
 	case errors.Is(err, context.Canceled):
@@ -155,7 +155,12 @@ func ErrorAdvice(err error) string {
 	}
 }
 
-const unconfirmedAdvice = "the broker did not say whether it stored the last copies, so their originals stay: running the same command again may duplicate those"
+func unconfirmedAdvice(err error) string {
+	if isOfReading(err) {
+		return "a request got no answer. This command only reads, so you can run it again"
+	}
+	return "the broker did not say whether it stored the last copies, so their originals stay: running the same command again may duplicate those"
+}
 
 // IsAboutEmbeddedBroker reports whether err names the folder or the process of an embedded broker as its cause. The usual
 // guesses would then mislead.
@@ -169,12 +174,12 @@ func embeddedAdvice(err error) string {
 	switch {
 	case errors.As(err, new(*embedded.NoBrokerError)):
 		return "check the folder in --broker or HOLDFAST_BROKER: a relative path starts at the current directory. The first program that publishes or consumes creates the broker"
-	case isOwner && owner.Ended && errors.Is(err, broker.ErrUnknown):
+	case isOwner && owner.Ended && errors.Is(err, broker.ErrUnknown) && !isOfReading(err):
 		return fmt.Sprintf("the next process takes over from process %d: run the command again, which may duplicate the last messages", owner.PID)
 	case isOwner && owner.Ended:
 		return fmt.Sprintf("the next process takes over from process %d: run the command again", owner.PID)
 	case errors.Is(err, broker.ErrUnknown):
-		return unconfirmedAdvice
+		return unconfirmedAdvice(err)
 	}
 	return ""
 }

@@ -60,7 +60,7 @@ func Execute(ctx context.Context, env Env, newRoot func(Env) *cobra.Command) int
 		return ExitClosedPipe
 	}
 	if err != nil {
-		PrintError(env.Stderr, NameFlags(ran, err))
+		PrintError(env.Stderr, markIfReading(ran, NameFlags(ran, err)))
 	}
 	return ExitCode(err)
 }

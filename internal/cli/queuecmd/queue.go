@@ -28,18 +28,25 @@ type queueFlags struct {
 // NewQueue returns the command holdfast queue.
 func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 	f := queueFlags{db: storesession.Flags{OnlyStates: true}}
+	show := f.orOnBroker(r, f.show, showOnBroker)
 	cmd := &cobra.Command{
-		Use:     "queue",
+		Use:     "queue [QUEUE]",
 		Aliases: []string{"queues"},
 		Short:   "List the state of each queue; pause, resume or limit its consumers",
 		Long: "Queue lists the queues that holdfast serve watches, the worst first. Each is flowing, idle, falling\n" +
 			"behind, failing, stuck, paused, unknown, or has no consumer. WAIT is that of its oldest unfinished\n" +
 			"message. A state is due once it is an incident, usually because the wait has passed its LIMIT.\n\n" +
-			"Without a failure store, it asks the broker how many messages are waiting, retrying, held and parked.\n\n" +
+			"With a name, it is the same as queue show. Without a failure store, it asks the broker how many messages\n" +
+			"have failed, are retrying and are waiting.\n\n" +
 			"The commands below it steer the consumers that report to serve. See docs/fix/watch-and-pause.md.",
-		Example: "  holdfast queue\n  holdfast queue pause orders --why 'bad deploy'",
-		Args:    cmdutil.NoArgs,
-		RunE:    f.orOnBroker(r, f.list, listOnBroker),
+		Example: "  holdfast queue\n  holdfast queue orders\n  holdfast queue pause orders --why 'bad deploy'",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return show(cmd, args)
+			}
+			return f.orOnBroker(r, f.list, listOnBroker)(cmd, args)
+		},
 	}
 	f.db.Add(cmd)
 	cmd.PersistentFlags().StringVar(&f.on, "on", "", "only the queues on the broker with this `NAME` in the file of serve")
@@ -48,7 +55,7 @@ func NewQueue(r *cmdutil.Runtime) *cobra.Command {
 		Short:   "Show the state of one queue, with its wait, recent errors, partitions and replicas",
 		Example: "  holdfast queue show orders",
 		Args:    storesession.ExactArgs(1),
-		RunE:    f.orOnBroker(r, f.show, showOnBroker),
+		RunE:    show,
 	}, f.newPause(r), f.newResume(r), f.newLimit(r), f.newPassBrake(r), f.newMute(r), f.newAccept(r))
 	return cmd
 }

@@ -189,7 +189,7 @@ func TestAccidentalValues_are_refused(t *testing.T) {
 	}
 	f := newFake(t)
 	f.parkMany(2)
-	f.want(f.run("parked", "orders", "--limit", "0", "--older-than", "0s"), cmdutil.ExitOK, "2 messages")
+	f.want(f.run("parked", "orders", "--limit", "0", "--older-than", "0s"), cmdutil.ExitOK, "2  bank down")
 	f.want(f.run("discard", "orders", "--error=--dry-run", "--yes"), cmdutil.ExitOK, "discarded 0")
 }
 
@@ -269,9 +269,8 @@ func TestParked(t *testing.T) {
 	f.park("orders.parked", "capture-99", func(c *broker.Capture, m *broker.Message) {
 		c.Reason, c.Error, c.FailedAt = broker.ReasonVerdict, "line one\nline two \x1b[31mred", now.Add(-26*time.Hour)
 	})
-	r := f.run("parked", "orders")
-	f.want(r, cmdutil.ExitOK, "3 messages, 2 groups, 1 queue", "orders         3  26h              +0  orders.parked",
-		"2  bank down\n", ", orders, exhausted, 1h ago", "capture-01", "line one", "orders.created")
+	r := f.run("parked", "orders", "--messages")
+	f.want(r, cmdutil.ExitOK, "orders: 3 failed", "2  bank down ", "1h ago; parked\n", "26h ago; parked by the handler\n", "capture-01", "line one", "orders.created")
 	if strings.Contains(r.out, "\x1b") || strings.Contains(r.out, "line two") {
 		t.Errorf("control characters or further lines of an error in a table:\n%q", r.out)
 	}
@@ -282,7 +281,7 @@ func TestParked(t *testing.T) {
 	if n := strings.Count(r.out, "\n"); n != 7 {
 		t.Errorf("%d lines of JSON, want 3 messages, the summaries of both queues, and 2 groups", n)
 	}
-	f.want(f.run("parked", "gone", "orders"), cmdutil.ExitUsage, "gone.parked", "see --from", "3 messages")
+	f.want(f.run("parked", "gone", "orders"), cmdutil.ExitUsage, "gone.parked", "see --from", "orders: 3 failed")
 	f.want(f.run("parked", "orders", "--error", "nothing such"), cmdutil.ExitOK, "nothing matches in orders.parked")
 	f.wantDepth("orders.parked", 3)
 }
@@ -293,7 +292,7 @@ func TestParked_fits_a_terminal(t *testing.T) {
 		c.Error, c.Origin.Key = strings.Repeat("漢字", 60), strings.Repeat("key.", 40)
 	})
 	f.env.Getenv = func(name string) string { return map[string]string{"NO_COLOR": "1", "AMQP_URL": "amqp://h"}[name] }
-	r := f.run("parked", "orders")
+	r := f.run("parked", "orders", "--messages")
 	f.want(r, cmdutil.ExitOK)
 	_, rows, _ := strings.Cut(r.out, "\n\n")
 	for line := range strings.Lines(rows) {
@@ -310,7 +309,7 @@ func TestParked_of_a_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "mine", nil)
 	f.park("holdfast.parked", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
-	r := f.run("parked", "orders", "--shared")
+	r := f.run("parked", "orders", "--shared", "--messages")
 	f.want(r, cmdutil.ExitOK, "1 belong to other queues", "mine")
 	if strings.Contains(r.out, "theirs") {
 		t.Error("another queue's message is listed")
@@ -345,7 +344,7 @@ func TestShow(t *testing.T) {
 		m.Headers[broker.HeaderReplays], m.Headers[broker.HeaderReplayID] = int64(2), "r-1"
 	})
 	f.want(f.run("show", "orders", "capture-01"), cmdutil.ExitOK,
-		"attempt 5, holds 0", "EOF", `rejected from queue "old", 3 times`, "tenant: acme", "reply to", "caller", "c-9", "2 times, last as r-1", `key "orders.created" queue "orders"`)
+		"after 5 attempts", "EOF", `rejected from queue "old", 3 times`, "tenant: acme", "reply to", "caller", "c-9", "2 times, last as r-1", `key "orders.created" queue "orders"`)
 	for _, ref := range []string{"capture-", "m-capture-01", "#1"} {
 		f.want(f.run("show", "orders", ref), cmdutil.ExitOK, "capture-01")
 	}

@@ -60,7 +60,7 @@ func TestLetter_with_unread_AMQP10_properties_is_refused(t *testing.T) {
 func TestLetter_keeps_the_id_of_its_library_in_lists(t *testing.T) {
 	f := withInvoice(t, map[string]any{"task": "bill", "lang": "py", "id": "task-17"})
 	f.want(f.run("replay", "--from", "invoices.dlq", "--to-queue", "orders.dlq", "--retry-permitted"), cmdutil.ExitOK)
-	f.want(f.run("parked", "--from", "orders.dlq"), cmdutil.ExitOK, "\ntask-17 ")
+	f.want(f.run("parked", "--from", "orders.dlq", "--messages"), cmdutil.ExitOK, "\ntask-17 ")
 }
 
 func TestLetter_whose_error_quotes_a_password(t *testing.T) {
@@ -78,11 +78,11 @@ func TestLetter_whose_error_quotes_a_password(t *testing.T) {
 func TestLetter_without_a_time_may_be_recent(t *testing.T) {
 	death := map[string]any{"queue": "invoices", "reason": "rejected", "count": int64(1), "time": time.Unix(1e9, 0)}
 	f := withInvoice(t, map[string]any{"x-death": []any{death}})
-	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "+0  invoices.dlq")
+	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "d ago; dead-lettered")
 
 	undated := &broker.Message{Body: []byte("{}")}
 	if err := f.Publish(t.Context(), broker.Target{Queue: "invoices.dlq"}, undated); err != nil {
 		t.Fatal(err)
 	}
-	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "+0 to 1  invoices.dlq")
+	f.want(f.run("parked", "--from", "invoices.dlq"), cmdutil.ExitOK, "d ago, and 1 at an unknown time; dead-lettered")
 }

@@ -51,14 +51,14 @@ func (f *fake) hideCards() {
 func TestLetter_has_its_binary_numbers_decoded(t *testing.T) {
 	f := fakeWithLetter(t, map[string]any{"x-original-offset": []byte("\x00\x00\x00\x00\x00\x00\x00<"), "digest": "\x00\x00\x00<"}, nil)
 	f.want(f.run("show", "--from", "dead", "#1"), cmdutil.ExitOK, "x-original-offset: 60", `digest: \x00`)
-	f.want(f.run("parked", "--from", "dead", "header.x-original-offset>=60"), cmdutil.ExitOK, "1 message, 1 group")
+	f.want(f.run("parked", "--from", "dead", "header.x-original-offset>=60"), cmdutil.ExitOK, "dead: 1 message\n")
 	f.want(f.run("peek", "--from", "dead", "--header", "x-original-offset=60", "--columns", "header.x-original-offset"), cmdutil.ExitOK, " 60", "1 of 1")
 }
 
 func TestLetter_in_Celerys_envelope_is_a_task(t *testing.T) {
 	f := fakeWithLetter(t, nil, celeryEnvelope(t))
 	f.want(f.run("parked", "--from", "dead", "type:shop.thumbnail header.retries=2"), cmdutil.ExitOK, "of type shop.thumbnail")
-	f.want(f.run("show", "--from", "dead", "#1"), cmdutil.ExitOK, "task-7", "library      Celery", "attempt 3", "retries: 2")
+	f.want(f.run("show", "--from", "dead", "#1"), cmdutil.ExitOK, "task-7", "library      Celery", "after 3 attempts", "retries: 2")
 	f.hideCards()
 	f.want(f.run("show", "--from", "dead", "#1"), cmdutil.ExitOK, "kwargsrepr: (hidden)")
 }

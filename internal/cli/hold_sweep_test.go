@@ -91,7 +91,7 @@ func TestHeld_messages_that_stay_hidden_make_a_look_incomplete(t *testing.T) {
 	f := newSweptFake(t, sweep{duringScan: from(1)})
 	f.want(f.run("discard", "orders", "--dry-run"), cmdutil.ExitOK, doubt, "--from orders.hold orders")
 	f = newSweptFake(t, sweep{duringCount: from(1)})
-	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "? held", "has some of its messages")
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "orders: at least 4 failed", "held messages of orders could not be counted", "has some of its messages")
 }
 
 type busyConsumerBroker struct{ *membroker.Broker }
@@ -106,7 +106,7 @@ func TestSummary_counts_the_messages_that_consumers_have(t *testing.T) {
 	byDriver.env.Open = func(context.Context, app.Config) (app.Broker, error) { return busyConsumerBroker{byDriver.Peer()}, nil }
 	for _, f := range []*fake{byAPI, byDriver} {
 		for _, command := range []string{"parked orders", "queue show orders"} {
-			f.want(f.run(strings.Fields(command)...), cmdutil.ExitOK, "orders: 2 waiting (2 of them with consumers), ")
+			f.want(f.run(strings.Fields(command)...), cmdutil.ExitOK, " retrying, 2 waiting (2 of them with consumers)\n")
 			f.want(f.run(strings.Fields(command+" -o json")...), cmdutil.ExitOK, `"waiting":2,`, `"with_consumers":2`)
 		}
 	}

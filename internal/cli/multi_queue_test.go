@@ -78,7 +78,7 @@ func TestShared_without_a_name_leaves_other_queues_alone(t *testing.T) {
 		f.park(at, "capture-01", func(c *broker.Capture, _ *broker.Message) { c.Error = text })
 	}
 	group := broker.Fingerprint(text)
-	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "1 message, ", "holdfast replay --group "+group+" --shared --dry-run\n")
+	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "1 failed", "holdfast replay --group "+group+" --shared\n")
 	f.want(f.run("replay", "--shared", "--group", group), cmdutil.ExitOK, "replayed 1")
 	f.wantDepth("orders", 1)
 	f.park("holdfast.parked", "capture-02", func(c *broker.Capture, _ *broker.Message) { c.Error = text })

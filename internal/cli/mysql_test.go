@@ -39,7 +39,7 @@ func TestMySQL_is_left_alone_by_commands_that_need_no_store(t *testing.T) {
 		t.Run(variable, func(t *testing.T) {
 			o := newMySQLFixture(t, variable, "mysql2")
 			o.park("orders.parked", "a", nil)
-			o.runLine("parked orders", cmdutil.ExitOK, "1 message")
+			o.runLine("parked orders", cmdutil.ExitOK, "orders: 1 failed")
 			o.runLine("peek orders", cmdutil.ExitOK)
 			o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")
 		})

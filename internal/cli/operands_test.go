@@ -30,7 +30,7 @@ func TestTheRouteWinsOverAnEmptyQueueWithTheUsualName(t *testing.T) {
 	}
 	f.waiting = append(f.waiting, queues.FailureQueue{Name: "graveyard", Role: queues.RoleDead, Evidence: queues.EvidenceRoute, Sources: []string{"pay"}})
 	f.park("graveyard", "rejected", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "pay" })
-	f.want(f.run("parked", "pay"), cmdutil.ExitOK, "graveyard", "1 message")
+	f.want(f.run("parked", "pay"), cmdutil.ExitOK, "pay: 1 failed", "1  bank down")
 	f.want(f.run("discard", "pay", "--dry-run"), cmdutil.ExitOK, "of pay in graveyard")
 }
 

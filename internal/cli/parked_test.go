@@ -3,9 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +46,7 @@ func (f *fake) parkIncident() (vat, refused string) {
 func TestParked_does_not_show_imported_messages_as_held(t *testing.T) {
 	f := newFake(t)
 	f.park("orders.dlq", "imported", func(c *broker.Capture, _ *broker.Message) { c.Reason, c.Attempt = "", 1 })
-	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, ", orders, (failed), 1h ago", "replay them:   holdfast replay --group ")
+	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, "orders; 1h ago; failed\n", "once fixed:  holdfast replay --from orders.dlq orders\n")
 }
 
 func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
@@ -57,21 +55,17 @@ func TestParked_finds_all_queues_and_groups_by_cause(t *testing.T) {
 	vat, refused := f.parkIncident()
 	r := f.run("parked")
 	f.want(r, cmdutil.ExitOK,
-		"12 messages, 2 groups, 2 queues",
-		"orders         8  1h               +0  orders.parked",
-		"bills          1  3m               +1  bills.parked",
-		"bills          1  2h               +0  orders.dlq (dead letters)",
-		"orders         1  1m               +1  orders.hold (held: a Holdfast consumer returns them)",
-		"9  KeyError: 'no rate for order #'\n          group "+vat+", orders + bills, exhausted, 1h to 3m ago",
-		"3  dial tcp #:5432: connect: connection refused\n          group "+refused+", orders + bills, exhausted + (held), 2h to 1m ago",
-		"holdfast parked --group "+vat+" --messages", "holdfast replay --group "+vat+" --dry-run")
+		"2 queues: 12 failed\n",
+		"9  KeyError: 'no rate for order #'                   "+vat+"\n      orders + bills; 1h to 3m ago; parked\n",
+		"3  dial tcp #:5432: connect: connection refused      "+refused+"\n      orders + bills; 2h to 1m ago; 2 parked, 1 held until 12:09 UTC by default\n",
+		"holdfast replay --group "+vat+"\n")
 	if strings.Contains(r.out, "orders-0") {
 		t.Errorf("twelve messages are listed without being asked for:\n%s", r.out)
 	}
-	f.want(f.run("parked", "--group", vat, "--messages"), cmdutil.ExitOK, "9 messages, 1 group, 2 queues", "orders-0", "KeyError: 'no rate for order 0'")
-	f.want(f.run("parked", "--field", "customer.id=13"), cmdutil.ExitOK, "1 message", "shared-orders")
+	f.want(f.run("parked", "--group", vat, "--messages"), cmdutil.ExitOK, "2 queues: 9 failed", "orders-0", "KeyError: 'no rate for order 0'")
+	f.want(f.run("parked", "--field", "customer.id=13"), cmdutil.ExitOK, "orders: 1 failed", "shared-orders")
 	f.want(f.run("parked", "--output", "json"), cmdutil.ExitOK, `{"type":"group","id":"`+vat+`"`, `"queues":{"bills":1,"orders":8}`, `"role":"dead"`, `"last_10_minutes":1`)
-	f.want(f.run("parked", "--from", "orders.dlq"), cmdutil.ExitOK, "2 messages, 1 group, 2 queues")
+	f.want(f.run("parked", "--from", "orders.dlq"), cmdutil.ExitOK, "orders.dlq: 2 messages\n", "bills + orders; ")
 	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, "1 message", "orders.dlq: 1 belong to other queues: holdfast parked --from orders.dlq")
 }
 
@@ -84,8 +78,8 @@ func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), mine: "orders.parked"}, nil
 	}
-	f.want(f.run("parked"), cmdutil.ExitOK, "8 messages, ", "not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it",
-		"(not looked at)         4  -                 -  bills.parked")
+	f.want(f.run("parked"), cmdutil.ExitOK, "at most 15 failed", "   8  KeyError",
+		"not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it")
 }
 
 // TestAQueueThatMayBeCountedAndNotRead is one of another team, on RabbitMQ 3: it does not keep people from their own.
@@ -95,8 +89,7 @@ func TestAQueueThatMayBeCountedAndNotRead(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
 	}
-	f.want(f.run("parked"), cmdutil.ExitOK, "10 messages, ", "not looked at: orders.dlq (2 messages): your user has no permission for it",
-		"(not looked at)         2  -                 -  orders.dlq")
+	f.want(f.run("parked"), cmdutil.ExitOK, " 12 failed", "   9  KeyError", "   1  dial tcp", "not looked at: orders.dlq (2 messages): your user has no permission for it")
 	f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
 	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 9, ")
 }
@@ -147,9 +140,9 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
-		f.want(f.run("parked"), cmdutil.ExitOK, "10 messages", "not looked at: orders.dlq (2 messages): ", why)
-		f.want(f.run("parked", "--allow-side-effects"), cmdutil.ExitOK, "12 messages", "browsing orders.dlq has a side effect: ", why,
-			"holdfast replay --group "+vat+" --dry-run\n") // which is in none of those queues
+		f.want(f.run("parked"), cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ", why)
+		f.want(f.run("parked", "--allow-side-effects"), cmdutil.ExitOK, "   3  dial tcp", "browsing orders.dlq has a side effect: ", why,
+			"holdfast replay --group "+vat+"\n") // which is in none of those queues
 		f.want(f.run("replay", "--group", vat, "--dry-run", "--allow-side-effects"), cmdutil.ExitOK, "browsing orders.dlq has a side effect: ", why)
 		f.want(f.run("parked", "--group", refused, "--output", "json"), cmdutil.ExitOK, `"waiting":0,"not_looked_at":2,"why":"`)
 		f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: ", why, "the result is incomplete")
@@ -165,14 +158,14 @@ func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Charge: "a look is counted"}}, nil
 	}
-	f.want(f.run("parked", "--allow-side-effects"), cmdutil.ExitOK, " --from orders.dlq --dry-run --allow-side-effects\n")
+	f.want(f.run("parked", "--allow-side-effects"), cmdutil.ExitOK, " --from orders.dlq --allow-side-effects\n")
 }
 
 // TestParked_while_somebody_replays slowly: the depth leaves out unacknowledged messages.
 func TestParked_while_somebody_replays(t *testing.T) {
 	f := newFake(t)
 	f.waiting[3].Messages, f.waiting[3].Unacked = 43, 40
-	all := []string{"none of these messages was looked at", "(not looked at)        40  -                 -  orders.parked", "was holding them"}
+	all := []string{"40 failed", "not looked at: orders.parked (40 messages)", "was holding them"}
 	f.want(f.run("parked"), cmdutil.ExitOK, all...)
 	f.want(f.run("parked", "orders"), cmdutil.ExitOK, all...)
 	f.env.Getenv = func(name string) string {
@@ -183,7 +176,7 @@ func TestParked_while_somebody_replays(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
-	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "3 messages, 1 group, 1 queue; others were not looked at")...)
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "43 failed", "   3  bank down")...)
 }
 
 func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
@@ -266,6 +259,7 @@ func TestReplay_of_messages_with_an_unknown_origin(t *testing.T) {
 	if err := f.Publish(t.Context(), broker.Target{Exchange: membroker.Exchange, Key: "orders.dlq"}, &broker.Message{ID: "m"}); err != nil {
 		t.Fatal(err)
 	}
+	f.waiting[1].Sources = []string{"orders", "bills"}
 	f.want(f.run("parked"), cmdutil.ExitOK, "holdfast show --from orders.dlq orders.dlq m", "replay sends them to the queue that you give with --to-queue")
 	f.want(f.run("show", "orders.dlq", "--from", "orders.dlq", "m"), cmdutil.ExitOK, "nothing says where it was first published")
 	f.want(f.run("parked", "orders", "--from", "orders.dlq"), cmdutil.ExitOK, " --from orders.dlq --to-queue orders --dry-run\n")
@@ -291,34 +285,26 @@ func TestParked_lists_the_whole_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)
 	r := f.run("parked", "holdfast")
-	f.want(r, cmdutil.ExitOK, "1 message, ", "holdfast replay --group ", " --shared --dry-run orders\n")
-	group := regexp.MustCompile("--group ([0-9a-f]+)").FindStringSubmatch(r.errOut)[1]
-	f.want(f.run("replay", "--group", group, "--shared", "--dry-run", "orders"), cmdutil.ExitOK, "would replay 1 of 1")
+	f.want(r, cmdutil.ExitOK, "   1  bank down", "holdfast replay --shared orders\n")
+	f.want(f.runSuggested(r, "once fixed"), cmdutil.ExitOK)
+	f.wantDepth("orders", 1)
 }
 
 // TestSuggestedCommandsWork has a shell read what is printed, for queues with names that a
 // shell or the command line would take for something else.
 func TestSuggestedCommandsWork(t *testing.T) {
-	suggested := regexp.MustCompile(`(?m): +holdfast (.*)$`)
 	for _, q := range []string{"or ders", "-x", "--yes", "$(reboot)", "it's", "a;b", "Aufträge", "#1", "a\nb"} {
-		f := newFake(t)
-		f.DeclareQueue(q)
-		f.DeclareQueue(q + ".parked")
-		for i := range 2 * render.ShortList {
-			f.park(q+".parked", fmt.Sprintf("capture-%02d", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = q })
-		}
 		for _, args := range [][]string{{"parked", "--", q}, {"parked", "--from", q + ".parked"}} {
-			commands := suggested.FindAllStringSubmatch(f.run(args...).errOut, -1)
-			if len(commands) != 3 {
-				t.Fatalf("%q: %d commands are suggested", q, len(commands))
+			f := newFake(t)
+			f.DeclareQueue(q)
+			f.DeclareQueue(q + ".parked")
+			for i := range 2 * render.ShortList {
+				f.park(q+".parked", fmt.Sprintf("capture-%02d", i), func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = q })
 			}
-			for _, command := range commands {
-				out, err := exec.Command("bash", "-c", "printf '%s\\0' "+command[1]).Output()
-				if err != nil {
-					t.Fatal(err)
-				}
-				f.want(f.run(strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")...), cmdutil.ExitOK, "20")
-			}
+			listed := f.run(args...)
+			f.want(f.runSuggested(listed, "see one"), cmdutil.ExitOK, `{"id":"capture-00"}`)
+			f.want(f.runSuggested(listed, "once fixed"), cmdutil.ExitOK)
+			f.wantDepth(q, 2*render.ShortList)
 		}
 	}
 }
@@ -333,13 +319,13 @@ func TestParked_suggests_a_replay_that_finds_the_shared_queue_of_another_namespa
 	f := newFake(t)
 	f.DeclareQueue("shop.parked")
 	f.park("shop.parked", "capture-01", nil)
-	f.want(f.run("parked", "shop"), cmdutil.ExitOK, " --from shop.parked --dry-run orders")
+	f.want(f.run("parked", "shop"), cmdutil.ExitOK, "holdfast replay --from shop.parked orders\n")
 }
 
 func TestParked_suggests_a_show_that_finds_the_shared_queue(t *testing.T) {
 	f := newFake(t)
 	f.park("holdfast.parked", "capture-01", nil)
-	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders capture-01\n")
-	f.want(f.run("parked", "orders", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders capture-01\n")
+	f.want(f.run("parked", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders m-capture-01\n")
+	f.want(f.run("parked", "orders", "--shared"), cmdutil.ExitOK, "holdfast show --shared orders m-capture-01\n")
 	f.want(f.run("show", "--shared", "orders", "capture-01"), cmdutil.ExitOK, "capture-01")
 }

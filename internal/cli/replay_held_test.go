@@ -113,15 +113,15 @@ func TestSummary_is_the_same_in_parked_and_queue(t *testing.T) {
 	f.parkMany(2)
 	f.publishWork("orders")
 	f.hold("held", func(c *broker.Capture) { c.FailedAt = now.Add(-time.Minute) })
-	const summary = "orders: 1 waiting, ? retrying, 1 held (with the default hold, until 12:09:00 UTC), 2 parked\n"
-	f.want(f.run("parked", "orders"), cmdutil.ExitOK, summary)
-	f.want(f.run("queue", "show", "orders"), cmdutil.ExitOK, summary, "parked: bank down", "held: the database is down")
-	f.want(f.run("parked", "orders", "--error", "nothing"), cmdutil.ExitOK, "1 waiting, ? retrying, 1 held, 2 parked")
+	const headline = "orders: 3 failed, ? retrying, 1 waiting\n"
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, headline, "held until 12:09 UTC by default")
+	f.want(f.run("queue", "show", "orders"), cmdutil.ExitOK, "orders: 3 failed (1 held until 12:09 UTC by default), ? retrying, 1 waiting\n", "parked: bank down", "held: the database is down")
+	f.want(f.run("parked", "orders", "--error", "nothing"), cmdutil.ExitOK, headline)
 	const line = `{"type":"queue_summary","queue":"orders","waiting":1,"retrying":-1,"held":1,"parked":2,`
 	for _, command := range []string{"parked orders", "queue show orders", "queue"} {
 		f.want(f.run(strings.Fields(command+" -o json")...), cmdutil.ExitOK, line)
 	}
-	f.want(f.run("queue"), cmdutil.ExitOK, "PARKED", "orders")
+	f.want(f.run("queue"), cmdutil.ExitOK, "FAILED", "orders  3 ")
 	f.want(f.run("queue", "show", "bills"), cmdutil.ExitUsage, "bills")
 	f.want(f.run("queue", "pause", "orders"), cmdutil.ExitUsage, "which failure store?")
 }
@@ -130,7 +130,7 @@ func TestParked_knows_a_queue_in_which_nothing_was_ever_parked(t *testing.T) {
 	f := newFake(t)
 	f.DeclareQueue("bills")
 	f.publishWork("bills")
-	f.want(f.run("parked", "bills"), cmdutil.ExitOK, "bills: 1 waiting", "nothing is parked in bills", "holdfast doctor")
+	f.want(f.run("parked", "bills"), cmdutil.ExitOK, "bills: 0 failed, ? retrying, 1 waiting", "nothing is parked in bills", "holdfast doctor")
 	f.want(f.run("parked", "bils"), cmdutil.ExitUsage, "bils.parked")
 	f.want(f.run("parked"), cmdutil.ExitOK, "holdfast doctor looks for that")
 }
@@ -143,7 +143,7 @@ func TestParked_summarizes_a_queue_beside_dead_letters_of_unknown_origin(t *test
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
 	}
-	f.want(f.run("parked", "bills"), cmdutil.ExitOK, "bills: 1 waiting", "? parked", "not read: orders.dlq")
+	f.want(f.run("parked", "bills"), cmdutil.ExitOK, "bills: ? failed, ? retrying, 1 waiting", "not read: orders.dlq")
 	for _, flag := range []string{"--output=json", "--filter=body.n=1"} {
 		f.want(f.run("parked", "bills", flag), cmdutil.ExitOK, "waiting", "orders.dlq")
 	}

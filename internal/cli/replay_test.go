@@ -175,7 +175,7 @@ func TestDiscard_of_an_id_that_different_messages_have(t *testing.T) {
 	f.wantDepth("orders.parked", 2)
 	f.want(f.run("replay", "orders", "--id", "one-event", "--dry-run"), cmdutil.ExitOK, "refused #2", "by its new position, which peek shows")
 	f.want(f.run("peek", "orders", "--id", "one-event"), cmdutil.ExitOK, "2 of 2 shown")
-	f.want(f.run("parked", "orders", "--id", "one-event"), cmdutil.ExitOK, "2 messages")
+	f.want(f.run("parked", "orders", "--id", "one-event"), cmdutil.ExitOK, "   2  bank down")
 	f.want(f.run("discard", "orders", "--id", "one-event", "--header", "tenant=globex", "--yes"), cmdutil.ExitOK, "discarded 1, kept 1")
 	f.park("orders.parked", "one-event", nil) // the copy that a crash leaves
 	f.want(f.run("discard", "orders", "--id", "one-event", "--yes"), cmdutil.ExitOK, "discarded 2, kept 0")

@@ -308,7 +308,7 @@ func TestSelectionTable_of_printed_ids(t *testing.T) {
 	t.Parallel()
 	terminal := newFake(t).terminal()
 	terminal.parkTable("orders.parked")
-	short := regexp.MustCompile(`bee0\w+`).FindString(terminal.run("parked", "orders").out)
+	short := regexp.MustCompile(`bee0\w+`).FindString(terminal.run("parked", "orders", "--older-than", "1s").out)
 	o := storeFixtureAt(t, filepath.Join(t.TempDir(), "store.db"))
 	o.storeTable()
 	for _, id := range []string{short, tableMessages[1].id(), "m-" + tableMessages[1].id()} {

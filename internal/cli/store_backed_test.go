@@ -20,14 +20,14 @@ func TestDrained_queues_are_read_from_the_store(t *testing.T) {
 	o := newStoreFixture(t)
 	o.storeUsualFailures()
 	o.park("orders.dlq", "on-the-broker", nil)
-	o.runLine("parked", cmdutil.ExitOK, "5 messages", "holdfast groups")
-	o.runLine("parked orders --field odd=1", cmdutil.ExitOK, "2 messages", "its messages are in the failure store")
+	o.runLine("parked", cmdutil.ExitOK, "orders: 5 failed", "holdfast replay ")
+	o.runLine("parked orders --field odd=1", cmdutil.ExitOK, "orders: 5 failed", "   2  ", "its messages are in the failure store")
 	o.runLine("peek orders --limit 1", cmdutil.ExitOK, "ORD-1", "1 of 4 shown")
 	o.runLine("export orders --error file", cmdutil.ExitOK, "c0000004", "exported 1 message")
 	o.runLine("audit --output json --limit 1", cmdutil.ExitOK, `"action":"export started","count":1`)
 	o.runLine("replay --group "+broker.Fingerprint("bank down"), cmdutil.ExitOK, "replayed 1")
 	o.vars["HOLDFAST_BROKER"] = "nats://h" // which cannot list its queues
-	o.runLine("parked", cmdutil.ExitOK, "4 messages", "only the queues of the failure store")
+	o.runLine("parked", cmdutil.ExitOK, "at least 4 failed", "only the queues of the failure store")
 	o.runLine("replay --group "+broker.Fingerprint("elsewhere"), cmdutil.ExitIncomplete)
 }
 
@@ -66,7 +66,7 @@ func TestDrained_messages_on_their_way_are_not_denied(t *testing.T) {
 	o.runLine(o.suggestedCommand(o.runLine("parked orders --no-store", cmdutil.ExitOK), "show"), cmdutil.ExitOK, "left-behind")
 	o.runLine("replay orders --no-store", cmdutil.ExitOK, "replayed 1", "--no-store leaves them out")
 	o.must(o.Undrain(t.Context(), "orders.parked"))
-	o.runLine("parked orders", cmdutil.ExitOK, "2 messages")
+	o.runLine("parked orders", cmdutil.ExitOK, "orders: 2 failed")
 	o.runLine("discard orders", cmdutil.ExitIncomplete, "another broker or virtual host")
 }
 
@@ -79,7 +79,7 @@ func TestDrained_other_queues_need_no_database(t *testing.T) {
 	for _, url := range []string{o.vars["HOLDFAST_STORE"], "sqlite:" + empty, "postgres://u:secret@127.0.0.1:1/x", "mysql://u:secret@127.0.0.1:1/"} {
 		o.vars["HOLDFAST_STORE"], o.vars["DATABASE_URL"] = "", url
 		o.park("orders.parked", "a", nil)
-		o.runLine("parked orders", cmdutil.ExitOK, "1 message")
+		o.runLine("parked orders", cmdutil.ExitOK, "orders: 1 failed")
 		o.runLine("replay orders", cmdutil.ExitOK, "replayed 1")
 	}
 }
@@ -178,5 +178,5 @@ func TestDrained_queue_still_has_a_summary(t *testing.T) {
 	o.drainOnce("bills.dlq")
 	o.vars["HOLDFAST_STORE"] = ""
 	o.env.Open = func(context.Context, app.Config) (app.Broker, error) { return consumedBroker{o.Peer()}, nil }
-	o.runLine("queue show bills", cmdutil.ExitOK, "? parked")
+	o.runLine("queue show bills", cmdutil.ExitOK, "bills: ? failed")
 }

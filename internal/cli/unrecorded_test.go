@@ -17,7 +17,10 @@ func TestGroup_moves_messages_without_a_record_only_from_a_named_queue(t *testin
 	f.sendPlain("orders.dlq")
 	group := " --group " + broker.Fingerprint("nothing says why it is here")
 	replay := "replay" + group + " --from orders.dlq --to-queue "
+	f.want(f.run("parked"), cmdutil.ExitOK, "replay"+group+" --dry-run orders\n")
+	f.waiting[1].Sources = []string{"orders", "shipping"}
 	f.want(f.run("parked"), cmdutil.ExitOK, replay+"QUEUE --dry-run")
+	f.waiting[1].Sources = nil
 	f.want(f.run(strings.Fields("export"+group)...), cmdutil.ExitOK, "exported 1")
 	for _, verb := range []string{"replay --to-queue orders", "discard --yes", "export --remove --file " + filepath.Join(t.TempDir(), "out")} {
 		f.want(f.run(strings.Fields(verb+group)...), cmdutil.ExitIncomplete, "no record of a failure", "--from orders.dlq")

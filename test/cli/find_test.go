@@ -45,14 +45,14 @@ func TestFind(t *testing.T) {
 			return r
 		}
 		found := find(0, []string{
-			"14 messages, 2 groups, 3 queues", "12  bank down", "2  BankException: card 4711 was declined",
-			"billing-service.bills + billing-service.refunds, (dead: rejected)", "letters (dead letters)", parked,
+			"3 queues: 14 failed", "12  bank down", "2  BankException: card 4711 was declined",
+			"billing-service.bills + billing-service.refunds; ", "dead-lettered (rejected)",
 		}, "parked")
-		id := regexp.MustCompile(`was declined\n +in x.Z ← x.Y, raised as ChargeException\n +group ([0-9a-f]{12})`).FindStringSubmatch(found.out.String())
+		id := regexp.MustCompile(`was declined +([0-9a-f]{12})\n +in x.Z ← x.Y, raised as ChargeException\n`).FindStringSubmatch(found.out.String())
 		if id == nil {
 			t.Fatalf("no group of the dead letters:\n%s", &found.out)
 		}
-		find(0, []string{"2 messages, 1 group, 2 queues", "of billing-service.bills"}, "parked", "--from", "letters")
+		find(0, []string{"letters: 2 messages", "of billing-service.bills"}, "parked", "--from", "letters", "--messages")
 		find(0, []string{"replayed 2, ", `1 to queue "billing-service.bills"`, `1 to queue "billing-service.refunds"`}, "replay", "--group", id[1])
 		s.wantDepth("letters", 0)
 		for _, q := range sources {

@@ -170,8 +170,8 @@ func TestReplay_from_a_plain_dead_letter_queue(t *testing.T) {
 		s.wantDepth(dlq, 4)
 
 		look := []string{"--from", dlq, "--accept-charge"}
-		s.want(s.holdfast(append([]string{"parked", queue}, look...)...), 0,
-			"4 messages, 2 groups", "3  no error was recorded: rejected, from "+queue, "1  no error was recognised", "orders.invited")
+		s.want(s.holdfast(append([]string{"parked", queue, "--messages"}, look...)...), 0,
+			": 4 messages", "3  no error was recorded: rejected, from "+queue, "1  no error was recognised", "orders.invited")
 		s.want(s.holdfast(append([]string{"show", queue, "o-1"}, look...)...), 0, `rejected from queue "billing-service.orders", 1 times`, `key "orders.created"`)
 		refuse := append([]string{"replay", queue, "--refuse-keys", "orders.invited"}, look...)
 		if s.name == "rabbitmq3" { // it believes an x-death that a producer sends
@@ -310,7 +310,7 @@ func TestReplay_from_an_error_queue(t *testing.T) {
 				_ = ch.Publish("", failed, false, false, amqp.Publishing{MessageId: m.MessageId, Body: m.Body, Headers: m.Headers})
 			}
 		}()
-		s.want(s.holdfast("parked", queue, "--from", failed), 0, "(unknown)", "--to-queue "+queue+" --dry-run")
+		s.want(s.holdfast("parked", queue, "--from", failed), 0, "unknown queue", "--to-queue "+queue+" --dry-run")
 		s.want(s.holdfast("replay", "--from", failed, "--to-queue", queue, "--wait=10s"), 4, "failed again for the same reason 1")
 		s.want(s.holdfast("replay", queue, "--from", failed, "--wait=10s"), 4, "failed again for the same reason 1")
 		s.wantDepth(failed, 1)

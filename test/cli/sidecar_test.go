@@ -75,8 +75,8 @@ func TestSidecar_http(t *testing.T) {
 		r := s.holdfast("consume", "--queue", queue, "--http", server.URL, "--ladder", "100ms,1s", "--hold", "1h", "--until-idle", "3s")
 		s.want(r, 0, "done 2,", "held 1, parked 3, discarded 1, given back 0, in flight 0")
 
-		r = s.holdfast("parked", queue)
-		s.want(r, 0, "exhausted", "malformed", "verdict", "HTTP 422 Unprocessable Entity: answered 422", "answered 500")
+		r = s.holdfast("parked", queue, "--messages")
+		s.want(r, 0, "ago; parked\n", "parked as malformed", "parked by the handler", "HTTP 422 Unprocessable Entity: answered 422", "answered 500")
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		second := e.seen["retry"][1]

@@ -156,7 +156,7 @@ func TestStore_finds_the_order_number_from_the_ticket(t *testing.T) {
 	for _, id := range []string{"ORD-10023", "cus_23x", "rq77f3a 10023"} {
 		s.runLine(suggestion(s.runLine("messages "+id, 0, "1 of 1 message"), "show"), 0, `"order":"ORD-10023"`, "bank answered 503")
 	}
-	s.runLine("parked "+billing, 0, "30 messages", "failure store")
+	s.runLine("parked "+billing, 0, "30 failed", "failure store")
 	s.env = append(s.env, "HOLDFAST_STORE=", "DATABASE_URL=")
 	s.runLine("parked "+billing, 1, "a failure store has taken the messages")
 }

@@ -50,16 +50,17 @@ func (s *fixture) consume() *commandRun {
 func (s *fixture) checkBrowsing() {
 	s.t.Helper()
 	for range 2 {
-		s.want(s.holdfast("parked", queue), 0, "9 messages, 3 groups, 1 queue", parked, queue+".hold (held: a Holdfast consumer returns them)",
-			"3  no such customer", "3  boom", "3  bank down", ", "+queue+", exhausted, ", ", "+queue+", verdict, ", ", "+queue+", (held), ", "orders.created")
+		s.want(s.holdfast("parked", queue), 0, queue+": 6 failed, 3 retrying, 0 waiting", "3  no such customer", "3  boom",
+			"ago; parked\n", "ago; parked by the handler\n", "retrying: bank down", "holdfast resume ")
+		s.want(s.holdfast("parked", queue, "--messages"), 0, "bad-2", "orders.created")
 	}
-	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--accept-charge"), 0, "3 messages, 1 group", "bank down")
+	s.want(s.holdfast("parked", queue, "--from", queue+".hold", "--accept-charge"), 0, ".hold: 3 messages", "3  bank down")
 	first := s.holdfast("peek", queue, "--limit", "2")
 	s.want(first, 0, `{"kind":"bad"}`, "2 of 6 shown", `exchange "shop" key "orders.created"`)
 	if again := s.holdfast("peek", queue, "--limit", "2"); ids(again) != ids(first) {
 		s.t.Errorf("a look changed the order:\n%s\n%s", &first.out, &again.out)
 	}
-	s.want(s.holdfast("show", queue, "bad-2"), 0, "verdict", "no such customer", "tenant: acme", "attempt 1, holds 0, crashes 0")
+	s.want(s.holdfast("show", queue, "bad-2"), 0, "parked by the handler", "no such customer", "tenant: acme", "after 1 attempt;")
 	if r := s.holdfast("show", queue, "bad-2", "--body"); r.out.String() != `{"kind":"bad"}` {
 		s.t.Errorf("body %q", &r.out)
 	}
@@ -86,7 +87,7 @@ func (s *fixture) checkReplay() {
 	s.wantDepth(queue, 3)
 	// Nothing was mended: they come back, with a history that begins anew.
 	s.want(s.consume(), 0, "parked 3")
-	s.want(s.holdfast("show", queue, "never-1"), 0, "exhausted", "attempt 3, holds 0", "1 time, last as ")
+	s.want(s.holdfast("show", queue, "never-1"), 0, "\nparked ", "after 3 attempts;", "1 time, last as ")
 	s.want(s.holdfast("replay", queue, "--error", "BOOM", "--refuse-keys", "orders.*"), 1,
 		"refused #4", `key matches "orders.*"`, "replayed 0, kept 6 (refused 3, not matching 3)")
 }

@@ -17,7 +17,7 @@ func TestRabbitMQ_ends_when_each_order_is_settled(t *testing.T) {
 			"Received:7 Done:3 Delayed:2 Held:0 Parked:2 Discarded:0 Released:0 InFlight:0")
 	}
 	run(t, "", env, holdfast, "parked", "orders.billing").wantExit(t, 0,
-		"4 messages, 2 groups", "orders.billing.parked", "2  malformed body: unexpected end of JSON input", "2  order 3: the card was declined", "malformed", "unexpected end of JSON input")
+		"orders.billing: 4 failed", "2  malformed body: unexpected end of JSON input", "2  order 3: the card was declined", "malformed", "unexpected end of JSON input")
 }
 
 func TestRabbitMQ_says_what_is_missing(t *testing.T) {

@@ -130,7 +130,7 @@ func (s *symfonyFixture) wantCalls(declined, charged int64) {
 	}
 }
 
-var suggestion = regexp.MustCompile(`replay them: +holdfast (.*)`)
+var suggestion = regexp.MustCompile(`once fixed: +holdfast (.*)`)
 
 func (s *symfonyFixture) replayAsSuggested() {
 	s.Helper()

@@ -87,7 +87,7 @@ func TestGcloudEmulator_runs_the_commands_and_serve(t *testing.T) {
 	testenv.Eventually(t, gcloudPatience, "all are held", func() bool { return c.Health().Books.Held == 5 })
 	run("resume orders --yes", "resumed 5")
 	await("all are parked", &parked, 5)
-	run("parked", "5 messages")
+	run("parked", "5 failed")
 	run("replay orders --limit 3 --yes", "replayed 3")
 	await("the replay arrives", &done, 3)
 

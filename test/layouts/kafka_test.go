@@ -67,7 +67,8 @@ func (s *kafkaSite) topicForEachGroup() {
 	s.says([]string{"discard", s.topic, "--dry-run"}, "name "+s.source)
 	s.group = "inventory"
 	s.republish(s.topic + "-dlt-inventory")
-	listed, _ := s.says([]string{"parked", s.source}, "3 messages", own)
+	listed, _ := s.says([]string{"parked", s.source}, "3 failed")
+	s.says([]string{"parked", s.source, "--output", "json"}, `"type":"message","queue":"`+own+`"`)
 	replayed, _ := s.says([]string{"replay", s.source, "--dry-run"}, "would replay 3", own)
 	if strings.Contains(listed, " are in ") || strings.Contains(replayed, "dlt-inventory") {
 		s.Error("it points to the other group's topic")
@@ -85,7 +86,7 @@ func (s *kafkaSite) emptyRetriesAfterRollback() {
 	<-joined
 	replay := []string{"replay", "--from", s.returning, "--to-queue", s.topic, "--yes"}
 	s.says(append(replay, "--limit", "1"), "replayed 1")
-	s.says([]string{"parked", s.source}, "2 messages retrying")
+	s.says([]string{"parked", s.source}, " 2 retrying")
 	s.says(replay, "replayed 2")
 	s.says([]string{"parked", s.source}, "no failed messages")
 	if s.count(s.topic) != 2*letters || s.count(s.returning) != 0 {

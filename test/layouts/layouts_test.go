@@ -103,8 +103,13 @@ func (s *site) wantListed(args ...string) {
 	if s.dead != "" && messagesIn(all, s.dead) != letters || messagesIn(all, s.live) > 0 {
 		s.Errorf("it lists %v", all)
 	}
-	s.says(args, "3 messages")
+	if out, _ := s.run(args...); !headlineCount.MatchString(out) {
+		s.Errorf("holdfast %s does not count them:\n%s", args, out)
+	}
 }
+
+// headlineCount has messages for a queue that is named itself.
+var headlineCount = regexp.MustCompile(`\b3 (failed|retrying|messages)\b`)
 
 func (s *site) wantListedByOwnName() {
 	if s.dead == "" {
@@ -235,7 +240,7 @@ func (s *site) wantServed() {
 	address := s.serve(config)
 	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), ">2 failed") })
 	s.eventually("serve refuses live work", func() bool { return s.live == "" || strings.Contains(get(address, "/health/ready"), "live work") })
-	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, "2 messages")
+	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, "2 failed")
 }
 
 // wantSearched looks for one order that is held or retrying.

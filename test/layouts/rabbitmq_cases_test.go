@@ -74,10 +74,10 @@ func TestBrokerFlag_changes_only_that_brokers_messages(t *testing.T) {
 		shop.says(discard(staging, "queue:orders"), "nothing was done")
 		shop.says(discard(staging, "orders"), "discarded 3")
 		shop.run(append(discard(hr, "orders"), "--limit", "1")...)
-		shop.says([]string{"parked", "orders", "--broker", hr.url, "--store", "sqlite:failures.db"}, "2 messages")
+		shop.says([]string{"parked", "orders", "--broker", hr.url, "--store", "sqlite:failures.db"}, "2 failed")
 		shop.run(discard(hr, "queue:orders")...)
 		shop.eventually("those of hr are gone", func() bool { return strings.Contains(get(address, "/"), ">3 failed") })
-		shop.says([]string{"parked", "orders", "--store", "sqlite:failures.db"}, "3 messages")
+		shop.says([]string{"parked", "orders", "--store", "sqlite:failures.db"}, "3 failed")
 		if n := staging.count(staging.dead); n != 0 {
 			shop.Errorf("staging still has %d", n)
 		}
@@ -156,7 +156,7 @@ func TestParked_advises_replays_that_work_for_a_shared_error_queue(t *testing.T)
 			headers["x-original-exchange"] = "shop"
 			s.publish("", "error.queue", headers)
 		}
-		s.awaitOutput("9 messages", "parked")
+		s.awaitOutput("9 failed", "parked")
 		out, _ := s.run("parked")
 		for _, advice := range regexp.MustCompile(`holdfast (replay .*)`).FindAllStringSubmatch(out, 2) {
 			s.run(strings.Fields(strings.Replace(advice[1], "--dry-run", "", 1))...)

@@ -116,7 +116,7 @@ func (s *natsSite) sendCopiesBack() {
 		s.typeNext("replayed 1")
 	}
 	s.awaitEachOnce()
-	s.typeNext("orders/billing.parked", "!MESSAGES", "!"+unreadCopies)
+	s.typeNext("orders/billing.parked", "!see one", "!retrying:", "!"+unreadCopies)
 	for _, stream := range []string{"holdfast-work", "holdfast-parked"} {
 		info, err := s.js.StreamInfo(stream)
 		must(s.T, err)

@@ -72,7 +72,7 @@ func TestKafka_in_and_back(t *testing.T) {
 		s.typeNext("replayed 1")
 	}
 	s.awaitEachOnce()
-	s.typeNext("no failed messages", " 0 retrying, 0 held, 0 parked", "!(retrying)")
+	s.typeNext("no failed messages", ": 0 failed, 0 retrying", "!retrying:")
 
 	topics, err := admin.ListTopics(t.Context())
 	must(t, err)

@@ -12,7 +12,7 @@ func TestFailingService(t *testing.T) {
 		d.publish("", queue, body[:7], body)
 	}
 	d.eventually("one is parked, and two are held", func() bool { return d.depth(queue+".parked") == 1 && d.depth(queue+".hold") == 2 })
-	d.want(page, "Detection", 0, 0, "2 held messages", "the database is down", "may be only samples", "holdfast resume "+queue)
+	d.want(page, "Detection", 0, 0, "1 failed, 2 retrying", "the database is down", "holdfast resume "+queue)
 	broken.kill()
 
 	done := d.effects()

@@ -16,7 +16,7 @@ func TestPoisonMessage(t *testing.T) {
 	}
 	d.eventually("its neighbours are handled", func() bool { return done.count("price") == 2 })
 	d.eventually("the poison is parked", func() bool { return d.depth(queue+".parked") == 2 })
-	d.want(page, "Detection", 0, 0, "2 messages", "verdict")
+	d.want(page, "Detection", 0, 0, "2 failed", "parked by the handler")
 	broken.kill()
 
 	mended := d.consume(done.handler())

@@ -135,7 +135,7 @@ func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
 		if l.listMessages {
 			return nil
 		}
-		return l.csv.writeGroups(l.sortedGroups())
+		return l.csv.writeGroups(l.groups.Sorted())
 	})
 	return errors.Join(failed, err)
 }

@@ -15,8 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -39,30 +41,34 @@ type parkedListing struct {
 	queues       []string
 	queueNames   broker.Places
 	csv          *parkedCSV // with --output csv
+	namesPlace   bool       // with --from, or by the name of a dead-letter queue
 
-	selection      triage.Selection
-	seen           int
-	summaries      []*sourceSummary
-	groups         triage.Groups
-	reasons        map[string]map[string]int  // of each group
-	examples       map[string]string          // of each group: how to see its first message
-	groupQueues    map[string]map[string]bool // in which queues each group is
-	unprovenOrigin map[string]bool            // groups in which only its own headers name the queue of a message
-	hiddenWords    groupWords
-	errorLines     map[string]string             // of the first message of each group, masked
-	caveats        map[string]replayCaveats      // of each group
-	held           map[string]*heldMessages      // by hold queue
-	tallies        map[string]queuesession.Tally // by failure queue
-	sourceStates   []queuesession.Summary        // of the named queues
-	messages       messageTable
-	suspected      bool // a consumer may be failing on a message that is in no failure queue
-	notes          []string
-	skipped        []queuesession.SkippedQueue // messages that were not browsed
-	returning      []queues.FailureQueue       // retries and holds that were only counted
-	gaps           []queues.Gap                // that are still to be reported
-	unmatched      int                         // do not match
-	unchecked      int                         // the filter could not judge them
-	beyondLimit    int                         // were not browsed
+	selection    triage.Selection
+	seen         int
+	summaries    []*sourceSummary
+	groups       *groupblock.Collector         // in text, without the postponed messages
+	tallies      map[string]queuesession.Tally // by failure queue
+	depths       map[string]broker.Depth       // by failure queue
+	sourceStates []queuesession.Summary        // of the named queues
+	suspected    bool                          // a consumer may be failing on a message that is in no failure queue
+	skipped      []queuesession.SkippedQueue   // messages that were not browsed
+	returning    []queues.FailureQueue         // retries that were only counted
+	gaps         []queues.Gap                  // that are still to be reported
+	unmatched    int                           // do not match
+	unchecked    int                           // the filter could not judge them
+	beyondLimit  int                           // were not browsed
+	unread       int                           // those, and the skipped ones
+
+	// Only the text needs these.
+	failed      queues.FailedCount     // that match
+	facts       map[string]*groupFacts // by the id of a group that is not joined
+	postponed   *groupblock.Collector
+	postponedOf map[string]int  // by source
+	needsFrom   map[string]bool // places that a replay takes only by their own name
+	messageIDs  map[string]int
+	messages    []listedMessage
+	notes       []string
+	nextSteps   []nextStep
 }
 
 // sourceSummary counts the messages of one source in one queue.
@@ -70,25 +76,22 @@ type sourceSummary struct {
 	Source string `json:"queue,omitempty"` // empty where the messages do not say it
 	triage.Summary
 	Growth int `json:"last_10_minutes"`
-
-	queue   queuesession.ListedQueue
-	undated int // messages that do not say when they failed
 }
 
 // NewParked returns the command holdfast parked.
 func NewParked(r *cmdutil.Runtime) *cobra.Command {
-	l := &parkedListing{Runtime: r, groups: triage.Groups{}, reasons: map[string]map[string]int{}, examples: map[string]string{}, groupQueues: map[string]map[string]bool{}}
+	l := &parkedListing{
+		Runtime: r, groups: groupblock.NewCollector(r), postponed: groupblock.NewCollector(r),
+		tallies: map[string]queuesession.Tally{}, depths: map[string]broker.Depth{}, facts: map[string]*groupFacts{},
+		postponedOf: map[string]int{}, needsFrom: map[string]bool{}, messageIDs: map[string]int{},
+	}
 	l.location.ReadsAll = true
-	l.unprovenOrigin = map[string]bool{}
-	l.errorLines = map[string]string{}
-	l.tallies = map[string]queuesession.Tally{}
-	l.held = map[string]*heldMessages{}
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
-		Long: "Parked shows which queues have parked, held or dead-lettered messages. It groups messages that\n" +
-			"failed for the same reason, across all queues. For a named queue, it first counts the messages\n" +
-			"that are waiting, retrying, held and parked.\n\n" + browsingHelp + "\n\n" +
+		Long: "Parked shows the failed messages: those that are parked, dead-lettered, in the failure store, or held\n" +
+			"after their last attempt. It groups those that failed for the same reason, across all queues.\n" +
+			"For a named queue, it also counts the messages that are retrying and waiting.\n\n" + browsingHelp + "\n\n" +
 			"Without a name it finds the queues itself, except on RocketMQ. On RabbitMQ it asks the management API.",
 		Example: "  holdfast parked\n  holdfast parked orders billing --messages\n  holdfast parked --field customer.id=42",
 		RunE: func(cmd *cobra.Command, queues []string) error {
@@ -116,6 +119,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			return l.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				l.queues = queues
 				l.queueNames = b
+				l.namesPlace = cmd.Flags().Changed("from") || len(queues) == 0 && l.location.From != ""
 				if r.CSV() {
 					return l.writeCSV(cmd.Context(), l.location.Broker)
 				}
@@ -125,7 +129,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	}
 	l.location.AddWithDiscovery(cmd)
 	l.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
-	cmd.Flags().BoolVar(&l.listMessages, "messages", false, fmt.Sprintf("list each message, even if there are more than %d; --messages=false lists none, and in JSON only the groups", render.ShortList))
+	cmd.Flags().BoolVar(&l.listMessages, "messages", false, "list each message with its id; --messages=false lists none, and in JSON only the groups")
 	return cmd
 }
 
@@ -135,6 +139,9 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		return err
 	}
 	suspects := l.findSuspects(ctx)
+	if !l.JSON() && !l.CSV() {
+		l.findArchives(ctx)
+	}
 	l.location.Broker.ReadAhead(ctx, spots, l.selector.Limit)
 	var errs []error
 	var looked []queuesession.ListedQueue
@@ -155,13 +162,16 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	}
 	l.warnOfRemovals(ctx, looked)
 	l.summarize(ctx)
+	if len(errs)+len(l.gaps) > 0 || l.location.Incomplete {
+		l.failed.AddFailed(queues.CountFailed(queuesession.Uncounted))
+	}
 	l.suspected = len(suspects) > 0
 	if l.seen == 0 && len(suspects) == 0 {
 		l.noteUnacknowledged(ctx)
 		l.noteBacklogs()
 		defer l.location.Broker.WarnIfGroupInStore(ctx, l.selection.Groups)
 	}
-	return errors.Join(append(errs, l.print(looked), l.printSuspects(suspects))...)
+	return errors.Join(append(errs, l.print(ctx, looked), l.printSuspects(suspects))...)
 }
 
 // findQueues returns the queues of the named sources, or discovers all. It counts waiting retries, which a browse could delay.
@@ -263,7 +273,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	postponed := 0
 	outcome, live, err := l.scan(ctx, b, s, depth, func(m *broker.Stored) error {
 		total.Add(m)
-		if s.Found.Role == queues.RoleHold && !contents.HasFailed(m) {
+		if isPostponed(s, m) {
 			postponed++
 		}
 		return l.add(shares, s, m)
@@ -305,9 +315,6 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	l.summaries = append(l.summaries, own...)
 	l.noteLeftOut(s, depth, outcome)
 	l.tally(s, depth, shut.Messages, live, outcome, total, postponed)
-	if held := l.heldIn(s.Found); held != nil {
-		held.unread = shut.Messages + max(depth.Messages-outcome.Total-outcome.MoreParts, 0)
-	}
 	if l.JSON() && !l.groupsOnly {
 		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.Found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages - live, Closed: shut.Messages, Why: shut.Why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
 	}
@@ -367,50 +374,55 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 	source := triage.Source(m)
 	of := shares[source]
 	if of == nil {
-		of = &sourceSummary{Source: source, queue: at}
+		of = &sourceSummary{Source: source}
 		shares[source] = of
 	}
 	of.Add(m)
-	if failed := triage.FailedAt(m); failed.IsZero() {
-		of.undated++
-	} else if l.Now().Sub(failed) < growthWindow {
+	if failed := triage.FailedAt(m); !failed.IsZero() && l.Now().Sub(failed) < growthWindow {
 		of.Growth++
 	}
 	l.seen++
-	l.groups.Add(m)
 	e := l.Hiding().Entry(m, triage.Detail{})
-	l.hiddenWords.add(e.Group, l.Hiding().Quoted(m))
-	if l.groupQueues[e.Group] == nil {
-		l.groupQueues[e.Group] = map[string]bool{}
-		l.errorLines[e.Group] = l.errorLine(m)
+	if !l.CSV() && !l.JSON() {
+		l.addToText(at, m, e)
+		return nil
 	}
-	l.groupQueues[e.Group][at.Queue] = true
-	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
-	if e.QueueHearsay && !slices.ContainsFunc(e.Deaths, diedThere) {
-		l.unprovenOrigin[e.Group] = true
-	}
-	if l.CSV() {
+	l.groups.Add(m)
+	switch {
+	case l.CSV():
 		return l.csv.add(m, e.Group)
+	case l.groupsOnly:
+		return nil
 	}
-	if l.JSON() && !l.groupsOnly {
-		return l.EmitJSON(e)
-	}
-	if l.reasons[e.Group] == nil {
-		l.reasons[e.Group] = map[string]int{}
-		l.examples[e.Group] = l.showCommand(e)
-	}
-	if at.Found.Role == queues.RoleHold {
-		e.Lap = max(e.Lap, 1) // the brake counts no lap, but its messages are held all the same
-	}
-	l.reasons[e.Group][queuesession.ReasonLabel(e)]++
-	l.noteCaveats(m, e)
-	if held := l.heldIn(at.Found); held != nil {
-		held.byGroup[e.Group]++
-	}
+	return l.EmitJSON(e)
+}
+
+func isPostponed(at queuesession.ListedQueue, m *broker.Stored) bool {
+	return at.Found.Role == queues.RoleHold && !contents.HasFailed(m)
+}
+
+func (l *parkedListing) addToText(at queuesession.ListedQueue, m *broker.Stored, e triage.Entry) {
+	state := stateOf(m, e, at.Found.Role == queues.RoleHold)
+	l.messageIDs[e.MessageID]++
 	if l.showsMessages() {
-		l.messages.add(l.Runtime, source, e)
+		l.messages = append(l.messages, listedMessage{e, triage.Source(m), state})
 	}
-	return nil
+	if isPostponed(at, m) {
+		l.postponed.Add(m)
+		l.postponedOf[cmp.Or(at.Found.OnlySource(), triage.Source(m))]++
+		return
+	}
+	if l.needsFrom[at.Queue] {
+		state += " in " + at.Queue
+	}
+	l.groups.Add(m)
+	if l.facts[e.Group] == nil {
+		l.facts[e.Group] = newGroupFacts(e)
+	}
+	l.facts[e.Group].add(at.Queue, state, m, e)
+	if dlqformat.FailureIsInferred(m.Message.Headers) && !slices.Contains(l.notes, queues.InferredFailureText) {
+		l.notes = append(l.notes, queues.InferredFailureText)
+	}
 }
 
 // noteLeftOut records the messages of a queue that the listing leaves out.
@@ -438,6 +450,9 @@ func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []queuesession
 	known := map[string]string{}
 	var others []string
 	for _, s := range spots {
+		if strings.HasPrefix(s.Queue, l.Namespace+".retry.") { // its messages expire back into their queue
+			continue
+		}
 		if q := l.location.Describe(s.Queue); q.Forwards || s.Found.Forwards {
 			if when := cmp.Or(s.Found.Removals, q.Removals); when != "" {
 				l.Warnf("RabbitMQ sends the messages of %s on to its dead-letter exchange %s", s.Queue, when)

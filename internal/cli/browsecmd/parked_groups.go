@@ -1,66 +1,158 @@
 package browsecmd
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
-	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// sortedGroups returns the groups, and gives each joined one what was noted about its members.
-func (l *parkedListing) sortedGroups() []*triage.Group {
-	groups := l.groups.Sorted()
-	for i, g := range groups {
-		g = new(*g) // the next call joins by the titles again
-		groups[i] = g
-		l.hiddenWords.mask(g)
-		if len(g.Joined) == 0 {
-			continue
+// maxNames is how many names a summary line lists.
+const maxNames = 3
+
+// groupFacts is what the text says of a group beside its error, and what its replay needs.
+type groupFacts struct {
+	first    triage.Entry     // for the command that shows one message
+	states   map[string]int64 // in words
+	places   map[string]bool
+	lastHeld time.Time
+	undated  int
+
+	malformed int
+	displaced queues.Displacement // if they are healthy Kafka records
+
+	originlessIn   map[string]bool // the places with messages that name no queue
+	possible       []string        // the queues to which ambiguous routes lead
+	unprovenOrigin bool            // only its own headers name the queue of a message
+	mayBeDelay     bool            // and that may be a delay queue
+	unrecorded     bool            // nothing on a message says that it has failed
+	copies         queuesession.DuplicateQueues
+}
+
+func newGroupFacts(first triage.Entry) *groupFacts {
+	return &groupFacts{first: first, states: map[string]int64{}, places: map[string]bool{}, originlessIn: map[string]bool{}}
+}
+
+func (f *groupFacts) add(place, state string, m *broker.Stored, e triage.Entry) {
+	f.states[state]++
+	f.places[place] = true
+	if state == stateHeld && e.FailedAt.After(f.lastHeld) {
+		f.lastHeld = e.FailedAt
+	}
+	if e.FailedAt.IsZero() {
+		f.undated++
+	}
+	if e.Reason == broker.ReasonMalformed {
+		f.malformed++
+	}
+	if triage.Source(m) == "" {
+		f.originlessIn[place] = true
+	}
+	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
+	f.unprovenOrigin = f.unprovenOrigin || e.QueueHearsay && !slices.ContainsFunc(e.Deaths, diedThere)
+	f.mayBeDelay = f.mayBeDelay || e.QueueHearsay && triage.MayBeDelayed(m)
+	f.unrecorded = f.unrecorded || queuesession.LacksFailureRecord(m)
+	f.displaced = cmp.Or(f.displaced, queues.DisplacementOf(m))
+	f.possible = union(f.possible, e.PossibleQueues)
+	f.copies.Add(m)
+}
+
+func (f *groupFacts) merge(other *groupFacts) {
+	for state, n := range other.states {
+		f.states[state] += n
+	}
+	maps.Copy(f.places, other.places)
+	maps.Copy(f.originlessIn, other.originlessIn)
+	if other.lastHeld.After(f.lastHeld) {
+		f.lastHeld = other.lastHeld
+	}
+	f.undated += other.undated
+	f.malformed += other.malformed
+	f.unprovenOrigin = f.unprovenOrigin || other.unprovenOrigin
+	f.mayBeDelay = f.mayBeDelay || other.mayBeDelay
+	f.unrecorded = f.unrecorded || other.unrecorded
+	f.displaced = cmp.Or(f.displaced, other.displaced)
+	f.possible = union(f.possible, other.possible)
+	if f.copies.Preferred == "" {
+		f.copies = other.copies
+	}
+}
+
+func union(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// listedGroup is a group as the text shows it.
+type listedGroup struct {
+	*triage.Group
+	*groupFacts
+}
+
+func (l *parkedListing) listedGroups() (all []listedGroup) {
+	for _, g := range l.groups.Sorted() {
+		members := groupblock.Members(g)
+		facts := newGroupFacts(l.facts[members[0]].first)
+		for _, id := range members {
+			facts.merge(l.facts[id])
 		}
-		l.reasons[g.ID] = map[string]int{}
-		l.groupQueues[g.ID] = map[string]bool{}
-		l.examples[g.ID] = l.examples[g.Joined[0]]
-		l.errorLines[g.ID] = l.errorLines[g.Joined[0]]
-		for _, id := range g.Joined {
-			maps.Copy(l.groupQueues[g.ID], l.groupQueues[id])
-			l.unprovenOrigin[g.ID] = l.unprovenOrigin[g.ID] || l.unprovenOrigin[id]
-			for reason, n := range l.reasons[id] {
-				l.reasons[g.ID][reason] += n
-			}
+		all = append(all, listedGroup{g, facts})
+	}
+	return all
+}
+
+func (l *parkedListing) printGroups(groups []listedGroup) error {
+	var blocks []groupblock.Block
+	for _, g := range groups {
+		block := l.groups.Block(g.Group)
+		ages := groupblock.Ages(g.First, g.Last, l.Now())
+		if ages != "" && g.undated > 0 { // those may be new
+			ages += fmt.Sprintf(", and %d at an unknown time", g.undated)
 		}
+		parts := []string{ages, l.statesText(g)}
+		if !l.headlineNamesSource() {
+			parts = slices.Insert(parts, 0, topNames(g.Queues))
+		}
+		block.Details = strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
+		blocks = append(blocks, block)
 	}
-	return groups
+	return groupblock.Print(&l.Printer, blocks)
 }
 
-func (l *parkedListing) errorLine(m *broker.Stored) string {
-	return fingerprint.Example(l.Hiding().Text(m, fingerprint.Line(triage.Failure(m))))
+// statesText has counts only if they divide that of the group.
+func (l *parkedListing) statesText(g listedGroup) string {
+	var parts []string
+	for _, state := range textfmt.LargestFirst(g.states) {
+		text := state
+		if len(g.states) > 1 {
+			text = textfmt.Number(g.states[state]) + " " + state
+		}
+		if state == stateHeld {
+			text += queuesession.HoldEndText(g.lastHeld, l.Now())
+		}
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, ", ")
 }
 
-// exampleError is empty unless the title of g says too little.
-func (l *parkedListing) exampleError(g *triage.Group) string {
-	if !fingerprint.NeedsExample(g.Headline) {
-		return ""
+// topNames lists the names with the most messages.
+func topNames(counts map[string]int) string {
+	all := slices.Sorted(maps.Keys(counts))
+	slices.SortStableFunc(all, func(a, b string) int { return counts[b] - counts[a] })
+	for i, name := range all {
+		all[i] = render.Printable(cmp.Or(name, "unknown queue"))
 	}
-	return l.errorLines[g.ID]
-}
-
-// groupWords has the hidden words that the errors of each group quote.
-type groupWords map[string]redact.Words
-
-func (all *groupWords) add(group string, words redact.Words) {
-	if *all == nil {
-		*all = groupWords{}
+	if len(all) > maxNames {
+		all = append(all[:maxNames-1], fmt.Sprintf("%d more", len(all)-maxNames+1))
 	}
-	if len((*all)[group]) == 0 { // a title has only what all its errors share, so one of them is enough
-		(*all)[group] = words
-	}
-}
-
-func (all *groupWords) mask(g *triage.Group) {
-	for _, id := range append([]string{g.ID}, g.Joined...) {
-		g.Title = (*all)[id].Mask(g.Title)
-		g.Headline = (*all)[id].Mask(g.Headline)
-	}
+	return strings.Join(all, " + ")
 }

@@ -25,13 +25,14 @@ import (
 
 // NewShow returns the command holdfast show.
 func NewShow(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{ReadsAll: true}
+	place := queuesession.Location{ReadsAll: true, NamesPlaces: true}
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show NUMBER | ID | Q ID",
 		Short: "Show everything about one message, from the failure store or from the queue Q",
-		Long: "Show prints everything about one message. NUMBER is its number in the failure store. ID is its id, the\n" +
-			"first 8 characters of that, its message id, or its position as '#1'. Without Q, show needs no broker.",
+		Long: "Show prints the error and the body of one message, and then all else that is known. NUMBER is its number\n" +
+			"in the failure store. ID is its id, the first 8 characters of that, its message id, or its position\n" +
+			"as '#1'. Without Q, show needs no broker.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				return nil
@@ -70,28 +71,40 @@ const browsingHelp = "The messages stay in their queues. On SQS, Pub/Sub and som
 // peekTraceLines is how much of a stack trace peek prints. Show prints all.
 const peekTraceLines = 8
 
-// printMessage prints one message as text or as JSON. If traceLines is 0, errors are printed whole.
-func printMessage(r *cmdutil.Runtime, m *broker.Stored, traceLines int, show triage.Detail, another bool) error {
-	e := queuesession.EntryOf(r, m, show)
+// showMessage prints everything about one message, and starts with its error and its body.
+func showMessage(r *cmdutil.Runtime, m *broker.Stored, inHold bool) error {
+	all := triage.Detail{Headers: true, Body: true, Text: true}
+	e := queuesession.EntryOf(r, m, all)
 	if r.JSON() {
 		return r.EmitJSON(e)
 	}
-	if another {
-		fmt.Fprintln(r.Stdout)
-	}
+	title := render.ErrorTitle(r.Hiding().Line(m))
+	fmt.Fprintln(r.Stdout, r.Heading(title))
 	v := render.Details{W: r.Stdout}
-	head := fmt.Sprintf("#%d %s %s", e.Position, render.OrDash(e.ID), queuesession.ReasonLabel(e))
-	fmt.Fprintln(v.W, r.Heading(render.Printable(head)))
-	if traceLines > 0 {
-		for _, text := range []*string{&e.Error, &e.Cause, &e.FirstError} {
-			*text = fingerprint.Excerpt(*text, traceLines)
-		}
-	}
-	v.Body(e, show)
+	v.Opening(e, title, stateOf(m, e, inHold), all, r.Now())
+	v.Field("position", fmt.Sprintf("#%d in %s", e.Position, e.Queue))
 	v.Failure(e, r.Now())
-	if show.Headers {
-		v.DecodedHeaders(r.Hiding().Stored(m).Message)
+	v.OtherHeaders(r.Hiding().Stored(m).Message, e)
+	return nil
+}
+
+// printMessage prints the start of a message.
+func (p *peekPrinter) printMessage(m *broker.Stored) error {
+	e := queuesession.EntryOf(p.Runtime, m, p.detail)
+	if p.JSON() {
+		return p.EmitJSON(e)
 	}
+	if len(p.labels) > 0 {
+		fmt.Fprintln(p.Stdout)
+	}
+	head := fmt.Sprintf("#%d %s %s", e.Position, render.OrDash(e.ID), reasonLabel(m, e))
+	fmt.Fprintln(p.Stdout, p.Heading(render.Printable(head)))
+	for _, text := range []*string{&e.Error, &e.Cause, &e.FirstError} {
+		*text = fingerprint.Excerpt(*text, peekTraceLines)
+	}
+	v := render.Details{W: p.Stdout}
+	v.Body(e, p.detail)
+	v.Failure(e, p.Now())
 	return nil
 }
 
@@ -161,7 +174,7 @@ type peekPrinter struct {
 
 func (p *peekPrinter) add(m *broker.Stored) error {
 	if len(p.chosen) == 0 {
-		if err := printMessage(p.Runtime, m, peekTraceLines, p.detail, len(p.labels) > 0); err != nil || p.JSON() || len(p.labels) == columns.SampleSize {
+		if err := p.printMessage(m); err != nil || p.JSON() || len(p.labels) == columns.SampleSize {
 			return err
 		}
 	}
@@ -223,7 +236,7 @@ func showFirst(ctx context.Context, r *cmdutil.Runtime, f *queuesession.Location
 		if body {
 			return r.WriteBody(r.Hiding().ForBody(m).Message.Body)
 		}
-		return printMessage(r, m, 0, triage.Detail{Headers: true, Body: true, Text: true}, false)
+		return showMessage(r, m, p.Queue == f.Broker.HoldPlace(triage.Source(m)))
 	}
 	var last error
 	tried := false

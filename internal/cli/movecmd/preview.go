@@ -38,7 +38,7 @@ type preview struct {
 	r         *cmdutil.Runtime
 	selection triage.Selection
 	groups    *groupblock.Collector // nil for a command that prints no groups
-	unread    []groupblock.Block // the places that are only counted
+	unread    []groupblock.Block    // the places that are only counted
 	examples  []string
 
 	// These are for a replay.

@@ -111,7 +111,7 @@ func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
 		r.NoteEmbeddedFolder()
 		return nil
 	}
-	table := render.Table{Headers: []string{"QUEUE", "WAITING", "RETRYING", "HELD", "PARKED", "ERROR"}}
+	table := render.Table{Headers: []string{"QUEUE", "FAILED", "RETRYING", "WAITING", "ERROR"}}
 	for _, s := range all {
 		if r.JSON() {
 			if err := s.Print(r); err != nil {
@@ -122,11 +122,12 @@ func printSummaries(r *cmdutil.Runtime, all []queuesession.Summary) error {
 		if len(s.Errors) > 0 {
 			example = s.Errors[0].Error
 		}
-		table.AddRow(render.Printable(s.Queue), known(s.Waiting), known(s.Retrying), known(s.Held), s.ParkedText(), render.Printable(example))
+		table.AddRow(render.Printable(s.Queue), s.FailedText(), known(s.AllRetrying()), known(s.Waiting), render.Printable(example))
 	}
 	if r.JSON() {
 		return nil
 	}
+	table.DropEmptyColumns()
 	return r.PrintTable(&table)
 }
 

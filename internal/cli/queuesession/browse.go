@@ -80,7 +80,7 @@ func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source st
 		}
 		depth, err = f.depthOfOther(ctx, r, s.Found)
 		if err == nil && !depth.Empty() {
-			r.Notef("in %s, where other commands need --from %s:", s.Queue, textfmt.ShellWord(s.Queue))
+			f.notePlace(r, "in "+s.Queue+", where a discard or an edit needs --from "+textfmt.ShellWord(s.Queue))
 			done, err = read(s.Place, depth)
 		}
 	}
@@ -94,6 +94,12 @@ func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source st
 		}
 	}
 	return err
+}
+
+func (f *Location) notePlace(r *cmdutil.Runtime, text string) {
+	if !f.NamesPlaces {
+		r.Notef("%s:", text)
+	}
 }
 
 // depthOfOther warns of a queue that should not be browsed, and calls it empty.

@@ -201,6 +201,6 @@ func (f *Location) depthOfHold(ctx context.Context, r *cmdutil.Runtime, q queues
 	}
 	f.warnOfCost(r, q.Name, depth.Cost(ctx, readcost.OwnQueue))
 	f.readOf(q.Name).browsed = true
-	r.Notef("held in %s:", q.Name)
+	f.notePlace(r, "held in "+q.Name)
 	return depth.Depth, nil
 }

@@ -50,6 +50,8 @@ type Location struct {
 	duplicates DuplicateQueues       // among the messages that were found without a name
 	claims     map[claimedOrigin]int // how many of those messages make each
 
+	NamesPlaces bool // its output says where a message is, so BrowseEach need not
+
 	OnlySummarizes bool // the command works on none of the failure queues
 
 	ReadOnly bool // the command leaves all messages where they are

@@ -136,12 +136,12 @@ func (f *Location) topicListOf(ctx context.Context, queue string) string {
 }
 
 func (f *Location) noteChoice(r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
-	if f.TakesEveryPlace { // its preview names them
+	if f.TakesEveryPlace || f.ReadsAll { // it takes them wherever they are
 		return
 	}
 	if len(l.Kept()) == 1 {
 		r.Notef("the dead letters of %s are in %s", l.Source, chosen.Name)
-	} else if !f.ReadsAll {
+	} else {
 		r.Notef("this works on the dead letters of %s in %s", l.Source, chosen.Name)
 	}
 }

@@ -74,9 +74,22 @@ func (s *Summary) AllRetrying() int64 {
 	return max(s.Retrying, 0) + s.Postponed
 }
 
-// Counts words the numbers.
+// Headline words the numbers.
+func (s *Summary) Headline() string { return s.FailedText() + " failed, " + s.unfailedText() }
+
+// Counts is Headline for a command that lists no groups, so it also says how many of the failed messages are held.
 func (s *Summary) Counts(now time.Time) string {
-	return fmt.Sprintf("%s waiting%s, %s retrying, %s held%s, %s parked", CountText(s.Waiting), s.consumersText(), CountText(s.Retrying), CountText(s.Held), s.untilText(now), s.ParkedText())
+	switch held := s.Held - s.Postponed; {
+	case s.Held == Uncounted:
+		return fmt.Sprintf("%s failed (held ones not counted), %s", s.FailedText(), s.unfailedText())
+	case held > 0:
+		return fmt.Sprintf("%s failed (%s held%s), %s", s.FailedText(), CountText(held), HoldEndText(s.LastHeldAt, now), s.unfailedText())
+	}
+	return s.Headline()
+}
+
+func (s *Summary) unfailedText() string {
+	return fmt.Sprintf("%s retrying, %s waiting%s", CountText(s.AllRetrying()), CountText(s.Waiting), s.consumersText())
 }
 
 func (s *Summary) consumersText() string {
@@ -94,23 +107,16 @@ func CountText(n int64) string {
 	return textfmt.Number(n)
 }
 
-// ParkedText is the count of parked messages.
-func (s *Summary) ParkedText() string {
-	if s.ParkedAtMost && s.Parked > 0 {
-		return "at most " + CountText(s.Parked)
-	}
-	return CountText(s.Parked)
-}
-
-func (s *Summary) untilText(now time.Time) string {
-	until := s.LastHeldAt.Add(defaults.Hold)
+// HoldEndText follows the word held. It assumes the default, because only a consumer knows how long its hold is.
+func HoldEndText(lastHeld, now time.Time) string {
+	until := lastHeld.Add(defaults.Hold)
 	switch {
-	case s.Held <= 0 || s.LastHeldAt.IsZero():
+	case lastHeld.IsZero():
 		return ""
 	case until.After(now):
-		return fmt.Sprintf(" (with the default hold, until %s)", until.UTC().Format("15:04:05 UTC"))
+		return " until " + until.UTC().Format("15:04 UTC") + " by default"
 	}
-	return fmt.Sprintf(" (for %s or more, which is longer than the default hold)", render.Age(s.LastHeldAt, now))
+	return " beyond the default " + textfmt.Age(defaults.Hold)
 }
 
 // Print writes the summary as text, or as a line of JSON.

@@ -8,10 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -20,6 +17,7 @@ type Details struct {
 	W io.Writer
 
 	traces map[string]string // the name under which each text of several lines was written
+	opened bool              // see [Details.Opening]
 }
 
 // Field writes one escaped line, unless value is empty.
@@ -44,11 +42,7 @@ func (v *Details) Lines(name, text string) {
 	if text == "" {
 		return
 	}
-	text = v.once(name, text)
-	if short := fingerprint.Shorten(text, maxValueBytes); !strings.HasPrefix(text, short) { // a folded trace
-		text = short
-	}
-	first, rest, many := strings.Cut(text, "\n")
+	first, rest, many := strings.Cut(folded(v.once(name, text)), "\n")
 	v.Field(name, strings.TrimRight(first, "\r"))
 	if many {
 		fmt.Fprint(v.W, PrintableBody([]byte(truncateLongValue(rest)), strings.Repeat(" ", 15)))
@@ -80,8 +74,12 @@ func (v *Details) Time(name string, t, now time.Time) {
 
 // Failure writes why, when and where a message failed, and its properties.
 func (v *Details) Failure(e triage.Entry, now time.Time) {
+	label := libraryLabel(e)
+	if v.opened {
+		e = withoutOpening(e)
+	}
 	v.Field("group", e.Group)
-	v.Field(libraryLabel(e), e.Library)
+	v.Field(label, e.Library)
 	v.Field("task", e.Task)
 	switch {
 	case e.Attempt == 0: // nobody has counted
@@ -90,9 +88,7 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 	default:
 		v.Field("counts", fmt.Sprintf("attempt %d, holds %d, crashes %d", e.Attempt, e.Lap, e.Crashes))
 	}
-	if !e.FailedAt.IsZero() {
-		v.Field("failed", fmt.Sprintf("%s (%s ago)", Timestamp(e.FailedAt), Age(e.FailedAt, now)))
-	}
+	v.Time("failed", e.FailedAt, now)
 	if !e.FirstFailedAt.IsZero() && !e.FirstFailedAt.Equal(e.FailedAt) {
 		v.Field("first", Timestamp(e.FirstFailedAt))
 	}
@@ -125,6 +121,20 @@ func (v *Details) Failure(e triage.Entry, now time.Time) {
 	}
 }
 
+func withoutOpening(e triage.Entry) triage.Entry {
+	if e.Lap+e.Crashes == 0 {
+		e.Attempt = 0
+	}
+	if e.FirstError == e.Error {
+		e.FirstError = ""
+	}
+	e.Group = ""
+	e.Host = ""
+	e.Release = ""
+	e.Error = ""
+	return e
+}
+
 // libraryLabel claims a failure only if the message shows one. A task that waits for its turn has the same headers.
 func libraryLabel(e triage.Entry) string {
 	if e.Error != "" || e.DeadLettered == "rejected" {
@@ -149,11 +159,6 @@ func (v *Details) origin(e triage.Entry) {
 	v.Field("origin", text)
 }
 
-// DecodedHeaders writes the headers of m as filters see them.
-func (v *Details) DecodedHeaders(m *broker.Message) {
-	v.Headers(dlqformat.DecodedHeaders(m.Headers, m.Body))
-}
-
 // Headers writes the headers, sorted by name.
 func (v *Details) Headers(headers map[string]any) {
 	if len(headers) == 0 {
@@ -171,6 +176,14 @@ func (v *Details) Body(e triage.Entry, show triage.Detail) {
 	if !show.Body {
 		return
 	}
+	about, body := describeBody(e)
+	v.Field("not decoded", e.NotDecoded)
+	v.Field("body", about)
+	fmt.Fprint(v.W, PrintableBody(body, "    "))
+}
+
+// describeBody returns the size and type of a body, and what to show of it.
+func describeBody(e triage.Entry) (string, []byte) {
 	about := []string{textfmt.Count(e.Size, "byte")}
 	for _, s := range []string{e.ContentType, e.ContentEncoding} {
 		if s != "" {
@@ -189,9 +202,7 @@ func (v *Details) Body(e triage.Entry, show triage.Detail) {
 	if e.BodyCut {
 		about = append(about, fmt.Sprintf("the first %d here", len(e.Body)))
 	}
-	v.Field("not decoded", e.NotDecoded)
-	v.Field("body", strings.Join(about, ", "))
-	fmt.Fprint(v.W, PrintableBody(bodyOf(e), "    "))
+	return strings.Join(about, ", "), bodyOf(e)
 }
 
 // bodyOf prefers the text, which ends on a whole character.

@@ -37,6 +37,15 @@ func (t *Table) DropColumn(head string) {
 	}
 }
 
+// DropEmptyColumns takes out each column that has only blanks and dashes.
+func (t *Table) DropEmptyColumns() {
+	for i, head := range slices.Backward(slices.Clone(t.Headers)) {
+		if !slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" && row[i] != "-" }) {
+			t.DropColumn(head)
+		}
+	}
+}
+
 // Write prints the table at most width columns wide; 0 is no limit.
 func (t *Table) Write(w io.Writer, width int, heading func(string) string) error {
 	widths := make([]int, len(t.Headers))

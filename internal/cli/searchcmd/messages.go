@@ -297,15 +297,16 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 			Store failures.Message `json:"store"`
 		}{e, m.Message})
 	}
-	d.PrintTitle(fmt.Sprintf("message %d, %s: %s", m.Number, storesession.DisplayName(m.State), m.Error))
+	title := render.ErrorTitle(m.Error)
+	fmt.Fprintln(d.Stdout, d.Heading(title))
 	v := render.Details{W: d.Stdout}
+	detail.Body = m.Stored != nil
+	e.ID = m.ID
+	v.Opening(e, title, storedStateText(m.Message, e), detail, d.Now())
 	printStoreFields(&v, m.Message)
-	if m.Stored != nil {
-		v.Body(e, detail)
-	}
 	v.Failure(e, d.Now())
 	if m.Stored != nil {
-		v.DecodedHeaders(m.Stored.Message)
+		v.OtherHeaders(m.Stored.Message, e)
 	}
 	d.PrintHistory(m.History)
 	if e.BodyCut {
@@ -320,9 +321,17 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 	return nil
 }
 
+// storedStateText is followed by the time of the failure, which is not that of a later state.
+func storedStateText(m failures.Message, e triage.Entry) string {
+	text := fmt.Sprintf("message %d, %s", m.Number, storesession.DisplayName(m.State))
+	if m.State != failures.Waiting && (e.Attempt > 0 || !e.FailedAt.IsZero()) {
+		return text + "; it failed"
+	}
+	return text
+}
+
 // printStoreFields writes what only the store knows of a message.
 func printStoreFields(v *render.Details, m failures.Message) {
-	v.Field("id", m.ID)
 	v.Field("reason", m.Reason)
 	v.Field("taken from", fmt.Sprintf("%s on %s, at %s", m.Place, m.Broker, render.Timestamp(m.ArrivedAt)))
 	v.Field("earlier", render.UnlessZero("this is the failed replay of message ", m.Earlier))

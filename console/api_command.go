@@ -32,7 +32,7 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 			if stored.CaptureErr != nil {
 				stored.CaptureErr = errors.New(shown.Mask(stored.CaptureErr.Error()))
 			}
-			return write(transferOf(number, *stored, shown.Hidden))
+			return write(transferOf(number, *stored, shown.Hidden()))
 		})
 		if err != nil {
 			return err

@@ -39,7 +39,7 @@ func exportMessages(rc *requestContext) (rawResponse, error) {
 			line.Binary = payload.Binary
 			line.Body = payload.Body
 			line.Wire = payload.Wire
-			if len(shown.Hidden) > 0 {
+			if len(shown.Hidden()) > 0 {
 				line.Type = "message_without_hidden_values" // so that holdfast import does not publish the masks
 			}
 			return write(line)

@@ -43,10 +43,10 @@ func (rc *requestContext) loadMessage(number int64, status *failures.Status) (m 
 	if m.Message, err = rc.scoped.Messages.Get(rc.ctx, number); err == nil {
 		exported := asExported(status, m.Stored)
 		m.redacted = exported.Stored()
-		m.hidden = exported.Hidden
+		m.hidden = exported.Hidden()
 		shown := withoutHidden(status, m.Stored)
 		m.shown = shown.Stored()
-		m.masked = shown.Hidden
+		m.masked = shown.Hidden()
 		m.entry = shown.Entry(triage.NewEntry(m.Stored, triage.Detail{}))
 		m.failure = shown.Failure()
 	}

@@ -37,7 +37,7 @@ func (h Hiding) equal(other Hiding) bool {
 // A body that had some is returned decoded.
 func (h Hiding) Apply(m *broker.Stored) (shown *broker.Stored, hidden []string) {
 	view := masked.ByRules(h.rules(), m)
-	return view.Stored(), view.Hidden
+	return view.Stored(), view.Hidden()
 }
 
 // Same reports whether two messages have the same hidden values.
@@ -163,7 +163,7 @@ func (r *parsedMessage) mask(rules redact.Rules) *masked.Message {
 
 // asShown reads the message again if it has hidden values, because any of its details may come from a hidden header.
 func (r *parsedMessage) asShown(shown *masked.Message) *parsedMessage {
-	if len(shown.Hidden) == 0 {
+	if len(shown.Hidden()) == 0 {
 		return r
 	}
 	seen := *r

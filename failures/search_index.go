@@ -77,7 +77,7 @@ var searchedFields = fields.Searched[triage.Entry]()
 
 func (r *parsedMessage) index(lists *searchindex.Postings, rules redact.Rules) {
 	shown := r.mask(rules)
-	body := shown.Body
+	body := shown.Body()
 	for _, text := range r.asShown(shown).searchableTexts(body.Text) {
 		binary := !utf8.ValidString(text) && !mostlyText(text)
 		for term, length := range searchindex.Tokenize(text) {

@@ -192,7 +192,7 @@ func (s *messageSearch) visiblePart(r *parsedMessage, b *namedBin, rules redact.
 		view = masked.Of
 	}
 	shown := sync.OnceValue(func() *masked.Message { return view(rules, r.Stored) })
-	body := func() content.Body { return shown().Body }
+	body := func() content.Body { return shown().Body() }
 	seen := sync.OnceValue(func() *parsedMessage { return r.asShown(shown()) })
 	return &filter.Message{
 		FailedAt: r.failedAt, Format: triage.Text,

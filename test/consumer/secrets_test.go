@@ -114,7 +114,7 @@ func TestAHeldSecretRecordsNoErrorAndIsHiddenWithoutTheRule(t *testing.T) {
 				tr.Errorf("%s: the copy records %s", name, recorded)
 			}
 			for _, view := range []*masked.Message{masked.Of(redact.Rules{}, &held[0]), masked.ByRules(redact.Rules{}, &held[0])} {
-				if shown := fmt.Sprintf("%s %v %s", view.Body.Text, view.Headers, view.Failure()); strings.Contains(shown, "body of invite") || !strings.Contains(shown, sensitive.HiddenError) {
+				if shown := fmt.Sprintf("%s %v %s", view.Body().Text, view.Headers, view.Failure()); strings.Contains(shown, "body of invite") || !strings.Contains(shown, sensitive.HiddenError) {
 					tr.Errorf("%s: people see %s", name, shown)
 				}
 			}

@@ -58,7 +58,7 @@ func (h *Hiding) view(m *broker.Stored) *masked.Message {
 
 // stored says once how to see what the view hides.
 func (h *Hiding) stored(m *broker.Stored, view *masked.Message) *broker.Stored {
-	if view == nil || len(view.Hidden) == 0 {
+	if view == nil || len(view.Hidden()) == 0 {
 		return m
 	}
 	if !h.noted && m.Native[MaskedByConsole] == "" {
@@ -79,8 +79,8 @@ func (h *Hiding) ForJSON(m *broker.Stored) *broker.Stored {
 // viewForJSON warns once if the JSON has what the text would hide.
 func (h *Hiding) viewForJSON(m *broker.Stored) *masked.Message {
 	whole := h.configured.wholeView(m)
-	unmasked := func(name string) bool { return whole == nil || !slices.Contains(whole.Hidden, name) }
-	if !h.warned && slices.ContainsFunc(h.view(m).Hidden, unmasked) {
+	unmasked := func(name string) bool { return whole == nil || !slices.Contains(whole.Hidden(), name) }
+	if !h.warned && slices.ContainsFunc(h.view(m).Hidden(), unmasked) {
 		h.warned = true
 		h.printer.Warnf("this JSON has hidden values or credentials in the clear, because scripts need whole messages: protect it")
 	}
@@ -119,7 +119,7 @@ func (h *Hiding) Entry(m *broker.Stored, show triage.Detail) triage.Entry {
 		}
 	}
 	var e triage.Entry
-	if payloadView == nil || len(payloadView.Hidden) == 0 || !show.Body && !show.Headers {
+	if payloadView == nil || !show.Body && !show.Headers || len(payloadView.Hidden()) == 0 {
 		e = triage.NewEntry(m, show)
 	} else {
 		e = h.entryWithout(m, payloadView, show)
@@ -144,7 +144,7 @@ func (h *Hiding) entryWithout(m *broker.Stored, view *masked.Message, show triag
 	e.Decoded = payload.Decoded
 	e.DecodedFrom = payload.DecodedFrom
 	e.DecodedCut = payload.DecodedCut
-	if err := view.Body.Unread(); err != nil {
+	if err := view.Body().Unread(); err != nil {
 		e.NotDecoded = err.Error()
 	}
 	return e
@@ -186,7 +186,7 @@ func (h *Hiding) WatchExport() func(*broker.Stored) {
 			secret = true
 			h.printer.Warnf("this export has messages that match sensitive_keys, with their credentials: protect it, and delete it after use")
 		}
-		if !hidden && !h.all.isSecret(m) && len(masked.Of(h.all.values, m).Hidden) > 0 {
+		if !hidden && !h.all.isSecret(m) && len(masked.Of(h.all.values, m).Hidden()) > 0 {
 			hidden = true
 			h.printer.Warnf("this export has hidden values or credentials in the clear, because an import needs whole messages: protect it")
 		}

@@ -29,7 +29,7 @@ func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int)
 
 // ReadView is [Read] for a caller that has the view of the message.
 func ReadView(shown *masked.Message, stored *broker.Stored, e *triage.Entry) (Row, int) {
-	body := shown.Body
+	body := shown.Body()
 	row, size := Row{"body": Unread}, len(body.Text)
 	if size <= MaxBody && utf8.Valid(body.Text) {
 		tree, _ := body.Tree() // a list shows what there is

@@ -39,19 +39,19 @@ func mayQuote(header string) bool {
 
 // maskCredentialsInBody masks the passwords of URLs, and the credentials in the errors of a wrapper.
 func (m *Message) maskCredentialsInBody() {
-	text := string(m.Body.Text)
+	text := string(m.body.Text)
 	if !utf8.ValidString(text) || !strings.Contains(text, `\`) && !m.HasCredentials(text) { // an escape may hide one
 		return
 	}
 	var changed bool
-	if m.Body.BinaryTree() != nil || json.Valid(m.Body.Text) {
+	if m.body.BinaryTree() != nil || json.Valid(m.body.Text) {
 		changed = m.maskBody(textfmt.WithoutURLPasswords)
 	} else if shown := textfmt.WithoutURLPasswords(text); shown != text {
-		m.Body.Text = []byte(shown)
+		m.body.Text = []byte(shown)
 		changed = true
 	}
 	if changed {
-		m.Hidden = append(m.Hidden, "credentials in the body")
+		m.hiddenInBody = append(m.hiddenInBody, "credentials in the body")
 	}
 }
 

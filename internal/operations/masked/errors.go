@@ -88,18 +88,18 @@ func (f errorFinder) maskJSON(text []byte, named bool) (shown []byte, changed bo
 // maskErrorsInBody is for wrappers, which have the error beside the payload.
 func (m *Message) maskErrorsInBody() {
 	if m.maskBody(func(data string) string { return data }) {
-		m.Hidden = append(m.Hidden, "values in an error")
+		m.hiddenInBody = append(m.hiddenInBody, "values in an error")
 	}
 }
 
 func (m *Message) maskBody(maskData func(string) string) (changed bool) {
 	finder := m.errorFinder()
 	finder.maskData = maskData
-	if tree := m.Body.BinaryTree(); tree != nil {
+	if tree := m.body.BinaryTree(); tree != nil {
 		changed = finder.maskTree(tree, false)
-		m.Body.SetTree(tree)
+		m.body.SetTree(tree)
 	} else {
-		m.Body.Text, changed = finder.maskJSON(m.Body.Text, false)
+		m.body.Text, changed = finder.maskJSON(m.body.Text, false)
 	}
 	return changed
 }

@@ -17,17 +17,23 @@ import (
 )
 
 // Message is a message without its hidden values. Its Masker takes them out of any other text about it.
+// Use it from one goroutine.
 type Message struct {
 	*redact.Masker
-	Body        content.Body
 	Headers     map[string]any // read-only
-	Hidden      []string       // the names of what is hidden
 	HiddenBytes int            // of the body
 
 	original    *broker.Stored
 	versions    []*broker.Message
-	bodyChanged bool
 	masksErrors bool
+
+	// Searching the texts of a body costs far more than all else, and a list shows no body. So read these only after maskBodyOnce.
+	body         content.Body
+	hiddenInBody []string
+	bodyMasked   bool
+
+	hiddenHeaders    []string
+	masksCredentials bool
 }
 
 // Of masks a message for people. The errors of an edited one may also quote its other versions.
@@ -37,10 +43,7 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 	}
 	m, changed := read(rules, stored, versions)
 	m.Masker = m.ErrorMasker()
-	if m.masksErrors {
-		m.maskErrorsInBody()
-	}
-	m.maskCredentialsInBody()
+	m.masksCredentials = true
 	m.maskErrorsInHeaders(changed)
 	return m.withHeaders(changed)
 }
@@ -53,7 +56,6 @@ func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Mess
 	}
 	m, changed := read(rules, stored, versions)
 	if m.masksErrors {
-		m.maskErrorsInBody()
 		m.maskErrorsInHeaders(changed)
 	}
 	return m.withHeaders(changed)
@@ -63,7 +65,7 @@ func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Mess
 func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message) (*Message, map[string]any) {
 	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored, versions: versions}
 	var values []string
-	m.Body, m.Hidden, values = m.AddBody(stored.Message)
+	m.body, m.hiddenInBody, values = m.AddBody(stored.Message)
 	for _, value := range values {
 		m.HiddenBytes += len(value)
 	}
@@ -78,22 +80,52 @@ func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message)
 }
 
 func (m *Message) withHeaders(changed map[string]any) *Message {
-	m.bodyChanged = len(m.Hidden) > 0
 	if len(changed) > 0 {
 		m.Headers = maps.Clone(m.Headers)
 		for _, name := range slices.Sorted(maps.Keys(changed)) {
 			m.Headers[name] = changed[name]
-			m.Hidden = append(m.Hidden, "header "+name)
+			m.hiddenHeaders = append(m.hiddenHeaders, "header "+name)
 		}
 	}
 	return m
 }
 
+func (m *Message) maskBodyOnce() {
+	if m.bodyMasked {
+		return
+	}
+	m.bodyMasked = true
+	if m.masksErrors {
+		m.maskErrorsInBody()
+	}
+	if m.masksCredentials {
+		m.maskCredentialsInBody()
+	}
+}
+
+// Body returns the decoded body without hidden values.
+func (m *Message) Body() content.Body {
+	m.maskBodyOnce()
+	return m.body
+}
+
+// Hidden returns the names of what is hidden. It costs as much as [Message.Body].
+func (m *Message) Hidden() []string {
+	m.maskBodyOnce()
+	return slices.Concat(m.hiddenInBody, m.hiddenHeaders)
+}
+
+func (m *Message) bodyChanged() bool {
+	m.maskBodyOnce()
+	return len(m.hiddenInBody) > 0
+}
+
 // Entirely masks the body, the errors and all headers of a message.
 func Entirely(stored *broker.Stored) *Message {
 	m := &Message{
-		Masker: redact.MaskAll(sensitive.IsMarkedError), Body: content.Body{Text: []byte(redact.Mask)}, Headers: map[string]any{},
-		Hidden: []string{redact.WholeBody}, HiddenBytes: len(stored.Message.Body), original: stored, bodyChanged: true, masksErrors: true,
+		Masker: redact.MaskAll(sensitive.IsMarkedError), Headers: map[string]any{}, HiddenBytes: len(stored.Message.Body),
+		original: stored, masksErrors: true,
+		body: content.Body{Text: []byte(redact.Mask)}, hiddenInBody: []string{redact.WholeBody}, bodyMasked: true,
 	}
 	for name := range stored.Message.Headers {
 		m.Headers[name] = redact.Mask
@@ -119,10 +151,10 @@ func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[strin
 // DecodedHeaders is [dlqformat.DecodedHeaders] without hidden values. It is read-only.
 func (m *Message) DecodedHeaders() map[string]any {
 	decoded := dlqformat.DecodedHeaders(m.Headers, m.original.Message.Body)
-	if !m.bodyChanged || len(decoded) == len(m.Headers) {
+	if len(decoded) == len(m.Headers) || !m.bodyChanged() {
 		return decoded
 	}
-	shown := dlqformat.DecodedHeaders(m.Headers, m.Body.Text)
+	shown := dlqformat.DecodedHeaders(m.Headers, m.Body().Text)
 	for name := range decoded {
 		value, visible := shown[name]
 		if !visible { // a filter must not take it for missing
@@ -151,10 +183,10 @@ func (m *Message) Stored() *broker.Stored {
 	stored := *m.original
 	stored.Message = new(*stored.Message)
 	stored.Message.Headers = maps.Clone(m.Headers)
-	if m.bodyChanged {
-		stored.Message.Body = m.Body.Text
+	if m.bodyChanged() {
+		stored.Message.Body = m.Body().Text
 	}
-	if len(m.Hidden) > 0 {
+	if len(m.Hidden()) > 0 {
 		stored.Native = dlqformat.WithoutWire(stored.Native)
 	}
 	if stored.Capture != nil {

@@ -58,7 +58,7 @@ func TestOf_masks_errors_wherever_libraries_keep_them(t *testing.T) {
 
 func TestOf_leaves_data_that_equals_a_hidden_value(t *testing.T) {
 	shown := Of(rules, stored(`{"name":"Paris","error":"none","default_city":"Paris"}`, map[string]any{"referrer": "Paris"}))
-	if got := fmt.Sprintf("%s %v", shown.Body.Text, shown.Headers); strings.Count(got, "Paris") != 2 {
+	if got := fmt.Sprintf("%s %v", shown.Body().Text, shown.Headers); strings.Count(got, "Paris") != 2 {
 		t.Error(got)
 	}
 }
@@ -83,8 +83,8 @@ func TestOf_masks_both_versions_of_an_edit_alike(t *testing.T) {
 	before := stored(`{"dsn":"db://u:abc@h",`+untouched, map[string]any{"callback": "https://u:sk9fQ2xLmZ7@h", "note": "sk9fQ2xLmZ7"})
 	after := stored(`{"dsn":"x",`+untouched, map[string]any{"callback": "y", "note": "sk9fQ2xLmZ7"})
 	for _, shown := range []*Message{Of(redact.Rules{}, before, after.Message), Of(redact.Rules{}, after, before.Message)} {
-		if !strings.HasSuffix(string(shown.Body.Text), `"esc":"https://u:xxxxx@h/d","error":"ran\n--password xxxxx"}`) || shown.Headers["note"] != "xxxxx" {
-			t.Errorf("%s %v", shown.Body.Text, shown.Headers)
+		if !strings.HasSuffix(string(shown.Body().Text), `"esc":"https://u:xxxxx@h/d","error":"ran\n--password xxxxx"}`) || shown.Headers["note"] != "xxxxx" {
+			t.Errorf("%s %v", shown.Body().Text, shown.Headers)
 		}
 		if echo := shown.Mask(string(after.Message.Body)); strings.Contains(echo, "hunter") || strings.Contains(echo, "sesame") {
 			t.Error(echo)
@@ -105,5 +105,24 @@ func BenchmarkOf(b *testing.B) {
 				shown.Failure()
 			}
 		})
+	}
+}
+
+func TestOf_masks_the_body_for_whoever_asks_first_and_not_for_an_error(t *testing.T) {
+	m := stored(`{"db":"postgres://shop:swordfish@db/shop"}`, map[string]any{"x-error": "no connection"})
+	for name, showsMask := range map[string]func(*Message) bool{
+		"Body":   func(shown *Message) bool { return !strings.Contains(string(shown.Body().Text), "swordfish") },
+		"Stored": func(shown *Message) bool { return !strings.Contains(string(shown.Stored().Message.Body), "swordfish") },
+		"Hidden": func(shown *Message) bool { return len(shown.Hidden()) == 1 },
+	} {
+		shown := Of(rules, m)
+		shown.Entry(triage.NewEntry(m, triage.Detail{}))
+		shown.Quoted(shown.Failure())
+		if shown.bodyMasked {
+			t.Error("a list pays for a body that it does not show")
+		}
+		if !showsMask(shown) {
+			t.Errorf("%s misses the mask", name)
+		}
 	}
 }

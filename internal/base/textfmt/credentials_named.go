@@ -147,8 +147,8 @@ func (a *assignment) hasCredential() bool {
 // isSetting reports whether the form alone says that the value belongs to the name. After a colon, a sentence may go on.
 func (a *assignment) isSetting() bool {
 	switch {
-	case a.quotedName:
-		return true
+	case a.quotedName: // Go writes Post "https://host/token": context deadline exceeded
+		return a.quotedValue || !strings.Contains(a.sign, ":") || !strings.ContainsFunc(a.value, isLetter)
 	case a.sign == ":":
 		return !a.isInPath() && strings.ContainsFunc(a.value, isLetter)
 	case strings.Contains(a.sign, ":"):

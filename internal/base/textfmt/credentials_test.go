@@ -20,6 +20,8 @@ func TestWithoutCredentials_masks(t *testing.T) {
 		`{:password=>"«abc»"}`,
 		`cut at {"password": "«abc»`,
 		"{User:shop Password:«hunter»}",
+		`{"password": «471108»}`,
+		`{"api_key": «sk9fQ2xLmZ7»}`,
 		"map[X-Api-Key:[«abcdef»]]",
 		"login failed, password: «hunter2»",
 		"Invalid API key: «sk_live_4eC39Hq»",
@@ -77,6 +79,9 @@ func TestWithoutCredentials_leaves_ordinary_text(t *testing.T) {
 	for _, text := range []string{
 		"order ORD-2026-00017 of 550e8400-e29b-41d4-a716-446655440000 has sha256=9f86d081884c7d659a2feaa0c55ad015",
 		`password authentication failed for user "shop"`,
+		`Post "https://auth.example.com/oauth/token": context deadline exceeded`,
+		`Get "https://users.example.com/reset-password": net/http: TLS handshake timeout`,
+		`sql: Scan error on column index 3, name "refresh_token": converting NULL to string is unsupported`,
 		"SyntaxError: Unexpected token } in JSON at position 14",
 		"Unexpected token: 'function1'", "Unrecognized token 'abc123def': was expecting", "parse error: token=EOF line=3",
 		"invalid token: expired", "bad token: 'function'", "JsonToken::START_OBJECT1", "if token == expected1:",

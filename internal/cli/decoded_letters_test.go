@@ -82,7 +82,8 @@ func TestLetter_without_an_error_or_a_body_names_the_setting(t *testing.T) {
 	for setting, headers := range map[string]map[string]any{
 		"includeStackTrace(true)":                   {"x-exception-message": "Failed to convert Message content"},
 		"errors.deadletterqueue.copy.record.enable": {"__dlq.errors.topic": "orders", "__dlq.errors.message": "rejected"},
-		"RepublishMessageRecoverer":                 {"x-death": []any{}},
+		"RepublishMessageRecoverer":                 {"x-death": []any{}, "__TypeId__": "shop.Order"},
+		"the consumer's log":                        {"x-death": []any{}},
 		"result_backend":                            {"task": "charge", "lang": "py"},
 	} {
 		groups := triage.Groups{}

@@ -1,12 +1,18 @@
 package dlqformat
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 const (
 	shareGroupSetting = "set errors.deadletterqueue.copy.record.enable=true on the share group"
 	springSetting     = "a RepublishMessageRecoverer with includeStackTrace(true)"
 	brokerHasNoError  = "The broker records no error, so the group may mix several causes."
 )
+
+// springHeaders show that Spring AMQP has published a message. Nothing shows which library has rejected it, so this is the best sign.
+var springHeaders = []string{"__TypeId__", "spring_listener_return_correlation", "spring_returned_message_correlation"}
 
 // errorSettings say how to get the error of a message that a library has only rejected.
 var errorSettings = map[string]string{
@@ -40,7 +46,7 @@ func rejectionHint(r Record, h table) string {
 	switch {
 	case errorSettings[r.Library] != "":
 		return errorSettings[r.Library]
-	case r.Library == "" && h.has("x-death"): // nothing on a message says which library has rejected it
+	case r.Library == "" && slices.ContainsFunc(springHeaders, h.has):
 		return brokerHasNoError + "\nThe consumer can record it: in Spring AMQP, use " + springSetting + "."
 	}
 	return brokerHasNoError + " Look for it in the consumer's log."

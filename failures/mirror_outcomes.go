@@ -2,6 +2,7 @@ package failures
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 	"sync"
 
@@ -19,22 +20,22 @@ type mirrorOutcomes struct {
 }
 
 // watch asks for the outcome of the copy that a describes. If the broker does not allow that, its trial goes by silence.
-func (o *mirrorOutcomes) watch(ctx context.Context, q *mirroredQueue, a broker.Action) {
-	watcher, can := q.driver.(broker.Watcher)
+func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, logger *slog.Logger) {
+	watcher, can := b.unwrapped().(broker.Watcher)
 	if !can {
 		return
 	}
 	own, _ := a.Stamp[broker.HeaderReplayID].(string)
 	shared, _, _ := strings.Cut(own, ".")
-	stop, asked := o.stops.Load([2]string{q.brokerName, shared})
+	stop, asked := o.stops.Load([2]string{b.Name, shared})
 	if !asked {
 		var err error
 		stop, err = watcher.Watch(context.WithoutCancel(ctx), shared, o.add)
 		if err != nil {
 			stop = nil
-			q.logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
+			logger.Warn("the console cannot hear which replayed messages succeed", "error", err)
 		}
-		o.stops.Store([2]string{q.brokerName, shared}, stop)
+		o.stops.Store([2]string{b.Name, shared}, stop)
 	}
 	if stop != nil {
 		a.Stamp[broker.HeaderReplayID] = shared

@@ -44,6 +44,10 @@ type mirrorSender struct {
 
 func (*mirrorSender) fromStore() bool { return false }
 
+func (e *mirrorSender) askForOutcome(ctx context.Context, bp *batchPublisher, brokerName string, a broker.Action) {
+	e.mirror.outcomes.watch(ctx, bp.brokers[brokerName], a, e.mirror.server.tasks.Logger)
+}
+
 // fitting takes all, because it loads no bodies.
 func (*mirrorSender) fitting(items []planItem) []planItem { return items }
 
@@ -259,7 +263,7 @@ func (s *planScan) prepareCopy(ctx context.Context, m, out *broker.Stored, a bro
 		m.Message = out.Message
 	}
 	if s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {
-		s.sender.mirror.outcomes.watch(ctx, s.queue, a)
+		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, a)
 	}
 }
 

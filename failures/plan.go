@@ -59,6 +59,8 @@ type Plan struct {
 	Preview
 	Progress
 
+	Held HeldPart `json:"held,omitzero"`
+
 	// Server carries the plan out, and has last shown that at SeenAt.
 	Server string    `json:"server,omitempty"`
 	SeenAt time.Time `json:"seen_at,omitzero"`
@@ -95,6 +97,9 @@ type Preview struct {
 
 	// MixedOrigins has some of the queues in which its messages have failed, if they differ and all go to one queue.
 	MixedOrigins []string `json:"mixed_origins,omitempty"`
+
+	// Wrappers is how many of Total are only sent because of [Request].AcceptWrappers.
+	Wrappers int64 `json:"wrappers,omitempty"`
 
 	// LargeHeaders is true if one of its messages has [triage.LargeHeaders].
 	LargeHeaders bool `json:"large_headers,omitempty"`
@@ -158,7 +163,7 @@ type Progress struct {
 
 // ToGo returns how many messages the plan has not reached.
 func (p *Plan) ToGo() int64 {
-	return p.Total - sum(p.Fates) - sum(p.Skipped) - p.InDoubt - p.Unconfirmed
+	return p.Total - sum(p.Fates) - sum(p.Skipped) - p.InDoubt - p.Unconfirmed - p.Held.Gone - p.Held.Left
 }
 
 func sum[K comparable](counts map[K]int64) (all int64) {
@@ -169,7 +174,9 @@ func sum[K comparable](counts map[K]int64) (all int64) {
 }
 
 // countText counts a text, and keeps the map small whatever the texts are.
-func countText(counts *map[string]int64, text string) {
+func countText(counts *map[string]int64, text string) { addCount(counts, text, 1) }
+
+func addCount(counts *map[string]int64, text string, n int64) {
 	const most = 20
 	if *counts == nil {
 		*counts = map[string]int64{}
@@ -177,7 +184,7 @@ func countText(counts *map[string]int64, text string) {
 	if (*counts)[text] == 0 && len(*counts) >= most {
 		text = "others"
 	}
-	(*counts)[text]++
+	(*counts)[text] += n
 }
 
 // planRecord is the stored record of a plan. The names of its fields are stored as JSON.
@@ -223,6 +230,16 @@ type planRecord struct {
 	// CopiesIn are the queues in which its filter has also selected copies of its messages.
 	CopiesIn map[string]bool `json:",omitempty"`
 
+	// Owners has the queue that its filter names for each dead-letter queue that only this one uses.
+	Owners map[string]string `json:",omitempty"`
+
+	// Of its held messages, HeldUnlogged are sent but not yet in the audit log, and HeldFailedAgain were parked since.
+	HeldUnlogged, HeldFailedAgain int64 `json:",omitempty"`
+
+	// HeldBody is the [FirstBody] until its start, if that message is held. It was masked when counterHideChanges was HeldBodyRules.
+	HeldBody      string `json:",omitempty"`
+	HeldBodyRules int64  `json:",omitempty"`
+
 	// Doubts is how many leases in a row have ended with unknown outcomes, and without progress.
 	Doubts int
 
@@ -256,6 +273,9 @@ func (p *planRecord) public(t *tx) Plan {
 		shown.Changes = p.parsedChanges().Lines(loadPolicy(t).Hide.rules(), t.bodies.hasPlan(t, p))
 	}
 	shown.Trial.Error = maskTrialError(t, p.ID, p.Trial.Error)
+	if p.Held.Total > 0 && t.mayHaveUnmaskedNotes(p.ID) { // they were masked by earlier rules
+		shown.Held.Titles = nil
+	}
 	shown.Note = maskStopReason(t, p.ID, p.Note)
 	if t.hasTeams() {
 		shown.KeepClosed = loadPolicy(t).shortestFor(t, p.sources(t)).KeepClosed
@@ -281,6 +301,9 @@ func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	if oneOf(stage, Paused, Stopped, Cancelled) {
 		p.Note = sanitize(by.Why, maxNote)
 	}
+	if !oneOf(stage, Ready, Asked) {
+		p.HeldBody = ""
+	}
 	p.AwaitsRelease = p.AwaitsRelease && !stage.Final()
 	if p.Retry != nil {
 		p.Retry.NextAt = time.Time{}
@@ -295,6 +318,9 @@ func (p *planRecord) enterStage(t *tx, stage Stage, by Act, happened string) {
 	detail := "hash " + p.Hash
 	if len(p.Changes) > 0 {
 		detail += "; " + p.parsedChanges().What()
+	}
+	if p.Held.Total > 0 {
+		detail += fmt.Sprintf("; %d of its messages were held", p.Held.Total)
 	}
 	by.audit(t, Event{Action: string(p.Kind) + " " + happened, Plan: p.ID, Count: n, Detail: detail})
 }

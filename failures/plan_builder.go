@@ -106,7 +106,8 @@ type planBuilder struct {
 	limit          int
 	tried          map[int64]changeResult // for the current batch
 	earlierEdits   []*planRecord          // nil until a message needs them
-	dry            *dryRun                // if it is set, nothing is written
+	holds          []holdAnswer
+	dry            *dryRun // if it is set, nothing is written
 }
 
 // newPlanBuilder also continues a plan that has messages.
@@ -136,25 +137,55 @@ func (pb *planBuilder) loadFacts(t *tx) {
 	pb.loadRules(t)
 }
 
+// findHeld comes first, because only the holds show whether a group exists that the store does not know.
+func (pb *planBuilder) findHeld(ctx context.Context) (matches bool, err error) {
+	pb.holds, err = findHeld(ctx, pb.db, pb.Request)
+	for _, a := range pb.holds {
+		matches = matches || len(a.Messages)+len(a.Refused) > 0
+		pb.db.heldGroups = append(pb.db.heldGroups, a.Named...)
+	}
+	return matches, err
+}
+
+func (pb *planBuilder) noMatchError() error {
+	var but []string
+	if pb.Unchecked.Count > 0 {
+		but = append(but, pb.Unchecked.String())
+	}
+	for _, a := range pb.holds {
+		for _, left := range a.LeftOut {
+			but = append(but, "this leaves out "+left.String())
+		}
+	}
+	if len(but) > 0 {
+		return errorf(ErrNotFound, "no message matches, but %s", strings.Join(but, "; "))
+	}
+	return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(pb.Kind), "-", " "))
+}
+
 func (pb *planBuilder) build(ctx context.Context, by Act) error {
+	someHeld, err := pb.findHeld(ctx)
+	if err != nil {
+		return err
+	}
 	selecting, left := unchecked.Collect(ctx)
 	seqs, beyond, err := pb.selectMessages(selecting)
 	pb.Unchecked = triage.Unchecked(left.Count())
 	switch {
 	case err != nil:
 		return err
-	case len(seqs) == 0 && pb.dry != nil:
-		return nil
-	case len(seqs) == 0 && pb.Unchecked.Count > 0:
-		return errorf(ErrNotFound, "no message matches, but %s", pb.Unchecked)
-	case len(seqs) == 0:
-		return errorf(ErrNotFound, "no message matches, so there is nothing to %s", strings.ReplaceAll(string(pb.Kind), "-", " "))
+	case len(seqs) == 0 && !someHeld && pb.dry == nil:
+		return pb.noMatchError()
 	case pb.Edit != nil && len(seqs) > 1:
 		return errorf(ErrInvalid, "%d messages match, and an edit or an answer is for one: name it by its number", len(seqs))
 	}
 	pb.Beyond = beyond
-	pb.Newest = seqs[len(seqs)-1]
-	if err := pb.open(ctx, seqs[0], by); err != nil {
+	var first int64
+	if len(seqs) > 0 {
+		first = seqs[0]
+		pb.Newest = seqs[len(seqs)-1]
+	}
+	if err := pb.open(ctx, first, by); err != nil {
 		return err
 	}
 	err = pb.addAll(ctx, seqs)
@@ -214,6 +245,7 @@ func (pb *planBuilder) prepare(t *tx, first int64) error {
 	pb.Fates = map[State]int64{}
 	pb.Sources = map[string]bool{}
 	pb.loadFacts(t)
+	pb.findOwners(t)
 	if pb.Edit != nil {
 		edited := loadMessages(t, []int64{first})
 		pb.findOriginals(t, edited)
@@ -370,6 +402,7 @@ func (pb *planBuilder) newItem(t *tx, r *parsedMessage, group string, repeat boo
 	}
 	pb.Total++
 	pb.countEarlierEdit(t, r)
+	pb.countAdopted(r)
 	pb.Last = max(pb.Last, r.seq)
 	pb.Places[r.queueID] = true
 	pb.hash.Write(binary.AppendVarint(nil, r.seq))
@@ -435,8 +468,8 @@ func (pb *planBuilder) recordIdentity(r *parsedMessage) (duplicate bool) {
 	return duplicate
 }
 
-func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsedMessage) int {
-	queue := sanitize(a.Target.Queue, maxLine)
+// targetIndex adds the target if it is new.
+func (pb *planBuilder) targetIndex(brokerName, queue string) int {
 	key := [2]string{brokerName, queue}
 	i, there := pb.targetIndexes[key]
 	if !there {
@@ -444,6 +477,12 @@ func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsed
 		pb.targetIndexes[key] = i
 		pb.Targets = append(pb.Targets, Target{Broker: brokerName, Queue: queue})
 	}
+	return i
+}
+
+func (pb *planBuilder) countTarget(brokerName string, a broker.Action, r *parsedMessage) int {
+	queue := sanitize(a.Target.Queue, maxLine)
+	i := pb.targetIndex(brokerName, queue)
 	pb.Targets[i].Count++
 	pb.Targets[i].Bytes += int64(len(r.Message.Body) + pb.tried[r.seq].growth)
 	pb.LargeHeaders = pb.LargeHeaders || pb.Kind != Answer && triage.LargeHeaders(r.Message, pb.Kind == Replay)
@@ -483,6 +522,7 @@ func (pb *planBuilder) followRedirect(t *tx) {
 }
 
 func (pb *planBuilder) finish(t *tx, by Act) {
+	pb.addHeld(t)
 	pb.Hash = hex.EncodeToString(pb.hash.Sum(nil)[:6])
 	pb.noteMixedOrigins()
 	if t.mirrored() {

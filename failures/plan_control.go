@@ -104,6 +104,7 @@ func (p *planRecord) start(t *tx, by Act, happened string) {
 	stage := Running
 	if waived := p.Stage == Asked && p.Trial.Waived; p.trial().applies() && !waived {
 		stage, p.Trial, p.Ahead = Trying, Trial{Step: 1, After: p.Cursor}, p.trial().sentAhead(t)
+		p.held().beginTrial(t)
 	}
 	p.enterStage(t, stage, by, happened)
 }

@@ -26,6 +26,13 @@ type DryRun struct {
 	Beyond    int64            `json:"beyond,omitempty"`
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 
+	// These are as in a [Plan]. Moved includes the Total of Held.
+	Groups   map[string]int64 `json:"groups,omitempty"`
+	Held     HeldPart         `json:"held,omitzero"`
+	Wrappers int64            `json:"wrappers,omitempty"`
+
+	FirstBody FirstBody `json:"first_body,omitzero"`
+
 	Warnings []string `json:"warnings,omitempty"`
 
 	// These are as from [Plans.Sample] and [Plans.SampleDiff].
@@ -40,7 +47,7 @@ type DryRunBroker struct {
 	Rules  func(ctx context.Context, queue string) QueueRules
 }
 
-// DryRun selects and checks messages as a plan does, but stores and sends nothing. It warns of each queue whose broker it
+// DryRun selects and checks messages as a plan does, but stores no plan and sends nothing. It warns of each queue whose broker it
 // was not given, because it cannot check that.
 func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) (DryRun, error) {
 	pb, err := ps.builderFor(ctx, r, Act{})
@@ -58,6 +65,9 @@ func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) 
 	}
 	pb.dry = d
 	if err := pb.build(ctx, Act{}); err != nil {
+		return DryRun{}, err
+	}
+	if err := ps.db.read(ctx, dryRunOperation, d.addHeld); err != nil {
 		return DryRun{}, err
 	}
 	pb.noteMixedOrigins()
@@ -99,6 +109,12 @@ func (d *dryRun) addBatch(ctx context.Context, parsed []*parsedMessage) error {
 		return nil
 	}
 	return d.checkMessages(ctx, items)
+}
+
+func (d *dryRun) addHeld(t *tx) error {
+	d.builder.addHeld(t)
+	d.result.Moved += d.builder.Held.Total
+	return nil
 }
 
 func (d *dryRun) checkMessages(ctx context.Context, items []planItem) error {
@@ -167,7 +183,12 @@ func (d *dryRun) checkTargets(ctx context.Context) {
 
 func (d *dryRun) describe(t *tx) error {
 	p := d.builder
-	d.result.Warnings = append(p.earlierEditWarnings(), d.result.Warnings...)
+	d.result.Warnings = slices.Concat(p.wrapperWarnings(), p.earlierEditWarnings(), d.result.Warnings)
+	d.result.Groups = p.Groups
+	d.result.Held = p.Held
+	d.result.Wrappers = p.Wrappers
+	d.result.FirstBody = p.firstBody(t, d.sample)
+	d.result.Warnings = append(d.result.Warnings, d.result.FirstBody.Warnings(p.Wrappers)...)
 	d.result.Refused = p.Refused
 	d.result.Taken = p.Taken
 	d.result.Beyond = p.Beyond

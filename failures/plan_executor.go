@@ -45,6 +45,7 @@ type planExecutor struct {
 	cancelPublishing func()
 
 	inFlight []*reservedBatch // reserved and not settled, oldest first
+	held     *heldBacklog     // nil until it has sent the stored messages
 	stopErr  error            // why it reserves no more
 	finished bool
 
@@ -129,6 +130,9 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 			p.Note = ""
 		}
 	}
+	if p.Retry != nil || p.Release != "" { // an older release may have scheduled it
+		p.held().leave(t)
+	}
 	p.advanceStage(t)
 	if !p.Stage.Active() {
 		e.cancelPublishing()
@@ -140,6 +144,10 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 			e.releaseLease(t, p)
 		}
 		return nil, pollInterval, nil
+	}
+	if p.Cursor >= p.Last && p.Held.ToGo > 0 {
+		next, wait = e.nextHeldBatch(t, p)
+		return next, wait, nil
 	}
 	n, wait := e.nextBatchSize(p)
 	if n == 0 {
@@ -167,6 +175,7 @@ func (e *planExecutor) advanceRateLimit(p *planRecord, next *reservedBatch) {
 }
 
 func (e *planExecutor) releaseLease(t *tx, p *planRecord) {
+	p.held().logSent(t)
 	p.Reserved = p.Cursor
 	p.Server = ""
 	p.Until = time.Time{}

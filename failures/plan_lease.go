@@ -73,6 +73,8 @@ type reservedBatch struct {
 	items       []planItem
 	outcomes    []error // one for each item, once done is closed
 	done        chan struct{}
+
+	held *heldBatch // it has no items then
 }
 
 // batchSize weighs speed against the duplicates after a kill. A plan has one in a hundred of its messages in flight,
@@ -112,6 +114,9 @@ func (r refusal) Error() string { return string(r) }
 
 // settleBatch records the outcomes of a batch. If some messages have to be tried again, it returns why.
 func (p *planRecord) settleBatch(t *tx, done *reservedBatch) (trouble error) {
+	if done.held != nil {
+		return p.held().settle(t, done.held)
+	}
 	outcomes, repeats := make(map[int64]error, len(done.items)), map[int64]bool{}
 	for i, it := range done.items {
 		outcomes[it.seq] = done.outcomes[i]
@@ -168,10 +173,7 @@ func (p *planRecord) recordSendFailure(t *tx, it planItem, err error) (final boo
 		p.updateItem(t, it, it.withMark(Skipped, err.Error()))
 	}
 	if !refused && !oneOf(it.seq, p.Ahead...) {
-		p.Trial.recordSent(t.Now)
-		p.Trial.recordOutcome(true)
-		p.Trial.Unsent++
-		p.Trial.Error = sanitize(err.Error(), maxLine)
+		p.Trial.recordUnsent(t.Now, err)
 		if it.mark == InDoubt { // the outcome of its first copy would count it again
 			p.Ahead = append(p.Ahead, it.seq)
 		}

@@ -19,6 +19,7 @@ type batchPublisher struct {
 	sender       batchSender
 	db           database
 	brokers      map[string]*Broker
+	holds        *holdLocks
 	receiptQueue string
 	ownSecrets   sensitive.Rule // beside those of the store's policy
 	dryWarn      func(Risk)     // only a dry run has it
@@ -58,7 +59,12 @@ func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 }
 
 func (bp *batchPublisher) send(ctx context.Context, next *reservedBatch) {
-	if next != nil {
+	switch {
+	case next == nil:
+	case next.held != nil:
+		bp.sendHeld(ctx, next.held)
+		close(next.done)
+	default:
 		bp.sender.send(ctx, bp, next)
 	}
 }
@@ -85,7 +91,7 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 		bp.couriers[name].Return(m.Stored, bp.returnMark(m), done)
 	default:
 		if bp.Kind == Replay {
-			a.Stamp[broker.HeaderReceipt] = bp.receiptQueue
+			bp.sender.askForOutcome(ctx, bp, name, a)
 			if it.mark == InDoubt || it.note == sentBeforeNote {
 				a.Stamp[broker.HeaderRepeat] = "1"
 			}
@@ -112,6 +118,9 @@ type batchSender interface {
 	// send closes the batch's done once it has all outcomes, which may be after it returns.
 	send(ctx context.Context, bp *batchPublisher, batch *reservedBatch)
 
+	// askForOutcome stamps a copy, so that a consumer of Holdfast reports on it.
+	askForOutcome(ctx context.Context, bp *batchPublisher, brokerName string, a broker.Action)
+
 	// finish is called when a lease ends.
 	finish(ctx context.Context, bp *batchPublisher) error
 
@@ -122,6 +131,10 @@ type batchSender interface {
 type storeSender struct{}
 
 func (storeSender) fromStore() bool { return true }
+
+func (storeSender) askForOutcome(_ context.Context, bp *batchPublisher, _ string, a broker.Action) {
+	a.Stamp[broker.HeaderReceipt] = bp.receiptQueue
+}
 
 func (storeSender) fitting(items []planItem) []planItem {
 	return items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]

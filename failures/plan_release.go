@@ -24,6 +24,9 @@ func (ps Plans) StartAfterRelease(ctx context.Context, id int64, by Act) error {
 		if t.mirrored() || p.Kind != Replay {
 			return errorf(ErrConflict, "only a replay in the store of holdfast serve can wait for a release")
 		}
+		if err := p.held().checkSchedule(); err != nil {
+			return err
+		}
 		p.Retry = nil
 		p.retries().retryAfterEachRelease(t)
 		p.retries().schedule(t, true, by)

@@ -49,6 +49,15 @@ type Request struct {
 	Filter Filter `json:"filter"`
 	Limit  int    `json:"limit,omitempty"`
 
+	// IncludeHeld lets a replay also take the messages of Filter that are held on the broker after their last attempt.
+	// A [Server] must run to read them. A replay that edits or redirects only names them. See [HeldPart].
+	IncludeHeld bool `json:"include_held,omitempty"`
+
+	// If Filter names a queue, the letters in its own dead-letter queue that name none go to it. That is one which is named
+	// after it, and has no other known source. AcceptWrappers also sends those of them that look like a wrapper around the
+	// real message. Set it only if a person sees the preview.
+	AcceptWrappers bool `json:"accept_wrappers,omitempty"`
+
 	// Rate is the most messages in a second; 0 means no limit.
 	Rate float64 `json:"rate,omitempty"`
 
@@ -241,6 +250,10 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal string) {
 	o := b.replay
 	o.ID = b.replayIDFor(m)
+	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" {
+		o.Queue = owner
+		o.BelongsToQueue = b.adopts
+	}
 	a, refusal = o.Copy(m.Stored)
 	if refusal != "" || m.original == nil {
 		return a, refusal

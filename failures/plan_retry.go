@@ -84,6 +84,9 @@ func (ps Plans) KeepTrying(ctx context.Context, id int64, o RetryOptions, by Act
 		if why := p.retries().whyImpossible(t); why != "" {
 			return errorf(ErrConflict, "plan %d cannot keep trying: %s", id, why)
 		}
+		if err := p.held().checkSchedule(); err != nil {
+			return err
+		}
 		p.Retry = &Retry{RetryOptions: o, Until: t.Now.Add(o.For), TakesNewer: p.Limit == 0 && p.Edit == nil && !p.Filter.Has("number")}
 		p.Approver = ""
 		p.Hash = fmt.Sprintf("%.6x", sha256.Sum256(fmt.Append(nil, p.Hash, o)))
@@ -119,6 +122,7 @@ func (p retrySchedule) schedule(t *tx, afterRelease bool, by Act) {
 	if len(p.Origins) == 0 && !p.redirects() { // later messages would make the list seem complete
 		p.Origins = p.sources(t)
 	}
+	p.held().leave(t)
 	p.Starter = by.By
 	p.Trial.Waived = false
 	p.AwaitsRelease = afterRelease

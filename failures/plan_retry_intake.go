@@ -28,7 +28,9 @@ type followedMessages struct {
 	GaveUpAt time.Time
 }
 
-func (p retrySchedule) awaitsCopies() bool { return p.Fates[FailedAgain] > p.Followed.Returned }
+func (p retrySchedule) awaitsCopies() bool {
+	return p.Fates[FailedAgain]-p.HeldFailedAgain > p.Followed.Returned
+}
 
 func (p retrySchedule) followedUpTo() int64 { return max(p.Followed.UpTo, p.Newest) }
 

@@ -148,8 +148,11 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	var stored int64
 	t.Each(`SELECT count(*), coalesce(sum(weight), 0) FROM {items} WHERE plan_id = $1 AND seq > $2 AND target = $3 AND mark <> $4`,
 		sqlArgs{p.ID, p.Cursor, i, string(Refused)}, sqlArgs{&left, &stored}, func() {})
-	if rules.CountsHeaders || target.Bytes == 0 { // plans of earlier releases have none
+	if left > 0 && rules.CountsHeaders || target.Bytes == 0 { // plans of earlier releases have none
 		target.Bytes = stored / max(left, 1) * target.Count
+	}
+	if p.Held.ToGo > 0 {
+		left += int64(len(p.held().items(t, `state = $2 AND target = $3`, string(Waiting), i)))
 	}
 	return left
 }

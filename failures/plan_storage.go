@@ -14,6 +14,10 @@ import (
 
 const newerBrokerSuffix = " (for a newer holdfast serve)"
 
+// heldBrokerSuffix does the same for a plan with held messages, which the releases that know the other suffix would
+// count but not send. What they drop is counted again from the items.
+const heldBrokerSuffix = " (for a holdfast serve that replays held messages)"
+
 // planBackup is what an older server would drop.
 type planBackup struct {
 	Changes     []string
@@ -39,25 +43,47 @@ func (p *planRecord) needsBackup() bool {
 
 func (p *planRecord) save(t *tx) {
 	stored := *p
+	if p.Held.Total > 0 {
+		stored.Targets = withBrokerSuffix(stored.Targets, heldBrokerSuffix)
+	}
 	if p.needsBackup() {
 		t.SaveSetting(planBackupKey(p.ID), planBackup{p.Changes, p.Retry, p.Followed, p.Origins, p.AcceptRisks})
-		stored.Targets = slices.Clone(p.Targets)
-		for i := range stored.Targets {
-			stored.Targets[i].Broker += newerBrokerSuffix
-		}
+		stored.Targets = withBrokerSuffix(stored.Targets, newerBrokerSuffix)
 	}
 	t.NextID(counterPlanSaves)
 	t.Upsert(failuredb.Row{Table: "plans", Key: "id", Replace: "open record"},
 		p.ID, !p.Stage.Final() || p.hasUnsettledItems(), t.EncodeRecord(&stored))
 }
 
+func withBrokerSuffix(targets []Target, suffix string) []Target {
+	targets = slices.Clone(targets)
+	for i := range targets {
+		targets[i].Broker += suffix
+	}
+	return targets
+}
+
+func (p *planRecord) hasBrokerSuffix(suffix string) bool {
+	return len(p.Targets) > 0 && strings.HasSuffix(p.Targets[0].Broker, suffix)
+}
+
+func (p *planRecord) trimBrokerSuffix(suffix string) {
+	for i := range p.Targets {
+		p.Targets[i].Broker = strings.TrimSuffix(p.Targets[i].Broker, suffix)
+	}
+}
+
 // queryPlans is the only way to read plans.
 func queryPlans(t *tx, rest string, args ...any) []*planRecord {
 	all := queryRecords[planRecord](t, `SELECT record FROM {plans} `+rest, args...)
 	for _, p := range all {
-		if len(p.Targets) > 0 && strings.HasSuffix(p.Targets[0].Broker, newerBrokerSuffix) {
+		if p.hasBrokerSuffix(newerBrokerSuffix) {
 			p.restore(t)
 		}
+		if p.hasBrokerSuffix(heldBrokerSuffix) && p.Held.Total == 0 {
+			p.held().recount(t)
+		}
+		p.trimBrokerSuffix(heldBrokerSuffix)
 	}
 	return all
 }
@@ -75,7 +101,5 @@ func (p *planRecord) restore(t *tx) {
 		p.Origins = found[0].Origins
 		p.AcceptRisks = found[0].AcceptRisks
 	}
-	for i := range p.Targets {
-		p.Targets[i].Broker = strings.TrimSuffix(p.Targets[i].Broker, newerBrokerSuffix)
-	}
+	p.trimBrokerSuffix(newerBrokerSuffix)
 }

@@ -206,6 +206,9 @@ func (s *Store) Prune(ctx context.Context) error {
 		err = s.countExpiring(ctx, rules)
 	}
 	if err == nil {
+		err = pruneHeldItems(ctx, s.db)
+	}
+	if err == nil {
 		err = measureSizes(ctx, s.db)
 	}
 	for i := 0; err == nil && i < len(segments); i++ {
@@ -352,6 +355,7 @@ func (s *Store) Expire(ctx context.Context) error {
 		if t.Counters[counterExpiring] > 0 {
 			warned = t.rules()
 		}
+		expireHeldItems(t)
 		for _, p := range openPlans(t) {
 			switch idle := t.Now.Sub(p.ChangedAt); {
 			case p.Stage == Choosing && idle > planBuildTimeout:

@@ -3,6 +3,7 @@ package failures
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -85,6 +86,9 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	for c := range q.root.Conditions() {
 		if c.Is("group") {
 			g, err := findGroup(t, c.Value)
+			if errors.Is(err, ErrNotFound) && oneOf(c.Value, t.heldGroups...) {
+				continue
+			}
 			if err != nil {
 				return nil, err
 			}

@@ -177,6 +177,9 @@ func (s *Server) Run(ctx context.Context) error {
 		group := func(ctx context.Context) error { return s.store.catchUp(ctx, s.work.pollNow) } // drains wait for its progress
 		s.whileDue(ctx, task{name: "grouping messages"}, groupingPollInterval, func(w pendingWork) bool { return w.ungrouped }, group)
 	})
+	running.Go(func() {
+		s.whileDue(ctx, task{name: "reading holds"}, holdAnswerInterval, func(w pendingWork) bool { return w.holdRequests }, s.scheduler.answerHoldRequests)
+	})
 	every(notifyPollInterval, "announcing incidents", s.incidents.announce)
 	every(queuePollInterval, "watching the source queues", s.incidents.watchQueues)
 	every(time.Minute, "expiring plans and news", s.store.Expire)
@@ -356,6 +359,7 @@ func (s *Server) heartbeat(ctx context.Context, staying bool) error {
 		arrived = t.Progress(counterArrived)
 		t.Stamp()
 		history = s.history.report(t, s.store.db.Standbys, staying)
+		s.scheduler.offerHoldReads(t, staying)
 		byTrouble := map[string][]int64{}
 		for _, d := range s.drains.current() {
 			trouble := storedTrouble(s.tasks.ErrorOf(d.task()))

@@ -21,6 +21,8 @@ const (
 type pendingWork struct {
 	grouped   int64 // as counterGrouped
 	ungrouped bool
+
+	holdRequests bool // somebody waits for a server to read a hold
 	pendingPlans
 }
 
@@ -118,6 +120,15 @@ func (w *workWatcher) poll(ctx context.Context) error {
 			return err
 		}
 		w.plansAt = time.Now()
+	}
+	if work.holdRequests || counters[counterHoldRequests] != w.counters[counterHoldRequests] {
+		err := w.db.read(ctx, operation, func(t *tx) error {
+			work.holdRequests = len(queryMemos(t, memoHoldRequest, `LIMIT 1`)) > 0
+			return nil
+		})
+		if err != nil {
+			return err
+		}
 	}
 	w.counters = counters
 	w.mu.Lock()

@@ -69,6 +69,9 @@ type Status struct {
 	Backlogs []Backlog `json:"backlogs"`
 	Plans    []Plan    `json:"open_plans"`
 
+	// ReplaysHeld is true if a server has lately offered to carry out [Request].IncludeHeld.
+	ReplaysHeld bool `json:"replays_held,omitempty"`
+
 	mirrored bool
 }
 
@@ -137,6 +140,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 			mirrored: t.mirrored(), Expiring: t.Counters[counterExpiring],
 			RestoreSuspected: restoreSuspected(t), MigrationPending: !t.Migrated(),
 		}
+		status.ReplaysHeld = t.hasHoldReader()
 		var open []*planRecord
 		loads := []func(){
 			func() { status.Books = loadCounts(t) },

@@ -104,6 +104,8 @@ type database struct {
 
 	bodies *queueScope // see [Store.WithBodiesOf]
 
+	heldGroups []string // a filter may name these although the store does not know them
+
 	sources *sourceCache
 
 	ofServer *database // see [Store.Lasting]
@@ -120,7 +122,9 @@ func (d database) lasting() database {
 }
 
 func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
-	return func(t *failuredb.Tx) error { return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies}) }
+	return func(t *failuredb.Tx) error {
+		return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies, heldGroups: d.heldGroups})
+	}
 }
 
 func (d database) read(ctx context.Context, operation string, fn func(*tx) error) error {
@@ -163,6 +167,8 @@ type tx struct {
 	bodies    *queueScope
 	unchecked *unchecked.Set // gets what a search cannot judge; may be nil
 	rescuing  bool           // in a damaged file, one wrong key could end a range early, without an error
+
+	heldGroups []string // as in [database]
 
 	loadedRules   *storedRules   // see [tx.rules]
 	loadedSources []placedSource // see [tx.knownSources]

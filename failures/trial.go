@@ -56,6 +56,13 @@ func (r *Trial) recordSent(now time.Time) {
 	r.QuietAt = time.Time{}
 }
 
+func (r *Trial) recordUnsent(now time.Time, err error) {
+	r.recordSent(now)
+	r.recordOutcome(true)
+	r.Unsent++
+	r.Error = sanitize(err.Error(), maxLine)
+}
+
 // resetSilence forgets the silence so far. While no server was at work, reports of failures stayed in the broker.
 func (r *Trial) resetSilence() { r.QuietAt = time.Time{} }
 
@@ -109,7 +116,7 @@ func (p *planRecord) advanceStage(t *tx) {
 	r := &p.Trial
 	switch {
 	case !p.Stage.Active(), p.trial().awaitRetries(t), p.retries().advance(t):
-	case p.Cursor >= p.Last:
+	case p.reachedAll():
 		p.enterStage(t, Finished, systemAct, "finished")
 	case p.trial().failed():
 		p.enterStage(t, Stopped, systemActf("%d of %d %s: %s", r.Failed, r.Sent, r.failurePhrase(), r.Error), "stopped")
@@ -163,7 +170,7 @@ func (p trialView) expectRetry(t *tx, was State, fate string) {
 
 // awaitRetries reports whether only copies that may still succeed would stop the plan. It says so in Note.
 func (p trialView) awaitRetries(t *tx) bool {
-	finishes := p.Cursor >= p.Last && p.Retry == nil
+	finishes := p.reachedAll() && p.Retry == nil
 	lost := (p.Trial.Failed-p.Retried)*sentPerToleratedFailure > p.Trial.Sent
 	if !p.failed() || lost || finishes || !t.Now.Before(p.RetriedBy) {
 		return false

@@ -93,6 +93,7 @@ func (p *Plan) executionWarnings(s *Status) (all []string) {
 	if p.Kind != Replay || p.Stage.Final() {
 		return all
 	}
+	all = append(all, p.wrapperWarnings()...)
 	all = append(all, moves.LostPlaceWarnings(p.Groups)...)
 	all = append(all, p.earlierEditWarnings()...)
 	if p.LargeHeaders {

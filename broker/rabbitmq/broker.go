@@ -210,6 +210,9 @@ func (b *Broker) ParkedPlace(queue string) (name string, shared bool) {
 // The queue does not exist for a source without a hold ([broker.Capabilities]).
 func (b *Broker) HoldPlace(queue string) string { return topology.Hold(queue) }
 
+// SweepsHolds reports that a running consumer takes held messages for a moment, so that a scan of its hold may miss some.
+func (b *Broker) SweepsHolds() bool { return true }
+
 // RetryPlace returns where the retries of queue wait for that delay. It does not ask the broker.
 func (b *Broker) RetryPlace(queue string, delay time.Duration) string {
 	l := layout{names: namesOf(b.conf.Namespace), queue: queue, keepKey: b.endpoint.url.KeepRoutingKey}

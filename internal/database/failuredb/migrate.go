@@ -17,8 +17,9 @@ const Version = 1
 const (
 	revisionServerCommits = 2
 	revisionSourceQueues  = 3
+	revisionHeldItems     = 4
 
-	latestRevision = revisionSourceQueues
+	latestRevision = revisionHeldItems
 )
 
 const (
@@ -27,7 +28,8 @@ const (
 )
 
 // PendingMigration tells a person what to do if [Tx.Migrated] stays false.
-const PendingMigration = "the failure store lacks a table of this release, so queues cannot be followed or paused, and with several serves a failover's loss may go unnoticed: " +
+const PendingMigration = "the failure store lacks a table of this release, so plans leave held messages out. With an older store, queues cannot be followed or paused, " +
+	"and with several serves a failover's loss may go unnoticed: " +
 	"run holdfast store migrate with a role that may create tables"
 
 func (t *Tx) has(revision int64) bool { return t.Counters[counterRevision] >= revision }
@@ -37,6 +39,9 @@ func (t *Tx) Migrated() bool { return t.has(latestRevision) }
 
 // HasSourceQueues reports whether the store has the tables for the states, controls and replicas of source queues.
 func (t *Tx) HasSourceQueues() bool { return t.has(revisionSourceQueues) }
+
+// HasHeldItems reports whether the store has the table for the held messages of plans.
+func (t *Tx) HasHeldItems() bool { return t.has(revisionHeldItems) }
 
 type versionError int64
 

@@ -26,6 +26,12 @@ type Holds struct {
 	busy sync.Map // by queue
 }
 
+// HoldsOf is for a caller that has only the driver, which must not be wrapped.
+func HoldsOf(driver broker.Sifter) *Holds {
+	sweeper, can := driver.(interface{ SweepsHolds() bool })
+	return &Holds{Driver: driver, Swept: can && sweeper.SweepsHolds()}
+}
+
 // HoldScan is the result of one scan of a hold.
 type HoldScan struct {
 	Gone    int  // were counted, but not delivered

@@ -1,0 +1,68 @@
+package failures
+
+import (
+	"context"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/triage"
+)
+
+const maxShownBody = 4 << 10
+
+// FirstBody is the body of the first copy that a replay would send.
+type FirstBody struct {
+	// Text is decoded, masked and cut to 4 KiB. It is empty for somebody who may not read the bodies of the plan.
+	Text string `json:"text,omitempty"`
+
+	// MayBeWrapper is true if it looks like a record of a failure around the real message.
+	MayBeWrapper bool `json:"may_be_wrapper,omitempty"`
+}
+
+// Warnings takes the Wrappers of the plan, whose warning says the same.
+func (b FirstBody) Warnings(wrappers int64) []string {
+	if !b.MayBeWrapper || wrappers > 0 {
+		return nil
+	}
+	return []string{"the first body " + wrapperWarning}
+}
+
+// FirstBody returns nothing for a plan that has started, or that edits its messages: see [Plans.SampleDiff].
+func (ps Plans) FirstBody(ctx context.Context, id int64) (first FirstBody, err error) {
+	err = ps.db.read(ctx, "reading a plan's first message", func(t *tx) error {
+		p, err := findPlanInScope(t, id)
+		if err == nil && oneOf(p.Stage, Ready, Asked) {
+			first = p.firstBody(t, p.itemsAfter(t, 0, 1))
+		}
+		return err
+	})
+	return first, err
+}
+
+func (p *planRecord) firstBody(t *tx, items []planItem) (first FirstBody) {
+	switch {
+	case p.Kind != Replay || p.edits():
+	case len(items) > 0:
+		for _, m := range (&actionBuilder{planRecord: p}).loadPlanned(t, []int64{items[0].seq}) {
+			first = FirstBody{Text: shownBody(loadPolicy(t).Hide.rules(), m.unedited().Stored), MayBeWrapper: moves.MayBeWrapper(m.unedited().Stored)}
+		}
+	case p.HeldBodyRules == t.Counters[counterHideChanges]:
+		first.Text = p.HeldBody
+	}
+	if !t.bodies.hasPlan(t, p) {
+		first.Text = ""
+	}
+	return first
+}
+
+// shownBody is the body that the consumer would get.
+func shownBody(rules redact.Rules, m *broker.Stored) string {
+	copied := *m
+	copied.Message = triage.AsReplayed(m)
+	copied.Message.Broker = m.Message.Broker
+	text := masked.Of(rules, &copied, m.Message).Body().Text
+	return strings.ToValidUTF8(strings.ReplaceAll(string(text[:min(len(text), maxShownBody)]), "\x00", "\uFFFD"), "\uFFFD")
+}

@@ -1,0 +1,97 @@
+package failures
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+)
+
+// A letter that names no queue goes to one that the filter names, if it is from that queue's own dead-letter queue.
+
+// namedQueues returns the queues that f asks for by their whole names, also as alternatives to other conditions.
+func (f Filter) namedQueues() (names []string) {
+	var visit func(parts []*filter.Node)
+	visit = func(parts []*filter.Node) {
+		for _, n := range parts {
+			if n.Is("queue") && !n.Wild() && n.Value != "" && !oneOf(n.Value, names...) {
+				names = append(names, n.Value)
+			}
+			if n.Kind != filter.Not {
+				visit(n.Children)
+			}
+		}
+	}
+	visit(f.parts())
+	return names
+}
+
+// findOwners goes by the names of the drained queues, so a name must be the same queue's own on every broker.
+func (pb *planBuilder) findOwners(t *tx) {
+	if pb.Queue != "" || pb.Kind != Replay {
+		return
+	}
+	places := loadDrainedQueues(t)
+	pb.Owners = map[string]string{}
+	for _, source := range pb.Filter.namedQueues() {
+		for _, place := range places {
+			isOthers := func(p Place) bool { return p.Queue == place.Queue && !isOwnQueue(t, p, source) }
+			if !slices.ContainsFunc(places, isOthers) {
+				pb.Owners[place.Queue] = source
+			}
+		}
+	}
+}
+
+func isOwnQueue(t *tx, place Place, source string) bool {
+	q := queues.FailureQueue{Name: place.Queue, Role: queues.RoleDead}
+	if !q.IsOwnOf(source) || !t.scope.has(Source{place.Broker, source}) {
+		return false
+	}
+	for _, known := range t.knownSources() {
+		if known.place == place.id && known.Queue != "" {
+			q.Sources = append(q.Sources, known.Queue)
+		}
+	}
+	return q.IsOwnOf(source) && !hasOtherGroups(t, Source{place.Broker, source})
+}
+
+// hasOtherGroups reports whether a server watches several groups of the topic of a queue. Any may have written a letter.
+func hasOtherGroups(t *tx, of Source) bool {
+	topic, _, isGroup := strings.Cut(of.Queue, "/")
+	others := 0
+	for in := range loadSources(t, t.Now) {
+		if in.Broker == of.Broker && in.Queue != of.Queue && strings.HasPrefix(in.Queue, topic+"/") {
+			others++
+		}
+	}
+	return others > 1 || isGroup && others > 0
+}
+
+// adopts reports whether a letter that names no queue goes to the owner of its dead-letter queue.
+func (p *planRecord) adopts(m *broker.Stored) bool {
+	return p.Owners[m.Queue] != "" && (p.AcceptWrappers || !moves.MayBeWrapper(m))
+}
+
+func (pb *planBuilder) countAdopted(r *parsedMessage) {
+	if r.entry.OriginQueue != "" || !pb.adopts(r.Stored) {
+		return
+	}
+	pb.addSource(Source{pb.brokerNames[r.queueID], pb.Owners[r.Queue]})
+	if moves.MayBeWrapper(r.Stored) {
+		pb.Wrappers++
+	}
+}
+
+const wrapperWarning = "may be a wrapper around the real message, with its error: the consumer gets the whole body"
+
+func (p *Plan) wrapperWarnings() []string {
+	if p.Wrappers == 0 {
+		return nil
+	}
+	return []string{textfmt.Amount(p.Wrappers, "message") + " " + wrapperWarning}
+}

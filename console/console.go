@@ -107,6 +107,9 @@ type console struct {
 	searches runningSearches
 	reports  *reportReceiver
 	retrying retryingCache
+
+	heldCounts heldCountCache
+
 	suspects sync.Map // a suspectsLook by incident.Source
 }
 

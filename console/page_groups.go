@@ -35,6 +35,8 @@ type groupList struct {
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 	Warnings  []string         `json:"warnings,omitempty"` // as in messageList
 	Scope     coverage.Scope   `json:"scope,omitzero"`
+
+	inHolds int64 // of all the person's queues; only adviseLargestGroup sets it
 }
 
 func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
@@ -97,6 +99,8 @@ type groupPage struct {
 	Common     *columns.Common  `json:"common,omitempty"` // of the messages that List selects; only for operators
 	MayOperate bool             `json:"-"`
 	Movable    int64            `json:"-"` // those of Waiting that the person's plan would take
+	Replayable int64            `json:"-"` // also the held ones
+	Uncounted  bool             `json:"-"` // Replayable may lack some
 
 	sample        map[int64]map[string]string
 	samplePartial bool
@@ -147,7 +151,11 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	page.Movable = page.Waiting
 	if page.MayOperate {
 		page.Movable = acting.States[failures.Waiting]
+		held, known := rc.heldForButton(own, waiting.inHolds)
+		page.Replayable = held.Total
+		page.Uncounted = !known
 	}
+	page.Replayable += page.Movable
 	if page.MayOperate && page.sample != nil {
 		page.Common = columns.Compare(page.sample, page.samplePartial || int64(len(page.sample)) < page.List.Count.N)
 	}
@@ -167,7 +175,11 @@ func adviseLargestGroup(rc *requestContext, f failures.Filter) (groupList, error
 	if err != nil {
 		return groupList{}, err
 	}
-	return newGroupList(s.advisor.WithFilter(f), f, groups), nil
+	l := newGroupList(s.advisor.WithFilter(f), f, groups)
+	for _, q := range s.queues {
+		l.inHolds += q.Hold.Held
+	}
+	return l, nil
 }
 
 // describeListed reads an example of the error, and the sample for Common.

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -183,7 +184,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	defer rc.poller.holdQueueMu.Unlock()
 	driver := rc.Brokers[i].Driver
 	place := triage.Place{Queue: driver.HoldPlace(name)}
-	hold, err := readcost.Inspect(rc.ctx, driver, place.Queue)
+	hold, busy, err := contents.HoldsOf(driver).Inspect(rc.ctx, place.Queue)
 	depth := hold.Depth
 	switch cost := hold.Cost(rc.ctx, readcost.OwnQueue); {
 	case err != nil:
@@ -191,10 +192,15 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	case cost.Level == readcost.Costs:
 		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed, because it has a side effect: %s. To accept that: holdfast resume --allow-side-effects %s",
 			cost.Warning(), textfmt.ShellOperands(name))
+	case depth.Empty() && busy:
+		return actionResult{}, httpErrorf(http.StatusConflict, "nothing was resumed: %s. Try again", moves.HoldWasChanging)
 	case depth.Empty():
 		return actionResult{Location: linkAfterResume(rc, 0)}, nil
 	}
 	var warnings []string
+	if busy {
+		warnings = append(warnings, "some messages may still be held: "+moves.HoldWasChanging)
+	}
 	gate, err := checkResume(rc, rc.Brokers[i], name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
 	if err != nil {
 		return actionResult{}, err

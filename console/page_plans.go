@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -84,12 +85,16 @@ type draftPage struct {
 	Compared  map[int64]string
 	Kind      failures.Kind
 	Malformed int64
-	Again     bool          // it sends messages that were sent before
-	Foreign   bool          // Holdfast has not parked all of the messages
-	Holding   []queueStatus // its queues that also have held messages
-	Policy    failures.Policy
-	Admin     bool
-	Once      string
+	Again     bool // it sends messages that were sent before
+	Foreign   bool // Holdfast has not parked all of the messages
+	Held      failures.HeldCount
+	Holding   []queueStatus // its queues whose held messages it leaves alone
+
+	TakesMalformed bool // the link has asked for it
+
+	Policy failures.Policy
+	Admin  bool
+	Once   string
 }
 
 // plannableFilter leaves out the states from which a plan takes nothing, so that the form counts what the plan will have.
@@ -124,16 +129,28 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	if err != nil {
 		return page, err
 	}
+	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
+	page.Edit = wantsEdit(rc)
+	page.TakesMalformed = rc.params.flag("malformed")
+	takesHeld := r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
+	if takesHeld {
+		if page.Held, err = rc.scoped.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
+			return page, err
+		}
+	}
 	searching, _ := unchecked.Collect(rc.ctx)
 	newest, err := rc.scoped.Messages.Search(searching, r.Filter, failures.Paging{Size: failures.Samples})
+	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 { // all messages of its group are held
+		page.Filter = r.Filter
+		page.Selects = r.Filter.Describe(status.At)
+		return page, nil
+	}
 	if err != nil {
 		return page, err
 	}
 	if len(newest.Items) > 0 {
 		r.Filter = r.Filter.Pinned(status.At, newest.Items[0].Number)
 	}
-	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
-	page.Edit = wantsEdit(rc)
 	page.Selects = r.Filter.Describe(status.At)
 	page.Sample = newest.Items
 	page.Compared, err = rc.comparedValues(r.Filter, page.Sample)
@@ -148,10 +165,30 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 		}
 	}
 	page.Holding = slices.DeleteFunc(s.queues, func(q queueStatus) bool {
-		return q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
+		return takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
 	})
 	return page, err
 }
+
+// Count is that of the stored and the held messages.
+func (page draftPage) Count() failures.Count {
+	n := page.Messages
+	n.N += page.Held.Total
+	return n
+}
+
+// OnlyHeld returns the groups that have none of its stored messages.
+func (page draftPage) OnlyHeld() []string {
+	return slices.DeleteFunc(textfmt.LargestFirst(page.Held.Groups), func(id string) bool {
+		return slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return g.ID == id })
+	})
+}
+
+// GroupCount also counts those of OnlyHeld.
+func (page draftPage) GroupCount() int { return page.Total + len(page.OnlyHeld()) }
+
+// InGroup counts its messages of one group.
+func (page draftPage) InGroup(g advisedGroup) int64 { return g.Count + page.Held.Groups[g.ID] }
 
 func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Summary) (map[int64]string, error) {
 	if rc.user.Role() < Operator {
@@ -172,6 +209,8 @@ func filterRequest(rc *requestContext) (failures.Request, error) {
 		return r, httpErrorf(http.StatusBadRequest, "what should change? Write a line such as set body.currency=EUR")
 	}
 	r.Limit = int(rc.params.number("limit"))
+	r.IncludeHeld = includesHeld(rc, &r)
+	r.AcceptWrappers = r.Kind == failures.Replay && !rc.api || rc.params.flag("accept_wrappers") // the preview asks
 	return r, nil
 }
 
@@ -188,7 +227,7 @@ func readPlanOptions(rc *requestContext, r *failures.Request) {
 }
 
 func hasReplayOptions(r *failures.Request) bool {
-	return r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.LeaveDoubtful ||
+	return r.IncludeHeld || r.AcceptWrappers || r.Malformed || r.AcceptOrigin || r.NoTrial || r.RetryPermitted || r.LeaveDoubtful ||
 		r.Queue != "" || len(r.RefuseKeys) > 0 || r.Patience != 0 || r.Expiration != ""
 }
 
@@ -204,7 +243,7 @@ func (read requestReader) withOptions(rc *requestContext) (failures.Request, err
 	readPlanOptions(rc, &r)
 	if r.Kind == failures.Discard && hasReplayOptions(&r) {
 		return r, httpErrorf(http.StatusBadRequest,
-			"patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
+			"include_held, accept_wrappers, patience, leave_doubtful, refuse_key, expiration, retry_permitted, malformed, accept_origin, no_trial and to_queue are only for a replay")
 	}
 	if r.NoTrial || r.Queue != "" || r.Patience != 0 { // a trial without patience is none
 		rc.scoped = rc.storeFor(Admin)
@@ -340,6 +379,9 @@ type planPage struct {
 	Items    []failures.Item    `json:"items"`
 	Next     int64              `json:"next,omitempty"`
 
+	FirstBody failures.FirstBody `json:"first_body,omitzero"` // of a replay that has not started
+
+	OnlyHeld   map[string]bool  `json:"-"` // the groups that the store does not know
 	Status     *failures.Status `json:"-"`
 	Admin      bool             `json:"-"`
 	All        bool             `json:"-"`
@@ -373,11 +415,7 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	_, err = rc.storeFor(Operator).Plans.Items(rc.ctx, p.ID, false, failures.Paging{Size: 1})
 	page.MayOperate = err == nil
 	page.Admin = rc.user.Role() >= Admin
-	for id := range p.Groups {
-		g, _ := rc.scoped.Groups.Get(rc.ctx, id) // retention may have removed it, and then the id has to do
-		rc.showSplitValue(&g)
-		page.Titles[id] = cmp.Or(fingerprint.ShortTitle(g.Label()), id)
-	}
+	page.addTitles(rc)
 	history, err := rc.scoped.Audit(rc.ctx, failures.AuditFilter{Plan: p.ID}, failures.Paging{Size: 20})
 	items, failed := rc.scoped.Plans.Items(rc.ctx, p.ID, !page.All, rc.params.paging())
 	page.History = history.Items
@@ -395,9 +433,33 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 	if err != nil {
 		return page, err
 	}
+	if p.Stage == failures.Ready || p.Stage == failures.Asked {
+		if page.FirstBody, err = rc.scoped.Plans.FirstBody(rc.ctx, p.ID); err != nil {
+			return page, err
+		}
+	}
+	page.Warnings = append(page.Warnings, page.FirstBody.Warnings(page.Plan.Wrappers)...)
 	page.Changes, err = rc.editDiff(&p, &status)
 	return page, err
 }
+
+// addTitles lets the id stand for a group that retention has removed.
+func (page *planPage) addTitles(rc *requestContext) {
+	page.OnlyHeld = map[string]bool{}
+	for id := range page.Plan.Groups {
+		g, err := rc.scoped.Groups.Get(rc.ctx, id)
+		rc.showSplitValue(&g)
+		title := g.Label()
+		if held := page.Plan.Held.Titles[id]; err != nil && held != "" {
+			title = held
+			page.OnlyHeld[id] = true
+		}
+		page.Titles[id] = cmp.Or(fingerprint.ShortTitle(title), id)
+	}
+}
+
+// LeftMalformed counts the malformed messages that it has refused.
+func (page planPage) LeftMalformed() int64 { return page.Plan.Refused[queues.MalformedRefusal] }
 
 func countSkipped(p *failures.Plan) (all int64) {
 	for _, n := range p.Skipped {
@@ -422,6 +484,8 @@ func planOutcomes(p *failures.Plan) []planOutcome {
 		{"answered", p.Fates[failures.Answered], "the caller got a reply", "good"},
 		{"returned", p.Fates[failures.Returned], "it is back in the queue from which the store took it", "dim"},
 		{"undone", p.Fates[failures.Waiting], "it is back among the failed", "dim"},
+		{"back by itself", p.Held.Gone, "it had left its hold when the plan came to it", "dim"},
+		{"still held", p.Held.Left, "a scheduled plan leaves it to its consumer", "dim"},
 		{"not sent", countSkipped(p), "no copy has arrived; the list below says why", "warn"},
 		{"in doubt", p.InDoubt, "nobody knows whether its copy has arrived", "warn"},
 		{"sent without a confirm", p.Unconfirmed, "its copy may have arrived", "warn"},
@@ -472,6 +536,8 @@ func replayResult(p *failures.Plan) string {
 	default:
 		add(silent, "sent, no news")
 	}
+	add(p.Held.Gone, "back by themselves")
+	add(p.Held.Left, "still held")
 	add(countSkipped(p), "not sent")
 	add(p.InDoubt, "in doubt")
 	return cmp.Or(strings.Join(parts, ", "), textfmt.Number(p.ToGo())+" to go")

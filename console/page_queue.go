@@ -35,6 +35,7 @@ type queuePage struct {
 	Evidence []string `json:"evidence,omitempty"`
 
 	Groups      groupList         `json:"-"`
+	Replay      replayButton      `json:"-"`
 	Unread      unreadDeadLetters `json:"-"`
 	Returning   *retryingMessages `json:"-"`
 	JustResumed bool              `json:"-"`
@@ -122,6 +123,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 		page.Returning = findRetrying(rc, in, &status.Policy)
 	}
 	page.addSuspects(rc)
+	page.addReplayButton(rc, &status)
 	slices.SortStableFunc(page.Partitions, func(a, b queuestate.Partition) int { return cmp.Compare(b.WaitSeconds, a.WaitSeconds) })
 	err = page.addGroups(rc, &status, polled)
 	return page, err

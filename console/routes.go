@@ -66,7 +66,7 @@ func routes() []route { return slices.Concat(messageRoutes(), queueRoutes(), sit
 func messageRoutes() []route {
 	list := []string{"q", "upto", "from", "size", "columns", "whole", "exact", "fields"}
 	options := []string{"why", "rate", "malformed", "accept_origin", "no_trial", "to_queue", "retry_permitted", "accept_risk", "patience", "leave_doubtful", "refuse_key", "expiration"}
-	planned := append([]string{"kind", "q", "number", "limit", "change"}, options...)
+	planned := append([]string{"kind", "q", "number", "limit", "change", "include_held", "accept_wrappers"}, options...)
 	edited := append([]string{"body", "key", "set", "remove"}, options...)
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
@@ -100,7 +100,7 @@ func messageRoutes() []route {
 
 		newRoute("GET /plans", Reader, showPlans, "The plans, newest first", "from", "size").withPage("plans"),
 		newRoute("GET /plans.csv", Reader, plansCSV, "All plans as CSV"),
-		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked").withPage("draft").stoppable().noAPI(),
+		newRoute("GET /plans/new", Operator, showDraft, "The form for a plan", "kind", "q", "number", "ticked", "malformed").withPage("draft").stoppable().noAPI(),
 		newRoute("POST /plans", Operator, makePlan, "Make a plan; it does nothing until it is started", planned...).stoppable(),
 		newRoute("POST /plans/dry-run", Operator, requestReader(filterRequest).dryRun, "What such a plan would do; it changes nothing", planned...).stoppable().onlyAPI(),
 		newRoute("POST /messages/{number}/dry-run", Operator, requestReader(editRequest).dryRun, "The same for a message with changes", edited...).onlyAPI(),

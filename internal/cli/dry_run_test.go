@@ -48,7 +48,7 @@ func TestAMoveSaysEachThingOnce(t *testing.T) {
 		}
 	}
 	wantTimes("replay orders --keep-trying", cmdutil.ExitIncomplete, "plan new", 0)
-	wantTimes("discard 1 --yes --why test", cmdutil.ExitOK, "hash", 1)
+	wantTimes("discard 1 --yes --why test", cmdutil.ExitOK, "bank # is down", 1)
 	for _, id := range []string{"a", "b", "c"} {
 		o.park("orders.dlq", id, func(c *broker.Capture, _ *broker.Message) { c.Reason = broker.ReasonMalformed })
 	}

@@ -123,6 +123,8 @@ func TestRemote_an_edit_keeps_the_encoding(t *testing.T) {
 func TestRemote_a_plan_gets_all_its_options(t *testing.T) {
 	o := newConsoleFixture(t)
 	o.storeUsualFailures()
+	o.serve("orders.parked")
+	o.terminal()
 	const line = "plan new bank --why x --limit 2 --rate 0.5 --no-trial --patience 90s --in-doubt ask --to-queue orders --refuse-keys a.* --refuse-keys b " +
 		"--accept-risk overflow --retry-permitted --accept-origin --malformed --expiration drop --set body.a=1 --remove body.a"
 	o.runLine(line, cmdutil.ExitOK)

@@ -90,22 +90,6 @@ func TestPlans_name_the_held_messages(t *testing.T) {
 	})
 }
 
-func TestReplay_returns_held_messages_beside_a_plan(t *testing.T) {
-	inBothForms(t, func(t *testing.T, o *storeFixture) {
-		o.storeFailures("the database is down")
-		o.hold("held", func(*broker.Capture) {})
-		o.hold("other-error", func(c *broker.Capture) { c.Error = "no such customer" })
-		o.runLine("replay orders --error database --dry-run", cmdutil.ExitOK, "includes 1 message held after the last attempt")
-		o.runLine("replay orders --error database", cmdutil.ExitIncomplete, "nothing was done", "give --why")
-		o.wantDepth("orders.hold", 2)
-		o.serve("orders.parked")
-		o.runLine("replay orders --error database --why fixed --yes", cmdutil.ExitOK, "replaying 1 held message")
-		o.wantDepth("orders.hold", 1)
-		o.runLine("replay orders --error customer --why fixed --yes", cmdutil.ExitOK, "replaying 1 held message")
-		o.wantDepth("orders.hold", 0)
-	})
-}
-
 func TestSummary_is_the_same_in_parked_and_queue(t *testing.T) {
 	f := newFake(t)
 	f.waiting[2].Sources = []string{"orders"}

@@ -39,8 +39,6 @@ type replayFlags struct {
 	dryRun         bool
 	changes        cmdutil.PatchFlags
 	schedule       storebackend.Schedule
-
-	onlyHeld bool // a plan has replayed the others
 }
 
 // NewReplay returns the command holdfast replay.
@@ -69,7 +67,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			return f.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				o.Named = queues
 				o.Queue = broker.QueueName(cmd.Context(), b, o.Queue)
-				if done, err := f.runInStore(cmd.Context(), r, b, queues, o); done {
+				if done, err := f.runInStore(cmd.Context(), queues); done {
 					return err
 				} else if err != nil {
 					return (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
@@ -105,7 +103,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 		if _, err := flags.options(nil); err != nil {
 			return err
 		}
-		return f.moveRequest(nil).RunOnStore(ctx, d, selected)
+		return f.storeRequest(nil).RunOnStore(ctx, d, selected)
 	})
 	return cmd
 }

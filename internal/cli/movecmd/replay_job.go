@@ -65,9 +65,6 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 // count finds the parts of the replay. An error in one queue does not keep it from the next.
 func (j *replayJob) count(ctx context.Context, sources []string) error {
 	defer j.gate.BeginCount()()
-	if j.flags.onlyHeld {
-		return j.countHolds(ctx, false)
-	}
 	targets, err := j.flags.location.ReplayTargets(ctx, j.Runtime, j.broker, j.gate, sources, j.options)
 	for _, at := range targets {
 		if j.isFull() {

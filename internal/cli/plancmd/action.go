@@ -27,12 +27,20 @@ type Action struct {
 
 	Management cmdutil.ManagementFlags // for a dry run
 
+	// NameHeld names the held messages that match, if the plan will not look at them. It may be nil.
+	NameHeld func()
+
 	// BeforeStart exports the messages of a discard, and may be nil. If it fails, the plan is cancelled.
 	BeforeStart func(context.Context, *View) error
 }
 
 // Run makes the plan for an action, shows it, asks, and starts it.
 func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
+	a.IncludeHeld = a.IncludeHeld && d.Snapshot.ReplaysHeld
+	a.AcceptWrappers = a.Kind == failures.Replay && d.StdinTerminal && !d.Yes
+	if !a.IncludeHeld && a.NameHeld != nil {
+		a.NameHeld()
+	}
 	if err := checkAction(d, &a); err != nil {
 		return err
 	}
@@ -58,7 +66,7 @@ func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
 	if err := p.confirmAndStart(ctx, &a); err != nil { // an open plan would keep its messages from the next one
 		return errors.Join(err, d.Plans.Cancel(context.WithoutCancel(ctx), p.Plan.ID, d.AuditAction("it was not started")))
 	}
-	if err = p.afterStart(ctx, a.Wait); err == nil && len(p.Plan.Refused)+len(p.Plan.Taken) > 0 {
+	if err = p.afterStart(ctx, a.Wait); err == nil && (len(p.Plan.Refused)+len(p.Plan.Taken) > 0 || p.Plan.Held.Missed()) {
 		err = cmdutil.Incomplete("some messages that match were left out: " + p.subcommand("show"))
 	}
 	return err
@@ -90,13 +98,13 @@ func (p *View) confirmAndStart(ctx context.Context, a *Action) error {
 		p.warned = append(p.warned, risk.String())
 	}
 	if err == nil {
-		err = p.show(ctx)
+		err = p.preview(ctx)
 	}
 	if refused && err == nil {
 		err = &moves.RefusedError{Risk: risk}
 	}
 	if err == nil {
-		err = p.Confirm(ctx, "Start %s%s?", p.name(), schedulePhrase(a.Schedule))
+		err = p.Confirm(ctx, "%s", p.question(a.Schedule))
 	}
 	if err == nil && a.BeforeStart != nil {
 		err = a.BeforeStart(ctx, p)
@@ -105,6 +113,17 @@ func (p *View) confirmAndStart(ctx context.Context, a *Action) error {
 		return err
 	}
 	return p.Plans.Start(ctx, p.Plan.ID, storebackend.StartOptions{AcceptOverflow: p.acceptsOverflow(), Schedule: a.Schedule}, p.AuditAction(p.Plan.Why))
+}
+
+func (p *View) preview(ctx context.Context) error {
+	if p.JSON() || p.Plan.Edit != nil {
+		return p.show(ctx)
+	}
+	details, err := p.Plans.Details(ctx, &p.Plan, &p.Snapshot)
+	if err != nil {
+		return err
+	}
+	return p.showShortPreview(&details)
 }
 
 func printSelection(v *render.Details, selects string, sample []failures.Summary, compared map[int64]string) {

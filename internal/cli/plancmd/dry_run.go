@@ -43,9 +43,16 @@ func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, ed
 	if d.JSON() {
 		return d.EmitJSON(line)
 	}
+	if err := printGroups(d, would.Groups, groupTitles(ctx, d, &would)); err != nil {
+		return err
+	}
 	v := render.Details{W: d.Stdout}
-	printSelection(&v, line.Selects, would.Sample, line.Compared)
+	if len(would.Groups) == 0 || needsExamples(r.Filter) { // an older console names no groups
+		printSelection(&v, line.Selects, would.Sample, line.Compared)
+	}
+	printFirstBody(d, &v, would.FirstBody)
 	printPlanExclusions(&v, &failures.Preview{Refused: would.Refused, Taken: would.Taken, Beyond: would.Beyond})
+	printHeldLeftOut(d, &v, &would.Held)
 	v.Lines("changes", strings.Join(would.Difference, "\n"))
 	for _, warning := range would.Warnings {
 		d.Warnf("%s", cmdutil.WordRefusals(warning))
@@ -53,8 +60,23 @@ func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, ed
 	if would.Refusal != "" {
 		d.Warnf("this is refused: %s", cmdutil.WordRefusals(would.Refusal))
 	}
-	d.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(would.Moved, "stored message"))
+	noun := "stored message"
+	if would.Held.Total > 0 {
+		noun = "message"
+	}
+	d.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(would.Moved, noun))
 	return nil
+}
+
+func groupTitles(ctx context.Context, d *storesession.Session, would *failures.DryRun) map[string]string {
+	titles := map[string]string{}
+	for id := range would.Groups {
+		titles[id] = would.Held.Titles[id]
+		if g, err := d.Groups.Get(ctx, id); err == nil {
+			titles[id] = g.Label()
+		}
+	}
+	return titles
 }
 
 // askForDryRun lends a database the command's broker, if the store knows that one.

@@ -84,6 +84,8 @@ func (f *planFlags) run(ctx context.Context, d *storesession.Session) (err error
 			return err
 		}
 	}
+	f.request.IncludeHeld = !f.discard
+	f.request.AcceptWrappers = !f.discard && d.StdinTerminal && !d.Yes
 	p, err := MakePlan(ctx, d, f.request, f.why)
 	if err != nil {
 		return err

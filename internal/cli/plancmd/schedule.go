@@ -31,7 +31,7 @@ func CheckSchedule(s storebackend.Schedule) error {
 	return nil
 }
 
-// schedulePhrase continues the question "Start plan 1".
+// schedulePhrase continues the question "Replay 2 messages to orders".
 func schedulePhrase(s storebackend.Schedule) (text string) {
 	if s.AfterRelease {
 		text = " after the next release"

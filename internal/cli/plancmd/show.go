@@ -76,13 +76,18 @@ func (p *View) show(ctx context.Context) error {
 		v.Field("tries", advice.RetryTerms(plan))
 	}
 	printPlanProgress(&v, plan)
-	for _, w := range details.Warnings {
+	p.warn(details.Warnings)
+	return nil
+}
+
+// warn prints each warning once.
+func (p *View) warn(warnings []string) {
+	for _, w := range warnings {
 		if !slices.Contains(p.warned, w) {
 			p.warned = append(p.warned, w)
 			p.Warnf("%s", cmdutil.WordRefusals(w))
 		}
 	}
-	return nil
 }
 
 func (p *View) printPreview(v *render.Details, details *storebackend.PlanDetails) {
@@ -92,12 +97,14 @@ func (p *View) printPreview(v *render.Details, details *storebackend.PlanDetails
 	v.Field("filter", cmp.Or(string(plan.Filter), "all failed messages"))
 	if storebackend.Unstarted(plan) {
 		printSelection(v, plan.Filter.Describe(plan.MadeAt), details.Sample, details.Compared)
+		printFirstBody(p.Session, v, details.FirstBody)
 	}
 	v.Field("options", strings.Join(cmdutil.ReplayFlagArgs(plan.Request), " "))
 	v.Field("hash", plan.Hash)
 	p.printScope(v, details.Titles)
 	printPlanOptions(v, plan)
 	printPlanExclusions(v, &plan.Preview)
+	printHeldLeftOut(p.Session, v, &plan.Held)
 	v.Lines("edit", strings.Join(plan.Changes, "\n"))
 	if len(plan.Changes) == 0 || storebackend.Unstarted(plan) {
 		v.Lines("changes", strings.Join(details.Changes, "\n"))
@@ -124,8 +131,18 @@ func (p *View) printScope(v *render.Details, titles map[string]string) {
 	for _, id := range textfmt.LargestFirst(p.Plan.Groups) {
 		v.Field("group", fmt.Sprintf("%s (%s)%s", id, textfmt.Number(p.Plan.Groups[id]), render.UnlessZero(": ", titles[id])))
 	}
+	if n := p.Plan.Held.Total; n > 0 {
+		v.Field("held", textfmt.Number(n)+" of them; they go last")
+	}
+	p.printTargets(v, true)
+}
+
+func (p *View) printTargets(v *render.Details, withCounts bool) {
 	for _, t := range p.Plan.Targets {
-		text := fmt.Sprintf("%s on %s (%s)", t.Queue, t.Broker, textfmt.Number(t.Count))
+		text := t.Queue + " on " + t.Broker
+		if withCounts {
+			text += " (" + textfmt.Number(t.Count) + ")"
+		}
 		if p.Plan.Sighted(t, &p.Snapshot.Status) && t.Seen.Trouble == "" && t.Seen.Consumers >= 0 {
 			text += fmt.Sprintf(": %s, a backlog of %d", textfmt.Count(t.Seen.Consumers, "consumer"), t.Seen.Ready)
 		}
@@ -211,6 +228,7 @@ func progressText(p *failures.Plan) string {
 		}
 		parts = storesession.AppendCount(parts, name, p.Fates[s])
 	}
+	parts = storesession.AppendCount(storesession.AppendCount(parts, "back by themselves", p.Held.Gone), "still held", p.Held.Left)
 	var skipped int64
 	for _, n := range p.Skipped {
 		skipped += n

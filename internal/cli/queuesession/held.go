@@ -157,7 +157,7 @@ func (w MoveRequest) nameHeldInStore(ctx context.Context, d *storesession.Sessio
 		if s.Held <= 0 || !concerns(ctx, d, root, selected, s) {
 			continue
 		}
-		d.Notef("%s also has %s, which a plan does not take. They come back by themselves while a consumer runs", s.Queue, textfmt.Amount(s.Held, "held message"))
+		d.Notef("%s also has %s, which this plan does not take. They come back by themselves while a consumer runs", s.Queue, textfmt.Amount(s.Held, "held message"))
 		verb := w.heldVerb()
 		operands := textfmt.ShellOperands(s.Queue)
 		if verb != "resume" {

@@ -68,7 +68,7 @@ func (v *Broker) ExportThroughConsole(ctx context.Context, names []string, selec
 		return false, err
 	}
 	w := MoveRequest{Queues: names, Selector: selector}
-	numbers, err := v.selectedNumbers(ctx, places, selection, w)
+	numbers, err := v.selectedNumbers(ctx, places, selection, &w)
 	if err != nil || len(numbers) == 0 {
 		return false, err
 	}
@@ -79,7 +79,7 @@ func (v *Broker) ExportThroughConsole(ctx context.Context, names []string, selec
 	if err := export(ctx, v.Store, selected); err != nil {
 		return true, err
 	}
-	if others {
+	if len(others) > 0 {
 		return true, cmdutil.Incomplete("this has only stored messages: for those that are still in a queue, run your command with --no-store")
 	}
 	return true, v.Location.CheckComplete()

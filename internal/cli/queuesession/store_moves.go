@@ -2,8 +2,10 @@ package queuesession
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
@@ -26,8 +28,11 @@ type MoveRequest struct {
 	NoPlanReason    string         // why no plan does
 	Action          plancmd.Action // without its filter
 
-	// AnnounceHeld is set if the command moves held messages after the plan. It reports whether there are any.
-	AnnounceHeld func() bool
+	// TakesOwnLetters also takes the letters that name no queue, from the own dead-letter queue of a named one.
+	TakesOwnLetters bool
+
+	adopts bool         // it has selected such letters
+	holds  plannedHolds // for a plan with IncludeHeld
 }
 
 // command returns a command that does the same with the stored messages of f.
@@ -48,7 +53,7 @@ func (w MoveRequest) askForReason(d *storesession.Session, f failures.Filter, n 
 
 // RunOnStore carries the command out through a plan.
 func (w MoveRequest) RunOnStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-	w.nameHeldInStore(ctx, d, f)
+	w.Action.NameHeld = func() { w.nameHeldInStore(ctx, d, f) }
 	return w.runPlan(ctx, d, f)
 }
 
@@ -80,16 +85,19 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	if err != nil {
 		return false, err
 	}
-	numbers, err := v.selectedNumbers(ctx, places, selection, w)
-	if err != nil || len(numbers) == 0 && !named {
+	numbers, err := v.selectedNumbers(ctx, places, selection, &w)
+	if err != nil {
 		return false, err
 	}
-	w.Selector.NoteInexact(v.Runtime)
-	done = v.announceHeld(ctx, &w) && len(numbers) == 0 && !others
-	if !done {
-		f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
-		done, err = v.runOrAdvise(ctx, w, f, text, others)
+	holds, otherHolds := v.findHoldsForPlan(ctx, &w, selection)
+	if len(numbers)+len(holds) == 0 && !named {
+		return false, nil
 	}
+	w.Selector.NoteInexact(v.Runtime)
+	w.holds = holds
+	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
+	v.nameHeldBesidePlan(ctx, &w, f, otherHolds)
+	done, err = v.runOrAdvise(ctx, w, f, text, others)
 	if err == nil && partial {
 		err = cmdutil.Incomplete("this leaves out the messages whose queue is not known, or not confirmed")
 	}
@@ -98,30 +106,64 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 
 func (v *Broker) namesQueues(w MoveRequest) bool { return len(w.Queues) > 0 || v.Location.From != "" }
 
-// announceHeld reports whether the command will move held messages. It names those that stay.
-func (v *Broker) announceHeld(ctx context.Context, w *MoveRequest) bool {
-	if w.AnnounceHeld != nil && w.canRun(v.Runtime) && !v.unproven {
-		return w.AnnounceHeld()
+// nameHeldBesidePlan names the held messages that a plan with the filter f leaves, and tells it whether to take any.
+func (v *Broker) nameHeldBesidePlan(ctx context.Context, w *MoveRequest, f failures.Filter, others []Hold) {
+	if !w.Action.IncludeHeld || v.unproven {
+		w.Action.IncludeHeld = false
+		v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
+		return
 	}
-	v.Location.NameHeld(ctx, v.Runtime, &w.Selector, w.heldVerb())
-	return false
+	w.Action.IncludeHeld = len(w.holds) > 0 && f.Has("place") && v.Store.Snapshot.ReplaysHeld
+	if len(w.holds) > 0 && !v.Store.Snapshot.ReplaysHeld {
+		v.Runtime.Warnf("a plan takes held messages only while a holdfast serve of this release runs")
+	}
+	if !w.Action.IncludeHeld {
+		others = append(others, w.holds...)
+	}
+	v.noteHeldLeft(w, others)
 }
 
-// runOrAdvise takes the results of equivalentPlan. others says that some of the command's queues are not in the store.
-func (v *Broker) runOrAdvise(ctx context.Context, w MoveRequest, f failures.Filter, text string, others bool) (done bool, err error) {
-	const elsewhere = "for messages that are still in a queue, run your command with --no-store"
+// runOrAdvise takes the results of equivalentPlan. others are the command's queues that are not in the store.
+func (v *Broker) runOrAdvise(ctx context.Context, w MoveRequest, f failures.Filter, text string, others []Target) (done bool, err error) {
+	elsewhere := v.describeUnstored(ctx, others)
 	if f != "" && v.unproven {
 		text = "the stored messages may be another broker's. If you mean them: " + w.command(v.Store, f)
 	} else if f != "" && w.canRun(v.Runtime) {
-		if err = w.runPlan(ctx, v.Store, f); err == nil && others {
+		if err = w.runPlan(ctx, v.Store, f); err == nil && elsewhere != "" {
 			err = cmdutil.Incomplete(elsewhere)
 		}
 		return true, err
 	}
-	if others {
+	if elsewhere != "" {
 		text += "\n" + elsewhere
 	}
 	return false, cmdutil.Incomplete("nothing was done: " + text)
+}
+
+// describeUnstored says what a plan leaves in the queues that the store does not take, or "" if they are empty.
+func (v *Broker) describeUnstored(ctx context.Context, others []Target) string {
+	const mostNamed = 5
+	var left []string
+	for _, at := range others {
+		depth, err := v.Broker.Depth(ctx, at.Queue)
+		switch {
+		case errors.Is(err, broker.ErrMissing), err == nil && depth.Empty():
+		case len(left) == mostNamed:
+			return describeLeft(append(left, "other queues"))
+		case err != nil || depth.Approximate:
+			left = append(left, "any messages in "+at.Queue)
+		default:
+			left = append(left, textfmt.Count(depth.Messages, "message")+" in "+at.Queue)
+		}
+	}
+	return describeLeft(left)
+}
+
+func describeLeft(left []string) string {
+	if len(left) == 0 {
+		return ""
+	}
+	return "this leaves " + strings.Join(left, ", ") + ", which the store does not take\nfor messages that are still in a queue, run your command with --no-store"
 }
 
 // canRun is false for a script that was written for a broker, and so gives no reason.
@@ -129,13 +171,13 @@ func (w MoveRequest) canRun(r *cmdutil.Runtime) bool {
 	return w.Action.Why != "" || w.Action.DryRun || r.StdinTerminal && !r.Yes
 }
 
-// queuesInStore returns the command's queues that the store has drained, and whether there are others.
-func (v *Broker) queuesInStore(ctx context.Context, queues []string, named bool) (places []triage.Place, others bool, err error) {
-	stands := v.Location.NamedTargets(v, queues)
-	if len(queues) == 0 {
+// queuesInStore returns the command's queues that the store has drained, and the others.
+func (v *Broker) queuesInStore(ctx context.Context, names []string, named bool) (places []triage.Place, others []Target, err error) {
+	stands := v.Location.NamedTargets(v, names)
+	if len(names) == 0 {
 		waiting, err := v.Location.DiscoverQueues(ctx, v.Runtime)
 		if err != nil {
-			return nil, false, err
+			return nil, nil, err
 		}
 		for _, w := range waiting {
 			if !w.Role.Returns() {
@@ -146,12 +188,12 @@ func (v *Broker) queuesInStore(ctx context.Context, queues []string, named bool)
 	for _, at := range stands {
 		switch p, err := v.locate(ctx, at.Queue); {
 		case err != nil && named:
-			return nil, false, err
+			return nil, nil, err
 		case err != nil: // another team's store does not keep people from their own queues
 			v.Runtime.Warnf("%v", err)
 			v.Location.Incomplete = true
 		case p == nil:
-			others = true
+			others = append(others, at)
 		default:
 			places = append(places, at.Place)
 		}
@@ -160,11 +202,15 @@ func (v *Broker) queuesInStore(ctx context.Context, queues []string, named bool)
 }
 
 // selectedNumbers returns the stored messages that a command would have picked, in order.
-func (v *Broker) selectedNumbers(ctx context.Context, places []triage.Place, s triage.Selection, w MoveRequest) (numbers []int64, err error) {
+func (v *Broker) selectedNumbers(ctx context.Context, places []triage.Place, s triage.Selection, w *MoveRequest) (numbers []int64, err error) {
 	for _, p := range places {
+		var withoutOrigin []int64
 		outcome, err := triage.List(ctx, v, p, triage.ListOptions{Select: s, Limit: w.Selector.Limit}, func(m *broker.Stored) error {
-			if !w.NamedQueuesOnly || slices.Contains(w.Queues, triage.Source(m)) {
+			switch source := triage.Source(m); {
+			case !w.NamedQueuesOnly || slices.Contains(w.Queues, source):
 				numbers = append(numbers, int64(m.Position)+1)
+			case source == "":
+				withoutOrigin = append(withoutOrigin, int64(m.Position)+1)
 			}
 			return nil
 		})
@@ -174,9 +220,29 @@ func (v *Broker) selectedNumbers(ctx context.Context, places []triage.Place, s t
 		if outcome.Refused > 0 { // the plan would have the first with that id, which may be the wrong one
 			return nil, AmbiguousIDError("done", p.Queue)
 		}
+		if len(withoutOrigin) > 0 && v.takesLettersOf(ctx, p, w) {
+			w.adopts = true
+			numbers = append(numbers, withoutOrigin...)
+		}
 	}
 	slices.Sort(numbers)
 	return numbers[:CapAtLimit(len(numbers), w.Selector.Limit)], nil
+}
+
+// takesLettersOf reports whether the letters of a place that name no queue go to one that the command has named.
+func (v *Broker) takesLettersOf(ctx context.Context, p triage.Place, w *MoveRequest) bool {
+	return w.TakesOwnLetters && slices.ContainsFunc(w.Queues, func(source string) bool {
+		return v.Location.IsOwnDeadLetterQueue(ctx, p.Queue, source, broker.Depth{})
+	})
+}
+
+// withQueues limits a filter to these queues, and to the letters that w has adopted.
+func (w MoveRequest) withQueues(f failures.Filter, names []string) failures.Filter {
+	f = storebackend.AndAnyOf(f, "queue", names...)
+	if w.adopts {
+		f = f.And("queue", "")
+	}
+	return f
 }
 
 // maxSuggestedNumbers is how many messages a suggested command names one by one.
@@ -195,17 +261,21 @@ func (v *Broker) equivalentPlan(ctx context.Context, places []triage.Place, numb
 	switch {
 	case w.NoPlanReason != "":
 		return "", w.NoPlanReason
-	case len(numbers) == 0:
+	case len(numbers)+len(w.holds) == 0:
 		return "", "no failed message fits. To see what the store has: " + d.Command("messages", within.And("state", "all"))
 	}
 	own := v.ownQueues(w)
 	doubtful := v.masked && readsContent(s) // then the store, which knows what is hidden, must agree
-	if len(numbers) > 1 || doubtful {
-		guess := within + " " + FilterOf(s)
-		for _, f := range []failures.Filter{storebackend.AndAnyOf(guess, "queue", own...), storebackend.AndAnyOf(guess, "queue", w.Queues...)} {
+	if len(numbers) > 1 || doubtful || len(w.holds) > 0 {
+		guess := w.holds.addTo(within) + " " + FilterOf(s)
+		if len(numbers) == 0 { // the names lead the plan to the holds
+			f := storebackend.AndAnyOf(guess, "queue", w.holds.sources()...).Pinned(d.Snapshot.At, 0)
+			return f, w.askForReason(d, f, w.holds.count())
+		}
+		for _, f := range []failures.Filter{w.withQueues(guess, own), w.withQueues(guess, w.Queues)} {
 			f = f.Pinned(d.Snapshot.At, slices.Max(numbers))
 			if d.SelectsExactly(ctx, f, numbers) {
-				return f, w.askForReason(d, f, len(numbers))
+				return f, w.askForReason(d, f, CapAtLimit(len(numbers)+w.holds.count(), w.Selector.Limit))
 			}
 		}
 	}
@@ -213,7 +283,7 @@ func (v *Broker) equivalentPlan(ctx context.Context, places []triage.Place, numb
 		return "", "the console hides values that may change what this selects. Give the filter without the queue, as in: " + d.Command("messages", within+" "+FilterOf(s))
 	}
 	if len(numbers) <= maxSuggestedNumbers {
-		f := storebackend.AndAnyOf(storebackend.NumberFilter(numbers...), "queue", own...)
+		f := w.withQueues(storebackend.NumberFilter(numbers...), own)
 		return f, w.askForReason(d, f, len(numbers))
 	}
 	return "", fmt.Sprintf("no filter selects exactly these %d messages. Take them with --limit %d at a time, or add words to this search: %s",

@@ -134,6 +134,8 @@ type PlanDetails struct {
 	// These are set for a plan that has not started.
 	Sample   []failures.Summary `json:"sample"`
 	Compared map[int64]string   `json:"compared"`
+
+	FirstBody failures.FirstBody `json:"first_body"`
 }
 
 // StartOptions say how a plan starts, and what the person accepts.

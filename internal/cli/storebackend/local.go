@@ -106,8 +106,12 @@ type localPlans struct {
 func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot) (d PlanDetails, err error) {
 	d = PlanDetails{Warnings: p.Warnings(&s.Status), Titles: map[string]string{}}
 	for id := range p.Groups {
-		g, _ := localGroups{ps.store.Groups, ps.store}.Get(ctx, id) // retention may have removed it, and then the id has to do
-		d.Titles[id] = fingerprint.ShortTitle(g.Label())
+		g, err := localGroups{ps.store.Groups, ps.store}.Get(ctx, id)
+		title := g.Label()
+		if err != nil { // its messages are all held, or retention has removed it
+			title = p.Held.Titles[id]
+		}
+		d.Titles[id] = fingerprint.ShortTitle(title)
 	}
 	if d.Changes, err = ps.editDiff(ctx, p); err != nil || !Unstarted(p) {
 		return d, err
@@ -115,6 +119,10 @@ func (ps localPlans) Details(ctx context.Context, p *failures.Plan, s *Snapshot)
 	if d.Sample, err = ps.Sample(ctx, p.ID); err != nil {
 		return d, err
 	}
+	if d.FirstBody, err = ps.FirstBody(ctx, p.ID); err != nil {
+		return d, err
+	}
+	d.Warnings = append(d.Warnings, d.FirstBody.Warnings(p.Wrappers)...)
 	d.Compared, err = ps.store.Messages.Compared(ctx, p.Filter, d.Sample)
 	return d, err
 }

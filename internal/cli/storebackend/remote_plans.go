@@ -91,9 +91,25 @@ func (ps remotePlans) post(ctx context.Context, r failures.Request, why, route, 
 		for _, line := range r.Changes {
 			form.Add("change", line)
 		}
+		if err := ps.addHeldOptions(ctx, form, r); err != nil {
+			return err
+		}
 		defer stopOnCancel(ctx, ps.api, r.Filter)
 	}
 	return ps.api.Post(ctx, route, form, result)
+}
+
+// addHeldOptions asks for the status, because an older console refuses a parameter that it does not know.
+func (ps remotePlans) addHeldOptions(ctx context.Context, form url.Values, r failures.Request) error {
+	if r.Kind != failures.Replay {
+		return nil
+	}
+	s, err := remoteRecords(ps).Status(ctx)
+	if s.ReplaysHeld {
+		form.Set("include_held", strconv.FormatBool(r.IncludeHeld))
+		form.Set("accept_wrappers", strconv.FormatBool(r.AcceptWrappers))
+	}
+	return err
 }
 
 func (ps remotePlans) DryRun(ctx context.Context, r failures.Request, _ ...failures.DryRunBroker) (would failures.DryRun, err error) {

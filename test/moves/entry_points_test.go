@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
 )
@@ -21,7 +22,7 @@ const (
 	allBrokers = " rabbitmq jetstream kafka "
 	plans      = " serve-plan console-plan go-plan "
 	replays    = " replay edit import setaside go " + plans
-	resumes    = " resume console-resume "
+	resumes    = " resume console-resume held-plan "
 	discards   = " discard console-discard "
 	copies     = replays + resumes + " give-back "
 )
@@ -49,6 +50,7 @@ var entryPoints = map[string]func(*site) string{
 
 	"serve-plan":      func(s *site) string { return s.serve().plan("replay") },
 	"console-plan":    func(s *site) string { return s.console().plan("replay") },
+	"held-plan":       func(s *site) string { return s.serveHolds().plan("replay") },
 	"console-discard": func(s *site) string { return s.console().plan("discard") },
 	"console-resume": func(s *site) string {
 		w := s.startWeb("serve")
@@ -157,6 +159,18 @@ func (s *site) serve() *web {
 	return w
 }
 
+// serveHolds returns once a plan can take held messages.
+func (s *site) serveHolds() *web {
+	w := s.startWeb("serve")
+	began := time.Now()
+	s.eventually("it reads holds", func() bool {
+		var status failures.Status
+		w.call("status", nil, &status)
+		return status.ReplaysHeld && status.ServedAt.After(began)
+	})
+	return w
+}
+
 func (s *site) console() *web {
 	w := s.startWeb("console")
 	s.eventually("the queues are read", func() bool {
@@ -199,6 +213,9 @@ func (w *web) plan(kind string) string {
 	var made struct{ Page string }
 	request := fields{
 		"kind": kind, "q": "state:waiting", "to_queue": w.toQueue, "accept_risk": w.accepted, "rate": w.rate, "no_trial": kind == "replay" && w.rate == 0,
+	}
+	if w.entry == "held-plan" {
+		request["q"] = failures.Filter("").And("queue", w.queue)
 	}
 	if w.patience != "" {
 		request["patience"] = w.patience

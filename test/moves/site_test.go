@@ -118,6 +118,10 @@ func (s *site) settlement(m *broker.Message) broker.Settlement {
 	case "resume", "console-resume":
 		c.Lap = 1
 		return broker.Settlement{Fate: broker.FateHold, Delay: time.Hour, Capture: c}
+	case "held-plan":
+		c.Attempt = 5
+		c.Lap = 1
+		return broker.Settlement{Fate: broker.FateHold, Delay: time.Hour, Capture: c}
 	case "setaside":
 		s.setAside(m)
 		return broker.Settlement{Fate: broker.FateDone}

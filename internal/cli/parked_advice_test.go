@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -170,4 +172,43 @@ func TestShow_starts_with_the_error_and_the_body_and_tells_each_fact_once(t *tes
 		}
 	}
 	f.want(f.run("show", "orders", "capture-01", "-o", "json"), cmdutil.ExitOK, broker.HeaderRelease)
+}
+
+// wantPlanOf does not wait for the messages, because the plan waits for news of its trial.
+func (o *storeFixture) wantPlanOf(messages int) {
+	o.t.Helper()
+	items, err := o.store.Plans.Items(o.t.Context(), 1, false, failures.Paging{})
+	if err != nil || len(items.Items) != messages {
+		o.t.Errorf("the plan has %v (%v)", items.Items, err)
+	}
+}
+
+// withReason fills in the one word that a person must replace.
+func withReason(args []string) []string {
+	args[slices.Index(args, "REASON")] = "fixed"
+	return args
+}
+
+func TestParked_answers_as_briefly_from_a_console_without_a_broker(t *testing.T) {
+	o := newConsoleFixture(t)
+	o.storeFailures("bank 1 is down", "bank 2 is down")
+	o.serve("orders.parked")
+	o.vars["HOLDFAST_BROKER"] = ""
+	listed := o.runLine("parked orders", cmdutil.ExitOK, "orders: 2 failed", "   2  bank # is down ")
+	if lines := strings.Count(listed.out+listed.errOut, "\n"); lines > 10 {
+		t.Errorf("%d lines for one error", lines)
+	}
+	o.want(o.runSuggested(listed, "see one"), cmdutil.ExitOK, " is down\nmessage ")
+	o.want(o.run(withReason(o.suggested(listed, "once fixed"))...), cmdutil.ExitOK)
+	o.wantPlanOf(2)
+}
+
+func TestParked_suggests_commands_that_work_on_stored_messages(t *testing.T) {
+	o := newStoreFixture(t)
+	o.storeFailures("bank 1 is down", "bank 2 is down")
+	o.serve("orders.parked")
+	listed := o.runLine("parked orders", cmdutil.ExitOK, "orders: 2 failed", "   2  bank # is down ")
+	o.want(o.runSuggested(listed, "see one"), cmdutil.ExitOK, "bank 1 is down\nmessage 1, failed ")
+	o.want(o.run(withReason(o.suggested(listed, "once fixed"))...), cmdutil.ExitOK)
+	o.wantPlanOf(2)
 }

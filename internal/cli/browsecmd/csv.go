@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/csvlist"
@@ -138,14 +137,4 @@ func (l *parkedListing) writeCSV(ctx context.Context, b app.Broker) error {
 		return l.csv.writeGroups(l.groups.Sorted())
 	})
 	return errors.Join(failed, err)
-}
-
-func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-	switch {
-	case !l.CSV():
-		return searchcmd.ShowOverview(ctx, d, f)
-	case l.listMessages:
-		return searchcmd.WriteMessagesCSV(ctx, d, f, nil, l.selector.Limit)
-	}
-	return searchcmd.WriteGroupsCSV(ctx, d, f, 0)
 }

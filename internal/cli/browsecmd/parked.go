@@ -69,6 +69,8 @@ type parkedListing struct {
 	messages    []listedMessage
 	notes       []string
 	nextSteps   []nextStep
+
+	severalPlaces bool // so a message may have a copy
 }
 
 // sourceSummary counts the messages of one source in one queue.
@@ -106,6 +108,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			if r.CSV() {
 				l.selector.Limit = cmdutil.GivenLimit(cmd, l.selector.Limit)
 			}
+			l.queues = queues
 			if done, err := l.location.OnConsole(cmd.Context(), r, queues, &l.selector, l.showStore); done {
 				return err
 			}
@@ -138,6 +141,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	if err != nil {
 		return err
 	}
+	l.severalPlaces = len(spots) > 1
 	suspects := l.findSuspects(ctx)
 	if !l.JSON() && !l.CSV() {
 		l.findArchives(ctx)
@@ -384,7 +388,7 @@ func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.Li
 	l.seen++
 	e := l.Hiding().Entry(m, triage.Detail{})
 	if !l.CSV() && !l.JSON() {
-		l.addToText(at, m, e)
+		l.addToText(at, m, e, source)
 		return nil
 	}
 	l.groups.Add(m)
@@ -401,15 +405,15 @@ func isPostponed(at queuesession.ListedQueue, m *broker.Stored) bool {
 	return at.Found.Role == queues.RoleHold && !contents.HasFailed(m)
 }
 
-func (l *parkedListing) addToText(at queuesession.ListedQueue, m *broker.Stored, e triage.Entry) {
+func (l *parkedListing) addToText(at queuesession.ListedQueue, m *broker.Stored, e triage.Entry, source string) {
 	state := stateOf(m, e, at.Found.Role == queues.RoleHold)
 	l.messageIDs[e.MessageID]++
 	if l.showsMessages() {
-		l.messages = append(l.messages, listedMessage{e, triage.Source(m), state})
+		l.messages = append(l.messages, listedMessage{e, source, state})
 	}
 	if isPostponed(at, m) {
 		l.postponed.Add(m)
-		l.postponedOf[cmp.Or(at.Found.OnlySource(), triage.Source(m))]++
+		l.postponedOf[cmp.Or(at.Found.OnlySource(), source)]++
 		return
 	}
 	if l.needsFrom[at.Queue] {
@@ -419,7 +423,10 @@ func (l *parkedListing) addToText(at queuesession.ListedQueue, m *broker.Stored,
 	if l.facts[e.Group] == nil {
 		l.facts[e.Group] = newGroupFacts(e)
 	}
-	l.facts[e.Group].add(at.Queue, state, m, e)
+	l.facts[e.Group].add(at.Queue, m, listedMessage{e, source, state})
+	if l.severalPlaces { // it hashes the body
+		l.facts[e.Group].copies.Add(m)
+	}
 	if dlqformat.FailureIsInferred(m.Message.Headers) && !slices.Contains(l.notes, queues.InferredFailureText) {
 		l.notes = append(l.notes, queues.InferredFailureText)
 	}

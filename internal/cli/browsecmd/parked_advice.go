@@ -33,6 +33,10 @@ func (l *parkedListing) advise(ctx context.Context, groups []listedGroup) {
 		l.adviseGroups(ctx, groups)
 	}
 	l.adviseRetries()
+	l.printNextSteps()
+}
+
+func (l *parkedListing) printNextSteps() {
 	width := 0
 	for _, step := range l.nextSteps {
 		if step.command != "" {

@@ -43,10 +43,10 @@ func newGroupFacts(first triage.Entry) *groupFacts {
 	return &groupFacts{first: first, states: map[string]int64{}, places: map[string]bool{}, originlessIn: map[string]bool{}}
 }
 
-func (f *groupFacts) add(place, state string, m *broker.Stored, e triage.Entry) {
-	f.states[state]++
+func (f *groupFacts) add(place string, m *broker.Stored, e listedMessage) {
+	f.states[e.state]++
 	f.places[place] = true
-	if state == stateHeld && e.FailedAt.After(f.lastHeld) {
+	if e.state == stateHeld && e.FailedAt.After(f.lastHeld) {
 		f.lastHeld = e.FailedAt
 	}
 	if e.FailedAt.IsZero() {
@@ -55,7 +55,7 @@ func (f *groupFacts) add(place, state string, m *broker.Stored, e triage.Entry) 
 	if e.Reason == broker.ReasonMalformed {
 		f.malformed++
 	}
-	if triage.Source(m) == "" {
+	if e.source == "" {
 		f.originlessIn[place] = true
 	}
 	diedThere := func(d triage.Death) bool { return d.Queue == e.OriginQueue } // that may be a delay queue
@@ -64,7 +64,6 @@ func (f *groupFacts) add(place, state string, m *broker.Stored, e triage.Entry) 
 	f.unrecorded = f.unrecorded || queuesession.LacksFailureRecord(m)
 	f.displaced = cmp.Or(f.displaced, queues.DisplacementOf(m))
 	f.possible = union(f.possible, e.PossibleQueues)
-	f.copies.Add(m)
 }
 
 func (f *groupFacts) merge(other *groupFacts) {

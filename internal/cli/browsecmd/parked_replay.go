@@ -7,7 +7,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-const onceFixed = "once fixed"
+const (
+	onceFixed = "once fixed"
+	whyFlag   = "--why REASON" // a plan needs that, and can only ask for it on a terminal
+)
+
+func (l *parkedListing) hasStoredMessages() bool {
+	for _, facts := range l.facts {
+		if slices.ContainsFunc(sortedKeys(facts.places), func(place string) bool { return l.location.Broker.StoredQueues[place] != nil }) {
+			return true
+		}
+	}
+	return false
+}
 
 // replayArgs are the parts of a suggested replay.
 type replayArgs struct {
@@ -30,6 +42,7 @@ func (l *parkedListing) suggestReplay(purpose string, a replayArgs) {
 	add("--to-queue "+textfmt.ShellWord(a.toQueue), a.toQueue != "")
 	add("--malformed", a.malformed)
 	add("--dry-run", a.dryRun)
+	add(whyFlag, !a.dryRun && !l.StdinTerminal && l.hasStoredMessages())
 	l.suggest(purpose, l.command(words, a.queues))
 }
 

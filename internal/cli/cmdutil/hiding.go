@@ -105,7 +105,9 @@ func (h *Hiding) Columns(m *broker.Stored, e *triage.Entry) columns.Row {
 }
 
 // Quoted returns the hidden words in the error of m.
-func (h *Hiding) Quoted(m *broker.Stored) redact.Words { return h.view(m).Quoted(triage.Failure(m)) }
+func (h *Hiding) Quoted(m *broker.Stored, failure string) redact.Words {
+	return h.view(m).Quoted(failure)
+}
 
 // Entry is [triage.NewEntry]. In JSON, its payload is that of [Hiding.ForJSON]. It marks a line whose payload lacks
 // hidden values, so that import and try refuse it.

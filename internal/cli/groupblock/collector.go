@@ -30,14 +30,15 @@ func NewCollector(r *cmdutil.Runtime) *Collector {
 func (c *Collector) Add(m *broker.Stored) {
 	c.groups.Add(m)
 	hiding := c.runtime.Hiding()
-	id := fingerprint.ID(triage.Failure(m))
+	failure := triage.Failure(m)
+	id := fingerprint.ID(failure)
 	s := c.samples[id]
 	if s == nil {
 		s = &sample{errorLine: fingerprint.Example(hiding.Line(m))}
 		c.samples[id] = s
 	}
 	if len(s.hidden) == 0 { // a title has only what all its errors share, so one of them is enough
-		s.hidden = hiding.Quoted(m)
+		s.hidden = hiding.Quoted(m, failure)
 	}
 }
 

@@ -1,0 +1,105 @@
+package browsecmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/searchcmd"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+// showStore is for a person who has a store or a console, but no broker.
+func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
+	switch {
+	case l.CSV() && l.listMessages:
+		return searchcmd.WriteMessagesCSV(ctx, d, f, nil, l.selector.Limit)
+	case l.CSV():
+		return searchcmd.WriteGroupsCSV(ctx, d, f, 0)
+	case !l.JSON() && len(l.queues) == 1 && l.selection.Empty() && l.location.From == "":
+		return l.showStoredQueue(ctx, d, f)
+	}
+	return searchcmd.ShowOverview(ctx, d, f)
+}
+
+// showStoredQueue answers for one queue as if there were a broker. The overview says which kind of empty a store is.
+func (l *parkedListing) showStoredQueue(ctx context.Context, d *storesession.Session, f failures.Filter) error {
+	list, err := d.Groups.List(ctx, f, render.MaxGroups)
+	if err != nil {
+		return err
+	}
+	if list.Total == 0 {
+		return searchcmd.ShowOverview(ctx, d, f)
+	}
+	l.printStoredHeadline(ctx, d, list.Messages)
+	var blocks []groupblock.Block
+	for _, g := range list.Groups {
+		block := groupblock.OfStored(&g)
+		if !g.Undated {
+			block.Details = groupblock.Ages(g.FirstAt, g.LastAt, d.Snapshot.At)
+		}
+		blocks = append(blocks, block)
+	}
+	if err := groupblock.Print(&l.Printer, blocks); err != nil {
+		return err
+	}
+	if more := list.Total - len(list.Groups); more > 0 {
+		l.notes = append(l.notes, textfmt.Count(more, "smaller group")+": "+d.Command("groups", f, fmt.Sprint("--limit ", list.Total)))
+	}
+	plancmd.PrintOpenPlans(d)
+	d.WarnIfIncomplete()
+	l.printLeftOut()
+	return l.adviseStored(ctx, d, f, list)
+}
+
+// printStoredHeadline has serve's counts if it watches the queue on just one broker.
+func (l *parkedListing) printStoredHeadline(ctx context.Context, d *storesession.Session, stored failures.Count) {
+	name := l.queues[0]
+	text := storesession.FormatCount(stored, "failed message") + " in the store"
+	all, _ := d.Sources.List(ctx) // an older console has no counts
+	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return s.Queue != name })
+	if len(all) == 1 && all[0].Failed >= stored.N { // else they are behind
+		s := all[0]
+		text = (&queuesession.Summary{Waiting: s.Backlog, Retrying: s.Retrying, Postponed: s.Postponed, FailedCount: s.FailedCount}).Headline()
+		if others := s.Failed - stored.N; others > 0 {
+			l.notes = append(l.notes, textfmt.Number(others)+" of them are still on the broker: set HOLDFAST_BROKER to see their errors")
+		}
+	}
+	fmt.Fprintln(l.Stdout, l.Heading(render.Printable(name)+": "+text))
+}
+
+func (l *parkedListing) adviseStored(ctx context.Context, d *storesession.Session, f failures.Filter, list failures.GroupList) error {
+	g := list.Groups[0]
+	ofGroup := f.And("group", g.ID)
+	found, err := d.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})
+	if err != nil {
+		return err
+	}
+	for _, m := range found.Items {
+		l.suggest("see one", d.Command(fmt.Sprint("show ", m.Number), ""))
+	}
+	if list.Total > 1 {
+		f = ofGroup
+	}
+	var flags []string
+	if !l.StdinTerminal {
+		flags = append(flags, whyFlag)
+	}
+	if g.Reasons[string(broker.ReasonMalformed)] > 0 {
+		flags = append(flags, "--malformed")
+	}
+	if !slices.ContainsFunc(queues.Displacements(), func(d queues.Displacement) bool { return d.Group() == g.ID }) {
+		l.suggest(onceFixed, d.ReplayCommand(f, flags...))
+	}
+	l.printNextSteps()
+	return nil
+}

@@ -114,6 +114,10 @@ func TestDiscard_takes_one_place_as_before(t *testing.T) {
 	f.wantDepth("orders.dlq", 2)
 	f.wantDepth("orders_error", 1)
 	f.wantDepth("orders.hold", 3)
+	f.DeleteQueue("orders.parked")
+	f.waiting = slices.DeleteFunc(f.waiting, func(q queues.FailureQueue) bool { return q.Name == "orders.parked" })
+	f.want(f.run("discard", "orders", "--yes"), cmdutil.ExitUsage, "several dead-letter queues")
+	f.wantDepth("orders.dlq", 2)
 }
 
 func TestReplay_leaves_an_archive_also_the_second_time(t *testing.T) {

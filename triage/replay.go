@@ -43,8 +43,9 @@ type ReplayOptions struct {
 	// Force sends messages to Queue, whatever their origin is.
 	Force bool
 
-	// BelongsToQueue is asked about each message that does not say where it failed. If it returns true, the message goes
-	// to Queue. Otherwise, or if it is nil, the message is refused. It is for a dead-letter queue that only Queue uses.
+	// BelongsToQueue is asked about each message that does not say where it failed, or names only the topic of Queue.
+	// If it returns true, the message goes to Queue. Otherwise, or if it is nil, the message is refused. It is for a
+	// dead-letter queue that only Queue uses.
 	BelongsToQueue func(*broker.Stored) bool
 
 	// ID is written on every copy. If it is empty, Replay makes a new one.
@@ -333,10 +334,11 @@ func (o *ReplayOptions) refusal(m *broker.Stored, from provenance) string {
 	return ""
 }
 
-// claims reports whether the caller vouches for the queue of a message that names none.
+// claims reports whether the caller vouches for the queue of a message that names none, or only its topic.
 func (o *ReplayOptions) claims(m *broker.Stored, from provenance) bool {
 	isUnknown := from.Queue == "" && len(boundQueues(m)) == 0
-	return isUnknown && o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil && o.BelongsToQueue(m)
+	lacksGroup := from.Queue != "" && strings.HasPrefix(o.Queue, from.Queue+"/")
+	return (isUnknown || lacksGroup) && o.Route == RouteQueue && o.Queue != "" && o.BelongsToQueue != nil && o.BelongsToQueue(m)
 }
 
 // originRefusal says why m must not be published again.

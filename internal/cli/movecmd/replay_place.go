@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
@@ -126,6 +127,7 @@ func (p *replayPart) guardNewLetters(ctx context.Context, depth broker.Depth) {
 	if !isNamed || p.isOurs || depth.Empty() || !p.job.flags.location.IsOwnDeadLetterQueue(ctx, p.from, p.options.Queue, depth) {
 		return
 	}
+	p.source.ByTopic = strings.Contains(p.options.Queue, "/") // no other group can have left a letter that names only the topic
 	p.options.BelongsToQueue = func(m *broker.Stored) bool {
 		if mayBeSent(m) {
 			return true

@@ -136,10 +136,6 @@ type Depth struct {
 	// Redelivers is how long the broker goes on delivering a message that nobody settles,
 	// before it dead-letters it. 0 means for ever, or not known.
 	Redelivers time.Duration
-
-	// ReadFacts is how Holdfast's own drivers tell its readers more than Charge does. Other drivers leave it nil, and
-	// a wrapper passes it on.
-	ReadFacts any `json:"-"`
 }
 
 // Empty reports whether it is certain that no message waits.

@@ -30,7 +30,7 @@ type holdingBroker struct {
 	requests atomic.Int64
 }
 
-func (b *holdingBroker) Depth(_ context.Context, queue string) (broker.Depth, error) {
+func (b *holdingBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	b.requests.Add(1)
 	d := broker.Depth{Consumers: 1, Approximate: b.billed, Blind: b.billed}
 	if queue != b.HoldPlace("orders") {
@@ -40,7 +40,7 @@ func (b *holdingBroker) Depth(_ context.Context, queue string) (broker.Depth, er
 		time.Sleep(b.latency)
 	}
 	if b.billed {
-		d.ReadFacts = readcost.Fixed{Counting: readcost.AlwaysCounts, CountsAttempts: true, Kind: readcost.OwnQueue}
+		readcost.Supply(ctx, queue, readcost.Fixed{Counting: readcost.AlwaysCounts, CountsAttempts: true, Kind: readcost.OwnQueue})
 	}
 	d.Messages = len(b.held)
 	d.Consumers = 0

@@ -51,7 +51,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	}
 	facts := b.readFacts(queue, a)
 	facts.Effect = d.Charge
-	d.ReadFacts = readcost.Fixed(facts)
+	readcost.Supply(ctx, queue, readcost.Fixed(facts))
 	return d, nil
 }
 

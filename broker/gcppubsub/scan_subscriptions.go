@@ -122,7 +122,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		return broker.Depth{}, err
 	}
 	facts := list[0].readFacts()
-	sum.ReadFacts = readcost.Fixed(facts)
+	readcost.Supply(ctx, queue, readcost.Fixed(facts))
 	ownAndLimited := list[0].ours && facts.Limit.Known()
 	pulls := list[0].ours && !ownAndLimited || b.conf.Backlog == nil && c.isDeadLetterSubscription(ctx, list[0].queue)
 	for _, at := range list {
@@ -139,7 +139,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 			return sum, readcost.UncountedError{Err: err}
 		}
 		if err != nil {
-			return broker.Depth{Detour: sum.Detour, Fanout: sum.Fanout, ReadFacts: sum.ReadFacts}, err
+			return broker.Depth{Detour: sum.Detour, Fanout: sum.Fanout}, err
 		}
 		sum.Messages += d.Messages
 		sum.Consumers = max(sum.Consumers, d.Consumers)
@@ -158,9 +158,8 @@ func (b *Broker) DescribeQueue(ctx context.Context, queue string) (broker.Depth,
 	if err != nil {
 		return broker.Depth{}, err
 	}
-	depth, err := b.describe(ctx, c, src, list[0])
-	depth.ReadFacts = readcost.Fixed(list[0].readFacts())
-	return depth, err
+	readcost.Supply(ctx, queue, readcost.Fixed(list[0].readFacts()))
+	return b.describe(ctx, c, src, list[0])
 }
 
 func (b *Broker) describe(ctx context.Context, c *conn, src source, at scannedSubscription) (broker.Depth, error) {

@@ -39,8 +39,9 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if err != nil {
 		return broker.Depth{}, withoutDeclareAdvice(err)
 	}
+	readcost.Supply(ctx, queue, readSource{b, c, queue})
 	q.Messages += readcost.LookOf(ctx).Taken(openReadKey{b, queue})
-	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning(), ReadFacts: readSource{b, c, queue}}
+	depth := broker.Depth{Messages: q.Messages, Consumers: q.Consumers, Charge: c.server.browseWarning()}
 	if depth.Charge == "" && depth.Consumers > 0 {
 		return depth, nil
 	}

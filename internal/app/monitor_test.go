@@ -276,14 +276,15 @@ type countingSifter struct {
 	looks    []string
 }
 
-func (*countingSifter) Depth(_ context.Context, queue string) (broker.Depth, error) {
+func (*countingSifter) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	facts := map[string]readcost.Fixed{
 		"classic.parked": {Counting: readcost.NeverCounts},
 		"quorum.parked":  {Counting: readcost.CountsIfCut},
 		"limited.parked": {Counting: readcost.CountsIfCut, Limit: optional.Counted(20)},
 		"old.parked":     {Counting: readcost.AlwaysCounts, Effect: "it counts"},
 	}
-	return broker.Depth{Messages: 1, ReadFacts: facts[queue]}, nil
+	readcost.Supply(ctx, queue, facts[queue])
+	return broker.Depth{Messages: 1}, nil
 }
 
 func (s *countingSifter) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {

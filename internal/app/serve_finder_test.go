@@ -79,10 +79,11 @@ type billedBroker struct {
 	scans atomic.Int64
 }
 
-func (b *billedBroker) Depth(context.Context, string) (broker.Depth, error) {
+func (b *billedBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	b.questions.Add(1)
 	facts := readcost.Fixed{Counting: readcost.AlwaysCounts, CountsAttempts: true, Kind: readcost.OwnQueue}
-	return broker.Depth{Messages: 9, Approximate: true, Blind: true, ReadFacts: facts}, nil
+	readcost.Supply(ctx, queue, facts)
+	return broker.Depth{Messages: 9, Approximate: true, Blind: true}, nil
 }
 
 func (b *billedBroker) Sift(context.Context, string, broker.SiftOptions, func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {

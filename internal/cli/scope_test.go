@@ -43,7 +43,7 @@ func (b countingBroker) Depth(ctx context.Context, queue string) (broker.Depth, 
 	depth, err := b.Broker.Depth(ctx, queue)
 	depth.Charge = "it counts"
 	facts := readcost.Facts{Counting: readcost.AlwaysCounts, CountsAttempts: true, Effect: depth.Charge, Limit: b.limit}
-	depth.ReadFacts = readcost.Fixed(facts)
+	readcost.Supply(ctx, queue, readcost.Fixed(facts))
 	return depth, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -279,6 +280,7 @@ func (v *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 	if p == nil {
 		return depth, failed
 	}
+	readcost.Supply(ctx, queue, nil) // the store is read, and not the broker
 	waiting := v.Store.Snapshot.WaitingIn(*p)
 	if !v.Announced[queue] {
 		if len(v.Announced) == 0 {

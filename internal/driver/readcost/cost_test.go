@@ -17,8 +17,8 @@ type fakeDriver struct {
 	source Source
 }
 
-func (d fakeDriver) Depth(context.Context, string) (broker.Depth, error) {
-	d.depth.ReadFacts = d.source
+func (d fakeDriver) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	Supply(ctx, queue, d.source)
 	return d.depth, nil
 }
 
@@ -154,8 +154,9 @@ func TestLook_releases_a_read_once_and_reports_its_error(t *testing.T) {
 
 type failingDriver struct{ err error }
 
-func (d failingDriver) Depth(context.Context, string) (broker.Depth, error) {
-	return broker.Depth{Approximate: true, ReadFacts: Fixed{Counting: AlwaysCounts, Limit: optional.Counted(5)}}, d.err
+func (d failingDriver) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	Supply(ctx, queue, Fixed{Counting: AlwaysCounts, Limit: optional.Counted(5)})
+	return broker.Depth{Approximate: true}, d.err
 }
 
 func TestInspect_needs_no_count_where_only_a_scan_finds_it(t *testing.T) {

@@ -20,8 +20,7 @@ const (
 	noFacts = "its driver does not show it"
 )
 
-// Source is a driver's way to look up more about a queue than its depth. It is the value of [broker.Depth].ReadFacts, so
-// its type must be comparable.
+// Source is a driver's way to look up more about a queue than its depth.
 type Source interface {
 	Facts(context.Context) Facts
 }
@@ -60,14 +59,28 @@ type Queue struct {
 	source Source
 }
 
+type inspectionKey struct{}
+
+// Supply is for a driver's Depth. It hands s, which may be nil, to the [Inspect] that has called it. It uses the context
+// because a wrapper would hide a method, and a field would change the result of released programs that compare a Depth with ==.
+func Supply(ctx context.Context, queue string, s Source) {
+	if q, isInspected := ctx.Value(inspectionKey{}).(*Queue); isInspected && q.Name == queue {
+		q.source = s
+	}
+}
+
+// Source returns what the driver has supplied, for a caller that repeats the answer later.
+func (q Queue) Source() Source { return q.source }
+
 // Inspect counts the messages of a queue. It looks up nothing else until a method needs it.
 func Inspect(ctx context.Context, driver Counter, queue string) (Queue, error) {
-	depth, err := driver.Depth(ctx, queue)
+	q := &Queue{Name: queue, driver: driver}
+	depth, err := driver.Depth(context.WithValue(ctx, inspectionKey{}, q), queue)
 	if _, uncounted := errors.AsType[UncountedError](err); uncounted {
 		err = ctx.Err()
 	}
-	source, _ := depth.ReadFacts.(Source)
-	return Queue{Depth: depth, Name: queue, driver: driver, source: source}, err
+	q.Depth = depth
+	return *q, err
 }
 
 // Describe is [Inspect] without a count, where counting takes messages.

@@ -46,7 +46,8 @@ func (d *countedDriver) Depth(ctx context.Context, queue string) (broker.Depth, 
 	if err := d.call(ctx); err != nil {
 		return broker.Depth{}, err
 	}
-	return broker.Depth{Messages: len(d.queues[queue]), Approximate: d.billed, ReadFacts: readcost.Fixed(d.facts)}, d.errs[queue]
+	readcost.Supply(ctx, queue, readcost.Fixed(d.facts))
+	return broker.Depth{Messages: len(d.queues[queue]), Approximate: d.billed}, d.errs[queue]
 }
 
 func (d *countedDriver) Sift(

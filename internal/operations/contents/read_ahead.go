@@ -22,8 +22,9 @@ type ReadAhead struct {
 }
 
 type aheadQueue struct {
-	depth broker.Depth
-	err   error
+	depth  broker.Depth
+	source readcost.Source
+	err    error
 
 	scanned    bool
 	exhaustive bool
@@ -37,7 +38,7 @@ func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.Failur
 	var bytes atomic.Int64
 	found := AtOnce(all, func(listed queues.FailureQueue) *aheadQueue {
 		q, err := readcost.Inspect(ctx, driver, listed.Name)
-		ahead := &aheadQueue{depth: q.Depth, err: err}
+		ahead := &aheadQueue{depth: q.Depth, source: q.Source(), err: err}
 		if err != nil {
 			return ahead
 		}
@@ -83,6 +84,7 @@ func (r ReadAhead) Depth(ctx context.Context, driver broker.Sifter, queue string
 		return driver.Depth(ctx, queue)
 	}
 	delete(r.counts, queue)
+	readcost.Supply(ctx, queue, ahead.source)
 	return ahead.depth, ahead.err
 }
 

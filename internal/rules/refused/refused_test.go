@@ -14,8 +14,9 @@ type sharedDelayQueue struct{ broker.Sifter }
 
 func (sharedDelayQueue) RetryPlace(string, time.Duration) string { return "retries" }
 
-func (sharedDelayQueue) Depth(context.Context, string) (broker.Depth, error) {
-	return broker.Depth{Messages: 120, Consumers: 1, ReadFacts: readcost.Fixed{Counting: readcost.NeverCounts}}, nil
+func (sharedDelayQueue) Depth(ctx context.Context, queue string) (broker.Depth, error) {
+	readcost.Supply(ctx, queue, readcost.Fixed{Counting: readcost.NeverCounts})
+	return broker.Depth{Messages: 120, Consumers: 1}, nil
 }
 
 func TestFind_does_not_guess_beside_another_reader(t *testing.T) {

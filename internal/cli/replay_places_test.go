@@ -142,6 +142,18 @@ func TestReplay_leaves_an_archive_also_the_second_time(t *testing.T) {
 	}
 }
 
+func TestReplay_begins_with_no_archive_where_nothing_is_parked(t *testing.T) {
+	f := newFake(t)
+	f.DeleteQueue("orders.parked")
+	f.waiting = slices.DeleteFunc(f.waiting, func(q queues.FailureQueue) bool { return q.Name == "orders.parked" })
+	f.addDeadLetterQueue(queues.FailureQueue{Name: "orders.dlq.backup", Evidence: queues.EvidenceName})
+	f.park("orders.dlq", "one", nil)
+	f.park("orders.dlq.backup", "one", nil)
+	f.want(f.run("replay", "orders"), cmdutil.ExitOK, "replayed 1,")
+	f.want(f.run("replay", "orders"), cmdutil.ExitIncomplete, "replayed 0,", "may be an archive")
+	f.wantDepth("orders", 1)
+}
+
 func TestReplay_counts_an_original_with_two_letters_once(t *testing.T) {
 	f := newFake(t).terminal()
 	f.addDeadLetterQueue(queues.FailureQueue{Name: "orders_error", Evidence: queues.EvidenceName, Conventional: true})

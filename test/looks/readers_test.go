@@ -32,7 +32,7 @@ var rowsOfReaders = map[string]string{
 	"internal/cli/movecmd/answer.go":              "answer-declined",
 	"internal/cli/queuesession/multi_queue.go":    "replay-all-dry-run",
 	"internal/cli/queuesession/stray_operands.go": "replay-stray-id",
-	"internal/cli/queuesession/held.go":           "replay-held-dry-run discard-beside-held peek-held",
+	"internal/operations/contents/hold_read.go":   "replay-held-dry-run discard-beside-held peek-held",
 	"internal/cli/queuesession/summary.go":        "queue",
 	"triage/export.go":                            "export",
 	"triage/find.go":                              "show edit-dry-run",

@@ -184,7 +184,7 @@ func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Lis
 		f.Catalog.Search(ctx, l)
 	}
 	kept := l.Kept()
-	best := f.Catalog.Choose(ctx, *l)
+	best := f.candidates(ctx, *l)
 	switch {
 	case len(kept) == 0:
 		for _, gap := range l.Gaps {
@@ -192,8 +192,6 @@ func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Lis
 		}
 		return none, nil
 	case len(best) == 1, len(best) > 1 && f.ReadsAll:
-		return best[0], nil
-	case len(best) > 1 && !slices.ContainsFunc(best, func(q queues.FailureQueue) bool { return !f.takesBeside(ctx, *l, q) }):
 		return best[0], nil
 	case len(best) == 0 && f.OnlySummarizes:
 		return none, nil
@@ -215,16 +213,14 @@ func (f *Location) sortOthers(ctx context.Context, r *cmdutil.Runtime, l queues.
 	empty := chosen.Name != "" && !f.Catalog.HasMessages(ctx, chosen.Name)
 	leavesOwn := false
 	for _, q := range l.Kept() {
-		if q.Name == chosen.Name || f.isUnconfirmed(ctx, q) {
+		if q.Name == chosen.Name {
 			continue
 		}
-		n := f.Broker.countAnywhere(ctx, q.Name)
-		mayHaveSome := f.TakesEveryPlace && f.Catalog.HasMessages(ctx, q.Name) && (n > 0 || !f.Broker.isStored(q.Name)) // n may be behind
+		n, mayHaveSome := f.countOther(ctx, l.Source, q)
 		switch {
-		case n > 0 && f.Catalog.HasOnlyOthers(ctx, q, l.Source):
-		case mayHaveSome && f.takesBeside(ctx, l, q):
+		case mayHaveSome && f.replayTakes(ctx, l, q):
 			further = append(further, q)
-		case n > 0 && (mayHaveSome || !f.TakesEveryPlace):
+		case mayHaveSome && n > 0:
 			r.Warnf("this leaves out %s in %s: %s", textfmt.Count(n, "dead letter"), q.Name, f.adviceOnOther(ctx, l, chosen, q))
 			leavesOwn = leavesOwn || len(q.Sources) < 2 // in a shared queue they may be another service's
 		}
@@ -239,6 +235,21 @@ func (f *Location) sortOthers(ctx context.Context, r *cmdutil.Runtime, l queues.
 		}
 	}
 	return nil
+}
+
+// countOther counts a failure queue beside the chosen one. A count may be behind, so it may have messages of source even at 0.
+func (f *Location) countOther(ctx context.Context, source string, q queues.FailureQueue) (n int, mayHaveSome bool) {
+	if f.isUnconfirmed(ctx, q) {
+		return 0, false
+	}
+	n = f.Broker.countAnywhere(ctx, q.Name)
+	if n > 0 && f.Catalog.HasOnlyOthers(ctx, q, source) {
+		return 0, false
+	}
+	if !f.TakesEveryPlace || f.Broker.isStored(q.Name) {
+		return n, n > 0
+	}
+	return n, f.Catalog.HasMessages(ctx, q.Name)
 }
 
 // adviceOnOther does not advise moving what an exchange may have copied to both queues, as for an archive.

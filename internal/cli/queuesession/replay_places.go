@@ -10,8 +10,19 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// takesBeside reports whether a replay also takes q, beside the queue that it has chosen.
-func (f *Location) takesBeside(ctx context.Context, l queues.Listing, q queues.FailureQueue) bool {
+// candidates is [queues.Catalog.Choose]. A replay needs nobody to choose, because it goes on to the other queues. It begins
+// with one that may be an archive only if there is no other.
+func (f *Location) candidates(ctx context.Context, l queues.Listing) []queues.FailureQueue {
+	originals := l
+	originals.Queues = slices.DeleteFunc(l.Kept(), func(q queues.FailureQueue) bool { return !f.replayTakes(ctx, l, q) })
+	if best := f.Catalog.Choose(ctx, originals); len(best) > 0 {
+		return best[:1]
+	}
+	return f.Catalog.Choose(ctx, l)
+}
+
+// replayTakes reports whether the command is a replay, and takes q although nobody has named it.
+func (f *Location) replayTakes(ctx context.Context, l queues.Listing, q queues.FailureQueue) bool {
 	return f.TakesEveryPlace && l.Source != "" && f.Catalog.ArchiveSign(ctx, l, q) == ""
 }
 

@@ -68,7 +68,7 @@ func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Location, s
 		err := at.BrowseEach(ctx, p.Runtime, source, func(place triage.Place, depth broker.Depth) (bool, error) {
 			outcome, err := triage.List(ctx, at.Broker, place, triage.ListOptions{Select: s, Window: triage.WindowOf(depth), Ambiguous: true}, list.add)
 			csvlist.AddUnchecked(w, outcome.Unchecked)
-			at.WarnIfDoubtful(p.Runtime, place.Queue, outcome)
+			at.Coverage.WarnIfDoubtful(p.Runtime, place.Queue, outcome)
 			if err == nil && outcome.Gone > 0 && !depth.Approximate {
 				w.AddGap("somebody else took messages of " + place.Queue + " meanwhile")
 			}
@@ -77,7 +77,7 @@ func (p *peekPrinter) writeCSV(ctx context.Context, at *queuesession.Location, s
 			}
 			return false, err
 		})
-		at.Gaps = append(at.Gaps, at.NotBrowsed(ctx, w.Rows())...)
+		at.Coverage.Gaps = append(at.Coverage.Gaps, at.NotBrowsed(ctx, w.Rows())...)
 		return err
 	})
 }

@@ -87,7 +87,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		tallies: map[string]queuesession.Tally{}, depths: map[string]broker.Depth{}, facts: map[string]*groupFacts{},
 		postponedOf: map[string]int{}, needsFrom: map[string]bool{}, messageIDs: map[string]int{},
 	}
-	l.location.ReadsAll = true
+	l.location.Purpose.ReadsAll = true
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",
@@ -109,11 +109,11 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 				l.selector.Limit = cmdutil.GivenLimit(cmd, l.selector.Limit)
 			}
 			l.queues = queues
-			if done, err := l.location.OnConsole(cmd.Context(), r, queues, &l.selector, l.showStore); done {
+			if done, err := l.location.Flags.OnConsole(cmd.Context(), r, queues, &l.selector, l.showStore); done {
 				return err
 			}
-			if len(queues) == 0 && l.selection.Empty() && l.location.From == "" && !l.location.NoStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
-				if d, err := l.location.Store.Open(cmd.Context(), r); err == nil {
+			if len(queues) == 0 && l.selection.Empty() && l.location.Flags.From == "" && !l.location.Flags.NoStore && r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables) == "" {
+				if d, err := l.location.Flags.Store.Open(cmd.Context(), r); err == nil {
 					defer d.Close()
 					l.Notef("no broker is named, so this is the failure store, as holdfast groups shows it")
 					return l.showStore(cmd.Context(), d, "")
@@ -122,7 +122,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			return l.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				l.queues = queues
 				l.queueNames = b
-				l.namesPlace = cmd.Flags().Changed("from") || len(queues) == 0 && l.location.From != ""
+				l.namesPlace = cmd.Flags().Changed("from") || len(queues) == 0 && l.location.Flags.From != ""
 				if r.CSV() {
 					return l.writeCSV(cmd.Context(), l.location.Broker)
 				}
@@ -130,7 +130,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 			})
 		},
 	}
-	l.location.AddWithDiscovery(cmd)
+	l.location.Flags.AddWithDiscovery(cmd)
 	l.selector.Add(cmd, cmdutil.DefaultListLimit, "browse the first `N` messages of each queue; 0 browses all")
 	cmd.Flags().BoolVar(&l.listMessages, "messages", false, "list each message with its id; --messages=false lists none, and in JSON only the groups")
 	return cmd
@@ -156,7 +156,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		}
 		if err != nil {
 			errs = append(errs, err)
-			l.location.Gaps = append(l.location.Gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
+			l.location.Coverage.Gaps = append(l.location.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: render.FirstLine(err.Error())})
 			continue
 		}
 		looked = append(looked, s)
@@ -166,7 +166,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	}
 	l.warnOfRemovals(ctx, looked)
 	l.summarize(ctx)
-	if len(errs)+len(l.gaps) > 0 || l.location.Incomplete {
+	if len(errs)+len(l.gaps) > 0 || l.location.Coverage.Incomplete {
 		l.failed.AddFailed(queues.CountFailed(queuesession.Uncounted))
 	}
 	l.suspected = len(suspects) > 0
@@ -196,8 +196,8 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 			at.Catalog.AddBlindSpots(ctx, &listing)
 			all.Merge(listing)
 		}
-	case at.From != "":
-		return []queuesession.ListedQueue{{Place: triage.Place{Queue: at.From}}}, nil
+	case at.Flags.From != "":
+		return []queuesession.ListedQueue{{Place: triage.Place{Queue: at.Flags.From}}}, nil
 	default:
 		all.Queues, err = at.DiscoverQueues(ctx, l.Runtime)
 		all.Whole = err == nil
@@ -298,7 +298,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	if depth.Approximate {
 		depth.Messages = l.correctEstimate(s.Queue, depth.Messages, &outcome)
 	}
-	l.location.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
+	l.location.Coverage.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
 	expectsNoReader := s.Found.Role == "" || s.Found.Role == queues.RoleParked // others have consumers of their own
 	if queuesession.TakenByOthers(outcome) > 0 && !expectsNoReader {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: shut.Messages + outcome.Gone, Why: cmp.Or(shut.Why, "another client has just taken them; look again")}
@@ -309,7 +309,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	if shut.Why != "" {
 		l.skipped = append(l.skipped, shut)
 	} else if expectsNoReader {
-		l.location.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+queuesession.TakenByOthers(outcome))
+		l.location.Coverage.WarnOfOtherReaders(l.Runtime, s.Queue, depth.Consumers+queuesession.TakenByOthers(outcome))
 	}
 	own := make([]*sourceSummary, 0, len(shares))
 	for _, of := range shares {
@@ -341,7 +341,7 @@ func (l *parkedListing) countBrowsable(ctx context.Context, b app.Broker, s queu
 	found := s.Found
 	found.Name = s.Queue
 	depth, why, err := l.location.DepthOfDiscovered(ctx, l.Runtime, b, found)
-	shut = l.location.HiddenIn(s)
+	shut = l.location.Coverage.HiddenIn(s)
 	if why != "" {
 		shut = queuesession.SkippedQueue{ListedQueue: s, Messages: depth.Messages + shut.Messages, Why: why}
 		depth.Messages = 0
@@ -435,10 +435,10 @@ func (l *parkedListing) addToText(at queuesession.ListedQueue, m *broker.Stored,
 // noteLeftOut records the messages of a queue that the listing leaves out.
 func (l *parkedListing) noteLeftOut(s queuesession.ListedQueue, depth broker.Depth, o triage.Outcome) {
 	if o.Incomplete != "" {
-		l.location.Gaps = append(l.location.Gaps, queues.Gap{Queue: s.Queue, Why: o.Incomplete})
+		l.location.Coverage.Gaps = append(l.location.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: o.Incomplete})
 	}
 	if n := depth.Messages - o.Total - o.MoreParts; n > 0 {
-		l.location.Gaps = append(l.location.Gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
+		l.location.Coverage.Gaps = append(l.location.Coverage.Gaps, queues.Gap{Queue: s.Queue, Why: textfmt.Count(n, "message") + " beyond --limit"})
 	}
 	l.unmatched += o.Unmatched - o.Unchecked.Count
 	l.unchecked += o.Unchecked.Count
@@ -471,7 +471,7 @@ func (l *parkedListing) warnOfRemovals(ctx context.Context, spots []queuesession
 			others = append(others, s.Queue)
 		}
 	}
-	found, _ := l.RemovalWarnings(ctx, &l.location.Management, others) // named queues can be listed without the API
+	found, _ := l.RemovalWarnings(ctx, &l.location.Flags.Management, others) // named queues can be listed without the API
 	for _, sentence := range append(cmdutil.DescribeRemovals(known), found...) {
 		l.Warnf("%s", sentence)
 	}

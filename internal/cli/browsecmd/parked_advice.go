@@ -26,7 +26,7 @@ func (l *parkedListing) remark(text string) { l.nextSteps = append(l.nextSteps, 
 
 // advise prints the next commands. It prints none if a flag named the broker, whose URL may have a password.
 func (l *parkedListing) advise(ctx context.Context, groups []listedGroup) {
-	if l.BrokerURL != "" || l.location.Management.URL != "" {
+	if l.BrokerURL != "" || l.location.Flags.Management.URL != "" {
 		return
 	}
 	if len(groups) > 0 {
@@ -84,7 +84,7 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 	words := "show"
 	own, _ := l.queueNames.ParkedPlace(e.OriginQueue)
 	switch {
-	case own == e.Queue && l.location.Shared: // only that flag made it the source's parked queue
+	case own == e.Queue && l.location.Flags.Shared: // only that flag made it the source's parked queue
 		words += " --shared"
 	case own == e.Queue, !l.namesPlace && !queuesession.IsPosition(id) && l.showFinds(e):
 	default:
@@ -95,7 +95,7 @@ func (l *parkedListing) showCommand(e triage.Entry) string {
 
 // showFinds reports whether the name of its source leads show to e. It reads a hold only where that is free.
 func (l *parkedListing) showFinds(e triage.Entry) bool {
-	if l.location.AcceptCharge || !slices.Contains(l.queues, e.OriginQueue) {
+	if l.location.Flags.AcceptCharge || !slices.Contains(l.queues, e.OriginQueue) {
 		return false
 	}
 	return e.Queue == l.queueNames.HoldPlace(e.OriginQueue) || e.Queue == l.location.QueueFor(l.queueNames, e.OriginQueue).Queue
@@ -104,7 +104,7 @@ func (l *parkedListing) showFinds(e triage.Entry) bool {
 // command completes a command that somebody can copy, whatever the names of the queues are.
 func (l *parkedListing) command(words string, queues []string) string {
 	words += queuesession.OwnHeaderArgs()
-	if l.location.NoStore {
+	if l.location.Flags.NoStore {
 		words += " --no-store"
 	}
 	return l.brokerCommand(words, queues)
@@ -113,7 +113,7 @@ func (l *parkedListing) command(words string, queues []string) string {
 // brokerCommand is for a command that reads neither a store nor other libraries' headers.
 func (l *parkedListing) brokerCommand(words string, queues []string) string {
 	words = "holdfast " + words
-	if l.location.AcceptCharge {
+	if l.location.Flags.AcceptCharge {
 		words += " --allow-side-effects"
 	}
 	if l.Namespace != app.DefaultNamespace {
@@ -129,7 +129,7 @@ func (l *parkedListing) brokerCommand(words string, queues []string) string {
 func (l *parkedListing) findArchives(ctx context.Context) {
 	for _, listing := range l.location.Named.Listings {
 		kept := listing.Kept()
-		if l.namesPlace || len(kept) < 2 && !l.location.AcceptCharge { // nobody has consumed a queue that is read without consent
+		if l.namesPlace || len(kept) < 2 && !l.location.Flags.AcceptCharge { // nobody has consumed a queue that is read without consent
 			continue
 		}
 		isArchive := func(q queues.FailureQueue) bool { return l.location.Catalog.ArchiveSign(ctx, listing, q) != "" }

@@ -66,7 +66,7 @@ type gapLine struct {
 }
 
 func (l *parkedListing) allGaps() []queues.Gap {
-	gaps := slices.Concat(l.location.Gaps, l.gaps)
+	gaps := slices.Concat(l.location.Coverage.Gaps, l.gaps)
 	for _, s := range l.skipped {
 		gaps = append(gaps, queues.Gap{Queue: s.Queue, Why: s.Why})
 	}
@@ -99,14 +99,14 @@ func (l *parkedListing) printNothing(looked []queuesession.ListedQueue) error {
 	} else { // only on RabbitMQ do all namespaces park in the same queue
 		l.notes = append(l.notes, "this covers only the namespace "+l.Namespace+": if the service uses another, give --namespace")
 	}
-	if queuesession.OnKafka(l.Runtime) && len(l.queues) == 0 && l.location.From == "" {
+	if queuesession.OnKafka(l.Runtime) && len(l.queues) == 0 && l.location.Flags.From == "" {
 		l.notes = append(l.notes, "Kafka hides the topics for which your user has no permission: holdfast provision prints the ACLs")
 	}
 	question := coverage.Messages(!l.selection.Empty())
 	if question == coverage.Failures && (len(looked) == 0 || l.suspected) {
 		question = coverage.Parked
 	}
-	if len(l.queues) == 0 && l.location.From == "" {
+	if len(l.queues) == 0 && l.location.Flags.From == "" {
 		l.notes = append(l.notes, "a message on which a consumer fails again and again is in no such queue: holdfast doctor looks for that, and so does holdfast parked QUEUE")
 	} else if len(looked) == 0 && !l.suspected {
 		l.notes = append(l.notes, "holdfast doctor checks what becomes of a message that fails there")

@@ -82,7 +82,7 @@ func (l *parkedListing) adviseReplayOfAll(all []listedGroup) {
 			return
 		}
 	}
-	l.suggestReplay("all groups", replayArgs{shared: l.location.Shared, queues: l.queues})
+	l.suggestReplay("all groups", replayArgs{shared: l.location.Flags.Shared, queues: l.queues})
 }
 
 // locate returns the arguments with which a replay finds the messages of g.
@@ -96,12 +96,12 @@ func (l *parkedListing) locate(g listedGroup, known []string) replayArgs {
 	}
 	switch {
 	case l.namesPlace:
-		a.from = l.location.From
-	case l.location.Shared, slices.Contains(l.queues, l.Namespace): // its parked queue is the one that all share
+		a.from = l.location.Flags.From
+	case l.location.Flags.Shared, slices.Contains(l.queues, l.Namespace): // its parked queue is the one that all share
 		a.shared = true
 	case len(l.queues) == 1 && !slices.Contains(a.queues, l.queues[0]): // as in the shared queue of another namespace, or for a topic
 		a.from = sortedKeys(g.places)[0]
-	case l.location.AcceptCharge && len(l.queues) == 0:
+	case l.location.Flags.AcceptCharge && len(l.queues) == 0:
 		a.from = l.narrowToGroupQueue(g)
 	}
 	return a
@@ -111,8 +111,8 @@ func (l *parkedListing) locate(g listedGroup, known []string) replayArgs {
 // browsing has side effects: each scan brings their messages closer to the delivery limit.
 func (l *parkedListing) narrowToGroupQueue(g listedGroup) (from string) {
 	places := sortedKeys(g.places)
-	l.location.AcceptCharge = slices.ContainsFunc(places, func(queue string) bool { return l.location.SideEffectAccepted[queue] })
-	if !l.location.AcceptCharge || len(places) > 1 {
+	l.location.Flags.AcceptCharge = slices.ContainsFunc(places, func(queue string) bool { return l.location.SideEffectAccepted[queue] })
+	if !l.location.Flags.AcceptCharge || len(places) > 1 {
 		return ""
 	}
 	return places[0]

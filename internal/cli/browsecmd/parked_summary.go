@@ -112,7 +112,7 @@ func (l *parkedListing) hasFoundAny() bool { return l.seen+len(l.skipped)+len(l.
 func (l *parkedListing) ownHeadline() string {
 	if l.namesPlace {
 		noun := textfmt.Noun(l.failed.Failed, "message")
-		return l.location.From + ": " + l.failed.FailedText() + " " + noun
+		return l.location.Flags.From + ": " + l.failed.FailedText() + " " + noun
 	}
 	text := l.failed.FailedText() + " failed"
 	retrying := 0

@@ -18,7 +18,7 @@ func (l *parkedListing) findSuspects(ctx context.Context) (found []parking.Repor
 	if l.CSV() || l.groupsOnly || !l.asksForLiveFailures() || !parking.Supports(b) {
 		return nil
 	}
-	gate := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Management)})
+	gate := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Flags.Management)})
 	parker := parking.Parker{Gate: gate, Show: l.WithoutHidden}
 	sources, err := app.WithReaders(ctx, b, l.queues)
 	if err != nil {

@@ -25,7 +25,7 @@ import (
 
 // NewShow returns the command holdfast show.
 func NewShow(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{ReadsAll: true, NamesPlaces: true}
+	place := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true, NamesPlaces: true}}
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show NUMBER | ID | Q ID",
@@ -40,11 +40,11 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 			return queuesession.QueueAndID(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && place.From != "" && queuesession.IsPosition(args[0]) {
+			if len(args) == 1 && place.Flags.From != "" && queuesession.IsPosition(args[0]) {
 				args = []string{"", args[0]}
 			}
 			if len(args) == 1 {
-				err := place.Store.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
+				err := place.Flags.Store.RunE(r, func(ctx context.Context, d *storesession.Session, _ []string) error {
 					number, err := searchcmd.ResolveMessage(ctx, d, args[0])
 					if err != nil {
 						return err
@@ -61,7 +61,7 @@ func NewShow(r *cmdutil.Runtime) *cobra.Command {
 			})
 		},
 	}
-	place.Add(cmd)
+	place.Flags.Add(cmd)
 	cmd.Flags().BoolVar(&body, "body", false, "write only the body: the exact bytes, or escaped text on a terminal; a console leaves out hidden values")
 	return cmd
 }
@@ -110,7 +110,7 @@ func (p *peekPrinter) printMessage(m *broker.Stored) error {
 
 // NewPeek returns the command holdfast peek.
 func NewPeek(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{ReadsAll: true}
+	place := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true}}
 	var pick queuesession.Selector
 	var bytes int
 	var chosen []string
@@ -119,7 +119,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 		Short: "Show the first parked messages with their bodies",
 		Long:  "Peek shows the first parked messages with their bodies.\n\n" + browsingHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && place.From != "" {
+			if len(args) == 0 && place.Flags.From != "" {
 				return nil
 			}
 			return queuesession.OneQueue(cmd, args)
@@ -145,7 +145,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 				}
 				return searchcmd.Peek(ctx, d, f, pick.Limit, bytes, out.chosen)
 			}
-			if done, err := place.OnConsole(cmd.Context(), r, args, &pick, stored); done {
+			if done, err := place.Flags.OnConsole(cmd.Context(), r, args, &pick, stored); done {
 				return err
 			}
 			return place.WithQueue(cmd.Context(), r, &args[0], func(app.Broker) error {
@@ -156,7 +156,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 			})
 		},
 	}
-	place.Add(cmd)
+	place.Flags.Add(cmd)
 	pick.Add(cmd, 10, "show at most `N` messages; 0 shows all")
 	cmd.Flags().StringArrayVar(&chosen, "columns", nil, "show only a table with these `FIELDS`, such as body.customer.id,header.tenant")
 	cmd.Flags().IntVar(&bytes, "bytes", 1024, "show at most the first `N` bytes of a body; 0 shows all")
@@ -266,7 +266,7 @@ func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Location, sou
 		if err != nil {
 			return true, fmt.Errorf("%s: %w", at.Queue, err)
 		}
-		f.WarnIfDoubtful(p.Runtime, at.Queue, outcome)
+		f.Coverage.WarnIfDoubtful(p.Runtime, at.Queue, outcome)
 		if depth.Approximate && outcome.Left() > 0 {
 			about = "an estimated "
 		}
@@ -286,7 +286,7 @@ func (p *peekPrinter) peekAll(ctx context.Context, f *queuesession.Location, sou
 func (p *peekPrinter) reportNothing(ctx context.Context, f *queuesession.Location, source string) {
 	for _, gap := range f.NotBrowsed(ctx, 0) {
 		p.Notef("not read: %s", gap)
-		f.Incomplete = true
+		f.Coverage.Incomplete = true
 	}
 	if scope := f.Scope(f.QueueFor(f.Broker, source).Queue); !scope.Complete() || !p.JSON() {
 		p.Notef("%s", scope.Empty(coverage.Failures))

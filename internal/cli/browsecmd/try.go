@@ -59,7 +59,7 @@ type trySample struct {
 
 // NewTry returns the command holdfast try.
 func NewTry(r *cmdutil.Runtime) *cobra.Command {
-	s := &trySample{Runtime: r, location: queuesession.Location{ReadsAll: true}}
+	s := &trySample{Runtime: r, location: queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true}}}
 	cmd := &cobra.Command{
 		Use:   "try [Q] [FILTER] (--http URL | --exec CMD)",
 		Short: "Send failed messages to your local service, and see whether a fix works",
@@ -67,7 +67,7 @@ func NewTry(r *cmdutil.Runtime) *cobra.Command {
 			"  holdfast try --file orders.jsonl --exec ./handle-order",
 		RunE: func(cmd *cobra.Command, queues []string) error { return s.readQueues(cmd.Context(), queues) },
 	}
-	s.location.AddWithDiscovery(cmd)
+	s.location.Flags.AddWithDiscovery(cmd)
 	s.selector.Add(cmd, defaultTryLimit, "try the oldest `N` messages; 0 tries all")
 	s.selector.Found = map[string]bool{}
 	s.selector.TakeFilters(r, cmd, &s.location, s.readStore)
@@ -124,7 +124,7 @@ func (s *trySample) run(ctx context.Context, target consumecmd.ServiceFlags, rea
 	if !s.more {
 		s.selector.Limit = 0 // so each id should have been found
 	}
-	return errors.Join(report.print(s.Runtime), s.checkLeftOut(), s.selector.CheckAllFound(), s.location.CheckComplete())
+	return errors.Join(report.print(s.Runtime), s.checkLeftOut(), s.selector.CheckAllFound(), s.location.Coverage.CheckComplete())
 }
 
 // add calls load only for a message that will be tried, because it may reveal hidden values.
@@ -196,10 +196,10 @@ func (s *trySample) lookAhead() int {
 
 func (s *trySample) readStore(ctx context.Context, d *storesession.Session, f failures.Filter) error {
 	numbers, left, err := d.SelectNumbers(ctx, f, s.lookAhead())
-	s.location.Incomplete = left.Count > 0
+	s.location.Coverage.Incomplete = left.Count > 0
 	for i := 0; err == nil && i < len(numbers); i++ {
 		err = s.add(int(numbers[i])-1, func() (*broker.Stored, error) {
-			return d.Payloads.Original(ctx, numbers[i], strings.TrimSpace(s.location.Why))
+			return d.Payloads.Original(ctx, numbers[i], strings.TrimSpace(s.location.Flags.Why))
 		})
 	}
 	return err
@@ -207,7 +207,7 @@ func (s *trySample) readStore(ctx context.Context, d *storesession.Session, f fa
 
 func (s *trySample) readQueues(ctx context.Context, queues []string) error {
 	at := &s.location
-	if len(queues) > 1 || len(queues) == 0 && at.From == "" {
+	if len(queues) > 1 || len(queues) == 0 && at.Flags.From == "" {
 		return cmdutil.Usagef("which messages? Name one queue, give a filter for the failure store such as group:5b0c, or give the --file of an export")
 	}
 	source := strings.Join(queues, "")
@@ -234,15 +234,15 @@ func (s *trySample) scan(ctx context.Context, from broker.Sifter, p triage.Place
 			if !storebackend.IsMasked(m) && !s.isStoredEdit(p, m) {
 				return m, nil
 			}
-			return s.location.Broker.Store.Payloads.Original(ctx, int64(m.Position)+1, strings.TrimSpace(s.location.Why))
+			return s.location.Broker.Store.Payloads.Original(ctx, int64(m.Position)+1, strings.TrimSpace(s.location.Flags.Why))
 		})
 		if errors.Is(err, errSampleFull) { // the limit ends the scan
 			return nil
 		}
 		return err
 	})
-	s.location.WarnIfDoubtful(s.Runtime, p.Queue, outcome)
-	s.location.Incomplete = s.location.Incomplete || outcome.Unchecked.Count > 0
+	s.location.Coverage.WarnIfDoubtful(s.Runtime, p.Queue, outcome)
+	s.location.Coverage.Incomplete = s.location.Coverage.Incomplete || outcome.Unchecked.Count > 0
 	return err
 }
 

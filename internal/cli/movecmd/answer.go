@@ -60,7 +60,7 @@ func NewAnswer(r *cmdutil.Runtime) *cobra.Command {
 			})
 		},
 	}
-	f.location.Add(cmd)
+	f.location.Flags.Add(cmd)
 	cmdutil.AddWhy(cmd, &f.why)
 	f.body.Add(cmd, "answer")
 	flags := cmd.Flags()

@@ -19,11 +19,11 @@ import (
 
 // NewDiscard returns the command holdfast discard.
 func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
-	place := queuesession.Location{NamesHeld: true}
+	place := queuesession.Location{Purpose: queuesession.Purpose{NamesHeld: true}}
 	var pick queuesession.Selector
 	var dryRun bool
 	request := func(queues []string) queuesession.MoveRequest {
-		action := plancmd.Action{Request: failures.Request{Kind: failures.Discard}, Why: place.Why, DryRun: dryRun}
+		action := plancmd.Action{Request: failures.Request{Kind: failures.Discard}, Why: place.Flags.Why, DryRun: dryRun}
 		return queuesession.MoveRequest{Queues: queues, Selector: pick, PlanArgs: []string{"--discard"}, Action: action}
 	}
 	cmd := &cobra.Command{
@@ -56,11 +56,11 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 				if err := v.ensureJSONResult(v.discard(ctx, b, removalGate(&place), steps, goal)); err != nil {
 					return err
 				}
-				return place.CheckComplete()
+				return place.Coverage.CheckComplete()
 			})
 		},
 	}
-	place.AddWithDiscovery(cmd)
+	place.Flags.AddWithDiscovery(cmd)
 	pick.Add(cmd, 0, "discard at most `N` messages")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "count the messages, and change nothing")
 	pick.TakeFilters(r, cmd, &place, func(ctx context.Context, d *storesession.Session, selected failures.Filter) error {

@@ -52,7 +52,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
 			if len(args) == 1 {
-				return f.location.Store.RunE(r, f.editStored)(cmd, args)
+				return f.location.Flags.Store.RunE(r, f.editStored)(cmd, args)
 			}
 			return f.location.WithQueue(ctx, r, &args[0], func(b app.Broker) error {
 				if args[0] == "" && f.toQueue == "" {
@@ -75,7 +75,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 				if _, err := f.location.PrepareBrowseByID(ctx, r, b, p, args[1]); err != nil {
 					return err
 				}
-				proof, err := watchReplay(ctx, r, b, &f.location.Management, &o, f.wait)
+				proof, err := watchReplay(ctx, r, b, &f.location.Flags.Management, &o, f.wait)
 				if err != nil {
 					return err
 				}
@@ -93,8 +93,8 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 			})
 		},
 	}
-	f.location.Add(cmd)
-	f.location.Management.AddURL(cmd)
+	f.location.Flags.Add(cmd)
+	f.location.Flags.Management.AddURL(cmd)
 	f.changes.Add(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.toQueue, "to-queue", "", "send it to this `QUEUE`, whatever it says about its origin")
@@ -103,7 +103,7 @@ func NewEdit(r *cmdutil.Runtime) *cobra.Command {
 	cmdutil.AddRetryPermitted(cmd, &f.retryPermitted)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	addWait(cmd, &f.wait)
-	cmdutil.AddWhy(cmd, &f.location.Why)
+	cmdutil.AddWhy(cmd, &f.location.Flags.Why)
 	return cmd
 }
 
@@ -120,7 +120,7 @@ func editOperands(cmd *cobra.Command, args []string) error {
 func (f *editFlags) action() plancmd.Action {
 	return plancmd.Action{
 		Request: failures.Request{Kind: failures.Replay, Queue: f.toQueue, RetryPermitted: f.retryPermitted, AcceptRisks: f.acceptRisks},
-		Why:     f.location.Why, DryRun: f.dryRun, Management: f.location.Management, Wait: f.wait, Changes: &f.changes,
+		Why:     f.location.Flags.Why, DryRun: f.dryRun, Management: f.location.Flags.Management, Wait: f.wait, Changes: &f.changes,
 	}
 }
 
@@ -135,7 +135,7 @@ var errDryRun = errors.New("nothing was changed")
 
 // edit composes the change, shows the difference, asks, and replays.
 func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, p triage.Place, ref string, o triage.ReplayOptions) (*broker.Stored, error) {
-	gate, err := r.NewCopyGate(b, &f.location.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+	gate, err := r.NewCopyGate(b, &f.location.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
 	if err != nil {
 		return nil, err
 	}

@@ -46,7 +46,7 @@ func NewImport(r *cmdutil.Runtime) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return place.WithLook(cmd.Context(), r, func(b app.Broker) error {
 				o.Enter = func(queue, source string) error { return beforeImport(cmd.Context(), &place, r, b, queue, source) }
-				gate, err := r.NewCopyGate(b, &place.Management, moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}, acceptRisks)
+				gate, err := r.NewCopyGate(b, &place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}, acceptRisks)
 				if err != nil {
 					return err
 				}
@@ -57,24 +57,24 @@ func NewImport(r *cmdutil.Runtime) *cobra.Command {
 	cmd.Flags().StringVar(&o.Queue, "to-queue", "", "put them into this `QUEUE`, wherever they were")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "read the file and the queues, and change nothing")
 	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
-	place.AddAcceptCharge(cmd)
-	place.Management.AddURL(cmd)
+	place.Flags.AddAcceptCharge(cmd)
+	place.Flags.Management.AddURL(cmd)
 	return cmd
 }
 
 // beforeImport warns if browsing queue has side effects. It asks for consent as for --from, unless
 // queue is the source's own parked or hold queue.
 func beforeImport(ctx context.Context, f *queuesession.Location, r *cmdutil.Runtime, b app.Broker, queue, source string) error {
-	f.From = queue
+	f.Flags.From = queue
 	if parked, _ := b.ParkedPlace(source); queue == parked || queue == b.HoldPlace(source) {
-		f.From = ""
+		f.Flags.From = ""
 	}
 	if (&queuesession.Broker{Broker: b, Runtime: r, Location: f}).IsMarkedDrained(ctx, queue) {
 		r.Warnf("a failure store has taken the messages of %s, so import cannot skip those that are already there", queue)
 	}
-	given := f.AcceptCharge
+	given := f.Flags.AcceptCharge
 	_, err := f.DepthWithConsent(ctx, r, b, triage.Place{Queue: queue})
-	f.AcceptCharge = given // a yes is for this queue alone
+	f.Flags.AcceptCharge = given // a yes is for this queue alone
 	return err
 }
 
@@ -170,7 +170,7 @@ type exportFlags struct {
 
 // NewExport returns the command holdfast export.
 func NewExport(r *cmdutil.Runtime) *cobra.Command {
-	f := exportFlags{location: queuesession.Location{NamesHeld: true}}
+	f := exportFlags{location: queuesession.Location{Purpose: queuesession.Purpose{NamesHeld: true}}}
 	cmd := &cobra.Command{
 		Use:     "export Q…",
 		Short:   "Write parked messages as JSON lines, with typed headers and the body in base64",
@@ -212,11 +212,11 @@ func NewExport(r *cmdutil.Runtime) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return f.location.CheckComplete()
+				return f.location.Coverage.CheckComplete()
 			})
 		},
 	}
-	f.location.AddWithDiscovery(cmd)
+	f.location.Flags.AddWithDiscovery(cmd)
 	f.selector.Add(cmd, 0, "export at most `N` messages")
 	cmd.Flags().StringVar(&f.file, "file", "", "write to this new `FILE` instead of stdout; an existing file is never overwritten")
 	cmd.Flags().BoolVar(&f.remove, "remove", false, "remove each message once its line is safely on disk")
@@ -229,7 +229,7 @@ var errRemoveNeedsFile = cmdutil.Usagef("--remove needs --file: messages must be
 // removal discards stored messages once they are on disk.
 func (f *exportFlags) removal(queues []string) queuesession.MoveRequest {
 	return queuesession.MoveRequest{Queues: queues, Selector: f.selector, ExportFile: f.file, Action: plancmd.Action{
-		Request: failures.Request{Kind: failures.Discard}, Why: f.location.Why,
+		Request: failures.Request{Kind: failures.Discard}, Why: f.location.Flags.Why,
 		BeforeStart: func(ctx context.Context, p *plancmd.View) error { return p.ExportItems(ctx, f.file) },
 	}}
 }
@@ -237,7 +237,7 @@ func (f *exportFlags) removal(queues []string) queuesession.MoveRequest {
 func (f *exportFlags) exportStored(ctx context.Context, d *storesession.Session, selected failures.Filter) error {
 	switch {
 	case !f.remove:
-		return d.Export(ctx, failures.Request{Filter: selected, Limit: f.selector.Limit}, f.file, f.location.Why)
+		return d.Export(ctx, failures.Request{Filter: selected, Limit: f.selector.Limit}, f.file, f.location.Flags.Why)
 	case f.file == "":
 		return errRemoveNeedsFile
 	}
@@ -246,8 +246,8 @@ func (f *exportFlags) exportStored(ctx context.Context, d *storesession.Session,
 
 func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep, goal int) error {
 	if goal == 0 {
-		f.location.Incomplete = f.location.Incomplete || slices.ContainsFunc(steps, func(s moveStep) bool { return s.unchecked })
-		if !f.location.Incomplete {
+		f.location.Coverage.Incomplete = f.location.Coverage.Incomplete || slices.ContainsFunc(steps, func(s moveStep) bool { return s.unchecked })
+		if !f.location.Coverage.Incomplete {
 			v.Notef("nothing to export")
 			v.NoteEmbeddedFolder()
 		}

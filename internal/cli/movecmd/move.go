@@ -34,7 +34,7 @@ type moveRun struct {
 	isPart       bool // the text has one result for all parts
 	byPosition   bool // a message is named by its position
 
-	hidden int // messages that no scan can reach: see [queuesession.Location.Hidden]
+	hidden int // messages that no scan can reach: see [queuesession.Coverage.Hidden]
 
 	outcome       triage.Outcome // once it is finished
 	resultPrinted bool           // the result was printed
@@ -314,8 +314,8 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 	if v.irreversible {
 		v.preview = newPreview(v.Runtime, selection)
 	}
-	f.ReadOnly = v.readOnly
-	f.TakesAll = !v.readOnly && !v.exactCount && selection.Empty() && pick.Limit == 0
+	f.Purpose.ReadOnly = v.readOnly
+	f.Purpose.TakesAll = !v.readOnly && !v.exactCount && selection.Empty() && pick.Limit == 0
 	places, err := f.QueuesToScan(ctx, v.Runtime, b, queues, selection)
 	if err != nil {
 		return nil, 0, err
@@ -325,7 +325,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		if err != nil {
 			return nil, 0, err
 		}
-		v.hidden += f.Hidden(p.Queue)
+		v.hidden += f.Coverage.Hidden(p.Queue)
 		if depth.Empty() || pick.Limit > 0 && goal == pick.Limit {
 			continue
 		}
@@ -334,7 +334,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 			return nil, 0, err
 		}
 		if !v.irreversible { // a discard has a line for each group instead
-			v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, f.Hidden(p.Queue), s.Bounds))
+			v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, f.Coverage.Hidden(p.Queue), s.Bounds))
 		}
 		steps = append(steps, s)
 		goal = goal + s.expected
@@ -345,7 +345,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		v.preview.printSelection(false)
 	}
 	pick.NoteInexact(v.Runtime)
-	if goal == 0 && len(selection.IDs) > 0 && !f.Incomplete {
+	if goal == 0 && len(selection.IDs) > 0 && !f.Coverage.Incomplete {
 		return nil, 0, pick.NotFound(selection.IDs)
 	}
 	return steps, goal, nil
@@ -353,13 +353,13 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 
 // countStep finds out how many messages a step is about to move.
 func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.Location, depth broker.Depth, s *moveStep) error {
-	if depth.Approximate && f.IsCostly(s.Queue) && !v.needsCount(s) { // such a broker would count this scan too
+	if depth.Approximate && f.Coverage.IsCostly(s.Queue) && !v.needsCount(s) { // such a broker would count this scan too
 		s.expected = max(depth.Messages, 1)
 		s.total = depth.Messages
 		v.preview.addUnread(s.Queue, depth.Messages, true)
 		return nil
 	}
-	if v.keepsCounted(depth, s) || v.irreversible && f.MayPreview(v.Runtime, s.Queue, depth) {
+	if v.keepsCounted(depth, s) || v.irreversible && f.Coverage.MayPreview(v.Runtime, s.Queue, depth) {
 		s.Counted = triage.Counted{}
 	}
 	found, err := v.countMatching(ctx, b, s.Place, depth, &s.Bounds)
@@ -377,11 +377,11 @@ func (v *moveRun) countStep(ctx context.Context, b app.Broker, f *queuesession.L
 	s.expected = found.Moved
 	s.unchecked = found.Unchecked.Count > 0
 	s.total = max(s.Window, found.Total)
-	f.WarnIfDoubtful(v.Runtime, s.Queue, found)
+	f.Coverage.WarnIfDoubtful(v.Runtime, s.Queue, found)
 	f.NoteSkipped(v.Runtime, s.Queue, found)
 	if queuesession.TakenByOthers(found) > 0 {
 		v.Warnf("%s: %s could not be looked at: another client has them unacknowledged, as a replay does", s.Queue, textfmt.Count(found.Gone, "message"))
-		f.Incomplete = true
+		f.Coverage.Incomplete = true
 	}
 	return nil
 }

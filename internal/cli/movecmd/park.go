@@ -59,9 +59,9 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 			}
 			ctx := cmd.Context()
 			p.request.Queue = args[0]
-			p.request.Act = r.AuditAction(place.Why)
-			p.request.SideEffects = place.AcceptCharge
-			if d, err := place.Console(ctx, r); err != nil {
+			p.request.Act = r.AuditAction(place.Flags.Why)
+			p.request.SideEffects = place.Flags.AcceptCharge
+			if d, err := place.Flags.Console(ctx, r); err != nil {
 				return err
 			} else if d != nil {
 				defer d.Close()
@@ -75,7 +75,7 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 					return cmdutil.Usagef("several groups read %s: name %s", args[0], render.Printable(textfmt.Or(readers)))
 				}
 				p.request.Queue = broker.QueueName(ctx, b, readers[0])
-				local, err := r.NewParker(b, &place.Management, acceptRisks)
+				local, err := r.NewParker(b, &place.Flags.Management, acceptRisks)
 				if err != nil {
 					return err
 				}
@@ -89,11 +89,11 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 	cmd.Flags().StringArrayVar(&filters, "filter", nil, "park the waiting messages that match this `FILTER`, such as body.amount=null (repeatable)")
 	cmd.Flags().StringArrayVar(&p.request.MessageIDs, "id", nil, "park the first waiting message with this `ID` (repeatable): one that park or peek prints, or its producer's")
 	cmd.Flags().DurationVar(&p.request.Observe, "observe", parking.DefaultObserve, "how long to watch whether the consumer moves on")
-	cmdutil.AddWhy(cmd, &place.Why)
+	cmdutil.AddWhy(cmd, &place.Flags.Why)
 	cmdutil.AddAcceptRisk(cmd, &acceptRisks)
-	place.AddAcceptCharge(cmd)
-	place.Management.AddURL(cmd)
-	place.Store.Add(cmd)
+	place.Flags.AddAcceptCharge(cmd)
+	place.Flags.Management.AddURL(cmd)
+	place.Flags.Store.Add(cmd)
 	return cmd
 }
 

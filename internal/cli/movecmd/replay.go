@@ -44,8 +44,8 @@ type replayFlags struct {
 // NewReplay returns the command holdfast replay.
 func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 	var f replayFlags
-	f.location.TakesEveryPlace = true
-	f.location.NamesHeld = true
+	f.location.Purpose.TakesEveryPlace = true
+	f.location.Purpose.NamesHeld = true
 	cmd := &cobra.Command{
 		Use:   "replay Q…",
 		Short: "Send a queue's failed messages back to it",
@@ -79,7 +79,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			})
 		},
 	}
-	f.location.AddWithDiscovery(cmd)
+	f.location.Flags.AddWithDiscovery(cmd)
 	f.selector.Add(cmd, 0, "replay at most `N` messages")
 	flags := cmd.Flags()
 	flags.StringVar(&f.to, "to", string(triage.RouteQueue), "queue: to Q with the original key, and to no other queue unless the preview says so; origin: to the exchange of the first publication, where every other subscriber gets the message again, too")
@@ -110,7 +110,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 
 func (f *replayFlags) moveRequest(queues []string) queuesession.MoveRequest {
 	w := queuesession.MoveRequest{Queues: queues, Selector: f.selector, NamedQueuesOnly: len(queues) > 0 && f.toQueue == ""}
-	w.Action = plancmd.Action{Why: f.location.Why, DryRun: f.dryRun, Wait: f.wait, Schedule: f.schedule, Management: f.location.Management, Request: failures.Request{
+	w.Action = plancmd.Action{Why: f.location.Flags.Why, DryRun: f.dryRun, Wait: f.wait, Schedule: f.schedule, Management: f.location.Flags.Management, Request: failures.Request{
 		Queue: f.toQueue, RefuseKeys: f.refuseKeys, AcceptOrigin: f.acceptOrigin, Malformed: f.malformed, Expiration: triage.Expiration(f.expiration),
 		RetryPermitted: f.retryPermitted, Kind: failures.Replay, Rate: f.rate, AcceptRisks: f.acceptRisks, Changes: f.changes,
 	}}
@@ -137,22 +137,22 @@ func (f *replayFlags) followUpCommand(ctx context.Context, b app.Broker, r *cmdu
 	if f.toQueue != "" {
 		queues = []string{f.toQueue}
 	}
-	own := queuesession.Location{Shared: f.location.Shared}
+	own := queuesession.Location{Flags: queuesession.Flags{Shared: f.location.Flags.Shared}}
 	for _, q := range queues {
 		if _, err := broker.DescribeQueue(ctx, b, own.QueueFor(b, q).Queue); err == nil {
 			continue
 		}
 		if f.toQueue != "" {
-			return queuesession.SuggestedCommand(r, verb, &own) // wherever that is
+			return queuesession.SuggestedCommand(r, verb, own.Flags) // wherever that is
 		}
-		return queuesession.SuggestedCommand(r, verb, &f.location, queues...)
+		return queuesession.SuggestedCommand(r, verb, f.location.Flags, queues...)
 	}
-	return queuesession.SuggestedCommand(r, verb, &own, queues...)
+	return queuesession.SuggestedCommand(r, verb, own.Flags, queues...)
 }
 
 func (f *replayFlags) checkNoneIsMissed(o triage.ReplayOptions, all triage.Outcome) (err error) {
 	if !f.dryRun {
-		err = f.location.CheckComplete()
+		err = f.location.Coverage.CheckComplete()
 	}
 	if err == nil && len(o.Select.IDs) > 0 && all.Moved+all.Refused+all.Failed == 0 {
 		err = f.selector.NotFound(o.Select.IDs)
@@ -175,7 +175,7 @@ func (f *replayFlags) newGate(r *cmdutil.Runtime, b app.Broker, o triage.ReplayO
 	if len(changes) > 0 {
 		config.Change = (&replayEditor{r: r, changes: changes, author: r.AuditAction("").By, shown: map[int]bool{}}).change
 	}
-	return r.NewCopyGate(b, &f.location.Management, f.location.WithSources(config), f.acceptRisks)
+	return r.NewCopyGate(b, &f.location.Flags.Management, f.location.WithSources(config), f.acceptRisks)
 }
 
 func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {

@@ -53,7 +53,7 @@ func (p *replayWatcher) warnOfLoops(ctx context.Context, b app.Broker) (warned b
 		}
 		warned = true
 		p.Warnf("there is no news, but the consumers of %s may be failing on a copy: %s", queue, report.Evidence[0])
-		p.Notef("  to see it:   %s", queuesession.SuggestedCommand(p.Runtime, "parked", &queuesession.Location{}, queue))
+		p.Notef("  to see it:   %s", queuesession.SuggestedCommand(p.Runtime, "parked", queuesession.Flags{}, queue))
 	}
 	return warned
 }

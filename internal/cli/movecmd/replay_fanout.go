@@ -35,7 +35,7 @@ func (f *replayFlags) adviseOnCopies(ctx context.Context, b app.Broker, v *repla
 func (f *replayFlags) adviseOnQueue(v *replayPart, queue string, sources []string) {
 	command := func(verb string, sources ...string) string {
 		words := append([]string{verb}, f.selector.Args()...)
-		return render.Printable(queuesession.SuggestedCommand(v.Runtime, strings.Join(words, " "), &queuesession.Location{From: queue}, sources...))
+		return render.Printable(queuesession.SuggestedCommand(v.Runtime, strings.Join(words, " "), queuesession.Flags{From: queue}, sources...))
 	}
 	for _, source := range sources {
 		v.Notef("  look at the copies:   %s", command("peek", source))

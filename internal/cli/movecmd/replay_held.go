@@ -56,7 +56,7 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	query := contents.HoldQuery{Select: j.options.Select, Takes: seen.takes, Begin: seen.begin}
 	query.Select.Found = nil // the replay reports the ids that it takes
 	h, wasRead := f.location.ReadHold(ctx, j.Runtime, q, query)
-	f.location.Incomplete = f.location.Incomplete || h.Unsure || !wasRead
+	f.location.Coverage.Incomplete = f.location.Coverage.Incomplete || h.Unsure || !wasRead
 	h.NoteLeft(j.Runtime, &f.selector, "resume")
 	if h.Count == 0 {
 		return nil
@@ -152,6 +152,6 @@ func (j *replayJob) leaveHeld(h queuesession.Hold) {
 }
 
 func (j *replayJob) doubtHeld(h queuesession.Hold) {
-	j.flags.location.Incomplete = true
+	j.flags.location.Coverage.Incomplete = true
 	queuesession.Hold{Queue: h.Queue, Source: h.Source, Unsure: true}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
 }

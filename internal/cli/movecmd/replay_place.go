@@ -56,7 +56,7 @@ func (j *replayJob) countPlace(ctx context.Context, at queuesession.Target) erro
 	p.isFurther = at.Further
 	err := p.resolveDestinations(ctx, at)
 	if j.flags.confirmsOrigins(j.options.Named) {
-		p.options.Named = location.ConfirmOrigins(ctx, j.Runtime, at.Queue, p.destinations, j.flags.dryRun)
+		p.options.Named = location.Claims.ConfirmOrigins(ctx, j.Runtime, at.Queue, p.destinations, j.flags.dryRun)
 	}
 	for _, to := range p.destinations {
 		j.watcher.addQueues(j.broker, at.Place, to)
@@ -66,14 +66,14 @@ func (j *replayJob) countPlace(ctx context.Context, at queuesession.Target) erro
 	if len(p.destinations) > 0 {
 		err = errors.Join(err, p.count(ctx))
 	}
-	j.watcher.acceptCharge = location.AcceptCharge
+	j.watcher.acceptCharge = location.Flags.AcceptCharge
 	if p.isReady {
 		return err
 	}
 	err = p.ensureJSONResult(err)
 	if at.Further && err != nil && ctx.Err() == nil { // nobody has named it, so it must not stop the rest
 		j.Warnf("this leaves out the dead letters in %s: %s", at.Queue, cmdutil.WordRefusals(err.Error()))
-		location.Incomplete = true
+		location.Coverage.Incomplete = true
 		return nil
 	}
 	return err
@@ -83,12 +83,12 @@ func (p *replayPart) count(ctx context.Context) error {
 	location := &p.job.flags.location
 	dryRun := p.job.flags.dryRun
 	p.job.gate.Move.Ours = p.isOurs
-	location.TakesAll = !dryRun && p.options.Select.Empty() && p.options.Limit == 0
+	location.Purpose.TakesAll = !dryRun && p.options.Select.Empty() && p.options.Limit == 0
 	depth, err := location.PrepareBrowseByID(ctx, p.Runtime, p.job.broker, p.source, p.options.Select.IDs...)
 	if err != nil {
 		return err
 	}
-	p.hidden = location.Hidden(p.from)
+	p.hidden = location.Coverage.Hidden(p.from)
 	p.options.Window = triage.WindowOf(depth)
 	if depth.Empty() && !dryRun {
 		return p.finish(triage.Outcome{}, nil)
@@ -147,7 +147,7 @@ func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool 
 		return false
 	case o.Force && depth.Charge == "" && !p.isOurs: // their origins may differ
 		return false
-	case p.job.flags.location.MayPreview(p.Runtime, p.from, depth):
+	case p.job.flags.location.Coverage.MayPreview(p.Runtime, p.from, depth):
 		return false
 	case depth.Approximate: // each scan is paid for, so only a question is worth one
 		return (!p.job.asks() || unfiltered && depth.Messages > 0) && (!o.Force || p.source.Of == "")
@@ -180,7 +180,7 @@ func (p *replayPart) rehearse(ctx context.Context) error {
 		p.see(m)
 	})
 	p.unknown.warn(p.Runtime, p.source)
-	p.job.flags.location.WarnIfDoubtful(p.Runtime, p.from, found)
+	p.job.flags.location.Coverage.WarnIfDoubtful(p.Runtime, p.from, found)
 	p.options.Counted = counted
 	p.goal = found.Moved
 	p.expectedRefusals = found.Refused
@@ -267,7 +267,7 @@ func (p *replayPart) runDry(ctx context.Context) error {
 	if p.unknown > 0 {
 		p.warnOfSharedQueue(ctx, location.Catalog)
 	}
-	location.WarnIfDoubtful(p.Runtime, p.from, outcome)
+	location.Coverage.WarnIfDoubtful(p.Runtime, p.from, outcome)
 	outcome.Total += p.hidden
 	p.goal = outcome.Moved
 	if err == nil {

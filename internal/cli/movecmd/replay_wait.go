@@ -152,17 +152,17 @@ func (p *replayWatcher) suggestShow(ctx context.Context, b app.Broker) {
 }
 
 // locate has the flags that lead to a message which has failed again.
-func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate) *queuesession.Location {
+func (p *replayWatcher) locate(ctx context.Context, b app.Broker, f triage.Fate) queuesession.Flags {
 	parked, shares := b.ParkedPlace(f.Queue)
 	if f.Found != "" && f.Found != parked {
-		return &queuesession.Location{From: f.Found, AcceptCharge: p.acceptCharge}
+		return queuesession.Flags{From: f.Found, AcceptCharge: p.acceptCharge}
 	}
 	shared := topology.Namespace(p.Namespace).Parked(f.Queue, true)
 	if _, err := broker.DescribeQueue(ctx, b, parked); broker.Permanent(err) { // a consumer does not report where it parks
 		_, err = b.Depth(ctx, shared)
-		return &queuesession.Location{Shared: err == nil}
+		return queuesession.Flags{Shared: err == nil}
 	}
-	return &queuesession.Location{Shared: shares && parked == shared}
+	return queuesession.Flags{Shared: shares && parked == shared}
 }
 
 // printFailures lists the first messages that were not processed.

@@ -41,7 +41,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 			if f.rate < 0 {
 				return cmdutil.Usagef("--rate must be a number of messages a second, not %v", f.rate)
 			}
-			if d, err := f.place.Console(ctx, r); err != nil {
+			if d, err := f.place.Flags.Console(ctx, r); err != nil {
 				return err
 			} else if d != nil {
 				defer d.Close()
@@ -54,31 +54,31 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 					return err
 				}
 				noteObstacles(ctx, r, b, q)
-				return f.place.CheckComplete()
+				return f.place.Coverage.CheckComplete()
 			})
 		},
 	}
-	f.place.Management.AddURL(cmd)
+	f.place.Flags.Management.AddURL(cmd)
 	cmdutil.AddAcceptRisk(cmd, &f.acceptRisks)
 	f.pick.Add(cmd, 0, "resume at most `N` messages")
 	cmd.Flags().Float64Var(&f.rate, "rate", 0, "resume at most `N` messages a second; 0 is no limit")
-	cmd.Flags().BoolVar(&f.place.AcceptCharge, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
+	cmd.Flags().BoolVar(&f.place.Flags.AcceptCharge, "allow-side-effects", false, "continue even if browsing has side effects, such as counting as a delivery")
 	return cmd
 }
 
 func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q string, selection triage.Selection) error {
-	gate, err := r.NewCopyGate(b, &f.place.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
+	gate, err := r.NewCopyGate(b, &f.place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
 	if err != nil {
 		return err
 	}
 	p := triage.Place{Queue: b.HoldPlace(q)}
-	f.place.TakesAll = selection.Empty() && f.pick.Limit == 0
+	f.place.Purpose.TakesAll = selection.Empty() && f.pick.Limit == 0
 	depth, err := f.place.DepthWithConsent(ctx, r, b, p)
 	if err != nil {
 		return err
 	}
-	f.place.WarnOfOtherReaders(r, p.Queue, 0)
-	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: f.place.Hidden(p.Queue)}
+	f.place.Coverage.WarnOfOtherReaders(r, p.Queue, 0)
+	v := moveRun{Runtime: r, pastVerb: "resumed", hidden: f.place.Coverage.Hidden(p.Queue)}
 	bounds := triage.Bounds{Select: selection, Limit: f.pick.Limit, Window: triage.WindowOf(depth), Rate: f.rate}
 	if depth.Empty() && len(selection.IDs) == 0 {
 		return v.finish(triage.Outcome{}, nil)

@@ -44,7 +44,7 @@ func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroke
 }
 
 func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error {
-	at := queuesession.Location{ReadsAll: true, NoStore: true, OnlySummarizes: true}
+	at := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true, OnlySummarizes: true}, Flags: queuesession.Flags{NoStore: true}}
 	name := args[0]
 	return at.WithQueues(ctx, r, &args, func(b app.Broker) error {
 		l := at.Named.Listings[0]
@@ -64,7 +64,7 @@ func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error 
 }
 
 func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) error {
-	at := queuesession.Location{ReadsAll: true, NoStore: true}
+	at := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true}, Flags: queuesession.Flags{NoStore: true}}
 	return at.WithQueues(ctx, r, new([]string), func(app.Broker) error {
 		names, err := at.Catalog.WorkQueues(ctx)
 		if err != nil && len(names) == 0 {

@@ -50,7 +50,7 @@ func QueuesOrGroup(cmd *cobra.Command, args []string) error {
 }
 
 // SuggestedCommand returns a command for the user to paste, with the flags of where.
-func SuggestedCommand(r *cmdutil.Runtime, verb string, where *Location, operands ...string) string {
+func SuggestedCommand(r *cmdutil.Runtime, verb string, where Flags, operands ...string) string {
 	text := "holdfast " + verb
 	if name, _, _ := strings.Cut(verb, " "); slices.Contains([]string{"replay", "discard", "export"}, name) && !strings.Contains(verb, " --filter ") &&
 		(filterStart(operands) >= 0 || len(MessageNumbers(operands)) > 0) {

@@ -21,15 +21,7 @@ func (f *Location) NotBrowsed(ctx context.Context, found int) (gaps []queues.Gap
 		}
 		gaps = append(gaps, l.Gaps...)
 	}
-	return slices.DeleteFunc(gaps, func(g queues.Gap) bool { return f.readOf(g.Queue).browsed })
-}
-
-// WarnIfDoubtful reports a scan that may have missed messages.
-func (f *Location) WarnIfDoubtful(r *cmdutil.Runtime, queue string, o triage.Outcome) {
-	if o.Incomplete != "" {
-		r.Warnf("%s: the total may be incomplete: %s", queue, o.Incomplete)
-		f.Incomplete = true
-	}
+	return slices.DeleteFunc(gaps, func(g queues.Gap) bool { return f.Coverage.readOf(g.Queue).browsed })
 }
 
 // ListedQueue is a queue to browse. It has a role only if it was discovered, not named.
@@ -97,7 +89,7 @@ func (f *Location) BrowseEach(ctx context.Context, r *cmdutil.Runtime, source st
 }
 
 func (f *Location) notePlace(r *cmdutil.Runtime, text string) {
-	if !f.NamesPlaces {
+	if !f.Purpose.NamesPlaces {
 		r.Notef("%s:", text)
 	}
 }
@@ -110,10 +102,10 @@ func (f *Location) depthOfOther(ctx context.Context, r *cmdutil.Runtime, q queue
 	}
 	if why != "" {
 		r.Warnf("%s was not looked at: %s", q.Name, why)
-		f.Incomplete = true
+		f.Coverage.Incomplete = true
 		return broker.Depth{}, err
 	}
-	f.WarnOfOtherReaders(r, q.Name, 0)
+	f.Coverage.WarnOfOtherReaders(r, q.Name, 0)
 	return depth, err
 }
 
@@ -125,10 +117,10 @@ func (f *Location) Scope(read ...string) (s coverage.Scope) {
 		}
 		s.AddRead(render.Printable(queue))
 	}
-	for _, gap := range f.Gaps {
+	for _, gap := range f.Coverage.Gaps {
 		s.AddGap(gap.String())
 	}
 	s.AddGapIf(len(f.Broker.Announced) > 0 && f.Broker.Store.Snapshot.Books.Unread > 0, coverage.Unread)
-	s.AddGapIf(f.Incomplete && len(s.NotRead) == 0, "some messages could not be read")
+	s.AddGapIf(f.Coverage.Incomplete && len(s.NotRead) == 0, "some messages could not be read")
 	return s
 }

@@ -86,7 +86,7 @@ func (f *Location) NameHeldID(ctx context.Context, r *cmdutil.Runtime, err error
 	}
 	for _, h := range f.findHeld(ctx, r, triage.Selection{IDs: []string{id}}) {
 		if h.Left > 0 && h.Source != "" {
-			r.Notef("that message is held, so name its queue:   %s", SuggestedCommand(r, verb, &Location{From: h.Queue}, h.Source, id))
+			r.Notef("that message is held, so name its queue:   %s", SuggestedCommand(r, verb, Flags{From: h.Queue}, h.Source, id))
 		} else if h.Unsure {
 			h.warnOfDoubt(r)
 		}
@@ -127,7 +127,7 @@ func (h Hold) command(r *cmdutil.Runtime, pick *Selector, verb string) string {
 		words = append(words, "--broker URL")
 	}
 	if verb != "resume" {
-		return SuggestedCommand(r, strings.Join(words, " "), &Location{From: h.Queue}, slices.DeleteFunc([]string{h.Source}, func(s string) bool { return s == "" })...)
+		return SuggestedCommand(r, strings.Join(words, " "), Flags{From: h.Queue}, slices.DeleteFunc([]string{h.Source}, func(s string) bool { return s == "" })...)
 	}
 	if r.Namespace != app.DefaultNamespace {
 		words = append(words, "--namespace "+textfmt.ShellWord(r.Namespace))
@@ -199,8 +199,8 @@ func (f *Location) depthOfHold(ctx context.Context, r *cmdutil.Runtime, q queues
 	if err != nil || depth.Messages == 0 || !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead() {
 		return broker.Depth{}, ctx.Err() // NotBrowsed names it
 	}
-	f.warnOfCost(r, q.Name, depth.Cost(ctx, readcost.OwnQueue))
-	f.readOf(q.Name).browsed = true
+	f.Coverage.warnOfCost(r, q.Name, depth.Cost(ctx, readcost.OwnQueue))
+	f.Coverage.readOf(q.Name).browsed = true
 	f.notePlace(r, "held in "+q.Name)
 	return depth.Depth, nil
 }

@@ -18,7 +18,7 @@ func (f *Location) inspectFound(ctx context.Context, r *cmdutil.Runtime, s broke
 	if busy {
 		gap := queues.Gap{Queue: found.Name, Why: "its consumer or another look has some of its messages at the moment; look again"}
 		r.Warnf("%s", gap)
-		f.Gaps = append(f.Gaps, gap)
+		f.Coverage.Gaps = append(f.Coverage.Gaps, gap)
 	}
 	return q, err
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Console opens the console of a person who has logged in, and has named no broker. For anybody else it returns nil.
-func (f *Location) Console(ctx context.Context, r *cmdutil.Runtime) (*storesession.Session, error) {
+func (f *Flags) Console(ctx context.Context, r *cmdutil.Runtime) (*storesession.Session, error) {
 	if r.HasBroker() || f.NoStore {
 		return nil, nil
 	}
@@ -27,7 +27,7 @@ func (f *Location) Console(ctx context.Context, r *cmdutil.Runtime) (*storesessi
 
 // OnConsole reads each name Q as the filter queue:Q, if there is a [Location.Console]. Otherwise it returns false, and the
 // command goes on at the broker.
-func (f *Location) OnConsole(ctx context.Context, r *cmdutil.Runtime, names []string, s *Selector, do StoreAction) (done bool, err error) {
+func (f *Flags) OnConsole(ctx context.Context, r *cmdutil.Runtime, names []string, s *Selector, do StoreAction) (done bool, err error) {
 	d, err := f.Console(ctx, r)
 	if d == nil {
 		return err != nil, err

@@ -34,13 +34,13 @@ func (f *Location) missingHint(ctx context.Context, r *cmdutil.Runtime, place st
 	if !cmdutil.IsAny(err, broker.ErrMissing) {
 		return ""
 	}
-	if OnKafka(r) && f.From == "" {
+	if OnKafka(r) && f.Flags.From == "" {
 		if queues := f.queuesOfTopic(ctx, place); len(queues) > 0 {
 			return "\non Kafka a queue is TOPIC/GROUP: name " + strings.Join(queues, " or ")
 		}
 		return "\non Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet, or see --namespace. Without a name, holdfast parked lists the queues"
 	}
-	if f.From != "" {
+	if f.Flags.From != "" {
 		return "\nits messages may wait under another name, or in another namespace. Without --from, holdfast parked lists the queues"
 	}
 	if slices.ContainsFunc(f.Named.Listings, func(l queues.Listing) bool { return len(l.Gaps) > 0 }) {
@@ -55,7 +55,7 @@ func (f *Location) withSpellingHint(ctx context.Context, err error, names []stri
 		return err
 	}
 	var meant []string
-	for _, name := range append([]string{f.From}, names...) {
+	for _, name := range append([]string{f.Flags.From}, names...) {
 		for _, similar := range f.Catalog.SimilarNames(ctx, name) {
 			meant = append(meant, textfmt.ShellWord(similar))
 		}

@@ -81,8 +81,8 @@ func (f *Location) findMatching(ctx context.Context, r *cmdutil.Runtime, b app.B
 	}
 	switch {
 	case found:
-	case f.Incomplete, closed, f.Broker.WarnIfGroupInStore(ctx, pick.Groups):
-		f.Incomplete = true // they may be there
+	case f.Coverage.Incomplete, closed, f.Broker.WarnIfGroupInStore(ctx, pick.Groups):
+		f.Coverage.Incomplete = true // they may be there
 		r.Notef("nothing was selected, but some messages were left out: see the warnings")
 	default:
 		r.Notef("%s; holdfast parked shows what has failed%s", f.Scope("the parked and dead-letter queues").Empty(coverage.Matches), NoMatchHint(pick))
@@ -98,7 +98,7 @@ func (f *Location) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.
 	}
 	depth, why, err := f.DepthOfDiscovered(ctx, r, b, w)
 	if isInStoreError(err) {
-		f.Incomplete = true
+		f.Coverage.Incomplete = true
 		return nil, err.Error(), nil
 	}
 	if err != nil || why != "" {
@@ -110,19 +110,19 @@ func (f *Location) countBySource(ctx context.Context, r *cmdutil.Runtime, b app.
 	if !depth.Empty() {
 		outcome, err = triage.List(ctx, b, triage.Place{Queue: w.Name}, triage.ListOptions{Select: pick, Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {
 			sources[triage.Source(m)]++
-			f.countClaim(w.Name, m)
+			f.Claims.add(w.Name, m)
 			if LacksFailureRecord(m) {
 				doubtful++
-			} else if f.From == "" {
+			} else if f.Flags.From == "" {
 				f.duplicates.Add(m)
 			}
 			return nil
 		})
 	}
 	if len(sources) == 0 { // otherwise the command's own scan tells
-		f.WarnIfDoubtful(r, w.Name, outcome)
+		f.Coverage.WarnIfDoubtful(r, w.Name, outcome)
 	}
-	f.WarnOfOtherReaders(r, w.Name, depth.Consumers+TakenByOthers(outcome))
+	f.Coverage.WarnOfOtherReaders(r, w.Name, depth.Consumers+TakenByOthers(outcome))
 	if BrowseForbidden(w, err) {
 		return nil, NoPermission, nil
 	}
@@ -138,9 +138,9 @@ func (f *Location) findReplayTargets(ctx context.Context, r *cmdutil.Runtime, b 
 	if len(queues) > 0 {
 		return f.NamedTargets(b, queues), nil
 	}
-	if whole && f.From != "" {
-		if depth, err := broker.DescribeQueue(ctx, b, f.From); err == nil && depth.Approximate { // each scan is paid for
-			return []Target{{Place: triage.Place{Queue: f.From}}}, nil
+	if whole && f.Flags.From != "" {
+		if depth, err := broker.DescribeQueue(ctx, b, f.Flags.From); err == nil && depth.Approximate { // each scan is paid for
+			return []Target{{Place: triage.Place{Queue: f.Flags.From}}}, nil
 		}
 	}
 	err = f.findMatching(ctx, r, b, pick, func(queue string, sources map[string]int) {
@@ -150,7 +150,7 @@ func (f *Location) findReplayTargets(ctx context.Context, r *cmdutil.Runtime, b 
 		}
 		for _, q := range slices.Sorted(maps.Keys(sources)) {
 			if q == "" {
-				f.Incomplete = true
+				f.Coverage.Incomplete = true
 				r.Warnf("%s: %s left out, since their queue is not known: --to-queue says where to send them, and --to origin needs a queue's name",
 					queue, textfmt.Count(sources[q], "message"))
 				continue
@@ -204,12 +204,12 @@ func (f *Location) skipsUnrecorded(r *cmdutil.Runtime, w queues.FailureQueue, n 
 	if w.Role != "" { // a group of such messages spans services, so nobody has vouched for this queue
 		from.Evidence = queues.EvidenceNone
 	}
-	if f.ReadOnly || queues.CheckTaking(from, n == 0) == nil {
+	if f.Purpose.ReadOnly || queues.CheckTaking(from, n == 0) == nil {
 		return false
 	}
 	r.Warnf("%s was left alone: it has %s with no record of a failure, which may be live work. If they have failed, name the queue with --from %s",
 		w.Name, textfmt.Count(n, "matching message"), textfmt.ShellWord(w.Name))
-	f.Incomplete = true
+	f.Coverage.Incomplete = true
 	return true
 }
 
@@ -217,12 +217,12 @@ func (f *Location) skipsUnrecorded(r *cmdutil.Runtime, w queues.FailureQueue, n 
 // In the shared parked queue, those of other queues are expected.
 func (f *Location) NoteSkipped(r *cmdutil.Runtime, queue string, o triage.Outcome) {
 	skipped := o.Unknown
-	if f.From != "" {
+	if f.Flags.From != "" {
 		skipped += o.Elsewhere
 	}
 	if skipped > 0 && o.Moved+o.Refused+o.Failed+o.Unmatched == 0 {
 		r.Warnf("%s: every message was skipped, because none is known to belong to a queue that you named. To see their queues: %s",
-			queue, SuggestedCommand(r, "parked --from "+textfmt.ShellWord(queue), &Location{}))
-		f.Incomplete = true
+			queue, SuggestedCommand(r, "parked --from "+textfmt.ShellWord(queue), Flags{}))
+		f.Coverage.Incomplete = true
 	}
 }

@@ -17,25 +17,28 @@ import (
 // claimedOrigin is a source for which only the headers of the messages in place vouch.
 type claimedOrigin struct{ place, source string }
 
+// Claims counts the origins for which only headers vouch, among the messages that were found without a name.
+type Claims struct{ counts map[claimedOrigin]int }
+
 func hasUnprovenOrigin(m *broker.Stored) bool {
 	return triage.NewEntry(m, triage.Detail{NoGroup: true}).QueueHearsay
 }
 
-func (f *Location) countClaim(place string, m *broker.Stored) {
+func (c *Claims) add(place string, m *broker.Stored) {
 	if !hasUnprovenOrigin(m) || triage.MayBeDelayed(m) {
 		return
 	}
-	if f.claims == nil {
-		f.claims = map[claimedOrigin]int{}
+	if c.counts == nil {
+		c.counts = map[claimedOrigin]int{}
 	}
-	f.claims[claimedOrigin{place, triage.Source(m)}]++
+	c.counts[claimedOrigin{place, triage.Source(m)}]++
 }
 
 // ConfirmOrigins returns those unproven sources of the messages in place that a person confirms. Each has a question
 // of its own, so that a forged one cannot pass among the others. --yes confirms none, because nobody has seen them.
-func (f *Location) ConfirmOrigins(ctx context.Context, r *cmdutil.Runtime, place string, sources []string, dryRun bool) (confirmed []string) {
+func (c *Claims) ConfirmOrigins(ctx context.Context, r *cmdutil.Runtime, place string, sources []string, dryRun bool) (confirmed []string) {
 	for _, source := range sources {
-		n := f.claims[claimedOrigin{place, source}]
+		n := c.counts[claimedOrigin{place, source}]
 		if n == 0 || ctx.Err() != nil {
 			continue
 		}
@@ -67,10 +70,10 @@ func (v *Broker) confirmStoredOrigins(ctx context.Context, places []triage.Place
 			return false, err
 		}
 		known := slices.DeleteFunc(slices.Clone(sources), func(source string) bool { return source == "" })
-		confirmed := v.Location.ConfirmOrigins(ctx, v.Runtime, p.Queue, known, w.Action.DryRun)
+		confirmed := v.Location.Claims.ConfirmOrigins(ctx, v.Runtime, p.Queue, known, w.Action.DryRun)
 		anyConfirmed = anyConfirmed || len(confirmed) > 0
 		for _, source := range sources {
-			proven := source != "" && v.Location.claims[claimedOrigin{p.Queue, source}] == 0
+			proven := source != "" && v.Location.Claims.counts[claimedOrigin{p.Queue, source}] == 0
 			before, seen := allowed[source]
 			allowed[source] = (before || !seen) && (proven || slices.Contains(confirmed, source))
 		}
@@ -86,7 +89,7 @@ func (v *Broker) confirmStoredOrigins(ctx context.Context, places []triage.Place
 func (v *Broker) countStoredClaims(ctx context.Context, p triage.Place, o triage.ListOptions) ([]string, error) {
 	sources := map[string]bool{}
 	_, err := triage.List(ctx, v, p, o, func(m *broker.Stored) error {
-		v.Location.countClaim(p.Queue, m)
+		v.Location.Claims.add(p.Queue, m)
 		source := triage.Source(m)
 		if triage.MayBeDelayed(m) {
 			source = ""
@@ -100,7 +103,7 @@ func (v *Broker) countStoredClaims(ctx context.Context, p triage.Place, o triage
 // SourceOfLetter returns the queue of one message, for a command that has named only its dead-letter queue. That name
 // does not show a group, so it reads the message where browsing has no side effect.
 func (f *Location) SourceOfLetter(ctx context.Context, id string) (string, error) {
-	byName := f.SourceByName(ctx, f.From)
+	byName := f.SourceByName(ctx, f.Flags.From)
 	m, err := f.findIfFree(ctx, id)
 	if err != nil {
 		return "", err
@@ -123,9 +126,9 @@ func (f *Location) findIfFree(ctx context.Context, id string) (*broker.Stored, e
 	if f.Catalog.Topology != nil || f.Catalog.CostlyList {
 		return nil, nil
 	}
-	q, err := readcost.Inspect(ctx, f.Broker, f.From)
+	q, err := readcost.Inspect(ctx, f.Broker, f.Flags.From)
 	if err != nil || !q.Cost(ctx, readcost.AnyQueue).LeavesNoTrace() {
 		return nil, err
 	}
-	return triage.Find(ctx, f.Broker, triage.Place{Queue: f.From}, id)
+	return triage.Find(ctx, f.Broker, triage.Place{Queue: f.Flags.From}, id)
 }

@@ -23,55 +23,55 @@ type queueRead struct {
 	browsed         bool // it is a hold, and BrowseEach has read it
 }
 
-func (f *Location) readOf(queue string) *queueRead {
-	if f.reads == nil {
-		f.reads = map[string]*queueRead{}
+func (c *Coverage) readOf(queue string) *queueRead {
+	if c.reads == nil {
+		c.reads = map[string]*queueRead{}
 	}
-	if f.reads[queue] == nil {
-		f.reads[queue] = &queueRead{}
+	if c.reads[queue] == nil {
+		c.reads[queue] = &queueRead{}
 	}
-	return f.reads[queue]
+	return c.reads[queue]
 }
 
 // countHidden may wait for the broker's statistics, but only once in a command.
-func (f *Location) countHidden(ctx context.Context, r *cmdutil.Runtime, q *readcost.Queue, listed queues.FailureQueue) {
-	read := f.readOf(q.Name)
+func (c *Coverage) countHidden(ctx context.Context, r *cmdutil.Runtime, q *readcost.Queue, listed queues.FailureQueue) {
+	read := c.readOf(q.Name)
 	read.hidden = 0
 	if listed.Counted && listed.Messages <= q.Messages && q.Consumers == 0 {
 		return
 	}
-	if f.statisticsDue.IsZero() {
-		f.statisticsDue = time.Now().Add(readcost.StatisticsLag)
+	if c.statisticsDue.IsZero() {
+		c.statisticsDue = time.Now().Add(readcost.StatisticsLag)
 	}
-	hidden, known := q.Hidden(ctx, f.statisticsDue)
+	hidden, known := q.Hidden(ctx, c.statisticsDue)
 	if !known {
 		hidden = listed.TakenBeside(q.Depth)
 	}
 	if !known && !listed.Counted {
-		f.doubtEmptyQueue(ctx, r, *q)
+		c.doubtEmptyQueue(ctx, r, *q)
 	}
 	read.hidden = hidden
 	read.delayed = hidden > 0 && q.Cost(ctx, readcost.AnyQueue).Delays
 }
 
 // doubtEmptyQueue withholds the all-clear if only the missing statistics could show another reader.
-func (f *Location) doubtEmptyQueue(ctx context.Context, r *cmdutil.Runtime, q readcost.Queue) {
+func (c *Coverage) doubtEmptyQueue(ctx context.Context, r *cmdutil.Runtime, q readcost.Queue) {
 	gap := queues.Gap{Queue: q.Name, Why: "no message is ready, but only the management API shows those that another look or a replay has"}
-	if q.Empty() && q.Consumers == 0 && !slices.Contains(f.Gaps, gap) && q.Cost(ctx, readcost.AnyQueue).HidesReaders {
+	if q.Empty() && q.Consumers == 0 && !slices.Contains(c.Gaps, gap) && q.Cost(ctx, readcost.AnyQueue).HidesReaders {
 		r.Notef("%s", gap)
-		f.Gaps = append(f.Gaps, gap)
+		c.Gaps = append(c.Gaps, gap)
 	}
 }
 
 // Hidden is how many messages the last count of a queue has left out, because another client has them or the broker
 // delays them.
-func (f *Location) Hidden(queue string) int { return f.readOf(queue).hidden }
+func (c *Coverage) Hidden(queue string) int { return c.readOf(queue).hidden }
 
 const hiddenByDelay = "the queue's delayed retry hides them for a while after each look"
 
 // HiddenIn describes those messages for a list. It is zero if there are none.
-func (f *Location) HiddenIn(s ListedQueue) SkippedQueue {
-	switch read := f.readOf(s.Queue); {
+func (c *Coverage) HiddenIn(s ListedQueue) SkippedQueue {
+	switch read := c.readOf(s.Queue); {
 	case read.hidden == 0:
 		return SkippedQueue{}
 	case read.delayed:
@@ -85,21 +85,21 @@ func (f *Location) HiddenIn(s ListedQueue) SkippedQueue {
 
 // WarnOfOtherReaders warns, once for each queue, if it has messages that its depth leaves out. Further signs of that
 // are a consumer, or fewer messages than were counted.
-func (f *Location) WarnOfOtherReaders(r *cmdutil.Runtime, queue string, signs int) {
-	read := f.readOf(queue)
+func (c *Coverage) WarnOfOtherReaders(r *cmdutil.Runtime, queue string, signs int) {
+	read := c.readOf(queue)
 	if read.warnedOfReaders || signs+read.hidden == 0 {
 		return
 	}
 	read.warnedOfReaders = true
-	f.Incomplete = true
+	c.Incomplete = true
 	if read.delayed {
 		r.Warnf("this leaves out %s of %s: %s. Run the same command again later", textfmt.Count(read.hidden, "message"), queue, hiddenByDelay)
-		f.Gaps = append(f.Gaps, queues.Gap{Queue: queue, Why: hiddenByDelay})
+		c.Gaps = append(c.Gaps, queues.Gap{Queue: queue, Why: hiddenByDelay})
 		return
 	}
 	r.Warnf("somebody else has unacknowledged messages of %s, and they are left out. If that is a browse or a replay, run the same command again. "+
 		"Holdfast cannot take them from a service", queue)
-	f.Gaps = append(f.Gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
+	c.Gaps = append(c.Gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
 }
 
 // TakenByOthers returns how many counted messages a scan has missed, unless the driver has named another cause.

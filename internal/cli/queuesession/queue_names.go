@@ -32,12 +32,12 @@ type operands struct {
 // dead-letter queue that stands alone is taken out of names, and works like --from.
 func (f *Location) WithQueues(ctx context.Context, r *cmdutil.Runtime, names *[]string, do func(app.Broker) error) error {
 	return f.withBroker(ctx, r, func(b app.Broker) error {
-		f.From = broker.QueueName(ctx, b, f.From)
+		f.Flags.From = broker.QueueName(ctx, b, f.Flags.From)
 		f.Named = operands{places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{}}
 		for i, name := range *names {
 			(*names)[i] = broker.QueueName(ctx, b, name)
 		}
-		if f.From == "" {
+		if f.Flags.From == "" {
 			if err := f.lookUpOperands(ctx, r, names); err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names
 		if err != nil {
 			return err
 		}
-		if !f.ReadsAll {
+		if !f.Purpose.ReadsAll {
 			further := f.sortOthers(ctx, r, l, q)
 			l.Source = f.groupOf(ctx, r, q, l.Source)
 			for _, other := range further {
@@ -84,13 +84,13 @@ func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names
 			f.noteChoice(r, l, q)
 		case alone:
 			*names = nil
-		case !f.ReadsAll:
+		case !f.Purpose.ReadsAll:
 			return cmdutil.Usagef("%s is a dead-letter queue: name it alone, in a command of its own", name)
 		}
 		f.Named.chosen[q.Name] = q
 		f.Named.places[cmp.Or(l.Source, name)] = placeOf(q, l.Source, f.byTopic())
 		if alone {
-			f.From = q.Name
+			f.Flags.From = q.Name
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (f *Location) listingOf(ctx context.Context, r *cmdutil.Runtime, name strin
 		return l, nil
 	}
 	fact := fmt.Sprintf("%s is part of the queue %s, which has the failures of all the group's topics", name, textfmt.ShellWord(list))
-	if !f.ReadsAll {
+	if !f.Purpose.ReadsAll {
 		return l, cmdutil.Usagef("%s: name that queue", fact)
 	}
 	r.Notef("%s", fact)
@@ -136,7 +136,7 @@ func (f *Location) topicListOf(ctx context.Context, queue string) string {
 }
 
 func (f *Location) noteChoice(r *cmdutil.Runtime, l queues.Listing, chosen queues.FailureQueue) {
-	if f.TakesEveryPlace || f.ReadsAll { // it takes them wherever they are
+	if f.Purpose.TakesEveryPlace || f.Purpose.ReadsAll { // it takes them wherever they are
 		return
 	}
 	if len(l.Kept()) == 1 {
@@ -149,7 +149,7 @@ func (f *Location) noteChoice(r *cmdutil.Runtime, l queues.Listing, chosen queue
 // groupOf returns the queue for which the name of a topic stands, or else that name.
 func (f *Location) groupOf(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue, topic string) string {
 	groups := f.Catalog.GroupsIn(ctx, q, topic)
-	if len(groups) == 1 && f.TakesEveryPlace {
+	if len(groups) == 1 && f.Purpose.TakesEveryPlace {
 		return groups[0]
 	}
 	if len(groups) > 0 {
@@ -168,7 +168,7 @@ func (o *operands) add(l queues.Listing, chosen queues.FailureQueue, byTopic boo
 }
 
 // byTopic is [triage.Place].ByTopic. A command that removes messages takes only those of the very name that it was given.
-func (f *Location) byTopic() bool { return f.ReadsAll && f.Catalog.Topology == nil }
+func (f *Location) byTopic() bool { return f.Purpose.ReadsAll && f.Catalog.Topology == nil }
 
 // placeOf selects the messages of source in q.
 func placeOf(q queues.FailureQueue, source string, byTopic bool) triage.Place {
@@ -180,7 +180,7 @@ func placeOf(q queues.FailureQueue, source string, byTopic bool) triage.Place {
 
 // choose returns the queue of l on which a command works. It is zero if there is none, and then the command reports that.
 func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Listing) (none queues.FailureQueue, err error) {
-	if f.ReadsAll || f.TakesEveryPlace || !slices.ContainsFunc(l.Kept(), func(q queues.FailureQueue) bool { return f.Catalog.HasMessages(ctx, q.Name) }) {
+	if f.Purpose.ReadsAll || f.Purpose.TakesEveryPlace || !slices.ContainsFunc(l.Kept(), func(q queues.FailureQueue) bool { return f.Catalog.HasMessages(ctx, q.Name) }) {
 		f.Catalog.Search(ctx, l)
 	}
 	kept := l.Kept()
@@ -191,11 +191,11 @@ func (f *Location) choose(ctx context.Context, r *cmdutil.Runtime, l *queues.Lis
 			r.Warnf("not read: %s", gap)
 		}
 		return none, nil
-	case len(best) == 1, len(best) > 1 && f.ReadsAll:
+	case len(best) == 1, len(best) > 1 && f.Purpose.ReadsAll:
 		return best[0], nil
-	case len(best) == 0 && f.OnlySummarizes:
+	case len(best) == 0 && f.Purpose.OnlySummarizes:
 		return none, nil
-	case len(best) == 0 && !f.NoStore && f.Broker.IsMarkedDrained(ctx, kept[0].Name):
+	case len(best) == 0 && !f.Flags.NoStore && f.Broker.IsMarkedDrained(ctx, kept[0].Name):
 		return kept[0], nil // its consumer is a failure store, and the command says how to reach that
 	case len(best) == 0:
 		return none, cmdutil.Usagef("somebody consumes the dead letters in %s: to work there all the same, give --from %s", kept[0].Name, textfmt.ShellWord(kept[0].Name))
@@ -228,9 +228,9 @@ func (f *Location) sortOthers(ctx context.Context, r *cmdutil.Runtime, l queues.
 	if !empty || len(further) > 0 {
 		return further
 	}
-	f.Incomplete = f.Incomplete || leavesOwn
+	f.Coverage.Incomplete = f.Coverage.Incomplete || leavesOwn
 	for _, gap := range f.Catalog.NotKept(ctx, l) {
-		if !f.NamesHeld || gap.Queue != f.Broker.HoldPlace(l.Source) {
+		if !f.Purpose.NamesHeld || gap.Queue != f.Broker.HoldPlace(l.Source) {
 			r.Notef("not read: %s", gap)
 		}
 	}
@@ -246,7 +246,7 @@ func (f *Location) countOther(ctx context.Context, source string, q queues.Failu
 	if n > 0 && f.Catalog.HasOnlyOthers(ctx, q, source) {
 		return 0, false
 	}
-	if !f.TakesEveryPlace || f.Broker.isStored(q.Name) {
+	if !f.Purpose.TakesEveryPlace || f.Broker.isStored(q.Name) {
 		return n, n > 0
 	}
 	return n, f.Catalog.HasMessages(ctx, q.Name)
@@ -259,7 +259,7 @@ func (f *Location) adviceOnOther(ctx context.Context, l queues.Listing, chosen, 
 		return "they may be copies of the same messages, which holdfast peek " + from + " shows"
 	}
 	advice := fmt.Sprintf("for those of %s, add %s", l.Source, from)
-	if !f.TakesEveryPlace {
+	if !f.Purpose.TakesEveryPlace {
 		return advice
 	}
 	return fmt.Sprintf("it may be an archive, because %s; %s", f.Catalog.ArchiveSign(ctx, l, other), advice)
@@ -280,7 +280,7 @@ func (f *Location) Describe(queue string) queues.FailureQueue {
 	if q, found := f.Named.chosen[queue]; found {
 		return q.Chosen()
 	}
-	if queue == f.From {
+	if queue == f.Flags.From {
 		return queues.FailureQueue{Name: queue, Role: queues.RoleDead, Evidence: queues.EvidenceStated}
 	}
 	if i := slices.IndexFunc(f.discovered, func(q queues.FailureQueue) bool { return q.Name == queue }); i >= 0 {
@@ -291,7 +291,7 @@ func (f *Location) Describe(queue string) queues.FailureQueue {
 
 // WithSources lets a gate refuse each message that may be live work, also one that has only just arrived.
 func (f *Location) WithSources(c moves.Config) moves.Config {
-	if !f.ReadOnly {
+	if !f.Purpose.ReadOnly {
 		c.Describe = func(_ context.Context, queue string) queues.FailureQueue { return f.Describe(queue) }
 		c.Unrecorded = LacksFailureRecord
 	}
@@ -301,7 +301,7 @@ func (f *Location) WithSources(c moves.Config) moves.Config {
 // refuseLiveWork reads a queue that only a doubtful name has led to, before anything is removed from it.
 func (f *Location) refuseLiveWork(ctx context.Context, s broker.Sifter, p triage.Place, depth broker.Depth) error {
 	q, found := f.Named.chosen[p.Queue]
-	if !found || !q.Doubtful() || f.ReadOnly || f.ReadsAll || depth.Empty() {
+	if !found || !q.Doubtful() || f.Purpose.ReadOnly || f.Purpose.ReadsAll || depth.Empty() {
 		return nil
 	}
 	_, err := triage.List(ctx, s, p, triage.ListOptions{Window: triage.WindowOf(depth)}, func(m *broker.Stored) error {

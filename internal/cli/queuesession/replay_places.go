@@ -23,7 +23,7 @@ func (f *Location) candidates(ctx context.Context, l queues.Listing) []queues.Fa
 
 // replayTakes reports whether the command is a replay, and takes q although nobody has named it.
 func (f *Location) replayTakes(ctx context.Context, l queues.Listing, q queues.FailureQueue) bool {
-	return f.TakesEveryPlace && l.Source != "" && f.Catalog.ArchiveSign(ctx, l, q) == ""
+	return f.Purpose.TakesEveryPlace && l.Source != "" && f.Catalog.ArchiveSign(ctx, l, q) == ""
 }
 
 // addFurtherPlace lets a replay take the messages of source from q, too.

@@ -232,7 +232,7 @@ type StoreAction func(context.Context, *storesession.Session, failures.Filter) e
 // TakeFilters lets cmd take a filter or numbers as operands. With those alone, it calls onStore if there is a failure store.
 func (f *Selector) TakeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *Location, onStore StoreAction) {
 	cmd.Long = cmp.Or(cmd.Long, cmd.Short+".") + "\n\n" + filterOperandHelp
-	cmdutil.AddWhy(cmd, &at.Why)
+	cmdutil.AddWhy(cmd, &at.Flags.Why)
 	run := cmd.RunE
 	onBroker := f.onQueues(r, at, run, onStore)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -247,10 +247,10 @@ func (f *Selector) TakeFilters(r *cmdutil.Runtime, cmd *cobra.Command, at *Locat
 		if cmd.Flags().Changed("filter") {
 			numbers = nil
 		}
-		if len(numbers) < len(queues) || len(numbers)+len(f.filters) == 0 || len(f.IDs) > 0 || at.NoStore || at.From != "" {
+		if len(numbers) < len(queues) || len(numbers)+len(f.filters) == 0 || len(f.IDs) > 0 || at.Flags.NoStore || at.Flags.From != "" {
 			return onBroker(cmd, queues)
 		}
-		d, err := at.Store.Open(cmd.Context(), r)
+		d, err := at.Flags.Store.Open(cmd.Context(), r)
 		if cmdutil.IsAny(err, storesession.ErrNotConfigured, failures.ErrNoStore) {
 			return onBroker(cmd, queues)
 		} else if err != nil {
@@ -266,7 +266,7 @@ type runFunc = func(*cobra.Command, []string) error
 // onQueues is for operands that name queues.
 func (f *Selector) onQueues(r *cmdutil.Runtime, at *Location, run runFunc, onStore StoreAction) runFunc {
 	return func(cmd *cobra.Command, queues []string) error {
-		if len(queues) == 0 && at.From == "" && len(f.filters) > 0 && !cmd.Flags().Changed("filter") { // orders.* may be meant as a queue
+		if len(queues) == 0 && at.Flags.From == "" && len(f.filters) > 0 && !cmd.Flags().Changed("filter") { // orders.* may be meant as a queue
 			return cmdutil.Usagef("name a queue before the filter, or give it as --filter to work on every queue of the broker. If it is the name of a queue, add %s", anyQueueFilter)
 		}
 		warned := func(ctx context.Context, d *storesession.Session, selected failures.Filter) error {
@@ -274,7 +274,7 @@ func (f *Selector) onQueues(r *cmdutil.Runtime, at *Location, run runFunc, onSto
 			return onStore(ctx, d, selected)
 		}
 		if fromFile := cmd.Name() == "try" && cmd.Flags().Changed("file"); !fromFile {
-			if done, err := at.OnConsole(cmd.Context(), r, queues, f, warned); done {
+			if done, err := at.Flags.OnConsole(cmd.Context(), r, queues, f, warned); done {
 				return err
 			}
 		}

@@ -49,12 +49,12 @@ func (f *Location) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(a
 	defer cmdutil.CatchSIGPIPE()()
 	v := &Broker{Runtime: r, Location: f, StoredQueues: map[string]*failures.Place{}, Announced: map[string]bool{}, oldSpellings: map[string]string{}}
 	f.Broker = v
-	if !f.NoStore {
+	if !f.Flags.NoStore {
 		soon, cancel := context.WithTimeout(ctx, optionalStoreTimeout)
-		if at, _ := f.Store.Resolve(r); storesession.IsSQLite(at.URL) {
+		if at, _ := f.Flags.Store.Resolve(r); storesession.IsSQLite(at.URL) {
 			soon = ctx
 		}
-		v.Store, v.StoreErr = f.Store.Open(soon, r)
+		v.Store, v.StoreErr = f.Flags.Store.Open(soon, r)
 		cancel()
 	}
 	err := f.WithLook(ctx, r, func(b app.Broker) error {
@@ -62,7 +62,7 @@ func (f *Location) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(a
 		f.Catalog = f.newCatalog(r, b)
 		f.Holds = &contents.Holds{Driver: b, Swept: f.Catalog.Topology != nil}
 		f.SideEffectAccepted = map[string]bool{}
-		if url, vhost, err := f.Management.Address(r, r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); err == nil { // whoever needs the API reports it
+		if url, vhost, err := f.Flags.Management.Address(r, r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); err == nil { // whoever needs the API reports it
 			app.FollowExpiries(b, url, vhost)
 		}
 		return do(b)
@@ -100,13 +100,13 @@ func (v *Broker) locate(ctx context.Context, queue string) (*failures.Place, err
 		return p, nil
 	}
 	marked, taken := v.IsMarkedDrained(ctx, queue), "a failure store has taken the messages of "+queue
-	if marked && v.Location.NoStore {
+	if marked && v.Location.Flags.NoStore {
 		v.Runtime.Warnf("%s, and --no-store leaves them out", taken)
 		marked = false
 	}
 	if marked && v.Store == nil && !v.retriedOpen { // now it is worth a longer wait
 		v.retriedOpen = true
-		v.Store, v.StoreErr = v.Location.Store.Open(ctx, v.Runtime)
+		v.Store, v.StoreErr = v.Location.Flags.Store.Open(ctx, v.Runtime)
 	}
 	switch found := v.placesNamed(ctx, queue, marked); {
 	case len(found) == 1 && v.Store.Scope.Coverage(found[0]) != storesession.CoversNothing:
@@ -298,8 +298,8 @@ func (v *Broker) announceStored(p *failures.Place, waiting int64, left int) {
 	}
 	if left > 0 {
 		v.Runtime.Warnf("%s: this leaves out %s that the store has not taken yet; --no-store works on those", p.Queue, textfmt.Count(left, "message"))
-		v.Location.Gaps = append(v.Location.Gaps, queues.Gap{Queue: p.Queue, Why: textfmt.Count(left, "message") + " that the store has not taken yet"})
-		v.Location.Incomplete = true
+		v.Location.Coverage.Gaps = append(v.Location.Coverage.Gaps, queues.Gap{Queue: p.Queue, Why: textfmt.Count(left, "message") + " that the store has not taken yet"})
+		v.Location.Coverage.Incomplete = true
 	}
 }
 
@@ -386,7 +386,7 @@ func (v *Broker) LogExport(ctx context.Context, queue string, messages int) erro
 	if err != nil {
 		return err
 	}
-	return store.Messages.LogExport(ctx, storebackend.QueueFilter(p), int64(messages), v.Runtime.AuditAction(v.Location.Why))
+	return store.Messages.LogExport(ctx, storebackend.QueueFilter(p), int64(messages), v.Runtime.AuditAction(v.Location.Flags.Why))
 }
 
 // Audit records a move on the broker, if the command has a failure store's database.
@@ -402,5 +402,5 @@ func (v *Broker) Audit(ctx context.Context, e failures.Event) error {
 	if err != nil {
 		return err
 	}
-	return store.Record(ctx, e, v.Runtime.AuditAction(v.Location.Why))
+	return store.Record(ctx, e, v.Runtime.AuditAction(v.Location.Flags.Why))
 }

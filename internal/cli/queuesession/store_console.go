@@ -20,7 +20,7 @@ func (f *Location) noteCoverage(r *cmdutil.Runtime, p failures.Place) {
 	if f.Broker.Store.Scope.Coverage(p) == storesession.CoversPart {
 		gap := queues.Gap{Queue: p.Queue, Why: "your role shows only the messages of your queues"}
 		r.Warnf("%s", gap)
-		f.Gaps = append(f.Gaps, gap)
+		f.Coverage.Gaps = append(f.Coverage.Gaps, gap)
 	}
 }
 
@@ -63,7 +63,7 @@ func (v *Broker) ExportThroughConsole(ctx context.Context, names []string, selec
 	if err != nil || v.Store == nil || !v.Store.Remote() {
 		return false, err
 	}
-	places, others, err := v.queuesInStore(ctx, names, len(names) > 0 || v.Location.From != "")
+	places, others, err := v.queuesInStore(ctx, names, len(names) > 0 || v.Location.Flags.From != "")
 	if err != nil {
 		return false, err
 	}
@@ -82,5 +82,5 @@ func (v *Broker) ExportThroughConsole(ctx context.Context, names []string, selec
 	if len(others) > 0 {
 		return true, cmdutil.Incomplete("this has only stored messages: for those that are still in a queue, run your command with --no-store")
 	}
-	return true, v.Location.CheckComplete()
+	return true, v.Location.Coverage.CheckComplete()
 }

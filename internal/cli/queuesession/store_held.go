@@ -43,7 +43,7 @@ func (v *Broker) findHoldsForPlan(ctx context.Context, w *MoveRequest, s triage.
 	s.Found = nil
 	for _, q := range v.Location.HoldsFor(s) {
 		h, wasRead := v.Location.ReadHold(ctx, v.Runtime, q, contents.HoldQuery{Select: s, Takes: contents.HasFailed})
-		v.Location.Incomplete = v.Location.Incomplete || !wasRead
+		v.Location.Coverage.Incomplete = v.Location.Coverage.Incomplete || !wasRead
 		parked, _ := v.ParkedPlace(h.Source)
 		if h.Count > 0 && (v.isStored(parked) || slices.Contains(w.Queues, h.Source)) {
 			planned = append(planned, h)
@@ -57,7 +57,7 @@ func (v *Broker) findHoldsForPlan(ctx context.Context, w *MoveRequest, s triage.
 // noteHeldLeft names the messages of holds that no plan takes.
 func (v *Broker) noteHeldLeft(w *MoveRequest, holds []Hold) {
 	for _, h := range holds {
-		v.Location.Incomplete = v.Location.Incomplete || h.Unsure
+		v.Location.Coverage.Incomplete = v.Location.Coverage.Incomplete || h.Unsure
 		h.Left += h.Count
 		h.NoteLeft(v.Runtime, &w.Selector, "resume")
 	}

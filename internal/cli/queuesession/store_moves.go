@@ -104,7 +104,9 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	return done, err
 }
 
-func (v *Broker) namesQueues(w MoveRequest) bool { return len(w.Queues) > 0 || v.Location.From != "" }
+func (v *Broker) namesQueues(w MoveRequest) bool {
+	return len(w.Queues) > 0 || v.Location.Flags.From != ""
+}
 
 // nameHeldBesidePlan names the held messages that a plan with the filter f leaves, and tells it whether to take any.
 func (v *Broker) nameHeldBesidePlan(ctx context.Context, w *MoveRequest, f failures.Filter, others []Hold) {
@@ -191,7 +193,7 @@ func (v *Broker) queuesInStore(ctx context.Context, names []string, named bool) 
 			return nil, nil, err
 		case err != nil: // another team's store does not keep people from their own queues
 			v.Runtime.Warnf("%v", err)
-			v.Location.Incomplete = true
+			v.Location.Coverage.Incomplete = true
 		case p == nil:
 			others = append(others, at)
 		default:

@@ -70,7 +70,7 @@ var replayTargetMutations = []mutation{
 		name: "discard-takes-every-place", part: verbs,
 		harm: "A discard empties a dead-letter queue where it had to refuse, because it chooses as a replay does.",
 		file: "internal/cli/queuesession/replay_places.go",
-		from: `return f.TakesEveryPlace && l.Source != ""`,
+		from: `return f.Purpose.TakesEveryPlace && l.Source != ""`,
 		to:   `return l.Source != ""`,
 		pkg:  "internal/cli", test: "TestDiscard_takes_one_place_as_before",
 	},

@@ -211,11 +211,13 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	}
 	defer rc.poller.invalidate()
 	outcome, err := gate.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
-	if err != nil || outcome.Failed+outcome.Refused+outcome.Gone > 0 || outcome.Incomplete != "" {
+	if err != nil || hasLeftSome(outcome) {
 		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
 	}
 	return actionResult{Location: linkAfterResume(rc, outcome.Moved), Count: int64(outcome.Moved), Warnings: warnings}, nil
 }
+
+func hasLeftSome(o triage.Outcome) bool { return o.Failed+o.Refused+o.Gone > 0 || o.Incomplete != "" }
 
 // checkResume returns the gate for a resume, or its refusal. The button is a yes, which overrides no refusal.
 func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Gate, error) {

@@ -91,6 +91,7 @@ type draftPage struct {
 	Holding   []queueStatus // its queues whose held messages it leaves alone
 
 	TakesMalformed bool // the link has asked for it
+	takesHeld      bool
 
 	Policy failures.Policy
 	Admin  bool
@@ -132,8 +133,8 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
 	page.Edit = wantsEdit(rc)
 	page.TakesMalformed = rc.params.flag("malformed")
-	takesHeld := r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
-	if takesHeld {
+	page.takesHeld = r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
+	if page.takesHeld {
 		if page.Held, err = rc.scoped.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
 			return page, err
 		}
@@ -158,16 +159,20 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 		return page, err
 	}
 	page.groupList, err = rc.listGroups(searching, s, r.Filter, 10)
+	page.addCautions(s.queues)
+	return page, err
+}
+
+func (page *draftPage) addCautions(polled []queueStatus) {
 	for _, f := range page.Failures {
 		page.Malformed += f.Reasons[string(broker.ReasonMalformed)]
 		for reason := range f.Reasons {
 			page.Foreign = page.Foreign || !broker.Reason(reason).Valid()
 		}
 	}
-	page.Holding = slices.DeleteFunc(s.queues, func(q queueStatus) bool {
-		return takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
+	page.Holding = slices.DeleteFunc(polled, func(q queueStatus) bool {
+		return page.takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
 	})
-	return page, err
 }
 
 // Count is that of the stored and the held messages.

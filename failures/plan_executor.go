@@ -126,13 +126,9 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	}
 	p.SeenAt, p.Until = t.Now, t.Now.Add(e.lease)
 	if completed != nil {
-		if e.stopErr = cmp.Or(e.stopErr, p.settleBatch(t, completed)); e.stopErr == nil && p.Stage.Active() {
-			p.Note = ""
-		}
+		e.settle(t, p, completed)
 	}
-	if p.Retry != nil || p.Release != "" { // an older release may have scheduled it
-		p.held().leave(t)
-	}
+	p.held().leaveIfScheduled(t)
 	p.advanceStage(t)
 	if !p.Stage.Active() {
 		e.cancelPublishing()
@@ -162,6 +158,17 @@ func (e *planExecutor) step(t *tx, completed *reservedBatch) (next *reservedBatc
 	e.inFlight = append(e.inFlight, next)
 	_, wait = e.nextBatchSize(p)
 	return next, wait, nil
+}
+
+func (e *planExecutor) settle(t *tx, p *planRecord, completed *reservedBatch) {
+	if completed.held != nil {
+		e.stopErr = cmp.Or(e.stopErr, p.held().settle(t, completed.held))
+	} else {
+		e.stopErr = cmp.Or(e.stopErr, p.settleBatch(t, completed))
+	}
+	if e.stopErr == nil && p.Stage.Active() {
+		p.Note = ""
+	}
 }
 
 // nextBatchSize returns how many messages may be reserved now, or how long to wait.

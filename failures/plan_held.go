@@ -189,6 +189,13 @@ func (p heldView) leave(t *tx) {
 	}
 }
 
+// leaveIfScheduled is for a plan that an older release has scheduled.
+func (p heldView) leaveIfScheduled(t *tx) {
+	if p.Retry != nil || p.Release != "" {
+		p.leave(t)
+	}
+}
+
 func (p heldView) checkSchedule() error {
 	if p.Held.ToGo > 0 && p.Cursor >= p.Last {
 		return errorf(ErrConflict, "plan %d has only held messages left, which their consumer tries again by itself: start it now, or cancel it", p.ID)

@@ -114,9 +114,6 @@ func (r refusal) Error() string { return string(r) }
 
 // settleBatch records the outcomes of a batch. If some messages have to be tried again, it returns why.
 func (p *planRecord) settleBatch(t *tx, done *reservedBatch) (trouble error) {
-	if done.held != nil {
-		return p.held().settle(t, done.held)
-	}
 	outcomes, repeats := make(map[int64]error, len(done.items)), map[int64]bool{}
 	for i, it := range done.items {
 		outcomes[it.seq] = done.outcomes[i]

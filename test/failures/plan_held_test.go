@@ -151,6 +151,9 @@ func TestPlan_takes_no_held_message_of_another_team_or_for_another_queue(t *test
 		s.serveHolds()
 		_, err := s.Within("payroll").Plans.New(s.ctx, withHeld, anna)
 		wantErrorIs(s, err, failures.ErrNotFound)
+		held, err := s.Within("payroll").Plans.CountHeld(s.ctx, withHeld.Filter)
+		must(s, err)
+		equal(s, "what the other team counts, and its plans", []int{int(held.Total), len(s.status().Plans)}, []int{0, 0})
 		for _, r := range []failures.Request{{Queue: "payroll"}, {Changes: []string{"set header.tenant=acme"}}} {
 			r.Kind = failures.Replay
 			r.Filter = withHeld.Filter

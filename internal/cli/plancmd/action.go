@@ -36,11 +36,7 @@ type Action struct {
 
 // Run makes the plan for an action, shows it, asks, and starts it.
 func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
-	a.IncludeHeld = a.IncludeHeld && d.Snapshot.ReplaysHeld
-	a.AcceptWrappers = a.Kind == failures.Replay && d.StdinTerminal && !d.Yes
-	if !a.IncludeHeld && a.NameHeld != nil {
-		a.NameHeld()
-	}
+	a.fitTo(d)
 	if err := checkAction(d, &a); err != nil {
 		return err
 	}
@@ -70,6 +66,15 @@ func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
 		err = cmdutil.Incomplete("some messages that match were left out: " + p.subcommand("show"))
 	}
 	return err
+}
+
+// fitTo takes held messages only if a server would send them, and wrappers only if a person is asked.
+func (a *Action) fitTo(d *storesession.Session) {
+	a.IncludeHeld = a.IncludeHeld && d.Snapshot.ReplaysHeld
+	a.AcceptWrappers = a.Kind == failures.Replay && d.StdinTerminal && !d.Yes
+	if !a.IncludeHeld && a.NameHeld != nil {
+		a.NameHeld()
+	}
 }
 
 func checkAction(d *storesession.Session, a *Action) error {

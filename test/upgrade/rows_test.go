@@ -61,6 +61,9 @@ func (s *deployment) compareRows(listTables string, migrate func()) {
 }
 
 func (r row) isKeptIn(migrated row) bool {
+	if r["name"] == "revision" && migrated["name"] == "revision" { // a migration of the failure store that only adds raises it
+		return migrated["n"].(int64) >= r["n"].(int64)
+	}
 	for column, was := range r {
 		if is, found := migrated[column]; (!found || !reflect.DeepEqual(is, was)) && !slices.Contains(relayColumns, column) {
 			return false

@@ -310,7 +310,7 @@ func TestReplay_from_an_error_queue(t *testing.T) {
 				_ = ch.Publish("", failed, false, false, amqp.Publishing{MessageId: m.MessageId, Body: m.Body, Headers: m.Headers})
 			}
 		}()
-		s.want(s.holdfast("parked", queue, "--from", failed), 0, "unknown queue", "--to-queue "+queue+" --dry-run")
+		s.want(s.holdfast("parked", queue, "--from", failed), 0, "unknown queue", "holdfast replay --from "+failed+" --namespace "+namespace+" "+queue+"\n")
 		s.want(s.holdfast("replay", "--from", failed, "--to-queue", queue, "--wait=10s"), 4, "failed again for the same reason 1")
 		s.want(s.holdfast("replay", queue, "--from", failed, "--wait=10s"), 4, "failed again for the same reason 1")
 		s.wantDepth(failed, 1)

@@ -69,7 +69,7 @@ func (s *fixture) suggestedReplay(r *commandRun) []string {
 		s.t.Fatalf("no replay is suggested:\n%s%s", &r.out, &r.errOut.buf)
 	}
 	line, _, _ := strings.Cut(rest, "\n")
-	return strings.Fields("replay " + strings.NewReplacer("--dry-run", "--yes", "--namespace "+namespace, "").Replace(line))
+	return strings.Fields("replay " + strings.NewReplacer("--dry-run", "", "--namespace "+namespace, "").Replace(line) + " --yes")
 }
 
 func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {

@@ -143,9 +143,7 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 	}
 	l.severalPlaces = len(spots) > 1
 	suspects := l.findSuspects(ctx)
-	if !l.JSON() && !l.CSV() {
-		l.findArchives(ctx)
-	}
+	l.findArchives(ctx)
 	l.location.Broker.ReadAhead(ctx, spots, l.selector.Limit)
 	var errs []error
 	var looked []queuesession.ListedQueue

@@ -127,6 +127,9 @@ func (l *parkedListing) brokerCommand(words string, queues []string) string {
 
 // findArchives notes the places of the named queues that a replay takes only with --from.
 func (l *parkedListing) findArchives(ctx context.Context) {
+	if l.JSON() || l.CSV() {
+		return
+	}
 	for _, listing := range l.location.Named.Listings {
 		kept := listing.Kept()
 		if l.namesPlace || len(kept) < 2 && !l.location.Flags.AcceptCharge { // nobody has consumed a queue that is read without consent

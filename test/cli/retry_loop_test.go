@@ -91,9 +91,10 @@ func TestHandBuiltLoop_gets_each_message_back_once(t *testing.T) {
 			for range 2 {
 				l.fail(s, 3)
 				replay := append(s.suggestedReplay(s.withAPI(api, look...)), "--rate", "100")
-				if s.want(s.withAPI(api, replay...), 0, "to queue "+l.work+"\n", "replayed 3, kept 0"); s.t.Failed() {
+				if s.want(s.withAPI(api, replay...), 0, "replayed 3, kept 0"); s.t.Failed() {
 					return
 				}
+				s.wantDepth(l.work, 3)
 			}
 			var done []string
 			for _, d := range s.drain(l.work) { // the service is fixed

@@ -310,10 +310,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 	if err != nil {
 		return nil, 0, err
 	}
-	v.preview = &preview{r: v.Runtime, selection: selection}
-	if v.irreversible {
-		v.preview = newPreview(v.Runtime, selection)
-	}
+	v.preview = newPreview(v.Runtime, selection, v.irreversible)
 	f.Purpose.ReadOnly = v.readOnly
 	f.Purpose.TakesAll = !v.readOnly && !v.exactCount && selection.Empty() && pick.Limit == 0
 	places, err := f.QueuesToScan(ctx, v.Runtime, b, queues, selection)
@@ -333,22 +330,23 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		if err := v.countStep(ctx, b, f, depth, &s); err != nil {
 			return nil, 0, err
 		}
-		if !v.irreversible { // a discard has a line for each group instead
-			v.Notef("%s: %s %s failed messages", p.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, f.Coverage.Hidden(p.Queue), s.Bounds))
-		}
+		v.announceStep(s, doing, depth, f.Coverage.Hidden(p.Queue))
 		steps = append(steps, s)
 		goal = goal + s.expected
 	}
-	if v.irreversible {
-		v.preview.print(v.exactCount)
-	} else {
-		v.preview.printSelection(false)
-	}
+	v.preview.print(v.irreversible && v.exactCount)
 	pick.NoteInexact(v.Runtime)
 	if goal == 0 && len(selection.IDs) > 0 && !f.Coverage.Incomplete {
 		return nil, 0, pick.NotFound(selection.IDs)
 	}
 	return steps, goal, nil
+}
+
+// announceStep is silent for a discard, which has a line for each group instead.
+func (v *moveRun) announceStep(s moveStep, doing string, depth broker.Depth, hidden int) {
+	if !v.irreversible {
+		v.Notef("%s: %s %s failed messages", s.Queue, doing, share(triage.Outcome{Moved: s.expected, Total: s.total}, depth, hidden, s.Bounds))
+	}
 }
 
 // countStep finds out how many messages a step is about to move.

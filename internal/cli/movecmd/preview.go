@@ -49,9 +49,12 @@ type preview struct {
 	malformed      int
 }
 
-// newPreview returns a preview with groups.
-func newPreview(r *cmdutil.Runtime, s triage.Selection) *preview {
-	return &preview{r: r, selection: s, groups: groupblock.NewCollector(r)}
+func newPreview(r *cmdutil.Runtime, s triage.Selection, withGroups bool) *preview {
+	p := &preview{r: r, selection: s}
+	if withGroups {
+		p.groups = groupblock.NewCollector(r)
+	}
+	return p
 }
 
 func (p *preview) add(m *broker.Stored) {
@@ -140,21 +143,19 @@ func (p *preview) output(isResult bool) io.Writer {
 	return p.r.Stderr
 }
 
-// printSelection says how the filter was understood, and shows its first matches.
-func (p *preview) printSelection(isResult bool) {
-	if !p.r.JSON() && p.hasConditions() && (isResult || len(p.examples) > 0) {
-		p.r.Notef("selects %s", render.Printable(queuesession.FilterOf(p.selection).Describe(time.Now())))
-		p.printLines(isResult, p.examples)
-	}
-}
-
+// print says how the filter was understood, shows its first matches, and then the groups.
 func (p *preview) print(isResult bool) {
 	if p.r.JSON() {
 		return
 	}
-	p.printSelection(isResult)
-	blocks := append(p.groups.Blocks(), p.unread...)
-	_ = groupblock.PrintShort(&p.r.Printer, p.output(isResult), blocks) // the result line reports a closed output
+	if p.hasConditions() && (isResult || len(p.examples) > 0) {
+		p.r.Notef("selects %s", render.Printable(queuesession.FilterOf(p.selection).Describe(time.Now())))
+		p.printLines(isResult, p.examples)
+	}
+	if p.groups != nil {
+		blocks := append(p.groups.Blocks(), p.unread...)
+		_ = groupblock.PrintShort(&p.r.Printer, p.output(isResult), blocks) // the result line reports a closed output
+	}
 }
 
 func (p *preview) printLines(isResult bool, lines []string) {

@@ -51,7 +51,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	}
 	j := &replayJob{
 		Runtime: r, flags: f, broker: b, options: o, gate: gate, watcher: watcher,
-		preview: newPreview(r, o.Select), expected: map[string]int{}, targets: targetCounts{},
+		preview: newPreview(r, o.Select, true), expected: map[string]int{}, targets: targetCounts{},
 	}
 	err = j.count(ctx, sources)
 	j.describe()

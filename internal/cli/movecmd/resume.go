@@ -83,7 +83,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 	if depth.Empty() && len(selection.IDs) == 0 {
 		return v.finish(triage.Outcome{}, nil)
 	}
-	v.preview = &preview{r: r, selection: selection}
+	v.preview = newPreview(r, selection, false)
 	found, err := v.countMatching(ctx, b, p, depth, &bounds)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 	if goal == 0 && len(selection.IDs) > 0 {
 		return v.ensureJSONResult(queuesession.NoSuchMessage(selection))
 	}
-	v.preview.printSelection(false)
+	v.preview.print(false)
 	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, v.hidden, bounds), q)
 	if err := gate.Expect(ctx, q, goal); err != nil {
 		return v.ensureJSONResult(err)

@@ -4,22 +4,22 @@ import (
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // keptMessages is what the store, or the temporary copy, has at this moment. A queue's state only has the last look of a server.
 type keptMessages struct {
-	bySource map[queueKey][]failures.Backlog
+	bySource *queuestate.Stored
 	byPlace  map[queueKey]int64
 	copied   map[queueKey]failures.MirrorQueue // nil unless the console has a copy
 }
 
 func (rc *requestContext) keptMessages(backlogs []failures.Backlog) keptMessages {
-	k := keptMessages{bySource: map[queueKey][]failures.Backlog{}, byPlace: map[queueKey]int64{}}
+	k := keptMessages{bySource: &queuestate.Stored{}, byPlace: map[queueKey]int64{}}
 	for _, b := range backlogs {
-		source := queueKey{b.Broker, b.Queue}
-		k.bySource[source] = append(k.bySource[source], b)
+		k.bySource.Add(incident.Source{Broker: b.Broker, Queue: b.Queue}, b.Place, b.Waiting)
 		k.byPlace[queueKey{b.Broker, b.Place}] += b.Waiting
 	}
 	if rc.Mirror != nil {
@@ -35,9 +35,9 @@ func (rc *requestContext) keptMessages(backlogs []failures.Backlog) keptMessages
 func (k keptMessages) renew(s *queuestate.Status) {
 	parts := s.FailedParts
 	parts.InStore = 0
-	for _, b := range k.bySource[queueKey{s.Broker, s.Queue}] {
-		if k.copied == nil || !slices.Contains(s.DeadLetterQueues, b.Place) {
-			parts.InStore += b.Waiting
+	for place, waiting := range k.bySource.ByPlace(s.Source) {
+		if k.copied == nil || !slices.Contains(s.DeadLetterQueues, place) {
+			parts.InStore += waiting
 		}
 	}
 	if k.copied != nil {

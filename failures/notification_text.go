@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -69,7 +70,13 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 func describeFailed(t *tx, due []announcement) []string {
 	texts := make([]string, len(due))
 	sources := sync.OnceValue(func() sourceRecords { return loadSources(t, t.Now) })
-	stored := sync.OnceValue(func() map[incident.Source]incident.LetterCount { return countStored(t, nil) })
+	stored := sync.OnceValue(func() *queuestate.Stored {
+		counts := &queuestate.Stored{}
+		for _, b := range loadBacklogs(t) {
+			counts.Add(incident.Source{Broker: b.Broker, Queue: b.Queue}, b.Place, b.Waiting)
+		}
+		return counts
+	})
 	for i, a := range due {
 		in := a.of.Incident
 		aboutFailures := in.OfGroup() || in.IsWave() || oneOf(in.Kind, incident.Held, incident.Failing, incident.Braked)
@@ -77,7 +84,7 @@ func describeFailed(t *tx, due []announcement) []string {
 			continue
 		}
 		s, _ := sources()[in.Sources[0]].Judge(nil, t.Now)
-		s.SetStored(stored()[s.Source].Waiting)
+		s.SetStored(stored().Of(s.Source))
 		if saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast; s.Failed != 0 && !saidAlready {
 			texts[i] = joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
 		}

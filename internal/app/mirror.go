@@ -100,6 +100,9 @@ func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
 	for _, queue := range found.doubtful {
 		text += fmt.Sprintf("    # left out, because a service may need its messages: %q\n", queue)
 	}
+	for _, queue := range found.archives {
+		text += fmt.Sprintf("    # left out, because it only gets copies of another queue's dead letters: %q\n", queue)
+	}
 	for _, gap := range found.gaps {
 		text += fmt.Sprintf("    # not read: %q\n", gap)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -25,6 +26,7 @@ type mirrorSources struct {
 // mirrorListing is what the last search has found beside the queues to copy.
 type mirrorListing struct {
 	consumed, drainable, doubtful []string // for serve
+	archives                      []string
 	gaps                          []queues.Gap
 	kept                          []queues.FailureQueue
 	stored                        []string // those of kept whose messages a failure store has taken
@@ -38,7 +40,8 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	if err != nil {
 		return nil, err
 	}
-	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept(), costly: catalog.CostlyList}
+	archives := s.leaveOutArchives(&l)
+	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept(), archives: archives, costly: catalog.CostlyList}
 	for _, q := range l.Kept() {
 		source := mirrorSource(q)
 		source.Free = catalog.CostlyList && s.hasHarmlessDeadLetters(ctx, q)
@@ -57,6 +60,28 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	}
 	s.latest.Store(found)
 	return sources, nil
+}
+
+// leaveOutArchives takes the archives that nobody has named out of l. A replay of the copy's messages would empty them, and
+// each failure would count twice. Where only a name speaks for an archive, it adds a gap.
+func (s *mirrorSources) leaveOutArchives(l *queues.Listing) (archives []string) {
+	whole := queues.Listing{Queues: slices.Clone(l.Queues)}
+	l.Queues = slices.DeleteFunc(l.Queues, func(q queues.FailureQueue) bool {
+		if slices.Contains(s.names, q.Name) {
+			return false
+		}
+		if whole.HasOnlyCopies(q) {
+			archives = append(archives, q.Name)
+			return true
+		}
+		original := whole.OriginalByName(q)
+		if original != "" {
+			why := fmt.Sprintf("it may be an archive of %s: to read it, run holdfast console %s", original, textfmt.ShellOperands(q.Name))
+			l.Gaps = append(l.Gaps, queues.Gap{Queue: q.Name, Why: why})
+		}
+		return original != ""
+	})
+	return archives
 }
 
 // noteIfStored keeps a queue that a failure store has emptied from passing for one without failures.

@@ -47,6 +47,9 @@ func ListRabbitMQ(ctx context.Context, managementURL, vhost, namespace string) (
 			err = errors.Join(err, fmt.Errorf("%s is a stream, which Holdfast does not read", q.Name))
 		}
 	}
+	if t := doctor.Topologies(f.RabbitMQ)[vhost]; t != nil {
+		markArchives(topology.NewIndex(t), found)
+	}
 	return found, err
 }
 

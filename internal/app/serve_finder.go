@@ -100,8 +100,19 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 		f.addLiteralNames(ctx, found)
 		f.remember(found)
 	}
+	f.leaveOutArchives(found)
 	found.deadLetterSources = f.completeSources(found)
 	return found
+}
+
+// leaveOutArchives keeps a failure from counting, and alarming, a second time in a queue that only gets copies.
+func (f *queueFinder) leaveOutArchives(found *foundQueues) {
+	listed := nameSet(found.listed)
+	isKnown := func(queue string) bool {
+		_, isMatched := found.matched[queue]
+		return listed[queue] || isMatched || slices.Contains(f.named, queue)
+	}
+	found.left = slices.DeleteFunc(found.left, func(q queues.FailureQueue) bool { return q.IsArchiveOf(isKnown) })
 }
 
 // list asks about the named queues if serve watches only those, and the broker has no list.

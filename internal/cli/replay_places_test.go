@@ -232,6 +232,7 @@ func TestReplay_offers_its_option_for_malformed_messages(t *testing.T) {
 	f := newFake(t).terminal()
 	f.parkMany(1)
 	f.park("orders.parked", "broken", func(c *broker.Capture, _ *broker.Message) { c.Reason = broker.ReasonMalformed })
+	f.park("orders.parked", "theirs", func(c *broker.Capture, _ *broker.Message) { c.Origin.Queue = "bills" })
 	r := f.runWith("n\n", "replay", "orders")
-	f.want(r, cmdutil.ExitIncomplete, "this leaves 1 malformed message", "--malformed", "Replay 1 message to orders?")
+	f.want(r, cmdutil.ExitIncomplete, "this leaves 1 malformed message", "--malformed", "this refuses 1 message", "Replay 1 message to orders?")
 }

@@ -50,6 +50,10 @@ type FailureQueue struct {
 	// Sources are the queues whose failures go there, as far as they are known.
 	Sources []string
 
+	// CopiesOf has the sources whose dead letters it only gets beside their own dead-letter queue, each with that queue.
+	// It is only known on RabbitMQ.
+	CopiesOf map[string]string
+
 	// Namespace is that of the consumers that park there. It is only known on RabbitMQ.
 	Namespace string
 

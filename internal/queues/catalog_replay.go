@@ -11,6 +11,45 @@ import (
 
 var archiveWord = regexp.MustCompile(`(?i)archiv|audit|backup|copy|copies|history|mirror`)
 
+// NamedAsArchive reports whether the name of a failure queue of source has a word for an archive.
+func NamedAsArchive(queue, source string) bool {
+	return archiveWord.MatchString(queue) && !archiveWord.MatchString(source)
+}
+
+// HasOnlyCopies reports whether the routes prove that each dead letter of the listing's source, or of any source if it has
+// none, reaches q only together with another queue of l. Such letters are no further failures.
+func (l *Listing) HasOnlyCopies(q FailureQueue) bool {
+	if l.Source != "" {
+		return l.has(q.CopiesOf[l.Source])
+	}
+	return q.IsArchiveOf(l.has)
+}
+
+// IsArchiveOf reports whether the routes prove that all dead letters of q are also in queues for which isKnown is true.
+func (q FailureQueue) IsArchiveOf(isKnown func(queue string) bool) bool {
+	return len(q.Sources) > 0 && !slices.ContainsFunc(q.Sources, func(source string) bool { return q.CopiesOf[source] == "" || !isKnown(q.CopiesOf[source]) })
+}
+
+// OriginalByName returns another dead-letter queue of l with the same source as q, if only q is named as an archive. It is a guess.
+func (l *Listing) OriginalByName(q FailureQueue) string {
+	for _, source := range sourcesOrName(q) {
+		for _, other := range l.Queues {
+			areDead := q.Role == RoleDead && other.Role == RoleDead
+			if areDead && NamedAsArchive(q.Name, source) && !NamedAsArchive(other.Name, source) && slices.Contains(sourcesOrName(other), source) {
+				return other.Name
+			}
+		}
+	}
+	return ""
+}
+
+func sourcesOrName(q FailureQueue) []string {
+	if source := queuename.Source(q.Name); len(q.Sources) == 0 && source != "" {
+		return []string{source}
+	}
+	return q.Sources
+}
+
 // ArchiveSign says why q may have copies of the letters in another queue of l, or is empty. A replay takes such a queue
 // only if a person names it. The answer does not depend on which queues are empty, or a second replay would send the
 // copies of what the first has sent.
@@ -26,7 +65,7 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 		return "its messages move on by themselves"
 	case c.sharesRoute(l.Source, q, others):
 		return "the same route leads to another queue"
-	case archiveWord.MatchString(q.Name) && !archiveWord.MatchString(l.Source):
+	case NamedAsArchive(q.Name, l.Source):
 		return "its name suggests an archive"
 	case q.Evidence != EvidenceRoute && slices.ContainsFunc(others, func(other FailureQueue) bool { return c.isConsumed(ctx, other) }):
 		return "the consumer of another dead-letter queue may fill it"
@@ -48,7 +87,7 @@ func (c *Catalog) sharesRoute(source string, q FailureQueue, others []FailureQue
 	}
 	isNamed := queuename.NamedAfter(q.Name, source)
 	return slices.ContainsFunc(others, func(other FailureQueue) bool {
-		isRival := queuename.NamedAfter(other.Name, source) && !archiveWord.MatchString(other.Name)
+		isRival := queuename.NamedAfter(other.Name, source) && !NamedAsArchive(other.Name, source)
 		return other.Evidence == EvidenceRoute && (!isNamed || isRival)
 	})
 }

@@ -203,6 +203,10 @@ func (s *site) wantChecked() {
 
 // wantTaken is for a command that works on one queue. It must find the messages, or name the queue that it leaves out.
 func (s *site) wantTaken(done string, args ...string) {
+	if s.dead == "" && args[0] == "replay" && strings.HasSuffix(s.returning, "hold") {
+		s.says(args, done)
+		return
+	}
 	if s.dead == "" {
 		s.says(args, s.returning)
 		return
@@ -240,7 +244,11 @@ func (s *site) wantServed() {
 	address := s.serve(config)
 	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), ">2 failed") })
 	s.eventually("serve refuses live work", func() bool { return s.live == "" || strings.Contains(get(address, "/health/ready"), "live work") })
-	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, "2 failed")
+	count := "2 failed"
+	if s.live != "" { // the headline may then include the queue that serve refuses, so the group has the count
+		count = "   2  "
+	}
+	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, count)
 }
 
 // wantSearched looks for one order that is held or retrying.

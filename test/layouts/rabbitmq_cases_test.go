@@ -89,7 +89,7 @@ func TestReplay_takes_the_dead_letters_of_several_queues(t *testing.T) {
 		s.routeTo("orders.XQ")
 		s.source = "runs"
 		s.routeTo("runs.XQ")
-		s.says([]string{"replay", "orders", "runs", "--yes"}, "replayed 3")
+		s.says([]string{"replay", "orders", "runs", "--yes"}, "replayed 6")
 		if s.count("orders") != letters || s.count("runs") != letters {
 			s.Error("some did not arrive")
 		}

@@ -90,4 +90,12 @@ var replayTargetMutations = []mutation{
 		to:   "!moves.MayBeWrapper(m) || p.wasRead",
 		pkg:  "internal/cli", test: "TestReplay_sends_what_looks_like_a_wrapper_only_after_a_question",
 	},
+	{
+		name: "console-empties-archive", part: verbs,
+		harm: "A replay in a console without a store removes the copies that an archive keeps.",
+		file: "internal/app/mirror_sources.go",
+		from: "if whole.HasOnlyCopies(q) {",
+		to:   "if false {",
+		pkg:  "test/layouts", test: "TestArchive_is_neither_counted_nor_emptied/rabbitmq4",
+	},
 }

@@ -207,10 +207,24 @@ func (l *parkedListing) findQueues(ctx context.Context, b app.Broker) (spots []q
 			spots = append(spots, queuesession.ListedQueue{Place: triage.Place{Queue: q.Name}, Found: q})
 		}
 	}
+	if !l.JSON() && !l.CSV() { // those have a line for each place
+		spots = slices.DeleteFunc(spots, func(s queuesession.ListedQueue) bool { return l.hasOnlyCopies(all, s) })
+	}
 	l.returning = at.Catalog.Returning(ctx, &all, queues.RoleRetry)
 	l.tallyRetries(all)
 	l.gaps = all.Gaps
 	return spots, err
+}
+
+// hasOnlyCopies reports whether a queue is an archive for each source of the listing.
+func (l *parkedListing) hasOnlyCopies(all queues.Listing, s queuesession.ListedQueue) bool {
+	if s.Of == "" {
+		return all.HasOnlyCopies(s.Found)
+	}
+	return !slices.ContainsFunc(append([]string{s.Of}, s.Also...), func(source string) bool {
+		all.Source = source
+		return !all.HasOnlyCopies(s.Found)
+	})
 }
 
 // withFailureQueues leaves out the named queues in which nothing has ever been parked or dead-lettered.

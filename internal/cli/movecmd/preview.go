@@ -47,6 +47,8 @@ type preview struct {
 	wrapperBody    string // of the first one that would be sent
 	refusedWrapper bool
 	malformed      int
+	refused        int // for other reasons
+	firstRefusal   string
 }
 
 func newPreview(r *cmdutil.Runtime, s triage.Selection, withGroups bool) *preview {
@@ -104,7 +106,10 @@ func (p *preview) addCopy(m *broker.Stored) {
 func (p *preview) addRefused(f triage.Refusal) {
 	if queues.CodeOf(f.Why) == queues.Malformed {
 		p.malformed++
+		return
 	}
+	p.refused++
+	p.firstRefusal = cmp.Or(p.firstRefusal, f.Why)
 }
 
 // refuseWrapper says, once, why a letter in the queue's own dead-letter queue is refused.

@@ -103,7 +103,7 @@ func (j *replayJob) ready() (parts []*replayPart, goal int) {
 	return parts, queuesession.CapAtLimit(goal, j.options.Limit)
 }
 
-// describe prints what the replay would send, and what it leaves that an option would add.
+// describe prints what the replay would send, and what it leaves.
 func (j *replayJob) describe() {
 	parts, goal := j.ready()
 	if j.options.Route == triage.RouteOrigin && len(parts) > 0 {
@@ -121,8 +121,16 @@ func (j *replayJob) describe() {
 		j.preview.printFirstBody(j.flags.dryRun)
 	}
 	j.preview.warnOfWrappers()
-	if n := j.preview.malformed; n > 0 && j.isForAPerson() { // otherwise their refusal follows at once
+	j.describeRefusals(goal)
+}
+
+// describeRefusals comes before the question. A script gets each refusal at once anyway.
+func (j *replayJob) describeRefusals(goal int) {
+	if n := j.preview.malformed; n > 0 && j.isForAPerson() {
 		j.Notef("this leaves %s: if the fix covers those too, add --malformed", textfmt.Count(n, "malformed message"))
+	}
+	if n := j.preview.refused; n > 0 && goal > 0 && j.asks() && !j.flags.dryRun {
+		j.Notef("this refuses %s. The first: %s", textfmt.Count(n, "message"), render.Printable(cmdutil.WordRefusals(j.preview.firstRefusal)))
 	}
 }
 

@@ -213,7 +213,7 @@ func (f *Location) sortOthers(ctx context.Context, r *cmdutil.Runtime, l queues.
 	empty := chosen.Name != "" && !f.Catalog.HasMessages(ctx, chosen.Name)
 	leavesOwn := false
 	for _, q := range l.Kept() {
-		if q.Name == chosen.Name {
+		if q.Name == chosen.Name || f.Purpose.TakesEveryPlace && l.HasOnlyCopies(q) {
 			continue
 		}
 		n, mayHaveSome := f.countOther(ctx, l.Source, q)

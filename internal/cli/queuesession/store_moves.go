@@ -146,26 +146,30 @@ func (v *Broker) runOrAdvise(ctx context.Context, w MoveRequest, f failures.Filt
 func (v *Broker) describeUnstored(ctx context.Context, others []Target) string {
 	const mostNamed = 5
 	var left []string
+	flag := "--no-store"
+	if len(others) == 1 && others[0].Further { // --no-store would also meet serve in the queues that it takes
+		flag = "--from " + textfmt.ShellWord(others[0].Queue)
+	}
 	for _, at := range others {
 		depth, err := v.Broker.Depth(ctx, at.Queue)
 		switch {
 		case errors.Is(err, broker.ErrMissing), err == nil && depth.Empty():
 		case len(left) == mostNamed:
-			return describeLeft(append(left, "other queues"))
+			return describeLeft(append(left, "other queues"), flag)
 		case err != nil || depth.Approximate:
 			left = append(left, "any messages in "+at.Queue)
 		default:
 			left = append(left, textfmt.Count(depth.Messages, "message")+" in "+at.Queue)
 		}
 	}
-	return describeLeft(left)
+	return describeLeft(left, flag)
 }
 
-func describeLeft(left []string) string {
+func describeLeft(left []string, flag string) string {
 	if len(left) == 0 {
 		return ""
 	}
-	return "this leaves " + strings.Join(left, ", ") + ", which the store does not take\nfor messages that are still in a queue, run your command with --no-store"
+	return "this leaves " + strings.Join(left, ", ") + ", which the store does not take\nfor messages that are still in a queue, run your command with " + flag
 }
 
 // canRun is false for a script that was written for a broker, and so gives no reason.

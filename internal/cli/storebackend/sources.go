@@ -31,7 +31,7 @@ func (s localSources) List(ctx context.Context) ([]queuestate.Status, error) {
 	}
 	stored, err := s.countStored(ctx)
 	for i, q := range overview.Queues {
-		overview.Queues[i].SetStored(stored[q.Source])
+		overview.Queues[i].SetStored(stored.Of(q.Source))
 	}
 	return overview.Queues, err
 }
@@ -42,15 +42,15 @@ func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.D
 		return d, err
 	}
 	stored, err := s.countStored(ctx)
-	d.SetStored(stored[in])
+	d.SetStored(stored.Of(in))
 	return d, err
 }
 
-func (s localSources) countStored(ctx context.Context) (map[incident.Source]int64, error) {
+func (s localSources) countStored(ctx context.Context) (*queuestate.Stored, error) {
 	status, err := s.messages.Status(ctx)
-	stored := map[incident.Source]int64{}
+	stored := &queuestate.Stored{}
 	for _, b := range status.Backlogs {
-		stored[incident.Source{Broker: b.Broker, Queue: b.Queue}] += b.Waiting
+		stored.Add(incident.Source{Broker: b.Broker, Queue: b.Queue}, b.Place, b.Waiting)
 	}
 	return stored, err
 }

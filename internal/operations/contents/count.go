@@ -97,6 +97,9 @@ func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[s
 		c.countWaiting(ctx, &sum, l.Source, depth)
 	}
 	for _, q := range l.Queues {
+		if l.HasOnlyCopies(q) {
+			continue
+		}
 		tally, counted := known[q.Name]
 		switch {
 		case !counted:

@@ -1,0 +1,92 @@
+package layouts
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+// failInto lets an exchange of this kind put the dead letters into orders.dlq, and into other with its key.
+func (s *rabbitMQSite) failInto(kind, other, key string) {
+	s.must(s.ch.ExchangeDeclare("dlx", kind, true, false, false, false, nil))
+	s.declare(s.source, amqp.Table{"x-dead-letter-exchange": "dlx"})
+	for queue, key := range map[string]string{"orders.dlq": s.source, other: key} {
+		s.declare(queue, nil)
+		s.must(s.ch.QueueBind(queue, key, "dlx", false, nil))
+	}
+	s.publish("", s.source, nil)
+	s.rejectInto("orders.dlq")
+}
+
+// copiedQueues returns the queues that a console has read. Only those can lose messages by its plans.
+func (s *site) copiedQueues(names ...string) (copied []string) {
+	address := testenv.FreeAddress(s)
+	defer s.start(append([]string{"console", "--listen", address}, names...)...)()
+	var status failures.MirrorStatus
+	s.eventually("the queues are read", func() bool {
+		return json.Unmarshal([]byte(get(address, "/api/v1/copy")), &status) == nil && !status.Reading
+	})
+	for _, q := range status.Queues {
+		copied = append(copied, q.Queue)
+	}
+	return copied
+}
+
+func TestArchive_is_neither_counted_nor_emptied(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.failInto("fanout", "graveyard", "")
+		s.awaitListed("graveyard")
+		if copied := s.copiedQueues(); !slices.Equal(copied, []string{"orders.dlq"}) {
+			s.Fatalf("a console has read %v", copied)
+		}
+		if copied := s.copiedQueues("graveyard"); !slices.Equal(copied, []string{"graveyard"}) {
+			s.Errorf("a console for the archive has read %v", copied)
+		}
+		if config, _ := s.run("console", "--print-config"); strings.Contains(config, `- "graveyard"`) {
+			s.Error("serve would empty the archive")
+		}
+		for _, line := range []string{"parked", "parked orders", "queue orders"} {
+			s.says(strings.Fields(line), "orders: 3 failed")
+		}
+		for _, want := range []string{"replayed 3,", "replayed 0,"} {
+			if _, code := s.says([]string{"replay", "orders"}, want); code != 0 {
+				s.Errorf("exit code %d", code)
+			}
+		}
+		if s.count("orders") != letters || s.count("graveyard") != letters {
+			s.Errorf("the queue has %d, and the archive %d", s.count("orders"), s.count("graveyard"))
+		}
+	})
+}
+
+func TestArchive_is_not_taken_for_a_queue_that_gets_other_letters(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.failInto("direct", "graveyard", "paid")
+		s.bind("shop", s.source, "paid")
+		s.publish("shop", "paid", nil)
+		s.rejectInto("graveyard")
+		s.says([]string{"queue", "orders"}, "orders: 6 failed")
+		if copied := s.copiedQueues(); !slices.Contains(copied, "graveyard") {
+			s.Errorf("a console has read only %v", copied)
+		}
+	})
+}
+
+func TestStore_counts_letters_without_an_origin_for_their_queue(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.declare(s.source, nil)
+		s.declare("orders.dlq", nil)
+		s.publish("", "orders.dlq", nil)
+		address := s.serve("store: {url: 'sqlite:failures.db'}\nbrokers: {default: {dead_letters: [orders.dlq]}}")
+		s.eventually("the API counts them", func() bool {
+			return strings.Contains(get(address, "/api/v1/queue?broker=default&queue=orders"), `"all_failed":3`)
+		})
+		s.says([]string{"queue", "orders", "--store", "sqlite:failures.db"}, "3 failed")
+	})
+}

@@ -127,6 +127,7 @@ func TestDeadLetters_that_fail_again_can_be_replayed_again(t *testing.T) {
 func TestDeadLetters_without_an_origin_or_a_value_stay(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.fillDeadLetters("connect-default", "share-group")
+		s.commit(s.group+"-audit", 0) // so the letters may be either group's
 		s.run(1, "replay $T --from $T-dlt --yes", "nothing says where it came from", "neither its key nor its value")
 		s.run(2, "replay --from $T-dlt --to-queue $T/typo --yes", "typo")
 		s.records(s.topic, 0)

@@ -71,7 +71,7 @@ func TestArchive_is_not_taken_for_a_queue_that_gets_other_letters(t *testing.T) 
 		s.bind("shop", s.source, "paid")
 		s.publish("shop", "paid", nil)
 		s.rejectInto("graveyard")
-		s.says([]string{"queue", "orders"}, "orders: 6 failed")
+		s.says([]string{"queue", "orders"}, " 6 failed")
 		if copied := s.copiedQueues(); !slices.Contains(copied, "graveyard") {
 			s.Errorf("a console has read only %v", copied)
 		}

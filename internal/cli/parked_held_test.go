@@ -109,6 +109,7 @@ func TestParked_gives_no_all_clear_if_held_messages_cannot_be_counted(t *testing
 	}
 	f.parkMany(1)
 	f.want(f.run("parked", "orders"), cmdutil.ExitOK, "orders: at least 1 failed", doubt)
+	f.want(f.run("replay", "orders", "--yes"), cmdutil.ExitOK, "replayed 1", doubt)
 }
 
 func TestParked_names_a_backlog_in_which_nothing_has_failed(t *testing.T) {

@@ -67,6 +67,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			return f.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				o.Named = queues
 				o.Queue = broker.QueueName(cmd.Context(), b, o.Queue)
+				f.location.NoteHiddenHolds(cmd.Context(), r)
 				if done, err := f.runInStore(cmd.Context(), queues); done {
 					return err
 				} else if err != nil {

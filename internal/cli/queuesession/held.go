@@ -79,6 +79,15 @@ func (f *Location) NameHeld(ctx context.Context, r *cmdutil.Runtime, pick *Selec
 	}
 }
 
+// NoteHiddenHolds keeps the replay of a few parked samples from being taken for the end of an outage.
+func (f *Location) NoteHiddenHolds(ctx context.Context, r *cmdutil.Runtime) {
+	for _, l := range f.Named.Listings {
+		if l.Source != "" && !l.IsFinal() && !f.newCounter().ShowsHold(ctx, l) {
+			r.Notef("the held messages of %s could not be counted, and a replay leaves them. They come back by themselves", l.Source)
+		}
+	}
+}
+
 // NameHeldID is NameHeld for a command that takes one id, and has ended with err.
 func (f *Location) NameHeldID(ctx context.Context, r *cmdutil.Runtime, err error, verb, id string) {
 	if !errors.Is(err, triage.ErrNotFound) {

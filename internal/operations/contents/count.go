@@ -168,7 +168,7 @@ func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Lis
 	if _, showsRetries := c.Driver.(optional.RetryPlacer); sum.Retrying == 0 && (isTopic || l.IsUnlisted() || !showsRetries) {
 		sum.Retrying = Uncounted
 	}
-	if sum.Held == 0 && (isTopic || !c.showsHold(ctx, l)) {
+	if sum.Held == 0 && (isTopic || !c.ShowsHold(ctx, l)) {
 		sum.Held = Uncounted
 	}
 	if sum.Parked == 0 && (l.IsUnlisted() || (isTopic || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
@@ -179,8 +179,8 @@ func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Lis
 	}
 }
 
-// showsHold is false where held messages wait out of sight, or may not be counted.
-func (c *Counter) showsHold(ctx context.Context, l queues.Listing) bool {
+// ShowsHold is false where held messages wait out of sight, or may not be counted.
+func (c *Counter) ShowsHold(ctx context.Context, l queues.Listing) bool {
 	if slices.ContainsFunc(l.Queues, func(q queues.FailureQueue) bool { return q.Role == queues.RoleHold }) {
 		return true
 	}

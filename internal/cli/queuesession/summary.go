@@ -182,6 +182,13 @@ func (f *Location) newCounter() *contents.Counter {
 
 var summaryStates = map[queues.Role]string{queues.RoleRetry: "retrying", queues.RoleHold: "held", queues.RoleParked: "parked", queues.RoleDead: "parked"}
 
+func summaryState(q queues.FailureQueue, m *broker.Stored) string {
+	if q.Role == queues.RoleHold && !contents.HasFailed(m) {
+		return summaryStates[queues.RoleRetry]
+	}
+	return summaryStates[q.Role]
+}
+
 // addErrors returns the time of the latest failure, if it has read all messages of q.
 func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQueue) time.Time {
 	b := f.Broker.Broker
@@ -191,7 +198,7 @@ func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQu
 	}
 	var all triage.Summary
 	counts := map[string]int{}
-	examples := map[string]string{}
+	examples := map[string]SummaryError{}
 	options := triage.ListOptions{Look: summarySample, Window: triage.WindowOf(depth.Depth)}
 	outcome, err := triage.List(ctx, b, placeOf(q, s.Queue, false), options, func(m *broker.Stored) error {
 		all.Add(m)
@@ -199,14 +206,14 @@ func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQu
 		group := fingerprint.ID(failure)
 		counts[group]++
 		if counts[group] == 1 {
-			examples[group] = f.Broker.Runtime.Hiding().Text(m, fingerprint.Line(failure))
+			examples[group] = SummaryError{summaryState(q, m), f.Broker.Runtime.Hiding().Text(m, fingerprint.Line(failure))}
 		}
 		return nil
 	})
 	groups := slices.Sorted(maps.Keys(counts))
 	slices.SortStableFunc(groups, func(a, b string) int { return counts[b] - counts[a] })
 	for _, group := range groups[:min(len(groups), summaryErrors)] {
-		if e := (SummaryError{summaryStates[q.Role], examples[group]}); !slices.Contains(s.Errors, e) {
+		if e := examples[group]; !slices.Contains(s.Errors, e) {
 			s.Errors = append(s.Errors, e)
 		}
 	}

@@ -59,7 +59,7 @@ type Held struct {
 	// Failed counts those that are held after their last attempt.
 	Failed queues.FailedCount
 
-	Example *broker.Stored // one of the oldest; nil unless it could be read
+	Example *broker.Stored // one of the oldest, and a failed one if there is any; nil unless it could be read
 	Charge  string         // what a read costs, if that needs consent
 	Err     error          // of the question about the hold queue
 }
@@ -181,7 +181,7 @@ func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading Hold
 		if !HasFailed(m) {
 			s.postponed++
 		}
-		if s.example == nil && m.Capture != nil {
+		if m.Capture != nil && (s.example == nil || HasFailed(m) && !HasFailed(s.example)) {
 			s.example = m
 		}
 		return nil

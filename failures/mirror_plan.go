@@ -237,7 +237,7 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 		s.batch.outcomes[indexes[0]] = errorf(ErrConflict, "%v", err)
 		return broker.Action{}, err
 	}
-	s.prepareCopy(ctx, m, out, a)
+	s.prepareCopy(ctx, it, m, out, a)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.picked[digest] = append(s.picked[digest], indexes[0])
@@ -258,11 +258,12 @@ func (s *planScan) editable(m *broker.Stored) *broker.Stored {
 	return &copied
 }
 
-func (s *planScan) prepareCopy(ctx context.Context, m, out *broker.Stored, a broker.Action) {
+// prepareCopy asks for the outcome wherever the trial expects one: a consumer of Holdfast also reports on a dead letter.
+func (s *planScan) prepareCopy(ctx context.Context, it planItem, m, out *broker.Stored, a broker.Action) {
 	if s.replacesMessages() {
 		m.Message = out.Message
 	}
-	if s.plan.Kind == Replay && m.Capture != nil && m.Capture.Reason != "" {
+	if s.plan.Kind == Replay && (s.plan.Targets[it.target].Ours || m.Capture != nil && m.Capture.Reason != "") {
 		s.sender.askForOutcome(ctx, s.plan, s.queue.brokerName, a)
 	}
 }

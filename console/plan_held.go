@@ -113,7 +113,8 @@ func (page *queuePage) addReplayButton(rc *requestContext, status *failures.Stat
 			b.Count += waiting.Waiting
 		}
 	}
-	held, known := rc.heldForButton(b.Filter, page.Held)
+	inHold := max(page.Held, page.HeldAfterLastAttempt()) // Pub/Sub counts a hold, but gives no other numbers
+	held, known := rc.heldForButton(b.Filter, inHold)
 	b.Count += held.Total
 	b.Held = held.Groups
 	b.Uncounted = !known

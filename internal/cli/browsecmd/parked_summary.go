@@ -25,6 +25,9 @@ func (l *parkedListing) tally(s queuesession.ListedQueue, depth broker.Depth, un
 	if shown.Count == t.Messages {
 		t.Newest = shown.Newest
 	}
+	if s.Found.Role == queues.RoleHold && t.Messages == 0 && o.Incomplete != "" { // on SQS its consumer may have them all
+		t = queuesession.Tally{Messages: queuesession.Uncounted}
+	}
 	l.tallies[s.Queue] = t
 	l.depths[s.Queue] = depth
 	l.unread += unseen

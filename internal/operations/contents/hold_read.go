@@ -68,7 +68,7 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 	found = Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
 	found.Unread = q.TakenBeside(depth.Depth)
 	switch {
-	case depth.Messages == 0:
+	case depth.Empty(): // an estimate leaves out the messages that a consumer or another count is hiding
 		return found, seen, nil
 	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named the queue, so no consent covers it
 		found.Unread += depth.Messages

@@ -186,7 +186,7 @@ var parts = []part{
 		{packages: "./test/layouts"},
 	}},
 	{name: "pubsub", in: makeTestAll, steps: []step{
-		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$"},
+		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$|^TestOneBug$"},
 	}},
 	{name: "pubsub-service", in: makeTestAll, cores: 0.25, steps: []step{ // it mostly waits for its round trips
 		{packages: "./test/gcppubsub", run: "^TestOwnProject$|^TestSuite_"},
@@ -249,6 +249,7 @@ var parts = []part{
 	{name: "embedded", in: makeTest, cores: 0.25, steps: []step{
 		{packages: "./test/fidelity", skip: "OnRabbitMQ$"},
 		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
+		{packages: "./test/onebug", run: "^TestJetStream$", skip: "^TestJetStream$/^broker$/^serve$"}, // that alarm waits for a minute
 		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
 	}},
 	{name: "core", in: makeTest, cores: 0.5, steps: withOnlyGo(raceSteps)},
@@ -281,6 +282,9 @@ var parts = []part{
 		{packages: "./test/senders"},
 		{packages: "./test/gcppubsub", run: "^TestSenders$"},
 		{dir: "test/awssqs", packages: "./...", run: "^TestSenders$"},
+	}},
+	{name: "one-bug", in: makeTestServers | makeTestAll, cores: 0.5, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
+		{packages: "./test/onebug"},
 	}},
 	{name: "kafka-contract", in: makeTestServers, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: lossTopics(kafkaSuite, "outlet"), skip: slowCases(kafkaSuite)},

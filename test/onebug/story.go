@@ -1,0 +1,122 @@
+// Package onebug stages one bug in a real consumer, which leaves failed messages in every place that its broker has.
+// The commands, the pages, the API and the alarm must give the same number of them, and one replay must get each processed
+// once. Where a broker hides its held messages, all must say so.
+//
+// A broker with a test server of its own has its queue in the package of that server.
+package onebug
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+)
+
+// patience exceeds the two minutes for which serve delays an alarm, and the two leases for which a consumer may keep a hold.
+const patience = 5 * time.Minute
+
+// Queue is one cell's queue. Its functions use the broker's own client.
+type Queue struct {
+	Broker string   // its URL
+	Env    []string // what else the command needs to reach it
+	Source string
+
+	Publish func(body string)
+
+	// DeadLetter leaves a dead letter in DeadLetters, as a service without Holdfast does. It is called before any consumer starts.
+	DeadLetter  func(body string)
+	DeadLetters string
+
+	// HidesHold says that held messages can be neither counted nor returned.
+	HidesHold bool
+
+	// BillsReads says that only parked and a replay read the hold. The others cannot tell a postponed message from a failed one.
+	BillsReads bool
+
+	// HasNeighbours says that other tests leave failed messages on the same broker, which are part of its total.
+	HasNeighbours bool
+}
+
+// stories differ in where the messages are kept, and in who replays them.
+var stories = map[string]func(*cell){
+	"broker/command": func(c *cell) {
+		c.stageBug()
+		c.checkCommands(c.failed())
+		c.replayByCommand()
+		c.checkCommands(c.leftAfterReplay())
+	},
+	"broker/console": func(c *cell) {
+		c.stageBug()
+		console := c.startServer("console", c.Source)
+		console.checkPages(c.failed())
+		console.replayByButton()
+		console.checkPages(c.leftAfterReplay())
+		c.checkCommands(c.leftAfterReplay())
+	},
+	"broker/serve": func(c *cell) {
+		c.stageHolds()
+		alarms := c.startWebhook()
+		serve := c.startServe("--webhook", alarms.url)
+		serve.checkPages(c.failed()) // only later failures are news
+		c.stageParked()
+		alarms.check(c.failed())
+		serve.checkPages(c.failed())
+		serve.replayByButton()
+		serve.checkPages(c.leftAfterReplay())
+		c.checkCommands(c.leftAfterReplay())
+	},
+	"store/command": func(c *cell) {
+		serve := c.stageBugInStore()
+		c.checkCommands(c.failed())
+		c.replayByCommand("--why", "fixed", "--wait")
+		serve.checkPages(c.leftAfterReplay())
+		c.checkCommands(c.leftAfterReplay())
+	},
+	"store/serve": func(c *cell) {
+		c.stageBugInStore().stop() // its first alarm may come before its first count, so only the next serve has a webhook
+		alarms := c.startWebhook()
+		serve := c.startServe("--webhook", alarms.url)
+		alarms.check(c.failed())
+		serve.replayByButton()
+		serve.checkPages(c.leftAfterReplay())
+		c.checkCommands(c.leftAfterReplay())
+	},
+}
+
+// Run runs each story but those left out on a queue of its own. They run at once, because each mostly waits.
+func Run(t *testing.T, newQueue func(*testing.T) Queue, leftOut ...string) {
+	testenv.Command(t) // before any time limit runs
+	var running sync.WaitGroup
+	defer running.Wait()
+	for name, story := range stories {
+		if slices.Contains(leftOut, name) {
+			continue
+		}
+		running.Go(func() {
+			t.Run(name, func(t *testing.T) {
+				c := &cell{T: t, Queue: newQueue(t), dir: t.TempDir()}
+				story(c)
+				c.checkEachIsProcessedOnce()
+			})
+		})
+	}
+}
+
+// cell is one story on one broker.
+type cell struct {
+	*testing.T
+	Queue
+	dir      string
+	hasStore bool
+	service  *service
+	sent     map[fate][]string // the bodies
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

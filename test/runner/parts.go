@@ -186,7 +186,7 @@ var parts = []part{
 		{packages: "./test/layouts"},
 	}},
 	{name: "pubsub", in: makeTestAll, steps: []step{
-		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$|^TestOneBug$"},
+		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$"},
 	}},
 	{name: "pubsub-service", in: makeTestAll, cores: 0.25, steps: []step{ // it mostly waits for its round trips
 		{packages: "./test/gcppubsub", run: "^TestOwnProject$|^TestSuite_"},

@@ -52,7 +52,7 @@ func TestScope_a_replay_takes_the_drained_queue_that_has_messages(t *testing.T) 
 	advisories.build(s)
 	s.startServe("ORDERS/billing.exhausted, KEPT")
 	s.awaitOutput("messages", "3 of 3")
-	s.run(0, "replay ORDERS/billing --dry-run", "in KEPT", "!several")
+	s.run(0, "replay ORDERS/billing --dry-run", "KEPT: its messages", "would replay 3 stored", "!several")
 }
 
 func TestScope_the_doctor_checks_each_broker_of_the_configuration(t *testing.T) {

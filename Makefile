@@ -26,6 +26,7 @@ help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):[^#]*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 18
 
 demo: ## show the main job, on a broker inside the process
+	@[ ! -t 2 ] || echo "Compiling the demo. The first time takes a few minutes." >&2
 	@go run ./cmd/demo
 
 setup: ## install the servers that the tests use

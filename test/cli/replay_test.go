@@ -137,7 +137,7 @@ func TestReplay_stops_cleanly_at_a_signal(t *testing.T) {
 		s.attach()
 		s.park(1, 100)
 		s.wantDepth(parked, 100)
-		r, moving := s.start("replaying", "replay", queue, "--rate", "20")
+		r, moving := s.start(" 100  ", "replay", queue, "--rate", "20")
 		<-moving
 		s.eventually(func() bool { return s.depth(queue) >= 3 })
 		s.must(r.cmd.Process.Signal(syscall.SIGINT))

@@ -160,7 +160,7 @@ func TestCommands_name_an_owner_that_has_ended(t *testing.T) {
 			}
 			s.Run(0, append(consumeArgs("exit 65"), "--until-idle", "2s"))
 			replay := s.startLogged("replay", shopQueue, "--yes", "--rate", "0.2")
-			s.await("log", "replaying")
+			s.await("log", "exit code 65") // its preview
 			end(owner)
 			err := replay.Wait()
 			if log := s.read("log"); err == nil || !strings.Contains(log, processName(owner.PID())+" has ended") || !strings.Contains(log, "run the command again") {

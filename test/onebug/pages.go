@@ -49,10 +49,8 @@ func (s *server) read(response *http.Response, err error) page {
 	return page{url: response.Request.URL, body: string(body)}
 }
 
-//nolint:bodyclose // read closes it
 func (s *server) get(path string) page { return s.read(http.Get(s.url + path)) }
 
-//nolint:bodyclose // read closes it
 func (s *server) post(path string, form url.Values) page {
 	return s.read(http.PostForm(s.url+path, form))
 }

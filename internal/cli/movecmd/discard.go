@@ -39,7 +39,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 			pick.ForRemoval()
 			defer pick.NoteInexact(r)
 			return place.WithQueues(ctx, r, &queues, func(b app.Broker) error {
-				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: dryRun}
+				v := moveRun{Runtime: r, pastVerb: "discarded", irreversible: true, exactCount: dryRun, isDryRun: dryRun}
 				if done, err := place.Broker.RedirectToPlan(ctx, request(queues)); done {
 					return err
 				} else if err != nil {

@@ -28,6 +28,7 @@ type moveRun struct {
 
 	irreversible bool // only the counted messages are moved, even without a filter
 	exactCount   bool // an estimate will not do
+	isDryRun     bool // of a discard, whose preview is then its result
 	readOnly     bool // the messages stay, so the next run begins with the same ones
 	fansOut      bool // a copy goes to every subscriber, so one that fails may still reach some
 	mayLeave     bool // the messages also leave by themselves
@@ -334,7 +335,7 @@ func (v *moveRun) prepareSteps(ctx context.Context, b app.Broker, f *queuesessio
 		steps = append(steps, s)
 		goal = goal + s.expected
 	}
-	v.preview.print(v.irreversible && v.exactCount)
+	v.preview.print(v.isDryRun)
 	pick.NoteInexact(v.Runtime)
 	if goal == 0 && len(selection.IDs) > 0 && !f.Coverage.Incomplete {
 		return nil, 0, pick.NotFound(selection.IDs)

@@ -229,12 +229,17 @@ func (f *Location) sortOthers(ctx context.Context, r *cmdutil.Runtime, l queues.
 		return further
 	}
 	f.Coverage.Incomplete = f.Coverage.Incomplete || leavesOwn
+	f.noteNotKept(ctx, r, l)
+	return nil
+}
+
+// noteNotKept names what a command that has found no failed message has not read.
+func (f *Location) noteNotKept(ctx context.Context, r *cmdutil.Runtime, l queues.Listing) {
 	for _, gap := range f.Catalog.NotKept(ctx, l) {
 		if !f.Purpose.NamesHeld || gap.Queue != f.Broker.HoldPlace(l.Source) {
 			r.Notef("not read: %s", gap)
 		}
 	}
-	return nil
 }
 
 // countOther counts a failure queue beside the chosen one. A count may be behind, so it may have messages of source even at 0.

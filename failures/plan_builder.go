@@ -11,6 +11,7 @@ import (
 	"hash"
 	"hash/maphash"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -142,7 +143,7 @@ func (pb *planBuilder) findHeld(ctx context.Context) (matches bool, err error) {
 	pb.holds, err = findHeld(ctx, pb.db, pb.Request)
 	for _, a := range pb.holds {
 		matches = matches || len(a.Messages)+len(a.Refused) > 0
-		pb.db.heldGroups = append(pb.db.heldGroups, a.Named...)
+		pb.db.heldGroups = new(slices.Concat(pb.db.namedHeldGroups(), a.Named))
 	}
 	return matches, err
 }

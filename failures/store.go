@@ -104,7 +104,9 @@ type database struct {
 
 	bodies *queueScope // see [Store.WithBodiesOf]
 
-	heldGroups []string // a filter may name these although the store does not know them
+	// A filter may name heldGroups although the store does not know them. It is a pointer, which may be nil, because
+	// released programs may compare a Store.
+	heldGroups *[]string
 
 	sources *sourceCache
 
@@ -123,7 +125,7 @@ func (d database) lasting() database {
 
 func (d database) scoped(fn func(*tx) error) func(*failuredb.Tx) error {
 	return func(t *failuredb.Tx) error {
-		return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies, heldGroups: d.heldGroups})
+		return fn(&tx{Tx: t, scope: d.scope, bodies: d.bodies, heldGroups: d.namedHeldGroups()})
 	}
 }
 
@@ -247,3 +249,10 @@ func sanitize(text string, most int) string {
 
 // randomToken returns a word that nobody can guess.
 func randomToken() string { return strings.ToLower(rand.Text()[:12]) }
+
+func (d database) namedHeldGroups() []string {
+	if d.heldGroups == nil {
+		return nil
+	}
+	return *d.heldGroups
+}

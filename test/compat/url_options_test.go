@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"cmp"
 	"go/ast"
 	"regexp"
 	"strings"
@@ -9,8 +10,11 @@ import (
 )
 
 var (
-	opensURLs  = regexp.MustCompile(`/(broker/\w+|store/\w+|internal/(app|connection/amqpurl|connection/tlsfiles))$`)
+	opensURLs  = regexp.MustCompile(`/(broker/\w+|store/\w+|internal/(app|connection/amqpurl|connection/tlsfiles|driver/managementurl))$`)
 	optionWord = regexp.MustCompile(`^[a-z][a-z0-9_-]+$`)
+
+	// recordedUnder has the package that read a package's options when they were released.
+	recordedUnder = map[string]string{"managementurl": "app"}
 )
 
 // addURLOptions adds the single words in each file that reads a URL's query: the names of options, and their fixed values.
@@ -23,7 +27,7 @@ func (tr *tree) addURLOptions(f facts) {
 			}
 			for _, word := range stringsIn(pkg, file) {
 				if optionWord.MatchString(word) {
-					f["URL option or value in "+pkg.Name+" "+word] = ""
+					f["URL option or value in "+cmp.Or(recordedUnder[pkg.Name], pkg.Name)+" "+word] = ""
 				}
 			}
 		}

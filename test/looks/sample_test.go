@@ -261,7 +261,9 @@ func replayBesideReader(t *testing.T, queueType string) {
 	v := newSite(t, rabbitMQ43, queueType+",beside", DeadLetters).fill()
 	c := v.cell()
 	o := c.holdfast("replay SOURCE --from QUEUE --yes")
-	c.checkCountsAll(o)
+	if want := fmt.Sprintf("replayed %d, kept %d ", Messages-takenByOther, takenByOther); !strings.Contains(o.text, want) {
+		t.Errorf("it does not count all messages:\n%s", o.text)
+	}
 	if !o.failed {
 		t.Errorf("it has left messages behind, and reports a success:\n%s", o.text)
 	}

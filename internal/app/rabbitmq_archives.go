@@ -28,7 +28,11 @@ func markArchives(index *topology.Index, all []queues.FailureQueue) {
 func originalQueue(index *topology.Index, source, archive string) (original string) {
 	keys := keysThatReach(index, source, archive)
 	for i, key := range keys {
-		own := slices.DeleteFunc(deadLetterDestinations(index, source, key), func(name string) bool {
+		reached := deadLetterDestinations(index, source, key)
+		if !slices.Contains(reached, archive) { // a hold or a parked queue has that source, too
+			return ""
+		}
+		own := slices.DeleteFunc(reached, func(name string) bool {
 			return !queuename.NamedAfter(name, source) || queues.NamedAsArchive(name, source)
 		})
 		if len(own) != 1 || own[0] == archive || i > 0 && own[0] != original {

@@ -78,6 +78,18 @@ func TestArchive_is_not_taken_for_a_queue_that_gets_other_letters(t *testing.T) 
 	})
 }
 
+func TestArchive_is_not_taken_for_a_parked_queue_beside_a_fanout(t *testing.T) {
+	onRabbitMQ(t, func(s *rabbitMQSite) {
+		s.failInto("fanout", "graveyard", "")
+		s.declare("orders.parked", nil)
+		s.publish("", "orders.parked", nil)
+		s.awaitListed("orders.parked")
+		if copied := s.copiedQueues(); !slices.Contains(copied, "orders.parked") {
+			s.Errorf("a console has read only %v", copied)
+		}
+	})
+}
+
 func TestStore_counts_letters_without_an_origin_for_their_queue(t *testing.T) {
 	onRabbitMQ(t, func(s *rabbitMQSite) {
 		s.declare(s.source, nil)

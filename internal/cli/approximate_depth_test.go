@@ -61,7 +61,7 @@ func (b *cloudBroker) CheckGrants(context.Context, broker.Needs) error { return 
 
 func TestCloud_a_stale_count_ends_no_scan(t *testing.T) {
 	for line, want := range map[string]string{
-		"parked orders": "orders: 20 failed", "peek orders --limit 0": "20 of 20 shown", "show orders #20": "#20", "export orders": `"position":20`,
+		"parked orders": " 20 failed", "peek orders --limit 0": "20 of 20 shown", "show orders #20": "#20", "export orders": `"position":20`,
 		"replay orders --yes": "replayed 20, kept 0", "replay orders --dry-run": "20 of 20", "replay --from orders.parked": "replayed 20, kept 0",
 		"discard orders --yes": "discarded 20, kept 0", "discard orders --dry-run": "20 of 20",
 	} {

@@ -63,6 +63,8 @@ type templateData struct {
 	Failures, Outages, Findings int
 	AllQueues, HasOutbox        bool
 
+	ShowsBrokers bool // with one broker, its name decides nothing
+
 	Copy      *copyBanner // nil unless the store is a temporary copy
 	Temporary bool        // see [console.isTemporary]
 }
@@ -102,7 +104,7 @@ func templateFor(page, root string) (*template.Template, error) {
 		return nil, errors.New("no page is that deep")
 	}
 	t, err := template.New("frame.html").Funcs(templateFuncs).Funcs(template.FuncMap{"root": func() string { return root }}).
-		ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/"+page+".html")
+		ParseFS(files, "pages/frame.html", "pages/parts/*.html", "pages/"+page+".html")
 	if err == nil {
 		templates.Store([2]string{page, root}, t)
 	}
@@ -116,7 +118,7 @@ func (rc *requestContext) render(status int, page string, view any) error {
 	}
 	f := templateData{
 		Name: rc.Name, Ask: rc.whomToAsk(), Assets: assetVersion(), Page: page, Path: rc.r.URL.EscapedPath()[1:], Params: rc.r.URL.Query(),
-		You: rc.user, Access: &rc.Access, Live: rc.changeToken, View: view,
+		You: rc.user, Access: &rc.Access, Live: rc.changeToken, View: view, ShowsBrokers: len(rc.Brokers) > 1,
 	}
 	if page == "sign-in" {
 		f.Path = rc.returnPath()

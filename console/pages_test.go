@@ -13,10 +13,16 @@ import (
 // renderMain renders the content of a page.
 func renderMain(t *testing.T, page string, view any) string {
 	t.Helper()
+	return renderData(t, page, templateData{View: view})
+}
+
+// renderData is renderMain for a test that needs more than the view.
+func renderData(t *testing.T, page string, data templateData) string {
+	t.Helper()
 	var out strings.Builder
 	tmpl, err := templateFor(page, "./")
 	if err == nil {
-		err = tmpl.ExecuteTemplate(&out, "main", templateData{View: view})
+		err = tmpl.ExecuteTemplate(&out, "main", data)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -133,6 +139,66 @@ func TestAStartAcceptsOnlyALengthLimitThatThePageShows(t *testing.T) {
 		inSight, _, _ := strings.Cut(renderMain(t, "plan", planPage{Plan: p, Warnings: p.Warnings(status), Status: status, MayOperate: true}), "more-warnings")
 		if strings.Contains(inSight, "accept_overflow") != want || strings.Contains(inSight, "above 9 bytes") != want {
 			t.Errorf("want %v: %s", want, inSight)
+		}
+	}
+}
+
+func TestAPlanShowsItsHashOnlyForAnApproval(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		stage          failures.Stage
+		approval, want bool
+	}{
+		{failures.Ready, false, false},
+		{failures.Ready, true, true},
+		{failures.Asked, true, true},
+		{failures.Finished, true, false},
+	} {
+		p := &failures.Plan{Stage: c.stage}
+		p.Hash = "0123456789ab"
+		page := planPage{Plan: p, Status: &failures.Status{Policy: failures.Policy{Approval: c.approval}}, MayOperate: true}
+		got := renderData(t, "plan", templateData{View: page, You: &principal{}})
+		if shown := strings.Contains(got, "<code>"+p.Hash); shown != c.want {
+			t.Errorf("%s, approval %t: the hash is shown: %t", c.stage, c.approval, shown)
+		}
+	}
+}
+
+func TestAPlanOpensItsSelectionWhileItsFilterNeedsChecking(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		stage  failures.Stage
+		filter failures.Filter
+		open   bool
+	}{
+		{failures.Ready, "group:5b0c queue:orders broker:default upto:9", false},
+		{failures.Ready, "group:5b0c body.sum>9 upto:9", true},
+		{failures.Asked, "group:5b0c OR bank", true},
+		{failures.Finished, "group:5b0c body.sum>9 upto:9", false},
+	} {
+		p := &failures.Plan{Stage: c.stage}
+		p.Filter = c.filter
+		got := renderMain(t, "plan", planPage{Plan: p, Status: &failures.Status{}, MayOperate: true})
+		_, selection, _ := strings.Cut(got, `<details id="selection"`)
+		selection, _, _ = strings.Cut(selection, "</details>")
+		if strings.HasPrefix(selection, " open") != c.open || !strings.Contains(selection, "group:5b0c") {
+			t.Errorf("%s, %s: want the filter, and open=%t, in %q", c.stage, c.filter, c.open, selection)
+		}
+	}
+}
+
+func TestABrokerIsNamedOnlyAmongSeveral(t *testing.T) {
+	t.Parallel()
+	p := &failures.Plan{Stage: failures.Ready}
+	p.Targets = []failures.Target{{Broker: "east", Queue: "orders"}}
+	var message messagePage
+	message.Broker = "east"
+	for page, view := range map[string]any{"plan": planPage{Plan: p, Status: &failures.Status{}}, "message": message} {
+		for _, several := range []bool{false, true} {
+			got := renderData(t, page, templateData{View: view, ShowsBrokers: several})
+			if named := strings.Contains(got, "on broker east"); named != several {
+				t.Errorf("%s, several brokers %t: the broker is named: %t", page, several, named)
+			}
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestAFilterWithOperatorsIsPreviewedAndKeepsToTheRole(t *testing.T) {
 	b.screenshot("filter-draft")
 	b.fill("why", "tests")
 	b.click("Show the preview")
-	b.awaitText("Hash", "the body field sum is 90210", "Message 2")
+	b.awaitText("Which messages", "the body field sum is 90210", "Message 2")
 	b.screenshot("filter-plan")
 	rita := w.as("rita")
 	rita.want(http.StatusForbidden, "GET messages?q=sum%3E9", "your role")

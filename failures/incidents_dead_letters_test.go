@@ -63,15 +63,17 @@ func TestIncident_of_dead_letters_counts_a_queue_that_came_with_them(t *testing.
 	}
 }
 
-func TestIncident_of_dead_letters_is_announced_after_an_alarm_that_never_named_them(t *testing.T) {
+func TestIncident_of_dead_letters_is_announced_during_an_alarm_that_never_named_them(t *testing.T) {
 	s := newIncidentSite(t)
 	s.seeDeadLetters("orders", 200)
 	s.getStuck(func() {})
 	s.seeDeadLetters("orders", 206)
 	s.work(0, 0, func() {})
-	s.heard(&s.hook)
+	if alarm := s.heard(&s.hook, "untaken")[0]; !strings.Contains(alarm.Text, "6 new dead letters") {
+		t.Error(alarm.Text)
+	}
 	s.flow(func() {})
-	if over := s.heard(&s.hook, "untaken", "over")[1]; !strings.Contains(over.Text, "206 still wait") {
+	if over := s.heard(&s.hook, "over")[0]; !strings.Contains(over.Text, "206 still wait") {
 		t.Error(over.Text)
 	}
 }
@@ -120,4 +122,16 @@ func TestIncident_of_a_second_wave_in_a_stored_group_has_its_error_unless_that_i
 	s.fail(5, "no rate")
 	s.flow(func() {})
 	s.heard(&s.hook)
+}
+
+func TestIncident_of_a_failing_queue_announces_another_main_error_once(t *testing.T) {
+	s := newIncidentSite(t)
+	s.work(600, 0, func() {})
+	for _, text := range []string{"no rate", "no rate", "the disk is full", "no rate", "the disk is full"} {
+		s.work(600, 550, func() { s.fail(20, text) })
+	}
+	events := s.heard(&s.hook, "failing", "untaken")
+	if !strings.Contains(events[1].Text, "the disk is full") || events[1].Incident != events[0].Incident || events[1].Group == events[0].Group {
+		t.Errorf("%+v", events)
+	}
 }

@@ -1,7 +1,6 @@
 package failures
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
@@ -153,34 +151,30 @@ func (q *mirroredQueue) wasJustRead() bool {
 	return time.Since(s.ReadAt) <= deadLetterTitleTimeout && s.Problem == "" && !s.NeedsConsent
 }
 
-// newestTitle returns the most frequent error among the newest dead letters of an incident, or "". If ctx ends, the read goes on.
-func (m *Mirror) newestTitle(ctx context.Context, e *incident.Entry) (title string) {
+// sampleErrors reads the newest dead letters of an incident. If ctx ends, the read goes on.
+func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, newest int64) (sample errorSample) {
 	request := sampleRequest{e.Sources[0].Broker, e.DeadLetterQueues, make(chan []int64, 1)}
 	select {
 	case m.samples <- request:
 	case <-ctx.Done():
-		return ""
+		return sample
 	}
 	select {
 	case places := <-request.done:
 		_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // the alarm does without its error
-			if group := newestGroup(t, places, e); group != "" {
-				t.asTeam(e.Team, func() { title = notifiedTitle(t, group) })
+			if group, isMain := newestGroup(t, places, e, newest); group != "" {
+				t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
+				sample.isMain = isMain
 			}
 			return nil
 		})
 	case <-ctx.Done():
 	}
-	return title
+	return sample
 }
 
 // newestGroup leaves out the messages of other teams, which a shared queue may have.
-func newestGroup(t *tx, places []int64, e *incident.Entry) string {
-	const compared = 20
-	newest := int64(1)
-	if e.IsWave() {
-		newest = min(max(e.Count, 1), compared)
-	}
+func newestGroup(t *tx, places []int64, e *incident.Entry, newest int64) (id string, isMain bool) {
 	var groups, queues []string
 	var group, queue string
 	t.Each(`SELECT g.root, b.queue FROM {states} s JOIN {bins} b ON b.id = s.bin JOIN {groups} g ON g.id = b.group_id
@@ -194,7 +188,7 @@ func newestGroup(t *tx, places []int64, e *incident.Entry) string {
 			counts[group]++
 		}
 	}
-	return cmp.Or(textfmt.LargestFirst(counts)...)
+	return mostFrequent(counts)
 }
 
 // mirrorRoom is how much one read may copy.

@@ -144,7 +144,7 @@ func (s *notificationSender) send(ctx context.Context) error {
 	ctx, stop := wait.GracePeriod(ctx, shutdownGrace)
 	defer stop()
 	included := due[:min(len(due), maxDigestEvents)]
-	events, err := s.watcher.texts.notifications(ctx, included)
+	events, titles, err := s.watcher.texts.notifications(ctx, included)
 	if err != nil {
 		return err
 	}
@@ -152,19 +152,19 @@ func (s *notificationSender) send(ctx context.Context) error {
 	defer cancel()
 	err = s.to.Notify(limited, Digest{Events: events, More: len(due) - len(included)})
 	if err == nil {
-		return s.recordSent(ctx, included, "")
+		return s.recordSent(ctx, included, titles, "")
 	}
 	// A chat that is down must not make serve unhealthy.
 	s.logger.Warn("a notification was not delivered; trying again in a minute", "error", err)
 	failure, printable := errors.AsType[*incident.DeliveryError](err)
 	if !printable {
-		return s.recordSent(ctx, nil, "the log of serve says why")
+		return s.recordSent(ctx, nil, nil, "the log of serve says why")
 	}
 	delivered := slices.DeleteFunc(included, func(a announcement) bool { return !slices.Contains(failure.Delivered, a.ID) })
-	return s.recordSent(ctx, delivered, failure.Error())
+	return s.recordSent(ctx, delivered, titles, failure.Error())
 }
 
-func (s *notificationSender) recordSent(ctx context.Context, sent []announcement, failure string) error {
+func (s *notificationSender) recordSent(ctx context.Context, sent []announcement, titles map[string]string, failure string) error {
 	return s.update(ctx, func(l *incident.List, r *notificationRecord, now time.Time) {
 		r.Failure = failure
 		maps.DeleteFunc(r.Sent, func(_ string, at time.Time) bool { return now.Sub(at) > day })
@@ -176,6 +176,7 @@ func (s *notificationSender) recordSent(ctx context.Context, sent []announcement
 			if e := byID[a.of.ID()]; e != nil {
 				delete(r.Sent, e.Told[s.key].Event)
 				e.Tell(s.key, a.Told)
+				e.NoteNamed(titles[a.ID])
 			}
 			if !a.Told.Over && !a.of.OfQueue() && a.of.Kind != incident.WebhookFailing {
 				r.Sent[a.Told.Event] = now

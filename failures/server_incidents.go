@@ -79,7 +79,8 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 		return err
 	}
 	unwatched := sources.dropUnwatched()
-	return updateIncidents(ctx, w.db, func(t *tx, s *incidentState) error {
+	var questions []incident.Question
+	err = updateIncidents(ctx, w.db, func(t *tx, s *incidentState) error {
 		for _, in := range unwatched {
 			s.Withdraw(in, w.clock(t))
 		}
@@ -87,8 +88,13 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 		w.busy.Store(&s.busy)
 		w.keepAlarms(&s.List, sources)
 		w.subscribe(t, s)
+		questions = s.Questions(w.clock(t))
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return w.answerQuestions(ctx, questions)
 }
 
 // record stores a look, if there is one, and notes what the next must ask about.

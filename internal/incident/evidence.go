@@ -32,7 +32,7 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 			leaders[e.Sources[0]] = append(leaders[e.Sources[0]], e)
 		case e.OfGroup(), e.Kind == Untaken, e.Kind == Finding:
 			others = append(others, e)
-		case e.OfConsumer(), e.Kind == Held:
+		case e.OfConsumer():
 			e.PartOf = ""
 			leaders[e.Sources[0]] = append(leaders[e.Sources[0]], e)
 		}
@@ -71,12 +71,16 @@ func (l *List) standForWaves(group *Entry) {
 
 // standFor is for a quiet queue, whose first failure is announced long before it is seen to fail everything.
 func (e *Entry) standFor(state *Entry) {
-	if state == nil || state.Kind != Failing || state.wasTold() || !e.wasTold() || e.Muted || e.Kind == Finding {
+	if state == nil || !state.isAboutFailures() || state.wasTold() || !e.wasTold() || e.Muted || e.Kind == Finding {
 		return
 	}
 	if e.Since.After(state.Began.Add(-queueDelay)) && !state.Began.IsZero() && max(state.Count, e.Count) < minGrown {
 		state.PartOf = e.ID()
 	}
+}
+
+func (e *Entry) isAboutFailures() bool {
+	return e.Kind == Failing || e.Kind == Held && !e.Hold.AreRetries
 }
 
 func (e *Entry) join(leaders []*Entry, now time.Time) {

@@ -88,12 +88,12 @@ func (in Incident) OfGroup() bool { return in.Kind == New || in.Kind == Back || 
 
 // OfQueue reports whether only a broker can tell how the incident stands.
 func (in Incident) OfQueue() bool {
-	return in.OfConsumer() || slices.Contains([]string{Held, Untaken, BrokerLost, Finding}, in.Kind)
+	return in.OfConsumer() || slices.Contains([]string{Untaken, BrokerLost, Finding}, in.Kind)
 }
 
 // OfConsumer reports whether the incident is the state of one queue.
 func (in Incident) OfConsumer() bool {
-	return in.IsWave() || slices.Contains([]string{Braked, Stalled, Stuck, Failing, FallingBehind, Paused}, in.Kind)
+	return in.IsWave() || slices.Contains([]string{Braked, Stalled, Stuck, Failing, FallingBehind, Paused, Held}, in.Kind)
 }
 
 // IsWave reports whether a queue gets new dead letters. That shares its kind with the reminder of a place that the store does not take.
@@ -101,7 +101,7 @@ func (in Incident) IsWave() bool { return in.Kind == Untaken && in.Place == "" }
 
 // StopsWork reports whether messages are not processed now, or nobody can tell.
 func (in Incident) StopsWork() bool {
-	return in.OfConsumer() && in.Kind != FallingBehind && !in.IsWave() || in.Kind == BrokerLost
+	return in.OfConsumer() && in.Kind != FallingBehind && in.Kind != Held && !in.IsWave() || in.Kind == BrokerLost
 }
 
 var labels = map[string]string{
@@ -146,12 +146,15 @@ func (in Incident) Summary() string {
 	case Stalled:
 		return cmp.Or(in.Text, "Nobody consumes the queue, which has "+messages) // an older serve stores no text
 	case Held:
-		return "The consumer holds " + messages + ", and will try again"
+		return cmp.Or(in.Text, "It has "+textfmt.Amount(in.Count, "held or postponed message")) // likewise
 	case Untaken:
 		return cmp.Or(in.Text, "The store does not take this queue, which has "+textfmt.Amount(in.Count, "failed message"))
 	}
 	return in.Text
 }
+
+// ReplayAdvice is the remedy for failed messages.
+const ReplayAdvice = "Find the cause, and then replay them"
 
 // Remedy says what to do. It is empty where that depends on more than the kind.
 func (in Incident) Remedy() string {
@@ -159,7 +162,7 @@ func (in Incident) Remedy() string {
 		return in.Advice
 	}
 	if in.IsWave() {
-		return "Find the cause, and then replay them"
+		return ReplayAdvice
 	}
 	switch in.Kind {
 	case Braked:

@@ -47,6 +47,7 @@ type Entry struct {
 
 	Pending    bool      `json:",omitempty"` // too young to announce
 	SeenAt     time.Time `json:",omitzero"`  // only of a queue
+	DueAt      time.Time `json:",omitzero"`  // likewise: when its Event became news
 	ClearSince time.Time `json:",omitzero"`
 	EndedAt    time.Time `json:",omitzero"`
 
@@ -64,6 +65,10 @@ type Entry struct {
 	DeadLetterEnding string   `json:",omitempty"`
 	DeadLetterRate   int64    `json:",omitempty"`
 
+	// Wave and Hold are the failures of a queue's incident. NamedErrors has a hash of each error that was announced.
+	Wave, Hold  FollowedFailures `json:",omitzero"`
+	NamedErrors []string         `json:",omitempty"`
+
 	MayHaveLost bool `json:",omitempty"` // see [Verdict].MayLose
 
 	Told map[string]Told `json:",omitempty"` // by receiver
@@ -74,6 +79,8 @@ type Told struct {
 	Event string `json:",omitempty"`
 	Count int64  `json:",omitempty"`
 	Over  bool   `json:",omitempty"`
+
+	WaveNews, HoldNews int `json:",omitempty"`
 }
 
 // ID differs each time that the subject has an incident.
@@ -82,8 +89,11 @@ func (e *Entry) ID() string { return fmt.Sprint(cmp.Or(e.FirstKey, e.Key), "/", 
 // Ending is [Incident.Ending], but does not take a backlog that may have failed for one that was processed.
 func (e *Entry) Ending() string {
 	in := e.Incident
-	if in.IsWave() {
+	if in.IsWave() || in.Kind == Held || e.announcedKind() == Held {
 		in.Kind = e.announcedKind()
+	}
+	if e.DeadLetterEnding != "" { // it says what is left of the group
+		in.Group = ""
 	}
 	if in.IsWave() && in.Dismissal == "" && !in.Unchecked {
 		return e.DeadLetterEnding
@@ -125,7 +135,7 @@ func (l *List) Raise(key, event string, in Incident, now time.Time) {
 // isOldEnough is false for the kinds whose [Verdict] says when they are due.
 func (e *Entry) isOldEnough(now time.Time) bool {
 	switch e.Kind {
-	case Stuck, Stalled, Failing, FallingBehind, Paused:
+	case Stuck, Stalled, Failing, FallingBehind, Paused, Held:
 		return false
 	case BrokerLost:
 		return now.Sub(e.Since) >= brokerDelay
@@ -138,7 +148,7 @@ func (l *List) Clear(key string, now time.Time) (ended bool) {
 	e := l.Open[key]
 	switch {
 	case e == nil:
-	case e.Pending && e.Kind != Held:
+	case e.Pending:
 		delete(l.Open, key)
 	case e.ClearSince.IsZero():
 		e.ClearSince = now
@@ -156,7 +166,7 @@ func (l *List) end(e *Entry, now time.Time) {
 }
 
 func (e *Entry) endDelay() time.Duration {
-	if e.Kind == Held && !e.Pending {
+	if e.Kind == Held {
 		return holdEndDelay
 	}
 	return endDelay
@@ -179,6 +189,9 @@ func (l *List) Prune(now time.Time) {
 type Change struct {
 	ID, Kind string
 	Told     Told
+
+	// OfFailures is true if it is about the wave or the hold of an incident that was announced before.
+	OfFailures bool
 }
 
 // Due returns what a receiver has not heard yet, in order.
@@ -187,19 +200,24 @@ func (e *Entry) Due(receiver string) (due []Change) {
 	if !subscribed || told.Over || e.Pending {
 		return nil
 	}
-	current := Told{Event: e.Event, Count: e.Count}
+	current := told
+	current.Event = e.Event
+	current.Count = e.Count
 	if e.IsWave() {
 		current.Count = e.DeadLetterRate
 	}
+	news := e.dueFailures(told)
 	switch {
 	case e.Muted, e.Snoozed, e.PartOf != "", e.Deferred && e.EndedAt.IsZero():
 	case told.Event != e.Event:
-		due = append(due, Change{e.eventID(), e.Kind, current})
+		due = append(due, Change{ID: e.eventID(), Kind: e.Kind, Told: current})
+	case len(news) > 0:
+		due = news
 	case e.grownFrom(told.Count):
-		due = append(due, Change{fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Growing, current})
+		due = append(due, Change{ID: fmt.Sprint(Growing, "/", e.ID(), "/", told.Count), Kind: Growing, Told: current})
 	}
 	if heard := told.Event != "" || len(due) > 0; heard && !e.EndedAt.IsZero() && !e.IsReport() {
-		due = append(due, Change{e.endKind() + "/" + e.ID(), e.endKind(), Told{Event: e.Event, Over: true}})
+		due = append(due, Change{ID: e.endKind() + "/" + e.ID(), Kind: e.endKind(), Told: Told{Event: e.Event, Over: true}})
 	}
 	return due
 }
@@ -248,12 +266,8 @@ func (l *List) Entries() []*Entry {
 func (l *List) Alarms() map[Source]string {
 	alarms := map[Source]string{}
 	for _, e := range l.Open {
-		switch {
-		case e.Pending, e.Muted, e.Snoozed:
-		case e.OfConsumer():
+		if e.OfConsumer() && e.Key == e.Sources[0].consumerKey() && !e.Pending && !e.Muted && !e.Snoozed {
 			alarms[e.Sources[0]] = e.announcedKind()
-		case e.Kind == Held:
-			alarms[e.Sources[0]] = cmp.Or(alarms[e.Sources[0]], Held)
 		}
 	}
 	return alarms

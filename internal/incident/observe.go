@@ -11,15 +11,14 @@ import (
 // Verdict is what the state of a queue means for the list.
 type Verdict struct {
 	Source
-	Held        int64 // may be [Unknown]
-	HeldIsGuess bool  // they may all be ordinary retries
+	Held int64 // may be [Unknown]
 
 	// Incident has no Kind if the queue is well, or Undecided.
 	Incident  Incident
 	Undecided bool
 	Due       bool   // it has lasted long enough to be announced
 	Reminder  string // a new value announces it again
-	Relapsed  bool   // it had recovered, but for its held messages
+	Lingers   bool   // it is only due because the queue has not caught up
 
 	Answered, Unreachable bool // about its broker
 	Refused, EverAnswered bool // a login may never have had the right to ask
@@ -28,10 +27,10 @@ type Verdict struct {
 	Dismissal string // if it is set, an alert ends at once
 	Unwatched bool
 	Busy      bool // its consumers have had messages lately
-	Flowing   bool
 	MayLose   bool // its broker deletes messages
 
 	DeadLetters DeadLetterNews
+	Wave, Hold  Failures
 }
 
 // DeadLetterNews is about the last dead letters of a queue. Ending is for an incident during which they came.
@@ -52,8 +51,8 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 		o.noteDeadLetters(v, s.Listings)
 	}
 	for _, v := range verdicts {
+		o.observeReleasedHold(v)
 		o.observeConsumer(v)
-		o.observeHold(v)
 	}
 	o.observeBrokers(s, verdicts)
 	for name, findings := range s.Findings {
@@ -98,20 +97,15 @@ func (o observer) announced(key string) *Entry {
 	return nil
 }
 
-const (
-	consumerPrefix = "consumer/"
-	holdPrefix     = "hold/"
-)
+const consumerPrefix = "consumer/"
 
 func (in Source) consumerKey() string { return consumerPrefix + in.key() }
-
-func (in Source) holdKey() string { return holdPrefix + in.key() }
 
 func (o observer) observeConsumer(v Verdict) {
 	key := v.consumerKey()
 	o.dismiss(key, v.Dismissal)
 	e := o.announced(key)
-	caughtUp := e != nil && !v.Due && e.Kind != Paused && !slices.Contains([]string{Paused, Failing, Untaken}, v.Incident.Kind)
+	caughtUp := e != nil && !v.Due && e.Kind != Paused && !slices.Contains([]string{Paused, Failing, Untaken, Held}, v.Incident.Kind)
 	switch {
 	case v.Unwatched:
 		delete(o.list.Open, key)
@@ -145,27 +139,11 @@ func (o observer) raiseConsumer(v Verdict) {
 	e.Began = cmp.Or(e.Began, v.Began)
 	e.MayHaveLost = e.MayHaveLost || v.MayLose
 	e.noteDeadLetters(v.DeadLetters)
-	if v.Due && (v.Relapsed || !e.isPartOf(o.leadingHold(v))) {
-		e.Pending = false
+	e.Pending = e.Pending && !v.Due
+	if event == "" && v.Due && e.PartOf == "" {
+		e.DueAt = o.now
 	}
-}
-
-// leadingHold returns the hold that may stand for a queue's alarm, or nil. No alarm waits for a guess, whose notification is milder.
-func (o observer) leadingHold(v Verdict) *Entry {
-	if v.HeldIsGuess {
-		return o.announced(v.holdKey())
-	}
-	return o.list.Open[v.holdKey()]
-}
-
-// isPartOf reports whether a hold has begun at about the same time. Its notification says more, since it has the error.
-func (e *Entry) isPartOf(hold *Entry) bool {
-	const maxSamples = 10 // that a consumer parks before it holds the rest
-	areSamples := e.IsWave() && e.Count < maxSamples
-	if hold == nil || e.Kind != Failing && e.Kind != Stuck && e.Kind != FallingBehind && !areSamples {
-		return false
-	}
-	return hold.Since.After(e.Since.Add(-queueDelay)) && hold.Since.Before(e.Since.Add(time.Minute))
+	e.followFailures(v)
 }
 
 func (e *Entry) wasTold() bool {
@@ -179,48 +157,12 @@ func (e *Entry) announcedKind() string {
 }
 
 // isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm. An alarm about
-// a wait has not told of dead letters, nor the other way round.
+// failed messages has not told of a wait, or that most attempts fail.
 func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
-	earlier := e.announcedKind()
+	earlier, ofMessages := e.announcedKind(), []string{Untaken, Held}
 	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
-	isOtherTrouble := v.Incident.IsWave() != (earlier == Untaken) && earlier != Failing && earlier != Braked
+	isOtherTrouble := slices.Contains(ofMessages, earlier) && !slices.Contains(ofMessages, v.Incident.Kind) && !v.Lingers
 	return v.Due && (hasStopped || isOtherTrouble || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
-}
-
-func (o observer) observeHold(v Verdict) {
-	key := v.holdKey()
-	switch {
-	case v.Unwatched:
-		o.dismiss(key, v.Dismissal)
-		delete(o.list.Open, key)
-	case v.Held == Unknown:
-	case v.Held == 0 && v.Flowing && o.announced(key) == nil: // the next one is another refusal
-		delete(o.list.Open, key)
-	case v.Held == 0:
-		o.clear(key)
-	case o.explainsHold(v) && o.announced(key) == nil:
-		delete(o.list.Open, key)
-	default:
-		o.raiseHold(v)
-	}
-}
-
-// raiseHold lets a failing queue's own alarm overtake a guess, because the broker's counters lag behind its depth.
-func (o observer) raiseHold(v Verdict) {
-	const guessDelay = queueDelay + time.Minute
-	key := v.holdKey()
-	yields := v.HeldIsGuess && v.Incident.Kind == Failing && o.announced(key) == nil
-	o.raise(key, v.Source, Incident{Kind: Held, Count: v.Held, Link: "outages", Snoozed: v.Incident.Snoozed})
-	if hold := o.list.Open[key]; yields && o.now.Sub(hold.Since) < guessDelay {
-		hold.Pending = true
-	}
-}
-
-// explainsHold reports whether people are told of the queue's trouble anyway, or have paused it.
-func (o observer) explainsHold(v Verdict) bool {
-	state := o.announced(v.consumerKey())
-	toldOtherwise := v.Incident.Kind == Stalled && v.Due || v.Incident.Kind != "" && state != nil && !state.IsWave()
-	return toldOtherwise && !v.Incident.Muted || v.Incident.Kind == Paused
 }
 
 // observeBrokers takes a broker for lost only if no server has had an answer about any of its queues.

@@ -26,7 +26,7 @@ func (o observer) observeListing(listing Listing) {
 
 // noteDeadLetters keeps the end of an incident from being an all-clear, if its queue's messages may have failed.
 func (o observer) noteDeadLetters(v Verdict, listings []Listing) {
-	for _, key := range []string{v.consumerKey(), v.holdKey()} { // the alarm of a hold may stand for both
+	for _, key := range []string{v.consumerKey(), v.holdKey()} {
 		if e := o.list.Open[key]; e != nil {
 			e.noteDeadLetters(v.DeadLetters)
 		}

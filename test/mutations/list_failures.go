@@ -92,9 +92,9 @@ var failureStoreMutations = []mutation{
 	{
 		name: "guessed-hold-hides-failures", part: store,
 		harm: "A service that fails every message gets only a warning about held messages.",
-		file: "internal/incident/observe.go",
-		from: "if v.HeldIsGuess {",
-		to:   "if false {",
+		file: "internal/rules/queuestate/hold.go",
+		from: "&& !t.Alarm.isOn() && !t.HeldIsGuess",
+		to:   "&& !t.Alarm.isOn()",
 		pkg:  "internal/rules/queuestate", test: "TestOnlyAKnownHoldIsAnnouncedInPlaceOfFailures",
 	},
 	{

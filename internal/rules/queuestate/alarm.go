@@ -3,7 +3,6 @@ package queuestate
 import (
 	"time"
 
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
@@ -57,6 +56,7 @@ func (q *Queue) follow(now time.Time) {
 	t := &q.Track
 	j := q.newJudge(nil, now)
 	f := j.find()
+	j.followHold(f)
 	wait := t.Waits.longest()
 	excused := f.state == Paused || j.isSilenced(f)
 	switch {
@@ -128,6 +128,7 @@ func (j *judge) untilCaughtUp(f finding) finding {
 			f = j.catchingUp()
 		}
 		f.due = true
+		f.lingers = true
 	}
 	return f
 }
@@ -166,9 +167,6 @@ func (j *judge) catchingUp() finding {
 	s := &j.status
 	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: j.Track.Alarm.Since, advice: "Wait until it has caught up"}
 	switch {
-	case s.Held > 0:
-		f.reason = "It still holds " + textfmt.Amount(s.Held, "message")
-		f.advice = "Wait for them, or resume them"
 	case s.Backlog > j.Track.Alarm.Backlog && s.EmptyInSeconds == 0:
 		f.reason = "Its backlog has grown to " + j.waiting() + " since the alarm" + j.oldest()
 		f.advice = "Check the service: a library that retries a message also acknowledges it"

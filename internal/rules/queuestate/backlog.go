@@ -31,12 +31,7 @@ type backlog struct {
 // arrival is the messages that were first seen at one look.
 type arrival struct{ At, N int64 }
 
-func (b *backlog) size() (n int64) {
-	for _, a := range b.Arrivals {
-		n += a.N
-	}
-	return n
-}
+func (b *backlog) size() int64 { return sumOf(b.Arrivals) }
 
 // since is when the oldest was first seen, or zero.
 func (b *backlog) since() time.Time {

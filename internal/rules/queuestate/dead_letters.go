@@ -29,6 +29,9 @@ const (
 	trickleShare     = 50
 	uncountedTrickle = 12
 
+	// A wave has ebbed once its rate is its peak divided by ebbFactor.
+	ebbFactor = 10
+
 	trickleLifetime = 24 * time.Hour
 )
 
@@ -87,6 +90,10 @@ type wave struct {
 	Since, EndedAt time.Time `json:",omitzero"`
 	Count, Peak    int64     `json:",omitempty"` // Peak is the most within waveWindow
 	Places         []string  `json:",omitempty"`
+
+	// BusyAt is when they last came faster than strays would. Done has the finished messages within waveWindow.
+	BusyAt time.Time `json:",omitzero"`
+	Done   []arrival `json:",omitempty"`
 }
 
 func (w *wave) isOn() bool { return !w.Since.IsZero() && w.EndedAt.IsZero() }
@@ -149,11 +156,18 @@ func (l *letters) newMark(c incident.LetterCount) *letterMark {
 	return mark
 }
 
-func (l *letters) recent() (n int64) {
-	for _, a := range l.Recent {
+func (l *letters) recent() int64 { return sumOf(l.Recent) }
+
+func sumOf(all []arrival) (n int64) {
+	for _, a := range all {
 		n += a.N
 	}
 	return n
+}
+
+// within returns the arrivals that are younger than age.
+func within(all []arrival, age time.Duration, now time.Time) []arrival {
+	return slices.DeleteFunc(slices.Clone(all), func(a arrival) bool { return now.Sub(time.Unix(a.At, 0)) >= age })
 }
 
 // follow takes a count. done is how many messages were finished since the last, or [incident.Unknown].
@@ -165,13 +179,17 @@ func (l *letters) follow(added int64, places []string, done int64, now time.Time
 	}
 	l.HourLetters = l.HourLetters*fade + float64(added)
 	l.HourDone = l.HourDone*fade + float64(max(done, 0))
-	l.Recent = slices.DeleteFunc(l.Recent, func(a arrival) bool { return now.Sub(time.Unix(a.At, 0)) >= waveWindow })
+	l.Recent = within(l.Recent, waveWindow, now)
 	counted := done != incident.Unknown
 	if added > 0 {
 		l.Recent = append(l.Recent, arrival{now.Unix(), added})
 		l.LastAt = now
 		l.addToWave(added, places, counted, now)
 	}
+	if w := &l.Wave; w.isOn() && done > 0 {
+		w.Done = append(w.Done, arrival{now.Unix(), done})
+	}
+	l.Wave.Done = within(l.Wave.Done, waveWindow, now)
 	l.endWave(counted, now)
 	l.lowerUsual(now)
 }
@@ -187,6 +205,9 @@ func (l *letters) addToWave(added int64, places []string, counted bool, now time
 		return
 	}
 	w.Peak = max(w.Peak, l.recent())
+	if n := sumOf(within(l.Recent, time.Minute, now)); n >= smallWave && n*ebbFactor*int64(waveWindow/time.Minute) > w.Peak {
+		w.BusyAt = now
+	}
 	w.Places = slices.Compact(slices.Sorted(slices.Values(append(w.Places, places...))))
 }
 
@@ -215,12 +236,23 @@ func (l *letters) endWave(counted bool, now time.Time) {
 				l.allow(w.Peak)
 			}
 		}
+	case l.hasEbbed(counted, now):
+		l.allow(l.recent())
+		l.HourLetters = float64(l.recent()) // or the wave's share would make the next stray another
+		l.HourDone = float64(sumOf(w.Done))
 	case isTrickle && now.Sub(w.Since) >= trickleTime:
 		l.allow(min(w.Peak, l.usualByRate()))
 	default:
 		return
 	}
 	w.EndedAt = now
+}
+
+// hasEbbed is true if only a trickle has come for waveWindow. A lower rate alone may only mean less traffic.
+func (l *letters) hasEbbed(counted bool, now time.Time) bool {
+	w, n := &l.Wave, l.recent()
+	isTrickle := counted && n*trickleShare <= sumOf(w.Done) || !counted && n <= smallWave
+	return isTrickle && n > 0 && n*ebbFactor <= w.Peak && !w.BusyAt.IsZero() && now.Sub(w.BusyAt) >= waveWindow
 }
 
 // usualByRate keeps the start of a wave, which may have been an incident, out of what is learnt from its end.

@@ -193,3 +193,33 @@ func TestAWaveOfAQueueWithoutAKnownServiceEndsOnlyByACount(t *testing.T) {
 		}
 	}
 }
+
+// withStrays adds a dead letter every two minutes.
+func withStrays(act func(*site)) func(*site) {
+	return func(s *site) {
+		act(s)
+		if s.second%120 == 7 {
+			s.letters++
+		}
+	}
+}
+
+func TestStraysNeitherKeepAWaveOpenNorHideTheNext(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, withStrays(parking(1, 3)))
+		s.run(faultAt+420, withStrays(prompt(1)))
+		s.want(t, "untaken", "over")
+		s.run(hour, withStrays(prompt(1)))
+		s.want(t, "untaken", "over")
+		s.run(hour+120, withStrays(parking(1, 3)))
+		s.want(t, "untaken", "over", "untaken")
+	})
+}
+
+func TestAWaveDoesNotEndWithItsTraffic(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, parking(1, 4))
+		s.run(hour, withStrays(prompt(30)))
+		s.want(t, "untaken")
+	})
+}

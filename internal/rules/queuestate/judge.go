@@ -32,8 +32,11 @@ type finding struct {
 	reason   string
 	advice   string // unless that of the kind will do
 	due      bool
+	lingers  bool // it is only due because the queue has not caught up
 	reminder string
 }
+
+func (f finding) isCatchingUp() bool { return f.lingers && f.kind == incident.FallingBehind }
 
 // judge has the rules. The first that applies wins.
 type judge struct {
@@ -60,12 +63,6 @@ func (j *judge) find() (f finding) {
 	}
 	f.due = f.due && !j.isOnlyItsHold(f)
 	return f
-}
-
-// isOnlyItsHold is true for a quiet queue whose few held messages fail at each turn. The hold has its own notification.
-func (j *judge) isOnlyItsHold(f finding) bool {
-	s := &j.status
-	return f.kind == incident.Failing && s.Held > 0 && s.Held+s.Retrying+s.Backlog < minFailures
 }
 
 func (j *judge) lasted(since time.Time, d time.Duration) bool {

@@ -24,7 +24,11 @@ func (j *judge) orDeadLetters(f finding) finding {
 	switch {
 	case !l.Wave.isOn() && f.kind == "" && f.state.Well() && l.fullPlace() != "":
 		return finding{state: Unknown, since: l.CountedAt, reason: l.describeFull()}
-	case !l.Wave.isOn(), f.state == Paused, f.due && !j.isSilenced(f):
+	case !l.Wave.isOn(), f.state == Paused:
+		return f
+	case isCurrent && j.sharesWaveWithHold(f):
+		return j.holdingWithWave(f)
+	case f.due && !j.isSilenced(f):
 		return f
 	case !isCurrent && (f.kind == "" || j.isSilenced(f)):
 		return finding{state: Unknown, since: l.CountedAt, reason: "It got dead letters, and serve cannot count them now"}
@@ -32,6 +36,28 @@ func (j *judge) orDeadLetters(f finding) finding {
 		return f
 	}
 	return finding{state: Failing, kind: incident.Untaken, since: l.Wave.Since, reason: l.describe(j.now), due: j.lasted(l.Wave.Since, waveDelay)}
+}
+
+// sharesWaveWithHold is for one bug, of whose messages a consumer parks a few and holds the rest.
+func (j *judge) sharesWaveWithHold(f finding) bool {
+	return j.held() > 0 && !j.holdsOnlyRetries() && (f.kind == incident.Held || !f.due && f.kind != incident.Failing)
+}
+
+func (j *judge) holdingWithWave(f finding) finding {
+	l := &j.Track.Letters
+	both := j.holding(f.due || j.lasted(l.Wave.Since, waveDelay))
+	both.since = earlier(both.since, l.Wave.Since)
+	both.reason += ". " + l.describe(j.now)
+	return both
+}
+
+// waveNews is empty until the wave is due.
+func (j *judge) waveNews() incident.Failures {
+	l := &j.Track.Letters
+	if !l.Wave.isOn() || !j.lasted(l.Wave.Since, waveDelay) {
+		return incident.Failures{}
+	}
+	return incident.Failures{Since: l.Wave.Since, Count: l.Wave.Count, Text: l.describe(j.now)}
 }
 
 func (l *letters) describe(now time.Time) string {
@@ -88,9 +114,9 @@ func (l *letters) ending() string {
 
 // deletion says how the broker gets rid of messages during this trouble, or is empty.
 func (j *judge) deletion(f finding) string {
-	t := &j.Track
+	t, s := &j.Track, &j.status
 	switch {
-	case f.kind == "", f.kind == incident.Untaken, f.state == Paused, !j.fresh:
+	case f.kind == "", f.kind == incident.Untaken, f.kind == incident.Held && s.Backlog == 0, f.state == Paused, !j.fresh:
 		return ""
 	case t.Abandoned > 0:
 		return "The broker has given up on " + textfmt.Amount(t.Abandoned, "message") + ", and will not deliver them again"
@@ -104,7 +130,7 @@ func (j *judge) deletion(f finding) string {
 		return "The broker deletes what consumers reject, because the queue has no dead-letter queue"
 	}
 	for _, risk := range queues.CheckPause(*t.Limits, nil) {
-		if risk.Level == queues.Refuse && j.status.Backlog > 0 {
+		if risk.Level == queues.Refuse && s.Backlog > 0 {
 			return "Note that " + risk.Detail
 		}
 	}

@@ -166,7 +166,7 @@ func TestHeldMessagesKeepAnAlarmOpenAndHideNoRelapse(t *testing.T) {
 		s.held = 1
 		s.run(2*hour, prompt(1))
 		s.want(t, "stuck")
-		if !strings.Contains(s.status.Reason, "still holds") {
+		if !s.status.Holding {
 			t.Errorf("%+v", s.status)
 		}
 		s.run(2*hour+300, piling)

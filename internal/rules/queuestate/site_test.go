@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 // site simulates a queue second by second, with a server that looks at it as it does on RabbitMQ.
@@ -20,9 +21,11 @@ type site struct {
 	totals, snapshot                      optional.Totals
 	held, finished                        int64
 	heldIsGuess                           bool
-	partitions                            []partitionLog // on Kafka
-	downUntil                             int64          // serve
-	busyUntil                             int64          // the consumer
+	heldFailed                            *queues.FailedCount
+	mainErrors                            map[string]string // by kind, as a read would find them
+	partitions                            []partitionLog    // on Kafka
+	downUntil                             int64             // serve
+	busyUntil                             int64             // the consumer
 	maxWait                               time.Duration
 	guessed, noAcknowledgements           bool
 	phase                                 int64 // of the snapshots
@@ -88,6 +91,7 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 	}
 	seen.Guessed = s.guessed
 	seen.HeldIsGuess = s.heldIsGuess
+	seen.HeldFailed = s.heldFailed
 	seen.MaxWait = s.maxWait
 	seen.IsNew = s.isNew
 	seen.MayHoldDelayedTasks = s.delaysTasks
@@ -106,10 +110,14 @@ func (s *site) look(snapshot optional.Totals, age time.Duration) {
 	var verdict incident.Verdict
 	s.status, verdict = s.queue.Judge(nil, s.now())
 	s.list.Observe(incident.Survey{}, []incident.Verdict{verdict}, func(incident.Source) string { return "" }, s.now())
+	for _, q := range s.list.Questions(s.now()) {
+		s.list.Answer(q, incident.MainError{Title: s.mainErrors[q.Kind]}, s.now())
+	}
 	for _, e := range s.list.Entries() {
 		e.Tell("hook", e.Told["hook"])
 		for _, change := range e.Due("hook") {
 			e.Tell("hook", change.Told)
+			e.NoteNamed(cmp.Or(s.mainErrors[change.Kind], s.mainErrors[incident.Untaken]))
 			s.announced = append(s.announced, change.Kind)
 			s.firstAt = cmp.Or(s.firstAt, s.second)
 		}

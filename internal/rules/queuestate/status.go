@@ -76,6 +76,9 @@ type Status struct {
 	FailedParts FailedParts `json:"-"`
 	Postponed   int64       `json:"postponed,omitempty"`
 
+	// Holding says that held or postponed messages are the reason of the state.
+	Holding bool `json:"-"`
+
 	// DeadLetters wait in DeadLetterQueues or in the store. NewDeadLetters says that new ones are the reason of the state.
 	// UsualDeadLetters may come within five minutes without an alarm.
 	DeadLetters      int64    `json:"dead_letters,omitempty"`

@@ -63,6 +63,7 @@ type Track struct {
 
 	Waits     waits     `json:",omitzero"`
 	Habit     habit     `json:",omitzero"`
+	Hold      hold      `json:",omitzero"`
 	Alarm     alarm     `json:",omitzero"`
 	WellAt    time.Time `json:",omitzero"` // its last incident has ended by then
 	ExcusedAt time.Time `json:",omitzero"` // it was last paused or muted, so the wait until then does not count
@@ -156,6 +157,7 @@ func (q *Queue) Observe(seen incident.Queue, stored int64, now time.Time) (ended
 	t.noteDeadLetters(stored+t.Letters.OnBroker, now)
 	t.Waits.Inherited = cmp.Or(t.Waits.Inherited, t.Progress.takeOldClocks())
 	q.keepReleasedAcceptance()
+	t.inheritHold()
 	q.Glance(seen, now)
 	if t.Trouble == incident.Deleted {
 		t.ReportedAt = time.Time{}

@@ -20,6 +20,7 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	s.Muted = j.isSilenced(f)
 	s.Due = f.due && !s.Muted
 	s.NewDeadLetters = f.kind == incident.Untaken
+	s.Holding = f.kind == incident.Held
 	deletion := j.deletion(f)
 	if deletion != "" {
 		s.Reason += ". " + deletion
@@ -32,11 +33,21 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	v := j.verdict(f)
 	v.MayLose = deletion != "" || j.vanished().due
 	s.Advice = v.Incident.Remedy()
+	if f.kind == "" && j.held() > 0 { // the state does not show it yet, but the queue's new groups wait for its alarm
+		v.Incident.Kind = incident.Held
+		v.Incident.Text = j.describeHold()
+	}
+	if v.Incident.Kind == incident.Held {
+		v.Incident.Count = j.held()
+		v.Incident.Muted = !s.Watched
+	}
 	return *s, v
 }
 
 // current is what people are told.
-func (j *judge) current() finding { return j.orDeadLetters(j.untilCaughtUp(j.find())) }
+func (j *judge) current() finding {
+	return j.orDeadLetters(j.orHold(j.untilCaughtUp(j.find())))
+}
 
 func (j *judge) verdict(f finding) incident.Verdict {
 	s, t := &j.status, &j.Track
@@ -50,25 +61,24 @@ func (j *judge) verdict(f finding) incident.Verdict {
 	if f.state == Paused && len(s.Warnings) > 0 {
 		in.Text += ". Note that " + strings.Join(s.Warnings, ", and ")
 	}
-	relapsed := t.Alarm.isOn() && t.Alarm.Relapses > 0
-	if relapsed {
+	if t.Alarm.isOn() && t.Alarm.Relapses > 0 {
 		f.reminder += fmt.Sprint("/again/", t.Alarm.Relapses)
 	}
 	if until := j.Control.SnoozedUntil; !in.Snoozed && until.After(t.WellAt) {
 		f.reminder += fmt.Sprint("/snoozed/", until.Unix())
 	}
 	return incident.Verdict{
-		Source: j.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: s.Due, Reminder: f.reminder, Relapsed: relapsed,
+		Source: j.Source, Held: s.Held, Incident: in, Undecided: f.state == Unknown, Due: s.Due, Reminder: f.reminder, Lingers: f.lingers,
 		Answered: j.fresh && !t.KeepsDeadLetters || t.Trouble == incident.Uncounted, Unreachable: !j.fresh && t.Trouble == incident.Unreachable,
 		Refused: !j.fresh && t.Trouble == incident.Refused && s.Watched, EverAnswered: !t.AnsweredAt.IsZero(),
-		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Flowing: f.state == Flowing, HeldIsGuess: t.HeldIsGuess,
+		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Wave: j.waveNews(), Hold: j.holdNews(),
 		Busy:        j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
 		DeadLetters: incident.DeadLetterNews{LastAt: t.Letters.LastAt, Places: t.Letters.Wave.Places, Rate: t.Letters.Wave.rate(j.now), Ending: t.Letters.ending()},
 	}
 }
 
 func (j *judge) isSilenced(f finding) bool {
-	hasNoService := (j.Track.NeverConsumed || j.Track.Replaced) && f.kind != incident.Untaken
+	hasNoService := (j.Track.NeverConsumed || j.Track.Replaced) && f.kind != incident.Untaken && f.kind != incident.Held
 	return !j.status.Watched || hasNoService || slices.Contains(j.Control.Muted, f.state)
 }
 

@@ -48,7 +48,7 @@ type consumeFlags struct {
 
 // NewConsume returns the command holdfast consume.
 func NewConsume(r *cmdutil.Runtime) *cobra.Command {
-	f := consumeFlags{queue: newQueueFlags(""), log: daemon.LogFlags{Terminal: newTerminalLog}}
+	f := consumeFlags{queue: newQueueFlags(""), log: daemon.LogFlags{Terminal: newTerminalLog, Text: newTextLog}}
 	cmd := &cobra.Command{
 		Use:   "consume (--queue Q (--http URL | --exec CMD) | --config FILE)",
 		Short: "Consume queues for a service in any language: over HTTP, with a command, or with a worker",

@@ -44,12 +44,12 @@ type terminalLog struct {
 type terminalOutput struct {
 	mu            sync.Mutex
 	w             io.Writer
-	knownErrors   map[string]bool
+	known         knownErrors
 	programLogsIt bool // the program's own log has the stack traces of its handlers
 }
 
 func newTerminalLog(w io.Writer, options *slog.HandlerOptions) slog.Handler {
-	return terminalLog{terminalOutput: &terminalOutput{w: w, knownErrors: map[string]bool{}}, options: options}
+	return terminalLog{terminalOutput: &terminalOutput{w: w}, options: options}
 }
 
 func (l terminalLog) Enabled(_ context.Context, level slog.Level) bool {
@@ -137,7 +137,7 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 	if text == "" {
 		return "", ""
 	}
-	isNew := o.rememberLocked(queue + "\n" + fingerprint.ID(text))
+	isNew := o.known.add(queue + "\n" + fingerprint.ID(text))
 	prefix := handlerPrefix.FindStringSubmatch(text)
 	if prefix != nil {
 		text = text[len(prefix[0]):]
@@ -155,17 +155,6 @@ func (o *terminalOutput) describeLocked(queue, text string) (summary, trace stri
 
 // isDeliberate reports whether a handler has chosen this verdict. Its stack trace would then show no bug.
 func isDeliberate(verdict string) bool { return verdict != "" && verdict != "retry" }
-
-func (o *terminalOutput) rememberLocked(key string) (isNew bool) {
-	if o.knownErrors[key] {
-		return false
-	}
-	if len(o.knownErrors) >= maxKnownErrors {
-		clear(o.knownErrors)
-	}
-	o.knownErrors[key] = true
-	return true
-}
 
 // errorLine names the error that was raised last, and its cause if that is another.
 func errorLine(trace string) string {

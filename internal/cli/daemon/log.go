@@ -20,6 +20,9 @@ type LogFlags struct {
 
 	// Terminal makes the log for a terminal, unless --log is given. It may be nil.
 	Terminal func(io.Writer, *slog.HandlerOptions) slog.Handler
+
+	// Text wraps the log of the format text. It may be nil.
+	Text func(slog.Handler) slog.Handler
 }
 
 // Add registers --log and --log-level.
@@ -50,6 +53,9 @@ func (f *LogFlags) Logger(r *cmdutil.Runtime) (*slog.Logger, error) {
 	}
 	switch f.format {
 	case cmdutil.OutputText:
+		if f.Text != nil {
+			return slog.New(f.Text(slog.NewTextHandler(r.Stderr, o))), nil
+		}
 		return slog.New(slog.NewTextHandler(r.Stderr, o)), nil
 	case cmdutil.OutputJSON:
 		return slog.New(slog.NewJSONHandler(textfmt.TerminalJSON(r.Stderr), o)), nil

@@ -1,0 +1,22 @@
+package consumecmd
+
+import "sync"
+
+// knownErrors has the errors whose stack traces a log has had. Its zero value is empty.
+type knownErrors struct {
+	mu   sync.Mutex
+	keys map[string]bool
+}
+
+func (k *knownErrors) add(key string) (isNew bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.keys[key] {
+		return false
+	}
+	if k.keys == nil || len(k.keys) >= maxKnownErrors {
+		k.keys = map[string]bool{}
+	}
+	k.keys[key] = true
+	return true
+}

@@ -1,0 +1,44 @@
+package consumecmd
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+// textLog has each error's stack trace once, and after that only its line. The field fingerprint leads to the first.
+type textLog struct {
+	slog.Handler
+	known *knownErrors
+}
+
+func newTextLog(all slog.Handler) slog.Handler { return textLog{all, &knownErrors{}} }
+
+func (l textLog) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return textLog{l.Handler.WithAttrs(attrs), l.known}
+}
+
+func (l textLog) WithGroup(name string) slog.Handler {
+	return textLog{l.Handler.WithGroup(name), l.known}
+}
+
+func (l textLog) Handle(ctx context.Context, record slog.Record) error {
+	if l.Enabled(ctx, slog.LevelDebug) {
+		return l.Handler.Handle(ctx, record)
+	}
+	short := slog.NewRecord(record.Time, record.Level, record.Message, record.PC)
+	var queue string
+	for attr := range record.Attrs {
+		text, _ := attr.Value.Any().(string)
+		switch {
+		case attr.Key == "queue":
+			queue = text
+		case attr.Key == "error" && strings.Contains(text, "\n") && !l.known.add(queue+"\n"+fingerprint.ID(text)):
+			attr.Value = slog.StringValue(errorLine(handlerPrefix.ReplaceAllString(text, "")))
+		}
+		short.AddAttrs(attr)
+	}
+	return l.Handler.Handle(ctx, short)
+}

@@ -35,12 +35,18 @@ func (g *Group) filledTitle(shared bool) string {
 
 var (
 	typePattern    = regexp.MustCompile(`^#\.(errors\.[A-Z]|(\w+\.)*([A-Z]\w*)?(Error|Exception)\b)`)
+	statusPattern  = regexp.MustCompile(`^[45]\d\d$`)
 	literalPattern = regexp.MustCompile(`: literal_error\b`)
 )
 
 // namesType reports whether a # stands for the package of an error's type, as in sqlite3.IntegrityError. That is nobody's data.
 func namesType(title string, v fingerprint.Value) bool {
 	return v.At < len(title) && typePattern.MatchString(title[v.At:])
+}
+
+// beginsWithStatus reports whether all of the group's errors begin with one HTTP status. That is nobody's data either.
+func (g *Group) beginsWithStatus(v fingerprint.Value) bool {
+	return v.At == 0 && statusPattern.MatchString(v.Text) && len(g.Blanks) > 0 && len(g.Blanks[0].Values) == 1 && !g.Blanks[0].Many
 }
 
 // plainTitle spells out a code of pydantic that does not explain itself.
@@ -122,8 +128,8 @@ func notifiedTitle(t *tx, id string) string {
 		g.Title = sanitize(newest.group.Title, maxLine) // nothing says any more which words of its own title were hidden
 	}
 	if g.Title == newest.group.Title {
-		types := slices.DeleteFunc(slices.Clone(newest.group.Values), func(v fingerprint.Value) bool { return !namesType(g.Title, v) })
-		g.Title = fingerprint.Fill(g.Title, types)
+		harmless := slices.DeleteFunc(slices.Clone(newest.group.Values), func(v fingerprint.Value) bool { return !namesType(g.Title, v) && !g.beginsWithStatus(v) })
+		g.Title = fingerprint.Fill(g.Title, harmless)
 	}
 	g.Title = plainTitle(g.Title)
 	g.maskTitle(rules, sample)

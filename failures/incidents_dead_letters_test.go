@@ -1,6 +1,7 @@
 package failures_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,9 +28,12 @@ func (s *incidentSite) flow(each func()) {
 
 func (s *incidentSite) getStuck(each func()) {
 	s.work(10, 0, each)
+	s.heard(&s.hook, "found")
 	s.totals.Unsettled = 6
 	s.work(0, 0, each)
-	s.heard(&s.hook, "stuck")
+	if alarm := s.heard(&s.hook, "stuck")[0]; !strings.Contains(alarm.Text, `choose "Allow it"`) {
+		s.Error(alarm.Text)
+	}
 }
 
 func TestIncident_of_dead_letters_needs_new_ones_and_comes_with_each_wave(t *testing.T) {
@@ -37,7 +41,7 @@ func TestIncident_of_dead_letters_needs_new_ones_and_comes_with_each_wave(t *tes
 	s.seen.Hosts = map[string]string{"main": "rabbit.example.com"}
 	s.seeDeadLetters("orders", 200)
 	s.flow(func() {})
-	s.heard(&s.hook)
+	s.heard(&s.hook, "found")
 	for _, messages := range []int64{205, 279} {
 		s.seeDeadLetters("orders", messages)
 		s.flow(func() {})
@@ -58,6 +62,7 @@ func TestIncident_of_dead_letters_counts_a_queue_that_came_with_them(t *testing.
 			s.work(100, 0, func() {})
 			s.seeDeadLetters("orders", 25)
 			s.flow(func() {})
+			s.hook.events = slices.DeleteFunc(s.hook.events, func(n failures.Notification) bool { return n.Kind == "found" })
 			s.heard(&s.hook, want...)
 		})
 	}

@@ -86,7 +86,7 @@ func TestIncident_of_a_queue_is_in_the_status_of_those_who_may_see_it(t *testing
 	s.see(3, 0, 0)
 	s.expect("stalled")
 	for queue, want := range map[string]string{
-		"orders":  "orders on main: Nobody consumes the queue, which has 3 messages. The oldest has waited 2 min. Check the consumer of orders: it is down, or paused for an outage",
+		"orders":  "orders on main: Nobody consumes the queue, which has 3 messages. The oldest has waited 2 min. Check the consumer of orders",
 		"payroll": "",
 	} {
 		status, err := s.store.Within(queue).Status(t.Context())
@@ -95,4 +95,10 @@ func TestIncident_of_a_queue_is_in_the_status_of_those_who_may_see_it(t *testing
 			t.Errorf("%s sees %q", queue, got)
 		}
 	}
+}
+
+func TestAlarm_has_the_status_with_which_all_errors_begin(t *testing.T) {
+	s := newIncidentSite(t)
+	s.fail(2, "401 from https://bank.example/refund?order=17")
+	s.expectText("new", "orders: 401 from //bank.example/ |")
 }

@@ -98,7 +98,7 @@ func TestAnAlarmNamesTheNewErrorOnlyWhereAReadIsHarmless(t *testing.T) {
 			w.pass()
 			w.deadLetter(3, "no rate for the order", nil)
 			w.pass()
-			text := w.heard(&w.hook, "untaken")[0].Text
+			text := w.heard(&w.hook, "found", "untaken")[1].Text
 			if strings.Contains(text, "no rate for the order") != c.named || strings.Contains(text, "bank") || !strings.Contains(text, "3 new") {
 				t.Error(text)
 			}

@@ -12,6 +12,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
+// allowHint names a button of the console.
+const allowHint = `If this wait is normal, choose "Allow it" on its page`
+
 // notificationTexts puts the changes of incidents into words.
 type notificationTexts struct {
 	db               database
@@ -120,6 +123,9 @@ func (nt *notificationTexts) notification(a announcement, named incident.MainErr
 		where = joinPresent(" on ", where, nt.shownBroker(n.Broker))
 	}
 	news := joinPresent(". ", in.Summary(), failed, strings.Join(in.Evidence, ". "), in.Remedy())
+	if a.of.MayBeNormal && !a.OfFailures {
+		news += ". " + allowHint
+	}
 	if a.Told.Over {
 		news = a.of.Ending()
 	}

@@ -68,13 +68,13 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 		return nil
 	}
 	if w.known.Load() == nil {
-		if _, err := w.record(ctx, nil); err != nil {
+		if _, _, err := w.record(ctx, nil); err != nil {
 			return err
 		}
 	}
 	seen := w.look(ctx, *w.known.Load())
 	w.texts.hosts.Store(&seen.Hosts)
-	sources, err := w.record(ctx, &seen)
+	sources, isFirst, err := w.record(ctx, &seen)
 	if err != nil {
 		return err
 	}
@@ -83,6 +83,9 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	err = updateIncidents(ctx, w.db, func(t *tx, s *incidentState) error {
 		for _, in := range unwatched {
 			s.Withdraw(in, w.clock(t))
+		}
+		if isFirst {
+			s.NoteFirstLook(w.clock(t))
 		}
 		s.observeQueues(t, seen, sources, w.clock(t))
 		w.busy.Store(&s.busy)
@@ -97,19 +100,21 @@ func (w *incidentWatcher) watchQueues(ctx context.Context) error {
 	return w.answerQuestions(ctx, questions)
 }
 
-// record stores a look, if there is one, and notes what the next must ask about.
-func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (sources sourceRecords, err error) {
+// record stores a look, if there is one, and notes what the next must ask about. isFirst says that no broker had answered before.
+func (w *incidentWatcher) record(ctx context.Context, seen *incident.Survey) (sources sourceRecords, isFirst bool, err error) {
 	err = w.db.writeWithLock(ctx, failuredb.LockSources, "recording the states of queues", func(t *tx) error {
 		now := w.clock(t)
 		sources = loadSources(t, now)
 		if seen != nil {
+			hadAnswers := sources.haveAnswers()
 			sources.save(t, sources.observe(t, *seen, now), now)
+			isFirst = !hadAnswers && sources.haveAnswers()
 		}
 		w.known.Store(new(sourcesOfFailures(t)))
 		w.watched.Store(new(slices.SortedFunc(maps.Keys(sources), compareSources)))
 		return nil
 	})
-	return sources, err
+	return sources, isFirst, err
 }
 
 // sourcesOfFailures returns the queues whose failures have come through a queue that is drained now.

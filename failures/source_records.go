@@ -67,6 +67,16 @@ func addSourceRecord(q *queuestate.Queue, kind string, record []byte, now time.T
 	return err
 }
 
+// haveAnswers reports whether a broker has ever told a server about a queue or its dead letters.
+func (all sourceRecords) haveAnswers() bool {
+	for _, q := range all {
+		if !q.Track.AnsweredAt.IsZero() || q.Track.HasListedDeadLetters() {
+			return true
+		}
+	}
+	return false
+}
+
 // dropUnwatched removes the queues that servers have stopped asking about, unless they are paused or have replicas.
 func (all sourceRecords) dropUnwatched() (dropped []incident.Source) {
 	lastAsked := map[string]time.Time{}

@@ -50,7 +50,7 @@ func (s sourceQueues) Overview(ctx context.Context, seen incident.Survey, names 
 
 func (s sourceQueues) Record(ctx context.Context, seen incident.Survey) error {
 	w := incidentWatcher{db: s.db, clock: func(t *tx) time.Time { return t.Now }}
-	_, err := w.record(ctx, &seen)
+	_, _, err := w.record(ctx, &seen)
 	return err
 }
 

@@ -32,6 +32,7 @@ const (
 	Finding        = "finding"
 	WebhookFailing = "webhook_failing"
 	Approval       = "approval"
+	Found          = "found"
 
 	Over   = "over"
 	NoNews = "no_news" // nothing waits, but that is no all-clear
@@ -111,9 +112,9 @@ var labels = map[string]string{
 // Label names a kind for people.
 func Label(kind string) string { return cmp.Or(labels[kind], strings.ReplaceAll(kind, "_", " ")) }
 
-// IsReport is true for the result of a plan, which is announced but has no end.
+// IsReport is true for the result of a plan, and for what serve has found at its first start. Those are announced, but have no end.
 func (in Incident) IsReport() bool {
-	return in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
+	return in.Kind == Found || in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
 }
 
 // Where names the queue, or one of several.
@@ -121,7 +122,7 @@ func (in Incident) Where() string {
 	switch {
 	case in.Place != "":
 		return in.Place
-	case len(in.Sources) == 0 || in.Kind == TeamFull || in.Kind == BrokerLost || in.Kind == WebhookFailing:
+	case len(in.Sources) == 0, slices.Contains([]string{TeamFull, BrokerLost, WebhookFailing, Found}, in.Kind):
 		return ""
 	case len(in.Sources) == 1:
 		return in.Sources[0].Queue
@@ -177,9 +178,7 @@ func (in Incident) Remedy() string {
 		return "Check the broker, and serve's connection to it"
 	case WebhookFailing:
 		return "Check its URL in the file of serve"
-	case Stalled:
-		return "Check the consumer of " + in.Where() + ": it is down, or paused for an outage"
-	case Stuck:
+	case Stalled, Stuck:
 		return "Check the consumer of " + in.Where()
 	case Held:
 		return "Check the error, the service and what it depends on"

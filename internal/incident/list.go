@@ -34,6 +34,10 @@ const (
 type List struct {
 	Open  map[string]*Entry `json:",omitempty"` // by key
 	Ended []*Entry          `json:",omitempty"` // until each receiver has heard of it
+
+	// FirstLookAt is zero in a store that an earlier release has filled. Reported is true once its leftovers were raised.
+	FirstLookAt time.Time `json:",omitzero"`
+	Reported    bool      `json:",omitempty"`
 }
 
 // Entry is an incident with its history.
@@ -70,6 +74,11 @@ type Entry struct {
 	NamedErrors []string         `json:",omitempty"`
 
 	MayHaveLost bool `json:",omitempty"` // see [Verdict].MayLose
+	HasLost     bool `json:",omitempty"`
+
+	// These are as in [Verdict].
+	MayBeNormal bool   `json:",omitempty"`
+	Learnt      string `json:",omitempty"`
 
 	Told map[string]Told `json:",omitempty"` // by receiver
 }
@@ -98,18 +107,35 @@ func (e *Entry) Ending() string {
 	if in.IsWave() && in.Dismissal == "" && !in.Unchecked {
 		return e.DeadLetterEnding
 	}
+	if in.Dismissal != "" || in.Unchecked {
+		return in.Ending()
+	}
 	text := in.Ending()
-	afterFailures := strings.Replace(text, caughtUp, "Messages no longer wait too long", 1)
-	switch {
-	case in.Dismissal != "", in.Unchecked:
-	case e.DeadLetterEnding != "":
-		return strings.TrimSuffix(afterFailures, mayNeedReplay) + ". " + e.DeadLetterEnding
-	case e.MayHaveLost:
-		return strings.TrimSuffix(afterFailures, mayNeedReplay) + ". The broker may have dropped messages meanwhile"
-	case e.DeadLettersIn != "":
-		return afterFailures + ". Meanwhile " + e.DeadLettersIn + " got new dead letters"
+	if losses := e.losses(); len(losses) > 0 {
+		text = strings.Replace(text, caughtUp, "Messages no longer wait too long", 1)
+		text = strings.TrimSuffix(text, mayNeedReplay) + ". " + strings.Join(losses, ". ")
+	}
+	if e.Learnt != "" {
+		text += ". " + e.Learnt
 	}
 	return text
+}
+
+// losses says where a queue's messages have gone unprocessed during its incident.
+func (e *Entry) losses() (all []string) {
+	switch {
+	case e.HasLost:
+		all = append(all, "The broker has deleted unread messages meanwhile")
+	case e.MayHaveLost:
+		all = append(all, "The broker may have dropped messages meanwhile")
+	}
+	switch {
+	case e.DeadLetterEnding != "":
+		all = append(all, e.DeadLetterEnding)
+	case e.DeadLettersIn != "":
+		all = append(all, "Meanwhile "+e.DeadLettersIn+" got new dead letters")
+	}
+	return all
 }
 
 // Raise notes that something is wrong now.

@@ -26,8 +26,13 @@ type Verdict struct {
 	Began     time.Time
 	Dismissal string // if it is set, an alert ends at once
 	Unwatched bool
-	Busy      bool // its consumers have had messages lately
-	MayLose   bool // its broker deletes messages
+	Busy      bool      // its consumers have had messages lately
+	MayLose   bool      // its broker deletes messages
+	LostAt    time.Time // its broker was last seen to have deleted unread messages
+
+	MayBeNormal bool   // its alarm is about a wait, which a person could allow
+	Learnt      string // says how its last alarm has raised the max wait
+	Leftovers   Leftovers
 
 	DeadLetters DeadLetterNews
 	Wave, Hold  Failures
@@ -55,6 +60,7 @@ func (l *List) Observe(s Survey, verdicts []Verdict, teamOf func(Source) string,
 		o.observeConsumer(v)
 	}
 	o.observeBrokers(s, verdicts)
+	o.reportLeftovers(s, verdicts)
 	for name, findings := range s.Findings {
 		o.observeFindings(name, findings, verdicts)
 	}
@@ -105,6 +111,10 @@ func (o observer) observeConsumer(v Verdict) {
 	key := v.consumerKey()
 	o.dismiss(key, v.Dismissal)
 	e := o.announced(key)
+	if e != nil {
+		e.HasLost = e.HasLost || v.LostAt.After(e.Since)
+		e.Learnt = v.Learnt
+	}
 	caughtUp := e != nil && !v.Due && e.Kind != Paused && !slices.Contains([]string{Paused, Failing, Untaken, Held}, v.Incident.Kind)
 	switch {
 	case v.Unwatched:
@@ -137,6 +147,7 @@ func (o observer) raiseConsumer(v Verdict) {
 	e := o.list.Open[key]
 	e.Event = cmp.Or(event, e.Event+v.Reminder)
 	e.Began = cmp.Or(e.Began, v.Began)
+	e.MayBeNormal = v.MayBeNormal
 	e.MayHaveLost = e.MayHaveLost || v.MayLose
 	e.noteDeadLetters(v.DeadLetters)
 	e.Pending = e.Pending && !v.Due

@@ -230,7 +230,7 @@ func printStatus(d *storesession.Session, s *queuestate.Status) {
 	d.Printf("%s.", s.Reason)
 	printIncident(d, s)
 	d.Printf("messages:     %s", summaryOf(d, s).Counts(d.Now()))
-	d.Printf("each minute:  %s arrived, %s %s, %s failures", known(s.ArrivedPerMinute), known(s.DonePerMinute), s.DoneLabel(), known(s.FailedPerMinute))
+	d.Printf("each minute:  %s %s, %s failures", known(s.DonePerMinute), s.DoneLabel(), known(s.FailedPerMinute))
 	if s.EmptyInSeconds > 0 {
 		d.Printf("empty in:     about %s", textfmt.Age(s.EmptyIn()))
 	}

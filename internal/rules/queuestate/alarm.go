@@ -16,6 +16,9 @@ type alarm struct {
 	Peak, Limit  time.Duration `json:",omitempty"`
 	Backlog      int64         `json:",omitempty"` // when it began
 
+	// BeganAsBreak is true if all work had stopped, as between the runs of a job. Work that is too slow is no rhythm.
+	BeganAsBreak bool `json:",omitempty"`
+
 	ShortWaitsSince time.Time `json:",omitzero"`
 	Moves           int       `json:",omitempty"` // looks at which messages had left
 
@@ -26,9 +29,9 @@ type alarm struct {
 
 func (a *alarm) isOn() bool { return !a.Since.IsZero() && a.EndedAt.IsZero() }
 
-func (a *alarm) raise(backlog int64, limit time.Duration, now time.Time) {
+func (a *alarm) raise(f finding, backlog int64, limit time.Duration, now time.Time) {
 	if !a.isOn() {
-		*a = alarm{Since: now, Backlog: max(backlog, 0)}
+		*a = alarm{Since: now, Backlog: max(backlog, 0), BeganAsBreak: f.mayBeNormal && f.state != FallingBehind}
 	}
 	if !a.OnlyHeldSince.IsZero() && now.Sub(a.OnlyHeldSince) >= outageDelay {
 		a.Relapses++
@@ -65,7 +68,7 @@ func (q *Queue) follow(now time.Time) {
 		t.ExcusedAt = now
 		t.Alarm.end(now)
 	case f.due:
-		t.Alarm.raise(j.status.Backlog, j.limit, now)
+		t.Alarm.raise(f, j.status.Backlog, j.limit, now)
 	case t.Alarm.isOn():
 		j.followRecovery(f)
 	}
@@ -76,8 +79,7 @@ func (q *Queue) follow(now time.Time) {
 		t.Alarm.Peak = max(t.Alarm.Peak, wait)
 	}
 	t.Unwell = f.kind != "" && !excused
-	nearAlarm := t.Alarm.isOn() || now.Sub(t.Alarm.EndedAt) < aftermath
-	t.Habit.observe(wait, excused || nearAlarm || wait >= j.limit, now)
+	j.followHabit(f, excused)
 }
 
 func (j *judge) followRecovery(f finding) {

@@ -85,10 +85,13 @@ func TestAnAcceptedCronIsStillMissed(t *testing.T) {
 	})
 }
 
-func TestAFourthOutageIsAnnouncedLikeTheFirst(t *testing.T) {
+func TestAFourthLongOutageIsAnnouncedLikeTheFirst(t *testing.T) {
 	eachSeed(t, func(s *site) {
-		s.run(2400, runsWhile(2, func(second int64) bool { return second%600 < 60 || second%600 > 360 }))
+		s.run(4800, runsWhile(2, func(second int64) bool { return second%1200 < 60 || second%1200 > 720 }))
 		s.want(t, slices.Repeat([]string{"stalled", "over"}, 4)...)
+		if s.status.MaxWait() != leastLimit {
+			t.Errorf("%+v", s.status)
+		}
 	})
 }
 

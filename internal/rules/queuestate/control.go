@@ -29,6 +29,7 @@ type Control struct {
 
 	MaxWaitSeconds int64     `json:"max_wait_seconds,omitempty"`
 	AcceptedAt     time.Time `json:"accepted_at,omitzero"`
+	ForgottenAt    time.Time `json:"forgotten_at,omitzero"` // the waits until then do not raise the max wait
 	Unwatched      bool      `json:"unwatched,omitempty"`
 	TakenBy        string    `json:"taken_by,omitempty"`
 	TakenAt        time.Time `json:"taken_at,omitzero"`
@@ -64,7 +65,7 @@ const (
 	Mute      Action = "mute"
 
 	Accept  Action = "accept"   // sets the max wait that the status suggests
-	MaxWait Action = "max-wait" // without a time, the limit is learnt anew
+	MaxWait Action = "max-wait" // without a time, it removes the one that was set, or else the learnt one
 	Unwatch Action = "unwatch"
 	Watch   Action = "watch"
 	Take    Action = "take"
@@ -165,12 +166,7 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 		c.MaxWaitSeconds = int64(change.For.Seconds())
 		return "wait accepted", "the max wait is now " + formatWait(change.For)
 	case MaxWait:
-		c.MaxWaitSeconds = int64(change.For.Seconds())
-		if change.For == 0 {
-			c.AcceptedAt = time.Time{}
-			return "max wait removed", ""
-		}
-		return "max wait set", change.For.String()
+		return c.setMaxWait(change.For, now)
 	case Unwatch, Watch:
 		c.Unwatched = change.Action == Unwatch
 		return "queue " + string(change.Action) + "ed", ""
@@ -185,6 +181,20 @@ func (c *Control) applyToAlarms(change Change, now time.Time) (action, detail st
 		c.Muted = slices.Compact(slices.Sorted(slices.Values(change.States)))
 		return "queue muted", cmp.Or(strings.Trim(fmt.Sprint(c.Muted), "[]"), "nothing")
 	}
+}
+
+func (c *Control) setMaxWait(limit time.Duration, now time.Time) (action, detail string) {
+	wasSet := c.MaxWaitSeconds > 0 || !c.AcceptedAt.IsZero()
+	c.MaxWaitSeconds = int64(limit.Seconds())
+	if limit > 0 {
+		return "max wait set", limit.String()
+	}
+	c.AcceptedAt = time.Time{}
+	if wasSet {
+		return "max wait removed", ""
+	}
+	c.ForgottenAt = now
+	return "max wait removed", "the learnt waits are forgotten"
 }
 
 // PassBrakeWarning says what passing the brake can lose.

@@ -34,6 +34,8 @@ type finding struct {
 	due      bool
 	lingers  bool // it is only due because the queue has not caught up
 	reminder string
+
+	mayBeNormal bool // nothing but a wait is known to be wrong
 }
 
 func (f finding) isCatchingUp() bool { return f.lingers && f.kind == incident.FallingBehind }
@@ -146,7 +148,7 @@ func (j *judge) where(some replicas) string {
 }
 
 func (j *judge) reportedSick() finding {
-	sick, reason, delay := j.reporting.that(Replica.fails), "Most calls fail or hang", failureLasts
+	sick, reason, delay := j.reporting.that(Replica.fails), "The latest calls have failed or hung", failureLasts
 	if len(sick) == 0 {
 		sick, reason, delay = j.reporting.that(Replica.waitsForDependency), "The service or something that it needs is down", outageDelay
 	}

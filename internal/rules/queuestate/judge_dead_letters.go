@@ -118,6 +118,8 @@ func (j *judge) deletion(f finding) string {
 	switch {
 	case f.kind == "", f.kind == incident.Untaken, f.kind == incident.Held && s.Backlog == 0, f.state == Paused, !j.fresh:
 		return ""
+	case t.Waits.LostAt.After(t.WellAt):
+		return "The broker has deleted unread messages"
 	case t.Abandoned > 0:
 		return "The broker has given up on " + textfmt.Amount(t.Abandoned, "message") + ", and will not deliver them again"
 	case t.Limits == nil, len(t.Limits.DeadLetters) > 0, t.Limits.DeadLettersUnknown, t.Limits.Unknown != "":
@@ -126,11 +128,15 @@ func (j *judge) deletion(f finding) string {
 		return fmt.Sprintf("The broker deletes a message at its delivery limit of %d, because the queue has no dead-letter queue", *t.Limits.DeliveryLimit)
 	case t.Waits.Requeued.size() > 0:
 		return ""
-	case f.state == Failing && t.Baseline != nil && j.now.Sub(t.Baseline.DroppedAt) < maxGap && t.Baseline.Aside+t.Baseline.Retrying == 0:
+	case f.state == Failing && t.Baseline != nil && t.Baseline.dropsRejected(j.now):
 		return "The broker deletes what consumers reject, because the queue has no dead-letter queue"
 	}
-	for _, risk := range queues.CheckPause(*t.Limits, nil) {
-		if risk.Level == queues.Refuse && s.Backlog > 0 {
+	return j.riskOfWaiting()
+}
+
+func (j *judge) riskOfWaiting() string {
+	for _, risk := range queues.CheckPause(*j.Track.Limits, nil) {
+		if risk.Level == queues.Refuse && j.status.Backlog > 0 {
 			return "Note that " + risk.Detail
 		}
 	}

@@ -19,6 +19,7 @@ func (j *judge) describe(brakes incident.Brakes) {
 	}
 	j.limit, j.status.MaxWaitOrigin = j.Queue.limit()
 	j.status.MaxWaitSeconds = int64(j.limit.Seconds())
+	j.status.LearntWaitSeconds = int64(j.learntRhythm().Seconds())
 	j.status.DeadLetters = j.Track.Letters.waiting()
 	j.status.DeadLetterQueues = j.Track.DeadLetterQueues()
 	j.status.UsualDeadLetters = j.Track.Letters.Usual
@@ -60,7 +61,7 @@ func (j *judge) describeWaits() {
 	s, w := &j.status, &j.Track.Waits
 	switch {
 	case j.Track.NeverConsumed && j.Track.FirstBacklog > 0:
-		s.Warnings = append(s.Warnings, "it seems abandoned, with an old backlog and no consumer since serve first looked, so it does not alarm until it has had one")
+		s.Warnings = append(s.Warnings, "its backlog was there before serve, which has seen no sign of a consumer, so its wait does not alarm until it does")
 	case j.Track.Replaced:
 		s.Warnings = append(s.Warnings, "it belonged to one process, which another has replaced, so it does not alarm")
 	}

@@ -50,6 +50,11 @@ func (j *judge) standsSince(p place) time.Time {
 	return earlier(p.standsSince(), later(p.since(), j.status.LastSuccess))
 }
 
+// standsAlone reports whether other partitions have moved since p has stood.
+func (j *judge) standsAlone(p place) bool {
+	return p.partition != nil && j.status.LastSuccess.After(j.standsSince(p).Add(settleTime))
+}
+
 func (j *judge) oldest() string {
 	if j.status.WaitSeconds <= 0 {
 		return ""
@@ -65,8 +70,11 @@ func (j *judge) unattended() finding {
 	if j.status.Consumers != 0 || j.status.Backlog <= 0 || polled || probed || j.now.Sub(j.Control.ResumedAt) < settleTime {
 		return finding{}
 	}
+	if j.stands(p) && j.standsAlone(p) { // somebody commits without being a member
+		return finding{}
+	}
 	reason := "Nobody consumes the queue, which has " + j.waiting() + j.oldest()
-	f := finding{state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason, due: j.isLate()}
+	f := finding{state: NoConsumer, kind: incident.Stalled, since: p.since(), reason: reason, due: j.isLate(), mayBeNormal: true}
 	if !j.Track.AppearedAt.IsZero() && j.Track.ConsumedAt.IsZero() && j.status.LastSuccess.IsZero() {
 		f.advice = "The queue is new, and serve has not seen a consumer yet: check that its service has started"
 	}
@@ -101,7 +109,7 @@ func (j *judge) delayed() finding {
 }
 
 func (j *judge) fallingBehind(p place) finding {
-	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), due: j.isLate()}
+	f := finding{state: FallingBehind, kind: incident.FallingBehind, since: p.since(), due: j.isLate(), mayBeNormal: true}
 	f.reason = "It has " + j.waiting() + j.oldest() + ", and the limit is " + formatWait(j.limit)
 	partitions := j.Track.Waits.Partitions
 	late := slices.DeleteFunc(slices.Clone(partitions), func(p partition) bool { return p.wait(j.Track.Waits.CountedAt) < j.limit/2 })
@@ -128,13 +136,15 @@ func (j *judge) stuck(p place) finding {
 	case p.partition != nil && 2*p.partition.Blocked > p.size():
 		f.reason = fmt.Sprintf("An open transaction has held back %s of partition %s for %s", messages, p.partition.Name, age)
 		f.advice = "Find its producer with kafka-transactions.sh describe-producers: the consumer is not at fault"
-	case p.partition != nil && j.status.LastSuccess.After(f.since.Add(settleTime)):
+	case j.standsAlone(p):
 		f.reason = fmt.Sprintf("Partition %s has stood at offset %d for %s, with %s, while others move", p.partition.Name, p.partition.Offset.Or(p.partition.FirstEnd), age, messages)
 		f.advice = "Check that record with holdfast park, and the member that has the partition: more consumers do not help"
 	case j.status.DonePerMinute == incident.Unknown:
 		f.reason = fmt.Sprintf("Its backlog of %s has not shrunk for %s. Nothing says whether any are finished", j.waiting(), age)
+		f.mayBeNormal = true
 	default:
 		f.reason = fmt.Sprintf("Nothing has been finished for %s, although the queue has %s", age, j.waiting())
+		f.mayBeNormal = true
 	}
 	return f
 }

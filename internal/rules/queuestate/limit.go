@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuerole"
 )
 
@@ -15,15 +16,17 @@ const (
 	// peakLifetime outlasts a weekly rhythm.
 	peakLifetime = 8 * 24 * time.Hour
 
-	// aftermath is how long after an alarm the waits may still belong to its cause.
-	aftermath = 30 * time.Minute
+	// mostLearnt bounds how much later an outage alarms after two that were taken for a rhythm.
+	mostLearnt = 10 * time.Minute
 )
 
-// habit is what serve has learnt of a queue's waits. It learns a wait when that has ended, unless it was an incident.
+// habit is what serve has learnt of a queue's waits. It learns a wait when that has ended without help, even if it alarmed.
 type habit struct {
 	Peaks   []peak        `json:",omitempty"` // the two longest, in that order
 	Current time.Duration `json:",omitempty"` // the peak of the wait that has not ended
-	Tainted bool          `json:",omitempty"` // that wait must not be learnt
+
+	// HelpedAt is when somebody last acted on the queue, or when it failed. A wait that began before then is no rhythm.
+	HelpedAt time.Time `json:",omitzero"`
 
 	releasedAcceptance
 }
@@ -33,26 +36,79 @@ type peak struct {
 	Wait time.Duration
 }
 
-// limit takes the second longest wait, so that one slow deploy does not delay the next alarm.
-func (h *habit) limit() time.Duration {
+// rhythm is the second longest wait, so that one slow deploy does not delay the next alarm.
+func (h *habit) rhythm() time.Duration {
 	if len(h.Peaks) < 2 {
-		return leastLimit
+		return 0
 	}
-	return max(leastLimit, h.Peaks[1].Wait*3/2)
+	return h.Peaks[1].Wait
 }
 
-func (h *habit) observe(wait time.Duration, abnormal bool, now time.Time) {
-	h.Peaks = slices.DeleteFunc(h.Peaks, func(p peak) bool { return now.Sub(p.At) > peakLifetime })
+func (h *habit) limit() time.Duration {
+	limit := max(leastLimit, h.rhythm()*3/2)
+	if h.rhythm() >= mostLearnt { // only up to release 0.0.7 was such a wait learnt
+		return limit
+	}
+	return min(limit, mostLearnt)
+}
+
+// forget drops the waits that have expired, and those up to the time at which a person has asked for that.
+func (h *habit) forget(asked, now time.Time) {
+	h.Peaks = slices.DeleteFunc(slices.Clone(h.Peaks), func(p peak) bool { return now.Sub(p.At) > peakLifetime || !p.At.After(asked) })
+}
+
+func (h *habit) observe(wait time.Duration, mayEnd bool, now time.Time) {
 	h.Current = max(h.Current, wait)
-	h.Tainted = h.Tainted || abnormal
-	if abnormal || wait > min(h.Current/2, max(leastLimit/2, h.Current/4)) || h.Tainted && wait > leastLimit/2 {
+	if !now.Add(-wait).After(h.HelpedAt) {
+		h.Current = 0
+	}
+	if !mayEnd || wait > min(h.Current/2, leastLimit/2) { // or the tail of one outage would count as a second
 		return
 	}
-	if !h.Tainted && h.Current > leastLimit/2 {
+	if h.Current > leastLimit/2 && h.Current < max(mostLearnt, h.limit()) {
 		h.learn(peak{now, h.Current})
 	}
 	h.Current = wait
-	h.Tainted = false
+}
+
+// followHabit learns nothing from messages that have only vanished. The broker's counters may take a look to tell.
+func (j *judge) followHabit(f finding, excused bool) {
+	t, c := &j.Track, &j.Control
+	if excused || j.isMoreThanAWait(f) || c.TakenAt.After(t.Habit.HelpedAt) {
+		t.Habit.help(j.now)
+	}
+	t.Habit.forget(c.ForgottenAt, j.now)
+	t.Habit.observe(t.Waits.longest(), !t.Alarm.isOn() || j.vanishing().state == "", j.now)
+}
+
+// isMoreThanAWait reports whether the alarm is about anything but a break in the work.
+func (j *judge) isMoreThanAWait(f finding) bool {
+	t := &j.Track
+	hasFailed := f.due && (f.kind == incident.Failing || f.kind == incident.Braked)
+	leftUnprocessed := t.Hold.Count > 0 || t.Letters.LastAt.Equal(j.now) || t.Waits.LostAt.Equal(j.now)
+	return t.Alarm.isOn() && (!t.Alarm.BeganAsBreak || hasFailed || leftUnprocessed)
+}
+
+// help keeps the current wait from being learnt, even if it ends at this look.
+func (h *habit) help(at time.Time) {
+	h.HelpedAt = at
+	h.Current = 0
+}
+
+// learntRhythm is 0 unless waits that would have alarmed are the reason of the limit.
+func (j *judge) learntRhythm() time.Duration {
+	h := j.habit()
+	if j.status.MaxWaitOrigin != Learnt || h.rhythm() < leastLimit || h.limit() != j.limit {
+		return 0
+	}
+	return h.rhythm()
+}
+
+// habit obeys a person's undo at once, though only the next look stores it.
+func (q *Queue) habit() *habit {
+	h := q.Track.Habit
+	h.forget(q.Control.ForgottenAt, q.Track.AskedAt)
+	return &h
 }
 
 // learn lets a wait that is nearly as long keep a peak from expiring.
@@ -79,7 +135,7 @@ func (q *Queue) limit() (time.Duration, LimitOrigin) {
 	if accepted := q.releasedLimit(); accepted > 0 {
 		return accepted, SetOnPage
 	}
-	limit := max(t.Habit.limit(), 2*t.Every, q.limitByRole())
+	limit := max(q.habit().limit(), 2*t.Every, q.limitByRole())
 	for _, r := range q.Replicas.reporting() {
 		limit = max(limit, time.Duration(r.TimeoutSeconds)*time.Second)
 	}

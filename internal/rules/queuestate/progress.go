@@ -44,6 +44,7 @@ type baseline struct {
 	LastTaken        int64     `json:",omitempty"`
 	Owed             int64     `json:",omitempty"`
 	DroppedAt        time.Time `json:",omitzero"`
+	RedeliveredAt    time.Time `json:",omitzero"`
 }
 
 func grown(from, to int64) int64 { return max(to-from, 0) }
@@ -66,6 +67,11 @@ func (b *baseline) droppedUntil(next *baseline) int64 {
 	return delivered - explained
 }
 
+// dropsRejected is false beside redeliveries, as in a crash loop: the unacknowledged messages have then come back.
+func (b *baseline) dropsRejected(now time.Time) bool {
+	return now.Sub(b.DroppedAt) < maxGap && now.Sub(b.RedeliveredAt) > maxGap && b.Aside+b.Retrying == 0
+}
+
 // stepTo tells successes from failures. An acknowledgement alone is no success, since it also follows a retry's copy.
 func (b *baseline) stepTo(next *baseline) step {
 	finished := next.Finished.Since(b.Finished).Or(0)
@@ -83,6 +89,10 @@ func (b *baseline) stepTo(next *baseline) step {
 		dead = max(dead, abandoned)
 	}
 	looping := min(max(grown(b.Redelivered, next.Redelivered), b.droppedUntil(next)-dead), rejected)
+	next.RedeliveredAt = b.RedeliveredAt
+	if next.Redelivered > b.Redelivered {
+		next.RedeliveredAt = next.At
+	}
 	taken := finished + min(rejected, dead+looping)
 	copied := grown(b.Copies, next.Copies)
 	// Only copies are sure to be new failures. The store also gets old dead letters, and a replay also waits aside.

@@ -46,6 +46,8 @@ func (r Replica) Label() string {
 		return "unknown"
 	case r.Detached && r.is(condition.Well):
 		return "not attached"
+	case r.is(condition.Well), r.is(condition.Failing) && r.RecentDone > r.RecentFailed: // its counts say more than its last calls
+		return "consuming"
 	case r.is(condition.Waiting):
 		return "holding"
 	case r.is(condition.Braked):

@@ -24,6 +24,7 @@ type site struct {
 	heldFailed                            *queues.FailedCount
 	mainErrors                            map[string]string // by kind, as a read would find them
 	partitions                            []partitionLog    // on Kafka
+	logStart                              int64             // of the first partition
 	downUntil                             int64             // serve
 	busyUntil                             int64             // the consumer
 	maxWait                               time.Duration
@@ -160,6 +161,10 @@ func (s *site) lookAtKafka() incident.Queue {
 			p.Offset = optional.Counted(log.commit)
 			p.Finished = p.Offset
 			finished += log.commit
+		}
+		if i == 0 && s.logStart > max(log.commit, 0) {
+			p.Offset = optional.Counted(s.logStart)
+			p.Backlog = log.end - s.logStart
 		}
 		seen.Ready += p.Backlog
 		seen.Totals.Partitions = append(seen.Totals.Partitions, p)

@@ -68,6 +68,9 @@ type Status struct {
 	MaxWaitOrigin  LimitOrigin `json:"max_wait_origin"`
 	Acceptable     bool        `json:"acceptable,omitempty"` // the wait of its last alarm can be accepted as normal
 
+	// LearntWaitSeconds is set if the max wait was raised, because waits of that length have ended twice without help.
+	LearntWaitSeconds int64 `json:"learnt_wait_seconds,omitempty"`
+
 	// SuggestedMaxWaitSeconds is the max wait that accepting would set.
 	SuggestedMaxWaitSeconds int64 `json:"suggested_max_wait_seconds,omitempty"`
 
@@ -123,6 +126,15 @@ func (s Status) Wait() time.Duration { return time.Duration(s.WaitSeconds) * tim
 
 // MaxWait is MaxWaitSeconds as a duration.
 func (s Status) MaxWait() time.Duration { return time.Duration(s.MaxWaitSeconds) * time.Second }
+
+// WhyMaxWait explains a max wait that a rhythm has raised, or is empty.
+func (s Status) WhyMaxWait() string {
+	if s.LearntWaitSeconds == 0 {
+		return ""
+	}
+	rhythm := time.Duration(s.LearntWaitSeconds) * time.Second
+	return fmt.Sprintf("raised to %s, because waits of %s ended twice by themselves", formatWait(s.MaxWait()), formatWait(rhythm))
+}
 
 // SuggestedMaxWait is SuggestedMaxWaitSeconds as a duration.
 func (s Status) SuggestedMaxWait() time.Duration {

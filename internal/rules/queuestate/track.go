@@ -278,6 +278,7 @@ func (q *Queue) addToMinute(counted, reported step, now time.Time) {
 	if running := q.Replicas.reporting().releases(); len(running) > 0 {
 		if i := slices.IndexFunc(running, func(name string) bool { return !slices.Contains(t.Releases, name) }); i >= 0 {
 			t.Minute.Release = running[i]
+			t.Habit.help(now) // a deploy may be the fix
 		}
 		t.Releases = running
 	}

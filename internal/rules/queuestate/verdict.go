@@ -32,6 +32,10 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	}
 	v := j.verdict(f)
 	v.MayLose = deletion != "" || j.vanished().due
+	v.LostAt = q.Track.Waits.LostAt
+	v.MayBeNormal = s.Acceptable && f.mayBeNormal && deletion == ""
+	v.Learnt = j.learnt()
+	v.Leftovers = j.leftovers(f)
 	s.Advice = v.Incident.Remedy()
 	if f.kind == "" && j.held() > 0 { // the state does not show it yet, but the queue's new groups wait for its alarm
 		v.Incident.Kind = incident.Held
@@ -75,6 +79,27 @@ func (j *judge) verdict(f finding) incident.Verdict {
 		Busy:        j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
 		DeadLetters: incident.DeadLetterNews{LastAt: t.Letters.LastAt, Places: t.Letters.Wave.Places, Rate: t.Letters.Wave.rate(j.now), Ending: t.Letters.ending()},
 	}
+}
+
+// learnt is for the end of the alarm whose wait has raised the limit.
+func (j *judge) learnt() string {
+	a := &j.Track.Alarm
+	if why := j.status.WhyMaxWait(); why != "" && a.Limit > 0 && j.limit > a.Limit && (a.isOn() || !j.lasted(a.EndedAt, maxGap)) {
+		return "Its max wait was " + why + ". You can undo that on its page"
+	}
+	return ""
+}
+
+func (j *judge) leftovers(f finding) incident.Leftovers {
+	t := &j.Track
+	left := incident.Leftovers{Unasked: t.AnsweredAt.IsZero() && t.Trouble == ""}
+	if t.NeverConsumed && f.kind != incident.Held {
+		left.Backlog = max(j.status.Backlog, 0)
+	}
+	if !t.Letters.Wave.isOn() { // or its alarm says how many wait
+		left.DeadLetters = t.Letters.waiting()
+	}
+	return left
 }
 
 func (j *judge) isSilenced(f finding) bool {

@@ -19,6 +19,7 @@ type waits struct {
 	Requeued   backlog     `json:",omitzero"` // stands for the messages that circle beside healthy ones
 
 	RequeuedAt time.Time `json:",omitzero"`
+	LostAt     time.Time `json:",omitzero"` // retention was last seen to have deleted unread records
 
 	UsualInFlight int64 `json:",omitempty"` // on a broker that counts no acknowledgements
 
@@ -101,6 +102,9 @@ func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed i
 			size = min(size, grown(p.FirstEnd, now.End))
 		}
 		passed += now.Backlog - size
+		if p.size() > 0 && skipped(now.Offset, now.Finished) > skipped(p.Offset, p.Finished) {
+			w.LostAt = r.now
+		}
 		p.update(size, now.Finished.Since(p.Finished), r)
 		p.Finished = now.Finished
 		p.Offset = now.Offset
@@ -109,6 +113,9 @@ func (w *waits) updatePartitions(seen []optional.Partition, r reading) (passed i
 	}
 	return passed
 }
+
+// skipped is how far the start of a partition has overtaken its group's commit.
+func skipped(offset, finished optional.Count) int64 { return grown(finished.Or(0), offset.Or(0)) }
 
 // noteOvertaken needs two successes that leave the same number of messages. A slow consumer with a large prefetch has more each time.
 func (w *waits) noteOvertaken(ready, unsettled int64, s step, alarmed bool) {

@@ -1,0 +1,59 @@
+package queuestate
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+func TestACrashLoopIsNotSaidToLoseMessages(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.queue.Track.Limits = &queues.Rules{}
+		s.run(faultAt, prompt(2))
+		s.run(1500, func(s *site) {
+			s.arrive(2, 1)
+			s.consumers = 0
+			if s.second%20 == 0 {
+				s.totals.Delivered += min(s.ready, 10)
+				s.totals.Redelivered += min(s.ready, 10)
+			}
+			if strings.Contains(s.status.Reason, "broker") {
+				t.Fatal(s.status.Reason)
+			}
+		})
+		s.run(1800, prompt(2))
+		if ending := s.list.Ended[0].Ending(); s.alarms() != 1 || strings.Contains(ending, "broker") {
+			t.Errorf("%v: %s", s.announced, ending)
+		}
+	})
+}
+
+func TestOneUnreadPartitionIsNamedInAGroupWithoutMembers(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, onKafka(inBatches(1, 5, 0)))
+		stuckAt := s.partitions[2].commit
+		s.run(faultAt+180, func(s *site) {
+			inBatches(1, 5, 0)(s)
+			s.partitions[2].commit = stuckAt
+		})
+		if s.alarms() != 1 || !strings.Contains(s.status.Reason, "Partition orders/2") {
+			t.Errorf("%v: %s", s.announced, s.status.Reason)
+		}
+	})
+}
+
+func TestAQueueWhoseRecordsWereDeletedHasNotCaughtUp(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		s.run(faultAt, onKafka(prompt(2)))
+		down := runsWhile(2, func(int64) bool { return false })
+		s.run(700, down)
+		s.logStart = s.partitions[0].end
+		s.run(1200, down)
+		s.run(1500, prompt(2))
+		s.want(t, "stalled", "over")
+		if ending := s.list.Ended[0].Ending(); strings.Contains(ending, "caught up") || !strings.Contains(ending, "has deleted unread messages") {
+			t.Error(ending)
+		}
+	})
+}

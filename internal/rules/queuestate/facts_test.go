@@ -3,26 +3,16 @@ package queuestate
 import (
 	"strings"
 	"testing"
-
-	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 func TestACrashLoopIsNotSaidToLoseMessages(t *testing.T) {
 	eachSeed(t, func(s *site) {
-		s.queue.Track.Limits = &queues.Rules{}
-		s.run(faultAt, prompt(2))
-		s.run(1500, func(s *site) {
-			s.arrive(2, 1)
-			s.consumers = 0
-			if s.second%20 == 0 {
-				s.totals.Delivered += min(s.ready, 10)
-				s.totals.Redelivered += min(s.ready, 10)
-			}
+		s.run(40*minute, func(s *site) {
+			crashLoop(s)
 			if strings.Contains(s.status.Reason, "broker") {
 				t.Fatal(s.status.Reason)
 			}
 		})
-		s.run(1800, prompt(2))
 		if ending := s.list.Ended[0].Ending(); s.alarms() != 1 || strings.Contains(ending, "broker") {
 			t.Errorf("%v: %s", s.announced, ending)
 		}

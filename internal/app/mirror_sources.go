@@ -1,10 +1,12 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -40,7 +42,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 	if err != nil {
 		return nil, err
 	}
-	archives := s.leaveOutArchives(&l)
+	archives := s.leaveOutArchives(ctx, catalog, &l)
 	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept(), archives: archives, costly: catalog.CostlyList}
 	for _, q := range l.Kept() {
 		source := mirrorSource(q)
@@ -63,8 +65,8 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 }
 
 // leaveOutArchives takes the archives that nobody has named out of l. A replay of the copy's messages would empty them, and
-// each failure would count twice. Where only a name speaks for an archive, it adds a gap.
-func (s *mirrorSources) leaveOutArchives(l *queues.Listing) (archives []string) {
+// each failure would count twice. Where nothing proves which queue is the archive, it adds a gap.
+func (s *mirrorSources) leaveOutArchives(ctx context.Context, catalog *queues.Catalog, l *queues.Listing) (archives []string) {
 	whole := queues.Listing{Queues: slices.Clone(l.Queues)}
 	l.Queues = slices.DeleteFunc(l.Queues, func(q queues.FailureQueue) bool {
 		if slices.Contains(s.names, q.Name) {
@@ -74,7 +76,7 @@ func (s *mirrorSources) leaveOutArchives(l *queues.Listing) (archives []string) 
 			archives = append(archives, q.Name)
 			return true
 		}
-		original := whole.OriginalByName(q)
+		original := cmp.Or(whole.OriginalByName(q), strings.Join(catalog.Rivals(ctx, whole, q), " or "))
 		if original != "" {
 			why := fmt.Sprintf("it may be an archive of %s: to read it, run holdfast console %s", original, textfmt.ShellOperands(q.Name))
 			l.Gaps = append(l.Gaps, queues.Gap{Queue: q.Name, Why: why})

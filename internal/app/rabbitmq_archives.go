@@ -8,11 +8,17 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// markArchives fills [queues.FailureQueue].CopiesOf from the bindings.
+// markArchives fills [queues.FailureQueue].CopiesOf and Twins from the bindings.
 func markArchives(index *topology.Index, all []queues.FailureQueue) {
 	for i := range all {
 		q := &all[i]
 		for _, source := range q.Sources {
+			if twins := twinsOf(index, source, q.Name); len(twins) > 0 {
+				if q.Twins == nil {
+					q.Twins = map[string][]string{}
+				}
+				q.Twins[source] = twins
+			}
 			if original := originalQueue(index, source, q.Name); original != "" {
 				if q.CopiesOf == nil {
 					q.CopiesOf = map[string]string{}
@@ -21,6 +27,35 @@ func markArchives(index *topology.Index, all []queues.FailureQueue) {
 			}
 		}
 	}
+}
+
+// twinsOf returns the queues that get a dead letter of source together with queue. It tries the key of each binding that
+// may be relevant, and lets a pattern stand for the keys that match it.
+func twinsOf(index *topology.Index, source, queue string) (twins []string) {
+	from := index.Queue(source)
+	if from == nil {
+		return nil
+	}
+	exchange, has := from.DeadLetter()
+	if !has {
+		return nil
+	}
+	bindings := index.From(exchange)
+	if from.Text(topology.ArgDeadLetterKey) != "" { // all its letters take the same way
+		bindings = bindings[:min(len(bindings), 1)]
+	}
+	tried := map[string]bool{}
+	for _, b := range bindings {
+		if tried[b.Key] {
+			continue
+		}
+		tried[b.Key] = true
+		if reached := deadLetterDestinations(index, source, b.Key); slices.Contains(reached, queue) {
+			twins = append(twins, reached...)
+		}
+	}
+	slices.Sort(twins)
+	return slices.DeleteFunc(slices.Compact(twins), func(name string) bool { return name == queue })
 }
 
 // originalQueue returns the queue that is named after source, if it certainly gets every dead letter of source that

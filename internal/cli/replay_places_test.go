@@ -236,3 +236,16 @@ func TestReplay_offers_its_option_for_malformed_messages(t *testing.T) {
 	r := f.runWith("n\n", "replay", "orders")
 	f.want(r, cmdutil.ExitIncomplete, "this leaves 1 malformed message", "--malformed", "this refuses 1 message", "Replay 1 message to orders?")
 }
+
+func TestReplay_sends_equal_letters_without_an_id_from_one_queue_only(t *testing.T) {
+	f := newFake(t)
+	f.addDeadLetterQueue(queues.FailureQueue{Name: "orders_error", Evidence: queues.EvidenceName, Conventional: true})
+	for _, queue := range []string{"orders.dlq", "orders.dlq", "orders_error"} {
+		f.addLetter(queue, `{"order":1}`, nil)
+	}
+	f.addLetter("orders_error", `{"order":2}`, nil)
+	f.want(f.run("replay", "orders"), cmdutil.ExitIncomplete, "replayed 3,", "refused 1")
+	if got := f.bodiesIn("orders_error"); !slices.Equal(got, []string{`{"order":1}`}) {
+		t.Errorf("equal content proves no copy, so it must stay: %v", got)
+	}
+}

@@ -54,6 +54,10 @@ type FailureQueue struct {
 	// It is only known on RabbitMQ.
 	CopiesOf map[string]string
 
+	// Twins has, by source, the other queues into which an exchange puts some of the same dead letters. It is only known on
+	// RabbitMQ.
+	Twins map[string][]string
+
 	// Namespace is that of the consumers that park there. It is only known on RabbitMQ.
 	Namespace string
 

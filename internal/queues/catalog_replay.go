@@ -30,6 +30,41 @@ func (q FailureQueue) IsArchiveOf(isKnown func(queue string) bool) bool {
 	return len(q.Sources) > 0 && !slices.ContainsFunc(q.Sources, func(source string) bool { return q.CopiesOf[source] == "" || !isKnown(q.CopiesOf[source]) })
 }
 
+// Rivals returns the other queues of l that get the same dead letters as q, and are at least as likely to have the
+// originals. If there are any, only a person can say which to empty. A queue has none if it is the best for one source.
+func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals []string) {
+	sources := q.Sources
+	if l.Source != "" {
+		sources = []string{l.Source}
+	}
+	for _, source := range sources {
+		before := len(rivals)
+		for _, other := range l.Queues {
+			if slices.Contains(q.Twins[source], other.Name) && c.rankAsOriginal(ctx, other, source) >= c.rankAsOriginal(ctx, q, source) {
+				rivals = append(rivals, other.Name)
+			}
+		}
+		if len(rivals) == before {
+			return nil
+		}
+	}
+	slices.Sort(rivals)
+	return slices.Compact(rivals)
+}
+
+// rankAsOriginal is higher for a queue that is less likely to be an archive.
+func (c *Catalog) rankAsOriginal(ctx context.Context, q FailureQueue, source string) int {
+	switch {
+	case q.Forwards, c.isConsumed(ctx, q):
+		return 0
+	case NamedAsArchive(q.Name, source):
+		return 1
+	case !queuename.NamedAfter(q.Name, source):
+		return 2
+	}
+	return 3
+}
+
 // OriginalByName returns another dead-letter queue of l with the same source as q, if only q is named as an archive. It is a guess.
 func (l *Listing) OriginalByName(q FailureQueue) string {
 	for _, source := range sourcesOrName(q) {
@@ -63,7 +98,7 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 		return "somebody consumes it"
 	case q.Forwards:
 		return "its messages move on by themselves"
-	case c.sharesRoute(l.Source, q, others):
+	case c.sharesRoute(l.Source, q, others), len(c.Rivals(ctx, l, q)) > 0:
 		return "the same route leads to another queue"
 	case NamedAsArchive(q.Name, l.Source):
 		return "its name suggests an archive"

@@ -65,6 +65,39 @@ func TestArchive_is_neither_counted_nor_emptied(t *testing.T) {
 	})
 }
 
+func TestArchive_may_be_either_of_two_queues_without_a_telling_name(t *testing.T) {
+	for kind, key := range map[string]string{"fanout": "", "topic": "#"} {
+		t.Run(kind, func(t *testing.T) {
+			onRabbitMQ(t, func(s *rabbitMQSite) {
+				s.must(s.ch.ExchangeDeclare("dlx", kind, true, false, false, false, nil))
+				s.declare(s.source, amqp.Table{"x-dead-letter-exchange": "dlx"})
+				for _, queue := range []string{"graveyard", "morgue"} {
+					s.declare(queue, nil)
+					s.must(s.ch.QueueBind(queue, key, "dlx", false, nil))
+				}
+				s.publish("", s.source, nil)
+				s.rejectInto("graveyard")
+				s.awaitListed("morgue")
+				if copied := s.copiedQueues(); len(copied) > 0 {
+					s.Errorf("a console has read %v", copied)
+				}
+				if copied := s.copiedQueues("morgue"); !slices.Equal(copied, []string{"morgue"}) {
+					s.Errorf("a console for one of them has read %v", copied)
+				}
+				if config, _ := s.says([]string{"console", "--print-config"}, "may be an archive of morgue"); strings.Contains(config, "dead_letters:") {
+					s.Error("serve would empty an archive")
+				}
+				s.says([]string{"replay", "orders"}, "with --from")
+				s.says([]string{"replay", "orders", "--from", "morgue"}, "replayed 3,")
+				s.says([]string{"replay", "orders"}, "with --from")
+				if s.count("orders") != letters || s.count("graveyard") != letters {
+					s.Errorf("the queue has %d, and the archive %d", s.count("orders"), s.count("graveyard"))
+				}
+			})
+		})
+	}
+}
+
 func TestArchive_is_not_taken_for_a_queue_that_gets_other_letters(t *testing.T) {
 	onRabbitMQ(t, func(s *rabbitMQSite) {
 		s.failInto("direct", "graveyard", "paid")

@@ -68,7 +68,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 				o.Named = queues
 				o.Queue = broker.QueueName(cmd.Context(), b, o.Queue)
 				f.location.NoteHiddenHolds(cmd.Context(), r)
-				if done, err := f.runInStore(cmd.Context(), queues); done {
+				if done, err := f.runInStore(cmd.Context(), r, b, queues, o); done {
 					return err
 				} else if err != nil {
 					return (&moveRun{Runtime: r, pastVerb: "replayed", replayID: o.ID}).ensureJSONResult(err)
@@ -76,7 +76,7 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 				if f.schedule.Unattended() {
 					return cmdutil.Usagef("nothing was done: --keep-trying and --after-release need holdfast serve, and these messages are not in its failure store")
 				}
-				return f.run(cmd.Context(), r, b, queues, o)
+				return f.run(cmd.Context(), r, b, queues, o, nil)
 			})
 		},
 	}

@@ -1,6 +1,7 @@
 package movecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
@@ -29,6 +31,7 @@ type replayJob struct {
 	gate    *moves.Gate
 	watcher *replayWatcher
 	preview *preview
+	stored  *storedPart // nil unless a failure store takes some of the places
 
 	parts    []*replayPart
 	expected map[string]int // copies, by destination
@@ -37,7 +40,7 @@ type replayJob struct {
 }
 
 // run replays from each place that has selected messages.
-func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker, sources []string, o triage.ReplayOptions) error {
+func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker, sources []string, o triage.ReplayOptions, stored *storedPart) error {
 	if f.dryRun {
 		f.wait = 0
 	}
@@ -50,7 +53,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 		return err
 	}
 	j := &replayJob{
-		Runtime: r, flags: f, broker: b, options: o, gate: gate, watcher: watcher,
+		Runtime: r, flags: f, broker: b, options: o, gate: gate, watcher: watcher, stored: stored,
 		preview: newPreview(r, o.Select, true), expected: map[string]int{}, targets: targetCounts{},
 	}
 	err = j.count(ctx, sources)
@@ -75,6 +78,9 @@ func (j *replayJob) count(ctx context.Context, sources []string) error {
 			continue
 		}
 		err = errors.Join(err, j.countPlace(ctx, at))
+	}
+	if j.stored != nil {
+		return err
 	}
 	return errors.Join(err, j.countHolds(ctx, err != nil))
 }
@@ -160,8 +166,14 @@ func (j *replayJob) goesOnlyToNamedQueue() bool {
 	return j.options.Route == triage.RouteQueue && len(to) == 1 && slices.Contains(j.Args, to[0])
 }
 
+func (j *replayJob) isBesidePlan() bool { return j.stored != nil && j.stored.start != nil }
+
 func (j *replayJob) confirm(ctx context.Context) error {
 	parts, goal := j.ready()
+	isEstimate := slices.ContainsFunc(parts, func(p *replayPart) bool { return p.isEstimate })
+	if j.isBesidePlan() {
+		return j.stored.start(plancmd.Rest{Messages: goal, IsEstimate: isEstimate, Queues: j.destinations()})
+	}
 	where := "their queues"
 	if to := j.destinations(); j.options.Route == triage.RouteOrigin {
 		where = "the exchanges they came from"
@@ -169,7 +181,7 @@ func (j *replayJob) confirm(ctx context.Context) error {
 		where = to[0]
 	}
 	switch {
-	case slices.ContainsFunc(parts, func(p *replayPart) bool { return p.isEstimate }):
+	case isEstimate:
 		return j.Confirm(ctx, "Replay about %s to %s?", textfmt.Count(goal, "message"), where)
 	case goal == 0:
 		return nil
@@ -236,13 +248,19 @@ func (j *replayJob) total() (all triage.Outcome) {
 func (j *replayJob) report(ctx context.Context, sources []string, err error) error {
 	all := j.total()
 	j.explainResult(ctx, all)
+	if j.flags.dryRun && j.stored != nil && !j.JSON() { // its one result line is for the plan, too
+		all.Moved += j.stored.messages
+		all.Total += j.stored.messages
+	}
 	err = errors.Join(err, j.printResult(all, err))
 	moved := all.Moved
 	if j.flags.dryRun {
 		moved = 0
 	}
 	err = warnOfLimit(err, j.options.Limit, moved)
-	if err == nil { // what becomes of the others must not hide a missing one
+	if j.isBesidePlan() { // the plan may have the ids that were not found here
+		err = cmp.Or(err, j.flags.location.Coverage.CheckComplete())
+	} else if err == nil { // what becomes of the others must not hide a missing one
 		err = j.flags.checkNoneIsMissed(j.options, all)
 	}
 	if j.watcher.Following == nil && moved > 0 && !j.JSON() && j.BrokerURL == "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -112,16 +113,17 @@ func (p *replayPart) count(ctx context.Context) error {
 
 // guardNewLetters is for the letters that a replay sends although nobody has named their destination or their queue: those
 // without an origin in the queue's own dead-letter queue, and those of a further place. If such a letter looks like a
-// wrapper, a person must have seen the warning.
+// wrapper, a person must have seen the warning. Beside a failure store, its rule for secrets holds, too.
 func (p *replayPart) guardNewLetters(ctx context.Context, depth broker.Depth) {
 	mayBeSent := func(m *broker.Stored) bool { return !moves.MayBeWrapper(m) || p.job.asks() && p.wasRead }
-	if p.isFurther {
-		p.options.Veto = func(m *broker.Stored, _ broker.Action) (string, error) {
-			if mayBeSent(m) {
-				return "", nil
-			}
+	p.options.Veto = func(m *broker.Stored, _ broker.Action) (string, error) {
+		switch {
+		case p.job.stored != nil && moves.IsSecret(p.job.stored.secrets, m):
+			return queues.Secret.Refusef(sensitive.Refusal), nil
+		case p.isFurther && !mayBeSent(m):
 			return queues.UnclearPayload.Refusef("its body looks like a wrapper around the message"), nil
 		}
+		return "", nil
 	}
 	isNamed := p.options.Queue != "" && !p.options.Force && len(p.source.Also) == 0 && p.options.Route == triage.RouteQueue
 	if !isNamed || p.isOurs || depth.Empty() || !p.job.flags.location.IsOwnDeadLetterQueue(ctx, p.from, p.options.Queue, depth) {

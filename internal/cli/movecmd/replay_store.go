@@ -2,13 +2,35 @@ package movecmd
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // runInStore replays by a plan if a failure store has the messages.
-func (f *replayFlags) runInStore(ctx context.Context, queues []string) (done bool, err error) {
-	return f.location.Broker.RedirectToPlan(ctx, f.storeRequest(queues))
+func (f *replayFlags) runInStore(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []string, o triage.ReplayOptions) (done bool, err error) {
+	w := f.storeRequest(queues)
+	w.Rest = func(ctx context.Context, planned int, start func(plancmd.Rest) error) error {
+		secrets, err := sensitive.Parse(f.location.Broker.Store.Snapshot.Policy.SensitiveKeys)
+		if err != nil {
+			return fmt.Errorf("the store's sensitive_keys: %w", err)
+		}
+		o.Limit = max(o.Limit-planned, 0)
+		return f.run(ctx, r, b, queues, o, &storedPart{messages: planned, start: start, secrets: secrets})
+	}
+	return f.location.Broker.RedirectToPlan(ctx, w)
+}
+
+// storedPart is the part of a replay that lies in a failure store. Its plan also has the held messages.
+type storedPart struct {
+	messages int
+	secrets  sensitive.Rule           // of the store's policy
+	start    func(plancmd.Rest) error // nil in a dry run, and without messages
 }
 
 // storeRequest lets the plan take all failed messages of the queues. A held message is on its way to its queue, and its

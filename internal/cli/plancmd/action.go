@@ -32,6 +32,9 @@ type Action struct {
 
 	// BeforeStart exports the messages of a discard, and may be nil. If it fails, the plan is cancelled.
 	BeforeStart func(context.Context, *View) error
+
+	// Rest replays the messages that are still on the broker. It may be nil.
+	Rest RestFunc
 }
 
 // Run makes the plan for an action, shows it, asks, and starts it.
@@ -53,19 +56,20 @@ func Run(ctx context.Context, d *storesession.Session, a Action) (err error) {
 		}
 	}
 	if a.DryRun {
-		return dryRun(ctx, d, f.request, f.changes.Diff, &a.Management)
+		return dryRun(ctx, d, f.request, f.changes.Diff, &a.Management, a.Rest)
 	}
 	p, err := MakePlan(ctx, d, f.request, cmp.Or(a.Why, "REASON"))
 	if err != nil {
 		return err
 	}
-	if err := p.confirmAndStart(ctx, &a); err != nil { // an open plan would keep its messages from the next one
-		return errors.Join(err, d.Plans.Cancel(context.WithoutCancel(ctx), p.Plan.ID, d.AuditAction("it was not started")))
+	started, restErr := p.startWithRest(ctx, &a)
+	if !started { // an open plan would keep its messages from the next one
+		return errors.Join(restErr, d.Plans.Cancel(context.WithoutCancel(ctx), p.Plan.ID, d.AuditAction("it was not started")))
 	}
 	if err = p.afterStart(ctx, a.Wait); err == nil && (len(p.Plan.Refused)+len(p.Plan.Taken) > 0 || p.Plan.Held.Missed()) {
 		err = cmdutil.Incomplete("some messages that match were left out: " + p.subcommand("show"))
 	}
-	return err
+	return errors.Join(err, restErr)
 }
 
 // fitTo takes held messages only if a server would send them, and wrappers only if a person is asked.
@@ -96,7 +100,7 @@ func checkAction(d *storesession.Session, a *Action) error {
 	return nil
 }
 
-func (p *View) confirmAndStart(ctx context.Context, a *Action) error {
+func (p *View) checkAndPreview(ctx context.Context) error {
 	err := p.awaitTargetCheck(ctx)
 	risk, refused := queues.Refusal(p.Plan.Risks(&p.Snapshot.Status))
 	if refused { // the error says it
@@ -108,9 +112,11 @@ func (p *View) confirmAndStart(ctx context.Context, a *Action) error {
 	if refused && err == nil {
 		err = &moves.RefusedError{Risk: risk}
 	}
-	if err == nil {
-		err = p.Confirm(ctx, "%s", p.question(a.Schedule))
-	}
+	return err
+}
+
+func (p *View) confirmAndStart(ctx context.Context, a *Action, rest Rest) error {
+	err := p.Confirm(ctx, "%s", p.question(a.Schedule, rest))
 	if err == nil && a.BeforeStart != nil {
 		err = a.BeforeStart(ctx, p)
 	}

@@ -24,7 +24,7 @@ type dryRunLine struct {
 }
 
 // dryRun prints what a plan would do. editDiff is that of an edit which the person has just made.
-func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, editDiff []string, api *cmdutil.ManagementFlags) error {
+func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, editDiff []string, api *cmdutil.ManagementFlags, rest RestFunc) error {
 	searching, clearProgress := d.ShowSearch(ctx)
 	would, err := askForDryRun(searching, d, r, api)
 	clearProgress()
@@ -41,9 +41,27 @@ func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, ed
 	}
 	storesession.WarnUnchecked(d.Runtime, would.Unchecked)
 	if d.JSON() {
-		return d.EmitJSON(line)
+		err = d.EmitJSON(line)
+	} else {
+		err = printDryRun(ctx, d, r, &line)
 	}
-	if err := printGroups(d, would.Groups, groupTitles(ctx, d, &would)); err != nil {
+	if rest = rest.after(would.Moved, r.Limit); err == nil && rest != nil {
+		return rest(ctx, int(would.Moved), nil)
+	}
+	if err != nil || d.JSON() {
+		return err
+	}
+	noun := "stored message"
+	if would.Held.Total > 0 {
+		noun = "message"
+	}
+	d.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(would.Moved, noun))
+	return nil
+}
+
+func printDryRun(ctx context.Context, d *storesession.Session, r failures.Request, line *dryRunLine) error {
+	would := &line.DryRun
+	if err := printGroups(d, would.Groups, groupTitles(ctx, d, would)); err != nil {
 		return err
 	}
 	v := render.Details{W: d.Stdout}
@@ -60,11 +78,6 @@ func dryRun(ctx context.Context, d *storesession.Session, r failures.Request, ed
 	if would.Refusal != "" {
 		d.Warnf("this is refused: %s", cmdutil.WordRefusals(would.Refusal))
 	}
-	noun := "stored message"
-	if would.Held.Total > 0 {
-		noun = "message"
-	}
-	d.Printf("dry run: would %s %s; nothing was changed", r.Kind, textfmt.Amount(would.Moved, noun))
 	return nil
 }
 

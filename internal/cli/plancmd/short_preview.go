@@ -3,6 +3,7 @@ package plancmd
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,13 +45,16 @@ func (p *View) showShortPreview(details *storebackend.PlanDetails) error {
 }
 
 // question has the whole count, since it is the only one.
-func (p *View) question(s storebackend.Schedule) string {
+func (p *View) question(s storebackend.Schedule, rest Rest) string {
 	plan := &p.Plan
-	messages := textfmt.Amount(plan.Total, "message")
+	messages := textfmt.Amount(plan.Total+int64(rest.Messages), "message")
+	if rest.IsEstimate {
+		messages = "about " + messages
+	}
 	switch {
 	case plan.Kind == failures.Discard:
 		return "Discard " + messages + "?"
-	case len(plan.Targets) == 1:
+	case len(plan.Targets) == 1 && !slices.ContainsFunc(rest.Queues, func(q string) bool { return q != plan.Targets[0].Queue }):
 		return fmt.Sprintf("Replay %s to %s%s?", messages, plan.Targets[0].Queue, schedulePhrase(s))
 	}
 	return fmt.Sprintf("Replay %s to their queues%s?", messages, schedulePhrase(s))

@@ -166,6 +166,7 @@ func (f *Location) ReplayTargets(ctx context.Context, r *cmdutil.Runtime, b app.
 	targets, err := f.findReplayTargets(ctx, r, b, queues, o.Select, o.Force)
 	byPosition := slices.ContainsFunc(o.Select.IDs, IsPosition) // it names a message of one queue only
 	targets = slices.DeleteFunc(targets, func(at Target) bool { return at.Further && (byPosition || at.Queue == o.Queue) })
+	targets = slices.DeleteFunc(targets, func(at Target) bool { return f.Broker.StoredQueues[at.Queue] != nil }) // a plan takes those
 	f.announce(ctx, gate, targets, o.Queue)
 	return targets, err
 }

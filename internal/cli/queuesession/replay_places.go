@@ -18,7 +18,14 @@ func (f *Location) candidates(ctx context.Context, l queues.Listing) []queues.Fa
 	if best := f.Catalog.Choose(ctx, originals); len(best) > 0 {
 		return best[:1]
 	}
-	return f.Catalog.Choose(ctx, l)
+	best := f.Catalog.Choose(ctx, l)
+	if !f.Purpose.TakesEveryPlace || len(best) != 1 || !f.Catalog.HasMessages(ctx, best[0].Name) {
+		return best
+	}
+	for _, rival := range f.Catalog.Rivals(ctx, l, best[0]) { // it may be empty because its letters were replayed
+		best = append(best, queues.FailureQueue{Name: rival})
+	}
+	return best
 }
 
 // replayTakes reports whether the command is a replay, and takes q although nobody has named it.

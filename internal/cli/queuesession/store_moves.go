@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -30,6 +31,9 @@ type MoveRequest struct {
 
 	// TakesOwnLetters also takes the letters that name no queue, from the own dead-letter queue of a named one.
 	TakesOwnLetters bool
+
+	// Rest replays from the queues that the store does not take. If it is nil, the command names them.
+	Rest plancmd.RestFunc
 
 	adopts bool         // it has selected such letters
 	holds  plannedHolds // for a plan with IncludeHeld
@@ -97,11 +101,33 @@ func (v *Broker) RedirectToPlan(ctx context.Context, w MoveRequest) (done bool, 
 	w.holds = holds
 	f, text := v.equivalentPlan(ctx, places, numbers, selection, w)
 	v.nameHeldBesidePlan(ctx, &w, f, otherHolds)
+	if v.takesRest(ctx, w, places, others) {
+		if len(numbers)+len(holds) == 0 {
+			return true, w.Rest(ctx, 0, nil)
+		}
+		w.Action.Rest = w.Rest
+		others = nil
+	}
 	done, err = v.runOrAdvise(ctx, w, f, text, others)
 	if err == nil && partial {
 		err = cmdutil.Incomplete("this leaves out the messages whose queue is not known, or not confirmed")
 	}
 	return done, err
+}
+
+// takesRest reports whether a replay also sends the messages of others, which the store does not take. The command itself
+// sends them, so it must not where a second person, a team or a schedule decides. Nor does it if both sides have dead
+// letters, because nothing would notice copies among them.
+func (v *Broker) takesRest(ctx context.Context, w MoveRequest, stored []triage.Place, others []Target) bool {
+	store := &v.Store.Snapshot
+	if w.Rest == nil || len(w.Queues) == 0 || v.unproven || store.Policy.Approval || !store.Whole || w.Action.Schedule.Unattended() {
+		return false
+	}
+	isDead := func(p triage.Place) bool { return v.Location.Describe(p.Queue).Role == queues.RoleDead }
+	if slices.ContainsFunc(stored, isDead) && slices.ContainsFunc(others, func(at Target) bool { return isDead(at.Place) }) {
+		return false
+	}
+	return v.describeUnstored(ctx, others) != ""
 }
 
 func (v *Broker) namesQueues(w MoveRequest) bool {

@@ -58,6 +58,18 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	return string(h.Sum(nil)), at.Topic
 }
 
+// contentFor stands in for the id of a letter that has none, and is "" if Holdfast has parked m. Equal content is no proof
+// of a copy, so it counts only for one target, and nothing is ever removed because of it.
+func contentFor(m *broker.Stored, t *target) string {
+	if m.Capture != nil {
+		return ""
+	}
+	h := sha256.New()
+	fmt.Fprintf(h, "%q %q %q %v ", t.Name, m.Message.Type, m.Message.CorrelationID, m.Message.Headers)
+	h.Write(m.Message.Body)
+	return string(h.Sum(nil))
+}
+
 // positionOf returns where the original of m is in its topic or stream. Its result has no topic if m does not say.
 func positionOf(m *broker.Stored) dlqformat.KafkaSource {
 	sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string)
@@ -75,6 +87,7 @@ func SharedByGroups(m *broker.Stored) bool { return positionOf(m).Topic != "" }
 func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
 	id, _ := originalOf(m)
 	if id == "" {
+		facts.SentFrom = cmp.Or(c.sentFrom(contentFor(m, t), m.Queue), facts.SentFrom)
 		return nil
 	}
 	facts.SentFrom = cmp.Or(c.sentFrom(id, m.Queue), facts.SentFrom)
@@ -178,6 +191,9 @@ func (c *copyTracker) add(m *broker.Stored, t *target) {
 		return
 	}
 	id, topic := originalOf(m)
+	if id == "" {
+		id = contentFor(m, t)
+	}
 	if to, _, _ := strings.Cut(t.Name, "/"); id == "" || topic != "" && (t.Detour || t.ReplayTopic != "" || to != topic) { // no other group gets it
 		return
 	}

@@ -86,7 +86,7 @@ func (w *webhook) receive(_ http.ResponseWriter, r *http.Request) {
 	}
 	var texts []string
 	for _, event := range digest.Events {
-		if event.Queue == w.Source {
+		if event.Queue == w.Source && event.Kind != "found" {
 			texts = append(texts, event.Text)
 		}
 	}

@@ -33,7 +33,11 @@ func (s *deployment) leaveDeadLetterWave() {
 	url, next := s.webhook()
 	defer s.start(current, "serve --config watch.yaml --webhook "+url, "--listen", "/health/ready")()
 	s.failWave("new", recordedWave)
-	if sent := next(); len(sent) != 1 || sent[0].Kind != incident.Untaken {
+	sent := next()
+	if len(sent) == 1 && sent[0].Kind == incident.Found { // the old dead letter
+		sent = next()
+	}
+	if len(sent) != 1 || sent[0].Kind != incident.Untaken {
 		s.t.Fatalf("want a notification of the dead letters: %+v", sent)
 	}
 	s.expectWave(1 + recordedWave)

@@ -20,7 +20,7 @@ type process struct {
 	ended chan struct{} // closed when it has ended
 }
 
-// run starts a Java program of the jars with a heap of so many MiB. Its logs
+// run starts a class of the jars, or a source file, with a heap of so many MiB. Its logs
 // and all that it keeps are in the server's folder.
 func (s *Server) run(t testing.TB, name, class string, heap int) *process {
 	t.Helper()

@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	_ "embed"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -22,6 +23,9 @@ const (
 	stopTakes  = time.Minute
 	logTail    = 8 << 10 // bytes
 )
+
+//go:embed testdata/LoopbackBroker.java
+var loopbackBroker string
 
 // Server is a cluster of one broker that belongs to one test. Its methods may
 // be called by one goroutine at a time, except for URL.
@@ -71,8 +75,8 @@ func (s *Server) Restart(t testing.TB) {
 
 // findJars returns where the jars are, or why the server cannot run.
 func findJars() (dir, reason string) {
-	if _, err := exec.LookPath("java"); err != nil {
-		return "", "java is not installed"
+	if _, err := exec.LookPath("javac"); err != nil {
+		return "", "no JDK is installed"
 	}
 	cache := os.Getenv("HOLDFAST_CACHE")
 	if cache == "" {
@@ -110,8 +114,9 @@ func (s *Server) configure(t testing.TB, settings []string) {
 		"autoCreateTopicEnable=false", "autoCreateSubscriptionGroup=false",
 	}, settings...)
 	for name, content := range map[string]string{
-		"namesrv.conf": "listenPort=" + namePort + "\nbindAddress=127.0.0.1\n",
-		"broker.conf":  strings.Join(lines, "\n") + "\n",
+		"namesrv.conf":        "listenPort=" + namePort + "\nbindAddress=127.0.0.1\n",
+		"broker.conf":         strings.Join(lines, "\n") + "\n",
+		"LoopbackBroker.java": loopbackBroker,
 	} {
 		if err := os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
@@ -121,7 +126,7 @@ func (s *Server) configure(t testing.TB, settings []string) {
 
 func (s *Server) startBroker(t testing.TB) {
 	t.Helper()
-	s.store = s.run(t, "broker", "org.apache.rocketmq.broker.BrokerStartup", 384)
+	s.store = s.run(t, "broker", filepath.Join(s.dir, "LoopbackBroker.java"), 384)
 	awaitListening(t, s.store, s.brokerAddr)
 	testenv.Eventually(t, startTakes, "the broker is known to the name server", func() bool {
 		s.store.check(t)

@@ -37,6 +37,7 @@ type conn struct {
 	emulator         atomic.Pointer[bool] // nil until the server has answered
 
 	destinations destinationCache
+	counts       sync.Map // of the *pulledCount under way, by subscription
 
 	mu          sync.Mutex
 	err         error                // once dead is closed

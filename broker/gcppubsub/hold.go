@@ -116,10 +116,10 @@ func isRecall(m *pubsubpb.PubsubMessage) bool { return m.GetAttributes()[attrRec
 
 // recall makes the consumers release the messages that they have hidden until they are due. Each passes the recall on, and
 // the scan removes it. To consumers of earlier releases it is a held message that is not due.
-func (c *conn) recall(ctx context.Context, topic string) error {
+func (c *conn) recall(ctx context.Context, topic, token string) error {
 	const never = 2 * maxRetention
 	err := c.publish(ctx, topic, &pubsubpb.PubsubMessage{Attributes: map[string]string{
-		attrRecall: "true", attrWait: strconv.FormatInt(never.Milliseconds(), 10), attrLegacyDue: strconv.FormatInt(time.Now().Add(never).UnixMilli(), 10),
+		attrRecall: token, attrWait: strconv.FormatInt(never.Milliseconds(), 10), attrLegacyDue: strconv.FormatInt(time.Now().Add(never).UnixMilli(), 10),
 	}})
 	if err == nil {
 		wait.Sleep(ctx, hold.RecallPause/2)

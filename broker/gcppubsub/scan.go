@@ -71,10 +71,8 @@ func (b *Broker) newStoredReader(c *conn, queue string, src source) *storedReade
 func (s *storedReader) newSource(ctx context.Context, at scannedSubscription, wait time.Duration) *scanSource {
 	source := &scanSource{leaseQueue: leaseQueue{s.conn, at.path}, reader: s, at: at, wait: wait, clock: newServerClock(), targets: map[broker.Target]destination{}}
 	if kind := at.queue.GetLabels()[label]; kind == kindHold || kind == kindRetry {
-		source.recalled = true
-		if err := s.conn.recall(ctx, at.queue.GetTopic()); err != nil {
-			source.doubt = "consumers hide held messages, and could not be asked for them: " + err.Error()
-		}
+		source.recaller = &recaller{}
+		source.sendRecall(ctx)
 	}
 	return source
 }
@@ -88,8 +86,7 @@ type scanSource struct {
 	at       scannedSubscription
 	wait     time.Duration
 	clock    *serverClock
-	recalled bool
-	doubt    string
+	recaller *recaller // nil unless consumers hide the messages
 
 	notBefore time.Time // the earliest end of the scan
 
@@ -98,6 +95,7 @@ type scanSource struct {
 	// Only Receive writes these.
 	emptyRun, longestGap int // empty answers in a row: now, and the most before a message
 	timedOut, hasKeys    bool
+	hasMessages          bool // it has received some
 
 	targets map[broker.Target]destination // only Send uses it
 
@@ -128,12 +126,13 @@ func (s *scanSource) Receive(ctx context.Context, most int, wait time.Duration) 
 
 // accept notes what the messages show about their queue, and leaves out recalls.
 func (s *scanSource) accept(ctx context.Context, list []leasedMessage) []leasedMessage {
+	s.hasMessages = s.hasMessages || slices.ContainsFunc(list, func(r leasedMessage) bool { return !isRecall(r.Message.GetMessage()) })
 	return slices.DeleteFunc(list, func(r leasedMessage) bool {
 		m := r.Message.GetMessage()
 		s.clock.observe(m)
 		s.hasKeys = s.hasKeys || m.GetOrderingKey() != ""
-		if s.recalled && isRecall(m) {
-			s.Delete(ctx, []string{r.Receipt}) // or else a consumer does
+		if s.recaller != nil && isRecall(m) {
+			s.takeRecall(ctx, r)
 			return true
 		}
 		return false
@@ -141,12 +140,12 @@ func (s *scanSource) accept(ctx context.Context, list []leasedMessage) []leasedM
 }
 
 // Exhausted asks for more empty answers once some have proved wrong.
-func (s *scanSource) Exhausted(_ context.Context, q sift.Quiet) (over bool, doubt string, err error) {
+func (s *scanSource) Exhausted(ctx context.Context, q sift.Quiet) (over bool, doubt string, err error) {
 	if time.Now().Before(s.notBefore) {
 		s.emptyRun = 0 // these answers may be right, although messages follow
 		return false, "", nil
 	}
-	switch doubt = s.doubt; {
+	switch doubt = s.recaller.doubt(); {
 	case q.LostResponse:
 		doubt = "the answer to a pull was lost, and its messages are hidden until their ack deadline"
 	case q.Empty == 0:
@@ -154,7 +153,8 @@ func (s *scanSource) Exhausted(_ context.Context, q sift.Quiet) (over bool, doub
 	case q.Leased > 0 && s.hasKeys && s.at.queue.GetEnableMessageOrdering():
 		doubt = "with message ordering, a message that stays can hide later ones with its key"
 	}
-	return q.For >= s.wait*time.Duration(1+min(s.longestGap, 2)) || s.emptyRun >= quietAnswers+2*s.longestGap, doubt, nil
+	isQuiet := q.For >= s.wait*time.Duration(1+min(s.longestGap, 2)) || s.emptyRun >= quietAnswers+2*s.longestGap
+	return isQuiet && !s.recallAgain(ctx), doubt, nil
 }
 
 // Delete ends the scan if it fails: with exactly-once delivery, the other leases are likely over too.

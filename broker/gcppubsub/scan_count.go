@@ -10,6 +10,7 @@ import (
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
@@ -20,12 +21,59 @@ const (
 	furtherPulls = 4
 )
 
-func (s *storedReader) count(ctx context.Context, at scannedSubscription) (int, error) {
+// pulledCount is the result of one count, for all who wait for it.
+type pulledCount struct {
+	done      chan struct{}
+	messages  int
+	isShort   bool // somebody else may have had messages
+	err       error
+	abandoned bool // its caller has given up
+}
+
+// shortCount is the [readcost.Source] of a queue that may have more messages than were counted.
+type shortCount struct{ readcost.Fixed }
+
+// IsShort is for the counter of failed messages.
+func (shortCount) IsShort() bool { return true }
+
+// depth tells [readcost.Inspect] if its number may be short.
+func (s *storedReader) depth(ctx context.Context, at scannedSubscription) (int, error) {
+	c := s.count(ctx, at)
+	if c.isShort {
+		readcost.Supply(ctx, s.queue, shortCount{readcost.Fixed(at.readFacts())})
+	}
+	return c.messages, c.err
+}
+
+// count joins a count that is under way, because two would hide messages from each other.
+func (s *storedReader) count(ctx context.Context, at scannedSubscription) pulledCount {
+	for {
+		entry, isUnderWay := s.conn.counts.LoadOrStore(at.path, &pulledCount{done: make(chan struct{})})
+		c, _ := entry.(*pulledCount)
+		if !isUnderWay {
+			c.messages, c.isShort, c.err = s.countByPulling(ctx, at)
+			c.abandoned = ctx.Err() != nil
+			s.conn.counts.Delete(at.path)
+			close(c.done)
+			return *c
+		}
+		select {
+		case <-ctx.Done():
+			return pulledCount{err: ctx.Err()}
+		case <-c.done:
+		}
+		if !c.abandoned {
+			return *c
+		}
+	}
+}
+
+func (s *storedReader) countByPulling(ctx context.Context, at scannedSubscription) (n int, isShort bool, err error) {
 	keep := func(context.Context, *broker.Stored) (broker.Action, error) { return broker.Action{}, nil }
 	run := &sift.Run{Options: broker.SiftOptions{Limit: maxCount}, Pick: keep}
 	source := countSource{s.newSource(ctx, at, countWait)}
-	_, err := sift.Scan(ctx, run, source, source.config())
-	return run.Sum.Seen, err
+	over, err := sift.Scan(ctx, run, source, source.config())
+	return run.Sum.Seen, !over && source.recaller.doubt() != "", err
 }
 
 // countSource is a scan that needs neither the order nor the content of its messages.

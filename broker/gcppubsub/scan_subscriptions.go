@@ -129,7 +129,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (broker.Depth, error) 
 		var d broker.Depth
 		switch {
 		case pulls:
-			d.Messages, err = b.newStoredReader(c, queue, src).count(ctx, at)
+			d.Messages, err = b.newStoredReader(c, queue, src).depth(ctx, at)
 		case b.conf.Backlog != nil:
 			d, err = b.conf.Backlog(ctx, at.path)
 		default:

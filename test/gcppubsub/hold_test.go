@@ -3,12 +3,15 @@ package gcppubsub
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	driver "github.com/holdfast-mq/holdfast/broker/gcppubsub"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -21,6 +24,39 @@ func TestHold_that_cannot_return_is_reported(t *testing.T) {
 	s.publish(t, at.queue, &broker.Message{Body: []byte("a")})
 	must(t, settle(t, at.receive(), at.stamped(broker.FateHold, 1)))
 	testenv.Eventually(t, patience, "a warning", func() bool { return at.warnings("orders-hold", "orders-back") == 1 })
+}
+
+// Each driver stands for a process. The first has two callers, as serve has.
+func TestHold_is_counted_whole_by_all_who_count_at_once(t *testing.T) {
+	t.Parallel()
+	const held = 3
+	s, first := newOrders(t, counting)
+	second := s.openDriver(t, func(*driver.Config) {})
+	at := s.openSession(t, "orders", nil)
+	for range held {
+		s.send(t, "orders-hold", "", &broker.Message{Body: []byte("a"), Headers: map[string]any{"holdfast-wait": time.Hour.Milliseconds()}})
+	}
+	counts := contents.AtOnce([]*driver.Broker{first, first, second}, func(b *driver.Broker) contents.Held {
+		counter := contents.Counter{Driver: b, Holds: contents.HoldsOf(b)}
+		return counter.Held(t.Context(), at.queue, contents.HoldCount{})
+	})
+	for _, got := range counts {
+		if got.Messages != held {
+			t.Errorf("counted %d of %d: %v", got.Messages, held, got.Err)
+		}
+	}
+}
+
+// A consumer that is not asked keeps its held messages hidden.
+func TestHold_is_uncounted_if_no_recall_can_be_sent(t *testing.T) {
+	t.Parallel()
+	s := newTestEnv(t, counting, on("Publish", func(any) error { return status.Error(codes.PermissionDenied, "no") }))
+	s.make(t, "orders-hold", func(sub *pubsubpb.Subscription) { sub.Labels = map[string]string{"holdfast": "hold"} })
+	b := s.openDriver(t, func(*driver.Config) {})
+	counter := contents.Counter{Driver: b, Holds: contents.HoldsOf(b)}
+	if got := counter.Held(t.Context(), "orders", contents.HoldCount{}); got.Err != nil || got.Failed.Failed != contents.Uncounted {
+		t.Errorf("got %+v", got)
+	}
 }
 
 // While the step after a copy fails, each poll would make one more.

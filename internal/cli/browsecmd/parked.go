@@ -308,6 +308,7 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 		return fmt.Errorf("%s: %w", s.Queue, err)
 	}
 	if depth.Approximate {
+		shut = withUnreached(shut, s, depth, outcome)
 		depth.Messages = l.correctEstimate(s.Queue, depth.Messages, &outcome)
 	}
 	l.location.Coverage.WarnIfDoubtful(l.Runtime, s.Queue, outcome)
@@ -335,6 +336,16 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.Found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages - live, Closed: shut.Messages, Why: shut.Why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
 	}
 	return nil
+}
+
+// withUnreached adds the held messages that the broker has counted, but has not handed out.
+func withUnreached(shut queuesession.SkippedQueue, s queuesession.ListedQueue, depth broker.Depth, o triage.Outcome) queuesession.SkippedQueue {
+	n := depth.Messages - o.Total
+	if s.Found.Role != queues.RoleHold || o.Incomplete == "" || n <= 0 {
+		return shut
+	}
+	why := cmp.Or(shut.Why, "another client has them. They come back by themselves while a consumer runs")
+	return queuesession.SkippedQueue{ListedQueue: s, Messages: shut.Messages + n, Why: why}
 }
 
 // correctEstimate returns how many messages wait, as far as a scan has shown it.

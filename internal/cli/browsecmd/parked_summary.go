@@ -25,13 +25,14 @@ func (l *parkedListing) tally(s queuesession.ListedQueue, depth broker.Depth, un
 	if shown.Count == t.Messages {
 		t.Newest = shown.Newest
 	}
-	if s.Found.Role == queues.RoleHold && t.Messages == 0 && o.Incomplete != "" { // on SQS its consumer may have them all
+	t.AtLeast = s.Found.Role == queues.RoleHold && o.Incomplete != "" && unseen == 0
+	if t.AtLeast && t.Messages == 0 {
 		t = queuesession.Tally{Messages: queuesession.Uncounted}
 	}
 	l.tallies[s.Queue] = t
 	l.depths[s.Queue] = depth
 	l.unread += unseen
-	l.failed.AddFailed(queues.CountFailed(int64(shown.Count - postponed)))
+	l.failed.AddFailed(queues.FailedCount{Failed: int64(shown.Count - postponed), FailedAtLeast: t.AtLeast || t.Messages == queuesession.Uncounted})
 	switch {
 	case unseen == 0:
 	case l.selection.Empty():

@@ -205,7 +205,7 @@ func holdQueueOf(ctx context.Context, r *cmdutil.Runtime, source string) string 
 // depthOfHold calls a hold empty unless it is known to have messages, because a scan may have to recall them from their consumer.
 func (f *Location) depthOfHold(ctx context.Context, r *cmdutil.Runtime, q queues.FailureQueue) (broker.Depth, error) {
 	depth, err := f.inspectFound(ctx, r, f.Broker.Broker, q)
-	if err != nil || depth.Messages == 0 || !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead() {
+	if err != nil || depth.Messages == 0 && !contents.IsShort(depth) || !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead() {
 		return broker.Depth{}, ctx.Err() // NotBrowsed names it
 	}
 	f.Coverage.warnOfCost(r, q.Name, depth.Cost(ctx, readcost.OwnQueue))

@@ -52,6 +52,7 @@ type Contents struct {
 type Tally struct {
 	Messages int       // may be [Uncounted]
 	AtMost   bool      // some may be of other queues
+	AtLeast  bool      // a read of a hold may have missed some
 	Newest   time.Time // of their failures; zero unless all were read
 
 	// Of the messages in a hold, Read were read, and Postponed of those have not failed.

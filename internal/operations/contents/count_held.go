@@ -94,10 +94,11 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 func (c *Counter) ForgetSamples() { c.samples.Clear() }
 
 // failedInHold takes an unread message for a failed one, which needs a person. That is in doubt unless some were read,
-// and all of those have failed.
+// all of those have failed, and the count is exact.
 func (t Tally) failedInHold() queues.FailedCount {
 	failed := queues.CountFailed(int64(t.Messages - t.Postponed))
-	failed.FailedAtMost = t.Read < t.Messages && (t.Read == 0 || t.Postponed > 0)
+	failed.FailedAtMost = t.Read < t.Messages && (t.Read == 0 || t.Postponed > 0 || t.Approximate)
+	failed.FailedAtLeast = failed.FailedAtLeast || t.AtLeast
 	return failed
 }
 
@@ -120,7 +121,7 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) (hold countedHol
 	if busy {
 		hold.Messages = cmp.Or(max(hold.Messages, listed.Messages), Uncounted)
 	}
-	if q.Messages == 0 && q.Approximate && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent() { // on Pub/Sub a count is a read
+	if IsShort(q) || wasNotCounted(ctx, q) {
 		hold.Messages = Uncounted
 	}
 	if hold.Messages <= 0 {
@@ -131,10 +132,23 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) (hold countedHol
 		hold.charge = cost.Warning()
 	}
 	sample := c.sampleHold(ctx, q, how.Reading)
-	hold.Read = min(sample.read, hold.Messages)
-	hold.Postponed = min(sample.postponed, hold.Messages)
 	hold.example = sample.example
+	if !isBilled(ctx, q) { // one example says nothing of the others
+		hold.Read = min(sample.read, hold.Messages)
+		hold.Postponed = min(sample.postponed, hold.Messages)
+	}
 	return hold
+}
+
+// IsShort reports whether another reader may have hidden messages from the count of q, which Pub/Sub makes by pulling them.
+func IsShort(q readcost.Queue) bool {
+	count, knows := q.Source().(interface{ IsShort() bool })
+	return knows && count.IsShort()
+}
+
+// wasNotCounted is for Pub/Sub, where a count is a read.
+func wasNotCounted(ctx context.Context, q readcost.Queue) bool {
+	return q.Messages == 0 && q.Approximate && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
 }
 
 // readRestOfHold is for a caller that has counted a hold, but has not seen all of its messages.

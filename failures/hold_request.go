@@ -27,7 +27,7 @@ const (
 	counterHoldRequests = "hold_requests"
 	counterHoldsReadAt  = "holds_read_at" // the last heartbeat of a reader, in microseconds
 
-	holdReadTimeout    = time.Minute
+	holdReadTimeout    = 3 * time.Minute // on SQS, a consumer hides a held message for one minute at a time
 	holdAnswerInterval = 50 * time.Millisecond
 )
 

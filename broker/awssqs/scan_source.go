@@ -66,7 +66,8 @@ type scanSource struct {
 	grouped bool // a FIFO queue whose messages share groups
 	native  bool // see [broker.SiftOptions]
 
-	highestCount int // of receives
+	highestCount int       // of receives
+	hiddenAt     time.Time // when it last waited for messages that another client had
 }
 
 func (s *scanSource) Read(ctx context.Context, l *rawMessage) (*broker.Stored, error) {
@@ -116,11 +117,13 @@ func (s *scanSource) Exhausted(ctx context.Context, q sift.Quiet) (over bool, do
 	case missing <= 0:
 		return true, "", nil
 	case hidden && (lostResponse || s.broker.names.isOurs(s.queue)): // a hold poller hides them for two leases
-		return q.For > 2*(s.broker.conf.Lease+pollWait), doubt + "another client has them", nil
+		s.hiddenAt = time.Now()
+		return q.For > 2*s.broker.conf.Lease+quietPatience, doubt + "another client has them", nil
 	case blocked:
 		return true, doubt + "a FIFO queue shows ten messages of a group at most, until those are removed", nil
 	}
-	return q.For >= quietPatience, doubt + "another client has them, they are delayed, or the count is a minute behind", nil
+	quiet := min(q.For, time.Since(s.hiddenAt)) // what has only just reappeared comes with the next receive
+	return quiet >= quietPatience, doubt + "another client has them, they are delayed, or the count is a minute behind", nil
 }
 
 func (*scanSource) InOrder(p picked) bool { return isFIFO(p.Action.Target.Queue) }

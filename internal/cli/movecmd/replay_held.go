@@ -139,9 +139,14 @@ func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
 	outcome, err := j.gate.ReplayHeld(ctx, j.flags.location.Holds, contents.Hold(*p.hold), p.options)
 	p.progress.Clear()
-	if outcome.Incomplete == moves.HoldWasChanging {
+	switch n := p.goal - outcome.Moved - outcome.Failed - outcome.Refused; {
+	case outcome.Incomplete == moves.HoldWasChanging:
 		j.doubtHeld(*p.hold)
-	} else if n := p.goal - outcome.Moved - outcome.Failed - outcome.Refused; n > 0 && err == nil {
+	case n <= 0, err != nil:
+	case outcome.Incomplete != "": // they are hidden, and may be due much later
+		j.flags.location.Coverage.Incomplete = true
+		queuesession.Hold{Queue: p.hold.Queue, Source: p.hold.Source, Unread: n}.NoteLeft(j.Runtime, &j.flags.selector, "resume")
+	default:
 		j.Notef("%s: its consumer has taken %s meanwhile, and returns them itself", p.from, textfmt.Count(n, "held message"))
 	}
 	return p.finish(outcome, err)

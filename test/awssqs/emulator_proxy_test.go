@@ -22,6 +22,9 @@ type emulatorProxy struct {
 	kumo  string
 	sends sync.RWMutex // for writing while a message is sent
 
+	// deadLetterSources has, by dead-letter queue, the ARN that SQS would report with each message. kumo reports none.
+	deadLetterSources sync.Map
+
 	mu     sync.Mutex
 	groups map[string]string         // by message id
 	hidden map[string]*hiddenMessage // by receipt
@@ -40,7 +43,14 @@ var emulator = sync.OnceValue(func() string { return kumo.NewServer().URL })
 // kumoURL starts a proxy of kumo.
 func kumoURL(t *testing.T) string {
 	t.Helper()
-	f := &emulatorProxy{kumo: emulator(), groups: map[string]string{}, hidden: map[string]*hiddenMessage{}}
+	return newEmulatorProxy().start(t)
+}
+
+func newEmulatorProxy() *emulatorProxy {
+	return &emulatorProxy{kumo: emulator(), groups: map[string]string{}, hidden: map[string]*hiddenMessage{}}
+}
+
+func (f *emulatorProxy) start(t *testing.T) string {
 	before := httptest.NewServer(f)
 	t.Cleanup(before.Close)
 	return before.URL
@@ -185,6 +195,9 @@ func (f *emulatorProxy) received(request entry, answer []byte) []byte {
 		a, _ := m["Attributes"].(map[string]any)
 		if group := f.groups[id]; group != "" {
 			a["MessageGroupId"], a["SequenceNumber"] = group, m["SequenceNumber"]
+		}
+		if source, has := f.deadLetterSources.Load(nameIn(request.QueueURL)); has {
+			a["DeadLetterQueueSourceArn"] = source
 		}
 		for old, h := range f.hidden {
 			if h.message == id {

@@ -30,19 +30,19 @@ func (s *testEnv) command(t *testing.T, line string, want ...string) string {
 	return got
 }
 
-func TestCommands_mention_dead_letters_beside_a_parked_subscription(t *testing.T) {
+func TestCommands_replay_dead_letters_beside_a_parked_subscription(t *testing.T) {
 	t.Parallel()
 	s, _ := newOrders(t, counting)
 	s.openSession(t, "orders", nil)
 	s.fill(t, "orders-dead", 2, deadOfOrders)
-	s.command(t, "replay orders --yes", "2 dead letters", "--from orders-dead")
+	s.command(t, "replay orders --yes", "replayed 2,", "this takes the dead letters in orders-dead")
 }
 
-func TestCommands_say_how_to_replay_a_dead_letter_without_an_origin(t *testing.T) {
+func TestCommands_replay_an_own_dead_letter_without_an_origin(t *testing.T) {
 	t.Parallel()
 	s, _ := newOrders(t, counting)
 	s.fill(t, "orders-dead", 1, map[string]string{"tenant": "7"})
-	s.command(t, "replay orders --yes --accept-charge", "nothing says where it came from", "--to-queue")
+	s.command(t, "replay orders --yes --accept-charge", "replayed 1,")
 }
 
 func TestCommands_publish_reaches_a_plain_subscriber_or_says_that_it_does_not(t *testing.T) {

@@ -40,10 +40,13 @@ func (c *cell) holdfast(args ...string) string {
 func (c *cell) checkCommands(want number) {
 	c.Helper()
 	c.checkCommand("parked", want)
-	if c.hasStore && c.BillsReads && want.Failed == 0 { // serve counts such a hold only every five minutes
+	if c.hasServe && c.BillsReads && want.Failed == 0 { // serve counts such a hold only every five minutes
 		return
 	}
 	want = c.withoutReading(want)
+	if c.SharesDeadLetters && !c.hasStore && want.Failed > 0 {
+		want.FailedAtMost = true
+	}
 	if c.hasStore {
 		c.poll("queue has the number", func() (string, bool) {
 			out, _ := c.try("queue", c.Source, "--output=json")
@@ -84,11 +87,14 @@ func numberInLines(output string) (_ number, found bool) {
 
 func (c *cell) replayByCommand(flags ...string) {
 	c.service.fix()
-	text := c.holdfast(append([]string{"replay", c.Source, "--yes"}, flags...)...)
 	result := fmt.Sprintf("replayed %d", c.failed().Failed)
-	if c.hasStore {
+	if c.hasStore && c.WaitsLong {
+		result = fmt.Sprintf("%d messages", c.failed().Failed)
+	} else if c.hasStore {
+		flags = append(flags, "--wait")
 		result = fmt.Sprintf("done %d", c.failed().Failed)
 	}
+	text := c.holdfast(append([]string{"replay", c.Source, "--yes"}, flags...)...)
 	if !strings.Contains(text, result) {
 		c.Errorf("the replay does not say %q", result)
 	}

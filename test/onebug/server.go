@@ -56,6 +56,7 @@ func (c *cell) startServer(args ...string) *server {
 
 // startServe names the queue, because RocketMQ lists none. Without a store, that only chooses what serve watches.
 func (c *cell) startServe(flags ...string) *server {
+	c.hasServe = true
 	lists := fmt.Sprintf("queues: [%q]", c.Source)
 	if c.hasStore {
 		lists += fmt.Sprintf(", dead_letters: [%q]", c.DeadLetters)

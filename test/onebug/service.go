@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
@@ -75,11 +76,20 @@ func (s *service) record() map[string]int {
 	return maps.Clone(s.processed)
 }
 
-func (c *cell) startService() {
+func (c *cell) openBroker() broker.Broker {
+	if c.Open != nil {
+		return c.Open(c.T)
+	}
 	b, err := app.Open(c.Context(), app.Config{URL: c.Broker})
 	must(c.T, err)
+	return b
+}
+
+func (c *cell) startService() {
+	b := c.openBroker()
 	c.Cleanup(func() { _ = b.Close() })
 	c.service = &service{processed: map[string]int{}}
+	var err error
 	c.service.Consumer, err = holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue: c.Source, Handler: c.service.handle,
 		Policy: holdfast.Policy{Ladder: []time.Duration{time.Second}, HoldExhausted: true, Hold: time.Hour}, // no hold ends by itself

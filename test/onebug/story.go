@@ -11,17 +11,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
-// patience exceeds the two minutes for which serve delays an alarm, and the two leases for which a consumer may keep a hold.
-const patience = 5 * time.Minute
+// patience exceeds the five minutes between two counts on Pub/Sub, plus the two for which serve delays an alarm.
+const patience = 8 * time.Minute
 
 // Queue is one cell's queue. Its functions use the broker's own client.
 type Queue struct {
 	Broker string   // its URL
 	Env    []string // what else the command needs to reach it
 	Source string
+
+	// Open replaces Broker for the consumer, which may need settings that no URL has. It may be nil.
+	Open func(*testing.T) broker.Broker
 
 	Publish func(body string)
 
@@ -34,6 +38,12 @@ type Queue struct {
 
 	// BillsReads says that only parked and a replay read the hold. The others cannot tell a postponed message from a failed one.
 	BillsReads bool
+
+	// SharesDeadLetters says that only a read shows whose the dead letters are, and the command queue only counts them.
+	SharesDeadLetters bool
+
+	// WaitsLong says that --wait takes minutes to be sure that no message has failed again, so the stories do without it.
+	WaitsLong bool
 
 	// HasNeighbours says that other tests leave failed messages on the same broker, which are part of its total.
 	HasNeighbours bool
@@ -70,7 +80,7 @@ var stories = map[string]func(*cell){
 	"store/command": func(c *cell) {
 		serve := c.stageBugInStore()
 		c.checkCommands(c.failed())
-		c.replayByCommand("--why", "fixed", "--wait")
+		c.replayByCommand("--why", "fixed")
 		serve.checkPages(c.leftAfterReplay())
 		c.checkCommands(c.leftAfterReplay())
 	},
@@ -110,6 +120,7 @@ type cell struct {
 	Queue
 	dir      string
 	hasStore bool
+	hasServe bool
 	service  *service
 	sent     map[fate][]string // the bodies
 }

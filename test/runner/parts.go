@@ -12,6 +12,9 @@ const looksTimeout = 2 * time.Hour
 // looksInTurn lets each cell read only as often as its limit needs, and RabbitMQ's logins and readers take turns.
 const looksInTurn = "-turn=" + turnNumber
 
+// oneBugSample has a replay by the command and one by a plan. The other stories wait longer for an alarm or a count.
+const oneBugSample = "^TestOneBug$/^broker$/^command$|^TestOneBug$/^store$/^serve$"
+
 // concurrent is the code that make test-servers runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +
 	"./internal/driver/hold ./internal/driver/lease ./internal/simulation/netfault ./internal/driver/sift ./internal/cli/sidecar"
@@ -285,6 +288,8 @@ var parts = []part{
 	}},
 	{name: "one-bug", in: makeTestServers | makeTestAll, cores: 0.5, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/onebug"},
+		{packages: "./test/gcppubsub", run: oneBugSample},
+		{dir: "test/awssqs", packages: "./...", run: oneBugSample},
 	}},
 	{name: "kafka-contract", in: makeTestServers, cores: 0.5, needs: []string{"kafka4"}, steps: []step{
 		{packages: "./test/kafka", run: lossTopics(kafkaSuite, "outlet"), skip: slowCases(kafkaSuite)},

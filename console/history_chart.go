@@ -12,6 +12,7 @@ import (
 
 const (
 	chartColumns     = 60
+	minChartColumns  = 12
 	chartTicks       = 4
 	maxReleaseLabels = 6
 )
@@ -21,17 +22,19 @@ type percent float64
 
 func (p percent) String() string { return fmt.Sprintf("%.4g%%", float64(p)) }
 
-// historyChart has several plots above one axis of time.
+// historyChart shows one of its plots above an axis of time.
 type historyChart struct {
-	from time.Time
-	step time.Duration
+	from    time.Time
+	step    time.Duration
+	columns int
 
 	Plots                   []chartPlot
+	Plot                    chartPlot
 	Ticks, Releases, Pauses []chartMark
 }
 
 type chartPlot struct {
-	Title       string
+	Name, Title string  // for the address, and for people
 	Top, Middle string  // the labels of its axis
 	Limit       percent // from the top; 0 if it is not drawn
 	Columns     []chartColumn
@@ -63,19 +66,23 @@ type timeSpan struct{ from, to time.Time }
 // newHistoryChart returns nil if nothing is known.
 func newHistoryChart(d *queuestate.Detail, pauses []timeSpan, now time.Time, length time.Duration) *historyChart {
 	c := &historyChart{step: length / chartColumns}
-	c.from = now.Truncate(c.step).Add(c.step - length)
+	c.columns = min(max(int(knownFor(d, now)/c.step)+2, minChartColumns), chartColumns)
+	c.from = now.Truncate(c.step).Add(c.step * time.Duration(1-c.columns))
+	points := c.sumByColumn(d.History)
+	if len(points) > 0 {
+		c.plotAttempts(&d.Status, points)
+	}
 	if c.step == time.Minute {
 		c.plotWaits(&d.Status)
 	}
-	if points := c.sumByColumn(d.History); len(points) > 0 {
+	if len(points) > 0 {
 		c.plotBacklog(points)
-		c.plotAttempts(&d.Status, points)
 	}
 	if len(c.Plots) == 0 {
 		return nil
 	}
-	for i := range time.Duration(chartTicks) {
-		at := c.from.Add(i * length / chartTicks)
+	for i := range chartTicks {
+		at := c.from.Add(c.step * time.Duration(i*c.columns/chartTicks))
 		c.Ticks = append(c.Ticks, chartMark{At: at, X: c.position(at)})
 	}
 	for _, p := range d.History {
@@ -91,13 +98,41 @@ func newHistoryChart(d *queuestate.Detail, pauses []timeSpan, now time.Time, len
 	return c
 }
 
+// knownFor is the age of the queue's history. A young one gets wider columns, and no empty hour before them.
+func knownFor(d *queuestate.Detail, now time.Time) (age time.Duration) {
+	if len(d.History) > 0 {
+		age = now.Sub(d.History[0].At)
+	}
+	if i := slices.IndexFunc(d.RecentWaits, func(wait int64) bool { return wait >= 0 }); i >= 0 {
+		age = max(age, time.Duration(len(d.RecentWaits)-i)*time.Minute)
+	}
+	return age
+}
+
+// choose takes the plot that the person has asked for, or else the one that shows the queue's trouble.
+func (c *historyChart) choose(name string, waits bool) {
+	if c == nil {
+		return
+	}
+	if name == "" && waits {
+		name = "wait"
+	}
+	c.Plot = c.Plots[max(slices.IndexFunc(c.Plots, func(p chartPlot) bool { return p.Name == name }), 0)]
+}
+
+// ColumnWidth is the part of the chart that one step takes.
+func (c *historyChart) ColumnWidth() percent { return 100 / percent(c.columns) }
+
+// BarWidth leaves a gap to the next bar.
+func (c *historyChart) BarWidth() percent { return 0.84 * c.ColumnWidth() }
+
 // LabelledReleases returns the newest. The others have only their lines.
 func (c *historyChart) LabelledReleases() []chartMark {
 	return c.Releases[max(len(c.Releases)-maxReleaseLabels, 0):]
 }
 
 func (c *historyChart) position(at time.Time) percent {
-	return max(100*percent(at.Sub(c.from))/percent(c.step*chartColumns), 0)
+	return max(100*percent(at.Sub(c.from))/percent(c.step*time.Duration(c.columns)), 0)
 }
 
 func (c *historyChart) sumByColumn(minutes []queuestate.Point) (sums []queuestate.Point) {
@@ -129,9 +164,10 @@ func (c *historyChart) plotWaits(s *queuestate.Status) {
 	unit, name := waitUnit(peak)
 	units := axisTop((peak + unit - 1) / unit)
 	top := units * unit
-	plot := chartPlot{Title: "Longest wait", Top: fmt.Sprint(units, name), Middle: fmt.Sprint(units/2, name), Limit: barTop(s.MaxWaitSeconds, top)}
-	for i, wait := range s.RecentWaits {
-		at := c.from.Add(time.Duration(chartColumns-len(s.RecentWaits)+i) * c.step)
+	plot := chartPlot{Name: "wait", Title: "Longest wait", Top: fmt.Sprint(units, name), Middle: fmt.Sprint(units/2, name), Limit: barTop(s.MaxWaitSeconds, top)}
+	waits := s.RecentWaits[max(len(s.RecentWaits)-c.columns, 0):]
+	for i, wait := range waits {
+		at := c.from.Add(time.Duration(c.columns-len(waits)+i) * c.step)
 		plot.Columns = append(plot.Columns, c.column(at, formatWait(wait), wait, 0, top))
 	}
 	c.Plots = append(c.Plots, plot)
@@ -150,7 +186,7 @@ func (c *historyChart) plotBacklog(points []queuestate.Point) {
 		return
 	}
 	top := axisTop(peak)
-	plot := countPlot("Waiting messages", top)
+	plot := countPlot("backlog", "Backlog", top)
 	for _, p := range points {
 		plot.Columns = append(plot.Columns, c.column(p.At, textfmt.Number(p.Backlog)+" waiting", p.Backlog, 0, top))
 	}
@@ -166,7 +202,7 @@ func (c *historyChart) plotAttempts(s *queuestate.Status, points []queuestate.Po
 		return
 	}
 	top := axisTop(peak)
-	plot := countPlot(fmt.Sprintf("Attempts in %.0f min: %s, and failed in colour", c.step.Minutes(), s.DoneLabel()), top)
+	plot := countPlot("attempts", "Attempts", top)
 	for _, p := range points {
 		text := fmt.Sprintf("%s %s, %s failed", textfmt.Number(p.Done), s.DoneLabel(), textfmt.Number(p.Failed))
 		plot.Columns = append(plot.Columns, c.column(p.At, text, p.Done+p.Failed, p.Failed, top))
@@ -174,14 +210,14 @@ func (c *historyChart) plotAttempts(s *queuestate.Status, points []queuestate.Po
 	c.Plots = append(c.Plots, plot)
 }
 
-func countPlot(title string, top int64) chartPlot {
+func countPlot(name, title string, top int64) chartPlot {
 	label := func(n int64) string {
 		if n >= 1e6 {
 			return fmt.Sprint(n/1e6, " M")
 		}
 		return textfmt.Number(n)
 	}
-	return chartPlot{Title: title, Top: label(top), Middle: label(top / 2)}
+	return chartPlot{Name: name, Title: title, Top: label(top), Middle: label(top / 2)}
 }
 
 // axisTop rounds up to a number whose half is round, too.

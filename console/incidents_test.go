@@ -53,7 +53,8 @@ func TestThePagesOfABrakedQueueSayWhatHappenedAndHowToGoOn(t *testing.T) {
 	testenv.Eventually(t, time.Minute, "the brake", func() bool { return strings.Contains(page(""), "<h1>The brake has paused billing") })
 	group := broker.Fingerprint(failure)
 	for path, want := range map[string]string{
-		"outages":                            "holdfast replay group:" + group + " --set",
+		"outages":                            "The brake has paused 1 queue",
+		"queue?broker=main&queue=billing":    "holdfast replay group:" + group + " --set",
 		"queues":                             ">paused<",
 		"failures":                           "the brake has paused billing",
 		"failures/" + group:                  "<h1>(IntegrityError) field currency: not an allowed value",

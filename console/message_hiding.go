@@ -39,18 +39,21 @@ func (m *loadedMessage) bodyRedacted() bool {
 	return !bytes.Equal(m.redacted.Message.Body, m.Stored.Message.Body)
 }
 
-func (rc *requestContext) loadMessage(number int64, status *failures.Status) (m loadedMessage, err error) {
-	if m.Message, err = rc.scoped.Messages.Get(rc.ctx, number); err == nil {
-		exported := asExported(status, m.Stored)
-		m.redacted = exported.Stored()
-		m.hidden = exported.Hidden()
-		shown := withoutHidden(status, m.Stored)
-		m.shown = shown.Stored()
-		m.masked = shown.Hidden()
-		m.entry = shown.Entry(triage.NewEntry(m.Stored, triage.Detail{}))
-		m.failure = shown.Failure()
+func (rc *requestContext) loadMessage(number int64, status *failures.Status) (loadedMessage, error) {
+	stored, err := rc.scoped.Messages.Get(rc.ctx, number)
+	if err != nil {
+		return loadedMessage{}, err
 	}
-	return m, err
+	return maskMessage(stored, status), nil
+}
+
+func maskMessage(stored failures.Message, status *failures.Status) loadedMessage {
+	exported := asExported(status, stored.Stored)
+	shown := withoutHidden(status, stored.Stored)
+	return loadedMessage{
+		Message: stored, redacted: exported.Stored(), hidden: exported.Hidden(), shown: shown.Stored(), masked: shown.Hidden(),
+		entry: shown.Entry(triage.NewEntry(stored.Stored, triage.Detail{})), failure: shown.Failure(),
+	}
 }
 
 // requestedMessage loads the message that the path names.

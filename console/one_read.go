@@ -24,22 +24,8 @@ func (r route) inOneRead() route {
 		err = sqldb.Together(shared, func() (err error) {
 			result, err = run(rc)
 			return err
-		}, func() error {
-			if !rc.api {
-				rc.countFailures()
-			}
-			return nil
 		})
 		return result, err
 	}
 	return r
-}
-
-// countFailures returns the number of groups for the navigation. It asks once in a request.
-func (rc *requestContext) countFailures() int {
-	if rc.failureCount == nil {
-		groups, _ := rc.storeFor(Reader).Groups.List(rc.ctx, "", 0) // the page is of use without the number
-		rc.failureCount = &groups.Total
-	}
-	return *rc.failureCount
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 type headline struct {
 	incident.Incident
 	Title string
+	Error string             // of its failed messages, if the title counts those
 	Queue *queuestate.Status // nil unless the incident is its state
 }
 
@@ -24,6 +26,7 @@ var headlineTitles = map[string]string{
 	incident.Paused:         "{queue} is paused, and {messages} {wait} in it",
 	incident.FallingBehind:  "{queue} is falling behind, and {messages} {wait} in it",
 	incident.Failing:        "{queue} is failing",
+	incident.Held:           "{queue} holds {messages}",
 	incident.BrokerLost:     "A broker does not answer",
 	incident.WebhookFailing: "Notifications are not delivered",
 	incident.Approval:       "A plan needs approval",
@@ -45,7 +48,7 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 			return nil
 		}
 	}
-	if minor && len(page.DueOutages()) > 0 {
+	if minor && in.Kind != incident.Held && len(page.DueOutages()) > 0 {
 		return nil
 	}
 	return page.headlineOf(in)
@@ -53,8 +56,7 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 
 // canLead is false for an incident that is not due, or that a group or an outage describes better.
 func (page *overviewPage) canLead(in placedIncident) bool {
-	isOutage := in.Kind == incident.Held && !in.Unchecked
-	return in.Due && !in.OfGroup() && !isOutage && (in.Kind != incident.Failing || !page.showsCauseOf(in.Incident))
+	return in.Due && !in.OfGroup() && (in.Kind != incident.Failing || !page.showsCauseOf(in.Incident))
 }
 
 func (page *overviewPage) headlineOf(in incident.Incident) *headline {
@@ -72,8 +74,17 @@ func (page *overviewPage) headlineOf(in incident.Incident) *headline {
 	).Replace(title)
 	for _, q := range page.Queues {
 		if in.OfConsumer() && q.source() == in.Sources[0] {
-			h.Queue = q.Status
+			h.describeQueue(q)
 		}
 	}
 	return h
+}
+
+// describeQueue leads with the same count and error as the queue's own page.
+func (h *headline) describeQueue(q queueStatus) {
+	h.Queue = q.Status
+	if countsFailedMessages(q.Status) && q.Failed > 0 {
+		h.Title = fmt.Sprintf("%s: %s failed", short(60, q.Name), strings.Replace(q.FailedMessages(), " failed", "", 1))
+		h.Error = q.Cause().Error
+	}
 }

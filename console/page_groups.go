@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
@@ -23,6 +24,10 @@ import (
 type advisedGroup struct {
 	failures.Group
 	Advice advice.Advice `json:"advice,omitzero"`
+
+	// Held is how many of Count are held. Only pages count those.
+	Held         int64 `json:"-"`
+	heldExamples []failures.HeldExample
 }
 
 type groupList struct {
@@ -36,7 +41,7 @@ type groupList struct {
 	Warnings  []string         `json:"warnings,omitempty"` // as in messageList
 	Scope     coverage.Scope   `json:"scope,omitzero"`
 
-	inHolds int64 // of all the person's queues; only adviseLargestGroup sets it
+	LacksHeld bool `json:"-"` // its counts may lack held messages
 }
 
 func (rc *requestContext) listGroups(ctx context.Context, s *snapshot, f failures.Filter, limit int) (groupList, error) {
@@ -87,6 +92,9 @@ func showGroups(rc *requestContext) (groupList, error) {
 	if from < end && end < l.Total {
 		l.Next = int64(end)
 	}
+	if err == nil && from == 0 {
+		err = rc.addHeldIfFree(&l, s)
+	}
 	return l, err
 }
 
@@ -101,6 +109,8 @@ type groupPage struct {
 	Movable    int64            `json:"-"` // those of Waiting that the person's plan would take
 	Replayable int64            `json:"-"` // also the held ones
 	Uncounted  bool             `json:"-"` // Replayable may lack some
+	Sample     errorSample      `json:"-"`
+	Plans      []planPage       `json:"-"`
 
 	sample        map[int64]map[string]string
 	samplePartial bool
@@ -127,6 +137,11 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		waiting, err = adviseLargestGroup(rc, own)
 		return err
 	}, func() (err error) {
+		if !rc.api {
+			page.Plans, err = rc.recentPlans(time.Now(), func(p *failures.Plan) bool { return p.Groups[id] > 0 })
+		}
+		return err
+	}, func() (err error) {
 		acting, err = rc.storeFor(Operator).Groups.Get(rc.ctx, id)
 		page.MayOperate = err == nil
 		return nil
@@ -141,7 +156,9 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	})
 	for _, f := range waiting.Failures {
 		page.Advice = f.Advice
-		page.Waiting = f.Count
+		page.Waiting = f.Count - f.Held
+		page.Held = f.Held
+		page.heldExamples = f.heldExamples
 		page.Queues = f.Queues
 		page.Reasons = f.Reasons
 	}
@@ -151,16 +168,22 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 	page.Movable = page.Waiting
 	if page.MayOperate {
 		page.Movable = acting.States[failures.Waiting]
-		held, known := rc.heldForButton(own, waiting.inHolds)
-		page.Replayable = held.Total
-		page.Uncounted = !known
 	}
-	page.Replayable += page.Movable
+	page.Uncounted = waiting.LacksHeld
+	page.Replayable = page.Movable
+	for _, e := range page.heldExamples {
+		if rc.canOperate(e.Source.Broker, e.Source.Queue) {
+			page.Replayable += e.Count
+		}
+	}
 	if page.MayOperate && page.sample != nil {
 		page.Common = columns.Compare(page.sample, page.samplePartial || int64(len(page.sample)) < page.List.Count.N)
 	}
 	return page, err
 }
+
+// Failed counts its stored and its held messages.
+func (page groupPage) Failed() int64 { return page.Waiting + page.Held }
 
 func adviseLargestGroup(rc *requestContext, f failures.Filter) (groupList, error) {
 	var s *snapshot
@@ -176,17 +199,14 @@ func adviseLargestGroup(rc *requestContext, f failures.Filter) (groupList, error
 		return groupList{}, err
 	}
 	l := newGroupList(s.advisor.WithFilter(f), f, groups)
-	for _, q := range s.queues {
-		l.inHolds += q.Hold.Held
-	}
-	return l, nil
+	err = rc.addHeldIfFree(&l, s)
+	return l, err
 }
 
 // describeListed reads an example of the error, and the sample for Common.
 func (page *groupPage) describeListed(rc *requestContext, own failures.Filter, l *messageList) error {
-	return sqldb.Together(rc.ctx, func() (err error) {
-		page.Example, err = exampleError(rc, own, l.Messages)
-		return err
+	return sqldb.Together(rc.ctx, func() error {
+		return page.addExample(rc, own, l.Messages)
 	}, func() (err error) {
 		if !l.MayOperate || len(l.Messages) == 0 {
 			return nil
@@ -199,21 +219,22 @@ func (page *groupPage) describeListed(rc *requestContext, own failures.Filter, l
 	})
 }
 
-// exampleError skips large messages, because the page is fetched again and again.
-func exampleError(rc *requestContext, own failures.Filter, among []failures.Summary) (text string, err error) {
+// addExample skips large messages, because the page is fetched again and again.
+func (page *groupPage) addExample(rc *requestContext, own failures.Filter, among []failures.Summary) error {
 	i := slices.IndexFunc(among, func(m failures.Summary) bool { return m.Size <= failures.MaxEdit })
 	if i < 0 {
-		return "", nil
+		return nil
 	}
 	status, err := rc.scoped.BriefStatus(rc.ctx)
 	if err != nil {
-		return "", err
+		return err
 	}
-	err = rc.scoped.Messages.Each(rc.ctx, withNumber(own.And("state", "all"), "number", among[i].Number), func(_ int64, m *broker.Stored) error {
-		text = withoutHidden(&status, m).Failure()
+	return rc.scoped.Messages.Each(rc.ctx, withNumber(own.And("state", "all"), "number", among[i].Number), func(_ int64, stored *broker.Stored) error {
+		m := maskMessage(failures.Message{Summary: among[i], Stored: stored}, &status)
+		page.Example = m.failure
+		page.Sample = rc.sampleOfMessage(&m)
 		return nil
 	})
-	return text, err
 }
 
 // optionalParam returns nil if the request does not have the parameter.

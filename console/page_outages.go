@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +19,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -79,21 +77,13 @@ type outagesPage struct {
 
 	Warnings []string `json:"warnings,omitempty"`
 
-	Obstacles []queuestate.Obstacle `json:"-"` // of the queue that was resumed
-
-	Resumed    int64           `json:"-"` // by the person, a moment ago
-	Watched    int             `json:"-"`
-	MayOperate map[string]bool `json:"-"` // by broker/queue
+	List    queueList `json:"-"`
+	Watched int       `json:"-"`
 }
 
-// StalledList is for the table.
-func (page outagesPage) StalledList() queueList {
-	return queueList{Rows: page.Stalled(), ShowsBrokers: true}
-}
-
-// Stalled returns the idle queues that are not braked.
-func (page outagesPage) Stalled() []queueStatus {
-	return slices.DeleteFunc(slices.Clone(page.Idle), func(q queueStatus) bool { return q.BrakedBy != "" })
+// hasOutage is the filter of that page.
+func (q queueStatus) hasOutage() bool {
+	return q.Hold.Held > 0 || q.BrakedBy != "" || q.Trouble != "" || q.stalled()
 }
 
 func showOutages(rc *requestContext) (page outagesPage, err error) {
@@ -105,10 +95,9 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 	if _, err := s.loadStates(rc); err != nil {
 		return page, err
 	}
-	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: staleWarnings(s.queues), Resumed: rc.params.number("resumed"), MayOperate: map[string]bool{}}
+	page = outagesPage{Outages: groupOutages(s.queues, status.At), Retrying: s.countRetrying(rc), Warnings: staleWarnings(s.queues)}
 	for _, q := range s.queues {
 		page.Held += q.Hold.Held
-		page.MayOperate[q.Broker+"/"+q.Name] = rc.canOperate(q.Broker, q.Name)
 		if q.Ready >= 0 {
 			page.Watched++
 		}
@@ -124,26 +113,12 @@ func showOutages(rc *requestContext) (page outagesPage, err error) {
 			page.Idle = append(page.Idle, q)
 		}
 	}
-	page.Obstacles = obstaclesAfterHold(rc, s.queues)
+	page.List = newQueueList(&rc.params, slices.DeleteFunc(slices.Clone(s.queues), func(q queueStatus) bool { return !q.hasOutage() }))
 	return page, nil
 }
 
-// obstaclesAfterHold returns nothing unless a resume has led to the page.
-func obstaclesAfterHold(rc *requestContext, polled []queueStatus) []queuestate.Obstacle {
-	in := rc.params.source()
-	if !slices.ContainsFunc(polled, func(q queueStatus) bool { return q.Broker == in.Broker && q.Name == in.Queue }) {
-		return nil
-	}
-	q, err := rc.scoped.SourceQueues().Detail(rc.ctx, rc.poller.survey(polled), in, 0)
-	if err != nil {
-		return []queuestate.Obstacle{{Text: "cannot tell whether " + in.Queue + " is paused or limited: its state could not be read"}}
-	}
-	return q.ObstaclesBesideHold()
-}
-
 func linkAfterResume(rc *requestContext, resumed int) string {
-	in := rc.params.source()
-	return fmt.Sprintf("outages?resumed=%d&%s", resumed, url.Values{"broker": {in.Broker}, "queue": {in.Queue}}.Encode())
+	return fmt.Sprint(rc.params.source().Link(), "&resumed=", resumed)
 }
 
 // countRetrying also counts the queues that no server follows, if the doctor sees them.
@@ -210,6 +185,7 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 		return actionResult{}, err
 	}
 	defer rc.poller.invalidate()
+	defer rc.heldCounts.forget()
 	outcome, err := gate.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err != nil || hasLeftSome(outcome) {
 		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)

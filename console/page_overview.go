@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/incident"
-	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -159,21 +158,21 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	}
 	page.Idle = slices.DeleteFunc(slices.Clone(s.queues), func(q queueStatus) bool { return !q.stalled() })
 	slices.SortStableFunc(page.Idle, func(a, b queueStatus) int { return cmp.Compare(b.Ready, a.Ready) })
-	err = page.addGroups(rc, s.advisor)
+	err = page.addGroups(rc, s)
+	nameNewGroups(page.Queues, page.Failures)
 	page.Headline = page.chooseHeadline(teamDistance(rc))
-	page.nameNewGroups()
 	page.List = newQueueList(&rc.params, page.Queues).shortened()
 	return page, err
 }
 
 // nameNewGroups gives the row of each failing queue its most urgent group.
-func (page *overviewPage) nameNewGroups() {
-	for i := range page.Queues {
-		q := &page.Queues[i]
+func nameNewGroups(all []queueStatus, groups []advisedGroup) {
+	for i := range all {
+		q := &all[i]
 		if q.Status == nil || q.Status.State != queuestate.Failing {
 			continue
 		}
-		for _, g := range page.Failures {
+		for _, g := range groups {
 			if _, there := g.Spans[failures.Source(q.source())]; there && g.urgency() == urgencyHigh {
 				q.newGroup = cmp.Or(q.newGroup, g.Label())
 			}
@@ -181,13 +180,19 @@ func (page *overviewPage) nameNewGroups() {
 	}
 }
 
-func (page *overviewPage) addGroups(rc *requestContext, advisor *advice.Advisor) error {
-	const considered, shown = 50, 10 // one that is back or growing may be small
-	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, "", considered)
+// consideredGroups is more than a page shows, because one that is back or growing may be small.
+const consideredGroups = 50
+
+func (page *overviewPage) addGroups(rc *requestContext, s *snapshot) error {
+	const shown = 10
+	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, "", consideredGroups)
 	if err != nil {
 		return err
 	}
-	page.groupList = newGroupList(advisor, "", groups)
+	page.groupList = newGroupList(s.advisor, "", groups)
+	if err := rc.addHeldIfFree(&page.groupList, s); err != nil {
+		return err
+	}
 	distance := teamDistance(rc)
 	slices.SortStableFunc(page.Failures, func(a, b advisedGroup) int {
 		return cmp.Or(b.urgency()-a.urgency(), distance(a.sources()...)-distance(b.sources()...), cmp.Compare(b.Count, a.Count))

@@ -3,21 +3,18 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -77,132 +74,12 @@ func changeLines(rc *requestContext) (lines []string) {
 	return lines
 }
 
-type draftPage struct {
-	Edit bool
-	groupList
-	Selects   string
-	Sample    []failures.Summary
-	Compared  map[int64]string
-	Kind      failures.Kind
-	Malformed int64
-	Again     bool // it sends messages that were sent before
-	Foreign   bool // Holdfast has not parked all of the messages
-	Held      failures.HeldCount
-	Holding   []queueStatus // its queues whose held messages it leaves alone
-
-	TakesMalformed bool // the link has asked for it
-	takesHeld      bool
-
-	Policy failures.Policy
-	Admin  bool
-	Once   string
-}
-
-// plannableFilter leaves out the states from which a plan takes nothing, so that the form counts what the plan will have.
-func plannableFilter(r failures.Request) failures.Filter {
-	if !r.Filter.Has("state") {
-		return r.Filter
-	}
-	states, err := r.Filter.States()
-	if err != nil { // the search reports it
-		return r.Filter
-	}
-	f := r.Filter.Without("state")
-	if slices.Contains(states, failures.Waiting) {
-		f = f.And("state", string(failures.Waiting))
-	}
-	for _, state := range r.Again() {
-		if slices.Contains(states, state) {
-			f = f.And("state", string(state))
-		}
-	}
-	if !f.Has("state") {
-		return f.And("upto", "0")
-	}
-	return f
-}
-
-// showDraft pins the filter, so that the plan takes no message that has arrived while the person was typing.
-func showDraft(rc *requestContext) (page draftPage, err error) {
-	r := planRequest(rc)
-	r.Filter = plannableFilter(r)
-	s, status, err := rc.loadSnapshot()
-	if err != nil {
-		return page, err
-	}
-	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
-	page.Edit = wantsEdit(rc)
-	page.TakesMalformed = rc.params.flag("malformed")
-	page.takesHeld = r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
-	if page.takesHeld {
-		if page.Held, err = rc.scoped.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
-			return page, err
-		}
-	}
-	searching, _ := unchecked.Collect(rc.ctx)
-	newest, err := rc.scoped.Messages.Search(searching, r.Filter, failures.Paging{Size: failures.Samples})
-	if errors.Is(err, failures.ErrNotFound) && page.Held.Total > 0 { // all messages of its group are held
-		page.Filter = r.Filter
-		page.Selects = r.Filter.Describe(status.At)
-		return page, nil
-	}
-	if err != nil {
-		return page, err
-	}
-	if len(newest.Items) > 0 {
-		r.Filter = r.Filter.Pinned(status.At, newest.Items[0].Number)
-	}
-	page.Selects = r.Filter.Describe(status.At)
-	page.Sample = newest.Items
-	page.Compared, err = rc.comparedValues(r.Filter, page.Sample)
-	if err != nil {
-		return page, err
-	}
-	page.groupList, err = rc.listGroups(searching, s, r.Filter, 10)
-	page.addCautions(s.queues)
-	return page, err
-}
-
-func (page *draftPage) addCautions(polled []queueStatus) {
-	for _, f := range page.Failures {
-		page.Malformed += f.Reasons[string(broker.ReasonMalformed)]
-		for reason := range f.Reasons {
-			page.Foreign = page.Foreign || !broker.Reason(reason).Valid()
-		}
-	}
-	page.Holding = slices.DeleteFunc(polled, func(q queueStatus) bool {
-		return page.takesHeld || q.Hold.Held == 0 || !slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return slices.Contains(g.sources(), q.source()) })
-	})
-}
-
-// Count is that of the stored and the held messages.
-func (page draftPage) Count() failures.Count {
-	n := page.Messages
-	n.N += page.Held.Total
-	return n
-}
-
-// OnlyHeld returns the groups that have none of its stored messages.
-func (page draftPage) OnlyHeld() []string {
-	return slices.DeleteFunc(textfmt.LargestFirst(page.Held.Groups), func(id string) bool {
-		return slices.ContainsFunc(page.Failures, func(g advisedGroup) bool { return g.ID == id })
-	})
-}
-
-// GroupCount also counts those of OnlyHeld.
-func (page draftPage) GroupCount() int { return page.Total + len(page.OnlyHeld()) }
-
-// InGroup counts its messages of one group.
-func (page draftPage) InGroup(g advisedGroup) int64 { return g.Count + page.Held.Groups[g.ID] }
-
 func (rc *requestContext) comparedValues(f failures.Filter, sample []failures.Summary) (map[int64]string, error) {
 	if rc.user.Role() < Operator {
 		return nil, nil
 	}
 	return rc.storeFor(Operator).Messages.Compared(rc.ctx, f, sample)
 }
-
-func makePlan(rc *requestContext) (actionResult, error) { return rc.createPlan(filterRequest) }
 
 func filterRequest(rc *requestContext) (failures.Request, error) {
 	r := planRequest(rc)
@@ -444,8 +321,16 @@ func showPlan(rc *requestContext) (page planPage, err error) {
 		}
 	}
 	page.Warnings = append(page.Warnings, page.FirstBody.Warnings(page.Plan.Wrappers)...)
+	page.noteGrowth(rc.params.number("shown"))
 	page.Changes, err = rc.editDiff(&p, &status)
 	return page, err
+}
+
+// noteGrowth says why a yes to so many messages has led to the preview.
+func (page *planPage) noteGrowth(shown int64) {
+	if p := page.Plan; shown > 0 && p.Total > shown && p.Stage == failures.Ready {
+		page.Warnings = slices.Insert(page.Warnings, 0, fmt.Sprintf("it has not started, because it now has %d messages and you were asked about %d", p.Total, shown))
+	}
 }
 
 // addTitles lets the id stand for a group that retention has removed.
@@ -564,14 +449,6 @@ func (page planPage) Refusals() (codes []queues.Code) {
 // ConfirmsOverflow reports whether a start is a yes to the length limit that the page shows.
 func (page planPage) ConfirmsOverflow() bool {
 	return queues.YesAcceptsOverflow(page.Plan.Risks(page.Status))
-}
-
-// MessageRisks are those that a plan must accept before it is made.
-func (page draftPage) MessageRisks() []queues.Code {
-	if page.Foreign {
-		return queues.AcceptableOfMessage()
-	}
-	return []queues.Code{queues.Overflow}
 }
 
 // Newer selects the messages that have arrived since the plan was made.

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -34,10 +33,11 @@ type queuePage struct {
 	// Evidence has the findings that explain its state, unless Incidents has them.
 	Evidence []string `json:"evidence,omitempty"`
 
-	Groups      groupList         `json:"-"`
-	Replay      replayButton      `json:"-"`
-	Unread      unreadDeadLetters `json:"-"`
+	Errors      queueErrors       `json:"-"`
+	Plans       []planPage        `json:"-"`
+	Hold        holdStatus        `json:"-"`
 	Returning   *retryingMessages `json:"-"`
+	Resumed     int64             `json:"-"` // held messages, by the person, a moment ago
 	JustResumed bool              `json:"-"`
 	OnlyWatches bool              `json:"-"`
 	Chart       *historyChart     `json:"-"`
@@ -47,25 +47,27 @@ type queuePage struct {
 	Suspects    parking.Report    `json:"-"`
 }
 
-// copiedPlaces returns the queues that have only its dead letters, whichever source those name.
-func (page *queuePage) copiedPlaces(rc *requestContext) []string {
-	if rc.Mirror == nil {
-		return nil
-	}
-	return page.DeadLetterQueues
+// LeadsWithFailures is true if its failed messages are the worst thing about the queue.
+func (page queuePage) LeadsWithFailures() bool {
+	return page.AllFailed > 0 && (page.State == queuestate.Failing || !needsPerson(&page.Status) && page.State != queuestate.Paused)
 }
 
-// failedFilter selects its failed messages.
-func (page *queuePage) failedFilter(rc *requestContext) failures.Filter {
-	places := page.copiedPlaces(rc)
-	if len(places) == 0 {
-		return filterOfQueue(page.Source)
-	}
-	parts := []string{filter.Part("queue", page.Queue)}
-	for _, place := range places {
-		parts = append(parts, filter.Part("place", place))
-	}
-	return failures.Filter("("+strings.Join(parts, " OR ")+")").And("broker", page.Broker)
+// CountsFailedMessages is true if its Reason would only repeat a part of their number.
+func (page queuePage) CountsFailedMessages() bool { return countsFailedMessages(&page.Status) }
+
+// HasReplicaInTrouble is true if the replicas differ, so that a person should look at each.
+func (page queuePage) HasReplicaInTrouble() bool {
+	return slices.ContainsFunc(page.Replicas, func(r queuestate.Replica) bool { return r.Silent || r.Label() != page.Replicas[0].Label() })
+}
+
+// HasUrgentError is true if the queue fails now, or did so within a day.
+func (page queuePage) HasUrgentError() bool {
+	return page.Due || slices.ContainsFunc(page.Errors.Cards, errorCard.IsUrgent)
+}
+
+// Waits is true if the queue's trouble is the wait of its messages.
+func (page queuePage) Waits() bool {
+	return looksUnwell(&page.Status) && page.State != queuestate.Failing
 }
 
 // NeedsPerson reports whether its state gets advice.
@@ -96,16 +98,13 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 		return page, err
 	}
 	for _, b := range status.Backlogs {
-		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(page.copiedPlaces(rc), b.Place)) {
+		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(rc.copiedPlaces(&page.Status), b.Place)) {
 			page.Failed += b.Waiting
 		}
 	}
 	rc.keptMessages(status.Backlogs).renew(&page.Status)
 	page.AllFailed = page.Status.Failed
 	rc.poller.noteHolding(&page.Status)
-	if rc.Mirror != nil {
-		page.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
-	}
 	page.MayOperate = rc.canOperate(in.Broker, in.Queue)
 	page.JustResumed = !page.Control.Paused() && status.At.Sub(page.Control.ResumedAt) < showObstaclesFor
 	page.OnlyWatches = rc.poller.onlyWatches()
@@ -114,19 +113,37 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	if err != nil || rc.api {
 		return page, err
 	}
+	own := unknownQueue(queueKey{in.Broker, in.Queue})
+	if i := slices.IndexFunc(polled, func(q queueStatus) bool { return q.source() == in }); i >= 0 {
+		own = polled[i]
+	}
+	err = page.addForPeople(rc, &status, own, length)
+	return page, err
+}
+
+// addForPeople adds what the API leaves out.
+func (page *queuePage) addForPeople(rc *requestContext, status *failures.Status, own queueStatus, length time.Duration) error {
+	if own.AnsweredAt.IsZero() {
+		own.Ready = page.Backlog
+	}
+	page.Hold = own.Hold
+	page.Resumed = rc.params.number("resumed")
 	pauses, err := loadPauses(rc, &page.Status, timeSpan{status.At.Add(-length), status.At})
 	if err != nil {
-		return page, err
+		return err
 	}
 	page.Chart = newHistoryChart(&page.Detail, pauses, status.At, length)
+	page.Chart.choose(rc.params.text("chart"), page.Waits())
+	if err := page.addErrors(rc, status, own); err != nil {
+		return err
+	}
 	if rc.params.flag("retrying") || page.lacksErrorText() {
-		page.Returning = findRetrying(rc, in, &status.Policy)
+		page.Returning = findRetrying(rc, page.Source, &status.Policy)
 	}
 	page.addSuspects(rc)
-	page.addReplayButton(rc, &status)
 	slices.SortStableFunc(page.Partitions, func(a, b queuestate.Partition) int { return cmp.Compare(b.WaitSeconds, a.WaitSeconds) })
-	err = page.addGroups(rc, &status, polled)
-	return page, err
+	page.Plans, err = rc.recentPlans(status.At, sendsTo(page.Source))
+	return err
 }
 
 func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, error) {

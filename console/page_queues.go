@@ -1,6 +1,8 @@
 package console
 
 import (
+	"slices"
+
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
@@ -28,6 +30,9 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 		return page, err
 	}
 	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: append(staleWarnings(s.queues), rc.poller.unwatched(rc.scoped)...)}
+	if err := rc.nameErrors(s); err != nil {
+		return page, err
+	}
 	page.List = newQueueList(&rc.params, s.queues)
 	page.OnlyWatches = rc.poller.onlyWatches()
 	if rc.isTemporary() && len(rc.Brokers) == 1 && parking.Supports(rc.Brokers[0].Driver) && rc.user.Role() >= Operator {
@@ -43,4 +48,24 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 		}
 	}
 	return page, nil
+}
+
+// HasPlaceInTrouble is true if the store does not get the failures of some queue.
+func (page queuesPage) HasPlaceInTrouble() bool {
+	return slices.ContainsFunc(page.Places, func(p failures.Place) bool { return !p.Drained || p.Trouble != "" })
+}
+
+// nameErrors reads no hold: the poller has an example of each.
+func (rc *requestContext) nameErrors(s *snapshot) error {
+	if rc.api || !slices.ContainsFunc(s.queues, func(q queueStatus) bool { return q.Waiting > 0 }) {
+		return nil
+	}
+	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, "", consideredGroups)
+	var all []advisedGroup
+	for _, g := range groups.Groups {
+		all = append(all, advisedGroup{Group: g})
+	}
+	rc.showSplitValues(all)
+	nameNewGroups(s.queues, all)
+	return err
 }

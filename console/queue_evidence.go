@@ -1,7 +1,6 @@
 package console
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -15,7 +14,6 @@ import (
 )
 
 const (
-	maxQueueGroups    = 5
 	maxRetryingErrors = 3
 
 	// retryingLifetime keeps an open page from browsing delay queues at each update, which delays retries on RabbitMQ.
@@ -41,38 +39,14 @@ func (page *queuePage) addIncidents(all []incident.Incident) {
 	})
 }
 
-func filterOfQueue(in incident.Source) failures.Filter {
-	return failures.Filter("").And("queue", in.Queue).And("broker", in.Broker)
-}
-
-func (page *queuePage) addGroups(rc *requestContext, status *failures.Status, polled []queueStatus) error {
-	if page.Failed == 0 {
-		return nil
-	}
-	s, err := newSnapshot(rc, status, slices.DeleteFunc(polled, func(q queueStatus) bool { return q.source() != page.Source }))
-	if err != nil {
-		return err
-	}
-	f := page.failedFilter(rc)
-	groups, err := rc.scoped.Groups.NewFirst(rc.ctx, f, maxQueueGroups)
-	page.Groups = newGroupList(s.advisor, f, groups)
-	rc.showSplitValues(page.Groups.Failures)
-	return err
-}
-
-// NewestGroup returns the group that has failed last, if there are several.
-func (page queuePage) NewestGroup() *advisedGroup {
-	if len(page.Groups.Failures) < 2 {
-		return nil
-	}
-	newest := slices.MaxFunc(page.Groups.Failures, func(a, b advisedGroup) int { return a.LastAt.Compare(b.LastAt) })
-	return &newest
-}
-
 // lacksErrorText is true if messages fail, and only those on the broker may say why.
 func (page *queuePage) lacksErrorText() bool {
-	untitled := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" })
-	return page.State == queuestate.Failing && !page.NewDeadLetters || !page.State.Well() && (untitled || page.Retrying > 0 || page.Held > 0)
+	hasCard := func(c queuestate.Cause) bool {
+		return slices.ContainsFunc(page.Errors.Cards, func(card errorCard) bool { return card.ID == c.Group })
+	}
+	unexplained := slices.ContainsFunc(page.Causes, func(c queuestate.Cause) bool { return c.Title == "" && !hasCard(c) })
+	fails := page.State == queuestate.Failing && !page.NewDeadLetters || page.Retrying > 0 || page.Held > 0
+	return !page.State.Well() && (unexplained || fails && len(page.Errors.Cards) == 0)
 }
 
 // retryingMessages is what a search has found of one queue. It has no payloads, so it is the same for every role.
@@ -83,7 +57,10 @@ type retryingMessages struct {
 }
 
 // Errors returns an example of each of the latest errors.
-func (r retryingMessages) Errors() (examples []string) {
+func (r *retryingMessages) Errors() (examples []string) {
+	if r == nil {
+		return nil
+	}
 	seen := map[string]bool{}
 	for _, m := range r.Messages {
 		if id := fingerprint.ID(m.Error); m.Error != "" && !seen[id] && len(examples) < maxRetryingErrors {
@@ -120,7 +97,7 @@ func (c *retryingCache) put(in incident.Source, r *retryingMessages) {
 
 // findRetrying needs a queue that the person may see.
 func findRetrying(rc *requestContext, in incident.Source, policy *failures.Policy) *retryingMessages {
-	rules := fmt.Sprintf("%q %q %q", policy.Hide.Headers, policy.Hide.Fields, policy.SensitiveKeys)
+	rules := maskingRules(policy)
 	if found := rc.retrying.get(in, rules); found != nil {
 		return found
 	}

@@ -126,7 +126,7 @@ func TestEachPageHasTheSameNumberOfFailedMessages(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			page := consoleOfOrders(t, &holdingBroker{held: append(failedOrders(86-stored, 5, ""), failedOrders(20, 1, "")...)}, stored)
 			wantOnPages(t, page, map[string]string{
-				"": "86 failed messages", "queues": "86 failed", pageOfOrders: "Failed messages 86",
+				"": "86 failed messages", "queues": "86 failed", pageOfOrders: "orders: 86 messages failed",
 				"api/v1/overview": `"failed":86`, "api/v1/queues": `"failed":86`, "api/v1/" + pageOfOrders: `"all_failed":86`,
 			})
 			wantOnPages(t, page, map[string]string{pageOfOrders: "Retrying 20", "api/v1/" + pageOfOrders: fmt.Sprint(`"failed":`, stored, ",")})

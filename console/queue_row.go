@@ -22,6 +22,11 @@ func looksUnwell(s *queuestate.Status) bool {
 	return !s.Muted && !s.State.Well() && s.State != queuestate.Unknown
 }
 
+// countsFailedMessages is true if the reason of the state is a number of dead letters or of held messages.
+func countsFailedMessages(s *queuestate.Status) bool {
+	return s.NewDeadLetters || s.Holding && s.HeldAfterLastAttempt() > 0
+}
+
 func needsPerson(s *queuestate.Status) bool { return s.Due || looksUnwell(s) && isUnfollowed(s) }
 
 func isUnseen(s *queuestate.Status) bool {
@@ -31,7 +36,7 @@ func isUnseen(s *queuestate.Status) bool {
 // stateTone is the colour of a state. Only one that is due is red.
 func stateTone(s queuestate.Status) string {
 	switch {
-	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind && !s.NewDeadLetters:
+	case s.Due && s.State != queuestate.Paused && s.State != queuestate.FallingBehind:
 		return "bad"
 	case needsPerson(&s), isUnseen(&s), s.State == queuestate.Paused:
 		return "warn"
@@ -74,14 +79,21 @@ func compareUrgency(a, b *queueStatus) int {
 	if a.rank() != b.rank() || a.rank() >= rankWell {
 		return a.rank() - b.rank()
 	}
-	return cmp.Or(a.Status.State.Rank()-b.Status.State.Rank(), cmp.Compare(b.Status.WaitSeconds, a.Status.WaitSeconds))
+	return cmp.Or(
+		slices.Index(tonesWorstFirst, a.Cause().Tone)-slices.Index(tonesWorstFirst, b.Cause().Tone),
+		a.Status.State.Rank()-b.Status.State.Rank(),
+		cmp.Compare(b.Status.WaitSeconds, a.Status.WaitSeconds),
+		cmp.Compare(b.Failed, a.Failed),
+	)
 }
+
+var tonesWorstFirst = []string{"bad", "warn", "dim", "good"}
 
 // rowCause is what a queue's row says of it. It is grey unless it is Due.
 type rowCause struct {
-	Label, Tone         string
-	Text, Error, Advice string
-	Due                 bool
+	Label, Tone string
+	Text, Error string
+	Due         bool
 }
 
 // Cause picks the most important thing that is known of the queue.
@@ -109,13 +121,12 @@ func (q queueStatus) causeOfState() rowCause {
 	if s.BrakedBy != "" {
 		c.Label = incident.Label(incident.Braked)
 	}
-	if s.NewDeadLetters {
-		c.Label = incident.Label(incident.Untaken)
-	}
 	if s.State == queuestate.Failing && len(s.Causes) > 0 {
 		c.Error = cmp.Or(c.Error, s.Causes[0].Type)
 	}
 	switch {
+	case countsFailedMessages(s) && c.Error != "" && !s.Muted: // its own column has the one count
+		c.Text = ""
 	case s.State.Well():
 		c.Text = capitalize(cmp.Or(short(90, q.Trouble), cmp.Or(s.Warnings...), strings.Join(s.Control.Settings(), ", ")))
 	case s.Muted && slices.Contains(s.Control.Muted, s.State):
@@ -130,7 +141,6 @@ func (q queueStatus) causeOfState() rowCause {
 
 func (q queueStatus) causeOfHold() rowCause {
 	c := rowCause{Label: incident.Held, Tone: "dim", Text: textfmt.Amount(q.Hold.Held, "held message"), Error: q.Hold.Error, Due: len(q.incidents) > 0}
-	c.Advice = advice.ForOutage(q.Hold.Held, adviceQueues([]queueStatus{q}), time.Now()).Do
 	if s := q.Status; looksUnwell(s) {
 		c.Label = s.State.Label()
 		c.Text = s.Reason + ". It has " + c.Text
@@ -180,4 +190,16 @@ func waitTrend(s *queuestate.Status) template.HTML {
 		}
 	}
 	return template.HTML(fmt.Sprintf(`<svg class="trend" viewBox="0 0 120 18" role="img" aria-label="Waits of up to %s in the last hour"><path d="%s"/></svg>`, formatWait(peak), path.String()))
+}
+
+func replicaTone(r queuestate.Replica) string {
+	switch {
+	case r.Silent:
+		return "warn"
+	case r.Label() == "well" || r.Label() == "consuming":
+		return "dim"
+	case slices.Contains([]string{"failing", "braked", "outage"}, string(r.Condition)):
+		return "bad"
+	}
+	return "warn"
 }

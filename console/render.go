@@ -12,7 +12,6 @@ import (
 	"path"
 	"strings"
 	"sync"
-	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -60,8 +59,8 @@ type templateData struct {
 	View              any
 
 	// These count for the navigation.
-	Failures, Outages, Findings int
-	AllQueues, HasOutbox        bool
+	Findings             int
+	AllQueues, HasOutbox bool
 
 	ShowsBrokers bool // with one broker, its name decides nothing
 
@@ -103,8 +102,9 @@ func templateFor(page, root string) (*template.Template, error) {
 	if strings.Count(root, "../") > maxPathDepth {
 		return nil, errors.New("no page is that deep")
 	}
+	ownParts, _ := fs.Glob(files, "pages/"+page+"/*.html") // the pattern is valid
 	t, err := template.New("frame.html").Funcs(templateFuncs).Funcs(template.FuncMap{"root": func() string { return root }}).
-		ParseFS(files, "pages/frame.html", "pages/parts/*.html", "pages/"+page+".html")
+		ParseFS(files, append([]string{"pages/frame.html", "pages/parts/*.html", "pages/" + page + ".html"}, ownParts...)...)
 	if err == nil {
 		templates.Store([2]string{page, root}, t)
 	}
@@ -152,9 +152,7 @@ func (rc *requestContext) returnPath() string {
 }
 
 func addNavigationCounts(rc *requestContext, f *templateData) {
-	scoped := rc.storeFor(Reader)
-	f.Failures, f.Outages = rc.countFailures(), len(groupOutages(rc.poller.merge(rc.poller.current(0), nil, scoped), time.Time{}))
-	if scoped.Whole() {
+	if rc.storeFor(Reader).Whole() {
 		f.AllQueues = true
 		f.HasOutbox = rc.Outbox != nil
 		f.Findings = rc.poller.countFindings()

@@ -30,8 +30,6 @@ type requestContext struct {
 	scoped *failures.Store // the queues for which the person has the route's role
 	params params
 
-	failureCount *int // see [requestContext.countFailures]
-
 	// changeToken is set for a page that the browser should keep up to date.
 	changeToken string
 }

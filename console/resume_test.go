@@ -43,7 +43,7 @@ func TestEachResumeSaysWhatElseStopsTheQueue(t *testing.T) {
 		t.Fatal(err)
 	}
 	testenv.Eventually(t, time.Minute, "the queue is among those that nobody consumes", func() bool {
-		_, idle, _ := strings.Cut(doRequest(h, "admin", http.MethodGet, "outages").Body.String(), `id="idle"`)
+		_, idle, _ := strings.Cut(doRequest(h, "admin", http.MethodGet, "outages").Body.String(), `id="queues"`)
 		return strings.Contains(idle, "billing")
 	})
 	for _, step := range []struct{ action, want string }{

@@ -10,6 +10,7 @@ type snapshot struct {
 	queues  []queueStatus
 	advisor *advice.Advisor
 	kept    keptMessages
+	policy  failures.Policy
 
 	incidents []placedIncident // set by loadStates
 }
@@ -34,7 +35,7 @@ func (rc *requestContext) snapshotOfQueue(status *failures.Status, m *failures.S
 }
 
 func newSnapshot(rc *requestContext, status *failures.Status, queues []queueStatus) (*snapshot, error) {
-	s := &snapshot{queues: queues, kept: rc.keptMessages(status.Backlogs)}
+	s := &snapshot{queues: queues, kept: rc.keptMessages(status.Backlogs), policy: status.Policy}
 	if err := s.markBraked(rc); err != nil {
 		return nil, err
 	}

@@ -22,6 +22,8 @@ import (
 // maxHeld is the most messages that a plan takes from one hold. An answer has them all in one value.
 const maxHeld = 100_000
 
+const postponedByHandler = "their handler has asked for the wait"
+
 // holdDriver is a driver whose held messages a plan can return.
 type holdDriver interface {
 	broker.Sifter
@@ -83,6 +85,8 @@ type holdRead struct {
 	source  Source
 	hold    string
 
+	wantsExamples bool
+
 	batch      []storedMessage
 	batchBytes int
 	err        error
@@ -91,10 +95,10 @@ type holdRead struct {
 	leftOut map[string]int64 // by reason
 }
 
-func (s *planScheduler) readHold(ctx context.Context, request Request, in Source) holdAnswer {
+func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in Source) holdAnswer {
 	defer s.holds.lock(in)()
 	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // it offers no other broker
-	r := &holdRead{db: s.db, request: request, source: in, hold: driver.HoldPlace(in.Queue)}
+	r := &holdRead{db: s.db, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
 	r.begin()
 	found, err := contents.HoldsOf(driver).Read(ctx, queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}, contents.HoldQuery{
 		Begin: r.begin,
@@ -124,7 +128,7 @@ func (s *planScheduler) readHold(ctx context.Context, request Request, in Source
 func (r *holdRead) begin() {
 	r.batch = nil
 	r.batchBytes = 0
-	r.answer = holdAnswer{Source: r.source, Titles: map[string]string{}}
+	r.answer = holdAnswer{Source: r.source, Titles: map[string]string{}, Examples: map[string]*HeldExample{}}
 	r.leftOut = map[string]int64{}
 }
 
@@ -193,7 +197,7 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 		case matches == filter.Unknown:
 			c.leftOut["the filter could not check them"]++
 		case !contents.HasFailed(m.Stored):
-			c.leftOut["their handler has asked for the wait"]++
+			c.leftOut[postponedByHandler]++
 		case !c.gate.TakesHeld(m.Stored):
 			c.leftOut["they match sensitive_keys, or belong to another namespace"]++
 		case refusal != "":
@@ -220,6 +224,9 @@ func (c heldChooser) take(m *parsedMessage, group string, named []string) {
 		if !oneOf(value, a.Named...) {
 			a.Named = append(a.Named, value)
 		}
+	}
+	if c.wantsExamples {
+		a.addToExample(group, m, c.rules)
 	}
 	digest := digestOfHeld(m.Stored)
 	a.Messages = append(a.Messages, heldMessage{Digest: digest[:], Group: group, Size: len(m.Message.Body)})

@@ -35,6 +35,8 @@ const (
 type holdRequest struct {
 	Request Request
 	Sources []Source
+
+	WantsExamples bool
 }
 
 // holdAnswer is what a replay would take from the hold of one queue.
@@ -48,6 +50,8 @@ type holdAnswer struct {
 
 	Release string // in which the last of them has failed
 	Body    string // of the first, masked
+
+	Examples map[string]*HeldExample // by group
 }
 
 type heldMessage struct {
@@ -58,7 +62,9 @@ type heldMessage struct {
 
 func (a *holdAnswer) leaveOut(count int64, why string, missed bool) {
 	if count > 0 || missed {
-		a.LeftOut = append(a.LeftOut, HeldLeftOut{Broker: a.Source.Broker, Queue: a.Source.Queue, Count: count, Why: sanitize(why, maxLine), Missed: missed})
+		a.LeftOut = append(a.LeftOut, HeldLeftOut{
+			Broker: a.Source.Broker, Queue: a.Source.Queue, Count: count, Why: sanitize(why, maxLine), Missed: missed, Postponed: why == postponedByHandler,
+		})
 	}
 }
 
@@ -150,7 +156,8 @@ func loadHoldReaders(t *tx) map[string]string {
 }
 
 // findHeld returns an answer for each hold that may have messages of a replay, in the order of the queues.
-func findHeld(ctx context.Context, db database, r Request) (all []holdAnswer, err error) {
+func findHeld(ctx context.Context, db database, request holdRequest) (all []holdAnswer, err error) {
+	r := request.Request
 	if !r.IncludeHeld || r.Kind != Replay || !r.Filter.selectsHeld() {
 		return nil, nil
 	}
@@ -173,7 +180,8 @@ func findHeld(ctx context.Context, db database, r Request) (all []holdAnswer, er
 		all = append(all, a)
 	}
 	for reader, sources := range byReader {
-		answers, err := askHoldReader(ctx, db, reader, holdRequest{r, sources})
+		request.Sources = sources
+		answers, err := askHoldReader(ctx, db, reader, request)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -279,7 +287,7 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, m Memo) error {
 	defer cancel()
 	var answers []holdAnswer
 	for _, in := range request.Sources {
-		answers = append(answers, s.readHold(reading, request.Request, in))
+		answers = append(answers, s.readHold(reading, request, in))
 	}
 	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
 		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, m.Key)) > 0 { // otherwise nobody would remove the answer

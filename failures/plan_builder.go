@@ -140,7 +140,7 @@ func (pb *planBuilder) loadFacts(t *tx) {
 
 // findHeld comes first, because only the holds show whether a group exists that the store does not know.
 func (pb *planBuilder) findHeld(ctx context.Context) (matches bool, err error) {
-	pb.holds, err = findHeld(ctx, pb.db, pb.Request)
+	pb.holds, err = findHeld(ctx, pb.db, holdRequest{Request: pb.Request})
 	for _, a := range pb.holds {
 		matches = matches || len(a.Messages)+len(a.Refused) > 0
 		pb.db.heldGroups = new(slices.Concat(pb.db.namedHeldGroups(), a.Named))

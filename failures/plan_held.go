@@ -39,6 +39,9 @@ type HeldLeftOut struct {
 
 	// Missed is true if the replay should have taken them.
 	Missed bool `json:"missed,omitempty"`
+
+	// Postponed is true if their handler has asked for the wait. They have not failed.
+	Postponed bool `json:"postponed,omitempty"`
 }
 
 func (h HeldLeftOut) String() string {
@@ -324,25 +327,4 @@ func pruneHeldItems(ctx context.Context, db database) error {
 		}
 		return nil
 	})
-}
-
-// HeldCount says how many held messages a replay would take now.
-type HeldCount struct {
-	HeldPart
-	Groups map[string]int64
-}
-
-// CountHeld has a server read the holds, as for a replay of f with [Request].IncludeHeld.
-func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err error) {
-	answers, err := findHeld(ctx, ps.db, Request{Kind: Replay, Filter: f, IncludeHeld: true})
-	count = HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}}
-	for _, a := range answers {
-		count.Total += int64(len(a.Messages))
-		count.LeftOut = append(count.LeftOut, a.LeftOut...)
-		maps.Copy(count.Titles, a.Titles)
-		for _, m := range a.Messages {
-			count.Groups[m.Group]++
-		}
-	}
-	return count, err
 }

@@ -1,4 +1,4 @@
-// Keys, the theme, live updates and the progress of a search. Every page can be read and used without this file.
+// Keys, the theme, live updates, the question before a replay and the progress of a search. Every page can be read and used without this file.
 "use strict";
 const one = (selector) => document.querySelector(selector);
 const all = (selector) => [...document.querySelectorAll(selector)];
@@ -213,6 +213,74 @@ const search = {
   forget() { search.query = null; search.show({}); },
 };
 
+// question shows the form of a replay as a dialog, so that the person stays with the error. On any trouble it opens the form's page.
+const question = {
+  isAskedBy: (address) => address.origin === location.origin && address.pathname.endsWith("/plans/new") && address.searchParams.get("kind") === "replay",
+  pending: null,
+
+  async open(address) {
+    const dialog = one("#ask");
+    const waiting = Object.assign(document.createElement("p"), { className: "card question dim", textContent: "Counting…" });
+    const request = new AbortController();
+    question.pending = request;
+    dialog.replaceChildren(waiting);
+    dialog.showModal();
+    try {
+      const response = await fetch(address, { signal: request.signal });
+      const form = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("#question");
+      if (!response.ok || !form) throw new Error("no question");
+      question.show(form, address);
+    } catch {
+      if (!request.signal.aborted) location.assign(address);
+    }
+  },
+
+  // The form's addresses are relative to its own page.
+  show(form, address) {
+    for (const name of ["href", "action"]) {
+      for (const node of form.querySelectorAll(`[${name}]`)) node.setAttribute(name, new URL(node.getAttribute(name), address));
+    }
+    for (const button of form.querySelectorAll("[data-closes]")) button.hidden = false;
+    one("#ask").replaceChildren(form);
+    one("#ask :is([autofocus], [data-closes])")?.focus();
+    localTimes();
+  },
+
+  // A form with a filter may search for long. Its page shows the progress, and can stop it.
+  intercept(event, address) {
+    const isModified = event.ctrlKey || event.metaKey || event.shiftKey || event.altKey;
+    if (isModified || event.target.closest("#ask, #list:has(#ticks)") || !question.isAskedBy(address)) return false;
+    event.preventDefault();
+    question.open(address);
+    return true;
+  },
+};
+
+function submitted(event) {
+  const { target, submitter } = event;
+  zoneTypedTimes(target);
+  const data = new FormData(target, submitter);
+  const address = new URL(target.getAttribute("action") ?? "", location.href);
+  address.search = new URLSearchParams(data);
+  if (target.method === "get" && question.intercept(event, address)) return;
+  if (submitter?.name === "start") submitter.textContent = "Starting…";
+  if (!target.closest("#ask")) search.follow(data.get("q"));
+}
+
+function clicked(event) {
+  const { target } = event;
+  if (target.id === "theme") nextTheme();
+  if (target.id === "pause") live.toggle();
+  if (target.id === "stop-search") search.stop();
+  if (target.matches("[data-closes]")) one("#ask").close();
+  for (const menu of all(".menu[open]")) if (!menu.contains(target)) menu.open = false;
+  const link = target.closest("a[href]");
+  if (link && question.intercept(event, new URL(link.getAttribute("href"), location.href))) return;
+  search.follow(new URLSearchParams(link?.search).get("q"));
+  const row = target.closest(".row")?.closest("tr[id]");
+  if (row) remember({ row: row.id }); // for Back
+}
+
 let going = false, lastTicked = null;
 
 // Ticks are kept for Back by their values. The browser must not restore them (autocomplete="off"): it goes by their places, and
@@ -236,12 +304,14 @@ function tick(row, upTo) {
 }
 
 function key(event) {
-  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || one("#ask").open) return;
+  if (event.key === "Escape") for (const menu of all(".menu[open]")) menu.open = false;
   if (event.target.matches("input:not([type=checkbox]), textarea, select")) {
     if (event.key === "Escape") event.target.blur();
     return;
   }
-  const rows = all(".row"), row = document.activeElement.closest("tr"), at = rows.findIndex((link) => link.closest("tr") === row);
+  const rows = all(".row"), row = document.activeElement.closest("tr");
+  const at = rows.findIndex((link) => link === document.activeElement || row?.contains(link));
   const press = (selector) => one(selector)?.click();
   if (going) {
     going = false;
@@ -271,16 +341,9 @@ addEventListener("DOMContentLoaded", () => {
   dress();
   addEventListener("keydown", key);
   addEventListener("change", keepTicks);
-  addEventListener("submit", ({ target }) => zoneTypedTimes(target));
-  addEventListener("submit", ({ target, submitter }) => search.follow(new FormData(target, submitter).get("q")));
-  addEventListener("click", ({ target }) => {
-    if (target.id === "theme") nextTheme();
-    if (target.id === "pause") live.toggle();
-    if (target.id === "stop-search") search.stop();
-    search.follow(new URLSearchParams(target.closest("a")?.search).get("q"));
-    const row = target.closest(".row")?.closest("tr[id]");
-    if (row) remember({ row: row.id }); // for Back
-  });
+  addEventListener("submit", submitted);
+  addEventListener("click", clicked);
+  one("#ask").addEventListener("close", () => question.pending?.abort());
   addEventListener("pointerover", ({ target }) => {
     if (target.nodeName === "TIME" && !target.title.endsWith("here")) target.title += `; ${new Date(target.dateTime).toLocaleTimeString()} here`;
   });
@@ -290,6 +353,7 @@ addEventListener("DOMContentLoaded", () => {
 
 addEventListener("pageshow", () => {
   search.forget();
+  one("#ask").close(); // Back may bring the page with its question open
   document.getElementById(history.state?.row)?.querySelector(".row")?.focus();
   for (const box of tickBoxes()) if (history.state?.ticks?.includes(box.value)) box.checked = true;
   dress();

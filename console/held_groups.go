@@ -1,0 +1,253 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+)
+
+// The store does not have held messages, but people count them among the failed. So pages add them to their groups.
+
+const (
+	// heldCountWait is how long a page waits for a read of the holds. The read goes on for its next update.
+	heldCountWait = 3 * time.Second
+
+	// A read hides messages from their consumer, so a page spends at most this part of its time on reads.
+	heldReadShare = 5
+
+	// maxHeldForLists is the most held messages that a page reads which is not about one queue.
+	maxHeldForLists = 10_000
+
+	maxHeldOnlyGroups = 30
+)
+
+type heldCountKey struct {
+	user   string
+	filter failures.Filter
+	rules  string // by which its examples were masked
+}
+
+// heldCount is one read of some holds. Only inHolds and done may be used before done is closed.
+type heldCount struct {
+	inHolds int64 // when it began
+	done    chan struct{}
+
+	failures.HeldCount
+	complete bool
+	at       time.Time
+	took     time.Duration
+}
+
+func (n *heldCount) hasEnded() bool {
+	select {
+	case <-n.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (n *heldCount) hasExpired() bool {
+	return n.hasEnded() && (time.Since(n.at) > retryingLifetime || !n.complete && time.Since(n.at) > emptyLifetime)
+}
+
+func (n *heldCount) isCurrent(inHolds int64) bool {
+	return !n.hasEnded() || n.inHolds == inHolds || time.Since(n.at) < heldReadShare*n.took
+}
+
+// heldCountCache keeps an open page from having a hold read at each update.
+type heldCountCache struct {
+	mu     sync.Mutex
+	counts map[heldCountKey]*heldCount
+}
+
+// get begins a new count if the holds have changed. The store bounds how long that takes.
+func (c *heldCountCache) get(plans failures.Plans, key heldCountKey, inHolds int64) *heldCount {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.counts, func(_ heldCountKey, n *heldCount) bool { return n.hasExpired() })
+	if n := c.counts[key]; n != nil && n.isCurrent(inHolds) {
+		return n
+	}
+	if c.counts == nil {
+		c.counts = map[heldCountKey]*heldCount{}
+	}
+	n := &heldCount{inHolds: inHolds, done: make(chan struct{})}
+	c.counts[key] = n
+	go func() {
+		defer close(n.done)
+		began := time.Now()
+		count, err := plans.CountHeld(context.Background(), key.filter) // a request's context may carry a snapshot, in which no answer arrives
+		n.HeldCount = count
+		n.complete = err == nil && !count.Missed()
+		n.at = time.Now()
+		n.took = n.at.Sub(began)
+	}()
+	return n
+}
+
+// forget is for a change that may leave the size of a hold as it was.
+func (c *heldCountCache) forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.counts)
+}
+
+func maskingRules(policy *failures.Policy) string {
+	return fmt.Sprintf("%q %q %q", policy.Hide.Headers, policy.Hide.Fields, policy.SensitiveKeys)
+}
+
+// readHeld finds the held messages of f in the person's queues. inHolds is how many those have.
+func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) (count failures.HeldCount, complete bool) {
+	if inHolds <= 0 || rc.api {
+		return count, true
+	}
+	n := rc.heldCounts.get(rc.storeFor(Reader).Plans, heldCountKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
+	select {
+	case <-n.done:
+		return n.HeldCount, n.complete
+	case <-time.After(heldCountWait):
+	case <-rc.ctx.Done():
+	}
+	return count, false
+}
+
+// failedInHold is the number of its messages that may be held after their last attempt.
+func (q queueStatus) failedInHold() int64 {
+	switch {
+	case q.Status != nil && q.Status.HeldAfterLastAttempt() >= 0:
+		return q.Status.HeldAfterLastAttempt()
+	case q.Hold.failed != nil && q.Hold.failed.Failed >= 0:
+		return q.Hold.failed.Failed
+	}
+	return q.Hold.Held
+}
+
+// readsForFree is false for SQS and Pub/Sub, which bill each read. Pub/Sub is the one that gives no backlog.
+func (q queueStatus) readsForFree() bool { return !q.billed && q.Ready >= 0 }
+
+// addHeldIfFree is for a list about many queues.
+func (rc *requestContext) addHeldIfFree(l *groupList, s *snapshot) error {
+	var inHolds int64
+	for _, q := range s.queues {
+		inHolds += q.failedInHold()
+		l.LacksHeld = l.LacksHeld || q.failedInHold() > 0 && !q.readsForFree() || inHolds > maxHeldForLists
+	}
+	if l.LacksHeld {
+		return nil
+	}
+	held, complete := rc.readHeld(l.Filter, inHolds, &s.policy)
+	l.LacksHeld = !complete || slices.ContainsFunc(held.LeftOut, func(left failures.HeldLeftOut) bool { return !left.Postponed })
+	return rc.addHeld(l, s.advisor.WithFilter(l.Filter), held)
+}
+
+// addHeld leaves the largest groups first.
+func (rc *requestContext) addHeld(l *groupList, advisor *advice.Advisor, held failures.HeldCount) error {
+	if held.Total == 0 {
+		return nil
+	}
+	isCut := l.Total > len(l.Failures)
+	l.Messages.N += held.Total
+	for rank, id := range textfmt.LargestFirst(held.Groups) {
+		i := slices.IndexFunc(l.Failures, func(g advisedGroup) bool { return g.ID == id })
+		if i < 0 && rank >= maxHeldOnlyGroups {
+			continue
+		}
+		if i < 0 {
+			g, err := rc.unlistedGroup(l.Filter, id, held.Titles[id], isCut)
+			if err != nil {
+				return err
+			}
+			if g.Count == 0 {
+				l.Total++
+			}
+			i = len(l.Failures)
+			l.Failures = append(l.Failures, g)
+		}
+		l.Failures[i].addHeld(held.Examples[id], advisor)
+	}
+	slices.SortStableFunc(l.Failures, func(a, b advisedGroup) int { return cmp.Compare(b.Count, a.Count) })
+	return nil
+}
+
+// unlistedGroup asks the store only if its list may have left the group out.
+func (rc *requestContext) unlistedGroup(f failures.Filter, id, title string, mayBeStored bool) (advisedGroup, error) {
+	if mayBeStored {
+		found, err := rc.scoped.Groups.List(rc.ctx, f.Without("group").And("group", id), 1)
+		if len(found.Groups) > 0 {
+			return advisedGroup{Group: found.Groups[0]}, err
+		}
+		if err != nil && !errors.Is(err, failures.ErrNotFound) {
+			return advisedGroup{}, err
+		}
+	}
+	return advisedGroup{Group: failures.Group{ID: id, Title: title}}, nil
+}
+
+// addHeld makes the counts, the times and the advice of a group include its held messages.
+func (g *advisedGroup) addHeld(examples []failures.HeldExample, advisor *advice.Advisor) {
+	g.Queues = cloneOrMake(g.Queues)
+	g.States = cloneOrMake(g.States)
+	g.Spans = cloneOrMake(g.Spans)
+	for _, e := range examples {
+		g.Held += e.Count
+		g.Count += e.Count
+		g.Queues[e.Source.Queue] += e.Count
+		g.States[failures.Waiting] += e.Count
+		g.Spans[e.Source] = joinSpans(g.Spans[e.Source], e.Span)
+		all := joinSpans(failures.Span{FirstAt: g.FirstAt, LastAt: g.LastAt, FirstRelease: g.FirstRelease, LastRelease: g.LastRelease}, e.Span)
+		g.FirstAt, g.FirstRelease = all.FirstAt, all.FirstRelease
+		g.LastAt, g.LastRelease = all.LastAt, all.LastRelease
+	}
+	g.heldExamples = examples
+	g.New = g.New || g.IsOnlyHeld()
+	g.Advice = advisor.ForGroup(&g.Group)
+}
+
+func cloneOrMake[K comparable, V any](m map[K]V) map[K]V {
+	clone := map[K]V{}
+	maps.Copy(clone, m)
+	return clone
+}
+
+func joinSpans(a, b failures.Span) failures.Span {
+	if a.FirstAt.IsZero() || b.FirstAt.Before(a.FirstAt) {
+		a.FirstAt, a.FirstRelease = b.FirstAt, b.FirstRelease
+	}
+	if b.LastAt.After(a.LastAt) {
+		a.LastAt, a.LastRelease = b.LastAt, b.LastRelease
+	}
+	return a
+}
+
+// Name is the group's whole title, with the values that its messages share.
+func (g advisedGroup) Name() string { return cmp.Or(g.Headline, g.Title, "(no error)") }
+
+// IsOnlyHeld is true if the store has none of the group's failed messages, and so may have no page for it.
+func (g advisedGroup) IsOnlyHeld() bool { return g.Held > 0 && g.Held == g.Count }
+
+// Page leads to the group, or to the queue that shows its held messages.
+func (g advisedGroup) Page() string {
+	if g.IsOnlyHeld() {
+		return incident.Source(g.heldExamples[0].Source).Link() + "#g" + g.ID
+	}
+	return "failures/" + g.ID
+}
+
+// QueuePage is empty unless the group fails in one known queue.
+func (g advisedGroup) QueuePage() string {
+	if in := g.sources(); len(in) == 1 && in[0].Queue != "" {
+		return in[0].Link()
+	}
+	return ""
+}

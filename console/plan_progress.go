@@ -1,0 +1,49 @@
+package console
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+)
+
+const (
+	// showResultFor is how long the page of a queue or a group shows a plan that has ended.
+	showResultFor = 15 * time.Minute
+
+	maxShownPlans    = 3
+	maxSearchedPlans = 20
+)
+
+// recentPlans returns the newest of the plans that concern a page.
+func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
+	newest, err := rc.scoped.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
+	for i := range newest.Items {
+		p := &newest.Items[i]
+		hasResult := now.Sub(p.ChangedAt) < showResultFor && p.ToGo() < p.Total
+		if concerns(p) && p.Stage != failures.Choosing && (!p.Stage.Final() || hasResult) && len(shown) < maxShownPlans {
+			shown = append(shown, planPage{Plan: p, Outcomes: planOutcomes(p)})
+		}
+	}
+	return shown, err
+}
+
+func sendsTo(in incident.Source) func(*failures.Plan) bool {
+	return func(p *failures.Plan) bool {
+		return slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return t.Broker == in.Broker && t.Queue == in.Queue })
+	}
+}
+
+// Tone is the colour of the plan. It is only green if all is known to have worked.
+func (page planPage) Tone() string {
+	switch p := page.Plan; {
+	case p.Stage == failures.Stopped || p.Failed() > 0:
+		return "bad"
+	case p.Total > 0 && p.Fates[failures.Done]+p.Held.Gone == p.Total:
+		return "good"
+	case p.Stage.Active() || p.Stage.Final():
+		return "dim"
+	}
+	return "warn"
+}

@@ -196,7 +196,7 @@ func replicaTone(r queuestate.Replica) string {
 	switch {
 	case r.Silent:
 		return "warn"
-	case r.Label() == "well" || r.Label() == "consuming":
+	case r.Label() == "consuming":
 		return "dim"
 	case slices.Contains([]string{"failing", "braked", "outage"}, string(r.Condition)):
 		return "bad"

@@ -126,7 +126,7 @@ func (s *server) checkPages(want number) {
 		s.awaitNumber("overview", want, numberOfOverview)
 	}
 	if want.Failed > 0 {
-		s.awaitText(s.queuePage(), numberPattern("Failed messages ", want, ""))
+		s.awaitText(s.queuePage(), numberPattern(" ", want, " messages failed"))
 		s.awaitText("queues", numberPattern("waiting ", want, " failed"))
 	}
 	if want.Failed > 0 && !s.HasNeighbours {
@@ -135,8 +135,8 @@ func (s *server) checkPages(want number) {
 	for _, path := range []string{"", s.queuePage(), "outages"} {
 		s.checkDoubt("/"+path, s.get(path).text(), want)
 	}
-	if text := s.get("outages").text(); want.Failed > 0 && !s.HidesHold && !s.BillsReads && !strings.Contains(text, errBug.Error()) {
-		s.Errorf("the page of held messages does not name the bug:\n%s", text)
+	if want.Failed > 0 && !s.HidesHold && !s.BillsReads {
+		s.awaitText(s.queuePage(), regexp.MustCompile(regexp.QuoteMeta(errBug.Error())))
 	}
 }
 
@@ -149,15 +149,17 @@ func (s *server) replayByButton() {
 	queue := s.awaitText(s.queuePage(), regexp.MustCompile(fmt.Sprintf(`Replay (all )?%d…`, n)))
 	link, err := queue.url.Parse(html.UnescapeString(replayLink.FindStringSubmatch(queue.body)[1]))
 	must(s.T, err)
-	draft := s.get(link.RequestURI()[1:])
-	s.checkStep("the form", draft, fmt.Sprintf("Replay %d messages", n))
-	form := draft.form(`<form class="fields narrow"`)
+	question := s.get(link.RequestURI()[1:])
+	s.checkStep("the question", question, fmt.Sprintf("Replay %d messages", n))
+	form := question.form(`<form class="fields"`)
 	form.Set("why", "fixed")
-	preview := s.post("plans", form)
-	s.checkStep("the preview", preview, fmt.Sprintf("Start: replay %d ", n))
-	plan := preview.url.Path[1:]
-	s.post(plan+"/start", preview.form(`<form class="acts"`))
-	s.await("api/v1/"+plan, `"stage": ?"done"`)
+	form.Set("start", fmt.Sprint(n))
+	answer := s.post("plans", form)
+	if plan := answer.url.Path[1:]; strings.HasPrefix(plan, "plans/") { // a read of the hold has a side effect there
+		s.checkStep("the preview", answer, fmt.Sprintf("Start: replay %d ", n))
+		s.post(plan+"/start", answer.form(`<form class="acts"`))
+	}
+	s.await("api/v1/plans", `"stage": ?"done"`)
 	s.awaitProcessed()
 }
 

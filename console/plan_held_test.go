@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -28,12 +27,13 @@ type replaySite struct {
 	broker  *membroker.Broker
 	store   *failures.Store
 	console http.Handler
+	body    string // the format of a failed message, which gets its number
 }
 
 func newReplaySite(t *testing.T) *replaySite {
 	t.Helper()
 	t.Parallel()
-	s := &replaySite{T: t, broker: membroker.New()}
+	s := &replaySite{T: t, broker: membroker.New(), body: `{"order":%d}`}
 	t.Cleanup(func() { _ = s.broker.Close() })
 	for _, queue := range []string{"orders", "orders.parked", "orders.hold", "orders.dlq"} {
 		s.broker.DeclareQueue(queue)
@@ -65,14 +65,18 @@ func (s *replaySite) must(err error) {
 
 // fail parks n messages with a reason, and holds them without one.
 func (s *replaySite) fail(n int, reason broker.Reason, failure string) {
-	for i := range n {
+	s.failMore(0, n, reason, failure)
+}
+
+func (s *replaySite) failMore(from, n int, reason broker.Reason, failure string) {
+	for i := from; i < from+n; i++ {
 		c := &broker.Capture{ID: fmt.Sprint(reason, len(failure), "-", i), Attempt: 5, Reason: reason, Error: failure, Origin: broker.Origin{Queue: "orders"}, FirstFailedAt: time.Now(), FailedAt: time.Now()}
 		queue := "orders.parked"
 		if reason == "" {
 			queue = "orders.hold"
 			c.Lap = 1
 		}
-		m := &broker.Message{Body: fmt.Appendf(nil, `{"order":%d}`, i), Headers: map[string]any{}}
+		m := &broker.Message{Body: fmt.Appendf(nil, s.body, i), Headers: map[string]any{}}
 		c.Each(func(name string, v any) { m.Headers[name] = v })
 		s.must(s.broker.Publish(s.Context(), broker.Target{Exchange: membroker.Exchange, Key: queue}, m))
 	}
@@ -87,9 +91,8 @@ func (s *replaySite) awaitCounts(stored, held int64) {
 	})
 }
 
-// open posts the form, if there is one. The answer must have the texts.
-func (s *replaySite) open(path string, form url.Values, texts ...string) string {
-	s.Helper()
+// request posts the form, if there is one.
+func (s *replaySite) request(path string, form url.Values) *httptest.ResponseRecorder {
 	method := http.MethodGet
 	if form != nil {
 		method = http.MethodPost
@@ -99,7 +102,13 @@ func (s *replaySite) open(path string, form url.Values, texts ...string) string 
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	answer := httptest.NewRecorder()
 	s.console.ServeHTTP(answer, request)
-	page := html.UnescapeString(answer.Body.String())
+	return answer
+}
+
+// open fails unless the answer has the texts.
+func (s *replaySite) open(path string, form url.Values, texts ...string) string {
+	s.Helper()
+	page := html.UnescapeString(s.request(path, form).Body.String())
 	for _, text := range texts {
 		if !strings.Contains(page, text) {
 			s.Fatalf("%s lacks %q:\n%s", path, text, page)
@@ -123,16 +132,12 @@ func (s *replaySite) await(path, text string) (page string) {
 	return page
 }
 
-// follow opens the form behind a link, and makes its plan.
+// follow opens the form behind a link, and asks for the preview.
 func (s *replaySite) follow(page, id string, texts ...string) {
 	s.Helper()
-	link := regexp.MustCompile(`id="` + id + `" href="[./]*([^"]+)"`).FindStringSubmatch(page)
-	if link == nil {
-		s.Fatalf("there is no link %s:\n%s", id, page)
-	}
-	draft := s.open(link[1], nil, texts...)
-	form := url.Values{"kind": {"replay"}, "why": {"fixed"}, "no_trial": {"true"}, "q": {regexp.MustCompile(`name="q" value="(.*)"><input type="hidden" name="once"`).FindStringSubmatch(draft)[1]}}
-	form.Set("malformed", fmt.Sprint(strings.Contains(draft, `name="malformed" value="true" checked`)))
+	form := s.ask(page, id, texts...)
+	form.Del("start")
+	form.Set("no_trial", "true")
 	s.open("plans", form)
 }
 
@@ -192,7 +197,7 @@ func TestThePreviewAsksAboutAWrapperAndOffersMalformedMessages(t *testing.T) {
 	s.fail(2, broker.ReasonMalformed, "not JSON")
 	s.must(s.broker.Publish(t.Context(), broker.Target{Queue: "orders.dlq"}, &broker.Message{Body: []byte(`{"reason":"timeout","event":{"id":7,"qty":2}}`)}))
 	s.awaitCounts(3, 0)
-	s.follow(s.await(ordersPage, "Replay 3…"), "replay", "Also replay the 2")
+	s.follow(s.await(ordersPage, "Replay all 3…"), "replay", "Also replay the 2")
 	preview := s.open("plans/1", nil, "Start: replay 1", "may be a wrapper", `id="wrappers" required`)
 	s.follow(preview, "malformed", "Replay 2 messages")
 	s.startAndAwait(2, 2)

@@ -47,7 +47,7 @@ func TestEachResumeSaysWhatElseStopsTheQueue(t *testing.T) {
 		return strings.Contains(idle, "billing")
 	})
 	for _, step := range []struct{ action, want string }{
-		{"queue/pause?accept_risk=unknown-limits&", "is paused"},
+		{"queue/pause?accept_risk=unknown-limits&", ">paused</span>"},
 		{"outages/resume?", "<code>holdfast queue resume billing</code>"},
 		{"queue/resume?", "the broker sees no consumer of billing"},
 	} {

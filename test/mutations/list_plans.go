@@ -177,4 +177,20 @@ var planMutations = []mutation{
 		to:   "_ = gate",
 		pkg:  "test/failures", test: "TestPlan_keeps_the_letters_of_a_record_whose_copy_is_refused/sqlite",
 	},
+	{
+		name: "question-sends-more", part: plans,
+		harm: "A yes replays more messages than its question has shown.",
+		file: "console/plan_question.go",
+		from: "if result.Count > shown {",
+		to:   "if false {",
+		pkg:  "console", test: "TestAYesSendsNoMoreThanTheQuestionHasShown",
+	},
+	{
+		name: "question-hides-warning", part: plans,
+		harm: "A yes starts a replay whose preview has a warning.",
+		file: "console/plan_question.go",
+		from: "return len(p.Warnings(status)) > routine",
+		to:   "return false",
+		pkg:  "console", test: "TestAYesLeadsToThePreviewIfThatHasMoreToSay/no_consumer",
+	},
 }

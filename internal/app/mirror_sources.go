@@ -43,7 +43,7 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 		return nil, err
 	}
 	archives := s.leaveOutArchives(ctx, catalog, &l)
-	found := &mirrorListing{gaps: catalog.NotKept(ctx, l), kept: l.Kept(), archives: archives, costly: catalog.CostlyList}
+	found := &mirrorListing{kept: l.Kept(), archives: archives, costly: catalog.CostlyList}
 	for _, q := range l.Kept() {
 		source := mirrorSource(q)
 		source.Free = catalog.CostlyList && s.hasHarmlessDeadLetters(ctx, q)
@@ -60,8 +60,16 @@ func (s *mirrorSources) find(ctx context.Context) (sources []failures.MirrorSour
 			found.drainable = append(found.drainable, q.Name)
 		}
 	}
+	l.Queues = slices.DeleteFunc(l.Queues, func(q queues.FailureQueue) bool { return s.isCountedByPages(q, found) })
+	found.gaps = append(catalog.NotKept(ctx, l), found.gaps...)
 	s.latest.Store(found)
 	return sources, nil
+}
+
+// isCountedByPages is true for a queue that the copy does not lack: its messages retry, or the pages read them from their hold.
+func (s *mirrorSources) isCountedByPages(q queues.FailureQueue, found *mirrorListing) bool {
+	holdsFor := func(source string) bool { return s.broker.HoldPlace(source) == q.Name }
+	return q.Role == queues.RoleRetry || q.Role == queues.RoleHold && slices.ContainsFunc(found.parking, holdsFor)
 }
 
 // leaveOutArchives takes the archives that nobody has named out of l. A replay of the copy's messages would empty them, and

@@ -38,6 +38,15 @@ func TestFirstStart_is_the_first_at_which_a_broker_answers(t *testing.T) {
 	s.expect("found")
 }
 
+func TestFirstStart_is_over_even_if_it_had_nothing_to_tell(t *testing.T) {
+	s := newIncidentSite(t)
+	s.see(0, 0, 0)
+	s.expect()
+	s.expect()
+	s.seen.Queues = append(s.seen.Queues, incident.Queue{Source: incident.Source{Broker: "main", Queue: "mails"}, Ready: 3, Guessed: true})
+	s.expect()
+}
+
 func TestFirstStart_is_not_an_upgrade(t *testing.T) {
 	s := newIncidentSite(t)
 	s.see(58, 0, 0)

@@ -20,7 +20,7 @@ var driverInventory = inventory{
 		"broker/gcppubsub/hold.go holdQueue.Delete":                              "pubsub-hold-ignores-copy",
 		"broker/gcppubsub/hold.go holdQueue.Receive":                             "pubsub-hold-taken-for-recall",
 		"broker/gcppubsub/scan.go scanSource.Delete":                             "leased-move-removes-uncopied",
-		"broker/gcppubsub/scan.go scanSource.accept":                             "pubsub-hold-taken-for-recall",
+		"broker/gcppubsub/scan_recall.go scanSource.takeRecall":                  "pubsub-hold-taken-for-recall",
 		"broker/gcppubsub/subscription_verifier.go subscriptionVerifier.sendAll": "pubsub-unknown-is-stored",
 		"broker/awssqs/transport.go transport.Ack":                               "sqs-retry-deletes",
 		"broker/jetstream/dead_exhausted.go conn.acknowledge":                    "park-jetstream-without-copy",
@@ -81,6 +81,7 @@ var driverInventory = inventory{
 		"internal/driver/readcost/look.go Look.release":             "look-returns-at-limit",
 	},
 	harmless: map[string]string{
+		"broker/gcppubsub/scan_count.go storedReader.count":              "it only changes a collection in memory",
 		"broker/gcppubsub/emulator.go conn.setDrainMarker":               "it deletes a marker, to which nothing is published",
 		"broker/awssqs/conn_batch.go client.checkSendPermission":         "it tries a permission, and names no message",
 		"broker/awssqs/grants.go client.probe":                           "it tries a permission, and names no message",

@@ -171,11 +171,11 @@ var failureStoreMutations = []mutation{
 	},
 	{
 		name: "first-start-is-told-again", part: store,
-		harm: "Serve repeats what it has found at its first start.",
+		harm: "Serve says that it has started, long after its first start.",
 		file: "internal/incident/first_start.go",
 		from: "l.Reported = true",
 		to:   "_ = l",
-		pkg:  "failures", test: "TestFirstStart_tells_each_team_once_what_will_not_alarm",
+		pkg:  "failures", test: "TestFirstStart_is_over_even_if_it_had_nothing_to_tell",
 	},
 	{
 		name: "guessed-hold-hides-failures", part: store,

@@ -192,8 +192,29 @@ func (b *tab) plan(button, why string) {
 	b.Helper()
 	b.click(button)
 	b.awaitText("Show the preview")
-	b.submit("why", why)
+	b.fill("why", why)
+	b.click("Show the preview")
 	b.awaitText("is ready")
+}
+
+// replay answers the question with Enter, which starts the plan.
+func (b *tab) replay(button, why string) {
+	b.Helper()
+	b.click(button)
+	b.awaitText("Show the preview")
+	b.submit("why", why)
+}
+
+// tabTo presses Tab until a control that begins with this text has the focus.
+func (b *tab) tabTo(text string) {
+	b.Helper()
+	for range 40 {
+		if b.value(`document.activeElement.matches("a, button, summary") && document.activeElement.innerText.startsWith($?)`, text) == "true" {
+			return
+		}
+		b.press(kb.Tab)
+	}
+	b.Fatalf("Tab does not reach %q", text)
 }
 
 // checkAccessibility runs axe-core on the page, and checks that it does not scroll sideways.

@@ -153,8 +153,8 @@ func TestAnIncident(t *testing.T) {
 	s.publish(246, "orders.billing", "plain", "1")
 	b := newTab(t, s.api().url)
 	b.open("")
-	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 failed, 142 held",
-		"Fix the cause: they return by themselves at")
+	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 failed",
+		"payments.internal:443 refuses connections 142 held messages")
 	b.screenshot("overview")
 	s.visitBrokerPages(b)
 
@@ -169,10 +169,13 @@ func TestAnIncident(t *testing.T) {
 	b.awaitText("Replay of 1,204 messages is ready", "408 refused")
 	b.click("Start")
 	b.awaitText("1,204 done, none failed again")
-	b.click("Held messages")
+	b.click("Queues")
+	b.click("Held or not consumed")
+	b.click("payments.capture")
+	b.click("Settings")
 	b.click("Resume 14")
 	b.submit("why", "payments is back")
-	b.awaitText("message is held") // none, or the one that the consumer keeps unacknowledged
+	b.awaitText("You have resumed 14") // the consumer may keep one unacknowledged
 	b.click("Messages")
 	b.plan("Discard all…", "shop-mobile will send them again")
 	b.click("Start: discard 408")
@@ -193,15 +196,17 @@ func (s *incidentEnv) visitBrokerPages(b *tab) {
 	for _, stop := range [][3]string{
 		{"Open the group", "failure", "Where it breaks"},
 		{"Replay 1,131…", "new-plan", "Show the preview"},
+		{"Cancel", "failure", "Where it breaks"},
 		{"Groups", "failures", "4 groups, with 1,612 messages"},
 		{"Messages", "messages", "1,612 messages"},
 		{"Queues", "queues", "1 on release 1.43.0"},
-		{"Held messages", "outages", "next return at about"},
+		{"Held or not consumed", "outages", "142 messages are held"},
+		{"payments.capture", "held", "held by their handler, and will be tried again from"},
 		{"Findings", "findings", "to the store"},
 		{"anna, admin", "permissions", "What you may do"},
 	} {
 		b.click(stop[0])
-		if b.awaitText(stop[2]); stop[1] == "findings" || stop[1] == "outages" {
+		if b.awaitText(stop[2]); stop[1] == "findings" || stop[1] == "outages" || stop[1] == "held" {
 			b.checkAccessibility()
 		}
 		b.screenshot(stop[1])

@@ -3,7 +3,6 @@ package console
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -59,9 +58,7 @@ func TestAReplayTakesOnlyTheMessagesShown(t *testing.T) {
 	b.awaitText("Replay 500 messages")
 	w.fail("orders.billing", 501, 300) // while the person types
 	b.submit("why", "the bank is back")
-	b.awaitText("Replay of 500 messages is ready", "300 newer ones are not part of this")
-	b.click("Start")
-	b.awaitText("500 done, none failed again")
+	b.awaitText("Replay of 500 messages: 500 done, none failed again", "300 failed messages")
 	if got, books := len(w.received()), w.counters(); got != 500 || books.States[failures.Waiting] != 300 {
 		t.Errorf("%d were sent: %+v", got, books)
 	}
@@ -73,9 +70,10 @@ func TestAReplayBeforeTheFixStopsAfterOneMessage(t *testing.T) {
 	w.fail("orders.billing", 1, 200)
 	b := newTab(t, w.url)
 	b.open("failures/" + bankGroup)
-	b.plan("Replay 200…", "I think it is fixed")
-	b.click("Start")
-	b.awaitText("has stopped by itself", "1 of 1 failed again: order 1: bank answered 400", "The other 199 stay failed")
+	b.replay("Replay 200…", "I think it is fixed")
+	b.awaitText("has stopped by itself", "1 of 1 failed again: order 1: bank answered 400")
+	b.click("Open the plan")
+	b.awaitText("The other 199 stay failed")
 	if got := len(w.received()); got != 1 {
 		t.Errorf("%d were sent", got)
 	}
@@ -168,7 +166,6 @@ func TestAReplayWorksOnAPhone(t *testing.T) {
 			b.awaitText("Replay 1 message")
 			b.checkFitsScreen()
 			b.submit("why", "from the train")
-			b.click("Start")
 			b.awaitText("replay started") // a reload fails while the browser is between two pages
 			w.await(failures.Done, 1)
 			b.do(chromedp.Reload())
@@ -196,13 +193,11 @@ func TestAReplayWorksOnAPhone(t *testing.T) {
 			b.awaitText(step[1])
 		}
 		b.until(`document.activeElement.name == "why"`)
-		b.press("by keyboard" + kb.Enter)
+		b.press("by keyboard")
+		b.tabTo("Show the preview")
+		b.press(kb.Enter)
 		b.awaitText("is ready")
-		for tabs := 0; !strings.HasPrefix(b.value("document.activeElement.localName + document.activeElement.innerText"), "buttonStart"); tabs++ {
-			if b.press(kb.Tab); tabs > 30 {
-				t.Fatal("Tab does not reach the button")
-			}
-		}
+		b.tabTo("Start")
 		b.press(kb.Enter)
 		b.awaitText("2 done")
 		if got := fmt.Sprintf("%s %s", w.received()[0].Body, w.received()[1].Body); got != `{"order":"ORD-5"} {"order":"ORD-7"}` {

@@ -142,7 +142,7 @@ func TestTheFormCountsWhatThePlanWillTake(t *testing.T) {
 	c.want(http.StatusOK, "POST api/v1/plans/1/start")
 	w.await(failures.Discarded, 2)
 	for query, says := range map[string]string{
-		"q=number:1+number:2+number:3&number=2": "Discard 1 message<", "q=bank+state:all": "Discard 7 messages", "q=state:discarded": "nothing to discard",
+		"q=number:1+number:2+number:3&number=2": "Discard 1 message of payroll?", "q=bank+state:all": "Discard 7 messages", "q=state:discarded": "nothing to discard",
 	} {
 		c.want(http.StatusOK, "GET plans/new?kind=discard&"+query, says)
 	}
@@ -302,16 +302,20 @@ func TestResumeAHold(t *testing.T) {
 	b.awaitText("3 messages are held in an outage", "Fix the cause: they return by themselves", "payments refuses connections")
 	w.as("otto").want(http.StatusNotFound, `POST api/v1/outages/resume {"broker":"main","queue":"payroll"}`)
 	w.down.Store(false)
-	b.click("Open the outage")
-	b.click("Resume 3…")
+	b.click("See the queues")
+	b.click("payroll")
+	b.click("Settings")
+	b.click("Resume 3 held")
 	b.checkAccessibility()
 	b.fill("why", "payments is")
-	// An outage is named by the error of its first message, which changes as they return.
-	b.value(`(document.querySelector("main section").id = "earlier", live.pulse = "earlier")`)
+	// An update may replace what is around the form.
+	b.value(`(document.querySelector("#steer").id = "earlier", live.pulse = "earlier")`)
 	b.until(`!document.querySelector("#earlier")`)
-	b.until(`document.querySelector("details").open && document.activeElement.value == "payments is"`)
+	b.until(`document.querySelector("#end-hold").open && document.activeElement.value == "payments is"`)
 	b.submit("why", "payments is back")
-	b.awaitText("No message is held", "You have resumed 3 messages")
+	b.awaitText("You have resumed 3 messages")
+	b.click("Held messages")
+	b.awaitText("No message is held")
 	testenv.Eventually(t, patience, "all are processed", func() bool { return len(w.received()) == 3 })
 	w.as("rita").want(http.StatusOK, "GET audit", "resume started", "payments is back")
 }

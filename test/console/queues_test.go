@@ -52,8 +52,29 @@ func (p pastQueue) lookAt(minute int64) incident.Queue {
 	return seen
 }
 
-// storePast writes what a serve would have stored by now, since a browser cannot run on fake time.
+// pastLook lets a queue observe one minute of its hour, and returns the point to store.
+type pastLook func(q *queuestate.Queue, minute int64, at time.Time) queuestate.Point
+
+func (p pastQueue) observe(q *queuestate.Queue, minute int64, at time.Time) queuestate.Point {
+	ended := q.Observe(p.lookAt(minute), 0, at)
+	if p.stoppedFor == 0 || ended.IsEmpty() {
+		return queuestate.Point{}
+	}
+	ended.Failed = 0
+	ended.Release = map[int64]string{12: "1.4.9", 46: "1.5.0"}[minute]
+	return ended
+}
+
 func (w *testEnv) storePast(all ...pastQueue) {
+	looks := map[string]pastLook{}
+	for _, p := range all {
+		looks[p.name] = p.observe
+	}
+	w.storeHours(looks)
+}
+
+// storeHours writes what a serve would have stored of these queues by now, since a browser cannot run on fake time.
+func (w *testEnv) storeHours(looks map[string]pastLook) {
 	raw, err := sql.Open("sqlite", w.file+"?_txlock=immediate&_pragma=busy_timeout(60000)")
 	must(w, err)
 	defer raw.Close()
@@ -68,18 +89,18 @@ func (w *testEnv) storePast(all ...pastQueue) {
 	exec("DELETE FROM %ssource_states")
 	exec("DELETE FROM %ssource_minutes")
 	began := time.Now().Add(-time.Hour)
-	for _, p := range all {
+	for name, look := range looks {
 		var q queuestate.Queue
 		for minute := range int64(61) {
-			ended := q.Observe(p.lookAt(minute), 0, began.Add(time.Duration(minute)*time.Minute))
-			if p.stoppedFor > 0 && !ended.IsEmpty() {
-				exec("INSERT INTO %ssource_minutes (at, done, failed, backlog, queue, broker, release) VALUES (?, ?, 0, ?, ?, 'main', ?)",
-					ended.At.UnixMicro(), ended.Done, ended.Backlog, p.name, map[int64]string{12: "1.4.9", 46: "1.5.0"}[minute])
+			ended := look(&q, minute, began.Add(time.Duration(minute)*time.Minute))
+			if !ended.IsEmpty() {
+				exec("INSERT INTO %ssource_minutes (at, done, failed, backlog, queue, broker, release) VALUES (?, ?, ?, ?, ?, 'main', ?)",
+					ended.At.UnixMicro(), ended.Done, ended.Failed, ended.Backlog, name, ended.Release)
 			}
 		}
 		record, err := json.Marshal(q.Track)
 		must(w, err)
-		exec("INSERT INTO %ssource_states (queue, broker, record) VALUES (?, 'main', ?)", p.name, string(record))
+		exec("INSERT INTO %ssource_states (queue, broker, record) VALUES (?, 'main', ?)", name, string(record))
 	}
 	must(w, tx.Commit())
 }
@@ -138,18 +159,26 @@ func TestAQueueIsGreyUntilItIsDueAndOneClickAcceptsItsWait(t *testing.T) {
 	b.checkAccessibility()
 	for _, step := range [][2]string{
 		{"Take", "Taken by anna"},
-		{"Snooze", "Snoozed until"},
-		{"Allow it", "Max wait, set here 45 min"},
+		{"Snooze…", "8 hours"},
+		{"1 hour", "Snoozed until"},
+		{"Allow it", ""},
+		{"Settings", "Max wait, set here 45 min"},
 		{"Stop watching", "This ends the queue's alert"},
 		{"Stop watching this queue", "Serve does not watch this queue"},
-		{"Watch again", "Stop watching"},
+		{"Watch again", ""},
+		{"Settings", "Stop watching"},
 		{"Set the max wait", "How long a message may wait"},
 	} {
 		w.storePast(past...)
 		b.click(step[0])
+		if step[1] == "" { // its button goes away with the old page
+			b.until(`!document.body.innerText.includes($?)`, step[0])
+		}
 		b.awaitText(step[1])
 	}
 	b.submit("duration", "1d")
+	b.until(`!document.querySelector("#details").open`)
+	b.click("Settings")
 	b.awaitText("Max wait, set here 24 h")
 	w.as("anna").want(http.StatusBadRequest, `POST api/v1/queue/max-wait {"broker":"main","queue":"orders/billing"}`, "give a duration")
 	w.as("rita").want(http.StatusOK, "GET audit", "incident taken", "incident snoozed", "queue unwatched", "queue watched", "max wait set")

@@ -69,13 +69,15 @@ func TestABadDeployIsPausedFromAPhoneFixedAndResumed(t *testing.T) {
 		b.awaitText("FAILING", "on release 1.43.0") // in its row, before it is due
 		b.size(390, 740)
 		b.until(`(document.querySelector("#queues .row").click(), true)`)
-		b.awaitText("is failing")
+		b.until(`/is failing|messages? failed/.test(document.querySelector("h1").innerText)`)
 		if v.broker == "rabbit" {
-			b.until(`document.querySelector("#incidents").innerText.includes("500")`) // of a retrying message
-			b.screenshot("failing-queue")
+			b.until(`document.querySelector("#causes").innerText.includes("500")`) // of a retrying message
+			b.screenshot("retrying-queue")
 		}
+		b.click("Pause…")
+		b.checkAccessibility()
 		b.fill("why", "bad deploy")
-		b.click("Pause")
+		b.click("Pause now")
 		b.awaitText("is paused", "Confirmed by 2 of 2 replicas")
 		b.checkAccessibility()
 
@@ -91,6 +93,7 @@ func TestABadDeployIsPausedFromAPhoneFixedAndResumed(t *testing.T) {
 			t.Errorf("%s has done %d during the pause", v.name, n-400)
 		}
 		if v.broker == "kafka" { // an empty group would lose its offsets
+			b.until(`document.querySelector("#details").open = true`)
 			b.awaitText("2 consumers on the broker")
 		}
 		b.click("Resume")
@@ -127,7 +130,8 @@ func TestAPauseThatCouldLoseMessagesIsRefusedAtEachEntryPoint(t *testing.T) {
 		}
 		b := s.signIn(v.name)
 		b.open(v.page())
-		b.click("Pause")
+		b.click("Pause…")
+		b.click("Pause now")
 		b.awaitText("may lose messages", "has waited for 10m")
 		b.click("Pause anyway")
 		b.awaitText("Confirmed by 1 of 1", "has waited for 10m")

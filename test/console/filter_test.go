@@ -9,7 +9,7 @@ func TestAFilterWithOperatorsIsPreviewedAndKeepsToTheRole(t *testing.T) {
 	t.Parallel()
 	w := newTestEnv(t, envConfig{access: team})
 	w.put(parked("payroll", "salary is refused", `{"sum":90210}`), parked("orders.billing", "no funds", `{"sum":7}`))
-	w.as("otto").want(http.StatusOK, "GET plans/new?kind=discard&q=queue:payroll+OR+-sum%3D1", "Discard 1 message<")
+	w.as("otto").want(http.StatusOK, "GET plans/new?kind=discard&q=queue:payroll+OR+-sum%3D1", "Discard 1 message of orders.billing?")
 	b := w.signIn("anna")
 	b.open("plans/new?kind=discard&q=body.sum%3D90210+OR+-salary")
 	b.awaitText("the body field sum is 90210 or the text does not contain", "Message 2")

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -155,6 +156,9 @@ func TestAnIncident(t *testing.T) {
 	b.open("")
 	b.awaitText("1,131 of 1,612 messages failed with one error in 3 queues", "since release 1.43.0", "Fix it first: 1.43.0 still runs", "Fix the sender", "1,612 failed",
 		"payments.internal:443 refuses connections 142 held messages")
+	if *shots != "" { // until the hold is counted again, the total is only a bound
+		b.until(`!document.querySelector("#failed")`)
+	}
 	b.screenshot("overview")
 	s.visitBrokerPages(b)
 
@@ -206,11 +210,14 @@ func (s *incidentEnv) visitBrokerPages(b *tab) {
 		{"anna, admin", "permissions", "What you may do"},
 	} {
 		b.click(stop[0])
-		if b.awaitText(stop[2]); stop[1] == "findings" || stop[1] == "outages" || stop[1] == "held" {
+		b.awaitText(stop[2])
+		if slices.Contains([]string{"findings", "outages", "held"}, stop[1]) {
 			b.checkAccessibility()
 		}
 		b.screenshot(stop[1])
 	}
+	b.open("queue?broker=rabbit&queue=payments.capture")
+	b.awaitText("payments.internal:443 refuses connections")
 	b.open("messages?q=KeyError")
 	b.value(`document.querySelector(".msgs .row").click()`)
 	b.awaitText(`"card": "(hidden)"`)

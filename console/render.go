@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"compress/gzip"
 	"embed"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"unicode"
@@ -42,9 +44,22 @@ func serveAsset(rc *requestContext) (rawResponse, error) {
 		if rc.params.text("v") == assetVersion() {
 			rc.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
 		}
-		_, _ = rc.w.Write(content) // the client has left
+		writeCompressed(rc.w, rc.r, content)
 		return nil
 	}, nil
+}
+
+// writeCompressed is only for assets: the size of a compressed page could reveal its secrets. An error means that the client has left.
+func writeCompressed(w http.ResponseWriter, r *http.Request, content []byte) {
+	w.Header().Add("Vary", "Accept-Encoding")
+	if !slices.Contains(strings.Split(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ","), "gzip") {
+		_, _ = w.Write(content)
+		return
+	}
+	w.Header().Set("Content-Encoding", "gzip")
+	compressed := gzip.NewWriter(w)
+	_, _ = compressed.Write(content)
+	_ = compressed.Close()
 }
 
 // templateData is the data of every template.

@@ -90,9 +90,12 @@ func (page overviewPage) QueuesLead() bool {
 	return page.Unwell() > 0 || page.Top == nil && len(page.Rows(true)) == 0
 }
 
-// DueOutages leaves out those that may still be a restart.
+// DueOutages leaves out those that may still be a restart. It keeps one that no server follows, which would never become due.
 func (page overviewPage) DueOutages() []outage {
-	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool { return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 })
+	unfollowed := func(q queueStatus) bool { return q.Status != nil && q.Status.Watched && isUnfollowed(q.Status) }
+	return slices.DeleteFunc(slices.Clone(page.Outages), func(o outage) bool {
+		return countRanked(o.Queues, rankDue, rankOtherIncident) == 0 && !slices.ContainsFunc(o.Queues, unfollowed)
+	})
 }
 
 // showsCauseOf reports whether a group or an outage says why a queue fails. One whose consumers report keeps its own

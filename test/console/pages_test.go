@@ -282,8 +282,8 @@ func TestTheReplayShortcutFollowsTheFilter(t *testing.T) {
 	w := newTestEnv(t, envConfig{access: team})
 	w.fail("payroll", 1, 2)
 	w.fail("orders.mail", 3, 3)
-	w.as("anna").want(http.StatusOK, "GET failures/"+bankGroup, `data-key="r">Replay 5…`)
-	w.as("anna").want(http.StatusOK, "GET failures/"+bankGroup+"?q=queue:payroll", `!data-key="r">Replay 5…`, `data-key="r">Replay all 2…`)
+	w.as("anna").want(http.StatusOK, "GET failures/"+bankGroup, `data-key="r" class="first">Replay 5…`)
+	w.as("anna").want(http.StatusOK, "GET failures/"+bankGroup+"?q=queue:payroll", `!data-key="r" class="first">Replay 5…`, `!data-key="r">Replay 5…`, `data-key="r">Replay all 2…`)
 }
 
 func TestResumeAHold(t *testing.T) {

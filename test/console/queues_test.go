@@ -152,7 +152,7 @@ func TestAQueueIsGreyUntilItIsDueAndOneClickAcceptsItsWait(t *testing.T) {
 	b.awaitText("Partition 1 has stood", "more consumers do not help", "Acknowledged a minute", "Release 1.5.0 at", "Offset")
 	y, err := strconv.ParseFloat(b.value(`document.querySelector(".plot svg").getBoundingClientRect().bottom - 5`), 64)
 	must(t, err)
-	b.do(chromedp.MouseClickXY(1300, y))
+	b.do(chromedp.MouseClickXY(1200, y))
 	b.until(`[...document.querySelectorAll(".plot .value")].filter((e) => getComputedStyle(e).display != "none").length == 1`)
 	b.screenshot("stuck-queue")
 	b.size(360, 740)

@@ -3,6 +3,7 @@ package dlqformat
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -17,6 +18,12 @@ func ErrorFieldHint(body []byte) string {
 	return ""
 }
 
+// These name what a report of a failure has beside its error.
+var (
+	failureLike  = regexp.MustCompile(`(?i)^(last[._-]?)?(err|failure|traceback|stack[._-]?trace)([._-]?(message|msg|text))?$`)
+	attemptsLike = regexp.MustCompile(`(?i)^(attempts?|retries|(retry|attempt)[._-]?count|failed[._-]?at)$`)
+)
+
 // MayBeWrapper reports whether a replay would send the whole body of l, although that has an error beside what may be the
 // message. It is a guess, so it may only lead to a warning or a question.
 func MayBeWrapper(l DeadLetter) bool {
@@ -25,16 +32,20 @@ func MayBeWrapper(l DeadLetter) bool {
 	}
 	w := wrapper{letter: l, fields: parseObject(l.Body)}
 	hasDocument := len(w.payloadCandidates()) > 0
-	var hasReason, hasError, hasObject bool
+	var hasReason, hasError, hasAttempts, hasObject bool
 	for name, value := range w.fields {
+		singular := strings.TrimSuffix(name, "s")
 		switch {
-		case !errorLike.MatchString(strings.TrimSuffix(name, "s")):
-			hasObject = hasObject || (payloadField{value: value}).isDocument()
 		case name == "reason": // many events have one, and some object beside it
 			hasReason = true
-		default:
+		case errorLike.MatchString(singular), failureLike.MatchString(singular):
 			hasError = true
+		case attemptsLike.MatchString(name):
+			hasAttempts = true
+		default:
+			hasObject = hasObject || (payloadField{value: value}).isDocument()
 		}
 	}
+	hasError = hasError || hasReason && hasAttempts
 	return hasReason && hasDocument || hasError && (hasDocument || hasObject)
 }

@@ -37,10 +37,11 @@ type heldCountKey struct {
 	rules  string // by which its examples were masked
 }
 
-// heldCount is one read of some holds. Only inHolds and done may be used before done is closed.
+// heldCount is one read of some holds. Only the first three fields may be used before done is closed.
 type heldCount struct {
-	inHolds int64 // when it began
-	done    chan struct{}
+	inHolds  int64               // when it began
+	previous *failures.HeldCount // stands in for a slow read, so that the cards do not come and go
+	done     chan struct{}
 
 	failures.HeldCount
 	complete bool
@@ -76,13 +77,17 @@ func (c *heldCountCache) get(plans failures.Plans, key heldCountKey, inHolds int
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.counts, func(_ heldCountKey, n *heldCount) bool { return n.hasExpired() })
-	if n := c.counts[key]; n != nil && n.isCurrent(inHolds) {
-		return n
+	last := c.counts[key]
+	if last != nil && last.isCurrent(inHolds) {
+		return last
 	}
 	if c.counts == nil {
 		c.counts = map[heldCountKey]*heldCount{}
 	}
 	n := &heldCount{inHolds: inHolds, done: make(chan struct{})}
+	if last != nil && last.complete {
+		n.previous = new(last.HeldCount)
+	}
 	c.counts[key] = n
 	go func() {
 		defer close(n.done)
@@ -118,6 +123,9 @@ func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *fai
 		return n.HeldCount, n.complete
 	case <-time.After(heldCountWait):
 	case <-rc.ctx.Done():
+	}
+	if n.previous != nil {
+		return *n.previous, true
 	}
 	return count, false
 }
@@ -232,6 +240,9 @@ func joinSpans(a, b failures.Span) failures.Span {
 
 // Name is the group's whole title, with the values that its messages share.
 func (g advisedGroup) Name() string { return cmp.Or(g.Headline, g.Title, "(no error)") }
+
+// isPlanned is true if an open plan has the group's messages, so that no other can take them.
+func (g advisedGroup) isPlanned() bool { return g.Advice.Plan != 0 }
 
 // IsOnlyHeld is true if the store has none of the group's failed messages, and so may have no page for it.
 func (g advisedGroup) IsOnlyHeld() bool { return g.Held > 0 && g.Held == g.Count }

@@ -80,12 +80,12 @@ type unreadDeadLetters struct {
 }
 
 func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unreadDeadLetters) {
-	read := 0
+	isCounted := status.Messages+status.Newer > 0
 	for _, q := range status.Queues {
 		if q.Broker != of.Broker || !slices.Contains(of.DeadLetterQueues, q.Queue) {
 			continue
 		}
-		read += q.Read
+		isCounted = isCounted || q.Read > 0 || q.ReadAt.After(of.FailedParts.LastNewAt)
 		unread.Messages += q.Messages - q.Read + q.Newer
 		if q.NeedsConsent {
 			unread.SideEffects = append(unread.SideEffects, q.SideEffect)
@@ -94,7 +94,7 @@ func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unrea
 			unread.Problems = append(unread.Problems, q.Problem)
 		}
 	}
-	if read == 0 && status.Messages+status.Newer == 0 { // the mirror has not counted yet
+	if !isCounted {
 		unread.Messages = int(of.DeadLetters)
 	}
 	return unread

@@ -158,6 +158,7 @@ func loadGroupPage(rc *requestContext, id string) (page groupPage, err error) {
 		page.Advice = f.Advice
 		page.Waiting = f.Count - f.Held
 		page.Held = f.Held
+		page.List.BesideHeld = f.Held > 0
 		page.heldExamples = f.heldExamples
 		page.Queues = f.Queues
 		page.Reasons = f.Reasons

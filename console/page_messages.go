@@ -54,6 +54,7 @@ type messageList struct {
 
 	AfterFirstPage bool `json:"-"`
 	MayOperate     bool `json:"-"`
+	BesideHeld     bool `json:"-"` // its group also has held messages, which a replay of all takes too
 }
 
 // IncludesSent reports whether a replay of the list would send messages that have left the store before.

@@ -52,6 +52,15 @@ func (page queuePage) LeadsWithFailures() bool {
 	return page.AllFailed > 0 && (page.State == queuestate.Failing || !needsPerson(&page.Status) && page.State != queuestate.Paused)
 }
 
+// IsRepaired is true if only the memory of its dead letters keeps the queue failing, and a replay has mended those since.
+func (page queuePage) IsRepaired() bool {
+	isEmpty := page.AllFailed == 0 && !page.FailedAtLeast
+	if !isEmpty || page.State != queuestate.Failing || !page.NewDeadLetters || len(page.Plans) == 0 {
+		return false
+	}
+	return page.Plans[0].Tone() == "good" && page.Plans[0].Plan.MadeAt.After(page.FailedParts.LastNewAt)
+}
+
 // CountsFailedMessages is true if its Reason would only repeat a part of their number.
 func (page queuePage) CountsFailedMessages() bool { return countsFailedMessages(&page.Status) }
 
@@ -90,6 +99,11 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	status, err := rc.scoped.Status(rc.ctx)
 	if err != nil {
 		return page, err
+	}
+	if !rc.api {
+		if page.Plans, err = rc.recentPlans(status.At, sendsTo(in)); err != nil {
+			return page, err
+		}
 	}
 	polled := rc.poller.queues(status.Backlogs, rc.scoped)
 	seen := rc.poller.survey(polled)
@@ -142,8 +156,7 @@ func (page *queuePage) addForPeople(rc *requestContext, status *failures.Status,
 	}
 	page.addSuspects(rc)
 	slices.SortStableFunc(page.Partitions, func(a, b queuestate.Partition) int { return cmp.Compare(b.WaitSeconds, a.WaitSeconds) })
-	page.Plans, err = rc.recentPlans(status.At, sendsTo(page.Source))
-	return err
+	return nil
 }
 
 func steerQueue(action queuestate.Action) func(*requestContext) (actionResult, error) {

@@ -16,14 +16,19 @@ const (
 	maxSearchedPlans = 20
 )
 
-// recentPlans returns the newest of the plans that concern a page.
+// recentPlans returns the newest of the plans that concern a page. Call it before the holds are counted.
 func (rc *requestContext) recentPlans(now time.Time, concerns func(*failures.Plan) bool) (shown []planPage, err error) {
 	newest, err := rc.scoped.Plans.List(rc.ctx, failures.Paging{Size: maxSearchedPlans})
 	for i := range newest.Items {
 		p := &newest.Items[i]
 		hasResult := now.Sub(p.ChangedAt) < showResultFor && p.ToGo() < p.Total
-		if concerns(p) && p.Stage != failures.Choosing && (!p.Stage.Final() || hasResult) && len(shown) < maxShownPlans {
+		isNews := !p.Stage.Final() || hasResult && len(shown) == 0
+		if concerns(p) && p.Stage != failures.Choosing && isNews && len(shown) < maxShownPlans {
 			shown = append(shown, planPage{Plan: p, Outcomes: planOutcomes(p)})
+		}
+		if hasResult && rc.poller.isNewEnd(p) { // or the page would offer its held messages again
+			rc.poller.invalidate()
+			rc.heldCounts.forget()
 		}
 	}
 	return shown, err

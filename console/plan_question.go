@@ -153,7 +153,8 @@ func (page *draftPage) addCautions(polled []queueStatus) {
 
 // StartsAtOnce is true if a yes needs no preview, as far as the question can tell.
 func (page draftPage) StartsAtOnce() bool {
-	return page.Kind == failures.Replay && !page.Edit && !page.Policy.Approval && !page.Messages.More && !page.Again
+	isPlanned := slices.ContainsFunc(page.Failures, advisedGroup.isPlanned)
+	return page.Kind == failures.Replay && !page.Edit && !page.Policy.Approval && !page.Messages.More && !page.Again && !isPlanned
 }
 
 // Target is the queue to which all of its messages go, or empty.
@@ -219,7 +220,6 @@ func makePlan(rc *requestContext) (actionResult, error) {
 	}
 	// The plan exists, so an error must not let the form make another. Its preview offers the start again.
 	if isRoutine(rc.ctx, rc.scoped, result.Plan) && rc.scoped.Plans.Start(rc.ctx, result.Plan, rc.act()) == nil {
-		rc.heldCounts.forget()
 		result.Location = rc.params.questionOrigin().page(result.Plan)
 	}
 	return result, nil

@@ -51,6 +51,11 @@ func (e queueErrors) OffersAll() bool {
 	return (e.Count > 0 || e.Uncounted) && (e.Groups != 1 || e.Uncounted || e.UnreadHeld.IsOffer)
 }
 
+// IsCounted is false if a replay of all may take another number than Count.
+func (e queueErrors) IsCounted() bool {
+	return !e.Uncounted && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
+}
+
 // FullCards have a sample.
 func (e queueErrors) FullCards() []errorCard { return e.cardsBetween(0, maxFullCards) }
 
@@ -76,7 +81,7 @@ type placedCard struct {
 // Card places one of the page's cards.
 func (page queuePage) Card(c errorCard) placedCard {
 	placed := placedCard{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll()}
-	if page.MayOperate && c.Advice.Plan == 0 {
+	if page.MayOperate && !c.isPlanned() {
 		placed.Replay = page.ReplayLink(c.Filter)
 	}
 	if page.Hold.Returns.After(time.Now()) {

@@ -119,6 +119,7 @@ type queuePoller struct {
 	latest         map[queueKey]queueStatus // never changed, only replaced
 	failing        map[queueKey]bool        // the queues with failures, as pages have last seen them
 	startedAt      time.Time
+	planEndedAt    time.Time     // the last end that a page has seen, by the store's clock
 	staleRefreshes int           // how often outdated numbers were replaced
 	running        chan struct{} // nil unless one runs
 }
@@ -171,6 +172,17 @@ func (p *queuePoller) invalidate() {
 	for _, counter := range p.counters.Range {
 		counter.(*contents.Counter).ForgetSamples()
 	}
+}
+
+// isNewEnd reports whether no page has seen the end of that plan before.
+func (p *queuePoller) isNewEnd(plan *failures.Plan) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !plan.Stage.Final() || !plan.ChangedAt.After(p.planEndedAt) {
+		return false
+	}
+	p.planEndedAt = plan.ChangedAt
+	return true
 }
 
 func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queueStatus) {

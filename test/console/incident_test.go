@@ -185,7 +185,8 @@ func TestAnIncident(t *testing.T) {
 	b.click("Start: discard 408")
 	b.awaitText("is done")
 	b.click("Overview")
-	b.awaitText("1,612 arrived = 0 failed + 1,204 done + 408 discarded. Every message is accounted for.")
+	b.click("Every message is accounted for.")
+	b.awaitText("1,612 arrived = 0 failed + 1,204 done + 408 discarded.")
 	t.Logf("done with %d clicks and three reasons, in %v", b.clicks, time.Since(began).Round(100*time.Millisecond))
 
 	s.awaitProcessed(2000 - 408 - 1)

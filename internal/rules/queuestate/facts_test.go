@@ -3,6 +3,9 @@ package queuestate
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 func TestACrashLoopIsNotSaidToLoseMessages(t *testing.T) {
@@ -46,4 +49,14 @@ func TestAQueueWhoseRecordsWereDeletedHasNotCaughtUp(t *testing.T) {
 			t.Error(ending)
 		}
 	})
+}
+
+func TestReplayedMessagesDoNotPassForRetriesUntilTheNextLook(t *testing.T) {
+	s := &site{}
+	q := Queue{Track: Track{AnsweredAt: s.now(), AskedAt: s.now(), Held: 48}}
+	q.Track.Baseline = &baseline{Totals: optional.Totals{Finished: optional.Counted(0), Aside: 50}}
+	q.GlanceBeside(incident.Queue{Consumers: 1}, s.now())
+	if status, _ := q.Judge(nil, s.now()); status.AllRetrying() != 2 {
+		t.Errorf("%d are retrying", status.AllRetrying())
+	}
 }

@@ -77,6 +77,7 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	if seen.HeldFailed == nil && seen.Guessed && t.AskedAt.IsZero() { // nothing suggests that it has a hold
 		seen.HeldFailed = &queues.FailedCount{}
 	}
+	t.subtractReturned(seen.Held)
 	includesDelayed := seen.Consumers == incident.Unknown && t.Baseline != nil && now.Sub(t.AnsweredAt) < time.Minute // as SQS's depth does
 	if !includesDelayed {
 		q.Glance(seen, now)
@@ -85,6 +86,14 @@ func (q *Queue) GlanceBeside(seen incident.Queue, now time.Time) {
 	t.noteHeld(seen, now)
 	if seen.Held != incident.Unknown {
 		t.Held = seen.Held
+	}
+}
+
+// subtractReturned corrects the older count that includes the hold. Otherwise replayed messages would pass for retries.
+func (t *Track) subtractReturned(held int64) {
+	if t.Baseline != nil && held >= 0 && held < t.Held {
+		t.Baseline = new(*t.Baseline)
+		t.Baseline.Aside = max(t.Baseline.Aside-(t.Held-held), 0)
 	}
 }
 

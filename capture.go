@@ -74,6 +74,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 		c.Error, c.ErrorSHA256 = errortext.Cut(text, maxErrorText)
 		c.Cause, _ = errortext.Cut(cause, maxErrorText)
 		c.Type = broker.CutText(errortext.TypeName(j.err), maxTypeOrRelease)
+		c.Exhausted = d.Exhausted && d.Attempt == 1 // a copy of a message that has not run keeps it
 		c.Failures = min(c.Failures, math.MaxInt32-1) + 1
 		if c.FirstError == "" {
 			c.FirstError, _ = errortext.Cut(fingerprint.CauseWithin(text, maxFirstError), maxFirstError)
@@ -94,6 +95,7 @@ func newCapture(j *job, now time.Time) *broker.Capture {
 	if d.Fate == broker.FatePark {
 		c.Reason = d.Reason
 		c.RefusedSince = time.Time{}
+		c.Exhausted = false
 		c.Brake = j.brakeSign()
 	}
 	j.captureID = c.ID

@@ -92,6 +92,7 @@ const (
 	HeaderTrace         = HeaderPrefix + "trace"
 	HeaderBrake         = HeaderPrefix + "brake"
 	HeaderRefusedSince  = HeaderPrefix + "refused-since"
+	HeaderExhausted     = HeaderPrefix + "exhausted"
 
 	// HeaderExpiration keeps the original's expiration, which copies must not have. A
 	// driver writes it. It is not part of Capture.
@@ -219,6 +220,10 @@ type Capture struct {
 	// RefusedSince is when the message first got a later turn because of its service, at no attempt. It bounds those turns.
 	// It is zero on a parked copy.
 	RefusedSince time.Time
+
+	// Exhausted says that the message is held because its only attempt has failed, and not because its handler has asked
+	// for that. After several attempts it is false, since Attempt shows that they have failed.
+	Exhausted bool
 }
 
 // What a parked message says about its consumer's brake.
@@ -290,7 +295,13 @@ func (c *Capture) each(set func(name, value string), setNumber func(name string,
 	text(HeaderTrace, c.Trace, maxName)
 	text(HeaderBrake, c.Brake, maxID)
 	at(HeaderRefusedSince, c.RefusedSince)
+	if c.Exhausted {
+		set(HeaderExhausted, flagValue)
+	}
 }
+
+// flagValue is the value of a header that is either set or missing.
+const flagValue = "true"
 
 // The longest texts of a capture, in bytes. Texts for people are cut on both write and read. Fields that steer a message
 // are never cut on read: Holdfast cannot have written a longer id. No broker has longer routes, so a route that is cut on
@@ -343,6 +354,7 @@ func ReadCapture(get func(name string) (any, bool), queue string) (*Capture, err
 		Wait:          time.Duration(r.count(HeaderWait, 0, 0)) * time.Millisecond,
 		NotBefore:     readOptionalTime(get, HeaderNotBefore),
 		RefusedSince:  readOptionalTime(get, HeaderRefusedSince),
+		Exhausted:     readFlag(get, HeaderExhausted),
 		Type:          CutText(r.text(HeaderType, math.MaxInt), maxName),
 		Host:          CutText(r.text(HeaderHost, math.MaxInt), maxName),
 		Release:       CutText(r.text(HeaderRelease, math.MaxInt), maxName),
@@ -379,6 +391,12 @@ func readOptionalTime(get func(string) (any, bool), name string) time.Time {
 		return t
 	}
 	return time.Time{}
+}
+
+// readFlag ignores an invalid value, for the same reason as readOptionalTime.
+func readFlag(get func(string) (any, bool), name string) bool {
+	r := headerReader{get: get}
+	return r.text(name, maxID) == flagValue
 }
 
 // invalidIDRune reports whether r is forbidden in an id. People copy ids into commands.

@@ -108,6 +108,7 @@ func TestNoFieldOfACaptureIsForgotten(t *testing.T) {
 	want := c
 	want.Attempt, want.Lap, want.Crashes, want.Reason, want.Wait, want.NotBefore = 1, 0, 0, "", 0, time.Time{} // these steer a message
 	want.Brake = ""
+	want.Exhausted = false
 	want.RefusedSince = time.Time{}
 	if got := c.History(c.Origin); *got != want {
 		t.Errorf("History keeps %+v, want %+v", *got, want)

@@ -34,6 +34,8 @@ func fill(v reflect.Value) {
 			fill(f)
 		case int:
 			f.SetInt(int64(2 + i))
+		case bool:
+			f.SetBool(true)
 		default:
 			f.SetString(v.Type().Field(i).Name)
 		}

@@ -139,7 +139,7 @@ func shrinkingCaptures(c *broker.Capture, extra map[string]string) (all []map[st
 	lean.FirstError = ""
 	least := broker.Capture{
 		ID: c.ID, Attempt: c.Attempt, Lap: c.Lap, Crashes: c.Crashes, Reason: c.Reason, Origin: c.Origin,
-		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait, RefusedSince: c.RefusedSince,
+		FirstFailedAt: c.FirstFailedAt, Failures: c.Failures, Wait: c.Wait, RefusedSince: c.RefusedSince, Exhausted: c.Exhausted,
 	}
 	forms := []*broker.Capture{&full, &lean, &least}
 	if short.Error != full.Error {

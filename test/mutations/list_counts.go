@@ -11,6 +11,14 @@ var countMutations = []mutation{
 		pkg:  "internal/operations/contents", test: "TestCount_has_one_number_of_failed_messages",
 	},
 	{
+		name: "count-leaves-out-only-attempt", part: looks,
+		harm: "A queue without retries has no failed messages, although they are held after their only attempt.",
+		file: "capture.go",
+		from: "d.Exhausted && d.Attempt == 1",
+		to:   "false",
+		pkg:  "test/consumer", test: "TestAHoldAfterTheOnlyAttemptIsAFailure",
+	},
+	{
 		name: "count-unknown-is-none", part: looks,
 		harm: "A queue whose held messages cannot be counted has no failed messages.",
 		file: "internal/queues/failed_count.go",

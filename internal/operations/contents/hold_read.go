@@ -22,7 +22,7 @@ func HasFailed(held *broker.Stored) bool {
 	case c.Lap == 0:
 		return c.RefusedSince.IsZero() && c.Wait == 0
 	}
-	return c.Attempt > 1
+	return c.Attempt > 1 || c.Exhausted
 }
 
 // Hold is what a selection finds in one hold queue.

@@ -47,6 +47,9 @@ type MirrorSource struct {
 	Parked   bool // it is one of Holdfast's own, so browsing needs consent only under a known delivery limit
 	Free     bool // browsing counts towards no limit, even if the driver cannot tell
 
+	// CountedAt is when the count of Messages began. It may be zero if Find has just counted them.
+	CountedAt time.Time
+
 	// Check may refuse a message, which ends the read. It may be nil.
 	Check func(*broker.Stored) error
 }

@@ -185,6 +185,9 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 	q.update(func(s *mirrorState) {
 		s.Messages = max(0, s.Messages-removed)
 		s.Read = max(0, s.Read-removed)
+		if removed > 0 {
+			s.removedAt = time.Now()
+		}
 	})
 	if removed == s.expected {
 		s.setOutcomes(s.picked, nil)

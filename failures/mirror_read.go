@@ -39,6 +39,7 @@ type mirrorState struct {
 	MirrorQueue
 	source     MirrorSource
 	watchUntil time.Time // until then, a replayed message may come back
+	removedAt  time.Time // when a plan last took messages out of the queue
 	failed     bool      // the last read
 	bytes      int       // of its copies
 }

@@ -96,7 +96,7 @@ func (q *mirroredQueue) count(ctx context.Context) (described readcost.Queue, co
 func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue) {
 	s := q.snapshot()
 	count := described.Messages
-	if described.Approximate && q.mirror.besideServer { // it may not count without taking messages
+	if described.Approximate && q.mirror.besideServer && !s.hasOutdatedCount() { // it may not count without taking messages
 		count = max(count, s.source.Messages)
 	}
 	newer := max(count-s.Messages, 0)
@@ -108,6 +108,13 @@ func (q *mirroredQueue) noteCount(ctx context.Context, described readcost.Queue)
 		now.SideEffect = s.SideEffect
 		now.NeedsConsent = s.NeedsConsent
 	})
+}
+
+// hasOutdatedCount reports whether the server's count may include messages that the mirror knows to be gone. On Pub/Sub
+// the next count is minutes away.
+func (s mirrorState) hasOutdatedCount() bool {
+	at := s.source.CountedAt
+	return !at.IsZero() && (at.Before(s.removedAt) || at.Before(s.ReadAt))
 }
 
 // readUnattended does nothing unless the read is harmless. It also leaves alone a queue that may have live work.

@@ -23,11 +23,15 @@ type countedReads struct {
 	*membroker.Broker
 	charge string
 	reads  atomic.Int64
+
+	// lastCount stands in for the server's count, and makes the broker's own approximate. It may be nil.
+	lastCount atomic.Pointer[failures.MirrorSource]
 }
 
 func (b *countedReads) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := b.Broker.Depth(ctx, queue)
 	depth.Charge = b.charge
+	depth.Approximate = b.lastCount.Load() != nil
 	return depth, err
 }
 
@@ -55,6 +59,9 @@ func newWatchedMirror(t *testing.T, charge string) *watchedMirror {
 	t.Cleanup(db.Close)
 	w.server = w.incidentSite.server()
 	find := func(context.Context) ([]failures.MirrorSource, error) {
+		if counted := w.broker.lastCount.Load(); counted != nil {
+			return []failures.MirrorSource{*counted}, nil
+		}
 		return []failures.MirrorSource{{Queue: "dead", Messages: len(w.broker.Messages("dead"))}}, nil
 	}
 	w.mirror, w.copies, err = w.server.NewMirror(t.Context(), db, failures.MirrorConfig{Broker: "main", Driver: w.broker, Find: find, Logger: slog.New(slog.DiscardHandler)})
@@ -126,6 +133,29 @@ func TestAVisitCountsNewerLettersAndOnlyAPersonAcceptsACostlyRead(t *testing.T) 
 		if status := w.mirror.Status(); status.Read != 5*i || w.broker.reads.Load() != int64(i) {
 			t.Errorf("with accept %v: %+v", accept, status)
 		}
+	}
+}
+
+func TestAnOldCountBringsNoRemovedLetterBack(t *testing.T) {
+	w := newWatchedMirror(t, "")
+	w.deadLetter(2, "no rate", nil)
+	count := func() {
+		w.broker.lastCount.Store(&failures.MirrorSource{Queue: "dead", Messages: len(w.broker.Messages("dead")), CountedAt: time.Now()})
+	}
+	count()
+	check(w.mirror.Refresh())
+	testenv.Eventually(t, time.Minute, "they are read", func() bool { return !w.mirror.Status().Reading })
+	count() // after the read, so that only the plan outdates it
+	plan, err := w.copies.Plans.New(t.Context(), failures.Request{Kind: failures.Discard, Filter: "state:waiting"}, onCall)
+	check(err)
+	check(w.copies.Plans.Start(t.Context(), plan.ID, onCall))
+	testenv.Eventually(t, time.Minute, "they are discarded", func() bool { return w.mirror.Status().Messages == 0 })
+
+	w.deadLetter(1, "another bug", nil)
+	w.mirror.Visit()
+	testenv.Eventually(t, time.Minute, "the queue is counted", func() bool { return w.mirror.Status().Newer > 0 })
+	if status := w.mirror.Status(); status.Newer != 1 {
+		t.Errorf("one letter is new: %+v", status)
 	}
 }
 

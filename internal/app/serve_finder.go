@@ -37,6 +37,7 @@ type foundQueues struct {
 	untaken           []console.Untaken       // only those with messages
 	counts            map[string]int64        // of those in left that could be counted
 	uncountedSince    map[string]time.Time    // of the others
+	countedAt         time.Time               // when the counting began
 	gone              map[string]bool         // those in left that no longer exist
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
 	err               error                   // why queues or counts may be missing

@@ -30,6 +30,7 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 	found.err = found.listErr
 	found.untaken = nil
 	found.counts = map[string]int64{}
+	found.countedAt = time.Now()
 	found.uncountedSince = map[string]time.Time{}
 	found.gone = map[string]bool{}
 	if f != f.neighbours[0] { // that one counts for all

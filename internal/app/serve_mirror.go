@@ -110,7 +110,9 @@ func (b *siteBroker) findForMirror(context.Context) (sources []failures.MirrorSo
 	for _, q := range found.left {
 		if count, counted := found.counts[q.Name]; counted {
 			q.Messages = int(count)
-			sources = append(sources, mirrorSource(q))
+			source := mirrorSource(q)
+			source.CountedAt = found.countedAt
+			sources = append(sources, source)
 		}
 	}
 	return sources, nil

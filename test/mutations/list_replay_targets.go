@@ -94,8 +94,8 @@ var replayTargetMutations = []mutation{
 		name: "console-empties-archive", part: verbs,
 		harm: "A replay in a console without a store removes the copies that an archive keeps.",
 		file: "internal/app/mirror_sources.go",
-		from: "if whole.HasOnlyCopies(q) {",
-		to:   "if false {",
+		from: "archives = append(archives, q.Name)\n\t\t\treturn true",
+		to:   "return false",
 		pkg:  "test/layouts", test: "TestArchive_is_neither_counted_nor_emptied/rabbitmq4",
 	},
 	{

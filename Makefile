@@ -134,7 +134,7 @@ release-test: ## install dist/ in a fresh Debian system, run it, and upgrade to 
 	@scripts/release-test
 
 screenshots: ## take the pictures of the console anew; needs make services
-	go test -C test/console -count=1 -run 'AnIncident|TheOutbox|EditAndReplay|ABadDeploy|ThreeHundred' -shots '$(CURDIR)/docs/media/console'
+	go test -C test/console -count=1 -run 'AnIncident|AFailingQueuesPage|ABadDeploy' -shots '$(CURDIR)/docs/media/console'
 	cd docs/media/console && for picture in *.png; do grep -q "console/$$picture" ../../fix/*.md || rm "$$picture"; done
 
 recording: build ## make the moving picture of the README anew

@@ -1,7 +1,6 @@
 package demo
 
 import (
-	"net/http"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -9,6 +8,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 var inUse = regexp.MustCompile(`is in use by process \d+, which listens on nats://127\.0\.0\.1:\d+: other commands reach it by embedded:`)
@@ -39,13 +41,16 @@ func TestKeepLeavesABrokerForTheOtherCommands(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := start(t, "--keep", "--dir", dir, "--orders", "200")
-	discard := []string{holdfast + " plan new unexpected --discard --why 'cut off'", holdfast + " plan start 4 --wait"}
-	runInShell(t, append(s.commands(" --malformed --why"), discard...), "no exchange rate for SEK", "replay stopped", "replay finished")
-	s.await("replayed, and charged")
-	page, err := http.Get(regexp.MustCompile(`Open the console: (\S+)`).FindStringSubmatch(strings.Join(s.said, "\n"))[1] + "plans/1")
-	if err != nil || page.Body.Close() != nil || page.StatusCode != http.StatusOK {
-		t.Errorf("the console answers %v, %v", page, err)
+	commands := s.commands(" --malformed --why")
+	link := regexp.MustCompile(`Open the console: (http://[^/]+/)(\S+)`).FindStringSubmatch(strings.Join(s.said, "\n"))
+	page := testenv.AwaitPage(t, time.Minute, link[1]+link[2], "10 messages failed")
+	if bars := strings.Count(page, `class="reach"`); bars < 55 || !strings.Contains(page, "(staged)") || !strings.Contains(page, "Replay 5…") {
+		t.Errorf("the queue's page has %d bars, and should have an hour that is marked as staged, and a card for each error:\n%s", bars, page)
 	}
+	discard := []string{holdfast + " plan new unexpected --discard --why 'cut off'", holdfast + " plan start 4 --wait"}
+	runInShell(t, append(commands, discard...), "no exchange rate for SEK", "replay stopped", "replay finished")
+	s.await("replayed, and charged")
+	testenv.AwaitPage(t, time.Minute, link[1]+"plans/1", "What became of them")
 	_, stderr, code := run(t, "demo", "--dir", dir)
 	if code != 2 || !inUse.MatchString(stderr) {
 		t.Errorf("a second demo on the folder: exit code %d, %s", code, stderr)

@@ -20,9 +20,10 @@ import (
 // demoRun is one run of the command.
 type demoRun struct {
 	Env
-	flags   *Flags
-	dir     string
-	console string // its URL, with --keep
+	flags *Flags
+	dir   string
+
+	console, queuePage string // their URLs, with --keep
 }
 
 func (s *demoRun) config(store *failures.Store) demo.Config {
@@ -90,7 +91,8 @@ func (s *demoRun) printLine(l string) {
 func (s *demoRun) nextSteps(in demo.ExampleIDs) string {
 	switch {
 	case s.flags.keep:
-		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + s.console + "\nOr, in another terminal:\n\n" +
+		return "The service and the store's server run until Ctrl-C.\nOpen the console: " + s.queuePage +
+			"\nIts charts begin with a staged hour. The rest has really happened.\nOr, in another terminal:\n\n" +
 			s.browseSuggestions(in) + s.replaySuggestions(in)
 	case s.flags.dir != "":
 		return "The folder is kept. To look into its failure store:\n\n" + s.browseSuggestions(in)

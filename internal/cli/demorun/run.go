@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/simulation/demo"
 )
 
@@ -79,12 +80,16 @@ func (f *Flags) Run(ctx context.Context, env Env) (err error) {
 	defer db.Close()
 	show := &demoRun{Env: env, flags: f, dir: dir}
 	if f.keep {
+		if err := demo.StageHour(ctx, db, stage); err != nil {
+			return err
+		}
 		url, stop, err := startConsole(env.User, stage, failures.New(db))
 		if err != nil {
 			return err
 		}
 		defer stop()
 		show.console = url
+		show.queuePage = url + incident.Source{Broker: demo.BrokerName, Queue: stage.Queue()}.Link()
 	}
 	play, err := demo.New(stage, show.config(failures.New(db)))
 	if err != nil {

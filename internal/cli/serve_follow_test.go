@@ -93,7 +93,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	list.set(nil, parkedQueueOf("hr.payroll"), parkedQueueOf("shop.orders"), parkedQueueOf("shop.cars"),
 		broker.FailureQueue{Queue: "mail.dlq", ByName: true}, broker.FailureQueue{Queue: "payment.failed", ByName: true})
 	await("/metrics", http.StatusOK, `holdfast_store_untaken{broker="default",queue="payment.failed"} 1`)
-	await("/", http.StatusOK, "<b>2</b> failed")
+	await("/", http.StatusOK, "arrived = 2 failed")
 	await("/health", http.StatusOK, "shop.cars.parked, which seems to have live work")
 	for queue, want := range map[string]int{"hr.payroll.parked": 1, "payment.failed": 1, "shop.cars.parked": 1} {
 		f.wantDepth(queue, want)
@@ -103,7 +103,7 @@ func TestServe_finds_new_queues_by_pattern_and_counts_the_others(t *testing.T) {
 	await("/", http.StatusOK, "Other queues on default may have failed messages: the list is down")
 	await("/health", http.StatusOK, "finding the queues of default: the list is down")
 	f.park("shop.orders.parked", "d", nil)
-	await("/", http.StatusOK, "<b>3</b> failed")
+	await("/", http.StatusOK, "arrived = 3 failed")
 }
 
 func TestServe_watches_each_broker_and_stays_ready_without_one(t *testing.T) {
@@ -201,7 +201,7 @@ func TestServe_check_warns_of_a_renamed_broker(t *testing.T) {
 	t.Parallel()
 	f, env := newFakeWithConfig(t, "brokers: {default: {queues: [orders]}}")
 	f.parkMany(2)
-	f.startServe()("/", http.StatusOK, "<b>2</b> failed")
+	f.startServe()("/", http.StatusOK, "arrived = 2 failed")
 	renamed := filepath.Join(t.TempDir(), "renamed.yaml")
 	if err := os.WriteFile(renamed, []byte("brokers: {shop: {url: '"+env["HOLDFAST_BROKER"]+"'}}"), 0o600); err != nil {
 		t.Fatal(err)

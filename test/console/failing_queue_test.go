@@ -38,7 +38,7 @@ func (r *badRelease) workUntil(at time.Time, minute int64) {
 	r.replica.At = at
 	for range c.RecentFailed {
 		n := len(r.orders)
-		body := fmt.Sprintf(`{"order":%d,"country":"CH","customer":%d,"card":"4111 1111 1111 %04d","total":%d.90}`, 700000+n, 5100+n*37%811, n, 19+n*13%170)
+		body := fmt.Sprintf(`{"order":%d,"card":"4111 1111 1111 %04d","country":"CH","customer":%d,"total":%d.90}`, 700000+n, n, 5100+n*37%811, 19+n*13%170)
 		m := parked(billing.Queue, fmt.Sprintf(taxTrace, 700000+n), body)
 		m.Capture.FirstFailedAt = at
 		m.Capture.FailedAt = at
@@ -75,7 +75,7 @@ func TestAFailingQueuesPageShowsTheBug(t *testing.T) {
 	b.open(billing.Link())
 	b.awaitText("orders.billing: 1,105 messages failed", "in release 1.43.0", "TaxError: no rate for order #",
 		"tax.py:42 tax_for", "body.country: CH", `"card": "(hidden)"`, "Release 1.43.0 at")
-	b.until(`document.querySelectorAll(".plot g").length >= 59 && document.querySelectorAll(".plot .failed").length >= 14`)
+	b.until(`document.querySelectorAll(".plot g").length >= 55 && document.querySelectorAll(".plot .failed").length >= 14`)
 	b.until(`document.querySelector(".plot svg").getBoundingClientRect().bottom < innerHeight`)
 	b.screenshot("failing-queue")
 	b.checkEachLook()

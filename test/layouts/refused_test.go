@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -91,7 +92,10 @@ func (s *site) wantRefusedAnnounced(url, setting string, fill func(name string) 
 	address := s.serve(fmt.Sprintf("store: {url: 'sqlite:failures.db'}\nwebhook: {url: %q}\nbrokers:\n  default: {url: %q, namespace: %s, queues: [%q, %q], %s}\n",
 		server.URL+"/hook", url, s.namespace, buggy, refusing, setting))
 	testenv.Eventually(s, 2*patience, "serve announces the refused messages", func() bool { return heard("refusing") })
-	s.eventually("the console shows them", func() bool { return strings.Contains(get(address, "/outages"), "refused by the service") })
+	s.eventually("the console shows them", func() bool {
+		page := "/" + incident.Source{Broker: "default", Queue: refusing}.Link()
+		return strings.Contains(get(address, "/outages"), ">"+refusing+"</a>") && strings.Contains(get(address, page), "refused by the service")
+	})
 	recovered.Store(true)
 	s.eventually("they are done at their first attempt", func() bool { return done.Load() == letters })
 	if browsable := !strings.Contains(s.Name(), "rabbitmq3"); browsable && heard("buggy") {

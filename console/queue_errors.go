@@ -53,7 +53,7 @@ func (e queueErrors) OffersAll() bool {
 
 // IsCounted is false if a replay of all may take another number than Count.
 func (e queueErrors) IsCounted() bool {
-	return !e.Uncounted && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
+	return !e.Uncounted && !e.UnreadHeld.IsOffer && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
 }
 
 // FullCards have a sample.

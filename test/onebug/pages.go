@@ -126,7 +126,11 @@ func (s *server) checkPages(want number) {
 		s.awaitNumber("overview", want, numberOfOverview)
 	}
 	if want.Failed > 0 {
-		s.awaitText(s.queuePage(), numberPattern(" ", want, " messages failed"))
+		noun := " messages"
+		if want.Failed == 1 {
+			noun = " message"
+		}
+		s.awaitText(s.queuePage(), numberPattern(" ", want, noun+" failed"))
 		s.awaitText("queues", numberPattern("waiting ", want, " failed"))
 	}
 	if want.Failed > 0 && !s.HasNeighbours {
@@ -146,7 +150,11 @@ func (s *server) replayByButton() {
 	s.service.fix()
 	n := s.failed().Failed
 	s.readDeadLetters()
-	queue := s.awaitText(s.queuePage(), regexp.MustCompile(fmt.Sprintf(`Replay (all )?%d…`, n)))
+	button := fmt.Sprintf(`Replay (all )?%d…`, n)
+	if s.BillsReads { // only the question reads the hold
+		button = "Replay all…"
+	}
+	queue := s.awaitText(s.queuePage(), regexp.MustCompile(button))
 	link, err := queue.url.Parse(html.UnescapeString(replayLink.FindStringSubmatch(queue.body)[1]))
 	must(s.T, err)
 	question := s.get(link.RequestURI()[1:])

@@ -104,8 +104,10 @@ func stateText(s *queuestate.Status) string {
 	switch {
 	case !s.Watched:
 		return s.State.Label() + " (not watched)"
-	case s.Muted:
+	case slices.Contains(s.Control.Muted, s.State):
 		return s.State.Label() + " (muted)"
+	case s.Muted && !s.State.Well():
+		return s.State.Label() + " (no alarm)"
 	case s.Due:
 		return s.State.Label() + " (due)"
 	}

@@ -49,6 +49,9 @@ func (h *habit) limit() time.Duration {
 	if h.rhythm() >= mostLearnt { // only up to release 0.0.7 was such a wait learnt
 		return limit
 	}
+	if h.rhythm() >= leastLimit { // the looks may miss both ends of a wait, and people are told whole minutes
+		limit = limit.Truncate(time.Minute) + time.Minute
+	}
 	return min(limit, mostLearnt)
 }
 

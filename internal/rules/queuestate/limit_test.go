@@ -108,3 +108,25 @@ func TestALongLimitOfAnEarlierReleaseStays(t *testing.T) {
 	})
 	s.want(t)
 }
+
+// RabbitMQ counts a queue's acknowledgements only from its first delivery on.
+func TestTheFirstRunOfAJobEndsItsAlarm(t *testing.T) {
+	eachSeed(t, func(s *site) {
+		job := func(s *site) {
+			if s.second%270 == 30 {
+				s.ready += 3
+				s.totals.Published += 3
+			}
+			s.work(s.second%270 == 220)
+			s.consumers = 0
+			s.noAcknowledgements = s.finished == 0
+		}
+		s.run(305, job)
+		s.want(t, "stalled", "over")
+		s.run(hour, job)
+		s.want(t, "stalled", "over", "stalled", "over")
+		if limit := s.status.MaxWait(); limit < 4*time.Minute || limit%time.Minute != 0 {
+			t.Errorf("the max wait is %v", limit)
+		}
+	})
+}

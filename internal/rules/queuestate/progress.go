@@ -47,6 +47,11 @@ type baseline struct {
 	RedeliveredAt    time.Time `json:",omitzero"`
 }
 
+// awaitsFirstDelivery is for RabbitMQ, which counts a queue's acknowledgements only from then on.
+func (b *baseline) awaitsFirstDelivery() bool {
+	return !b.Finished.Known() && b.Published > 0 && b.Delivered == 0
+}
+
 func grown(from, to int64) int64 { return max(to-from, 0) }
 
 // droppedUntil counts deliveries that were neither acknowledged nor kept. A few come from counters that were read at

@@ -132,8 +132,7 @@ func (s Status) WhyMaxWait() string {
 	if s.LearntWaitSeconds == 0 {
 		return ""
 	}
-	rhythm := time.Duration(s.LearntWaitSeconds) * time.Second
-	return fmt.Sprintf("raised to %s, because waits of %s ended twice by themselves", formatWait(s.MaxWait()), formatWait(rhythm))
+	return fmt.Sprintf("raised to %s, because long waits ended twice by themselves", formatWait(s.MaxWait()))
 }
 
 // SuggestedMaxWait is SuggestedMaxWaitSeconds as a duration.

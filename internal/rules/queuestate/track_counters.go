@@ -47,6 +47,9 @@ func (q *Queue) advance(seen incident.Queue, deadLetters int64, reported step) s
 // stepSince also returns how many messages have left the queue for good.
 func (t *Track) stepSince(last *baseline, r reading) (step, optional.Count) {
 	next := t.Baseline
+	if last != nil && next != nil && last.awaitsFirstDelivery() && next.Delivered > 0 {
+		last.Finished = optional.Counted(0)
+	}
 	if last == nil || next == nil || !next.Finished.Since(last.Finished).Known() {
 		return step{At: r.now, Took: min(r.took, maxGap)}, optional.Count{}
 	}

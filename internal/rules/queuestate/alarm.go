@@ -60,6 +60,7 @@ func (q *Queue) follow(now time.Time) {
 	j := q.newJudge(nil, now)
 	f := j.find()
 	j.followHold(f)
+	j.followWave(f)
 	wait := t.Waits.longest()
 	excused := f.state == Paused || j.isSilenced(f)
 	switch {

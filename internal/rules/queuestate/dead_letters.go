@@ -91,6 +91,9 @@ type wave struct {
 	Count, Peak    int64     `json:",omitempty"` // Peak is the most within waveWindow
 	Places         []string  `json:",omitempty"`
 
+	// WasPartial is true once it has been due while most attempts did not fail. Failures then alarm only if they last.
+	WasPartial bool `json:",omitempty"`
+
 	// BusyAt is when they last came faster than strays would. Done has the finished messages within waveWindow.
 	BusyAt time.Time `json:",omitzero"`
 	Done   []arrival `json:",omitempty"`

@@ -223,3 +223,24 @@ func TestAWaveDoesNotEndWithItsTraffic(t *testing.T) {
 		s.want(t, "untaken")
 	})
 }
+
+func TestATotalFailureAlarmsAsSoonAsAPartialOne(t *testing.T) {
+	for _, seconds := range []int64{60, 600} {
+		eachSeed(t, func(s *site) {
+			act := func(s *site) {
+				if s.second >= faultAt && s.second < faultAt+seconds {
+					s.ready++
+					s.parks(1)
+				}
+			}
+			s.run(faultAt+76, act)
+			if s.alarms() != 1 {
+				t.Errorf("%d s of failures give %v: %+v", seconds, s.announced, s.status)
+			}
+			s.run(faultAt+seconds+290, act)
+			if len(s.announced) != 1 {
+				t.Errorf("%d s of failures later give %v", seconds, s.announced)
+			}
+		})
+	}
+}

@@ -11,11 +11,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-const (
-	// A wave waits for waveDelay, in which its queue would be seen to fail. If it is, the wave waits for that alarm.
-	waveDelay    = time.Minute
-	maxWaveDelay = 3 * time.Minute
-)
+// A wave waits for waveDelay, in which its queue would be seen to fail. If it is, that alarm is due in its place.
+const waveDelay = time.Minute
 
 // orDeadLetters makes a wave the queue's reason, unless something worse is due.
 func (j *judge) orDeadLetters(f finding) finding {
@@ -32,10 +29,28 @@ func (j *judge) orDeadLetters(f finding) finding {
 		return f
 	case !isCurrent && (f.kind == "" || j.isSilenced(f)):
 		return finding{state: Unknown, since: l.CountedAt, reason: "It got dead letters, and serve cannot count them now"}
-	case !isCurrent, f.kind == incident.Failing && !j.lasted(l.Wave.Since, maxWaveDelay):
+	case !isCurrent:
 		return f
 	}
-	return finding{state: Failing, kind: incident.Untaken, since: l.Wave.Since, reason: l.describe(j.now), due: j.lasted(l.Wave.Since, waveDelay)}
+	return j.wave(f)
+}
+
+// wave takes the place of f, unless f says that attempts fail. That would otherwise follow as a second alarm.
+func (j *judge) wave(f finding) finding {
+	l, s := &j.Track.Letters, &j.status
+	due := j.lasted(l.Wave.Since, waveDelay)
+	if f.kind != incident.Failing || l.Wave.WasPartial || j.isSilenced(f) {
+		return finding{state: Failing, kind: incident.Untaken, since: l.Wave.Since, reason: l.describe(j.now), due: due}
+	}
+	mayBeChance := s.FailedPerMinute < failuresPerSuccess*s.DonePerMinute && !j.lasted(f.since, waveDelay)
+	f.due = due && !mayBeChance
+	return f
+}
+
+func (j *judge) followWave(f finding) {
+	if w := &j.Track.Letters.Wave; w.isOn() && j.lasted(w.Since, waveDelay) && f.kind != incident.Failing {
+		w.WasPartial = true
+	}
 }
 
 // sharesWaveWithHold is for one bug, of whose messages a consumer parks a few and holds the rest.

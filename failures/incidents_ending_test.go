@@ -102,3 +102,19 @@ func TestAlarm_has_the_status_with_which_all_errors_begin(t *testing.T) {
 	s.fail(2, "401 from https://bank.example/refund?order=17")
 	s.expectText("new", "orders: 401 from //bank.example/ |")
 }
+
+func TestIncident_ends_as_soon_as_its_replay_was_taken_quietly(t *testing.T) {
+	s := newIncidentSite(t)
+	s.fail(2, "no rate")
+	s.expect("new")
+	s.discardAll()
+	check(s.store.LeaveSent(t.Context(), 1, false))
+	s.expect()
+	check(s.store.LeaveSent(t.Context(), 1, true))
+	s.expectText("over", "2 replayed messages left the queue without a new failure, but nothing confirms success")
+	s.expect()
+	s.fail(1, "no rate")
+	s.expect("back")
+	s.discardAll()
+	s.expectText("over", "no failed messages left")
+}

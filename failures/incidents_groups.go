@@ -94,6 +94,7 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	l.Groups = slices.DeleteFunc(l.Groups, func(g Group) bool { return wasTakenQuietly(t, &g) })
 	listed := map[string]bool{}
 	for _, e := range s.Open {
 		listed[e.Group] = true
@@ -121,6 +122,21 @@ func (s *incidentState) observeGroups(t *tx, now time.Time) error {
 	}
 	s.clearEmptied(t, gone, l.Groups, now)
 	return nil
+}
+
+// wasTakenQuietly reports whether a group has only copies that a consumer without receipts has taken. No report will come.
+func wasTakenQuietly(t *tx, g *Group) bool {
+	if g.States[Sent] < g.Count {
+		return false
+	}
+	for _, b := range binsOfGroups(t, g.ID) {
+		for _, plan := range queryColumn[int64](t, `SELECT DISTINCT plan_id FROM {states} WHERE bin = $1 AND state = 'sent'`, b.id) {
+			if p, err := findPlan(t, plan); err != nil || !p.Quiet {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // onceEmptied returns the groups that can be back without a recent failure.
@@ -239,7 +255,7 @@ func lastFailure(t *tx, group, team string) (last time.Time) {
 // It leaves out those that were without news before it began.
 func countSilent(t *tx, e *incident.Entry) {
 	ids := queryColumn[string](t, `SELECT DISTINCT g.root FROM {tallies} t JOIN {bins} b ON b.id = t.bin JOIN {groups} g ON g.id = b.group_id
-		WHERE t.state = 'no_news' AND t.n > 0`)
+		WHERE t.state IN ('sent', 'no_news') AND t.n > 0`)
 	records := groupsByID(t, append(ids, e.Group))
 	for _, id := range ids {
 		if id != e.Group && !records[e.Group].continuesIn(records[id]) {
@@ -260,7 +276,7 @@ func silentByPlan(t *tx, group, team string, since time.Time) map[int64]int64 {
 	var plan, n int64
 	for _, b := range binsOfGroups(t, group) {
 		if t.teamOf(b.source()) == team {
-			t.Each(`SELECT plan_id, count(*) FROM {states} WHERE bin = $1 AND state = 'no_news' AND changed_at >= $2 GROUP BY plan_id`,
+			t.Each(`SELECT plan_id, count(*) FROM {states} WHERE bin = $1 AND state IN ('sent', 'no_news') AND changed_at >= $2 GROUP BY plan_id`,
 				sqlArgs{b.id, microsOf(since)}, sqlArgs{&plan, &n}, func() { counts[plan] += n })
 		}
 	}

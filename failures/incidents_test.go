@@ -47,6 +47,7 @@ type incidentSite struct {
 	seen       incident.Survey
 	totals     optional.Totals
 	ahead      time.Duration
+	consoleURL string
 }
 
 func newIncidentSite(t *testing.T) *incidentSite {
@@ -81,12 +82,15 @@ func (s *incidentSite) fail(n int, text string, changes ...func(*broker.Capture)
 func (s *incidentSite) server() *failures.Server {
 	server, err := failures.NewServer(s.store, failures.ServerConfig{Policy: &s.policy, Notifier: &s.hook, Site: "production", Logger: slog.New(slog.DiscardHandler)})
 	check(err)
+	server.SetDefaultConsoleURL(s.consoleURL)
 	server.WatchQueues(func(context.Context, []incident.Source) incident.Survey { return s.seen })
 	return server
 }
 
-func (s *incidentSite) discardAll() {
-	plan, err := s.store.Plans.New(s.Context(), failures.Request{Kind: failures.Discard, Filter: "state:waiting"}, onCall)
+func (s *incidentSite) discardAll() { s.discard("state:waiting") }
+
+func (s *incidentSite) discard(filter string) {
+	plan, err := s.store.Plans.New(s.Context(), failures.Request{Kind: failures.Discard, Filter: failures.Filter(filter)}, onCall)
 	check(err)
 	check(s.store.Plans.Start(s.Context(), plan.ID, onCall))
 	check(s.server().Carry(s.Context(), plan.ID))

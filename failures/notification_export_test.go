@@ -40,3 +40,11 @@ func (s *Store) changePlanRecord(ctx context.Context, id int64, change func(*tx,
 		return err
 	})
 }
+
+// LeaveSent leaves a plan as if its copies were on their way, or had been taken quietly.
+func (s *Store) LeaveSent(ctx context.Context, plan int64, quiet bool) error {
+	return s.changePlanRecord(ctx, plan, func(t *tx, p *planRecord) {
+		changeState(t, loadStates(t, queryColumn[int64](t, `SELECT seq FROM {states} WHERE plan_id = $1`, plan)), Sent, p)
+		p.Quiet = quiet
+	})
+}

@@ -116,7 +116,7 @@ func (nt *notificationTexts) notification(a announcement, named incident.MainErr
 		ID: a.ID, Kind: a.Kind, Incident: a.of.ID(), Site: nt.site, Group: named.Group, Plan: in.Plan, Owner: in.Owner, Team: in.Team,
 	}.about(sourcesOfIncident(&in))
 	if nt.consoleURL != "" {
-		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + in.Link
+		n.Link = strings.TrimSuffix(nt.consoleURL, "/") + "/" + a.of.AlarmLink()
 	}
 	where := sanitize(in.Where(), maxName)
 	if where != "" || in.Kind == incident.BrokerLost && a.Told.Over {

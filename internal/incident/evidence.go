@@ -21,7 +21,8 @@ const (
 	maxSteadyMinutes = 60
 )
 
-// Combine decides which incidents are announced as part of another. busy has the queues whose consumers have had messages lately.
+// Combine decides which incidents are announced as part of another. busy says of each watched queue whether its consumers
+// have had messages lately.
 func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	leaders := map[Source][]*Entry{}
 	var others []*Entry
@@ -41,13 +42,15 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 			e.Deferred = false
 		}
 	}
+	l.standForStates()
 	slices.SortStableFunc(others, func(a, b *Entry) int { return a.Since.Compare(b.Since) })
 	for _, e := range others {
 		at := e.Sources[0]
-		e.standFor(l.Open[at.consumerKey()])
 		e.join(leaders[at], now)
 		e.pace(leaders[at], busy[at], now)
-		if e.OfGroup() && e.PartOf == "" && !e.Deferred && busy[at] {
+		_, isWatched := busy[at]
+		e.LeadsQueue = e.OfGroup() && e.PartOf == "" && !e.Deferred && (isWatched || e.LeadsQueue)
+		if e.LeadsQueue {
 			leaders[at] = append(leaders[at], e)
 		}
 	}
@@ -58,10 +61,25 @@ func (l *List) Combine(busy map[Source]bool, now time.Time) {
 	}
 }
 
+// standForStates leaves out the queues to which a group has spread since its alarm. They get their own.
+func (l *List) standForStates() {
+	for _, e := range l.Entries() {
+		if !e.EndedAt.IsZero() || !e.OfGroup() && (e.Kind != Untaken || e.IsWave()) {
+			continue
+		}
+		if !e.wasTold() || e.NamedQueues == nil {
+			e.NamedQueues = slices.Clone(e.Sources)
+		}
+		for _, at := range e.NamedQueues {
+			e.standFor(l.Open[at.consumerKey()])
+		}
+	}
+}
+
 // standForWaves is for a group that begins with a wave of dead letters, or is announced with it. Its alarm says more.
 func (l *List) standForWaves(group *Entry) {
 	isDue := group.PartOf == "" && !group.wasTold() && !group.Muted
-	for _, at := range group.Sources {
+	for _, at := range group.NamedQueues {
 		wave := l.Open[at.consumerKey()]
 		if wave != nil && wave.IsWave() && !wave.wasTold() && (isDue || group.Since.After(wave.Began.Add(-queueDelay))) {
 			wave.PartOf = group.ID()
@@ -71,7 +89,7 @@ func (l *List) standForWaves(group *Entry) {
 
 // standFor is for a quiet queue, whose first failure is announced long before it is seen to fail everything.
 func (e *Entry) standFor(state *Entry) {
-	if state == nil || !state.isAboutFailures() || state.wasTold() || !e.wasTold() || e.Muted || e.Kind == Finding {
+	if state == nil || !state.isAboutFailures() || state.wasTold() || !e.wasTold() || e.Muted {
 		return
 	}
 	if e.Since.After(state.Began.Add(-queueDelay)) && !state.Began.IsZero() && max(state.Count, e.Count) < minGrown {

@@ -117,7 +117,7 @@ func (in Incident) IsReport() bool {
 	return in.Kind == Found || in.Plan != 0 && in.Kind != PlanStopped && in.Kind != Approval
 }
 
-// Where names the queue, or one of several.
+// Where names the queue, or the first few of several.
 func (in Incident) Where() string {
 	switch {
 	case in.Place != "":
@@ -127,7 +127,15 @@ func (in Incident) Where() string {
 	case len(in.Sources) == 1:
 		return in.Sources[0].Queue
 	}
-	return fmt.Sprintf("%s and %d more", in.Sources[len(in.Sources)-1].Queue, len(in.Sources)-1)
+	const most = 3
+	var names []string
+	for _, at := range in.Sources {
+		names = append(names, cmp.Or(at.Queue, "an unknown queue"))
+	}
+	if len(names) > most {
+		names = append(names[:most], fmt.Sprint(len(names)-most, " more"))
+	}
+	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
 
 // Summary says what is wrong.

@@ -62,6 +62,11 @@ type Entry struct {
 	Deferred    bool      `json:",omitempty"` // its queue may be about to have an incident
 	SteadyFor   int64     `json:",omitempty"` // minutes in which it may have grown at its first rate
 
+	// NamedQueues are the sources that a group had when it was announced. If it LeadsQueue, its alarm also stands for the
+	// groups that begin with it in a watched queue.
+	NamedQueues []Source `json:",omitempty"`
+	LeadsQueue  bool     `json:",omitempty"`
+
 	// DeadLettersIn names a shared failure queue that has grown during a queue's incident. If its own have, it has their
 	// DeadLetterQueues, and a DeadLetterEnding that says how many wait.
 	DeadLettersIn    string   `json:",omitempty"`
@@ -94,6 +99,14 @@ type Told struct {
 
 // ID differs each time that the subject has an incident.
 func (e *Entry) ID() string { return fmt.Sprint(cmp.Or(e.FirstKey, e.Key), "/", e.Since.UnixMicro()) }
+
+// AlarmLink leads to the page that has all that its alarm stands for.
+func (e *Entry) AlarmLink() string {
+	if e.LeadsQueue && len(e.Sources) == 1 {
+		return e.Sources[0].Link()
+	}
+	return e.Link
+}
 
 // Ending is [Incident.Ending], but does not take a backlog that may have failed for one that was processed.
 func (e *Entry) Ending() string {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/tracing"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/internal/consumer/reconnect"
@@ -103,7 +104,7 @@ func NewProducer(b broker.Publisher, cfg ProducerConfig) (*Producer, error) {
 
 // Publish sends a copy of m, and returns nil once the broker has stored it. key is the
 // routing key, subject or tag. The copy gets a random UUID if m has no ID, and none of
-// Holdfast's failure headers.
+// Holdfast's failure headers. Once package telemetry is set up, it carries the trace of ctx.
 //
 // Kafka, SQS and Pub/Sub do not route by key. Their own key is the OrderingKey that you have
 // set, or else key, or else the OrderingKey with which a handler has received m.
@@ -127,10 +128,12 @@ func (p *Producer) PublishBatch(ctx context.Context, key string, messages []*Mes
 	defer cancel()
 	memo := handlercall.MemoOf(ctx)
 	target := broker.Target{Queue: p.cfg.Queue, Exchange: p.cfg.Exchange, Key: key}
+	trace := tracing.Headers(ctx)
 	all := make([]*outgoingMessage, len(messages))
 	for i, m := range messages {
 		all[i] = newOutgoingMessage(m)
 		all[i].message.DeduplicationID = memo.ReserveDeduplicationID(target, &all[i].message)
+		p.addTrace(&all[i].message, trace) // last, because each attempt of a handler has another trace
 	}
 	p.sendUntilFinal(ctx, key, slices.Clone(all))
 	errs := make([]error, len(all))

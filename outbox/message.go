@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/tracing"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -90,7 +91,7 @@ func Add(ctx context.Context, tx store.OutboxTx, messages ...Message) error {
 		return nil
 	}
 	entries := make([]store.Entry, len(messages))
-	headers := traceHeaders(ctx)
+	headers := tracing.Headers(ctx)
 	var problems []error
 	for i, m := range messages {
 		if err := m.check(); err != nil {

@@ -3,32 +3,17 @@ package outbox
 import (
 	"context"
 	"maps"
-	"sync/atomic"
+
+	"github.com/holdfast-mq/holdfast/internal/base/tracing"
 )
 
-var propagator atomic.Pointer[func(context.Context, map[string]string)]
-
-// Propagate makes every message that this process adds from now on carry the headers of
-// its trace. inject writes them, from the context of [Add]. Package telemetry calls
-// Propagate for OpenTelemetry when a telemetry.Telemetry is made. Call it yourself for
-// another tracer. inject may be called concurrently. Propagate(nil) stops it.
+// Propagate makes every message that this process adds from now on, or publishes with a
+// producer, carry the headers of its trace. inject writes them, from the context of that
+// call. Package telemetry calls Propagate for OpenTelemetry when a telemetry.Telemetry is
+// made. Call it yourself for another tracer. inject may be called concurrently.
+// Propagate(nil) stops it.
 func Propagate(inject func(ctx context.Context, headers map[string]string)) {
-	if inject == nil {
-		propagator.Store(nil)
-		return
-	}
-	propagator.Store(&inject)
-}
-
-// traceHeaders returns the trace headers of ctx.
-func traceHeaders(ctx context.Context) map[string]string {
-	inject := propagator.Load()
-	if inject == nil {
-		return nil
-	}
-	headers := map[string]string{}
-	(*inject)(ctx, headers)
-	return headers
+	tracing.SetInjector(inject)
 }
 
 // withTraceHeaders returns the message with these headers added. It adds none if the message already has one of them, or if they

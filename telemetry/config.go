@@ -27,6 +27,10 @@ type Config struct {
 	// 0 and 1 leave the choice to the sampler.
 	TraceOneIn int
 
+	// SeparateTraces makes a first attempt begin its own trace, as a retry does. Use it if you do not want the producer
+	// to decide what is sampled.
+	SeparateTraces bool
+
 	// Propagator reads the producer's context from the headers of a message. Nil means
 	// the global one, or W3C trace context and baggage if none is set.
 	Propagator propagation.TextMapPropagator

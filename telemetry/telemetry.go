@@ -31,8 +31,8 @@ type Telemetry struct {
 }
 
 // New makes a Telemetry and its instruments. An error names the instruments that the
-// meter has refused. From then on, messages that this process adds to an outbox carry
-// the trace of their context ([outbox.Propagate]).
+// meter has refused. From then on, messages that this process publishes or adds to an
+// outbox carry the trace of their context ([outbox.Propagate]).
 func New(cfg Config) (*Telemetry, error) {
 	cfg = cfg.withDefaults()
 	t := &Telemetry{

@@ -42,8 +42,9 @@ var (
 
 // Start begins the span of an attempt. It implements [holdfast.Tracer].
 //
-// The span is a root. A consumer's context may come from a span that was open when the
-// service started, and otherwise every message would be its child. The span begins with
+// The first attempt continues the trace of its producer. Any other is a root with links,
+// since it may come days later. No span is a child of ctx, which may come from a span that
+// was open when the service started. The span begins with
 // the attributes that a sampler may need, and gets the others at its end, all at once,
 // because copying attributes is most of the cost of a span.
 func (t *Telemetry) Start(ctx context.Context, m *holdfast.Message, earlier string) (context.Context, holdfast.Span) {
@@ -56,7 +57,9 @@ func (t *Telemetry) Start(ctx context.Context, m *holdfast.Message, earlier stri
 	}
 	q := t.queue(m.Origin.Queue)
 	begin := q.spanOptions
-	if trace.SpanContextFromContext(ctx).IsValid() { // the option costs three allocations
+	if producer := trace.SpanContextFromContext(from); producer.IsValid() && isFirstAttempt(m) && !t.cfg.SeparateTraces {
+		ctx = trace.ContextWithRemoteSpanContext(ctx, producer)
+	} else if trace.SpanContextFromContext(ctx).IsValid() { // the option costs three allocations
 		begin = append(begin[:len(begin):len(begin)], trace.WithNewRoot())
 	}
 	if found := links(from, earlier); len(found) > 0 { // at the start, because a sampler may use them
@@ -68,6 +71,9 @@ func (t *Telemetry) Start(ctx context.Context, m *holdfast.Message, earlier stri
 	}
 	return ctx, &attemptSpan{telemetry: t, span: span, message: m}
 }
+
+// isFirstAttempt is also false for a replayed message, whose attempts count from 1 again.
+func isFirstAttempt(m *holdfast.Message) bool { return m.Attempt <= 1 && !m.Redelivered }
 
 // untraced is the context of an attempt without a span. Its ids tell the attempts apart in logs, and parent-based
 // samplers drop the spans that its handler starts.

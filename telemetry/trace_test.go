@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
@@ -88,6 +89,63 @@ func TestStart_is_a_root(t *testing.T) {
 	}
 	if text := span.TraceParent(); len(text) != len(parent) || text[3:35] != got.SpanContext().TraceID().String() {
 		t.Errorf("later attempts are to find it by %q", text)
+	}
+}
+
+func TestStart_continues_the_trace_only_at_the_first_attempt(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		message            holdfast.Message
+		separate, expected bool
+	}{
+		"the first":  {message: holdfast.Message{Attempt: 1}, expected: true},
+		"a retry":    {message: holdfast.Message{Attempt: 2}},
+		"a replay":   {message: holdfast.Message{Attempt: 1, Redelivered: true}},
+		"on request": {message: holdfast.Message{Attempt: 1}, separate: true},
+	} {
+		spans := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
+		tel, err := telemetry.New(telemetry.Config{TracerProvider: provider, SeparateTraces: c.separate})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.message.Headers = map[string]any{"traceparent": parent}
+		_, span := tel.Start(t.Context(), &c.message, "")
+		span.End(holdfast.Event{Kind: holdfast.EventDone})
+		got := spans.Ended()[0]
+		if continues := got.SpanContext().TraceID().String() == traceID; continues != c.expected || len(got.Links()) != 1 {
+			t.Errorf("%s: parent %v, links %v", name, got.Parent(), got.Links())
+		}
+	}
+}
+
+// limitedBroker has room for as many headers as SQS may have.
+type limitedBroker struct{ *membroker.Broker }
+
+func (limitedBroker) SpareHeaders(m *holdfast.Message) int { return 1 - len(m.Headers) }
+
+func TestPublish_carries_the_trace_of_its_context(t *testing.T) {
+	t.Parallel()
+	newTracer(t)
+	b := membroker.New()
+	defer b.Close()
+	b.DeclareQueue("orders")
+	producer, err := holdfast.NewProducer(limitedBroker{b}, holdfast.ProducerConfig{Queue: "orders"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	ctx, span := sdktrace.NewTracerProvider().Tracer("t").Start(t.Context(), "POST /orders")
+	defer span.End()
+	messages := []*holdfast.Message{{}, {Headers: map[string]any{"traceparent": parent}}, {Headers: map[string]any{"tenant": "acme"}}}
+	if err := errors.Join(producer.PublishBatch(ctx, "", messages)...); err != nil {
+		t.Fatal(err)
+	}
+	want := []any{telemetry.Inject(ctx, map[string]string(nil))["traceparent"], parent, nil}
+	for i, m := range b.Messages("orders") {
+		if m.Message.Headers["traceparent"] != want[i] || messages[0].Headers != nil {
+			t.Errorf("message %d has %v", i, m.Message.Headers)
+		}
 	}
 }
 

@@ -159,6 +159,13 @@ func encodeAttributes(m *broker.Message) (attributes, map[string]any) {
 	return a, fields
 }
 
+// SpareHeaders is for Holdfast's producer. It leaves room for the driver's own two attributes, because beyond ten, all are
+// folded into one.
+func (*Broker) SpareHeaders(m *broker.Message) int {
+	used, _ := encodeAttributes(m)
+	return maxAttributes - 2 - len(used)
+}
+
 const base64Encoding = "base64"
 
 func decodeBody(body string, a attributes) []byte {

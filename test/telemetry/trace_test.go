@@ -76,13 +76,18 @@ type want struct {
 	fate, class string
 	attempt     int64
 	lap         int64
+	isReplay    bool
 
 	producer, first trace.SpanContext
 }
 
 func (tr *traceFixture) check(got tracetest.SpanStub, w want) {
 	tr.Helper()
-	if got.Name != "process "+queue || got.Parent.IsValid() {
+	var parent trace.SpanContext
+	if w.attempt == 1 && w.lap == 0 && !w.isReplay {
+		parent = w.producer
+	}
+	if got.Name != "process "+queue || got.Parent.SpanID() != parent.SpanID() {
 		tr.Errorf("span %q has the parent %v", got.Name, got.Parent)
 	}
 	said := map[string]any{}
@@ -179,7 +184,7 @@ func TestTrace_through_a_park_and_a_replay(t *testing.T) {
 			t.Fatalf("replayed %+v, %v", moved, err)
 		}
 		// A replay begins anew and keeps its history.
-		tr.check(tr.attempts(3)[2], want{fate: "done", attempt: 1, producer: producer, first: spans[0].SpanContext})
+		tr.check(tr.attempts(3)[2], want{fate: "done", attempt: 1, isReplay: true, producer: producer, first: spans[0].SpanContext})
 	})
 }
 

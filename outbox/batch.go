@@ -250,6 +250,10 @@ func (b *batch) outletFor(f *inflightRow) (broker.Outlet, error) {
 func (b *batch) handleResult(res publishResult) {
 	f := res.row
 	f.pendingKeys--
+	if b.route.Optional && lacksSubscriber(f.row, res.err) {
+		b.relay.counters.unrouted.Add(1)
+		res.err = nil
+	}
 	if res.err == nil {
 		f.confirmed |= 1 << res.key
 	} else {

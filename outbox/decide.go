@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -71,6 +72,11 @@ func classifyPublishError(err error) (publishEffect, store.Class) {
 	default:
 		return effectUnknown, store.ClassUnknown
 	}
+}
+
+// lacksSubscriber is false for the default exchange, on which a key names a queue that must exist.
+func lacksSubscriber(row *store.Row, err error) bool {
+	return row.Destination != "" && errors.Is(err, optional.ErrNoSubscriber)
 }
 
 // worseError returns whichever error decides the row's outcome.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -103,6 +104,8 @@ func (p *destinationPublisher) open(ctx context.Context) error {
 	outlets := p.relay.outlets
 	if len(p.name) > maxName { // only Add checks this, and waiting would not help
 		outlets = publisherAdapter{invalidDestination{}}
+	} else if err := p.declare(ctx); err != nil {
+		return err
 	}
 	outlet, err := outlets.OpenOutlet(ctx, p.name, p.handleNotice)
 	if err != nil {
@@ -117,6 +120,20 @@ func (p *destinationPublisher) open(ctx context.Context) error {
 	}
 	p.pool.wakeDispatcher()
 	return nil
+}
+
+// declare runs before each opening, because an outlet also ends when somebody deletes its exchange.
+func (p *destinationPublisher) declare(ctx context.Context) error {
+	cfg := &p.relay.cfg
+	declarer, can := cfg.Broker.(broker.Declarer)
+	if !can || p.name == "" || !cfg.route(p.name).Declare {
+		return nil
+	}
+	ctx = declarelog.With(ctx, declarelog.Log{
+		Created: func(text string) { cfg.Logger.Info("holdfast: relay: declared", "relay", cfg.Name, "text", text) },
+		Warning: func(text string) { p.handleNotice(broker.Notice{Kind: broker.NoticeWarning, Text: text}) },
+	})
+	return declarer.Declare(ctx, "", broker.Declaration{Bindings: []broker.Binding{{Exchange: p.name}}})
 }
 
 // invalidDestination fails the rows of a destination whose name is too long.

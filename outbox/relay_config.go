@@ -55,6 +55,16 @@ type Route struct {
 	// rows go on, and the failed row comes after them when you arm it again.
 	Strict bool
 
+	// Optional says that the events of this exchange may have no subscriber. A row that
+	// no queue takes then counts as published, and in [RelayBooks.Unrouted]. So a
+	// missing binding drops events: set it only where nobody needs them. A missing
+	// exchange or queue is never forgiven.
+	Optional bool
+
+	// Declare creates the exchange if it is missing, as a topic exchange, a stream or
+	// a topic.
+	Declare bool
+
 	// Unknown set to [LeaveUnknown] treats every row as if it had [Message.Leave]. Set
 	// it on all relays of the outbox: it covers only the rows that this one claims. If
 	// it is empty, it is taken from [RelayConfig.Default].
@@ -163,10 +173,16 @@ func (c RelayConfig) validate() error {
 	p.number("Batch", c.Batch, maxRelayBatch)
 	p.number("Parallel", c.Parallel, store.Lanes)
 	p.route("Default", c.Default)
+	_, canDeclare := c.Broker.(broker.Declarer)
+	p.addIf(c.Broker != nil && c.declares() && !canDeclare, "Declare needs a broker on which Holdfast can create an exchange")
 	for _, name := range slices.Sorted(maps.Keys(c.Routes)) {
 		p.route(fmt.Sprintf("Routes[%q]", shorten(name)), c.Routes[name])
 	}
 	return errors.Join(p...)
+}
+
+func (c RelayConfig) declares() bool {
+	return c.Default.Declare || slices.ContainsFunc(slices.Collect(maps.Values(c.Routes)), func(r Route) bool { return r.Declare })
 }
 
 // configErrors has a line for each field: its name, its limit and its value.

@@ -113,6 +113,9 @@ func (r *Relay) emit(e RelayEvent) {
 	r.cfg.Observe(e)
 }
 
+const noSubscriberAdvice = "later rows of its ordering key wait for it. Bind a queue. If nobody needs this exchange's events, " +
+	"make it optional: Route.Optional in Go, --optional for holdfast relay, or optional in the setting store"
+
 // emitOutcome emits an event if the row failed, was refused or has an unknown outcome.
 func (r *Relay) emitOutcome(row *store.Row, o store.Outcome, err error) {
 	var kind RelayEventKind
@@ -129,6 +132,9 @@ func (r *Relay) emitOutcome(row *store.Row, o store.Outcome, err error) {
 	e := RelayEvent{
 		Kind: kind, ID: row.ID, Destination: row.Destination, Key: row.Keys[0], Type: row.Type,
 		Class: o.Class, Lane: row.Lane, Wait: o.Wait, Err: err,
+	}
+	if lacksSubscriber(row, err) {
+		e.Text = noSubscriberAdvice
 	}
 	r.emit(e)
 	if kind == RelayFailed && o.Class == store.ClassUnknown && r.cfg.route(row.Destination).leavesUnknown() {

@@ -84,6 +84,7 @@ type RelayBooks struct {
 	Refusals int64 `json:"refusals"` // refused by the broker, whether or not they are tried again
 	Unknowns int64 `json:"unknowns"` // publications without an answer
 	Orphans  int64 `json:"orphans"`  // rows without an outcome from another relay, settled by this one
+	Unrouted int64 `json:"unrouted"` // publications that no queue took, as [Route.Optional] allows
 
 	// Left is always 0, so that a sum that includes it balances.
 	//
@@ -93,7 +94,7 @@ type RelayBooks struct {
 
 // relayCounters holds the live counters. The number of rows in flight is derived from them.
 type relayCounters struct {
-	claimed, published, failed, returned, fenced, repeats, refusals, unknowns, orphans atomic.Int64
+	claimed, published, failed, returned, fenced, repeats, refusals, unknowns, orphans, unrouted atomic.Int64
 }
 
 // snapshot loads the outcomes before the claims, so that InFlight is never negative.
@@ -101,7 +102,7 @@ func (counts *relayCounters) snapshot() RelayBooks {
 	n := RelayBooks{
 		Published: counts.published.Load(), Failed: counts.failed.Load(), Returned: counts.returned.Load(),
 		Fenced: counts.fenced.Load(), Repeats: counts.repeats.Load(), Refusals: counts.refusals.Load(), Unknowns: counts.unknowns.Load(),
-		Orphans: counts.orphans.Load(),
+		Orphans: counts.orphans.Load(), Unrouted: counts.unrouted.Load(),
 	}
 	n.Claimed = counts.claimed.Load()
 	n.InFlight = n.Claimed - n.Published - n.Failed - n.Returned - n.Fenced

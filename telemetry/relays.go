@@ -76,7 +76,7 @@ func destinationOpen(s outbox.DestinationState) bool {
 func outcomes(b outbox.RelayBooks) map[string]int64 {
 	return map[string]int64{
 		"published": b.Published, "failed": b.Failed, "unknown": b.Unknowns,
-		"refused": b.Refusals, "returned": b.Returned, "fenced": b.Fenced,
+		"refused": b.Refusals, "returned": b.Returned, "fenced": b.Fenced, "unrouted": b.Unrouted,
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 var fanouts = map[string]string{
@@ -93,7 +94,7 @@ func (c *client) checkRouted(ctx context.Context, target string) error {
 	case errors.Is(err, broker.ErrUnknown): // nothing was sent
 		return fmt.Errorf("%w: %s", broker.ErrUnreachable, err.Error())
 	case err == nil && !routed:
-		return fmt.Errorf("awssqs: %s has no subscription or rule: %w", target, broker.ErrUnrouted)
+		return fmt.Errorf("awssqs: %s has no subscription or rule: %w", target, optional.ErrNoSubscriber)
 	}
 	return err
 }

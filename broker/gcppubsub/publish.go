@@ -12,6 +12,7 @@ import (
 	"google.golang.org/api/iterator"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/orderingkey"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
@@ -144,7 +145,7 @@ func (c *conn) verifyRouted(topic string, age time.Duration) error {
 	began := time.Now()
 	switch err := c.checkHasSubscription(context.Background(), topic); {
 	case errors.Is(err, iterator.Done):
-		return fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w", topic, broker.ErrUnrouted)
+		return fmt.Errorf("gcppubsub: topic %s has no subscription and drops every message: %w", topic, optional.ErrNoSubscriber)
 	case err != nil:
 		return classify("see whether anybody subscribes to "+topic, "pubsub.topics.get", err)
 	}

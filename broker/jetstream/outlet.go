@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 var _ broker.Outlets = (*Broker)(nil)
@@ -211,7 +212,7 @@ func (o *outlet) unroutedError(p *pendingPublish, stream jetstream.Stream, err e
 	case covers:
 		return fmt.Errorf("jetstream: stream %s took nothing for a moment: %w", o.stream, broker.ErrClosed)
 	}
-	return fmt.Errorf("jetstream: stream %s does not take subject %q: %w", o.stream, p.subject, broker.ErrUnrouted)
+	return fmt.Errorf("jetstream: stream %s does not take subject %q: %w", o.stream, p.subject, optional.ErrNoSubscriber)
 }
 
 func (o *outlet) takeUnrouted() []*pendingPublish {

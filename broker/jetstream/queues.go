@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // queueRef names a source, its parked queue, its hold queue, its waiting retries, or its copies that are due.
@@ -112,7 +113,7 @@ func (c *conn) checkSubjectRetained(ctx context.Context, name, subject string) e
 	all, err := c.listConsumers(ctx, stream)
 	wanted := slices.ContainsFunc(all, func(info *jetstream.ConsumerInfo) bool { return consumerMatches(info.Config, subject) })
 	if err == nil && !wanted {
-		err = fmt.Errorf("jetstream: no consumer of stream %s takes %s, and the stream keeps nothing else: %w", name, subject, broker.ErrUnrouted)
+		err = fmt.Errorf("jetstream: no consumer of stream %s takes %s, and the stream keeps nothing else: %w", name, subject, optional.ErrNoSubscriber)
 	}
 	return err
 }

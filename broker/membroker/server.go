@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 // server is the state that peers share: the queues and the injected faults. One lock guards
@@ -110,7 +111,7 @@ func (s *server) targets(t broker.Target) []*queue {
 func (s *server) publish(c *entry, t broker.Target) error {
 	queues := s.targets(t)
 	if len(queues) == 0 {
-		return fmt.Errorf("membroker: publish to %q: %w", cmp.Or(t.Queue, t.Exchange, t.Key), broker.ErrUnrouted)
+		return fmt.Errorf("membroker: publish to %q: %w", cmp.Or(t.Queue, t.Exchange, t.Key), optional.ErrNoSubscriber)
 	}
 	for _, q := range queues {
 		s.push(q, c.clone())

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq/internal/wire"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 const (
@@ -618,7 +619,7 @@ func (p *publisher) outcome(f *pendingConfirm) error {
 	switch {
 	case back:
 		delete(p.returned, f.seq)
-		return classified(broker.ErrUnrouted, "no queue took the copy for exchange %q with key %q: %s",
+		return classified(optional.ErrNoSubscriber, "no queue took the copy for exchange %q with key %q: %s",
 			f.request.exchange, f.request.key, why)
 	case f.confirm.Acked():
 		if p.exceedsSizeLimit(f.request) {

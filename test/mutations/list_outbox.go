@@ -26,6 +26,22 @@ var outboxMutations = []mutation{
 		pkg:  "outbox", test: "TestRelay/a_row_that_no_queue_takes_waits_with_its_key_and_fails_in_the_end",
 	},
 	{
+		name: "optional-forgives-missing-topic", part: outbox,
+		harm: "An optional route counts a row as published although its topic is gone.",
+		file: "outbox/decide.go",
+		from: "errors.Is(err, optional.ErrNoSubscriber)",
+		to:   "errors.Is(err, errors.Unwrap(optional.ErrNoSubscriber))",
+		pkg:  "outbox", test: "TestAnOptionalRouteForgivesOnlyTheLackOfASubscriber/a_deleted_topic",
+	},
+	{
+		name: "every-route-is-optional", part: outbox,
+		harm: "A row without a subscriber counts as published although its route does not allow that.",
+		file: "outbox/batch.go",
+		from: "b.route.Optional && ",
+		to:   "",
+		pkg:  "outbox", test: "TestAnOptionalRouteForgivesOnlyTheLackOfASubscriber/the_default",
+	},
+	{
 		name: "unknown-is-published", part: outbox,
 		harm: "A row counts as published although its confirm never came.",
 		file: "outbox/decide.go",

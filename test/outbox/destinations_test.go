@@ -197,3 +197,24 @@ func TestRelayWhileTheBrokerIsDown(t *testing.T) {
 	got.wantOrder(t)
 	got.wantMarked(t)
 }
+
+func TestRelayPublishesPastAnEventWithoutASubscriber(t *testing.T) {
+	eachRabbitMQ(t, func(t *testing.T, _ testenv.RabbitMQ, url string, p testOutbox) {
+		r := startRelay(t, p, openRabbitMQ(t, url), func(cfg *outbox.RelayConfig) {
+			cfg.Routes = map[string]outbox.Route{"billing": {Optional: true, Declare: true}}
+		})
+		invoiced := outbox.Message{Destination: "billing", Key: "invoiced", OrderingKey: "order"}
+		p.add(t, invoiced)
+		p.waitForCounts(t, map[string]int{"billing published": 1})
+		if err := channel(t, url).ExchangeDeclarePassive("billing", amqp.ExchangeTopic, true, false, false, false, nil); err != nil {
+			t.Fatal(err)
+		}
+		declareExchange(t, url, "billing", "refunds", "k.order")
+		p.add(t, invoiced)
+		p.add(t, ordered("billing", "order", 10)...)
+		p.waitForCounts(t, map[string]int{"billing published": 12})
+		if got, unrouted := drain(t, url, "refunds").total, r.Status().Books.Unrouted; got != 10 || unrouted != 2 {
+			t.Errorf("%d refunds have arrived, and %d events count as unrouted", got, unrouted)
+		}
+	})
+}

@@ -3,7 +3,6 @@ package outboxcmd
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -20,7 +19,7 @@ import (
 type relayFlags struct {
 	store      cmdutil.StoreFlags
 	relay      outbox.RelayConfig
-	strict     []string
+	routes     app.RelayRoutes
 	healthAddr string
 	untilIdle  time.Duration
 	log        daemon.LogFlags
@@ -36,7 +35,7 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 		Long: "Relay publishes what services have written to an outbox. Each row is confirmed and routed, and\n" +
 			"rows with the same key keep their order. Any number of relays may work on one outbox.\n\n" +
 			"If the broker or the database is down, relay waits. A row fails if it is invalid or has expired, or if\n" +
-			"the broker keeps refusing it or finds no queue for it (see --refusals).\n\n" +
+			"the broker keeps refusing it or finds no queue for it (see --refusals and --optional).\n\n" +
 			"After a crash nobody can say whether a row was published. Another relay then publishes it again,\n" +
 			"marked as a repetition. If the event's definition leaves that to a person, the row fails instead\n" +
 			"(holdfast outbox list --class unknown).\n\n" +
@@ -47,7 +46,9 @@ func NewRelay(r *cmdutil.Runtime) *cobra.Command {
 	}
 	f.store.Add(cmd)
 	flags, c := cmd.Flags(), &f.relay
-	flags.StringArrayVar(&f.strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
+	flags.StringArrayVar(&f.routes.Strict, "strict", nil, "a failed row for this `DESTINATION` stops the rows with the same ordering key (repeatable); '' is the default exchange")
+	flags.StringArrayVar(&f.routes.Optional, "optional", nil, "the events of this `EXCHANGE` may have no subscriber: a row that no queue takes counts as published (repeatable)")
+	flags.BoolVar(&f.routes.Declare, "declare", false, "create the exchanges that rows name, if they are missing")
 	flags.IntVar(&c.Default.InFlight, "in-flight", 1, "rows of one ordering key to publish at once; more than 1 is faster, but the order is lost if the broker refuses a row")
 	flags.IntVar(&c.Default.Refusals, "refusals", outbox.DefaultRouteRefusals, "how often the broker may refuse a row, or find no queue for it, before it fails")
 	flags.DurationVar(&c.Lease, "lease", outbox.DefaultRelayLease, "how long before other relays take over the rows of a dead one")
@@ -70,12 +71,7 @@ func (f *relayFlags) run(ctx context.Context, r *cmdutil.Runtime) error {
 		return err
 	}
 	f.relay.Logger = logger
-	f.relay.Routes = map[string]outbox.Route{}
-	for _, list := range f.strict {
-		for destination := range strings.SplitSeq(list, ",") { // a slice flag would drop the empty name
-			f.relay.Routes[destination] = outbox.Route{Strict: true}
-		}
-	}
+	f.routes.ApplyTo(&f.relay)
 	return f.store.WithStore(ctx, r, func(s app.Store) error {
 		return r.WithBrokerCreated(ctx, false, func(b app.Broker) error {
 			m, err := daemon.NewMetrics(r.Version)
@@ -178,6 +174,9 @@ func printRelayCounters(r *cmdutil.Runtime, s outbox.RelayStatus) error {
 		return r.EmitJSON(newRelayHealth(s))
 	}
 	b := s.Books
+	if b.Unrouted > 0 {
+		r.Notef("no queue took %s for an optional exchange", textfmt.Amount(b.Unrouted, "message"))
+	}
 	_, err := fmt.Fprintf(r.Stdout, "claimed %d: published %d, failed %d, given back %d, fenced %d, in flight %d; repeated %d\n",
 		b.Claimed, b.Published, b.Failed, b.Returned, b.Fenced, b.InFlight, b.Repeats)
 	return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
 type publishFunc func(context.Context, *broker.Message) error
@@ -28,7 +29,8 @@ func TestSend_says_whether_the_message_may_have_arrived(t *testing.T) {
 		{good, broker.ErrUnreachable, true, false},
 		{good, broker.ErrUnrouted, true, false},
 		{good, broker.ErrUnknown, true, true},
-		{`{"send":"1","message":{"exchange":"x","mandatory":false}}`, broker.ErrUnrouted, false, false},
+		{`{"send":"1","message":{"exchange":"x","mandatory":false}}`, optional.ErrNoSubscriber, false, false},
+		{`{"send":"1","message":{"exchange":"gone","mandatory":false}}`, broker.ErrUnrouted, true, false},
 		{`{"send":"1","message":{"queue":"q","body":"not base64"}}`, nil, true, false},
 		{`{"send":"1","message":{"queue":"q","binary_key":true}}`, nil, true, false},
 		{`{"send":"1"}`, nil, true, false},

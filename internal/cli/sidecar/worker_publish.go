@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
 	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
@@ -121,7 +122,7 @@ func (p *Publisher) send(ctx context.Context, out workerPublication) error {
 		defer func() { _ = producer.Close() }() // Publish has the result
 	}
 	err = producer.Publish(ctx, out.Key, out.message(traceOf(ctx)))
-	if errors.Is(err, broker.ErrUnrouted) && out.mayBeUnrouted() {
+	if errors.Is(err, optional.ErrNoSubscriber) && out.mayBeUnrouted() {
 		return nil
 	}
 	return err

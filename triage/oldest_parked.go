@@ -2,13 +2,10 @@ package triage
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
-	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/rules/pruning"
 )
 
 // Parking is a broker whose parked messages can be listed.
@@ -26,77 +23,10 @@ type Parking interface {
 // b must have the consumer's settings. If another namespace or a shared queue parks for one of the queues, the function returns
 // an error. If nothing parks for it, as with another client, it warns once through [slog.Default], and finds no message.
 func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time, bool, error) {
-	check := &parkedQueueCheck{broker: b}
-	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
-		sources, err := optional.SourceNames(ctx, b, queues)
-		if err != nil {
-			return time.Time{}, false, err
-		}
-		for _, queue := range sources {
-			if err := check.run(ctx, queue); err != nil {
-				return time.Time{}, false, err
-			}
-			place := Place{}
-			var shared bool
-			if place.Queue, shared = b.ParkedPlace(queue); shared {
-				place.Of = queue
-			}
-			err := listUndrained(ctx, b, place, func(m *broker.Stored) error {
-				if m.Capture == nil || m.Capture.FirstFailedAt.IsZero() {
-					return fmt.Errorf("message %d in %s does not say when it was parked", m.Position+1, place.Queue)
-				}
-				if at := m.Capture.FirstFailedAt; !found || at.Before(oldest) {
-					oldest = at
-					found = true
-				}
-				return nil
-			})
-			if err != nil && !errors.Is(err, broker.ErrMissing) { // the first session of a consumer creates the parked queue
-				return time.Time{}, false, err
-			}
-		}
-		return oldest, found, nil
-	}
+	return pruning.OldestParked(b, listForPruning, queues...)
 }
 
-// listUndrained checks the drained mark before and after the scan, because a store may begin to take
-// messages, or finish giving them back, in between.
-func listUndrained(ctx context.Context, b Parking, place Place, each func(*broker.Stored) error) error {
-	if err := refuseDrained(ctx, b, place.Queue); err != nil {
-		return err
-	}
-	if err := listIfHarmless(ctx, b, place, each); err != nil {
-		return err
-	}
-	return refuseDrained(ctx, b, place.Queue)
-}
-
-func listIfHarmless(ctx context.Context, b Parking, place Place, each func(*broker.Stored) error) error {
-	q, err := readcost.Inspect(ctx, b, place.Queue)
-	if err != nil {
-		return err
-	}
-	if hidden, _ := q.Hidden(ctx, time.Now().Add(readcost.StatisticsLag)); hidden > 0 {
-		return fmt.Errorf("another client has messages of %s", place.Queue)
-	}
-	if q.Empty() {
-		return nil
-	}
-	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level >= readcost.CostsIfCut && cost.Limit.Known() {
-		return errors.New(cost.WithCure(place.Queue + " was not read, because a read can count towards its delivery limit"))
-	}
-	_, err = List(ctx, b, place, ListOptions{Window: WindowOf(q.Depth)}, each)
-	return err
-}
-
-func refuseDrained(ctx context.Context, b Parking, queue string) error {
-	d, can := b.(broker.Drainer)
-	if !can {
-		return nil
-	}
-	drained, err := d.Drained(ctx, queue)
-	if drained {
-		return fmt.Errorf("a failure store has the messages of %s: replace triage.OldestParked with failures.New(database).OldestParked", queue)
-	}
+func listForPruning(ctx context.Context, s broker.Sifter, p pruning.Place, depth broker.Depth, each func(*broker.Stored) error) error {
+	_, err := List(ctx, s, Place{Queue: p.Queue, Of: p.Of, Strict: p.Strict}, ListOptions{Window: WindowOf(depth)}, each)
 	return err
 }

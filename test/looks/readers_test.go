@@ -36,6 +36,7 @@ var rowsOfReaders = map[string]string{
 	"internal/cli/queuesession/summary.go":        "queue",
 	"triage/export.go":                            "export",
 	"triage/find.go":                              "show edit-dry-run",
+	"internal/rules/pruning/list.go":              "service-pruning",
 	"triage/oldest_parked.go":                     "oldest-parked",
 	"triage/queue_scan.go":                        "triage-list",
 }

@@ -66,6 +66,7 @@ var unattendedRows = []row{
 	{name: "serve-check", places: []Place{DeadLetters}, look: checkServe},
 	{name: "sidecar-metrics", places: []Place{Parked}, look: scrapeSidecar},
 	{name: "oldest-parked", places: []Place{Parked}, look: findOldestParked},
+	{name: "service-pruning", places: []Place{Parked}, look: pruneAsService},
 }
 
 func rows() (table []row) {

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/rules/pruning"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -32,10 +34,21 @@ func listWithLibrary(c *cell) outcome {
 // findOldestParked has the management API, as holdfast inbox prune does. Without it a policy's limit is invisible, and
 // reads that are cut off can still use it up: see the guarantees.
 func findOldestParked(c *cell) outcome {
+	return askOldestParked(c, func(b app.Broker) (time.Time, bool, error) { return triage.OldestParked(b, c.Source)(c.Context()) })
+}
+
+// pruneAsService asks as package service does.
+func pruneAsService(c *cell) outcome {
+	return askOldestParked(c, func(b app.Broker) (time.Time, bool, error) {
+		return pruning.OldestParked(b, pruning.List, c.Source)(c.Context())
+	})
+}
+
+func askOldestParked(c *cell, ask func(app.Broker) (time.Time, bool, error)) outcome {
 	b, err := app.Open(c.Context(), app.Config{URL: c.Broker, Management: c.Management})
 	must(c.T, err)
 	defer b.Close()
-	oldest, found, err := triage.OldestParked(b, c.Source)(c.Context())
+	oldest, found, err := ask(b)
 	text := fmt.Sprintln(oldest, found, err)
 	if c.Shared { // the other reader has the oldest, so any answer would let the inbox prune too much
 		return outcome{text: text, failed: !strings.Contains(text, "another client has messages")}

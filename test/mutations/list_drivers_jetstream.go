@@ -268,7 +268,7 @@ var jetStreamMutations = []mutation{
 	{
 		name: "prune-ignores-shared-queue", part: jetStream,
 		harm: "Pruning removes the record of a message in the shared parked queue.",
-		file: "triage/oldest_parked_elsewhere.go",
+		file: "internal/rules/pruning/parked_elsewhere.go",
 		from: "parks = true",
 		to:   "parks = false",
 		pkg:  "triage", test: "TestOldestParked_beside_other_parked_queues",

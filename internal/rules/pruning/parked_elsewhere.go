@@ -1,4 +1,4 @@
-package triage
+package pruning
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // parkedQueueCheck makes sure that pruning looks at the consumer's own parked queue. A wrong one would look empty.
 type parkedQueueCheck struct {
-	broker Parking
+	parkedReader
 	warned sync.Map // of bool, by text and queue
 }
 
@@ -46,11 +46,11 @@ func (c *parkedQueueCheck) run(ctx context.Context, queue string) error {
 // parksIn reports whether a shared queue has a message of queue. If that is its only parked queue, a failure store may
 // have taken them all.
 func (c *parkedQueueCheck) parksIn(ctx context.Context, queue, shared string, onlyPlace bool) (parks bool, err error) {
-	list := listIfHarmless
+	list := c.listIfHarmless
 	if onlyPlace {
-		list = listUndrained
+		list = c.listUndrained
 	}
-	err = list(ctx, c.broker, Place{Queue: shared, Of: queue, Strict: true}, func(*broker.Stored) error {
+	err = list(ctx, Place{Queue: shared, Of: queue, Strict: true}, func(*broker.Stored) error {
 		parks = true
 		return nil
 	})

@@ -1,0 +1,57 @@
+package pruning
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/rescue"
+	"github.com/holdfast-mq/holdfast/internal/driver/sift"
+)
+
+// Place is a parked queue.
+type Place struct {
+	Queue string
+
+	// Of is the source whose messages count, if several share Queue.
+	Of string
+
+	// Strict leaves out the messages whose source is unknown.
+	Strict bool
+}
+
+// A Lister calls each for the messages of p, and changes none of them. depth is what the queue has just counted.
+type Lister func(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error
+
+// List is the Lister of a program without package triage. It reads no other library's headers, so it takes their messages
+// in a shared queue for anybody's. That can only keep more records.
+func List(ctx context.Context, s broker.Sifter, p Place, depth broker.Depth, each func(*broker.Stored) error) error {
+	var estimate sift.Estimate
+	options := broker.SiftOptions{Exhaustive: estimate.Dismiss, Rescue: rescue.Logged(rescuedEntry)}
+	if depth.Approximate {
+		estimate.Messages = depth.Messages
+	} else {
+		options.Limit = depth.Messages
+	}
+	p.Of = broker.QueueName(ctx, s, p.Of)
+	done, err := s.Sift(ctx, p.Queue, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		if !p.has(m) {
+			return broker.Action{}, nil
+		}
+		return broker.Action{}, each(m)
+	})
+	if doubt := estimate.Incomplete(done); err == nil && doubt != "" {
+		return fmt.Errorf("not all of %s was read: %s", p.Queue, doubt)
+	}
+	return err
+}
+
+func (p Place) has(m *broker.Stored) bool {
+	source := m.Message.Origin.Queue
+	if p.Of == "" || source == p.Of {
+		return true
+	}
+	_, died := m.Message.Headers["x-death"] // our own copies have none
+	known := m.Capture != nil && !died && source != "" && source != m.Queue
+	return !known && !p.Strict
+}

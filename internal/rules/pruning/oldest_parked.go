@@ -1,0 +1,103 @@
+// Package pruning says which records of an inbox the parked messages still need. It decodes no body, so a service that
+// prunes does not link the decoders.
+package pruning
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+)
+
+// Broker is a broker whose parked messages can be listed.
+type Broker interface {
+	broker.Sifter
+	broker.Places
+}
+
+// OldestParked returns a function for inbox.Retention. That returns when the oldest parked message of these source queues
+// failed for the first time. It returns an error if it cannot know, as when a failure store empties a parked queue.
+func OldestParked(b Broker, list Lister, queues ...string) func(context.Context) (time.Time, bool, error) {
+	check := &parkedQueueCheck{parkedReader: parkedReader{broker: b, list: list}}
+	return func(ctx context.Context) (oldest time.Time, found bool, err error) {
+		sources, err := optional.SourceNames(ctx, b, queues)
+		if err != nil {
+			return time.Time{}, false, err
+		}
+		for _, queue := range sources {
+			if err := check.run(ctx, queue); err != nil {
+				return time.Time{}, false, err
+			}
+			place := Place{}
+			var shared bool
+			if place.Queue, shared = b.ParkedPlace(queue); shared {
+				place.Of = queue
+			}
+			err := check.listUndrained(ctx, place, func(m *broker.Stored) error {
+				if m.Capture == nil || m.Capture.FirstFailedAt.IsZero() {
+					return fmt.Errorf("message %d in %s does not say when it was parked", m.Position+1, place.Queue)
+				}
+				if at := m.Capture.FirstFailedAt; !found || at.Before(oldest) {
+					oldest = at
+					found = true
+				}
+				return nil
+			})
+			if err != nil && !errors.Is(err, broker.ErrMissing) { // the first session of a consumer creates the parked queue
+				return time.Time{}, false, err
+			}
+		}
+		return oldest, found, nil
+	}
+}
+
+// parkedReader reads parked queues, but only if that is harmless and shows all their messages.
+type parkedReader struct {
+	broker Broker
+	list   Lister
+}
+
+// listUndrained checks the drained mark before and after the scan, because a store may begin to take
+// messages, or finish giving them back, in between.
+func (r parkedReader) listUndrained(ctx context.Context, place Place, each func(*broker.Stored) error) error {
+	if err := r.refuseDrained(ctx, place.Queue); err != nil {
+		return err
+	}
+	if err := r.listIfHarmless(ctx, place, each); err != nil {
+		return err
+	}
+	return r.refuseDrained(ctx, place.Queue)
+}
+
+func (r parkedReader) listIfHarmless(ctx context.Context, place Place, each func(*broker.Stored) error) error {
+	q, err := readcost.Inspect(ctx, r.broker, place.Queue)
+	if err != nil {
+		return err
+	}
+	if hidden, _ := q.Hidden(ctx, time.Now().Add(readcost.StatisticsLag)); hidden > 0 {
+		return fmt.Errorf("another client has messages of %s", place.Queue)
+	}
+	if q.Empty() {
+		return nil
+	}
+	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level >= readcost.CostsIfCut && cost.Limit.Known() {
+		return errors.New(cost.WithCure(place.Queue + " was not read, because a read can count towards its delivery limit"))
+	}
+	return r.list(ctx, r.broker, place, q.Depth, each)
+}
+
+func (r parkedReader) refuseDrained(ctx context.Context, queue string) error {
+	d, can := r.broker.(broker.Drainer)
+	if !can {
+		return nil
+	}
+	drained, err := d.Drained(ctx, queue)
+	if drained {
+		return fmt.Errorf("a failure store has the messages of %s: set Retention.OldestParked to failures.New(database).OldestParked", queue)
+	}
+	return err
+}

@@ -13,11 +13,14 @@ var ErrUnknownType = errors.New("no handler for the message type")
 // Route returns a handler for a queue with several types of message. by names the type of
 // a message, as [ByType] and [ByHeader] do. A message of an unknown type is parked at once,
 // so that you can replay it after its handler is deployed. The handler for "" gets the
-// messages without a type.
+// messages without a type. If there is none, their routing key stands in for the type.
 func Route(by func(*Message) string, to map[string]Handler) Handler {
 	to = maps.Clone(to)
 	return func(ctx context.Context, m *Message) error {
 		name := by(m)
+		if name == "" && to[""] == nil {
+			name = m.Origin.Key
+		}
 		if handle := to[name]; handle != nil {
 			return handle(ctx, m)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -49,12 +50,26 @@ var errNotRun = errors.New("inbox: Batch.Transaction has not called its function
 
 // Handle makes one transaction. If that commits, it returns nil. Return its error to the consumer, which runs the rest again.
 func (b Batch[T]) Handle(ctx context.Context, batch []*holdfast.Message) error {
+	return b.handle(ctx, batch, nil)
+}
+
+// HandleOne is a [holdfast.Handler] that makes a transaction for each message. Use it instead of [Handle] if bodies are not
+// JSON, or to set ID.
+func (b Batch[T]) HandleOne(ctx context.Context, m *holdfast.Message) error {
+	return b.handle(ctx, []*holdfast.Message{m}, handlercall.MemoOf(ctx))
+}
+
+// handle takes the memo of a call that has only one message, or nil.
+func (b Batch[T]) handle(ctx context.Context, batch []*holdfast.Message, memo *handlercall.Memo) error {
 	if err := b.validate(); err != nil {
 		return holdfast.Hold(fmt.Errorf("inbox: %w: %w", store.ErrConfig, err)) // no message is at fault
 	}
 	items, err := b.identify(batch)
 	if err != nil {
 		return err
+	}
+	if memo != nil {
+		items[0].memo = memo
 	}
 	slices.SortStableFunc(items, func(a, b batchItem) int { return cmp.Compare(a.message.OrderingKey, b.message.OrderingKey) })
 	batching.InboxLogOf(ctx).AppliesTogether.Store(b.All != nil)
@@ -99,6 +114,9 @@ type batchItem struct {
 	index   int
 	message *holdfast.Message
 	record  store.Handled // zero with NoRecords
+
+	// memo is the consumer's own, for a message that came alone. It tells a retry's publications from those of other messages.
+	memo *handlercall.Memo
 }
 
 func (b Batch[T]) identify(batch []*holdfast.Message) ([]batchItem, error) {

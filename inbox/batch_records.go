@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -85,7 +86,7 @@ func inBatchScope(ctx context.Context, tx store.InboxTx, items []batchItem, fn f
 	defer end()
 	log := &batching.InboxLog{Shared: len(items) > 1}
 	ctx = context.WithValue(ctx, batchScopeKey{}, scope)
-	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), memo)
+	ctx = handlercall.WithMemo(batching.WithInboxLog(ctx, log), cmp.Or(items[0].memo, memo))
 	err := applyAndCheck(ctx, tx, fn)
 	aside := call.aside.Load()
 	outOfOrder := scope.outOfOrder.Load()

@@ -34,7 +34,7 @@ func (l Layout) Tx(tx Execer) *Tx {
 	return &Tx{conn: conn{tx, l.prefix()}, invalid: cmp.Or(l.validate(), none), hasBegun: !unknown}
 }
 
-// InTx returns the Transaction of an inbox.Batch. It returns [store.ErrBusy] if MySQL has ended the transaction early,
+// InTx returns the transaction of inbox.Handle and inbox.Batch. It returns [store.ErrBusy] if MySQL has ended the transaction early,
 // although a commit would report success then.
 func (l Layout) InTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.InboxTx) error) error {
 	return func(ctx context.Context, fn func(*sql.Tx, store.InboxTx) error) error {

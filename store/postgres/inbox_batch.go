@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// InTx returns the Transaction of an inbox.Batch, for a pool or a connection of pgx.
+// InTx returns the transaction of inbox.Handle and inbox.Batch, for a pool or a connection of pgx.
 func (l Layout) InTx(db interface {
 	Begin(ctx context.Context) (pgx.Tx, error)
 },
@@ -21,7 +21,7 @@ func (l Layout) InTx(db interface {
 	}
 }
 
-// InSQLTx returns the Transaction of an inbox.Batch, for database/sql.
+// InSQLTx returns the transaction of inbox.Handle and inbox.Batch, for database/sql.
 func (l Layout) InSQLTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.InboxTx) error) error {
 	return func(ctx context.Context, fn func(*sql.Tx, store.InboxTx) error) error {
 		return storesql.InTransaction(ctx, db, func(tx *sql.Tx) error { return fn(tx, l.SQLTx(tx)) })

@@ -274,7 +274,7 @@ var parts = []part{
 		{packages: "./test/bodies", run: "^TestFormats_"},
 		{packages: "./test/fidelity", run: "OnRabbitMQ$"},
 		{packages: "./test/outbox", run: "^TestRelayPublishes|^TestRelayWithBrokenDestinations$|^TestRelayOfAFullQueue$|^TestRelayWithoutOutlets$"},
-		{packages: "./test/inbox", run: "^TestOnce_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
+		{packages: "./test/inbox", run: "^TestOnce_|^TestHandle_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
 	}},
 	{name: "rabbitmq-contract", in: makeTestServers, cores: 0.5, needs: []string{"rabbitmq4"}, steps: []step{

@@ -45,7 +45,8 @@ type dispatcher struct {
 	pollResults chan pollResult
 	polling     bool
 	pollBudget  pollBudget
-	failedPolls int // consecutive
+	failedPolls int   // consecutive
+	lastPoll    int64 // the number of the last that has succeeded
 
 	nextHeartbeat   time.Duration
 	nextPoll        time.Duration
@@ -58,9 +59,10 @@ type dispatcher struct {
 // pollResult is the result of one call of [store.Outbox.Look].
 type pollResult struct {
 	store.Found
-	held []store.Lease
-	took time.Duration
-	err  error
+	number int64
+	held   []store.Lease
+	took   time.Duration
+	err    error
 }
 
 func newDispatcher(r *Relay) *dispatcher {
@@ -146,8 +148,9 @@ func (d *dispatcher) startPoll(ctx context.Context) {
 	}
 	d.polling = true
 	limit := wait.Backoff(d.failedPolls, max(d.cfg.Lease, minWorkTimeout), maxPollTimeout) // the first poll may have much to scan
+	number := d.polls.Add(1)
 	go func() {
-		s := pollResult{held: held}
+		s := pollResult{number: number, held: held}
 		start := d.now()
 		s.err = d.callStoreWithin(ctx, limit, func(ctx context.Context) (err error) {
 			s.Found, err = d.cfg.Outbox.Look(ctx, d.leases.self.ID, held)
@@ -170,6 +173,7 @@ func (d *dispatcher) handlePollResult(s pollResult) {
 		return
 	}
 	d.failedPolls = 0
+	d.lastPoll = s.number
 	d.nextPoll = max(d.nextPoll, d.pollBudget.spend(d.now(), s.took))
 	for _, l := range s.held {
 		if have := d.leases.lanes[l.Lane]; have != nil && have.lease == l {
@@ -335,6 +339,8 @@ func (d *dispatcher) waitForEvent(ctx context.Context) {
 		d.handlePollResult(s)
 	case <-d.publishers.wake:
 		d.publishers.each(d.enqueue)
+	case <-d.pollNow:
+		d.nextPoll = 0
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -379,8 +385,9 @@ func (d *dispatcher) stop(stopRecording context.CancelFunc) {
 // updateSnapshot publishes the dispatcher's state for Status.
 func (d *dispatcher) updateSnapshot() {
 	unseen := d.leases.matching(func(l *lane) bool { return !l.orphansSettled || l.lapsed }) // there may be rows
+	flushed := d.flushedPoll()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	idle := d.leases.allLanesCovered && len(unseen) == 0 && d.activeBatches == 0 && len(d.ready) == 0
-	d.snapshot = dispatcherSnapshot{id: d.leases.self.ID, lanes: len(d.leases.lanes), busy: d.activeBatches, relays: d.leases.liveRelays, idle: idle}
+	d.snapshot = dispatcherSnapshot{id: d.leases.self.ID, lanes: len(d.leases.lanes), busy: d.activeBatches, relays: d.leases.liveRelays, idle: idle, flushedPoll: flushed}
 }

@@ -22,6 +22,8 @@ type Relay struct {
 	publishers *publisherPool
 	counters   relayCounters
 	ran        atomic.Bool
+	polls      atomic.Int64 // how many have begun
+	pollNow    chan struct{}
 	blocked    *blockedState
 	blockedMu  sync.Mutex // held while blocked is set, so that an older reading never overwrites a newer one
 
@@ -42,7 +44,7 @@ func NewRelay(cfg RelayConfig) (*Relay, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	r := &Relay{cfg: cfg, clockBase: time.Now(), blocked: newBlockedState()}
+	r := &Relay{cfg: cfg, clockBase: time.Now(), blocked: newBlockedState(), pollNow: make(chan struct{}, 1)}
 	if outlets, ok := cfg.Broker.(broker.Outlets); ok {
 		r.outlets = outlets
 	} else {

@@ -115,6 +115,7 @@ type dispatcherSnapshot struct {
 	lanes, busy, relays int
 	idle, stopped       bool
 	runErr              error // what Run has returned
+	flushedPoll         int64 // the last poll, once all its rows have had their first try
 }
 
 // Status returns what the relay is doing. It asks neither the broker nor the database.

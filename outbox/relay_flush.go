@@ -1,0 +1,51 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+)
+
+// flushInterval is how often Flush looks at the dispatcher's state.
+const flushInterval = 10 * time.Millisecond
+
+// Flush waits until the relay has tried to publish the rows in its lanes that were committed before the call. Call it
+// before you stop the relay, so that they need not wait for the next one. It does not wait for rows that are delayed, or that
+// the broker has refused.
+//
+// Give ctx a deadline: an outage, a missing destination or a steady stream of new rows keeps Flush waiting. Its error means
+// only that rows may still wait in the outbox.
+func (r *Relay) Flush(ctx context.Context) error {
+	earlierPolls := r.polls.Load()
+	select {
+	case r.pollNow <- struct{}{}:
+	default:
+	}
+	for {
+		r.mu.Lock()
+		now := r.snapshot
+		r.mu.Unlock()
+		switch {
+		case now.stopped:
+			return errors.New("relay: it has stopped, so rows may still wait")
+		case now.flushedPoll > earlierPolls:
+			return nil
+		case !wait.Sleep(ctx, flushInterval):
+			return fmt.Errorf("relay: rows may still wait: %w", ctx.Err())
+		}
+	}
+}
+
+// flushedPoll returns the number of the last poll if nothing is left of it, and otherwise 0.
+func (d *dispatcher) flushedPoll() int64 {
+	var pending laneSet
+	d.publishers.each(func(pub *destinationPublisher) { pending |= pub.pending.fresh })
+	unfinished := d.leases.matching(func(l *lane) bool { return !l.orphansSettled || l.lapsed || pending.has(l.lease.Lane) })
+	if d.activeBatches > 0 || len(unfinished) > 0 {
+		return 0
+	}
+	return d.lastPoll
+}

@@ -1,8 +1,11 @@
 package holdfast
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,6 +17,8 @@ const (
 	repeatCauseAfter = 10 * time.Minute
 
 	linesPerMinute = 10
+
+	maxStacks = 1000
 )
 
 // defaultLog is the observer of a consumer that was given none.
@@ -21,6 +26,7 @@ type defaultLog struct {
 	mu       sync.Mutex
 	loggedAt map[string]time.Time // by fingerprint; the budget bounds its size
 	budget   minuteBudget
+	stackAt  map[string]time.Time // by fingerprint; at most maxStacks
 }
 
 // isPassingFailure reports whether such an event is about a message that runs again.
@@ -32,23 +38,49 @@ func isPassingFailure(kind EventKind) bool {
 func (l *defaultLog) Observe(e Event) {
 	switch {
 	case e.level() >= slog.LevelWarn, e.Kind == EventDeclared:
-		e.log(slog.Default(), e.level())
+		l.withStackOnce(e).log(slog.Default(), e.level())
 	case isPassingFailure(e.Kind) && e.Err != nil && l.isNewCause(e):
 		text := "further failures with this cause are not logged for ten minutes, unless they are parked"
 		if e.Reason != "" {
 			text = e.Text + "; " + text
 		}
 		e.Text = text
-		e.log(slog.Default(), slog.LevelWarn)
+		l.withStackOnce(e).log(slog.Default(), slog.LevelWarn)
 	}
 }
 
-func (l *defaultLog) isNewCause(e Event) bool {
-	cause := e.Fingerprint
-	if cause == "" {
-		cause = errortext.Fingerprint(e.Err)
+func causeOf(e Event) string {
+	if e.Fingerprint != "" {
+		return e.Fingerprint
 	}
-	cause += string(e.Reason) // the first hold after the retries is news
+	return errortext.Fingerprint(e.Err)
+}
+
+// withStackOnce leaves out the stack of a panic if the log has it already. Every parked message gets a line.
+func (l *defaultLog) withStackOnce(e Event) Event {
+	panicked, ok := errors.AsType[*PanicError](e.Err)
+	if !ok || e.Kind == EventDiscarded || l.isNewStack(causeOf(e), e.Time) { // the error of a discarded message is not logged
+		return e
+	}
+	e.Err = errors.New(strings.Replace(fmt.Sprint(e.Err), "\n\n"+string(panicked.Stack), " (its stack was logged before)", 1))
+	return e
+}
+
+func (l *defaultLog) isNewStack(cause string, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.stackAt[cause]) < repeatCauseAfter {
+		return false
+	}
+	if l.stackAt == nil || len(l.stackAt) >= maxStacks {
+		l.stackAt = map[string]time.Time{}
+	}
+	l.stackAt[cause] = now
+	return true
+}
+
+func (l *defaultLog) isNewCause(e Event) bool {
+	cause := causeOf(e) + string(e.Reason) // the first hold after the retries is news
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e.Time.Sub(l.loggedAt[cause]) < repeatCauseAfter || !l.budget.spend(e.Time) {

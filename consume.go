@@ -10,8 +10,8 @@ import (
 )
 
 // Consume runs a consumer for each configuration until ctx ends: see [Consumer.Run]. If one
-// cannot start, it stops the others and returns the error. To pause a consumer or to serve
-// its health, use [NewConsumer] instead.
+// cannot start, it stops the others and returns the error. Package service does the same with probes,
+// a relay and pruning. To pause a consumer, use [NewConsumer] instead.
 func Consume(ctx context.Context, b broker.Broker, configs ...ConsumerConfig) error {
 	if len(configs) == 0 {
 		return fmt.Errorf("holdfast: %w: Consume needs at least one ConsumerConfig", broker.ErrConfig)

@@ -304,6 +304,9 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 		c.keys = newKeyQueues()
 	}
 	c.cfg.HealthCheck = c.rememberingError(cfg.HealthCheck)
+	if _, beside := cfg.Observer.(handlercall.KeepsDefaultLog); beside {
+		c.cfg.Observer = Observers(&c.defaultLog, cfg.Observer)
+	}
 	c.unset = unset
 	c.prefetchIsDefault = prefetchIsDefault
 	c.serve.client = serveClient

@@ -30,6 +30,7 @@ var lastLayers = map[string]string{
 	"/telemetry":  "database",
 	"/broker/*":   "rules",
 	"/broker/*/*": "rules",
+	"/service":    "rules",
 	"/triage":     "rules",
 	"/triage/*":   "rules",
 	"/failures":   "operations",

@@ -1,0 +1,79 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Config lists the parts of a service. It needs a Broker, and Consumers or a Relay.
+type Config struct {
+	// Broker is used by all parts. [Run] does not close it.
+	Broker broker.Broker
+
+	// Store has the tables of the inbox and the outbox, as the result of postgres.Open does. Relay and Prune need it. Run
+	// neither migrates nor closes it.
+	Store interface {
+		store.Inbox
+		store.Outbox
+	}
+
+	// Consumers has one entry for each queue.
+	Consumers []holdfast.ConsumerConfig
+
+	// Relay publishes the outbox. Its Outbox and Broker default to Store and Broker. Nil runs no relay.
+	Relay *outbox.RelayConfig
+
+	// Prune removes old records of the inbox, as [inbox.KeepPruned] does. Its keys are the names that you give to
+	// [inbox.Handle]. Nil removes nothing.
+	//
+	// If a Retention has no OldestParked, the records stay that the parked messages of all Consumers may need. Nothing is
+	// removed then if a failure store takes those messages. Set OldestParked in that case, and if another service
+	// records under the same name.
+	Prune map[string]inbox.Retention
+
+	// Listen is the address of the probes /health/ready and /health/live, such as ":9000". They have no authentication.
+	// If it is empty, Run does not listen.
+	Listen string
+
+	// Mux gets the probes, beside your own routes, such as /metrics. Run serves it on Listen, or else you do. Nil means a
+	// new one.
+	Mux *http.ServeMux
+
+	// Telemetry gets the metrics of all parts. It traces each consumer without a Tracer, and leaves their logs as they
+	// are. It may be nil.
+	Telemetry Telemetry
+
+	// Tasks are your own parts, such as an HTTP server that adds to the outbox. They stop with the consumers, and must
+	// return when their context ends. An error ends the service.
+	Tasks []func(context.Context) error
+}
+
+// Telemetry is a *telemetry.Telemetry. A service without one does not link OpenTelemetry.
+type Telemetry interface {
+	holdfast.Observer
+	holdfast.Tracer
+
+	// WatchService reads the parts at each collection, until stop is called. relay, rows and records may be nil.
+	WatchService(consumers []*holdfast.Consumer, relay *outbox.Relay, rows store.Outbox, records store.Inbox) (stop func())
+}
+
+func (c Config) validate() error {
+	var errs []error
+	if c.Broker == nil {
+		errs = append(errs, errors.New("Config.Broker must be set"))
+	}
+	if len(c.Consumers) == 0 && c.Relay == nil && len(c.Tasks) == 0 {
+		errs = append(errs, errors.New("there is nothing to run: set Config.Consumers or Config.Relay"))
+	}
+	if c.Store == nil && (len(c.Prune) > 0 || c.Relay != nil && c.Relay.Outbox == nil) {
+		errs = append(errs, errors.New("Config.Store must be set for Relay and for Prune"))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,123 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+	"github.com/holdfast-mq/holdfast/internal/rules/pruning"
+	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// attachInterval is how often pruning checks whether the consumers have attached.
+const attachInterval = 250 * time.Millisecond
+
+// parts are those of one service, checked but not started.
+type parts struct {
+	consumers []*holdfast.Consumer
+	relay     *outbox.Relay // may be nil
+	rows      store.Outbox  // the relay's
+
+	// workers stop first: the consumers, the tasks and pruning.
+	workers []func(context.Context) error
+}
+
+func newParts(c Config) (*parts, error) {
+	if err := c.validate(); err != nil {
+		return nil, fmt.Errorf("service: %w: %w", broker.ErrConfig, err)
+	}
+	p := &parts{workers: slices.Clone(c.Tasks)}
+	for _, add := range []func(Config) error{p.addConsumers, p.addRelay, p.addPruning} {
+		if err := add(c); err != nil {
+			return nil, fmt.Errorf("service: %w", err)
+		}
+	}
+	return p, nil
+}
+
+func (p *parts) addConsumers(c Config) error {
+	for _, cfg := range c.Consumers {
+		consumer, err := holdfast.NewConsumer(c.Broker, withTelemetry(cfg, c.Telemetry))
+		if err != nil {
+			return fmt.Errorf("queue %q: %w", cfg.Queue, err)
+		}
+		p.consumers = append(p.consumers, consumer)
+		p.workers = append(p.workers, consumer.Run)
+	}
+	return nil
+}
+
+func withTelemetry(cfg holdfast.ConsumerConfig, t Telemetry) holdfast.ConsumerConfig {
+	if t == nil {
+		return cfg
+	}
+	if cfg.Tracer == nil {
+		cfg.Tracer = t
+	}
+	if cfg.Observer != nil {
+		cfg.Observer = holdfast.Observers(cfg.Observer, t)
+		return cfg
+	}
+	cfg.Observer = struct {
+		holdfast.Observer
+		handlercall.BesideDefaultLog
+	}{Observer: t}
+	return cfg
+}
+
+func (p *parts) addRelay(c Config) (err error) {
+	if c.Relay == nil {
+		return nil
+	}
+	cfg := *c.Relay
+	if cfg.Outbox == nil {
+		cfg.Outbox = c.Store
+	}
+	if cfg.Broker == nil {
+		cfg.Broker, _ = c.Broker.(broker.Publisher) // NewRelay refuses nil
+	}
+	p.rows = cfg.Outbox
+	if p.relay, err = outbox.NewRelay(cfg); err != nil {
+		return fmt.Errorf("%w: %w", broker.ErrConfig, err)
+	}
+	return nil
+}
+
+func (p *parts) addPruning(c Config) error {
+	var queues []string
+	for _, cfg := range c.Consumers {
+		queues = append(queues, cfg.Queue)
+	}
+	for name, retention := range c.Prune {
+		if retention.OldestParked == nil {
+			b, canList := c.Broker.(pruning.Broker)
+			if !canList || len(queues) == 0 {
+				return fmt.Errorf("%w: Prune[%q] needs an OldestParked, because this service cannot see its parked messages", broker.ErrConfig, name)
+			}
+			retention.OldestParked = pruning.OldestParked(b, pruning.List, queues...)
+		}
+		p.workers = append(p.workers, func(ctx context.Context) error {
+			p.awaitConsumers(ctx)
+			return inbox.KeepPruned(ctx, c.Store, name, retention)
+		})
+	}
+	return nil
+}
+
+// awaitConsumers waits until each consumer has attached, and so has created its parked queue.
+func (p *parts) awaitConsumers(ctx context.Context) {
+	for _, c := range p.consumers {
+		for c.Health().ProvenAt.IsZero() {
+			if !wait.Sleep(ctx, attachInterval) {
+				return
+			}
+		}
+	}
+}

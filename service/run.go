@@ -1,0 +1,115 @@
+// Package service runs all parts of a service with one call: its consumers, the relay of its outbox, the pruning of its
+// inbox, and its probes.
+//
+//	err := service.Run(ctx, service.Config{
+//		Broker:    rmq,
+//		Store:     db,
+//		Consumers: []holdfast.ConsumerConfig{{Queue: "billing", Handler: inbox.Handle("billing", db.InTx(pool), charge)}},
+//		Relay:     &outbox.RelayConfig{},
+//		Prune:     map[string]inbox.Retention{"billing": {}},
+//		Listen:    ":9000",
+//	})
+//
+// [A service in Go] has a whole program.
+//
+// [A service in Go]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/go-service.md
+package service
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// flushTimeout is how long the relay may go on after the consumers. With their default grace, it fits into the 30 s that
+// Kubernetes allows.
+const flushTimeout = 5 * time.Second
+
+// Run runs a service until ctx ends or a part fails. It returns the errors of the parts, or nil. End ctx on SIGTERM, with
+// [os/signal.NotifyContext]. An outage of the broker or the database is no failure: the parts wait for it to end.
+//
+// It stops in this order:
+//
+//  1. The service is no longer ready.
+//  2. Running handlers finish within their Grace. Tasks and pruning end.
+//  3. The relay gets 5 s to publish what they have added, and then stops. Rows that are left wait for the next relay.
+//  4. The probes stop.
+func Run(ctx context.Context, c Config) error {
+	p, err := newParts(c)
+	if err != nil {
+		return err
+	}
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	workers, relay, probes := newStage(ctx, stop), newStage(ctx, stop), newStage(ctx, stop)
+	handler := p.probes(c.Mux, running.Done())
+	if c.Listen != "" {
+		serve, err := listen(c.Listen, handler)
+		if err != nil {
+			return err
+		}
+		probes.start(serve)
+	}
+	if c.Telemetry != nil {
+		defer c.Telemetry.WatchService(p.consumers, p.relay, p.rows, c.Store)()
+	}
+	if p.relay != nil {
+		relay.start(p.relay.Run)
+	}
+	for _, run := range p.workers {
+		workers.start(run)
+	}
+
+	<-running.Done()
+	workersErr := workers.stop()
+	p.flush(ctx)
+	return errors.Join(workersErr, relay.stop(), probes.stop())
+}
+
+func (p *parts) flush(ctx context.Context) {
+	if p.relay == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
+	defer cancel()
+	if errors.Is(p.relay.Flush(ctx), context.DeadlineExceeded) { // a relay that has failed returns its own error
+		slog.WarnContext(ctx, "holdfast: the service stops while rows may wait in its outbox; the next relay publishes them")
+	}
+}
+
+// A stage is a group of parts that stop together.
+type stage struct {
+	ctx     context.Context // ends only with stop
+	cancel  context.CancelFunc
+	onError func()
+	running sync.WaitGroup
+
+	mu   sync.Mutex
+	errs []error
+}
+
+func newStage(ctx context.Context, onError func()) *stage {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	return &stage{ctx: ctx, cancel: cancel, onError: onError}
+}
+
+func (s *stage) start(run func(context.Context) error) {
+	s.running.Go(func() {
+		err := run(s.ctx)
+		if err == nil || err == s.ctx.Err() { //nolint:errorlint // a wrapped one may report work that was cut off
+			return
+		}
+		s.mu.Lock()
+		s.errs = append(s.errs, err)
+		s.mu.Unlock()
+		s.onError()
+	})
+}
+
+func (s *stage) stop() error {
+	s.cancel()
+	s.running.Wait()
+	return errors.Join(s.errs...)
+}

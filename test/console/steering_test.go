@@ -48,7 +48,9 @@ func TestEachIncidentIsTheHeadlineAndIsAnnouncedOnce(t *testing.T) {
 		got := slices.DeleteFunc(s.announced(team), func(kind string) bool { return kind == "braked" || kind == "new" })
 		// Failures are announced after up to two minutes. A brake that trips sooner is announced in their place.
 		brakedFirst := c.kind == "failing" && len(got) == 0 && slices.Contains(s.announced(team), "braked")
-		if strings.Join(got, " ") != c.kind && !brakedFirst {
+		// The one alarm has the kind held if the messages have used up their attempts by then.
+		heldFirst := c.kind == "failing" && slices.Equal(got, []string{"held"})
+		if strings.Join(got, " ") != c.kind && !brakedFirst && !heldFirst {
 			t.Errorf("%s has heard %s", team, s.received("/webhook/"+team))
 		}
 	}

@@ -49,6 +49,14 @@ func (r singleActiveRules) warnIfConcurrent() {
 	}
 }
 
+// warnIfPrefetchIsSet stays silent beside a rate, from which a prefetch may have been derived.
+func (r singleActiveRules) warnIfPrefetchIsSet() {
+	if c := r.consumer; r.enabled && !c.prefetchIsDefault && c.cfg.Rate == 0 && c.cfg.Prefetch > c.cfg.Concurrency {
+		c.emit(Event{Kind: EventWarning, Text: fmt.Sprintf("the queue has a single active consumer, so the prefetch of %d is ignored, and each message waits "+
+			"for a round trip; to prefetch, set StrictOrder (--strict-order), with which later messages wait for a retry", c.cfg.Prefetch)})
+	}
+}
+
 // yieldSingleActive is for a queue with a single active consumer. The next consumer starts when this one stops the flow, so the
 // handlers here must finish first. A pause, like a stop, still runs the message that is on its way: giving it back could
 // break the order. yieldSingleActive reports whether the dispatcher should check its state again.

@@ -225,6 +225,8 @@ func (c *Consumer) warnUnsupported(caps broker.Capabilities) {
 			c.emit(Event{Kind: EventWarning, Text: fmt.Sprintf(
 				"%s: the broker takes a message away after %d deliveries, and with a strict order each deploy counts one; raise the broker's limit", c.cfg.Queue, caps.NativeLimit)})
 		}
-		newSingleActiveRules(c, caps).warnIfConcurrent()
+		singleActive := newSingleActiveRules(c, caps)
+		singleActive.warnIfConcurrent()
+		singleActive.warnIfPrefetchIsSet()
 	})
 }

@@ -3,6 +3,7 @@ package consumer_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -256,6 +257,40 @@ func TestSingleActiveLateConfirmAtStop(t *testing.T) {
 					}
 				}
 				_ = tr.broker.Close()
+			})
+		})
+	}
+}
+
+func TestSingleActiveWarnsOfAnIgnoredPrefetch(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg   holdfast.ConsumerConfig
+		warns bool
+	}{
+		"set":     {holdfast.ConsumerConfig{Prefetch: 100}, true},
+		"default": {holdfast.ConsumerConfig{}, false},
+		"one":     {holdfast.ConsumerConfig{Prefetch: 1}, false},
+		"strict":  {holdfast.ConsumerConfig{Prefetch: 100, StrictOrder: true}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := membroker.New()
+				defer b.Close()
+				b.DeclareQueue(queue, membroker.SingleActive)
+				var warned atomic.Bool
+				c.cfg.Queue = queue
+				c.cfg.Handler = func(context.Context, *holdfast.Message) error { return nil }
+				c.cfg.Observer = holdfast.ObserverFunc(func(e holdfast.Event) {
+					if e.Kind == holdfast.EventWarning && strings.Contains(e.Text, "is ignored") && strings.Contains(e.Text, "StrictOrder") {
+						warned.Store(true)
+					}
+				})
+				ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+				defer stop()
+				wantClass(t, holdfast.Consume(ctx, b, c.cfg), nil)
+				if warned.Load() != c.warns {
+					t.Errorf("warned: %v", warned.Load())
+				}
 			})
 		})
 	}

@@ -118,7 +118,9 @@ func (p *Producer) Publish(ctx context.Context, key string, m *Message) error {
 }
 
 // PublishBatch is [Producer.Publish] for several messages, with one result for each. It is
-// not atomic. The messages go out in order; one that is sent again may arrive after later ones.
+// not atomic. The messages go out in order. To a Queue, those with one OrderingKey or key keep it
+// through a lost connection, though some may arrive twice. Any other message that is sent again may
+// arrive after later ones.
 func (p *Producer) PublishBatch(ctx context.Context, key string, messages []*Message) []error {
 	if !p.beginCall() {
 		return slices.Repeat([]error{fmt.Errorf("holdfast: the producer is closed: %w", broker.ErrClosed)}, len(messages))
@@ -157,11 +159,15 @@ func (p *Producer) explainTimeout(err error) error {
 func (p *Producer) sendUntilFinal(ctx context.Context, key string, pending []*outgoingMessage) {
 	for try := 0; ctx.Err() == nil; try++ {
 		pending = slices.DeleteFunc(pending, func(m *outgoingMessage) bool { return m.final })
-		if len(pending) == 0 || try > 0 && !wait.Sleep(ctx, rand.N(wait.Backoff(try-1, reconnect.InitialBackoff, reconnect.MaxUnavailableBackoff))) {
+		if len(pending) == 0 || try > 0 && !wait.Sleep(ctx, reconnectDelay(try-1)) {
 			return
 		}
 		p.sender.send(ctx, key, pending)
 	}
+}
+
+func reconnectDelay(earlierFailures int) time.Duration {
+	return rand.N(wait.Backoff(earlierFailures, reconnect.InitialBackoff, reconnect.MaxUnavailableBackoff))
 }
 
 func (p *Producer) beginCall() bool {

@@ -22,7 +22,7 @@ const tombstoneHeader = broker.HeaderPrefix + "record-tombstone"
 const maxOrderingKey = 255
 
 // outgoingMessage is a message that a producer sends, and the state of its tries. The
-// driver may read message; only the caller's goroutine uses the rest.
+// driver may read message; the rest belongs to the caller's goroutine, or to a queuePipeline.
 type outgoingMessage struct {
 	message    Message
 	err        error // of the last try
@@ -62,6 +62,24 @@ func checkOutgoing(m *Message) error {
 		return errors.New("the ordering key must be UTF-8 without a zero byte")
 	}
 	return nil
+}
+
+func (m *outgoingMessage) isOrdered() bool { return m.message.OrderingKey != "" }
+
+// size is an estimate in bytes.
+func (m *outgoingMessage) size() int {
+	const perMessage, perHeader = 256, 32
+	size := perMessage + len(m.message.Body) + len(m.message.OrderingKey)
+	for name, value := range m.message.Headers {
+		size += perHeader + len(name)
+		switch value := value.(type) {
+		case string:
+			size += len(value)
+		case []byte:
+			size += len(value)
+		}
+	}
+	return size
 }
 
 // result is the error for the caller, once the message is final or ctx has ended.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -15,14 +16,14 @@ import (
 // behind, so a blocked broker would otherwise fill the memory.
 const maxUnconfirmed = 1024
 
-// producerSender makes single tries: through an outlet if the destination has one, and
-// otherwise through the broker's Publish.
+// producerSender chooses the way for a message: the pipeline of a queue, an outlet, or the broker's Publish.
 type producerSender struct {
 	broker      broker.Publisher
 	cfg         ProducerConfig
 	unconfirmed chan struct{}          // a semaphore
 	blocked     atomic.Pointer[string] // why the broker blocks publishers
 	declared    atomic.Bool
+	pipeline    *queuePipeline // nil unless the destination is a queue, and the driver pipelines in order
 
 	opening chan struct{}  // a lock that a context can give up on; guards the fields below
 	outlets broker.Outlets // nil if the destination has no outlet
@@ -31,10 +32,15 @@ type producerSender struct {
 
 func newProducerSender(b broker.Publisher, cfg ProducerConfig) *producerSender {
 	outlets, _ := b.(broker.Outlets)
-	return &producerSender{broker: b, cfg: cfg, outlets: outlets, unconfirmed: make(chan struct{}, maxUnconfirmed), opening: make(chan struct{}, 1)}
+	s := &producerSender{broker: b, cfg: cfg, outlets: outlets, unconfirmed: make(chan struct{}, maxUnconfirmed), opening: make(chan struct{}, 1)}
+	// A driver without outlets waits for each message of a key, so one busy key would hold up a whole round.
+	if _, serial := b.(broker.Serial); serial && outlets != nil && cfg.Queue != "" {
+		s.pipeline = newQueuePipeline(s)
+	}
+	return s
 }
 
-// send tries each message at most once, and records the outcome in it.
+// send records each message's outcome in it. Only the pipeline tries more than once.
 func (s *producerSender) send(ctx context.Context, key string, messages []*outgoingMessage) {
 	outlet, err := s.open(ctx)
 	switch {
@@ -44,10 +50,12 @@ func (s *producerSender) send(ctx context.Context, key string, messages []*outgo
 				m.err, m.final = err, ctx.Err() == nil && !isConnectionError(err)
 			}
 		}
+	case s.pipeline != nil && (outlet == nil || key != "" || slices.ContainsFunc(messages, (*outgoingMessage).isOrdered)):
+		s.pipeline.send(ctx, key, messages)
 	case outlet == nil, s.cfg.Queue != "" && key != "": // the default exchange has no room for a key
 		s.sendSerially(ctx, key, messages)
 	default:
-		s.sendPipelined(ctx, outlet, cmp.Or(s.cfg.Queue, key), messages)
+		s.sendToOutlet(ctx, outlet, cmp.Or(s.cfg.Queue, key), messages)
 	}
 }
 
@@ -114,7 +122,7 @@ func (s *producerSender) sendSerially(ctx context.Context, key string, messages 
 	}
 }
 
-func (s *producerSender) sendPipelined(ctx context.Context, outlet broker.Outlet, key string, messages []*outgoingMessage) {
+func (s *producerSender) sendToOutlet(ctx context.Context, outlet broker.Outlet, key string, messages []*outgoingMessage) {
 	type confirm struct {
 		of  *outgoingMessage
 		err error
@@ -143,6 +151,32 @@ func (s *producerSender) sendPipelined(ctx context.Context, outlet broker.Outlet
 		case <-ctx.Done():
 		}
 	}
+	s.explainBlock(messages)
+}
+
+// sendThrough lets the pipeline use an outlet to the default exchange.
+func (s *producerSender) sendThrough(ctx context.Context, outlet broker.Outlet) broker.Send {
+	return func(to broker.Target, m *Message) (func() error, error) {
+		if !s.acquire(ctx) {
+			return nil, ctx.Err()
+		}
+		confirm := make(chan error, 1)
+		outlet.Publish(to.Queue, m, func(err error) {
+			<-s.unconfirmed
+			confirm <- err
+		})
+		return func() error {
+			select {
+			case err := <-confirm:
+				return err
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}, nil
+	}
+}
+
+func (s *producerSender) explainBlock(messages []*outgoingMessage) {
 	if reason := s.blocked.Load(); reason != nil {
 		for _, m := range messages {
 			if !m.final {
@@ -179,6 +213,9 @@ func isConnectionError(err error) bool {
 
 // close must not run beside send.
 func (s *producerSender) close() error {
+	if s.pipeline != nil {
+		s.pipeline.close()
+	}
 	if s.outlet == nil {
 		return nil
 	}

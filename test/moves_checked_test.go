@@ -28,7 +28,7 @@ var mayUse = map[string]string{
 	"internal/cli/publishcmd/publish.go":      ".Publish",             // new messages
 	"internal/cli/sidecar/worker_publish.go":  ".Publish",             // new messages
 	"internal/cli/sidecar/program_replier.go": ".Publish .OpenOutlet", // replies, which are new messages
-	"internal/app/open_embedded_names.go":     ".Publish",             // it is the driver's own method
+	"internal/app/open_embedded_names.go":     ".PublishMany",         // it is the driver's own method
 }
 
 // TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/operations/moves.

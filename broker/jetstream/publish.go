@@ -42,6 +42,12 @@ func (r *router) publishMessage(ctx context.Context, target broker.Target, m *br
 	if err != nil {
 		return nil, err
 	}
+	queue, isQueue := parseQueueRef(target.Queue)
+	needsCheck := r.used && isQueue && queue.kind == kindSource && !isFromOperator(m)
+	r.used = true
+	if needsCheck && !r.conn.alive() { // no lookup would show it, and the message would be in doubt
+		return nil, fmt.Errorf("jetstream: the connection was lost: %w", broker.ErrUnreachable)
+	}
 	target, stream, err := r.addressPublished(ctx, out, target, m)
 	if err != nil {
 		return nil, err
@@ -57,7 +63,11 @@ func (r *router) publishMessage(ctx context.Context, target broker.Target, m *br
 		maps.DeleteFunc(out.Header, func(name string, _ []string) bool { return broker.CaptureField(name) })
 		writeCapture(out.Header, had)
 	}
-	return r.publish(ctx, out, target.Queue, stream), nil
+	outcome = r.publish(ctx, out, target.Queue, stream)
+	if needsCheck {
+		outcome = r.withConsumerCheck(ctx, queue.source, target, outcome)
+	}
+	return outcome, nil
 }
 
 // resolveTarget checks that a target is there and routes m to it.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/nats-io/nats.go"
@@ -25,11 +26,18 @@ type router struct {
 	readers sift.TargetCache[targetReader]
 	targets sift.TargetCache[string]
 	streams map[string]*targetStream
+	warned  bool // of a queue that nobody has read
+
+	// These are for withConsumerCheck.
+	used     bool      // a publication may be routed by an earlier one's lookup
+	routedBy time.Time // when the consumer of the latest publication was created
+	check    *consumerCheck
 }
 
 // targetReader describes who reads a target queue.
 type targetReader struct {
 	client   clientKind
+	created  time.Time
 	filters  []string // that it reads
 	subjects []string // that its stream takes; only set for another client
 	unread   string
@@ -72,18 +80,29 @@ func (r *router) checkTarget(ctx context.Context, m outgoing, to broker.Target) 
 
 // addressPublished routes a message of Publish. An import or an edit goes as a replay does.
 func (r *router) addressPublished(ctx context.Context, out outgoing, target broker.Target, m *broker.Message) (broker.Target, string, error) {
-	marked := func(name string) bool { return m.Headers[name] != nil }
-	if target.Queue != "" && slices.ContainsFunc([]string{broker.HeaderImported, broker.HeaderEdited, broker.HeaderReplayID}, marked) {
+	if target.Queue != "" && isFromOperator(m) {
 		have := *m
 		have.Origin = broker.Origin{Exchange: streamOf(target.Queue), Key: target.Key}
 		return r.address(ctx, out, target, &broker.Stored{Message: &have})
 	}
+	if target.Queue == "" { // nothing checks afterwards that the stream has kept it
+		stream, err := r.broker.resolveTarget(ctx, r.conn, out, target)
+		return target, stream, err
+	}
 	target, err := r.redirectPublication(ctx, target)
+	if err == nil && target.Queue != "" {
+		err = r.checkTarget(ctx, out, target)
+	}
 	if err != nil {
 		return target, "", err
 	}
-	stream, err := r.broker.resolveTarget(ctx, r.conn, out, target)
+	stream, err := r.broker.route(out, target)
 	return target, stream, err
+}
+
+func isFromOperator(m *broker.Message) bool {
+	marked := func(name string) bool { return m.Headers[name] != nil }
+	return slices.ContainsFunc([]string{broker.HeaderImported, broker.HeaderEdited, broker.HeaderReplayID}, marked)
 }
 
 // redirectCopy is redirect, but refuses a subject that may not be the original's. The server reports subjects in JSON,
@@ -132,6 +151,7 @@ func (r *router) describeReader(ctx context.Context, queue string) (targetReader
 		if err != nil {
 			return reader, err
 		}
+		reader.created = info.Created
 		reader.filters = filtersOf(info.Config)
 		reader.client, _, err = r.broker.currentClient(ctx, r.conn, info)
 		if err != nil || reader.client == clientHoldfast {

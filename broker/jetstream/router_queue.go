@@ -20,11 +20,13 @@ func (r *router) redirectPublication(ctx context.Context, t broker.Target) (brok
 		return t, nil
 	}
 	reader, err := r.readerOf(ctx, t)
+	r.routedBy = reader.created
 	if err != nil || reader.client == clientHoldfast || reader.client == clientExpected {
 		return t, err
 	}
 	to, err := r.redirectAlone(ctx, t, reader, cmp.Or(t.Key, reader.defaultSubject(p.consumer)))
-	if to.Queue != "" { // Holdfast is expected from now on, so later messages do not warn
+	if to.Queue != "" && !r.warned { // Holdfast is expected from now on, so later lookups do not warn
+		r.warned = true
 		slog.WarnContext(ctx, "holdfast: nobody has read this queue yet, and no subject reaches it alone, so only a consumer of Holdfast will get its messages", "queue", t.Queue)
 	}
 	return to, err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -34,6 +35,8 @@ type copyBuilder struct {
 	broker  *Broker
 	targets sift.TargetCache[destination]
 	members sift.TargetCache[groupMembers]
+
+	groupIsOptional bool // a producer needs no grant on the group
 }
 
 func (c *copyBuilder) resolve(ctx context.Context, t broker.Target) (destination, error) {
@@ -42,7 +45,13 @@ func (c *copyBuilder) resolve(ctx context.Context, t broker.Target) (destination
 }
 
 func (c *copyBuilder) membersOf(ctx context.Context, group string) (groupMembers, error) {
-	return c.members.Get(broker.Target{Queue: group}, func() (groupMembers, error) { return c.broker.cluster.describeMembers(ctx, group) })
+	return c.members.Get(broker.Target{Queue: group}, func() (groupMembers, error) {
+		members, err := c.broker.cluster.describeMembers(ctx, group)
+		if c.groupIsOptional && errors.Is(err, broker.ErrPermission) { // an error is not cached, so each record would ask again
+			return members, nil
+		}
+		return members, err
+	})
 }
 
 // checkRead refuses a copy that would be stranded in a retry topic.

@@ -30,7 +30,7 @@ func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Me
 
 // PublishMany implements [broker.Serial].
 func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func()) {
-	copies := copyBuilder{broker: b}
+	copies := copyBuilder{broker: b, groupIsOptional: true}
 	return func(target broker.Target, m *broker.Message) (func() error, error) {
 		to, err := copies.resolve(ctx, target)
 		if err != nil {
@@ -41,7 +41,7 @@ func (b *Broker) PublishMany(ctx context.Context) (send broker.Send, end func())
 			return nil, err
 		}
 		err = copies.checkRead(ctx, target, to, r)
-		if err != nil && !errors.Is(err, broker.ErrPermission) { // a producer needs no grant on the group
+		if err != nil {
 			return nil, err
 		}
 		return b.producer.beginSend(ctx, to.addressAt(r, parsePartition(r.home))), nil

@@ -2,6 +2,7 @@ package rabbitmq
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"sync/atomic"
@@ -103,10 +104,15 @@ func (p *syncPublisher) await(result <-chan error) error {
 		}
 		err = <-result
 	}
-	if err != nil && len(p.failed) > 0 {
-		return <-p.failed
+	if err == nil || len(p.failed) == 0 {
+		return err
 	}
-	return err
+	why := <-p.failed
+	lost := errors.Is(why, broker.ErrUnreachable) || errors.Is(why, broker.ErrClosed)
+	if lost && errors.Is(err, broker.ErrUnknown) { // the broker may have stored it before
+		return fmt.Errorf("%w: %w", why, broker.ErrUnknown)
+	}
+	return why
 }
 
 // cancelOnLongBlock gives up on a broker that has blocked publishes for as long as a confirm may take:

@@ -104,12 +104,22 @@ func (b *embeddedBroker) Declare(ctx context.Context, queue string, d broker.Dec
 
 // Publish implements [broker.Publisher].
 func (b *embeddedBroker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
-	if isPlainName(target.Queue) {
-		found, err := b.findConsumer(ctx, target.Queue)
-		if err != nil {
-			return err
+	send, end := b.PublishMany(ctx)
+	defer end()
+	return send.AndWait(target, m)
+}
+
+// PublishMany implements [broker.Serial].
+func (b *embeddedBroker) PublishMany(ctx context.Context) (broker.Send, func()) {
+	send, end := b.Broker.PublishMany(ctx)
+	return func(target broker.Target, m *broker.Message) (func() error, error) {
+		if isPlainName(target.Queue) {
+			found, err := b.findConsumer(ctx, target.Queue)
+			if err != nil {
+				return nil, err
+			}
+			target.Queue = cmp.Or(found, target.Queue)
 		}
-		target.Queue = cmp.Or(found, target.Queue)
-	}
-	return b.Broker.Publish(ctx, target, m)
+		return send(target, m)
+	}, end
 }

@@ -25,6 +25,7 @@ const (
 // the list, and gets a test. Keep each small: a program that does not work at all would fail any test.
 var mutations = slices.Concat(
 	consumerMutations,
+	producerMutations,
 	driverMutations,
 	holdMutations,
 	countMutations,

@@ -1,0 +1,346 @@
+package holdfast
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
+)
+
+const (
+	// maxRoundBytes keeps a round within one batch of Kafka's. If a batch is too large, its records are sent again in any order.
+	maxRoundBytes = 512 << 10
+
+	// pipelineIdleTime is how long a pipeline without messages keeps its lookups. It is short, because a broker's Close can
+	// wait for it.
+	pipelineIdleTime = time.Second
+)
+
+// queuePipeline sends all calls' messages for one queue in rounds. A round sends what waits, and then reads the outcomes.
+// Messages that need another try lead the next round, so a lost connection changes no order. If new messages could join
+// a round, they might overtake one whose failure is not known yet.
+type queuePipeline struct {
+	sender  *producerSender
+	wake    chan struct{}
+	closing context.Context
+	stop    context.CancelFunc
+	exited  sync.WaitGroup
+
+	mu      sync.Mutex // also guards a call's messages, until its context ends
+	waiting []pipelineEntry
+	running bool
+
+	session *publishSession // belongs to run; nil after any error
+}
+
+// pipelineCall is one caller's messages. Once ctx has ended, the pipeline records nothing more in them.
+type pipelineCall struct {
+	ctx        context.Context
+	key        string
+	unfinished int
+	done       chan struct{}
+}
+
+type pipelineEntry struct {
+	*outgoingMessage
+	call *pipelineCall
+}
+
+func (e pipelineEntry) abandoned() bool { return e.call.ctx.Err() != nil }
+
+// orderKey is empty for a message that needs no order.
+func (e pipelineEntry) orderKey() string { return cmp.Or(e.message.OrderingKey, e.call.key) }
+
+// publishSession is one PublishMany, in which the driver keeps its lookups.
+type publishSession struct {
+	send   broker.Send
+	end    func()
+	cancel context.CancelFunc
+	reused bool // its lookups are from an earlier round
+}
+
+func newQueuePipeline(s *producerSender) *queuePipeline {
+	p := &queuePipeline{sender: s, wake: make(chan struct{}, 1)}
+	p.closing, p.stop = context.WithCancel(context.Background())
+	return p
+}
+
+// send returns once each message is final, or ctx has ended.
+func (p *queuePipeline) send(ctx context.Context, key string, messages []*outgoingMessage) {
+	call := &pipelineCall{ctx: ctx, key: key, unfinished: len(messages), done: make(chan struct{})}
+	p.enqueue(call, messages)
+	handlercall.ReportSending(ctx)
+	select {
+	case <-call.done:
+	case <-ctx.Done():
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sender.explainBlock(messages)
+}
+
+func (p *queuePipeline) enqueue(call *pipelineCall, messages []*outgoingMessage) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, m := range messages {
+		p.waiting = append(p.waiting, pipelineEntry{m, call})
+	}
+	if !p.running {
+		p.running = true
+		p.exited.Go(p.run)
+	}
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (p *queuePipeline) run() {
+	for failures := 0; ; {
+		round, running := p.nextRound()
+		switch {
+		case !running:
+			return
+		case len(round) == 0:
+			p.awaitMessages()
+		case p.finishRound(round, p.sendRound(round)):
+			wait.Sleep(p.closing, reconnectDelay(failures))
+			failures++
+		default:
+			failures = 0
+		}
+	}
+}
+
+// nextRound takes the oldest messages. The pipeline stops running if there are none, and it has no session to end.
+func (p *queuePipeline) nextRound() (round []pipelineEntry, running bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	size, taken := 0, 0
+	for _, e := range p.waiting {
+		if !e.abandoned() {
+			size += e.size()
+			if len(round) == maxUnconfirmed || len(round) > 0 && size > maxRoundBytes {
+				break
+			}
+			round = append(round, e)
+		}
+		taken++
+	}
+	clear(p.waiting[:taken])
+	p.waiting = p.waiting[taken:]
+	p.running = len(round) > 0 || p.session != nil
+	return round, p.running
+}
+
+func (p *queuePipeline) awaitMessages() {
+	idle := time.NewTimer(pipelineIdleTime)
+	defer idle.Stop()
+	select {
+	case <-p.wake:
+		return
+	case <-idle.C:
+	case <-p.closing.Done():
+	}
+	p.endSession()
+}
+
+// sendRound records the outcomes, and returns the last error.
+func (p *queuePipeline) sendRound(round []pipelineEntry) (failure error) {
+	ctx, release := roundContext(round)
+	defer release()
+	outlet, err := p.sender.open(ctx)
+	if err != nil {
+		for _, e := range round {
+			p.recordUnsent(e, err)
+		}
+		return err
+	}
+	fitsOutlet := func(e pipelineEntry) bool { return outlet != nil && e.call.key == "" }
+	// An outlet and a session keep no order between them.
+	if other := slices.IndexFunc(round, func(e pipelineEntry) bool { return fitsOutlet(e) != fitsOutlet(round[0]) }); other > 0 {
+		round = round[:other]
+	}
+	if fitsOutlet(round[0]) {
+		return p.sendAndAwait(round, p.sender.sendThrough(ctx, outlet), false)
+	}
+	session := p.openSession(ctx)
+	keep := context.AfterFunc(ctx, session.cancel)
+	failure = p.sendAndAwait(round, session.send, session.reused)
+	session.reused = true
+	if !keep() {
+		p.endSession()
+	}
+	return failure
+}
+
+// roundContext ends when no caller waits for the round any more. It has the first caller's values.
+func roundContext(round []pipelineEntry) (ctx context.Context, release func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(round[0].call.ctx))
+	calls := slices.CompactFunc(slices.Clone(round), func(a, b pipelineEntry) bool { return a.call == b.call })
+	var gone atomic.Int64
+	stops := make([]func() bool, len(calls))
+	for i, e := range calls {
+		stops[i] = context.AfterFunc(e.call.ctx, func() {
+			if gone.Add(1) == int64(len(calls)) {
+				cancel()
+			}
+		})
+	}
+	return ctx, func() {
+		for _, stop := range stops {
+			stop()
+		}
+		cancel()
+	}
+}
+
+// sendAndAwait sends nothing after a message that needs another try.
+func (p *queuePipeline) sendAndAwait(round []pipelineEntry, send broker.Send, oldLookups bool) (failure error) {
+	needsLookup := func(err error) bool {
+		return oldLookups && (errors.Is(err, broker.ErrUnrouted) || errors.Is(err, broker.ErrMissing))
+	}
+	outcomes := make([]func() error, len(round))
+	for i, e := range round {
+		if !p.begin(e) {
+			continue
+		}
+		outcome, err := send(broker.Target{Queue: p.sender.cfg.Queue, Key: e.call.key}, &e.message)
+		if err == nil {
+			outcomes[i] = outcome
+			continue
+		}
+		failure = err
+		if again := p.recordOutcome(e, err, needsLookup(err)); again {
+			break
+		}
+	}
+	for i, outcome := range outcomes {
+		if outcome != nil {
+			err := outcome()
+			p.recordOutcome(round[i], err, needsLookup(err) || errors.Is(err, broker.ErrClosed)) // only the channel has ended
+			failure = cmp.Or(err, failure)
+		}
+	}
+	return failure
+}
+
+// begin reports whether the caller still waits.
+func (p *queuePipeline) begin(e pipelineEntry) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if e.abandoned() {
+		return false
+	}
+	e.inFlight = true
+	return true
+}
+
+func (p *queuePipeline) recordUnsent(e pipelineEntry, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !e.abandoned() {
+		e.err = err
+		e.final = !isConnectionError(err)
+	}
+}
+
+// recordOutcome reports whether the message needs another try.
+func (p *queuePipeline) recordOutcome(e pipelineEntry, err error, tryAgain bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if e.abandoned() {
+		return false
+	}
+	p.sender.record(e.outgoingMessage, err)
+	e.final = e.final && !tryAgain
+	return !e.final
+}
+
+// finishRound wakes the calls that are done, and puts the other messages back in front. It reports whether those
+// should wait before the next round.
+func (p *queuePipeline) finishRound(round []pipelineEntry, failure error) (backOff bool) {
+	if failure != nil {
+		p.endSession()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	round = slices.DeleteFunc(round, pipelineEntry.abandoned)
+	failOvertaken(round)
+	var again []pipelineEntry
+	for _, e := range round {
+		if !e.final {
+			again = append(again, e)
+			continue
+		}
+		e.call.unfinished--
+		if e.call.unfinished == 0 {
+			close(e.call.done)
+		}
+	}
+	if len(again) == 0 {
+		return false
+	}
+	p.waiting = append(again, p.waiting...)
+	if errors.Is(failure, broker.ErrUnreachable) && !errors.Is(failure, broker.ErrUnknown) {
+		p.explainWait(failure)
+	}
+	return failure != nil
+}
+
+// failOvertaken gives up each message after which the broker has stored a later one of its key, as it can when a
+// stream changes its leader. Another try would break the order without a word.
+func failOvertaken(round []pipelineEntry) {
+	if !slices.ContainsFunc(round, func(e pipelineEntry) bool { return !e.final }) {
+		return
+	}
+	stored := map[string]bool{}
+	for _, e := range slices.Backward(round) {
+		switch key := e.orderKey(); {
+		case e.final && e.err == nil:
+			stored[key] = key != ""
+		case stored[key]:
+			e.final = true
+		}
+	}
+}
+
+// explainWait gives a cause to the messages that may time out without a try of their own. The lock is held.
+func (p *queuePipeline) explainWait(cause error) {
+	for _, e := range p.waiting {
+		if !e.abandoned() && e.err == nil {
+			e.err = cause
+		}
+	}
+}
+
+func (p *queuePipeline) openSession(ctx context.Context) *publishSession {
+	if p.session != nil {
+		return p.session
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	p.session = &publishSession{cancel: cancel}
+	p.session.send, p.session.end = broker.PublishMany(ctx, p.sender.broker)
+	return p.session
+}
+
+func (p *queuePipeline) endSession() {
+	if p.session != nil {
+		p.session.end()
+		p.session.cancel()
+		p.session = nil
+	}
+}
+
+// close must not run beside send.
+func (p *queuePipeline) close() {
+	p.stop()
+	p.exited.Wait()
+}

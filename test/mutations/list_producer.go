@@ -1,0 +1,77 @@
+package main
+
+// producerMutations lose or reorder a message that is published to a queue.
+var producerMutations = []mutation{
+	{
+		name: "pipeline-confirms-without-outcome", part: consumer,
+		harm: "The producer reports success for a message that the broker has not stored.",
+		file: "producer_pipeline.go",
+		from: "err := outcome()\n",
+		to:   "_ = outcome(); var err error\n",
+		pkg:  "test/consumer", test: "TestProducerPipeline/a_later_call_waits_for_a_resend",
+	},
+	{
+		name: "pipeline-resends-last", part: consumer,
+		harm: "After a lost connection, later messages of a key overtake those that are sent again.",
+		file: "producer_pipeline.go",
+		from: "p.waiting = append(again, p.waiting...)",
+		to:   "p.waiting = append(p.waiting, again...)",
+		pkg:  "test/consumer", test: "TestProducerPipeline/a_later_call_waits_for_a_resend",
+	},
+	{
+		name: "pipeline-passes-unsent", part: consumer,
+		harm: "Later messages of a key overtake one that could not be sent.",
+		file: "producer_pipeline.go",
+		from: "needsLookup(err)); again {",
+		to:   "needsLookup(err)); again && false {",
+		pkg:  "test/consumer", test: "TestProducerPipeline/nothing_follows_an_unsent_message",
+	},
+	{
+		name: "pipeline-resends-overtaken", part: consumer,
+		harm: "A message is stored after a later one of its key, and its sender is not told.",
+		file: "producer_pipeline.go",
+		from: "\tfailOvertaken(round)\n",
+		to:   "",
+		pkg:  "test/consumer", test: "TestProducerPipeline/an_overtaken_message_fails",
+	},
+	{
+		name: "pipeline-hides-doubt", part: consumer,
+		harm: "A message that timed out on its way is reported as not stored, and can arrive after later ones.",
+		file: "producer_pipeline.go",
+		from: "\te.inFlight = true\n",
+		to:   "",
+		pkg:  "test/consumer", test: "TestProducerPipeline/a_lookup_ends_with_its_caller",
+	},
+	{
+		name: "ordering-key-skips-pipeline", part: consumer,
+		harm: "On RabbitMQ, the messages of an ordering key change places when the connection is lost.",
+		file: "producer_message.go",
+		from: `return m.message.OrderingKey != ""`,
+		to:   "return false",
+		pkg:  "test/senders", test: "TestOneKeyKeepsItsOrderThroughCuts/rabbitmq",
+	},
+	{
+		name: "pipeline-outlet-ignores-confirm", part: consumer,
+		harm: "On RabbitMQ, a message with an ordering key is reported as stored although its connection was lost.",
+		file: "producer_sender.go",
+		from: "confirm <- err\n",
+		to:   "confirm <- nil\n",
+		pkg:  "test/senders", test: "TestOneKeyKeepsItsOrderThroughCuts/rabbitmq",
+	},
+	{
+		name: "jetstream-trusts-old-consumer", part: consumer,
+		harm: "A message for a deleted consumer is confirmed, and a stream with interest retention drops it.",
+		file: "broker/jetstream/publish.go",
+		from: "outcome = r.withConsumerCheck(ctx, queue.source, target, outcome)",
+		to:   "",
+		pkg:  "test/senders", test: "TestOldLookupOnJetStream/deleted_consumer",
+	},
+	{
+		name: "jetstream-trusts-old-filter", part: consumer,
+		harm: "A message is confirmed under a subject that its consumer no longer reads.",
+		file: "broker/jetstream/router_verify.go",
+		from: ", !consumerMatches(info.Config, to.Key):",
+		to:   ":",
+		pkg:  "test/senders", test: "TestOldLookupOnJetStream/changed_filter",
+	},
+}

@@ -36,6 +36,7 @@ var mutations = slices.Concat(
 	parkingMutations,
 	outboxMutations,
 	inboxMutations,
+	serviceMutations,
 	failureStoreMutations,
 	planMutations,
 	deliveryMutations,

@@ -1,0 +1,68 @@
+package main
+
+var serviceMutations = []mutation{
+	{
+		name: "handle-hides-error", part: inbox,
+		harm: "`inbox.Handle` commits and acknowledges a message whose function has failed.",
+		file: "inbox/handle.go",
+		from: "return apply(ctx, tx, body, m)",
+		to:   "_ = apply(ctx, tx, body, m); return nil",
+		pkg:  "test/inbox", test: "TestHandle_applies_each_message_once/postgres",
+	},
+	{
+		name: "handle-ignores-commit", part: inbox,
+		harm: "`inbox.Handle` acknowledges a message whose transaction was not committed.",
+		file: "inbox/batch.go",
+		from: "return cmp.Or(err, applyErr)",
+		to:   "return applyErr",
+		pkg:  "test/inbox", test: "TestHandle_applies_each_message_once/postgres_over_database/sql",
+	},
+	{
+		name: "service-stops-relay-first", part: inbox,
+		harm: "A service stops its relay before its handlers, so their events wait until another relay runs.",
+		file: "service/run.go",
+		from: "workersErr := workers.stop()",
+		to:   "workersErr := errors.Join(relay.stop(), workers.stop())",
+		pkg:  "service", test: "TestRun_publishes_what_the_last_handler_adds",
+	},
+	{
+		name: "flush-trusts-old-poll", part: inbox,
+		harm: "A stopping relay leaves the rows that were committed after its last poll.",
+		file: "outbox/relay_flush.go",
+		from: "now.flushedPoll > earlierPolls",
+		to:   "now.flushedPoll >= min(earlierPolls, 0)",
+		pkg:  "service", test: "TestRun_publishes_what_the_last_handler_adds",
+	},
+	{
+		name: "service-prunes-by-one-queue", part: inbox,
+		harm: "A service removes the records that the parked messages of its second queue need.",
+		file: "service/parts.go",
+		from: "pruning.List, queues...)",
+		to:   "pruning.List, queues[0])",
+		pkg:  "service", test: "TestRun_keeps_the_records_of_the_parked_messages_of_each_queue",
+	},
+	{
+		name: "prune-ignores-failure-store", part: inbox,
+		harm: "Pruning takes a parked queue for empty although a failure store has its messages.",
+		file: "internal/rules/pruning/oldest_parked.go",
+		from: "if drained {",
+		to:   "if drained && false {",
+		pkg:  "internal/rules/pruning", test: "TestOldestParked_counts_what_may_belong_to_the_queue",
+	},
+	{
+		name: "prune-ignores-unknown-source", part: inbox,
+		harm: "A service removes the record of a message in a shared parked queue that names no source.",
+		file: "internal/rules/pruning/list.go",
+		from: "return !known && !p.Strict",
+		to:   "return !known && p.Strict",
+		pkg:  "internal/rules/pruning", test: "TestOldestParked_counts_what_may_belong_to_the_queue",
+	},
+	{
+		name: "pruning-rescues-no-headers", part: inbox,
+		harm: "A message that a service's scan has made the broker drop is saved without its headers.",
+		file: "internal/rules/pruning/rescued_entry.go",
+		from: "typed.Table(m.Headers)",
+		to:   "typed.Table(nil)",
+		pkg:  "internal/rules/pruning", test: "TestList_rescues_a_dropped_message_whole",
+	},
+}

@@ -6,19 +6,17 @@
 //
 //	rmq, err := rabbitmq.Open(ctx, rabbitmq.Config{URL: os.Getenv("HOLDFAST_BROKER")})
 //	…
-//	c, err := holdfast.NewConsumer(rmq, holdfast.ConsumerConfig{
+//	err = holdfast.Consume(ctx, rmq, holdfast.ConsumerConfig{
 //		Queue:       "orders.billing",
 //		Handler:     charge,
 //		HealthCheck: db.PingContext,
 //		Concurrency: 8,
 //		Policy:      holdfast.Policy{Timeout: 30 * time.Second},
-//	})
-//	…
-//	err = c.Run(ctx) // runs until ctx ends, then drains and returns nil
+//	}) // runs until ctx ends, then drains and returns nil
 //
 // # Which packages you need
 //
-// A service needs two packages: this one, and the driver for its broker.
+// A consumer needs two packages: this one, and the driver for its broker.
 //
 //   - RabbitMQ: [github.com/holdfast-mq/holdfast/broker/rabbitmq]
 //   - Kafka: [github.com/holdfast-mq/holdfast/broker/kafka]
@@ -28,8 +26,10 @@
 //   - RocketMQ: [github.com/holdfast-mq/holdfast/broker/rocketmq]
 //   - in memory, for your tests: [github.com/holdfast-mq/holdfast/broker/membroker]
 //
-// Start with [Consume] to receive messages, and with [NewProducer] to send them. The other packages are optional:
-// they hold the outbox, the inbox, telemetry and the parts of the holdfast command.
+// Start with [Consume] to receive messages, and with [NewProducer] to send them. With a database,
+// [github.com/holdfast-mq/holdfast/inbox.Handle] gives a handler its transaction, and runs it once for each message.
+// [github.com/holdfast-mq/holdfast/service.Run] runs consumers with probes, the outbox's relay and the inbox's pruning.
+// The other packages hold telemetry and the parts of the holdfast command.
 //
 // # Verdicts
 //
@@ -51,7 +51,7 @@
 //
 // # Where to go next
 //
-//   - [A consumer in Go] has a whole program.
+//   - [A consumer in Go] and [A service in Go] each have a whole program.
 //   - [When a handler fails] explains retries, outages and parking.
 //   - [Publishing] and [Batches] cover the producer and batch handlers.
 //   - [Brokers] says how the brokers differ.
@@ -59,6 +59,7 @@
 //
 // [Guarantees]: https://github.com/holdfast-mq/holdfast/blob/main/docs/reference/guarantees.md
 // [A consumer in Go]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/go.md
+// [A service in Go]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/go-service.md
 // [When a handler fails]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/when-a-handler-fails.md
 // [Publishing]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/publishing.md
 // [Batches]: https://github.com/holdfast-mq/holdfast/blob/main/docs/consume/batches.md

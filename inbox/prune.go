@@ -29,7 +29,7 @@ type Retention struct {
 	// OldestParked returns when the oldest message that an operator may still replay
 	// failed for the first time, wherever it waits. It returns false if there is none.
 	// Required, because a message is applied again if it is replayed after its record
-	// is gone. triage.OldestParked reads the time from the parked queue of a source.
+	// is gone. Package service fills it in. triage.OldestParked reads the time from the parked queue of a source.
 	// If a failure store empties that queue, use the OldestParked of failures.Store.
 	// You need not include messages in [SetAside]'s table: their records stay.
 	OldestParked func(ctx context.Context) (at time.Time, found bool, err error)

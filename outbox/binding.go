@@ -8,7 +8,7 @@ type Binding struct {
 }
 
 // Queue returns the name of the queue from which consumer consumes the event. For
-// "billing" that is "billing.orders.placed.v1".
+// "billing" that is "billing.orders.placed.v1". The name suits RabbitMQ, and Kafka refuses it.
 func (e *Event[T]) Queue(consumer string) string { return consumer + "." + e.spec.name }
 
 // Binding returns the binding from the event's exchange to [Event.Queue]. If the event

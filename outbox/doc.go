@@ -2,8 +2,8 @@
 // in the caller's own transaction. A [Relay] publishes them afterwards, in order, and makes sure that they are confirmed
 // and routed.
 //
-// [Define] makes a typed event. The exchange, the routing key, the consumer's queue and
-// its binding all come from one definition, so producer and consumer cannot disagree.
+// [Define] makes a typed event. The exchange, the routing key and the type all come from
+// one definition, so producer and consumer cannot disagree. Package service runs a relay beside the consumers.
 //
 // # What a relay promises
 //

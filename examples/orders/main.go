@@ -1,83 +1,84 @@
-// Orders is a complete service on PostgreSQL and RabbitMQ. Each accepted request takes effect once,
-// whichever process is killed.
-//
-//   - It takes orders and payments over HTTP, and writes each with the event
-//     that announces it in one transaction (api.go).
-//   - A relay publishes the events (relay.go).
-//   - Billing writes an invoice once, and announces it in the same transaction.
-//     A payment of what has no invoice yet is set aside, until `holdfast
-//     setaside replay` gives it back to work (billing.go).
-//   - Accounts books the invoice once (accounts.go).
-//
-// DATABASE_URL and AMQP_URL say where the servers are. It runs in one process,
-// or by -run in several, of which each may run any number of times.
+// Orders is a billing service. It bills each order once, and announces that in the same transaction.
 package main
 
 import (
 	"context"
-	"flag"
-	"fmt"
+	"errors"
 	"log"
+	"os"
 	"os/signal"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/holdfast-mq/holdfast"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/outbox"
+	"github.com/holdfast-mq/holdfast/service"
+	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-// part is a component that runs until ctx ends or it fails.
-type part func(ctx context.Context) error
-
-func main() {
-	run := flag.String("run", "api,relay,billing,accounts", "the `PARTS` to run")
-	listen := flag.String("listen", "127.0.0.1:8080", "the `ADDRESS` to take orders at")
-	lease := flag.Duration("lease", 15*time.Second, "for how long a relay that was killed keeps its rows from the others")
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := serve(ctx, strings.Split(*run, ","), *listen, *lease); err != nil {
-		log.Fatal(err)
-	}
+// Order is the JSON body of all events.
+type Order struct {
+	ID    string
+	Cents int
 }
 
-func serve(ctx context.Context, names []string, listen string, lease time.Duration) error {
-	s := &service{}
-	defer s.close()
-	if err := s.open(ctx); err != nil {
+var (
+	tables   postgres.Layout                                   // Holdfast's tables, in the schema "holdfast"
+	invoiced = outbox.MustDefine[Order]("stats.invoiced", 1)   // goes to the exchange "stats"
+	refunded = outbox.MustDefine[Order]("billing.refunded", 1) // goes to the exchange "billing"
+)
+
+func placed(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
+	if o.Cents < 0 {
+		return holdfast.Park(errors.New("negative amount")) // no retry will help
+	}
+	if _, err := tx.Exec(ctx, "INSERT INTO ledger VALUES ($1, $2)", o.ID, o.Cents); err != nil {
+		return err // rolled back, and retried
+	}
+	return invoiced.Add(ctx, tables.Tx(tx), o, outbox.InOrderOf(o.ID))
+}
+
+func cancelled(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
+	if _, err := tx.Exec(ctx, "INSERT INTO ledger VALUES ($1, $2)", o.ID, -o.Cents); err != nil {
 		return err
 	}
-	all := map[string]part{
-		"api":      func(ctx context.Context) error { return s.serveAPI(ctx, listen) },
-		"relay":    func(ctx context.Context) error { return s.relay(ctx, lease) },
-		"billing":  s.runBilling,
-		"accounts": s.runAccounts,
-	}
-	var parts []part
-	for _, name := range names {
-		if all[name] == nil {
-			return fmt.Errorf("-run: there is no part %q: give some of api, relay, billing, accounts", name)
-		}
-		parts = append(parts, all[name])
-	}
-	return runAll(ctx, parts...)
+	return refunded.Add(ctx, tables.Tx(tx), o, outbox.InOrderOf(o.ID))
 }
 
-// runAll runs the parts until all have ended, and ends all when one cannot
-// go on. It returns the error of that one.
-func runAll(ctx context.Context, parts ...part) error {
-	ctx, stop := context.WithCancel(ctx)
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	failed := make(chan error, len(parts))
-	var running sync.WaitGroup
-	for _, p := range parts {
-		running.Go(func() {
-			if err := p(ctx); err != nil {
-				failed <- err
-				stop()
-			}
-		})
+	pool := must(pgxpool.New(ctx, os.Getenv("DATABASE_URL")))
+	rmq := must(rabbitmq.Open(ctx, rabbitmq.Config{URL: os.Getenv("HOLDFAST_BROKER")}))
+	defer rmq.Close()
+	must(0, service.Run(ctx, service.Config{
+		Broker: rmq,
+		Store:  must(postgres.Open(ctx, postgres.Config{Pool: pool, Layout: tables})),
+		Consumers: []holdfast.ConsumerConfig{{
+			Queue:   "billing",
+			Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "shop", Key: "order.*"}}},
+			Handler: holdfast.Route(holdfast.ByType, map[string]holdfast.Handler{
+				"order.placed":    inbox.Handle("billing", tables.InTx(pool), placed),
+				"order.cancelled": inbox.Handle("billing", tables.InTx(pool), cancelled),
+			}),
+			HealthCheck: pool.Ping, // while it fails, orders stay in the queue
+			Policy:      holdfast.Policy{Timeout: 30 * time.Second},
+		}},
+		// Only statistics are Optional, because a missing binding drops such events. A refund waits for its subscriber.
+		Relay:  &outbox.RelayConfig{Routes: map[string]outbox.Route{"billing": {Declare: true}, "stats": {Declare: true, Optional: true}}},
+		Prune:  map[string]inbox.Retention{"billing": {}},
+		Listen: os.Getenv("LISTEN"), // serves /health/ready and /health/live
+	}))
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		log.Fatal(err)
 	}
-	running.Wait()
-	close(failed)
-	return <-failed // nil when there is none
+	return v
 }

@@ -14,7 +14,7 @@ import (
 const tapQueue = "test.tap"
 
 var (
-	// consumed are the queues of the example, by the type of what each gets,
+	// consumed are the queues of the shop, by the type of what each gets,
 	// which is also the routing key.
 	consumed = map[string]string{
 		"orders.placed.v1":     "billing.orders.placed.v1",
@@ -25,7 +25,7 @@ var (
 )
 
 // channel is one in confirm mode, for as long as use runs.
-func (s *ordersFixture) channel(t *testing.T, use func(*amqp.Channel) error) {
+func (s *shopFixture) channel(t *testing.T, use func(*amqp.Channel) error) {
 	t.Helper()
 	conn, err := amqp.Dial(s.amqp)
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *ordersFixture) channel(t *testing.T, use func(*amqp.Channel) error) {
 
 // tap binds a queue of the test's own, for which the service's exchanges are
 // declared as the service does it.
-func (s *ordersFixture) tap(t *testing.T) {
+func (s *shopFixture) tap(t *testing.T) {
 	t.Helper()
 	s.channel(t, func(ch *amqp.Channel) error {
 		if _, err := ch.QueueDeclare(tapQueue, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}); err != nil {
@@ -65,7 +65,7 @@ func (s *ordersFixture) tap(t *testing.T) {
 }
 
 // publish publishes to queues, and returns when the broker has all of it.
-func (s *ordersFixture) publish(t *testing.T, messages []amqp.Publishing, queue func(amqp.Publishing) string) {
+func (s *shopFixture) publish(t *testing.T, messages []amqp.Publishing, queue func(amqp.Publishing) string) {
 	t.Helper()
 	s.channel(t, func(ch *amqp.Channel) error {
 		var confirms []*amqp.DeferredConfirmation
@@ -87,7 +87,7 @@ func (s *ordersFixture) publish(t *testing.T, messages []amqp.Publishing, queue 
 }
 
 // publishMalformed is a producer with a bug.
-func (s *ordersFixture) publishMalformed(t *testing.T) {
+func (s *shopFixture) publishMalformed(t *testing.T) {
 	t.Helper()
 	var all []amqp.Publishing
 	for n := range malformed {
@@ -102,7 +102,7 @@ func queueForType(m amqp.Publishing) string { return consumed[m.Type] }
 // publishAllAgain sends a second copy of everything to its consumer, as a
 // broker may that forgot an acknowledgement, and returns how many. Of each id
 // at most one publication came without a mark.
-func (s *ordersFixture) publishAllAgain(t *testing.T) int {
+func (s *shopFixture) publishAllAgain(t *testing.T) int {
 	t.Helper()
 	all := s.drainTap(t)
 	plain := map[string]int{}
@@ -117,7 +117,7 @@ func (s *ordersFixture) publishAllAgain(t *testing.T) int {
 	return len(all)
 }
 
-func (s *ordersFixture) drainTap(t *testing.T) (all []amqp.Publishing) {
+func (s *shopFixture) drainTap(t *testing.T) (all []amqp.Publishing) {
 	t.Helper()
 	s.channel(t, func(ch *amqp.Channel) error {
 		for {
@@ -134,7 +134,7 @@ func (s *ordersFixture) drainTap(t *testing.T) (all []amqp.Publishing) {
 }
 
 // queueDepth is how many messages are in the queues of the consumers.
-func (s *ordersFixture) queueDepth(t *testing.T) (n int) {
+func (s *shopFixture) queueDepth(t *testing.T) (n int) {
 	t.Helper()
 	for _, queue := range consumed {
 		d, err := s.rmq.Depth(context.Background(), queue)
@@ -149,7 +149,7 @@ func (s *ordersFixture) queueDepth(t *testing.T) (n int) {
 // parked counts the messages that are parked, by why. A second invoice of an
 // order, which the database would have refused, were one of these. A kill in the
 // middle of parking leaves two copies of one message.
-func (s *ordersFixture) parked(t *testing.T) map[broker.Reason]int {
+func (s *shopFixture) parked(t *testing.T) map[broker.Reason]int {
 	t.Helper()
 	why := map[string]broker.Reason{}
 	for _, queue := range consumed {

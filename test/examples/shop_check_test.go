@@ -33,7 +33,7 @@ const (
 )
 
 // awaitIdle waits until nothing is in flight, and replays set-aside messages as they appear.
-func (s *ordersFixture) awaitIdle(t *testing.T) {
+func (s *shopFixture) awaitIdle(t *testing.T) {
 	t.Helper()
 	state := ""
 	defer func() {
@@ -54,7 +54,7 @@ func (s *ordersFixture) awaitIdle(t *testing.T) {
 
 // awaitDuplicates waits until the inbox has seen that many, or has let one
 // through.
-func (s *ordersFixture) awaitDuplicates(t *testing.T, n int) {
+func (s *shopFixture) awaitDuplicates(t *testing.T, n int) {
 	t.Helper()
 	testenv.Eventually(t, waitTimeout, fmt.Sprintf("the inbox sees %d duplicates", n), func() bool {
 		return s.duplicates(t) >= n || len(s.violations(t)) > 0
@@ -62,7 +62,7 @@ func (s *ordersFixture) awaitDuplicates(t *testing.T, n int) {
 }
 
 // violations says what is wrong with the effects, and how often.
-func (s *ordersFixture) violations(t *testing.T) (found []string) {
+func (s *shopFixture) violations(t *testing.T) (found []string) {
 	t.Helper()
 	for what, query := range invariantQueries {
 		if n := s.queryInt(t, query); n != 0 {
@@ -72,7 +72,7 @@ func (s *ordersFixture) violations(t *testing.T) (found []string) {
 	return found
 }
 
-func (s *ordersFixture) check(t *testing.T) {
+func (s *shopFixture) check(t *testing.T) {
 	t.Helper()
 	for _, what := range s.violations(t) {
 		t.Error(what)

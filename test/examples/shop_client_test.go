@@ -68,7 +68,7 @@ func cents(n int) int { return 100 + n%997 }
 // postOrders posts orders from several clients, every tenth with its payment,
 // and begins with those that were paid early. The function that it returns ends
 // that, and returns the ids of all orders: each was accepted.
-func (s *ordersFixture) postOrders(t *testing.T, service *process) (end func() []string) {
+func (s *shopFixture) postOrders(t *testing.T, service *process) (end func() []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*waitTimeout)
 	t.Cleanup(cancel)
 	last := make(chan struct{})
@@ -109,4 +109,4 @@ func (s *ordersFixture) postOrders(t *testing.T, service *process) (end func() [
 
 func orderID(n int) string { return fmt.Sprintf("order-%d", n) }
 
-func (s *ordersFixture) client(service *process) client { return client{service, &s.refused} }
+func (s *shopFixture) client(service *process) client { return client{service, &s.refused} }

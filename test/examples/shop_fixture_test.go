@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
-// ordersFixture is the servers of one test: a database and a virtual host of its own.
-type ordersFixture struct {
+// shopFixture is the servers of one test: a database and a virtual host of its own.
+type shopFixture struct {
 	binary, holdfast string
 	database, amqp   string
 	pool             *pgxpool.Pool
@@ -30,10 +30,10 @@ type ordersFixture struct {
 	repeats  int // marked ones among all publications
 }
 
-func openOrdersFixture(t *testing.T, server testenv.RabbitMQ) *ordersFixture {
+func openShopFixture(t *testing.T, server testenv.RabbitMQ) *shopFixture {
 	t.Helper()
-	s := &ordersFixture{
-		binary: buildProgram(t, "examples/orders"), holdfast: testenv.Command(t),
+	s := &shopFixture{
+		binary: buildProgram(t, "test/examples/shop"), holdfast: testenv.Command(t),
 		database: newDatabase(t), amqp: server.VHost(t),
 	}
 	var err error
@@ -77,7 +77,7 @@ func newDatabase(t *testing.T) string {
 }
 
 // queryInt asks the database for one number.
-func (s *ordersFixture) queryInt(t *testing.T, query string) (n int) {
+func (s *shopFixture) queryInt(t *testing.T, query string) (n int) {
 	t.Helper()
 	if err := s.pool.QueryRow(context.Background(), query).Scan(&n); err != nil {
 		t.Fatalf("%s: %v", query, err)
@@ -85,7 +85,7 @@ func (s *ordersFixture) queryInt(t *testing.T, query string) (n int) {
 	return n
 }
 
-func (s *ordersFixture) countSetAside(t *testing.T) int {
+func (s *shopFixture) countSetAside(t *testing.T) int {
 	t.Helper()
 	groups, err := s.tables.AsideReasons(context.Background())
 	if err != nil {
@@ -99,7 +99,7 @@ func (s *ordersFixture) countSetAside(t *testing.T) int {
 }
 
 // duplicates is how many messages the inbox has kept from being applied again.
-func (s *ordersFixture) duplicates(t *testing.T) (n int) {
+func (s *shopFixture) duplicates(t *testing.T) (n int) {
 	t.Helper()
 	all, err := s.tables.Inboxes(context.Background())
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *ordersFixture) duplicates(t *testing.T) (n int) {
 }
 
 // unpublished is how many rows of the outbox are not published.
-func (s *ordersFixture) unpublished(t *testing.T) (n int) {
+func (s *shopFixture) unpublished(t *testing.T) (n int) {
 	t.Helper()
 	status, err := s.tables.Status(context.Background())
 	if err != nil {
@@ -129,7 +129,7 @@ func (s *ordersFixture) unpublished(t *testing.T) (n int) {
 // replay does what an operator types. A consumer that sets a repetition of one
 // aside just then has its row: the command leaves that one, and says so by its exit
 // code.
-func (s *ordersFixture) replay(t *testing.T) {
+func (s *shopFixture) replay(t *testing.T) {
 	t.Helper()
 	o := run(t, "", []string{"HOLDFAST_STORE=" + s.database, "AMQP_URL=" + s.amqp},
 		s.holdfast, "setaside", "replay", "--reason", "no_invoice", "--limit", "1000", "--yes")
@@ -138,7 +138,7 @@ func (s *ordersFixture) replay(t *testing.T) {
 
 // payEarly pays orders that nobody has placed yet, and waits until the payments
 // are set aside.
-func (s *ordersFixture) payEarly(t *testing.T, service *process) {
+func (s *shopFixture) payEarly(t *testing.T, service *process) {
 	t.Helper()
 	for n := range earlyPayments {
 		if err := s.client(service).pay(t.Context(), orderID(n), n); err != nil {

@@ -31,9 +31,9 @@ type process struct {
 	ended    chan error // gets how it ended by itself
 }
 
-// start starts the example. What it says on stderr is shown when the test
+// start starts the shop. What it says on stderr is shown when the test
 // fails.
-func (s *ordersFixture) start(t *testing.T, seed uint64, args ...string) *process {
+func (s *shopFixture) start(t *testing.T, seed uint64, args ...string) *process {
 	t.Helper()
 	said, err := os.Create(filepath.Join(t.TempDir(), "orders.log"))
 	if err != nil {

@@ -26,12 +26,12 @@ const (
 	malformed     = 5
 )
 
-// TestOrders is the promise of the outbox and the inbox in one run: processes
+// This is the promise of the outbox and the inbox in one run: processes
 // are killed at random, and the broker once, while orders are taken. Each order
 // that was accepted has one invoice, which was booked once.
-func TestOrders_take_effect_once_whatever_is_killed(t *testing.T) {
+func TestShop_orders_take_effect_once_whatever_is_killed(t *testing.T) {
 	server := testenv.Need(t, "rabbitmq4")
-	s := openOrdersFixture(t, server)
+	s := openShopFixture(t, server)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 
@@ -82,8 +82,8 @@ func killDuration(t *testing.T) time.Duration {
 	return d
 }
 
-func TestOrders_says_what_is_missing(t *testing.T) {
-	binary := buildProgram(t, "examples/orders")
+func TestShop_says_what_is_missing(t *testing.T) {
+	binary := buildProgram(t, "test/examples/shop")
 	for name, tc := range map[string]struct{ database, amqp, says string }{
 		"nothing_set":     {"", "", "set DATABASE_URL"},
 		"no_broker_named": {"postgres://u:hidden@127.0.0.1:1/orders", "", "AMQP_URL"},

@@ -28,7 +28,7 @@ func (c *Cafe) Run(ctx context.Context, b broker.Broker) error {
 	return holdfast.Consume(ctx, b, holdfast.ConsumerConfig{
 		Queue:   "bar",
 		Declare: &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "drink.ordered"}}},
-		Handler: holdfast.JSON(c.makeDrink), Concurrency: 4, HealthCheck: c.Ping,
+		Handler: inbox.Handle("bar", c.Tables.InSQLTx(c.DB), c.makeDrink), Concurrency: 4, HealthCheck: c.Ping,
 	}, holdfast.ConsumerConfig{
 		Queue:   "till",
 		Declare: &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "*.ready"}}},
@@ -39,19 +39,9 @@ func (c *Cafe) Run(ctx context.Context, b broker.Broker) error {
 	})
 }
 
-func (c *Cafe) makeDrink(ctx context.Context, item Item, m *holdfast.Message) error {
-	tx, err := c.DB.BeginTx(ctx, nil)
-	if err != nil {
+func (c *Cafe) makeDrink(ctx context.Context, tx *sql.Tx, item Item, m *holdfast.Message) error {
+	if err := cafedb.New(tx).AddItem(ctx, item.ID); err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }()
-	if _, err := inbox.Once(ctx, c.Tables.SQLTx(tx), "bar", inbox.Of(m), func(ctx context.Context) error {
-		if err := cafedb.New(tx).AddItem(ctx, item.ID); err != nil {
-			return err
-		}
-		return outbox.Add(ctx, c.Tables.SQLTx(tx), outbox.Message{Destination: "cafe", Key: "drink.ready", Type: "drink-ready", Payload: m.Body})
-	}); err != nil {
-		return err
-	}
-	return tx.Commit()
+	return outbox.Add(ctx, c.Tables.SQLTx(tx), outbox.Message{Destination: "cafe", Key: "drink.ready", Type: "drink-ready", Payload: m.Body})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast"
 	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
 	"github.com/holdfast-mq/holdfast/inbox"
+	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
@@ -46,10 +47,12 @@ func (h *Hotel) book(ctx context.Context, room *pb.StringValue, m *holdfast.Mess
 }
 
 func (h *Hotel) record(ctx context.Context, room *pb.StringValue, m *holdfast.Message) error {
-	return h.DB.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
-		_, err := inbox.Once(ctx, h.Tables.SQLTx(tx.Statement.ConnPool), "ledger", inbox.Of(m), func(context.Context) error {
-			return tx.Create(&Booking{Room: room.GetValue()}).Error
-		})
-		return err
-	})
+	create := func(_ context.Context, tx *gorm.DB, _ *holdfast.Message) error {
+		return tx.Create(&Booking{Room: room.GetValue()}).Error
+	}
+	return inbox.Batch[*gorm.DB]{Consumer: "ledger", Transaction: h.inTx, Each: create}.HandleOne(ctx, m)
+}
+
+func (h *Hotel) inTx(ctx context.Context, fn func(*gorm.DB, store.InboxTx) error) error {
+	return h.DB.WithContext(ctx).Transaction(func(tx *gorm.DB) error { return fn(tx, h.Tables.SQLTx(tx.Statement.ConnPool)) })
 }

@@ -48,7 +48,7 @@ func decodeBody(w http.ResponseWriter, r *http.Request, into any) bool {
 // earlier request with this key has done so, and 409 when that one said
 // something else. After 503, or no answer, the client asks again with the same
 // key.
-func (s *service) accept(w http.ResponseWriter, r *http.Request, a idempotentWrite) {
+func (s *shop) accept(w http.ResponseWriter, r *http.Request, a idempotentWrite) {
 	if !a.valid {
 		http.Error(w, "the Idempotency-Key and all names are up to 100 letters, digits, dots, dashes and underscores; cents is above 0",
 			http.StatusUnprocessableEntity)
@@ -67,7 +67,7 @@ func (s *service) accept(w http.ResponseWriter, r *http.Request, a idempotentWri
 	w.WriteHeader(status)
 }
 
-func (s *service) write(ctx context.Context, tx pgx.Tx, a idempotentWrite) (status int, err error) {
+func (s *shop) write(ctx context.Context, tx pgx.Tx, a idempotentWrite) (status int, err error) {
 	done, err := tx.Exec(ctx, a.insert, a.values...)
 	if err != nil {
 		return 0, err

@@ -16,7 +16,7 @@ CREATE TABLE IF NOT EXISTS accounts (customer text PRIMARY KEY, invoices bigint 
 
 // migrate makes the tables. Two processes that start at once wait for each
 // other.
-func (s *service) migrate(ctx context.Context) error {
+func (s *shop) migrate(ctx context.Context) error {
 	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock(hashtext('orders'))"); err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 
 // serveAPI serves HTTP. It needs the database and not the broker: orders are
 // taken while that is down, too.
-func (s *service) serveAPI(ctx context.Context, address string) error {
+func (s *shop) serveAPI(ctx context.Context, address string) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (s *service) serveAPI(ctx context.Context, address string) error {
 	return server.Shutdown(ctx) // waits for what is being answered
 }
 
-func (s *service) postOrder(w http.ResponseWriter, r *http.Request) {
+func (s *shop) postOrder(w http.ResponseWriter, r *http.Request) {
 	var o Order
 	if !decodeBody(w, r, &o) {
 		return
@@ -53,7 +53,7 @@ func (s *service) postOrder(w http.ResponseWriter, r *http.Request) {
 }
 
 // postPayment handles the bank's callback, which may arrive before the order.
-func (s *service) postPayment(w http.ResponseWriter, r *http.Request) {
+func (s *shop) postPayment(w http.ResponseWriter, r *http.Request) {
 	var p Payment
 	if !decodeBody(w, r, &p) {
 		return

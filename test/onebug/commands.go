@@ -47,7 +47,7 @@ func (c *cell) checkCommands(want number) {
 	if c.SharesDeadLetters && !c.hasStore && want.Failed > 0 {
 		want.FailedAtMost = true
 	}
-	if c.hasStore {
+	if c.hasStore || c.hasServe {
 		c.poll("queue has the number", func() (string, bool) {
 			out, _ := c.try("queue", c.Source, "--output=json")
 			got, found := numberInLines(out)

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ const (
 
 // KeepPruned prunes the records of consumer once a day, as [Prune] does, until ctx
 // ends. Run it beside the consumer, in each of its processes. One of them prunes, and
-// the others see in the database that it is done. Errors are logged by [slog.Default],
+// the others see in the database that it is done. Errors are logged,
 // and KeepPruned tries again within the hour. If the removal itself has failed, it tries
 // again the next day.
 //
@@ -41,7 +42,7 @@ func KeepPruned(ctx context.Context, in store.Inbox, consumer string, r Retentio
 	}
 	for ctx.Err() == nil {
 		if _, err := PruneIfDue(ctx, in, consumer, r); err != nil && ctx.Err() == nil {
-			slog.WarnContext(ctx, "holdfast: inbox not pruned", "consumer", consumer, "error", err)
+			cmp.Or(r.Logger, slog.Default()).WarnContext(ctx, "holdfast: inbox not pruned", "consumer", consumer, "error", err)
 		}
 		select {
 		case <-time.After(pruneCheckInterval/2 + rand.N(pruneCheckInterval/2)):

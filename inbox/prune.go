@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/store"
@@ -33,6 +34,9 @@ type Retention struct {
 	// If a failure store empties that queue, use the OldestParked of failures.Store.
 	// You need not include messages in [SetAside]'s table: their records stay.
 	OldestParked func(ctx context.Context) (at time.Time, found bool, err error)
+
+	// Logger gets the errors of [KeepPruned]. Nil means [slog.Default].
+	Logger *slog.Logger
 }
 
 func (r Retention) withDefaults() Retention {

@@ -18,10 +18,28 @@ type Validation<Output> =
 type Format = Schema | "json" | "text" | "bytes";
 type Body<F> = F extends Schema<infer Output> ? Output : F extends "text" ? string : F extends "bytes" ? Buffer : unknown;
 
+/** The database of the outbox and the inbox. With it, the app's sidecar runs the relay. */
+type StoreOptions = {
+  /** Defaults to $HOLDFAST_STORE, or else $DATABASE_URL. */
+  url?: string | undefined;
+  schema?: string | undefined;
+  prefix?: string | undefined;
+  relay?: boolean | undefined;
+  strict?: readonly string[] | undefined;
+  optional?: readonly string[] | undefined;
+  declare?: boolean | undefined;
+  /** Prunes the inbox's records of this name, which your handlers give to `once`. */
+  prune?: string | undefined;
+  pruneQueues?: readonly string[] | undefined;
+  pruneKeep?: string | undefined;
+};
+
 /** The flags of `holdfast consume` for the whole process, in camel case. Durations are texts, such as "20s". */
 export interface AppOptions {
   /** Defaults to $HOLDFAST_BROKER. */
   broker?: string | undefined;
+  /** While the app runs, it publishes this database's outbox. A text is its URL. */
+  store?: string | StoreOptions | undefined;
   listen?: string;
   grace?: string;
   /** Gets each failure as one text with its stack, at a bounded rate. Defaults to the console. */
@@ -40,7 +58,7 @@ export interface AppOptions {
   /** A second name of `listen`. */
   healthAddr?: string | undefined;
   yes?: boolean | string | undefined;
-  [flag: string]: Value | Logger;
+  [flag: string]: Value | Logger | StoreOptions;
 }
 
 /** The flags of `holdfast consume` for one queue, in camel case. */

@@ -2,6 +2,14 @@ package main
 
 var inboxMutations = []mutation{
 	{
+		name: "sidecar-prunes-by-age", part: inbox,
+		harm: "A sidecar prunes the record of a message that is still parked.",
+		file: "internal/cli/outboxcmd/sidecar_store.go",
+		from: "return at, found, withOtherStoreAdvice(err)",
+		to:   "return at, found && false, withOtherStoreAdvice(err)",
+		pkg:  "internal/cli", test: "TestConsume_with_a_store_prunes_up_to_the_oldest_parked_message",
+	},
+	{
 		name: "record-before-effect", part: inbox,
 		harm: "`After` writes the record before the effect, so a failure in between loses the effect.",
 		file: "inbox/after.go",

@@ -131,11 +131,7 @@ func visitNestJSShop(t *testing.T, p *project, main, name string, sendInvalid fu
 	order(`{"id":3,"amount":7}`)
 	sendInvalid()
 
-	command := *p
-	command.interpreter = p.command
-	relay := command.start("relay")
 	p.await("receipt for order 2", "receipt for order 3", "please review order 2", "please review order 3", "order.placed needs a person")
-	relay.stop()
 	must(t, syscall.Kill(-app.Process.Pid, syscall.SIGTERM))
 	app.wantExit(bySignal) // NestJS raises it again
 	p.await("in flight 0")

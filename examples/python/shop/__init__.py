@@ -3,7 +3,6 @@
     pip install fastapi uvicorn httpx 'sqlalchemy[asyncio]' asyncpg    # and holdfast-mq, on Python 3.11 or later
     export HOLDFAST_BROKER=embedded:data DATABASE_URL=postgres://…
     holdfast migrate && python -m shop.database
-    holdfast relay &
     uvicorn shop.web:api --reload
     curl localhost:8000/orders --json '{"id":1,"amount":5}'
 

@@ -15,7 +15,7 @@ EXCHANGE = os.environ.get("SHOP_EXCHANGE", "shop")  # a topic on Kafka, and a st
 QUEUE = f"{EXCHANGE}/orders"
 
 log = logging.getLogger("shop")
-app = App()
+app = App(store={"url": os.environ["DATABASE_URL"], "prune": "billing"})  # it also runs the relay
 app.on_stop(engine.dispose)
 
 

@@ -13,14 +13,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/declaration"
+	"github.com/holdfast-mq/holdfast/internal/cli/outboxcmd"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
 // consumeConfig lists the queues from the flags or the file. docs/consume/http.md has the settings.
 type consumeConfig struct {
 	queues          []*queueFlags
-	secretVariables []string       // the variables that the file reads
-	program         *parentProgram // nil without --stdio
+	secretVariables []string                // the variables that the file reads
+	program         *parentProgram          // nil without --stdio
+	store           *outboxcmd.SidecarStore // nil without that setting
 }
 
 // config returns the queues, or all mistakes. The file's broker settings apply unless a flag overrides
@@ -53,6 +55,7 @@ func (f *consumeFlags) config(flags *pflag.FlagSet, r *cmdutil.Runtime) (*consum
 	}}
 	fields := settings.Fields{
 		"queues": c.readQueues,
+		"store":  func(v settings.Value) { c.store = outboxcmd.ReadSidecarStore(v) },
 		"broker": func(v settings.Value) {
 			v.Fields(settings.Fields{
 				"url":           func(v settings.Value) { setUnlessFlagGiven(flags, "broker", &r.BrokerURL, v.Secret()) },
@@ -153,11 +156,11 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 	case flag.Name == "backoff" && v.Empty(): // with its delays commented out, it would park at the first failure
 		v.Fail("has no value: leave it out for the default, or write [] for one attempt")
 	case flag.Name == "backoff":
-		q.backoff = cmp.Or(strings.Join(textsOf(v), ","), "none")
+		q.backoff = cmp.Or(strings.Join(v.Texts(), ","), "none")
 	case flag.Name == "sensitive-keys":
 		q.sensitiveKeys = app.ReadSensitiveKeys(v)
 	case isList:
-		_ = list.Replace(textsOf(v)) // any text is a string
+		_ = list.Replace(v.Texts()) // any text is a string
 	case flag.Value.Type() == "duration":
 		_ = flag.Value.Set(v.DurationText(flag.DefValue))
 	case flag.Value.Type() == "int" && flag.Value.Set(v.NumberText()) == nil:
@@ -169,13 +172,6 @@ func (q *queueFlags) readSetting(flag *pflag.Flag, v settings.Value) {
 			_ = flag.Value.Set(flag.DefValue)
 		}
 	}
-}
-
-func textsOf(v settings.Value) (all []string) {
-	for _, entry := range v.List() {
-		all = append(all, entry.Text())
-	}
-	return all
 }
 
 var flagTypeDescriptions = map[string]string{"int": "a whole number", "float64": "a number"}

@@ -18,8 +18,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/daemon"
+	"github.com/holdfast-mq/holdfast/internal/cli/outboxcmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/sidecar"
 	"github.com/holdfast-mq/holdfast/internal/connection/otlp"
@@ -28,6 +30,8 @@ import (
 
 // checkTimeout is how long --check waits for the broker.
 const checkTimeout = 30 * time.Second
+
+const attachPoll = 250 * time.Millisecond
 
 // consumeFlags apply to the whole process. With --config, it consumes several queues.
 type consumeFlags struct {
@@ -170,12 +174,29 @@ func (f *consumeFlags) consume(ctx context.Context, r *cmdutil.Runtime, b app.Br
 	if f.stdio {
 		defer programWatcher{parentProgram: c.program, consumers: all, grace: f.grace, logger: logger, stop: stop, exit: r.Exit}.start()()
 	}
-	err = daemon.RunUntilOneEnds(ctx, work)
+	err = c.run(ctx, r, outboxcmd.Sidecar{
+		Broker: b, Logger: logger, Telemetry: m, AwaitAttached: all.awaitAttached,
+		Consume: func(ctx context.Context) error {
+			defer context.AfterFunc(ctx, stop)() // the program must also learn of a stop that the relay has caused
+			return daemon.RunUntilOneEnds(ctx, work)
+		},
+	})
 	err = cmp.Or(err, printCounters(r, all), c.program.refusedInput())
 	if err == nil && f.untilIdle > 0 && all.any(func(h holdfast.Health) bool { return h.Braked != "" }) {
 		return errBraked
 	}
 	return err
+}
+
+// run adds the relay and the pruning to the consumers, if the settings ask for them.
+func (c *consumeConfig) run(ctx context.Context, r *cmdutil.Runtime, s outboxcmd.Sidecar) error {
+	if c.store == nil {
+		return s.Consume(ctx)
+	}
+	for _, q := range c.queues {
+		s.Queues = append(s.Queues, q.name)
+	}
+	return c.store.Run(ctx, r, s)
 }
 
 // awaitStop keeps a sidecar running that only publishes.
@@ -254,6 +275,9 @@ func (f *consumeFlags) graceOrNone() time.Duration {
 // check is consume --check. It gives no all-clear for what only a session can find out, because opening one declares queues.
 func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Broker, serve holdfast.ServeConfig) error {
 	err := errors.Join(checkQueuesExist(ctx, r, b, c.queues), checkRemovals(ctx, r, c.parkedAndHoldQueues(b)), checkServe(ctx, r, b, serve, c.queues))
+	if c.store != nil {
+		err = errors.Join(err, c.store.Check(ctx, r))
+	}
 	r.Notef("not checked: whether this login may create and use Holdfast's own queues. See docs/brokers/permissions.md")
 	for _, q := range c.queues {
 		if q.strictOrder {
@@ -338,6 +362,15 @@ func (c consumers) health() (all []holdfast.Health) {
 
 func (c consumers) any(match func(holdfast.Health) bool) bool {
 	return slices.ContainsFunc(c.health(), match)
+}
+
+func (c consumers) awaitAttached(ctx context.Context) {
+	isUnproven := func(h holdfast.Health) bool { return h.ProvenAt.IsZero() }
+	for c.any(isUnproven) {
+		if !wait.Sleep(ctx, attachPoll) {
+			return
+		}
+	}
 }
 
 type queueCounters struct {

@@ -86,17 +86,21 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 	defer kept.Close()
 	n, err := inbox.PruneIfDue(ctx, s, f.consumer, inbox.Retention{Keep: f.keep, OldestParked: failures.New(kept).OldestParked(b, f.queues...)})
 	removed := "removed " + textfmt.Count(n, "record")
-	if cmdutil.IsAny(err, failures.ErrConflict) {
-		err = fmt.Errorf("%w. If it uses another one, name that as store.url in the file of HOLDFAST_CONFIG", err)
-	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", removed, err)
+		return fmt.Errorf("%s: %w", removed, withOtherStoreAdvice(err))
 	}
 	r.NoteEmbeddedFolder()
 	if n == 0 {
 		r.Notef("records are removed once in 24 hours, from the second day on, unless a parked message may need them")
 	}
 	return r.PrintResult(rowsResult{"result", "pruned", n, 0}, removed, 0, 0)
+}
+
+func withOtherStoreAdvice(err error) error {
+	if cmdutil.IsAny(err, failures.ErrConflict) {
+		return fmt.Errorf("%w. If it uses another one, name that as store.url in the file of HOLDFAST_CONFIG", err)
+	}
+	return err
 }
 
 // checkQueues refuses a wrong name, which would look like a queue without parked messages. It does so at every run, and

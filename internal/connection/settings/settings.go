@@ -160,6 +160,14 @@ func (v Value) Text() string {
 	return v.scalar()
 }
 
+// Texts reads a list of such texts.
+func (v Value) Texts() (all []string) {
+	for _, entry := range v.List() {
+		all = append(all, entry.Text())
+	}
+	return all
+}
+
 // Bool reads true, yes, on, false, no or off, in any case.
 func (v Value) Bool() bool {
 	switch strings.ToLower(v.scalar()) {

@@ -239,7 +239,7 @@ class App {
   #sender() {
     if (this.#publisher?.answers) return this.#publisher;
     if (this.#consumer?.answers) return this.#consumer;
-    const options = { ...this.#options, untilIdle: undefined, check: undefined };
+    const options = { ...this.#options, untilIdle: undefined, check: undefined, store: undefined };
     this.#publisher = new Sidecar(options, new Map(), { parked: [], health: [], cleanup: [] }, this.#log);
     return this.#publisher;
   }

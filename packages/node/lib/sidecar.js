@@ -20,10 +20,16 @@ const maxUnwrittenLines = 16;
 
 /** @param {AppOptions} options */
 function spawnBinary({ broker, ...options }) {
-  const flags = snakeCaseEntries({ ...options, logger: undefined });
+  const flags = snakeCaseEntries({ ...options, logger: undefined, store: undefined });
   const args = flags.flatMap(([name, values]) => [values].flat().map((value) => `--${name.replaceAll("_", "-")}=${value}`));
   const env = broker ? { ...process.env, HOLDFAST_BROKER: broker } : process.env; // other users can see arguments
   return spawn(findBinary(), ["consume", "--stdio", ...args], { env, stdio: ["pipe", "pipe", "inherit"] });
+}
+
+/** @param {AppOptions["store"]} store */
+function storeSettings(store) {
+  if (store === undefined || store === null) return undefined;
+  return typeof store === "string" ? { url: store } : Object.fromEntries(snakeCaseEntries(store));
 }
 
 class Sidecar {
@@ -84,6 +90,7 @@ class Sidecar {
       protocol: 2,
       pid: process.pid,
       queues: Object.fromEntries([...queues].map(([name, queue]) => [name, queue.settings])),
+      store: storeSettings(options.store),
       parked: hooks.parked.length > 0,
       health_check: hooks.health.length > 0,
     });

@@ -29,7 +29,7 @@ from ._publishing import (
 )
 from ._requests import Request
 from ._routing import Queue
-from ._settings import AppSettings, QueueSettings
+from ._settings import AppSettings, QueueSettings, StoreSettings
 from ._sidecar import Sidecar
 from ._signals import end_program, force_exit_later, stop_on_signal
 from ._testing import published_in_test, run_test, run_test_blocking
@@ -47,10 +47,14 @@ P = TypeVar("P", bound=Callable[[Parked], Any])
 
 
 class App:
-    """Consumes and publishes. broker defaults to $HOLDFAST_BROKER, and flags are those of holdfast consume, such as listen."""
+    """Consumes and publishes. broker defaults to $HOLDFAST_BROKER, and flags are those of holdfast consume, such as listen.
 
-    def __init__(self, broker: str | None = None, **flags: "Unpack[AppSettings]") -> None:
+    store is the database of the outbox and the inbox, or only its URL. While the app runs, it then publishes that outbox.
+    """
+
+    def __init__(self, broker: str | None = None, *, store: str | StoreSettings | None = None, **flags: "Unpack[AppSettings]") -> None:
         self._command = Command(broker, flags)
+        self._store: StoreSettings | None = {"url": store} if isinstance(store, str) else store
         self._queues: dict[str, Queue] = {}
         self._hooks = Hooks()
         self._hook_threads = Threads()
@@ -226,7 +230,7 @@ class App:
     async def _started(self) -> AsyncIterator[Sidecar]:
         async with self._between_hooks():
             _refuse_second_import(self)
-            sidecar = Sidecar(self._command, self._queues, self._hooks)
+            sidecar = Sidecar(self._command, self._queues, self._hooks, self._store)
             self._sidecar = sidecar
             try:
                 yield sidecar

@@ -11,6 +11,7 @@ from typing import Any
 from ._errors import MAX_CAUSES, error_text, is_group, program_traceback, traceback_text
 from ._http import http_answer
 from ._message import Message, Parked, Publication
+from ._settings import StoreSettings
 from ._verdicts import Result, Verdict, deciding_error
 
 STOP_LINE = b'{"stop":true}'
@@ -23,8 +24,10 @@ def setting_text(value: object) -> str:
     return f"{value.total_seconds():f}s" if isinstance(value, timedelta) else str(value)
 
 
-def settings_line(queues: dict[str, dict[str, Any]], **wanted: bool) -> bytes:
+def settings_line(queues: dict[str, dict[str, Any]], store: StoreSettings | None = None, **wanted: bool) -> bytes:
     line = {"pid": os.getpid(), "protocol": 2, "queues": queues, **wanted}
+    if store is not None:
+        line["store"] = {name: value for name, value in store.items() if value is not None}
     return json.dumps(line, default=setting_text, ensure_ascii=False).encode()
 
 

@@ -27,6 +27,21 @@ class AppSettings(TypedDict, total=False):
     yes: bool | None
 
 
+class StoreSettings(TypedDict, total=False):
+    """The database of the outbox and the inbox. With it, the app's sidecar runs the relay."""
+
+    url: str | None
+    schema: str | None
+    prefix: str | None
+    relay: bool | None
+    strict: Texts | None
+    optional: Texts | None
+    declare: bool | None
+    prune: str | None  # the name that the handlers give to once
+    prune_queues: Texts | None
+    prune_keep: Duration | None
+
+
 class Declaration(TypedDict, total=False):
     """What `declare` creates, for a handler and for publish."""
 

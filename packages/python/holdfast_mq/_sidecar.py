@@ -23,6 +23,7 @@ from ._protocol import (
 )
 from ._requests import Request
 from ._routing import Queue
+from ._settings import StoreSettings
 from ._threads import Threads
 
 _CANCEL_SECONDS = 2
@@ -32,7 +33,7 @@ _HOOK_SECONDS = 5
 class Sidecar:
     """Starts at once. The result of exited is its exit code."""
 
-    def __init__(self, command: Command, queues: dict[str, Queue], hooks: Hooks) -> None:
+    def __init__(self, command: Command, queues: dict[str, Queue], hooks: Hooks, store: StoreSettings | None) -> None:
         self._loop = asyncio.get_running_loop()
         self._pid = os.getpid()
         self._thread_id = threading.get_ident()
@@ -45,7 +46,7 @@ class Sidecar:
         self._threads = Threads()
         self._stopping = False
         settings = {name: queue.settings for name, queue in queues.items()}
-        self._process = Process(command, settings_line(settings, health_check=bool(hooks.health_checks), parked=bool(hooks.on_parked)))
+        self._process = Process(command, settings_line(settings, store, health_check=bool(hooks.health_checks), parked=bool(hooks.on_parked)))
         self._pending = self._process.pending
         self._output_ended: asyncio.Future[None] = self._loop.create_future()
         # Done when the queues are attached, or the broker is known to be away.

@@ -7,9 +7,12 @@ import { Database } from "./database";
 import { MailController } from "./mail.controller";
 import { WebController } from "./web.controller";
 
+/** With a store, the app also runs the relay. */
+const newApp = (): App => new App({ store: { url: process.env.DATABASE_URL, prune: "billing" } });
+
 @Module({
   controllers: [BillingController, MailController, WebController],
-  providers: [Database, { provide: App, useFactory: () => new App() }],
+  providers: [Database, { provide: App, useFactory: newApp }],
 })
 class ShopModule {
   constructor(app: App, database: Database) {

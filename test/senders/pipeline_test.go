@@ -100,9 +100,12 @@ func (q *distantQueue) producer(cfg holdfast.ProducerConfig) *holdfast.Producer 
 
 // giveToHoldfast starts a consumer, whose round trips are not counted. On Kafka and JetStream that changes the route.
 func (q *distantQueue) giveToHoldfast() {
-	c, err := holdfast.NewConsumer(q.open(q.setting("HOLDFAST_BROKER")), holdfast.ConsumerConfig{
-		Queue: q.Name, Observer: holdfast.Observers(), Handler: func(context.Context, *holdfast.Message) error { return nil },
-	})
+	q.consume(q.setting("HOLDFAST_BROKER"), holdfast.ConsumerConfig{Queue: q.Name, Handler: func(context.Context, *holdfast.Message) error { return nil }})
+}
+
+func (q *distantQueue) consume(url string, cfg holdfast.ConsumerConfig) {
+	cfg.Observer = holdfast.Observers()
+	c, err := holdfast.NewConsumer(q.open(url), cfg)
 	must(q.t, err)
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -116,11 +119,11 @@ func (q *distantQueue) giveToHoldfast() {
 
 // checkRoundTrips takes the best of several runs, because a link's count is an upper bound, and a driver renews its
 // lookups each second. A lookup for each message would be in every run.
-func (q *distantQueue) checkRoundTrips(what string, messages int, limit float64, run func()) {
+func (q *distantQueue) checkRoundTrips(what string, limit float64, run func() (messages int)) {
 	best := math.Inf(1)
 	for try := 0; try < 8 && best > limit; try++ {
 		before := q.link.RoundTrips()
-		run()
+		messages := run()
 		best = min(best, float64(q.link.RoundTrips()-before)/float64(messages))
 	}
 	q.t.Logf("%s: %.2f round trips for each message", what, best)
@@ -136,12 +139,16 @@ func TestRoundTripsOfAProducer(t *testing.T) {
 			p := q.producer(cfg)
 			batch := slices.Repeat([]*holdfast.Message{{Body: []byte("order"), OrderingKey: orderingKey}}, 100)
 			must(t, p.Publish(t.Context(), key, batch[0]))
-			q.checkRoundTrips(way+", alone", 10, 1.2, func() {
+			q.checkRoundTrips(way+", alone", 1.2, func() int {
 				for _, m := range batch[:10] {
 					must(t, p.Publish(t.Context(), key, m))
 				}
+				return 10
 			})
-			q.checkRoundTrips(way+", in a batch", len(batch), 0.1, func() { must(t, errors.Join(p.PublishBatch(t.Context(), key, batch)...)) })
+			q.checkRoundTrips(way+", in a batch", 0.1, func() int {
+				must(t, errors.Join(p.PublishBatch(t.Context(), key, batch)...))
+				return len(batch)
+			})
 		}
 		toQueue := holdfast.ProducerConfig{Queue: q.Name}
 		count("to the exchange", holdfast.ProducerConfig{Exchange: q.Exchange}, routingKey, "")

@@ -80,6 +80,18 @@ func (c *cell) scriptArgs(interpreter, script string, first ...string) []string 
 }
 
 func (c *cell) relay() error {
+	m := outbox.Message{Destination: c.queue.Exchange, Key: c.keyText(), Payload: []byte(c.row.Message.Body)}
+	if c.queue.OrdersByKey {
+		m.OrderingKey = m.Key
+		m.Key = "order.paid"
+	}
+	if err := c.addRows(m); err != nil {
+		return err
+	}
+	return c.awaitOutcome(c.start(testenv.Command(c), "relay", storeFlag))
+}
+
+func (c *cell) addRows(rows ...outbox.Message) error {
 	path := filepath.Join(c.dir, "store.db")
 	tables, err := sqlite.Open(c.Context(), sqlite.Config{Path: path})
 	must(c.T, err)
@@ -90,17 +102,9 @@ func (c *cell) relay() error {
 	defer db.Close()
 	tx, err := db.Begin()
 	must(c.T, err)
-	m := outbox.Message{Destination: c.queue.Exchange, Key: c.keyText(), Payload: []byte(c.row.Message.Body)}
-	if c.queue.OrdersByKey {
-		m.OrderingKey = m.Key
-		m.Key = "order.paid"
-	}
-	err = outbox.Add(c.Context(), tables.Tx(tx), m)
+	err = outbox.Add(c.Context(), tables.Tx(tx), rows...)
 	must(c.T, tx.Commit())
-	if err != nil {
-		return err
-	}
-	return c.awaitOutcome(c.start(testenv.Command(c), "relay", storeFlag))
+	return err
 }
 
 func (c *cell) fail() string { return c.queue.Fail(c.row.Message) }

@@ -88,6 +88,7 @@ type ConsumerConfig struct {
 	// Prefetch is how many unsettled deliveries the consumer may have at once: 1 to
 	// 65535. 0 means 100 at first. On JetStream and Kafka, that grows up to 1,000 (Kafka: 2,000) while
 	// handlers wait for the network. There and on RabbitMQ, it shrinks if the waiting bodies exceed about 8 MiB.
+	// A single active consumer ignores it, unless StrictOrder is set.
 	Prefetch int
 
 	// Concurrency is how many handlers may run at once: 1 to Prefetch. 0 means 1, which

@@ -2,9 +2,10 @@ package schema
 
 import (
 	"bytes"
+	"fmt"
 	"io/fs"
+	"regexp"
 	"strings"
-	"text/template"
 	"time"
 )
 
@@ -32,15 +33,40 @@ func (t templateFS) render(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	tmpl, err := template.New(name).Option("missingkey=error").Parse(string(source))
+	text, err := fill(string(source), t.values)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	var out bytes.Buffer
-	if err := tmpl.Execute(&out, t.values); err != nil {
-		return nil, err
+	return []byte(text), nil
+}
+
+var (
+	conditional = regexp.MustCompile(`(?s){{if \.(\w+)}}(.*?){{end}}`)
+	action      = regexp.MustCompile(`{{.*?}}`)
+)
+
+// fill replaces {{.Name}} and {{if .Name}}…{{else}}…{{end}} as text/template does, but nothing may be nested in a
+// condition except names. That package calls methods by name, so the linker would keep every exported method of a service.
+func fill(source string, values map[string]string) (text string, err error) {
+	value := func(name string) string {
+		v, known := values[name]
+		if !known {
+			err = fmt.Errorf("there is no value for %q", name)
+		}
+		return v
 	}
-	return out.Bytes(), nil
+	text = conditional.ReplaceAllStringFunc(source, func(whole string) string {
+		parts := conditional.FindStringSubmatch(whole)
+		then, otherwise, _ := strings.Cut(parts[2], "{{else}}")
+		if value(parts[1]) == "" {
+			return otherwise
+		}
+		return then
+	})
+	text = action.ReplaceAllStringFunc(text, func(whole string) string {
+		return value(strings.TrimPrefix(strings.TrimSuffix(whole, "}}"), "{{."))
+	})
+	return text, err
 }
 
 // renderedFile is an in-memory file that is also its own [fs.FileInfo].

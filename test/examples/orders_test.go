@@ -1,6 +1,7 @@
 package examples
 
 import (
+	"bytes"
 	"errors"
 	"net/http"
 	"os"
@@ -31,6 +32,19 @@ func TestOrders_is_the_program_of_the_manual(t *testing.T) {
 	for _, file := range []string{"examples/orders/main.go", "examples/orders/main_test.go"} {
 		if !strings.Contains(readFile(t, servicePage), "```go\n"+readFile(t, file)+"```") {
 			t.Errorf("%s differs from %s", servicePage, file)
+		}
+	}
+}
+
+// Each of these adds several MB. A template calls methods by name, so the linker keeps all that are exported.
+func TestOrders_links_no_decoder_and_runs_no_template(t *testing.T) {
+	binary, err := os.ReadFile(buildProgram(t, "examples/orders"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"goavro", "google.golang.org/protobuf", "go.opentelemetry.io/otel/", "text/template.(*state).evalField"} {
+		if bytes.Contains(binary, []byte(name)) {
+			t.Errorf("the service links %s", name)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 )
 
-// Publish implements [broker.Publisher]. If the group of a target queue uses a push or pull consumer, the error is
+// Publish implements [broker.Publisher]. If the group of a target queue uses a pull consumer, the error is
 // [broker.ErrUnrouted].
 func (b *Broker) Publish(ctx context.Context, target broker.Target, m *broker.Message) error {
 	if sanitizeValue(target.Key) != target.Key {
@@ -54,27 +54,35 @@ type destination struct {
 	topic string
 	queue int
 
-	// unstarted is set for a group that no client has read yet.
-	unstarted *source
+	// pushed is set for a group whose push consumer reads the copy, or may do so. topic is empty if no other client will.
+	pushed *source
 }
 
-// publish sends m, and waits until the broker has it. A group's first client may pop or be a push consumer, and each
-// reads only its own retry topic, so both get m. The source topic would also reach the groups that start later.
+// publish sends m, and waits until the broker has it. The next client of a stopped group may pop or be a push consumer, and
+// each reads only its own retry topic, so both get m. The source topic would also reach the other groups.
 func (d destination) publish(ctx context.Context, m outgoing) error {
 	if strings.HasPrefix(d.topic, retryPrefix) {
 		m.properties[propertyForGroup] = "1"
 	}
+	if d.topic == "" {
+		return d.publishToPushConsumer(ctx, m)
+	}
 	err := d.conn.publish(ctx, m, d.topic, d.queue)
-	if err != nil || d.unstarted == nil {
+	if err != nil || d.pushed == nil {
 		return err
 	}
-	m.properties = maps.Clone(m.properties)
-	m.properties[propertyRetryOf] = d.unstarted.topic
-	m.properties[propertyTags] = cmp.Or(m.properties[propertyKey], m.properties[propertyTags])
-	if err := d.conn.publish(ctx, m, d.unstarted.pushRetryTopic(), 0); err != nil {
+	if err := d.publishToPushConsumer(ctx, m); err != nil {
 		return fmt.Errorf("%w: %w", broker.ErrPartly, err)
 	}
 	return nil
+}
+
+// publishToPushConsumer sends m as the broker sends a retry, so that the listener sees its original topic and tag.
+func (d destination) publishToPushConsumer(ctx context.Context, m outgoing) error {
+	m.properties = maps.Clone(m.properties)
+	m.properties[propertyRetryOf] = d.pushed.topic
+	m.properties[propertyTags] = cmp.Or(m.properties[propertyKey], m.properties[propertyTags])
+	return d.conn.publish(ctx, m, d.pushed.pushRetryTopic(), 0)
 }
 
 // resolveTarget checks that a target is there and says how to reach it, on the preferred broker if possible.
@@ -161,9 +169,12 @@ func (b *Broker) sourceTarget(ctx context.Context, prefer string, s source) (des
 	if why := readers.unread(s); why != "" {
 		return destination{}, fmt.Errorf("rocketmq: %s: %w", why, broker.ErrUnrouted)
 	}
+	if readers.pushesNow() {
+		return destination{conn: at.conn, pushed: &s}, at.ensureTopic(ctx, s.pushRetryTopic())
+	}
 	to := destination{conn: at.conn, topic: f.retryTopic()}
-	if readers.kind == clientNone {
-		to.unstarted = &s
+	if readers.kind != clientPop {
+		to.pushed = &s
 		err = at.ensureTopic(ctx, s.pushRetryTopic())
 	}
 	return to, cmp.Or(err, f.ensureRetryTopic(ctx, at))

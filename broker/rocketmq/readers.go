@@ -10,7 +10,7 @@ import (
 // consumeTypePop is how Holdfast's consumers describe themselves.
 const consumeTypePop = "CONSUME_POP"
 
-// clientKind says who reads a group. Only clients that pop read the retry topic to which Holdfast sends its copies.
+// clientKind says who reads a group. Clients that pop and push consumers each read a retry topic of their own, and others none.
 type clientKind uint8
 
 const (
@@ -33,7 +33,7 @@ func (b *Broker) describeReaders(ctx context.Context, s source) (groupReaders, e
 		return r, err
 	}
 	for _, at := range nodes {
-		if err := r.addClients(ctx, at.conn, s.group); err != nil {
+		if err := r.addClients(ctx, at.conn, s); err != nil {
 			return r, classify("count the consumers of group "+s.group, err)
 		}
 	}
@@ -70,8 +70,8 @@ func (b *Broker) recordedClient(ctx context.Context, at *brokerNode, s source) (
 	return clientNone, nil
 }
 
-func (r *groupReaders) addClients(ctx context.Context, c *conn, group string) error {
-	a, err := c.invoke(ctx, command{code: reqConnections, fields: map[string]string{"consumerGroup": group}})
+func (r *groupReaders) addClients(ctx context.Context, c *conn, s source) error {
+	a, err := c.invoke(ctx, command{code: reqConnections, fields: map[string]string{"consumerGroup": s.group}})
 	if codeOf(err) == codeNotOnline {
 		return nil
 	}
@@ -83,22 +83,24 @@ func (r *groupReaders) addClients(ctx context.Context, c *conn, group string) er
 		ConnectionSet []struct {
 			ClientID string `json:"clientId"`
 		} `json:"connectionSet"`
+		Subscriptions map[string]json.RawMessage `json:"subscriptionTable"`
 	}
 	if err := json.Unmarshal(a.body, &list); err != nil {
 		return err
 	}
 	for _, client := range list.ConnectionSet {
 		r.clients[client.ClientID] = true
-		r.kind = max(r.kind, kindOfClient(list.ConsumeType))
+		r.kind = max(r.kind, kindOfClient(list.ConsumeType, list.Subscriptions[s.pushRetryTopic()] != nil))
 	}
 	return nil
 }
 
-func kindOfClient(consumeType string) clientKind {
-	switch consumeType {
-	case consumeTypePop:
+// kindOfClient goes by the subscription too, because clients that broadcast or use gRPC also call themselves passive.
+func kindOfClient(consumeType string, readsPushRetries bool) clientKind {
+	switch {
+	case consumeType == consumeTypePop:
 		return clientPop
-	case "CONSUME_PASSIVELY":
+	case consumeType == "CONSUME_PASSIVELY" && readsPushRetries:
 		return clientPush
 	}
 	return clientPull
@@ -121,12 +123,22 @@ func (c *conn) hasOffset(ctx context.Context, group, topic string, queues int) (
 	return false, nil
 }
 
+// pushesNow is false for a stopped push consumer, because the group's next client may pop.
+func (r *groupReaders) pushesNow() bool { return r.kind == clientPush && len(r.clients) > 0 }
+
 // unread is [broker.Depth].Unread.
 func (r *groupReaders) unread(s source) string {
-	client := map[clientKind]string{clientPush: "a push consumer", clientPull: "another client"}[r.kind]
-	if client == "" {
+	if r.kind != clientPull {
 		return ""
 	}
-	return fmt.Sprintf("group %s uses %s, which does not read Holdfast's copies. "+
-		"Start a consumer of Holdfast, or send to the topic (in a replay, --to-queue %s), which reaches every group", s.group, client, s.topic)
+	return fmt.Sprintf("group %s uses another client, which does not read Holdfast's copies. Start its push consumer or one of Holdfast, "+
+		"or send to the topic (in a replay, --to-queue %s), which reaches every group", s.group, s.topic)
+}
+
+// unreadRetries says why nobody takes what waits in the retry topic of clients that pop, or is empty.
+func (r *groupReaders) unreadRetries(s source) string {
+	if r.kind != clientPush {
+		return r.unread(s)
+	}
+	return fmt.Sprintf("group %s uses a push consumer, which does not read Holdfast's copies. Start a consumer of Holdfast", s.group)
 }

@@ -38,7 +38,7 @@ func (b *Broker) Depth(ctx context.Context, queue string) (d broker.Depth, err e
 		return d, nil
 	}
 	readers, err := b.describeReaders(ctx, p.source)
-	d.Detour = true
+	d.Detour = !readers.pushesNow()
 	d.Consumers = len(readers.clients)
 	d.Unread = readers.unread(p.source)
 	return d, err

@@ -77,11 +77,11 @@ func (b *Broker) inspectBacklog(ctx context.Context, s *broker.SourceSurvey, src
 		return err
 	}
 	s.Consumers = len(readers.clients)
-	s.OtherClient = readers.unread(src) != ""
+	s.OtherClient = readers.unreadRetries(src) != ""
 	for _, run := range ranges {
 		s.Ready += int(max(run.to-run.from, 0))
 		if run.to > run.from && run.topic != src.topic {
-			s.Unread = readers.unread(src)
+			s.Unread = readers.unreadRetries(src)
 		}
 	}
 	return nil

@@ -46,13 +46,17 @@ func plainReader(t *testing.T, s *testEnv) {
 	log := filepath.Join(t.TempDir(), "service.log")
 	stop := s.server.startPushConsumer(t, pushed, log, "paid")
 	topic, _, _ := strings.Cut(pushed, "/")
-	testenv.Eventually(t, 2*startTakes, "a push consumer gets what was published before its first start", func() bool {
-		out, _ := os.ReadFile(log)
-		return strings.Contains(string(out), "processed order of "+topic)
-	})
-	wantRefusal(pushed, "a running push consumer")
+	awaitOrders := func(n int, what string) {
+		t.Helper()
+		testenv.Eventually(t, 2*startTakes, "a push consumer gets what was published "+what, func() bool {
+			out, _ := os.ReadFile(log)
+			return strings.Count(string(out), "processed order of "+topic) == n
+		})
+	}
+	awaitOrders(1, "before its first start")
+	must(t, publish(pushed))
+	awaitOrders(2, "while it runs")
 	stop()
-	wantRefusal(pushed, "a stopped push consumer")
 
 	for range 2 { // before the first start, and between two
 		must(t, publish(ours))

@@ -38,66 +38,72 @@ func (s *Server) startPushConsumer(t *testing.T, queue, log, tags string) (stop 
 	return stop
 }
 
-func TestReplay_refuses_a_group_with_a_push_consumer(t *testing.T) {
-	program := testenv.Command(t)
+func TestReplay_returns_dead_letters_to_their_push_consumer_alone(t *testing.T) {
 	s := newTestEnv(t, Start(t))
 	dir := t.TempDir()
-	command := func(line string) *exec.Cmd {
-		cmd := exec.CommandContext(t.Context(), program, strings.Fields(line)...)
-		cmd.Dir = dir
-		cmd.Env = []string{"HOLDFAST_BROKER=" + s.server.URL()}
-		return cmd
-	}
-	reason := "uses a push consumer"
-	wantRefusal := func(line string) {
-		t.Helper()
-		if out, err := command(line).CombinedOutput(); err == nil || !strings.Contains(string(out), reason) {
-			t.Fatalf("%s: %v\n%s", line, err, out)
-		}
-	}
 	queue := s.newQueue(t)
-	for range 2 {
-		s.publish(t, queue, &broker.Message{Body: []byte("order")})
-	}
-	log := filepath.Join(dir, "service.log")
-	stop := s.server.startPushConsumer(t, queue, log, "*")
+	topic, group, _ := strings.Cut(queue, "/")
 	b := s.open(t)
 	defer closeBroker(t, b)
-	awaitUnread(t, b, queue, true)
-	awaitDepth(t, b, "%DLQ%g1", 2)
-	s.cli(t, dir).Run(0, []string{"peek", queue}, "%DLQ%g1", "order")
-
-	const replay = "replay T1/g1 --from %DLQ%g1 --yes"
-	wantRefusal(replay)
-	if out, err := command(replay + " --limit 1 --to-queue T1").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	publish := func(tag, body string) {
+		t.Helper()
+		publisher, _ := b.(broker.Publisher)
+		if err := publisher.Publish(t.Context(), broker.Target{Exchange: topic, Key: tag}, &broker.Message{Body: []byte(body)}); err != nil {
+			t.Fatal(err)
+		}
 	}
-	testenv.Eventually(t, startTakes, "the advised replay reaches the service", func() bool {
-		out, _ := os.ReadFile(log)
-		return strings.Contains(string(out), "processed order")
-	})
+	awaitLog := func(log, text string) (all string) {
+		t.Helper()
+		testenv.Eventually(t, startTakes, log+" has "+text, func() bool {
+			out, _ := os.ReadFile(log)
+			all = string(out)
+			return strings.Contains(all, text)
+		})
+		return all
+	}
+	publish("paid", "first")
+	publish("paid", "second")
+	failing, neighbour := filepath.Join(dir, "failing.log"), filepath.Join(dir, "neighbour.log")
+	stop := s.server.startPushConsumer(t, queue, failing, "paid")
+	awaitDepth(t, b, "%DLQ%"+group, 2)
+	s.cli(t, dir).Run(0, []string{"peek", queue}, "%DLQ%"+group, "first")
+
+	s.cli(t, dir).Run(0, []string{"replay", queue, "--limit", "1", "--yes"}, "replayed 1")
+	awaitLog(failing, " of "+topic+" with paid")
 	stop()
-	reason = "does not read Holdfast's copies" // until it commits in its retry topic, a stopped client does not show its kind
-	wantRefusal(replay)
+	s.cli(t, dir).Run(0, []string{"replay", queue, "--yes"}, "replayed 1")
+	before := awaitLog(failing, "processed")
+	s.server.startPushConsumer(t, queue, failing, "paid")
+	after := awaitLog(failing, " of "+topic+" with paid")
+	if all := before + after; strings.Count(all, "processed first") != 1 || strings.Count(all, "processed second") != 1 {
+		t.Errorf("the group has %s", all)
+	}
 
-	const store = " --store sqlite:store.db"
-	if err := os.WriteFile(filepath.Join(dir, "serve.yaml"), []byte("brokers: {default: {dead_letters: ['%DLQ%g1']}}"), 0o600); err != nil {
-		t.Fatal(err)
+	// This group would process any copy that has gone to the topic.
+	publish("good", "last")
+	s.server.startPushConsumer(t, topic+"/neighbour", neighbour, "*")
+	awaitDepth(t, b, "%DLQ%neighbour", 2)
+	if all := awaitLog(neighbour, "processed last"); strings.Count(all, "processed") != 1 {
+		t.Errorf("its neighbour has %s", all)
 	}
-	serve := command("serve --config serve.yaml --listen " + testenv.FreeAddress(t) + store)
-	serve.Stderr = t.Output()
-	if err := serve.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = serve.Wait() })
-	testenv.Eventually(t, startTakes, "the store has a plan", func() bool { return command("plan new queue:T1/g1 --why fixed"+store).Run() == nil })
-	if out, err := command("plan start 1 --yes" + store).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	wantRefusal("plan show 1 --watch" + store)
+}
 
-	consume(t, b, queue, 1)
-	awaitUnread(t, b, queue, false)
+func TestReplay_refuses_a_group_whose_client_is_not_known(t *testing.T) {
+	s := newTestEnv(t, Start(t))
+	dir := t.TempDir()
+	queue := s.newQueue(t)
+	_, group, _ := strings.Cut(queue, "/")
+	s.publish(t, queue, &broker.Message{Body: []byte("order")})
+	b := s.open(t)
+	defer closeBroker(t, b)
+	stop := s.server.startPushConsumer(t, queue, filepath.Join(dir, "service.log"), "*")
+	awaitDepth(t, b, "%DLQ%"+group, 1)
+	stop() // until it commits in its retry topic, a stopped client does not show its kind
+	awaitUnread(t, b, queue, true)
+	if out, code := s.cli(t, dir).Try("replay", queue, "--yes"); code == 0 || !strings.Contains(out, "does not read Holdfast's copies") {
+		t.Fatalf("exit code %d:\n%s", code, out)
+	}
+	awaitDepth(t, b, "%DLQ%"+group, 1)
 }
 
 func awaitUnread(t *testing.T, b broker.Broker, queue string, want bool) {

@@ -24,7 +24,7 @@ func TestSenders(t *testing.T) {
 		senders.Row{Name: "to_the_topic", NewQueue: r.newTopic, Message: m, Delivered: senders.Publications + senders.Moves},
 		senders.Row{
 			Name: "to_the_group", NewQueue: r.newQueue, Message: m,
-			Refused: map[string]string{toQueue: "push consumer"}, Untested: map[string]string{"producer outbox" + senders.Packages: "they name the topic"},
+			Delivered: toQueue, Untested: map[string]string{"producer outbox" + senders.Packages: "they name the topic"},
 		},
 		senders.Row{
 			Name: "binary_key", NewQueue: r.newTopic, Message: senders.Message{Body: m.Body, Key: senders.BinaryKey},

@@ -72,7 +72,10 @@ func tagsOfTheOldClient(t *testing.T, s *testEnv) {
 	defer closeBroker(t, b)
 	s.send(t, topic, "paid", &broker.Message{Body: []byte("order")})
 	stop := s.server.startPushConsumer(t, queue, filepath.Join(t.TempDir(), "service.log"), "paid || refunded")
-	awaitUnread(t, b, queue, true)
+	testenv.Eventually(t, startTakes, "the push consumer is connected", func() bool {
+		depth, err := b.(broker.Sifter).Depth(t.Context(), queue)
+		return err == nil && depth.Consumers > 0
+	})
 	awaitDepth(t, b, queue, 0)
 	check := "consume --queue " + queue + " --exec /bin/true --check"
 	s.run(t, 0, check, `"paid || refunded"`, "--bind "+topic+"=TAG")

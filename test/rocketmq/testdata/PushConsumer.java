@@ -19,7 +19,7 @@ public class PushConsumer {
             if (message.getUserProperty("x-holdfast-replay-id") == null && !"good".equals(message.getTags())) {
                 return ConsumeConcurrentlyStatus.RECONSUME_LATER;
             }
-            System.out.println("processed " + new String(message.getBody()) + " of " + message.getTopic());
+            System.out.println("processed " + new String(message.getBody()) + " of " + message.getTopic() + " with " + message.getTags());
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.start();

@@ -61,6 +61,7 @@ type Fate struct {
 	Before string `json:"error_before,omitempty"`
 
 	returnsTo string // the queue in which it would turn up after a failure, if only that can tell
+	hold      string // where it may turn up instead
 }
 
 func (f *Fate) isFinal() bool { return f.End != EndWaiting && f.End != EndUnknown }
@@ -71,6 +72,8 @@ type Following struct {
 	replayID string
 	stop     func()
 	places   broker.Places // may be nil
+
+	getsReports bool
 
 	mu         sync.Mutex
 	scanNumber int
@@ -85,6 +88,7 @@ type Following struct {
 	kept       map[string]int      // how many messages the replay has left in each place
 	targets    map[string]*outcome.Target
 	timeToFail time.Duration
+	holds      map[string]bool // of the targets, unless consumers can report; true if Holdfast's consumer has failed there
 }
 
 // Follow starts to follow a replay. Pass the result to [ReplayOptions], and call Stop
@@ -92,7 +96,7 @@ type Following struct {
 func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, error) {
 	f := &Following{
 		replayID: replay, stop: func() {}, fates: map[string]*Fate{}, elsewhere: map[string]int{}, updated: make(chan struct{}, 1),
-		byIdentity: map[string][]string{}, kept: map[string]int{}, targets: map[string]*outcome.Target{},
+		byIdentity: map[string][]string{}, kept: map[string]int{}, targets: map[string]*outcome.Target{}, holds: map[string]bool{},
 	}
 	f.places, _ = s.(broker.Places)
 	if watcher, can := s.(broker.Watcher); can {
@@ -101,6 +105,7 @@ func Follow(ctx context.Context, s broker.Sifter, replay string) (*Following, er
 			return nil, err
 		}
 		f.stop = stop
+		f.getsReports = true
 	}
 	return f, nil
 }
@@ -144,10 +149,29 @@ func (f *Following) add(m *broker.Stored, queue string, a broker.Action) {
 	if id := outcome.Identity(m); id != "" {
 		f.byIdentity[id] = append(f.byIdentity[id], name)
 	}
-	held := f.places != nil && m.Queue == f.places.HoldPlace(queue) // so its consumer is Holdfast's, and reports
-	if !held && !parkedByHoldfast(m) && slices.Contains(PossibleSources(m), a.Target.Queue) {
+	f.expect(m, fate, a)
+}
+
+// expect notes where the copy of m shows if it fails again, unless its consumer will report that. The lock is held.
+func (f *Following) expect(m *broker.Stored, fate *Fate, a broker.Action) {
+	hold := ""
+	if f.places != nil {
+		hold = f.places.HoldPlace(fate.Queue)
+	}
+	isOurs := m.Queue == hold || parkedByHoldfast(m)
+	watchesHold := !f.getsReports && hold != ""
+	switch {
+	case !isOurs && slices.Contains(PossibleSources(m), a.Target.Queue):
 		fate.returnsTo = m.Queue
 		f.expectSilence(m, a)
+	case isOurs && watchesHold && a.Target.Queue == fate.Queue:
+		f.expectUnreported(m, fate)
+	default:
+		return
+	}
+	if watchesHold {
+		fate.hold = hold
+		f.holds[hold] = f.holds[hold] || isOurs
 	}
 }
 

@@ -2,6 +2,7 @@ package triage
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,18 +22,18 @@ const (
 	finalScanTimeout = 30 * time.Second
 )
 
-// Wait waits until something has happened to every message, for at most patience. places are the queues in
-// which messages end up when they fail again. told is called when an outcome changes, and may be nil.
+// Wait waits until something has happened to every message, for at most patience. Without [Following.GetsReports],
+// it also ends when more waiting could show nothing. places are the queues in which messages end up when they fail again. told is called when an outcome changes, and may be nil.
 func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, patience time.Duration, told func()) error {
 	w := &replayWait{
-		Following: f, sifter: s, places: places, depths: map[string]int{}, watched: map[string]bool{},
+		Following: f, sifter: s, places: places, depths: map[string]int{}, watched: map[string]bool{}, uncountable: map[string]bool{},
 		silence: outcome.Silence{SentAt: time.Now(), Patience: f.Silence()},
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	tick := time.NewTicker(depthPollInterval)
 	defer tick.Stop()
-	for f.hasPending() {
+	for f.hasPending() && (f.getsReports || !w.concluded) {
 		select {
 		case <-f.updated:
 			if told != nil {
@@ -45,7 +46,9 @@ func (f *Following) Wait(ctx context.Context, s broker.Sifter, places []string, 
 		case <-ctx.Done():
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalScanTimeout)
 			defer cancel()
-			return w.scanPlaces(last, w.hasChanged)
+			err := w.scanPlaces(last, w.hasChanged)
+			w.scanHolds(last)
+			return err
 		}
 	}
 	return nil
@@ -64,17 +67,20 @@ type replayWait struct {
 	scans    int
 	scanAt   time.Time
 
-	silence   outcome.Silence
-	concluded bool
+	silence     outcome.Silence
+	uncountable map[string]bool // the targets whose broker never tells their backlog
+	concluded   bool
 }
 
 func (w *replayWait) poll(ctx context.Context) error {
 	if !w.noReports() || w.concluded {
 		return nil
 	}
-	if !w.silencePassed(ctx) {
+	wereTaken := w.silencePassed(ctx)
+	if !wereTaken && !w.hasOutwaitedBackoff() {
 		return w.scanPlaces(ctx, w.isDue)
 	}
+	seenHolds := w.scanHolds(ctx) // first, because a held copy may go on to be parked
 	if err := w.scanPlaces(ctx, func(watchedPlace) bool { return true }); err != nil {
 		return err
 	}
@@ -82,7 +88,8 @@ func (w *replayWait) poll(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for name, fate := range w.fates {
-		if fate.End == EndUnknown && !w.hasReports && w.watched[fate.returnsTo] {
+		isWatched := w.watched[fate.returnsTo] && (fate.hold == "" || seenHolds[fate.hold])
+		if wereTaken && fate.End == EndUnknown && !w.hasReports && isWatched {
 			w.recordEnd(name, EndTaken, "")
 		}
 	}
@@ -96,7 +103,9 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 		depth, err := w.sifter.Depth(ctx, t.Queue)
 		t.At = time.Now()
 		t.Trouble = depth.Unread
-		t.Detour = depth.Detour
+		isOurs := w.hasOurConsumer(t.Queue)
+		t.Detour = depth.Detour || isOurs // Holdfast's consumers do not poll, so an empty queue without one proves nothing
+		w.uncountable[t.Queue] = errors.Is(err, broker.ErrUnsupported)
 		t.Expires = t.Expires || depth.Keeps > 0
 		t.Ready = depth.Messages
 		t.Consumers = depth.Consumers
@@ -111,7 +120,9 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 		case t.Ready == 0 && t.Consumers == 0:
 			t.EmptyAt = t.At
 		}
-		redelivers = max(redelivers, depth.Redelivers)
+		if !isOurs { // ours neither leaves a failed message to its lease, nor hides it from the count
+			redelivers = max(redelivers, depth.Redelivers)
+		}
 		seen = append(seen, *t)
 	}
 	return len(seen) > 0 && w.silence.Observe(time.Now(), w.silence.Patience+min(redelivers, outcome.Timeout), seen)

@@ -2,6 +2,22 @@ package main
 
 var successMutations = []mutation{
 	{
+		name: "wait-overlooks-hold", part: verbs,
+		harm: "replay --wait calls a copy taken although it may be in a hold that was not read.",
+		file: "triage/replay_wait.go",
+		from: `(fate.hold == "" || seenHolds[fate.hold])`,
+		to:   "seenHolds != nil",
+		pkg:  "triage", test: "TestWait_for_our_consumer_where_it_cannot_report/hides_its_hold",
+	},
+	{
+		name: "wait-takes-time-for-proof", part: verbs,
+		harm: "replay --wait calls a copy taken although nobody can count its queue.",
+		file: "triage/replay_wait.go",
+		from: "if wereTaken && fate.End",
+		to:   "if fate.End",
+		pkg:  "triage", test: "TestWait_for_our_consumer_where_it_cannot_report/hides_its_backlog",
+	},
+	{
 		name: "sidecar-publications-share-id", part: sidecar,
 		harm: "Two publications of one handler get one id, so the next inbox drops the second.",
 		file: "internal/cli/sidecar/worker_publish.go",

@@ -206,7 +206,7 @@ func ReplayResultError(ends map[triage.End]int, done error) error {
 	case done != nil:
 		return done
 	case silent > 0:
-		return WithExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer uses another library and reports nothing",
+		return WithExitCode(fmt.Sprintf("no final result yet for %s: they are waiting or running, or their consumer cannot report",
 			textfmt.Count(silent, "message")), ExitNoNews)
 	}
 	return nil

@@ -89,21 +89,10 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 	if ctx.Err() != nil || len(p.Fates()) == 0 {
 		return done
 	}
-	if silence := p.Silence(); silence > 0 {
-		p.Notef("their consumer may report nothing, so a copy counts as taken if it leaves its queue and does not fail within %v", silence)
-		if slices.Contains(p.Args, "--wait") { // without a time of its own
-			p.wait = max(p.wait, silence+time.Minute)
-		}
-	}
-	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
-	line := p.NewProgress("", 0)
-	endWatch := p.watchForLoops(ctx, b)
-	err := p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
-	line.Clear()
-	endWatch()
-	if err != nil {
+	if err := p.awaitResults(ctx, b); err != nil {
 		return errors.Join(done, err)
 	}
+	var err error
 	if p.JSON() {
 		for _, fate := range p.Fates() {
 			fate.Error = textfmt.WithoutCredentials(fate.Error)
@@ -133,6 +122,31 @@ func (p *replayWatcher) waitAndReport(ctx context.Context, b app.Broker, id stri
 		failed = append(failed, fmt.Sprintf("%d in %s", others[queue], render.Printable(queue)))
 	}
 	return cmdutil.WithExitCode("copies failed that went to other queues, too: "+strings.Join(failed, ", "), cmdutil.ExitFailedOtherwise)
+}
+
+// awaitResults says first what it can learn. Without a time of the user's, it does not wait for a result that it could miss.
+func (p *replayWatcher) awaitResults(ctx context.Context, b app.Broker) error {
+	hasOwnTime := !slices.Contains(p.Args, "--wait")
+	silence := p.Silence()
+	switch why := p.WhyUnwatched(ctx, b); {
+	case why != "" && !hasOwnTime:
+		p.Notef("consumers cannot report on this broker, and %s: check the service, and then holdfast parked", why)
+		return nil
+	case !p.GetsReports() && silence > 0:
+		p.Notef("consumers cannot report on this broker, so this watches for %v whether the copies fail again. Silence proves no success", silence)
+	case !p.GetsReports():
+		p.Notef("consumers cannot report on this broker, so only a copy that is parked again gets a result")
+	case silence > 0:
+		p.Notef("their consumer may report nothing, so a copy counts as taken if it leaves its queue and does not fail within %v", silence)
+	}
+	if silence > 0 && !hasOwnTime {
+		p.wait = max(p.wait, silence+time.Minute)
+	}
+	p.Notef("waiting up to %v for their results; Ctrl-C only stops the waiting", p.wait)
+	line := p.NewProgress("", 0)
+	defer p.watchForLoops(ctx, b)()
+	defer line.Clear()
+	return p.Wait(ctx, p.WithUnsettled(b, p.api), p.queues, p.wait, func() { line.Draw(func(time.Time) string { return resultsText(p.Ends()) }) })
 }
 
 // suggestShow names the command that shows the first message that has failed again.

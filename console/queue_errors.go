@@ -180,7 +180,7 @@ type retryingError struct {
 // RetryingErrors leaves out those that have a card.
 func (page queuePage) RetryingErrors() (all []retryingError) {
 	for _, c := range page.Causes {
-		all = append(all, retryingError{Group: c.Group, Text: c.Name(), Attempts: c.Count})
+		all = append(all, retryingError{Group: c.Group, Text: cmp.Or(c.Title, c.Type, "an error whose text was not read"), Attempts: c.Count})
 	}
 	for _, text := range page.Returning.Errors() {
 		all = withErrorText(all, text)

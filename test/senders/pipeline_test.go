@@ -203,17 +203,20 @@ func (q *distantQueue) checkOrder(total int) {
 
 func TestOneKeyKeepsItsOrderThroughCuts(t *testing.T) {
 	onEachBroker(t, func(t *testing.T, q *distantQueue) {
-		q.link.SetRoundTrip(countedRoundTrip) // so that a cut finds messages on their way
+		q.link.SetRoundTrip(countedRoundTrip) // or the reader would have thousands to check
 		p := q.producer(holdfast.ProducerConfig{Queue: q.Name})
 		for _, key := range []string{"", routingKey} {
 			var confirmed atomic.Int64
 			var over atomic.Bool
 			total := make(chan int, 1)
 			go func() { total <- publishInOrder(t, p, key, 20, &confirmed, func(int) bool { return !over.Load() }) }()
-			for range 3 {
+			for _, lost := range []netfault.Direction{netfault.ToServer, netfault.ToClient, netfault.ToServer} {
 				before := confirmed.Load()
 				testenv.Eventually(t, patience, "messages are confirmed", func() bool { return confirmed.Load() > before+30 })
-				q.proxy.Cut()
+				dropped := q.proxy.Dropped()
+				q.proxy.Drop(lost, true)
+				testenv.Eventually(t, patience, "messages or confirms are lost", func() bool { return q.proxy.Dropped() > dropped })
+				q.proxy.Reset()
 			}
 			over.Store(true)
 			q.checkOrder(<-total)

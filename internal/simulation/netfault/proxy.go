@@ -41,6 +41,7 @@ type Proxy struct {
 	conns    map[net.Conn]bool
 	silenced map[net.Conn]bool
 	faults   faults
+	dropped  int
 	closed   bool
 }
 
@@ -142,6 +143,13 @@ func (p *Proxy) SilenceOpenConnections() { p.update(func() { p.silenced = maps.C
 // Drop starts or stops discarding the bytes in one direction.
 func (p *Proxy) Drop(d Direction, drop bool) { p.update(func() { p.faults.drop[d] = drop }) }
 
+// Dropped returns how many bytes the proxy has discarded.
+func (p *Proxy) Dropped() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.dropped
+}
+
 // Slow limits new connections to rate bytes per second in each direction. 0 is no limit.
 func (p *Proxy) Slow(rate int) { p.update(func() { p.faults.rate = rate }) }
 
@@ -225,6 +233,7 @@ func (p *Proxy) applyFaults(b []byte, from net.Conn, d Direction) []byte {
 	}
 	switch {
 	case p.faults.drop[d], p.silenced[from]:
+		p.dropped += len(b)
 		return nil
 	case d == ToServer && p.faults.replacer != nil:
 		return []byte(p.faults.replacer.Replace(string(b)))

@@ -69,7 +69,9 @@ func listen(address string, handler http.Handler) (serve func(context.Context) e
 		if server.Shutdown(last) != nil {
 			_ = server.Close() // a slow request is no failure of the service
 		}
-		<-ended
+		if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+			return fmt.Errorf("service: serving the probes: %w", err)
+		}
 		return nil
 	}, nil
 }

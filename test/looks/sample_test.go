@@ -41,6 +41,7 @@ func TestSampleCells(t *testing.T) {
 		{rabbitMQ43, "read-only", DeadLetters, "parked-from console"},
 		{rabbitMQ43, "limit", Work, "park-dry-run"},
 		{rabbitMQ43, "limit", Parked, "oldest-parked-killed"},
+		{rabbitMQ43, "quorum", Parked, "service-pruning"},
 		{rabbitMQ43, "limit", Held, "serve-killed discard-beside-held"},
 		{rabbitMQ42, "limit", Parked, "parked parked-by-name console oldest-parked service-pruning"},
 		{rabbitMQ42, "limit", Held, "resume-declined serve-search replay-held-dry-run queue"},

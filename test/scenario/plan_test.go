@@ -86,6 +86,8 @@ func (k orderKey) set(p *plan) {
 type inboxUse struct {
 	guard guard // may be nil
 	once  bool
+
+	ownsTransaction bool // as inbox.Handle does
 }
 
 // guards returns the outermost first.

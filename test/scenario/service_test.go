@@ -96,6 +96,13 @@ func (s *service) handle(ctx context.Context, m *holdfast.Message) error {
 		return failWith(ctx, d.trouble)
 	}
 	defer end()
+	if s.inbox.ownsTransaction {
+		apply := s.applyInInboxBatch(all)
+		handle := inbox.Handle(consumerName, tables.InTx(s.pool), func(ctx context.Context, tx pgx.Tx, _ event, m *holdfast.Message) error {
+			return apply(ctx, tx, m)
+		})
+		return s.reportOutage(handle(ctx, m), all...)
+	}
 	return s.allOrNothing(ctx, all)
 }
 

@@ -63,6 +63,7 @@ var dimensions = []dimension{
 	{"inbox", []value{
 		{"off", nil},
 		{"once", func(p *plan) { p.inbox = inboxUse{once: true} }},
+		{"handle", func(p *plan) { p.inbox = inboxUse{once: true, ownsTransaction: true} }},
 		{"sql", func(p *plan) { p.inbox = inboxUse{guard: onceInSQL} }},
 		{"sequence", func(p *plan) { p.inbox = inboxUse{guard: inSequence, once: true} }},
 		{"latest", func(p *plan) { p.inbox = inboxUse{guard: ifLatest, once: true} }},
@@ -199,7 +200,8 @@ var impossible = []rule{
 	{"order=key key=unnamed", "that is no order"},
 	{"runtime!=go batch!=off|separate|whole", "these are forms of a Go handler"},
 	{"runtime=worker|python|node batch=whole verdict=discard", "the worker itself discards its whole line"},
-	{"runtime!=go inbox=once|sequence|latest", "these are Go functions"},
+	{"inbox=handle batch!=off", "inbox.Handle takes one message"},
+	{"runtime!=go inbox=once|handle|sequence|latest", "these are Go functions"},
 	{"runtime!=go verdict=aside|panic", "these exist only in Go"},
 	{"runtime!=go errors=classify", "Classify is a Go function"},
 	{"batch=rollback inbox=off|sql", "only package inbox can tell Holdfast of the rollback"},

@@ -2,6 +2,7 @@ package triage
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -27,6 +28,9 @@ func OldestParked(b Parking, queues ...string) func(context.Context) (time.Time,
 }
 
 func listForPruning(ctx context.Context, s broker.Sifter, p pruning.Place, depth broker.Depth, each func(*broker.Stored) error) error {
-	_, err := List(ctx, s, Place{Queue: p.Queue, Of: p.Of, Strict: p.Strict}, ListOptions{Window: WindowOf(depth)}, each)
+	read, err := List(ctx, s, Place{Queue: p.Queue, Of: p.Of, Strict: p.Strict}, ListOptions{Window: WindowOf(depth)}, each)
+	if err == nil && read.Incomplete != "" {
+		return fmt.Errorf("not all of %s was read: %s", p.Queue, read.Incomplete)
+	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 var rowsOfReaders = map[string]string{
 	"failures/inbox_retention.go":                 "oldest-parked",
 	"failures/mirror_read.go":                     "console",
+	"failures/notification_errors.go":             "serve",
 	"failures/notification_text.go":               "serve",
 	"internal/app/gather_loops.go":                "doctor",
 	"internal/app/monitor_oldest_age.go":          "serve",
@@ -53,6 +54,7 @@ var readersWithoutRow = map[string]string{
 	"internal/operations/moves/copies_remove.go": "it removes messages",
 	"internal/operations/moves/failure_watch.go": "it runs only during a replay",
 	"triage/import.go":                           "it runs only during an import",
+	"triage/replay_wait_unreported.go":           "it runs only after a replay",
 	"triage/replay_wait.go":                      "it runs only after a replay",
 }
 

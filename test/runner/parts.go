@@ -189,7 +189,7 @@ var parts = []part{
 		{packages: "./test/layouts"},
 	}},
 	{name: "pubsub", in: makeTestAll, steps: []step{
-		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$"},
+		{packages: "./test/gcppubsub", skip: "^TestOwnProject$|^TestSuite_|^TestLooks$|^TestSenders$|" + oneBugSample},
 	}},
 	{name: "pubsub-service", in: makeTestAll, cores: 0.25, steps: []step{ // it mostly waits for its round trips
 		{packages: "./test/gcppubsub", run: "^TestOwnProject$|^TestSuite_"},

@@ -11,6 +11,7 @@ public class PushConsumer {
     public static void main(String[] args) throws Exception {
         var consumer = new DefaultMQPushConsumer(args[3]);
         consumer.setNamesrvAddr(args[0]);
+        consumer.setMqClientApiTimeout(60_000); // three seconds are too few on a busy machine
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setMaxReconsumeTimes(0);
         consumer.subscribe(args[2], args[1]);

@@ -14,7 +14,6 @@ var rowsOfReaders = map[string]string{
 	"failures/inbox_retention.go":                 "oldest-parked",
 	"failures/mirror_read.go":                     "console",
 	"failures/notification_errors.go":             "serve",
-	"failures/notification_text.go":               "serve",
 	"internal/app/gather_loops.go":                "doctor",
 	"internal/app/monitor_oldest_age.go":          "serve",
 	"internal/app/serve_drain_guard.go":           "serve-check",

@@ -67,6 +67,9 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err != nil {
 		return nil, err
 	}
+	if err := b.cluster.checkIdempotentWrites(ctx); isDenied(err) { // a consumer whose handler never fails does without
+		topology.warnings = append(topology.warnings, err.Error())
+	}
 	s := newSession(b, sub, topology)
 	if !b.sessions.add(s) {
 		return nil, errClosed

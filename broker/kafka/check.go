@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -26,8 +25,11 @@ func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declar
 	if declaration != nil {
 		warn := func(text string) { warnings = append(warnings, text) }
 		exist, err := b.checkDeclare(declarelog.With(ctx, declarelog.Log{Created: warn, Warning: warn}), src, *declaration)
-		if err != nil || !exist {
-			return nil, cmp.Or(err, b.checkJoin(ctx, src.group))
+		if err != nil {
+			return nil, err
+		}
+		if !exist {
+			return nil, b.checkJoinAndWrites(ctx, src.group)
 		}
 	}
 	delays := len(slices.Compact(slices.Sorted(slices.Values(sub.Rungs))))
@@ -35,7 +37,11 @@ func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declar
 	if err != nil {
 		return nil, err
 	}
-	return append(warnings, topology.warnings...), b.checkJoin(ctx, src.group)
+	return append(warnings, topology.warnings...), b.checkJoinAndWrites(ctx, src.group)
+}
+
+func (b *Broker) checkJoinAndWrites(ctx context.Context, group string) error {
+	return errors.Join(b.checkJoin(ctx, group), b.cluster.checkIdempotentWrites(ctx))
 }
 
 // checkDeclare reports whether all topics of src exist already.

@@ -70,6 +70,8 @@ func publishResult(topic string, err error) error {
 		return nil
 	case isUnknownTopic(err), errors.Is(err, kerr.InvalidTopicException):
 		return fmt.Errorf("kafka: there is no topic %s: %w: %w", topic, broker.ErrUnrouted, err)
+	case errors.Is(err, kerr.ClusterAuthorizationFailed): // the client keeps this answer for good
+		return fmt.Errorf("kafka: topic %s did not get the record: %s: %w: %w: %w", topic, idempotenceAdvice, broker.ErrRefused, broker.ErrPermission, err)
 	case isDenied(err):
 		return fmt.Errorf("kafka: grant Write on topic %s: %w: %w: %w", topic, broker.ErrRefused, broker.ErrPermission, err)
 	case isTooLarge(err):

@@ -55,8 +55,13 @@ func (s *scramChoice) decide(try func(sasl.Mechanism) error) {
 // dialForLogin is dial, and makes the choice before the first connection logs in.
 func (c *Config) dialForLogin(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := c.dial(ctx, network, address)
-	if err != nil || c.login.scram == nil {
-		return conn, err
+	switch {
+	case err != nil:
+		return nil, err
+	case c.SASL != nil: // as for IAM
+		return &throttleAwareConn{Conn: conn}, nil
+	case c.login.scram == nil:
+		return conn, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*c.DialTimeout)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/driver/managementurl"
 )
 
 // Timeouts of the management API.
@@ -34,9 +35,12 @@ func (f *ManagementFlags) AddURL(cmd *cobra.Command) {
 }
 
 // Address returns the management URL, with credentials, for the broker at brokerURL. vhost is empty
-// for all virtual hosts. url is empty if none is configured and the broker is not RabbitMQ. It sends
+// for all virtual hosts. url is empty for another kind of broker, unless the flag asks for RabbitMQ as well. It sends
 // no request, and its errors match [broker.ErrConfig].
 func (f *ManagementFlags) Address(r *Runtime, brokerURL string) (url, vhost string, err error) {
+	if f.URL != "" && managementurl.IsOtherBroker(brokerURL) {
+		brokerURL = ""
+	}
 	if url, err = app.ManagementURL(r.FlagOrEnv(f.URL, ManagementVariables), brokerURL); err != nil {
 		return "", "", err
 	}
@@ -54,7 +58,7 @@ func (f *ManagementFlags) Address(r *Runtime, brokerURL string) (url, vhost stri
 // QueueNames lists the broker's queues for shell completion. It returns nil on any error.
 func (f *ManagementFlags) QueueNames(ctx context.Context, r *Runtime) []string {
 	at := r.FlagOrEnv(r.BrokerURL, BrokerVariables)
-	if at != "" && app.VHostOf(at) == "" { // a management API would be that of another broker
+	if managementurl.IsOtherBroker(at) { // even with the flag, these would be another broker's queues
 		return nil
 	}
 	url, vhost, err := f.Address(r, at)

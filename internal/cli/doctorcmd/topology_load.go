@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/driver/managementurl"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -57,7 +58,10 @@ func (f *topologyFlags) loadDefinitions() (vhostTopology, error) {
 }
 
 func loadLiveTopology(ctx context.Context, r *cmdutil.Runtime, f *topologyFlags) (vhostTopology, error) {
-	cfg, _ := r.BrokerConfig(false) // without a broker's URL that of the API may do
+	cfg, _ := r.BrokerConfig(false)           // without a broker's URL that of the API may do
+	if managementurl.IsOtherBroker(cfg.URL) { // the command is not about that one
+		cfg.URL = ""
+	}
 	address, vhost, err := f.management.Address(r, cfg.URL)
 	if err != nil {
 		return vhostTopology{}, err

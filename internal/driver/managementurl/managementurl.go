@@ -20,17 +20,27 @@ import (
 const NotFound = "its policies show only in the management API, which was not found: give its URL"
 
 // Complete returns the URL of RabbitMQ's management API. It uses given, with the broker's credentials if given
-// has none. Without given, it uses the broker's hosts and the default port, or returns "" if the broker is not
-// RabbitMQ. An invalid URL is returned unchanged, for the API's client to reject.
+// has none. Without given, it uses the broker's hosts and the default port. It returns "" for another kind of broker,
+// about whose queues RabbitMQ knows nothing. An invalid URL is returned unchanged, for the API's client to reject.
 //
 // An https URL gets the broker's certificates, unless it names its own.
 // It fails if the password of an amqps URL would cross a network in clear.
 func Complete(given, brokerURL string) (string, error) {
+	if IsOtherBroker(brokerURL) {
+		return "", nil
+	}
 	joined, err := complete(given, brokerURL)
 	if joined != given && (rotation.Tracked(given) || rotation.Tracked(brokerURL)) {
 		rotation.Track(joined, func() (string, error) { return complete(rotation.Latest(given), rotation.Latest(brokerURL)) })
 	}
 	return joined, err
+}
+
+// IsOtherBroker reports whether a URL has a scheme that is not RabbitMQ's.
+func IsOtherBroker(brokerURL string) bool {
+	scheme, _, found := strings.Cut(strings.ToLower(strings.TrimSpace(brokerURL)), ":")
+	scheme = amqpurl.Scheme(scheme)
+	return found && scheme != "amqp" && scheme != "amqps"
 }
 
 func complete(given, brokerURL string) (string, error) {

@@ -15,10 +15,17 @@ func ShellWord(s string) string {
 	if s != "" && strings.Trim(s, safeChars) == "" {
 		return s
 	}
+	if !strings.ContainsFunc(s, isUnusual) { // every shell reads this, but not all read what ShellQuote makes of a space
+		return "'" + s + "'"
+	}
 	return ShellQuote(s)
 }
 
-// ShellQuote is [Word] but always quotes, for a name within a sentence that somebody may copy. The result has
+func isUnusual(r rune) bool {
+	return r != ' ' && !unicode.IsLetter(r) && !strings.ContainsRune(safeChars, r)
+}
+
+// ShellQuote is [ShellWord] but always quotes, for a name within a sentence that somebody may copy. The result has
 // no white space, so wrapping never breaks it. Spaces and unprintable characters are escaped in the
 // $'\x1b' form of bash, zsh and ksh.
 func ShellQuote(s string) string {

@@ -23,9 +23,12 @@ func TestAShellSeesOneWord(t *testing.T) {
 			if err != nil || string(out) != s+"\x00" {
 				t.Errorf("%q as %s: the shell sees %q (%v)", s, written, out, err)
 			}
-			if strings.IndexFunc(written, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }) >= 0 {
-				t.Errorf("%q as %q: a terminal would obey it, or break it", s, written)
+			if strings.ContainsFunc(written, func(r rune) bool { return !unicode.IsPrint(r) }) {
+				t.Errorf("%q as %q: a terminal would obey it", s, written)
 			}
+		}
+		if strings.Contains(ShellQuote(s), " ") || strings.Contains(ShellWord(s), " ") && s != "or ders" {
+			t.Errorf("%q: wrapping could break it", s)
 		}
 	}
 }
@@ -40,6 +43,16 @@ func TestOperandsAreNoFlags(t *testing.T) {
 	} {
 		if got := ShellOperands(words...); got != want {
 			t.Errorf("%q: %s, want %s", words, got, want)
+		}
+	}
+}
+
+func TestEveryShellReadsANameWithSpaces(t *testing.T) {
+	t.Parallel()
+	for _, s := range []string{"my orders", " two  spaces ", "offene Aufträge"} {
+		out, err := exec.Command("sh", "-c", `printf '%s|' `+ShellWord(s)).CombinedOutput()
+		if err != nil || string(out) != s+"|" || ShellWord(s) != "'"+s+"'" {
+			t.Errorf("%q as %s: the shell sees %q (%v)", s, ShellWord(s), out, err)
 		}
 	}
 }

@@ -2,16 +2,16 @@ package doctor
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -228,12 +228,12 @@ func (f *Facts) onlyAutoAck(v *vhost, queue string) bool {
 	return automatic
 }
 
-// policyCopyCaveat names a side effect of the suggested set_policy command.
+// policyCopyCaveat names a side effect of the suggested policy.
 const policyCopyCaveat = "where a queue had a policy, the new one copies what that sets, and later changes of the old one do not reach the queue"
 
-// overridePriorityFlag lets a new policy override others. Most have priority 0, and not every user may
+// overridePriority lets a new policy override others. Most have priority 0, and not every user may
 // list them.
-const overridePriorityFlag = " --priority 1000"
+const overridePriority = 1000
 
 // deadLetterRemedy says how to give queues a dead-letter exchange. One that deletes much on purpose would
 // send all of that there.
@@ -263,10 +263,10 @@ func (v *vhost) dropsMessages(queue string) bool {
 	return ttl || v.hasLengthLimit(queue) && in.Text(topology.ArgOverflow) != "reject-publish"
 }
 
-// deadLetterPolicies are the commands that give queues a dead-letter exchange. A queue obeys one policy alone, so
+// deadLetterPolicies are the lines that give queues a dead-letter exchange. A queue obeys one policy alone, so
 // that the new one also sets what the old one did. It takes a free name: a policy that is set again leaves the
 // queues that it had before.
-func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (commands []string) {
+func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (lines []string) {
 	taken := map[string]bool{}
 	for _, q := range v.queues {
 		taken[q.Policy] = true
@@ -274,36 +274,44 @@ func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (comm
 	for _, p := range f.RabbitMQ.Policies {
 		taken[p.Name] = taken[p.Name] || p.VHost == v.name
 	}
-	type policy struct{ priority, definition string }
-	patterns, order := map[policy][]string{}, []policy(nil)
+	var advised []management.Policy
 	for _, queue := range queues {
-		new, definition := policy{}, management.Arguments{}
-		q := *v.byName[queue]
-		if q.Policy == "" { // the statistics may be older than a policy
-			_ = q.ApplyPolicies(f.RabbitMQ.Policies) // they stand if a pattern cannot be evaluated
+		p := f.deadLetterPolicy(v, queue)
+		i := slices.IndexFunc(advised, func(other management.Policy) bool {
+			return other.Priority == p.Priority && reflect.DeepEqual(other.Definition, p.Definition)
+		})
+		if i < 0 {
+			advised = append(advised, p)
+		} else {
+			advised[i].Pattern += "|" + p.Pattern
 		}
-		if q.Policy != "" {
-			new.priority = overridePriorityFlag
-			maps.Copy(definition, q.Effective)
-		}
-		definition["dead-letter-exchange"], definition["dead-letter-routing-key"] = "", "dead-letters"
-		text, _ := json.Marshal(definition) // it came as JSON
-		new.definition = string(text)
-		if patterns[new] == nil {
-			order = append(order, new)
-		}
-		patterns[new] = append(patterns[new], regexp.QuoteMeta(queue))
 	}
-	for _, p := range order {
-		free := name
-		for n := 2; taken[free]; n++ {
-			free = fmt.Sprintf("%s-%d", name, n)
+	for _, p := range advised {
+		p.Pattern = "^(" + p.Pattern + ")$"
+		p.Name = name
+		for n := 2; taken[p.Name]; n++ {
+			p.Name = fmt.Sprintf("%s-%d", name, n)
 		}
-		taken[free] = true
-		commands = append(commands, "rabbitmqctl set_policy -p "+textfmt.ShellWord(v.name)+p.priority+" --apply-to queues "+
-			textfmt.ShellOperands(free, "^("+strings.Join(patterns[p], "|")+")$", p.definition))
+		taken[p.Name] = true
+		lines = append(lines, policies.Command(p), "Or add it on the management page: "+policies.Fields(p))
 	}
-	return commands
+	return lines
+}
+
+// deadLetterPolicy has no name yet, and its pattern is not anchored.
+func (f *Facts) deadLetterPolicy(v *vhost, queue string) management.Policy {
+	p := management.Policy{VHost: v.name, Pattern: policies.Literal(queue), ApplyTo: "queues", Definition: management.Arguments{}}
+	q := *v.byName[queue]
+	if q.Policy == "" { // the statistics may be older than a policy
+		_ = q.ApplyPolicies(f.RabbitMQ.Policies) // they stand if a pattern cannot be evaluated
+	}
+	if q.Policy != "" {
+		p.Priority = overridePriority
+		maps.Copy(p.Definition, q.Effective)
+	}
+	p.Definition["dead-letter-exchange"] = ""
+	p.Definition["dead-letter-routing-key"] = "dead-letters"
+	return p
 }
 
 func findUnlimitedByPolicy(_ *Facts, v *vhost) (found []Finding) {

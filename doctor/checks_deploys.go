@@ -252,7 +252,7 @@ func addDifference(found []Finding, v *vhost, reported map[string]bool, kind, na
 		Evidence: truncateList(evidence),
 		Notice:   "after the next deploy or restart the service does not start, or restarts again and again",
 		Remedy: []string{
-			"Leave the declaration as it is, and use a policy for the change, if a policy can make it: rabbitmqctl set_policy",
+			"Leave the declaration as it is, and use a policy for the change, if a policy can make it. Add it on the management page, or with rabbitmqctl set_policy.",
 			"Or let it run empty, delete it, and let the service declare it again.",
 		},
 		Limits: "arguments are compared as they are written, even where RabbitMQ treats two values as equal",

@@ -447,11 +447,13 @@ func TestANewPolicyKeepsWhatTheOldOneSet(t *testing.T) {
 	f.RabbitMQ.Policies = append(f.RabbitMQ.Policies, management.Policy{VHost: "/", Name: "dead-letters", Pattern: "^away$"}) // of a queue that is away
 	queue(f.RabbitMQ, "news", management.Arguments{"x-message-ttl": 60000.0}).Consumers = 1
 	want := []string{
-		`rabbitmqctl set_policy -p / --priority 1000 --apply-to queues dead-letters-2 '^(a|c)$' ` +
+		`rabbitmqctl set_policy -p / --apply-to queues --priority 1000 dead-letters-2 '^(a|c)$' ` +
 			`'{"dead-letter-exchange":"","dead-letter-routing-key":"dead-letters","max-length":100000,"overflow":"reject-publish"}'`,
+		`Or add it on the management page: virtual host /, name dead-letters-2, pattern '^(a|c)$', apply to All Queues, priority 1000, definition ` +
+			`dead-letter-exchange = (empty), dead-letter-routing-key = dead-letters, max-length = 100000 (Number), overflow = reject-publish`,
 		`rabbitmqctl set_policy -p / --apply-to queues dead-letters-3 '^(b)$' '{"dead-letter-exchange":"","dead-letter-routing-key":"dead-letters"}'`,
 	}
-	if found := Examine(f).Findings; len(found) != 1 || !slices.Equal(found[0].Remedy[1:3], want) || !strings.Contains(found[0].Remedy[3], `length limit: all of those would go there, too. Here: "news".`) {
+	if found := Examine(f).Findings; len(found) != 1 || !slices.Equal(found[0].Remedy[1:4], want) || !strings.Contains(found[0].Remedy[5], `length limit: all of those would go there, too. Here: "news".`) {
 		t.Errorf("%+v\nwant %q", found, want)
 	}
 }

@@ -1,14 +1,11 @@
 package policies
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -76,7 +73,8 @@ func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault o
 	case q.Policy != "" && !ownListed:
 		return fmt.Sprintf(`give the queue a copy of policy %q with a higher priority and "delivery-limit": -1`, q.Policy)
 	}
-	return "run: " + unlimitedPolicyCommand(q, own)
+	p := unlimitedPolicy(q, own)
+	return "add a policy on the management page: " + Fields(p) + ". Or run: " + Command(p)
 }
 
 func named(all []management.Policy, vhost, name string, operator bool) (management.Policy, bool) {
@@ -87,12 +85,13 @@ func named(all []management.Policy, vhost, name string, operator bool) (manageme
 	return all[i], true
 }
 
-// unlimitedPolicyCommand repeats the present policy, because only one applies to a queue.
-func unlimitedPolicyCommand(q *management.Queue, present management.Policy) string {
-	definition := map[string]any{}
+// unlimitedPolicy repeats the present policy, because only one applies to a queue.
+func unlimitedPolicy(q *management.Queue, present management.Policy) management.Policy {
+	definition := management.Arguments{}
 	maps.Copy(definition, present.Definition)
 	definition[deliveryLimitKey] = -1
-	text, _ := json.Marshal(definition) // it came as JSON
-	return fmt.Sprintf("rabbitmqctl set_policy -p %s --apply-to quorum_queues --priority %d %s %s %s", textfmt.ShellWord(q.VHost), present.Priority+1,
-		textfmt.ShellWord("unlimited-"+q.Name), textfmt.ShellWord("^"+regexp.QuoteMeta(q.Name)+"$"), textfmt.ShellWord(string(text)))
+	return management.Policy{
+		VHost: q.VHost, Name: "unlimited-" + q.Name, Pattern: "^" + Literal(q.Name) + "$",
+		ApplyTo: "quorum_queues", Priority: present.Priority + 1, Definition: definition,
+	}
 }

@@ -23,6 +23,7 @@ func TestDeliveryLimit(t *testing.T) {
 		cure      string
 	}{
 		"the default":            {management.Queue{}, rabbitMQ4, 20, `'^a\.dlq$' '{"delivery-limit":-1}'`},
+		"without a shell":        {management.Queue{VHost: "/"}, rabbitMQ4, 20, `virtual host /, name unlimited-a.dlq, pattern '^a\.dlq$', apply to Quorum Queues, priority 1, definition delivery-limit = -1 (Number)`},
 		"unlimited":              {management.Queue{Arguments: argument(-1), DeliveryLimit: -1}, rabbitMQ4, -1, ""},
 		"a new policy beats -1":  {management.Queue{Arguments: argument(-1), DeliveryLimit: -1, Policy: "all", Effective: policy(5)}, rabbitMQ4, 5, `--priority 4 unlimited-a.dlq '^a\.dlq$' '{"delivery-limit":-1,"max-length":9}'`},
 		"an argument beats -1":   {management.Queue{Arguments: argument(0), Effective: policy(-1)}, rabbitMQ4, 0, "no policy can lift"},

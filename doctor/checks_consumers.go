@@ -21,7 +21,7 @@ var consumerChecks = []Check{
 	{ID: "HF039", Title: "one consumer that is stuck among others that work", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findOneStuck},
 	{ID: "HF045", Title: "backlog that grows", Needs: SourceRabbitMQ, Flow: true, Runbook: crashPage, Find: findBacklogs},
 	{ID: "HF047", Title: "queue that is full", Needs: SourceRabbitMQ, Flow: true, Runbook: deadLetterPage, Find: findFull},
-	{ID: "HF049", Title: "unacknowledged messages that no client has, in a RabbitMQ 3 cluster", Needs: SourceRabbitMQ, Flow: true, Runbook: brokerPage, Find: findStuckDeliveries},
+	{ID: "HF049", Title: "unacknowledged messages that no client has, in a cluster before RabbitMQ 4.3", Needs: SourceRabbitMQ, Flow: true, Runbook: brokerPage, Find: findStuckDeliveries},
 	{ID: "HF073", Title: "published messages that reach no queue", Needs: SourceRabbitMQ, Runbook: bindingPage, Find: findDropped},
 }
 

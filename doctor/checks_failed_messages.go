@@ -258,7 +258,8 @@ func (v *vhost) whyUndeliverable(q *managementQueue) (evidence, remedy string) {
 		return fmt.Sprintf("they go to exchange %q, and no queue takes them", exchange), "Bind a queue to the exchange, or make room in the one that is full." + soon
 	}
 	return fmt.Sprintf("their route to %s is in order", quoteList(targets)),
-		fmt.Sprintf("RabbitMQ tries again within 3 minutes. If they stay longer, its dead-letter worker has stopped: restart the node %s.", cmp.Or(q.Node, "that leads this queue"))
+		fmt.Sprintf("RabbitMQ tries again within 3 minutes. If they stay longer, its dead-letter worker has stopped: restart the node %s. "+
+			"Its log may have rabbit_fifo_dlx_sup and reached_max_restart_intensity: https://github.com/rabbitmq/rabbitmq-server/issues/16652", cmp.Or(q.Node, "that leads this queue"))
 }
 
 func findUndeliverable(f *Facts) (found []Finding) {

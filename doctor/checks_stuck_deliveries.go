@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/doctor/management"
@@ -10,9 +11,8 @@ import (
 )
 
 // findStuckDeliveries finds messages that a quorum queue still assigns to a consumer on a node that was killed.
-// RabbitMQ 4 returns those by itself, and has clients without channels.
 func findStuckDeliveries(f *Facts) (found []Finding) {
-	if !f.canCompare() || f.traffic().interval() < minGapForRejections || !strings.HasPrefix(f.RabbitMQ.Overview.Version, "3.") {
+	if !f.canCompare() || f.traffic().interval() < minGapForRejections || !strandsDeliveries(f.RabbitMQ.Overview.Version) {
 		return nil
 	}
 	for _, v := range f.vhosts() {
@@ -38,6 +38,11 @@ func findStuckDeliveries(f *Facts) (found []Finding) {
 	return found
 }
 
+// strandsDeliveries is false from RabbitMQ 4.3 on, which returns such messages after a minute.
+func strandsDeliveries(version string) bool {
+	return slices.ContainsFunc([]string{"3.", "4.0.", "4.1.", "4.2."}, func(series string) bool { return strings.HasPrefix(version, series) })
+}
+
 // stuckDeliveries is how many unacknowledged messages of a queue no channel had in either snapshot.
 func (f *Facts) stuckDeliveries(before, now *managementQueue) int64 {
 	if before == nil || now.Unacked == 0 || now.Type != "quorum" || len(now.Members) < 2 || now.Brief || strings.HasPrefix(now.Name, "mqtt-subscription-") {
@@ -51,6 +56,9 @@ func (f *Facts) stuckDeliveries(before, now *managementQueue) int64 {
 // sampled at different times, so the consumers of a busy queue count with their whole prefetch.
 func unaccounted(s *management.Snapshot, q *managementQueue, busy bool) int64 {
 	if len(s.Nodes) == 0 || !s.ListsClients() { // a user who may not see nodes sees only their own channels
+		return 0
+	}
+	if hasConsumerWithoutChannel(s, q) {
 		return 0
 	}
 	n := q.Unacked
@@ -71,4 +79,23 @@ func unaccounted(s *management.Snapshot, q *managementQueue, busy bool) int64 {
 		return 0 // no prefetch limits a worker that polls
 	}
 	return n
+}
+
+// hasConsumerWithoutChannel finds a sign of an AMQP 1.0 client or a local shovel on RabbitMQ 4. No channel counts their messages.
+func hasConsumerWithoutChannel(s *management.Snapshot, q *managementQueue) bool {
+	if strings.HasPrefix(s.Overview.Version, "3.") {
+		return false
+	}
+	unlisted := q.Consumers
+	for _, c := range s.Consumers {
+		if c.VHost != q.VHost || c.Queue != q.Name {
+			continue
+		}
+		if !slices.ContainsFunc(s.Channels, func(ch management.Channel) bool { return ch.Name == c.Channel }) {
+			return true
+		}
+		unlisted--
+	}
+	// The queue's own count may include the consumer that has died, so that alone is no sign.
+	return unlisted > 0 && slices.ContainsFunc(s.Connections, func(c management.Connection) bool { return c.VHost == q.VHost && c.Channels == 0 })
 }

@@ -34,6 +34,33 @@ func TestStuckDeliveriesNeedProof(t *testing.T) {
 	}
 }
 
+func TestStuckDeliveriesAreFoundUntilRabbitMQReturnsThemItself(t *testing.T) {
+	for name, c := range map[string]struct {
+		version string
+		change  func(*management.Snapshot)
+		want    int
+	}{
+		"3.13":                 {"3.13.7", func(*management.Snapshot) {}, 1},
+		"4.2":                  {"4.2.5", func(*management.Snapshot) {}, 1},
+		"4.3":                  {"4.3.6", func(*management.Snapshot) {}, 0},
+		"an AMQP 1.0 consumer": {"4.2.5", func(s *management.Snapshot) { s.Consumers[0].Channel = "" }, 0},
+		"an unlisted consumer": {"4.2.5", func(s *management.Snapshot) {
+			named(s, "orders").Consumers = 2
+			s.Connections = append(s.Connections, management.Connection{Name: "c3", VHost: "/"})
+		}, 0},
+	} {
+		f := healthyFacts()
+		stickDeliveries(f)
+		for _, s := range []*management.Snapshot{f.RabbitMQ, f.Before} {
+			s.Overview.Version = c.version
+			c.change(s)
+		}
+		if found := checkOf("HF049").run(f); len(found) != c.want {
+			t.Errorf("%s: %+v", name, found)
+		}
+	}
+}
+
 func TestADeadLetterQueueMayLeadToItself(t *testing.T) {
 	f := healthyFacts()
 	dlx(f.RabbitMQ, nil)

@@ -80,7 +80,8 @@ func lostError(at endpoint, why *amqp.Error) error {
 		return classified(errNoAnswer, "the broker at %s closed the connection, because a queue is down or has lost its majority (%s)", at, why.Reason)
 	}
 	if why.Code == amqp.InternalError {
-		return classified(errBrokerInternal, "the broker at %s had an internal error and closed the connection (%s): its log names the cause", at, why.Reason)
+		return classified(errBrokerInternal, "the broker at %s had an internal error and closed the connection (%s): its log names the cause%s",
+			at, why.Reason, supervisorAdvice(why.Reason))
 	}
 	return classified(broker.ErrUnreachable, "the connection to %s was lost: %s", at, why.Reason)
 }

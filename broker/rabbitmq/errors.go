@@ -77,7 +77,7 @@ func dialError(at endpoint, err error) error {
 		return classified(errConnectionLimit, "%s refuses the connection: %s", at, amqpErr.Reason)
 	case amqpErr.Code == amqp.NotAllowed:
 		return classified(broker.ErrPermission,
-			"%s does not let user %q into virtual host %q: grant access (rabbitmqctl set_permissions -p %s %s …) (%s)",
+			"%s does not let user %q into virtual host %q: grant access on the management page (or rabbitmqctl set_permissions -p %s %s …) (%s)",
 			at, at.user, at.vhost, at.vhost, at.user, amqpErr.Reason)
 	}
 	return classified(broker.ErrUnreachable, "%s refuses the connection: %s", at, amqpErr.Reason)
@@ -125,7 +125,28 @@ func permissionError(what, reason string, needs []grant) error {
 		missing = []grant{{Right: cmp.Or(verb, "access"), Kind: kind, Name: name}}
 	}
 	return classified(broker.ErrPermission,
-		"%s: user %q needs %s in virtual host %q: grant it with rabbitmqctl set_permissions", what, user, joinGrants(missing), vhost)
+		"%s: user %q needs %s in virtual host %q: %s", what, user, joinGrants(missing), vhost, permissionCure(name))
+}
+
+// permissionCure begins with the cure that needs no administrator, if the namespace has made the name.
+func permissionCure(name string) string {
+	const grantIt = "grant it on the management page, or with rabbitmqctl set_permissions"
+	switch topology.Namespace(DefaultNamespace).Place(name) {
+	case "", topology.PlaceParked, topology.PlaceHold:
+		return grantIt
+	default:
+		return "if the user's rights cover a prefix, use a namespace with that prefix, the same for consumers and commands (--namespace PREFIX.holdfast). Otherwise " + grantIt
+	}
+}
+
+// supervisorAdvice explains the refusal that every new delay queue gets once a node's dead-letter supervisor has ended.
+// It is empty for other reasons.
+func supervisorAdvice(reason string) string {
+	if !strings.Contains(reason, "cluster_not_formed") {
+		return ""
+	}
+	return ". If this lasts while all nodes run, look for rabbit_fifo_dlx_sup and reached_max_restart_intensity in their logs. " +
+		"No retry returns from such a node until you restart that node (https://github.com/rabbitmq/rabbitmq-server/issues/16652)"
 }
 
 func joinGrants(grants []grant) string {

@@ -38,7 +38,12 @@ func TestClassifyRefusal(t *testing.T) {
 			brokerError(403, "ACCESS_REFUSED - access to queue 'q.parked' in vhost '/' refused for user 'svc'"), broker.ErrPermission,
 			[]string{`needs configure on queue "q.parked" and read on queue "q.parked"`},
 		},
-		"reserved": {brokerError(403, "ACCESS_REFUSED - queue name 'amq.x' contains reserved prefix 'amq.*'"), broker.ErrPermission, []string{"reserved prefix"}},
+		"refused in the default namespace": {
+			brokerError(403, "ACCESS_REFUSED - configure access to queue 'holdfast.replay.q' in vhost 'v' refused for user 'svc'"), broker.ErrPermission,
+			[]string{"--namespace PREFIX.holdfast", "management page", "rabbitmqctl set_permissions"},
+		},
+		"no new quorum queue": {brokerError(541, clusterNotFormed), broker.ErrUnreachable, []string{"rabbit_fifo_dlx_sup", "restart that node"}},
+		"reserved":            {brokerError(403, "ACCESS_REFUSED - queue name 'amq.x' contains reserved prefix 'amq.*'"), broker.ErrPermission, []string{"reserved prefix"}},
 		"mismatch": {
 			brokerError(406, "PRECONDITION_FAILED - inequivalent arg 'x-message-ttl' for queue 'ns.retry.1' in vhost '/': received '1' but current is '2'"),
 			broker.ErrMismatch,
@@ -110,6 +115,26 @@ func TestAQueueThatIsDownIsNoUnreadableMessage(t *testing.T) {
 		err := lostError(endpoint{}, &amqp.Error{Code: amqp.InternalError, Reason: reason, Server: true})
 		if errors.Is(err, errBrokerInternal) == down || isNoAnswer(err) != down || !errors.Is(err, broker.ErrUnreachable) {
 			t.Errorf("%s: blames a message: %t, blames the queue: %t", reason, errors.Is(err, errBrokerInternal), isNoAnswer(err))
+		}
+	}
+}
+
+const clusterNotFormed = "INTERNAL_ERROR - Cannot declare quorum queue 'holdfast.retry.1000.q' in vhost '/' on node 'rabbit@a': cluster_not_formed"
+
+func TestADeadSupervisorIsNamedWithItsRemedy(t *testing.T) {
+	err := lostError(endpoint{}, &amqp.Error{Code: amqp.InternalError, Reason: clusterNotFormed, Server: true})
+	for _, text := range []string{"rabbit_fifo_dlx_sup", "reached_max_restart_intensity", "restart that node", "issues/16652"} {
+		if !strings.Contains(err.Error(), text) {
+			t.Errorf("%q does not say %q", err, text)
+		}
+	}
+}
+
+func TestNoNamespaceIsAdvisedWhereItWouldNotHelp(t *testing.T) {
+	for _, name := range []string{"orders", "orders.parked", "holdfast.orders.hold", "billing.holdfast.return"} {
+		err := permissionError("it", "access to queue '"+name+"' in vhost '/' refused for user 'svc'", nil)
+		if strings.Contains(err.Error(), "--namespace") {
+			t.Error(err)
 		}
 	}
 }

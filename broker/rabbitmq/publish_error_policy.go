@@ -62,7 +62,7 @@ func (r replayErrorPolicy) classifyClose(amqpErr *amqp.Error) error {
 		return r.copyErrorPolicy.classifyClose(amqpErr)
 	}
 	return &faultError{
-		error: classified(broker.ErrPermission, "the routing key is refused: grant it with rabbitmqctl set_topic_permissions (%s)", amqpErr.Reason),
+		error: classified(broker.ErrPermission, "the routing key is refused: grant it on the management page, or with rabbitmqctl set_topic_permissions (%s)", amqpErr.Reason),
 		matches: func(j *publishRequest) bool {
 			_, about := outletErrorPolicy{j.exchange}.refusedTopic(amqpErr.Reason)
 			return about(j)
@@ -235,7 +235,7 @@ func (s outletErrorPolicy) grant() grant {
 
 func topicError(what, key, reason string) error {
 	return classified(broker.ErrPermission, "%s: the routing key %q is refused: "+
-		"grant it with rabbitmqctl set_topic_permissions (%s)", what, key, reason)
+		"grant it on the management page, or with rabbitmqctl set_topic_permissions (%s)", what, key, reason)
 }
 
 func missingExchange(name, reason string) error {

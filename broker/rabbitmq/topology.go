@@ -274,7 +274,7 @@ func classifyRefusal(what string, needs []grant, err error) error {
 		}
 		return &declareError{mismatchError(what, amqpErr.Reason), mismatchedArgument(err), amqpErr.Reason}
 	}
-	return classified(broker.ErrUnreachable, "%s: the broker answers: %s", what, amqpErr.Reason)
+	return classified(broker.ErrUnreachable, "%s: the broker answers: %s%s", what, amqpErr.Reason, supervisorAdvice(amqpErr.Reason))
 }
 
 // exclusiveError returns an error if another consumer has exclusive use of the queue, and nil otherwise.

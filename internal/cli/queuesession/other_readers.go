@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
@@ -98,8 +99,16 @@ func (c *Coverage) WarnOfOtherReaders(r *cmdutil.Runtime, queue string, signs in
 		return
 	}
 	r.Warnf("somebody else has unacknowledged messages of %s, and they are left out. If that is a browse or a replay, run the same command again. "+
-		"Holdfast cannot take them from a service", queue)
+		"Holdfast cannot take them from a service%s", queue, deadNodeAdvice(r))
 	c.Gaps = append(c.Gaps, queues.Gap{Queue: queue, Why: "somebody else has unacknowledged messages"})
+}
+
+// deadNodeAdvice is for messages that no client has, so that another run would not help.
+func deadNodeAdvice(r *cmdutil.Runtime) string {
+	if app.VHostOf(r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)) == "" {
+		return ""
+	}
+	return ". If a node has died, RabbitMQ before 4.3 can keep them until the queue's leader restarts: holdfast doctor names that node"
 }
 
 // TakenByOthers returns how many counted messages a scan has missed, unless the driver has named another cause.

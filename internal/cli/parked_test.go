@@ -151,6 +151,28 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 	}
 }
 
+func TestParked_asks_in_a_terminal_before_a_look_that_counts(t *testing.T) {
+	const question = "Look at 2 messages anyway"
+	run := func(depth broker.Depth, answer string, args ...string) (*fake, result) {
+		f := newFake(t).terminal()
+		f.parkIncident()
+		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
+			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
+		}
+		return f, f.runWith(answer, args...)
+	}
+	counted := broker.Depth{Charge: "a look is counted"}
+	f, r := run(counted, "y\n", "parked")
+	f.want(r, cmdutil.ExitOK, "a look is counted", question, "   3  dial tcp")
+	f, r = run(counted, "n\n", "parked")
+	f.want(r, cmdutil.ExitOK, question, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
+	f, r = run(counted, "y\n", "parked", "--yes")
+	f.want(r, cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
+	counted.Consumers = 1 // the question does not cover that
+	f, r = run(counted, "y\n", "parked")
+	f.want(r, cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
+}
+
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.
 func TestParked_names_the_queue_where_browsing_counts_as_a_delivery(t *testing.T) {
 	f := newFake(t)
@@ -190,6 +212,7 @@ func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {
 		return map[string]string{"HOLDFAST_BROKER": "amqp://u:secret@h/", "HOLDFAST_MANAGEMENT": "http://u:secret@h:15672"}[name]
 	}
 	consumed.want(consumed.run("parked", "orders"), cmdutil.ExitOK, warning)
+	taken.want(taken.run("replay", "orders"), cmdutil.ExitIncomplete, "If a node has died", "holdfast doctor names that node")
 	for _, f := range []*fake{consumed, taken} {
 		f.want(f.run("peek", "orders"), cmdutil.ExitOK, warning)
 		for _, args := range [][]string{

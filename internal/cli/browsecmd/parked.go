@@ -88,6 +88,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		postponedOf: map[string]int{}, needsFrom: map[string]bool{}, messageIDs: map[string]int{},
 	}
 	l.location.Purpose.ReadsAll = true
+	l.location.Purpose.AsksForDiscovered = true
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",
 		Short: "Show which messages failed and why, in all queues or in some",

@@ -51,7 +51,7 @@ func (f *Location) DepthWithConsent(ctx context.Context, r *cmdutil.Runtime, s b
 	f.Coverage.warnOfCost(r, p.Queue, cost)
 	emptiesOwnQueue := f.Purpose.TakesAll && cost.Kind == readcost.OwnQueue && p.Of == ""
 	if cost.NeedsConsent() && !emptiesOwnQueue {
-		if err := f.Flags.askForConsent(ctx, r, q.Messages, cost); err != nil {
+		if err := f.Flags.askForConsent(ctx, r, fmt.Sprintf("Look at %d messages anyway?", q.Messages), cost); err != nil {
 			return q.Depth, err
 		}
 	}
@@ -118,14 +118,20 @@ func (f *Location) admitDiscovered(ctx context.Context, r *cmdutil.Runtime, q re
 	)
 	cost := q.Cost(ctx, w.ReadKind())
 	isConsumed := w.Role == queues.RoleDead && q.Consumers > 0
+	if cost.NeedsConsent() && !isConsumed && f.declinesLook(ctx, r, q, cost) {
+		return cost.Warning() + advice // the question came with the cure
+	}
+	acceptsAll := f.Flags.AcceptCharge && !f.askedForDiscovered // an answer is only about deliveries
 	switch {
 	case cost.NeedsConsent() && !f.Flags.AcceptCharge:
 		return cost.WithCure(cost.Warning() + advice)
-	case isConsumed && !f.Flags.AcceptCharge:
-		return consumed + advice
-	case w.Role == queues.RoleHold && cost.Delays && !f.Flags.AcceptCharge: // the hold would end late
-		return cost.Warning() + advice
+	case acceptsAll:
 	case isConsumed:
+		return consumed + advice
+	case w.Role == queues.RoleHold && cost.Delays: // the hold would end late
+		return cost.Warning() + advice
+	}
+	if isConsumed {
 		r.Warnf("browsing %s has a side effect: %s", w.Name, consumed)
 	}
 	f.Coverage.warnOfCost(r, w.Name, cost)
@@ -134,4 +140,15 @@ func (f *Location) admitDiscovered(ctx context.Context, r *cmdutil.Runtime, q re
 		readcost.LookOf(ctx).Accept(w.Name)
 	}
 	return ""
+}
+
+// declinesLook asks in a terminal, once for all discovered queues. It reports whether it has just got a no.
+func (f *Location) declinesLook(ctx context.Context, r *cmdutil.Runtime, q readcost.Queue, cost readcost.Cost) bool {
+	if !f.Purpose.AsksForDiscovered || f.askedForDiscovered || f.Flags.AcceptCharge || !canAsk(r) {
+		return false
+	}
+	f.askedForDiscovered = true
+	f.Coverage.warnOfCost(r, q.Name, cost)
+	question := fmt.Sprintf("Look at %d messages anyway, and at any other queue where a look counts?", q.Messages)
+	return f.Flags.askForConsent(ctx, r, question, cost) != nil
 }

@@ -48,17 +48,19 @@ func (f *Flags) hasAPI(r *cmdutil.Runtime) bool {
 	return r.FlagOrEnv(f.Management.URL, cmdutil.ManagementVariables) != ""
 }
 
-func (f *Flags) askForConsent(ctx context.Context, r *cmdutil.Runtime, messages int, cost readcost.Cost) error {
+func (f *Flags) askForConsent(ctx context.Context, r *cmdutil.Runtime, question string, cost readcost.Cost) error {
 	switch {
 	case f.AcceptCharge:
 		return nil
-	case !r.StdinTerminal || r.Yes:
-		// --yes is not enough: it agrees to the command, not to this side effect.
+	case !canAsk(r):
 		return cmdutil.Usagef("%s", cost.WithCure("nothing was looked at: give --allow-side-effects to accept that"))
 	case cost.Cure != "":
 		r.Notef("to make reading safe, %s", cost.Cure)
 	}
-	err := r.Confirm(ctx, "Look at %d messages anyway?", messages)
+	err := r.Confirm(ctx, "%s", question)
 	f.AcceptCharge = err == nil // to ask once is enough
 	return err
 }
+
+// canAsk is false with --yes, which agrees to the command, but not to a side effect.
+func canAsk(r *cmdutil.Runtime) bool { return r.StdinTerminal && !r.Yes }

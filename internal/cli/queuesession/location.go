@@ -34,7 +34,8 @@ type Location struct {
 
 	SideEffectAccepted map[string]bool // discovered queues that were browsed despite side effects
 
-	askedAPI bool // the management API
+	askedAPI           bool // the management API
+	askedForDiscovered bool // the person, for consent to read discovered queues
 }
 
 // Purpose says what a command does with the queues that it finds.
@@ -46,6 +47,8 @@ type Purpose struct {
 	NamesHeld       bool // it takes or names the held messages itself
 	ReadOnly        bool // it leaves all messages where they are
 	TakesAll        bool // it selects all, and gives none back
+
+	AsksForDiscovered bool // in a terminal, it asks before it skips a discovered queue whose reads count as deliveries
 }
 
 // prepareBrowse is DepthWithConsent, with a warning if another client is reading the queue.

@@ -37,8 +37,8 @@ const billingRecords = "SELECT count(*) FROM holdfast_inbox WHERE consumer = 'bi
 func TestConsume_with_a_store_publishes_the_outbox_before_it_stops(t *testing.T) {
 	o := newStoreFixture(t)
 	o.withOldInbox()
-	o.Broker.DeclareQueue("mail")
-	o.Broker.Bind("billing", "refunded", "mail")
+	o.DeclareQueue("mail")
+	o.Bind("billing", "refunded", "mail")
 	tables, err := app.OpenStore(t.Context(), app.StoreConfig{URL: o.vars["HOLDFAST_STORE"]})
 	o.must(err)
 	defer tables.Close()
@@ -47,11 +47,11 @@ func TestConsume_with_a_store_publishes_the_outbox_before_it_stops(t *testing.T)
 			outbox.Message{Destination: "billing", Key: "invoiced", OrderingKey: "7"}, outbox.Message{Destination: "billing", Key: "refunded", OrderingKey: "7"})
 	}))
 	o.runLine(o.sidecarWithStore("{relay: false}"), cmdutil.ExitOK)
-	if n := len(o.Broker.Messages("mail")); n != 0 {
+	if n := len(o.Messages("mail")); n != 0 {
 		t.Errorf("%d were published without a relay", n)
 	}
 	o.runLine(o.sidecarWithStore("{optional: [billing]}"), cmdutil.ExitOK)
-	if n, marks := len(o.Broker.Messages("mail")), o.countInTables("SELECT count(*) FROM holdfast_marks"); n != 1 || marks != 0 {
+	if n, marks := len(o.Messages("mail")), o.countInTables("SELECT count(*) FROM holdfast_marks"); n != 1 || marks != 0 {
 		t.Errorf("%d were published, and pruning has begun %d times, although nobody has asked for it", n, marks)
 	}
 }
@@ -74,7 +74,7 @@ func TestConsume_with_a_store_prunes_up_to_the_oldest_parked_message(t *testing.
 func TestConsume_with_a_store_prunes_nothing_beside_an_unseen_failure_store(t *testing.T) {
 	o := newStoreFixture(t)
 	failureStore := o.vars["HOLDFAST_STORE"]
-	o.Broker.DeclareQueue("orders.parked")
+	o.DeclareQueue("orders.parked")
 	o.serve("orders.parked")
 	nextDay := o.withOldInbox()
 	o.waitUntil("messages --store "+failureStore, "1 of 1 message")
@@ -87,7 +87,7 @@ func TestConsume_with_a_store_prunes_nothing_beside_an_unseen_failure_store(t *t
 
 func TestConsume_refuses_a_store_that_cannot_work(t *testing.T) {
 	o := newStoreFixture(t)
-	o.must(o.Broker.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{}))
+	o.must(o.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{}))
 	empty := fmt.Sprintf("{url: 'sqlite:%s'}", filepath.Join(t.TempDir(), "empty.db"))
 	for _, line := range []string{o.sidecarWithStore(empty), o.sidecarWithStore(empty) + " --check"} {
 		if r := o.run(strings.Fields(line)...); r.code == cmdutil.ExitOK || !strings.Contains(r.errOut, "migrate") {

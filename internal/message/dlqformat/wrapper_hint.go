@@ -30,7 +30,10 @@ func MayBeWrapper(l DeadLetter) bool {
 	if lib, _ := libraryOf(l); lib.name != "" || l.DeadLettered || slices.Contains(InUse().Payload, wholeBody) {
 		return false
 	}
-	w := wrapper{letter: l, fields: parseObject(l.Body)}
+	return wrapper{letter: l, fields: parseObject(l.Body)}.looksLikeReport()
+}
+
+func (w wrapper) looksLikeReport() bool {
 	hasDocument := len(w.payloadCandidates()) > 0
 	var hasReason, hasError, hasAttempts, hasObject bool
 	for name, value := range w.fields {

@@ -41,7 +41,7 @@ type ConsumerConfig struct {
 	Queue string
 
 	// Declare creates the queue, its exchanges and its bindings if they are missing, each
-	// time the consumer attaches. It works on RabbitMQ, Kafka and JetStream. On other brokers,
+	// time the consumer attaches. If the broker cannot declare a part of it, such as a binding on SQS,
 	// Run fails at once. Do not change it after [NewConsumer].
 	Declare *Declaration
 

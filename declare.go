@@ -30,7 +30,9 @@ func (c ConsumerConfig) declaration() *Declaration {
 // declareQueue makes the consumer's declaration. Its warnings are not repeated after a reconnect.
 func (c *Consumer) declareQueue(ctx context.Context) error {
 	if filterer, ok := c.broker.(optional.Filterer); ok && c.cfg.Declare != nil {
-		return filterer.SetFilter(c.cfg.Queue, *c.cfg.Declare)
+		if err := filterer.SetFilter(c.cfg.Queue, *c.cfg.Declare); err != nil {
+			return err
+		}
 	}
 	ctx = declarelog.With(ctx, declarelog.Log{
 		Created: func(text string) { c.emit(Event{Kind: EventDeclared, Text: text}) },
@@ -61,7 +63,7 @@ func declare(ctx context.Context, b any, queue string, d *Declaration) error {
 	}
 	declarer, ok := b.(broker.Declarer)
 	if !ok {
-		return fmt.Errorf("%w: Holdfast declares queues only on RabbitMQ, Kafka and JetStream: turn declare off, and create yours with the broker's own tools", broker.ErrUnsupported)
+		return fmt.Errorf("%w: this driver cannot declare queues: turn declare off, and create yours with the broker's own tools", broker.ErrUnsupported)
 	}
 	return declarer.Declare(ctx, queue, *d)
 }

@@ -28,7 +28,7 @@ type ProducerConfig struct {
 	// Queue is the only queue that gets the message, named as in [ConsumerConfig].
 	Queue string
 
-	// Declare creates the Exchange or the Queue if it is missing, on RabbitMQ, Kafka and JetStream.
+	// Declare creates the Exchange or the Queue if it is missing.
 	Declare bool
 
 	// ExchangeType is the type of an exchange that Declare creates. Empty means topic.

@@ -69,7 +69,7 @@ func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Sess
 	if err != nil {
 		if errors.Is(err, broker.ErrMissing) {
 			b.forgetURL(sub.Queue)
-			err = fmt.Errorf("%w; if it is missing, ask its owner to create it: aws sqs create-queue --queue-name %s", err, nameOf(sub.Queue))
+			err = fmt.Errorf("%w; if it is missing, declare it, or ask its owner to create it: %s", err, createSourceCommand(sub.Queue))
 		}
 		return nil, err
 	}
@@ -125,6 +125,9 @@ func (b *Broker) urlOf(ctx context.Context, queue string) (string, error) {
 		return url, nil
 	}
 	url, err := b.client.url(ctx, queue)
+	if err == nil && hasSlash(queue) {
+		err = b.checkNameTag(ctx, queue, url)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -105,7 +105,7 @@ func (c *client) url(ctx context.Context, queue string) (url string, err error) 
 	if isURL(queue) {
 		return queue, nil
 	}
-	in := &sqs.GetQueueUrlInput{QueueName: &queue}
+	in := &sqs.GetQueueUrlInput{QueueName: new(nameOf(queue))}
 	if parsed, notARN := arn.Parse(queue); notARN == nil {
 		if c.otherRegion(parsed) {
 			return "", errOtherRegion(queue)
@@ -141,9 +141,9 @@ func (c *client) attributes(ctx context.Context, url string) (a map[string]strin
 	return a, err
 }
 
-func (c *client) create(ctx context.Context, name string, a map[string]string) (url string, err error) {
+func (c *client) create(ctx context.Context, name string, a, tags map[string]string) (url string, err error) {
 	err = c.callWithTimeout(ctx, 0, "make queue "+name, "CreateQueue", func(ctx context.Context) error {
-		out, err := c.api.CreateQueue(ctx, &sqs.CreateQueueInput{QueueName: &name, Attributes: a})
+		out, err := c.api.CreateQueue(ctx, &sqs.CreateQueueInput{QueueName: &name, Attributes: a, Tags: tags})
 		if err == nil {
 			url = aws.ToString(out.QueueUrl)
 		}

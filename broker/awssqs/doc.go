@@ -1,8 +1,9 @@
 // Package awssqs is the driver for Amazon SQS: standard and FIFO queues, raw
 // bodies and the envelopes in which SNS delivers.
 //
-// A queue is the name or the URL of an SQS queue. Its owner creates it, and the driver never changes its attributes. The
-// driver creates two queues beside it if they are missing and it has permission. Their names end in ".fifo" if the source's
+// A queue is the name or the URL of an SQS queue. A name such as shop/orders stands for shop-orders. Its owner or
+// [Broker.Declare] creates it, and the driver never changes its attributes.
+// The driver creates two queues beside it if they are missing and it has permission. Their names end in ".fifo" if the source's
 // does:
 //
 //	<queue>-parked  parked messages

@@ -58,6 +58,9 @@ func (b *Broker) grantsFor(ctx context.Context, n broker.Needs) (list []grant) {
 	default:
 		list = []grant{{n.Queue, sendActions, false}, read(parked, true), {hold, receiveActions, true}}
 	}
+	if hasSlash(n.Queue) && len(list) > 0 { // its lookup reads the tag
+		list[0].actions = slices.Concat(list[0].actions, tagActions[:1])
+	}
 	for _, queue := range n.DeadLetters {
 		list = append(list, read(queue, false))
 	}
@@ -110,7 +113,7 @@ func (b *Broker) checkCreation(ctx context.Context, n broker.Needs, queue string
 	}
 	a := ownQueueAttributes(&sourceInfo{fifo: isFIFO(queue)})
 	a[probeText] = "true"
-	if _, err := b.client.create(ctx, nameOf(queue), a); errors.Is(err, broker.ErrPermission) {
+	if _, err := b.client.create(ctx, nameOf(queue), a, nil); errors.Is(err, broker.ErrPermission) {
 		return fmt.Errorf("awssqs: %w: %s is missing, or hidden without sqs:GetQueueUrl: create it with holdfast provision, or allow sqs:CreateQueue", broker.ErrPermission, what)
 	}
 	return nil

@@ -51,6 +51,9 @@ var regionInURL = regexp.MustCompile(`[/.]sqs(?:-fips)?\.([a-z0-9-]+)\.(?:vpce\.
 
 func (b *Broker) lookUpIdentity(ctx context.Context, queue string) (identity, error) {
 	url, err := b.urlOf(ctx, queue)
+	if hasSlash(queue) && (err == nil || errors.Is(err, broker.ErrMissing)) {
+		return identity{name: nameOf(queue)}, err
+	}
 	if err != nil {
 		return identity{name: queue}, err
 	}
@@ -66,11 +69,11 @@ func (b *Broker) lookUpIdentity(ctx context.Context, queue string) (identity, er
 
 // accountOf is empty for a plain name.
 func accountOf(queue string) string {
-	return nameOf(strings.TrimRight(strings.TrimSuffix(queue, nameOf(queue)), "/:"))
+	return lastSegment(strings.TrimRight(prefixOf(queue), "/:"))
 }
 
 // sibling spells name as a queue in the account of queue.
-func sibling(queue, name string) string { return strings.TrimSuffix(queue, nameOf(queue)) + name }
+func sibling(queue, name string) string { return prefixOf(queue) + name }
 
 // sameQueue reports whether two spellings can stand for one queue.
 func sameQueue(a, b string) bool {

@@ -57,8 +57,28 @@ func (n names) isCompanion(queue, suffix string) bool {
 // isURL reports whether queue is a URL and not a name.
 func isURL(queue string) bool { return strings.Contains(queue, "://") }
 
-// nameOf is the queue's own name: for a URL or an ARN, its last segment.
-func nameOf(queue string) string { return queue[strings.LastIndexAny(queue, "/:")+1:] }
+// nameOf is the queue's own name: for a URL or an ARN, its last segment, and for shop/orders, shop-orders.
+func nameOf(queue string) string {
+	if hasSlash(queue) {
+		return strings.Replace(queue, "/", "-", 1)
+	}
+	return lastSegment(queue)
+}
+
+func lastSegment(s string) string { return s[strings.LastIndexAny(s, "/:")+1:] }
+
+// hasSlash reports whether queue is a name such as shop/orders, and no URL or ARN.
+func hasSlash(queue string) bool {
+	return strings.Contains(queue, "/") && !strings.Contains(queue, ":")
+}
+
+// prefixOf is what precedes the name in a URL or an ARN.
+func prefixOf(queue string) string {
+	if hasSlash(queue) {
+		return ""
+	}
+	return strings.TrimSuffix(queue, nameOf(queue))
+}
 
 func isFIFO(queue string) bool { return strings.HasSuffix(queue, fifoSuffix) }
 

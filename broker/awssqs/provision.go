@@ -56,7 +56,9 @@ type policy struct {
 
 func (f *terraformFile) add(ctx context.Context, n broker.Needs) error {
 	b := f.broker
-	n.Queue = b.QueueName(ctx, n.Queue)
+	if !hasSlash(n.Queue) { // that name needs one more grant
+		n.Queue = b.QueueName(ctx, n.Queue)
+	}
 	source, err := f.readSource(ctx, &n)
 	if err != nil {
 		return err
@@ -67,7 +69,7 @@ func (f *terraformFile) add(ctx context.Context, n broker.Needs) error {
 		p = &policy{name: hcl.Name(cmp.Or(b.names.namespace, "holdfast") + "-" + first + "-" + string(n.Role)), actions: map[string][]string{}}
 		f.policies[n.Role] = p
 	}
-	if role := nameOf(n.Principal); role != "" && !slices.Contains(p.principals, role) {
+	if role := lastSegment(n.Principal); role != "" && !slices.Contains(p.principals, role) {
 		p.principals = append(p.principals, role)
 	}
 	for _, g := range b.grantsFor(ctx, n) {

@@ -19,7 +19,7 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	queue := b.names.receiptQueue(box)
 	url, err := b.client.url(ctx, queue)
 	if errors.Is(err, broker.ErrMissing) {
-		url, err = b.client.create(ctx, queue, nil)
+		url, err = b.client.create(ctx, queue, nil, nil)
 	}
 	if err != nil {
 		return err

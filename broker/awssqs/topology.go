@@ -139,7 +139,7 @@ func (b *Broker) createQueue(ctx context.Context, f *sourceInfo, queue string) e
 	if b.identify(ctx, f.queue).foreign { // it would land in the caller's account
 		return errOtherAccount(queue, a)
 	}
-	url, err := b.client.create(ctx, nameOf(queue), a)
+	url, err := b.client.create(ctx, nameOf(queue), a, nil)
 	switch {
 	case errors.Is(err, broker.ErrPermission):
 		return fmt.Errorf("%w; or ask its owner to create it: %s", err, createCommand(nameOf(queue), a))
@@ -163,6 +163,14 @@ func createCommand(name string, a map[string]string) string {
 		list = append(list, key+"="+a[key])
 	}
 	return fmt.Sprintf("aws sqs create-queue --queue-name %s --attributes %s", name, strings.Join(list, ","))
+}
+
+func createSourceCommand(queue string) string {
+	command := "aws sqs create-queue --queue-name " + nameOf(queue)
+	if hasSlash(queue) {
+		command += " --tags " + tagName + "=" + queue
+	}
+	return command
 }
 
 // queueWarnings lists what an operator should fix in an existing queue.

@@ -21,6 +21,8 @@ type Broker struct {
 	dialing    chan struct{} // a semaphore: one dial at a time
 	mayPublish sync.Map      // has the topics whose grant a session has checked
 
+	topicChecked sync.Map // has the names TOPIC/SUBSCRIPTION that CheckQueueName has confirmed
+
 	sessions lifecycle.Sessions[*transport]
 	conn     lifecycle.Conn[conn]
 

@@ -2,6 +2,7 @@ package gcppubsub
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -16,8 +17,35 @@ var (
 )
 
 // QueueName implements [broker.QueueNamer]. A subscription of the driver's project goes by its id.
-func (b *Broker) QueueName(_ context.Context, queue string) string {
-	return b.names.shortSubscription(queue)
+// TOPIC/SUBSCRIPTION stays as it is if the subscription has another topic, so that its use is refused.
+func (b *Broker) QueueName(ctx context.Context, queue string) string {
+	src, err := b.names.source(queue)
+	if err != nil || src.namedTopic == "" {
+		return b.names.shortSubscription(queue)
+	}
+	if b.CheckQueueName(ctx, queue) != nil {
+		return queue
+	}
+	return src.queue
+}
+
+// CheckQueueName is for Holdfast's commands, which must not take the failed messages of shop/orders for those of mail/orders.
+func (b *Broker) CheckQueueName(ctx context.Context, queue string) error {
+	src, _ := b.names.source(queue) // the use of an invalid name reports it
+	if _, known := b.topicChecked.Load(queue); known || src.namedTopic == "" {
+		return nil
+	}
+	c, err := b.connection(ctx)
+	if err != nil {
+		return err
+	}
+	switch _, err = c.sourceSubscription(ctx, src); {
+	case err == nil:
+		b.topicChecked.Store(queue, true)
+	case !errors.Is(err, broker.ErrMissing):
+		return err
+	}
+	return nil
 }
 
 // FailureQueues implements [broker.FailureQueueFinder]. It finds the parked subscriptions of the project, and the pull
@@ -31,6 +59,7 @@ func (b *Broker) FailureQueues(ctx context.Context, source string) (found []brok
 	if err != nil {
 		return nil, err
 	}
+	source = b.QueueName(ctx, source)
 	sources, exists := map[string][]string{}, map[string]bool{} // by dead-letter topic, and by full name
 	for _, sub := range all {
 		exists[sub.GetName()] = true
@@ -40,7 +69,7 @@ func (b *Broker) FailureQueues(ctx context.Context, source string) (found []brok
 	}
 	for _, sub := range all {
 		q := b.names.failureQueue(sub, sources[sub.GetTopic()], exists)
-		if isPull(sub) && (source == "" && (q.Parked || len(q.Sources) > 0) || slices.Contains(q.Sources, b.names.shortSubscription(source))) {
+		if isPull(sub) && (source == "" && (q.Parked || len(q.Sources) > 0) || slices.Contains(q.Sources, source)) {
 			found = append(found, q)
 		}
 	}

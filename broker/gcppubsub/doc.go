@@ -1,7 +1,8 @@
 // Package gcppubsub is the Google Cloud Pub/Sub driver of Holdfast.
 //
-// A queue is a subscription that its owner made: its id, or its full name projects/P/subscriptions/S when it is in
-// another project. The driver never changes it. For the failure path, the driver keeps these queues beside it, each a
+// A queue is a subscription that its owner or [Broker.Declare] made: its id, TOPIC/SUBSCRIPTION, or its full name
+// projects/P/subscriptions/S when it is in another project.
+// The driver never changes it. For the failure path, the driver keeps these queues beside it, each a
 // topic and a subscription with the same id:
 //
 //	<sub>-parked   parked messages

@@ -3,6 +3,7 @@ package gcppubsub
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -14,6 +15,7 @@ const (
 	holdSuffix   = "-hold"
 	retrySuffix  = "-retry"
 	backSuffix   = "-back"
+	deadSuffix   = "-dead" // only a declaration creates it
 )
 
 const (
@@ -28,6 +30,8 @@ type source struct {
 	queue string // as failure headers name it
 	path  string // its full name
 	base  string // prefix of the ids of its companion queues
+
+	namedTopic string // the full name of the topic in TOPIC/SUBSCRIPTION, or empty
 }
 
 // ownQueue is a topic of ours and the subscription of the same id that keeps what
@@ -44,13 +48,17 @@ type names struct{ project, namespace string }
 // failure headers match their queue.
 func (n names) source(queue string) (source, error) {
 	project, id := n.project, queue
+	var namedTopic string
 	if rest, ok := strings.CutPrefix(queue, "projects/"); ok {
 		project, id, _ = strings.Cut(rest, "/subscriptions/")
+	} else if topic, rest, ok := strings.Cut(queue, "/"); ok && validLengthAndID(topic) {
+		id = rest
+		namedTopic = n.topic(topic)
 	}
-	if project == "" || strings.Contains(project, "/") || !validID(id) || len(id) < minID || len(id) > maxID {
-		return source{}, fmt.Errorf("%w: gcppubsub: a queue is a subscription's id, or projects/P/subscriptions/S, not %.200q", broker.ErrConfig, queue)
+	if project == "" || strings.Contains(project, "/") || !validLengthAndID(id) {
+		return source{}, fmt.Errorf("%w: gcppubsub: a queue is a subscription's id, or projects/P/subscriptions/S, or TOPIC/SUBSCRIPTION, not %.200q", broker.ErrConfig, queue)
 	}
-	s := source{queue: id, base: id, path: "projects/" + project + "/subscriptions/" + id}
+	s := source{queue: id, base: id, path: "projects/" + project + "/subscriptions/" + id, namedTopic: namedTopic}
 	if project != n.project {
 		s.queue = s.path
 		s.base = strings.ReplaceAll(project, ":", ".") + "-" + id
@@ -70,6 +78,14 @@ func (n names) ownQueue(s source, suffix string) ownQueue {
 
 func (n names) receiptQueue(name string) ownQueue {
 	return ownQueue{n.project, cmp.Or(n.namespace, label) + "-box-" + name}
+}
+
+// isReserved reports whether id is that of a companion queue of some source.
+func (n names) isReserved(id string) bool {
+	return slices.ContainsFunc([]string{parkedSuffix, holdSuffix, retrySuffix, backSuffix, deadSuffix}, func(suffix string) bool {
+		_, is := n.sourceOf(ownQueue{n.project, id}.subscription(), suffix)
+		return is
+	})
 }
 
 // sourceOf is the source in our project whose queue with that suffix has this full name.
@@ -96,6 +112,8 @@ func (n names) shortTopic(path string) string {
 func (n names) shortSubscription(path string) string {
 	return strings.TrimPrefix(path, "projects/"+n.project+"/subscriptions/")
 }
+
+func validLengthAndID(id string) bool { return validID(id) && len(id) >= minID && len(id) <= maxID }
 
 // validID reports whether Pub/Sub accepts id, ignoring its length.
 func validID(id string) bool {

@@ -203,7 +203,7 @@ func (b *Broker) resolveTarget(ctx context.Context, c *conn, target broker.Targe
 	if err != nil {
 		return destination{}, fmt.Errorf("gcppubsub: there is no subscription %.100q: %w", target.Queue, broker.ErrUnrouted)
 	}
-	sub, err := c.subscription(ctx, src.path)
+	sub, err := c.sourceSubscription(ctx, src)
 	switch {
 	case errors.Is(err, broker.ErrMissing):
 		return destination{}, fmt.Errorf("gcppubsub: there is no subscription %s: %w", src.queue, broker.ErrUnrouted)

@@ -80,7 +80,7 @@ func (b *Broker) findSubscription(ctx context.Context, c *conn, queue string) (s
 	if err != nil {
 		return src, nil, missing
 	}
-	sub, err := c.subscription(ctx, src.path)
+	sub, err := c.sourceSubscription(ctx, src)
 	if errors.Is(err, broker.ErrMissing) {
 		err = missing
 	}

@@ -58,7 +58,7 @@ func (v *survey) inspectSource(ctx context.Context, s *broker.SourceSurvey) erro
 	if err != nil {
 		return err
 	}
-	sub, err := v.conn.subscription(ctx, src.path)
+	sub, err := v.conn.sourceSubscription(ctx, src)
 	if err != nil {
 		return err
 	}

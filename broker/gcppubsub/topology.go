@@ -45,14 +45,14 @@ func (f *sourceInfo) warn(format string, args ...any) {
 // dead-letter policy, since nothing can be known of its count.
 func (c *conn) describeSource(ctx context.Context, s source) (sourceInfo, error) {
 	f := sourceInfo{source: s, deadline: ownAckDeadline}
-	sub, err := c.subscription(ctx, s.path)
+	sub, err := c.sourceSubscription(ctx, s)
 	switch {
 	case errors.Is(err, broker.ErrPermission):
 		f.warn("subscription %s cannot be read, so Holdfast assumes no dead-letter policy, no ordering and the default ack deadline: "+
 			"grant pubsub.subscriptions.get (GetSubscription answered PermissionDenied)", s.queue)
 		return f, nil
 	case errors.Is(err, broker.ErrMissing):
-		return f, fmt.Errorf("%w; ask its owner to create it: gcloud pubsub subscriptions create %s --topic TOPIC", err, s.queue)
+		return f, fmt.Errorf("%w; declare it, or ask its owner to create it: gcloud pubsub subscriptions create %s --topic TOPIC", err, s.queue)
 	case err != nil:
 		return f, err
 	}
@@ -81,6 +81,23 @@ func (c *conn) subscription(ctx context.Context, path string) (*pubsubpb.Subscri
 	defer cancel()
 	sub, err := c.subs.GetSubscription(ctx, &pubsubpb.GetSubscriptionRequest{Subscription: path}, noRetry)
 	return sub, classify("subscription "+path, "pubsub.subscriptions.get", err)
+}
+
+// sourceSubscription also refuses a subscription of another topic than the name of s says.
+func (c *conn) sourceSubscription(ctx context.Context, s source) (*pubsubpb.Subscription, error) {
+	sub, err := c.subscription(ctx, s.path)
+	if err != nil {
+		return nil, err
+	}
+	return sub, s.checkTopic(sub)
+}
+
+func (s source) checkTopic(sub *pubsubpb.Subscription) error {
+	if s.namedTopic == "" || s.namedTopic == sub.GetTopic() {
+		return nil
+	}
+	return fmt.Errorf("gcppubsub: subscription %s belongs to topic %s, not to %s: %w; a project has one subscription of each name, so choose another",
+		s.queue, sub.GetTopic(), s.namedTopic, broker.ErrMismatch)
 }
 
 func isPull(sub *pubsubpb.Subscription) bool {

@@ -174,9 +174,9 @@ func (c *conn) topicQueues(ctx context.Context, topic string) (int, error) {
 	return conf.ReadQueueNums, json.Unmarshal(a.body, &conf)
 }
 
-func (c *conn) createTopic(ctx context.Context, topic string) error {
+func (c *conn) createTopic(ctx context.Context, topic string, queues int) error {
 	_, err := c.invoke(ctx, command{code: reqCreateTopic, fields: map[string]string{
-		"topic": topic, "defaultTopic": "TBW102", "readQueueNums": "1", "writeQueueNums": "1", "perm": "6",
+		"topic": topic, "defaultTopic": "TBW102", "readQueueNums": strconv.Itoa(queues), "writeQueueNums": strconv.Itoa(queues), "perm": "6",
 		"topicFilterType": "SINGLE_TAG", "topicSysFlag": "0", "order": "false",
 	}})
 	return err
@@ -187,9 +187,8 @@ func (c *conn) findGroup(ctx context.Context, group string) error {
 	return err
 }
 
-// createIdleGroup makes a group that nobody can consume with.
-func (c *conn) createIdleGroup(ctx context.Context, group string) error {
-	body, err := json.Marshal(map[string]any{"groupName": group, "consumeEnable": false})
+func (c *conn) createGroup(ctx context.Context, group string, mayConsume bool) error {
+	body, err := json.Marshal(map[string]any{"groupName": group, "consumeEnable": mayConsume})
 	if err != nil {
 		return err
 	}

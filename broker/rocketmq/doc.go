@@ -2,7 +2,7 @@
 // and later.
 //
 // A queue is named TOPIC/GROUP: a topic and a consumer group that their owner
-// made. Neither is ever changed. On each broker that has the topic the driver
+// or [Broker.Declare] made. Neither is ever changed. On each broker that has the topic the driver
 // declares
 //
 //	<ns>_parked_TOPIC%GROUP    parked copies, a topic with one queue

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -54,6 +55,17 @@ func (s source) pushRetryTopic() string { return retryPrefix + s.group }
 // retryGuardGroup is the group that a broker looks up before it takes a message for retryTopicV1: whatever follows the prefix.
 func (s source) retryGuardGroup() string { return s.group + "_" + s.topic }
 
+// retryTopicSharers are the other queues that have the same retryTopicV1.
+func (s source) retryTopicSharers() (others []source) {
+	joined := s.retryGuardGroup()
+	for i := 1; i < len(joined)-1; i++ {
+		if joined[i] == '_' && i != len(s.group) {
+			others = append(others, source{topic: joined[i+1:], group: joined[:i]})
+		}
+	}
+	return others
+}
+
 // names builds the names of the driver's own topics.
 type names struct{ ns string }
 
@@ -65,6 +77,12 @@ func (n names) parked(s source) string {
 
 // isParkedTopic reports whether a topic is one of parked messages, where nobody else writes.
 func (n names) isParkedTopic(topic string) bool { return strings.HasPrefix(topic, n.ns+"_parked_") }
+
+// isOurs reports whether a topic is named as one of the driver's.
+func (n names) isOurs(topic string) bool {
+	prefixes := []string{n.tombstoneTopic(""), n.drainMarker(""), n.receiptQueue("")}
+	return n.isParkedTopic(topic) || slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(topic, prefix) })
+}
 
 func (n names) tombstoneTopic(queue string) string { return shortenName(n.ns + "_gone_" + queue) }
 

@@ -60,8 +60,8 @@ func (b *Broker) filterOf(src source) tagFilter {
 }
 
 func boundTags(src source, d broker.Declaration) (tagFilter, error) {
-	if len(d.Bindings) == 0 || len(d.Arguments) > 0 {
-		return nil, unsupported("to create queue %v: use mqadmin. A declaration can only bind tags here", src)
+	if len(d.Arguments) > 0 {
+		return nil, fmt.Errorf("%w: rocketmq: only RabbitMQ's queues have a type or arguments", broker.ErrConfig)
 	}
 	var keys []string
 	for _, binding := range d.Bindings {

@@ -3,6 +3,7 @@ package rocketmq
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -21,8 +22,14 @@ func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declar
 		if err != nil {
 			return nil, err
 		}
+		if err := b.checkDeclaration(ctx, src, *declaration); err != nil {
+			return nil, err
+		}
 	}
 	f, err := b.describeSource(ctx, src)
+	if declaration != nil && errors.Is(err, broker.ErrMissing) {
+		return []string{fmt.Sprintf("not checked: whether this login may create what is missing of queue %v", src)}, nil
+	}
 	if err != nil {
 		return nil, err
 	}

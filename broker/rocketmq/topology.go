@@ -60,7 +60,7 @@ func (f *sourceInfo) ensureRetryTopic(ctx context.Context, at *brokerNode) error
 	}
 	err := at.conn.findGroup(ctx, f.retryGuardGroup())
 	if codeOf(err) == codeNoGroup {
-		err = at.conn.createIdleGroup(ctx, f.retryGuardGroup())
+		err = at.conn.createGroup(ctx, f.retryGuardGroup(), false)
 	}
 	return declareError("group "+f.retryGuardGroup(), at, err)
 }
@@ -68,7 +68,7 @@ func (f *sourceInfo) ensureRetryTopic(ctx context.Context, at *brokerNode) error
 func (a *brokerNode) ensureTopic(ctx context.Context, topic string) error {
 	_, err := a.conn.topicQueues(ctx, topic)
 	if codeOf(err) == codeNoTopic {
-		err = a.conn.createTopic(ctx, topic)
+		err = a.conn.createTopic(ctx, topic, 1)
 	}
 	if err != nil {
 		return declareError("topic "+topic, a, err)

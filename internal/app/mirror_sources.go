@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
@@ -171,7 +172,11 @@ func (s *mirrorSources) list(ctx context.Context, catalog *queues.Catalog) (all 
 		}
 	}
 	for _, name := range s.names {
-		l, err := s.lookUp(ctx, catalog, broker.QueueName(ctx, s.broker, name))
+		checked, err := optional.CheckedQueueName(ctx, s.broker, name)
+		if err != nil {
+			return all, err
+		}
+		l, err := s.lookUp(ctx, catalog, checked)
 		if err != nil {
 			return all, fmt.Errorf("%s: %w", name, err)
 		}

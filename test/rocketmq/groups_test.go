@@ -10,6 +10,7 @@ func TestGroups(t *testing.T) {
 		"tags_select_messages_and_survive_each_failure":            tagsSelect,
 		"a_start_warns_of_the_old_clients_tags":                    tagsOfTheOldClient,
 		"a_pause_sees_the_retention_and_the_doctor_the_backlog":    surveyOfAGroup,
+		"declare_needs_automatic_topics":                           declarationWithoutAutomaticTopics,
 		"a_consumer_that_stops_at_once_is_not_counted":             stoppedConsumer,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -288,6 +288,7 @@ var parts = []part{
 	}},
 	{name: "one-bug", in: makeTestServers | makeTestAll, cores: 0.5, needs: []string{"rabbitmq4", "kafka4"}, steps: []step{
 		{packages: "./test/onebug"},
+		{packages: "./test/firsthour"},
 		{packages: "./test/gcppubsub", run: oneBugSample},
 		{dir: "test/awssqs", packages: "./...", run: oneBugSample},
 	}},

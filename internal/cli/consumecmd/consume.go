@@ -297,19 +297,15 @@ func (c *consumeConfig) check(ctx context.Context, r *cmdutil.Runtime, b app.Bro
 func checkQueuesExist(ctx context.Context, r *cmdutil.Runtime, b app.Broker, queues []*queueFlags) (all error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	_, declares := b.(broker.Declarer)
-	_, filters := b.(optional.Filterer)
 	for _, q := range queues {
 		switch depth, err := b.Depth(ctx, q.name); {
-		case q.declare.Declare && !declares && !filters:
-			return cmdutil.Usagef("--declare works only on RabbitMQ, Kafka and JetStream: leave it out, and create %s with the broker's own tools", q.name)
-		case q.declare.Declare && declares && errors.Is(err, broker.ErrMissing):
+		case q.declare.Declare && errors.Is(err, broker.ErrMissing):
 			r.Notef("%s does not exist, and will be created at the start", q.name)
 		case err == nil:
 			r.Notef("%s exists; messages there now: %d", q.name, depth.Messages)
 		case errors.Is(err, broker.ErrUnsupported):
 			noteUncounted(ctx, r, b, q.name)
-		case errors.Is(err, broker.ErrMissing):
+		case cmdutil.IsAny(err, broker.ErrMissing, broker.ErrMismatch):
 			all = errors.Join(all, err)
 			continue // the grants would only repeat it
 		case cmdutil.IsAny(err, broker.ErrUnreachable, broker.ErrCredentials):

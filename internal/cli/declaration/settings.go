@@ -23,8 +23,8 @@ type Settings struct {
 
 // Add adds the flags of a consumer.
 func (s *Settings) Add(flags *pflag.FlagSet) {
-	flags.BoolVar(&s.Declare, "declare", false, "create the queue and what --bind names, if they are missing (RabbitMQ, Kafka and JetStream)")
-	flags.StringArrayVar(&s.Bindings, "bind", nil, "with --declare, bind the queue to `EXCHANGE=KEY`; on JetStream, STREAM=SUBJECT; on RocketMQ, TOPIC=TAG; on Kafka, only TOPIC=# (repeatable)")
+	flags.BoolVar(&s.Declare, "declare", false, "create the queue and what --bind names, if they are missing")
+	flags.StringArrayVar(&s.Bindings, "bind", nil, "with --declare, bind the queue to `EXCHANGE=KEY`; on JetStream, STREAM=SUBJECT; on RocketMQ, TOPIC=TAG; on Kafka and Pub/Sub, only TOPIC=#; not on SQS (repeatable)")
 	flags.StringVar(&s.ExchangeType, "exchange-type", "", "the `TYPE` of the RabbitMQ exchanges that --bind creates: topic (the default), direct or fanout")
 	flags.BoolVar(&s.TransientExchange, "transient-exchange", false, "the RabbitMQ exchanges that --bind creates are not durable")
 	s.NewQueue.Add(flags)

@@ -52,7 +52,7 @@ func NewPublish(r *cmdutil.Runtime) *cobra.Command {
 	flags.StringVar(&f.producer.Exchange, "exchange", "", "send the message to the exchange, stream or topic with this `NAME`")
 	flags.StringVar(&f.key, "key", "", "the routing `KEY`, subject or tag; on Kafka, SQS and Pub/Sub, also the default ordering key")
 	flags.StringVar(&f.message.OrderingKey, "ordering-key", "", "the `KEY` that messages share if they must stay in order")
-	flags.BoolVar(&f.producer.Declare, "declare", false, "create the queue of --queue if it is missing (RabbitMQ, Kafka and JetStream)")
+	flags.BoolVar(&f.producer.Declare, "declare", false, "create the queue of --queue if it is missing")
 	flags.DurationVar(&f.producer.Timeout, "timeout", 10*time.Second, "how long to wait for the broker")
 	flags.StringArrayVar(&f.headers, "header", nil, "add the text header `NAME=VALUE` (repeatable)")
 	flags.StringVar(&f.message.ID, "id", "", "the message `ID`; default a random UUID")
@@ -156,7 +156,7 @@ func (f *publishFlags) explain(err error) error {
 	case cmdutil.IsAboutEmbeddedBroker(err):
 		return err
 	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "":
-		advice = "if the queue is missing, check its name, or create it: --declare does that on RabbitMQ, Kafka and JetStream"
+		advice = "if the queue is missing, check its name, or create it with --declare"
 	case errors.Is(err, broker.ErrUnrouted):
 		advice = "check --exchange and --key, and that a queue subscribes to them"
 	case errors.Is(err, broker.ErrRefused) && !errors.Is(err, broker.ErrPermission):

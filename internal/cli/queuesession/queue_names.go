@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -35,7 +36,11 @@ func (f *Location) WithQueues(ctx context.Context, r *cmdutil.Runtime, names *[]
 		f.Flags.From = broker.QueueName(ctx, b, f.Flags.From)
 		f.Named = operands{places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{}}
 		for i, name := range *names {
-			(*names)[i] = broker.QueueName(ctx, b, name)
+			checked, err := optional.CheckedQueueName(ctx, b, name)
+			if err != nil {
+				return err
+			}
+			(*names)[i] = checked
 		}
 		if f.Flags.From == "" {
 			if err := f.lookUpOperands(ctx, r, names); err != nil {

@@ -1,0 +1,141 @@
+package awssqs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+var (
+	_ broker.Declarer       = (*Broker)(nil)
+	_ optional.NameChecker  = (*Broker)(nil)
+	_ optional.StartChecker = (*Broker)(nil)
+)
+
+// Declare implements [broker.Declarer]. A new queue keeps its messages for 14 days, and has no redrive policy. Bindings
+// and arguments are refused with [broker.ErrConfig]. An exchange alone is a queue, as it is for [Broker.Publish], or the
+// ARN of an SNS topic that exists.
+func (b *Broker) Declare(ctx context.Context, queue string, d broker.Declaration) error {
+	if err := b.checkOpen(); err != nil {
+		return err
+	}
+	if queue == "" {
+		return b.declareExchanges(ctx, d.Bindings)
+	}
+	missing, err := b.checkDeclaration(ctx, queue, d)
+	if err != nil || !missing {
+		return err
+	}
+	return b.createSource(ctx, queue)
+}
+
+// CheckStart is for holdfast consume --check. It changes nothing.
+func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declaration *broker.Declaration) (warnings []string, err error) {
+	if declaration != nil {
+		missing, err := b.checkDeclaration(ctx, sub.Queue, *declaration)
+		if err != nil {
+			return nil, err
+		}
+		if missing { // an emulator would take a probe for a real request
+			return []string{"not checked: whether this login may create and use queue " + nameOf(sub.Queue)}, nil
+		}
+	}
+	return nil, b.CheckGrants(ctx, broker.Needs{Role: broker.RoleConsumer, Queue: sub.Queue})
+}
+
+func (b *Broker) declareExchanges(ctx context.Context, bindings []broker.Binding) error {
+	for _, binding := range bindings {
+		var err error
+		switch {
+		case binding.Exchange == "":
+			err = refuseDeclaration("an exchange needs a name")
+		case serviceOf(binding.Exchange) != "":
+			err = b.checkTopicExists(ctx, binding.Exchange)
+		default:
+			err = b.Declare(ctx, binding.Exchange, broker.Declaration{})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *Broker) checkTopicExists(ctx context.Context, target string) error {
+	_, err := b.client.topicKey(ctx, target)
+	switch {
+	case serviceOf(target) != serviceSNS, errors.Is(err, broker.ErrUnrouted):
+		return refuseDeclaration("declare creates only queues, not %.300q: create it with AWS's tools, and leave out declare", target)
+	case errors.Is(err, broker.ErrPermission): // a publisher needs no such grant, and its first message shows a missing topic
+		return nil
+	}
+	return err
+}
+
+// checkDeclaration refuses what cannot be declared, and reports whether the queue must be created.
+func (b *Broker) checkDeclaration(ctx context.Context, queue string, d broker.Declaration) (missing bool, err error) {
+	if len(d.Arguments) > 0 {
+		return false, refuseDeclaration("only RabbitMQ's queues have a type or arguments")
+	}
+	if len(d.Bindings) > 0 {
+		return false, refuseDeclaration("SQS has no bindings: leave out the one to %.100q, and publish to the queue, or subscribe it to an SNS topic yourself",
+			d.Bindings[0].Exchange)
+	}
+	if err := b.names.checkQueue(queue); errors.Is(err, broker.ErrMissing) {
+		return false, refuseDeclaration("a queue's name has letters, digits, - and _, and at most one /, unlike %.200q", queue)
+	} else if err != nil {
+		return false, err
+	}
+	_, url, err := b.queueAttributes(ctx, queue)
+	switch {
+	case errors.Is(err, broker.ErrMissing):
+		return true, b.checkNewQueue(queue, d)
+	case url == "", err != nil && !errors.Is(err, broker.ErrPermission):
+		return false, err
+	case nameOf(queue) != queue: // a URL or an ARN is unmistakable, and the lookup has checked a name with a slash
+		return false, nil
+	}
+	return false, b.checkNotDeclaredOtherwise(ctx, queue, url)
+}
+
+func (b *Broker) checkNewQueue(queue string, d broker.Declaration) error {
+	switch {
+	case prefixOf(queue) != "":
+		return refuseDeclaration("queue %.300q is missing, and declare creates a queue only by its name, in your own account", queue)
+	case b.names.isOurs(queue):
+		return refuseDeclaration("%s is the name of another queue's parked or hold queue: choose another ending", nameOf(queue))
+	case d.Ordered && !isFIFO(queue):
+		return refuseDeclaration("only a FIFO queue keeps an order: call it %s%s", queue, fifoSuffix)
+	}
+	return nil
+}
+
+func (b *Broker) createSource(ctx context.Context, queue string) error {
+	a := ownQueueAttributes(&sourceInfo{fifo: isFIFO(queue)})
+	var tags map[string]string
+	if hasSlash(queue) {
+		tags = map[string]string{tagName: queue}
+	}
+	url, err := b.client.create(ctx, nameOf(queue), a, tags)
+	if errors.Is(err, broker.ErrPermission) && tags != nil {
+		return fmt.Errorf("%w; a name with a / also needs sqs:TagQueue", err)
+	}
+	if err != nil {
+		return err
+	}
+	// SQS also reports success if somebody else has just created the queue.
+	if err := b.checkNotDeclaredOtherwise(ctx, queue, url); err != nil && !errors.Is(err, broker.ErrMissing) {
+		return err
+	}
+	b.cacheURL(queue, url) // SQS may not know it yet when it is asked
+	declarelog.Createdf(ctx, "queue %s, which keeps messages for 14 days and has no redrive policy", nameOf(queue))
+	return nil
+}
+
+func refuseDeclaration(format string, args ...any) error {
+	return fmt.Errorf("%w: awssqs: %s", broker.ErrConfig, fmt.Sprintf(format, args...))
+}

@@ -1,0 +1,233 @@
+package gcppubsub
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+var (
+	_ broker.Declarer       = (*Broker)(nil)
+	_ optional.NameChecker  = (*Broker)(nil)
+	_ optional.StartChecker = (*Broker)(nil)
+)
+
+// declaredDeliveryLimit is the highest that Pub/Sub allows, and so needs the fewest copies.
+const declaredDeliveryLimit = 100
+
+// Declare implements [broker.Declarer]. A new subscription belongs to the topic that its name or its binding gives, or
+// else to the topic of its own id. It never expires, and has a dead-letter policy, without which Pub/Sub counts no
+// crash. An existing subscription of another topic is refused with [broker.ErrMismatch].
+func (b *Broker) Declare(ctx context.Context, queue string, d broker.Declaration) error {
+	c, err := b.connection(ctx)
+	if err != nil {
+		return err
+	}
+	if queue == "" {
+		for _, binding := range d.Bindings {
+			if _, err := b.declareTopic(ctx, c, b.names.topic(binding.Exchange)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	src, missing, err := b.checkDeclaration(ctx, c, queue, d)
+	if err != nil || !missing {
+		return err
+	}
+	return b.createSource(ctx, c, src, d.Ordered)
+}
+
+// CheckStart is for holdfast consume --check. It changes nothing.
+func (b *Broker) CheckStart(ctx context.Context, sub broker.Subscription, declaration *broker.Declaration) (warnings []string, err error) {
+	if declaration != nil {
+		c, err := b.connection(ctx)
+		if err != nil {
+			return nil, err
+		}
+		src, missing, err := b.checkDeclaration(ctx, c, sub.Queue, *declaration)
+		if err != nil {
+			return nil, err
+		}
+		if missing {
+			return []string{"not checked: whether this login may create and use subscription " + src.queue + " and its topic"}, nil
+		}
+	}
+	return nil, b.CheckGrants(ctx, broker.Needs{Role: broker.RoleConsumer, Queue: sub.Queue})
+}
+
+// checkDeclaration refuses what cannot be declared, and reports whether the subscription must be created. If so, src has its topic.
+func (b *Broker) checkDeclaration(ctx context.Context, c *conn, queue string, d broker.Declaration) (src source, missing bool, err error) {
+	src, err = b.names.declaredSource(queue, d)
+	if err != nil {
+		return src, false, err
+	}
+	_, err = c.sourceSubscription(ctx, src)
+	switch {
+	case !errors.Is(err, broker.ErrMissing):
+		return src, false, err
+	case src.queue == src.path:
+		return src, true, refuseDeclaration("subscription %s is missing, and declare creates nothing in another project", src.path)
+	case b.names.isReserved(src.queue):
+		return src, true, errReserved(src.queue)
+	}
+	src.namedTopic = cmp.Or(src.namedTopic, b.names.topic(src.queue))
+	if _, err := b.findDeclaredTopic(ctx, c, src.namedTopic); err != nil {
+		return src, true, err
+	}
+	return src, true, checkDeadLetterName(ctx, c, b.names.ownQueue(src, deadSuffix))
+}
+
+// declaredSource is source, with the topic of the bindings.
+func (n names) declaredSource(queue string, d broker.Declaration) (source, error) {
+	src, err := n.source(queue)
+	if err != nil {
+		return src, err
+	}
+	if len(d.Arguments) > 0 {
+		return src, refuseDeclaration("only RabbitMQ's queues have a type or arguments")
+	}
+	wholeTopic := []string{"", "#", ">"}
+	for _, binding := range d.Bindings {
+		topic := src.namedTopic
+		if binding.Exchange != "" {
+			topic = n.topic(binding.Exchange)
+		}
+		switch {
+		case src.namedTopic != "" && topic != src.namedTopic:
+			return src, refuseDeclaration("a subscription has one topic, so %s cannot be bound to both %.100q and %.100q", queue, n.shortTopic(src.namedTopic), binding.Exchange)
+		case len(binding.Arguments) > 0:
+			return src, refuseDeclaration("only RabbitMQ's bindings have arguments")
+		case !slices.Contains(wholeTopic, strings.TrimPrefix(binding.Key, n.shortTopic(topic)+".")):
+			return src, refuseDeclaration("a declared subscription gets all messages of its topic, not only %.100q: bind the key #, or create it yourself, with a filter", binding.Key)
+		}
+		src.namedTopic = topic
+	}
+	return src, nil
+}
+
+// checkDeadLetterName refuses an existing subscription that has the name for the dead letters, and would not keep them.
+func checkDeadLetterName(ctx context.Context, c *conn, dead ownQueue) error {
+	have, err := c.subscription(ctx, dead.subscription())
+	if errors.Is(err, broker.ErrMissing) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if flaw := lossReason(have, dead.topic()); flaw != "" {
+		return fmt.Errorf("gcppubsub: subscription %s should keep the new queue's dead letters, but %s: %w; choose another name", dead.id, flaw, broker.ErrMismatch)
+	}
+	return nil
+}
+
+// findDeclaredTopic returns nil for a missing topic that may be created.
+func (b *Broker) findDeclaredTopic(ctx context.Context, c *conn, path string) (*pubsubpb.Topic, error) {
+	id := path[strings.LastIndexByte(path, '/')+1:]
+	if !validLengthAndID(id) || path != b.names.topic(id) && !strings.HasSuffix(path, "/topics/"+id) {
+		return nil, refuseDeclaration("%.200q is not a valid name for a topic", b.names.shortTopic(path))
+	}
+	topic, err := c.findTopic(ctx, path)
+	switch {
+	case err != nil, topic != nil:
+		return topic, err
+	case path != b.names.topic(id):
+		return nil, refuseDeclaration("topic %.200q is missing, and declare creates nothing in another project", path)
+	case b.names.isReserved(id):
+		return nil, errReserved(id)
+	}
+	return nil, nil
+}
+
+// declareTopic returns the topic if it was there already.
+func (b *Broker) declareTopic(ctx context.Context, c *conn, path string) (*pubsubpb.Topic, error) {
+	topic, err := b.findDeclaredTopic(ctx, c, path)
+	if err != nil || topic != nil {
+		return topic, err
+	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	_, err = c.topics.CreateTopic(ctx, &pubsubpb.Topic{Name: path}, noRetry)
+	if statusCode(err) == codes.AlreadyExists {
+		return nil, nil
+	}
+	if err == nil {
+		declarelog.Createdf(ctx, "topic %s", b.names.shortTopic(path))
+	}
+	return nil, classify("make topic "+path, "pubsub.topics.create", err)
+}
+
+// createSource creates the subscription last, so that the next declaration finishes one that was interrupted.
+func (b *Broker) createSource(ctx context.Context, c *conn, src source, ordered bool) error {
+	topic, err := b.declareTopic(ctx, c, src.namedTopic)
+	if err != nil {
+		return err
+	}
+	dead := b.names.ownQueue(src, deadSuffix)
+	if err := b.declareDeadLetters(ctx, c, dead, topic); err != nil {
+		return err
+	}
+	want := b.lastingSubscription(src.path, src.namedTopic)
+	want.EnableMessageOrdering = ordered
+	want.DeadLetterPolicy = &pubsubpb.DeadLetterPolicy{DeadLetterTopic: dead.topic(), MaxDeliveryAttempts: declaredDeliveryLimit}
+	have, err := c.makeSubscription(ctx, want)
+	if err != nil {
+		return err
+	}
+	if err := src.checkTopic(have); err != nil { // somebody else was faster
+		return err
+	}
+	order := "without"
+	if have.GetEnableMessageOrdering() {
+		order = "with"
+	}
+	declarelog.Createdf(ctx, "subscription %s of topic %s, %s message ordering and with the dead-letter topic %s", src.queue, b.names.shortTopic(src.namedTopic), order, dead.id)
+	if b.conf.Emulator == "" {
+		declarelog.Warnf(ctx, "Pub/Sub counts no crash until its service agent has roles/pubsub.subscriber on %s and %s, and roles/pubsub.publisher on topic %s: see holdfast provision",
+			src.queue, b.names.ownQueue(src, backSuffix).id, dead.id)
+	}
+	return nil
+}
+
+// declareDeadLetters creates a dead-letter topic like the source's, and the subscription without which it keeps nothing.
+func (b *Broker) declareDeadLetters(ctx context.Context, c *conn, dead ownQueue, like *pubsubpb.Topic) error {
+	if _, err := c.subscription(ctx, dead.subscription()); !errors.Is(err, broker.ErrMissing) {
+		return err
+	}
+	if err := c.makeTopic(ctx, dead.topic(), func() (*pubsubpb.Topic, error) { return like, nil }); err != nil {
+		return err
+	}
+	if _, err := c.makeSubscription(ctx, b.lastingSubscription(dead.subscription(), dead.topic())); err != nil {
+		return err
+	}
+	declarelog.Createdf(ctx, "subscription %s and its topic, for dead letters", dead.id)
+	return nil
+}
+
+// lastingSubscription stays when nobody consumes it. By default, Pub/Sub deletes one after 31 days.
+func (b *Broker) lastingSubscription(name, topic string) *pubsubpb.Subscription {
+	return &pubsubpb.Subscription{
+		Name: name, Topic: topic, AckDeadlineSeconds: int32(ownAckDeadline / time.Second),
+		MessageRetentionDuration: durationpb.New(max(b.conf.Retention, DefaultRetention)), ExpirationPolicy: &pubsubpb.ExpirationPolicy{},
+	}
+}
+
+func errReserved(id string) error {
+	return refuseDeclaration("%s is a name that Holdfast needs for another subscription's failed messages: choose another ending", id)
+}
+
+func refuseDeclaration(format string, args ...any) error {
+	return fmt.Errorf("%w: gcppubsub: %s", broker.ErrConfig, fmt.Sprintf(format, args...))
+}

@@ -1,0 +1,167 @@
+package rocketmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
+)
+
+var _ broker.Declarer = (*Broker)(nil)
+
+const (
+	// templateTopic is on each broker that lets clients create topics.
+	templateTopic = "TBW102"
+
+	// declaredQueues is what RocketMQ's own clients give a topic that they create.
+	declaredQueues = 4
+
+	routePollInterval = 100 * time.Millisecond
+)
+
+// Declare implements [broker.Declarer]. It creates a missing topic on the brokers that have autoCreateTopicEnable, and a
+// missing group on the topic's brokers. The keys of the bindings are tags, which only a consumer applies.
+func (b *Broker) Declare(ctx context.Context, queue string, d broker.Declaration) error {
+	if queue == "" {
+		for _, binding := range d.Bindings {
+			if _, err := b.declareTopic(ctx, binding.Exchange); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	src, err := parseSource(queue)
+	if err != nil {
+		return err
+	}
+	if err := b.checkDeclaration(ctx, src, d); err != nil {
+		return err
+	}
+	nodes, err := b.declareTopic(ctx, src.topic)
+	if err != nil {
+		return err
+	}
+	for _, at := range nodes {
+		if err := at.declareGroup(ctx, src); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkDeclaration refuses what cannot be declared. It changes nothing.
+func (b *Broker) checkDeclaration(ctx context.Context, src source, d broker.Declaration) error {
+	if _, err := boundTags(src, d); err != nil {
+		return err
+	}
+	if d.Ordered {
+		return unsupported("to declare queue %v for a strict order, which RocketMQ does not keep for consumers that pop", src)
+	}
+	nodes, _, err := b.topicNodes(ctx, src.topic)
+	if err != nil {
+		return err
+	}
+	return b.checkRetryTopicIsOwn(ctx, nodes[0], src)
+}
+
+// topicNodes returns the brokers that have a topic, or else those on which it may be created.
+func (b *Broker) topicNodes(ctx context.Context, topic string) (nodes []*brokerNode, missing bool, err error) {
+	if !validName(topic) || len(topic) > maxTopic {
+		return nil, false, fmt.Errorf("%w: rocketmq: %.200q is not a valid name for a topic", broker.ErrConfig, topic)
+	}
+	nodes, _, err = b.cluster.nodes(ctx, topic)
+	if !errors.Is(err, broker.ErrMissing) {
+		return nodes, false, err
+	}
+	if b.names.isOurs(topic) {
+		return nil, true, fmt.Errorf("%w: rocketmq: %s is a name for Holdfast's own topics: choose another", broker.ErrConfig, topic)
+	}
+	nodes, _, err = b.cluster.nodes(ctx, templateTopic)
+	if errors.Is(err, broker.ErrMissing) { // it stays a missing topic: a broker that has just started may not have registered yet
+		err = fmt.Errorf("rocketmq: topic %s: %w, and declare cannot create it, because no broker has autoCreateTopicEnable=true: create it with mqadmin updateTopic",
+			topic, broker.ErrMissing)
+	}
+	return nodes, true, err
+}
+
+// checkRetryTopicIsOwn refuses a queue that would share its retry topic with one that Holdfast consumes, as c/a_b would
+// with b_c/a. A queue that Holdfast has consumed before goes on.
+func (b *Broker) checkRetryTopicIsOwn(ctx context.Context, at *brokerNode, src source) error {
+	for _, other := range src.retryTopicSharers() {
+		taken, err := at.hasTopic(ctx, b.names.parked(other))
+		if err != nil {
+			return err
+		}
+		if !taken {
+			continue
+		}
+		if consumed, err := at.hasTopic(ctx, b.names.parked(src)); consumed || err != nil {
+			return err
+		}
+		if settings, err := at.conn.configuration(ctx); settings.newRetryTopics || err != nil {
+			return err
+		}
+		return fmt.Errorf("rocketmq: queues %v and %v would share the retry topic %s: %w; choose another name", src, other, src.retryTopicV1(), broker.ErrMismatch)
+	}
+	return nil
+}
+
+// declareTopic returns the brokers that have the topic.
+func (b *Broker) declareTopic(ctx context.Context, topic string) ([]*brokerNode, error) {
+	nodes, missing, err := b.topicNodes(ctx, topic)
+	if err != nil || !missing {
+		return nodes, err
+	}
+	for _, at := range nodes {
+		exists, err := at.hasTopic(ctx, topic) // the request that creates a topic would also change one
+		if err != nil {
+			return nil, err
+		}
+		if exists {
+			continue
+		}
+		if err := at.conn.createTopic(ctx, topic, declaredQueues); err != nil {
+			return nil, declareError("topic "+topic, at, err)
+		}
+		declarelog.Createdf(ctx, "topic %s on broker %s, with %d message queues", topic, at.name, declaredQueues)
+	}
+	return nodes, b.awaitRoute(ctx, topic)
+}
+
+// awaitRoute waits until the name servers know a new topic.
+func (b *Broker) awaitRoute(ctx context.Context, topic string) error {
+	waiting, cancel := context.WithTimeout(ctx, b.conf.CallTimeout)
+	defer cancel()
+	for {
+		if _, err := b.cluster.route(ctx, topic); !errors.Is(err, broker.ErrMissing) {
+			return err
+		}
+		if !wait.Sleep(waiting, routePollInterval) {
+			return fmt.Errorf("rocketmq: the name servers do not know the new topic %s yet: %w", topic, broker.ErrUnreachable)
+		}
+	}
+}
+
+func (a *brokerNode) declareGroup(ctx context.Context, src source) error {
+	err := a.conn.findGroup(ctx, src.group)
+	if codeOf(err) != codeNoGroup {
+		return classify(fmt.Sprintf("find consumer group %s on broker %s", src.group, a.name), err)
+	}
+	if err := a.conn.createGroup(ctx, src.group, true); err != nil {
+		return declareError("group "+src.group, a, err)
+	}
+	declarelog.Createdf(ctx, "consumer group %s on broker %s, which starts at the first message of topic %s", src.group, a.name, src.topic)
+	return nil
+}
+
+func (a *brokerNode) hasTopic(ctx context.Context, topic string) (bool, error) {
+	_, err := a.conn.topicQueues(ctx, topic)
+	if codeOf(err) == codeNoTopic {
+		return false, nil
+	}
+	return err == nil, classify(fmt.Sprintf("find topic %s on broker %s", topic, a.name), err)
+}

@@ -1,8 +1,10 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -74,6 +76,9 @@ func withTelemetry(cfg holdfast.ConsumerConfig, t Telemetry) holdfast.ConsumerCo
 
 func (p *parts) addRelay(c Config) (err error) {
 	if c.Relay == nil {
+		if c.Store != nil {
+			p.workers = append(p.workers, func(ctx context.Context) error { return checkTables(ctx, c.Store) })
+		}
 		return nil
 	}
 	cfg := *c.Relay
@@ -105,6 +110,7 @@ func (p *parts) addPruning(c Config) error {
 		}
 		p.workers = append(p.workers, func(ctx context.Context) error {
 			p.awaitConsumers(ctx)
+			warnOfUnknownName(ctx, c.Store, name, cmp.Or(retention.Logger, slog.Default()))
 			return inbox.KeepPruned(ctx, c.Store, name, retention)
 		})
 	}

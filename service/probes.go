@@ -17,7 +17,7 @@ const (
 	readHeaderTimeout = 10 * time.Second
 
 	// shutdownTimeout is how long the last requests may take.
-	shutdownTimeout = time.Second
+	shutdownTimeout = 5 * time.Second
 )
 
 // stopCheck makes a service unready from the moment that its context ends.

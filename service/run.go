@@ -19,8 +19,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"sync"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/outbox"
 )
 
 // flushTimeout is how long the relay may go on after the consumers. With their default grace, it fits into the 30 s that
@@ -35,7 +38,8 @@ const flushTimeout = 5 * time.Second
 //  1. The service is no longer ready.
 //  2. Running handlers finish within their Grace. Tasks and pruning end.
 //  3. The relay gets 5 s to publish what they have added, and then stops. Rows that are left wait for the next relay.
-//  4. The probes stop.
+//     If its database does not answer, Run does not wait for the relay's last calls.
+//  4. The listener closes, and running requests get 5 s.
 func Run(ctx context.Context, c Config) error {
 	p, err := newParts(c)
 	if err != nil {
@@ -65,6 +69,10 @@ func Run(ctx context.Context, c Config) error {
 	<-running.Done()
 	workersErr := workers.stop()
 	p.flush(ctx)
+	if p.relay != nil && p.relay.Status().State == outbox.RelayDatabase { // it can record nothing, and its calls end by their timeouts
+		relay.cancel()
+		return errors.Join(workersErr, probes.stop())
+	}
 	return errors.Join(workersErr, relay.stop(), probes.stop())
 }
 
@@ -98,7 +106,8 @@ func newStage(ctx context.Context, onError func()) *stage {
 func (s *stage) start(run func(context.Context) error) {
 	s.running.Go(func() {
 		err := run(s.ctx)
-		if err == nil || err == s.ctx.Err() { //nolint:errorlint // a wrapped one may report work that was cut off
+		hasStopped := err == s.ctx.Err() || err == http.ErrServerClosed && s.ctx.Err() != nil //nolint:errorlint // a wrapped one may report work that was cut off
+		if err == nil || hasStopped {
 			return
 		}
 		s.mu.Lock()

@@ -243,3 +243,52 @@ func captureLog(t *testing.T) *strings.Builder {
 	t.Cleanup(func() { log.SetOutput(before) })
 	return &text
 }
+
+func TestAServiceWithoutARelayEndsIfItsTablesAreMissing(t *testing.T) {
+	f := newFixture(t, func(context.Context, *holdfast.Message) error { return nil })
+	f.must(f.db.Rollback(t.Context()))
+	f.Relay = nil
+	_, result := f.start()
+	if err := result(); !errors.Is(err, store.ErrSchema) {
+		t.Errorf("Run has returned %v", err)
+	}
+}
+
+func TestAServerAmongTheTasksStopsWithoutAnError(t *testing.T) {
+	f := newFixture(t, func(context.Context, *holdfast.Message) error { return nil })
+	f.Tasks = append(f.Tasks, func(ctx context.Context) error {
+		<-ctx.Done()
+		return http.ErrServerClosed
+	})
+	stop, result := f.start()
+	f.awaitReady()
+	stop()
+	f.must(result())
+}
+
+// frozenOutbox fails once, and then hangs until the test ends.
+type frozenOutbox struct {
+	store.Outbox
+	thawed <-chan struct{}
+	calls  atomic.Int64
+}
+
+func (o *frozenOutbox) Check(context.Context) error {
+	if o.calls.Add(1) > 1 {
+		<-o.thawed
+	}
+	return store.ErrUnreachable
+}
+
+func TestAStopDoesNotWaitForARelayWhoseDatabaseHangs(t *testing.T) {
+	f := newFixture(t, func(context.Context, *holdfast.Message) error { return nil })
+	frozen := &frozenOutbox{Outbox: f.db, thawed: t.Context().Done()}
+	f.Relay.Outbox = frozen
+	stop, result := f.start()
+	testenv.Eventually(t, patience, "a call hangs", func() bool { return frozen.calls.Load() > 1 })
+	stop()
+	ended := make(chan error, 1)
+	go func() { ended <- result() }()
+	testenv.Eventually(t, patience, "Run returns", func() bool { return len(ended) > 0 })
+	f.must(<-ended)
+}

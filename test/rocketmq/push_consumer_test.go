@@ -66,7 +66,7 @@ func TestReplay_returns_dead_letters_to_their_push_consumer_alone(t *testing.T) 
 	failing, neighbour := filepath.Join(dir, "failing.log"), filepath.Join(dir, "neighbour.log")
 	stop := s.server.startPushConsumer(t, queue, failing, "paid")
 	awaitDepth(t, b, "%DLQ%"+group, 2)
-	s.cli(t, dir).Run(0, []string{"peek", queue}, "%DLQ%"+group, "first")
+	s.cli(t, dir).Run(0, []string{"peek", queue}, "maxReconsumeTimes", "first")
 
 	s.cli(t, dir).Run(0, []string{"replay", queue, "--limit", "1", "--yes"}, "replayed 1")
 	awaitLog(failing, " of "+topic+" with paid")
@@ -81,6 +81,7 @@ func TestReplay_returns_dead_letters_to_their_push_consumer_alone(t *testing.T) 
 
 	// This group would process any copy that has gone to the topic.
 	publish("good", "last")
+	s.declare(t, topic+"/neighbour")
 	s.server.startPushConsumer(t, topic+"/neighbour", neighbour, "*")
 	awaitDepth(t, b, "%DLQ%neighbour", 2)
 	if all := awaitLog(neighbour, "processed last"); strings.Count(all, "processed") != 1 {

@@ -1,0 +1,48 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+const (
+	checkTimeout  = 5 * time.Second
+	checkInterval = time.Second
+)
+
+// checkTables is for a service without a relay, which would otherwise be ready while each of its messages fails. It waits
+// out an outage of the database.
+func checkTables(ctx context.Context, tables store.Outbox) error {
+	for {
+		bounded, cancel := context.WithTimeout(ctx, checkTimeout)
+		err := tables.Check(bounded)
+		cancel()
+		switch {
+		case err == nil, errors.Is(err, store.ErrNoRelay):
+			return nil
+		case errors.Is(err, store.ErrSchema), errors.Is(err, store.ErrRefused), errors.Is(err, store.ErrConfig):
+			return fmt.Errorf("service: %w", err)
+		case !wait.Sleep(ctx, checkInterval):
+			return nil
+		}
+	}
+}
+
+// warnOfUnknownName catches a typo, with which pruning would succeed and remove nothing.
+func warnOfUnknownName(ctx context.Context, records store.Inbox, name string, logger *slog.Logger) {
+	all, _ := records.Inboxes(ctx) // pruning reports a database that fails
+	var names []string
+	for _, in := range all {
+		names = append(names, in.Consumer)
+	}
+	if len(names) > 0 && !slices.Contains(names, name) {
+		logger.WarnContext(ctx, "holdfast: the inbox has no records of the name to prune", "consumer", name, "names", names)
+	}
+}

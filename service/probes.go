@@ -54,14 +54,14 @@ func listen(address string, handler http.Handler) (serve func(context.Context) e
 	if err != nil {
 		return nil, fmt.Errorf("service: Config.Listen: %w", err)
 	}
-	slog.Info("holdfast: serving the probes", "address", listener.Addr().String())
+	slog.Info("holdfast: serving the health endpoints", "address", listener.Addr().String())
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: readHeaderTimeout}
 	return func(ctx context.Context) error {
 		ended := make(chan error, 1)
 		go func() { ended <- server.Serve(listener) }()
 		select {
 		case err := <-ended:
-			return errors.Join(fmt.Errorf("service: serving the probes: %w", err), server.Close())
+			return errors.Join(fmt.Errorf("service: serving the health endpoints: %w", err), server.Close())
 		case <-ctx.Done():
 		}
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
@@ -70,7 +70,7 @@ func listen(address string, handler http.Handler) (serve func(context.Context) e
 			_ = server.Close() // a slow request is no failure of the service
 		}
 		if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("service: serving the probes: %w", err)
+			return fmt.Errorf("service: serving the health endpoints: %w", err)
 		}
 		return nil
 	}, nil

@@ -29,7 +29,7 @@ func TestGeneratedSettings(t *testing.T) {
 	var text string
 	for _, file := range []configFile{
 		{"serve", serveMistakes, []string{"run/serve.md", "run/access.md", "run/monitoring.md"}},
-		{"consume", consumeMistakes, []string{"consume/http.md"}},
+		{"consume", consumeMistakes, []string{"consume/http.md", "outbox/sql.md"}},
 	} {
 		rows := file.rows(t, nil)
 		if rows == "" {

@@ -24,7 +24,7 @@ func TestProgram(t *testing.T) {
 			if fifo {
 				e.PublishKeyed = func(t *testing.T, queue, key string, m *broker.Message) { s.publishTo(t, queue, key, string(m.Body)) }
 			}
-			program.Run(t, e, fifo)
+			program.RunOnGivenQueues(t, e, fifo)
 		})
 	}
 }

@@ -19,5 +19,5 @@ func TestProgram(t *testing.T) {
 	s := newTestEnv(t, ordered)
 	e := env(s)
 	e.PublishKeyed = s.send
-	program.Run(t, e, true)
+	program.RunOnGivenQueues(t, e, true)
 }

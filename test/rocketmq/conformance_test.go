@@ -30,7 +30,7 @@ func TestSuite(t *testing.T) {
 	server := Start(t)
 	t.Run("drain_of_a_new_topic", func(t *testing.T) { drainOfANewTopic(t, newTestEnv(t, server)) })
 	t.Run("pruning_sees_another_namespace", func(t *testing.T) { pruningSeesAnotherNamespace(t, newTestEnv(t, server)) })
-	t.Run("program", func(t *testing.T) { program.Run(t, Env(t, "RocketMQ", server, 1), false) })
+	t.Run("program", func(t *testing.T) { program.RunOnGivenQueues(t, Env(t, "RocketMQ", server, 1), false) })
 	t.Run("producer", func(t *testing.T) { producertest.Run(t, Env(t, "RocketMQ", server, 1)) })
 	found.Add(brokertest.Run(t, Env(t, "RocketMQ", server, 1)))
 }

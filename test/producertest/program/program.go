@@ -34,7 +34,19 @@ const patience = 2 * time.Minute
 var TopicPrefix = fmt.Sprintf("shop%d-", os.Getpid())
 
 // Run runs one service, which does not know its broker. ordered says whether the queues can keep a strict order.
-func Run(t *testing.T, env brokertest.Env, ordered bool) {
+func Run(t *testing.T, env brokertest.Env, ordered bool) { run(t, setup{env, true}, ordered) }
+
+// RunOnGivenQueues is Run on the queues of env, whose settings a declaration cannot give.
+func RunOnGivenQueues(t *testing.T, env brokertest.Env, ordered bool) {
+	run(t, setup{env, false}, ordered)
+}
+
+type setup struct {
+	brokertest.Env
+	declares bool
+}
+
+func run(t *testing.T, env setup, ordered bool) {
 	t.Run("routes_by_type_and_orders_by_key", func(t *testing.T) { newProgram(t, env, ordered).routeAndOrder(ordered) })
 	t.Run("keeps_the_producers_key", func(t *testing.T) {
 		p := newProgram(t, env, false)
@@ -76,12 +88,12 @@ type program struct {
 	tables               *sqlite.Store
 }
 
-func newProgram(t *testing.T, env brokertest.Env, ordered bool) *program {
+func newProgram(t *testing.T, env setup, ordered bool) *program {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	p := &program{T: t, ctx: ctx, broker: env.Open(t).(programBroker)}
 	t.Cleanup(func() { _ = p.broker.Close() })
-	if declarer, ok := p.broker.(broker.Declarer); ok {
+	if declarer, ok := p.broker.(broker.Declarer); ok && env.declares {
 		p.topic = TopicPrefix + strings.ToLower(rand.Text()[:6])
 		p.queue = p.topic + "/books-" + p.topic
 		p.declare = &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: p.topic, Key: "#"}}, Ordered: ordered}

@@ -60,6 +60,14 @@ func (r *reader) readme() (program string, lines []string) {
 	return blocks[1], lines
 }
 
+// printedReplay returns the README's command for the replay, without its comment.
+func (r *reader) printedReplay() string {
+	text, err := os.ReadFile(root + "/README.md")
+	r.must(err)
+	line := regexp.MustCompile(`(?m)^holdfast replay [^#\n]*`).FindString(string(text))
+	return strings.ReplaceAll(line, "shop/orders", r.queue)
+}
+
 func (r *reader) run(code int, line string, texts ...string) {
 	r.T.Helper()
 	r.Run(code, []string{line}, texts...)

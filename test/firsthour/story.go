@@ -22,6 +22,9 @@ const (
 	Cause = "negative amount"
 )
 
+// parkingCheck matches the two lines that the README has its reader delete.
+var parkingCheck = regexp.MustCompile(`(?m)^ +if .*\n +raise .*\n`)
+
 // Broker is an empty broker. Its functions use the broker's own client.
 type Broker struct {
 	URL string
@@ -60,11 +63,11 @@ func Run(t *testing.T, b Broker) {
 	r.run(0, parked, Cause, "holdfast replay")
 	r.consoleShowsTheCause()
 
-	r.write("app.py", strings.Replace(program, `< 0`, `< -100`, 1))
+	r.write("app.py", parkingCheck.ReplaceAllString(program, ""))
 	r.start(python, "fixed.log")
 	b.Publish(`{"id":3,"cents":300}`)
 	r.await("the fixed program runs", func() bool { return r.read("invoices/3") == "300" })
-	r.run(b.WaitCode, "holdfast replay "+r.queue+" --yes --wait", "replayed 1", cmp.Or(b.WaitResult, "processed")+" 1")
+	r.run(b.WaitCode, r.printedReplay()+" --yes", "replayed 1", cmp.Or(b.WaitResult, "processed")+" 1")
 	r.await("the first order is billed", func() bool { return r.read("invoices/1") == "-5" })
 	r.run(0, parked, "!"+Cause)
 }

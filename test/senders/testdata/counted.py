@@ -7,7 +7,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).parents[3] / "packages" / "python"))
 
-from holdfast_mq import App, Message  # noqa: E402
+from holdfast_mq import App, Message
 
 app = App()
 

@@ -109,8 +109,8 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 		t.Expires = t.Expires || depth.Keeps > 0
 		t.Ready = depth.Messages
 		t.Consumers = depth.Consumers
-		if reporter, can := w.sifter.(outcome.UnsettledReporter); can && time.Since(w.silence.SentAt) > w.silence.Patience/2 {
-			t.Unsettled = reporter.Unsettled(ctx, t.Queue)
+		if time.Since(w.silence.SentAt) > w.silence.Patience/2 {
+			t.Unsettled = w.isUnsettled(ctx, t.Queue)
 		}
 		switch {
 		case err != nil, depth.Retained:
@@ -120,12 +120,19 @@ func (w *replayWait) silencePassed(ctx context.Context) bool {
 		case t.Ready == 0 && t.Consumers == 0:
 			t.EmptyAt = t.At
 		}
-		if !isOurs { // ours neither leaves a failed message to its lease, nor hides it from the count
+		if !isOurs { // ours does not leave a failed message to its lease
 			redelivers = max(redelivers, depth.Redelivers)
 		}
 		seen = append(seen, *t)
 	}
 	return len(seen) > 0 && w.silence.Observe(time.Now(), w.silence.Patience+min(redelivers, outcome.Timeout), seen)
+}
+
+func (w *replayWait) isUnsettled(ctx context.Context, queue string) bool {
+	if reporter, can := w.sifter.(outcome.UnsettledReporter); can {
+		return reporter.Unsettled(ctx, queue)
+	}
+	return w.hasOurConsumer(queue) && w.mayRetryUnseen(ctx, queue)
 }
 
 type watchedPlace struct {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/rules/outcome"
 )
@@ -44,22 +45,33 @@ func (f *Following) hasOurConsumer(queue string) bool {
 	return f.places != nil && f.holds[f.places.HoldPlace(queue)]
 }
 
-// backoffOf assumes the default schedule if the times of a message include holds or an earlier replay.
+// backoffOf takes at least the default schedule for the attempts of a message. Its own times may show less, because a retry
+// on these brokers records nothing, or more, because of holds or an earlier replay.
 func backoffOf(m *broker.Stored) outcome.Failure {
 	c := m.Capture
 	if c == nil {
 		return outcome.Failure{}
 	}
-	if c.Lap == 0 && ReplayID(m) == "" {
-		return outcome.Failure{Began: c.FirstFailedAt, Ended: c.FailedAt, Attempts: c.Attempt}
-	}
-	failure := outcome.Failure{Began: time.Now()}
-	failure.Ended = failure.Began
+	var took time.Duration
 	schedule := defaults.Backoff()
 	for _, delay := range schedule[:min(len(schedule), max(c.Attempt-1, 0))] {
-		failure.Ended = failure.Ended.Add(delay)
+		took += delay
 	}
-	return failure
+	if c.Lap == 0 && ReplayID(m) == "" && !c.FirstFailedAt.IsZero() {
+		took = max(took, c.FailedAt.Sub(c.FirstFailedAt))
+	}
+	now := time.Now()
+	return outcome.Failure{Began: now, Ended: now.Add(took)}
+}
+
+// mayRetryUnseen is for SQS, whose depth leaves out a message while it runs or waits for a retry.
+func (w *replayWait) mayRetryUnseen(ctx context.Context, queue string) bool {
+	counter, can := w.sifter.(optional.TotalsCounter)
+	if !can {
+		return false
+	}
+	totals, err := counter.Totals(ctx, queue)
+	return err != nil || totals.Unsettled > 0
 }
 
 var errHoldCosts = errors.New("a read of the hold has a side effect")

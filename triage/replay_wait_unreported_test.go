@@ -1,6 +1,7 @@
 package triage_test
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -15,7 +17,15 @@ import (
 type reportless struct {
 	broker.Sifter
 	broker.Places
-	uncountable string
+	uncountable  string
+	retriesUntil time.Time // as on SQS, where a retry is in flight
+}
+
+func (b reportless) Totals(context.Context, string) (optional.Totals, error) {
+	if time.Now().Before(b.retriesUntil) {
+		return optional.Totals{Unsettled: 1}, nil
+	}
+	return optional.Totals{}, nil
 }
 
 func (b reportless) Depth(ctx context.Context, queue string) (broker.Depth, error) {
@@ -31,14 +41,24 @@ func (b reportless) Depth(ctx context.Context, queue string) (broker.Depth, erro
 
 func TestWait_for_our_consumer_where_it_cannot_report(t *testing.T) {
 	const hold, backoff, patience = "orders.hold", 3 * time.Minute, time.Hour
+	failedOnce := func(c *broker.Capture) { c.FirstFailedAt = c.FailedAt }
+	parkedAtOnce := func(c *broker.Capture) {
+		failedOnce(c)
+		c.Attempt = 1
+	}
 	for name, c := range map[string]struct {
 		failsInto, uncountable string
 		isDown, endsLate       bool
+		retriesUnseen          bool
+		before                 func(*broker.Capture)
+		failsAfter             time.Duration
 		want                   triage.End
 	}{
 		"succeeds":                     {want: triage.EndTaken},
 		"parks it":                     {failsInto: parked, want: triage.EndSame},
 		"holds it":                     {failsInto: hold, want: triage.EndWaiting},
+		"has recorded no backoff":      {failsInto: parked, failsAfter: 130 * time.Second, before: failedOnce, want: triage.EndSame},
+		"now retries it":               {failsInto: parked, retriesUnseen: true, before: parkedAtOnce, want: triage.EndSame},
 		"is behind":                    {isDown: true, endsLate: true, want: triage.EndUnknown},
 		"hides its hold":               {failsInto: hold, uncountable: hold, want: triage.EndUnknown},
 		"hides its backlog":            {isDown: true, uncountable: source, want: triage.EndUnknown},
@@ -54,6 +74,12 @@ func TestWait_for_our_consumer_where_it_cannot_report(t *testing.T) {
 				d := newFixture(t)
 				b := reportless{Sifter: d.Broker, Places: d.Broker, uncountable: c.uncountable}
 				failure := newCapture("one", func(c *broker.Capture) { c.FirstFailedAt = c.FailedAt.Add(-backoff) })
+				if c.before != nil {
+					c.before(failure)
+				}
+				if c.retriesUnseen {
+					b.retriesUntil = time.Now().Add(backoff)
+				}
 				d.put(parked, failure, nil)
 				f, err := triage.Follow(t.Context(), b, "r1")
 				must(err)
@@ -67,7 +93,7 @@ func TestWait_for_our_consumer_where_it_cannot_report(t *testing.T) {
 					must(err)
 				}
 				if c.failsInto != "" {
-					time.AfterFunc(backoff-time.Second, func() {
+					time.AfterFunc(cmp.Or(c.failsAfter, backoff-time.Second), func() {
 						d.put(c.failsInto, failure, func(m *broker.Message) {
 							maps.Copy(m.Headers, headers)
 							failure.Each(func(name string, v any) { m.Headers[name] = v })

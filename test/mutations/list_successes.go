@@ -10,6 +10,14 @@ var successMutations = []mutation{
 		pkg:  "triage", test: "TestWait_for_our_consumer_where_it_cannot_report/hides_its_hold",
 	},
 	{
+		name: "wait-overlooks-retry", part: verbs,
+		harm: "replay --wait calls a copy taken while SQS hides it for a retry.",
+		file: "triage/replay_wait_unreported.go",
+		from: "totals.Unsettled > 0",
+		to:   "totals.Unsettled < 0",
+		pkg:  "triage", test: "TestWait_for_our_consumer_where_it_cannot_report/now_retries_it",
+	},
+	{
 		name: "wait-takes-time-for-proof", part: verbs,
 		harm: "replay --wait calls a copy taken although nobody can count its queue.",
 		file: "triage/replay_wait.go",

@@ -293,7 +293,7 @@ func (f *Facts) deadLetterPolicies(v *vhost, name string, queues []string) (line
 			p.Name = fmt.Sprintf("%s-%d", name, n)
 		}
 		taken[p.Name] = true
-		lines = append(lines, policies.Command(p), "Or add it on the management page: "+policies.Fields(p))
+		lines = append(lines, policies.Command(p), "Or add it on the management page, without the quotes: "+policies.Fields(p))
 	}
 	return lines
 }

@@ -449,7 +449,7 @@ func TestANewPolicyKeepsWhatTheOldOneSet(t *testing.T) {
 	want := []string{
 		`rabbitmqctl set_policy -p / --apply-to queues --priority 1000 dead-letters-2 '^(a|c)$' ` +
 			`'{"dead-letter-exchange":"","dead-letter-routing-key":"dead-letters","max-length":100000,"overflow":"reject-publish"}'`,
-		`Or add it on the management page: virtual host /, name dead-letters-2, pattern '^(a|c)$', apply to All Queues, priority 1000, definition ` +
+		`Or add it on the management page, without the quotes: virtual host /, name dead-letters-2, pattern '^(a|c)$', apply to All Queues, priority 1000, definition ` +
 			`dead-letter-exchange = (empty), dead-letter-routing-key = dead-letters, max-length = 100000 (Number), overflow = reject-publish`,
 		`rabbitmqctl set_policy -p / --apply-to queues dead-letters-3 '^(b)$' '{"dead-letter-exchange":"","dead-letter-routing-key":"dead-letters"}'`,
 	}

@@ -155,6 +155,8 @@ func (f *publishFlags) explain(err error) error {
 		advice = "the message may have arrived: to send it again, give --id with its id, " + f.message.ID
 	case cmdutil.IsAboutEmbeddedBroker(err):
 		return err
+	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "" && f.producer.Declare:
+		return cmdutil.WithExitCode(err.Error(), cmdutil.CommandExitCode(err))
 	case errors.Is(err, broker.ErrUnrouted) && f.producer.Queue != "":
 		advice = "if the queue is missing, check its name, or create it with --declare"
 	case errors.Is(err, broker.ErrUnrouted):

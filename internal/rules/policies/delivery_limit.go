@@ -74,7 +74,7 @@ func LiftDeliveryLimit(q *management.Queue, all []management.Policy, byDefault o
 		return fmt.Sprintf(`give the queue a copy of policy %q with a higher priority and "delivery-limit": -1`, q.Policy)
 	}
 	p := unlimitedPolicy(q, own)
-	return "add a policy on the management page: " + Fields(p) + ". Or run: " + Command(p)
+	return "add a policy on the management page, without the quotes: " + Fields(p) + ". Or run: " + Command(p)
 }
 
 func named(all []management.Policy, vhost, name string, operator bool) (management.Policy, bool) {

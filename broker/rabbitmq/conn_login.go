@@ -12,3 +12,17 @@ func (b *Broker) Login(ctx context.Context) error {
 	_, err := b.consume.get(ctx)
 	return err
 }
+
+// ClusterName returns the name that the connected node gives its cluster, or "" if it gives none.
+func (b *Broker) ClusterName(ctx context.Context) (string, error) {
+	if err := b.acquire(); err != nil {
+		return "", err
+	}
+	defer b.connUsers.Done()
+	c, err := b.consume.get(ctx)
+	if err != nil {
+		return "", err
+	}
+	name, _ := c.Properties["cluster_name"].(string)
+	return name, nil
+}

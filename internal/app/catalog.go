@@ -31,7 +31,7 @@ func (b *ServedBroker) catalog(opened Broker, timeout time.Duration) *queues.Cat
 	c := NewCatalog(opened, b.Config.URL, func(ctx context.Context) ([]queues.FailureQueue, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return ListRabbitMQ(ctx, b.Management, VHostOf(b.Config.URL), b.Config.Namespace)
+		return ListRabbitMQ(ctx, opened, b.Management, VHostOf(b.Config.URL), b.Config.Namespace)
 	})
 	c.Broker = b.Name
 	return c

@@ -48,30 +48,41 @@ func (c GatherConfig) loginProbe() sourceProbe {
 			s.Stored = err == nil
 			s.StoredDiffers = s.Stored && !samePassword(at.password, stored)
 		}
-		s.Login = c.login(ctx)
+		var cluster string
+		cluster, s.Login = c.login(ctx)
 		if errors.Is(s.Login, broker.ErrConfig) || asked && errors.Is(s.Login, broker.ErrUnreachable) {
 			return nil, s.Login
 		}
 		return func(f *doctor.Facts) {
 			f.Service = s
 			f.Blind = append(f.Blind, blind...)
+			if f.RabbitMQ == nil {
+				return
+			}
+			if err := checkSameCluster(f.RabbitMQ, cluster); err != nil {
+				f.Blind = append(f.Blind, "the broker's queues: "+err.Error())
+			}
 		}, nil
 	}}
 }
 
-func (c GatherConfig) login(ctx context.Context) error {
+// login also returns the name of the broker's cluster, if that is known.
+func (c GatherConfig) login(ctx context.Context) (cluster string, err error) {
 	b, err := c.Open(ctx, c.Broker)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer func() { _ = b.Close() }()
 	authenticator, ok := b.(broker.Door)
 	if !ok {
-		return errors.New("this driver cannot try a login")
+		return "", errors.New("this driver cannot try a login")
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	return classifyTimeout(ctx, authenticator.Login(ctx))
+	if err := authenticator.Login(ctx); err != nil {
+		return "", classifyTimeout(ctx, err)
+	}
+	return clusterNameOf(ctx, b), nil
 }
 
 // samePassword compares in constant time, and keeps neither password.

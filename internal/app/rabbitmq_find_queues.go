@@ -16,8 +16,8 @@ import (
 )
 
 // ListRabbitMQ describes the queues of one virtual host for a [queues.Catalog]. It reads the lists of the management
-// API ([ManagementURL]), and none of the history that the doctor asks of single queues.
-func ListRabbitMQ(ctx context.Context, managementURL, vhost, namespace string) ([]queues.FailureQueue, error) {
+// API ([ManagementURL]), and none of the history that the doctor asks of single queues. The API must be that of b, which may be nil.
+func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace string) ([]queues.FailureQueue, error) {
 	cfg := GatherConfig{Management: managementURL, VHost: vhost, Broker: Config{Namespace: namespace}}.withDefaults()
 	f := &doctor.Facts{}
 	probe := cfg.rabbitMQProbe()
@@ -26,6 +26,9 @@ func ListRabbitMQ(ctx context.Context, managementURL, vhost, namespace string) (
 		return nil, &MissedError{probe, err}
 	}
 	fill(f)
+	if err := checkSameCluster(f.RabbitMQ, clusterNameOf(ctx, b)); err != nil {
+		return nil, err
+	}
 	f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, cfg.Broker.Namespace)
 	list := rabbitMQList{facts: f, consumed: f.ConsumedDeadLetters(vhost), exists: map[string]bool{}}
 	list.unacked, list.unackedOfAny = unackedByQueue(f.RabbitMQ)

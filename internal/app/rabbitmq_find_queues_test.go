@@ -42,7 +42,7 @@ func TestListRabbitMQ_ignores_stale_unacked_counts(t *testing.T) {
 			_, _ = fmt.Fprint(w, answer)
 		}))
 		defer api.Close()
-		found, err := ListRabbitMQ(t.Context(), strings.Replace(api.URL, "//", "//u:p@", 1), "/", "holdfast")
+		found, err := ListRabbitMQ(t.Context(), nil, strings.Replace(api.URL, "//", "//u:p@", 1), "/", "holdfast")
 		if err != nil || len(found) != 1 || found[0].Messages != 43 || found[0].Unacked != want {
 			t.Errorf("%+v, %v; want %d taken", found, err, want)
 		}
@@ -90,7 +90,7 @@ func TestListRabbitMQ_finds_dead_letters_behind_a_consumer(t *testing.T) {
 		_, _ = fmt.Fprint(w, answer)
 	}))
 	defer api.Close()
-	found, err := ListRabbitMQ(t.Context(), strings.Replace(api.URL, "//", "//u:p@", 1), "/", "holdfast")
+	found, err := ListRabbitMQ(t.Context(), nil, strings.Replace(api.URL, "//", "//u:p@", 1), "/", "holdfast")
 	found = slices.DeleteFunc(found, func(q queues.FailureQueue) bool { return q.Role == "" })
 	if err != nil || len(found) != 1 || found[0].Name != "stuck" || found[0].Role != queues.RoleDead {
 		t.Errorf("%+v, %v; want the queue stuck alone", found, err)

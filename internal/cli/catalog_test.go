@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -38,7 +39,7 @@ func TestACommandListsTheQueuesOnceAtTheBrokersHost(t *testing.T) {
 	for _, line := range []string{"parked", "parked orders", "replay orders"} {
 		f := newFake(t)
 		var asked []string
-		f.env.ListRabbitMQ = func(_ context.Context, management, _, _ string) ([]queues.FailureQueue, error) {
+		f.env.ListRabbitMQ = func(_ context.Context, _ app.Broker, management, _, _ string) ([]queues.FailureQueue, error) {
 			asked = append(asked, management)
 			return f.waiting, nil
 		}

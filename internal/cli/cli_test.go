@@ -48,7 +48,7 @@ func newFake(t *testing.T) *fake {
 			}
 			return b.Peer(), nil
 		},
-		ListRabbitMQ: func(_ context.Context, management, vhost, namespace string) ([]queues.FailureQueue, error) {
+		ListRabbitMQ: func(_ context.Context, _ app.Broker, management, vhost, namespace string) ([]queues.FailureQueue, error) {
 			if vhost != "/" || namespace != "holdfast" {
 				t.Errorf("asked %s for %q in %q", management, namespace, vhost)
 			}

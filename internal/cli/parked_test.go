@@ -241,7 +241,7 @@ func TestParked_does_not_call_empty_what_it_may_not_see(t *testing.T) {
 
 func TestParked_without_a_management_API(t *testing.T) {
 	f := newFake(t)
-	f.env.ListRabbitMQ = func(context.Context, string, string, string) ([]queues.FailureQueue, error) {
+	f.env.ListRabbitMQ = func(context.Context, app.Broker, string, string, string) ([]queues.FailureQueue, error) {
 		return nil, fmt.Errorf("%w: no answer", broker.ErrUnreachable)
 	}
 	f.want(f.run("parked"), cmdutil.ExitUnreachable, "no answer", "or name the queues, as in: holdfast parked orders billing")

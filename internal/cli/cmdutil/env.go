@@ -34,7 +34,7 @@ type Env struct {
 
 	// ListRabbitMQ describes the queues of a virtual host; [app.ListRabbitMQ] in the
 	// real program, and nil if nobody can be asked.
-	ListRabbitMQ func(ctx context.Context, management, vhost, namespace string) ([]queues.FailureQueue, error)
+	ListRabbitMQ func(ctx context.Context, b app.Broker, management, vhost, namespace string) ([]queues.FailureQueue, error)
 
 	// RabbitMQRules is [app.RabbitMQRules] in the real program, and nil if nobody can be asked.
 	RabbitMQRules func(app.Broker, app.ManagementAPI) queues.RulesFunc

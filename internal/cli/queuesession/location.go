@@ -103,7 +103,7 @@ func (f *Location) newCatalog(r *cmdutil.Runtime, b app.Broker) *queues.Catalog 
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		f.askedAPI = true
-		return r.ListRabbitMQ(ctx, address, vhost, r.Namespace)
+		return r.ListRabbitMQ(ctx, b, address, vhost, r.Namespace)
 	})
 	if r.ListRabbitMQ == nil {
 		c.Topology = nil

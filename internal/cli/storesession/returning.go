@@ -125,5 +125,5 @@ func (d *Session) listRabbitMQ(ctx context.Context, at string) ([]queues.Failure
 	}
 	ctx, cancel := context.WithTimeout(ctx, returning.Timeout)
 	defer cancel()
-	return d.ListRabbitMQ(ctx, address, vhost, d.Namespace)
+	return d.ListRabbitMQ(ctx, nil, address, vhost, d.Namespace)
 }

@@ -16,6 +16,7 @@ import (
 type cloudBroker struct {
 	*membroker.Broker
 	count   int
+	fresh   string // a queue whose count is right
 	doubt   string
 	scans   int
 	needs   []broker.Needs
@@ -33,8 +34,11 @@ func newCloudFake(t *testing.T, count int) (*fake, *cloudBroker) {
 }
 
 func (b *cloudBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
-	_, err := b.Broker.Depth(ctx, queue)
-	return broker.Depth{Messages: b.count, Approximate: true, Blind: true, Fanout: map[string]string{"topic": "all subscribers get it"}[queue]}, err
+	depth, err := b.Broker.Depth(ctx, queue)
+	if queue != b.fresh {
+		depth.Messages = b.count
+	}
+	return broker.Depth{Messages: depth.Messages, Approximate: true, Blind: true, Fanout: map[string]string{"topic": "all subscribers get it"}[queue]}, err
 }
 
 func (b *cloudBroker) Sift(ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error)) (broker.Sifted, error) {
@@ -67,7 +71,8 @@ func TestCloud_a_stale_count_ends_no_scan(t *testing.T) {
 	} {
 		for _, count := range []int{0, 12, 20} {
 			t.Run(fmt.Sprint(line, count), func(t *testing.T) {
-				f, _ := newCloudFake(t, count)
+				f, b := newCloudFake(t, count)
+				b.fresh = "orders.hold" // What a hold counts and does not hand out is added to the total.
 				f.parkMany(20)
 				f.want(f.run(strings.Fields(line)...), cmdutil.ExitOK, want)
 			})

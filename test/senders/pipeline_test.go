@@ -139,11 +139,12 @@ func TestRoundTripsOfAProducer(t *testing.T) {
 			p := q.producer(cfg)
 			batch := slices.Repeat([]*holdfast.Message{{Body: []byte("order"), OrderingKey: orderingKey}}, 100)
 			must(t, p.Publish(t.Context(), key, batch[0]))
-			q.checkRoundTrips(way+", alone", 1.2, func() int {
-				for _, m := range batch[:10] {
+			q.checkRoundTrips(way+", alone", 1, func() int {
+				few := batch[:3] // A run must fit between two renewals of the lookups, on a busy machine too.
+				for _, m := range few {
 					must(t, p.Publish(t.Context(), key, m))
 				}
-				return 10
+				return len(few)
 			})
 			q.checkRoundTrips(way+", in a batch", 0.1, func() int {
 				must(t, errors.Join(p.PublishBatch(t.Context(), key, batch)...))

@@ -25,8 +25,24 @@ func (b *Broker) QueueName(ctx context.Context, queue string) string {
 	return b.identify(ctx, queue).name
 }
 
+// ResolveQueue is QueueName for a name that a person has given. It returns the error if the name could not be looked up,
+// and [broker.ErrMismatch] if shop-orders exists but was not created as shop/orders. A missing queue is no error.
+func (b *Broker) ResolveQueue(ctx context.Context, queue string) (string, error) {
+	if hasOneSpelling(queue) {
+		return queue, nil
+	}
+	id, err := b.lookUpIdentity(ctx, queue)
+	if errors.Is(err, broker.ErrMissing) {
+		return id.name, nil
+	}
+	return id.name, err
+}
+
+// hasOneSpelling is true for a plain name, and for the ARN of something that is no queue.
+func hasOneSpelling(queue string) bool { return nameOf(queue) == queue || serviceOf(queue) != "" }
+
 func (b *Broker) identify(ctx context.Context, queue string) identity {
-	if nameOf(queue) == queue || serviceOf(queue) != "" {
+	if hasOneSpelling(queue) {
 		return identity{name: queue}
 	}
 	b.mu.Lock()

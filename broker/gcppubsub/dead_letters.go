@@ -19,14 +19,20 @@ var (
 // QueueName implements [broker.QueueNamer]. A subscription of the driver's project goes by its id.
 // TOPIC/SUBSCRIPTION stays as it is if the subscription has another topic, so that its use is refused.
 func (b *Broker) QueueName(ctx context.Context, queue string) string {
-	src, err := b.names.source(queue)
-	if err != nil || src.namedTopic == "" {
-		return b.names.shortSubscription(queue)
+	name, _ := b.ResolveQueue(ctx, queue) // the caller's next request fails too
+	return name
+}
+
+// ResolveQueue is QueueName with the error of [Broker.CheckQueueName].
+func (b *Broker) ResolveQueue(ctx context.Context, queue string) (string, error) {
+	src, invalid := b.names.source(queue)
+	if invalid != nil || src.namedTopic == "" {
+		return b.names.shortSubscription(queue), nil // the use of an invalid name reports it
 	}
-	if b.CheckQueueName(ctx, queue) != nil {
-		return queue
+	if err := b.CheckQueueName(ctx, queue); err != nil {
+		return queue, err
 	}
-	return src.queue
+	return src.queue, nil
 }
 
 // CheckQueueName is for Holdfast's commands, which must not take the failed messages of shop/orders for those of mail/orders.

@@ -16,11 +16,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
 var (
 	_ broker.Declarer       = (*Broker)(nil)
-	_ optional.NameChecker  = (*Broker)(nil)
+	_ resolve.Driver        = (*Broker)(nil)
 	_ optional.StartChecker = (*Broker)(nil)
 )
 

@@ -73,16 +73,34 @@ func (b *embeddedBroker) findConsumer(ctx context.Context, queue string) (string
 	return sources[0], nil
 }
 
+// ResolveQueue implements [resolve.Driver]. A name that both a stream and a consumer have means the consumer.
+func (b *embeddedBroker) ResolveQueue(ctx context.Context, queue string) (string, error) {
+	if !isPlainName(queue) {
+		return queue, nil
+	}
+	source, suffix := cutOwnSuffix(queue)
+	found, err := b.findConsumer(ctx, source)
+	if found == "" {
+		return queue, err
+	}
+	return found + suffix, nil
+}
+
+// cutOwnSuffix splits the name of one of Holdfast's queues, such as orders.parked. Any other name has no suffix.
+func cutOwnSuffix(queue string) (source, suffix string) {
+	if suffix := path.Ext(queue); slices.Contains(ownQueueSuffixes, suffix) {
+		return strings.TrimSuffix(queue, suffix), suffix
+	}
+	return queue, ""
+}
+
 // QueueName implements [broker.QueueNamer]. The name of a stream with other consumers still stands for all of them.
 func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
 	if !isPlainName(queue) {
 		return queue
 	}
-	suffix := path.Ext(queue)
-	if !slices.Contains(ownQueueSuffixes, suffix) {
-		suffix = ""
-	}
-	found, _ := b.findConsumer(ctx, strings.TrimSuffix(queue, suffix)) // the caller's next request fails too
+	consumer, suffix := cutOwnSuffix(queue)
+	found, _ := b.findConsumer(ctx, consumer) // the caller's next request fails too
 	if found == "" {
 		return queue
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 const (
@@ -25,6 +26,7 @@ type changeNotifier struct {
 	store  *failures.Store
 	poller *queuePoller
 	mirror *failures.Mirror // may be nil
+	outage func() *incident.Incident
 
 	pollMu   sync.Mutex
 	polledAt time.Time
@@ -48,7 +50,7 @@ func (cn *changeNotifier) currentToken() string {
 			cn.mirror.Visit() // a page is open
 			copied = cn.mirror.Status()
 		}
-		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))
+		cn.token.Store(new(digest(fmt.Sprint(n, err == nil, cn.outage() == nil, copied, cn.poller.digest(), time.Now().Unix()/60))[:12]))
 	}
 	return cn.cachedToken()
 }

@@ -46,6 +46,10 @@ type Config struct {
 	// Look returns the result of the doctor's last poll. It must not block.
 	Look func() Look
 
+	// WriteError is [failures.Server.WriteError] of a server in this process. While it returns an error, each page shows
+	// that, and none says that all is well. It may be nil.
+	WriteError func() error
+
 	// Outbox is the database with an outbox and with messages that are set aside.
 	Outbox Outbox
 
@@ -133,7 +137,7 @@ func Handler(config Config) (http.Handler, error) {
 	c.warnOfReach()
 	c.poller = &queuePoller{store: c.Store, brokers: c.Brokers, doctorResult: c.Look, temporary: c.isTemporary(), failing: map[queueKey]bool{}}
 	c.reports = newReportReceiver(c.Store.SourceQueues(), c.Logger)
-	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror}
+	c.notifier = &changeNotifier{store: c.Store, poller: c.poller, mirror: c.Mirror, outage: c.writeOutage}
 
 	mux, served := http.NewServeMux(), routes()
 	if c.Mirror != nil {

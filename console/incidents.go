@@ -75,6 +75,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		if !q.Hold.counted {
 			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
 		}
+		rc.doubtIfWell(&state)
 		s.kept.renew(&state)
 		q.FailedCount = state.FailedCount
 		rc.poller.noteHolding(&state)
@@ -85,6 +86,9 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			q.Releases = state.Releases
 			q.releasesAt = time.Now().Add(-queuestate.SilentAfter)
 		}
+	}
+	if rc.outage != nil {
+		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.outage)
 	}
 	s.placeIncidents(overview.Incidents, position)
 	distance := teamDistance(rc)

@@ -13,7 +13,7 @@ const temporaryCopy = "this copy"
 func (rc *requestContext) listScope(status *failures.Status) (s coverage.Scope) {
 	banner := rc.copyBanner()
 	if banner == nil {
-		return coverage.OfStore(status, rc.scoped.Whole())
+		return rc.scopeOfStore(status)
 	}
 	s.AddRead(temporaryCopy)
 	s.AddGapIf(banner.Partial(), coverage.PartialCopy)

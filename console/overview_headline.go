@@ -29,6 +29,7 @@ var headlineTitles = map[string]string{
 	incident.Held:           "{queue} holds {messages}",
 	incident.BrokerLost:     "A broker does not answer",
 	incident.WebhookFailing: "Notifications are not delivered",
+	incident.CannotWrite:    "Serve cannot write to its database",
 	incident.Approval:       "A plan needs approval",
 	incident.Restored:       "The store may have lost failures",
 	incident.Untaken:        "{messages} in {queue} failed, and the store does not take that queue",
@@ -41,7 +42,7 @@ func (page *overviewPage) chooseHeadline(distance func(...incident.Source) int) 
 		return nil
 	}
 	in := page.placed[i].Incident
-	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing
+	minor := !in.StopsWork() && in.Kind != incident.WebhookFailing && in.Kind != incident.CannotWrite
 	if page.Top != nil && (!minor || !page.OnlyWatches) { // a copy takes old dead letters for a new group
 		closer := distance(in.Sources...) - distance(page.Top.sources()...)
 		if closer > 0 || closer == 0 && minor {

@@ -85,7 +85,7 @@ func showGroups(rc *requestContext) (groupList, error) {
 	groups.Groups = groups.Groups[min(from, end):]
 	l := newGroupList(s.advisor.WithFilter(rc.params.filter()), rc.params.filter(), groups)
 	rc.showSplitValues(l.Failures)
-	l.Warnings = listWarnings(&status)
+	l.Warnings = rc.listWarnings(&status)
 	l.Scope = rc.listScope(&status)
 	l.Scope.AddGapIf(l.Unchecked.Count > 0, coverage.Unchecked)
 	l.Scope.AddGapIf(l.Messages.More, coverage.OutOfTime)

@@ -194,7 +194,7 @@ func showMessages(rc *requestContext) (messageList, error) {
 		return l, err
 	}
 	status, err := rc.scoped.Status(rc.ctx)
-	l.Warnings = listWarnings(&status)
+	l.Warnings = rc.listWarnings(&status)
 	ofSearch := l.Scope.NotRead
 	l.Scope = rc.listScope(&status)
 	l.Scope.AddGap(ofSearch...)
@@ -209,6 +209,6 @@ func showMessages(rc *requestContext) (messageList, error) {
 	return l, err
 }
 
-func listWarnings(status *failures.Status) []string {
-	return slices.Concat(status.LeftOut, status.Troubles())
+func (rc *requestContext) listWarnings(status *failures.Status) []string {
+	return slices.Concat(status.LeftOut, rc.storeWarnings(status))
 }

@@ -55,11 +55,11 @@ type overviewPage struct {
 // maxFindingRows keeps a broker's many findings from burying the failures.
 const maxFindingRows = 5
 
-// Rows returns the incidents that are shown neither as a queue nor as a group. Those that are due stand above the groups.
+// Rows returns the incidents that are not shown as a queue, a group or only a headline. Those that are due stand above the groups.
 func (page overviewPage) Rows(due bool) (rows []placedIncident) {
 	findings := 0
 	for _, in := range page.placed {
-		if in.inRow || in.OfGroup() || in.Due != due {
+		if in.inRow || in.OfGroup() || in.Kind == incident.CannotWrite || in.Due != due {
 			continue
 		}
 		minor := in.Kind == incident.Finding && !due
@@ -137,7 +137,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	if err != nil {
 		return page, err
 	}
-	troubles := append(status.Troubles(), staleWarnings(s.queues)...)
+	troubles := append(rc.storeWarnings(&status), staleWarnings(s.queues)...)
 	page = overviewPage{Troubles: troubles, Status: status, Whole: rc.scoped.Whole()}
 	page.Incidents, err = s.loadStates(rc)
 	if err != nil {

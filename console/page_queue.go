@@ -111,6 +111,8 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 	if err != nil {
 		return page, err
 	}
+	rc.doubtIfWell(&page.Status)
+	page.Warnings = append(rc.outageWarnings(), page.Warnings...)
 	for _, b := range status.Backlogs {
 		if b.Broker == in.Broker && (b.Queue == in.Queue || slices.Contains(rc.copiedPlaces(&page.Status), b.Place)) {
 			page.Failed += b.Waiting

@@ -29,7 +29,8 @@ func showQueues(rc *requestContext) (page queuesPage, err error) {
 	if _, err := s.loadStates(rc); err != nil {
 		return page, err
 	}
-	page = queuesPage{Queues: s.queues, Places: status.Places, Warnings: append(staleWarnings(s.queues), rc.poller.unwatched(rc.scoped)...)}
+	page = queuesPage{Queues: s.queues, Places: status.Places}
+	page.Warnings = slices.Concat(rc.outageWarnings(), staleWarnings(s.queues), rc.poller.unwatched(rc.scoped))
 	if err := rc.nameErrors(s); err != nil {
 		return page, err
 	}

@@ -36,7 +36,7 @@ func showStatus(rc *requestContext) (page statusPage, err error) {
 	if page.Status, err = rc.scoped.Status(rc.ctx); err != nil {
 		return page, err
 	}
-	page.Troubles = page.Status.Troubles()
+	page.Troubles = rc.storeWarnings(&page.Status)
 	page.Whole = rc.scoped.Whole()
 	for _, p := range page.Places {
 		source := failures.Source{Broker: p.Broker, Queue: cmp.Or(queuename.Source(p.Queue), p.Queue)}

@@ -16,6 +16,8 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
 //go:embed pages assets
@@ -79,6 +81,9 @@ type templateData struct {
 
 	ShowsBrokers bool // with one broker, its name decides nothing
 
+	// Outage is set while the server cannot write.
+	Outage *incident.Incident
+
 	Copy      *copyBanner // nil unless the store is a temporary copy
 	Temporary bool        // see [console.isTemporary]
 }
@@ -138,8 +143,9 @@ func (rc *requestContext) render(status int, page string, view any) error {
 	if page == "sign-in" {
 		f.Path = rc.returnPath()
 	}
-	if rc.user != nil && rc.user.Role() >= Reader && status < http.StatusInternalServerError {
+	if rc.hasSignedIn() && status < http.StatusInternalServerError {
 		addNavigationCounts(rc, &f)
+		f.Outage = rc.outage
 		f.Copy = rc.copyBanner()
 		f.Temporary = rc.isTemporary()
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -29,6 +30,9 @@ type requestContext struct {
 	user   *principal
 	scoped *failures.Store // the queues for which the person has the route's role
 	params params
+
+	// outage is set if the server could not write when the request came.
+	outage *incident.Incident
 
 	// changeToken is set for a page that the browser should keep up to date.
 	changeToken string
@@ -54,6 +58,7 @@ const actionTimeout = 10 * time.Minute
 func (c *console) serve(r route, api bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, request *http.Request) {
 		rc := &requestContext{console: c, w: w, r: request, ctx: request.Context(), api: api, params: params{pathValue: request.PathValue}}
+		rc.outage = c.writeOutage()
 		if request.Method == http.MethodPost {
 			var cancel context.CancelFunc
 			rc.ctx, cancel = context.WithTimeout(context.WithoutCancel(rc.ctx), actionTimeout)
@@ -255,7 +260,7 @@ func (rc *requestContext) withinOwnQueues(err error) error {
 }
 
 func (rc *requestContext) writeError(err error) {
-	r := refusalOf(rc.withinOwnQueues(err))
+	r := rc.withOutage(refusalOf(rc.withinOwnQueues(err)))
 	if r.cause != nil && rc.r.Context().Err() == nil {
 		rc.Logger.Error("holdfast: the console could not answer", "route", rc.r.Pattern, "error", r.cause)
 	}

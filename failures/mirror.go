@@ -139,6 +139,7 @@ func newMirror(ctx context.Context, s *Store, brokers []MirrorConfig) (*Mirror, 
 		return nil, err
 	}
 	m := &Mirror{brokers: brokers, store: s, server: server, requests: make(chan refreshRequest, 1), samples: make(chan sampleRequest)}
+	server.writeAlarm.receivers = nil // No alarm depends on a copy, whose status shows a failed write.
 	server.scheduler.newSender = func() batchSender { return &mirrorSender{mirror: m} }
 	if _, err := server.prepare(ctx, time.Now()); err != nil {
 		return nil, err

@@ -48,3 +48,15 @@ func (s *Store) LeaveSent(ctx context.Context, plan int64, quiet bool) error {
 		p.Quiet = quiet
 	})
 }
+
+// CheckWritesAt lets the heartbeat end with err, and runs the alarm for failed writes once.
+func (s *Server) CheckWritesAt(ctx context.Context, now time.Time, err error) {
+	s.tasks.RecordResult(taskOpenStore, nil)
+	s.tasks.RecordResult(taskHeartbeat, err)
+	s.checkWrites(ctx, now)
+}
+
+// CheckWritesWhileOpeningAt runs that alarm for a server that has not tried its database yet.
+func (s *Server) CheckWritesWhileOpeningAt(ctx context.Context, now time.Time) {
+	s.checkWrites(ctx, now)
+}

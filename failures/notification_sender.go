@@ -148,20 +148,27 @@ func (s *notificationSender) send(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, notifyTimeout)
+	delivered, failure := s.deliver(ctx, included, Digest{Events: events, More: len(due) - len(included)})
+	return s.recordSent(ctx, delivered, titles, failure)
+}
+
+// deliver gives the receiver the digest of some announcements, and returns those that have arrived. If one has not,
+// failure says why, in words that may be stored.
+func (s *notificationSender) deliver(ctx context.Context, due []announcement, d Digest) (delivered []announcement, failure string) {
+	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
-	err = s.to.Notify(limited, Digest{Events: events, More: len(due) - len(included)})
+	err := s.to.Notify(ctx, d)
 	if err == nil {
-		return s.recordSent(ctx, included, titles, "")
+		return due, ""
 	}
 	// A chat that is down must not make serve unhealthy.
 	s.logger.Warn("a notification was not delivered; trying again in a minute", "error", err)
-	failure, printable := errors.AsType[*incident.DeliveryError](err)
+	refusal, printable := errors.AsType[*incident.DeliveryError](err)
 	if !printable {
-		return s.recordSent(ctx, nil, nil, "the log of serve says why")
+		return nil, "the log of serve says why"
 	}
-	delivered := slices.DeleteFunc(included, func(a announcement) bool { return !slices.Contains(failure.Delivered, a.ID) })
-	return s.recordSent(ctx, delivered, titles, failure.Error())
+	isMissing := func(a announcement) bool { return !slices.Contains(refusal.Delivered, a.ID) }
+	return slices.DeleteFunc(slices.Clone(due), isMissing), refusal.Error()
 }
 
 func (s *notificationSender) recordSent(ctx context.Context, sent []announcement, titles map[string]string, failure string) error {

@@ -108,6 +108,8 @@ type Server struct {
 	restores  *restoreDetector
 	incidents *incidentWatcher
 
+	writeAlarm *writeAlarm
+
 	history       serverHistory             // only for heartbeats, which never overlap
 	lastHeartbeat atomic.Pointer[time.Time] // when its last heartbeat ended
 }
@@ -134,9 +136,10 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	host, _ := os.Hostname() // the name is unique without it
 	tasks := periodic.New(cmp.Or(c.Logger, slog.Default()), taskOpenStore)
 	work := newWorkWatcher(s.db)
+	incidents := newIncidentWatcher(s.db, c, brokers, tasks.Logger)
 	return &Server{
 		store: s, policy: c.Policy, receipts: c.ReceiptQueue, brokers: brokers,
-		incidents: newIncidentWatcher(s.db, c, brokers, tasks.Logger),
+		incidents: incidents, writeAlarm: newWriteAlarm(incidents),
 		scheduler: &planScheduler{
 			db: s.db, brokers: brokers, lease: c.Lease, secrets: c.Policy.secrets(), serverName: sanitize(host, maxName/2) + "/" + randomToken()[:6],
 			newSender: func() batchSender { return storeSender{} },
@@ -152,7 +155,13 @@ func NewServer(s *Store, c ServerConfig) (*Server, error) {
 	}, nil
 }
 
-var taskOpenStore = task{name: "opening the failure store"}
+// While one of these tasks fails, a server cannot be relied on to raise alarms.
+var (
+	taskOpenStore   = task{name: "opening the failure store"}
+	taskHeartbeat   = task{name: "reporting to the store"}
+	taskAnnounce    = task{name: "announcing incidents"}
+	taskWatchQueues = task{name: "watching the source queues"}
+)
 
 // Name returns the name under which plans and the audit log show this server.
 func (s *Server) Name() string { return s.scheduler.serverName }
@@ -160,10 +169,16 @@ func (s *Server) Name() string { return s.scheduler.serverName }
 // Run creates or migrates the store, and works until ctx ends. It waits for a database or a
 // broker that is down. It only returns an error if it can never open the store.
 func (s *Server) Run(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	var alarm sync.WaitGroup
+	defer alarm.Wait()
+	defer stop()
+	alarm.Go(func() { s.watchWrites(ctx) }) // first, because the database may be absent from the start
 	receiptQueue, err := s.open(ctx)
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
+	s.lastHeartbeat.Store(new(time.Now())) // even the first one may hang
 	var running, receiptQueues sync.WaitGroup
 	every := func(pause time.Duration, name string, do func(context.Context) error) {
 		running.Go(func() { s.tasks.Repeat(ctx, task{name: name}, pause, do) })
@@ -180,8 +195,8 @@ func (s *Server) Run(ctx context.Context) error {
 	running.Go(func() {
 		s.whileDue(ctx, task{name: "reading holds"}, holdAnswerInterval, func(w pendingWork) bool { return w.holdRequests }, s.scheduler.answerHoldRequests)
 	})
-	every(notifyPollInterval, "announcing incidents", s.incidents.announce)
-	every(queuePollInterval, "watching the source queues", s.incidents.watchQueues)
+	every(notifyPollInterval, taskAnnounce.name, s.incidents.announce)
+	every(queuePollInterval, taskWatchQueues.name, s.incidents.watchQueues)
 	every(time.Minute, "expiring plans and news", s.store.Expire)
 	every(time.Minute, "identifying the database", s.restores.acceptStorage)
 	if s.store.db.Standbys.Possible() {
@@ -189,7 +204,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	every(time.Hour, "removing old messages", s.store.Prune)
 	every(time.Hour, "removing the old history of queues", func(ctx context.Context) error { return pruneSources(ctx, s.store.db) })
-	every(heartbeatInterval, "reporting to the store", func(ctx context.Context) error {
+	every(heartbeatInterval, taskHeartbeat.name, func(ctx context.Context) error {
 		defer func() { s.lastHeartbeat.Store(new(time.Now())) }()
 		return s.heartbeat(ctx, true)
 	})

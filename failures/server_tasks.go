@@ -48,10 +48,19 @@ type TaskError struct {
 func (s *Server) TaskErrors() []TaskError {
 	all := s.currentErrors()
 	known := slices.ContainsFunc(all, func(e TaskError) bool { return e.Broker == "" })
-	if at := s.lastHeartbeat.Load(); !known && at != nil && time.Since(*at) > heartbeatTimeout { // a database that hangs gives no error for long
-		all = append(all, TaskError{Err: fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))})
+	if err := s.hangError(); err != nil && !known {
+		all = append(all, TaskError{Err: err})
 	}
 	return all
+}
+
+// hangError shows a database that hangs, which gives no error of its own for a long time.
+func (s *Server) hangError() error {
+	at := s.lastHeartbeat.Load()
+	if at == nil || time.Since(*at) <= heartbeatTimeout {
+		return nil
+	}
+	return fmt.Errorf("%w: nothing could be written for %v", store.ErrUnreachable, time.Since(*at).Round(time.Second))
 }
 
 // Trouble returns all [Server.TaskErrors] as one error, or nil.

@@ -59,6 +59,10 @@ func (k *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Previous != nil {
+		server.Succeed(c.Previous.Server)
+	}
+	k.Config.Console.WriteError = server.WriteError
 	k.Config.logFoundHosts(c.Previous, c.Logger)
 	s := &Site{Service: k, Server: server, logger: c.Logger}
 	watched := k.Config.Watched()

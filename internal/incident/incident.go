@@ -31,6 +31,7 @@ const (
 	BrokerLost     = "broker_lost"
 	Finding        = "finding"
 	WebhookFailing = "webhook_failing"
+	CannotWrite    = "cannot_write"
 	Approval       = "approval"
 	Found          = "found"
 
@@ -186,6 +187,8 @@ func (in Incident) Remedy() string {
 		return "Check the broker, and serve's connection to it"
 	case WebhookFailing:
 		return "Check its URL in the file of serve"
+	case CannotWrite:
+		return "Check the database and its disk. Failed messages stay on their brokers meanwhile"
 	case Stalled, Stuck:
 		return "Check the consumer of " + in.Where()
 	case Held:
@@ -217,6 +220,7 @@ var endings = map[string]string{
 	Paused:         "The queue is no longer paused",
 	Finding:        "The doctor no longer finds this",
 	WebhookFailing: "The webhook takes notifications again, or was removed",
+	CannotWrite:    "Serve can write again, and sends the alarms that are still due",
 	Held:           "No message is held any more. They went back to the queue, or were removed",
 	Untaken:        "The queue is empty, or the store takes it now",
 	Restored:       "The warning of a restore was dismissed, or is a week old. Lost failures have not come back",

@@ -19,7 +19,8 @@ const MaxRetryDelay = 5 * time.Second
 // RetryDelay is the pause after a failure. The first has the number 0.
 func RetryDelay(try int) time.Duration { return wait.Backoff(try, 200*time.Millisecond, MaxRetryDelay) }
 
-var errStarting = errors.New("not done yet")
+// ErrStarting is the error of the first task until it has a result.
+var ErrStarting = errors.New("not done yet")
 
 // Task identifies a task, and names it in the log.
 type Task interface {
@@ -37,7 +38,7 @@ type Tasks[T Task] struct {
 
 // New returns tasks of which first counts as failing until it has a result.
 func New[T Task](logger *slog.Logger, first T) *Tasks[T] {
-	return &Tasks[T]{Logger: logger, failing: map[T]error{first: errStarting}}
+	return &Tasks[T]{Logger: logger, failing: map[T]error{first: ErrStarting}}
 }
 
 // Repeat runs a task at least once, and until ctx ends.
@@ -79,7 +80,7 @@ func (pt *Tasks[T]) RetryUntilDone(ctx context.Context, t T, do func() error) er
 func (pt *Tasks[T]) RecordResult(t T, err error) {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	failed := pt.failing[t] != nil && !errors.Is(pt.failing[t], errStarting)
+	failed := pt.failing[t] != nil && !errors.Is(pt.failing[t], ErrStarting)
 	if err == nil {
 		delete(pt.failing, t)
 		if failed {

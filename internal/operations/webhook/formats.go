@@ -155,7 +155,7 @@ func teamsBody(d failures.Digest) object {
 var severities = map[string]string{
 	incident.Braked: "critical", incident.Stalled: "critical", incident.Stuck: "critical", incident.Failing: "critical", incident.BrokerLost: "critical",
 	incident.Held: "warning", incident.Untaken: "warning", incident.FallingBehind: "warning", incident.Paused: "warning", incident.Approval: "info",
-	incident.Found: "info",
+	incident.Found: "info", incident.CannotWrite: "critical",
 }
 
 // pagerDutyRequests gives each incident an alert, which its over resolves.

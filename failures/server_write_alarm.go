@@ -1,0 +1,130 @@
+package failures
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/periodic"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// Each ordinary notification is recorded in the store before it is sent. So a full disk or an absent database would
+// silence a server just when its own trouble needs a person. This file has the one alarm that needs no database.
+
+// writeCheckInterval is how often a server asks its tasks whether they can write.
+const writeCheckInterval = heartbeatInterval
+
+// WriteError returns why the server cannot write to its database now, or nil. It does not block. The text may hold a
+// password, so mask it before you show it.
+func (s *Server) WriteError() error {
+	failing := s.tasks.Failing()
+	for _, t := range []task{taskOpenStore, taskHeartbeat, taskAnnounce, taskWatchQueues} {
+		if err := failing[t]; err != nil && !errors.Is(err, periodic.ErrStarting) {
+			return err
+		}
+	}
+	for t, err := range failing { // A full disk may still take the small writes of the tasks above.
+		if errors.Is(err, store.ErrFull) && !t.ownDatabase {
+			return err
+		}
+	}
+	return s.hangError()
+}
+
+// Succeed lets s end the alarm that previous has raised because it could not write. It is for a reload of holdfast
+// serve. Call it before [Server.Run], and run s only after previous has stopped.
+func (s *Server) Succeed(previous *Server) { s.writeAlarm.outage = previous.writeAlarm.outage }
+
+// writeAlarm tells people that a server cannot write, and later that it can again. All that it knows is in memory, so
+// each server of a store sends its own.
+type writeAlarm struct {
+	outage    *incident.WriteOutage
+	receivers []*notificationSender
+	texts     *notificationTexts
+	retryAt   map[string]time.Time // by the key of a receiver that has refused a notification
+}
+
+func newWriteAlarm(w *incidentWatcher) *writeAlarm {
+	host, _ := os.Hostname() // the alarm does without it
+	return &writeAlarm{
+		outage:    &incident.WriteOutage{Host: sanitize(host, maxName)},
+		receivers: receiversOfOwnTroubles(w.receivers),
+		texts:     w.texts,
+		retryAt:   map[string]time.Time{},
+	}
+}
+
+// receiversOfOwnTroubles returns the log and the common webhook. If only teams have webhooks, it returns theirs too,
+// because otherwise nobody would hear.
+func receiversOfOwnTroubles(all []*notificationSender) []*notificationSender {
+	common := slices.DeleteFunc(slices.Clone(all), func(r *notificationSender) bool { return r.team != "" })
+	hasWebhook := slices.ContainsFunc(common, func(r *notificationSender) bool { return r.key == receiverKey("webhook", "") })
+	if hasWebhook {
+		return common
+	}
+	return all
+}
+
+// watchWrites runs the alarm until ctx ends.
+func (s *Server) watchWrites(ctx context.Context) {
+	for wait.Sleep(ctx, writeCheckInterval) {
+		s.checkWrites(ctx, time.Now())
+	}
+}
+
+func (s *Server) checkWrites(ctx context.Context, now time.Time) {
+	err := s.WriteError()
+	isOpening := s.tasks.ErrorOf(taskOpenStore) != nil
+	if err != nil || !isOpening { // A server that has not tried to write yet must not end its predecessor's alarm.
+		s.writeAlarm.outage.Observe(err, now)
+	}
+	s.writeAlarm.announce(ctx, now)
+}
+
+// announce serves the receivers side by side, so that one that hangs does not delay the others.
+func (a *writeAlarm) announce(ctx context.Context, now time.Time) {
+	due := make([][]announcement, len(a.receivers))
+	delivered := make([][]announcement, len(a.receivers))
+	var sending sync.WaitGroup
+	for i, receiver := range a.receivers {
+		if due[i] = a.due(receiver, now); len(due[i]) > 0 {
+			sending.Go(func() { delivered[i], _ = receiver.deliver(ctx, due[i], a.digest(due[i])) }) // it logs a failure
+		}
+	}
+	sending.Wait()
+	for i, receiver := range a.receivers {
+		for _, sent := range delivered[i] {
+			sent.of.Tell(receiver.key, sent.Told)
+		}
+		if len(delivered[i]) < len(due[i]) {
+			a.retryAt[receiver.key] = now.Add(digestInterval)
+		}
+	}
+}
+
+// due returns what a receiver has not heard yet, unless it has just refused that.
+func (a *writeAlarm) due(receiver *notificationSender, now time.Time) (due []announcement) {
+	a.outage.Subscribe(receiver.key)
+	if now.Before(a.retryAt[receiver.key]) {
+		return nil
+	}
+	for _, e := range a.outage.Entries() {
+		for _, change := range e.Due(receiver.key) {
+			due = append(due, announcement{change, e})
+		}
+	}
+	return due[:min(len(due), maxDigestEvents)]
+}
+
+func (a *writeAlarm) digest(due []announcement) (d Digest) {
+	for _, news := range due {
+		d.Events = append(d.Events, a.texts.notification(news, incident.MainError{}, ""))
+	}
+	return d
+}

@@ -6,17 +6,31 @@ import (
 	"encoding/json"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 // InTx returns the transaction of inbox.Handle and inbox.Batch, for a pool or a connection of pgx.
+//
+// If db is a [pgxpool.Pool], and a handler still runs a second after its context has ended, InTx closes that connection. The
+// transaction then rolls back, and the pool can open another connection. InTx closes nothing for any other db, such as
+// your own wrapper of a pool.
 func (l Layout) InTx(db interface {
 	Begin(ctx context.Context) (pgx.Tx, error)
 },
 ) func(context.Context, func(pgx.Tx, store.InboxTx) error) error {
 	return func(ctx context.Context, fn func(pgx.Tx, store.InboxTx) error) error {
+		db := db
+		if pool, isPool := db.(*pgxpool.Pool); isPool {
+			conn, release, err := acquireUntilDone(ctx, pool)
+			if err != nil {
+				return err
+			}
+			defer release()
+			db = conn
+		}
 		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error { return fn(tx, l.Tx(tx)) })
 	}
 }

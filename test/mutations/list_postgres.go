@@ -177,4 +177,12 @@ var postgresMutations = []mutation{
 		to:   "IF false THEN",
 		pkg:  "test/postgres", test: "TestFunctionOnceRefusesWhatWouldLoseMessages",
 	},
+	{
+		name: "postgres-hung-call-commits", part: postgres,
+		harm: "An abandoned call on pgx keeps its locks, and can commit after its message was settled.",
+		file: "store/postgres/hung_call.go",
+		from: "_ = socket.Close()",
+		to:   "_ = socket",
+		pkg:  "test/postgres", test: "TestAHungCallLosesItsLocksAndCannotCommit/outside_the_database",
+	},
 }

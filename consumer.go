@@ -251,6 +251,7 @@ type Consumer struct {
 	hanging          atomic.Bool // see dispatcher_hanging.go
 	healthErr        atomic.Pointer[error]
 	healthyUntil     atomic.Pointer[time.Time]
+	lastHealthy      atomic.Pointer[time.Time] // when the last check that passed began
 	recheckingHealth atomic.Bool
 	defaultLog       defaultLog
 	counts           deliveryCounts

@@ -29,11 +29,12 @@ const (
 var (
 	errNotReady  = errors.New("the service does not answer, so this consumer does not join its group yet")
 	errUnhealthy = errors.New("the service's health check fails; if the service is well, correct the check")
+	errHungCalls = errors.New("a call hangs, and the health check fails: a dependency is down, or such calls have all its connections")
 
 	errUnhealthyAtStart = fmt.Errorf("the service's health check has not passed within %v of the start, so the consumer waits until it does", serviceStartTime)
 )
 
-// rememberingError returns check, which then also keeps its last result for withHealthError.
+// rememberingError returns check, which then also keeps its last result for withHealthError, and the time of its last pass.
 func (c *Consumer) rememberingError(check func(context.Context) error) func(context.Context) error {
 	if check == nil {
 		return nil
@@ -46,6 +47,9 @@ func (c *Consumer) rememberingError(check func(context.Context) error) func(cont
 			shown = fmt.Errorf("no answer within %v", time.Since(began).Round(100*time.Millisecond))
 		}
 		c.healthErr.Store(&shown)
+		if err == nil {
+			c.lastHealthy.Store(&began)
+		}
 		return err
 	}
 }
@@ -67,8 +71,24 @@ func (c *Consumer) askHealth(r decide.Result, failure error) decide.Result {
 		r.Ready = allProbes(r.Ready, healthy)
 	case r.Cause == decide.Crashed && !c.serviceIsHealthy(): // it stays a suspect, since it may have brought the service down
 		c.beginOutage(c.withHealthError(errUnhealthy), healthy)
+	case r.Hung:
+		return c.askHealthAfterHang(r)
 	case r.NeedsHealthCheck() && !c.serviceIsHealthy():
 		return decide.Result{Cause: decide.Awaited, Ready: healthy, Failure: failure}
+	}
+	return r
+}
+
+// askHealthAfterHang pauses the consumer if the check fails, but does not excuse the call. Hung calls may have all
+// connections of a pool, and so be the reason why the check fails.
+func (c *Consumer) askHealthAfterHang(r decide.Result) decide.Result {
+	if c.serviceIsHealthy() {
+		return r
+	}
+	c.beginOutage(c.withHealthError(errHungCalls), c.cfg.HealthCheck)
+	r.Probe = decide.DependencyDown
+	if at := c.lastHealthy.Load(); at != nil {
+		r.LastHealthy = *at
 	}
 	return r
 }

@@ -105,4 +105,20 @@ var programMutations = []mutation{
 		to:   "",
 		pkg:  "internal/cli/sidecar", test: "TestProgram_that_fails_for_long_stays_live_if_its_check_passes",
 	},
+	{
+		name: "hung-call-is-an-outage", part: sidecar,
+		harm: "Messages whose hung calls fail the health check are never parked, and restart the program for ever.",
+		file: "internal/cli/sidecar/program_line.go",
+		from: "err = handlercall.WithHint(err, handlercall.Hung)",
+		to:   "",
+		pkg:  "internal/cli/sidecar", test: "TestProgram_parks_the_messages_whose_hung_calls_fail_its_health_check",
+	},
+	{
+		name: "hanging-database-parks", part: sidecar,
+		harm: "It parks a good message whose last attempt meets a database that hangs.",
+		file: "internal/consumer/decide/hung.go",
+		from: "d.Fate != broker.FatePark || c.hangsAgain()",
+		to:   "true",
+		pkg:  "internal/cli/sidecar", test: "TestProgram_parks_nothing_while_its_database_hangs",
+	},
 }

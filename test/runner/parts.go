@@ -263,6 +263,7 @@ var parts = []part{
 	}},
 	{name: lossPart, in: makeTestServers, cores: 0.5, needs: append([]string{"rabbitmq4.2", "kafka4", "mariadb", "chromium", "packages"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/rabbitmq", run: holdLosses},
+		{packages: "./test/packages", run: "^TestHungCallsThatFailTheHealthCheckAreParked$"},
 	}},
 	{name: "looks-sample", in: makeTestServers, cores: 0.5, needs: append([]string{"rabbitmq4.2"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/looks", run: "^TestSample"},

@@ -121,6 +121,9 @@ func (c pendingCall) giveResult(resp *workerResponse) {
 		c.result <- callResult{}
 	default:
 		err := fmt.Errorf("the handler was cancelled: %w", c.line.cancelled)
+		if stillRuns && errors.Is(err, errTimeout) {
+			err = handlercall.WithHint(err, handlercall.Hung)
+		}
 		c.result <- callResult{err: withText(err, resp.cancelledText(c.line.stack))}
 	}
 }

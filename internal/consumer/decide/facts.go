@@ -51,6 +51,7 @@ type Facts struct {
 	RefusedSince   time.Time     // when it got its first turn
 	FirstFailedAt  time.Time
 	FailedAt       time.Time
+	HasLastError   bool // its headers have the error of an earlier failure
 
 	// The broker.
 	BrokerCounts  bool // its own counter is the attempt
@@ -116,6 +117,7 @@ func (f *Facts) readCapture(m *broker.Message, c *broker.Capture, now time.Time)
 	f.RemainingDelay = c.WaitLeft()
 	f.RefusedSince = c.RefusedSince
 	f.FailedAt = c.FailedAt
+	f.HasLastError = c.Error != ""
 	ago := now.Sub(c.FailedAt)
 	f.LapJustSpent = m.Lap > 0 && ago >= 0 && ago < sameOutageWindow
 	// A broker that counts attempts records no time, and a replay keeps the time of its original.

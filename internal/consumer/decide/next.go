@@ -68,6 +68,8 @@ func (c *call) choose() Decision {
 		return c.await()
 	case cause == Outage:
 		return c.outage()
+	case c.result.Hung && c.result.Probe == DependencyDown:
+		return c.retryHung()
 	}
 	return c.later()
 }
@@ -220,6 +222,8 @@ func (c *call) mustRunAlone(d Decision) bool {
 
 func tries(p *Policy, r *Result) int {
 	switch {
+	case r.Hung:
+		return 1 // the message cannot run again beside its call
 	case r.Probe == DependencyUp:
 		return max(p.Tries, freeTries)
 	case r.Cause == Crashed:

@@ -65,6 +65,11 @@ type Result struct {
 	// MayBeMisrouted is a Rejected or Malformed that a wrong route would give to every message.
 	MayBeMisrouted bool
 
+	// Hung is a NoAnswer whose call still runs. If the health check fails too, Probe is DependencyDown, and LastHealthy is
+	// when this process began the last check that passed.
+	Hung        bool
+	LastHealthy time.Time
+
 	Ready   func(context.Context) error // of Awaited
 	Failure error                       // of Awaited: what counts if the dependency is up
 	Probe   ProbeAnswer
@@ -158,6 +163,9 @@ func (r *Result) refine(err error, hint handlercall.Hint) {
 	switch {
 	case r.Cause == Failed && hint == handlercall.Timeout:
 		r.Cause = NoAnswer
+	case r.Cause == Failed && hint == handlercall.Hung:
+		r.Cause = NoAnswer
+		r.Hung = true
 	case r.Cause == Failed && hint == handlercall.CutOff:
 		r.Cause = CutOff
 	case r.Cause == Held && hint == handlercall.Outage:
@@ -194,7 +202,7 @@ func (r *Result) outcome(hint handlercall.Hint, timedOut bool) condition.Outcome
 	switch {
 	case r.IsFinal(), r.IsOutage():
 		return condition.NoEvidence
-	case timedOut, hint == handlercall.Timeout:
+	case timedOut, r.Hung, hint == handlercall.Timeout:
 		return condition.TimedOut
 	case hint == handlercall.Unavailable:
 		return condition.Unavailable

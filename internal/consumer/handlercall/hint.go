@@ -15,6 +15,7 @@ const (
 	Timeout          // the service gave no answer in time, which may be no fault of the message
 	CutOff           // something ended early: a connection, or the body of the message
 	WrongRoute       // every message gets this answer if the sidecar calls the wrong URL
+	Hung             // a Timeout whose call still runs, and keeps the connections that it has taken
 )
 
 type hintError struct {

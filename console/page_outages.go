@@ -155,11 +155,19 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	if i < 0 || !rc.canOperate(rc.params.text("broker"), name) {
 		return actionResult{}, httpErrorf(http.StatusNotFound, "you have no queue %.60q on the broker %.60q", name, rc.params.text("broker"))
 	}
-	rc.poller.holdQueueMu.Lock()
-	defer rc.poller.holdQueueMu.Unlock()
-	driver := rc.Brokers[i].Driver
+	return resumeOn(rc, rc.Brokers[i], name)
+}
+
+func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
+	driver := b.Driver
 	place := triage.Place{Queue: driver.HoldPlace(name)}
-	hold, busy, err := contents.HoldsOf(driver).Inspect(rc.ctx, place.Queue)
+	holds := contents.HoldsOf(driver)
+	unlock, err := holds.LockToMove(rc.ctx, place.Queue)
+	if err != nil {
+		return actionResult{}, err
+	}
+	defer unlock()
+	hold, busy, err := holds.Inspect(rc.ctx, place.Queue)
 	depth := hold.Depth
 	switch cost := hold.Cost(rc.ctx, readcost.OwnQueue); {
 	case err != nil:
@@ -176,11 +184,11 @@ func resumeHold(rc *requestContext) (actionResult, error) {
 	if busy {
 		warnings = append(warnings, "some messages may still be held: "+moves.HoldWasChanging)
 	}
-	gate, err := checkResume(rc, rc.Brokers[i], name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	gate, err := checkResume(rc, b, name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
 	if err != nil {
 		return actionResult{}, err
 	}
-	started := failures.Event{Action: "resume started", Broker: rc.Brokers[i].Name, Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
+	started := failures.Event{Action: "resume started", Broker: b.Name, Queue: name, Count: int64(depth.Messages), Detail: strings.Join(warnings, "; ")}
 	if err := rc.scoped.Record(rc.ctx, started, rc.act()); err != nil {
 		return actionResult{}, err
 	}

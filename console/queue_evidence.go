@@ -105,10 +105,6 @@ func findRetrying(rc *requestContext, in incident.Source, policy *failures.Polic
 	if i < 0 || rc.isTemporary() {
 		return &retryingMessages{Matches: returning.Unsearched("this console does not read them")}
 	}
-	if !rc.lockHoldQueues() {
-		return &retryingMessages{Matches: returning.Unsearched("somebody else is reading them")}
-	}
-	defer rc.poller.holdQueueMu.Unlock()
 	b := &rc.Brokers[i]
 	source := returning.Source{Broker: in.Broker, Queue: in.Queue, Driver: b.Driver, Listed: b.listedQueues(), Counted: b.countedByQueue()}
 	found := &retryingMessages{Matches: returning.Search(rc.ctx, filterOfQueue(in), policy, []returning.Source{source}), At: time.Now(), rules: rules}

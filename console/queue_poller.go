@@ -111,10 +111,6 @@ type queuePoller struct {
 	doctorResult func() Look
 	temporary    bool // as in holdfast console
 
-	// holdQueueMu keeps browsing a hold queue apart from resuming it. Each would miss the other's unacknowledged
-	// messages.
-	holdQueueMu sync.Mutex
-
 	mu             sync.Mutex
 	latest         map[queueKey]queueStatus // never changed, only replaced
 	failing        map[queueKey]bool        // the queues with failures, as pages have last seen them
@@ -170,7 +166,7 @@ func (p *queuePoller) invalidate() {
 	defer p.mu.Unlock()
 	p.startedAt = time.Time{}
 	for _, counter := range p.counters.Range {
-		counter.(*contents.Counter).ForgetSamples()
+		counter.(*contents.Counter).Holds.ForgetSamples()
 	}
 }
 
@@ -188,10 +184,6 @@ func (p *queuePoller) isNewEnd(plan *failures.Plan) bool {
 func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queueStatus) {
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
-	mayBrowse := p.holdQueueMu.TryLock()
-	if mayBrowse {
-		defer p.holdQueueMu.Unlock()
-	}
 	errorLine := p.errorLines(ctx)
 	var polls sync.WaitGroup
 	var mu sync.Mutex
@@ -199,7 +191,7 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
-		holds := p.newHoldPoll(&b, mayBrowse, errorLine)
+		holds := p.newHoldPoll(&b, errorLine)
 		for _, name := range p.queuesToPoll(b.Name, sources, failing) {
 			polls.Go(func() {
 				semaphore <- struct{}{}

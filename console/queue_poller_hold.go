@@ -46,23 +46,19 @@ type holdPoll struct {
 	errorLine func(*broker.Stored) string
 }
 
-func (p *queuePoller) newHoldPoll(b *Broker, mayBrowse bool, errorLine func(*broker.Stored) string) holdPoll {
+func (p *queuePoller) newHoldPoll(b *Broker, errorLine func(*broker.Stored) string) holdPoll {
 	h := holdPoll{driver: b.Driver, errorLine: errorLine, how: contents.HoldCount{Reading: contents.ReadOneIfBilled}}
-	switch {
-	case !mayBrowse:
-		h.how.Reading = contents.ReadNone
-	case p.temporary:
+	if p.temporary {
 		h.how.Reading = contents.ReadUnbilled
 	}
-	isRabbitMQ := false
 	for _, l := range p.looks() {
-		if l.Broker == b.Name {
-			isRabbitMQ = l.VHost != ""
+		if l.Broker == b.Name && l.Facts != nil && l.Facts.RabbitMQ != nil {
 			h.listed = l.listedQueues()
+			h.how.ListedAt = l.Facts.RabbitMQ.AskedAt
 		}
 	}
 	h.how.QueueNames = b.listedQueues()
-	counter, _ := p.counters.LoadOrStore(b.Name, &contents.Counter{Driver: b.Driver, Holds: &contents.Holds{Driver: b.Driver, Swept: isRabbitMQ}})
+	counter, _ := p.counters.LoadOrStore(b.Name, &contents.Counter{Driver: b.Driver, Holds: contents.HoldsOf(b.Driver)})
 	h.counter = counter.(*contents.Counter)
 	return h
 }

@@ -1,11 +1,7 @@
 package console
 
 import (
-	"context"
-	"time"
-
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 )
 
@@ -18,27 +14,11 @@ func (rc *requestContext) searchReturning(f failures.Filter, policy *failures.Po
 	if len(rc.Brokers) == 0 {
 		return returning.Unsearched("this console has no broker")
 	}
-	if !rc.lockHoldQueues() {
-		return returning.Unsearched("somebody else is reading them; search again")
-	}
-	defer rc.poller.holdQueueMu.Unlock()
 	found := returning.Search(rc.ctx, f, policy, rc.returningSources())
 	if found.Searched > 0 {
 		rc.changeToken = "" // each update would browse them again
 	}
 	return found
-}
-
-// lockHoldQueues gives up after the time of one search, because a resume may take minutes.
-func (rc *requestContext) lockHoldQueues() bool {
-	ctx, cancel := context.WithTimeout(rc.ctx, returning.Timeout)
-	defer cancel()
-	for !rc.poller.holdQueueMu.TryLock() {
-		if !wait.Sleep(ctx, 20*time.Millisecond) {
-			return false
-		}
-	}
-	return true
 }
 
 func (rc *requestContext) returningSources() (all []returning.Source) {

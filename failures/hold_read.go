@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -30,15 +29,8 @@ type holdDriver interface {
 	broker.Places
 }
 
-// holdLocks keeps the scans of one server from hiding held messages from each other.
-type holdLocks struct{ bySource sync.Map }
-
-func (l *holdLocks) lock(in Source) (unlock func()) {
-	stored, _ := l.bySource.LoadOrStore(in, new(sync.Mutex))
-	mu := stored.(*sync.Mutex)
-	mu.Lock()
-	return mu.Unlock
-}
+// holdLocks is replaced by the lock of [contents.Holds].
+type holdLocks struct{}
 
 // heldSearch applies a filter to messages that the store does not have.
 type heldSearch struct{ *messageSearch }
@@ -96,7 +88,6 @@ type holdRead struct {
 }
 
 func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in Source) holdAnswer {
-	defer s.holds.lock(in)()
 	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // it offers no other broker
 	r := &holdRead{db: s.db, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
 	r.begin()

@@ -133,6 +133,15 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.S
 		return fingerprint.ShortTitle(plainTitle(sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)))
 	}
 	hold := driver.HoldPlace(in.Queue)
+	holds := contents.HoldsOf(driver)
+	unlock, locked := holds.TryLock(ctx, hold)
+	if !locked { // no alarm waits for another scan
+		if m := holds.LastExample(hold); m != nil {
+			sample.Title = titleOf(m)
+		}
+		return sample
+	}
+	defer unlock()
 	q, err := readcost.Describe(ctx, driver, hold)
 	if err != nil || !q.Empty() && !q.AllowsSample(ctx) {
 		return sample

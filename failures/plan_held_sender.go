@@ -97,7 +97,6 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 	if b.trouble != nil {
 		return
 	}
-	defer bp.holds.lock(Source{target.Broker, target.Queue})()
 	gate := bp.heldGate(target.Broker)
 	o := bp.heldOptions(target.Queue)
 	o.Limit = b.limit

@@ -17,7 +17,6 @@ type planScheduler struct {
 	lease      time.Duration
 	brokers    map[string]*Broker
 	executing  sync.Map // the ids of the plans that have an executor here
-	holds      holdLocks
 
 	secrets sensitive.Rule // of the server's own policy, which a give-back does not store
 
@@ -82,7 +81,7 @@ func (s *planScheduler) claim(ctx context.Context, id int64) (c *planExecutor, e
 		p.save(t)
 		p.loadEdit(t)
 		actions, err := newActionBuilder(p)
-		c = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, holds: &s.holds, receiptQueue: receiptQueueName(t)}}
+		c = &planExecutor{db: s.db, id: id, token: p.Token, lease: s.lease, publisher: &batchPublisher{actionBuilder: actions, db: s.db, brokers: s.brokers, receiptQueue: receiptQueueName(t)}}
 		if p.needsCheck() {
 			c.uncheckedTargets = p.Targets
 		}

@@ -41,7 +41,7 @@ type answer struct {
 func (w *queueWatch) poll(ctx context.Context, look console.Look, stored storedQueues) []incident.Queue {
 	view := newBrokerView(look)
 	if w.counter == nil {
-		w.counter = &contents.Counter{Driver: w.Driver, Holds: &contents.Holds{Driver: w.Driver, Swept: look.VHost != ""}}
+		w.counter = &contents.Counter{Driver: w.Driver, Holds: contents.HoldsOf(w.Driver)}
 	}
 	maps.DeleteFunc(w.nextAt, func(name string, at time.Time) bool {
 		return time.Now().After(at) || view.listed[name] != nil && view.listed[name].State == "running"
@@ -185,6 +185,7 @@ func (w *queueWatch) askHold(ctx context.Context, q *incident.Queue, view *broke
 		how := contents.HoldCount{QueueNames: names}
 		if listed := view.listed[hold]; listed != nil {
 			how.Listed = queues.FailureQueue{Messages: int(listed.Messages), Unacked: int(listed.Unacked), Counted: true}
+			how.ListedAt = view.Facts.RabbitMQ.AskedAt
 		}
 		held = new(w.counter.Held(ctx, q.Queue, how))
 		w.pauseAfter(hold, incident.TroubleOf(held.Err), w.holdPause)

@@ -60,7 +60,7 @@ func (f *Location) withBroker(ctx context.Context, r *cmdutil.Runtime, do func(a
 	err := f.WithReadSession(ctx, r, func(b app.Broker) error {
 		v.Broker = b
 		f.Catalog = f.newCatalog(r, b)
-		f.Holds = &contents.Holds{Driver: b, Swept: f.Catalog.Topology != nil}
+		f.Holds = contents.HoldsOf(b)
 		f.SideEffectAccepted = map[string]bool{}
 		if url, vhost, err := f.Flags.Management.Address(r, r.FlagOrEnv(r.BrokerURL, cmdutil.BrokerVariables)); err == nil { // whoever needs the API reports it
 			app.SetManagementLookups(b, url, vhost)

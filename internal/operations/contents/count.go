@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -29,7 +28,6 @@ type Counter struct {
 	// are [Uncounted] if it is not open. It asks the broker only about a queue that has answered, and may be nil.
 	Stored func(ctx context.Context, queue string, answered bool) (messages int, taken bool)
 
-	samples sync.Map // of holdSample, by hold queue
 	refused refused.Finder
 }
 

@@ -32,14 +32,15 @@ type HoldReading uint8
 // The choices.
 const (
 	ReadUnbilled HoldReading = iota // not on SQS, which bills each request
-	ReadNone
 	ReadOneIfBilled
 )
 
 // HoldCount says how to count the held messages of a queue.
 type HoldCount struct {
-	// Listed is the hold queue, with the numbers of RabbitMQ's management API if there are any.
-	Listed queues.FailureQueue
+	// Listed is the hold queue, with the numbers of RabbitMQ's management API if there are any. ListedAt is when those were
+	// fetched, or zero for a moment ago.
+	Listed   queues.FailureQueue
+	ListedAt time.Time
 
 	// QueueNames has the broker's queues, if they are known. Only they show another backoff schedule on RabbitMQ.
 	QueueNames []string
@@ -90,9 +91,6 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	return h
 }
 
-// ForgetSamples makes the next count read each hold again, as after a resume.
-func (c *Counter) ForgetSamples() { c.samples.Clear() }
-
 // failedInHold takes an unread message for a failed one, which needs a person. That is in doubt unless some were read,
 // all of those have failed, and the count is exact.
 func (t Tally) failedInHold() queues.FailedCount {
@@ -108,34 +106,78 @@ type countedHold struct {
 	charge  string
 }
 
-func (c *Counter) countHold(ctx context.Context, how HoldCount) (hold countedHold) {
+func (c *Counter) countHold(ctx context.Context, how HoldCount) countedHold {
+	name := how.Listed.Name
+	unlock, locked := c.Holds.TryLock(ctx, name)
+	if !locked {
+		return c.countDuringScan(ctx, name)
+	}
+	defer unlock()
+	q, messages, err := c.depthOfHold(ctx, how)
+	if err != nil {
+		return countedHold{Tally: tallyOfError(err)}
+	}
+	if messages != Uncounted {
+		c.Holds.remember(name, func(m *holdMemory) { m.noteCount(messages) })
+	}
+	if messages <= 0 {
+		c.Holds.remember(name, func(m *holdMemory) { m.sample = holdSample{} })
+		return countedHold{Tally: Tally{Messages: messages}}
+	}
+	return describeHold(ctx, q, messages, c.sampleHold(ctx, q, how.Reading))
+}
+
+// depthOfHold adds the messages that another client has, as far as RabbitMQ's statistics show them. It may be [Uncounted].
+func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Queue, messages int, err error) {
 	listed := how.Listed
+	if c.Holds.recall(listed.Name).hasShrunkSince(how.ListedAt) {
+		listed.Messages = 0
+		listed.Unacked = 0
+	}
 	q, busy, err := c.Holds.Inspect(ctx, listed.Name)
 	if err == nil && !busy && c.Holds.Swept && q.Messages < listed.Messages && wait.Sleep(ctx, sweepPoll) {
 		q, busy, err = c.Holds.Inspect(ctx, listed.Name) // a classic queue does not show a sweep
 	}
+	if err != nil || IsShort(q) || wasNotCounted(ctx, q) {
+		return q, Uncounted, err
+	}
+	messages = q.Messages + listed.TakenBeside(q.Depth) + listed.Overdue
+	if busy {
+		messages = cmp.Or(max(messages, listed.Messages), Uncounted)
+	}
+	return q, messages, nil
+}
+
+// countDuringScan goes by the broker's depth while this process scans the hold. On RabbitMQ the depth lacks what the scan
+// has fetched. A read gives all of that back, so the last count stands in. After a move, the depth is only a lower bound.
+func (c *Counter) countDuringScan(ctx context.Context, name string) countedHold {
+	last := c.Holds.recall(name)
+	q, err := readcost.Inspect(ctx, c.Driver, name)
 	if err != nil {
 		return countedHold{Tally: tallyOfError(err)}
 	}
-	hold.Messages = q.Messages + listed.TakenBeside(q.Depth) + listed.Overdue
-	if busy {
-		hold.Messages = cmp.Or(max(hold.Messages, listed.Messages), Uncounted)
+	messages := q.Messages
+	mayLackSome := c.Holds.Swept || IsShort(q) || wasNotCounted(ctx, q)
+	if !last.isMoving && time.Since(last.countedAt) < maxHoldSampleAge {
+		messages = max(messages, last.count)
+		mayLackSome = mayLackSome && messages == 0
 	}
-	if IsShort(q) || wasNotCounted(ctx, q) {
-		hold.Messages = Uncounted
+	if messages == 0 && mayLackSome {
+		return countedHold{Tally: Tally{Messages: Uncounted}}
 	}
-	if hold.Messages <= 0 {
-		c.samples.Delete(listed.Name)
-		return hold
-	}
+	hold := describeHold(ctx, q, messages, last.sample.unlessTooOld())
+	hold.AtLeast = mayLackSome
+	return hold
+}
+
+func describeHold(ctx context.Context, q readcost.Queue, messages int, sample holdSample) countedHold {
+	hold := countedHold{Tally: Tally{Messages: messages}, example: sample.example}
 	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
 		hold.charge = cost.Warning()
 	}
-	sample := c.sampleHold(ctx, q, how.Reading)
-	hold.example = sample.example
 	if !isBilled(ctx, q) { // one example says nothing of the others
-		hold.Read = min(sample.read, hold.Messages)
-		hold.Postponed = min(sample.postponed, hold.Messages)
+		hold.Read = min(sample.read, messages)
+		hold.Postponed = min(sample.postponed, messages)
 	}
 	return hold
 }
@@ -172,18 +214,25 @@ type holdSample struct {
 }
 
 func (s holdSample) isCurrent(depth int) bool {
-	if depth == s.depth {
+	switch {
+	case depth == s.depth:
 		return time.Since(s.at) < holdSampleLifetime
+	case depth < s.read && s.depth > s.read: // a replay may have left only postponed messages that the sample has not met
+		return false
 	}
 	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage
 }
 
-func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading HoldReading) holdSample {
-	kept, _ := c.samples.Load(q.Name)
-	last, _ := kept.(holdSample)
-	if time.Since(last.at) > maxHoldSampleAge {
-		last = holdSample{}
+func (s holdSample) unlessTooOld() holdSample {
+	if time.Since(s.at) > maxHoldSampleAge {
+		return holdSample{}
 	}
+	return s
+}
+
+// sampleHold needs the lock of the hold.
+func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading HoldReading) holdSample {
+	last := c.Holds.recall(q.Name).sample.unlessTooOld()
 	size := sampleSizeOf(ctx, q, reading)
 	if size == 0 || last.isCurrent(q.Messages) {
 		return last
@@ -203,13 +252,13 @@ func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading Hold
 	if err != nil || s.read == 0 { // the number has to do
 		return last
 	}
-	c.samples.Store(q.Name, s)
+	c.Holds.remember(q.Name, func(m *holdMemory) { m.sample = s })
 	return s
 }
 
 func sampleSizeOf(ctx context.Context, q readcost.Queue, reading HoldReading) int {
 	switch {
-	case reading == ReadNone, q.Messages == 0, !q.AllowsSample(ctx):
+	case q.Messages == 0, !q.AllowsSample(ctx):
 		return 0
 	case !isBilled(ctx, q):
 		return min(q.Messages, holdSampleSize)

@@ -2,10 +2,8 @@ package contents
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
@@ -18,20 +16,6 @@ const (
 	sweepPoll    = 50 * time.Millisecond
 )
 
-// Holds reads the holds of one broker, for one command or request. It may be used from several goroutines.
-type Holds struct {
-	Driver broker.Sifter
-	Swept  bool // the broker is RabbitMQ
-
-	busy sync.Map // by queue
-}
-
-// HoldsOf is for a caller that has only the driver, which must not be wrapped.
-func HoldsOf(driver broker.Sifter) *Holds {
-	sweeper, can := driver.(interface{ SweepsHolds() bool })
-	return &Holds{Driver: driver, Swept: can && sweeper.SweepsHolds()}
-}
-
 // HoldScan is the result of one scan of a hold.
 type HoldScan struct {
 	Gone    int  // were counted, but not delivered
@@ -39,28 +23,51 @@ type HoldScan struct {
 	Done    bool // it needs no other messages
 }
 
-// Inspect waits for the end of a sweep. busy says that somebody still has messages, which the depth leaves out.
+// Inspect waits for the end of a sweep, unless it did so in vain the last time. busy says that somebody still has messages,
+// which the depth leaves out.
 func (h *Holds) Inspect(ctx context.Context, queue string) (q readcost.Queue, busy bool, err error) {
-	waitedInVain := h.WasBusy(queue)
+	if h.WasBusy(queue) {
+		return h.inspect(ctx, queue, 0)
+	}
+	return h.inspect(ctx, queue, sweepPolls)
+}
+
+func (h *Holds) inspect(ctx context.Context, queue string, maxPolls int) (q readcost.Queue, busy bool, err error) {
 	for polls := 0; ; polls++ {
 		q, err = readcost.Inspect(ctx, h.Driver, queue)
 		busy = err == nil && q.Consumers > 0 && h.Swept
-		if !busy || waitedInVain || polls == sweepPolls || !wait.Sleep(ctx, sweepPoll) {
-			h.busy.Store(queue, busy)
+		if !busy || polls == maxPolls || !wait.Sleep(ctx, sweepPoll) {
+			h.remember(queue, func(m *holdMemory) { m.wasBusy = busy })
 			return q, busy, err
 		}
 	}
 }
 
 // WasBusy reports whether somebody had messages of a hold when it was last inspected.
-func (h *Holds) WasBusy(queue string) bool {
-	busy, _ := h.busy.Load(queue)
-	return busy == true
+func (h *Holds) WasBusy(queue string) bool { return h.recall(queue).wasBusy }
+
+// Scan locks a hold, and repeats scan until no sweep has disturbed it, but only a few times. scan must remove no message.
+func (h *Holds) Scan(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
+	unlock, err := h.Lock(ctx, queue)
+	if err != nil {
+		return false, err
+	}
+	defer unlock()
+	return h.scanUndisturbed(ctx, queue, scan)
 }
 
-// Scan repeats scan until no sweep has disturbed it, but only a few times.
-func (h *Holds) Scan(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
-	before, busy, err := h.Inspect(ctx, queue)
+// Move is [Holds.Scan] for a scan that removes messages.
+func (h *Holds) Move(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
+	unlock, err := h.LockToMove(ctx, queue)
+	if err != nil {
+		return false, err
+	}
+	defer unlock()
+	return h.scanUndisturbed(ctx, queue, scan)
+}
+
+func (h *Holds) scanUndisturbed(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
+	before, busy, err := h.inspect(ctx, queue, sweepPolls)
 	if err != nil {
 		return false, err
 	}

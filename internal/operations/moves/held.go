@@ -23,7 +23,7 @@ func (g *Gate) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents
 	o.Counted = h.Taken
 	o.SkipDueHolds = true
 	limit := o.Limit
-	complete, err := holds.Scan(ctx, h.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
+	complete, err := holds.Move(ctx, h.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
 		o.Window = triage.WindowOf(q.Depth)
 		o.Limit = max(limit-all.Moved-all.Failed, 0)
 		last, _, err := g.Replay(ctx, holds.Driver, triage.Place{Queue: h.Queue}, o)

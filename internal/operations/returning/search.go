@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -176,6 +177,12 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 	if source.Listed != nil && !slices.Contains(source.Listed, name) { // RabbitMQ would log an error
 		return nil
 	}
+	unlock, err := contents.HoldsOf(source.Driver).Lock(ctx, name)
+	if err != nil {
+		s.skip(gap{state: state, why: "somebody else is reading them; search again", uncounted: true}, 1)
+		return nil
+	}
+	defer unlock()
 	depth, err := readcost.Inspect(ctx, source.Driver, name)
 	if err == nil && (depth.Consumers > 0 || depth.Messages < source.Counted[name]) && wait.Sleep(ctx, otherReaderPause) {
 		depth, err = readcost.Inspect(ctx, source.Driver, name)

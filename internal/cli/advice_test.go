@@ -20,7 +20,7 @@ func TestGroupsShowPrintsItsAdviceInLines(t *testing.T) {
 }
 
 func TestMalformedMessagesGetTheAdviceOfTheConsole(t *testing.T) {
-	const want = "Fix the sender, then edit or discard"
+	const want = "Fix the consumer or the sender first"
 	inBothForms(t, func(t *testing.T, o *storeFixture) {
 		o.park("orders.parked", "cut-short", func(c *broker.Capture, _ *broker.Message) { c.Reason = broker.ReasonMalformed })
 		o.runLine("parked orders", cmdutil.ExitOK, want)

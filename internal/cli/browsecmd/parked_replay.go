@@ -70,19 +70,21 @@ func (l *parkedListing) adviseReplay(ctx context.Context, g listedGroup, all []l
 	}
 }
 
-// adviseReplayOfAll is for several groups, none of which needs a decision.
+// adviseReplayOfAll is for several groups, none of which needs a decision. Malformed messages need one, unless there are no others.
 func (l *parkedListing) adviseReplayOfAll(all []listedGroup) {
 	if len(all) == 1 || len(l.queues) == 0 || l.namesPlace || !l.selection.Empty() || l.unread > 0 {
 		return
 	}
+	onlyMalformed := !slices.ContainsFunc(all, func(g listedGroup) bool { return g.malformed < g.Count })
 	for _, g := range all {
+		needsChoice := g.malformed > 0 && !onlyMalformed
 		isElsewhere := slices.ContainsFunc(sortedKeys(g.places), func(place string) bool { return l.needsFrom[place] })
 		isOthers := slices.ContainsFunc(sortedKeys(g.Queues), func(q string) bool { return !slices.Contains(l.queues, q) })
-		if isElsewhere || isOthers || g.malformed > 0 || g.displaced != "" || g.copies.Preferred != "" {
+		if isElsewhere || isOthers || needsChoice || g.displaced != "" || g.copies.Preferred != "" {
 			return
 		}
 	}
-	l.suggestReplay("all groups", replayArgs{shared: l.location.Flags.Shared, queues: l.queues})
+	l.suggestReplay("all groups", replayArgs{shared: l.location.Flags.Shared, malformed: onlyMalformed, queues: l.queues})
 }
 
 // locate returns the arguments with which a replay finds the messages of g.

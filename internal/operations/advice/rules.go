@@ -29,12 +29,12 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 			return ForPlan(&p)
 		}
 	}
-	if g.Reasons[string(broker.ReasonMalformed)] == g.Count {
-		return ForMalformed()
-	}
 	e := a.gatherEvidence(g)
 	if e.beganInRelease && a.inherited != nil && a.inherited(g) {
 		e.beganInRelease = false // the release may be the fix, and a rollback would bring their first failure back
+	}
+	if g.Reasons[string(broker.ReasonMalformed)] == g.Count && !e.pointsAtConsumer() {
+		return a.withHistory(e, g).adviseMalformed()
 	}
 	if e.suggestsReplay() && a.replayIsFailing(g) {
 		return Advice{Do: "Check the fix: a replay has failed again", Because: "Its consumer is still retrying the copy. If you have fixed it since, replay."}
@@ -53,10 +53,15 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 
 // withHistory reads it only if the advice would be a rollback.
 func (a *Advisor) withHistory(e evidence, g *failures.Group) evidence {
-	if e.beganInRelease && e.canRollBack && e.sinceLastFailure <= ongoingWindow && a.detail != nil {
+	if e.suspectsRelease() && a.detail != nil {
 		e.againstRollback = againstRollback(a.detail(e.failingSource), e.failingRelease, g.Count)
 	}
 	return e
+}
+
+// suspectsRelease reports whether failures that go on began in the running release, and there is one to go back to.
+func (e evidence) suspectsRelease() bool {
+	return e.beganInRelease && e.canRollBack && e.sinceLastFailure <= ongoingWindow
 }
 
 func (e evidence) mayBeQuietSample() bool {
@@ -235,6 +240,27 @@ func (e evidence) suggestsReplay() bool {
 	return e.idleQueue == nil && (e.undated || len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow)
 }
 
+// pointsAtConsumer reports whether the brake has stopped the consumer, or the release that failed has been replaced.
+// A bad release can call good messages malformed, as when it answers 422 to everything. They then need the usual advice.
+func (e evidence) pointsAtConsumer() bool {
+	if e.idleQueue != nil {
+		return e.idleQueue.Braked
+	}
+	return len(e.newReleases) > 0 && e.alsoFailedIn == ""
+}
+
+// adviseMalformed names the release in which the failures began. The sender may have changed at the same time.
+func (e evidence) adviseMalformed() Advice {
+	if !e.suspectsRelease() || e.againstRollback != "" {
+		return ForMalformed()
+	}
+	return Advice{
+		Do:      fmt.Sprintf("Roll back %s first, unless the sender has changed", e.failingRelease),
+		Because: "Their consumer could not decode them. That began in this release, which still runs.",
+		Futile:  true,
+	}
+}
+
 const trial = " The plan tries one message first, unless its preview says otherwise."
 
 func (e evidence) advise() Advice {
@@ -332,9 +358,12 @@ func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 	return a
 }
 
-// ForMalformed returns the advice for a group whose messages could not be decoded.
+// ForMalformed returns the advice for a group whose messages could not be decoded, if nothing says who is to blame.
 func ForMalformed() Advice {
-	return Advice{Do: "Fix the sender, then edit or discard", Because: "Their consumer could not decode them, so a replay fails unless its decoder has changed."}
+	return Advice{
+		Do:      "Fix the consumer or the sender first",
+		Because: "Their consumer could not decode them. If it was wrong, fix it or roll it back, and replay them. If the messages are wrong, replay them with an edit.",
+	}
 }
 
 const keepTrying = "Keep trying: it looks like an outage"

@@ -45,6 +45,9 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 	count = HeldCount{HeldPart: HeldPart{Titles: map[string]string{}}, Groups: map[string]int64{}, Examples: map[string][]HeldExample{}}
 	for _, a := range answers {
 		count.Total += int64(len(a.Messages))
+		if a.Unreported {
+			count.WithoutTrial += int64(len(a.Messages))
+		}
 		count.LeftOut = append(count.LeftOut, a.LeftOut...)
 		maps.Copy(count.Titles, a.Titles)
 		for _, m := range a.Messages {

@@ -51,6 +51,10 @@ type holdAnswer struct {
 	Release string // in which the last of them has failed
 	Body    string // of the first, masked
 
+	// Unreported is true if no report on their copies can reach the plan. A copy that fails goes back into the hold, where
+	// the plan does not see it either. So a trial could only wait.
+	Unreported bool `json:",omitempty"`
+
 	Examples map[string]*HeldExample // by group
 }
 
@@ -287,7 +291,9 @@ func (s *planScheduler) answerHoldRequest(ctx context.Context, m Memo) error {
 	defer cancel()
 	var answers []holdAnswer
 	for _, in := range request.Sources {
-		answers = append(answers, s.readHold(reading, request, in))
+		a := s.readHold(reading, request, in)
+		a.Unreported = !s.newSender().hearsOutcomes(s.brokers[in.Broker])
+		answers = append(answers, a)
 	}
 	return s.db.write(ctx, "answering with held messages", func(t *tx) error {
 		if len(queryMemos(t, memoHoldRequest, `AND name = $3`, m.Key)) > 0 { // otherwise nobody would remove the answer

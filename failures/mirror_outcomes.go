@@ -2,6 +2,7 @@ package failures
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"sync"
@@ -15,8 +16,18 @@ import (
 type mirrorOutcomes struct {
 	stops sync.Map // by broker and shared id; nil where the broker has refused
 
+	lastAnswers sync.Map // by broker: the error of the last request to watch, which may be nil
+
 	mu      sync.Mutex
 	pending []broker.News
+}
+
+// canWatch is true unless it is known that no outcome can arrive. A failure that may pass proves nothing.
+func (o *mirrorOutcomes) canWatch(b *Broker) bool {
+	_, isWatcher := b.unwrapped().(broker.Watcher)
+	answer, _ := o.lastAnswers.Load(b.Name)
+	err, _ := answer.(error)
+	return isWatcher && !errors.Is(err, broker.ErrPermission)
 }
 
 // watch asks for the outcome of the copy that a describes. If the broker does not allow that, its trial goes by silence.
@@ -31,6 +42,7 @@ func (o *mirrorOutcomes) watch(ctx context.Context, b *Broker, a broker.Action, 
 	if !asked {
 		var err error
 		stop, err = watcher.Watch(context.WithoutCancel(ctx), shared, o.add)
+		o.lastAnswers.Store(b.Name, err)
 		if err != nil {
 			stop = nil
 			logger.Warn("the console cannot hear which replayed messages succeed", "error", err)

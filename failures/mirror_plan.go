@@ -22,6 +22,9 @@ import (
 // the second scan could take an equal one that is not part of the plan.
 func (pb *planBuilder) adaptToMirror(t *tx) {
 	pb.LeaveDoubtful = true
+	if pb.Total > 0 && pb.Held.WithoutTrial == pb.Total {
+		pb.NoTrial = true
+	}
 	for _, place := range loadDrainedQueues(t) {
 		if !pb.Places[place.id] {
 			continue
@@ -47,6 +50,8 @@ func (*mirrorSender) fromStore() bool { return false }
 func (e *mirrorSender) askForOutcome(ctx context.Context, bp *batchPublisher, brokerName string, a broker.Action) {
 	e.mirror.outcomes.watch(ctx, bp.brokers[brokerName], a, e.mirror.server.tasks.Logger)
 }
+
+func (e *mirrorSender) hearsOutcomes(b *Broker) bool { return e.mirror.outcomes.canWatch(b) }
 
 // fitting takes all, because it loads no bodies.
 func (*mirrorSender) fitting(items []planItem) []planItem { return items }

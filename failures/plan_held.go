@@ -23,6 +23,10 @@ type HeldPart struct {
 	Gone int64 `json:"gone,omitempty"`
 	Left int64 `json:"left,omitempty"`
 
+	// WithoutTrial of Total are sent without a trial, after all others, because no report on them can come. That only
+	// happens in a [Mirror], on a broker whose driver is no [broker.Watcher] or may not watch.
+	WithoutTrial int64 `json:"without_trial,omitempty"`
+
 	// Titles has those of their groups, which the store may not know.
 	Titles map[string]string `json:"titles,omitempty"`
 
@@ -80,6 +84,11 @@ type heldView struct{ *planRecord }
 func (p *planRecord) held() heldView { return heldView{p} }
 
 func (p *planRecord) reachedAll() bool { return p.Cursor >= p.Last && p.Held.ToGo == 0 }
+
+// trialIsOver reports whether the plan has only messages left that need no trial. Those are the last ones that it sends.
+func (p heldView) trialIsOver() bool {
+	return p.Cursor >= p.Last && p.Held.ToGo > 0 && p.Held.ToGo <= p.Held.WithoutTrial
+}
 
 // items takes a condition whose parameters begin at $2.
 func (p heldView) items(t *tx, where string, args ...any) (all []heldItem) {
@@ -228,11 +237,11 @@ func (p heldView) recount(t *tx) {
 	})
 }
 
-// addHeld adds the held messages after the stored ones.
+// addHeld adds the held messages after the stored ones. Those that get no trial come last.
 func (pb *planBuilder) addHeld(t *tx) {
 	taken := heldInOpenPlans(t, pb.holds)
 	var rows []sqlArgs
-	for _, a := range pb.holds {
+	for _, a := range reportedFirst(pb.holds) {
 		pb.Held.LeftOut = append(pb.Held.LeftOut, a.LeftOut...)
 		if len(a.Messages)+len(a.Refused)+len(a.LeftOut) > 0 {
 			pb.addSource(a.Source)
@@ -257,6 +266,18 @@ func (pb *planBuilder) addHeld(t *tx) {
 	}
 }
 
+func reportedFirst(answers []holdAnswer) []holdAnswer {
+	var reported, unreported []holdAnswer
+	for _, a := range answers {
+		if a.Unreported {
+			unreported = append(unreported, a)
+		} else {
+			reported = append(reported, a)
+		}
+	}
+	return append(reported, unreported...)
+}
+
 func (pb *planBuilder) countHeld(t *tx, a *holdAnswer, m heldMessage) (target int) {
 	if pb.Total == 0 {
 		pb.HeldBody = a.Body
@@ -275,7 +296,11 @@ func (pb *planBuilder) countHeld(t *tx, a *holdAnswer, m heldMessage) (target in
 	pb.Targets[target].Bytes += int64(m.Size)
 	pb.Targets[target].Ours = true
 	pb.Targets[target].FailedIn = a.Release
-	pb.patience = max(pb.patience, outcome.Failure{Reports: true}.TimeToRepeat())
+	if a.Unreported {
+		pb.Held.WithoutTrial++
+	} else {
+		pb.patience = max(pb.patience, outcome.Failure{Reports: true}.TimeToRepeat())
+	}
 	return target
 }
 

@@ -121,6 +121,9 @@ type batchSender interface {
 	// askForOutcome stamps a copy, so that a consumer of Holdfast reports on it.
 	askForOutcome(ctx context.Context, bp *batchPublisher, brokerName string, a broker.Action)
 
+	// hearsOutcomes reports whether such a report can arrive from a broker.
+	hearsOutcomes(b *Broker) bool
+
 	// finish is called when a lease ends.
 	finish(ctx context.Context, bp *batchPublisher) error
 
@@ -135,6 +138,8 @@ func (storeSender) fromStore() bool { return true }
 func (storeSender) askForOutcome(_ context.Context, bp *batchPublisher, _ string, a broker.Action) {
 	a.Stamp[broker.HeaderReceipt] = bp.receiptQueue
 }
+
+func (storeSender) hearsOutcomes(*Broker) bool { return true }
 
 func (storeSender) fitting(items []planItem) []planItem {
 	return items[:countFittingBatch(items, func(it planItem) int { return it.storedBytes })]

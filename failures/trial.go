@@ -108,6 +108,9 @@ func (p trialView) allowance() int64 {
 	if p.Stage != Trying {
 		return math.MaxInt32
 	}
+	if p.held().trialIsOver() { // the messages that it has sent must pass first
+		return 0
+	}
 	return [trialSteps]int64{1, 6, 6 + p.Total/10}[p.Trial.Step-1] - p.Trial.Sent
 }
 
@@ -188,11 +191,14 @@ func (p trialView) applies() bool { return p.Kind == Replay && !p.NoTrial }
 
 func (p trialView) passStep(t *tx) {
 	p.Note = ""
-	if p.Trial.Step < trialSteps {
+	switch {
+	case p.held().trialIsOver():
+		p.enterStage(t, Running, systemAct, "went on to held messages without a trial")
+	case p.Trial.Step < trialSteps:
 		p.Trial.Step++
-		return
+	default:
+		p.enterStage(t, Running, systemAct, "passed its trial")
 	}
-	p.enterStage(t, Running, systemAct, "passed its trial")
 }
 
 // silenceElapsed also says in Note what the plan waits for.

@@ -168,6 +168,9 @@ func printPlanOptions(v *render.Details, p *failures.Plan) {
 	} else if p.Total > 1 {
 		v.Field("trial", "1 message, then 5, then a tenth. A step passes when its messages succeed, or when none has failed after "+advice.FormatDuration(p.Silence()))
 	}
+	if n := p.Held.WithoutTrial; n > 0 {
+		v.Field("no trial", textfmt.Amount(n, "held message")+": without a store, no report can come on this broker")
+	}
 	v.Field("tries", advice.RetryTerms(p))
 	if p.LeaveDoubtful {
 		v.Field("in doubt", "such a message stays failed, and is not sent again")

@@ -58,7 +58,10 @@ type draftPage struct {
 	Holding   []queueStatus // its queues whose held messages it leaves alone
 	Origin    questionOrigin
 
-	TakesMalformed bool // the link has asked for it
+	// Unread are queues that may have more of its messages than the temporary copy.
+	Unread []unreadQueue
+
+	TakesMalformed bool // the link has asked for it, or there are no other messages
 	takesHeld      bool
 
 	Policy failures.Policy
@@ -93,14 +96,15 @@ func plannableFilter(r failures.Request) failures.Filter {
 func showDraft(rc *requestContext) (page draftPage, err error) {
 	r := planRequest(rc)
 	r.Filter = plannableFilter(r)
+	unread := rc.readBeforeQuestion(r)
 	s, status, err := rc.loadSnapshot()
 	if err != nil {
 		return page, err
 	}
 	page = draftPage{Kind: r.Kind, Policy: status.Policy, Admin: rc.user.Role() >= Admin, Once: randomID(), Again: len(r.Again()) > 0}
+	page.Unread = unread
 	page.Edit = wantsEdit(rc)
 	page.Origin = rc.params.questionOrigin()
-	page.TakesMalformed = rc.params.flag("malformed")
 	page.takesHeld = r.Kind == failures.Replay && !page.Edit && status.ReplaysHeld
 	if page.takesHeld {
 		if page.Held, err = rc.scoped.Plans.CountHeld(rc.ctx, r.Filter); err != nil {
@@ -116,6 +120,7 @@ func showDraft(rc *requestContext) (page draftPage, err error) {
 	if err == nil {
 		err = rc.addHeld(&page.groupList, s.advisor.WithFilter(page.Filter), page.Held)
 	}
+	page.TakesMalformed = rc.params.flag("malformed") || page.HasOnlyMalformed()
 	page.addCautions(s.queues)
 	return page, err
 }
@@ -136,12 +141,41 @@ func (page *draftPage) addStored(rc *requestContext, s *snapshot, now time.Time)
 		return err
 	}
 	page.groupList, err = rc.listGroups(searching, s, page.Filter, 10)
+	if err != nil {
+		return err
+	}
+	return page.countMalformed(searching, rc.scoped)
+}
+
+// countMalformed asks the store again if there are more groups than the question shows.
+func (page *draftPage) countMalformed(ctx context.Context, store *failures.Store) error {
+	for _, g := range page.Failures {
+		page.Malformed += g.Reasons[string(broker.ReasonMalformed)]
+	}
+	if page.Total == len(page.Failures) || page.Messages.More {
+		return nil
+	}
+	others, err := store.Messages.Count(ctx, page.Filter+" -reason:"+failures.Filter(broker.ReasonMalformed))
+	if err == nil && !others.More {
+		page.Malformed = max(page.Messages.N-others.N, 0)
+	}
 	return err
 }
 
+// HasOnlyMalformed is true if a replay without the malformed messages would send nothing. That is usual after a bad
+// release has answered 400 or 422 to everything.
+func (page draftPage) HasOnlyMalformed() bool {
+	return page.Malformed > 0 && page.Malformed == page.Messages.N
+}
+
+// WellFormed is how many messages a replay takes if it leaves the malformed ones.
+func (page draftPage) WellFormed() int64 { return page.Messages.N - page.Malformed }
+
+// Tried is how many of its messages a trial can test.
+func (page draftPage) Tried() int64 { return page.Messages.N - page.Held.WithoutTrial }
+
 func (page *draftPage) addCautions(polled []queueStatus) {
 	for _, f := range page.Failures {
-		page.Malformed += f.Reasons[string(broker.ReasonMalformed)]
 		for reason := range f.Reasons {
 			page.Foreign = page.Foreign || !broker.Reason(reason).Valid()
 		}
@@ -209,7 +243,7 @@ func includesHeld(rc *requestContext, r *failures.Request) bool {
 
 // makePlan also starts the plan, if the person has said yes to a number of messages.
 func makePlan(rc *requestContext) (actionResult, error) {
-	shown := rc.params.number("start")
+	shown, shownWithoutTrial := rc.params.number("start"), rc.params.number("without_trial")
 	result, err := rc.createPlan(filterRequest)
 	if err != nil || shown == 0 {
 		return result, err
@@ -219,20 +253,20 @@ func makePlan(rc *requestContext) (actionResult, error) {
 		return result, nil
 	}
 	// The plan exists, so an error must not let the form make another. Its preview offers the start again.
-	if isRoutine(rc.ctx, rc.scoped, result.Plan) && rc.scoped.Plans.Start(rc.ctx, result.Plan, rc.act()) == nil {
+	if isRoutine(rc.ctx, rc.scoped, result.Plan, shownWithoutTrial) && rc.scoped.Plans.Start(rc.ctx, result.Plan, rc.act()) == nil {
 		result.Location = rc.params.questionOrigin().page(result.Plan)
 	}
 	return result, nil
 }
 
 // isRoutine is false if a person should see the plan's preview, or if that cannot be told.
-func isRoutine(ctx context.Context, store *failures.Store, id int64) bool {
+func isRoutine(ctx context.Context, store *failures.Store, id, shownWithoutTrial int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, targetLookWait)
 	defer cancel()
 	for {
 		p, planErr := store.Plans.Get(ctx, id)
 		status, statusErr := store.BriefStatus(ctx)
-		if cmp.Or(planErr, statusErr) != nil || !status.Served || status.Policy.Approval || differsFromQuestion(&p) {
+		if cmp.Or(planErr, statusErr) != nil || !status.Served || status.Policy.Approval || differsFromQuestion(&p, shownWithoutTrial) {
 			return false
 		}
 		if !slices.ContainsFunc(p.Targets, func(t failures.Target) bool { return !p.Sighted(t, &status) }) {
@@ -245,9 +279,17 @@ func isRoutine(ctx context.Context, store *failures.Store, id int64) bool {
 	}
 }
 
-// differsFromQuestion is true unless the plan sends all that match, unchanged, with a trial, to where they have failed.
-func differsFromQuestion(p *failures.Plan) bool {
-	isPlain := p.Kind == failures.Replay && p.Stage == failures.Ready && len(p.Changes) == 0 && p.Queue == "" && !p.NoTrial && !p.AcceptOrigin
+// differsFromQuestion is true unless the plan sends all that match, unchanged, to where they have failed. It may spare
+// no more of them the trial than the question has said.
+func differsFromQuestion(p *failures.Plan, shownWithoutTrial int64) bool {
+	withoutTrial := p.Held.WithoutTrial
+	if p.NoTrial {
+		withoutTrial = p.Total
+	}
+	if withoutTrial > shownWithoutTrial {
+		return true
+	}
+	isPlain := p.Kind == failures.Replay && p.Stage == failures.Ready && len(p.Changes) == 0 && p.Queue == "" && !p.AcceptOrigin
 	leavesOut := len(p.Refused)+len(p.Taken) > 0 || slices.ContainsFunc(p.Held.LeftOut, func(l failures.HeldLeftOut) bool { return !l.Postponed })
 	return !isPlain || leavesOut || len(p.SideEffects)+len(p.Again()) > 0
 }

@@ -125,21 +125,60 @@ func (q *mirroredQueue) readUnattended(ctx context.Context, described readcost.Q
 	}
 }
 
-// sampleRequest asks for the newest dead letters of an alarm. done gets the queues whose copies have them.
+// sampleRequest asks for the newest dead letters of some queues. done gets the queues whose copies have them.
 type sampleRequest struct {
 	brokerName string
 	queues     []string
 	done       chan []int64
+
+	// byPerson lifts the bounds on a queue's length, which are for the reads that each alarm repeats.
+	byPerson bool
+}
+
+// ReadIfHarmless brings the copies of some queues of one broker up to date, however long they are. It leaves out a queue
+// whose read has any side effect, or that may have live work. It waits for the reads, which go on if ctx ends first.
+// [Mirror.Status] then says what the copy lacks.
+func (m *Mirror) ReadIfHarmless(ctx context.Context, brokerName string, queues []string) {
+	m.awaitSample(ctx, sampleRequest{brokerName: brokerName, queues: queues, byPerson: true})
+}
+
+// awaitSample returns nothing if ctx ends first.
+func (m *Mirror) awaitSample(ctx context.Context, request sampleRequest) (current []int64) {
+	request.done = make(chan []int64, 1)
+	select {
+	case m.samples <- request:
+	case <-ctx.Done():
+		return nil
+	}
+	select {
+	case current = <-request.done:
+	case <-ctx.Done():
+	}
+	return current
+}
+
+func (q *mirroredQueue) readIfOutdated(ctx context.Context, described readcost.Queue) {
+	s := q.snapshot()
+	isOutdated := described.Messages != s.Messages || s.Newer > 0 || s.failed
+	if isOutdated && s.source.Check == nil && described.IsHarmlessToRead(ctx) {
+		q.refresh(ctx, readRequest{})
+	}
 }
 
 func (m *Mirror) sample(ctx context.Context, request sampleRequest) {
-	_ = m.findQueues(ctx) // the alarm does without its error
+	if m.besideServer { // otherwise it would list the whole broker
+		_ = m.findQueues(ctx) // the server's list says what it lacks
+	}
 	var current []int64
 	for _, q := range m.allQueues() {
 		if q.brokerName != request.brokerName || !slices.Contains(request.queues, q.queue) {
 			continue
 		}
-		if described, counted := q.count(ctx); counted && !q.wasJustRead() {
+		switch described, counted := q.count(ctx); {
+		case !counted:
+		case request.byPerson:
+			q.readIfOutdated(ctx, described)
+		case !q.wasJustRead():
 			q.readUnattended(ctx, described)
 		}
 		if q.wasJustRead() {
@@ -160,23 +199,17 @@ func (q *mirroredQueue) wasJustRead() bool {
 
 // sampleErrors reads the newest dead letters of an incident. If ctx ends, the read goes on.
 func (m *Mirror) sampleErrors(ctx context.Context, e *incident.Entry, newest int64) (sample errorSample) {
-	request := sampleRequest{e.Sources[0].Broker, e.DeadLetterQueues, make(chan []int64, 1)}
-	select {
-	case m.samples <- request:
-	case <-ctx.Done():
+	places := m.awaitSample(ctx, sampleRequest{brokerName: e.Sources[0].Broker, queues: e.DeadLetterQueues})
+	if len(places) == 0 {
 		return sample
 	}
-	select {
-	case places := <-request.done:
-		_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // the alarm does without its error
-			if group, isMain := newestGroup(t, places, e, newest); group != "" {
-				t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
-				sample.isMain = isMain
-			}
-			return nil
-		})
-	case <-ctx.Done():
-	}
+	_ = m.store.db.read(ctx, "reading titles", func(t *tx) error { // the alarm does without its error
+		if group, isMain := newestGroup(t, places, e, newest); group != "" {
+			t.asTeam(e.Team, func() { sample.Title = notifiedTitle(t, group) })
+			sample.isMain = isMain
+		}
+		return nil
+	})
 	return sample
 }
 

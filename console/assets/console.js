@@ -246,6 +246,13 @@ const question = {
     localTimes();
   },
 
+  // The button names the number of messages that it sends, which depends on the box for malformed ones.
+  relabel({ target: box }) {
+    const label = box.checked ? box.dataset.tickedLabel : box.dataset.untickedLabel;
+    const button = box.form?.querySelector("button[name=start]");
+    if (label && button) button.textContent = label;
+  },
+
   // A form with a filter may search for long. Its page shows the progress, and can stop it.
   intercept(event, address) {
     const isModified = event.ctrlKey || event.metaKey || event.shiftKey || event.altKey;
@@ -341,6 +348,7 @@ addEventListener("DOMContentLoaded", () => {
   dress();
   addEventListener("keydown", key);
   addEventListener("change", keepTicks);
+  addEventListener("change", question.relabel);
   addEventListener("submit", submitted);
   addEventListener("click", clicked);
   one("#ask").addEventListener("close", () => question.pending?.abort());

@@ -110,7 +110,15 @@ func (q Queue) Cost(ctx context.Context, kind Kind) Cost {
 func (q Queue) AllowsSample(ctx context.Context) bool {
 	c := q.Cost(ctx, AnyQueue)
 	bounded := c.Counting != CountsIfCut || q.Messages <= maxSampledQueue
-	return c.Level == Free || c.Level == Harmless && c.LeavesNoTrace() && q.Consumers == 0 && bounded
+	return q.isHarmless(c) && bounded
+}
+
+// IsHarmlessToRead reports whether a read changes nothing, and keeps no message from a consumer. Such a read may still be
+// too much work to repeat all day, so it is for a person's request.
+func (q Queue) IsHarmlessToRead(ctx context.Context) bool { return q.isHarmless(q.Cost(ctx, AnyQueue)) }
+
+func (q Queue) isHarmless(c Cost) bool {
+	return c.Level == Free || c.Level == Harmless && c.LeavesNoTrace() && q.Consumers == 0
 }
 
 // Hidden counts the messages that the depth leaves out, because another reader has them or the broker delays them.

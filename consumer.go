@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/pending"
 	"github.com/holdfast-mq/holdfast/internal/consumer/ratelimit"
 	"github.com/holdfast-mq/holdfast/internal/consumer/slots"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -316,6 +317,9 @@ func NewConsumer(b broker.Broker, cfg ConsumerConfig) (*Consumer, error) {
 	c.counts.stuckCopies = c.copies.NotWorthWaiting
 	if cfg.Brake.On() {
 		c.brake = consumerBrake{rules: decide.NewBrake(cfg.Brake, c.condition.machine), probeDone: make(chan struct{}, 1)}
+	}
+	if driver, ok := b.(optional.ConsumerExpecter); ok {
+		driver.ExpectConsumer(cfg.Queue)
 	}
 	c.status.set(StateNew, nil)
 	return c, nil

@@ -24,6 +24,7 @@ type Broker struct {
 
 	sessions lifecycle.Sessions[*session]
 	conn     lifecycle.Conn[conn]
+	expected sync.Map // has each source for which this process has made a consumer
 
 	mu      sync.Mutex
 	lost    map[source][]lostDelivery
@@ -212,6 +213,9 @@ func (b *Broker) String() string { return b.conf.String() }
 
 // GoString is String, so that %#v does not show a secret either.
 func (b *Broker) GoString() string { return b.String() }
+
+// BrokerKind lets the relays of an outbox notice that they publish to different brokers.
+func (*Broker) BrokerKind() (kind, virtualHost string) { return "NATS", "" }
 
 // Close implements [broker.Broker].
 func (b *Broker) Close() error {

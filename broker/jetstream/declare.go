@@ -27,26 +27,31 @@ func (b *Broker) Declare(ctx context.Context, queue string, d broker.Declaration
 	if err != nil {
 		return err
 	}
-	if err = c.declare(ctx, queue, d, b.conf.Replicas, b.conf.AddBindings); errors.Is(err, broker.ErrRefused) { // an invalid setting or an account's limit
+	created, err := c.declare(ctx, queue, d, b.conf.Replicas, b.conf.AddBindings)
+	if created != nil {
+		b.warnOfRepeatedHistory(ctx, c, created)
+	}
+	if errors.Is(err, broker.ErrRefused) { // an invalid setting or an account's limit
 		return fmt.Errorf("%w: %s", broker.ErrConfig, strings.Replace(err.Error(), broker.ErrRefused.Error()+": ", "", 1))
 	}
 	return err
 }
 
-func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, replicas int, addBindings bool) (err error) {
+// declare returns the consumer if it has created one.
+func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, replicas int, addBindings bool) (created *jetstream.ConsumerInfo, err error) {
 	if queue == "" {
 		for _, binding := range d.Bindings {
 			err = errors.Join(err, c.declareStream(ctx, binding.Exchange, nil, replicas))
 		}
-		return err
+		return nil, err
 	}
 	src, err := parseSource(queue)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	subjects, err := boundSubjects(src, d)
 	if err != nil {
-		return fmt.Errorf("%w: jetstream: %w", broker.ErrConfig, err)
+		return nil, fmt.Errorf("%w: jetstream: %w", broker.ErrConfig, err)
 	}
 	added := subjects
 	if slices.Contains(subjects, ">") { // all that the stream has; no stream may take every subject
@@ -56,7 +61,7 @@ func (c *conn) declare(ctx context.Context, queue string, d broker.Declaration, 
 		c.addBindings(ctx, src, added, subjects)
 	}
 	if err := c.declareStream(ctx, src.stream, added, replicas); err != nil {
-		return err
+		return nil, err
 	}
 	maxPending := -1 // the prefetch limits it
 	if d.Ordered {
@@ -133,13 +138,15 @@ func (c *conn) declareStream(ctx context.Context, name string, subjects []string
 	return nil
 }
 
-func (c *conn) declareConsumer(ctx context.Context, src source, subjects []string, maxPending int) error {
+// declareConsumer returns the consumer if it has created one.
+func (c *conn) declareConsumer(ctx context.Context, src source, subjects []string, maxPending int) (created *jetstream.ConsumerInfo, err error) {
 	info, err := c.consumerInfo(ctx, src)
 	if errors.Is(err, broker.ErrMissing) {
 		if err := c.checkNoTakeover(ctx, src); err != nil {
-			return err
+			return nil, err
 		}
-		_, err = request(ctx, c, "make consumer "+src.String(), "CONSUMER.CREATE."+src.stream+"."+src.consumer, func(ctx context.Context) (jetstream.Consumer, error) {
+		var consumer jetstream.Consumer
+		consumer, err = request(ctx, c, "make consumer "+src.String(), "CONSUMER.CREATE."+src.stream+"."+src.consumer, func(ctx context.Context) (jetstream.Consumer, error) {
 			return c.js.CreateConsumer(ctx, src.stream, jetstream.ConsumerConfig{
 				Durable: src.consumer, Description: declaredDescription, FilterSubjects: subjects,
 				AckPolicy: jetstream.AckExplicitPolicy, MaxDeliver: -1, MaxAckPending: maxPending,
@@ -147,14 +154,15 @@ func (c *conn) declareConsumer(ctx context.Context, src source, subjects []strin
 		})
 		if err == nil {
 			declarelog.Createdf(ctx, "the pull consumer %v, which reads %s from the stream's first message", src, cmp.Or(strings.Join(subjects, ", "), "every subject"))
+			return consumer.CachedInfo(), nil
 		}
 		if !errors.Is(err, jetstream.ErrConsumerExists) {
-			return err
+			return nil, err
 		}
 		info, err = c.consumerInfo(ctx, src) // somebody else was faster
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	filters := info.Config.FilterSubjects
 	if info.Config.FilterSubject != "" {
@@ -162,10 +170,10 @@ func (c *conn) declareConsumer(ctx context.Context, src source, subjects []strin
 	}
 	for _, subject := range subjects {
 		if len(filters) > 0 && !slices.ContainsFunc(filters, func(f string) bool { return subjectIncludes(f, subject) }) {
-			return fmt.Errorf("jetstream: consumer %v reads %q, but not %q: %w; add the subject with nats consumer edit", src, filters, subject, broker.ErrMismatch)
+			return nil, fmt.Errorf("jetstream: consumer %v reads %q, but not %q: %w; add the subject with nats consumer edit", src, filters, subject, broker.ErrMismatch)
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // widestSubjects drops each pattern that another one includes. The server refuses a list with both.
@@ -179,6 +187,13 @@ func widestSubjects(patterns []string) []string {
 // subjectIncludes reports whether wide matches every subject that narrow matches.
 func subjectIncludes(wide, narrow string) bool {
 	return matches(wide, narrow) && (strings.HasSuffix(wide, ">") || !strings.HasSuffix(narrow, ">"))
+}
+
+// anySubjectsOverlap reports whether some subject matches a pattern of each list.
+func anySubjectsOverlap(ours, theirs []string) bool {
+	return slices.ContainsFunc(ours, func(a string) bool {
+		return slices.ContainsFunc(theirs, func(b string) bool { return subjectsOverlap(a, b) })
+	})
 }
 
 // subjectsOverlap reports whether some subject matches both patterns.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -144,19 +143,19 @@ func (x *accountIndex) otherReaders(ctx context.Context, s source, filters []str
 	return ""
 }
 
+// maxNamedConsumers is how many consumers a text lists.
+const maxNamedConsumers = 20
+
 // otherConsumers names the consumers beside s that read any of these subjects.
 func (x *accountIndex) otherConsumers(ctx context.Context, s source, filters []string) (string, error) {
-	const maxNames = 20
 	all, err := x.consumersOf(ctx, s.stream)
 	if err != nil {
 		return "", err
 	}
 	var others []string
 	for _, info := range all {
-		overlaps := slices.ContainsFunc(filtersOf(info.Config), func(theirs string) bool {
-			return slices.ContainsFunc(filters, func(ours string) bool { return subjectsOverlap(ours, theirs) })
-		})
-		if overlaps && info.Name != s.consumer && len(others) < maxNames {
+		overlaps := anySubjectsOverlap(filters, filtersOf(info.Config))
+		if overlaps && info.Name != s.consumer && len(others) < maxNamedConsumers {
 			others = append(others, fmt.Sprintf("%.100q", info.Name))
 		}
 	}

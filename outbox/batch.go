@@ -77,7 +77,7 @@ type batchResult struct {
 func (b *batch) run(ctx, recordCtx context.Context, background *sync.WaitGroup) batchResult {
 	r := b.relay
 	var rows []store.Row
-	err := r.callStoreLong(recordCtx, func(ctx context.Context) (err error) {
+	err := r.callStoreLong(recordCtx, claimCall, func(ctx context.Context) (err error) {
 		rows, err = r.cfg.Outbox.Claim(ctx, b.claim)
 		return err
 	})

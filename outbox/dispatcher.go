@@ -112,6 +112,7 @@ func (d *dispatcher) heartbeat(ctx context.Context) {
 	}
 	d.databaseBackoff.reset()
 	d.leases.renew(s, start, now)
+	d.leases.warnOfOtherBrokers()
 	if d.leases.rebalance(ctx, s) {
 		d.nextPoll = 0
 	}
@@ -124,7 +125,7 @@ func (r *Relay) prune(ctx context.Context) {
 	for wait.Sleep(ctx, pruneInterval) {
 		for n := pruneBatch; n == pruneBatch; {
 			var err error
-			_ = r.callStoreLong(ctx, func(ctx context.Context) error {
+			_ = r.callStoreLong(ctx, pruneCall, func(ctx context.Context) error {
 				if n, err = r.cfg.Outbox.Prune(ctx, r.cfg.Keep, pruneBatch, nil); errors.Is(err, store.ErrRefused) {
 					return nil // a relay works without this right
 				}
@@ -152,7 +153,7 @@ func (d *dispatcher) startPoll(ctx context.Context) {
 	go func() {
 		s := pollResult{number: number, held: held}
 		start := d.now()
-		s.err = d.callStoreWithin(ctx, limit, func(ctx context.Context) (err error) {
+		s.err = d.callStoreWithin(ctx, pollCall, limit, func(ctx context.Context) (err error) {
 			s.Found, err = d.cfg.Outbox.Look(ctx, d.leases.self.ID, held)
 			return err
 		})
@@ -165,7 +166,7 @@ func (d *dispatcher) startPoll(ctx context.Context) {
 func (d *dispatcher) handlePollResult(s pollResult) {
 	d.polling = false
 	if s.err == nil || errors.Is(s.err, store.ErrBusy) {
-		d.trackDatabaseError(&d.tableLockErr, s.err)
+		d.trackTableLock(s.err)
 	}
 	if s.err != nil {
 		d.failedPolls++
@@ -278,7 +279,7 @@ func (d *dispatcher) newBatch(pub *destinationPublisher, refused bool) *batch {
 func (d *dispatcher) databaseError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.databaseErr
+	return d.database.last
 }
 
 // handleBatchResult handles the result of a batch.

@@ -24,13 +24,13 @@ type laneLeases struct {
 }
 
 func newLaneLeases(r *Relay) *laneLeases {
-	self := store.Relay{ID: store.NewID(), Name: r.cfg.Name, Lease: r.cfg.Lease}
+	self := store.Relay{ID: newRelayID(r.cfg.Broker), Name: r.cfg.Name, Lease: r.cfg.Lease}
 	return &laneLeases{relay: r, self: self, peers: newPeerTracker(self), lanes: map[int]*lane{}}
 }
 
 // heartbeat announces this relay, and returns all relays and leases.
 func (ll *laneLeases) heartbeat(ctx context.Context) (s store.Standing, err error) {
-	err = ll.relay.callStore(ctx, func(ctx context.Context) (err error) {
+	err = ll.relay.callStore(ctx, heartbeatCall, func(ctx context.Context) (err error) {
 		s, err = ll.relay.cfg.Outbox.Beat(ctx, ll.self)
 		return err
 	})
@@ -40,7 +40,7 @@ func (ll *laneLeases) heartbeat(ctx context.Context) (s store.Standing, err erro
 // removeDeadRelays removes the dead relays that hold no lease.
 func (ll *laneLeases) removeDeadRelays(ctx context.Context, s store.Standing, now time.Duration) {
 	if ids := ll.peers.removeDead(s, now); len(ids) > 0 {
-		_ = ll.relay.callStore(ctx, func(ctx context.Context) error { return ll.relay.cfg.Outbox.Forget(ctx, ids) })
+		_ = ll.relay.callStore(ctx, leaseCall, func(ctx context.Context) error { return ll.relay.cfg.Outbox.Forget(ctx, ids) })
 	}
 }
 
@@ -139,7 +139,7 @@ func (ll *laneLeases) yield(ctx context.Context, leases []store.Lease, gone bool
 	if len(leases) == 0 && !gone {
 		return
 	}
-	_ = ll.relay.callStore(ctx, func(ctx context.Context) error { // the next heartbeat shows the result
+	_ = ll.relay.callStore(ctx, leaseCall, func(ctx context.Context) error { // the next heartbeat shows the result
 		return ll.relay.cfg.Outbox.Yield(ctx, ll.self.ID, leases, gone)
 	})
 }
@@ -158,7 +158,7 @@ func (ll *laneLeases) take(ctx context.Context, s store.Standing, n int) bool {
 		return false
 	}
 	var taken []store.Lease
-	err := ll.relay.callStore(ctx, func(ctx context.Context) (err error) {
+	err := ll.relay.callStore(ctx, leaseCall, func(ctx context.Context) (err error) {
 		taken, err = ll.relay.cfg.Outbox.Take(ctx, ll.self.ID, wanted)
 		return err
 	})

@@ -56,7 +56,7 @@ func (r *outcomeRecorder) write(ctx context.Context, outcomes []store.Outcome, l
 	var b backoff
 	for {
 		var written, busy []string
-		err := r.relay.callStoreLong(ctx, func(ctx context.Context) (err error) {
+		err := r.relay.callStoreLong(ctx, recordCall, func(ctx context.Context) (err error) {
 			written, busy, err = r.relay.cfg.Outbox.Record(ctx, r.relayID, outcomes)
 			return err
 		})

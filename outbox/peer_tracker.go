@@ -17,6 +17,7 @@ type peer struct {
 	store.Relay
 	since            time.Duration // when the current heartbeat was first seen
 	heartbeatChanged bool          // an earlier heartbeat was seen, too
+	warnedOf         bool          // this relay has warned that its broker is another
 }
 
 // maxHeartbeatGap is how long a relay may go without a heartbeat and still count as working. It normally sends one
@@ -33,8 +34,13 @@ func (t *peerTracker) observe(s store.Standing, now time.Duration) {
 	listed := map[string]bool{}
 	for _, relay := range s.Relays {
 		listed[relay.ID] = true
-		if p := t.peers[relay.ID]; p == nil || p.Beat != relay.Beat {
-			t.peers[relay.ID] = &peer{relay, now, p != nil}
+		switch p := t.peers[relay.ID]; {
+		case p == nil:
+			t.peers[relay.ID] = &peer{Relay: relay, since: now}
+		case p.Beat != relay.Beat:
+			p.Relay = relay
+			p.since = now
+			p.heartbeatChanged = true
 		}
 	}
 	// A lease holder that is not listed gets as much time as any other relay.

@@ -29,7 +29,7 @@ type Relay struct {
 
 	mu           sync.Mutex
 	snapshot     dispatcherSnapshot
-	databaseErr  error // nil while the database answers
+	database     databaseErrors
 	tableLockErr error // set if the last poll found the table locked
 	loginErr     error // why the login at the broker fails
 	waiting      map[string]store.Waiting
@@ -45,6 +45,7 @@ func NewRelay(cfg RelayConfig) (*Relay, error) {
 		return nil, err
 	}
 	r := &Relay{cfg: cfg, clockBase: time.Now(), blocked: newBlockedState(), pollNow: make(chan struct{}, 1)}
+	r.database.failedAt = map[storeCall]time.Duration{}
 	if outlets, ok := cfg.Broker.(broker.Outlets); ok {
 		r.outlets = outlets
 	} else {
@@ -93,7 +94,7 @@ func (r *Relay) Run(ctx context.Context) error {
 func (r *Relay) waitForDatabase(ctx context.Context) error {
 	var b backoff
 	for {
-		err := r.callStore(ctx, r.cfg.Outbox.Check)
+		err := r.callStore(ctx, heartbeatCall, r.cfg.Outbox.Check)
 		switch {
 		case err == nil, ctx.Err() != nil:
 			return nil
@@ -115,31 +116,43 @@ const (
 
 // callStore runs a store call and records whether the database answers. Its timeout leaves time for another
 // heartbeat within the lease.
-func (r *Relay) callStore(ctx context.Context, call func(context.Context) error) error {
-	return r.callStoreWithin(ctx, max(r.cfg.Lease/3, minCallTimeout), call)
+func (r *Relay) callStore(ctx context.Context, kind storeCall, call func(context.Context) error) error {
+	return r.callStoreWithin(ctx, kind, max(r.cfg.Lease/3, minCallTimeout), call)
 }
 
 // callStoreLong is callStore with a longer timeout, for calls that do not hold up the heartbeat.
-func (r *Relay) callStoreLong(ctx context.Context, call func(context.Context) error) error {
-	return r.callStoreWithin(ctx, max(r.cfg.Lease, minWorkTimeout), call)
+func (r *Relay) callStoreLong(ctx context.Context, kind storeCall, call func(context.Context) error) error {
+	return r.callStoreWithin(ctx, kind, max(r.cfg.Lease, minWorkTimeout), call)
 }
 
-func (r *Relay) callStoreWithin(ctx context.Context, d time.Duration, call func(context.Context) error) error {
+func (r *Relay) callStoreWithin(ctx context.Context, kind storeCall, d time.Duration, call func(context.Context) error) error {
 	bounded, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	err := call(bounded)
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, store.ErrBusy): // it answers: somebody holds a lock
-		r.trackDatabaseError(&r.databaseErr, nil)
+		r.trackStoreCall(kind, nil)
 	default:
-		r.trackDatabaseError(&r.databaseErr, err)
+		r.trackStoreCall(kind, err)
 	}
 	return err
 }
 
-func (r *Relay) trackDatabaseError(last *error, err error) {
-	r.trackError(last, err, RelayEvent{Kind: RelayDatabaseLost, Err: err}, RelayEvent{Kind: RelayDatabaseBack})
+func (r *Relay) trackStoreCall(kind storeCall, err error) {
+	r.mu.Lock()
+	lost, back := r.database.record(kind, err, r.now())
+	r.mu.Unlock()
+	switch {
+	case lost:
+		r.emit(RelayEvent{Kind: RelayDatabaseLost, Err: err})
+	case back:
+		r.emit(RelayEvent{Kind: RelayDatabaseBack})
+	}
+}
+
+func (r *Relay) trackTableLock(err error) {
+	r.trackError(&r.tableLockErr, err, RelayEvent{Kind: RelayDatabaseLost, Err: err}, RelayEvent{Kind: RelayDatabaseBack})
 }
 
 // trackError keeps the last error of its kind, and reports the first failure of a series and the recovery.

@@ -32,7 +32,7 @@ const (
 	RelayMended       RelayEventKind = "mended"        // the destination accepts such rows again, or none is left
 	RelayBlocked      RelayEventKind = "blocked"       // the broker accepts no publishes; Text is its reason
 	RelayUnblocked    RelayEventKind = "unblocked"     // it accepts them again
-	RelayWarning      RelayEventKind = "warning"       // the driver sees a risk with a destination, and Text says which; rows are still published
+	RelayWarning      RelayEventKind = "warning"       // Text names a risk, with a destination or with another relay; rows are still published
 	RelayUnpruned     RelayEventKind = "unpruned"      // the relay may not remove published rows: grant DELETE, or prune them in another way
 	RelayDatabaseLost RelayEventKind = "database_lost" // the database does not answer as it should
 	RelayDatabaseBack RelayEventKind = "database_back" // it answers again

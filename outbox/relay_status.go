@@ -121,7 +121,7 @@ type dispatcherSnapshot struct {
 // Status returns what the relay is doing. It asks neither the broker nor the database.
 func (r *Relay) Status() RelayStatus {
 	r.mu.Lock()
-	v, databaseErr, brokerErr, waiting, unneeded := r.snapshot, cmp.Or(r.databaseErr, r.tableLockErr), r.loginErr, r.waiting, r.closedAndEmpty
+	v, databaseErr, brokerErr, waiting, unneeded := r.snapshot, cmp.Or(r.database.current(), r.tableLockErr), r.loginErr, r.waiting, r.closedAndEmpty
 	r.mu.Unlock()
 	s := RelayStatus{
 		ID: v.id, Name: r.cfg.Name, Lanes: v.lanes, Busy: v.busy, Relays: v.relays,

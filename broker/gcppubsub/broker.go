@@ -137,6 +137,9 @@ func (b *Broker) String() string { return b.conf.String() }
 // GoString is String, so that %#v does not show a secret either.
 func (b *Broker) GoString() string { return b.String() }
 
+// BrokerKind lets the relays of an outbox notice that they publish to different brokers.
+func (*Broker) BrokerKind() (kind, virtualHost string) { return "Google Cloud Pub/Sub", "" }
+
 // Close implements [broker.Broker]. It allows a moment for giving messages back. Then it closes the connection, which ends
 // every call in flight.
 func (b *Broker) Close() error {

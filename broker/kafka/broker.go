@@ -97,6 +97,9 @@ func (b *Broker) String() string { return b.conf.String() }
 // GoString is String, so that %#v does not show a secret either.
 func (b *Broker) GoString() string { return b.String() }
 
+// BrokerKind lets the relays of an outbox notice that they publish to different brokers.
+func (*Broker) BrokerKind() (kind, virtualHost string) { return "Kafka", "" }
+
 // Keyless implements [broker.Keyless]: a record's key orders it, and routes nothing.
 func (*Broker) Keyless() bool { return true }
 

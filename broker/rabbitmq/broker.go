@@ -104,6 +104,9 @@ func (b *Broker) String() string { return b.endpoint.String() }
 // GoString is String, so that %#v does not show the password either.
 func (b *Broker) GoString() string { return b.String() }
 
+// BrokerKind lets the relays of an outbox notice that they publish to different brokers.
+func (b *Broker) BrokerKind() (kind, virtualHost string) { return "RabbitMQ", b.endpoint.vhost }
+
 // Open implements [broker.Broker].
 func (b *Broker) Open(ctx context.Context, sub broker.Subscription) (broker.Session, error) {
 	if err := checkSubscription(sub); err != nil {

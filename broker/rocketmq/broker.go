@@ -96,6 +96,9 @@ func (b *Broker) String() string { return b.conf.String() }
 // GoString is String, so that %#v does not show a secret either.
 func (b *Broker) GoString() string { return b.String() }
 
+// BrokerKind lets the relays of an outbox notice that they publish to different brokers.
+func (*Broker) BrokerKind() (kind, virtualHost string) { return "RocketMQ", "" }
+
 // Close implements [broker.Broker].
 func (b *Broker) Close() error {
 	sessions, first := b.sessions.Close()

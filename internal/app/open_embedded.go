@@ -30,6 +30,9 @@ type embeddedBroker struct {
 	fullNames sync.Map // by plain name
 }
 
+// BrokerKind implements [optional.KindNamer]. It differs from the driver's, because a folder shares no queue with a NATS server.
+func (*embeddedBroker) BrokerKind() (kind, virtualHost string) { return "the embedded broker", "" }
+
 // CheckOwnerAnswers fails if the process that runs an embedded broker is paused. A command would otherwise wait for it at
 // each name that it looks up, and those lookups report no error.
 func CheckOwnerAnswers(ctx context.Context, b Broker) error {

@@ -1,0 +1,47 @@
+package app
+
+import (
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker/awssqs"
+	"github.com/holdfast-mq/holdfast/broker/gcppubsub"
+	"github.com/holdfast-mq/holdfast/broker/jetstream"
+	"github.com/holdfast-mq/holdfast/broker/kafka"
+	"github.com/holdfast-mq/holdfast/broker/rabbitmq"
+	"github.com/holdfast-mq/holdfast/broker/rocketmq"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+)
+
+// Relays of different releases compare hashes of these names. A new spelling would make them warn of each other.
+func TestEachKindOfBrokerKeepsItsName(t *testing.T) {
+	for want, driver := range map[string]optional.KindNamer{
+		"Amazon SQS":           new(awssqs.Broker),
+		"Google Cloud Pub/Sub": new(gcppubsub.Broker),
+		"Kafka":                new(kafka.Broker),
+		"NATS":                 new(jetstream.Broker),
+		"RocketMQ":             new(rocketmq.Broker),
+		"the embedded broker":  new(embeddedBroker),
+	} {
+		if kind, virtualHost := driver.BrokerKind(); kind != want || virtualHost != "" {
+			t.Errorf("%s is called %q, with the virtual host %q", want, kind, virtualHost)
+		}
+	}
+}
+
+func TestRabbitMQNamesOneVirtualHostInOneWay(t *testing.T) {
+	for url, want := range map[string]string{
+		"amqp://localhost":                    "/",
+		"amqp://localhost/":                   "/",
+		"amqps://app:secret@localhost/%2F":    "/",
+		"amqp://app:secret@localhost/staging": "staging",
+	} {
+		driver, err := rabbitmq.Open(t.Context(), rabbitmq.Config{URL: url}) // it does not connect
+		if err != nil {
+			t.Fatal(err)
+		}
+		if kind, virtualHost := driver.BrokerKind(); kind != "RabbitMQ" || virtualHost != want {
+			t.Errorf("%s is %q, with the virtual host %q", url, kind, virtualHost)
+		}
+		_ = driver.Close() // it has nothing open
+	}
+}

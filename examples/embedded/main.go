@@ -51,6 +51,7 @@ func run(ctx context.Context, dir string) error {
 
 	ctx, done := context.WithCancel(ctx)
 	defer done()
+	// A service would call holdfast.Consume. This program needs the consumer itself, to print its counters.
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue:    queue,
 		Handler:  holdfast.JSON(charge),

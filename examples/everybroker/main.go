@@ -66,6 +66,7 @@ func run(ctx context.Context, address, queue string) error {
 		return err
 	}
 	defer b.Close()
+	// A service would call holdfast.Consume. This program needs the consumer itself, to print its counters.
 	c, err := holdfast.NewConsumer(b, holdfast.ConsumerConfig{
 		Queue:    queue,
 		Handler:  holdfast.JSON(charge),

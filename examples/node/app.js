@@ -4,7 +4,7 @@ const { z } = require("zod");
 const app = new App();
 const Order = z.object({ id: z.int() });
 
-app.handler("shop/orders", { body: Order, declare: true, bind: ["shop=#"] }, async (order) => {
+app.handler("shop/orders", { type: "shop.order.placed", body: Order, declare: true }, async (order) => {
   if (order.id < 0) {
     throw new Park("no such order"); // never; Busy means later, and other errors are retried
   }

@@ -1,4 +1,5 @@
 // Orders is a billing service. It bills each order once, and announces that in the same transaction.
+// A second queue gives loyalty points for the same orders.
 package main
 
 import (
@@ -28,9 +29,9 @@ type Order struct {
 }
 
 var (
-	tables   postgres.Layout                                   // Holdfast's tables, in the schema "holdfast"
-	invoiced = outbox.MustDefine[Order]("stats.invoiced", 1)   // goes to the exchange "stats"
-	refunded = outbox.MustDefine[Order]("billing.refunded", 1) // goes to the exchange "billing"
+	tables   postgres.Layout                                    // Holdfast's tables, in the schema "holdfast"
+	invoiced = outbox.MustDefine[Order]("stats.invoiced", 1)    // goes to the exchange "stats"
+	refunded = outbox.MustDefine[Order]("payments.refunded", 1) // goes to the exchange "payments"
 )
 
 func placed(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
@@ -50,15 +51,24 @@ func cancelled(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) err
 	return refunded.Add(ctx, tables.Tx(tx), o, outbox.InOrderOf(o.ID))
 }
 
+func reward(ctx context.Context, tx pgx.Tx, o Order, _ *holdfast.Message) error {
+	if o.Cents < 100 {
+		return nil
+	}
+	_, err := tx.Exec(ctx, "INSERT INTO points VALUES ($1, $2)", o.ID, o.Cents/100)
+	return err
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	pool := must(pgxpool.New(ctx, os.Getenv("DATABASE_URL")))
+	url := os.Getenv("DATABASE_URL")
+	pool := must(pgxpool.New(ctx, url)) // for the handlers
 	rmq := must(rabbitmq.Open(ctx, rabbitmq.Config{URL: os.Getenv("HOLDFAST_BROKER")}))
 	defer rmq.Close()
-	must(0, service.Run(ctx, service.Config{
+	cfg := service.Config{
 		Broker: rmq,
-		Store:  must(postgres.Open(ctx, postgres.Config{Pool: pool, Layout: tables})),
+		Store:  must(postgres.Open(ctx, postgres.Config{URL: url, Layout: tables})), // the relay gets a pool of its own
 		Consumers: []holdfast.ConsumerConfig{{
 			Queue:   "billing",
 			Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "shop", Key: "order.*"}}},
@@ -66,14 +76,25 @@ func main() {
 				"order.placed":    inbox.Handle("billing", tables.InTx(pool), placed),
 				"order.cancelled": inbox.Handle("billing", tables.InTx(pool), cancelled),
 			}),
+			Concurrency: 4,
 			HealthCheck: pool.Ping, // while it fails, orders stay in the queue
+			Policy:      holdfast.Policy{Timeout: 30 * time.Second},
+		}, {
+			Queue:   "loyalty",
+			Declare: &holdfast.Declaration{Bindings: []holdfast.Binding{{Exchange: "shop", Key: "order.placed"}}},
+			Handler: holdfast.Route(holdfast.ByType, map[string]holdfast.Handler{
+				"order.placed": inbox.Handle("loyalty", tables.InTx(pool), reward), // another queue, so another name
+			}),
+			Concurrency: 4,
+			HealthCheck: pool.Ping,
 			Policy:      holdfast.Policy{Timeout: 30 * time.Second},
 		}},
 		// Only statistics are Optional, because a missing binding drops such events. A refund waits for its subscriber.
-		Relay:  &outbox.RelayConfig{Routes: map[string]outbox.Route{"billing": {Declare: true}, "stats": {Declare: true, Optional: true}}},
-		Prune:  map[string]inbox.Retention{"billing": {}},
+		Relay:  &outbox.RelayConfig{Routes: map[string]outbox.Route{"payments": {Declare: true}, "stats": {Declare: true, Optional: true}}},
+		Prune:  map[string]inbox.Retention{"billing": {}, "loyalty": {}},
 		Listen: os.Getenv("LISTEN"), // serves /health/ready and /health/live
-	}))
+	}
+	must(0, service.Run(ctx, cfg))
 }
 
 func must[T any](v T, err error) T {

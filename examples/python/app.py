@@ -6,7 +6,7 @@ app = App()
 class Order(BaseModel):
     id: int
 
-@app.handler("shop/orders", declare=True, bind=["shop=#"])
+@app.handler("shop/orders", type="shop.order.placed", declare=True)
 async def ship(order: Order) -> None:
     if order.id < 0:
         raise Park("no such order")  # never; Busy means later, and other errors are retried

@@ -49,7 +49,7 @@ def bill(order: Order, message: Message) -> None:
         with transaction.atomic():
             if once(connection, "billing", message):
                 Payment.objects.create(order_id=order.id, amount=order.amount)
-                add_to_outbox(connection, "shop", "order.paid", order, ordering_key=order.id)
+                add_to_outbox(connection, "payments", "payments.made", order, ordering_key=order.id)
     except OperationalError as error:
         raise Outage from error
 

@@ -63,14 +63,14 @@ func TestOrders_does_what_the_manual_says(t *testing.T) {
 	run(t, "", env, binary).wantExit(t, 1, "migrate")
 
 	typeLines("holdfast migrate")
-	if _, err := s.pool.Exec(t.Context(), regexp.MustCompile(`CREATE TABLE ledger \(.*\)`).FindString(page)); err != nil {
+	if _, err := s.pool.Exec(t.Context(), strings.Join(regexp.MustCompile(`CREATE TABLE \w+ \(.*\)`).FindAllString(page, -1), ";")); err != nil {
 		t.Fatal(err)
 	}
 	billing := startUntilReady(t, binary, env)
 	typeLines("holdfast publish")
 	testenv.Eventually(t, waitTimeout, "the last order is parked, and only the refund waits", func() bool {
 		depth, err := s.rmq.Depth(t.Context(), "billing.parked")
-		return err == nil && depth.Messages == 1 && s.unpublished(t) == 1
+		return err == nil && depth.Messages == 1 && s.unpublished(t) == 1 && s.queryInt(t, "SELECT count(*) FROM points") == 1
 	})
 	if rows, sum := s.queryInt(t, "SELECT count(*) FROM ledger"), s.queryInt(t, "SELECT sum(cents) FROM ledger"); rows != 2 || sum != 0 {
 		t.Errorf("the ledger has %d rows with %d cents", rows, sum)
@@ -84,7 +84,7 @@ func TestOrders_does_what_the_manual_says(t *testing.T) {
 		if _, err := ch.QueueDeclare("refunds", true, false, false, false, nil); err != nil {
 			return err
 		}
-		return ch.QueueBind("refunds", "billing.refunded.v1", "billing", false, nil)
+		return ch.QueueBind("refunds", "payments.refunded.v1", "payments", false, nil)
 	})
 	testenv.Eventually(t, waitTimeout, "the refund arrives", func() bool {
 		depth, err := s.rmq.Depth(t.Context(), "refunds")

@@ -21,11 +21,9 @@ func TestFirstExample(t *testing.T) {
 			inBothLanguages(t, func(t *testing.T, p *project) {
 				if broker == "embedded" {
 					p.env = append(p.env, "HOLDFAST_BROKER=embedded:"+t.TempDir())
-					p.holdfast(`publish --queue shop/orders --declare --body {"id":1}`)
-					p.holdfast(`publish --queue shop/orders --body {"id":"one"}`)
-				} else {
-					p.send("shop/orders", `{"id":1}`, `{"id":"one"}`)
 				}
+				p.holdfast(`publish --queue shop/orders --declare --type shop.order.placed --body {"id":1}`)
+				p.holdfast(`publish --queue shop/orders --type shop.order.placed --body {"id":"one"}`)
 				app := p.start("app" + p.extension)
 				p.await("shipping order 1\n", "holdfast: parked")
 				must(t, syscall.Kill(-app.Process.Pid, syscall.SIGINT)) // as a terminal does

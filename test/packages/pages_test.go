@@ -31,7 +31,7 @@ func TestEachSampleOfThePagesHasATest(t *testing.T) {
 			return err
 		}
 		for _, match := range sampleMarker.FindAllStringSubmatch(readFile(t, path), -1) {
-			claims = append(claims, sample{languageOf(path), match[2]})
+			claims = append(claims, sample{languageOf(path), match[3]})
 		}
 		return nil
 	}))
@@ -41,7 +41,7 @@ func TestEachSampleOfThePagesHasATest(t *testing.T) {
 	}
 	for _, l := range []language{python, node} {
 		for _, text := range samplesOf(t, l) {
-			if !claimed[text] {
+			if !claimed[text] && !partOfService.MatchString(text) {
 				t.Errorf("no test runs this sample of %s.md; see samples_test.go:\n%s", l.name, text)
 			}
 		}
@@ -71,7 +71,7 @@ func (p *project) useBroker(name string) *strings.Replacer {
 	p.env = append(p.env, "HOLDFAST_BROKER="+server.URL, "HOLDFAST_MANAGEMENT=")
 	p.deleteTopicsLater(server, own)
 	return strings.NewReplacer(printed, "$HOLDFAST_BROKER", "shop", "shop"+own, "mail/", "mail"+own+"/",
-		"/orders", "/orders"+own, "/billing", "/billing"+own, "/invoices", "/invoices"+own)
+		"/orders", "/orders"+own, "/returns", "/returns"+own)
 }
 
 func (p *project) deleteTopicsLater(server testenv.Kafka, part string) {
@@ -107,11 +107,11 @@ func TestTheFirstHandlerGetsTheFirstPublish(t *testing.T) {
 				must(t, os.Symlink(p.dir+"/node_modules", dir+"/node_modules"))
 				app := p.startShell(dir, changes.Replace(firstCommands[p.language].text(t)))
 				p.await("shipping order 1\n")
+				must(t, syscall.Kill(-app.Process.Pid, syscall.SIGINT))
+				p.await("holdfast: stopped")
 				publisher := p.writeProgram("publishing"+p.extension, changes.Replace(withSamples(t, "testdata/samples/publishing"+p.extension)))
 				p.startShell(dir, p.name+" "+publisher).wantExit(0)
 				p.await("shipping order 2\n")
-				must(t, syscall.Kill(-app.Process.Pid, syscall.SIGINT))
-				p.await("holdfast: stopped")
 			})
 		})
 	}

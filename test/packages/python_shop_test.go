@@ -41,10 +41,10 @@ func TestPythonShopBillsEachOrderOnce(t *testing.T) {
 			testenv.Eventually(t, patience, "both workers serve", func() bool { return strings.Count(p.output(), "startup complete") == 2 })
 			p.awaitHealth(`"ready":true`)
 			for i := range 20 {
-				p.post("/orders", fmt.Sprintf(`{"id":%d,"amount":5}`, i/2), fmt.Sprintf(`202 Accepted "order-%d"`, i/2))
+				p.post("/orders", fmt.Sprintf(`{"id":%d,"amount":5}`, i/2), fmt.Sprintf(`202 Accepted "%d/order.placed"`, i/2))
 			}
 			p.post("/orders", `{"id":99,"amount":0}`, "202 Accepted")
-			p.await(append(numbered("receipt for order %d\n", 10), "order-99 needs a person", "order.placed took")...)
+			p.await(append(numbered("receipt for order %d\n", 10), "99/order.placed needs a person", "order.placed took")...)
 			must(t, syscall.Kill(-server.Process.Pid, syscall.SIGTERM))
 			server.wantExit(0)
 			if stopped := strings.Count(p.output(), "shutdown complete"); stopped != 2 {

@@ -11,13 +11,15 @@ import (
 )
 
 // The code samples of docs/consume/python.md and node.md run as they are printed. A test claims a sample by a text that
-// only this one has, in one of two ways:
+// only this one has, in one of three ways:
 //
-//   - a program under testdata has the line "# sample: TEXT" or "// sample: TEXT", which withSamples replaces;
-//   - a variable of this package has the result of claimSample.
+//   - a program under testdata has the line "# sample: TEXT" or "// sample: TEXT", which withSamples replaces. With
+//     "body of" in the place of "sample", it gets only the body of the function that begins in the line with TEXT;
+//   - a variable of this package has the result of claimSample;
+//   - it is a part of the page's service, which joinSamples puts together.
 var (
 	codeBlock    = regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$")
-	sampleMarker = regexp.MustCompile(`(?m)^( *)(?:#|//) sample: (.+)\n`)
+	sampleMarker = regexp.MustCompile(`(?m)^( *)(?:#|//) (sample|body of): (.+)\n`)
 
 	claimedSamples []sample
 )
@@ -69,13 +71,35 @@ func languageOf(path string) language {
 	return node
 }
 
+// body returns the lines that follow the sample's own text, as long as they are indented further than its line.
+func (s sample) body(t *testing.T) string {
+	t.Helper()
+	_, rest, _ := strings.Cut(s.text(t), s.part)
+	_, rest, _ = strings.Cut(rest, "\n")
+	indentation := rest[:len(rest)-len(strings.TrimLeft(rest, " "))]
+	var body strings.Builder
+	for line := range strings.Lines(rest) {
+		statement, isInside := strings.CutPrefix(line, indentation)
+		if !isInside {
+			break
+		}
+		body.WriteString(statement)
+	}
+	return body.String()
+}
+
 // withSamples returns the program at path, with each marker replaced by its sample at the same indentation.
 func withSamples(t *testing.T, path string) string {
 	t.Helper()
 	return sampleMarker.ReplaceAllStringFunc(readFile(t, path), func(marker string) string {
 		match := sampleMarker.FindStringSubmatch(marker)
+		s := sample{languageOf(path), match[3]}
+		text := s.text(t)
+		if match[2] == "body of" {
+			text = s.body(t)
+		}
 		var indented strings.Builder
-		for line := range strings.Lines(sample{languageOf(path), match[2]}.text(t)) {
+		for line := range strings.Lines(text) {
 			indented.WriteString(match[1] + line)
 		}
 		return indented.String()

@@ -278,6 +278,10 @@ var parts = []part{
 		{packages: "./test/inbox", run: "^TestOnce_|^TestHandle_|^TestAfter_|^TestBatch_|^TestSetAside_|^TestSequence_|^TestGuards_|^TestClassify_|^TestReplay$"},
 		{dir: "test/console", packages: "./...", run: "^TestAnIncident$"},
 	}},
+	{name: "manual", in: makeTestServers, cores: 0.5, needs: append([]string{"packages"}, rabbitMQAndPostgres...), steps: []step{
+		{packages: "./test/packages", run: "^TestJoinedSamples_|^TestEachSampleOfThePagesHasATest$|^TestFirstExampleIsInTheManual$"},
+		{packages: "./test/examples", run: "^TestOrders_is_the_program_of_the_manual$"},
+	}},
 	{name: "rabbitmq-contract", in: makeTestServers, cores: 0.5, needs: []string{"rabbitmq4"}, steps: []step{
 		{packages: "./test/conformance", run: lossTopics(rabbitMQSuite, "outlet") + "|^TestNoLossOnRabbitMQ$", skip: slowCases(rabbitMQSuite)},
 		{packages: "./test/rabbitmq", run: rabbitMQLosses, skip: holdLosses},

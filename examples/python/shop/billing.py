@@ -15,6 +15,7 @@ async def bill(order: Order, message: Message) -> None:
     async with atomic_session(Session) as session:
         if await once_async(session, "billing", message):
             session.add(Payment(order_id=order.id, amount=order.amount))
+            # These come back to this queue on purpose. Their types lead them to mail.py, and never to this handler.
             await add_to_outbox_async(session, EXCHANGE, order.key, order, type="order.paid")
             next_week = datetime.now(UTC) + timedelta(days=7)
             await add_to_outbox_async(session, EXCHANGE, order.key, order, type="review.due", not_before=next_week)

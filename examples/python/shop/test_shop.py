@@ -12,7 +12,7 @@ class ShopTest(unittest.TestCase):
     def test_the_route_publishes(self) -> None:
         with app.recording() as published:
             TestClient(api).post("/orders", json={"id": 1, "amount": 5})
-        self.assertEqual([(message.type, message.id) for message in published], [("order.placed", "order-1")])
+        self.assertEqual([(message.type, message.id) for message in published], [("order.placed", "1/order.placed")])
 
     def test_an_order_may_come_twice(self) -> None:
         for _ in range(2):

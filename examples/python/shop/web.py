@@ -25,8 +25,8 @@ api = FastAPI(lifespan=lifespan)
 @api.post("/orders", status_code=202)
 async def place(order: Order) -> str:
     try:
-        # With the same id each time, the customer can safely try again.
-        return await app.publish(order, exchange=EXCHANGE, key=order.key, type="order.placed", id=f"order-{order.id}")
+        # With the same id each time, the customer can safely try again. The type tells this event from the order's others.
+        return await app.publish(order, exchange=EXCHANGE, key=order.key, type="order.placed", id=f"{order.id}/order.placed")
     except PublishError as error:
         log.warning("order %d is not confirmed: %s", order.id, error)
         raise HTTPException(503, "please try again") from error

@@ -31,17 +31,19 @@ func (c *Cafe) Run(ctx context.Context, b broker.Broker) error {
 		Handler: inbox.Handle("bar", c.Tables.InSQLTx(c.DB), c.makeDrink), Concurrency: 4, HealthCheck: c.Ping,
 	}, holdfast.ConsumerConfig{
 		Queue:   "till",
-		Declare: &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "*.ready"}}},
+		Declare: &holdfast.Declaration{Exact: true, Bindings: []holdfast.Binding{{Exchange: "cafe", Key: "*.ready.#"}}},
 		Handler: holdfast.Route(holdfast.ByType, map[string]holdfast.Handler{
-			"drink-ready": Named("drink", holdfast.JSON(c.Serve)),
-			"food-ready":  Named("food", holdfast.JSON(c.Serve)),
+			drinkReady.Name(): Named("drink", holdfast.JSON(c.Serve)),
+			"food-ready":      Named("food", holdfast.JSON(c.Serve)),
 		}),
 	})
 }
 
-func (c *Cafe) makeDrink(ctx context.Context, tx *sql.Tx, item Item, m *holdfast.Message) error {
+var drinkReady = outbox.MustDefine[Item]("drink.ready", 1, outbox.OnExchange("cafe"))
+
+func (c *Cafe) makeDrink(ctx context.Context, tx *sql.Tx, item Item, _ *holdfast.Message) error {
 	if err := cafedb.New(tx).AddItem(ctx, item.ID); err != nil {
 		return err
 	}
-	return outbox.Add(ctx, c.Tables.SQLTx(tx), outbox.Message{Destination: "cafe", Key: "drink.ready", Type: "drink-ready", Payload: m.Body})
+	return drinkReady.Add(ctx, c.Tables.SQLTx(tx), item)
 }

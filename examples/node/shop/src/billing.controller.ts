@@ -15,9 +15,10 @@ export class BillingController {
   @EventPattern("order.placed")
   bill(@Payload() order: Order): Promise<void> {
     return this.database.transaction(async (db) => {
-      // The order's id also catches a customer who has clicked twice.
-      if (!(await once(db, "billing", String(order.id)))) return;
+      // An id from the body also catches a customer who has clicked twice. The type tells this event from the order's others.
+      if (!(await once(db, "billing", `${order.id}/order.placed`))) return;
       await db.query("INSERT INTO payments (order_id, amount) VALUES ($1, $2)", [order.id, order.amount]);
+      // These come back to this queue on purpose. Their types lead them to MailController, and never to this handler.
       await addToOutbox(db, "shop", "shop.orders", order, { type: "order.paid", orderingKey: order.id });
       await addToOutbox(db, "shop", "shop.reviews", order, { type: "review.due", notBefore: new Date(Date.now() + reviewAfterSeconds * 1000) });
     });

@@ -14,24 +14,22 @@ async function connect() {
   return db;
 }
 
-function ofDriver(open) {
-  const withConnection = async (work) => {
-    const db = await open();
-    try {
-      await work(db);
-    } finally {
-      await db.end().catch(ignore);
-    }
-  };
-  return {
-    execute: (db, sql) => db.query(sql),
-    transaction: (work) => withConnection((db) => db.query("BEGIN").then(() => work(db)).then(() => db.query("COMMIT"))),
-    bill: (order, message, pay) =>
-      withConnection(async (db) => {
-        // sample: await db.query("BEGIN");
-      }),
-    close: ignore,
-  };
+function postgresTransactions(pool) {
+  // sample: pool.connect()
+  return transaction;
+}
+
+function mySQLTransactions(pool) {
+  // sample: pool.getConnection()
+  return transaction;
+}
+
+function ofDriver(pool) {
+  const transaction = onMySQL ? mySQLTransactions(pool) : postgresTransactions(pool);
+  async function bill(order, message, pay) {
+    // body of: app.handler("shop/billing", { ...fromShop, type: "shop.order.placed" }
+  }
+  return { execute: (db, sql) => db.query(sql), transaction, bill, close: () => pool.end() };
 }
 
 function ofORM(orm, execute, close) {
@@ -77,9 +75,9 @@ function openSequelize(dialect) {
 }
 
 const clients = {
-  pg: () => ofDriver(connect),
-  mysql2: () => ofDriver(connect),
-  connector: () => ofDriver(async () => (await require("mariadb").createConnection({ ...login, allowPublicKeyRetrieval: true })).on("error", ignore)),
+  pg: () => ofDriver(new (require("pg").Pool)(login).on("error", ignore)),
+  mysql2: () => ofDriver(require("mysql2/promise").createPool(login)),
+  connector: () => ofDriver(require("mariadb").createPool({ ...login, connectionLimit: 1, allowPublicKeyRetrieval: true })),
   prisma: openPrisma,
   prisma_by_hand: openPrismaByHand,
   sequelize: () => openSequelize(onMySQL ? "mysql" : "postgres"),

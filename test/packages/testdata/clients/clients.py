@@ -82,13 +82,13 @@ def open_sqlalchemy(driver, *, is_atomic=False):
     Session = orm.sessionmaker(create_engine(url_for(driver)))
 
     def bill(order, message, pay):
-        # sample: with atomic_session(Session) as session:    # SQLAlchemy
+        # body of: def bill(
         return
 
     def bill_in_own_transaction(order, message, pay):
         with Session.begin() as session:
             if once(session, "billing", message):
-                add_to_outbox(session, "shop", "shop.order.paid", order, ordering_key=order.id)
+                add_to_outbox(session, "payments", "payments.made", order, ordering_key=order.id)
                 pay(session, order)
 
     return Client(bill if is_atomic else bill_in_own_transaction, lambda session, statement: session.execute(text(statement)).close())

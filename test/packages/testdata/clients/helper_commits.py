@@ -22,7 +22,7 @@ def bill(order: Order, message):
         if message.attempt == 1:
             raise TimeoutError("the tax service is slow")
 
-    # sample: with atomic_session(Session) as session:    # SQLAlchemy
+    # body of: def bill(
     print("billed order", order.id, flush=True)
 
 

@@ -17,6 +17,7 @@ async function onMySQL(t) {
 
 async function onPostgreSQL(t) {
   const app = new App();
+  const DATABASE_URL = url;
   // sample: app.healthCheck(
   t.after(() => pool.end());
   const { rows } = await pool.query("SELECT setting::int FROM pg_settings WHERE name = 'statement_timeout'");

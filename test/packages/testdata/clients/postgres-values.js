@@ -29,7 +29,7 @@ async function main() {
   await addToOutbox(db, "shop", "pg", Buffer.of(255), options);
   await addToOutbox({ query: (sql, values) => db.query(sql, values) }, "shop", "wrapper", Buffer.of(255), options);
   const order = { id: 1 };
-  // sample: "shop.review.due"
+  // sample: "reviews.due"
   await db.query("BEGIN");
   for (const id of ["a", "A", "é", "è", "x".repeat(200), "x".repeat(201), Buffer.of(254), Buffer.of(255), { id: "m1" }, { id: "m2" }]) {
     assert.deepEqual([await once(db, "pg", id), await once(db, "another consumer", id), await once(db, "pg", id)], [true, true, false]);

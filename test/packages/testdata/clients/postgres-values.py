@@ -67,4 +67,4 @@ with Session.begin() as session:  # a savepoint keeps the transaction alive
 with Session.begin() as session:
     assert not once(session, "savepoint", "1")
 order = make_dataclass("Order", ["id"])(1)
-# sample: "shop.review.due"
+# sample: "reviews.due"

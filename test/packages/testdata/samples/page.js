@@ -21,16 +21,16 @@ function spy() {
 
 test("types", async () => {
   const app = new App();
-  const Refund = { decode: (bytes) => BigInt(bytes) };
-  const [bill, billed] = spy();
-  const [refund, refunded] = spy();
-  // sample: Refund.decode(
-  assert.equal((await app.test("shop/orders", { id: 1 }, { key: "shop.order.placed" })).verdict, "done");
-  assert.equal((await app.test("shop/orders", "7", { key: "shop.order.refunded" })).verdict, "done");
-  assert.deepEqual([(await billed)[0], (await refunded)[0]], [{ id: 1 }, 7n]);
+  const Payout = { decode: (bytes) => BigInt(bytes) };
+  const [book, booked] = spy();
+  // sample: Payout.decode(
+  assert.equal((await app.test("bank/payouts", "7", { key: "bank.payout.made" })).verdict, "done");
+  assert.equal((await app.test("bank/payouts", "7", { key: "bank.other" })).verdict, "park");
+  assert.equal((await booked)[0], 7n);
 });
 
 test("health check", async () => {
+  const { DATABASE_URL } = process.env;
   let check;
   const app = { healthCheck: (given) => (check = given) };
   // sample: app.healthCheck(
@@ -61,14 +61,14 @@ test("logs", async () => {
 });
 
 test("settings", async () => {
-  const { HOLDFAST_BROKER: url, ADDRESS: address } = process.env;
-  const [ship, shipped] = spy();
+  const { HOLDFAST_BROKER: brokerURL, ADDRESS: address } = process.env;
+  const [welcome, welcomed] = spy();
   const [store, stored] = spy();
   // sample: listen: address
-  await app.publish({ id: 1, customer: 2 }, { queue: "shop/orders", declare: true });
+  await app.publish({ id: 1, customer: 2 }, { queue: "crm/signups", declare: true });
   await app.publish({ page: "/" }, { queue: "site/clicks", declare: true });
   await app.start();
-  assert.deepEqual([(await shipped)[0].id, (await stored)[0]], [1, [{ page: "/" }]]);
+  assert.deepEqual([(await welcomed)[0].id, (await stored)[0]], [1, [{ page: "/" }]]);
   assert.equal((await fetch(`http://${address}/health/live`)).status, 200);
   await app.stop();
 });

@@ -23,7 +23,7 @@ class Click(BaseModel):
     page: str
 
 
-class Refund:
+class Payout:
     FromString = staticmethod(lambda content: int(content))
 
 
@@ -52,10 +52,10 @@ def eventually(condition):
 class Samples(unittest.TestCase):
     def test_types(self):
         app = App()
-        # sample: decoder=Refund.FromString
-        cases = [({"id": 1}, "placed", "done"), (b"7", "refunded", "done"), (b"x", "refunded", "malformed"), (b"7", "other", "park")]
+        # sample: decoder=Payout.FromString
+        cases = [(b"7", "made", "done"), (b"x", "made", "malformed"), (b"7", "other", "park")]
         for body, key, verdict in cases:
-            self.assertEqual(app.test("shop/orders", body, key=f"shop.order.{key}").verdict, verdict)
+            self.assertEqual(app.test("bank/payouts", body, key=f"bank.payout.{key}").verdict, verdict)
 
     def test_health_check(self):
         app = App()
@@ -66,12 +66,12 @@ class Samples(unittest.TestCase):
         engine.dispose()
 
     def test_settings(self):
-        url = os.environ["HOLDFAST_BROKER"]
+        broker_url = os.environ["HOLDFAST_BROKER"]
         address = os.environ["ADDRESS"]
         # sample: listen=address
         calls = []
         app.after_message(lambda: calls.append(None))
-        app.publish_blocking({"id": 1, "customer": 2}, queue="shop/orders", declare=True)
+        app.publish_blocking({"id": 1, "customer": 2}, queue="crm/signups", declare=True)
         app.publish_blocking({"page": "/"}, queue="site/clicks", declare=True)
         with TestClient(api_of(app)), urlopen(f"http://{address}/health/live") as response:
             self.assertEqual(response.status, 200)

@@ -12,6 +12,13 @@ class Order(BaseModel):
 
 
 app = App()
+
+
+@app.handler("shop/orders", type="shop.order.placed", declare=True)
+async def ship(order: Order):
+    print("shipping order", order.id, flush=True)
+
+
 # sample: message.publish({"order"
 
 
@@ -23,19 +30,21 @@ async def main():
         handled.put_nowait(None)
 
     async with app:
-        order = Order(id=2)  # noqa: F841
+        order = Order(id=2)
         # sample: # in a route
-        await handled.get()
+        await app.publish(order, exchange="shop", key="shop.order.refunded")
+        for _ in range(3):
+            await handled.get()
 
     reader = App()
-    invoices = asyncio.Queue()
+    mails = asyncio.Queue()
 
-    @reader.handler("mail/invoices", declare=True)
-    async def read(invoice):
-        invoices.put_nowait(invoice)
+    @reader.handler("mail/returns", declare=True)
+    async def read(mail):
+        mails.put_nowait(mail)
 
     async with reader:
-        assert await invoices.get() in ({"order": 1}, {"order": 2})
+        assert await mails.get() == {"order": 2}
 
 
 asyncio.run(main())

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/declarelog"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
@@ -16,6 +18,10 @@ var (
 	_ resolve.Driver        = (*Broker)(nil)
 	_ optional.StartChecker = (*Broker)(nil)
 )
+
+// newQueueDelay is how long SQS asks its callers to wait after CreateQueue. Until then it may call the queue missing,
+// which would end the consumer or the command that has just declared it.
+const newQueueDelay = time.Second
 
 // Declare implements [broker.Declarer]. A new queue keeps its messages for 14 days, and has no redrive policy. Bindings
 // and arguments are refused with [broker.ErrConfig]. An exchange alone is a queue, as it is for [Broker.Publish], or the
@@ -127,6 +133,9 @@ func (b *Broker) createSource(ctx context.Context, queue string) error {
 	}
 	if err != nil {
 		return err
+	}
+	if !wait.Sleep(ctx, newQueueDelay) {
+		return ctx.Err()
 	}
 	// SQS also reports success if somebody else has just created the queue.
 	if err := b.checkNotDeclaredOtherwise(ctx, queue, url); err != nil && !errors.Is(err, broker.ErrMissing) {

@@ -35,6 +35,7 @@ type behaviour struct {
 	countLag  time.Duration // a minute or more: GetQueueAttributes
 	uncounted bool          // ApproximateReceiveCount is missing. No page says that SQS does this
 	throttle  float64       // of deletions and releases: the error RequestThrottled
+	newFor    time.Duration // for which a new queue does not exist: CreateQueue asks its caller to wait for a second
 	inFlight  int           // messages after which long polls are empty: sqs-visibility-timeout.md
 
 	// fillsPrefetch spares a source the empty answer right after messages. A busy consumer would stop asking, which is
@@ -63,6 +64,7 @@ type layerQueue struct {
 	repeat    map[string]any
 	counts    []byte
 	countedAt time.Time
+	createdAt time.Time
 }
 
 type layerRequest struct {
@@ -140,6 +142,8 @@ func (l *contractLayer) refusal(action, queue string, in layerRequest) string {
 	switch {
 	case l.denied != nil && l.denied(action, queue):
 		return "AccessDeniedException"
+	case action != "CreateQueue" && time.Since(l.queues[queue].createdAt) < l.newFor:
+		return "QueueDoesNotExist"
 	case (action == "DeleteMessage" || action == "ChangeMessageVisibility") && l.happens(l.throttle):
 		return "RequestThrottled"
 	case len(in.Entries) > 10:
@@ -191,6 +195,8 @@ func (l *contractLayer) amend(action, name string, q *layerQueue, answer []byte)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch action {
+	case "CreateQueue":
+		q.createdAt = cmp.Or(q.createdAt, time.Now())
 	case "DeleteQueue":
 		delete(l.queues, name)
 	case "GetQueueAttributes":

@@ -3,6 +3,7 @@ package foreign_test
 import (
 	"context"
 	"crypto/rand"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
@@ -32,7 +34,18 @@ type keptService struct {
 	language, command, body, group, shows string
 
 	stackTrace bool // append the call that the page gives for Spring Boot 4.2
+
+	// The first call outlasts the client's heartbeats, and fails with an error of errorBytes.
+	firstCall  time.Duration
+	errorBytes int
 }
+
+const (
+	hugeError = 1_500_000 // fits neither an AMQP frame nor a Kafka record
+
+	// uncutError is the limit that the page names where Spring does not cut an error.
+	uncutError = 100_000
+)
 
 func TestKeepYourLibrary_quotes_the_services(t *testing.T) {
 	s := &fixture{T: t}
@@ -58,8 +71,8 @@ func TestKeepYourLibrary_quotes_the_services(t *testing.T) {
 func TestKeepYourLibrary_on_Kafka(t *testing.T) {
 	t.Parallel()
 	for name, kept := range map[string]keptService{
-		"Spring": {language: "java", command: springBoot + "OnKafka", body: order, group: "billing", shows: "IllegalStateException: card declined"},
-		"NestJS": {language: "node", command: "node on_kafka.js", body: orderEvent, group: "billing-server", shows: "card declined"},
+		"Spring": {language: "java", command: springBoot + "OnKafka", body: order, group: "billing", shows: "IllegalStateException: card declined", errorBytes: uncutError},
+		"NestJS": {language: "node", command: "node on_kafka.js", body: orderEvent, group: "billing-server", shows: "card declined", errorBytes: hugeError},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := testenv.NeedKafka(t, "kafka4")
@@ -76,6 +89,7 @@ func TestKeepYourLibrary_on_Kafka(t *testing.T) {
 			t.Cleanup(func() { _, _ = admin.DeleteTopics(context.Background(), append(topics, own+".marks")...) }) // they only take up room
 			s.must(client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Key: []byte("customer"), Value: []byte(kept.body)}).FirstErr())
 
+			kept.firstCall = longerThanKafkaSession
 			s.runKept(kept, own, "BROKER="+server.Address, "SPRING_KAFKA_BOOTSTRAP_SERVERS="+server.Address)
 			s.replayTwice(kept, topic+"/"+own+kept.group, "--broker", server.URL, "--namespace", own)
 			ends, err := admin.ListEndOffsets(t.Context(), topic)
@@ -90,8 +104,8 @@ func TestKeepYourLibrary_on_Kafka(t *testing.T) {
 func TestKeepYourLibrary_on_RabbitMQ(t *testing.T) {
 	t.Parallel()
 	for name, kept := range map[string]keptService{
-		"Spring":                      {language: "java", command: springBoot + "OnRabbit", body: order, shows: "card declined"},
-		"Spring_with_the_stack_trace": {language: "java", command: springBoot + "OnRabbit", body: order, shows: "IllegalStateException: card declined", stackTrace: true},
+		"Spring":                      {language: "java", command: springBoot + "OnRabbit", body: order, shows: "card declined", errorBytes: uncutError},
+		"Spring_with_the_stack_trace": {language: "java", command: springBoot + "OnRabbit", body: order, shows: "IllegalStateException: card declined", stackTrace: true, errorBytes: hugeError},
 		"NestJS":                      {language: "node", command: "node on_rabbit.js", body: `{"pattern":"order.placed","data":` + orderEvent + `}`, shows: "rejected"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +120,8 @@ func TestKeepYourLibrary_on_RabbitMQ(t *testing.T) {
 				"routing_key": "orders", "payload": kept.body, "payload_encoding": "string", "properties": map[string]any{"content_type": "text/plain"},
 			}, nil)
 			s := &fixture{T: t}
-			s.runKept(kept, "", "BROKER="+url, "SPRING_RABBITMQ_ADDRESSES="+url)
+			kept.firstCall = longerThanHeartbeats
+			s.runKept(kept, "", "BROKER="+url+shortHeartbeat, "SPRING_RABBITMQ_ADDRESSES="+url, "SPRING_RABBITMQ_REQUESTEDHEARTBEAT=2")
 			s.replayTwice(kept, "orders", "--broker", url, "--management", r.ManagementURL)
 		})
 	}
@@ -141,7 +156,13 @@ func (s *fixture) runKept(kept keptService, prefix string, env ...string) {
 	if out, err := build.CombinedOutput(); err != nil {
 		s.Fatalf("%v\n%s", err, out)
 	}
-	bank := httptest.NewServer(http.HandlerFunc(s.bank))
+	bank := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.declined.Load() == 0 {
+			wait.Sleep(r.Context(), kept.firstCall)
+		}
+		s.bank(w, r)
+		_, _ = io.WriteString(w, strings.Repeat(" x", kept.errorBytes/2)) // the service ignores the body of a success
+	}))
 	s.Cleanup(bank.Close)
 	s.command = kept.command
 	s.run(dir, append(env, "BANK="+bank.URL, "no_proxy=*")...)

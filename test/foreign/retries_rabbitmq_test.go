@@ -53,7 +53,7 @@ func TestPlainClients_on_RabbitMQ_lose_no_message(t *testing.T) {
 			bank := q.start(file, "").bank
 			// The steps share one service, which must survive all but the last.
 			q.wantFaithfulCopy()
-			q.wantLongErrorCut()
+			q.wantLongErrorCut(file)
 			q.wantDeadLetterAtOnce(bank, "the delay queue is full", func() {
 				q.replaceFirstDelayQueue(amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
 			})
@@ -226,13 +226,19 @@ func (q *rabbitMQOrders) wantFaithfulCopy() {
 	}
 }
 
-func (q *rabbitMQOrders) wantLongErrorCut() {
+func (q *rabbitMQOrders) wantLongErrorCut(file string) {
 	q.replaceFirstDelayQueue(nil)
 	q.publish(longErrorOrder)
 	m := q.take(firstDelayQueue)
 	q.must(m.Ack(false))
-	if text, _ := m.Headers["x-error"].(string); !strings.Contains(text, "card declined") {
+	text, _ := m.Headers["x-error"].(string)
+	if !strings.Contains(text, "card declined") {
 		q.Errorf("the copy has the error %.500q", text)
+	}
+	// amqplib 0.10.5 puts all properties into one frame of 4,096 bytes. RabbitMQ 4.1 and later refuse frames that small.
+	const roomInOldFrame = 3000
+	if strings.Contains(file, "amqplib") && len(text) > roomInOldFrame {
+		q.Errorf("the error has %d bytes, so an older amqplib would lose its connection at each start", len(text))
 	}
 }
 

@@ -6,6 +6,9 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
 // The orders of the recipes that retry. A [loggingBank] accepts any other at once.
@@ -13,34 +16,51 @@ const (
 	healingOrder   = "heals"    // fails twice
 	hopelessOrder  = "hopeless" // fails until the fix
 	longErrorOrder = "verbose"  // fails with an error that fits neither an AMQP frame nor a Kafka record
+	slowOrder      = "slow"     // succeeds, after the time that the test gives to slowDown
+	timedOutOrder  = "late"     // fails after such a time, as a call to a service that is down does
 )
 
 // loggingBank counts the calls of a service's handler by order.
 type loggingBank struct {
-	mu      sync.Mutex
-	fixed   bool
-	calls   map[string]int
-	charges map[string]int
+	mu        sync.Mutex
+	durations map[string]time.Duration // of each call, by order
+	fixed     bool
+	calls     map[string]int
+	charges   map[string]int
 }
 
 func newLoggingBank() *loggingBank {
-	return &loggingBank{calls: map[string]int{}, charges: map[string]int{}}
+	return &loggingBank{durations: map[string]time.Duration{}, calls: map[string]int{}, charges: map[string]int{}}
 }
 
 func (b *loggingBank) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	order := strings.TrimPrefix(r.URL.Path, "/")
+	wait.Sleep(r.Context(), b.durationOf(order))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	order := strings.TrimPrefix(r.URL.Path, "/")
 	b.calls[order]++
 	switch {
 	case order == longErrorOrder:
 		w.WriteHeader(http.StatusPaymentRequired)
 		_, _ = io.WriteString(w, strings.Repeat(" ü", 500_000)) // the test misses the error if this fails
-	case order == healingOrder && b.calls[order] <= 2, order == hopelessOrder && !b.fixed:
+	case order == healingOrder && b.calls[order] <= 2, order == hopelessOrder && !b.fixed, order == timedOutOrder:
 		w.WriteHeader(http.StatusPaymentRequired)
 	default:
 		b.charges[order]++
 	}
+}
+
+// slowDown makes each call for an order last that long.
+func (b *loggingBank) slowDown(order string, each time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.durations[order] = each
+}
+
+func (b *loggingBank) durationOf(order string) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.durations[order]
 }
 
 func (b *loggingBank) fix() {

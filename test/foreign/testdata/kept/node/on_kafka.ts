@@ -1,6 +1,6 @@
 import { type ArgumentsHost, Catch, Controller, Module, UseFilters } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { EventPattern, type KafkaContext, Transport } from "@nestjs/microservices";
+import { Ctx, EventPattern, type KafkaContext, Payload, Transport } from "@nestjs/microservices";
 import { defer, type Observable } from "rxjs";
 import { charge } from "./bank.js";
 
@@ -14,7 +14,7 @@ class DeadLetters {
     const { key, value, headers = {} } = context.getMessage();
     const letterHeaders = {
       ...Object.fromEntries(Object.entries(headers).map(([name, v]) => [name, encode(v) ?? ""])),
-      "x-error": error.stack ?? String(error),
+      "x-error": (error.stack ?? String(error)).slice(0, 8000),
       "x-original-queue": "orders/billing-server",
     };
     const letter = { key: encode(key), value: encode(value), headers: letterHeaders };
@@ -26,8 +26,10 @@ class DeadLetters {
 class Billing {
   @EventPattern(["orders", "orders.replay.billing-server"])
   @UseFilters(DeadLetters)
-  async handle(order: { id: string }): Promise<void> {
-    await charge(order);
+  async handle(@Payload() order: { id: string }, @Ctx() context: KafkaContext): Promise<void> {
+    // By itself, NestJS sends heartbeats only between records.
+    const heartbeats = setInterval(() => context.getHeartbeat()().catch(console.error), 3000);
+    await charge(order).finally(() => clearInterval(heartbeats));
   }
 }
 

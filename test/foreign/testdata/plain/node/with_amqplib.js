@@ -11,7 +11,7 @@ channel.on("return", () => returns++); // RabbitMQ also confirms a copy that rea
 async function retryLater({ fields, properties, content }, error) {
   const n = Number(properties.headers?.["x-retry-count"]) || 0;
   if (n >= delays.length) return false;
-  const headers = { ...properties.headers, "x-retry-count": n + 1, "x-error": String(error?.stack ?? error).slice(0, 8000) };
+  const headers = { ...properties.headers, "x-retry-count": n + 1, "x-error": String(error?.stack ?? error).slice(0, 1000) };
   const options = { ...properties, headers, expiration: undefined, userId: undefined, mandatory: true };
   const returnsBefore = returns;
   const refusal = await new Promise((resolve) =>

@@ -20,7 +20,7 @@ async def main(servers):
             for delay in (0, 1, 2, 4):
                 await asyncio.sleep(delay)
                 try:
-                    handle(m.value)
+                    await asyncio.to_thread(handle, m.value)  # a blocking call would stop the heartbeats
                     break
                 except Exception:
                     error = traceback.format_exc(-10)[:8000]

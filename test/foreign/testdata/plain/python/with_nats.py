@@ -12,7 +12,7 @@ def handle(body):
 
 async def on_message(m):
     try:
-        handle(m.data)
+        await asyncio.to_thread(handle, m.data)  # a blocking call would leave the server's pings unanswered
     except Exception:
         logging.getLogger(__name__).exception("message %d has failed", m.metadata.sequence.stream)
         await m.nak(delay=5)

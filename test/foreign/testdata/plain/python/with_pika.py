@@ -1,6 +1,7 @@
 import logging
 import os
 import traceback
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pika
 from bank import charge
@@ -15,6 +16,14 @@ channel = pika.BlockingConnection(pika.URLParameters(os.environ["BROKER"])).chan
 channel.basic_qos(prefetch_count=1)
 
 DELAYS = (10, 60, 300)
+pool = ThreadPoolExecutor(1)  # it and wait are in concurrent.futures
+
+
+def handle_in_thread(body):
+    call = pool.submit(handle, body)
+    while not wait([call], timeout=1).done:
+        channel.connection.process_data_events()  # pika sends heartbeats only from inside its own calls
+    call.result()
 
 
 def retry_later(method, properties, body, error):
@@ -34,7 +43,7 @@ def retry_later(method, properties, body, error):
 channel.confirm_delivery()
 for method, properties, body in channel.consume("orders"):
     try:
-        handle(body)
+        handle_in_thread(body)
     except Exception:
         logging.getLogger(__name__).exception("message %s has failed", properties.message_id)
         if not retry_later(method, properties, body, traceback.format_exc(-10)):

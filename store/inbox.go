@@ -19,6 +19,11 @@ type Handled struct {
 
 	// Duplicates is how often the message came again.
 	Duplicates int
+
+	// Queue and Type say where the first message came from. They are no part of the key. Each is empty if the consumer
+	// did not know it, if it is not text of at most 1,024 bytes, or if the tables lack the optional migration that adds them.
+	Queue string
+	Type  string
 }
 
 // Mark is a high-water mark: how far a consumer has progressed through the events of one aggregate.
@@ -38,7 +43,7 @@ type InboxTx interface {
 	// RecordInbox records that h.Consumer has handled h.ID, and returns true. If there
 	// is a record already, it counts a duplicate there, and returns false and that
 	// record. If another transaction is recording the same message, it waits until that
-	// one ends.
+	// one ends. If h has neither a Queue nor a Type, the result may lack those of the record.
 	RecordInbox(ctx context.Context, h Handled) (first bool, was Handled, err error)
 
 	// ForgetInbox removes the record of a message that was not applied, so that the message runs when it comes again. A

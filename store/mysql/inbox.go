@@ -14,10 +14,38 @@ import (
 )
 
 // handledSQL reads the time as a number, so that the caller's DSN needs no parseTime.
-const (
-	handledSQL = `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates FROM {inbox} FORCE INDEX (PRIMARY) WHERE `
-	isRecord   = `consumer = ? AND id = ?`
-)
+func handledSQL(withPlace bool) string {
+	return `SELECT consumer, id, replay, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', at), duplicates, ` + storesql.PlaceColumns(withPlace) +
+		` FROM {inbox} FORCE INDEX (PRIMARY) WHERE `
+}
+
+const isRecord = `consumer = ? AND id = ?`
+
+// placeColumns knows which inboxes have the optional columns for a record's queue and type.
+var placeColumns storesql.OptionalColumns[sql.DB]
+
+// A user with grants on single columns does not see the new ones here.
+const hasPlaceColumnsSQL = `SELECT COUNT(*) = 2 FROM information_schema.columns
+	WHERE table_schema = DATABASE() AND table_name = '{inbox}' AND column_name IN ('first_queue', 'first_type')`
+
+// withPlaceIfPossible tells use whether the inbox has the optional columns.
+func withPlaceIfPossible(ctx context.Context, c conn, use func(withPlace bool) error) error {
+	pool := storesql.PoolOf(c.db)
+	withPlace, err := placeColumns.Exist(pool, c.prefix, func() (bool, error) {
+		return storesql.ScanValue[bool](c.queryRow(ctx, hasPlaceColumnsSQL))
+	})
+	if err != nil {
+		return err
+	}
+	err = use(withPlace)
+	// The pool may have changed its database since it was asked. Neither error ends the transaction.
+	isStale := slices.Contains([]uint16{codeNoColumn, codeColumnDenied}, serverError(err).Number)
+	if !withPlace || !isStale {
+		return err
+	}
+	placeColumns.NoteMissing(pool, c.prefix)
+	return use(false)
+}
 
 func checkKey(consumer, key string) error {
 	return cmp.Or(storesql.CheckKey(consumer, key), checkLength("the consumer", consumer, maxConsumer), checkLength("the id", key, maxText))
@@ -43,8 +71,9 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was 
 	return true, h, nil
 }
 
-// RecordInboxBatch is [Tx.RecordInbox] for many messages in one statement. No two may have the same key.
-func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error) {
+// RecordInboxMany is [Tx.RecordInbox] for many messages in one statement. No two may have the same key. It returns their
+// records in the same order, and may leave At zero. A message is new if its record has no Duplicates.
+func (t *Tx) RecordInboxMany(ctx context.Context, records []store.Handled) (was []store.Handled, err error) {
 	// Sorted, so that two batches with the same messages lock them in the same order.
 	earlier, err := t.record(ctx, slices.SortedFunc(slices.Values(records), compareKeys))
 	if err != nil {
@@ -52,10 +81,19 @@ func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (fir
 	}
 	slices.SortFunc(earlier, compareKeys)
 	for _, h := range records {
-		_, duplicate := slices.BinarySearchFunc(earlier, h, compareKeys)
-		first = append(first, !duplicate)
+		h.Duplicates = 0
+		if i, duplicate := slices.BinarySearchFunc(earlier, h, compareKeys); duplicate {
+			h = earlier[i]
+		}
+		was = append(was, h)
 	}
-	return first, nil
+	return was, nil
+}
+
+// RecordInboxBatch is [Tx.RecordInboxMany], but says only which messages are new.
+func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error) {
+	was, err := t.RecordInboxMany(ctx, records)
+	return storesql.AreFirst(was), err
 }
 
 func compareKeys(a, b store.Handled) int {
@@ -73,27 +111,40 @@ func (t *Tx) record(ctx context.Context, records []store.Handled) (earlier []sto
 		return nil, err
 	}
 	err = writeAllOrNone(ctx, t.conn, slices.Collect(slices.Chunk(records, maxStatementRows)), func(part []store.Handled) error {
-		some, err := upsertRecords(ctx, t.conn, part)
-		earlier = append(earlier, some...)
-		return err
+		upsert := func(withPlace bool) error {
+			some, err := upsertRecords(ctx, t.conn, part, withPlace)
+			earlier = append(earlier, some...)
+			return err
+		}
+		if !slices.ContainsFunc(part, storesql.HasPlace) {
+			return upsert(false)
+		}
+		return withPlaceIfPossible(ctx, t.conn, upsert)
 	})
 	return earlier, classify("recording in the inbox", err)
 }
 
 // upsertRecords always changes the record of a duplicate. Otherwise clientFoundRows would count it as new, and an older
 // snapshot would not show it.
-func upsertRecords(ctx context.Context, c conn, records []store.Handled) (earlier []store.Handled, err error) {
+func upsertRecords(ctx context.Context, c conn, records []store.Handled, withPlace bool) (earlier []store.Handled, err error) {
+	columns, row := `(consumer, id, replay, at)`, `(?, ?, ?, UTC_TIMESTAMP(6))`
+	if withPlace {
+		columns, row = `(consumer, id, replay, at, first_queue, first_type)`, `(?, ?, ?, UTC_TIMESTAMP(6), ?, ?)`
+	}
 	var values []any
 	for _, h := range records {
 		values = append(values, h.Consumer, h.ID, store.Text(h.Replay))
+		if withPlace {
+			values = append(values, storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
+		}
 	}
-	affected, err := c.execCount(ctx, `INSERT INTO {inbox} (consumer, id, replay, at) VALUES `+commaList(`(?, ?, ?, UTC_TIMESTAMP(6))`, len(records))+
+	affected, err := c.execCount(ctx, `INSERT INTO {inbox} `+columns+` VALUES `+commaList(row, len(records))+
 		` ON DUPLICATE KEY UPDATE duplicates = duplicates + 1`, values...)
 	if err != nil || affected == len(records) {
 		return nil, err
 	}
 	condition, keys := hasKeyOf(records)
-	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL+condition, keys...)
+	all, err := queryAll(ctx, c, storesql.ScanHandled, handledSQL(withPlace)+condition, keys...)
 	if err == nil && len(all) != len(records) { // a record that is not read must not pass for a new one
 		err = fmt.Errorf("%w: read %d of %d records: check that the ids differ, and sql_select_limit", store.ErrConfig, len(all), len(records))
 	}
@@ -138,7 +189,18 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	return get(ctx, s, fmt.Sprintf("%q of %q in the inbox", id, consumer), storesql.ScanHandled, handledSQL+isRecord, []byte(consumer), []byte(id))
+	what := fmt.Sprintf("%q of %q in the inbox", id, consumer)
+	var found []store.Handled
+	err := s.run(ctx, "reading "+what, func(ctx context.Context, c conn) error {
+		return withPlaceIfPossible(ctx, c, func(withPlace bool) (err error) {
+			found, err = queryAll(ctx, c, storesql.ScanHandled, handledSQL(withPlace)+isRecord, []byte(consumer), []byte(id))
+			return err
+		})
+	})
+	if err != nil || len(found) == 0 {
+		return store.Handled{}, cmp.Or(err, fmt.Errorf("%w: %s", store.ErrNotFound, what))
+	}
+	return found[0], nil
 }
 
 const (

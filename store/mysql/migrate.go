@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,23 +18,28 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
+// neededVersion is the last migration that a program cannot do without. The later ones are optional.
+const neededVersion = 2
+
 func (l Layout) migrationSet() schema.Set {
 	files, _ := fs.Sub(migrationFiles, "migrations") // the name is valid
-	return schema.Set{Dialect: schema.MySQL, Files: files, Values: map[string]string{"Prefix": l.prefix()}, Versions: l.prefix() + "migrations"}
+	return schema.Set{
+		Dialect: schema.MySQL, Files: files, Values: map[string]string{"Prefix": l.prefix()}, Versions: l.prefix() + "migrations", Needs: neededVersion,
+	}
 }
 
 // statementsOf splits a migration. Its statements have an empty line between them, and none inside.
 func statementsOf(text string) []string { return strings.Split(strings.TrimSuffix(text, ";"), ";\n\n") }
 
-// upStatements lead from a version to the latest. Each can run twice, so a migration that was killed just begins again.
-func (l Layout) upStatements(from int64) (statements []string, err error) {
+// upStatements lead from one version to another. Each can run twice, so a migration that was killed just begins again.
+func (l Layout) upStatements(from, to int64) (statements []string, err error) {
 	set := l.migrationSet()
 	migrations, err := set.Migrations()
 	if from == 0 {
 		statements = append(statements, "CREATE TABLE IF NOT EXISTS "+set.Versions+" (version_id BIGINT NOT NULL PRIMARY KEY) ENGINE = InnoDB")
 	}
 	for _, m := range migrations {
-		if m.Version > from {
+		if m.Version > from && m.Version <= to {
 			statements = append(statements, statementsOf(m.Up)...)
 			statements = append(statements, fmt.Sprintf("INSERT IGNORE INTO %s (version_id) VALUES (%d)", set.Versions, m.Version))
 		}
@@ -63,7 +69,7 @@ func Script(l Layout, down bool) (string, error) {
 		statements, err := l.downStatements()
 		return strings.Join(statements, ";\n") + ";\n", err
 	}
-	statements, err := l.upStatements(0)
+	statements, err := l.upStatements(0, math.MaxInt64)
 	for i, statement := range statements {
 		statements[i] += ";\n"
 		if createProcedure.MatchString(statement) {
@@ -75,25 +81,54 @@ func Script(l Layout, down bool) (string, error) {
 
 // Migrate creates the tables and procedures, or updates them to this version. Processes that migrate at the same time wait
 // for each other. If one is killed, the next finishes its work.
+//
+// If the server refuses a migration that this program can do without, as for a user who may not change the tables, Migrate
+// logs a warning to [log/slog.Default] and returns nil.
 func (s *Store) Migrate(ctx context.Context) error {
-	return s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) {
-		if err := reportOldServer(ctx, c); err != nil {
-			return nil, err
-		}
-		version, err := readVersion(ctx, c)
-		if err != nil && serverError(err).Number != codeNoTable {
-			return nil, err
-		}
-		statements, err := s.upStatements(version)
-		if err != nil || len(statements) > 0 {
-			return statements, err
-		}
-		return s.repairs(ctx, c)
-	})
+	defer placeColumns.Forget()
+	if err := s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) { return s.neededStatements(ctx, c) }); err != nil {
+		return err
+	}
+	err := s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) { return s.optionalStatements(ctx, c) })
+	if serverError(err).Number != 0 {
+		schema.WarnOfSkipped(ctx, err)
+		return nil
+	}
+	return err
+}
+
+// neededStatements migrate to neededVersion, or repair tables that have reached it.
+func (s *Store) neededStatements(ctx context.Context, c conn) ([]string, error) {
+	if err := reportOldServer(ctx, c); err != nil {
+		return nil, err
+	}
+	version, err := readVersion(ctx, c)
+	if err != nil && serverError(err).Number != codeNoTable {
+		return nil, err
+	}
+	if version < neededVersion {
+		return s.upStatements(version, neededVersion)
+	}
+	return s.repairs(ctx, c)
+}
+
+// optionalStatements restore the procedures of the optional migrations that have run, and run the others.
+func (s *Store) optionalStatements(ctx context.Context, c conn) ([]string, error) {
+	version, err := readVersion(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	missing, err := s.missingProcedures(ctx, c, neededVersion, version)
+	if err != nil {
+		return nil, err
+	}
+	pending, err := s.upStatements(version, math.MaxInt64)
+	return append(missing, pending...), err
 }
 
 // Rollback removes the procedures, and the tables with all their rows.
 func (s *Store) Rollback(ctx context.Context) error {
+	defer placeColumns.Forget()
 	return s.changeSchema(ctx, "removing the tables", func(c conn) ([]string, error) {
 		switch _, err := readVersion(ctx, c); {
 		case serverError(err).Number == codeNoTable:

@@ -17,7 +17,7 @@ SELECT lane, (SELECT COALESCE(MAX(token), 0) FROM {outbox} WHERE state = 'publis
 
 // repairs returns the statements that bring back what a dump or a cleaner has removed from migrated tables.
 func (s *Store) repairs(ctx context.Context, c conn) ([]string, error) {
-	statements, err := s.missingProcedures(ctx, c)
+	statements, err := s.missingProcedures(ctx, c, 0, neededVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func (s *Store) repairs(ctx context.Context, c conn) ([]string, error) {
 }
 
 func (s *Store) checkNeedsNoRepair(ctx context.Context, c conn) error {
-	missing, err := s.missingProcedures(ctx, c)
+	missing, err := s.missingProcedures(ctx, c, 0, neededVersion)
 	if err != nil {
 		return err
 	}
@@ -53,9 +53,10 @@ func lacksLanes(ctx context.Context, c conn) (bool, error) {
 	return err == nil && lanes < store.Lanes, err
 }
 
-// missingProcedures returns the statements that bring back what a dump without --routines has left out.
-func (s *Store) missingProcedures(ctx context.Context, c conn) (missing []string, err error) {
-	statements, err := s.upStatements(0)
+// missingProcedures returns the statements that bring back what a dump without --routines has left out, of the
+// migrations that lead from one version to another.
+func (s *Store) missingProcedures(ctx context.Context, c conn, from, to int64) (missing []string, err error) {
+	statements, err := s.upStatements(from, to)
 	for _, statement := range statements {
 		match := createProcedure.FindStringSubmatch(statement)
 		if match == nil {

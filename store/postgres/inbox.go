@@ -18,25 +18,6 @@ const (
 	grantMarks = "SELECT, INSERT, UPDATE ON {Marks}"
 )
 
-// The first insert returns 0 duplicates. A concurrent one waits for the first one's transaction.
-const recordInboxSQL = `
-INSERT INTO {Inbox} AS i (consumer, id, replay) VALUES ($1, $2, $3)
-ON CONFLICT (consumer, id) DO UPDATE SET duplicates = i.duplicates + 1
-RETURNING ` + storesql.HandledColumns
-
-// RecordInbox implements [store.InboxTx].
-func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (bool, store.Handled, error) {
-	n, err := t.namesFor(h.Consumer, h.ID)
-	if err != nil {
-		return false, store.Handled{}, err
-	}
-	was, err := storesql.ScanHandled(t.conn.queryRow(ctx, n.sql(recordInboxSQL), h.Consumer, h.ID, store.Text(h.Replay)))
-	if err != nil {
-		return false, store.Handled{}, classify("recording in the inbox", n.grants(grantInbox), err)
-	}
-	return was.Duplicates == 0, was, nil
-}
-
 // namesFor returns the names of the tables, for a statement with this key. It refuses a key that is not valid text.
 func (t *Tx) namesFor(key ...string) (tableNames, error) {
 	if err := storesql.CheckKey(key...); err != nil {
@@ -102,8 +83,18 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	const query = `SELECT ` + storesql.HandledColumns + ` FROM {Inbox} WHERE consumer = $1 AND id = $2`
-	return byKey(ctx, s, "the inbox", grantInbox, storesql.ScanHandled, query, consumer, id)
+	withPlace, err := storePlaceColumns.Exist(s.pool, s.table("inbox"), func() (bool, error) {
+		return storesql.ScanValue[bool](s.pool.QueryRow(ctx, s.sql(hasPlaceColumnsSQL)))
+	})
+	if err != nil {
+		return store.Handled{}, classify("reading the inbox", s.grants(grantInbox), err)
+	}
+	query := `SELECT ` + storesql.HandledColumns(withPlace) + ` FROM {Inbox} WHERE consumer = $1 AND id = $2`
+	h, err := byKey(ctx, s, "the inbox", grantInbox, storesql.ScanHandled, query, consumer, id)
+	if withPlace && errors.Is(err, store.ErrSchema) {
+		storePlaceColumns.NoteMissing(s.pool, s.table("inbox"))
+	}
+	return h, err
 }
 
 // Mark implements [store.Inbox].

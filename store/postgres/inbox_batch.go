@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -42,35 +41,8 @@ func (l Layout) InSQLTx(db *sql.DB) func(context.Context, func(*sql.Tx, store.In
 	}
 }
 
-// The rows are sorted, so that two batches with the same messages cannot deadlock. JSON passes through every driver, and arrays do not.
-const recordInboxBatchSQL = `
-WITH given AS (
-	SELECT r ->> 0 AS consumer, r ->> 1 AS id, r ->> 2 AS replay, n
-	FROM json_array_elements($1::text::json) WITH ORDINALITY AS e (r, n)
-), recorded AS (
-	INSERT INTO {Inbox} AS i (consumer, id, replay) SELECT consumer, id, replay FROM given ORDER BY consumer, id
-	ON CONFLICT (consumer, id) DO UPDATE SET duplicates = i.duplicates + 1
-	RETURNING consumer, id, duplicates
-)
-SELECT coalesce(json_agg(duplicates = 0 ORDER BY n), '[]')::text FROM given JOIN recorded USING (consumer, id)`
-
-// RecordInboxBatch is [Tx.RecordInbox] for many messages in one statement. No two may have the same key.
+// RecordInboxBatch is [Tx.RecordInboxMany], but says only which messages are new.
 func (t *Tx) RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error) {
-	rows := make([][3]string, len(records))
-	keys := make([]string, 0, 2*len(records))
-	for i, h := range records {
-		rows[i] = [3]string{h.Consumer, h.ID, store.Text(h.Replay)}
-		keys = append(keys, h.Consumer, h.ID)
-	}
-	n, err := t.namesFor(keys...)
-	if err != nil {
-		return nil, err
-	}
-	given, _ := json.Marshal(rows) // strings cannot fail
-	var answer string
-	if err := t.conn.queryRow(ctx, n.sql(recordInboxBatchSQL), string(given)).Scan(&answer); err != nil {
-		return nil, classify("recording in the inbox", n.grants(grantInbox), err)
-	}
-	err = json.Unmarshal([]byte(answer), &first)
-	return first, err
+	was, err := t.RecordInboxMany(ctx, records)
+	return storesql.AreFirst(was), err
 }

@@ -6,7 +6,7 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
-	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -48,13 +48,15 @@ func Script(l Layout, down bool) (string, error) {
 // Migrate creates the schema and the tables, or updates them to this version. The role
 // owns what it creates. Processes that migrate at the same time wait for each other.
 //
-// If the role may not change the tables, but this program can use them as they are,
-// Migrate logs a warning to [slog.Default] and returns nil.
+// If the role may not change the tables, or an open transaction keeps them locked, but this
+// program can use them as they are, Migrate logs a warning to [slog.Default] and returns nil.
 func (s *Store) Migrate(ctx context.Context) error {
+	defer forgetPlaceColumns()
 	return s.withDB("migrating", s.sql(grantMigrate), func(db *sql.DB) error {
 		err := s.migrationSet().Up(ctx, db)
-		if sqlState(err) == codePermission && s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe) == nil {
-			slog.WarnContext(ctx, "holdfast: skipped a migration that only older producers and other languages need: run holdfast migrate as the tables' owner", "error", err)
+		isPrevented := slices.Contains([]string{codePermission, codeNoLock, codeQueryCanceled}, sqlState(err))
+		if isPrevented && s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe) == nil {
+			schema.WarnOfSkipped(ctx, err)
 			return nil
 		}
 		return err
@@ -63,6 +65,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 
 // Rollback removes the tables with all their rows. The schema stays.
 func (s *Store) Rollback(ctx context.Context) error {
+	defer forgetPlaceColumns()
 	return s.withDB("removing the tables", s.sql(grantMigrate), func(db *sql.DB) error { return s.migrationSet().Down(ctx, db) })
 }
 

@@ -2,6 +2,8 @@ package sqlite
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/database/storesql"
@@ -13,11 +15,41 @@ func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was 
 	if err := t.check(ctx); err != nil {
 		return false, was, err
 	}
-	const statement = `
-INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)
-ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + storesql.HandledColumns
-	was, err = storesql.ScanHandled(storesql.QueryRow(ctx, t.conn, t.sql(statement), h.Consumer, h.ID, h.Replay))
-	return err == nil && was.Duplicates == 0, was, classify("recording in the inbox", err)
+	var withPlace bool
+	if storesql.HasPlace(h) {
+		withPlace, err = t.hasPlaceColumns(ctx)
+	}
+	if err != nil {
+		return false, was, classify("recording in the inbox", err)
+	}
+	insert := `INSERT INTO {inbox} (consumer, id, replay) VALUES (?, ?, ?)`
+	args := []any{h.Consumer, h.ID, h.Replay}
+	if withPlace {
+		insert = `INSERT INTO {inbox} (consumer, id, replay, first_queue, first_type) VALUES (?, ?, ?, ?, ?)`
+		args = append(args, storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
+	}
+	statement := insert + ` ON CONFLICT (consumer, id) DO UPDATE SET duplicates = duplicates + 1 RETURNING ` + storesql.HandledColumns(withPlace)
+	was, err = storesql.ScanHandled(storesql.QueryRow(ctx, t.conn, t.sql(statement), args...))
+	err = classify("recording in the inbox", err)
+	if withPlace && errors.Is(err, store.ErrSchema) {
+		placeColumns.NoteMissing(storesql.PoolOf(t.conn), t.prefix)
+	}
+	return err == nil && was.Duplicates == 0, was, err
+}
+
+// placeColumns knows which inboxes have the optional columns for a record's queue and type.
+var placeColumns storesql.OptionalColumns[sql.DB]
+
+const hasPlaceColumnsSQL = `SELECT count(*) = 2 FROM pragma_table_info('{inbox}') WHERE name IN ('first_queue', 'first_type')`
+
+func (t *Tx) hasPlaceColumns(ctx context.Context) (bool, error) {
+	return placeColumns.Exist(storesql.PoolOf(t.conn), t.prefix, func() (bool, error) {
+		// This takes the write lock. A transaction that has read first would fail instead of waiting for it.
+		if _, err := t.conn.ExecContext(ctx, t.sql(`UPDATE {inbox} SET duplicates = duplicates WHERE false`)); err != nil {
+			return false, err
+		}
+		return storesql.ScanValue[bool](storesql.QueryRow(ctx, t.conn, t.sql(hasPlaceColumnsSQL)))
+	})
 }
 
 // ForgetInbox implements [store.InboxTx].
@@ -80,7 +112,11 @@ func (s *Store) WithInbox(ctx context.Context, fn func(store.InboxTx) error) err
 
 // Handled implements [store.Inbox].
 func (s *Store) Handled(ctx context.Context, consumer, id string) (store.Handled, error) {
-	const statement = `SELECT ` + storesql.HandledColumns + ` FROM {inbox} WHERE consumer = ? AND id = ?`
+	withPlace, err := get(ctx, s, "the columns of the inbox", storesql.ScanValue[bool], hasPlaceColumnsSQL)
+	if err != nil {
+		return store.Handled{}, err
+	}
+	statement := `SELECT ` + storesql.HandledColumns(withPlace) + ` FROM {inbox} WHERE consumer = ? AND id = ?`
 	return get(ctx, s, "a record of the inbox", storesql.ScanHandled, statement, consumer, id)
 }
 

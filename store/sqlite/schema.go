@@ -40,11 +40,13 @@ func Script(l Layout, down bool) (string, error) {
 
 // Migrate creates the tables, or updates them to this version.
 func (s *Store) Migrate(ctx context.Context) error {
+	defer placeColumns.Forget()
 	return classify("migrating", s.migrationSet().Up(ctx, s.writer))
 }
 
 // Rollback removes the tables with all their rows.
 func (s *Store) Rollback(ctx context.Context) error {
+	defer placeColumns.Forget()
 	return classify("rolling back", s.migrationSet().Down(ctx, s.writer))
 }
 

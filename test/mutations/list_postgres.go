@@ -84,9 +84,9 @@ var postgresMutations = []mutation{
 	{
 		name: "postgres-inbox-batch-order", part: postgres,
 		harm: "A batch takes a new message for a duplicate, because the answers come in another order.",
-		file: "store/postgres/inbox_batch.go",
-		from: "duplicates = 0 ORDER BY n)",
-		to:   "duplicates = 0 ORDER BY id)",
+		file: "store/postgres/inbox_record.go",
+		from: "END ORDER BY n)",
+		to:   "END ORDER BY id)",
 		pkg:  "test/postgres", test: "TestABatchOfRecordsIsAnsweredInItsOwnOrder",
 	},
 	{
@@ -168,6 +168,14 @@ var postgresMutations = []mutation{
 		from: "DELETE FROM {Aside} WHERE id = $1::uuid",
 		to:   "DELETE FROM {Aside} WHERE consumer = (SELECT consumer FROM {Aside} WHERE id = $1::uuid)",
 		pkg:  "test/postgres", test: "TestSuite/setaside/drop_removes_one_row",
+	},
+	{
+		name: "once-with-place-outside-transaction", part: postgres,
+		harm: "The SQL function `once` with a queue and a type commits its record before the effect, if the caller has forgotten BEGIN.",
+		file: "store/postgres/migrations/00008_inbox_places.sql",
+		from: "WHEN (coalesce(NEW.first_queue, NEW.first_type) IS NOT NULL",
+		to:   "WHEN (false",
+		pkg:  "test/postgres", test: "TestFunctionOnceWithAPlaceRefusesWhatWouldLoseMessages",
 	},
 	{
 		name: "once-outside-transaction", part: postgres,

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/holdfast-mq/holdfast/inbox"
 	"github.com/holdfast-mq/holdfast/internal/testenv"
@@ -104,6 +105,98 @@ func TestFunctionOnceRefusesWhatWouldLoseMessages(t *testing.T) {
 	}
 	// One statement with its effect is a transaction.
 	p.exec(t, "SELECT "+p.table("add")+"('orders', 'paid', '{}') WHERE "+p.table("once")+"('billing', '1')")
+}
+
+func TestFunctionOnceWithAPlaceRefusesWhatWouldLoseMessages(t *testing.T) {
+	p, _ := migrated(t)
+	for arguments, want := range map[string]string{
+		`'billing', NULL, 'q', 't'`: "message id must", `NULL, '1', 'q', 't'`: "consumer must",
+		`'billing', '1', 'q', 't'`: "needs a transaction", `'billing', 1, NULL, NULL`: "needs a transaction",
+		`'billing', '1', 'q', 'Paid(v2); it''s'`: "needs a transaction",
+	} {
+		_, err := p.pool.Exec(testContext(t), "SELECT "+p.table("once")+"("+arguments+")")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("once(%s): %v, want %q", arguments, err, want)
+		}
+	}
+	for _, place := range []string{`'q', 't'`, `NULL, NULL`, `'q', 'Paid(v2); it''s'`} {
+		call := "SELECT " + p.table("once") + "('billing', $1, " + place + ") AS fresh"
+		if _, err := p.pool.Exec(testContext(t), call, place); err == nil || !strings.Contains(err.Error(), "needs a transaction") {
+			t.Errorf("%s: %v", call, err)
+		}
+		tx := p.begin(t)
+		var first bool
+		must(t, tx.QueryRow(testContext(t), call, place).Scan(&first))
+		must(t, tx.Commit(testContext(t)))
+		if !first {
+			t.Errorf("%s: the refused call has left a record", call)
+		}
+	}
+}
+
+func TestFunctionOnceWarnsOfOneIDFromTwoPlaces(t *testing.T) {
+	p, _ := migrated(t)
+	ctx := testContext(t)
+	var warnings []string
+	config := p.pool.Config().ConnConfig
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warnings = append(warnings, n.Message) }
+	conn, err := pgx.ConnectConfig(ctx, config)
+	must(t, err)
+	defer conn.Close(ctx)
+	for _, call := range []struct {
+		arguments string
+		first     bool
+		warning   string
+	}{
+		{`1, 'orders', 'paid'`, true, ""},
+		{`'1', 'orders', 'paid'`, false, ""},
+		{`1`, false, ""},
+		{`1, '', repeat('x', 1025)`, false, ""},
+		{`1, 'mail', 'paid'`, false, `first queue "orders", type "paid"; now queue "mail", type "paid"`},
+		{`2, 'mail', 'paid'`, true, ""},
+		{`2, 'orders', 'paid'`, false, ""},
+		{`1, 'orders', 'refunded'`, false, `first queue "orders", type "paid"; now queue "orders", type "refunded"`},
+		{`3`, true, ""},
+		{`3, 'audit', 'paid'`, false, ""},
+	} {
+		warnings = nil
+		must(t, pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+			first, err := p.once(ctx, tx, "'billing', "+call.arguments)
+			got := strings.Join(warnings, "")
+			if first != call.first || !strings.HasSuffix(got, call.warning) || (got == "") != (call.warning == "") {
+				t.Errorf("once(%s) = %v, with the warnings %q", call.arguments, first, warnings)
+			}
+			return err
+		}))
+	}
+}
+
+func TestTheInboxsMigrationLetsHandlersPassAndRewritesNothing(t *testing.T) {
+	p, s, _ := atVersion(t, 7)
+	ctx := testContext(t)
+	ask := func(query string) (answer string) {
+		must(t, p.pool.QueryRow(ctx, "SELECT ("+query+")::text", p.table("inbox")).Scan(&answer))
+		return answer
+	}
+	const file = "SELECT pg_relation_filenode(to_regclass($1))"
+	before := ask(file)
+	slow := p.begin(t)
+	_, err := p.once(ctx, slow, "'billing', 'slow'")
+	must(t, err)
+	ended := make(chan error, 1)
+	go func() { ended <- s.Migrate(ctx) }()
+	testenv.Eventually(t, waitTimeout, "the migration waits", func() bool {
+		return ask("SELECT count(*) FROM pg_locks WHERE relation = to_regclass($1) AND NOT granted") == "1"
+	})
+	other := p.begin(t)
+	_, err = p.once(ctx, other, "'billing', 'other'")
+	must(t, err)
+	must(t, other.Commit(ctx))
+	must(t, slow.Commit(ctx))
+	must(t, <-ended)
+	if first, err := p.once(ctx, p.begin(t), "'billing', 'slow', 'orders', 'paid'"); first || err != nil || ask(file) != before {
+		t.Errorf("first: %v, %v; the file was %s and is %s", first, err, before, ask(file))
+	}
 }
 
 // added returns the entry that the function add makes of the arguments after the routing key.

@@ -89,7 +89,7 @@ func (f *migrateFlags) migrateAndCheck(ctx context.Context, r *cmdutil.Runtime, 
 		}
 	}
 	ctx = schema.ReportPending(ctx, func(version, latest int64) {
-		r.Warnf("migration %d of %d is the last that has run. SQL functions and older producers may need the others: run holdfast migrate as the tables' owner", version, latest)
+		r.Warnf("migration %d of %d is the last that has run. SQL functions, older producers and the inbox's warnings may need the others: run holdfast migrate as the tables' owner", version, latest)
 	})
 	return s.Check(ctx)
 }

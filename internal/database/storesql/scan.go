@@ -97,15 +97,6 @@ func ScanLease(row Row) (l store.Lease, err error) {
 	return l, err
 }
 
-// HandledColumns are the columns that [Handled] reads.
-const HandledColumns = `consumer, id, replay, at, duplicates`
-
-// ScanHandled reads a record of the inbox.
-func ScanHandled(row Row) (h store.Handled, err error) {
-	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates)
-	return h, err
-}
-
 // ScanMark reads the mark of an aggregate.
 func ScanMark(row Row) (store.Mark, error) { return ScanMarkAnd(row) }
 

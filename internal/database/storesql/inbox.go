@@ -1,0 +1,48 @@
+package storesql
+
+import "github.com/holdfast-mq/holdfast/store"
+
+// A record of the inbox notes the place that its message came from: the queue and the type. An optional migration adds
+// those columns, so each statement has a form with them and one without.
+
+// HandledColumns returns the columns that [ScanHandled] reads.
+func HandledColumns(withPlace bool) string {
+	return `consumer, id, replay, at, duplicates, ` + PlaceColumns(withPlace)
+}
+
+// PlaceColumns returns the last two of [HandledColumns].
+func PlaceColumns(withPlace bool) string {
+	if withPlace {
+		return `coalesce(first_queue, ''), coalesce(first_type, '')`
+	}
+	return `'', ''`
+}
+
+// ScanHandled reads a record of the inbox.
+func ScanHandled(row Row) (h store.Handled, err error) {
+	err = row.Scan(&h.Consumer, &h.ID, &h.Replay, timeInto(&h.At), &h.Duplicates, &h.Queue, &h.Type)
+	return h, err
+}
+
+// HasPlace reports whether h has a queue or a type to note.
+func HasPlace(h store.Handled) bool { return h.Queue != "" || h.Type != "" }
+
+// maxPlace is the width of those columns on MySQL, in bytes.
+const maxPlace = 1024
+
+// PlaceValue returns a queue or a type as a parameter. A producer chooses the type, so a value that cannot be stored becomes
+// null, and does not fail the message.
+func PlaceValue(text string) any {
+	if text == "" || len(text) > maxPlace || !store.IsText(text) {
+		return nil
+	}
+	return text
+}
+
+// AreFirst says of each record, as the database has returned it, whether its message was new.
+func AreFirst(records []store.Handled) (first []bool) {
+	for _, h := range records {
+		first = append(first, h.Duplicates == 0)
+	}
+	return first
+}

@@ -1,0 +1,148 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/holdfast-mq/holdfast/internal/database/storesql"
+	"github.com/holdfast-mq/holdfast/store"
+)
+
+// RecordInbox implements [store.InboxTx].
+func (t *Tx) RecordInbox(ctx context.Context, h store.Handled) (first bool, was store.Handled, err error) {
+	err = t.record(ctx, []store.Handled{h}, func(n tableNames, withPlace bool) (err error) {
+		insert := `INSERT INTO {Inbox} AS i (consumer, id, replay) VALUES ($1, $2, $3)`
+		args := []any{h.Consumer, h.ID, store.Text(h.Replay)}
+		if withPlace {
+			insert = `INSERT INTO {Inbox} AS i (consumer, id, replay, first_queue, first_type) VALUES ($1, $2, $3, $4, $5)`
+			args = append(args, storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type))
+		}
+		was, err = storesql.ScanHandled(t.conn.queryRow(ctx, n.sql(insert+orCountDuplicate+storesql.HandledColumns(withPlace)), args...))
+		return err
+	})
+	if err != nil {
+		return false, store.Handled{}, err
+	}
+	return was.Duplicates == 0, was, nil
+}
+
+// The first insert returns 0 duplicates. A concurrent one waits for the first one's transaction.
+const orCountDuplicate = `
+ON CONFLICT (consumer, id) DO UPDATE SET duplicates = i.duplicates + 1
+RETURNING `
+
+// RecordInboxMany is [Tx.RecordInbox] for many messages in one statement. No two may have the same key. It returns their
+// records in the same order, and may leave At zero. A message is new if its record has no Duplicates.
+func (t *Tx) RecordInboxMany(ctx context.Context, records []store.Handled) (was []store.Handled, err error) {
+	rows := make([][5]any, len(records))
+	for i, h := range records {
+		rows[i] = [5]any{h.Consumer, h.ID, store.Text(h.Replay), storesql.PlaceValue(h.Queue), storesql.PlaceValue(h.Type)}
+	}
+	given, _ := json.Marshal(rows) // strings cannot fail
+	var answer string
+	err = t.record(ctx, records, func(n tableNames, withPlace bool) error {
+		return t.conn.queryRow(ctx, n.sql(recordManySQL(withPlace)), string(given)).Scan(&answer)
+	})
+	if err != nil {
+		return nil, err
+	}
+	var earlier []*store.Handled // nil for a new message
+	if err := json.Unmarshal([]byte(answer), &earlier); err != nil {
+		return nil, err
+	}
+	for i, h := range earlier {
+		if h == nil {
+			h = new(records[i])
+			h.Duplicates = 0
+		}
+		was = append(was, *h)
+	}
+	return was, nil
+}
+
+// recordManySQL sorts the rows, so that two batches with the same messages cannot deadlock. JSON passes through every
+// driver, and arrays do not.
+func recordManySQL(withPlace bool) string {
+	columns := `consumer, id, replay`
+	if withPlace {
+		columns += `, first_queue, first_type`
+	}
+	return `
+WITH given AS (
+	SELECT r ->> 0 AS consumer, r ->> 1 AS id, r ->> 2 AS replay, r ->> 3 AS first_queue, r ->> 4 AS first_type, n
+	FROM json_array_elements($1::text::json) WITH ORDINALITY AS e (r, n)
+), recorded (consumer, id, replay, duplicates, queue, type) AS (
+	INSERT INTO {Inbox} AS i (` + columns + `) SELECT ` + columns + ` FROM given ORDER BY consumer, id` +
+		orCountDuplicate + `consumer, id, replay, duplicates, ` + storesql.PlaceColumns(withPlace) + `
+)
+SELECT coalesce(json_agg(CASE WHEN duplicates > 0 THEN row_to_json(recorded) END ORDER BY n), '[]')::text
+FROM given JOIN recorded USING (consumer, id)`
+}
+
+// record checks the keys, and calls insert. It tells insert whether to use the optional columns for the queue and the type.
+func (t *Tx) record(ctx context.Context, records []store.Handled, insert func(n tableNames, withPlace bool) error) error {
+	keys := make([]string, 0, 2*len(records))
+	for _, h := range records {
+		keys = append(keys, h.Consumer, h.ID)
+	}
+	n, err := t.namesFor(keys...)
+	if err != nil {
+		return err
+	}
+	var withPlace bool
+	if slices.ContainsFunc(records, storesql.HasPlace) {
+		withPlace, err = t.hasPlaceColumns(ctx, n)
+	}
+	if err == nil {
+		err = insert(n, withPlace)
+	}
+	if err == nil {
+		return nil
+	}
+	err = classify("recording in the inbox", n.grants(grantInbox), err)
+	if withPlace && errors.Is(err, store.ErrSchema) {
+		t.notePlaceColumnsMissing(n)
+	}
+	return err
+}
+
+// These know which inboxes have the optional columns. A transaction of pgx shows only its connection, and not its pool.
+var (
+	pgxPlaceColumns   storesql.OptionalColumns[pgx.Conn]
+	sqlPlaceColumns   storesql.OptionalColumns[sql.DB]
+	storePlaceColumns storesql.OptionalColumns[pgxpool.Pool]
+)
+
+// hasPlaceColumnsSQL asks for a function of the same migration, because a role may be unable to read the catalogs. A role
+// with grants on single columns has none on the new ones.
+const hasPlaceColumnsSQL = `
+SELECT coalesce(to_regprocedure('{Schema}.{Prefix}once(text, text, text, text)') IS NOT NULL
+	AND has_table_privilege(to_regclass('{Inbox}'), 'SELECT') AND has_table_privilege(to_regclass('{Inbox}'), 'INSERT'), false)`
+
+func (t *Tx) hasPlaceColumns(ctx context.Context, n tableNames) (bool, error) {
+	ask := func() (bool, error) { return storesql.ScanValue[bool](t.conn.queryRow(ctx, n.sql(hasPlaceColumnsSQL))) }
+	if c, isPgx := t.conn.(pgxTx); isPgx {
+		return pgxPlaceColumns.Exist(c.tx.Conn(), n.table("inbox"), ask)
+	}
+	return sqlPlaceColumns.Exist(storesql.PoolOf(t.conn.(sqlTx).tx), n.table("inbox"), ask)
+}
+
+func (t *Tx) notePlaceColumnsMissing(n tableNames) {
+	if c, isSQL := t.conn.(sqlTx); isSQL {
+		sqlPlaceColumns.NoteMissing(storesql.PoolOf(c.tx), n.table("inbox"))
+		return
+	}
+	pgxPlaceColumns.Forget() // each other connection of the pool would fail once, too
+}
+
+func forgetPlaceColumns() {
+	pgxPlaceColumns.Forget()
+	sqlPlaceColumns.Forget()
+	storePlaceColumns.Forget()
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -45,10 +46,11 @@ func After(ctx context.Context, in store.Inbox, consumer string, id ID, fn func(
 	}
 	defer release()
 	defer endEvent(ctx)
-	h := store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay}
+	h := newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
 	was, err := in.Handled(ctx, consumer, id.Message)
 	switch {
 	case err == nil:
+		warnOfTwoPlaces(ctx, was, h)
 		return Result{Outcome: Duplicate, Earlier: countDuplicate(ctx, in, h, was)}, nil
 	case !errors.Is(err, store.ErrNotFound):
 		return Result{}, fmt.Errorf("inbox: %s: looking for %s: %w", consumer, id.Message, err)
@@ -81,6 +83,7 @@ func recordApplied(ctx context.Context, in store.Inbox, h store.Handled) (Result
 		return Result{}, fmt.Errorf("inbox: %s: %s was applied and could not be recorded, so it will be applied again: %w",
 			h.Consumer, h.ID, err)
 	case !first:
+		warnOfTwoPlaces(ctx, was, h)
 		return Result{Outcome: Overlapped, Earlier: was}, nil
 	default:
 		return Result{Outcome: Applied}, nil

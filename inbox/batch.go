@@ -131,7 +131,7 @@ func (b Batch[T]) identify(batch []*holdfast.Message) ([]batchItem, error) {
 			continue
 		}
 		id := b.ID(m)
-		items[i].record = store.Handled{Consumer: b.Consumer, ID: id.Message, Replay: id.Replay}
+		items[i].record = newRecord(b.Consumer, id, m)
 		if err := checkKey(b.Consumer, id); err != nil {
 			failed[i] = err
 		}

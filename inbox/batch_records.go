@@ -14,6 +14,11 @@ import (
 
 // batchRecorder is a transaction that records many messages in one round trip.
 type batchRecorder interface {
+	RecordInboxMany(ctx context.Context, records []store.Handled) (was []store.Handled, err error)
+}
+
+// plainBatchRecorder does the same, but does not return the records of duplicates. A program's own wrapper may have only this.
+type plainBatchRecorder interface {
 	RecordInboxBatch(ctx context.Context, records []store.Handled) (first []bool, err error)
 }
 
@@ -49,15 +54,36 @@ func recordBatch(ctx context.Context, tx store.InboxTx, items []batchItem) (fres
 }
 
 func recordAll(ctx context.Context, tx store.InboxTx, records []store.Handled) (first []bool, err error) {
-	if recorder, ok := tx.(batchRecorder); ok {
+	switch recorder := tx.(type) {
+	case batchRecorder:
+		return recordTogether(ctx, recorder, records)
+	case plainBatchRecorder:
 		return recorder.RecordInboxBatch(ctx, records)
 	}
-	first = make([]bool, len(records))
-	for i, record := range records {
-		first[i], _, err = tx.RecordInbox(ctx, record)
+	for _, record := range records {
+		isFirst, was, err := tx.RecordInbox(ctx, record)
 		if err != nil {
 			return nil, err
 		}
+		if !isFirst {
+			warnOfTwoPlaces(ctx, was, record)
+		}
+		first = append(first, isFirst)
+	}
+	return first, nil
+}
+
+func recordTogether(ctx context.Context, tx batchRecorder, records []store.Handled) (first []bool, err error) {
+	stored, err := tx.RecordInboxMany(ctx, records)
+	if err != nil {
+		return nil, err
+	}
+	for i, was := range stored {
+		isFirst := was.Duplicates == 0
+		if !isFirst {
+			warnOfTwoPlaces(ctx, was, records[i])
+		}
+		first = append(first, isFirst)
 	}
 	return first, nil
 }

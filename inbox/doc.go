@@ -7,7 +7,9 @@
 //
 //	handler := inbox.Handle("billing", tables.InTx(pool), charge)
 //
-// [Batch] does that for several messages, and [Once] in a transaction that you begin and end yourself. [After] is for effects
+// Give each queue its own name. The inbox warns if one id comes from two queues, or with two types.
+//
+// [Batch] applies several messages in one transaction, and [Once] one in a transaction that you begin and end yourself. [After] is for effects
 // that do not fit into one transaction: each of them must be idempotent. [Latest] and
 // [Sequence] protect an aggregate from late events. [SetAside] keeps a message that
 // cannot be applied yet. [Prune] removes records that nobody needs any more.

@@ -33,18 +33,45 @@ type ID struct {
 	// was one. It is recorded, so that you can see which replay has applied a message.
 	// It does not affect whether the message is a duplicate.
 	Replay string
+
+	// Queue and Type say where the message came from. They do not affect whether it is a
+	// duplicate, but the inbox warns if a duplicate's differ from those of its record. If
+	// both are empty, they are those of the message that the handler has received.
+	Queue string
+	Type  string
 }
 
-// Of returns the id that m has from its producer, and the id of the replay that has
-// brought it. Without a message id, it takes the id of Watermill, Celery, dramatiq, Laravel,
+// Of returns the id that m has from its producer, the id of the replay that has brought it,
+// and its queue and type. The routing key stands in for a missing type, as in [holdfast.Route].
+// Without a message id, it takes the id of Watermill, Celery, dramatiq, Laravel,
 // NServiceBus, Rebus or CloudEvents, or else the one that SQS, Pub/Sub or Kafka has assigned.
-// If the producer sends no message ids, build one from the body:
+// If the producer sends no message ids, build one from the body and the event's type:
 //
 //	id := inbox.Of(m)
-//	id.Message = order.ID
+//	id.Message = order.ID + "/paid"
 func Of(m *holdfast.Message) ID {
 	batching.NoteIdentified(m)
-	return ID{Message: messageID(m), Replay: replayOf(m)}
+	return ID{Message: messageID(m), Replay: replayOf(m), Queue: m.Origin.Queue, Type: typeOf(m)}
+}
+
+// typeOf ignores the key of a message that was sent straight to its queue, which only repeats the queue's name.
+func typeOf(m *holdfast.Message) string {
+	if m.Type != "" || m.Origin.Key == m.Origin.Queue {
+		return m.Type
+	}
+	return m.Origin.Key
+}
+
+// newRecord returns the record of a message. An id that the handler has built itself gets the queue and the type of
+// received, which may be nil.
+func newRecord(consumer string, id ID, received *holdfast.Message) store.Handled {
+	h := store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay, Queue: id.Queue, Type: id.Type}
+	hasPlace := id.Queue != "" || id.Type != ""
+	if !hasPlace && received != nil {
+		h.Queue = received.Origin.Queue
+		h.Type = typeOf(received)
+	}
+	return h
 }
 
 // messageID prefers a producer's id to the broker's, which differs if the producer sends the message twice.
@@ -78,7 +105,7 @@ func replayOf(m *holdfast.Message) string {
 }
 
 var errNoID = errors.New("the message has no id, so duplicates cannot be recognised: " +
-	"let its producer set the message id, or take an id from the body (id := inbox.Of(m); id.Message = order.ID)")
+	"let its producer set the message id, or take an id from the body (id := inbox.Of(m); id.Message = order.ID + \"/paid\")")
 
 // checkKey refuses a key that can never be recorded. Its error is a verdict: trying again does not help, so the message
 // should be parked.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/internal/consumer/batching"
+	"github.com/holdfast-mq/holdfast/internal/consumer/handlercall"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
@@ -32,6 +33,9 @@ var (
 // If you replay a message whose effect was never committed, it runs. If the effect was
 // committed, the replay is a duplicate. fn must use the context that it receives.
 //
+// Give each queue its own consumer name. If a duplicate comes from another queue than the
+// first message did, or has another type, [log/slog.Default] gets one warning for that pair.
+//
 // A message without an id is refused with [store.ErrConfig] and the verdict park.
 func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func(context.Context) error) (Result, error) {
 	if err := errors.Join(checkKey(consumer, id), require(tx != nil, errNoTx), require(fn != nil, errNoFn)); err != nil {
@@ -40,11 +44,13 @@ func Once(ctx context.Context, tx store.InboxTx, consumer string, id ID, fn func
 	defer endEvent(ctx)
 	key := reservation{consumer, id.Message}
 	if !takeBatchRecord(ctx, key) {
-		first, was, err := tx.RecordInbox(ctx, store.Handled{Consumer: consumer, ID: id.Message, Replay: id.Replay})
+		h := newRecord(consumer, id, handlercall.MemoOf(ctx).Message())
+		first, was, err := tx.RecordInbox(ctx, h)
 		if err != nil {
 			return Result{}, fmt.Errorf("inbox: %s: recording %s: %w", consumer, id.Message, err)
 		}
 		if !first {
+			warnOfTwoPlaces(ctx, was, h)
 			return Result{Outcome: Duplicate, Earlier: was}, nil
 		}
 	}

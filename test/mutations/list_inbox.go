@@ -10,6 +10,22 @@ var inboxMutations = []mutation{
 		pkg:  "internal/cli", test: "TestConsume_with_a_store_prunes_up_to_the_oldest_parked_message",
 	},
 	{
+		name: "two-places-stay-silent", part: inbox,
+		harm: "A second handler with the same name and id loses its work, and nothing says so.",
+		file: "inbox/places.go",
+		from: "if !differ || !admitWarning(pair) {",
+		to:   "if !differ || admitWarning(pair) || true {",
+		pkg:  "test/inbox", test: "TestOnce_warns_once_of_one_id_from_two_places/sqlite",
+	},
+	{
+		name: "batch-takes-duplicate-for-new", part: inbox,
+		harm: "`Batch` applies a duplicate again.",
+		file: "inbox/batch_records.go",
+		from: "isFirst := was.Duplicates == 0",
+		to:   "isFirst := was.Duplicates <= 1",
+		pkg:  "test/inbox", test: "TestBatch_warns_of_the_right_message/postgres",
+	},
+	{
 		name: "record-before-effect", part: inbox,
 		harm: "`After` writes the record before the effect, so a failure in between loses the effect.",
 		file: "inbox/after.go",

@@ -8,11 +8,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// A Memo holds what one call of a handler remembers: one note, and its publications.
+// A Memo holds what one call of a handler remembers: its message, one note, and its publications.
 // It is safe for concurrent use. A nil Memo remembers nothing.
 type Memo struct {
 	note      atomic.Pointer[any]
-	received  atomic.Pointer[broker.Message] // nil in most batches
+	message   atomic.Pointer[broker.Message] // nil in a batch
+	received  atomic.Pointer[broker.Message] // what publications are named by; nil in most batches
 	published atomic.Pointer[sync.Map]       // has the deduplication ids in use; nil until the first
 }
 
@@ -47,8 +48,17 @@ func (m *Memo) Get() any {
 	return nil
 }
 
+// Message returns the message of a call that has only one, or else nil.
+func (m *Memo) Message() *broker.Message {
+	if m == nil {
+		return nil
+	}
+	return m.message.Load()
+}
+
 // Begin empties the memo for a call with that message.
 func (m *Memo) Begin(received *broker.Message) {
+	m.message.Store(received)
 	if received != nil && received.Headers[broker.HeaderImported] != nil { // a second import has the same mark
 		received = uniqueSending()
 	}

@@ -28,8 +28,8 @@ type StoreOptions = {
   strict?: readonly string[] | undefined;
   optional?: readonly string[] | undefined;
   declare?: boolean | undefined;
-  /** Prunes the inbox's records of this name, which your handlers give to `once`. */
-  prune?: string | undefined;
+  /** Prunes the inbox's records of these names, which your handlers give to `once`. */
+  prune?: string | readonly string[] | undefined;
   pruneQueues?: readonly string[] | undefined;
   pruneKeep?: string | undefined;
 };
@@ -42,8 +42,8 @@ export interface AppOptions {
   store?: string | StoreOptions | undefined;
   listen?: string;
   grace?: string;
-  /** Gets each failure as one text with its stack, at a bounded rate. Defaults to the console. */
-  logger?: { error(text: string): unknown } | undefined;
+  /** Gets each failure as one text with its stack, at a bounded rate. Warnings go to `warn`, or else to `error`. Defaults to the console. */
+  logger?: { error(text: string): unknown; warn?(text: string): unknown } | undefined;
   log?: string | undefined;
   logLevel?: string | undefined;
   namespace?: string | undefined;
@@ -296,7 +296,10 @@ export interface OutboxOptions<Key = string> extends Omit<PublishOptions<Key>, "
   schema?: string;
 }
 
-/** Records a message, or an id, in the inbox. It resolves to true if that is new. */
+/**
+ * Records a message, or an id, in the inbox. It resolves to true if that is new.
+ * Give each queue its own `consumer`, and put the event's type into an id from the body. It warns if one id comes from two queues, or with two types.
+ */
 export function once(transaction: Transaction | MySQL2Connection | DrizzleTransaction | DrizzleMySQLTransaction | PrismaTransaction | KnexTransaction | SequelizeTransaction, consumer: string, message: Message | string | Uint8Array, options?: { schema?: string }): Promise<boolean>;
 
 /** Adds a message for the relay, and resolves to its id. */

@@ -282,6 +282,14 @@ var pythonMutations = []mutation{
 		pkg:  "test/packages", test: "TestDatabaseDrivers/python",
 	},
 	{
+		name: "python-inbox-needs-migration", part: packages,
+		harm: "Python's inbox fails each message on a database that lacks the optional migration.",
+		file: "packages/python/holdfast_mq/_inbox_call.py",
+		from: `_Answer(result in (1, b"1"),`,
+		to:   "_Answer(True,",
+		pkg:  "test/packages", test: "TestEachClientWorksWithoutTheOptionalMigration/python/postgres",
+	},
+	{
 		name: "python-binary-ids-merge", part: packages,
 		harm: "Python's inbox takes different binary ids for one.",
 		file: "packages/python/holdfast_mq/_text.py",

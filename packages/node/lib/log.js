@@ -17,7 +17,10 @@ const maxPerSource = 20;
 const maskMs = 5000;
 
 /** @type {Logger} */
-const jsonLogger = { error: (msg) => console.error(JSON.stringify({ time: new Date(), level: "ERROR", msg })) };
+const jsonLogger = {
+  error: (msg) => console.error(JSON.stringify({ time: new Date(), level: "ERROR", msg })),
+  warn: (msg) => console.error(JSON.stringify({ time: new Date(), level: "WARN", msg })),
+};
 
 class Log {
   #logger;
@@ -43,6 +46,15 @@ class Log {
    */
   error(text) {
     contain(() => (this.#logger ?? console).error(`holdfast: ${text}`));
+  }
+
+  /**
+   * A logger need only have the method error.
+   * @param {string} text
+   */
+  warn(text) {
+    const logger = this.#logger ?? console;
+    contain(() => (typeof logger.warn === "function" ? logger.warn(`holdfast: ${text}`) : logger.error(`holdfast: ${text}`)));
   }
 
   /**

@@ -6,6 +6,9 @@ const { firstValue } = require("./clients");
 const { bytesOf } = require("./text");
 
 /** @import { Client } from "./clients" */
+/** @import { Place } from "./places" */
+
+const isRecord = "consumer = FROM_BASE64(?) AND id = FROM_BASE64(?)";
 
 /**
  * The arguments go in Base64, which no character set or SQL mode changes.
@@ -22,14 +25,34 @@ function call(client, procedure, values) {
 
 /**
  * Resolves to undefined if the answer cannot be read.
- * @type {(client: Client, prefix: string, consumer: string, id: unknown) => Promise<boolean | undefined>}
+ * @type {(client: Client, prefix: string, consumer: string, id: unknown, place?: Place) => Promise<boolean | undefined>}
  */
-async function callOnce(client, prefix, consumer, id) {
-  let answer = await call(client, `${prefix}_once`, [consumer, id]);
+async function callOnce(client, prefix, consumer, id, place) {
+  let answer = await (place ? call(client, `${prefix}_once_from`, [consumer, id, place.queue, place.type]) : call(client, `${prefix}_once`, [consumer, id]));
   if (client.garblesCalls) {
-    answer = await client.query(`SELECT duplicates = 0 FROM \`${prefix}_inbox\` WHERE consumer = FROM_BASE64(?) AND id = FROM_BASE64(?)`, encoded([consumer, id]));
+    answer = await client.query(`SELECT duplicates = 0 FROM \`${prefix}_inbox\` WHERE ${isRecord}`, encoded([consumer, id]));
   }
   return { 0: false, 1: true, false: false, true: true }[firstValue(answer) ?? ""]; // the program's typeCast may make booleans
+}
+
+/**
+ * A dump may have restored the columns without the procedure. A user sees neither without a grant.
+ * @type {(client: Client, prefix: string) => Promise<boolean>}
+ */
+async function notesPlacesOnMySQL(client, prefix) {
+  const column = `SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = '${prefix}_inbox' AND column_name = 'first_queue'`;
+  const procedure = `SELECT 1 FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_name = '${prefix}_once_from'`;
+  const answer = await client.query(`SELECT EXISTS (${column}) AND EXISTS (${procedure}) AS result`, []);
+  return ["1", "true"].includes(firstValue(answer) ?? "");
+}
+
+/**
+ * Resolves to the record's queue and type in hex, with a space between them.
+ * @type {(client: Client, prefix: string, consumer: string, id: unknown) => Promise<string | undefined>}
+ */
+async function firstPlaceOnMySQL(client, prefix, consumer, id) {
+  const columns = "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))";
+  return firstValue(await client.query(`SELECT ${columns} AS result FROM \`${prefix}_inbox\` WHERE ${isRecord}`, encoded([consumer, id])));
 }
 
 /**
@@ -52,4 +75,4 @@ function newID() {
   return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
-module.exports = { callAdd, callOnce };
+module.exports = { callAdd, callOnce, firstPlaceOnMySQL, notesPlacesOnMySQL };

@@ -3,6 +3,7 @@
 
 const { isDeepStrictEqual } = require("./builtins");
 const { Handler } = require("./handler");
+const { inCall } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
 const { Park, failed } = require("./verdicts");
 
@@ -61,7 +62,7 @@ class Queue {
   async run(messages) {
     const handler = this.handlerOf(messages[0]);
     if (!handler) return [failed(new Park(`no handler for the message type ${JSON.stringify(typeOf(messages[0]).slice(0, 200))}`))];
-    const results = await handler.run(messages);
+    const results = await inCall(messages, this.#log, () => handler.run(messages));
     if (this.#hooks.cleanup.length > 0) await this.#log.runHooks("afterMessage", this.#hooks.cleanup);
     return results;
   }

@@ -5,7 +5,8 @@ const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
 const { guardTransaction } = require("./commits");
-const { callAdd, callOnce } = require("./mysql");
+const { callAdd, callOnce, firstPlaceOnMySQL, notesPlacesOnMySQL } = require("./mysql");
+const { placeOf, warnOfTwoPlaces } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
 const { withTrace } = require("./trace");
@@ -13,6 +14,7 @@ const { Park } = require("./verdicts");
 
 /** @import * as declared from "../index" */
 /** @import { Client } from "./clients" */
+/** @import { Place } from "./places" */
 
 /** @type {Record<string, string | undefined>} */
 const argumentTypes = { headers: "jsonb", id: "uuid", not_before: "timestamptz", expires_at: "timestamptz", leave: "boolean" };
@@ -73,12 +75,83 @@ function outboxArgument([name, value]) {
   return argumentTypes[name] ? value : asText(name, value); // the database checks what is not text
 }
 
+// A running program takes this long to notice the migration that lets a record note its message's place.
+const askAgainMs = 60_000;
+
+/** @type {WeakMap<object, Map<string, { notesPlaces: boolean, at: number }>>} */
+const answersByDatabase = new WeakMap();
+
+/**
+ * Returns the answers of notesPlaces by schema.
+ * @param {Client} client
+ */
+function answersOf({ identity, driver }) {
+  const database = identity ?? driver ?? {};
+  const answers = answersByDatabase.get(database) ?? new Map();
+  answersByDatabase.set(database, answers);
+  return answers;
+}
+
+/**
+ * That migration is optional, and a failing statement would end the program's transaction. So this asks first, and remembers.
+ * @type {(client: Client, schema: string) => Promise<boolean>}
+ */
+async function notesPlaces(client, schema) {
+  const last = answersOf(client).get(schema);
+  if (last && (last.notesPlaces || performance.now() - last.at < askAgainMs)) return last.notesPlaces;
+  const answer = await (client.isMySQL ? notesPlacesOnMySQL(client, checked(schema)) : notesPlacesOnPostgres(client, schema));
+  answersOf(client).set(schema, { notesPlaces: answer, at: performance.now() });
+  return answer;
+}
+
+/** @type {(client: Client, schema: string) => Promise<boolean>} */
+async function notesPlacesOnPostgres(client, schema) {
+  const mayCall = `has_function_privilege(to_regprocedure('${quoted(schema)}.once(text, text, text, text)'), 'EXECUTE')`;
+  const mayUseColumns = ["SELECT", "INSERT"].map((privilege) => `has_table_privilege(to_regclass('${quoted(schema)}.inbox'), '${privilege}')`);
+  return (await select(client, [mayCall, ...mayUseColumns].join(" AND "), [])) === true;
+}
+
+/**
+ * Reads the place of a duplicate's record. It comes in hex, which no driver or character set changes.
+ * @type {(client: Client, schema: string, consumer: string, id: unknown) => Promise<Place>}
+ */
+async function firstPlace(client, schema, consumer, id) {
+  const columns = ["first_queue", "first_type"].map((name) => `encode(convert_to(coalesce(${name}, ''), 'UTF8'), 'hex')`).join(" || ' ' || ");
+  const answer = await (client.isMySQL
+    ? firstPlaceOnMySQL(client, checked(schema), consumer, id)
+    : select(client, `(SELECT ${columns} FROM ${quoted(schema)}.inbox WHERE consumer = $1 AND id = $2)`, [consumer, String(id)]));
+  const [queue = "", type = ""] = String(answer ?? "").split(" ").map((hex) => Buffer.from(hex, "hex").toString());
+  return { queue, type };
+}
+
+/**
+ * Resolves to the database's answer: whether the message is new.
+ * @type {(client: Client, schema: string, consumer: string, id: unknown, place?: Place) => Promise<unknown>}
+ */
+function record(client, schema, consumer, id, place) {
+  if (client.isMySQL) return callOnce(client, checked(schema), asText("consumer", consumer), id, place);
+  if (!place) return select(client, `${quoted(schema)}.once($1, $2)`, [consumer, id]);
+  return select(client, `${quoted(schema)}.once($1, $2, $3, $4)`, [consumer, id, place.queue, place.type]);
+}
+
+/** @type {(client: Client, schema: string, consumer: string, id: unknown, place?: Place) => Promise<unknown>} */
+async function recordAndCompare(client, schema, consumer, id, place) {
+  if (!place || !(await notesPlaces(client, schema))) return record(client, schema, consumer, id);
+  try {
+    const isNew = await record(client, schema, consumer, id, place);
+    if (isNew === false) warnOfTwoPlaces(consumer, await firstPlace(client, schema, consumer, id), place);
+    return isNew;
+  } catch (error) {
+    answersOf(client).delete(schema); // the answer may be out of date, as when an older backup was restored
+    throw error;
+  }
+}
+
 /** @type {typeof declared.once} */
 async function once(transaction, consumer, message, { schema = "holdfast" } = {}) {
   const id = inboxId(message);
-  const isNew = await write(transaction, (client) =>
-    client.isMySQL ? callOnce(client, checked(schema), asText("consumer", consumer), id) : select(client, `${quoted(schema)}.once($1, $2)`, [consumer, id]),
-  );
+  const place = placeOf(message);
+  const isNew = await write(transaction, (client) => recordAndCompare(client, schema, consumer, id, place));
   // Taking an answer that we cannot read for a duplicate would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");
   return isNew;

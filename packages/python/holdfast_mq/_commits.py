@@ -27,6 +27,7 @@ class CallWrites:
         # By what was written, so that a handler may run its transaction again.
         self.uncommitted: dict[Hashable, Exception] = {}
         self.records: list[Write] = []
+        self.messages: Sequence[Message] = ()  # those of the call, while it runs
 
     def warn_of_skipped_retries(self, messages: Sequence[Message], results: Sequence[Result]) -> None:
         """Only warns, because many handlers do further work after their commit on purpose."""
@@ -44,15 +45,23 @@ class CallWrites:
 _current_writes: ContextVar[CallWrites | None] = ContextVar("writes", default=None)
 
 
+def current_messages() -> Sequence[Message]:
+    """Returns the messages of the handler that is running, if there is one."""
+    writes = _current_writes.get()
+    return writes.messages if writes else ()
+
+
 @contextmanager
 def expect_commits(messages: Sequence[Message], writes: CallWrites) -> Iterator[None]:
     token = _current_writes.set(writes)
+    writes.messages = messages
     for message in messages:
         message._writes = writes
     try:
         yield
     finally:
         _current_writes.reset(token)
+        writes.messages = ()
         for message in messages:
             message._writes = None
     for error in writes.uncommitted.values():

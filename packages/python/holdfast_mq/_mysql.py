@@ -21,9 +21,22 @@ def call(procedure: str, arguments: Mapping[str, str | bytes | None]) -> tuple[s
     return f"CALL `{procedure}`({parameters})", {name: _base64(value) for name, value in arguments.items()}
 
 
-def find_record(table: str, consumer: str | None, message_id: str) -> tuple[str, dict[str, str | None]]:
-    sql = f"SELECT 1 FROM `{table}` WHERE consumer = FROM_BASE64({{consumer}}) AND id = FROM_BASE64({{id}})"
+def find_record(table: str, consumer: str | None, message_id: str, column: str = "1") -> tuple[str, dict[str, str | None]]:
+    sql = f"SELECT {column} FROM `{table}` WHERE consumer = FROM_BASE64({{consumer}}) AND id = FROM_BASE64({{id}})"
     return sql, {"consumer": _base64(consumer), "id": _base64(message_id)}
+
+
+def first_place(table: str, consumer: str | None, message_id: str) -> tuple[str, dict[str, str | None]]:
+    """Its result has the record's queue and type in hex, with a space between them."""
+    sql, values = find_record(table, consumer, message_id, "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))")
+    return f"SELECT ({sql})", values
+
+
+def notes_places(prefix: str) -> tuple[str, dict[str, str | None]]:
+    """A dump may have restored the columns without the procedure. A user sees neither without a grant."""
+    column = f"SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = '{prefix}_inbox' AND column_name = 'first_queue'"
+    procedure = f"SELECT 1 FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_name = '{prefix}_once_from'"
+    return f"SELECT EXISTS ({column}) AND EXISTS ({procedure})", {}
 
 
 def _base64(value: str | bytes | None) -> str | None:

@@ -37,7 +37,7 @@ class StoreSettings(TypedDict, total=False):
     strict: Texts | None
     optional: Texts | None
     declare: bool | None
-    prune: str | None  # the name that the handlers give to once
+    prune: str | Texts | None  # the names that the handlers give to once
     prune_queues: Texts | None
     prune_keep: Duration | None
 

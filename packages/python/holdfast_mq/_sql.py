@@ -10,8 +10,10 @@ from . import _clients, _django, _mysql, _sqlalchemy
 from ._body import encode
 from ._clients import Statement
 from ._commits import Write
+from ._inbox_call import InboxCall
 from ._message import Message
 from ._outer_transaction import outer_transaction_of, run_async
+from ._places import place_of
 from ._text import BYTES, as_key, as_text, is_binary_key
 from ._trace import with_trace
 from ._verdicts import Park
@@ -39,13 +41,15 @@ def once(transaction: Any, consumer: str, message: Message | str | bytes, *, sch
     """Records a message, or an id, and returns True if it is new.
 
     transaction is a connection of Django or of a driver, or a session or connection of SQLAlchemy, best that of atomic_session.
+    Give each queue its own consumer, and put the event's type into an id from the body. It warns if one id comes from two
+    queues, or with two types.
     """
     message_id = _inbox_id(message)
     mysql = _clients.is_mysql(transaction)
-    statement = _once(mysql, schema, consumer, message_id)
+    call = InboxCall(transaction, mysql, _checked(schema), consumer, message_id, place_of(message))
     if outer := outer_transaction_of(transaction):
-        return outer.record(_record(schema, consumer, message), lambda connection: _is_new(_write(connection, mysql, statement)))
-    is_new = _is_new(_write(transaction, mysql, statement))
+        return outer.record(_record(schema, consumer, message), lambda connection: _insert(connection, mysql, call))
+    is_new = _insert(transaction, mysql, call)
     if is_new and _clients.is_django(transaction):
         lookup = _clients.for_cursor(_find_record(mysql, schema, consumer, message_id))
         _django.expect_commit(transaction, _record(schema, consumer, message), lookup)
@@ -60,7 +64,7 @@ async def once_async(transaction: Any, consumer: str, message: Message | str | b
     if outer := outer_transaction_of(transaction):
         return await run_async(lambda: once(outer.session, consumer, message, schema=schema))
     mysql = await _clients.is_mysql_async(transaction)
-    is_new = _is_new(await _write_async(transaction, _once(mysql, schema, consumer, message_id)))
+    is_new = await _insert_async(transaction, InboxCall(transaction, mysql, _checked(schema), consumer, message_id, place_of(message)))
     if is_new and _clients.is_sqlalchemy(transaction):
         _sqlalchemy.follow_record(await _sqlalchemy.connection_of_async(transaction), _record(schema, consumer, message))
     return is_new
@@ -79,6 +83,28 @@ async def add_to_outbox_async(transaction: Any, destination: str, key: str, body
     """Like add_to_outbox, for asyncpg and the async classes of SQLAlchemy and psycopg."""
     mysql = await _clients.is_mysql_async(transaction)
     return _id_text(await _write_async(transaction, _add(mysql, schema, destination, key, body, options)))
+
+
+def _insert(transaction: Any, mysql: bool, call: InboxCall) -> bool:
+    with call:
+        if question := call.question():
+            call.take_answer(_clients.select(transaction, question))
+        is_new = _is_new(_write(transaction, mysql, call.record()))
+        lookup = None if is_new else call.first_place()
+        if lookup:
+            call.compare(_clients.select(transaction, lookup))
+        return is_new
+
+
+async def _insert_async(transaction: Any, call: InboxCall) -> bool:
+    with call:
+        if question := call.question():
+            call.take_answer(await _clients.select_async(transaction, question))
+        is_new = _is_new(await _write_async(transaction, call.record()))
+        lookup = None if is_new else call.first_place()
+        if lookup:
+            call.compare(await _clients.select_async(transaction, lookup))
+        return is_new
 
 
 def _is_new(answer: object) -> bool:
@@ -122,13 +148,6 @@ def _find_record(mysql: bool, schema: str, consumer: str, message_id: object) ->
         return _mysql.find_record(f"{_checked(schema)}_inbox", _argument("consumer", consumer), as_key("the id", message_id))
     sql = f"SELECT 1 FROM {_quoted(schema)}.inbox WHERE consumer = {{consumer}} AND id = CAST({{id}} AS text)"
     return sql, {"consumer": consumer, "id": message_id}
-
-
-def _once(mysql: bool, schema: str, consumer: str, message_id: object) -> Statement:
-    if mysql:
-        return _mysql.call(f"{_checked(schema)}_once", {"consumer": _argument("consumer", consumer), "id": as_key("the id", message_id)})
-    # Without casts, because the function notices a missing transaction only in this plain form.
-    return f"SELECT {_quoted(schema)}.once({{consumer}}, {{id}})", {"consumer": consumer, "id": message_id}
 
 
 def _add(mysql: bool, schema: str, destination: str, key: str, body: object, options: Mapping[str, Any]) -> Statement:

@@ -1,0 +1,96 @@
+"use strict";
+// Two handlers that share an inbox name and an id take each other's messages for duplicates, and lose their work in silence.
+// So a record notes the place that its message came from: the queue and the type. A renamed queue looks just like that
+// mistake, so this only warns.
+
+const { AsyncLocalStorage } = require("./builtins");
+const { Log } = require("./log");
+
+/** @import { Message } from "../index" */
+/** @typedef {{ queue: string, type: string }} Place what is unknown is empty */
+/** @typedef {{ messages: readonly Message[], log: Log }} RunningCall */
+
+const advice =
+  "After a rename, or if both are one event, change nothing: a new name or id forgets the old records, so messages could take effect twice. " +
+  "Otherwise work is being lost. Change only the second handler, the one added later, once its queue is empty and nothing of it is parked: " +
+  "give it its own inbox name, or put the type into its id.";
+
+const maxPlaceBytes = 1024;
+// Producers choose the types, and a routing key may have an order's number.
+const maxTypePairs = 100;
+
+/** @type {import("node:async_hooks").AsyncLocalStorage<RunningCall>} */
+const runningCall = new AsyncLocalStorage();
+/** @type {Record<"queue" | "type", Set<string>>} */
+const warnedPairs = { queue: new Set(), type: new Set() };
+
+/**
+ * Runs a handler, so that an id from the body can take the place of the handler's message.
+ * @type {<T>(messages: readonly Message[], log: Log, work: () => Promise<T>) => Promise<T>}
+ */
+async function inCall(messages, log, work) {
+  const call = { messages, log };
+  try {
+    return await runningCall.run(call, work);
+  } finally {
+    call.messages = []; // a timer or a connection that the handler has opened keeps its context
+  }
+}
+
+/** Returns the call of the handler that is running, if there is one. */
+function currentCall() {
+  return runningCall.getStore();
+}
+
+/**
+ * Returns undefined if nothing is known. In a batch, a bare id has only what all messages have in common.
+ * @type {(message: any) => Place | undefined}
+ */
+function placeOf(message) {
+  const messages = typeof message?.queue === "string" ? [message] : (currentCall()?.messages ?? []);
+  const place = { queue: commonText(messages.map(({ queue }) => queue)), type: commonText(messages.map(typeOf)) };
+  return place.queue || place.type ? place : undefined;
+}
+
+/**
+ * The key of a message that was sent straight to its queue only repeats the queue's name.
+ * @param {Message} message
+ */
+function typeOf({ type, key, queue }) {
+  return type || (key === queue ? "" : key);
+}
+
+/**
+ * A value that the database would refuse counts as unknown, because it must not fail the message.
+ * @param {unknown[]} values
+ */
+function commonText(values) {
+  const [text] = values;
+  if (typeof text !== "string" || values.some((value) => value !== text)) return "";
+  const isStorable = Buffer.byteLength(text) <= maxPlaceBytes && !text.includes("\0") && !/\p{Surrogate}/u.test(text);
+  return isStorable ? text : "";
+}
+
+/**
+ * Compares a duplicate with the record of the first message, and warns once for each pair.
+ * @type {(consumer: string, first: Place, duplicate: Place) => void}
+ */
+function warnOfTwoPlaces(consumer, first, duplicate) {
+  const parts = /** @type {const} */ (["queue", "type"]);
+  const part = parts.find((name) => first[name] && duplicate[name] && first[name] !== duplicate[name]);
+  if (!part) return;
+  const warned = warnedPairs[part];
+  const pair = JSON.stringify([String(consumer), ...[first[part], duplicate[part]].sort()]);
+  const isFull = part === "type" && warned.size >= maxTypePairs;
+  if (isFull || warned.has(pair)) return;
+  warned.add(pair);
+  const log = currentCall()?.log ?? new Log({});
+  log.warn(`one id has come from two places, and the inbox ${JSON.stringify(String(consumer))} skips the second: first ${shown(first)}; now ${shown(duplicate)}. ${advice}`);
+}
+
+/** @param {Place} place */
+function shown({ queue, type }) {
+  return `queue ${JSON.stringify(queue)}, type ${JSON.stringify(type)}`;
+}
+
+module.exports = { currentCall, inCall, placeOf, warnOfTwoPlaces };

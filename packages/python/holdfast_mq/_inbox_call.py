@@ -1,0 +1,118 @@
+"""Chooses the statements of one call of once.
+
+Only an optional migration lets a record note its message's place. A failing statement would end the program's transaction,
+so this asks the database first, and remembers the answer.
+"""
+
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from . import _clients, _mysql, _sqlalchemy
+from ._clients import Statement
+from ._places import Place, warn_of_two_places
+from ._text import as_key, as_text
+
+# A running program takes this long to notice the migration.
+_ASK_AGAIN_SECONDS = 60
+
+
+@dataclass(frozen=True)
+class _Answer:
+    notes_places: bool
+    at: float
+
+
+_answers_by_database: WeakKeyDictionary[Any, dict[str, _Answer]] = WeakKeyDictionary()
+
+
+class InboxCall:
+    """Run its statements in its with block. schema must be a name in SQL."""
+
+    def __init__(self, transaction: Any, mysql: bool, schema: str, consumer: str, message_id: object, place: Place | None) -> None:
+        self._mysql = mysql
+        self._schema = schema
+        self._consumer = consumer
+        self._id = message_id
+        self._place = place
+        self._answers = _answers_of(transaction) if place else {}
+        self._answer = self._answers.get(schema)
+
+    def __enter__(self) -> "InboxCall":
+        return self
+
+    def __exit__(self, _kind: type[BaseException] | None, error: BaseException | None, _traceback: TracebackType | None) -> None:
+        if error is not None:  # the answer may be out of date, as when an older backup was restored
+            self._answers.pop(self._schema, None)
+
+    def question(self) -> Statement | None:
+        """Returns the statement whose result take_answer needs, unless that is known."""
+        answer = self._answer
+        is_known = answer is not None and (answer.notes_places or time.monotonic() - answer.at < _ASK_AGAIN_SECONDS)
+        if is_known or self._place is None:
+            return None
+        if self._mysql:
+            return _mysql.notes_places(self._schema)
+        function = f"""to_regprocedure('"{self._schema}".once(text, text, text, text)')"""
+        table = f"""to_regclass('"{self._schema}".inbox')"""
+        return f"SELECT has_function_privilege({function}, 'EXECUTE') AND has_table_privilege({table}, 'SELECT') AND has_table_privilege({table}, 'INSERT')", {}
+
+    def take_answer(self, result: object) -> None:
+        self._answer = _Answer(result in (1, b"1"), time.monotonic())
+        self._answers[self._schema] = self._answer
+
+    def _noted_place(self) -> Place | None:
+        return self._place if self._answer and self._answer.notes_places else None
+
+    def record(self) -> Statement:
+        """Its result says whether the message is new."""
+        place = self._noted_place()
+        more = place._asdict() if place else {}
+        if self._mysql:
+            procedure = "once_from" if place else "once"
+            return _mysql.call(f"{self._schema}_{procedure}", {"consumer": self._consumer_text(), "id": as_key("the id", self._id), **more})
+        # Without casts, because the function notices a missing transaction only in this plain form.
+        arguments = "{consumer}, {id}, {queue}, {type}" if place else "{consumer}, {id}"
+        return f'SELECT "{self._schema}".once({arguments})', {"consumer": self._consumer, "id": self._id, **more}
+
+    def _consumer_text(self) -> str | None:
+        return None if self._consumer is None else as_text("consumer", self._consumer)
+
+    def first_place(self) -> Statement | None:
+        """Returns the statement whose result compare needs for a duplicate, if there is something to compare."""
+        if self._noted_place() is None:
+            return None
+        message_id = as_key("the id", self._id)
+        if self._mysql:
+            return _mysql.first_place(f"{self._schema}_inbox", self._consumer_text(), message_id)
+        columns = " || ' ' || ".join(f"encode(convert_to(coalesce({name}, ''), 'UTF8'), 'hex')" for name in ("first_queue", "first_type"))
+        sql = f'SELECT (SELECT {columns} FROM "{self._schema}".inbox WHERE consumer = {{consumer}} AND id = {{id}})'
+        return sql, {"consumer": self._consumer, "id": message_id}
+
+    def compare(self, result: object) -> None:
+        """result has the queue and the type in hex, which no driver or character set changes."""
+        text = result.decode() if isinstance(result, (bytes, bytearray)) else result
+        if not isinstance(text, str) or self._place is None:
+            return
+        queue, _, kind = text.partition(" ")
+        warn_of_two_places(self._consumer, Place(_from_hex(queue), _from_hex(kind)), self._place)
+
+
+def _from_hex(text: str) -> str:
+    return bytes.fromhex(text).decode(errors="replace")
+
+
+def _answers_of(transaction: Any) -> dict[str, _Answer]:
+    """Returns the answers by schema. Sessions and proxies last for one transaction, so they are kept by something behind those."""
+    if _clients.is_sqlalchemy(transaction):
+        database = _sqlalchemy.dialect_of(transaction) or transaction
+    elif _clients.is_django(transaction):
+        database = getattr(transaction, "ops", transaction)
+    else:  # the pools of asyncpg and of Oracle's driver hand out proxies
+        database = getattr(transaction, "_con", None) or getattr(transaction, "_cnx", None) or transaction
+    with suppress(TypeError):  # not each object can be a weak key
+        return _answers_by_database.setdefault(database, {})
+    return {}

@@ -1,0 +1,82 @@
+"""Warns if one id reaches the inbox from two places.
+
+Two handlers that share an inbox name and an id take each other's messages for duplicates, and lose their work in silence.
+So a record notes the place that its message came from: the queue and the type. A renamed queue looks just like that
+mistake, so this only warns.
+"""
+
+import re
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from ._commits import current_messages
+from ._log import log
+from ._message import Message
+
+_TWO_PLACES = (
+    "one id has come from two places, and the inbox %r skips the second: first queue %r, type %r; now queue %r, type %r. "
+    "After a rename, or if both are one event, change nothing: a new name or id forgets the old records, so messages could take effect twice. "
+    "Otherwise work is being lost. Change only the second handler, the one added later, once its queue is empty and nothing of it is parked: "
+    "give it its own inbox name, or put the type into its id."
+)
+
+_MAX_PLACE_BYTES = 1024
+_NOT_TEXT = re.compile(r"[\x00\ud800-\udfff]")
+# Producers choose the types, and a routing key may have an order's number.
+_MAX_TYPE_PAIRS = 100
+
+_lock = threading.Lock()
+_warned_queues: set[tuple[str, ...]] = set()
+_warned_types: set[tuple[str, ...]] = set()
+
+
+class Place(NamedTuple):
+    """What is unknown is empty."""
+
+    queue: str
+    type: str
+
+
+def place_of(message: object) -> Place | None:
+    """An id from the body takes the place of the handler's message, or what all messages of its batch have in common."""
+    messages = [message] if isinstance(message, Message) else current_messages()
+    place = Place(_common_text(each.queue for each in messages), _common_text(_type_of(each) for each in messages))
+    return place if any(place) else None
+
+
+def _type_of(message: Message) -> str:
+    """The key of a message that was sent straight to its queue only repeats the queue's name."""
+    return message.type or ("" if message.key == message.queue else message.key)
+
+
+def _common_text(values: Iterable[object]) -> str:
+    """A value that the database would refuse counts as unknown, because it must not fail the message."""
+    distinct = set(values)
+    text = distinct.pop() if len(distinct) == 1 else None
+    if not isinstance(text, str) or _NOT_TEXT.search(text):
+        return ""
+    return text if len(text.encode()) <= _MAX_PLACE_BYTES else ""
+
+
+def warn_of_two_places(consumer: str, first: Place, duplicate: Place) -> None:
+    """Compares a duplicate with the record of the first message, and warns once for each pair."""
+    with _lock:
+        if _differ(first.queue, duplicate.queue):
+            warned, names = _warned_queues, (first.queue, duplicate.queue)
+        elif _differ(first.type, duplicate.type) and len(_warned_types) < _MAX_TYPE_PAIRS:
+            warned, names = _warned_types, (first.type, duplicate.type)
+        else:
+            return
+        pair = (consumer, *sorted(names))
+        if pair in warned:
+            return
+        warned.add(pair)
+    with suppress(Exception):  # the program's logging may raise
+        log.warning(_TWO_PLACES, consumer, *first, *duplicate)
+
+
+def _differ(a: str, b: str) -> bool:
+    """The records of older programs have no place."""
+    return bool(a and b) and a != b

@@ -1,0 +1,66 @@
+// Gives one id to two queues through each client, and then to two types. The first argument says whether the inbox must warn.
+const assert = require("node:assert/strict");
+const { App, once } = require("holdfast-mq");
+const { clients, connect } = require("./clients");
+
+const warns = process.argv[2] === "warns";
+let warnings = [];
+const newApp = () => new App({ logger: { error: console.error, warn: (text) => warnings.push(text) } });
+
+async function deliver(app, queue, id, fields, warning) {
+  warnings = [];
+  const { error } = await app.test(queue, { id }, { id: `order-${id}`, ...fields });
+  if (error) throw error;
+  assert.deepEqual(warnings.map((text) => text.includes(warning)), warns && warning ? [true] : [], `${queue}: ${warnings}`);
+}
+
+async function use(name, client, id) {
+  const pay = (tx, order) => client.execute(tx, `INSERT INTO payments (order_id) VALUES (${order.id})`);
+  const app = newApp();
+  for (const queue of ["orders", name]) app.handler(queue, (order, message) => client.bill(order, message, pay));
+  const fields = { type: "é(1);" };
+  await deliver(app, "orders", id, fields);
+  await deliver(app, "orders", id, fields);
+  await deliver(app, name, id, fields, `first queue "orders", type "é(1);"; now queue "${name}", type "é(1);"`);
+  await deliver(app, name, id, fields);
+  await client.close();
+}
+
+async function useIdsFromTheBody() {
+  const db = await connect();
+  const query = db.query.bind(db);
+  let statements = 0;
+  db.query = (...args) => {
+    statements++;
+    return query(...args);
+  };
+  async function record(id) {
+    await db.query("BEGIN");
+    await once(db, "billing", String(id));
+    await db.query("COMMIT");
+  }
+  const app = newApp();
+  app.handler("events", (order) => record(order.id));
+  app.handler("batches", { batch: 10 }, (orders) => record(orders[0].id));
+  await deliver(app, "events", 900, { key: "paid" });
+  await deliver(app, "events", 900, { key: "events" });
+  await deliver(app, "events", 900, { key: "refunded" }, 'type "paid"; now queue "events", type "refunded"');
+  await deliver(app, "batches", 900, {}, 'now queue "batches"');
+  await record(901); // outside a handler
+  await deliver(app, "events", 901, { type: "shipped" });
+  statements = 0;
+  await deliver(app, "events", 902, { type: "a\0b" });
+  await deliver(app, "events", 903, { type: "é".repeat(513) });
+  assert.equal(statements, 6);
+  await db.end();
+}
+
+async function main() {
+  for (const [i, name] of process.argv.slice(3).entries()) {
+    console.log(name);
+    await use(name, await clients[name](), i + 1);
+  }
+  await useIdsFromTheBody();
+}
+
+main();

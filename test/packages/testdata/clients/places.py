@@ -1,0 +1,97 @@
+"""Gives one id to two queues through each client, and then to two types. The first argument says whether the inbox must warn."""
+
+import inspect
+import logging
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+from clients import CLIENTS, connect
+from holdfast_mq import App, once
+
+WARNS = sys.argv[1] == "warns"
+PAY = "INSERT INTO payments (order_id) VALUES ({})"
+warnings = []
+
+
+class Collector(logging.Handler):
+    def emit(self, record):
+        if "two places" in record.getMessage():
+            warnings.append(record.getMessage())
+
+
+logging.getLogger("holdfast_mq").addHandler(Collector())
+
+
+@dataclass
+class Order:
+    id: int
+
+
+def deliver(app, queue, order_id, warning="", **fields):
+    warnings.clear()
+    result = app.test(queue, {"id": order_id}, **{"id": f"order-{order_id}", **fields})
+    if result.error:
+        raise result.error
+    assert [warning in text for text in warnings] == ([True] if WARNS and warning else []), (queue, fields, warnings)
+
+
+def use(name, client, order_id):
+    def pay(db, order):
+        return client.execute(db, PAY.format(order.id))
+
+    def handle(order: dict, message):
+        client.bill(Order(**order), message, pay)
+
+    async def handle_async(order: dict, message):
+        await client.bill(Order(**order), message, pay)
+
+    app = App()
+    for queue in ("orders", name):
+        app.handler(queue)(handle_async if inspect.iscoroutinefunction(client.bill) else handle)
+    deliver(app, "orders", order_id, type="é(1);")
+    deliver(app, "orders", order_id, type="é(1);")
+    deliver(app, name, order_id, f"first queue 'orders', type 'é(1);'; now queue '{name}', type 'é(1);'", type="é(1);")
+    deliver(app, name, order_id, type="é(1);")
+
+
+class Counting:
+    """A connection that counts its statements."""
+
+    def __init__(self):
+        self.db = connect()
+        self.statements = 0
+
+    def cursor(self):
+        self.statements += 1
+        return self.db.cursor()
+
+
+def use_ids_from_the_body():
+    connection = Counting()
+
+    def record(message_id):
+        once(connection, "billing", message_id)
+        connection.db.commit()
+
+    app = App()
+    app.handler("events")(lambda order, _: record(str(order["id"])))
+    app.handler("threads")(lambda _, message: ThreadPoolExecutor().submit(record, message).result())
+    app.handler("batches", batch=10)(lambda orders, _: record(str(orders[0]["id"])))
+    deliver(app, "events", 900, key="paid")
+    deliver(app, "events", 900, key="events")
+    deliver(app, "events", 900, "type 'paid'; now queue 'events', type 'refunded'", key="refunded")
+    deliver(app, "threads", 900, "now queue 'threads'", id="900")
+    deliver(app, "batches", 900, "now queue 'batches'")
+    record("901")  # outside a handler
+    deliver(app, "events", 901, type="shipped")
+    connection.statements = 0
+    deliver(app, "events", 902, type="a\0b")
+    deliver(app, "events", 903, type="é" * 513)
+    assert connection.statements == 2, connection.statements
+
+
+for order_id, name in enumerate(sys.argv[2:], 1):
+    print(name, flush=True)
+    use(name, CLIENTS[name](), order_id)
+use_ids_from_the_body()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast"
@@ -100,6 +101,7 @@ func (p *parts) addPruning(c Config) error {
 	for _, cfg := range c.Consumers {
 		queues = append(queues, cfg.Queue)
 	}
+	var reading sync.Mutex
 	for name, retention := range c.Prune {
 		if retention.OldestParked == nil {
 			b, canList := c.Broker.(pruning.Broker)
@@ -108,6 +110,7 @@ func (p *parts) addPruning(c Config) error {
 			}
 			retention.OldestParked = pruning.OldestParked(b, pruning.List, queues...)
 		}
+		retention.OldestParked = inTurn(&reading, retention.OldestParked)
 		p.workers = append(p.workers, func(ctx context.Context) error {
 			p.awaitConsumers(ctx)
 			warnOfUnknownName(ctx, c.Store, name, cmp.Or(retention.Logger, slog.Default()))
@@ -115,6 +118,16 @@ func (p *parts) addPruning(c Config) error {
 		})
 	}
 	return nil
+}
+
+// inTurn lets the names of one service read their parked queues one after the other. A read hides its messages from
+// another, which would then put its pruning off.
+func inTurn(turn *sync.Mutex, oldestParked func(context.Context) (time.Time, bool, error)) func(context.Context) (time.Time, bool, error) {
+	return func(ctx context.Context) (time.Time, bool, error) {
+		turn.Lock()
+		defer turn.Unlock()
+		return oldestParked(ctx)
+	}
 }
 
 // awaitConsumers waits until each consumer has attached, and so has created its parked queue.

@@ -71,6 +71,21 @@ func TestConsume_with_a_store_prunes_up_to_the_oldest_parked_message(t *testing.
 	}
 }
 
+func TestConsume_with_a_store_prunes_each_of_several_names(t *testing.T) {
+	o := newStoreFixture(t)
+	nextDay := o.withOldInbox()
+	o.runLine(pruneBilling+" --consumer mail", cmdutil.ExitOK, "second day")
+	nextDay()
+	sidecar := strings.Fields(o.sidecarWithStore("{prune: [billing, mail, billing]}"))
+	testenv.Eventually(t, time.Minute, "the sidecar prunes both names", func() bool {
+		o.want(o.run(sidecar...), cmdutil.ExitOK)
+		return o.countInTables("SELECT count(*) FROM holdfast_inbox WHERE id = '2'") == 0
+	})
+	if n := o.countInTables("SELECT count(*) FROM holdfast_inbox"); n != 4 {
+		t.Errorf("%d records are left, want those that the parked message may need", n)
+	}
+}
+
 func TestConsume_with_a_store_prunes_nothing_beside_an_unseen_failure_store(t *testing.T) {
 	o := newStoreFixture(t)
 	failureStore := o.vars["HOLDFAST_STORE"]
@@ -95,4 +110,7 @@ func TestConsume_refuses_a_store_that_cannot_work(t *testing.T) {
 		}
 	}
 	o.runLine(o.sidecarWithStore("{prune_keep: 48h}"), cmdutil.ExitUsage, "needs prune")
+	o.runLine(o.sidecarWithStore("{prune: [], prune_keep: 48h}"), cmdutil.ExitUsage, "needs prune")
+	o.runLine(o.sidecarWithStore("{prune: [billing, '']}"), cmdutil.ExitUsage, "non-empty string")
+	o.runLine(o.sidecarWithStore("{prune: {billing: 48h}}"), cmdutil.ExitUsage, "a string, or a list")
 }

@@ -53,6 +53,14 @@ func TestInboxPrune_keeps_what_a_replay_needs(t *testing.T) {
 	o.runLine(pruneBilling, cmdutil.ExitOK, "removed 1 record")
 }
 
+func TestInboxPrune_takes_several_names(t *testing.T) {
+	o := newStoreFixture(t)
+	nextDay := o.withOldInbox()
+	o.runLine(pruneBilling+" --consumer mail --consumer mial", cmdutil.ExitOK, "second day", `no records of this consumer: "mial"`)
+	nextDay()
+	o.runLine(pruneBilling+" --consumer mail", cmdutil.ExitOK, "removed 2 records")
+}
+
 func TestInboxPrune_asks_the_failure_store(t *testing.T) {
 	o := newStoreFixture(t)
 	failureStore := o.vars["HOLDFAST_STORE"]

@@ -17,12 +17,12 @@ var storeInventory = inventory{
 		"internal/app", "internal/cli", "internal/database", "internal/operations", "internal/queues", "internal/rules", "internal/sqldb",
 	},
 	brokenBy: map[string]string{
-		"failures/erase.go Store.Erase":                       "erase-removes-range",
-		"failures/erase.go Store.EraseAsPreviewed":            "erase-removes-range",
-		"failures/mirror_plan.go mirrorSender.removeCopies":   "mirror-removes-other-letters",
-		"failures/plan_held.go heldView.change":               "held-refused-is-sent",
-		"failures/plan_publisher.go storeSender.finish":       "plan-removes-other-letters",
-		"internal/cli/outboxcmd/inbox.go inboxPruneFlags.run": "prune-ignores-parked",
+		"failures/erase.go Store.Erase":                             "erase-removes-range",
+		"failures/erase.go Store.EraseAsPreviewed":                  "erase-removes-range",
+		"failures/mirror_plan.go mirrorSender.removeCopies":         "mirror-removes-other-letters",
+		"failures/plan_held.go heldView.change":                     "held-refused-is-sent",
+		"failures/plan_publisher.go storeSender.finish":             "plan-removes-other-letters",
+		"internal/cli/outboxcmd/inbox.go inboxPruneFlags.pruneEach": "prune-ignores-parked",
 	},
 	harmless: map[string]string{
 		"internal/app/embedded/recovery.go Server.checkRestored":                   "it removes the description of a stream without messages",

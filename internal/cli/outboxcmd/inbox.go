@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,11 +34,24 @@ func NewInbox(r *cmdutil.Runtime) *cobra.Command {
 }
 
 type inboxPruneFlags struct {
-	db       cmdutil.StoreFlags
-	consumer string
-	queues   []string
-	keep     time.Duration
-	shared   bool
+	db        cmdutil.StoreFlags
+	consumers consumerNames
+	queues    []string
+	keep      time.Duration
+	shared    bool
+}
+
+// consumerNames is a repeatable flag. Unlike pflag's own, it keeps the type and the default that --consumer has with one name.
+type consumerNames []string
+
+func (n *consumerNames) String() string { return strings.Join(*n, ", ") }
+func (n *consumerNames) Type() string   { return "string" }
+
+func (n *consumerNames) Set(name string) error {
+	if name != "" && !slices.Contains(*n, name) {
+		*n = append(*n, name)
+	}
+	return nil
 }
 
 func newInboxPrune(r *cmdutil.Runtime) *cobra.Command {
@@ -48,10 +63,10 @@ func newInboxPrune(r *cmdutil.Runtime) *cobra.Command {
 			"may need. Run it every hour. It prunes once in 24 hours, and the first time only notes what is parked.\n\n" +
 			"If your failure store is in another database, as it always is with an inbox on MySQL, set\n" +
 			"HOLDFAST_CONFIG to the file of holdfast serve.",
-		Example: "  holdfast inbox prune --consumer billing --queue orders --queue refunds",
+		Example: "  holdfast inbox prune --consumer billing --consumer mail --queue orders.billing --queue orders.mail",
 		Args:    cmdutil.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.consumer == "" || len(f.queues) == 0 {
+			if len(f.consumers) == 0 || len(f.queues) == 0 {
 				return cmdutil.Usagef("give --consumer, and --queue for each queue that it consumes")
 			}
 			if f.keep < inbox.MinKeep || f.keep > inbox.MaxKeep {
@@ -65,8 +80,8 @@ func newInboxPrune(r *cmdutil.Runtime) *cobra.Command {
 	}
 	f.db.Add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.consumer, "consumer", "", "the consumer's `NAME` in the inbox; required")
-	flags.StringArrayVar(&f.queues, "queue", nil, "a `QUEUE` that it consumes; name every one (repeatable)")
+	flags.Var(&f.consumers, "consumer", "a consumer's `NAME` in the inbox; required (repeatable)")
+	flags.StringArrayVar(&f.queues, "queue", nil, "a `QUEUE` that they consume; name every one (repeatable)")
 	flags.DurationVar(&f.keep, "keep", store.Keep, "the longest `TIME` that a message can be on its way")
 	flags.BoolVar(&f.shared, "shared", false, "the service parks into the queue that all consumers share, <namespace>.parked")
 	return cmd
@@ -84,7 +99,7 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 		return err
 	}
 	defer kept.Close()
-	n, err := inbox.PruneIfDue(ctx, s, f.consumer, inbox.Retention{Keep: f.keep, OldestParked: failures.New(kept).OldestParked(b, f.queues...)})
+	n, err := f.pruneEach(ctx, s, inbox.Retention{Keep: f.keep, OldestParked: failures.New(kept).OldestParked(b, f.queues...)})
 	removed := "removed " + textfmt.Count(n, "record")
 	if err != nil {
 		return fmt.Errorf("%s: %w", removed, withOtherStoreAdvice(err))
@@ -94,6 +109,17 @@ func (f *inboxPruneFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Sto
 		r.Notef("records are removed once in 24 hours, from the second day on, unless a parked message may need them")
 	}
 	return r.PrintResult(rowsResult{"result", "pruned", n, 0}, removed, 0, 0)
+}
+
+func (f *inboxPruneFlags) pruneEach(ctx context.Context, s store.Inbox, retention inbox.Retention) (removed int, err error) {
+	for _, name := range f.consumers {
+		n, err := inbox.PruneIfDue(ctx, s, name, retention)
+		removed += n
+		if err != nil {
+			return removed, err
+		}
+	}
+	return removed, nil
 }
 
 func withOtherStoreAdvice(err error) error {
@@ -136,12 +162,13 @@ func (f *inboxPruneFlags) warnOfUnknownConsumer(ctx context.Context, r *cmdutil.
 	}
 	var names []string
 	for _, in := range all {
-		if in.Consumer == f.consumer {
-			return nil
-		}
 		names = append(names, in.Consumer)
 	}
-	r.Warnf("the inbox has no records of this consumer; its consumers are %q", names)
+	for _, name := range f.consumers {
+		if !slices.Contains(names, name) {
+			r.Warnf("the inbox has no records of this consumer: %q; its consumers are %q", name, names)
+		}
+	}
 	return nil
 }
 

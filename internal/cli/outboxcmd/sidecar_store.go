@@ -20,7 +20,7 @@ import (
 type SidecarStore struct {
 	relays bool
 	routes app.RelayRoutes
-	prune  inboxPruneFlags // its consumer is empty unless the user has asked for pruning
+	prune  inboxPruneFlags // it has no consumers unless the user has asked for pruning
 }
 
 // ReadSidecarStore reports its mistakes to v.
@@ -35,12 +35,12 @@ func ReadSidecarStore(v settings.Value) *SidecarStore {
 		"strict":       func(v settings.Value) { s.routes.Strict = v.Texts() },
 		"optional":     func(v settings.Value) { s.routes.Optional = v.Texts() },
 		"declare":      func(v settings.Value) { s.routes.Declare = v.Bool() },
-		"prune":        func(v settings.Value) { s.prune.consumer = v.Text() },
+		"prune":        func(v settings.Value) { s.prune.consumers = v.TextOrTexts() },
 		"prune_queues": func(v settings.Value) { s.prune.queues = v.Texts() },
 		"prune_keep":   func(v settings.Value) { s.prune.keep = v.Duration(inbox.MinKeep, inbox.MaxKeep) },
 	})
-	if s.prune.consumer == "" && (s.prune.keep != 0 || len(s.prune.queues) > 0) {
-		v.Fail("needs prune, with the name that your handlers give to once")
+	if len(s.prune.consumers) == 0 && (s.prune.keep != 0 || len(s.prune.queues) > 0) {
+		v.Fail("needs prune, with the names that your handlers give to once")
 	}
 	return s
 }
@@ -76,14 +76,18 @@ func (s *SidecarStore) Run(ctx context.Context, r *cmdutil.Runtime, beside Sidec
 			c.Relay = &outbox.RelayConfig{Logger: beside.Logger}
 			s.routes.ApplyTo(c.Relay)
 		}
-		if s.prune.consumer != "" && len(beside.Queues) > 0 { // a process without handlers cannot see what they have parked
-			c.Prune = map[string]inbox.Retention{s.prune.consumer: s.retention(r, beside)}
+		if len(beside.Queues) > 0 { // a process without handlers cannot see what they have parked
+			c.Prune = map[string]inbox.Retention{}
+			for _, name := range s.prune.consumers {
+				c.Prune[name] = s.retention(r, beside)
+			}
 		}
 		return service.Run(ctx, c)
 	})
 }
 
 // retention makes the checks of holdfast inbox prune. It is asked about once a day, so it keeps no failure store open.
+// Only the handlers know which queue uses which name, so the parked messages of all queues count for each name.
 func (s *SidecarStore) retention(r *cmdutil.Runtime, beside Sidecar) inbox.Retention {
 	f := s.prune
 	f.queues = slices.Compact(slices.Sorted(slices.Values(slices.Concat(beside.Queues, f.queues))))

@@ -168,6 +168,18 @@ func (v Value) Texts() (all []string) {
 	return all
 }
 
+// TextOrTexts reads one such text, or a list of them.
+func (v Value) TextOrTexts() []string {
+	switch v.node.Kind {
+	case yaml.SequenceNode:
+		return v.Texts()
+	case yaml.ScalarNode:
+		return []string{v.Text()}
+	}
+	v.Fail("must be a string, or a list such as [a, b]")
+	return nil
+}
+
 // Bool reads true, yes, on, false, no or off, in any case.
 func (v Value) Bool() bool {
 	switch strings.ToLower(v.scalar()) {

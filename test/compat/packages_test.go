@@ -64,6 +64,9 @@ func (tr *tree) runReleasedPrograms(t *testing.T, from string) {
 			})
 		}
 	}
+	if _, err := os.Stat(filepath.Join(released, "outbox.sql")); err == nil { // from 0.0.8 on
+		tr.runReleasedRelays(t, filepath.Base(from), released)
+	}
 	requests := filepath.Join(released, "requests.js")
 	if _, err := os.Stat(requests); err != nil { // before 0.0.7
 		return
@@ -73,6 +76,28 @@ func (tr *tree) runReleasedPrograms(t *testing.T, from string) {
 			t.Parallel()
 			tr.runRequests(t, requests, packages)
 		})
+	}
+}
+
+// runReleasedRelays runs the programs whose sidecar publishes their outbox. Each ends when its handler has got the row of outbox.sql.
+func (tr *tree) runReleasedRelays(t *testing.T, release, released string) {
+	const runScript = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript(sys.argv[2])"
+	for interpreter, program := range map[string]string{"python3": "relay.py", "node": "relay.js"} {
+		for version, packages := range map[string]string{"released": released, "current": filepath.Join(tr.dir, "packages")} {
+			t.Run(release+"_"+program+"_with_the_"+version+"_package", func(t *testing.T) {
+				t.Parallel()
+				needInterpreter(t, "python3")
+				needInterpreter(t, interpreter)
+				database := filepath.Join(t.TempDir(), "shop.db")
+				env := []string{
+					"HOLDFAST_BROKER=" + natsWith(t), "HOLDFAST_BINARY=" + tr.binary, "SHOP_DATABASE=sqlite:" + database,
+					"PYTHONDONTWRITEBYTECODE=1", "PYTHONPATH=" + filepath.Join(packages, "python"), "PACKAGE=" + filepath.Join(packages, "node"),
+				}
+				start(t, env, tr.binary, "migrate", "--store", "sqlite:"+database).exits(0)
+				tool(t, released, "python3", "-c", runScript, database, read(t, released, "outbox.sql"))
+				start(t, env, interpreter, filepath.Join(released, program)).exits(0, "the handler got: from the outbox")
+			})
+		}
 	}
 }
 

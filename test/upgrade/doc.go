@@ -7,4 +7,6 @@
 // keyed-rabbitmq.zip has copies that keep their routing key. by-hand-*.zip have a message that holdfast park has
 // parked, and on Kafka a replay topic. mysql.zip has an outbox and an inbox. watch.zip has the file of a serve without a store,
 // and wave.zip has one during a wave of dead letters. renewed-rabbitmq.zip has a held message that was renewed.
+// held-plan-*.zip have a plan with held messages, and hold-alarm.zip has an alarm about a hold and a learnt max wait.
+// dead-letter-rabbitmq.zip, binary-property.zip and inferred.zip each have one message with a rare header.
 package upgrade

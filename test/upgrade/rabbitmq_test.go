@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,6 +59,11 @@ func (s *deployment) onRabbitMQWith(query string) *deployment {
 func (s *deployment) saveRabbitMQ() {
 	var declared definitions
 	s.vhost.server.Management(s.t, http.MethodGet, s.vhost.definitions, nil, &declared)
+	// The export leaves out exclusive queues, such as the lock of a strict order, but it has their bindings.
+	declared.Bindings = slices.DeleteFunc(declared.Bindings, func(binding map[string]any) bool {
+		isDestination := func(queue map[string]any) bool { return queue["name"] == binding["destination"] }
+		return binding["destination_type"] == "queue" && !slices.ContainsFunc(declared.Queues, isDestination)
+	})
 	var messages []amqp.Delivery
 	for _, queue := range declared.Queues {
 		for {

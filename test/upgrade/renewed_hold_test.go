@@ -37,16 +37,7 @@ func TestRenewedHoldIsFinished(t *testing.T) {
 	eachWith(t, "renewed-rabbitmq.zip", func(t *testing.T, from string) {
 		s := unpack(t, from, "renewed-rabbitmq.zip").onRabbitMQ()
 		s.loadRabbitMQ()
-		var got *holdfast.Message
-		consumer := s.startConsumer(holdfast.ConsumerConfig{
-			Policy: holdfast.Policy{Ladder: []time.Duration{time.Second}, Hold: time.Second},
-			Handler: func(_ context.Context, m *holdfast.Message) error {
-				got = m
-				return nil
-			},
-		})
-		testenv.Eventually(t, waitTimeout, "it is done", func() bool { return consumer.Books().Done == 1 })
-		must(t, consumer.Stop(t.Context()))
+		got := s.nextMessage()
 		if string(got.Body) != "held" || got.Lap != 1 || got.Origin.Key != s.target.Key || got.Headers["tenant"] != "acme" || got.Headers[renewedAt] != nil {
 			t.Errorf("the handler got %+v", got)
 		}

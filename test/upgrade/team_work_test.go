@@ -153,6 +153,9 @@ func (s *deployment) finishTeamWork() {
 	if got := []string{<-handled, <-handled}; !slices.Equal(got, []string{"tried", payment("EUR", 1)}) || len(handled) > 0 {
 		t.Errorf("the plans have replayed %v, and %d more", got, len(handled))
 	}
+	// The end of the announced group gives serve something to send, so that a repeated alarm would come with it.
+	user.run(0, "plan new id:braked --why fixed")
+	user.run(0, "plan start 3 --watch")
 	for _, event := range next() {
 		if event.Kind == incident.Braked || event.Kind == incident.New && event.Group != broker.Fingerprint(outOfStock.Error()) {
 			t.Errorf("announced again: %+v", event)

@@ -26,3 +26,12 @@ queues:
     sensitive_keys: [auth.*]
     declare: true
     bind: [ORDERS=orders.>]
+store:
+  url: {env: HOLDFAST_STORE}
+  relay: true
+  strict: [ORDERS]
+  optional: [AUDIT]
+  declare: true
+  prune: billing
+  prune_queues: [ORDERS/billing]
+  prune_keep: 720h

@@ -337,4 +337,12 @@ var nodeMutations = []mutation{
 		to:   "channel",
 		pkg:  "test/packages", test: "TestNestJSAcks/rules",
 	},
+	{
+		name: "node-skipped-retry-is-silent", part: packages,
+		harm: "Node says nothing when a batch commits the record of a failed message, whose retry is then skipped.",
+		file: "packages/node/lib/records.js",
+		from: "committed.add(owner)",
+		to:   "owner",
+		pkg:  "test/packages", test: "TestNodeWarnsIfAFailedMessagesRecordIsCommitted/postgres",
+	},
 }

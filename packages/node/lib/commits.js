@@ -4,8 +4,9 @@
 // MySQL also commits each further statement by itself, which a retry would repeat. Those fail too, as on PostgreSQL.
 
 const { EventEmitter } = require("./builtins");
+const { UncommittedRecords } = require("./records");
 
-/** @typedef {{ used: boolean, endedBy?: Error, hasPromises?: boolean }} State */
+/** @typedef {{ used: boolean, endedBy?: Error, hasPromises?: boolean, records?: UncommittedRecords }} State */
 /** @typedef {(error: any, result: any) => any} Check returns the error that the program gets, if any */
 
 // A deadlock, a full lock table, and a conflict with MariaDB's snapshot.
@@ -35,6 +36,17 @@ function guardTransaction(connection) {
   const state = states.get(connection) ?? { used: true };
   state.used = true;
   states.set(connection, state);
+  return state;
+}
+
+/**
+ * Follows a new record of the inbox until its transaction ends.
+ * @type {(connection: any, message: unknown) => void}
+ */
+function watchRecord(connection, message) {
+  const state = guardTransaction(connection);
+  state.records ??= new UncommittedRecords();
+  state.records.add(message);
 }
 
 /** @param {any} connection */
@@ -65,7 +77,10 @@ function watchStatements(connection, method, itsSQL) {
     }
     return sendChecked(send, args, state, (error, result) => {
       if (rollbackCodes.includes(error?.errno)) state.endedBy = error;
-      if (!isCommit || result?.command !== "ROLLBACK") return error;
+      if (!isCommit || result?.command !== "ROLLBACK") {
+        if (!error) state.records?.follow(sql, isCommit);
+        return error;
+      }
       return new Error("PostgreSQL has rolled this transaction back, because a statement had failed: catch errors outside it, or around a savepoint");
     });
   };
@@ -108,4 +123,4 @@ function refuse({ endedBy, hasPromises }, callback) {
   return new EventEmitter();
 }
 
-module.exports = { guardTransaction };
+module.exports = { guardTransaction, watchRecord };

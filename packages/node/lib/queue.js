@@ -5,6 +5,7 @@ const { isDeepStrictEqual } = require("./builtins");
 const { Handler } = require("./handler");
 const { inCall } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
+const { warnOfSkippedRetries } = require("./records");
 const { Park, failed } = require("./verdicts");
 
 /** @import { Message, Result } from "../index" */
@@ -62,7 +63,11 @@ class Queue {
   async run(messages) {
     const handler = this.handlerOf(messages[0]);
     if (!handler) return [failed(new Park(`no handler for the message type ${JSON.stringify(typeOf(messages[0]).slice(0, 200))}`))];
-    const results = await inCall(messages, this.#log, () => handler.run(messages));
+    const results = await inCall(messages, this.#log, async () => {
+      const handled = await handler.run(messages);
+      warnOfSkippedRetries(messages, handled);
+      return handled;
+    });
     if (this.#hooks.cleanup.length > 0) await this.#log.runHooks("afterMessage", this.#hooks.cleanup);
     return results;
   }

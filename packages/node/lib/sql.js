@@ -4,7 +4,7 @@
 const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
-const { guardTransaction } = require("./commits");
+const { guardTransaction, watchRecord } = require("./commits");
 const { callAdd, callOnce, firstPlaceOnMySQL, notesPlacesOnMySQL } = require("./mysql");
 const { placeOf, warnOfTwoPlaces } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
@@ -151,7 +151,11 @@ async function recordAndCompare(client, schema, consumer, id, place) {
 async function once(transaction, consumer, message, { schema = "holdfast" } = {}) {
   const id = inboxId(message);
   const place = placeOf(message);
-  const isNew = await write(transaction, (client) => recordAndCompare(client, schema, consumer, id, place));
+  const isNew = await write(transaction, async (client) => {
+    const answer = await recordAndCompare(client, schema, consumer, id, place);
+    if (answer === true && client.driver) watchRecord(client.driver, message);
+    return answer;
+  });
   // Taking an answer that we cannot read for a duplicate would lose the message.
   if (typeof isNew !== "boolean") throw new TypeError("query must resolve to rows as objects, as in node-postgres");
   return isNew;

@@ -1,0 +1,74 @@
+"use strict";
+// If a message fails after its record in the inbox was committed, once takes its retry for a duplicate, and its work is lost.
+// A batch does that easily: it catches one message's error inside its transaction, and commits for the others.
+// This only warns, because many handlers do further work after their commit on purpose.
+
+const { ReceivedMessage } = require("./message");
+const { currentCall } = require("./places");
+
+/** @import { Result } from "../index" */
+
+const savepointStatement = /^\s*(SAVEPOINT|RELEASE|ROLLBACK)\s+(?:WORK\s+|TRANSACTION\s+)?(?:TO\s+)?(?:SAVEPOINT\s+)?["`]?([^\s"`;]+)/i;
+
+/**
+ * Has each message whose record is committed. For a bare id it has the handler's call, because the message is unknown.
+ * @type {WeakSet<object>}
+ */
+const committed = new WeakSet();
+
+/** The new records of one transaction. A rollback to a savepoint takes the later ones back. */
+class UncommittedRecords {
+  /** @type {object[]} the message or the call of each, oldest first */
+  #owners = [];
+  /** @type {{ name: string, recordsBefore: number }[]} */
+  #savepoints = [];
+
+  /** @param {unknown} message or an id */
+  add(message) {
+    const owner = message instanceof ReceivedMessage ? message : currentCall();
+    if (owner) this.#owners.push(owner);
+  }
+
+  /**
+   * Takes a statement of the transaction that has succeeded.
+   * @type {(sql: unknown, isCommit: boolean) => void}
+   */
+  follow(sql, isCommit) {
+    if (isCommit) this.#owners.forEach((owner) => committed.add(owner));
+    const match = typeof sql === "string" && savepointStatement.exec(sql);
+    if (match) this.#followSavepoint(match[1].toUpperCase(), match[2].toLowerCase());
+  }
+
+  /** @type {(verb: string, name: string) => void} */
+  #followSavepoint(verb, name) {
+    // We watch a transaction only from its first write on. So an unknown savepoint is older than all that we know.
+    const position = this.#savepoints.findLastIndex((savepoint) => savepoint.name === name);
+    if (verb === "SAVEPOINT") {
+      this.#savepoints.push({ name, recordsBefore: this.#owners.length });
+    } else if (verb === "RELEASE") {
+      this.#savepoints.splice(Math.max(position, 0));
+    } else {
+      this.#owners.splice(this.#savepoints[position]?.recordsBefore ?? 0);
+      this.#savepoints.splice(position + 1);
+    }
+  }
+}
+
+/**
+ * Runs inside the handler's call, once that has its results.
+ * @type {(messages: ReceivedMessage[], results: Result[]) => void}
+ */
+function warnOfSkippedRetries(messages, results) {
+  const call = currentCall();
+  if (!call) return;
+  const failed = messages.filter((_, i) => !["done", "discard"].includes(results[i].verdict));
+  const bareIdHasFailed = committed.has(call) && failed.length === messages.length; // it may be that of any message of a batch
+  for (const message of failed.filter((message) => bareIdHasFailed || committed.has(message))) {
+    call.log.warn(
+      `message ${JSON.stringify(message.id)} of ${message.queue} has failed after its record in the inbox was committed, so once will skip its retry. ` +
+        "Do all its work before that commit: in a batch, give each message its own transaction or savepoint",
+    );
+  }
+}
+
+module.exports = { UncommittedRecords, warnOfSkippedRetries };

@@ -127,7 +127,8 @@ type ConsumerConfig struct {
 	//
 	// A pattern matches the whole original routing key: * is any run of characters, and
 	// ? is one. "queue:NAME" matches all messages of a queue. Kafka, SQS and Pub/Sub have no
-	// routing keys, so [NewConsumer] requires that form there.
+	// routing keys, so [NewConsumer] requires that form there. NAME may be any name that the broker accepts for
+	// the queue. If only a wildcard matches another name than Queue, a message is parked, but hidden.
 	SensitiveKeys []string
 
 	// Observer gets every event. If it is nil, warnings, errors and the first failure of each cause go to

@@ -140,6 +140,10 @@ func (c *Consumer) runSession(ctx context.Context, cancelHandlers context.Cancel
 	if c.cfg.Concurrency > 1 && c.cfg.OrderBy == nil && !c.cfg.StrictOrder { // only a new session restores an order
 		sub.OnOverdue = c.onOverdue
 	}
+	var err error
+	if s.secretSpelling, err = c.matchSecretSpelling(ctx); err != nil {
+		return wait.AfterFailedOpen(err), err
+	}
 	session, err := c.broker.Open(ctx, sub)
 	if err != nil {
 		return wait.AfterFailedOpen(err), err

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/consumer/condition"
 	"github.com/holdfast-mq/holdfast/internal/consumer/decide"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 )
 
 const (
@@ -30,6 +31,8 @@ type consumerSession struct {
 	singleActive singleActiveRules
 	policy       *decide.Policy  // the consumer's policy, fitted to the broker's own limit
 	stopCtx      context.Context // ends when the session should start no more work
+
+	secretSpelling secretnames.Match // zero unless SensitiveKeys covers the queue by another spelling
 
 	// failed carries the consumer's first reason to give up the session. Any goroutine may send, and monitor receives.
 	failed chan error

@@ -72,7 +72,7 @@ func (s *consumerSession) newJob(delivery broker.Delivery) *job {
 func (s *consumerSession) factsOf(m *Message, known *broker.Facts) decide.Facts {
 	f := decide.NewFacts(m, known, &s.caps, time.Now)
 	f.Ordered = f.Ordered || s.consumer.cfg.OrderBy != nil
-	f.Secret = s.consumer.isSecret(m)
+	f.Secret = s.isSecret(m)
 	_, f.Partitioned = s.driver.(optional.Member)
 	_, f.Schedules = s.driver.(optional.Scheduler)
 	return f

@@ -1,11 +1,13 @@
 package holdfast
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/consumer/errortext"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -15,20 +17,48 @@ func (c ConsumerConfig) secretRule(b broker.Broker) (sensitive.Rule, error) {
 	switch {
 	case err != nil:
 		return rule, fmt.Errorf("consumer: SensitiveKeys: %w", err)
-	case !rule.On() || rule.Covers(c.Queue) || rule.CoversPart(c.Queue):
+	case secretnames.MayCover(rule, b, c.Queue): // Only the broker can tell, so each session asks it.
 		return rule, nil
-	case !rule.HasKeys():
-		return rule, errors.New("consumer: SensitiveKeys names only other queues, so it would protect nothing")
-	case sensitive.Keyless(b):
-		return rule, fmt.Errorf("consumer: SensitiveKeys: %w", sensitive.ErrKeyless)
 	}
-	return rule, nil
+	return rule, checkRuleProtects(rule, b, c.Queue)
+}
+
+// checkRuleProtects refuses a rule that matches neither this spelling of the queue nor any routing key.
+func checkRuleProtects(rule sensitive.Rule, b broker.Broker, queue string) error {
+	switch {
+	case !rule.On() || rule.Covers(queue) || rule.CoversPart(queue):
+		return nil
+	case !rule.HasKeys():
+		return errors.New("consumer: SensitiveKeys names only other queues, so it would protect nothing")
+	case sensitive.Keyless(b):
+		return fmt.Errorf("consumer: SensitiveKeys: %w", sensitive.ErrKeyless)
+	}
+	return nil
+}
+
+// matchSecretSpelling asks the broker whether SensitiveKeys spells the consumer's queue in another way. While the name
+// cannot be looked up, it fails, so that no secret is handled like an ordinary message.
+func (c *Consumer) matchSecretSpelling(ctx context.Context) (secretnames.Match, error) {
+	if c.secrets.Covers(c.cfg.Queue) {
+		return secretnames.Match{}, nil
+	}
+	match, err := secretnames.New(c.secrets, c.broker).Match(ctx, broker.Origin{Queue: c.cfg.Queue})
+	if err != nil || match.Spelling != "" {
+		return match, err
+	}
+	if err := checkRuleProtects(c.secrets, c.broker, c.cfg.Queue); err != nil {
+		return match, fmt.Errorf("%w: %w", broker.ErrConfig, err)
+	}
+	return match, nil
 }
 
 // applySecretRule discards a secret message that would be parked. It comes after the brake, so
 // that a bad deploy cannot discard a whole queue.
 func (j *job) applySecretRule() {
 	s := j.session
+	if j.facts.Secret && !s.mayDiscardAsSecret(j.delivery.Message()) {
+		return
+	}
 	j.decision = j.decision.DiscardSecret(&j.facts)
 	if j.decision.Fate == broker.FatePark && s.consumer.secrets.Unchecked(j.delivery.Message().Origin) && j.refusals == 0 {
 		ev := j.newEvent(EventWarning, 0, nil)
@@ -37,8 +67,14 @@ func (j *job) applySecretRule() {
 	}
 }
 
-func (c *Consumer) isSecret(m *Message) bool {
-	return c.secrets.On() && (c.secrets.Covers(c.cfg.Queue) || c.secrets.Match(m.Origin, m.Headers))
+func (s *consumerSession) isSecret(m *Message) bool {
+	return s.secretSpelling.Spelling != "" || s.mayDiscardAsSecret(m)
+}
+
+// mayDiscardAsSecret is false if only a wildcard matches another spelling of the queue. Such a message is parked, but hidden.
+func (s *consumerSession) mayDiscardAsSecret(m *Message) bool {
+	c := s.consumer
+	return c.secrets.On() && (s.secretSpelling.Exact || c.secrets.Covers(c.cfg.Queue) || c.secrets.Match(m.Origin, m.Headers))
 }
 
 var errSecret = errors.New(sensitive.HiddenError)

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/expiry"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // streamDrained lets the command scan the stored messages of a queue as it scans a broker.
@@ -41,10 +42,12 @@ func streamDrained(rc *requestContext) (rawResponse, error) {
 	}), err
 }
 
-// transferOf keeps only the routes among a driver's own data. The rest may repeat hidden headers.
+// transferOf keeps only the routes and the sign of a secret among a driver's own data. The rest may repeat hidden headers.
 func transferOf(number int64, m broker.Stored, hidden []string) envelope.Transfer {
+	spelling := sensitive.HiddenAs(&m)
 	m.Native = dlqformat.WithBoundQueues(expiry.WithRoute(nil, expiry.Route(m.Native)), dlqformat.BoundQueues(m.Native))
-	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: envelope.Append(nil, &m), Body: m.Message.Body, Hidden: hidden}
+	head := envelope.Append(nil, sensitive.HideAs(&m, spelling))
+	return envelope.Transfer{Number: number, Broker: m.Message.Broker, Envelope: head, Body: m.Message.Body, Hidden: hidden}
 }
 
 // fetchOriginal never answers with masks, because the command sends the message to a service.

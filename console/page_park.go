@@ -116,7 +116,7 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 	secrets, err := sensitive.Parse(status.Policy.SensitiveKeys)
 	p.Gate = moves.New(moves.Config{Move: queues.Move{Accepted: accepted}, Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules, Secrets: secrets})
 	p.Show = func(m *broker.Stored) *broker.Stored {
-		if moves.IsSecret(secrets, m) {
+		if moves.IsSecret(p.Gate.Secrets, m) {
 			return masked.Entirely(m).Stored()
 		}
 		return withoutHidden(&status, m).Stored()

@@ -14,9 +14,12 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -184,14 +187,14 @@ func (p *queuePoller) isNewEnd(plan *failures.Plan) bool {
 func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queueStatus) {
 	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout)
 	defer cancel()
-	errorLine := p.errorLines(ctx)
+	loadStatus := sync.OnceValues(func() (failures.Status, error) { return p.store.Status(ctx) })
 	var polls sync.WaitGroup
 	var mu sync.Mutex
 	seen := map[queueKey]queueStatus{}
 	for _, b := range p.brokers {
 		semaphore := make(chan struct{}, 4)
 		sources := b.sources()
-		holds := p.newHoldPoll(&b, errorLine)
+		holds := p.newHoldPoll(&b, errorLines(ctx, loadStatus, b.Driver))
 		for _, name := range p.queuesToPoll(b.Name, sources, failing) {
 			polls.Go(func() {
 				semaphore <- struct{}{}
@@ -218,12 +221,15 @@ func (p *queuePoller) poll(failing map[queueKey]bool, reusable map[queueKey]queu
 }
 
 // errorLines asks for the store's rules only if a message is held. Without them it gives no error.
-func (p *queuePoller) errorLines(ctx context.Context) func(*broker.Stored) string {
-	loadStatus := sync.OnceValues(func() (failures.Status, error) { return p.store.Status(ctx) })
+func errorLines(ctx context.Context, loadStatus func() (failures.Status, error), driver any) func(*broker.Stored) string {
 	return func(m *broker.Stored) string {
 		status, err := loadStatus()
 		if err != nil {
 			return ""
+		}
+		secrets, err := sensitive.Parse(status.Policy.SensitiveKeys)
+		if err != nil || moves.RuleCovers(secretnames.Widen(ctx, secrets, driver), m) {
+			return sensitive.HiddenError
 		}
 		return withoutHidden(&status, m).Line(triage.Failure(m))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
@@ -73,6 +74,7 @@ func (s heldSearch) judge(r *parsedMessage, b *namedBin, rules redact.Rules) (re
 // holdRead finds the messages of a replay in one hold.
 type holdRead struct {
 	db      database
+	driver  holdDriver
 	request Request
 	source  Source
 	hold    string
@@ -89,7 +91,7 @@ type holdRead struct {
 
 func (s *planScheduler) readHold(ctx context.Context, request holdRequest, in Source) holdAnswer {
 	driver := s.brokers[in.Broker].unwrapped().(holdDriver) // it offers no other broker
-	r := &holdRead{db: s.db, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
+	r := &holdRead{db: s.db, driver: driver, request: request.Request, source: in, hold: driver.HoldPlace(in.Queue), wantsExamples: request.WantsExamples}
 	r.begin()
 	found, err := contents.HoldsOf(driver).Read(ctx, queues.FailureQueue{Name: r.hold, Role: queues.RoleHold, Sources: []string{in.Queue}}, contents.HoldQuery{
 		Begin: r.begin,
@@ -147,7 +149,8 @@ func (r *holdRead) flush(ctx context.Context) {
 	r.batchBytes = 0
 	var c heldChooser
 	err := r.db.write(ctx, "grouping held messages", func(t *tx) (err error) {
-		c = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), gate: moves.New(moves.Config{Secrets: secretRule(t)})}
+		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
+		c = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), gate: moves.New(moves.Config{Secrets: secrets})}
 		if c.search, err = newHeldSearch(t, r.request.Filter); err != nil {
 			return err
 		}

@@ -55,7 +55,7 @@ func (s *Store) Intake(ctx context.Context, brokerName, queue string) (Intake, e
 // those that it may have. If you call it again after an error, set Redelivered: the commit may have succeeded. It
 // drops, counts and logs messages that match [Policy].SensitiveKeys. It waits up to ten seconds for PostgreSQL's standbys.
 func (in Intake) Keep(ctx context.Context, messages []*broker.Stored) error {
-	batch, err := in.keep(ctx, messages)
+	batch, err := in.keep(ctx, messages, nil)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,8 @@ func arrivalTime(t *tx, seq int64) int64 {
 	return queryValue[int64](t, `SELECT arrived_at FROM {messages} WHERE seq = $1`, seq)
 }
 
-func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (batch committedBatch, err error) {
+// keep asks driver, which may be nil, for the other spellings of queues.
+func (in Intake) keep(ctx context.Context, messages []*broker.Stored, driver any) (batch committedBatch, err error) {
 	batch.primary = in.db.Standbys.Primary()
 	incoming := make([]incomingMessage, len(messages))
 	var scratch []byte
@@ -100,10 +101,17 @@ func (in Intake) keep(ctx context.Context, messages []*broker.Stored) (batch com
 		scratch = envelope.Append(scratch[:0], m)
 		incoming[i] = newIncomingMessage(m, slices.Clone(scratch))
 	}
+	judgedBy, err := in.matchSpellings(ctx, incoming, driver)
+	if err != nil {
+		return batch, err
+	}
 	var secrets secretReport
 	err = in.db.writeWithLock(ctx, failuredb.LockArrivals, "storing messages", func(t *tx) error {
 		if in.findQueueID(t) != in.queueID { // the number may now mean another queue, on another broker
 			return errorf(store.ErrSchema, "the failure store was restored or created again while this server ran: restart holdfast serve")
+		}
+		if judgedBy != nil && !slices.Equal(judgedBy.SensitiveKeys, loadPolicy(t).SensitiveKeys) {
+			return errorf(ErrConflict, "sensitive_keys has just changed")
 		}
 		incoming, report := dropSecrets(t, incoming)
 		secrets = report
@@ -192,6 +200,9 @@ type incomingMessage struct {
 	dedupKey int64
 
 	overtaken bool
+
+	// inSecretQueue is true if sensitive_keys names its queue by another spelling.
+	inSecretQueue bool
 }
 
 func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
@@ -200,7 +211,8 @@ func newIncomingMessage(m *broker.Stored, envelope []byte) incomingMessage {
 	h.Write(m.Message.Body)
 	h.Write([]byte(m.Ref))
 	digest := h.Sum(nil)[:16]
-	return incomingMessage{m, envelope, string(digest), triage.FailedAt(m).Unix()<<31 | int64(binary.BigEndian.Uint32(digest)>>1), false}
+	dedupKey := triage.FailedAt(m).Unix()<<31 | int64(binary.BigEndian.Uint32(digest)>>1)
+	return incomingMessage{Stored: m, envelope: envelope, digest: string(digest), dedupKey: dedupKey}
 }
 
 var messageColumns = []string{"seq", "arrived_at", "mark", "place", "weight", "twice", "digest", "envelope", "body"}
@@ -254,6 +266,7 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 		m.Message.Broker = brokerName
 		all = append(all, m)
 	})
+	unhideUnmatched(t, all)
 	return all
 }
 

@@ -94,7 +94,7 @@ func (d *queueDrainer) storeDurably(ctx context.Context, messages []*broker.Stor
 }
 
 func (d *queueDrainer) storeOnce(ctx context.Context, messages []*broker.Stored) (committedBatch, error) {
-	batch, err := d.keep(ctx, messages)
+	batch, err := d.keep(ctx, messages, d.broker.Driver)
 	if err == nil {
 		d.lastStored = batch.last
 		d.turns.stored(batch.last)

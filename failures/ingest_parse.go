@@ -167,7 +167,7 @@ func parseMessages(messages []storedMessage) []*parsedMessage {
 	all := make([]*parsedMessage, len(messages))
 	readings := map[string]*fingerprint.Reading{}
 	for i, m := range messages {
-		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}), errorText: triage.Failure(m.Stored), failedAt: m.arrivedAt}
+		r := &parsedMessage{storedMessage: m, entry: triage.NewEntry(m.Stored, triage.Detail{NoGroup: true}), errorText: failureToGroup(m.Stored), failedAt: m.arrivedAt}
 		r.reading = readings[r.errorText]
 		if r.reading == nil {
 			r.reading = fingerprint.Read(r.errorText)

@@ -1,10 +1,14 @@
 package failures
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
+	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/store"
@@ -46,6 +50,61 @@ func secretRule(t *tx) sensitive.Rule {
 	return rule
 }
 
+// matchSpellings finds the arrivals whose queue the rule spells differently, as shop/orders for SQS's shop-orders. That
+// can take a request to the broker, so it comes before the transaction. It fails while a name cannot be looked up, and
+// the batch then stays on the broker. It returns the policy that it has applied, or nil if queues have only one name.
+func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage, driver any) (policy *Policy, err error) {
+	if !secretnames.HasSpellings(driver) {
+		return nil, nil
+	}
+	var rule sensitive.Rule
+	err = in.db.read(ctx, "reading sensitive_keys", func(t *tx) error {
+		policy = new(loadPolicy(t))
+		rule = secretRule(t)
+		return nil
+	})
+	if err != nil || len(rule.QueuePatterns()) == 0 {
+		return policy, err
+	}
+	matcher := secretnames.New(rule, driver)
+	for i, a := range incoming {
+		if moves.RuleCovers(rule, a.Stored) {
+			continue
+		}
+		match, err := matcher.Match(ctx, broker.Origin{Queue: a.Queue}, a.Message.Origin, triage.Origin(a.Stored))
+		if err != nil {
+			return nil, err
+		}
+		incoming[i].inSecretQueue = match.Exact
+		if match.Spelling != "" { // The digest stays, so that a copy is recognised under any rule.
+			incoming[i].envelope = envelope.Append(nil, sensitive.HideAs(a.Stored, match.Spelling))
+		}
+	}
+	return policy, nil
+}
+
+// unhideUnmatched makes ordinary messages of those that were stored as hidden, once the rule no longer matches them.
+func unhideUnmatched(t *tx, messages []storedMessage) {
+	rule := sync.OnceValue(func() sensitive.Rule { return secretRule(t) })
+	for i, m := range messages {
+		spelling := sensitive.HiddenAs(m.Stored)
+		if spelling == "" || t.rescuing {
+			continue
+		}
+		if !rule().Covers(spelling) && !moves.RuleCovers(rule(), m.Stored) {
+			messages[i].Stored = sensitive.HideAs(m.Stored, "")
+		}
+	}
+}
+
+// failureToGroup keeps the error of a hidden message out of titles and the search index.
+func failureToGroup(m *broker.Stored) string {
+	if sensitive.HiddenAs(m) != "" {
+		return sensitive.HiddenError
+	}
+	return triage.Failure(m)
+}
+
 // secretReport records what the rule has done with one batch.
 type secretReport struct {
 	dropped   []*broker.Stored
@@ -59,7 +118,7 @@ func dropSecrets(t *tx, incoming []incomingMessage) (kept []incomingMessage, rep
 		return incoming, report
 	}
 	for _, a := range incoming {
-		if moves.RuleCovers(rule, a.Stored) { // a mark only hides a message, since a handler may have passed it on to another
+		if a.inSecretQueue || moves.RuleCovers(rule, a.Stored) { // a mark only hides a message, since a handler may have passed it on to another
 			report.dropped = append(report.dropped, a.Stored)
 			continue
 		}

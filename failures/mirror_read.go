@@ -15,8 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -198,6 +200,7 @@ type mirrorRead struct {
 	began  time.Time
 	unseen map[string][]int64 // the waiting copies that the scan has not met yet, by digest
 	batch  []incomingMessage
+	rule   sensitive.Rule // for secrets, with the broker's spellings
 
 	batchBytes, seen, secrets, unrecorded, hidden int
 
@@ -209,6 +212,7 @@ type mirrorRead struct {
 func (r *mirrorRead) begin(ctx context.Context, cost string) error {
 	return r.db.write(ctx, "listing copies", func(t *tx) error {
 		t.SaveSettingText(sideEffectKey(r.queueID), cost)
+		r.rule = secretnames.Widen(ctx, secretRule(t), r.driver)
 		if r.snapshot().ReadAt.IsZero() {
 			return nil
 		}
@@ -261,7 +265,16 @@ func (r *mirrorRead) skipUnrecorded() broker.Action {
 	return broker.Action{}
 }
 
+// dropSecretsByName takes the messages out of the batch whose queue the rule covers under another spelling. That can
+// take a request to the broker, so it comes before the transaction.
+func (r *mirrorRead) dropSecretsByName() {
+	size := len(r.batch)
+	r.batch = slices.DeleteFunc(r.batch, func(a incomingMessage) bool { return moves.IsSecret(r.rule, a.Stored) })
+	r.secrets += size - len(r.batch)
+}
+
 func (r *mirrorRead) flush(ctx context.Context) error {
+	r.dropSecretsByName()
 	err := r.db.writeWithLock(ctx, failuredb.LockArrivals, "copying messages", func(t *tx) error {
 		seq, rule := t.Counters[counterArrived], secretRule(t)
 		var rows []sqlArgs

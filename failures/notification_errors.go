@@ -9,11 +9,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
+	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -74,15 +77,17 @@ func (nt *notificationTexts) sampleErrors(ctx context.Context, e *incident.Entry
 		return nt.mirror.sampleErrors(ctx, e, newest)
 	}
 	var rules redact.Rules
+	var secrets sensitive.Rule
 	err := nt.db.read(ctx, "reading titles", func(t *tx) error {
 		rules = loadPolicy(t).Hide.rules()
+		secrets = secretRule(t)
 		if kind != incident.Held && len(e.DeadLetterQueues) == 0 {
 			sample = sampleStoredErrors(t, e, newest)
 		}
 		return nil
 	})
 	if err == nil && kind == incident.Held {
-		return nt.sampleHeldErrors(ctx, e.Sources[0], rules)
+		return nt.sampleHeldErrors(ctx, e.Sources[0], rules, secrets)
 	}
 	return sample
 }
@@ -117,7 +122,7 @@ func sampleStoredErrors(t *tx, e *incident.Entry, newest int64) (sample errorSam
 }
 
 // sampleHeldErrors reads a hold if that has no side effects. It names a postponed message's error only if none has failed.
-func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.Source, rules redact.Rules) (sample errorSample) {
+func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.Source, rules redact.Rules, secrets sensitive.Rule) (sample errorSample) {
 	b := nt.brokers[in.Broker]
 	if b == nil {
 		return sample
@@ -129,7 +134,11 @@ func (nt *notificationTexts) sampleHeldErrors(ctx context.Context, in incident.S
 	if !can {
 		return sample
 	}
+	secrets = secretnames.Widen(ctx, secrets, driver)
 	titleOf := func(m *broker.Stored) string {
+		if moves.IsSecret(secrets, m) {
+			return sensitive.HiddenError
+		}
 		return fingerprint.ShortTitle(plainTitle(sanitize(fingerprint.Of(masked.Of(rules, m).Failure()).Title, maxLine)))
 	}
 	hold := driver.HoldPlace(in.Queue)

@@ -60,3 +60,17 @@ func (s *Server) CheckWritesAt(ctx context.Context, now time.Time, err error) {
 func (s *Server) CheckWritesWhileOpeningAt(ctx context.Context, now time.Time) {
 	s.checkWrites(ctx, now)
 }
+
+// OpenKinds returns the kind that the stored incident of each queue has now.
+func (s *Store) OpenKinds(ctx context.Context) (map[string]string, error) {
+	kinds := map[string]string{}
+	err := s.db.read(ctx, "reading incidents", func(t *tx) error {
+		for _, e := range loadIncidents(t).Open {
+			if e.OfConsumer() {
+				kinds[e.Where()] = e.Kind
+			}
+		}
+		return nil
+	})
+	return kinds, err
+}

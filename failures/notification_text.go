@@ -7,8 +7,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -29,8 +33,10 @@ type notificationTexts struct {
 func (nt *notificationTexts) notifications(ctx context.Context, due []announcement) (all []Notification, titles map[string]string, err error) {
 	errs := make([]incident.MainError, len(due))
 	var failed []string
+	var secrets sensitive.Rule
 	err = nt.db.read(ctx, "reading titles", func(t *tx) error {
 		failed = describeFailed(t, due)
+		secrets = secretRule(t)
 		for i, a := range due {
 			if a.OfFailures {
 				continue
@@ -48,11 +54,53 @@ func (nt *notificationTexts) notifications(ctx context.Context, due []announceme
 	nt.addDeadLetterErrors(ctx, due, errs)
 	nt.addHeldErrors(ctx, due, errs)
 	titles = map[string]string{}
+	all = make([]Notification, len(due))
 	for i, a := range due {
-		all = append(all, nt.notification(a, errs[i], failed[i]))
+		all[i] = nt.notification(a, errs[i], failed[i])
 		titles[a.ID] = errs[i].Title
 	}
+	nt.adviseNoReplayOfSecrets(ctx, secrets, due, titles, all)
 	return all, titles, nil
+}
+
+// secretLookupTimeout is how long a digest waits to learn which of its queues are secret.
+const secretLookupTimeout = 3 * time.Second
+
+// adviseNoReplayOfSecrets corrects the texts of those notifications whose failed messages no replay would send.
+func (nt *notificationTexts) adviseNoReplayOfSecrets(ctx context.Context, rule sensitive.Rule, due []announcement, titles map[string]string, all []Notification) {
+	ctx, cancel := context.WithTimeout(ctx, secretLookupTimeout)
+	defer cancel()
+	for i, a := range due {
+		title := titles[a.ID]
+		hasSecretError := incident.IsSecretTitle(title) || title == "" && a.of.NamedOnlySecrets()
+		isSecret, mayBeSecret := nt.coversQueue(ctx, rule, a.of)
+		switch {
+		case hasSecretError, isSecret:
+			all[i].Text = incident.ForSecrets(all[i].Text)
+		case mayBeSecret, title == "" && rule.HasKeys():
+			all[i].Text = incident.ForSomeSecrets(all[i].Text)
+		}
+	}
+}
+
+// coversQueue reports whether the rule covers all failed messages of an incident, or may do so because a lookup has failed.
+func (nt *notificationTexts) coversQueue(ctx context.Context, rule sensitive.Rule, e *incident.Entry) (covers, mayCover bool) {
+	if len(e.Sources) != 1 {
+		return false, false
+	}
+	var origins []broker.Origin
+	for _, queue := range append([]string{e.Sources[0].Queue}, e.DeadLetterQueues...) {
+		if rule.Covers(queue) {
+			return true, false
+		}
+		origins = append(origins, broker.Origin{Queue: queue})
+	}
+	b := nt.brokers[e.Sources[0].Broker]
+	if b == nil {
+		return false, false
+	}
+	match, err := secretnames.New(rule, b.Driver).Match(ctx, origins...)
+	return match.Spelling != "", err != nil
 }
 
 // subject is the incident as this announcement is about it.

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // A queue's open alarm stands for the dead letters and held messages of the same bug. Those of another are announced,
@@ -98,13 +100,17 @@ func (e *Entry) isUncovered(kind string) bool {
 // Question asks for the main error of an incident's wave or hold.
 type Question struct {
 	Of   *Entry
-	Kind string // Untaken or Held
+	Kind string // Untaken, Held or Failing
 }
 
 // Questions returns what [List.Answer] needs to know, to tell whether an open alarm hides another bug.
 func (l *List) Questions(now time.Time) (all []Question) {
 	for _, e := range l.Entries() {
-		if l.Open[e.Key] != e || !e.OfConsumer() || !e.wasTold() || e.Muted || e.Snoozed {
+		if l.Open[e.Key] != e || !e.OfConsumer() || !e.wasTold() || e.Muted || e.Snoozed || e.awaitsFailingAlarm() {
+			continue
+		}
+		if e.FailingCheck == failingUnchecked {
+			all = append(all, Question{e, Failing})
 			continue
 		}
 		for _, kind := range []string{Untaken, Held} {
@@ -127,6 +133,10 @@ type MainError struct {
 func (l *List) Answer(q Question, found MainError, now time.Time) {
 	e := l.Open[q.Of.Key]
 	if e == nil || !e.FailuresOf(q.Kind).ReadAt.Equal(q.Of.FailuresOf(q.Kind).ReadAt) { // another server was faster
+		return
+	}
+	if q.Kind == Failing {
+		e.answerFailing(found, now)
 		return
 	}
 	f := e.FailuresOf(q.Kind)
@@ -166,6 +176,9 @@ func (e *Entry) NoteNamed(title string) {
 
 // errorID keeps the text out of the list, where an erasure would miss it.
 func errorID(title string) string {
+	if IsSecretTitle(title) {
+		title = sensitive.HiddenError
+	}
 	sum := sha256.Sum256([]byte(title))
 	return hex.EncodeToString(sum[:6])
 }

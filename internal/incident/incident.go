@@ -207,12 +207,14 @@ func (in Incident) endKind() string {
 }
 
 const (
-	caughtUp      = "The queue has caught up"
-	mayNeedReplay = ". Failed messages may still need a replay"
+	caughtUp          = "The queue has caught up"
+	mayNeedReplay     = ". Failed messages may still need a replay"
+	theyMayNeedReplay = ". Its failed messages may still need a replay"
+	theyNeedReplay    = ". Its failed messages still need a replay"
 )
 
 var endings = map[string]string{
-	Braked:         "The brake no longer holds up the queue. Its failed messages may still need a replay",
+	Braked:         "The brake no longer holds up the queue" + theyMayNeedReplay,
 	Stalled:        caughtUp,
 	Stuck:          caughtUp,
 	Failing:        "Most attempts no longer fail, and the queue has caught up" + mayNeedReplay,
@@ -236,7 +238,7 @@ func (in Incident) Ending() string {
 	}
 	if text, fixed := endings[in.Kind]; fixed {
 		if (text == caughtUp || in.Kind == Held) && in.Group != "" {
-			text += ". Its failed messages still need a replay"
+			text += theyNeedReplay
 		}
 		return text
 	}

@@ -78,6 +78,8 @@ type Entry struct {
 	Wave, Hold  FollowedFailures `json:",omitzero"`
 	NamedErrors []string         `json:",omitempty"`
 
+	FailingCheck failingCheck `json:",omitempty"` // set while most attempts fail, and only dead letters were announced
+
 	MayHaveLost bool `json:",omitempty"` // see [Verdict].MayLose
 	HasLost     bool `json:",omitempty"`
 

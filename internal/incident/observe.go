@@ -30,6 +30,7 @@ type Verdict struct {
 	MayLose   bool      // its broker deletes messages
 	LostAt    time.Time // its broker was last seen to have deleted unread messages
 
+	StandsStill bool   // messages wait too long, and none has left lately
 	MayBeNormal bool   // its alarm is about a wait, which a person could allow
 	Learnt      string // says how its last alarm has raised the max wait
 	Leftovers   Leftovers
@@ -155,6 +156,7 @@ func (o observer) raiseConsumer(v Verdict) {
 		e.DueAt = o.now
 	}
 	e.followFailures(v)
+	e.followFailing(v)
 }
 
 func (e *Entry) wasTold() bool {
@@ -168,11 +170,11 @@ func (e *Entry) announcedKind() string {
 }
 
 // isNewsAfter is true for a reminder, for the end of a pause, and if work stops long after a mild alarm. An alarm about
-// failed messages has not told of a wait, or that most attempts fail.
+// failed messages has not told of a wait, or that most attempts fail with another error.
 func (v Verdict) isNewsAfter(e *Entry, now time.Time) bool {
 	earlier, ofMessages := e.announcedKind(), []string{Untaken, Held}
 	hasStopped := earlier == FallingBehind && v.Incident.StopsWork() && now.Sub(e.Since) > sameIncident
-	isOtherTrouble := slices.Contains(ofMessages, earlier) && !slices.Contains(ofMessages, v.Incident.Kind) && !v.Lingers
+	isOtherTrouble := slices.Contains(ofMessages, earlier) && !slices.Contains(ofMessages, v.Incident.Kind) && !v.Lingers && !v.mayRepeatDeadLetters(e)
 	return v.Due && (hasStopped || isOtherTrouble || earlier == Paused || !strings.HasSuffix(e.Event, v.Reminder))
 }
 

@@ -38,6 +38,7 @@ var mutations = slices.Concat(
 	inboxMutations,
 	serviceMutations,
 	failureStoreMutations,
+	serveMutations,
 	planMutations,
 	deliveryMutations,
 	postgresMutations,

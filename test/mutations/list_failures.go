@@ -261,8 +261,8 @@ var failureStoreMutations = []mutation{
 		name: "secret-drops-neighbours", part: store,
 		harm: "It drops the messages that follow a secret one in a batch.",
 		file: "failures/ingest_secrets.go",
-		from: "continue",
-		to:   "break",
+		from: "a.Stored)\n\t\t\tcontinue",
+		to:   "a.Stored)\n\t\t\tbreak",
 		pkg:  "test/failures", test: "TestSecrets_take_no_neighbour_with_them/sqlite",
 	},
 	{

@@ -35,8 +35,8 @@ const (
 		"^TestDeclare_starts_|^TestServer_without_topic_ids_|^TestTopics_that_would_delete_|^TestRebalance_takes_|^TestList_that_changes_|^TestTransactions_"
 	jetStreamLosses = "^TestNoLoss|^TestDrain_deletes_|^TestReplayTo|DeliveriesComeBackAtOnce$|^TestLossyStreams|^TestCopiesInFlight|^TestResume|^TestRetention$|" +
 		"^TestPublishIDs$|^TestForwarding_|^TestSourcesThatAreRefused$|^TestScanSource$|^TestOutletToAnInterestStream$|^TestFullStore$"
-	pubSubLosses = "^TestNoLoss|^TestPark_notices_|^TestPark_refuses_|^TestContract_park_|^TestContract_.*_filter|^TestReplay_to_|^TestOpen_refuses_|^TestForeign_hold_"
-	sqsLosses    = "^TestNoLoss|^TestAForeignHoldQueue|^TestAParkThatIsRefused"
+	pubSubLosses = "^TestNoLoss|^TestPark_notices_|^TestPark_refuses_|^TestContract_park_|^TestContract_.*_filter|^TestReplay_to_|^TestOpen_refuses_|^TestForeign_hold_|^TestSecretNames$"
+	sqsLosses    = "^TestNoLoss|^TestAForeignHoldQueue|^TestAParkThatIsRefused|^TestSecretNames$"
 )
 
 // holdLosses need RabbitMQ 4.2 too, so the part loss runs them.

@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"context"
 	"os"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
@@ -30,7 +32,7 @@ func (r hidingRules) with(hide failures.Hiding, secrets sensitive.Rule) hidingRu
 }
 
 func (r *hidingRules) isSecret(m *broker.Stored) bool {
-	return sensitive.IsMarked(m.Capture) || slices.ContainsFunc(r.secrets, func(rule sensitive.Rule) bool { return moves.RuleCovers(rule, m) })
+	return sensitive.IsHidden(m) || slices.ContainsFunc(r.secrets, func(rule sensitive.Rule) bool { return moves.RuleCovers(rule, m) })
 }
 
 func (r *hidingRules) mayBeSecret(m *broker.Stored) bool { return r.broken || r.isSecret(m) }
@@ -69,9 +71,28 @@ func (r *Runtime) UsePolicy(p failures.Policy) {
 	r.policy = p
 	if h := r.hiding; h != nil {
 		secrets, _ := sensitive.Parse(p.SensitiveKeys) // the store has checked them
-		h.all = h.configured.with(p.Hide, secrets)
+		h.configured = h.configured.widened(r.widen)
+		h.all = h.configured.with(p.Hide, secrets).widened(r.widen)
 		h.last = lastView{}
 	}
+}
+
+// hideSpellingsOf lets the rules for secrets cover each spelling of their queues on the command's broker.
+func (r *Runtime) hideSpellingsOf(ctx context.Context, b app.Broker) {
+	r.widen = func(rule sensitive.Rule) sensitive.Rule { return secretnames.Widen(ctx, rule, b) }
+	r.UsePolicy(r.policy)
+}
+
+// widened returns the same rules if widen is nil, as it is while the command has no broker.
+func (r hidingRules) widened(widen func(sensitive.Rule) sensitive.Rule) hidingRules {
+	if widen == nil {
+		return r
+	}
+	r.secrets = slices.Clone(r.secrets)
+	for i, rule := range r.secrets {
+		r.secrets[i] = widen(rule)
+	}
+	return r
 }
 
 func (r *Runtime) configuredHiding() (none hidingRules) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // The forms of output.
@@ -29,9 +30,10 @@ type Runtime struct {
 
 	ManagementURL string // of the command's --management, if it has one
 
-	hiding    *Hiding         // see [Runtime.Hiding]
-	policy    failures.Policy // see [Runtime.UsePolicy]
-	warnedURL string          // see [Runtime.WarnAboutURL]
+	hiding    *Hiding                             // see [Runtime.Hiding]
+	policy    failures.Policy                     // see [Runtime.UsePolicy]
+	widen     func(sensitive.Rule) sensitive.Rule // see [Runtime.hideSpellingsOf]; may be nil
+	warnedURL string                              // see [Runtime.WarnAboutURL]
 
 	notedFolder sync.Once // see [Runtime.NoteEmbeddedFolder]
 }
@@ -125,6 +127,7 @@ func (r *Runtime) withOpenBroker(ctx context.Context, cfg app.Config, do func(ap
 	if err != nil {
 		return err
 	}
+	r.hideSpellingsOf(ctx, b)
 	// What a command did is durable before it returns; an error of closing would
 	// only hide its result.
 	defer func() { _ = b.Close() }()

@@ -173,8 +173,15 @@ func (q *queueFlags) checkHandler(need func(ok bool, format string, args ...any)
 // checkLimits lets the library check its own limits. A consumer leaves its broker alone until it runs.
 func (q *queueFlags) checkLimits() error {
 	cfg := q.config(func(context.Context, *holdfast.Message) (*holdfast.Reply, error) { return nil, nil })
-	_, err := holdfast.NewConsumer(struct{ broker.Broker }{}, cfg)
+	_, err := holdfast.NewConsumer(unopenedBroker{}, cfg)
 	return err
+}
+
+// unopenedBroker stands for any broker. It may have several names for a queue, so that no check refuses one too early.
+type unopenedBroker struct{ broker.Broker }
+
+func (unopenedBroker) ResolveQueue(_ context.Context, queue string) (string, error) {
+	return queue, nil
 }
 
 func (q *queueFlags) checkURL() (err error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -20,6 +21,7 @@ func (f *replayFlags) runInStore(ctx context.Context, r *cmdutil.Runtime, b app.
 		if err != nil {
 			return fmt.Errorf("the store's sensitive_keys: %w", err)
 		}
+		secrets = secretnames.Widen(ctx, secrets, b)
 		o.Limit = max(o.Limit-planned, 0)
 		return f.run(ctx, r, b, queues, o, &storedPart{messages: planned, start: start, secrets: secrets})
 	}

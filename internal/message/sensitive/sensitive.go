@@ -19,7 +19,32 @@ const Refusal = "it matches sensitive_keys, so it is never sent again: discard i
 
 // Rule is a list of patterns. The zero value matches nothing.
 type Rule struct {
-	keys, queues []*regexp.Regexp
+	keys   []*regexp.Regexp
+	queues []QueuePattern
+
+	alsoCovers func(broker.Origin) bool // see [Rule.AlsoCovering]; may be nil
+}
+
+// QueuePattern is a pattern for the names of queues.
+type QueuePattern struct {
+	Text string // without "queue:"
+	re   *regexp.Regexp
+}
+
+// IsExact reports whether the pattern has no wildcard.
+func (p QueuePattern) IsExact() bool { return !strings.ContainsAny(p.Text, "*?") }
+
+// Matches compares the pattern with one spelling of a queue.
+func (p QueuePattern) Matches(name string) bool { return p.re.MatchString(name) }
+
+// QueuePatterns returns the patterns for queues. The result is read-only.
+func (r Rule) QueuePatterns() []QueuePattern { return r.queues }
+
+// AlsoCovering returns a rule that also covers each queue for which covers is true. It lets a caller that has a broker
+// add the other spellings of queues.
+func (r Rule) AlsoCovering(covers func(broker.Origin) bool) Rule {
+	r.alsoCovers = covers
+	return r
 }
 
 // Parse reads patterns for a routing key or, after "queue:", for a queue. Its errors quote no pattern.
@@ -32,7 +57,7 @@ func Parse(patterns []string) (Rule, error) {
 		case err != nil:
 			return Rule{}, fmt.Errorf("pattern %d %w", i+1, err)
 		case isQueue || glob == "*":
-			r.queues = append(r.queues, re)
+			r.queues = append(r.queues, QueuePattern{glob, re})
 		default:
 			r.keys = append(r.keys, re)
 		}
@@ -76,7 +101,12 @@ func Check(patterns []string, driver any) error {
 func (r Rule) HasKeys() bool { return len(r.keys) > 0 }
 
 // Covers reports whether all messages of a queue are secret.
-func (r Rule) Covers(queue string) bool { return matchAny(r.queues, queue) }
+func (r Rule) Covers(queue string) bool { return r.coversQueue(broker.Origin{Queue: queue}) }
+
+func (r Rule) coversQueue(from broker.Origin) bool {
+	matches := slices.ContainsFunc(r.queues, func(p QueuePattern) bool { return p.Matches(from.Queue) })
+	return matches || r.alsoCovers != nil && r.alsoCovers(from)
+}
 
 // CoversPart reports whether queue is a list or a pattern of Kafka's topics, and one of those may be secret.
 func (r Rule) CoversPart(queue string) bool {
@@ -95,7 +125,7 @@ func (r Rule) coversTopic(from broker.Origin) bool {
 
 // Match reports whether a message with this origin and these headers is secret.
 func (r Rule) Match(from broker.Origin, headers map[string]any) bool {
-	return r.Covers(from.Queue) || r.coversTopic(from) || slices.ContainsFunc(keysOf(from, headers), func(v any) bool {
+	return r.coversQueue(from) || r.coversTopic(from) || slices.ContainsFunc(keysOf(from, headers), func(v any) bool {
 		key, _ := v.(string)
 		return matchAny(r.keys, key)
 	})

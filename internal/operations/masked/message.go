@@ -1,5 +1,5 @@
 // Package masked makes the one view of a stored message that people get: hidden values and credentials are gone from
-// its body and headers, and from each error that quotes them. A message that its consumer has marked as secret is hidden whole.
+// its body and headers, and from each error that quotes them. A message that is marked as secret is hidden whole.
 package masked
 
 import (
@@ -38,7 +38,7 @@ type Message struct {
 
 // Of masks a message for people. The errors of an edited one may also quote its other versions.
 func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
-	if sensitive.IsMarked(stored.Capture) {
+	if sensitive.IsHidden(stored) {
 		return Entirely(stored)
 	}
 	m, changed := read(rules, stored, versions)
@@ -51,7 +51,7 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 // ByRules leaves the credentials that stand within texts, such as the password of a URL. It is for searches and exports:
 // a message must not get another group, fall out of a filter or become unfit for an import because of what its error says.
 func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
-	if sensitive.IsMarked(stored.Capture) {
+	if sensitive.IsHidden(stored) {
 		return Entirely(stored)
 	}
 	m, changed := read(rules, stored, versions)

@@ -55,9 +55,9 @@ func letterOf(m *broker.Stored) dlqformat.DeadLetter {
 	}
 }
 
-// IsSecret reports whether the rule covers m, or the rule of the consumer that has copied it.
+// IsSecret reports whether the rule covers m, or that of the consumer or the server that has copied it.
 func IsSecret(rule sensitive.Rule, m *broker.Stored) bool {
-	return sensitive.IsMarked(m.Capture) || RuleCovers(rule, m)
+	return sensitive.IsHidden(m) || RuleCovers(rule, m)
 }
 
 // RuleCovers reports whether the rule covers m, by its queue or by any origin that it shows.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -92,6 +93,7 @@ func (e *RefusedError) Error() string { return e.Text() }
 
 // New returns a gate that has asked the broker nothing yet.
 func New(c Config) *Gate {
+	c.Secrets = secretnames.Widen(context.Background(), c.Secrets, c.Driver) // Each lookup has a timeout.
 	g := &Gate{Config: c, began: time.Now(), targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
 	g.gone = map[string]bool{"": true}
 	g.room = queues.Room{Driver: c.Driver, DryRun: c.DryRun, Predicts: c.DryRun}

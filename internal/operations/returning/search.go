@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
@@ -218,6 +220,7 @@ func (s *search) obstacle(source *Source, cost readcost.Cost) string {
 
 func (s *search) browse(ctx context.Context, source *Source, state, name string, depth broker.Depth) error {
 	view := &maskedView{Sifter: source.Driver, query: &s.query, brokerName: source.Broker}
+	view.secrets = secretnames.Widen(ctx, s.secrets, source.Driver)
 	options := triage.ListOptions{Select: triage.Selection{Filter: s.ofMessages}, Look: maxRead, Window: triage.WindowOf(depth)}
 	outcome, err := triage.List(ctx, view, triage.Place{Queue: name}, options, func(m *broker.Stored) error {
 		s.add(Match{
@@ -258,6 +261,7 @@ type maskedView struct {
 	broker.Sifter
 	query      *query
 	brokerName string
+	secrets    sensitive.Rule // with the broker's spellings
 
 	seen, withheld int
 	errorLine      func() string // of the latest message
@@ -270,7 +274,7 @@ func (v *maskedView) Sift(
 	return v.Sifter.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		v.seen++
 		m.Message.Broker = v.brokerName // another broker's registry would give hidden fields other names
-		if moves.IsSecret(v.query.secrets, m) {
+		if moves.IsSecret(v.secrets, m) {
 			v.withheld++
 			return broker.Action{Verb: broker.VerbKeep}, nil
 		}

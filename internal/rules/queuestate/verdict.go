@@ -34,6 +34,7 @@ func (q *Queue) Judge(brakes incident.Brakes, now time.Time) (Status, incident.V
 	v.MayLose = deletion != "" || j.vanished().due
 	v.LostAt = q.Track.Waits.LostAt
 	v.MayBeNormal = s.Acceptable && f.mayBeNormal && deletion == ""
+	v.StandsStill = !v.Busy && s.Wait() >= j.limit
 	v.Learnt = j.learnt()
 	v.Leftovers = j.leftovers(f)
 	s.Advice = v.Incident.Remedy()

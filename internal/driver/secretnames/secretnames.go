@@ -1,0 +1,202 @@
+// Package secretnames applies the queue patterns of sensitive_keys to the other spellings of a queue.
+//
+// A rule says queue:shop/orders, as the program does, but on SQS the failed messages say shop-orders. Only the broker
+// can tell whether those are one queue. So this package first guesses from the text which spellings could be meant, and
+// then has [resolve.Queue] confirm each. A queue that resembles no pattern costs no request.
+package secretnames
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
+)
+
+// lookupTimeout bounds one question to the broker.
+const lookupTimeout = 10 * time.Second
+
+// Match says how a rule covers a queue. It is zero if the rule does not.
+type Match struct {
+	// Spelling is the name of the queue that the rule matches.
+	Spelling string
+
+	// Exact is true if the rule names this very queue. Only then may its messages be deleted. A wildcard may reach
+	// further than its author knew, so the messages that it matches by another spelling are only hidden.
+	Exact bool
+}
+
+// Matcher applies a rule on one broker. It remembers each answer, also a failure, so make a new one for each piece of
+// work. It is safe for concurrent use.
+type Matcher struct {
+	patterns []sensitive.QueuePattern
+	driver   any
+
+	mu      sync.Mutex
+	answers map[string]answer // by the name that was looked up
+}
+
+type answer struct {
+	queue string
+	err   error
+}
+
+// New needs the driver itself, because a wrapper may hide its optional interfaces. The driver may be nil.
+func New(rule sensitive.Rule, driver any) *Matcher {
+	m := &Matcher{driver: driver, answers: map[string]answer{}}
+	if HasSpellings(driver) {
+		m.patterns = rule.QueuePatterns()
+	}
+	return m
+}
+
+// HasSpellings reports whether a driver accepts several names for one queue.
+func HasSpellings(driver any) bool {
+	_, looksUp := driver.(resolve.Driver)
+	_, renames := driver.(broker.QueueNamer)
+	return looksUp || renames
+}
+
+// Widen returns a rule that also covers the other spellings on this broker, and a queue whose name could not be looked
+// up. Use it to hide and to refuse, but never to delete. It asks the broker when it is applied, as long as ctx lasts.
+func Widen(ctx context.Context, rule sensitive.Rule, driver any) sensitive.Rule {
+	m := New(rule, driver)
+	if len(m.patterns) == 0 {
+		return rule
+	}
+	return rule.AlsoCovering(func(from broker.Origin) bool {
+		match, err := m.Match(ctx, from)
+		return err != nil || match != Match{}
+	})
+}
+
+// MayCover reports whether the broker could find that the rule covers a queue. It does not ask the broker.
+func MayCover(rule sensitive.Rule, driver any, queue string) bool {
+	_, looksUp := driver.(resolve.Driver)
+	return looksUp && slices.ContainsFunc(rule.QueuePatterns(), func(p sensitive.QueuePattern) bool {
+		return len(candidates(p, broker.Origin{Queue: queue})) > 0 || matchesAnyAddress(p, queue)
+	})
+}
+
+// Match returns the strongest match with the queue of any of the origins. An error means that a name could not be
+// looked up, so that their messages may be secret.
+func (m *Matcher) Match(ctx context.Context, origins ...broker.Origin) (strongest Match, failure error) {
+	for _, from := range origins {
+		for _, p := range m.patterns {
+			match, err := m.matchPattern(ctx, p, from)
+			switch {
+			case match.Exact:
+				return match, nil
+			case err != nil:
+				failure = err
+			case match.Spelling != "":
+				strongest = match
+			}
+		}
+	}
+	return strongest, failure
+}
+
+func (m *Matcher) matchPattern(ctx context.Context, p sensitive.QueuePattern, from broker.Origin) (Match, error) {
+	if from.Queue == "" {
+		return Match{}, nil
+	}
+	if sensitive.Keyless(m.driver) && matchesAnyAddress(p, from.Queue) {
+		return Match{Spelling: p.Text}, nil
+	}
+	for _, spelling := range candidates(p, from) {
+		isSame, err := m.isSameQueue(ctx, spelling, from.Queue)
+		switch {
+		case isSame:
+			return Match{Spelling: spelling, Exact: p.IsExact()}, nil
+		case errors.Is(err, broker.ErrConfig) && lastPart(spelling) == spelling: // Several queues have this short name.
+			return Match{Spelling: spelling}, nil
+		case err != nil && !errors.Is(err, broker.ErrConfig) && !errors.Is(err, broker.ErrMismatch):
+			return Match{}, fmt.Errorf("looking up whether sensitive_keys means the queue %.200s: %w", from.Queue, err)
+		}
+	}
+	return Match{}, nil
+}
+
+// isSameQueue resolves both names, because a consumer or a setting may spell the queue in any way too.
+func (m *Matcher) isSameQueue(ctx context.Context, spelling, queue string) (bool, error) {
+	meant, err := m.resolve(ctx, spelling)
+	if err != nil || meant == queue {
+		return err == nil, err
+	}
+	resolved, err := m.resolve(ctx, queue)
+	return err == nil && meant == resolved, err
+}
+
+func (m *Matcher) resolve(ctx context.Context, name string) (string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	a, known := m.answers[name]
+	if !known {
+		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		defer cancel()
+		a.queue, a.err = resolve.Queue(ctx, m.driver, name)
+		m.answers[name] = a
+	}
+	return a.queue, a.err
+}
+
+// candidates returns the names that a pattern matches, and that some broker could take for the origin's queue.
+func candidates(p sensitive.QueuePattern, from broker.Origin) []string {
+	if p.IsExact() {
+		if shortName(p.Text) == shortName(from.Queue) || sqsName(p.Text) == sqsName(from.Queue) {
+			return []string{p.Text}
+		}
+		return nil
+	}
+	name := lastPart(from.Queue)
+	all := []string{name, strings.ReplaceAll(name, "_", "."), sqsName(from.Queue)}
+	for i, r := range name { // On SQS, any one of the dashes may stand for a slash.
+		if r == '-' {
+			all = append(all, name[:i]+"/"+name[i+1:])
+		}
+	}
+	if from.Exchange != "" { // Pub/Sub accepts TOPIC/SUBSCRIPTION.
+		all = append(all, from.Exchange+"/"+name)
+	}
+	prefix := strings.TrimSuffix(p.Text, lastPart(p.Text))
+	if !hasWildcard(prefix) && (isAddress(prefix) || from.Exchange == "") {
+		all = append(all, prefix+name, prefix+sqsName(from.Queue))
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), func(spelling string) bool { return !p.Matches(spelling) })
+}
+
+// matchesAnyAddress is for a pattern such as arn:aws:sqs:*:*:invites. No name can be built from it for the broker to
+// confirm, so only its last part is compared.
+func matchesAnyAddress(p sensitive.QueuePattern, queue string) bool {
+	prefix := strings.TrimSuffix(p.Text, lastPart(p.Text))
+	return isAddress(prefix) && hasWildcard(prefix) && (p.Matches(prefix+lastPart(queue)) || p.Matches(prefix+sqsName(queue)))
+}
+
+// isAddress reports whether a name begins like an ARN, a URL or the full name of a Pub/Sub subscription.
+func isAddress(name string) bool {
+	return strings.HasPrefix(name, "arn:") || strings.Contains(name, "://") || strings.HasPrefix(name, "projects/")
+}
+
+func hasWildcard(text string) bool { return strings.ContainsAny(text, "*?") }
+
+// lastPart is a name without its topic, stream, project or account.
+func lastPart(name string) string { return name[strings.LastIndexAny(name, "/:")+1:] }
+
+// shortName also ignores that the embedded broker replaces the dots in a name.
+func shortName(name string) string { return strings.ReplaceAll(lastPart(name), ".", "_") }
+
+// sqsName is the name that SQS would have for a queue.
+func sqsName(name string) string {
+	if isAddress(name) {
+		return lastPart(name)
+	}
+	return strings.Replace(name, "/", "-", 1)
+}

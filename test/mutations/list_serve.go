@@ -1,0 +1,77 @@
+package main
+
+// serveMutations expose or delete secrets, or leave people without an alarm.
+var serveMutations = []mutation{
+	{
+		name: "secret-by-another-name-is-stored", part: store,
+		harm: "Serve stores the messages of a queue that sensitive_keys names as the program does.",
+		file: "failures/ingest_secrets.go",
+		from: "a.inSecretQueue || ",
+		to:   "",
+		pkg:  "console", test: "TestSecrets_are_dropped_and_their_hold_is_hidden_under_each_name",
+	},
+	{
+		name: "wildcard-deletes-by-another-name", part: store,
+		harm: "Serve deletes messages that a wildcard matches only by another name of their queue.",
+		file: "failures/ingest_secrets.go",
+		from: "inSecretQueue = match.Exact",
+		to:   `inSecretQueue = match.Spelling != ""`,
+		pkg:  "console", test: "TestSecrets_that_a_wildcard_matches_by_another_name_are_only_hidden",
+	},
+	{
+		name: "secret-is-stored-without-a-lookup", part: store,
+		harm: "Serve stores secrets while it cannot look up the name of their queue.",
+		file: "failures/ingest_secrets.go",
+		from: "return nil, err\n",
+		to:   "continue\n",
+		pkg:  "console", test: "TestSecrets_stay_on_the_broker_while_their_name_cannot_be_looked_up",
+	},
+	{
+		name: "held-secret-error-on-pages", part: store,
+		harm: "Pages and the API show the error of a held secret, which quotes its body.",
+		file: "console/queue_poller.go",
+		from: "return sensitive.HiddenError",
+		to:   "_ = sensitive.HiddenError",
+		pkg:  "console", test: "TestSecrets_are_dropped_and_their_hold_is_hidden_under_each_name",
+	},
+	{
+		name: "held-secret-error-in-alarm", part: store,
+		harm: "An alarm has the error of a held secret, which quotes its body.",
+		file: "failures/notification_errors.go",
+		from: "return sensitive.HiddenError",
+		to:   "_ = sensitive.HiddenError",
+		pkg:  "failures", test: "TestAlarm_about_held_secrets_has_no_error_and_advises_no_replay",
+	},
+	{
+		name: "consumer-discards-by-a-wildcard", part: consumer,
+		harm: "A consumer discards messages that a wildcard matches only by another name of its queue.",
+		file: "secrets.go",
+		from: "s.secretSpelling.Exact || ",
+		to:   `s.secretSpelling.Spelling != "" || `,
+		pkg:  "test/consumer", test: "TestSecretsAreKnownByEachNameOfTheirQueue",
+	},
+	{
+		name: "silent-without-writes", part: store,
+		harm: "A serve that cannot write sends no alarm.",
+		file: "failures/server_write_alarm.go",
+		from: "s.writeAlarm.outage.Observe(err, now)",
+		to:   "s.writeAlarm.outage.Observe(nil, now)",
+		pkg:  "failures", test: "TestWriteAlarm_comes_once_after_a_minute_with_its_cause_and_its_over",
+	},
+	{
+		name: "all-clear-without-writes", part: store,
+		harm: "The console says that no queue needs attention while serve cannot write.",
+		file: "console/request.go",
+		from: "rc.outage = c.writeOutage()",
+		to:   "",
+		pkg:  "console", test: "TestNoPageGivesAnAllClearWhileServeCannotWrite",
+	},
+	{
+		name: "known-error-hides-a-hang", part: store,
+		harm: "After an alarm about dead letters, nobody hears that the failing consumer has stopped.",
+		file: "internal/incident/failing.go",
+		from: " || v.StandsStill",
+		to:   "",
+		pkg:  "failures", test: "TestIncident_of_dead_letters_is_not_announced_again_as_failing_with_the_same_error",
+	},
+}

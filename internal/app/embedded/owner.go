@@ -74,6 +74,36 @@ func (p ownerProcess) silenceError() error {
 	return p.errorf("does not answer: if it is paused, as by Ctrl-Z or a debugger, resume it or end it")
 }
 
+// elsewhereError names no process, because the owner's id means another process here, or none.
+func (p ownerProcess) elsewhereError() error {
+	text := fmt.Sprintf("the embedded broker on %s cannot be reached at %s, so it seems to run in another container or on another machine: "+
+		"run this command there, or give all programs a NATS server", p.dir, p.owner.URL)
+	return &OwnerError{PID: p.owner.PID, text: text}
+}
+
+// refusals notices an owner that keeps its lock, but whose address leads nowhere. It listens on the loopback interface
+// of another network, then. An owner that is paused still accepts connections, and one that ends frees the lock.
+type refusals struct {
+	token string
+	since time.Time
+}
+
+// refusalsAfter outlasts the moment in which a process that was killed has lost its listener, but not yet its lock.
+const refusalsAfter = 3 * time.Second
+
+// add takes the error of a connection to an owner, and reports whether that owner has refused all for long.
+func (r *refusals) add(owner lockOwner, err error) (hasLasted bool) {
+	switch {
+	case os.IsTimeout(err):
+		*r = refusals{}
+	case r.since.IsZero() || r.token != owner.Token:
+		*r = refusals{owner.Token, time.Now()}
+	default:
+		return time.Since(r.since) >= refusalsAfter
+	}
+	return false
+}
+
 func (p ownerProcess) errorf(format string, args ...any) error {
 	return &OwnerError{PID: p.owner.PID, text: p.String() + ", " + fmt.Sprintf(format, args...)}
 }

@@ -1,31 +1,32 @@
 package embedded
 
 import (
-	"encoding/json"
+	"context"
 	"errors"
 	"net"
-	"os"
-	"path/filepath"
+	"strings"
 	"testing"
-
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"time"
 )
 
-// A client may only say that its connection is closed, and a kill leaves the lock file as it was.
-func TestOwner_that_was_killed_is_named(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+// An owner in another container has the lock of the folder, but nothing listens at its address here.
+func TestShare_says_that_the_owner_is_in_another_container(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", anyLoopbackPort)
+	must(t, err)
+	dir := t.TempDir()
+	lock, err := lockDir(dir)
+	must(t, err)
+	defer func() { must(t, lock.release()) }()
+	must(t, lock.writeOwner(lockOwner{URL: "nats://" + listener.Addr().String(), Token: "s3cret"}))
+	must(t, listener.Close())
+
+	_, err = Share(t.Context(), dir, Options{Wait: time.Minute})
+	if err == nil || errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("it has waited to the end: %v", err)
 	}
-	p := ownerProcess{dir: t.TempDir(), owner: lockOwner{PID: 4711, URL: "nats://" + listener.Addr().String(), Token: "token"}}
-	content, err := json.Marshal(p.owner)
-	if err := errors.Join(err, os.WriteFile(filepath.Join(p.dir, lockName), content, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(p.Explain(optional.Unspecific), listener.Close()); err != nil {
-		t.Errorf("while it runs: %v", err)
-	}
-	if ended, is := errors.AsType[*OwnerError](p.Explain(optional.Unspecific)); !is || !ended.Ended || ended.PID != 4711 {
-		t.Errorf("after its end: %v", ended)
+	text := err.Error()
+	if !strings.Contains(text, "another container") || strings.Contains(text, "paused") || strings.Contains(text, "s3cret") {
+		t.Error(text)
 	}
 }

@@ -103,6 +103,7 @@ func (s *Shared) ServerProcess() optional.ServerProcess { return s.process.Load(
 func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.options.wait())
 	defer cancel()
+	var refused refusals
 	for {
 		s.server, err = Start(s.dir, s.options)
 		if err == nil {
@@ -118,6 +119,9 @@ func (s *Shared) dialOrStart(ctx context.Context) (conn net.Conn, err error) {
 			s.options.SyncAlways = s.options.SyncAlways || s.owner.SyncAlways // its successor keeps the promise
 			if conn, err = new(net.Dialer).DialContext(ctx, "tcp", strings.TrimPrefix(inUse.URL, "nats://")); err == nil {
 				return conn, nil
+			}
+			if ctx.Err() == nil && refused.add(s.owner, err) {
+				return nil, fmt.Errorf("embedded: %w", ownerProcess{dir: s.dir, owner: s.owner}.elsewhereError())
 			}
 		}
 		if !wait.Sleep(ctx, ownerPoll) {

@@ -38,7 +38,7 @@ func findWaitingFailures(f *Facts) (found []Finding) {
 			}
 			severity, summary := Warning, fmt.Sprintf("%s here for a person", countWaiting(q.Messages, "failed message"))
 			if role == RoleStrays {
-				summary = countWaiting(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone"
+				summary = countWaiting(q.Messages, "message") + " here that could not return from a delay, since their queue or its binding was gone, or the broker has restarted"
 			}
 			if since, known := f.waitingSince(q); known {
 				how := ", the oldest for "

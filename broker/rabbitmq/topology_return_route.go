@@ -78,8 +78,8 @@ func (r *returnRoute) repair(ctx context.Context) error {
 		}
 	}
 	s.notify(broker.Notice{Kind: broker.NoticeWarning, Text: fmt.Sprintf(
-		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q; "+
-			"queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
+		"queue %q has messages that could not return to their queue (%d), because it was deleted or lost its binding to exchange %q, "+
+			"or the broker has restarted; queue %q is bound now, and holdfast replay with --from brings back those that belong to it",
 		s.names.Strays(), unrouted, s.returnPath.exchange(), s.sub.Queue)})
 	return nil
 }

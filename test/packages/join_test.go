@@ -13,7 +13,7 @@ import (
 // golang uses a Python project only for its command.
 var golang = language{name: "go", extension: ".go", command: python.command}
 
-// An edit is a change that a reader makes to the joined samples. It is a pattern and its replacement for each language.
+// An edit is a change that a reader makes to the joined samples. It has a pattern and its replacement for each language that it changes.
 type edit map[language][2]string
 
 var (
@@ -30,15 +30,30 @@ var (
 		python: {`(once\(session, "\w+"), message\)`, `$1, event_id(order, message))`},
 		node:   {`(once\(db, "\w+"), message\)`, `$1, eventId(order, message))`},
 	}
+
+	// oneName and idsWithoutType are the mistakes that the pages warn of.
+	oneName = edit{
+		golang: {`Handle\("loyalty"`, `Handle("billing"`},
+		python: {`once\(session, "loyalty"`, `once(session, "billing"`},
+		node:   {`once\(db, "loyalty"`, `once(db, "billing"`},
+	}
+	idsWithoutType = edit{
+		python: {`(once\(session, "\w+"), message\)`, `$1, str(order.id))`},
+		node:   {`(once\(db, "\w+"), message\)`, `$1, String(order.id))`},
+	}
 )
 
 func (e edit) apply(t *testing.T, l language, program string) string {
 	t.Helper()
-	pattern := regexp.MustCompile(e[l][0])
+	change, applies := e[l]
+	if !applies {
+		return program
+	}
+	pattern := regexp.MustCompile(change[0])
 	if !pattern.MatchString(program) {
 		t.Fatalf("the samples have no %s", pattern)
 	}
-	return pattern.ReplaceAllString(program, e[l][1])
+	return pattern.ReplaceAllString(program, change[1])
 }
 
 var (

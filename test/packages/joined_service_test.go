@@ -215,6 +215,18 @@ func (s *joinedService) finish(duplicates int) {
 	if strings.Contains(s.output(), "holdfast: parked") {
 		s.t.Error("the service has parked a message")
 	}
+	if warnings := s.warningsOfTwoPlaces(); len(warnings) > 0 {
+		s.t.Errorf("the inbox warns without a reason: %q", warnings)
+	}
+}
+
+func (s *joinedService) warningsOfTwoPlaces() (warnings []string) {
+	for line := range strings.Lines(s.output()) {
+		if strings.Contains(line, "one id has come from two places") {
+			warnings = append(warnings, line)
+		}
+	}
+	return warnings
 }
 
 func inEachLanguage(t *testing.T, test func(*testing.T, *project)) {
@@ -317,5 +329,35 @@ func TestJoinedSamples_take_ids_from_the_body(t *testing.T) {
 		s.place(31, 40)
 		s.refund(31, 40)
 		s.finish(20)
+	})
+}
+
+// The refunds come first and reach only one inbox, so each record has a known place. Each order then arrives with another
+// type in billing, and from another queue in loyalty. In Go, it is the producer that leaves the type out of the id.
+func TestJoinedSamples_warn_of_one_name_and_one_id(t *testing.T) {
+	inEachLanguage(t, func(t *testing.T, p *project) {
+		s := startJoinedService(t, p, oneName, idsWithoutType)
+		s.idOf = func(_ string, order int) string { return fmt.Sprint(order) }
+		s.refund(1, 10)
+		s.judge(0)
+		s.send(s.placed, 1, 10)
+		s.judge(20)
+		s.program.stop()
+
+		warnings := s.warningsOfTwoPlaces()
+		var ofQueues int
+		for _, warning := range warnings {
+			if strings.Contains(warning, s.loyalty) {
+				ofQueues++
+			}
+			for _, name := range []string{s.billing, s.refunded, s.placed} {
+				if !strings.Contains(warning, name) {
+					t.Errorf("this warning does not name %s: %s", name, warning)
+				}
+			}
+		}
+		if len(warnings) != 2 || ofQueues != 1 {
+			t.Errorf("want one warning for the two queues, and one for the two types: %q", warnings)
+		}
 	})
 }

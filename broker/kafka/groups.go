@@ -70,6 +70,22 @@ func (b *Broker) Sources(ctx context.Context) (queues []string, err error) {
 	return queues, err
 }
 
+// ListsReading is for Holdfast's commands. It returns each */GROUP whose list or pattern includes a topic. If only a part
+// of the search fails, it returns queues and an error.
+func (b *Broker) ListsReading(ctx context.Context, topic string) (queues []string, err error) {
+	readers, err := b.cluster.allReaders(ctx)
+	for group, r := range readers {
+		sources := b.names.sourcesOf(group, r)
+		list := source{groupTopics, group}
+		readsItAlone := slices.Contains(sources, source{topic, group})
+		if slices.Contains(sources, list) && slices.Contains(r.topics(), topic) && !readsItAlone {
+			queues = append(queues, list.String())
+		}
+	}
+	slices.Sort(queues)
+	return queues, err
+}
+
 func (n names) sourcesOf(group string, r reader) (sources []source) {
 	topics := r.topics()
 	subscribed := slices.ContainsFunc(r.members, func(m memberInfo) bool { return len(m.topics) > 0 })

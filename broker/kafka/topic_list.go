@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 const (
@@ -36,7 +37,7 @@ func (s source) isPattern() bool { return strings.HasPrefix(s.topic, "^") }
 
 // several reports whether s is not one topic.
 func (s source) several() bool {
-	return s.topic == groupTopics || s.isPattern() || strings.Contains(s.topic, ",")
+	return s.topic == groupTopics || queuename.IsSeveralTopics(s.topic)
 }
 
 func (s source) wholeGroup() source { return source{groupTopics, s.group} }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -13,7 +14,7 @@ import (
 func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, gap string) {
 	const advice = "name them with --queue"
 	if len(c.Service.Queues) > 0 {
-		names, err := WithReaders(ctx, b, c.Service.Queues)
+		names, err := resolve.WithGroups(ctx, b, c.Service.Queues)
 		if err != nil {
 			return names, err.Error()
 		}

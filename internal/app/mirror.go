@@ -59,7 +59,7 @@ func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 	w.drainedSources = func() []string { return slices.Concat(w.failureSources().parking, w.failureSources().deadLettering) }
 	w.matches = s.served.watchesByPattern
 	if len(s.names) > 0 {
-		w.matches = func(queue string) bool { return slices.Contains(s.names, queue) }
+		w.matches = s.isNamed
 	}
 	if s.served.catalog(s.broker, DefaultTimeout).CostlyList {
 		w.holdPause = minCostlyScanInterval

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/topology"
 )
@@ -22,7 +22,8 @@ import (
 type mirrorSources struct {
 	served *ServedBroker
 	broker Broker
-	names  []string
+	names  []string                 // as they were typed
+	named  atomic.Pointer[[]string] // what the last search has resolved them to
 	latest atomic.Pointer[mirrorListing]
 }
 
@@ -78,7 +79,7 @@ func (s *mirrorSources) isCountedByPages(q queues.FailureQueue, found *mirrorLis
 func (s *mirrorSources) leaveOutArchives(ctx context.Context, catalog *queues.Catalog, l *queues.Listing) (archives []string) {
 	whole := queues.Listing{Queues: slices.Clone(l.Queues)}
 	l.Queues = slices.DeleteFunc(l.Queues, func(q queues.FailureQueue) bool {
-		if slices.Contains(s.names, q.Name) {
+		if s.isNamed(q.Name) {
 			return false
 		}
 		if whole.HasOnlyCopies(q) {
@@ -171,19 +172,64 @@ func (s *mirrorSources) list(ctx context.Context, catalog *queues.Catalog) (all 
 			return all, fmt.Errorf("%w\nname the queues instead, as in: holdfast console orders invoices.dlq", err)
 		}
 	}
-	for _, name := range s.names {
-		checked, err := optional.CheckedQueueName(ctx, s.broker, name)
+	var named []string
+	for _, typed := range s.names {
+		name, err := s.resolve(ctx, catalog, typed)
 		if err != nil {
 			return all, err
 		}
-		l, err := s.lookUp(ctx, catalog, checked)
+		l, err := s.lookUpName(ctx, catalog, name)
 		if err != nil {
-			return all, fmt.Errorf("%s: %w", name, err)
+			return all, explainMissing(ctx, catalog, typed, err)
 		}
 		all.Merge(l)
+		named = slices.Concat(named, []string{name.Queue}, name.Groups)
+	}
+	s.named.Store(&named)
+	return all, nil
+}
+
+// resolve leaves a topic as it is if the file of serve says that it has dead letters.
+func (s *mirrorSources) resolve(ctx context.Context, catalog *queues.Catalog, typed string) (resolve.Name, error) {
+	name, err := catalog.Resolve(ctx, typed)
+	if containsQueue(s.served.DeadLetters, typed) || containsQueue(s.served.Unchecked, typed) {
+		name.Groups = nil
+	}
+	return name, err
+}
+
+// isNamed reports whether the command line means a queue, in any spelling or by its topic.
+func (s *mirrorSources) isNamed(queue string) bool {
+	named := s.named.Load()
+	return named != nil && slices.Contains(*named, queue)
+}
+
+func explainMissing(ctx context.Context, catalog *queues.Catalog, typed string, err error) error {
+	if mistyped := catalog.Mistyped(ctx, typed, err); mistyped != nil {
+		return mistyped
+	}
+	return fmt.Errorf("%s: %w", typed, err)
+}
+
+// lookUpName takes a topic for its groups, and for the dead-letter queues that are named after it.
+func (s *mirrorSources) lookUpName(ctx context.Context, catalog *queues.Catalog, name resolve.Name) (all queues.Listing, err error) {
+	if len(name.Groups) == 0 {
+		return s.lookUp(ctx, catalog, name.Queue)
+	}
+	for _, group := range name.Groups {
+		l := catalog.Of(ctx, group)
+		catalog.Search(ctx, &l)
+		catalog.AddBlindSpots(ctx, &l)
+		all.Merge(l)
+	}
+	all.Merge(catalog.BesideGroups(ctx, name))
+	if len(all.Kept()) == 0 {
+		all.Gaps = append(all.Gaps, queues.Gap{Queue: name.Queue, Why: noFailureQueue})
 	}
 	return all, nil
 }
+
+const noFailureQueue = "no parked or dead-letter queue of it was found"
 
 func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, name string) (l queues.Listing, err error) {
 	place := topology.Namespace(s.served.Config.Namespace).Place(name)
@@ -199,9 +245,9 @@ func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, nam
 	catalog.Search(ctx, &l)
 	catalog.AddBlindSpots(ctx, &l)
 	if len(l.Kept()) == 0 {
-		l.Gaps = append(l.Gaps, queues.Gap{Queue: name, Why: "no parked or dead-letter queue of it was found"})
+		l.Gaps = append(l.Gaps, queues.Gap{Queue: name, Why: noFailureQueue})
 		q := catalog.Describe(ctx, name)
-		if q.Live != "" {
+		if q.Live != "" || catalog.IsGroupOfWork(ctx, name) {
 			return l, nil
 		}
 		l.Queues = append(l.Queues, q) // it may be one itself, which its messages will show

@@ -86,6 +86,30 @@ func (b *embeddedBroker) ResolveQueue(ctx context.Context, queue string) (string
 	return found + suffix, nil
 }
 
+// maxUnderscores bounds the spellings of a consumer, in whose name each underscore may have been typed as a dot.
+const maxUnderscores = 4
+
+// OtherSpellings implements [resolve.Speller].
+func (*embeddedBroker) OtherSpellings(_ context.Context, queue string) ([]string, error) {
+	_, consumer, isFull := strings.Cut(queue, "/")
+	if !isFull {
+		return nil, nil
+	}
+	words := strings.Split(consumer, "_")
+	if len(words) > maxUnderscores+1 {
+		return []string{consumer, strings.Join(words, ".")}, nil
+	}
+	names := words[:1]
+	for _, word := range words[1:] {
+		var longer []string
+		for _, name := range names {
+			longer = append(longer, name+"_"+word, name+"."+word)
+		}
+		names = longer
+	}
+	return names, nil
+}
+
 // cutOwnSuffix splits the name of one of Holdfast's queues, such as orders.parked. Any other name has no suffix.
 func cutOwnSuffix(queue string) (source, suffix string) {
 	if suffix := path.Ext(queue); slices.Contains(ownQueueSuffixes, suffix) {

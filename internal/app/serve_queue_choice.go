@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
@@ -238,10 +239,10 @@ func readsFailures(queue string) bool {
 
 // groupsOf is for a broker on which queues are named TOPIC/GROUP.
 func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string) []string {
-	if _, hasGroups := driver.(optional.SourceLister); !hasGroups || strings.Contains(topic, "/") {
+	if !resolve.HasTopics(driver) {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(c.current(ctx, driver)), func(queue string) bool { return !strings.HasPrefix(queue, topic+"/") })
+	return resolve.GroupsAmong(c.current(ctx, driver), topic)
 }
 
 // isConsumed is false for a queue whose messages seem meant to lie there. A work queue with a TTL looks like a delay

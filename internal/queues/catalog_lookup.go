@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
@@ -226,19 +227,14 @@ func (c *Catalog) addGapsOfGroups(ctx context.Context, l *Listing, listed []Fail
 	if c.Topology != nil || strings.Contains(l.Source, "/") {
 		return
 	}
-	ofTopic := func(source string) bool { return strings.HasPrefix(source, l.Source+"/") }
 	for _, q := range listed {
 		if q.Evidence != EvidenceOurs || l.has(q.Name) {
 			continue
 		}
-		sources := q.Sources
-		if len(sources) == 0 { // its name has a hash
-			s, err := c.sample(ctx, q, 1)
-			l.addGap(q.Name, err)
-			sources = slices.Collect(maps.Keys(s.sources))
-		}
-		if i := slices.IndexFunc(sources, ofTopic); i >= 0 && c.HasMessages(ctx, q.Name) {
-			l.addGap(q.Name, fmt.Errorf("it has messages of %s: name that queue", sources[i]))
+		sources, err := c.sourcesOfOwn(ctx, q)
+		l.addGap(q.Name, err)
+		if groups := resolve.GroupsAmong(sources, l.Source); len(groups) > 0 && c.HasMessages(ctx, q.Name) {
+			l.addGap(q.Name, fmt.Errorf("it has messages of %s: name that queue", groups[0]))
 		}
 	}
 }

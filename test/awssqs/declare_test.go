@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/test/firsthour"
 )
 
@@ -89,7 +89,7 @@ func declarations(t *testing.T, s *testEnv, retention string) {
 	if !errors.Is(opened, broker.ErrMismatch) || !errors.Is(published, broker.ErrMismatch) {
 		t.Errorf("somebody else's queue is used under another name: %v, %v", opened, published)
 	}
-	if name, err := optional.CheckedQueueName(t.Context(), b, q+"/theirs"); !errors.Is(err, broker.ErrMismatch) {
+	if name, err := resolve.Queue(t.Context(), b, q+"/theirs"); !errors.Is(err, broker.ErrMismatch) {
 		t.Errorf("a command would work on %q: %v", name, err)
 	}
 	if after := s.attributesOf(t, q+"-theirs"); !maps.Equal(before, after) {

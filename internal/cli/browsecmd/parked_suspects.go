@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
@@ -20,7 +20,7 @@ func (l *parkedListing) findSuspects(ctx context.Context) (found []parking.Repor
 	}
 	gate := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Flags.Management)})
 	parker := parking.Parker{Gate: gate, Show: l.WithoutHidden}
-	sources, err := app.WithReaders(ctx, b, l.queues)
+	sources, err := resolve.WithGroups(ctx, b, l.queues)
 	if err != nil {
 		l.Warnf("some groups may be blocked, and were not looked at: %v", err)
 	}

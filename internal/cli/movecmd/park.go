@@ -1,6 +1,7 @@
 package movecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/parking"
 )
 
@@ -70,18 +71,18 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 				return p.run(ctx, d.Holds.Parker(acceptRisks))
 			}
 			return place.WithQueues(ctx, r, new([]string), func(b app.Broker) error {
-				readers, _ := app.WithReaders(ctx, b, args[:1]) // without them, the driver says what a queue is
-				if len(readers) > 1 {
-					return cmdutil.Usagef("several groups read %s: name %s", args[0], render.Printable(textfmt.Or(readers)))
+				var err error
+				if p.request.Queue, err = queueToParkFrom(ctx, b, args[0]); err != nil {
+					return err
 				}
-				p.request.Queue = broker.QueueName(ctx, b, readers[0])
 				local, err := r.NewParker(b, &place.Flags.Management, acceptRisks)
 				if err != nil {
 					return err
 				}
 				local.Audit = place.Broker.Audit
 				p.hasStore = place.Broker.Store != nil
-				return p.run(ctx, local)
+				err = p.run(ctx, local)
+				return cmp.Or(place.Catalog.Mistyped(ctx, args[0], err), err)
 			})
 		},
 	}
@@ -285,4 +286,16 @@ func (p *parkRun) command(words string, ids ...string) string {
 		words += " --namespace " + textfmt.ShellWord(p.Namespace)
 	}
 	return "holdfast " + words + " " + textfmt.ShellOperands(append([]string{p.request.Queue}, ids...)...)
+}
+
+// queueToParkFrom lets a topic stand for its only group, unless that also reads other topics.
+func queueToParkFrom(ctx context.Context, b app.Broker, typed string) (string, error) {
+	name, err := resolve.Typed(ctx, b, typed)
+	switch {
+	case len(name.Groups) == 0:
+		return name.Queue, err
+	case len(name.Groups) > 1, resolve.IsTopicList(name.Groups[0]):
+		return "", queuesession.ChooseGroup(name)
+	}
+	return name.Groups[0], nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -66,7 +67,11 @@ func NewReplay(r *cmdutil.Runtime) *cobra.Command {
 			defer dlqformat.Use(dlqformat.Custom{Remove: f.removeHeaders})()
 			return f.location.WithQueues(cmd.Context(), r, &queues, func(b app.Broker) error {
 				o.Named = queues
-				o.Queue = broker.QueueName(cmd.Context(), b, o.Queue)
+				target, err := resolve.Typed(cmd.Context(), b, o.Queue)
+				if err != nil {
+					return err
+				}
+				o.Queue = target.Queue
 				f.location.NoteHiddenHolds(cmd.Context(), r)
 				if done, err := f.runInStore(cmd.Context(), r, b, queues, o); done {
 					return err

@@ -1,16 +1,17 @@
 package movecmd
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -49,11 +50,17 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 			}
 			defer cmdutil.CatchSIGPIPE()()
 			return f.place.WithReadSession(ctx, r, func(b app.Broker) error {
-				q = broker.QueueName(ctx, b, q)
-				if err := f.resumeOnBroker(ctx, r, b, q, selection); err != nil {
+				name, err := resolve.Typed(ctx, b, q)
+				if err != nil {
 					return err
 				}
-				noteObstacles(ctx, r, b, q)
+				if len(name.Groups) > 0 {
+					return queuesession.ChooseGroup(name)
+				}
+				if err := f.resumeOnBroker(ctx, r, b, name.Queue, selection); err != nil {
+					return cmp.Or(f.place.Catalog.Mistyped(ctx, q, err), err)
+				}
+				noteObstacles(ctx, r, b, name.Queue)
 				return f.place.Coverage.CheckComplete()
 			})
 		},

@@ -2,6 +2,7 @@ package queuecmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -46,21 +48,43 @@ func (f *queueFlags) orOnBroker(r *cmdutil.Runtime, inStore storeAction, onBroke
 func showOnBroker(ctx context.Context, r *cmdutil.Runtime, args []string) error {
 	at := queuesession.Location{Purpose: queuesession.Purpose{ReadsAll: true, OnlySummarizes: true}, Flags: queuesession.Flags{NoStore: true}}
 	name := args[0]
-	return at.WithQueues(ctx, r, &args, func(b app.Broker) error {
-		l := at.Named.Listings[0]
-		if l.Source == "" {
+	return at.WithQueues(ctx, r, &args, func(app.Broker) error {
+		if at.Named.Listings[0].Source == "" {
 			return cmdutil.Usagef("%s is a dead-letter queue: holdfast parked %s", name, textfmt.ShellOperands(name))
 		}
-		if l.IsFinal() {
-			l = at.Catalog.Of(ctx, l.Source)
+		listings := slices.Clone(at.Named.Listings)
+		if listings[0].IsFinal() {
+			listings[0] = at.Catalog.Of(ctx, listings[0].Source)
 		}
-		if _, err := broker.DescribeQueue(ctx, b, l.Source); err != nil && !cmdutil.IsAny(err, broker.ErrUnsupported) {
-			return fmt.Errorf("%s: %w", l.Source, err)
+		if len(listings) == 1 {
+			if err := checkExists(ctx, r, at.Catalog, listings[0].Source); err != nil {
+				return err
+			}
 		}
-		s := at.Summarize(ctx, l, nil)
-		defer noteGaps(r, l.Gaps)
-		return s.Print(r)
+		var read queues.Listing
+		for i, s := range at.SummarizeAll(ctx, listings, nil) {
+			read.Merge(listings[i])
+			if err := s.Print(r); err != nil {
+				return err
+			}
+		}
+		noteGaps(r, read.Gaps)
+		return nil
 	})
+}
+
+// checkExists only warns of a Kafka group that may be mistyped, because a new one has no offsets yet either.
+func checkExists(ctx context.Context, r *cmdutil.Runtime, c *queues.Catalog, queue string) error {
+	if _, err := broker.DescribeQueue(ctx, c.Driver, queue); err != nil && !errors.Is(err, broker.ErrUnsupported) {
+		return fmt.Errorf("%s: %w", queue, err)
+	}
+	if !queuesession.OnKafka(r) {
+		return nil
+	}
+	if similar := c.SimilarNames(ctx, queue); len(similar) > 0 {
+		r.Warnf("%v", &resolve.MistypedError{Name: queue, Similar: similar})
+	}
+	return nil
 }
 
 func listOnBroker(ctx context.Context, r *cmdutil.Runtime, _ []string) error {

@@ -2,42 +2,20 @@ package queuesession
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// queuesOfTopic returns the queues that somebody may have meant, if place is where a bare topic would park.
-func (f *Location) queuesOfTopic(ctx context.Context, place string) (meant []string) {
-	if f.Catalog == nil {
-		return nil
-	}
-	all, _ := f.Catalog.All(ctx) // it is only for a hint
-	for _, q := range all.Queues {
-		for _, queue := range q.Sources {
-			topic, _, _ := strings.Cut(queue, "/")
-			if name, _ := f.Broker.ParkedPlace(topic); name == place && q.Role == queues.RoleParked {
-				meant = append(meant, queue)
-			}
-		}
-	}
-	return meant
-}
-
-func (f *Location) missingHint(ctx context.Context, r *cmdutil.Runtime, place string, err error) string {
+func (f *Location) missingHint(r *cmdutil.Runtime, err error) string {
 	if !cmdutil.IsAny(err, broker.ErrMissing) {
 		return ""
 	}
 	if OnKafka(r) && f.Flags.From == "" {
-		if queues := f.queuesOfTopic(ctx, place); len(queues) > 0 {
-			return "\non Kafka a queue is TOPIC/GROUP: name " + strings.Join(queues, " or ")
-		}
 		return "\non Kafka a queue is TOPIC/GROUP. If you gave that, nothing was parked there yet, or see --namespace. Without a name, holdfast parked lists the queues"
 	}
 	if f.Flags.From != "" {
@@ -49,19 +27,25 @@ func (f *Location) missingHint(ctx context.Context, r *cmdutil.Runtime, place st
 	return "\nnothing was parked there yet, or it has another name: see --from, --shared and --namespace. Without a name, holdfast parked lists the queues"
 }
 
-// withSpellingHint adds to the error of a missing queue which names may have been meant.
-func (f *Location) withSpellingHint(ctx context.Context, err error, names []string) error {
-	if !errors.Is(err, broker.ErrMissing) {
+// explainMissing replaces the broker's error about a missing queue, if the name is a topic's or is mistyped.
+func (f *Location) explainMissing(ctx context.Context, err error, typed []string) error {
+	if !cmdutil.IsAny(err, broker.ErrMissing, broker.ErrConfig) {
 		return err
 	}
-	var meant []string
-	for _, name := range append([]string{f.Flags.From}, names...) {
-		for _, similar := range f.Catalog.SimilarNames(ctx, name) {
-			meant = append(meant, textfmt.ShellWord(similar))
+	for _, l := range f.Named.Listings {
+		if topic, isTopic := f.Named.topics[l.Source]; isTopic && len(l.Kept()) == 0 {
+			return ChooseGroup(topic)
 		}
 	}
-	if len(meant) == 0 {
-		return err
+	for _, name := range typed {
+		if mistyped := f.Catalog.Mistyped(ctx, name, err); mistyped != nil {
+			return mistyped
+		}
 	}
-	return fmt.Errorf("%w\ndid you mean %s?", err, textfmt.Or(meant))
+	return err
+}
+
+// ChooseGroup is the error of a command that works on one group, and was given a topic.
+func ChooseGroup(topic resolve.Name) error {
+	return cmdutil.Usagef("%s", render.Printable(topic.Choice()))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
-	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -26,39 +27,107 @@ type operands struct {
 	places   map[string]triage.Place        // where the command works, by name
 	chosen   map[string]queues.FailureQueue // the dead-letter queues among those, by queue
 	Others   []ListedQueue                  // the remaining failure queues
+	topics   map[string]resolve.Name        // the names that stand for groups
 	further  []Target                       // those of Others that a replay takes, too
 }
 
-// WithQueues is withBroker for a command whose operands name queues, or their dead-letter queues. A
-// dead-letter queue that stands alone is taken out of names, and works like --from.
+// WithQueues is withBroker for a command whose operands name queues, or their dead-letter queues. It resolves the names,
+// and in a command that only reads it replaces a topic by its groups. A dead-letter queue that stands alone is taken out
+// of names, and works like --from.
 func (f *Location) WithQueues(ctx context.Context, r *cmdutil.Runtime, names *[]string, do func(app.Broker) error) error {
+	return f.withOperands(ctx, r, names, math.MaxInt, do)
+}
+
+// WithQueue is WithQueues for one name, which becomes empty if it is that of a dead-letter queue. A topic with several
+// groups keeps its name, and a command that only reads finds the failure queues of all of them under it.
+func (f *Location) WithQueue(ctx context.Context, r *cmdutil.Runtime, name *string, do func(app.Broker) error) error {
+	names := []string{*name}
+	return f.withOperands(ctx, r, &names, 1, func(b app.Broker) error {
+		*name = strings.Join(names, "")
+		return do(b)
+	})
+}
+
+// withOperands replaces a topic only if it has at most maxGroups.
+func (f *Location) withOperands(ctx context.Context, r *cmdutil.Runtime, names *[]string, maxGroups int, do func(app.Broker) error) error {
 	return f.withBroker(ctx, r, func(b app.Broker) error {
-		f.Flags.From = broker.QueueName(ctx, b, f.Flags.From)
-		f.Named = operands{places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{}}
-		for i, name := range *names {
-			checked, err := optional.CheckedQueueName(ctx, b, name)
-			if err != nil {
-				return err
-			}
-			(*names)[i] = checked
+		typed := append([]string{f.Flags.From}, *names...)
+		f.Named = operands{places: map[string]triage.Place{}, chosen: map[string]queues.FailureQueue{}, topics: map[string]resolve.Name{}}
+		from, err := resolve.Typed(ctx, b, f.Flags.From)
+		if err != nil {
+			return err
+		}
+		f.Flags.From = from.Queue
+		if *names, err = f.resolveOperands(ctx, r, *names, maxGroups); err != nil {
+			return err
 		}
 		if f.Flags.From == "" {
 			if err := f.lookUpOperands(ctx, r, names); err != nil {
 				return err
 			}
+			f.addGapsOfTopics(ctx)
 		}
-		err := do(b)
-		return f.withSpellingHint(ctx, err, *names)
+		return f.explainMissing(ctx, do(b), typed)
 	})
 }
 
-// WithQueue is WithQueues for one name, which becomes empty if it is that of a dead-letter queue.
-func (f *Location) WithQueue(ctx context.Context, r *cmdutil.Runtime, name *string, do func(app.Broker) error) error {
-	names := []string{*name}
-	return f.WithQueues(ctx, r, &names, func(b app.Broker) error {
-		*name = strings.Join(names, "")
-		return do(b)
-	})
+func (f *Location) resolveOperands(ctx context.Context, r *cmdutil.Runtime, typed []string, maxGroups int) (names []string, err error) {
+	for _, operand := range typed {
+		name, err := f.Catalog.Resolve(ctx, operand)
+		if err != nil {
+			return nil, err
+		}
+		meant := []string{name.Queue}
+		if len(name.Groups) > 0 {
+			f.Named.topics[name.Queue] = name
+		}
+		standsForGroups := f.Purpose.ReadsAll && f.Flags.From == "" && len(name.Groups) > 0
+		if standsForGroups && len(name.Groups) <= maxGroups {
+			meant = name.Groups
+			noteTopicLists(r, name)
+		}
+		for _, queue := range meant {
+			if !slices.Contains(names, queue) {
+				names = append(names, queue)
+			}
+		}
+	}
+	return names, nil
+}
+
+func noteTopicLists(r *cmdutil.Runtime, topic resolve.Name) {
+	for _, group := range topic.Groups {
+		if resolve.IsTopicList(group) {
+			r.Notef("%s", partOfList(topic.Queue, group))
+		}
+	}
+}
+
+func partOfList(name, list string) string {
+	return fmt.Sprintf("%s is part of the queue %s, which has the failures of all the group's topics", name, textfmt.ShellWord(list))
+}
+
+// addGapsOfTopics names the dead letters of a topic that none of its groups has led to, so that they are not overlooked.
+func (f *Location) addGapsOfTopics(ctx context.Context) {
+	var read queues.Listing
+	for _, l := range f.Named.Listings {
+		read.Merge(l)
+	}
+	for _, topic := range f.Named.topics {
+		i := slices.IndexFunc(f.Named.Listings, func(l queues.Listing) bool { return slices.Contains(topic.Groups, l.Source) })
+		if i < 0 || !f.Purpose.ReadsAll {
+			continue
+		}
+		beside := f.Catalog.BesideGroups(ctx, topic)
+		for _, q := range beside.Queues {
+			isRead := slices.ContainsFunc(read.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
+			if !isRead && f.Catalog.HasMessages(ctx, q.Name) {
+				why := "it may have dead letters of " + topic.Queue + ": holdfast parked --from " + textfmt.ShellWord(q.Name)
+				beside.Gaps = append(beside.Gaps, queues.Gap{Queue: q.Name, Why: why})
+			}
+		}
+		f.Named.Listings[i].Merge(queues.Listing{Gaps: beside.Gaps})
+	}
 }
 
 func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names *[]string) error {
@@ -105,6 +174,11 @@ func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names
 // Any other would move the messages of topics that nobody has named.
 func (f *Location) listingOf(ctx context.Context, r *cmdutil.Runtime, name string) (queues.Listing, error) {
 	l := f.Catalog.Of(ctx, name)
+	if f.Purpose.ReadsAll {
+		for _, group := range f.Named.topics[name].Groups {
+			l.Merge(f.Catalog.Of(ctx, group))
+		}
+	}
 	if !OnKafka(r) || len(l.Kept()) > 0 {
 		return l, nil
 	}
@@ -116,7 +190,7 @@ func (f *Location) listingOf(ctx context.Context, r *cmdutil.Runtime, name strin
 	if len(l.Kept()) > 0 {
 		return l, nil
 	}
-	fact := fmt.Sprintf("%s is part of the queue %s, which has the failures of all the group's topics", name, textfmt.ShellWord(list))
+	fact := partOfList(name, list)
 	if !f.Purpose.ReadsAll {
 		return l, cmdutil.Usagef("%s: name that queue", fact)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -79,9 +79,9 @@ func (f *Location) IsOwnDeadLetterQueue(ctx context.Context, queue, source strin
 // hasOtherGroups reports whether several groups read the topic of source, or may.
 func (f *Location) hasOtherGroups(ctx context.Context, source string) bool {
 	topic, _, isGroup := strings.Cut(source, "/")
-	readers, err := app.WithReaders(ctx, f.Broker.Broker, []string{topic})
+	readers, err := resolve.Groups(ctx, f.Broker.Broker, topic)
 	if isGroup {
-		return err != nil || slices.ContainsFunc(readers, func(reader string) bool { return reader != source && reader != topic })
+		return err != nil || slices.ContainsFunc(readers, func(reader string) bool { return reader != source })
 	}
 	return err != nil || len(readers) > 1
 }

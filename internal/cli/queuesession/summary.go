@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/consumer/defaults"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
@@ -237,6 +237,6 @@ func (f *Location) HasNoFailureQueue(ctx context.Context, l queues.Listing) bool
 		return true
 	}
 	topic, _, _ := strings.Cut(l.Source, "/")
-	groups, _ := app.WithReaders(ctx, f.Broker.Broker, []string{topic}) // Kafka also counts for a misspelt group
+	groups, _ := resolve.Groups(ctx, f.Broker.Broker, topic) // Kafka also counts for a misspelt group
 	return slices.Contains(groups, l.Source)
 }

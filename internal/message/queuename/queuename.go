@@ -132,3 +132,8 @@ func Guesses(source string) (names []string) {
 func Overlap(a, b string) bool {
 	return a == b || strings.HasPrefix(a, b+"/") || strings.HasPrefix(b, a+"/")
 }
+
+// IsSeveralTopics reports whether the part of a Kafka queue before its slash is a list or a pattern of topics.
+func IsSeveralTopics(topics string) bool {
+	return strings.HasPrefix(topics, "^") || strings.Contains(topics, ",")
+}

@@ -1,0 +1,123 @@
+package resolve
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+// On Kafka a queue is TOPIC/GROUP, and on JetStream it is STREAM/CONSUMER, but people often know only the first half.
+// This file says "topic" and "group" for both brokers.
+
+// Name is what a typed name means on one broker.
+type Name struct {
+	// Queue is the resolved name. That of a topic is the topic.
+	Queue string
+
+	// Groups are the queues that read the topic, or none if the name is no topic. Whoever only reads takes them all.
+	// Whoever changes messages lets the person choose.
+	Groups []string
+
+	// Unlisted says why some groups may be missing.
+	Unlisted error
+}
+
+// Choice asks the person to name one of the groups of a topic.
+func (n Name) Choice() string {
+	var groups []string
+	for _, group := range n.Groups {
+		groups = append(groups, textfmt.ShellWord(group))
+	}
+	return textfmt.ShellWord(n.Queue) + " is a topic or a stream, and each of its readers has a queue of its own: name " + textfmt.Or(groups)
+}
+
+// Typed returns the queues that a person means by a name. A topic that is named like a dead-letter queue means its own
+// records, so it has no groups. The errors are those of [Queue].
+func Typed(ctx context.Context, driver any, name string) (Name, error) {
+	groups, unlisted := Groups(ctx, driver, name)
+	queue, err := Queue(ctx, driver, name)
+	switch {
+	case len(groups) == 0 && isDeniedAddress(name, err):
+		return Name{Queue: broker.QueueName(ctx, driver, name)}, nil
+	case len(groups) == 0:
+		return Name{Queue: queue, Unlisted: unlisted}, err
+	case queue != name && !slices.Contains(groups, queue):
+		// On the embedded broker, a stream and a consumer of another stream can have one name.
+		groups = append(groups, queue)
+	case queue != name && len(groups) == 1:
+		return Name{Queue: queue}, nil
+	}
+	return Name{Queue: name, Groups: groups, Unlisted: unlisted}, nil
+}
+
+// isDeniedAddress is true for the URL or the ARN of an SQS queue whose plain name this user may not look up. Unlike
+// shop/orders, such an address cannot lead to somebody else's messages, so a command can still work with it.
+func isDeniedAddress(name string, err error) bool {
+	return errors.Is(err, broker.ErrPermission) && strings.Contains(name, ":")
+}
+
+// HasTopics reports whether the queues of a driver are named TOPIC/GROUP, and can be listed.
+func HasTopics(driver any) bool {
+	_, lists := driver.(optional.SourceLister)
+	return lists
+}
+
+// listReader is a driver on which a group that reads a list of topics is one queue, */GROUP.
+type listReader interface {
+	ListsReading(ctx context.Context, topic string) ([]string, error)
+}
+
+// Groups returns the queues that read a topic, and none for any other name. It may return some with an error.
+func Groups(ctx context.Context, driver any, topic string) ([]string, error) {
+	lister, lists := driver.(optional.SourceLister)
+	if !lists || !mayBeWorkTopic(topic) {
+		return nil, nil
+	}
+	sources, err := lister.Sources(ctx)
+	groups := GroupsAmong(sources, topic)
+	reader, hasLists := driver.(listReader)
+	if !hasLists || !slices.ContainsFunc(sources, IsTopicList) {
+		return groups, err
+	}
+	topicLists, listErr := reader.ListsReading(ctx, topic)
+	return append(groups, topicLists...), errors.Join(err, listErr)
+}
+
+// MayBeTopic reports whether a name may stand for groups. It asks the broker nothing.
+func MayBeTopic(driver any, name string) bool { return HasTopics(driver) && mayBeWorkTopic(name) }
+
+func mayBeWorkTopic(name string) bool {
+	return name != "" && !strings.Contains(name, "/") && !queuename.ForFailures(name)
+}
+
+// GroupsAmong returns those of the queues that are named TOPIC/GROUP for this topic.
+func GroupsAmong(queues []string, topic string) (groups []string) {
+	for _, queue := range queues {
+		if of, _, isGroup := strings.Cut(queue, "/"); isGroup && of == topic {
+			groups = append(groups, queue)
+		}
+	}
+	return groups
+}
+
+// IsTopicList reports whether a queue is Kafka's */GROUP, which has the failures of all the topics that the group reads.
+func IsTopicList(queue string) bool { return strings.HasPrefix(queue, "*/") }
+
+// WithGroups replaces each topic among names by its groups. It may return names with an error.
+func WithGroups(ctx context.Context, driver any, names []string) (all []string, err error) {
+	for _, name := range names {
+		groups, unlisted := Groups(ctx, driver, name)
+		err = errors.Join(err, unlisted)
+		if len(groups) == 0 {
+			groups = []string{name}
+		}
+		all = append(all, groups...)
+	}
+	return all, err
+}

@@ -1,0 +1,108 @@
+package resolve
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+// A search of the failure store, a team and a grant cannot ask a broker what a name means. They run inside a database
+// transaction, or on a machine that has no login for the broker. So serve resolves the spellings of the queues that it
+// knows in advance, and keeps the answers in the store.
+
+// Speller is a driver that can list the spellings of a queue.
+type Speller interface {
+	// OtherSpellings returns names that may also mean the queue with this resolved name. It may return some with an error.
+	OtherSpellings(ctx context.Context, queue string) ([]string, error)
+}
+
+// Spellings returns the resolved name for name, and the other names that [Queue] resolves to it. It may return some
+// with an error.
+func Spellings(ctx context.Context, driver Speller, name string) (queue string, others []string, err error) {
+	queue, err = Queue(ctx, driver, name)
+	if err != nil {
+		return name, nil, err
+	}
+	if queue != name {
+		others = append(others, name)
+	}
+	candidates, err := driver.OtherSpellings(ctx, queue)
+	for _, candidate := range candidates {
+		resolved, lookupErr := Queue(ctx, driver, candidate)
+		switch {
+		case lookupErr != nil && !IsRefusal(lookupErr):
+			err = errors.Join(err, lookupErr)
+		case resolved == queue && candidate != queue && candidate != name:
+			others = append(others, candidate)
+		}
+	}
+	return queue, others, err
+}
+
+// IsRefusal reports whether an error of [Queue] is the broker's answer that a consumer could not use the name.
+func IsRefusal(err error) bool {
+	return errors.Is(err, broker.ErrMismatch) || errors.Is(err, broker.ErrConfig)
+}
+
+// Known is what serve has found out about the names on one broker. The names of its fields are stored as JSON.
+type Known struct {
+	// Resolved has the resolved name for each other spelling.
+	Resolved map[string]string `json:"resolved,omitempty"`
+
+	// HasTopics is the result of [HasTopics].
+	HasTopics bool `json:"has_topics,omitempty"`
+}
+
+// Table has what is known of each broker, by the broker's name. In a nil table, each name means only itself.
+type Table map[string]Known
+
+// Queue is [Queue] without a request to the broker.
+func (t Table) Queue(brokerName, name string) string {
+	if queue, known := t[brokerName].Resolved[name]; known {
+		return queue
+	}
+	return name
+}
+
+// Means reports whether an exact name means a queue of that broker. It never takes a topic for one of its groups.
+func (t Table) Means(brokerName, name, queue string) bool {
+	if t.Queue(brokerName, name) == t.Queue(brokerName, queue) {
+		return true
+	}
+	return t[brokerName].HasTopics && IsTopicList(queue) && queue == queueOfTopicList(name)
+}
+
+// queueOfTopicList returns */GROUP for a list or a pattern of Kafka's topics, and "" for any other name. No table could
+// have them all.
+func queueOfTopicList(name string) string {
+	topics, group, isGroup := strings.Cut(name, "/")
+	if isGroup && queuename.IsSeveralTopics(topics) {
+		return "*/" + group
+	}
+	return ""
+}
+
+// OtherNames returns the other spellings of the queues of one broker, sorted, by their resolved name.
+func (t Table) OtherNames(brokerName string) map[string][]string {
+	names := map[string][]string{}
+	for name, queue := range t[brokerName].Resolved {
+		names[queue] = append(names[queue], name)
+	}
+	for _, others := range names {
+		slices.Sort(others)
+	}
+	return names
+}
+
+// Groups is [Groups] without a request to the broker. It chooses among the given queues of that broker. If one of those
+// has the topic's very name, as when a dead letter names no group, the name means only that.
+func (t Table) Groups(brokerName, topic string, queues []string) []string {
+	if !t[brokerName].HasTopics || !mayBeWorkTopic(topic) || slices.Contains(queues, topic) {
+		return nil
+	}
+	return GroupsAmong(queues, topic)
+}

@@ -1,0 +1,140 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+)
+
+// Resolve is [resolve.Typed] with what the failure queues show. A topic of dead letters has no groups, because it means
+// its own records. Any other topic also stands for the groups that are gone, but have left failed messages.
+func (c *Catalog) Resolve(ctx context.Context, typed string) (resolve.Name, error) {
+	name, err := resolve.Typed(ctx, c.Driver, typed)
+	if err != nil || !resolve.MayBeTopic(c.Driver, name.Queue) {
+		return name, err
+	}
+	groups := slices.Concat(name.Groups, c.groupsWithOwnQueues(ctx, name.Queue))
+	name.Groups = nil
+	if len(groups) == 0 {
+		return name, nil
+	}
+	ofTopic := c.Of(ctx, name.Queue)
+	if ofTopic.Source != name.Queue || c.hasMostlyFailures(ctx, name.Queue) {
+		return name, nil
+	}
+	for _, q := range ofTopic.Queues {
+		if q.Role == RoleDead {
+			origins := slices.Collect(maps.Keys(c.contents(ctx, q).sources))
+			groups = append(groups, resolve.GroupsAmong(origins, name.Queue)...)
+		}
+	}
+	slices.Sort(groups)
+	name.Groups = slices.Compact(groups)
+	return name, nil
+}
+
+// groupsWithOwnQueues returns the groups of a topic that have messages in one of Holdfast's own queues.
+func (c *Catalog) groupsWithOwnQueues(ctx context.Context, topic string) (groups []string) {
+	listed, _ := c.list(ctx) // Of reports the error
+	for _, q := range listed {
+		if q.Evidence != EvidenceOurs {
+			continue
+		}
+		sources, _ := c.sourcesOfOwn(ctx, q) // Search reports the error
+		if own := resolve.GroupsAmong(sources, topic); len(own) > 0 && c.HasMessages(ctx, q.Name) {
+			groups = append(groups, own...)
+		}
+	}
+	return groups
+}
+
+// sourcesOfOwn says whose one of Holdfast's own queues is. If its name has a hash, only a message shows that.
+func (c *Catalog) sourcesOfOwn(ctx context.Context, q FailureQueue) ([]string, error) {
+	if len(q.Sources) > 0 {
+		return q.Sources, nil
+	}
+	s, err := c.sample(ctx, q, 1)
+	return slices.Collect(maps.Keys(s.sources)), err
+}
+
+// hasMostlyFailures recognises a dead-letter topic of any name by the headers of its first records.
+func (c *Catalog) hasMostlyFailures(ctx context.Context, topic string) bool {
+	s, _ := c.sample(ctx, FailureQueue{Name: topic}, sampleSize) // a topic that cannot be read shows no failures
+	return 2*s.recorded > s.read
+}
+
+// IsGroupOfWork reports whether a queue is TOPIC/GROUP for a topic that has no dead letters, so that its messages are
+// live work.
+func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {
+	if resolve.IsTopicList(queue) {
+		return resolve.HasTopics(c.Driver)
+	}
+	topic, _, isGroup := strings.Cut(queue, "/")
+	if !isGroup || !resolve.MayBeTopic(c.Driver, topic) {
+		return false
+	}
+	name, _ := c.Resolve(ctx, topic) // without an answer, the messages decide
+	return slices.Contains(name.Groups, queue) || name.Queue == queue
+}
+
+// BesideGroups returns what the listings of a topic's groups may lack: the dead-letter queues that only the topic's name
+// leads to, and a gap if some groups could not be listed.
+func (c *Catalog) BesideGroups(ctx context.Context, topic resolve.Name) (l Listing) {
+	for _, q := range c.Of(ctx, topic.Queue).Queues {
+		if q.Role == RoleDead {
+			l.add(q)
+		}
+	}
+	l.addGap("", topic.Unlisted)
+	return l
+}
+
+// Mistyped returns a [resolve.MistypedError] if err may come from a misspelling of name, and otherwise nil.
+func (c *Catalog) Mistyped(ctx context.Context, name string, err error) error {
+	// JetStream refuses a name without a slash as invalid, unless a stream has it.
+	isInvalid := errors.Is(err, broker.ErrConfig) && resolve.HasTopics(c.Driver)
+	if !errors.Is(err, broker.ErrMissing) && !isInvalid {
+		return nil
+	}
+	queue, _ := resolve.Queue(ctx, c.Driver, name) // the name as it was typed will do for a hint
+	if similar := c.SimilarNames(ctx, queue); len(similar) > 0 {
+		return &resolve.MistypedError{Name: name, Similar: similar, Cause: err}
+	}
+	return nil
+}
+
+// SimilarNames returns a few queues of which name may be a misspelling, or none if that queue exists.
+// It is only for a hint, so it reads no message and avoids a costly list.
+func (c *Catalog) SimilarNames(ctx context.Context, name string) []string {
+	if name == "" {
+		return nil
+	}
+	similar := resolve.Similar(name, c.knownNames(ctx))
+	isGroup := resolve.HasTopics(c.Driver) && strings.Contains(name, "/") // Kafka also counts for a group that never was
+	if len(similar) == 0 || !isGroup && c.exists(ctx, name) {
+		return nil
+	}
+	return similar
+}
+
+// knownNames returns the failure queues and the work queues, as far as the broker lists them cheaply.
+func (c *Catalog) knownNames(ctx context.Context) (names []string) {
+	if c.CostlyList {
+		if lister, can := c.Driver.(optional.QueueLister); can {
+			names, _ = lister.QueueNames(ctx)
+		}
+		return names
+	}
+	names, _ = c.WorkQueues(ctx)
+	for _, q := range c.listed {
+		names = append(names, q.Name, ParkedSource(c.Driver, q.Name))
+		names = append(names, q.Sources...)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+}

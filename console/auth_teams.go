@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
@@ -59,12 +60,22 @@ func (p *principal) teams(role Role) (names []string) {
 
 // sourcesFor returns a test for the queues in which the person has a role. It is nil if they have it in all.
 func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
-	byName, own := rc.Store.Within(rc.user.queues(role)...), rc.user.teams(role)
-	if slices.Contains(rc.user.queues(role), "*") {
+	granted := rc.user.queues(role)
+	if slices.Contains(granted, "*") {
 		return nil
 	}
+	byName, own := rc.Store.Within(granted...), rc.user.teams(role)
+	if len(granted)+len(own) == 0 {
+		return byName.HasSource
+	}
+	names := rc.queueNames()
+	exact := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
 	return func(in failures.Source) bool {
-		return byName.HasSource(in) || len(own) > 0 && slices.Contains(own, rc.teams.Of(in.Broker, in.Queue))
+		isSpelling := func(name string) bool { return names.Means(in.Broker, name, in.Queue) }
+		if byName.HasSource(in) || slices.ContainsFunc(exact, isSpelling) {
+			return true
+		}
+		return len(own) > 0 && slices.Contains(own, rc.teams.Of(names, in.Broker, in.Queue))
 	}
 }
 

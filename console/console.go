@@ -19,10 +19,12 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -103,14 +105,15 @@ type Outbox interface {
 
 type console struct {
 	Config
-	copyID   string // of Mirror
-	auth     *authenticator
-	teams    *teams.Index
-	poller   *queuePoller
-	notifier *changeNotifier
-	searches runningSearches
-	reports  *reportReceiver
-	retrying retryingCache
+	copyID    string // of Mirror
+	auth      *authenticator
+	teams     *teams.Index
+	lastNames atomic.Pointer[resolve.Table] // for a request that cannot read them
+	poller    *queuePoller
+	notifier  *changeNotifier
+	searches  runningSearches
+	reports   *reportReceiver
+	retrying  retryingCache
 
 	heldCounts heldCountCache
 

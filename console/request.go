@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -30,6 +31,8 @@ type requestContext struct {
 	user   *principal
 	scoped *failures.Store // the queues for which the person has the route's role
 	params params
+
+	names *resolve.Table // see [requestContext.queueNames]
 
 	// outage is set if the server could not write when the request came.
 	outage *incident.Incident
@@ -89,6 +92,7 @@ func (rc *requestContext) handle(r route) (result any, err error) {
 	if err := r.checkParams(rc.params.form); rc.api && err != nil {
 		return nil, err
 	}
+	rc.resolveQueueParam(r)
 	if err := rc.refuseFormOfOtherCopy(); err != nil {
 		return nil, err
 	}

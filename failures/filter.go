@@ -278,10 +278,6 @@ func (q *parsedFilter) matchesWholeBuckets() bool {
 
 func (q *parsedFilter) usesIndex() bool { return len(q.terms)+len(q.alternatives) > 0 }
 
-func (q *parsedFilter) matchesName(field, name string) bool {
-	return q.allows(func(c *filter.Node) bool { return c.Matches(name) }, field)
-}
-
 // UnmarshalJSON quotes what looks like an operator in a plan from a release whose filters had none.
 func (p *planRecord) UnmarshalJSON(text []byte) error {
 	type plain planRecord

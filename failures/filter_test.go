@@ -24,7 +24,7 @@ func FuzzFilter(f *testing.F) {
 			}
 			return
 		}
-		if err != nil || len(q.root.Children) != 1 || !q.matchesName("queue", name) || !q.countableFromTallies() || len(q.states) != 1 {
+		if err != nil || len(q.root.Children) != 1 || !q.root.Children[0].Matches(name) || !q.countableFromTallies() || len(q.states) != 1 {
 			t.Errorf("the name %q has left its quotes: %+v, %v", name, q, err)
 		}
 	})

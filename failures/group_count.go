@@ -26,7 +26,7 @@ func countWaitingGroups(t *tx) (l GroupList) {
 }
 
 func countGroups(t *tx, f Filter) (l GroupList, err error) {
-	s, err := newSearch(t, f)
+	s, err := newReadingSearch(t, f)
 	if err != nil {
 		return l, err
 	}

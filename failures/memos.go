@@ -30,9 +30,13 @@ func (ms Memos) Add(ctx context.Context, m Memo) (stored Memo, err error) {
 // Set stores a memo, and replaces the one with its name.
 func (ms Memos) Set(ctx context.Context, m Memo) error {
 	return ms.db.write(ctx, "storing a memo", func(t *tx) error {
-		t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, m.Kind, m.Key, microsOf(m.Until), m.Value)
+		setMemo(t, m)
 		return nil
 	})
+}
+
+func setMemo(t *tx, m Memo) {
+	t.Upsert(failuredb.Row{Table: "memos", Key: "kind name", Replace: "until_at value"}, m.Kind, m.Key, microsOf(m.Until), m.Value)
 }
 
 // Change gives a memo another value. It does nothing if there is none with its name.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -106,7 +107,7 @@ type Found struct {
 func (ms Messages) List(ctx context.Context, f Filter, p Paging) (found Found, err error) {
 	ctx, left := unchecked.Collect(ctx)
 	err = ms.db.read(ctx, "listing messages", func(t *tx) error {
-		s, err := newSearch(t, f)
+		s, err := newReadingSearch(t, f)
 		if err != nil {
 			return err
 		}
@@ -144,7 +145,7 @@ type Count struct {
 // names queues, places, brokers, groups, reasons, states and a recent upto. Otherwise it ends at [MaxCounted].
 func (ms Messages) Count(ctx context.Context, f Filter) (c Count, err error) {
 	err = ms.db.read(ctx, "counting messages", func(t *tx) error {
-		s, err := newSearch(t, f)
+		s, err := newReadingSearch(t, f)
 		if err == nil {
 			s.reportProgress(ctx, t)
 			c = s.count(t)
@@ -334,12 +335,14 @@ func (ms Messages) oldestFailureTime(ctx context.Context, field string, queues .
 		if behind := t.Counters[counterArrived] - t.Counters[counterGrouped]; behind > int64(len(unread)) {
 			return errorf(ErrConflict, "the failure store has not read %d messages yet: try again later, and check that holdfast serve runs", behind)
 		}
-		from := map[int64]string{}
+		from := map[int64]Place{}
 		for _, p := range loadDrainedQueues(t) {
-			from[p.id] = p.Queue
+			from[p.id] = p
 		}
 		for _, r := range parseMessages(unread) {
-			if s.matchesName("queue", r.entry.OriginQueue) && s.matchesName("place", from[r.queueID]) {
+			place := from[r.queueID]
+			b := &namedBin{bin: bin{binKey: binKey{queue: r.entry.OriginQueue}}, broker: place.Broker, drainedQueue: place.Queue}
+			if s.allows(func(c *filter.Node) bool { return s.binMatches(c, b) }, "queue", "place") {
 				times = append(times, microsOf(r.firstFailedAt()))
 			}
 		}

@@ -120,7 +120,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 		if !p.mayHaveSent(it) {
 			continue
 		}
-		n := highestPriorityOutcome(bySeq[it.seq], p.Targets[it.target].Queue)
+		n := highestPriorityOutcome(t, bySeq[it.seq], p.Targets[it.target])
 		to := stateByFate[n.Fate]
 		if to == "" || outcomePriority[to] < outcomePriority[it.message.state] {
 			continue
@@ -152,7 +152,7 @@ func (p *planRecord) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 func (p *planRecord) errorLines(t *tx, items []itemWithState, bySeq map[int64][]replayOutcome) map[int64]string {
 	lines := map[int64]string{}
 	for _, it := range items {
-		if n := highestPriorityOutcome(bySeq[it.seq], p.Targets[it.target].Queue); n.Error != "" {
+		if n := highestPriorityOutcome(t, bySeq[it.seq], p.Targets[it.target]); n.Error != "" {
 			lines[it.seq] = fingerprint.Line(n.Error)
 		}
 	}
@@ -168,9 +168,10 @@ func (p *planRecord) mayHaveSent(it itemWithState) bool {
 }
 
 // highestPriorityOutcome ignores outcomes from other queues: a handler may pass its headers on to new messages.
-func highestPriorityOutcome(all []replayOutcome, queue string) (best replayOutcome) {
+func highestPriorityOutcome(t *tx, all []replayOutcome, target Target) (best replayOutcome) {
 	for _, n := range all {
-		if (n.Queue == queue || n.Queue == "") && outcomePriority[stateByFate[n.Fate]] >= outcomePriority[stateByFate[best.Fate]] {
+		isOfTarget := oneOf(n.Queue, target.Queue, "") || t.queueNames().Means(target.Broker, target.Queue, n.Queue)
+		if isOfTarget && outcomePriority[stateByFate[n.Fate]] >= outcomePriority[stateByFate[best.Fate]] {
 			best = n
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/periodic"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -33,8 +35,35 @@ func (o *outcomeTracker) collectReceipts(ctx context.Context) error {
 	defer time.AfterFunc(periodic.MaxRetryDelay, o.signalReady).Stop()
 	return o.Driver.(broker.Collector).Collect(ctx, o.receiptQueue, batchLimits, func(ctx context.Context, receipts []broker.News) error {
 		o.signalReady()
-		return o.tasks.RetryUntilDone(ctx, o.collectTask(), func() error { return o.recordReceipts(ctx, receipts) })
+		return o.tasks.RetryUntilDone(ctx, o.collectTask(), func() error {
+			resolved, err := o.withResolvedNames(ctx, receipts)
+			if err != nil {
+				return err
+			}
+			return o.recordReceipts(ctx, resolved)
+		})
 	})
+}
+
+// withResolvedNames adds a second receipt for each that spells its queue as the consumer's program does, such as
+// shop/orders. A plan knows the queue by its resolved name, unless its author has typed the target.
+func (o *outcomeTracker) withResolvedNames(ctx context.Context, receipts []broker.News) ([]broker.News, error) {
+	all := slices.Clone(receipts)
+	resolved := map[string]string{}
+	for _, r := range receipts {
+		if _, isKnown := resolved[r.Queue]; !isKnown {
+			queue, err := resolve.Queue(ctx, o.Driver, r.Queue)
+			if errors.Is(err, broker.ErrUnreachable) { // no other error may hold up the receipts behind this one
+				return nil, err
+			}
+			resolved[r.Queue] = queue
+		}
+		if queue := resolved[r.Queue]; queue != r.Queue {
+			r.Queue = queue
+			all = append(all, r)
+		}
+	}
+	return all, nil
 }
 
 func (o *outcomeTracker) recordReceipts(ctx context.Context, receipts []broker.News) error {
@@ -83,7 +112,7 @@ func (o *outcomeTracker) readInboxes(ctx context.Context, messages []Summary) er
 		sent := groupByTarget(t, messages)
 		for i, in := range o.Inboxes {
 			var head []byte
-			t.Each(`SELECT envelope FROM {messages} WHERE seq = ANY($1)`, sqlArgs{sent[in.Queue]}, sqlArgs{&head}, func() {
+			t.Each(`SELECT envelope FROM {messages} WHERE seq = ANY($1)`, sqlArgs{sent[t.queueNames().Queue(o.Name, in.Queue)]}, sqlArgs{&head}, func() {
 				ids[i] = append(ids[i], decodeEnvelope(head, nil).Message.ID)
 			})
 		}
@@ -108,7 +137,8 @@ func groupByTarget(t *tx, messages []Summary) map[string][]int64 {
 	for id, some := range byPlan {
 		if p, err := findPlan(t, id); err == nil && p.Kind == Replay {
 			for _, it := range p.itemsAt(t, some) {
-				queue := p.Targets[it.target].Queue
+				target := p.Targets[it.target]
+				queue := t.queueNames().Queue(target.Broker, target.Queue)
 				sent[queue] = append(sent[queue], it.seq)
 			}
 		}

@@ -176,7 +176,7 @@ func (pb *planBuilder) build(ctx context.Context, by Act) error {
 	case err != nil:
 		return err
 	case len(seqs) == 0 && !someHeld && pb.dry == nil:
-		return pb.noMatchError()
+		return cmp.Or(topicInPlanError(ctx, pb.db, pb.Filter), pb.noMatchError())
 	case pb.Edit != nil && len(seqs) > 1:
 		return errorf(ErrInvalid, "%d messages match, and an edit or an answer is for one: name it by its number", len(seqs))
 	}

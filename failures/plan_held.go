@@ -168,7 +168,7 @@ func (p heldView) applyOutcomes(t *tx, bySeq map[int64][]replayOutcome) {
 	}
 	changes := map[State][]heldItem{}
 	for _, it := range p.items(t, `number = ANY($2) AND state <> $3`, negated(slices.Collect(maps.Keys(bySeq))), string(heldSkipped)) {
-		n := highestPriorityOutcome(bySeq[-it.number], p.Targets[it.target].Queue)
+		n := highestPriorityOutcome(t, bySeq[-it.number], p.Targets[it.target])
 		to := stateByFate[n.Fate]
 		if to == "" || outcomePriority[to] < outcomePriority[it.state] {
 			continue

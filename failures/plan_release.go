@@ -70,8 +70,12 @@ func (ps Plans) AnnounceReleaseIn(ctx context.Context, in Source, release string
 	}
 	err = by.transact(ctx, ps.db, "announcing a release", func(t *tx) error {
 		plans = 0
-		meant := func(s Source) bool { return s.Queue == in.Queue && oneOf(in.Broker, "", s.Broker) && t.scope.has(s) }
-		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), func(p Place) bool { return meant(Source{p.Broker, in.Queue}) }) {
+		names := t.queueNames()
+		meant := func(s Source) bool {
+			return names.Means(s.Broker, in.Queue, s.Queue) && oneOf(in.Broker, "", s.Broker) && t.scope.has(s)
+		}
+		isOwnOn := func(p Place) bool { return meant(Source{p.Broker, names.Queue(p.Broker, in.Queue)}) }
+		if !t.scope.has(in) && !slices.ContainsFunc(loadDrainedQueues(t), isOwnOn) {
 			return errNotYours(in.Queue)
 		}
 		for _, p := range openPlans(t) {

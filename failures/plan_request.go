@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
@@ -191,10 +192,12 @@ type actionBuilder struct {
 	// These are read for each batch, because the policy may change after the preview.
 	secrets sensitive.Rule
 	hidden  redact.Rules
+	named   map[int64][]string // the queues of the filter with their resolved names, by drained queue; may be nil
 }
 
 func (b *actionBuilder) loadRules(t *tx) {
 	b.secrets = secretRule(t)
+	b.named = resolvedNamesByPlace(t, b.replay.Named)
 	if len(b.Changes) > 0 {
 		b.hidden = loadPolicy(t).Hide.rules()
 	}
@@ -250,6 +253,7 @@ func (b *actionBuilder) action(m storedMessage) (a broker.Action, refusal string
 func (b *actionBuilder) replayAction(m storedMessage) (a broker.Action, refusal string) {
 	o := b.replay
 	o.ID = b.replayIDFor(m)
+	o.Named = slices.Concat(o.Named, b.named[m.queueID])
 	if owner := b.Owners[m.Queue]; owner != "" && triage.Source(m.Stored) == "" {
 		o.Queue = owner
 		o.BelongsToQueue = b.adopts

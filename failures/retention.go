@@ -164,7 +164,7 @@ func forEachExpiring(ctx context.Context, db database, rules *storedRules, state
 		part := db
 		if len(rules.teams.Teams) > 0 {
 			part.scope = &queueScope{outer: db.scope, includes: func(in Source) bool {
-				return rules.policy.forTeam(rules.teams.index.Of(in.Broker, in.Queue)).retentionFor(state) == keep
+				return rules.policy.forTeam(rules.teams.index.Of(rules.names, in.Broker, in.Queue)).retentionFor(state) == keep
 			}}
 		}
 		if err := forEachOverdue(ctx, part, state, keep-within, do); err != nil {

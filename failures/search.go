@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
@@ -39,18 +40,30 @@ type messageSearch struct {
 	segmentsPerRead int
 	lastBatchMissed bool // none of the last candidates has matched
 
-	teams *teams.Index // nil unless the filter names a team, and the store has some
+	teams *teams.Index  // nil unless the filter names a team, and the store has some
+	names resolve.Table // nil unless the filter names a queue or a team
+
+	topicGroups map[string][]Source // by the value of queue:, only in a search that just reads
 
 	onProgress func() // may be nil
 
 	printsValues bool // so they lose their credentials, which a filter sees
 }
 
-func newSearch(t *tx, f Filter) (*messageSearch, error) {
+// newSearch selects the same messages as a plan with this filter.
+func newSearch(t *tx, f Filter) (*messageSearch, error) { return startSearch(t, f, nil) }
+
+// newReadingSearch is for lists and counts, in which a topic stands for its groups.
+func newReadingSearch(t *tx, f Filter) (*messageSearch, error) {
+	return startSearch(t, f, groupsOfTopics(t, f))
+}
+
+func startSearch(t *tx, f Filter, topicGroups map[string][]Source) (*messageSearch, error) {
 	s, err := parseSearch(t, f)
 	if err != nil {
 		return nil, err
 	}
+	s.topicGroups = topicGroups
 	if ids := s.requiredGroups(); len(ids) > 0 {
 		s.findBuckets(t, `AND (g.root = ANY($2) OR g.id = ANY($2))`, ids)
 	} else {
@@ -101,6 +114,9 @@ func parseSearch(t *tx, f Filter) (*messageSearch, error) {
 	} else {
 		s.pending = slices.Compact(descending(slices.Clone(q.numbers)))
 	}
+	if q.root.Contains(namesExactly) {
+		s.names = t.queueNames()
+	}
 	return s, s.loadTeams(t)
 }
 
@@ -111,6 +127,7 @@ func (s *messageSearch) loadTeams(t *tx) error {
 			continue
 		}
 		s.teams = t.rules().teams.index
+		s.names = t.queueNames()
 		if t.scope == nil && c.Value != "" && !c.Matches(loadPolicy(t).teamNames()...) {
 			return errorf(ErrInvalid, "there is no team %.60q", c.Value)
 		}
@@ -122,7 +139,7 @@ func (s *messageSearch) teamOf(in Source) string {
 	if s.teams == nil {
 		return ""
 	}
-	return s.teams.Of(in.Broker, in.Queue)
+	return s.teams.Of(s.names, in.Broker, in.Queue)
 }
 
 func descending(seqs []int64) []int64 {

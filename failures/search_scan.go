@@ -137,9 +137,9 @@ var binFields = []string{"queue", "place", "broker", "team", "group", "reason"}
 func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
 	switch c.Name {
 	case "queue":
-		return c.Matches(b.queue)
+		return c.MatchesQueue(s.names, b.broker, b.queue) || slices.Contains(s.topicGroups[c.Value], b.source())
 	case "place":
-		return c.Matches(b.drainedQueue)
+		return c.MatchesQueue(s.names, b.broker, b.drainedQueue)
 	case "broker":
 		return c.Matches(b.broker)
 	case "team":

@@ -186,6 +186,7 @@ func (s *Server) Run(ctx context.Context) error {
 	running.Go(func() { s.drains.run(ctx) })
 	every(0, "looking for work", s.work.pollAndPause)
 	for _, b := range s.brokers {
+		running.Go(func() { s.findQueueNames(ctx, b) })
 		s.trackOutcomes(ctx, &outcomeTracker{Broker: b, store: s.store, tasks: s.tasks, receiptQueue: receiptQueue}, &running, &receiptQueues)
 	}
 	running.Go(func() {

@@ -5,13 +5,15 @@ import (
 	"fmt"
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/store"
 )
 
 // storedRules is the policy and the teams, as one transaction sees them.
 type storedRules struct {
 	policy       Policy
-	teams        *teamsRecord // shared between transactions, so never changed
+	teams        *teamsRecord  // shared between transactions, so never changed
+	names        resolve.Table // nil without teams
 	teamBySource map[Source]string
 }
 
@@ -29,6 +31,7 @@ func (t *tx) rules() *storedRules {
 		decoded, err := decodeTeams(text)
 		if err == nil {
 			r.teams = decoded
+			r.names = t.queueNames()
 		}
 		t.noteDamage(failuredb.SettingTeams, err)
 	}

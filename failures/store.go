@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/store"
@@ -173,6 +174,7 @@ type tx struct {
 	heldGroups []string // as in [database]
 
 	loadedRules   *storedRules   // see [tx.rules]
+	loadedNames   resolve.Table  // see [tx.queueNames]
 	loadedSources []placedSource // see [tx.knownSources]
 	sources       *sourceCache   // nil in a write, which may be rolled back
 }

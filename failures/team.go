@@ -89,7 +89,7 @@ func (t *tx) teamOf(in Source) string {
 	rules := t.rules()
 	name, known := rules.teamBySource[in]
 	if !known {
-		name = rules.teams.index.Of(in.Broker, in.Queue)
+		name = rules.teams.index.Of(rules.names, in.Broker, in.Queue)
 		rules.teamBySource[in] = name
 	}
 	return name

@@ -1,12 +1,14 @@
 package triage
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fields"
@@ -48,13 +50,30 @@ func isGroupPrefix(id string) bool {
 // String returns the text of the filter.
 func (f Filter) String() string { return f.text }
 
+// scannedBroker is the name in a table of the one broker that a scan reads.
+const scannedBroker = ""
+
+// resolveQueues looks up the exact names of queues in the filter.
+func (f Filter) resolveQueues(ctx context.Context, driver any) resolve.Table {
+	if f.root == nil {
+		return nil
+	}
+	known := resolve.NewKnown(driver)
+	for c := range f.root.Conditions() {
+		if c.Is("queue", "place") && !c.Wild() {
+			known.Resolved[c.Value], _ = resolve.Queue(ctx, driver, c.Value) // the scan reports a broker that fails
+		}
+	}
+	return resolve.Table{scannedBroker: known}
+}
+
 // filterView is what a filter sees of m. It reads only what a condition asks for.
-func filterView(m *broker.Stored) *filter.Message {
+func filterView(m *broker.Stored, names resolve.Table) *filter.Message {
 	entry := sync.OnceValue(func() *Entry { return new(NewEntry(m, Detail{NoGroup: true})) })
 	body := sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
 	return &filter.Message{
 		FailedAt: jsonSafeTime(FailedAt(m)), Format: Text,
-		Field:   func(c *filter.Node) bool { return matchField(c, m, entry) },
+		Field:   func(c *filter.Node) bool { return matchField(c, m, entry, names) },
 		Texts:   sync.OnceValue(func() []string { return searchedTexts(m, entry(), body().Text) }),
 		Headers: sync.OnceValue(func() any { return dlqformat.DecodedHeaders(m.Message.Headers, m.Message.Body) }),
 		Body:    body,
@@ -81,7 +100,7 @@ func isInGroup(m *broker.Stored, id string) bool {
 	return fingerprint.Selects([]string{id}, failure) || len(id) < groupDigits && strings.HasPrefix(fingerprint.ID(failure), id)
 }
 
-func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry) bool {
+func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names resolve.Table) bool {
 	if c.Is("group") {
 		return isInGroup(m, c.Value)
 	}
@@ -89,6 +108,12 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry) bool {
 	switch c.Name {
 	case "id":
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch || queues.WasParkedAs(m, c.Value)
+	case "queue":
+		return c.MatchesQueue(names, scannedBroker, e.OriginQueue)
+	case "place":
+		return c.MatchesQueue(names, scannedBroker, m.Queue)
+	case "replay":
+		return c.Matches(e.ReplayID)
 	case "error":
 		return c.Matches(e.Error, e.Cause, fingerprint.RewordedLine(e.Error))
 	case "reason":
@@ -97,5 +122,5 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry) bool {
 	if read := filterFields[c.Name]; read != nil {
 		return c.Matches(read(e)...)
 	}
-	return c.Matches(map[string]string{"queue": e.OriginQueue, "place": m.Queue, "replay": e.ReplayID}[c.Name])
+	return false
 }

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // matcher is a selection as the filter for which it is shorthand. Only ids are not part of that: they may be positions.
 type matcher struct {
+	names     resolve.Table // of the queues in the filter; may be nil
 	selection Selection
 	parts     []*filter.Node
 	values    []valueCondition
@@ -110,7 +112,7 @@ func (x *matcher) match(m *broker.Stored) verdict {
 	if len(x.parts)+len(x.values) == 0 {
 		return verdict{selected: true}
 	}
-	seen := filterView(m)
+	seen := filterView(m, x.names)
 	byFilter := filter.EvalAll(x.parts, seen.Test)
 	exactly := byFilter
 	doubt := seen.Doubt

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -12,6 +13,9 @@ import (
 type queuePattern struct {
 	Named
 	glob triage.Glob
+
+	// resolved is the name that the broker has for an entry without wildcards. Copies of the entry share it. It may be nil.
+	resolved *atomic.Pointer[string]
 }
 
 // splitPatterns moves the patterns out of the broker's lists of names.
@@ -25,7 +29,7 @@ func (b *ServedBroker) splitPatterns() (mistakes error) {
 			case looksLikeURL(entry.Name):
 				mistakes = errors.Join(mistakes, entry.errorf("%w", errNoQueueName))
 			default:
-				patterns = append(patterns, queuePattern{entry, glob})
+				patterns = append(patterns, queuePattern{Named: entry, glob: glob})
 			}
 		}
 		return names, patterns
@@ -42,7 +46,18 @@ func matchesAny(patterns []queuePattern, name string) bool {
 	return slices.ContainsFunc(patterns, func(p queuePattern) bool { return p.matches(name) })
 }
 
-func (p queuePattern) matches(name string) bool { return p.Name == name || p.glob.Match(name) }
+func (p queuePattern) matches(name string) bool { return p.names(name) || p.glob.Match(name) }
+
+// names reports whether the entry is a spelling of the queue.
+func (p queuePattern) names(queue string) bool { return p.Name == queue || p.queue() == queue }
+
+// queue returns the resolved name, or the entry itself until that is known.
+func (p queuePattern) queue() string {
+	if p.resolved == nil || p.resolved.Load() == nil {
+		return p.Name
+	}
+	return *p.resolved.Load()
+}
 
 func (b *ServedBroker) matchOf(queue string) (match matchedQueue, found bool) {
 	if b.finder != nil {

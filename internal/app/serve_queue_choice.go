@@ -84,6 +84,7 @@ type storedQueues struct {
 func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored storedQueues) watchList {
 	watched := watchList{}
 	w.names.forgetFailure()
+	w.settings.resolveNames(ctx, w.Driver)
 	for name, why := range w.discover(ctx, view, stored) {
 		if w.matches(name) {
 			watched.add(why, name)
@@ -98,10 +99,21 @@ func (w *queueWatch) choose(ctx context.Context, view *brokerView, stored stored
 			watched.add(usesHoldfast, name)
 		}
 	}
-	watched.add(isNamed, w.Queues...)
+	for _, name := range w.Queues {
+		watched.add(isNamed, w.queuesMeantBy(ctx, name)...)
+	}
 	maps.DeleteFunc(watched, func(name string, _ watchReason) bool { return matchesAny(w.settings.ignored, name) })
 	watched.add(usesHoldfast, stored.steered...)
 	return watched
+}
+
+// queuesMeantBy takes a topic in the file for its groups, because only those have a state.
+func (w *queueWatch) queuesMeantBy(ctx context.Context, name string) []string {
+	queue := w.settings.resolvedName(name)
+	if groups := w.names.groupsOf(ctx, w.Driver, queue); len(groups) > 0 {
+		return groups
+	}
+	return []string{queue}
 }
 
 func (w *queueWatch) addFailureSource(ctx context.Context, to watchList, name string, view *brokerView) {
@@ -239,7 +251,7 @@ func readsFailures(queue string) bool {
 
 // groupsOf is for a broker on which queues are named TOPIC/GROUP.
 func (c *queueNameCache) groupsOf(ctx context.Context, driver any, topic string) []string {
-	if !resolve.HasTopics(driver) {
+	if !resolve.HasTopics(driver) || strings.Contains(topic, "/") {
 		return nil
 	}
 	return resolve.GroupsAmong(c.current(ctx, driver), topic)

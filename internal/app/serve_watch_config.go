@@ -2,10 +2,16 @@ package app
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
@@ -16,6 +22,9 @@ import (
 type watchSettings struct {
 	ignored  []queuePattern
 	maxWaits []maxWait
+	chosen   []queuePattern // the names under queues
+
+	resolvedAt time.Time // when all names were last looked up
 }
 
 type maxWait struct {
@@ -26,7 +35,46 @@ type maxWait struct {
 // patternOf takes a name that is no valid pattern for just that name.
 func patternOf(entry Named) queuePattern {
 	glob, _ := triage.ParseGlob(entry.Name)
-	return queuePattern{entry, glob}
+	p := queuePattern{Named: entry, glob: glob}
+	if !strings.ContainsAny(entry.Name, "*?") {
+		p.resolved = new(atomic.Pointer[string])
+	}
+	return p
+}
+
+// resolveNames lets each exact name match its queue in any spelling. It asks again from time to time, because the broker
+// may be down at the start, and a queue may be created later.
+func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
+	if time.Since(s.resolvedAt) < time.Minute {
+		return
+	}
+	entries := slices.Concat(s.ignored, s.chosen)
+	for _, entry := range s.maxWaits {
+		entries = append(entries, entry.queuePattern)
+	}
+	ctx, cancel := context.WithTimeout(ctx, queueWatchTimeout/2)
+	defer cancel()
+	for _, entry := range entries {
+		if entry.resolved == nil {
+			continue
+		}
+		queue, err := resolve.Queue(ctx, driver, entry.Name)
+		if errors.Is(err, broker.ErrUnreachable) || ctx.Err() != nil { // the watch reports that, and its next poll asks again
+			return
+		}
+		if err == nil {
+			entry.resolved.Store(&queue)
+		}
+	}
+	s.resolvedAt = time.Now()
+}
+
+// resolvedName returns the resolved name for one of those under queues.
+func (s *watchSettings) resolvedName(name string) string {
+	if i := slices.IndexFunc(s.chosen, func(entry queuePattern) bool { return entry.Name == name }); i >= 0 {
+		return s.chosen[i].queue()
+	}
+	return name
 }
 
 func (s *watchSettings) readIgnored(v settings.Value) {
@@ -45,7 +93,7 @@ func (s *watchSettings) readMaxWaits(v settings.Value) {
 // maxWaitOf prefers the queue's own name, and then the first pattern that matches.
 func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	for _, entry := range s.maxWaits {
-		if entry.Name == queue || limit == 0 && entry.matches(queue) {
+		if entry.names(queue) || limit == 0 && entry.matches(queue) {
 			limit = entry.limit
 		}
 	}
@@ -83,7 +131,8 @@ const IngestFlag = "--ingest"
 
 // leavesOut reports whether the file keeps serve from watching a queue.
 func (b *ServedBroker) leavesOut(queue string) bool {
-	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, func(q Named) bool { return queuename.Overlap(q.Name, queue) })
+	isMeant := func(q Named) bool { return queuename.Overlap(b.resolvedName(q.Name), queue) }
+	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, isMeant)
 	return matchesAny(b.ignored, queue) || b.takesNothing && !chosen
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
 // StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes. Close it, even after an
@@ -173,8 +174,13 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 		return out, b.errorf("sensitive_keys: %w", err)
 	}
 	shown := console.Broker{Name: b.Name, Driver: opened, Rules: b.rules(opened)}
+	b.chosen = nil
 	for _, q := range b.Queues {
-		shown.Queues = append(shown.Queues, broker.QueueName(ctx, opened, q.Name))
+		b.chosen = append(b.chosen, patternOf(q))
+	}
+	b.resolveNames(ctx, opened)
+	for _, q := range b.chosen {
+		shown.Queues = append(shown.Queues, q.queue())
 	}
 	slices.Sort(shown.Queues)
 	shown.Queues = slices.Compact(shown.Queues)
@@ -203,7 +209,8 @@ func (k *StoreService) openInboxes(ctx context.Context, b *ServedBroker, driver 
 			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
 			continue
 		}
-		out = append(out, failures.Inbox{Queue: broker.QueueName(ctx, driver, in.Queue.Name), Consumer: in.Consumer, Records: records})
+		queue, _ := resolve.Queue(ctx, driver, in.Queue.Name) // the broker may be down, and the store knows spellings too
+		out = append(out, failures.Inbox{Queue: queue, Consumer: in.Consumer, Records: records})
 	}
 	return out, all
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
@@ -21,9 +22,11 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 	}
 	hasQueue := map[string]bool{}
 	for _, b := range c.Brokers {
+		names := b.lookUpNames(ctx, index.ExactNames(), say)
 		for _, queue := range b.sourcesOfDrained(ctx) {
+			queue = names.Queue(b.Name, queue)
 			owner := "no team"
-			if team := index.Of(b.Name, queue); team != "" {
+			if team := index.Of(names, b.Name, queue); team != "" {
 				hasQueue[team] = true
 				owner = "team " + team
 			}
@@ -36,6 +39,25 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 		}
 	}
 	return nil
+}
+
+// lookUpNames resolves the given names and those under queues, as a running serve does.
+func (b *ServedBroker) lookUpNames(ctx context.Context, typed []string, say func(string, ...any)) resolve.Table {
+	if b.guard == nil {
+		return nil
+	}
+	for _, q := range b.Queues {
+		typed = append(typed, q.Name)
+	}
+	known := resolve.NewKnown(b.guard.broker)
+	for _, name := range typed {
+		queue, err := resolve.Queue(ctx, b.guard.broker, name)
+		if err != nil && !resolve.IsRefusal(err) {
+			say("warning: %s could not be looked up on the broker %q, so its team may be another: %v", name, b.Name, err)
+		}
+		known.Resolved[name] = queue
+	}
+	return resolve.Table{b.Name: known}
 }
 
 // sourcesOfDrained returns the queues whose failures serve will take, as far as routes and names show them.

@@ -1,7 +1,6 @@
 package movecmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,8 +80,7 @@ func NewPark(r *cmdutil.Runtime) *cobra.Command {
 				}
 				local.Audit = place.Broker.Audit
 				p.hasStore = place.Broker.Store != nil
-				err = p.run(ctx, local)
-				return cmp.Or(place.Catalog.Mistyped(ctx, args[0], err), err)
+				return place.ExplainMistyped(ctx, r, b, args[0], p.run(ctx, local))
 			})
 		},
 	}

@@ -1,7 +1,6 @@
 package movecmd
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -58,7 +57,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 					return queuesession.ChooseGroup(name)
 				}
 				if err := f.resumeOnBroker(ctx, r, b, name.Queue, selection); err != nil {
-					return cmp.Or(f.place.Catalog.Mistyped(ctx, q, err), err)
+					return f.place.ExplainMistyped(ctx, r, b, q, err)
 				}
 				noteObstacles(ctx, r, b, name.Queue)
 				return f.place.Coverage.CheckComplete()

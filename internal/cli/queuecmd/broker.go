@@ -163,12 +163,3 @@ func noteGaps(r *cmdutil.Runtime, gaps []queues.Gap) {
 		r.Notef(countsOnly)
 	}
 }
-
-// nameOnBroker spells a queue as its broker does, and so as serve does. Without a broker, it returns name.
-func nameOnBroker(ctx context.Context, r *cmdutil.Runtime, name string) string {
-	_ = r.WithBroker(ctx, false, func(b app.Broker) error {
-		name = broker.QueueName(ctx, b, name)
-		return nil
-	})
-	return name
-}

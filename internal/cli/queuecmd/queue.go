@@ -68,29 +68,6 @@ func (f *queueFlags) statuses(ctx context.Context, d *storesession.Session) ([]q
 	return slices.DeleteFunc(all, func(s queuestate.Status) bool { return f.on != "" && s.Broker != f.on }), err
 }
 
-func (f *queueFlags) find(ctx context.Context, d *storesession.Session, name string) (incident.Source, error) {
-	all, err := f.statuses(ctx, d)
-	if err != nil {
-		return incident.Source{}, err
-	}
-	if !slices.ContainsFunc(all, func(s queuestate.Status) bool { return s.Queue == name }) {
-		name = nameOnBroker(ctx, d.Runtime, name)
-	}
-	var brokers []string
-	for _, s := range all {
-		if s.Queue == name {
-			brokers = append(brokers, s.Broker)
-		}
-	}
-	switch len(brokers) {
-	case 0:
-		return incident.Source{}, cmdutil.Usagef("serve watches no such queue of yours: holdfast queue lists them")
-	case 1:
-		return incident.Source{Broker: brokers[0], Queue: name}, nil
-	}
-	return incident.Source{}, cmdutil.Usagef("several brokers have this queue: add --on with %s", textfmt.Or(brokers))
-}
-
 func known(count int64) string { return queuesession.CountText(count) }
 
 func knownWait(seconds int64) string {
@@ -155,10 +132,22 @@ func (f *queueFlags) list(ctx context.Context, d *storesession.Session, _ []stri
 }
 
 func (f *queueFlags) show(ctx context.Context, d *storesession.Session, args []string) error {
-	in, err := f.find(ctx, d, args[0])
+	found, err := f.find(ctx, d, args[0])
 	if err != nil {
 		return err
 	}
+	for i, in := range found.sources {
+		if i > 0 && !d.JSON() {
+			d.Printf("")
+		}
+		if err := showSource(ctx, d, in); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func showSource(ctx context.Context, d *storesession.Session, in incident.Source) error {
 	q, err := d.Sources.Get(ctx, in)
 	if err != nil {
 		return err

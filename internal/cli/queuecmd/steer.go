@@ -35,7 +35,7 @@ func (f *queueFlags) steering(r *cmdutil.Runtime, cmd *cobra.Command, read func(
 				return cmdutil.AsUsage(err)
 			}
 		}
-		in, err := f.find(ctx, d, args[0])
+		in, err := f.findOne(ctx, d, args[0])
 		if err != nil {
 			return err
 		}

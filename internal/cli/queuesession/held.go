@@ -13,8 +13,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -161,9 +163,10 @@ func (w MoveRequest) nameHeldInStore(ctx context.Context, d *storesession.Sessio
 	if err != nil || selected.Has("number") {
 		return
 	}
-	all, _ := d.Sources.List(ctx) // an older console has no counts
+	all, _ := d.Sources.List(ctx)                       // an older console has no counts
+	names, _ := storebackend.QueueNames(ctx, d.Sources) // it is only for a note
 	for _, s := range all {
-		if s.Held <= 0 || !concerns(ctx, d, root, selected, s) {
+		if s.Held <= 0 || !concerns(ctx, d, root, names, selected, s) {
 			continue
 		}
 		d.Notef("%s also has %s, which this plan does not take. They come back by themselves while a consumer runs", s.Queue, textfmt.Amount(s.Held, "held message"))
@@ -177,11 +180,13 @@ func (w MoveRequest) nameHeldInStore(ctx context.Context, d *storesession.Sessio
 }
 
 // concerns reports whether a filter names the queue, or selects some of its stored messages.
-func concerns(ctx context.Context, d *storesession.Session, root *filter.Node, selected failures.Filter, s queuestate.Status) bool {
-	names := map[string]string{"queue": s.Queue, "broker": s.Broker}
+func concerns(ctx context.Context, d *storesession.Session, root *filter.Node, names resolve.Table, selected failures.Filter, s queuestate.Status) bool {
 	allowed := root.Eval(func(c *filter.Node) filter.Result {
-		if c.Is("queue", "broker") {
-			return filter.If(c.Matches(names[c.Name]))
+		switch {
+		case c.Is("queue"):
+			return filter.If(c.MatchesQueue(names, s.Broker, s.Queue))
+		case c.Is("broker"):
+			return filter.If(c.Matches(s.Broker))
 		}
 		return filter.Unknown
 	})

@@ -1,10 +1,12 @@
 package queuesession
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
@@ -43,6 +45,15 @@ func (f *Location) explainMissing(ctx context.Context, err error, typed []string
 		}
 	}
 	return err
+}
+
+// ExplainMistyped is for a command whose operand does not go through [Location.WithQueues]. It returns err, unless that
+// comes from a mistyped name.
+func (f *Location) ExplainMistyped(ctx context.Context, r *cmdutil.Runtime, b app.Broker, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return cmp.Or(f.newCatalog(r, b).Mistyped(ctx, name, err), err)
 }
 
 // ChooseGroup is the error of a command that works on one group, and was given a topic.

@@ -95,6 +95,11 @@ func (f *Location) resolveOperands(ctx context.Context, r *cmdutil.Runtime, type
 	return names, nil
 }
 
+// ResolveQueue implements [resolve.Driver] for the driver that v wraps.
+func (v *Broker) ResolveQueue(ctx context.Context, queue string) (string, error) {
+	return resolve.Queue(ctx, v.Broker, queue)
+}
+
 func noteTopicLists(r *cmdutil.Runtime, topic resolve.Name) {
 	for _, group := range topic.Groups {
 		if resolve.IsTopicList(group) {

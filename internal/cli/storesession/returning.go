@@ -2,6 +2,7 @@ package storesession
 
 import (
 	"context"
+	"errors"
 	"net/url"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
@@ -76,6 +78,8 @@ func (d *Session) returningSources(ctx context.Context, b app.Broker, at, broker
 	if !catalog.CostlyList {
 		known, err = catalog.Known(ctx)
 	}
+	spellings, unread := storebackend.QueueNames(ctx, d.Sources)
+	err = errors.Join(err, unread)
 	var index teams.Index
 	for _, team := range d.Snapshot.Policy.Teams {
 		_ = index.Add(team.Name, string(team.Owns)) // the store has checked them
@@ -84,7 +88,7 @@ func (d *Session) returningSources(ctx context.Context, b app.Broker, at, broker
 	for _, name := range names {
 		source := common
 		source.Queue = name
-		source.Team = index.Of(brokerName, name)
+		source.Team = index.Of(spellings, brokerName, name)
 		all = append(all, source)
 	}
 	if !complete {

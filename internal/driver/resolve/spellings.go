@@ -2,6 +2,7 @@ package resolve
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -55,47 +56,44 @@ type Known struct {
 
 	// HasTopics is the result of [HasTopics].
 	HasTopics bool `json:"has_topics,omitempty"`
+
+	// HasLists says that a list or a pattern of topics means */GROUP. Resolved could never have them all.
+	HasLists bool `json:"has_lists,omitempty"`
+}
+
+// NewKnown returns what is known of a broker before any name is looked up.
+func NewKnown(driver any) Known {
+	_, hasLists := driver.(listReader)
+	return Known{Resolved: map[string]string{}, HasTopics: HasTopics(driver), HasLists: hasLists}
 }
 
 // Table has what is known of each broker, by the broker's name. In a nil table, each name means only itself.
 type Table map[string]Known
 
+// Add reads the stored form of a [Known].
+func (t Table) Add(brokerName, stored string) error {
+	var known Known
+	err := json.Unmarshal([]byte(stored), &known)
+	t[brokerName] = known
+	return err
+}
+
 // Queue is [Queue] without a request to the broker.
 func (t Table) Queue(brokerName, name string) string {
-	if queue, known := t[brokerName].Resolved[name]; known {
+	known := t[brokerName]
+	if queue, found := known.Resolved[name]; found {
 		return queue
+	}
+	topics, group, isGroup := strings.Cut(name, "/")
+	if known.HasLists && isGroup && queuename.IsSeveralTopics(topics) {
+		return "*/" + group
 	}
 	return name
 }
 
 // Means reports whether an exact name means a queue of that broker. It never takes a topic for one of its groups.
 func (t Table) Means(brokerName, name, queue string) bool {
-	if t.Queue(brokerName, name) == t.Queue(brokerName, queue) {
-		return true
-	}
-	return t[brokerName].HasTopics && IsTopicList(queue) && queue == queueOfTopicList(name)
-}
-
-// queueOfTopicList returns */GROUP for a list or a pattern of Kafka's topics, and "" for any other name. No table could
-// have them all.
-func queueOfTopicList(name string) string {
-	topics, group, isGroup := strings.Cut(name, "/")
-	if isGroup && queuename.IsSeveralTopics(topics) {
-		return "*/" + group
-	}
-	return ""
-}
-
-// OtherNames returns the other spellings of the queues of one broker, sorted, by their resolved name.
-func (t Table) OtherNames(brokerName string) map[string][]string {
-	names := map[string][]string{}
-	for name, queue := range t[brokerName].Resolved {
-		names[queue] = append(names[queue], name)
-	}
-	for _, others := range names {
-		slices.Sort(others)
-	}
-	return names
+	return t.Queue(brokerName, name) == t.Queue(brokerName, queue)
 }
 
 // Groups is [Groups] without a request to the broker. It chooses among the given queues of that broker. If one of those

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
@@ -116,6 +117,12 @@ func (n *Node) Matches(values ...string) bool {
 			return v == n.Value || !name && strings.EqualFold(v, n.Value)
 		}
 	})
+}
+
+// MatchesQueue is [Node.Matches] for the name of a queue on one broker. An exact name also matches in another spelling,
+// while a pattern sees only the name that is given here.
+func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
+	return n.Matches(queue) || !n.Wild() && names.Means(broker, n.Value, queue)
 }
 
 var jsonEscapes = regexp.MustCompile(`(\\(u[0-9a-fA-F]{4}|[nrt/\\]))+`)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
@@ -54,9 +55,24 @@ func (x *Index) MayOwnOn(name, broker string) bool {
 	}) != filter.No
 }
 
+// ExactNames returns the names of queues in the teams' filters, without the patterns. x may be nil.
+func (x *Index) ExactNames() (names []string) {
+	if x == nil {
+		return nil
+	}
+	for _, root := range x.filters {
+		for c := range root.Conditions() {
+			if c.Is("queue") && !c.Wild() {
+				names = append(names, c.Value)
+			}
+		}
+	}
+	return names
+}
+
 // Of returns the first team whose filter matches, or "". A queue whose broker is not known belongs to no team. Nor does
-// one whose name is not known, unless one team has all queues of that broker.
-func (x *Index) Of(broker, queue string) string {
+// one whose name is not known, unless one team has all queues of that broker. names has the spellings of queues.
+func (x *Index) Of(names resolve.Table, broker, queue string) string {
 	if broker == "" {
 		return ""
 	}
@@ -67,7 +83,7 @@ func (x *Index) Of(broker, queue string) string {
 		if queue == "" {
 			return filter.Unknown
 		}
-		return filter.If(c.Matches(queue))
+		return filter.If(c.MatchesQueue(names, broker, queue))
 	}
 	for i, root := range x.filters {
 		result := root.Eval(test)

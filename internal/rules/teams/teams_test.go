@@ -18,7 +18,7 @@ func TestTheFirstTeamThatMatchesOwnsAQueue(t *testing.T) {
 		{"shop", "billing.eu"}: "billing", {"shop", "refunds"}: "billing", {"shop", "mail"}: "shop", {"shop", ""}: "", {"lab", ""}: "lab",
 		{"hr", "mail"}: "mail", {"hr", "billing.eu"}: "", {"staging", "mail"}: "", {"shop2", "tasks"}: "", {"", "mail"}: "",
 	} {
-		if got := x.Of(source[0], source[1]); got != want {
+		if got := x.Of(nil, source[0], source[1]); got != want {
 			t.Errorf("%q belongs to %q, want %q", source, got, want)
 		}
 	}

@@ -1,0 +1,137 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/app"
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
+	"github.com/holdfast-mq/holdfast/internal/cli/render"
+	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
+	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// watchedQueues has the names of the queues that serve watches, by broker.
+type watchedQueues map[string][]string
+
+// foundQueues are the watched queues that a name means.
+type foundQueues struct {
+	sources []incident.Source
+	isTopic bool // they are its groups
+}
+
+// findOne is for a command that changes a queue, so it does not take a topic for its groups.
+func (f *queueFlags) findOne(ctx context.Context, d *storesession.Session, name string) (incident.Source, error) {
+	found, err := f.find(ctx, d, name)
+	if err != nil {
+		return incident.Source{}, err
+	}
+	if !found.isTopic {
+		return found.sources[0], nil
+	}
+	topic := resolve.Name{Queue: name}
+	for _, in := range found.sources {
+		topic.Groups = append(topic.Groups, in.Queue)
+	}
+	return incident.Source{}, queuesession.ChooseGroup(topic)
+}
+
+// find returns one queue, or the groups of a topic.
+func (f *queueFlags) find(ctx context.Context, d *storesession.Session, name string) (foundQueues, error) {
+	all, err := f.statuses(ctx, d)
+	if err != nil {
+		return foundQueues{}, err
+	}
+	watched := watchedQueues{}
+	for _, s := range all {
+		watched[s.Broker] = append(watched[s.Broker], s.Queue)
+	}
+	sources, err := watched.meantBy(ctx, d, name)
+	switch {
+	case err != nil:
+		return foundQueues{}, err
+	case len(sources) == 1:
+		return foundQueues{sources: sources}, nil
+	case len(sources) > 1:
+		var brokers []string
+		for _, in := range sources {
+			brokers = append(brokers, in.Broker)
+		}
+		return foundQueues{}, cmdutil.Usagef("several brokers have this queue: add --on with %s", textfmt.Or(brokers))
+	}
+	if groups := watched.groupsOf(name); len(groups) > 0 {
+		return foundQueues{sources: groups, isTopic: true}, nil
+	}
+	return foundQueues{}, watched.notFound(name)
+}
+
+func (w watchedQueues) brokers() []string { return slices.Sorted(maps.Keys(w)) }
+
+// meantBy resolves a name for each broker apart. The very name of a queue wins over another queue's second spelling.
+func (w watchedQueues) meantBy(ctx context.Context, d *storesession.Session, name string) (sources []incident.Source, err error) {
+	for _, brokerName := range w.brokers() {
+		if slices.Contains(w[brokerName], name) {
+			sources = append(sources, incident.Source{Broker: brokerName, Queue: name})
+		}
+	}
+	if len(sources) > 0 {
+		return sources, nil
+	}
+	names, err := storebackend.QueueNames(ctx, d.Sources)
+	if err != nil {
+		return nil, err
+	}
+	for _, brokerName := range w.brokers() {
+		q, err := d.Sources.Get(ctx, incident.Source{Broker: brokerName, Queue: names.Queue(brokerName, name)})
+		if err == nil {
+			sources = append(sources, q.Source)
+		} else if !errors.Is(err, failures.ErrNotFound) {
+			return nil, err
+		}
+	}
+	if len(sources) > 0 {
+		return sources, nil
+	}
+	return w.meantOnOwnBroker(ctx, d, name), nil
+}
+
+// meantOnOwnBroker asks the command's broker, for a spelling that serve has not looked up.
+func (w watchedQueues) meantOnOwnBroker(ctx context.Context, d *storesession.Session, name string) (sources []incident.Source) {
+	queue := name
+	_ = d.WithBroker(ctx, false, func(b app.Broker) (err error) { // without an answer, the name means only itself
+		queue, err = resolve.Queue(ctx, b, name)
+		return err
+	})
+	for _, brokerName := range w.brokers() {
+		isOther := func(p failures.Place) bool { return p.Broker == brokerName && d.Scope.Match(p) == queues.OtherBroker }
+		if slices.Contains(w[brokerName], queue) && !slices.ContainsFunc(d.Snapshot.Places, isOther) {
+			sources = append(sources, incident.Source{Broker: brokerName, Queue: queue})
+		}
+	}
+	return sources
+}
+
+func (w watchedQueues) groupsOf(topic string) (groups []incident.Source) {
+	for _, brokerName := range w.brokers() {
+		for _, group := range resolve.GroupsAmong(w[brokerName], topic) {
+			groups = append(groups, incident.Source{Broker: brokerName, Queue: group})
+		}
+	}
+	return groups
+}
+
+func (w watchedQueues) notFound(name string) error {
+	if similar := resolve.Similar(name, slices.Concat(slices.Collect(maps.Values(w))...)); len(similar) > 0 {
+		mistyped := &resolve.MistypedError{Name: name, Similar: similar}
+		return cmdutil.Usagef("%s", render.Printable(mistyped.Error()))
+	}
+	return cmdutil.Usagef("serve watches no such queue of yours: holdfast queue lists them")
+}

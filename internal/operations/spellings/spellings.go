@@ -1,0 +1,21 @@
+// Package spellings reads the names of queues that serve has resolved, for those who cannot ask the broker themselves.
+package spellings
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
+)
+
+// Load returns the spellings of the queues on all brokers of a store.
+func Load(ctx context.Context, store *failures.Store) (resolve.Table, error) {
+	memos, err := store.Memos.List(ctx, storememo.QueueNames)
+	names := resolve.Table{}
+	for _, m := range memos {
+		err = errors.Join(err, names.Add(m.Key, m.Value))
+	}
+	return names, err
+}

@@ -3,6 +3,7 @@ package resolve_test
 import (
 	"context"
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -39,5 +40,49 @@ func TestQueue(t *testing.T) {
 		if got != c.want || !errors.Is(err, c.wantErr) {
 			t.Errorf("%s: got %q and %v, want %q and %v", name, got, err, c.want, c.wantErr)
 		}
+	}
+}
+
+// embedded has streams with consumers, and takes a consumer's name alone.
+type embedded []string
+
+func (e embedded) Sources(context.Context) ([]string, error) { return e, nil }
+
+func (e embedded) ResolveQueue(_ context.Context, queue string) (string, error) {
+	for _, source := range e {
+		if strings.HasSuffix(source, "/"+queue) {
+			return source, nil
+		}
+	}
+	return queue, nil
+}
+
+func TestTyped(t *testing.T) {
+	t.Parallel()
+	driver := embedded{"shop/billing", "shop/mail", "mail/send", "jobs/jobs", "shop.dlq/redrive", "shops/other"}
+	for typed, want := range map[string]resolve.Name{
+		"shop/billing": {Queue: "shop/billing"},
+		"billing":      {Queue: "shop/billing"},
+		"jobs":         {Queue: "jobs/jobs"},
+		"shop":         {Queue: "shop", Groups: []string{"shop/billing", "shop/mail"}},
+		"mail":         {Queue: "mail", Groups: []string{"mail/send", "shop/mail"}},
+		"shop.dlq":     {Queue: "shop.dlq"},
+		"unknown":      {Queue: "unknown"},
+	} {
+		if got, err := resolve.Typed(t.Context(), driver, typed); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v and %v, want %+v", typed, got, err, want)
+		}
+	}
+}
+
+func TestTyped_without_the_right_to_look_up(t *testing.T) {
+	t.Parallel()
+	denied := asker{broker.ErrPermission}
+	const arn = "arn:aws:sqs:eu-west-1:123456789012:orders"
+	if got, err := resolve.Typed(t.Context(), denied, arn); err != nil || got.Queue != arn {
+		t.Errorf("an ARN is refused: %+v, %v", got, err)
+	}
+	if got, err := resolve.Typed(t.Context(), denied, "shop/orders"); !errors.Is(err, broker.ErrPermission) {
+		t.Errorf("a name that may be somebody else's is taken for %+v: %v", got, err)
 	}
 }

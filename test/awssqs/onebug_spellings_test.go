@@ -1,0 +1,29 @@
+package awssqs
+
+import (
+	"testing"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/test/onebug"
+)
+
+func TestSpellings(t *testing.T) {
+	t.Parallel()
+	onebug.RunSpellings(t, func(t *testing.T) (onebug.Queue, []string) {
+		s := newTestEnv(t, newEmulatorProxy().start(t), false)
+		shop := s.newName()
+		b := s.open(t)
+		noError(t, b.(broker.Declarer).Declare(t.Context(), shop+"/orders", broker.Declaration{}))
+		q := onebug.Queue{
+			Broker: "sqs:eu-west-1?endpoint=" + s.url,
+			Env:    []string{"AWS_ENDPOINT_URL=" + s.url, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_EC2_METADATA_DISABLED=true"},
+			Source: shop + "-orders", DeadLetters: s.newQueue(t),
+			Open: func(t *testing.T) broker.Broker { return s.open(t) },
+		}
+		t.Cleanup(func() { s.deleteQueue(t, q.Source) })
+		q.Publish = func(body string) {
+			noError(t, b.(broker.Publisher).Publish(t.Context(), broker.Target{Queue: q.Source}, &broker.Message{Body: []byte(body)}))
+		}
+		return q, []string{shop + "/orders", s.mustURL(t, q.Source), s.arn(t, q.Source)}
+	})
+}

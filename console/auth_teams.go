@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
@@ -65,11 +66,11 @@ func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 		return nil
 	}
 	byName, own := rc.Store.Within(granted...), rc.user.teams(role)
-	if len(granted)+len(own) == 0 {
-		return byName.HasSource
-	}
-	names := rc.queueNames()
 	exact := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
+	var names resolve.Table // patterns need none, which spares the request a transaction
+	if len(exact) > 0 || len(own) > 0 && len(rc.teams.ExactNames()) > 0 {
+		names = rc.queueNames()
+	}
 	return func(in failures.Source) bool {
 		isSpelling := func(name string) bool { return names.Means(in.Broker, name, in.Queue) }
 		if byName.HasSource(in) || slices.ContainsFunc(exact, isSpelling) {

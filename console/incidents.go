@@ -141,7 +141,7 @@ func teamDistance(rc *requestContext) func(...incident.Source) int {
 	own := rc.user.teams(Reader)
 	return func(sources ...incident.Source) int {
 		isOwn := func(in incident.Source) bool {
-			return in.Queue == "" || slices.Contains(own, rc.teams.Of(rc.queueNames(), in.Broker, in.Queue))
+			return in.Queue == "" || slices.Contains(own, rc.teamOf(in.Broker, in.Queue))
 		}
 		if len(own) == 0 || len(sources) == 0 || slices.ContainsFunc(sources, isOwn) {
 			return 0

@@ -23,6 +23,14 @@ func (rc *requestContext) queueNames() resolve.Table {
 	return names
 }
 
+// teamOf reads the spellings only if a team's filter has an exact name.
+func (rc *requestContext) teamOf(broker, queue string) string {
+	if len(rc.teams.ExactNames()) == 0 {
+		return rc.teams.Of(nil, broker, queue)
+	}
+	return rc.teams.Of(rc.queueNames(), broker, queue)
+}
+
 // resolveQueueParam lets a request name a source queue in any spelling.
 func (rc *requestContext) resolveQueueParam(r route) {
 	// This route names a drained queue, which the store knows as the file of serve spells it.

@@ -143,10 +143,10 @@ func TestTeamsAndGrants_resolve_only_exact_names(t *testing.T) {
 	s := newSpelledSite(t, access)
 	for name, c := range cases {
 		response := s.ask(name, http.MethodGet, apiPrefix+"messages", nil)
-		var list struct{ Items []failures.Summary }
+		var list struct{ Messages []failures.Summary }
 		s.must(json.Unmarshal(response.Body.Bytes(), &list))
-		if response.Code != http.StatusOK || len(list.Items) != c.want {
-			t.Errorf("%s shows %d messages, not %d: status %d", name, len(list.Items), c.want, response.Code)
+		if response.Code != http.StatusOK || len(list.Messages) != c.want {
+			t.Errorf("%s shows %d messages, not %d: status %d", name, len(list.Messages), c.want, response.Code)
 		}
 	}
 	s.wantCount("team:spelling", 1)

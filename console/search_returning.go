@@ -28,7 +28,7 @@ func (rc *requestContext) returningSources() (all []returning.Source) {
 		for _, queue := range b.sources() {
 			if rc.scoped.HasSource(failures.Source{Broker: b.Name, Queue: queue}) {
 				all = append(all, returning.Source{
-					Broker: b.Name, Queue: queue, Team: rc.teamOf(b.Name, queue), Driver: b.Driver,
+					Broker: b.Name, Queue: queue, Team: rc.teamOf(b.Name, queue), Names: rc.queueNames(), Driver: b.Driver,
 					Listed: listed, Counted: counted, Bodies: rc.canOperate(b.Name, queue),
 				})
 			}

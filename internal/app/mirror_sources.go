@@ -241,7 +241,7 @@ func (s *mirrorSources) lookUp(ctx context.Context, catalog *queues.Catalog, nam
 		q.Evidence = queues.EvidenceStated
 		return queues.Listing{Queues: []queues.FailureQueue{q}}, nil
 	}
-	l = catalog.Of(ctx, name)
+	l = catalog.OfForReading(ctx, name)
 	catalog.Search(ctx, &l)
 	catalog.AddBlindSpots(ctx, &l)
 	if len(l.Kept()) == 0 {

@@ -69,6 +69,19 @@ func (c *Catalog) hasMostlyFailures(ctx context.Context, topic string) bool {
 	return 2*s.recorded > s.read
 }
 
+// OfForReading is [Catalog.Of] for whoever only reads. A topic whose records have failure headers means those records,
+// even if it has a place for failures of its own, as every JetStream stream has. If that place has messages, Of decides.
+func (c *Catalog) OfForReading(ctx context.Context, name string) Listing {
+	l := c.Of(ctx, name)
+	if l.Source != name || !resolve.MayBeTopic(c.Driver, name) || !c.hasMostlyFailures(ctx, name) {
+		return l
+	}
+	if slices.ContainsFunc(l.Queues, func(q FailureQueue) bool { return c.HasMessages(ctx, q.Name) }) {
+		return l
+	}
+	return Listing{Queues: []FailureQueue{{Broker: c.Broker, Name: name, Role: RoleDead}}}
+}
+
 // IsGroupOfWork reports whether a queue is TOPIC/GROUP for a topic that has no dead letters, so that its messages are
 // live work.
 func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {

@@ -117,10 +117,10 @@ func (c *topicCell) bugStory() {
 		c.wantRefusal([]string{verb, mistyped}, "holdfast: no queue "+mistyped+" was found: did you mean ", c.Source)
 	}
 
-	out, _ := c.try("discard", c.topic, "--all", "--yes") // it may take the topic's dead letters, but none of a group's own
-	c.Log(out)
-	if left := c.numbers("parked")[c.Source].Failed; left < c.count(parked, held) {
-		c.Errorf("a discard of the topic has left only %d messages", left)
+	out, _ := c.try("discard", c.topic, "--error", errBug.Error(), "--why", "test", "--yes")
+	c.wantText(out, c.Source)
+	if left := c.numbers("parked")[c.Source]; left != c.failed() {
+		c.Errorf("a discard of the topic has taken a group's messages, and left %+v:\n%s", left, out)
 	}
 }
 

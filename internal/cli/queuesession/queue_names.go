@@ -178,12 +178,7 @@ func (f *Location) lookUpOperands(ctx context.Context, r *cmdutil.Runtime, names
 // listingOf lets one topic of a Kafka group's list stand for the whole list, but only in a command that just reads.
 // Any other would move the messages of topics that nobody has named.
 func (f *Location) listingOf(ctx context.Context, r *cmdutil.Runtime, name string) (queues.Listing, error) {
-	l := f.Catalog.Of(ctx, name)
-	if f.Purpose.ReadsAll {
-		for _, group := range f.Named.topics[name].Groups {
-			l.Merge(f.Catalog.Of(ctx, group))
-		}
-	}
+	l := f.lookUp(ctx, name)
 	if !OnKafka(r) || len(l.Kept()) > 0 {
 		return l, nil
 	}
@@ -202,6 +197,21 @@ func (f *Location) listingOf(ctx context.Context, r *cmdutil.Runtime, name strin
 	r.Notef("%s", fact)
 	return f.Catalog.Of(ctx, list), nil
 }
+
+// lookUp gives a command that only reads the failure queues of all groups of a topic.
+func (f *Location) lookUp(ctx context.Context, name string) queues.Listing {
+	if !f.Purpose.ReadsAll {
+		return f.Catalog.Of(ctx, name)
+	}
+	l := f.Catalog.OfForReading(ctx, name)
+	for _, group := range f.Named.topics[name].Groups {
+		l.Merge(f.Catalog.Of(ctx, group))
+	}
+	return l
+}
+
+// HasTopic reports whether one of the names was a topic's.
+func (o *operands) HasTopic() bool { return len(o.topics) > 0 }
 
 // topicListOf returns */GROUP if Holdfast has consumed a list or a pattern of topics in the group of a Kafka queue, or "".
 func (f *Location) topicListOf(ctx context.Context, queue string) string {

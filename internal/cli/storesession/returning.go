@@ -88,6 +88,7 @@ func (d *Session) returningSources(ctx context.Context, b app.Broker, at, broker
 	for _, name := range names {
 		source := common
 		source.Queue = name
+		source.Names = spellings
 		source.Team = index.Of(spellings, brokerName, name)
 		all = append(all, source)
 	}

@@ -53,9 +53,13 @@ func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
 }
 
 func (q *query) covers(s *Source) bool {
-	values := map[string]string{"broker": s.Broker, "team": s.Team, "queue": s.Queue}
+	values := map[string]string{"broker": s.Broker, "team": s.Team}
 	return q.root.Eval(func(c *filter.Node) filter.Result {
-		if c.Is("broker", "team", "queue") {
+		switch {
+		case c.Is("queue"):
+			isGroup := len(s.Names.Groups(s.Broker, c.Value, []string{s.Queue})) > 0
+			return filter.If(c.MatchesQueue(s.Names, s.Broker, s.Queue) || isGroup)
+		case c.Is("broker", "team"):
 			return filter.If(c.Matches(values[c.Name]))
 		}
 		return filter.Unknown

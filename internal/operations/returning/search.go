@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
@@ -45,6 +46,8 @@ const (
 
 // Source is a queue that a service consumes, and that the person may see.
 type Source struct {
+	Names resolve.Table // has its other spellings; may be nil
+
 	Broker, Queue, Team string
 	Driver              queues.Driver
 

@@ -55,9 +55,9 @@ func RunSecretNames(t *testing.T, names SecretNames) {
 
 	s.variables = []string{"HOLDFAST_STORE=sqlite:store.db"}
 	s.serveUntil(s.Pattern, `"waiting":1`)
-	for _, command := range []string{"show 1", "messages", "groups"} {
-		s.Run(0, strings.Fields(command), "!"+secretToken)
-	}
+	s.Run(0, []string{"show", "1"}, "!"+secretToken)
+	s.Run(0, []string{"messages"}, "!"+secretToken)
+	s.Run(0, []string{"groups"}, "never sent again", "!"+secretToken)
 
 	s.failOne(s.Declared)
 	s.serveUntil(s.Declared, `"secrets_dropped":1`)
@@ -67,7 +67,7 @@ func RunSecretNames(t *testing.T, names SecretNames) {
 	s.failOne(s.Declared, "--sensitive-keys=queue:"+s.Resolved)
 	s.failOne(s.Resolved, "--sensitive-keys=queue:"+s.Declared)
 	s.failOne(s.Resolved, "--sensitive-keys=queue:"+s.Pattern)
-	s.Run(0, []string{"parked", s.Declared, "--output=json"}, `"failed":1`, "!"+secretToken)
+	s.Run(0, []string{"parked", s.Declared, "--no-store", "--output=json"}, `"failed":1`, "!"+secretToken)
 }
 
 func (s *secretSite) command(ctx context.Context, args ...string) *exec.Cmd {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
 // ongoingWindow is how long after its last message a group counts as still failing. The default backoff schedule takes
@@ -24,10 +25,11 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	if g.Count == 0 {
 		return Advice{}
 	}
-	for _, p := range a.Plans {
-		if planCovers(&p, g) {
-			return ForPlan(&p)
-		}
+	if i := slices.IndexFunc(a.Plans, func(p failures.Plan) bool { return planCovers(&p, g) }); i >= 0 {
+		return ForPlan(&a.Plans[i])
+	}
+	if strings.HasPrefix(g.Title, sensitive.HiddenError) {
+		return Advice{Do: "Fix the cause, and then discard them", Because: "They match sensitive_keys, so they are never sent again.", Futile: true}
 	}
 	e := a.gatherEvidence(g)
 	if e.beganInRelease && a.inherited != nil && a.inherited(g) {

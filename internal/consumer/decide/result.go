@@ -161,11 +161,9 @@ func readVerdict(err error) (r Result, found bool) {
 // refine reads the rest of err's chain. It ignores what belongs to a verdict that the outermost has overridden.
 func (r *Result) refine(err error, hint handlercall.Hint) {
 	switch {
-	case r.Cause == Failed && hint == handlercall.Timeout:
+	case r.Cause == Failed && hint.IsTimeout():
 		r.Cause = NoAnswer
-	case r.Cause == Failed && hint == handlercall.Hung:
-		r.Cause = NoAnswer
-		r.Hung = true
+		r.Hung = hint == handlercall.Hung
 	case r.Cause == Failed && hint == handlercall.CutOff:
 		r.Cause = CutOff
 	case r.Cause == Held && hint == handlercall.Outage:
@@ -202,7 +200,7 @@ func (r *Result) outcome(hint handlercall.Hint, timedOut bool) condition.Outcome
 	switch {
 	case r.IsFinal(), r.IsOutage():
 		return condition.NoEvidence
-	case timedOut, r.Hung, hint == handlercall.Timeout:
+	case timedOut, hint.IsTimeout():
 		return condition.TimedOut
 	case hint == handlercall.Unavailable:
 		return condition.Unavailable

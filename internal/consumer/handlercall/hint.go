@@ -18,6 +18,9 @@ const (
 	Hung             // a Timeout whose call still runs, and keeps the connections that it has taken
 )
 
+// IsTimeout reports whether the service gave no answer in time, whether or not its call has ended.
+func (h Hint) IsTimeout() bool { return h == Timeout || h == Hung }
+
 type hintError struct {
 	error
 	hint Hint

@@ -13,6 +13,9 @@ type Untaken struct {
 	Queue    string `json:"queue"`
 	Source   string `json:"source,omitempty"` // the queue in which its messages have failed, if that is known
 	Messages int64  `json:"messages"`
+
+	// MayBeLive says that only its name suggests failures, so its messages do not count as failed until they are read.
+	MayBeLive bool `json:"may_be_live,omitempty"`
 }
 
 // looks returns the last poll of each broker that is polled. It has at least one.
@@ -65,6 +68,14 @@ type untakenQueues struct {
 
 	// Uncounted says where there may be more.
 	Uncounted []string `json:"uncounted,omitempty"`
+}
+
+// Noun calls the messages failed only if none may be live work.
+func (u untakenQueues) Noun() string {
+	if slices.ContainsFunc(u.Queues, func(q untakenQueue) bool { return q.MayBeLive }) {
+		return "message"
+	}
+	return "failed message"
 }
 
 type untakenQueue struct {

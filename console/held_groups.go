@@ -22,6 +22,9 @@ const (
 	// heldCountWait is how long a page waits for a read of the holds. The read goes on for its next update.
 	heldCountWait = 3 * time.Second
 
+	// heldCountWaitOfAPI is longer, because a command gets no update.
+	heldCountWaitOfAPI = 20 * time.Second
+
 	// A read hides messages from their consumer, so a page spends at most this part of its time on reads.
 	heldReadShare = 5
 
@@ -29,6 +32,9 @@ const (
 	maxHeldForLists = 10_000
 
 	maxHeldOnlyGroups = 30
+
+	// maxStandInAge outlasts the pause between two reads for an open page.
+	maxStandInAge = 5 * time.Minute
 )
 
 type heldCountKey struct {
@@ -37,16 +43,33 @@ type heldCountKey struct {
 	rules  string // by which its examples were masked
 }
 
-// heldCount is one read of some holds. Only the first three fields may be used before done is closed.
-type heldCount struct {
-	inHolds  int64               // when it began
-	previous *failures.HeldCount // stands in for a slow read, so that the cards do not come and go
-	done     chan struct{}
-
+// heldRead is the result of one read of some holds.
+type heldRead struct {
 	failures.HeldCount
 	complete bool
-	at       time.Time
-	took     time.Duration
+	inHolds  int64 // as they were counted when it began
+}
+
+// failedLeftOut returns the messages that no group has, although they may have failed.
+func (r heldRead) failedLeftOut() []failures.HeldLeftOut {
+	return slices.DeleteFunc(slices.Clone(r.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
+}
+
+// hasAllOf reports whether its groups have every failed message of holds that now count inHolds. A read from before a replay
+// does not, or the replayed messages would seem to be back.
+func (r heldRead) hasAllOf(inHolds int64) bool {
+	hasSeenAny := r.Total > 0 || len(r.LeftOut) > 0 // a read is also empty if no server could make it
+	return r.complete && hasSeenAny && r.inHolds <= inHolds && len(r.failedLeftOut()) == 0
+}
+
+// heldCount is a read that may still run. Only the first two fields may be used before done is closed.
+type heldCount struct {
+	previous heldRead // stands in for a slow read if it is complete, so that the cards do not come and go
+	done     chan struct{}
+
+	heldRead
+	at   time.Time
+	took time.Duration
 }
 
 func (n *heldCount) hasEnded() bool {
@@ -66,6 +89,11 @@ func (n *heldCount) isCurrent(inHolds int64) bool {
 	return !n.hasEnded() || n.inHolds == inHolds || time.Since(n.at) < heldReadShare*n.took
 }
 
+// canStandIn is for a count that has ended. One that has expired still does if no message is known to have left since.
+func (n *heldCount) canStandIn(inHolds int64) bool {
+	return !n.hasExpired() || n.inHolds <= inHolds && time.Since(n.at) < maxStandInAge
+}
+
 // heldCountCache keeps an open page from having a hold read at each update.
 type heldCountCache struct {
 	mu     sync.Mutex
@@ -76,25 +104,24 @@ type heldCountCache struct {
 func (c *heldCountCache) get(plans failures.Plans, key heldCountKey, inHolds int64) *heldCount {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.counts, func(_ heldCountKey, n *heldCount) bool { return n.hasExpired() })
 	last := c.counts[key]
-	if last != nil && last.isCurrent(inHolds) {
+	maps.DeleteFunc(c.counts, func(_ heldCountKey, n *heldCount) bool { return n.hasExpired() })
+	if last != nil && !last.hasExpired() && last.isCurrent(inHolds) {
 		return last
 	}
 	if c.counts == nil {
 		c.counts = map[heldCountKey]*heldCount{}
 	}
-	n := &heldCount{inHolds: inHolds, done: make(chan struct{})}
-	if last != nil && last.complete {
-		n.previous = new(last.HeldCount)
+	n := &heldCount{done: make(chan struct{})}
+	if last != nil && last.canStandIn(inHolds) {
+		n.previous = last.heldRead
 	}
 	c.counts[key] = n
 	go func() {
 		defer close(n.done)
 		began := time.Now()
 		count, err := plans.CountHeld(context.Background(), key.filter) // a request's context may carry a snapshot, in which no answer arrives
-		n.HeldCount = count
-		n.complete = err == nil && !count.Missed()
+		n.heldRead = heldRead{HeldCount: count, complete: err == nil && !count.Missed(), inHolds: inHolds}
 		n.at = time.Now()
 		n.took = n.at.Sub(began)
 	}()
@@ -113,21 +140,23 @@ func maskingRules(policy *failures.Policy) string {
 }
 
 // readHeld finds the held messages of f in the person's queues. inHolds is how many those have.
-func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) (count failures.HeldCount, complete bool) {
+func (rc *requestContext) readHeld(f failures.Filter, inHolds int64, policy *failures.Policy) heldRead {
 	if inHolds <= 0 || rc.api {
-		return count, true
+		return heldRead{complete: true}
 	}
+	return rc.awaitHeld(f, inHolds, policy, heldCountWait)
+}
+
+// awaitHeld falls back on the last read after maxWait.
+func (rc *requestContext) awaitHeld(f failures.Filter, inHolds int64, policy *failures.Policy, maxWait time.Duration) heldRead {
 	n := rc.heldCounts.get(rc.storeFor(Reader).Plans, heldCountKey{rc.user.Name, f, maskingRules(policy)}, inHolds)
 	select {
 	case <-n.done:
-		return n.HeldCount, n.complete
-	case <-time.After(heldCountWait):
+		return n.heldRead
+	case <-time.After(maxWait):
 	case <-rc.ctx.Done():
 	}
-	if n.previous != nil {
-		return *n.previous, true
-	}
-	return count, false
+	return n.previous
 }
 
 // failedInHold is the number of its messages that may be held after their last attempt.
@@ -154,9 +183,9 @@ func (rc *requestContext) addHeldIfFree(l *groupList, s *snapshot) error {
 	if l.LacksHeld {
 		return nil
 	}
-	held, complete := rc.readHeld(l.Filter, inHolds, &s.policy)
-	l.LacksHeld = !complete || slices.ContainsFunc(held.LeftOut, func(left failures.HeldLeftOut) bool { return !left.Postponed })
-	return rc.addHeld(l, s.advisor.WithFilter(l.Filter), held)
+	held := rc.readHeld(l.Filter, inHolds, &s.policy)
+	l.LacksHeld = !held.complete || len(held.failedLeftOut()) > 0
+	return rc.addHeld(l, s.advisor.WithFilter(l.Filter), held.HeldCount)
 }
 
 // addHeld leaves the largest groups first.

@@ -27,6 +27,7 @@ var parameters = map[string][2]string{
 	"upto":            {"integer", "List only messages up to this number, and count the newer ones"},
 	"from":            {"integer", "The value of next in the previous page. The last page has no next"},
 	"size":            {"integer", "The most items on a page. The default is 50, and 200 for groups"},
+	"unstored":        {"boolean", "Also describe the failed messages that the store does not have, such as held ones. That may read their hold"},
 	"exact":           {"boolean", "Never read a comparison as the text of an error, and suggest no filters or columns"},
 	"fields":          {"boolean", "Add all fields of each message, and the values that the filter compares. Only for operators"},
 	"typed":           {"boolean", "Add the typed headers and the body to record. Only for operators"},

@@ -86,7 +86,11 @@ func unreadOf(status failures.MirrorStatus, of *queuestate.Status) (unread unrea
 			continue
 		}
 		isCounted = isCounted || q.Read > 0 || q.ReadAt.After(of.FailedParts.LastNewAt)
-		unread.Messages += q.Messages - q.Read + q.Newer
+		if q.Live > 0 { // the rest may be live work too, and the copy's banner says why it was not read
+			isCounted = true
+			continue
+		}
+		unread.Messages += unreadIn(q)
 		if q.NeedsConsent {
 			unread.SideEffects = append(unread.SideEffects, q.SideEffect)
 		}

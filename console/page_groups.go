@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
+	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
 	"github.com/holdfast-mq/holdfast/internal/sqldb"
 	"github.com/holdfast-mq/holdfast/triage"
 )
@@ -40,6 +41,9 @@ type groupList struct {
 	Unchecked triage.Unchecked `json:"unchecked,omitzero"`
 	Warnings  []string         `json:"warnings,omitempty"` // as in messageList
 	Scope     coverage.Scope   `json:"scope,omitzero"`
+
+	// Unstored has the failed messages that the store does not have, if a program has asked for them.
+	Unstored *unstored.Messages `json:"unstored,omitempty"`
 
 	LacksHeld bool `json:"-"` // its counts may lack held messages
 }
@@ -94,6 +98,9 @@ func showGroups(rc *requestContext) (groupList, error) {
 	}
 	if err == nil && from == 0 {
 		err = rc.addHeldIfFree(&l, s)
+	}
+	if err == nil && rc.api && rc.params.flag("unstored") {
+		l.Unstored, err = rc.findUnstored(s, l.Filter)
 	}
 	return l, err
 }

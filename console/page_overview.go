@@ -150,7 +150,7 @@ func showOverview(rc *requestContext) (page overviewPage, err error) {
 	page.OnlyWatches = rc.poller.onlyWatches()
 	page.Retrying = s.countRetrying(rc)
 	page.Untaken = untaken
-	page.FailedCount = s.kept.total(s.queues, page.Untaken)
+	page.FailedCount = s.failedInAll(page.Untaken)
 	for _, q := range s.queues {
 		if q.Status != nil {
 			page.HeldFailed += max(q.Status.HeldAfterLastAttempt(), 0)

@@ -118,7 +118,7 @@ func showQueue(rc *requestContext) (page queuePage, err error) {
 			page.Failed += b.Waiting
 		}
 	}
-	rc.keptMessages(status.Backlogs).renew(&page.Status)
+	rc.keptMessages(status.Backlogs).Count(&page.Status)
 	page.AllFailed = page.Status.Failed
 	rc.poller.noteHolding(&page.Status)
 	page.MayOperate = rc.canOperate(in.Broker, in.Queue)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
 const (
@@ -36,6 +37,9 @@ type queueErrors struct {
 	UnreadHeld unreadHeld
 	Unread     unreadDeadLetters
 	NotTaken   int64 // dead letters that stay on the broker, although there is a store
+
+	// NameOnlyTopic count for the queue, which is their topic's only group, but Filter does not select them.
+	NameOnlyTopic []queues.UnnamedLetters
 }
 
 // unreadHeld are held messages that no card counts.
@@ -54,6 +58,11 @@ func (e queueErrors) OffersAll() bool {
 // IsCounted is false if a replay of all may take another number than Count.
 func (e queueErrors) IsCounted() bool {
 	return !e.Uncounted && !e.UnreadHeld.IsOffer && !slices.ContainsFunc(e.Cards, errorCard.isPlanned)
+}
+
+// IsPartial is true while unread messages may add to the number of any card.
+func (e queueErrors) IsPartial() bool {
+	return e.Uncounted || e.UnreadHeld.IsOffer || e.Unread.Messages > 0
 }
 
 // FullCards have a sample.
@@ -76,11 +85,12 @@ type placedCard struct {
 	Replay     string // its link, if the person may replay it and no plan has it
 	IsOnly     bool   // the page has no other Replay
 	HoldEndsAt time.Time
+	IsPartial  bool // as in [queueErrors.IsPartial]
 }
 
 // Card places one of the page's cards.
 func (page queuePage) Card(c errorCard) placedCard {
-	placed := placedCard{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll()}
+	placed := placedCard{errorCard: c, Queue: page.Queue, IsOnly: !page.Errors.OffersAll(), IsPartial: page.Errors.IsPartial()}
 	if page.MayOperate && !c.isPlanned() {
 		placed.Replay = page.ReplayLink(c.Filter)
 	}
@@ -97,12 +107,15 @@ func (page queuePage) ReplayLink(f failures.Filter) string {
 
 func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, own queueStatus) error {
 	e := &page.Errors
-	e.Filter = rc.failedFilter(&page.Status, status)
+	e.Filter = rc.failedFilter(&page.Status)
 	if rc.Mirror != nil {
 		e.Unread = unreadOf(rc.Mirror.Status(), &page.Status)
 	} else {
-		e.NotTaken = max(page.FailedParts.OnBroker.Failed, 0)
+		e.NotTaken = max(page.FailedParts.Unread.Failed, 0)
 	}
+	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
+		return letters.Topic == "" || slices.Contains(rc.copiedPlaces(&page.Status), letters.Place)
+	})
 	s, err := newSnapshot(rc, status, []queueStatus{own})
 	if err != nil {
 		return err
@@ -114,8 +127,14 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	groups := newGroupList(s.advisor, e.Filter, stored)
 	rc.showSplitValues(groups.Failures)
 	own.Status = &page.Status
-	if err := rc.addHeld(&groups, s.advisor, e.readHold(rc, own, &status.Policy)); err != nil {
+	held := e.readHold(rc, own, &status.Policy)
+	if err := rc.addHeld(&groups, s.advisor, held.HeldCount); err != nil {
 		return err
+	}
+	if held.hasAllOf(own.failedInHold()) { // the state has only a sample, which may also be older than the cards
+		page.FailedParts.InHold = queues.CountFailed(held.Total)
+		s.kept.Count(&page.Status)
+		page.AllFailed = page.Status.Failed
 	}
 	e.Count += groups.Messages.N
 	e.Groups = groups.Total
@@ -124,17 +143,16 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	return e.addCards(rc, groups.Failures, status)
 }
 
-func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held failures.HeldCount) {
+func (e *queueErrors) readHold(rc *requestContext, q queueStatus, policy *failures.Policy) (held heldRead) {
 	inHold := q.failedInHold()
 	if inHold > 0 && !q.readsForFree() && !rc.params.flag("read") {
 		e.UnreadHeld = unreadHeld{Count: inHold, Error: q.Hold.Error, IsOffer: true}
 		e.Count = inHold
 		return held
 	}
-	held, complete := rc.readHeld(e.Filter, inHold, policy)
-	e.Uncounted = !complete
-	leftOut := slices.DeleteFunc(slices.Clone(held.LeftOut), func(l failures.HeldLeftOut) bool { return l.Postponed })
-	if !complete || len(leftOut) > 0 {
+	held = rc.readHeld(e.Filter, inHold, policy)
+	e.Uncounted = !held.complete
+	if leftOut := held.failedLeftOut(); !held.complete || len(leftOut) > 0 {
 		e.UnreadHeld = unreadHeld{Count: max(inHold-held.Total, 0), Error: q.Hold.Error, LeftOut: leftOut}
 	}
 	return held

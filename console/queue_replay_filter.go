@@ -1,6 +1,7 @@
 package console
 
 import (
+	"net/url"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -23,15 +24,34 @@ func (rc *requestContext) copiedPlaces(s *queuestate.Status) []string {
 }
 
 // failedFilter selects the failed messages of a queue, as its Replay takes them.
-func (rc *requestContext) failedFilter(s *queuestate.Status, status *failures.Status) failures.Filter {
+func (rc *requestContext) failedFilter(s *queuestate.Status) failures.Filter {
 	if places := rc.copiedPlaces(s); len(places) > 0 {
-		return queueOrPlaces(s.Queue, places).And("broker", s.Broker)
+		f := queueOrPlaces(s.Queue, places).And("broker", s.Broker)
+		for _, apart := range s.Unnamed {
+			f = failures.Filter(filter.Append(string(f), "NOT ("+string(filterOfLetters(apart))+")"))
+		}
+		return f
 	}
-	if own := ownPlacesWithoutOrigin(status, s.Broker, s.Queue); len(own) > 0 {
+	var own []string
+	for _, letters := range s.FailedParts.Adopted {
+		if letters.Topic == "" {
+			own = append(own, letters.Place)
+		}
+	}
+	if len(own) > 0 {
 		// It names the queue twice, because a plan believes an unproven origin only if a part names only queues.
 		return queueOrPlaces(s.Queue, own).And("queue", s.Queue).And("queue", "").And("broker", s.Broker)
 	}
 	return filterOfQueue(s.Source)
+}
+
+func filterOfLetters(letters queues.UnnamedLetters) failures.Filter {
+	return failures.Filter("").And("place", letters.Place).And("queue", letters.Topic)
+}
+
+// LettersLink leads to letters that the queue's Replay leaves out.
+func (page queuePage) LettersLink(letters queues.UnnamedLetters) string {
+	return "messages?" + url.Values{"q": {string(filterOfLetters(letters).And("broker", page.Broker))}}.Encode()
 }
 
 func queueOrPlaces(queue string, places []string) failures.Filter {
@@ -40,21 +60,4 @@ func queueOrPlaces(queue string, places []string) failures.Filter {
 		parts = append(parts, filter.Part("place", place))
 	}
 	return failures.Filter("(" + strings.Join(parts, " OR ") + ")")
-}
-
-// ownPlacesWithoutOrigin returns the queue's own dead-letter queues from which letters wait that name no queue.
-func ownPlacesWithoutOrigin(status *failures.Status, brokerName, queue string) (own []string) {
-	sources := map[string][]string{}
-	for _, b := range status.Backlogs {
-		if b.Broker == brokerName && b.Queue != "" {
-			sources[b.Place] = append(sources[b.Place], b.Queue)
-		}
-	}
-	for _, b := range status.Backlogs {
-		place := queues.FailureQueue{Name: b.Place, Role: queues.RoleDead, Sources: sources[b.Place]}
-		if b.Broker == brokerName && b.Queue == "" && place.IsOwnOf(queue) {
-			own = append(own, b.Place)
-		}
-	}
-	return own
 }

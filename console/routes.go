@@ -71,7 +71,7 @@ func messageRoutes() []route {
 	return []route{
 		newRoute("GET /", Reader, showOverview, "What is wrong, since when, and what you can do").withPage("overview"),
 		newRoute("GET /status", Reader, showStatus, "The store's counters, queues and open plans").onlyAPI(),
-		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size").withPage("failures").stoppable(),
+		newRoute("GET /failures", Reader, showGroups, "The groups of the messages that match", "q", "from", "size", "unstored").withPage("failures").stoppable(),
 		newRoute("GET /failures.csv", Reader, groupsCSV, "All those groups as CSV", "q").stoppable(),
 		newRoute("GET /failures/{group}", Reader, showGroup, "One group, with its messages and its history", list...).withPage("failure").inOneRead().stoppable(),
 		newRoute("POST /failures/{group}/notes", Operator, annotateGroup, "Change the notes of a group", "owner", "note", "link", "resolved", "mute", "team", "why"),

@@ -3,6 +3,7 @@ package failures
 import (
 	"context"
 	"maps"
+	"slices"
 
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
@@ -47,6 +48,9 @@ func (ps Plans) CountHeld(ctx context.Context, f Filter) (count HeldCount, err e
 		count.Total += int64(len(a.Messages))
 		if a.Unreported {
 			count.WithoutTrial += int64(len(a.Messages))
+		}
+		for _, why := range slices.Sorted(maps.Keys(a.Refused)) { // they have failed all the same
+			a.leaveOut(a.Refused[why], "a replay refuses them: "+why, false)
 		}
 		count.LeftOut = append(count.LeftOut, a.LeftOut...)
 		maps.Copy(count.Titles, a.Titles)

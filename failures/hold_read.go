@@ -30,9 +30,6 @@ type holdDriver interface {
 	broker.Places
 }
 
-// holdLocks is replaced by the lock of [contents.Holds].
-type holdLocks struct{}
-
 // heldSearch applies a filter to messages that the store does not have.
 type heldSearch struct{ *messageSearch }
 

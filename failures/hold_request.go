@@ -90,8 +90,8 @@ func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey,
 	counts := map[Source]int64{}
 	err = db.lasting().read(ctx, "counting held messages", func(t *tx) error {
 		for in, q := range loadSources(t, t.Now) {
-			if q.Track.Held > 0 {
-				counts[Source(in)] = q.Track.Held
+			if held := max(q.Track.Held, q.Track.HeldFailed.Failed); held > 0 { // Pub/Sub gives only the second number
+				counts[Source(in)] = held
 			}
 		}
 		return nil

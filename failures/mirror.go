@@ -65,6 +65,9 @@ type MirrorQueue struct {
 	// Newer is how many messages have come since the last read. It is only counted during a [Mirror.Visit].
 	Newer int `json:"newer,omitempty"`
 
+	// Live is how many of Messages the last read has left out, because they have no record of a failure and may be live work.
+	Live int `json:"live,omitempty"`
+
 	// SideEffect is what a read costs. NeedsConsent is true if a refresh skips the queue for that reason.
 	SideEffect   string `json:"side_effect,omitempty"`
 	NeedsConsent bool   `json:"needs_consent,omitempty"`
@@ -237,7 +240,9 @@ func (m *Mirror) Status() MirrorStatus {
 		s.Queues = append(s.Queues, q)
 		s.Messages = s.Messages + q.Messages
 		s.Read = s.Read + q.Read
-		s.Newer += q.Newer
+		if q.Live == 0 { // otherwise new messages are no sign of new failures
+			s.Newer += q.Newer
+		}
 		if q.NeedsConsent && q.Read < q.Messages || q.Problem != "" {
 			s.Incomplete++
 		}

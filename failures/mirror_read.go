@@ -294,6 +294,7 @@ func (r *mirrorRead) flush(ctx context.Context) error {
 	r.batchBytes = 0
 	r.update(func(s *mirrorState) {
 		s.Read = r.seen - r.secrets
+		s.Live = r.unrecorded
 		s.ReadAt = r.began
 		s.bytes = r.bytes
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
-	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 )
 
 // allowHint names a button of the console.
@@ -123,12 +123,14 @@ func (a announcement) subject() incident.Incident {
 func describeFailed(t *tx, due []announcement) []string {
 	texts := make([]string, len(due))
 	sources := sync.OnceValue(func() sourceRecords { return loadSources(t, t.Now) })
-	stored := sync.OnceValue(func() *queuestate.Stored {
-		counts := &queuestate.Stored{}
-		for _, b := range loadBacklogs(t) {
-			counts.Add(incident.Source{Broker: b.Broker, Queue: b.Queue}, b.Place, b.Waiting)
+	stored := sync.OnceValue(func() *contents.Kept {
+		kept := &contents.Kept{}
+		backlogs := loadBacklogs(t)
+		addOwners(t, backlogs)
+		for _, b := range backlogs {
+			kept.Add(contents.Backlog(b))
 		}
-		return counts
+		return kept
 	})
 	for i, a := range due {
 		in := a.subject()
@@ -137,9 +139,12 @@ func describeFailed(t *tx, due []announcement) []string {
 			continue
 		}
 		s, _ := sources()[in.Sources[0]].Judge(nil, t.Now)
-		s.SetStored(stored().Of(s.Source))
+		stored().Count(&s)
 		if saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast; s.Failed != 0 && !saidAlready {
 			texts[i] = joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
+			for _, letters := range s.Unnamed {
+				texts[i] += ". " + sanitize(letters.String(), maxLine)
+			}
 		}
 	}
 	return texts

@@ -3,9 +3,12 @@ package failures
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -30,7 +33,6 @@ func (f Filter) namedQueues() (names []string) {
 	return names
 }
 
-// findOwners goes by the names of the drained queues, so a name must be the same queue's own on every broker.
 func (pb *planBuilder) findOwners(t *tx) {
 	if pb.Queue != "" || pb.Kind != Replay {
 		return
@@ -39,25 +41,56 @@ func (pb *planBuilder) findOwners(t *tx) {
 	pb.Owners = map[string]string{}
 	for _, source := range pb.Filter.namedQueues() {
 		for _, place := range places {
-			isOthers := func(p Place) bool { return p.Queue == place.Queue && !isOwnQueue(t, p, source) }
-			if !slices.ContainsFunc(places, isOthers) {
+			if ownsOnEveryBroker(t, places, place.Queue, source) {
 				pb.Owners[place.Queue] = source
 			}
 		}
 	}
 }
 
-func isOwnQueue(t *tx, place Place, source string) bool {
-	q := queues.FailureQueue{Name: place.Queue, Role: queues.RoleDead}
-	if !q.IsOwnOf(source) || !t.scope.has(Source{place.Broker, source}) {
-		return false
-	}
-	for _, known := range t.knownSources() {
-		if known.place == place.id && known.Queue != "" {
-			q.Sources = append(q.Sources, known.Queue)
+// addOwners tells counts and buttons where a plan would send the letters that name no queue.
+func addOwners(t *tx, backlogs []Backlog) {
+	places := sync.OnceValue(func() []Place { return loadDrainedQueues(t) })
+	for i, b := range backlogs {
+		if b.Queue != "" {
+			continue
+		}
+		candidates := []string{queuename.Source(b.Place)}
+		for _, place := range places() {
+			if place.Broker == b.Broker && place.Queue == b.Place {
+				candidates = append(candidates, sourcesIn(t, place)...) // only they show the group of a topic
+			}
+		}
+		for _, source := range candidates {
+			if ownsOnEveryBroker(t, places(), b.Place, source) {
+				backlogs[i].Owner = source
+			}
 		}
 	}
-	return q.IsOwnOf(source) && !hasOtherGroups(t, Source{place.Broker, source})
+}
+
+// ownsOnEveryBroker is needed because a plan remembers only the name of a drained queue.
+func ownsOnEveryBroker(t *tx, places []Place, name, source string) bool {
+	return !slices.ContainsFunc(places, func(p Place) bool { return p.Queue == name && !isOwnQueue(t, p, source) })
+}
+
+func isOwnQueue(t *tx, place Place, source string) bool {
+	letters := contents.DeadLetters{
+		Queue:          queues.FailureQueue{Name: place.Queue, Role: queues.RoleDead},
+		HasOtherGroups: func(source string) bool { return hasOtherGroups(t, Source{place.Broker, source}) },
+		Sources:        func() []string { return sourcesIn(t, place) },
+	}
+	return t.scope.has(Source{place.Broker, source}) && letters.BelongTo(source)
+}
+
+// sourcesIn returns the queues that the letters of a place have ever named.
+func sourcesIn(t *tx, place Place) (names []string) {
+	for _, known := range t.knownSources() {
+		if known.place == place.id && known.Queue != "" {
+			names = append(names, known.Queue)
+		}
+	}
+	return names
 }
 
 // hasOtherGroups reports whether a server watches several groups of the topic of a queue. Any may have written a letter.

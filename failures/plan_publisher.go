@@ -19,7 +19,6 @@ type batchPublisher struct {
 	sender       batchSender
 	db           database
 	brokers      map[string]*Broker
-	holds        *holdLocks
 	receiptQueue string
 	ownSecrets   sensitive.Rule // beside those of the store's policy
 	dryWarn      func(Risk)     // only a dry run has it

@@ -54,7 +54,7 @@ func (c *deadLetterCounts) of(q *queuestate.Queue, isNew bool) incident.DeadLett
 		in := incident.Source{Broker: q.Broker, Queue: place.Queue}
 		wasMissing := (isNew || q.Track.HasListedDeadLetters()) && !c.followed[in]
 		letters.Counts = append(letters.Counts, incident.LetterCount{
-			Place: place.Queue, Messages: place.Messages, Waiting: place.Messages, IsNew: wasMissing, IsFull: c.full[in],
+			Place: place.Queue, Messages: place.Messages, Waiting: place.Messages, IsNew: wasMissing, IsFull: c.full[in], MayBeLive: place.MayBeLive,
 		})
 	}
 	return letters

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -144,6 +145,7 @@ func (all sourceRecords) save(t *tx, minutes [][]any, now time.Time) {
 			continue
 		}
 		status, _ := q.Judge(nil, now)
+		contents.CountAsPolled(&status)
 		changed = changed || status.State.Well() != q.Track.Shown.Well() || !status.State.Well() && status.State != q.Track.Shown || q.Track.Alarm.Since.Equal(now)
 		changed = changed || status.Failed != q.Track.ShownFailed
 		q.Track.Shown = status.State

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
 	"github.com/holdfast-mq/holdfast/internal/incident"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
@@ -41,6 +42,9 @@ func (s sourceQueues) Overview(ctx context.Context, seen incident.Survey, names 
 		state := loadIncidents(t)
 		statuses, judged := state.observeQueues(t, seen, currentSources(t, seen, names...), t.Now)
 		o.Queues = slices.DeleteFunc(statuses, func(q queuestate.Status) bool { return !t.scope.has(Source(q.Source)) })
+		for i := range o.Queues {
+			contents.CountAsPolled(&o.Queues[i])
+		}
 		slices.SortStableFunc(o.Queues, func(a, b queuestate.Status) int { return a.State.Rank() - b.State.Rank() })
 		o.Incidents = state.visible(t, judged)
 		return nil
@@ -69,6 +73,7 @@ func (s sourceQueues) Detail(ctx context.Context, seen incident.Survey, in incid
 			return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Instance, b.Instance))
 		})
 		d.Status, _ = q.Judge(loadIncidents(t).brakes, t.Now)
+		contents.CountAsPolled(&d.Status)
 		d.Partitions = q.Partitions()
 		d.Team = t.teamOf(Source(in))
 		d.History = loadHistory(t, q, history)

@@ -119,6 +119,10 @@ type Backlog struct {
 
 	// Undated is true if that message does not say when it failed. Oldest is then when the store got it.
 	Undated bool `json:"undated,omitempty"`
+
+	// Owner is set only if Queue is empty. A replay that names Owner sends the messages there, because Place is that queue's
+	// own dead-letter queue. It may be a topic, and then stands for the only group of that topic.
+	Owner string `json:"owner,omitempty"`
 }
 
 // A server sends a heartbeat every heartbeatInterval, and counts as gone after heartbeatTimeout.
@@ -156,6 +160,7 @@ func (s *Store) status(ctx context.Context, withQueues bool) (status Status, err
 				func() { status.LeftOut = slices.Concat(untakenWarnings(t), restoreWarnings(t)) })
 		}
 		t.Together(loads...)
+		addOwners(t, status.Backlogs)
 		status.Expiring = min(status.Expiring, status.Books.States[Waiting])
 		status.Served = t.Now.Sub(status.ServedAt) < heartbeatTimeout
 		for _, p := range open {

@@ -129,6 +129,9 @@ func (s *mirrorSources) counted(status failures.MirrorStatus) *foundQueues {
 	found := &foundQueues{left: s.latest.Load().kept, counts: map[string]int64{}}
 	for _, q := range status.Queues {
 		found.counts[q.Queue] = int64(q.Messages + q.Newer)
+		if q.Live > 0 { // its growth would pass for new dead letters
+			found.counts[q.Queue] = int64(q.Read)
+		}
 	}
 	for _, queue := range s.latest.Load().stored {
 		delete(found.counts, queue)

@@ -40,9 +40,10 @@ type foundQueues struct {
 	countedAt         time.Time               // when the counting began
 	gone              map[string]bool         // those in left that no longer exist
 	namespaces        []string                // other than serve's, whose consumers park in a queue that it takes
-	err               error                   // why queues or counts may be missing
-	listErr           error                   // why queues may be missing
-	blind             bool                    // because of listErr, the scan has seen no queue
+	unrouted          []unroutedRead
+	err               error // why queues or counts may be missing
+	listErr           error // why queues may be missing
+	blind             bool  // because of listErr, the scan has seen no queue
 }
 
 // matchedQueue is a queue that serve takes because of a pattern. A dead-letter queue has no source.
@@ -102,6 +103,7 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 		f.remember(found)
 	}
 	f.leaveOutArchives(found)
+	found.unrouted = f.readUnrouted(ctx, catalog, listed)
 	found.deadLetterSources = f.completeSources(found)
 	return found
 }

@@ -54,7 +54,7 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 func (found *foundQueues) addCount(q queues.FailureQueue, messages int64) {
 	found.counts[q.Name] = messages
 	if messages > 0 {
-		found.untaken = append(found.untaken, console.Untaken{Queue: q.Name, Messages: messages, Source: onlySource(q)})
+		found.untaken = append(found.untaken, console.Untaken{Queue: q.Name, Messages: messages, Source: onlySource(q), MayBeLive: q.Doubtful()})
 	}
 }
 

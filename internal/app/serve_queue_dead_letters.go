@@ -15,6 +15,11 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 	found := w.deadLetters()
 	l := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
 	byTopic := watchedByTopic(watched)
+	for i, q := range watched {
+		topic, _, isGroup := strings.Cut(q.Queue, "/")
+		watched[i].HasOtherGroups = isGroup && slices.ContainsFunc(byTopic[topic], func(other string) bool { return other != q.Queue && other != topic })
+		watched[i].Unrouted = found.unroutedRetriesOf(q.Queue)
+	}
 	for _, q := range found.left {
 		count, counted := found.counts[q.Name]
 		source := onlySource(q)
@@ -31,7 +36,7 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 			l.Sources[q.Name] = owners
 			watched = append(watched, w.keeperOfDeadLetters(q.Name, 0))
 		}
-		l.Untaken = append(l.Untaken, incident.FailureQueue{Queue: q.Name, Source: source, Messages: count})
+		l.Untaken = append(l.Untaken, incident.FailureQueue{Queue: q.Name, Source: source, Messages: count, MayBeLive: q.Doubtful()})
 		if q.Full {
 			l.Full = append(l.Full, q.Name)
 		}

@@ -59,8 +59,9 @@ func TestQueueWatch_gives_dead_letters_to_their_only_queue_or_a_state_of_their_o
 	b := membroker.New()
 	t.Cleanup(func() { _ = b.Close() })
 	left := []queues.FailureQueue{{Name: "refunds-dlt"}, {Name: "orders-dlt"}, {Name: "dead", Sources: []string{"mail"}}}
-	for _, q := range left {
+	for i, q := range left {
 		b.DeclareQueue(q.Name)
+		left[i].Evidence = queues.EvidenceRoute
 	}
 	finder := &queueFinder{driver: b}
 	finder.neighbours = []*queueFinder{finder}

@@ -78,7 +78,7 @@ func TestParked_of_a_user_who_may_not_read_all(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), mine: "orders.parked"}, nil
 	}
-	f.want(f.run("parked"), cmdutil.ExitOK, "at most 15 failed", "   8  KeyError",
+	f.want(f.run("parked"), cmdutil.ExitOK, "at most 15 failed", "at least 8  KeyError",
 		"not looked at: orders.dlq (1 message), orders.hold (2 messages), bills.parked (4 messages): your user has no permission for it")
 }
 
@@ -89,7 +89,7 @@ func TestAQueueThatMayBeCountedAndNotRead(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return unreadableQueueBroker{f.Peer(), "orders.dlq"}, nil
 	}
-	f.want(f.run("parked"), cmdutil.ExitOK, " 12 failed", "   9  KeyError", "   1  dial tcp", "not looked at: orders.dlq (2 messages): your user has no permission for it")
+	f.want(f.run("parked"), cmdutil.ExitOK, " 12 failed", "at least 9  KeyError", "at least 1  dial tcp", "not looked at: orders.dlq (2 messages): your user has no permission for it")
 	f.want(f.run("replay", "--group", refused), cmdutil.ExitIncomplete, "orders.dlq was not looked at: your user has no permission for it")
 	f.want(f.run("replay", "--group", vat), cmdutil.ExitOK, "replayed 9, ")
 }
@@ -140,7 +140,7 @@ func TestParked_needs_consent_for_side_effects(t *testing.T) {
 		f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 			return sideEffectBroker{Broker: f.Peer(), depth: depth, only: "orders.dlq"}, nil
 		}
-		f.want(f.run("parked"), cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ", why)
+		f.want(f.run("parked"), cmdutil.ExitOK, "at least 1  dial tcp", "not looked at: orders.dlq (2 messages): ", why)
 		f.want(f.run("parked", "--allow-side-effects"), cmdutil.ExitOK, "   3  dial tcp", "browsing orders.dlq has a side effect: ", why,
 			"holdfast replay --group "+vat+"\n") // which is in none of those queues
 		f.want(f.run("replay", "--group", vat, "--dry-run", "--allow-side-effects"), cmdutil.ExitOK, "browsing orders.dlq has a side effect: ", why)
@@ -165,9 +165,9 @@ func TestParked_asks_in_a_terminal_before_a_look_that_counts(t *testing.T) {
 	f, r := run(counted, "y\n", "parked")
 	f.want(r, cmdutil.ExitOK, "a look is counted", question, "   3  dial tcp")
 	f, r = run(counted, "n\n", "parked")
-	f.want(r, cmdutil.ExitOK, question, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
+	f.want(r, cmdutil.ExitOK, question, "at least 1  dial tcp", "not looked at: orders.dlq (2 messages): ")
 	f, r = run(counted, "y\n", "parked", "--yes")
-	f.want(r, cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
+	f.want(r, cmdutil.ExitOK, "at least 1  dial tcp", "not looked at: orders.dlq (2 messages): ")
 	counted.Consumers = 1 // the question does not cover that
 	f, r = run(counted, "y\n", "parked")
 	f.want(r, cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
@@ -198,7 +198,7 @@ func TestParked_while_somebody_replays(t *testing.T) {
 	f.env.Open = func(context.Context, app.Config) (app.Broker, error) {
 		return sideEffectBroker{Broker: f.Peer(), depth: broker.Depth{Consumers: 1}}, nil
 	}
-	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "43 failed", "   3  bank down")...)
+	f.want(f.run("parked", "orders"), cmdutil.ExitOK, append(all[1:], "43 failed", "at least 3  bank down")...)
 }
 
 func TestEveryCommandWarnsOfOtherReaders(t *testing.T) {

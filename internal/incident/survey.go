@@ -36,6 +36,10 @@ type Queue struct {
 	IsNew               bool // the server has seen its broker without it
 	MayHoldDelayedTasks bool // its library acknowledges a delayed task only when that is due
 	KeepsDeadLetters    bool // it is a dead-letter queue that belongs to no single watched queue
+	HasOtherGroups      bool // other watched groups read the same topic
+
+	// Unrouted tells people that retries of the queue could not return to it, or is empty.
+	Unrouted string
 
 	// DeadLetters is filled in by the store, from its own messages and from the listings.
 	DeadLetters DeadLetters
@@ -59,6 +63,8 @@ type LetterCount struct {
 	IsNew  bool // the place did not exist at the last count
 	IsFull bool // it is at its length limit, so Messages no longer grows
 	NoNews bool // any new ones failed long ago, or belong to muted groups
+
+	MayBeLive bool // as in [FailureQueue]
 }
 
 // Trouble says why a broker gives no numbers.
@@ -107,6 +113,9 @@ type FailureQueue = struct {
 	Queue    string `json:"queue"`
 	Source   string `json:"source,omitempty"`
 	Messages int64  `json:"messages"`
+
+	// MayBeLive says that only its name suggests failures, so its messages do not count as failed until they are read.
+	MayBeLive bool `json:"may_be_live,omitempty"`
 }
 
 // Listing has the untaken queues of a broker, also the empty ones. Unless it is Complete, there may be others.

@@ -245,16 +245,13 @@ func (c *Catalog) addGapsOfUnrouted(ctx context.Context, l *Listing, listed []Fa
 		if q.Role != RoleStrays || l.has(q.Name) {
 			continue
 		}
-		s, err := c.sample(ctx, q, searchSize)
-		command := "holdfast parked --from " + textfmt.ShellWord(q.Name) + " " + textfmt.ShellOperands(l.Source)
-		switch {
-		case s.hasMessagesOf(l.Source), c.storedSources(q.Name)[l.Source] > 0:
-			l.addGap(q.Name, fmt.Errorf("it has retries of %s that could not return: %s", l.Source, command))
-		case errors.Is(err, broker.ErrMissing), errors.Is(err, broker.ErrPermission) && q.Messages == 0:
-		case err != nil:
+		u, err := c.ReadUnrouted(ctx, q)
+		isHarmless := errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrPermission) && q.Messages == 0
+		switch text := u.Describe(l.Source); {
+		case u.Has(l.Source), err == nil && text != "":
+			l.addGap(q.Name, errors.New("it "+text))
+		case !isHarmless:
 			l.addGap(q.Name, err)
-		case !s.whole && !c.stored(q.Name):
-			l.addGap(q.Name, fmt.Errorf("it may have retries of %s that could not return: %s", l.Source, command))
 		}
 	}
 }

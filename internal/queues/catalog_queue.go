@@ -110,9 +110,8 @@ func (q FailureQueue) OnlySource() string {
 	return q.Sources[0]
 }
 
-// IsOwnOf reports whether q is named after source, and no route leads there from another queue. A letter in it that does
-// not say where it failed is then one of source. The caller still has to rule out the other groups of a topic, and
-// letters that name another source.
+// IsOwnOf reports whether q is named after source, and none of its Sources is another queue. That is only a part of the rule
+// for letters that do not say where they failed: see contents.DeadLetters.
 func (q FailureQueue) IsOwnOf(source string) bool {
 	topic, _, _ := strings.Cut(source, "/")
 	named := queuename.NamedAfter(q.Name, source) || queuename.NamedAfter(q.Name, topic)

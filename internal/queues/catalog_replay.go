@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"maps"
 	"regexp"
 	"slices"
 
@@ -127,13 +128,7 @@ func (c *Catalog) sharesRoute(source string, q FailureQueue, others []FailureQue
 	})
 }
 
-// HasOtherSources reports whether one of the first messages of q has failed in another queue than source. It reads them
-// only where that has no side effect.
-func (c *Catalog) HasOtherSources(ctx context.Context, q FailureQueue, source string) bool {
-	for from := range c.contents(ctx, q).sources {
-		if from != "" && !queuename.Overlap(from, source) {
-			return true
-		}
-	}
-	return false
+// SourcesIn returns the queues in which the first messages of q have failed. It reads them only where that has no side effect.
+func (c *Catalog) SourcesIn(ctx context.Context, q FailureQueue) []string {
+	return slices.Sorted(maps.Keys(c.contents(ctx, q).sources))
 }

@@ -53,7 +53,7 @@ var planMutations = []mutation{
 		name: "shared-letters-adopted", part: plans,
 		harm: "A plan sends letters without an origin from a dead-letter queue that another queue uses too.",
 		file: "failures/plan_own_letters.go",
-		from: `q.Sources = append(q.Sources, known.Queue)`,
+		from: `names = append(names, known.Queue)`,
 		to:   ``,
 		pkg:  "test/failures", test: "TestPlan_sends_letters_without_an_origin_only_from_the_named_queues_own/sqlite",
 	},

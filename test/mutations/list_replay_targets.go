@@ -78,8 +78,8 @@ var replayTargetMutations = []mutation{
 		name: "replay-adopts-shared-letters", part: verbs,
 		harm: "A replay sends another service's dead letters to the queue after which their dead-letter queue is named.",
 		file: "internal/cli/queuesession/replay_places.go",
-		from: "return routeSuffices || !f.Catalog.HasOtherSources(ctx, q, source)",
-		to:   "return routeSuffices || true",
+		from: "if routeSuffices {",
+		to:   "if routeSuffices || true {",
 		pkg:  "internal/cli", test: "TestReplay_guesses_no_origin_in_a_shared_dead_letter_queue",
 	},
 	{

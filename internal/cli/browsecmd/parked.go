@@ -49,18 +49,19 @@ type parkedListing struct {
 	groups       *groupblock.Collector         // in text, without the postponed messages
 	tallies      map[string]queuesession.Tally // by failure queue
 	depths       map[string]broker.Depth       // by failure queue
-	sourceStates []queuesession.Summary        // of the named queues
-	suspected    bool                          // a consumer may be failing on a message that is in no failure queue
-	skipped      []queuesession.SkippedQueue   // messages that were not browsed
-	returning    []queues.FailureQueue         // retries that were only counted
-	gaps         []queues.Gap                  // that are still to be reported
-	unmatched    int                           // do not match
-	unchecked    int                           // the filter could not judge them
-	beyondLimit  int                           // were not browsed
-	unread       int                           // those, and the skipped ones
+	reads        []queueRead
+	hasErrors    bool                        // some queue could not be read
+	sourceStates []queuesession.Summary      // of the named queues
+	suspected    bool                        // a consumer may be failing on a message that is in no failure queue
+	skipped      []queuesession.SkippedQueue // messages that were not browsed
+	returning    []queues.FailureQueue       // retries that were only counted
+	gaps         []queues.Gap                // that are still to be reported
+	unmatched    int                         // do not match
+	unchecked    int                         // the filter could not judge them
+	beyondLimit  int                         // were not browsed
+	unread       int                         // those, and the skipped ones
 
 	// Only the text needs these.
-	failed      queues.FailedCount     // that match
 	facts       map[string]*groupFacts // by the id of a group that is not joined
 	postponed   *groupblock.Collector
 	postponedOf map[string]int  // by source
@@ -164,10 +165,8 @@ func (l *parkedListing) run(ctx context.Context, b app.Broker) error {
 		return errors.Join(append(errs, l.emitGaps(), l.printSuspects(suspects))...) // an empty listing would wrongly say that nothing waits
 	}
 	l.warnOfRemovals(ctx, looked)
+	l.hasErrors = len(errs) > 0
 	l.summarize(ctx)
-	if len(errs)+len(l.gaps) > 0 || l.location.Coverage.Incomplete {
-		l.failed.AddFailed(queues.CountFailed(queuesession.Uncounted))
-	}
 	l.suspected = len(suspects) > 0
 	if l.seen == 0 && len(suspects) == 0 {
 		l.noteUnacknowledged(ctx)
@@ -252,8 +251,8 @@ func addListed(spots []queuesession.ListedQueue, s queuesession.ListedQueue) []q
 	return spots
 }
 
-// mayBeLive reports whether only a doubtful name suggests that m has failed. Whoever names that very queue sees all.
-func (l *parkedListing) mayBeLive(s queuesession.ListedQueue, m *broker.Stored) bool {
+// isDoubtful reports whether only a name suggests that the messages of s have failed. Whoever names that very queue sees all.
+func (l *parkedListing) isDoubtful(s queuesession.ListedQueue) bool {
 	if l.location.Broker.StoredQueues[s.Queue] != nil || s.Found.Role == "" && s.Of == "" {
 		return false
 	}
@@ -261,7 +260,7 @@ func (l *parkedListing) mayBeLive(s queuesession.ListedQueue, m *broker.Stored) 
 	if q.Role == "" {
 		q = l.location.Describe(s.Queue)
 	}
-	return q.Role == queues.RoleDead && q.Doubtful() && queuesession.LacksFailureRecord(m)
+	return q.Role == queues.RoleDead && q.Doubtful()
 }
 
 // scan adds the messages of a queue to the listing, and returns how many it has left out because they may be live work.
@@ -269,9 +268,10 @@ func (l *parkedListing) scan(ctx context.Context, b app.Broker, s queuesession.L
 	if depth.Empty() {
 		return o, 0, nil
 	}
+	isDoubtful := l.isDoubtful(s)
 	options := triage.ListOptions{Select: l.selection, Look: l.selector.Limit, Window: triage.WindowOf(depth), Ambiguous: true}
 	o, err = triage.List(ctx, b, s.Place, options, func(m *broker.Stored) error {
-		if l.mayBeLive(s, m) {
+		if isDoubtful && queuesession.LacksFailureRecord(m) {
 			live++
 			return nil
 		}
@@ -287,11 +287,12 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	}
 	shares := map[string]*sourceSummary{}
 	var total triage.Summary
-	postponed := 0
+	read := queueRead{ListedQueue: s, origins: queuesession.Origins{}}
 	outcome, live, err := l.scan(ctx, b, s, depth, func(m *broker.Stored) error {
 		total.Add(m)
+		read.origins[triage.Source(m)]++
 		if isPostponed(s, m) {
-			postponed++
+			read.postponed++
 		}
 		return l.add(shares, s, m)
 	})
@@ -332,7 +333,9 @@ func (l *parkedListing) browse(ctx context.Context, b app.Broker, s queuesession
 	slices.SortFunc(own, func(a, b *sourceSummary) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Source, b.Source)) })
 	l.summaries = append(l.summaries, own...)
 	l.noteLeftOut(s, depth, outcome)
-	l.tally(s, depth, shut.Messages, live, outcome, total, postponed)
+	read.live = live
+	read.unread = max(depth.Messages-outcome.Total-outcome.MoreParts, 0) + shut.Messages
+	l.tally(read, depth, outcome, total)
 	if l.JSON() && !l.groupsOnly {
 		return l.EmitJSON(queueSummaryLine{Type: "summary", Queue: s.Queue, Role: s.Found.Role, Of: s.Of, Also: s.Also, Waiting: depth.Messages - live, Closed: shut.Messages, Why: shut.Why, Consumers: depth.Consumers, Outcome: outcome, Sources: own, Summary: total})
 	}
@@ -396,6 +399,8 @@ type parkedGroupLine struct {
 	Type string `json:"type"` // always "group"
 	*triage.Group
 	Example string `json:"example,omitempty"`
+
+	CountAtLeast bool `json:"count_at_least,omitempty"` // unread messages may belong to it too
 }
 
 func (l *parkedListing) add(shares map[string]*sourceSummary, at queuesession.ListedQueue, m *broker.Stored) error {

@@ -113,6 +113,7 @@ func (l *parkedListing) printGroups(groups []listedGroup) error {
 	var blocks []groupblock.Block
 	for _, g := range groups {
 		block := l.groups.Block(g.Group)
+		block.AtLeast = l.mayHaveMore(g.Group)
 		ages := groupblock.Ages(g.First, g.Last, l.Now())
 		if ages != "" && g.undated > 0 { // those may be new
 			ages += fmt.Sprintf(", and %d at an unknown time", g.undated)
@@ -133,7 +134,7 @@ func (l *parkedListing) statesText(g listedGroup) string {
 	for _, state := range textfmt.LargestFirst(g.states) {
 		text := state
 		if len(g.states) > 1 {
-			text = textfmt.Number(g.states[state]) + " " + state
+			text = groupblock.CountText(g.states[state], l.mayHaveMore(g.Group)) + " " + state
 		}
 		if state == stateHeld {
 			text += queuesession.HoldEndText(g.lastHeld, l.Now())

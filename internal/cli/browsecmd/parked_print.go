@@ -52,7 +52,7 @@ func (l *parkedListing) emitGroups() (err error) {
 		return err
 	}
 	for _, g := range l.groups.Sorted() {
-		if err := l.EmitJSON(parkedGroupLine{"group", g, l.groups.Block(g).Example}); err != nil {
+		if err := l.EmitJSON(parkedGroupLine{"group", g, l.groups.Block(g).Example, l.mayHaveMore(g)}); err != nil {
 			return err
 		}
 	}

@@ -72,7 +72,7 @@ func (l *parkedListing) adviseReplay(ctx context.Context, g listedGroup, all []l
 
 // adviseReplayOfAll is for several groups, none of which needs a decision. Malformed messages need one, unless there are no others.
 func (l *parkedListing) adviseReplayOfAll(all []listedGroup) {
-	if len(all) == 1 || len(l.queues) == 0 || l.namesPlace || !l.selection.Empty() || l.unread > 0 {
+	if len(all) == 1 || len(l.queues) == 0 || l.namesPlace || !l.selection.Empty() || len(l.skipped) > 0 {
 		return
 	}
 	onlyMalformed := !slices.ContainsFunc(all, func(g listedGroup) bool { return g.malformed < g.Count })

@@ -33,17 +33,18 @@ func (l *parkedListing) showStore(ctx context.Context, d *storesession.Session, 
 
 // showStoredQueue answers for one queue as if there were a broker. The overview says which kind of empty a store is.
 func (l *parkedListing) showStoredQueue(ctx context.Context, d *storesession.Session, f failures.Filter) error {
-	list, err := d.Groups.List(ctx, f, render.MaxGroups)
+	list, err := searchcmd.ListFailed(ctx, d, f, render.MaxGroups)
 	if err != nil {
 		return err
 	}
 	if list.Total == 0 {
 		return searchcmd.ShowOverview(ctx, d, f)
 	}
-	l.printStoredHeadline(ctx, d, list.Messages)
+	l.printStoredHeadline(ctx, d, list.FailedCount)
 	var blocks []groupblock.Block
 	for _, g := range list.Groups {
-		block := groupblock.OfStored(&g)
+		block := groupblock.OfStored(&g.Group)
+		block.AtLeast = list.IsPartial()
 		if !g.Undated {
 			block.Details = groupblock.Ages(g.FirstAt, g.LastAt, d.Snapshot.At)
 		}
@@ -55,37 +56,37 @@ func (l *parkedListing) showStoredQueue(ctx context.Context, d *storesession.Ses
 	if more := list.Total - len(list.Groups); more > 0 {
 		l.notes = append(l.notes, textfmt.Count(more, "smaller group")+": "+d.Command("groups", f, fmt.Sprint("--limit ", list.Total)))
 	}
+	list.PrintNotes(d)
 	plancmd.PrintOpenPlans(d)
 	d.WarnIfIncomplete()
 	l.printLeftOut()
 	return l.adviseStored(ctx, d, f, list)
 }
 
-// printStoredHeadline has serve's counts if it watches the queue on just one broker.
-func (l *parkedListing) printStoredHeadline(ctx context.Context, d *storesession.Session, stored failures.Count) {
+// printStoredHeadline adds serve's other counts if it watches the queue on just one broker.
+func (l *parkedListing) printStoredHeadline(ctx context.Context, d *storesession.Session, failed queues.FailedCount) {
 	name := l.queues[0]
-	text := storesession.FormatCount(stored, "failed message") + " in the store"
+	text := failed.FailedMessages() + " in the store"
 	all, _ := d.Sources.List(ctx) // an older console has no counts
 	all = slices.DeleteFunc(all, func(s queuestate.Status) bool { return s.Queue != name })
-	if len(all) == 1 && all[0].Failed >= stored.N { // else they are behind
+	if len(all) == 1 {
 		s := all[0]
-		text = (&queuesession.Summary{Waiting: s.Backlog, Retrying: s.Retrying, Postponed: s.Postponed, FailedCount: s.FailedCount}).Headline()
-		if others := s.Failed - stored.N; others > 0 {
-			l.notes = append(l.notes, textfmt.Number(others)+" of them are still on the broker: set HOLDFAST_BROKER to see their errors")
-		}
+		text = (&queuesession.Summary{Waiting: s.Backlog, Retrying: s.Retrying, Postponed: s.Postponed, FailedCount: failed}).Headline()
 	}
 	fmt.Fprintln(l.Stdout, l.Heading(render.Printable(name)+": "+text))
 }
 
-func (l *parkedListing) adviseStored(ctx context.Context, d *storesession.Session, f failures.Filter, list failures.GroupList) error {
+func (l *parkedListing) adviseStored(ctx context.Context, d *storesession.Session, f failures.Filter, list searchcmd.FailedGroups) error {
 	g := list.Groups[0]
 	ofGroup := f.And("group", g.ID)
-	found, err := d.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})
-	if err != nil {
-		return err
-	}
-	for _, m := range found.Items {
-		l.suggest("see one", d.Command(fmt.Sprint("show ", m.Number), ""))
+	if !g.IsOnlyHeld() {
+		found, err := d.Messages.Search(ctx, ofGroup, failures.Paging{Size: 1})
+		if err != nil {
+			return err
+		}
+		for _, m := range found.Items {
+			l.suggest("see one", d.Command(fmt.Sprint("show ", m.Number), ""))
+		}
 	}
 	if list.Total > 1 {
 		f = ofGroup

@@ -4,43 +4,76 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
 	"github.com/holdfast-mq/holdfast/internal/cli/queuesession"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// queueRead is what the scan of one failure queue has found.
+type queueRead struct {
+	queuesession.ListedQueue
+	origins                 queuesession.Origins // of the listed messages
+	postponed, live, unread int
+
+	matches contents.Place // those that the filter selects, of any source
+}
+
 // tally keeps what a scan has found, so that the summary agrees with the list and counts nothing twice.
-func (l *parkedListing) tally(s queuesession.ListedQueue, depth broker.Depth, unread, live int, o triage.Outcome, shown triage.Summary, postponed int) {
-	unseen := max(depth.Messages-o.Total-o.MoreParts, 0) + unread
-	t := queuesession.Tally{Messages: o.Total - o.Elsewhere - o.Unknown - live + unseen, AtMost: len(s.Also) > 0 || s.Of != "" && unseen > 0}
-	t.Read = shown.Count
-	t.Postponed = postponed
-	t.Approximate = depth.Approximate
+func (l *parkedListing) tally(read queueRead, depth broker.Depth, o triage.Outcome, shown triage.Summary) {
+	isHold := read.Found.Role == queues.RoleHold
+	t := queuesession.Tally{
+		Messages: o.Total - o.Elsewhere - o.Unknown - read.live + read.unread, Read: shown.Count, Postponed: read.postponed,
+		Live: read.live, IsDoubtful: l.isDoubtful(read.ListedQueue), Approximate: depth.Approximate,
+		AtLeast: isHold && o.Incomplete != "" && read.unread == 0,
+	}
+	t.AtMost = len(read.Also) > 0 && t.Read < t.Messages || read.Of != "" && read.unread > 0
 	if shown.Count == t.Messages {
 		t.Newest = shown.Newest
 	}
-	t.AtLeast = s.Found.Role == queues.RoleHold && o.Incomplete != "" && unseen == 0
 	if t.AtLeast && t.Messages == 0 {
 		t = queuesession.Tally{Messages: queuesession.Uncounted}
 	}
-	l.tallies[s.Queue] = t
-	l.depths[s.Queue] = depth
-	l.unread += unseen
-	l.failed.AddFailed(queues.FailedCount{Failed: int64(shown.Count - postponed), FailedAtLeast: t.AtLeast || t.Messages == queuesession.Uncounted})
-	switch {
-	case unseen == 0:
-	case l.selection.Empty():
-		mayBeOthers := t.AtMost || s.Found.Role == queues.RoleHold || s.Found.Role == queues.RoleDead && s.Found.Doubtful()
-		l.failed.AddFailed(queues.FailedCount{Failed: int64(unseen), FailedAtMost: mayBeOthers})
-	default:
-		l.failed.AddFailed(queues.CountFailed(queuesession.Uncounted))
+	read.matches = t.Place(read.Found.Role)
+	read.matches.Unread = int64(read.unread) // the tally also has those that do not match
+	read.matches.IsFiltered = !l.selection.Empty()
+	read.matches.MayBeOthers = read.matches.MayBeOthers && read.unread > 0 && l.selection.Empty()
+	l.reads = append(l.reads, read)
+	l.tallies[read.Queue] = t
+	l.depths[read.Queue] = depth
+	l.unread += read.unread
+}
+
+// failed counts the failed messages that match, in all queues of the listing.
+func (l *parkedListing) failed() queues.FailedCount {
+	places := []contents.Place{{IsIncomplete: l.hasErrors || len(l.gaps) > 0 || l.location.Coverage.Incomplete}}
+	for _, read := range l.reads {
+		places = append(places, read.matches)
 	}
+	return contents.Failed(places...)
+}
+
+// mayHaveMore reports whether messages that were not read may belong to a group, because they lie beside some of its own,
+// or have failed in one of its queues.
+func (l *parkedListing) mayHaveMore(g *triage.Group) bool {
+	return l.hasErrors || slices.ContainsFunc(l.reads, func(read queueRead) bool {
+		if read.unread == 0 && !read.matches.IsIncomplete {
+			return false
+		}
+		sources := slices.Concat(read.Found.Sources, read.Also, slices.Collect(maps.Keys(read.origins)))
+		if read.Of != "" {
+			sources = append(sources, read.Of)
+		}
+		return len(sources) == 0 || slices.ContainsFunc(sources, func(source string) bool { return g.Queues[source] > 0 })
+	})
 }
 
 // tallyRetries takes the counts of l.returning. A queue that could not be counted has a gap.
@@ -62,19 +95,38 @@ func (l *parkedListing) summarize(ctx context.Context) {
 	}
 	for _, listing := range l.location.Named.Listings {
 		if listing.Source != "" && !listing.IsFinal() {
-			l.sourceStates = append(l.sourceStates, l.location.Summarize(ctx, listing, l.tallies))
+			l.sourceStates = append(l.sourceStates, l.summarizeSource(ctx, listing))
 		}
 	}
+}
+
+// summarizeSource gives a source only its own letters of a dead-letter queue, which several named sources may share.
+func (l *parkedListing) summarizeSource(ctx context.Context, listing queues.Listing) queuesession.Summary {
+	tallies := maps.Clone(l.tallies)
+	var unnamed []queues.UnnamedLetters
+	for _, read := range l.reads {
+		if read.Of == listing.Source || slices.Contains(read.Also, listing.Source) {
+			own, apart := l.location.Assign(ctx, tallies[read.Queue], read.Queue, listing.Source, read.origins)
+			tallies[read.Queue] = own
+			unnamed = append(unnamed, apart...)
+		}
+	}
+	s := l.location.Summarize(ctx, listing, tallies)
+	s.Unnamed = append(s.Unnamed, unnamed...)
+	return s
 }
 
 // printHeadlines gives each count once. The errors of messages that are still retrying follow, unless a group has them.
 func (l *parkedListing) printHeadlines(groups []listedGroup) {
 	var others []queuesession.SummaryError
 	for _, s := range l.sourceStates {
-		if s.FailedAtLeast && len(l.location.Named.Listings) == 1 { // a place without a count may still have shown messages
+		if s.FailedAtLeast && len(s.Unnamed) == 0 && len(l.location.Named.Listings) == 1 { // a place without a count may still have shown messages
 			s.Failed = max(s.Failed, countOf(groups))
 		}
 		fmt.Fprintln(l.Stdout, l.Heading(render.Printable(s.Queue)+": "+s.Headline()))
+		for _, letters := range s.Unnamed {
+			fmt.Fprintln(l.Stdout, "  "+render.Printable(letters.String()))
+		}
 		others = append(others, s.Errors...)
 	}
 	if !l.summarizesAll() && l.hasFoundAny() {
@@ -114,11 +166,12 @@ func (l *parkedListing) hasFoundAny() bool { return l.seen+len(l.skipped)+len(l.
 
 // ownHeadline counts what the listing has found. A queue that somebody names with --from may have any messages.
 func (l *parkedListing) ownHeadline() string {
+	failed := l.failed()
 	if l.namesPlace {
-		noun := textfmt.Noun(l.failed.Failed, "message")
-		return l.location.Flags.From + ": " + l.failed.FailedText() + " " + noun
+		noun := textfmt.Noun(failed.Failed, "message")
+		return l.location.Flags.From + ": " + failed.FailedText() + " " + noun
 	}
-	text := l.failed.FailedText() + " failed"
+	text := failed.FailedText() + " failed"
 	retrying := 0
 	for _, q := range l.returning {
 		retrying += q.Messages
@@ -127,7 +180,8 @@ func (l *parkedListing) ownHeadline() string {
 		retrying += n
 	}
 	if retrying > 0 {
-		text += ", " + textfmt.Number(int64(retrying)) + " retrying"
+		mayBeMore := slices.ContainsFunc(l.reads, func(read queueRead) bool { return read.postponed > 0 && read.unread > 0 })
+		text += ", " + groupblock.CountText(int64(retrying), mayBeMore) + " retrying"
 	}
 	sources := l.sources()
 	for _, q := range l.returning {

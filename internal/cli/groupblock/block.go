@@ -32,12 +32,21 @@ const (
 type Block struct {
 	ID       string
 	Count    int64
+	AtLeast  bool   // messages that were not read may add to Count
 	Headline string // with the frames, as a group has it
 
 	// Only [Print] shows these. Each may be empty.
 	Example string // the error of one message, if Headline says too little
 	Details string // when the messages failed, and where they are
 	Hint    string // may have several lines
+}
+
+// CountText words a count that unread messages may add to.
+func CountText(n int64, atLeast bool) string {
+	if atLeast {
+		return "at least " + textfmt.Number(n)
+	}
+	return textfmt.Number(n)
 }
 
 // OfStored describes a group of a failure store, which has masked it.
@@ -112,8 +121,8 @@ func newLayout(p *cmdutil.Printer, blocks []Block) layout {
 	slices.SortStableFunc(blocks, func(a, b Block) int { return cmp.Compare(b.Count, a.Count) })
 	n := min(len(blocks), render.MaxGroups)
 	l := layout{shown: blocks[:n], others: blocks[n:], width: p.TextWidth(), countWidth: 4}
-	if n > 0 {
-		l.countWidth = max(l.countWidth, len(textfmt.Number(blocks[0].Count))+1)
+	for _, b := range blocks {
+		l.countWidth = max(l.countWidth, len(CountText(b.Count, b.AtLeast))+1)
 	}
 	return l
 }
@@ -134,7 +143,7 @@ func (l layout) firstLine(b Block) string {
 		title = render.Truncate(title, room)
 		padding = min(padding, room)
 	}
-	line := fmt.Sprintf("%*s  %s  %s", l.countWidth, textfmt.Number(b.Count), render.Pad(title, padding), id)
+	line := fmt.Sprintf("%*s  %s  %s", l.countWidth, CountText(b.Count, b.AtLeast), render.Pad(title, padding), id)
 	return strings.TrimRight(line, " ")
 }
 
@@ -147,5 +156,6 @@ func (l layout) rest() []string {
 	for _, b := range l.others {
 		messages += b.Count
 	}
-	return []string{fmt.Sprintf("%*s  in %s (--output json lists all)", l.countWidth, textfmt.Number(messages), textfmt.Count(len(l.others), "more group"))}
+	atLeast := slices.ContainsFunc(l.others, func(b Block) bool { return b.AtLeast })
+	return []string{fmt.Sprintf("%*s  in %s (--output json lists all)", l.countWidth, CountText(messages, atLeast), textfmt.Count(len(l.others), "more group"))}
 }

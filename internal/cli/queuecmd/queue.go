@@ -221,6 +221,9 @@ func printStatus(d *storesession.Session, s *queuestate.Status) {
 	d.Printf("%s.", s.Reason)
 	printIncident(d, s)
 	d.Printf("messages:     %s", summaryOf(d, s).Counts(d.Now()))
+	for _, letters := range s.Unnamed {
+		d.Printf("              %s", letters)
+	}
 	d.Printf("each minute:  %s %s, %s failures", known(s.DonePerMinute), s.DoneLabel(), known(s.FailedPerMinute))
 	if s.EmptyInSeconds > 0 {
 		d.Printf("empty in:     about %s", textfmt.Age(s.EmptyIn()))

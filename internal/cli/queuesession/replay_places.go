@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -69,11 +70,18 @@ func (f *Location) IsOwnDeadLetterQueue(ctx context.Context, queue, source strin
 		}
 		q = listed[i]
 	}
-	if !q.IsOwnOf(source) || f.hasOtherGroups(ctx, source) {
-		return false
-	}
 	routeSuffices := depth.Approximate && q.Evidence == queues.EvidenceRoute // such a broker bills each read
-	return routeSuffices || !f.Catalog.HasOtherSources(ctx, q, source)
+	letters := contents.DeadLetters{
+		Queue:          q,
+		HasOtherGroups: func(source string) bool { return f.hasOtherGroups(ctx, source) },
+		Sources: func() []string {
+			if routeSuffices {
+				return nil
+			}
+			return f.Catalog.SourcesIn(ctx, q)
+		},
+	}
+	return letters.BelongTo(source)
 }
 
 // hasOtherGroups reports whether several groups read the topic of source, or may.

@@ -39,8 +39,10 @@ type Summary struct {
 	Held     int64  `json:"held"`
 	Parked   int64  `json:"parked"` // with the dead letters
 
-	// Failed is Parked and the held messages that are not Postponed.
+	// Failed is Parked and the held messages that are not Postponed. It leaves out Unnamed, as a replay does, and whatever may
+	// be live work.
 	queues.FailedCount
+	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`
 
 	// Postponed is how many of Held wait because their handler has asked for that. They have not failed.
 	Postponed int64 `json:"postponed,omitempty"`
@@ -55,6 +57,8 @@ type Summary struct {
 	LastHeldAt time.Time `json:"last_held_at,omitzero"`
 
 	Errors []SummaryError `json:"errors,omitempty"`
+
+	mayPostponeMore bool // the unread part of the hold may add to Postponed
 }
 
 // SummaryError is one of the most frequent errors among the first messages of a state.
@@ -89,7 +93,11 @@ func (s *Summary) Counts(now time.Time) string {
 }
 
 func (s *Summary) unfailedText() string {
-	return fmt.Sprintf("%s retrying, %s waiting%s", CountText(s.AllRetrying()), CountText(s.Waiting), s.consumersText())
+	retrying := CountText(s.AllRetrying())
+	if s.mayPostponeMore {
+		retrying = "at least " + retrying
+	}
+	return fmt.Sprintf("%s retrying, %s waiting%s", retrying, CountText(s.Waiting), s.consumersText())
 }
 
 func (s *Summary) consumersText() string {
@@ -125,6 +133,9 @@ func (s *Summary) Print(r *cmdutil.Runtime) error {
 		return r.EmitJSON(s)
 	}
 	lines := []string{render.Printable(s.Queue) + ": " + s.Counts(r.Now())}
+	for _, letters := range s.Unnamed {
+		lines = append(lines, "  "+render.Printable(letters.String()))
+	}
 	for _, e := range s.Errors {
 		lines = append(lines, render.Truncate("  "+e.State+": "+render.Printable(e.Error), r.TextWidth()))
 	}
@@ -143,17 +154,20 @@ func (f *Location) SummarizeAll(ctx context.Context, listings []queues.Listing, 
 	for i, c := range f.newCounter().Count(ctx, listings, known) {
 		s := Summary{
 			Type: "queue_summary", Queue: listings[i].Source, Waiting: c.Waiting, WithConsumers: c.WithConsumers, Retrying: c.Retrying,
-			Held: c.Held, Postponed: c.Postponed, Parked: c.Parked, ParkedAtMost: c.ParkedAtMost, FailedCount: c.FailedCount,
+			Held: c.Held, Postponed: c.Postponed, Parked: c.Parked, ParkedAtMost: c.ParkedAtMost,
 		}
 		for _, q := range listings[i].Queues {
 			tally := c.Places[q.Name]
 			if _, shown := known[q.Name]; tally.Messages > 0 && (!shown || q.Role == queues.RoleRetry) {
-				tally.Newest = f.addErrors(ctx, &s, q)
+				tally = f.addSample(ctx, &s, q, tally)
+				c.Places[q.Name] = tally
 			}
 			if q.Role == queues.RoleHold {
 				s.LastHeldAt = tally.Newest
+				s.mayPostponeMore = tally.Postponed > 0 && tally.Read < tally.Messages
 			}
 		}
+		s.FailedCount = c.Failed()
 		all = append(all, s)
 	}
 	return all
@@ -189,19 +203,26 @@ func summaryState(q queues.FailureQueue, m *broker.Stored) string {
 	return summaryStates[q.Role]
 }
 
-// addErrors returns the time of the latest failure, if it has read all messages of q.
-func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQueue) time.Time {
+// addSample reads the first messages of q if that is free. It adds their errors to s, and returns t with what they show.
+func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQueue, t Tally) Tally {
 	b := f.Broker.Broker
 	depth, err := readcost.Describe(ctx, b, q.Name)
 	if err != nil || depth.Cost(ctx, q.ReadKind()).Level != readcost.Free {
-		return time.Time{}
+		return t
 	}
 	var all triage.Summary
+	origins := Origins{}
 	counts := map[string]int{}
 	examples := map[string]SummaryError{}
-	options := triage.ListOptions{Look: summarySample, Window: triage.WindowOf(depth.Depth)}
-	outcome, err := triage.List(ctx, b, placeOf(q, s.Queue, false), options, func(m *broker.Stored) error {
+	place := placeOf(q, s.Queue, f.byTopic())
+	options := triage.ListOptions{Look: summarySample, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
+	outcome, err := triage.List(ctx, b, place, options, func(m *broker.Stored) error {
+		if t.IsDoubtful && LacksFailureRecord(m) {
+			t.Live++
+			return nil
+		}
 		all.Add(m)
+		origins[triage.Source(m)]++
 		failure := triage.Failure(m)
 		group := fingerprint.ID(failure)
 		counts[group]++
@@ -210,6 +231,25 @@ func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQu
 		}
 		return nil
 	})
+	s.addErrors(counts, examples)
+	if err == nil && outcome.Total >= depth.Messages {
+		t.Newest = all.Newest
+	}
+	if q.Role != queues.RoleDead {
+		return t
+	}
+	t.Read = all.Count
+	t.Messages = max(t.Messages-t.Live-outcome.Elsewhere-outcome.Unknown, t.Read)
+	if place.Of == "" {
+		return t
+	}
+	t, apart := f.Assign(ctx, t, q.Name, s.Queue, origins)
+	s.Unnamed = append(s.Unnamed, apart...)
+	return t
+}
+
+// addErrors takes the examples of the largest groups. Both maps are by group.
+func (s *Summary) addErrors(counts map[string]int, examples map[string]SummaryError) {
 	groups := slices.Sorted(maps.Keys(counts))
 	slices.SortStableFunc(groups, func(a, b string) int { return counts[b] - counts[a] })
 	for _, group := range groups[:min(len(groups), summaryErrors)] {
@@ -217,10 +257,6 @@ func (f *Location) addErrors(ctx context.Context, s *Summary, q queues.FailureQu
 			s.Errors = append(s.Errors, e)
 		}
 	}
-	if err != nil || outcome.Total < depth.Messages {
-		return time.Time{}
-	}
-	return all.Newest
 }
 
 // HasNoFailureQueue reports whether the source of l exists, and a search has found no parked or dead-letter queue.

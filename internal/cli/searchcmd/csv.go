@@ -26,6 +26,13 @@ func WriteGroupsCSV(ctx context.Context, d *storesession.Session, f failures.Fil
 	if err != nil {
 		return err
 	}
+	others, err := d.Groups.Unstored(ctx, f)
+	if err != nil {
+		return err
+	}
+	if n := others.Failed(failures.Count{}); n.Failed > 0 { // the released columns count what the store has
+		defer d.Warnf("this leaves out %s that the store does not have: the other outputs include them", n.FailedMessages())
+	}
 	defer d.WarnIfIncomplete()
 	return d.WriteCSV(limit, func(w *csvlist.Writer) error {
 		csvlist.AddStore(w, &d.Snapshot.Status)

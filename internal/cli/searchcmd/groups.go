@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/cli/groupblock"
 	"github.com/holdfast-mq/holdfast/internal/cli/plancmd"
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -32,7 +34,7 @@ func NewGroups(r *cmdutil.Runtime) *cobra.Command {
 		Use:   "groups [FILTER]",
 		Short: "Show what fails, since when and where: the overview of the failure store",
 		Long: "Groups lists the groups in the failure store, the largest first. A group is messages that failed\n" +
-			"for the same reason.\n\n" + storesession.FilterHelp,
+			"for the same reason. It includes those that are held after their last attempt, which serve reads.\n\n" + storesession.FilterHelp,
 		Example: "  holdfast groups\n  holdfast groups 'queue:orders.*' since:2h\n  holdfast groups show 5b0c",
 		Args:    cobra.ArbitraryArgs,
 		RunE: db.RunE(r, func(ctx context.Context, d *storesession.Session, args []string) error {
@@ -66,43 +68,61 @@ func ShowOverview(ctx context.Context, d *storesession.Session, f failures.Filte
 }
 
 func (o overview) show(ctx context.Context, limit int) error {
-	l, err := o.Groups.List(ctx, o.filter, limit)
+	l, err := ListFailed(ctx, o.Session, o.filter, limit)
 	if err != nil {
 		return err
 	}
 	defer o.warnOfQueues()
 	defer o.WarnIfIncomplete()
 	if o.JSON() || l.Total > 0 { // else the empty list of messages says it
-		defer storesession.WarnUnchecked(o.Runtime, l.Unchecked)
+		defer storesession.WarnUnchecked(o.Runtime, l.Stored.Unchecked)
 	}
 	switch {
 	case o.JSON():
-		for _, g := range l.Groups {
-			o.EmitIfJSON(storedGroupLine{storesession.LineType{Type: "group"}, g, nil})
-		}
-		o.EmitIfJSON(struct {
-			storesession.StatusLine
-			Groups    int              `json:"groups"`
-			Messages  failures.Count   `json:"messages"`
-			Unchecked triage.Unchecked `json:"unchecked,omitzero"`
-		}{o.StatusLine(o.Problems()), l.Total, l.Messages, l.Unchecked})
+		o.emitGroups(l)
 		return nil
-	case l.Total == 0:
-		err = listMessages(ctx, o.Session, o.filter, storesession.PageFlags{Paging: failures.Paging{Size: render.ShortList}}) // it says which kind of empty
-	default:
+	case l.Total > 0:
 		o.PrintTitle(o.headline(l))
 		o.printGroups(l)
-		o.printQueues()
+		o.printQueues(l)
+	case l.Failed > 0:
+		o.PrintTitle(o.countText(l) + ".")
+	default:
+		err = listMessages(ctx, o.Session, o.filter, storesession.PageFlags{Paging: failures.Paging{Size: render.ShortList}}) // it says which kind of empty
 	}
+	l.PrintNotes(o.Session)
 	plancmd.PrintOpenPlans(o.Session)
 	o.Printf("")
 	o.Printf("%s", o.CountersText())
-	if l.Total > 0 {
-		o.Notef("")
-		o.Suggest("the first", o.Command("groups show "+l.Groups[0].ID, ""))
-		return o.advise(ctx, l.Groups[0])
+	if len(l.Groups) == 0 {
+		return err
 	}
-	return err
+	o.Notef("")
+	first := l.Groups[0]
+	if first.IsOnlyHeld() { // the store has nothing to show of it
+		suggestReplay(o.Session, "replay them", o.filter.Without("group").And("group", first.ID), false)
+		return nil
+	}
+	o.Suggest("the first", o.Command("groups show "+first.ID, ""))
+	return o.advise(ctx, first.Group)
+}
+
+// emitGroups keeps the stored messages apart, because released fields count only those.
+func (o overview) emitGroups(l FailedGroups) {
+	for _, g := range l.Stored.Groups {
+		o.EmitIfJSON(storedGroupLine{storesession.LineType{Type: "group"}, g, nil})
+	}
+	for _, g := range l.Unstored.Held {
+		o.EmitIfJSON(heldGroupLine{storesession.LineType{Type: "held_group"}, g})
+	}
+	o.EmitIfJSON(struct {
+		storesession.StatusLine
+		Groups    int              `json:"groups"`
+		Messages  failures.Count   `json:"messages"`
+		Unchecked triage.Unchecked `json:"unchecked,omitzero"`
+		queues.FailedCount
+		Notes []string `json:"notes,omitempty"`
+	}{o.StatusLine(o.Problems()), l.Stored.Total, l.Stored.Messages, l.Stored.Unchecked, l.FailedCount, l.Unstored.Notes})
 }
 
 // warnOfQueues names the queues whose messages are stuck on the broker, where no group counts them.
@@ -116,16 +136,26 @@ func (o overview) warnOfQueues() {
 	}
 }
 
-func (o overview) headline(l failures.GroupList) string {
-	g, head := l.Groups[0], "Failed"
+func (o overview) countText(l FailedGroups) string {
+	head := "Failed"
 	if o.filter != "" {
 		head = "Matching"
 	}
-	text := fmt.Sprintf("%s: %s in %s. ", head, storesession.FormatCount(l.Messages, "message"), textfmt.Count(l.Total, "group"))
-	if l.Total == 1 {
-		return text + "It began " + o.failedAgo(g, g.FirstAt) + releaseSuffix(g.FirstRelease) + "."
+	return fmt.Sprintf("%s: %s %s", head, l.FailedText(), textfmt.Noun(l.Failed, "message"))
+}
+
+func (o overview) headline(l FailedGroups) string {
+	text := o.countText(l)
+	if ungrouped := l.Unstored.Ungrouped.Failed; ungrouped > 0 {
+		text += ", " + textfmt.Number(l.Failed-ungrouped) + " of them"
 	}
-	return text + fmt.Sprintf("The first has %s and began %s%s.", textfmt.Number(g.Count), o.failedAgo(g, g.FirstAt), releaseSuffix(g.FirstRelease))
+	text += " in " + textfmt.Count(l.Total, "group") + ". "
+	g := l.Groups[0]
+	began := o.failedAgo(g.Group, g.FirstAt) + releaseSuffix(g.FirstRelease)
+	if l.Total == 1 {
+		return text + "It began " + began + "."
+	}
+	return text + fmt.Sprintf("The first has %s and began %s.", l.CountText(g), began)
 }
 
 func (o overview) failedAgo(g failures.Group, at time.Time) string {
@@ -158,15 +188,19 @@ func releaseSuffix(release string) string {
 }
 
 // printGroups gives each group several lines, as parked does.
-func (o overview) printGroups(l failures.GroupList) {
-	for _, g := range l.Groups {
+func (o overview) printGroups(l FailedGroups) {
+	for _, listed := range l.Groups {
+		g := listed.Group
 		where := textfmt.Count(len(g.Queues), "queue")
 		if len(g.Queues) == 1 {
 			where = cmp.Or(textfmt.LargestFirst(g.Queues)[0], "unknown queue")
 		}
 		about := fmt.Sprintf("group %s, %s, began %s%s, last %s", g.ID, where, o.failedAgo(g, g.FirstAt), render.UnlessZero(" in release ", advice.KnownRelease(g.FirstRelease)), o.failedAgo(g, g.LastAt))
+		if listed.Held > 0 {
+			about += "; " + groupblock.CountText(listed.Held, l.IsPartial()) + " held"
+		}
 		o.Printf("")
-		o.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", textfmt.Number(g.Count), groupBadges(g), fingerprint.ShortTitle(g.Headline))), o.TextWidth()))
+		o.Printf("%s", render.Truncate(render.Printable(fmt.Sprintf("%9s  %s%s", l.CountText(listed), groupBadges(g), fingerprint.ShortTitle(g.Headline))), o.TextWidth()))
 		if place := fingerprint.Place(g.Headline); place != "" {
 			fmt.Fprintln(o.Stdout, o.Dim(render.Truncate(strings.Repeat(" ", 11)+render.Printable(place), o.TextWidth())))
 		}
@@ -203,7 +237,7 @@ func (o overview) notes(g failures.Notes) string {
 }
 
 // printQueues is left out under a filter, because its numbers would not be those of the groups.
-func (o overview) printQueues() {
+func (o overview) printQueues(l FailedGroups) {
 	if o.filter != "" {
 		return
 	}
@@ -216,9 +250,15 @@ func (o overview) printQueues() {
 		}
 		t.AddRow(cmp.Or(b.Queue, "(unknown)"), fmt.Sprintf("%7s", textfmt.Number(b.Waiting)), ageUnless(o.Session, b.Undated, b.Oldest), b.Place)
 	}
+	more := len(all) - len(t.Rows)
+	held := l.heldByQueue()
+	for _, queue := range textfmt.LargestFirst(held)[:min(len(held), render.ShortList)] {
+		t.AddRow(queue, fmt.Sprintf("%7s", textfmt.Number(held[queue])), "-", "(held on the broker)")
+	}
+	more += max(len(held)-render.ShortList, 0)
 	o.Printf("")
 	o.PrintRows(t, "QUEUE")
-	if more := len(all) - len(t.Rows); more > 0 {
+	if more > 0 {
 		o.Printf("… and %s: %s", textfmt.Count(more, "more queue"), o.Command("store status", ""))
 	}
 }

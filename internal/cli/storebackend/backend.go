@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
+	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -56,6 +57,9 @@ type Groups interface {
 	Part(ctx context.Context, id string, by failures.Act) error
 	Split(ctx context.Context, id string, blank int, by failures.Act) error
 	SplitBy(ctx context.Context, id, field string, by failures.Act) error
+
+	// Unstored describes the failed messages of f that List lacks. It may have serve read their holds.
+	Unstored(ctx context.Context, f failures.Filter) (unstored.Messages, error)
 
 	// Common compares the waiting messages of a group. It may be nil.
 	Common(ctx context.Context, id string) (*columns.Common, error)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/cli/consoleapi"
 	"github.com/holdfast-mq/holdfast/internal/incident"
-	"github.com/holdfast-mq/holdfast/internal/queues"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
@@ -30,8 +30,8 @@ func (s localSources) List(ctx context.Context) ([]queuestate.Status, error) {
 		return nil, err
 	}
 	stored, err := s.countStored(ctx)
-	for i, q := range overview.Queues {
-		overview.Queues[i].SetStored(stored.Of(q.Source))
+	for i := range overview.Queues {
+		stored.Count(&overview.Queues[i])
 	}
 	return overview.Queues, err
 }
@@ -42,15 +42,15 @@ func (s localSources) Get(ctx context.Context, in incident.Source) (queuestate.D
 		return d, err
 	}
 	stored, err := s.countStored(ctx)
-	d.SetStored(stored.Of(in))
+	stored.Count(&d.Status)
 	return d, err
 }
 
-func (s localSources) countStored(ctx context.Context) (*queuestate.Stored, error) {
+func (s localSources) countStored(ctx context.Context) (*contents.Kept, error) {
 	status, err := s.messages.Status(ctx)
-	stored := &queuestate.Stored{}
+	stored := &contents.Kept{}
 	for _, b := range status.Backlogs {
-		stored.Add(incident.Source{Broker: b.Broker, Queue: b.Queue}, b.Place, b.Waiting)
+		stored.Add(contents.Backlog(b))
 	}
 	return stored, err
 }
@@ -91,8 +91,7 @@ func withFailed(s queuestate.Status, all *int64, stored int64) queuestate.Status
 		s.Failed = *all
 		return s
 	}
-	s.FailedCount = queues.CountFailed(stored)
-	s.AddFailed(queues.CountFailed(queues.Uncounted))
+	s.FailedCount = contents.Failed(contents.Place{Failed: stored, IsIncomplete: true})
 	return s
 }
 

@@ -41,9 +41,20 @@ type Contents struct {
 	Parked        int64 // with the dead letters, and what a store has taken
 	ParkedAtMost  bool  // Parked may include messages of other queues
 
-	queues.FailedCount
-
 	Places map[string]Tally // by failure queue
+
+	roles map[string]queues.Role // of Places
+}
+
+// Failed counts the failed messages. The caller may first add what it has read to Places.
+func (sum *Contents) Failed() queues.FailedCount {
+	places := []Place{{IsIncomplete: sum.Held == Uncounted || sum.Parked == Uncounted}}
+	for name, t := range sum.Places {
+		if role := sum.roles[name]; role != queues.RoleRetry {
+			places = append(places, t.Place(role))
+		}
+	}
+	return Failed(places...)
 }
 
 // Tally is the count of one failure queue.
@@ -53,8 +64,12 @@ type Tally struct {
 	AtLeast  bool      // a read of a hold may have missed some
 	Newest   time.Time // of their failures; zero unless all were read
 
-	// Of the messages in a hold, Read were read, and Postponed of those have not failed.
-	Read, Postponed int
+	// Of Messages, Read were read. Postponed of those are held and have not failed, and Unnamed are as in [Place].
+	Read, Postponed, Unnamed int
+
+	// These are as in [Place]. Live is not part of Messages.
+	IsDoubtful bool
+	Live       int
 
 	Approximate bool // as in [broker.Depth]
 	Consumers   int
@@ -90,7 +105,7 @@ func (c *Counter) countKept(ctx context.Context, all []queues.Listing, known map
 }
 
 func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[string]Tally) Contents {
-	sum := Contents{Waiting: Uncounted, Places: map[string]Tally{}}
+	sum := Contents{Waiting: Uncounted, Places: map[string]Tally{}, roles: map[string]queues.Role{}}
 	depth, err := c.Driver.Depth(ctx, l.Source)
 	if err == nil && !depth.Retained {
 		c.countWaiting(ctx, &sum, l.Source, depth)
@@ -141,19 +156,17 @@ func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string
 
 func (sum *Contents) add(q queues.FailureQueue, t Tally) {
 	sum.Places[q.Name] = t
+	sum.roles[q.Name] = q.Role
 	switch q.Role {
 	case queues.RoleRetry:
 		sum.Retrying = plus(sum.Retrying, t.Messages)
 	case queues.RoleHold:
 		sum.Held = plus(sum.Held, t.Messages)
 		sum.Postponed += int64(t.Postponed)
-		sum.AddFailed(t.failedInHold())
 	default:
 		sum.Parked = plus(sum.Parked, t.Messages)
-		sum.ParkedAtMost = sum.ParkedAtMost || t.AtMost && t.Messages > 0
-		kept := queues.CountFailed(int64(t.Messages))
-		kept.FailedAtMost = t.AtMost
-		sum.AddFailed(kept)
+		mayBeOthers := t.AtMost || t.IsDoubtful && t.Read < t.Messages
+		sum.ParkedAtMost = sum.ParkedAtMost || mayBeOthers && t.Messages > 0
 	}
 }
 
@@ -174,9 +187,6 @@ func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Lis
 	}
 	if sum.Parked == 0 && (l.IsUnlisted() || (isTopic || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
 		sum.Parked = Uncounted
-	}
-	if sum.Held == Uncounted || sum.Parked == Uncounted {
-		sum.AddFailed(queues.CountFailed(Uncounted))
 	}
 }
 

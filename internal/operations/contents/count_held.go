@@ -69,7 +69,7 @@ type Held struct {
 func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	how.Listed.Name = c.Driver.HoldPlace(source)
 	hold := c.countHold(ctx, how)
-	h := Held{Messages: Uncounted, Failed: hold.failedInHold(), Example: hold.example, Err: hold.Err}
+	h := Held{Messages: Uncounted, Failed: Failed(hold.Place(queues.RoleHold)), Example: hold.example, Err: hold.Err}
 	if isAbsent(hold.Err) { // RabbitMQ also calls a queue missing while its node is down
 		h.Failed = queues.FailedCount{}
 		if how.Listed.Counted {
@@ -89,15 +89,6 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 		h.Messages = Uncounted
 	}
 	return h
-}
-
-// failedInHold takes an unread message for a failed one, which needs a person. That is in doubt unless some were read,
-// all of those have failed, and the count is exact.
-func (t Tally) failedInHold() queues.FailedCount {
-	failed := queues.CountFailed(int64(t.Messages - t.Postponed))
-	failed.FailedAtMost = t.Read < t.Messages && (t.Read == 0 || t.Postponed > 0 || t.Approximate)
-	failed.FailedAtLeast = failed.FailedAtLeast || t.AtLeast
-	return failed
 }
 
 type countedHold struct {

@@ -34,7 +34,7 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) Tally {
 	if q.Role == queues.RoleHold {
 		return c.countHold(ctx, HoldCount{Listed: q}).Tally
 	}
-	t := Tally{AtMost: q.Shared || len(q.Sources) > 1 || q.Doubtful()}
+	t := Tally{AtMost: q.Shared || len(q.Sources) > 1}
 	depth, err := c.Driver.Depth(ctx, q.Name)
 	if c.Stored != nil && q.Role != queues.RoleRetry {
 		if stored, taken := c.Stored(ctx, q.Name, err == nil); taken {
@@ -47,6 +47,7 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) Tally {
 	}
 	t.Messages = depth.Messages + q.TakenBeside(depth) + q.Overdue
 	t.Consumers = depth.Consumers
+	t.IsDoubtful = q.Role != queues.RoleRetry && q.Doubtful()
 	return t
 }
 

@@ -114,8 +114,8 @@ func TestCount_has_one_number_of_failed_messages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d, counter := newBug()
 			c.change(d)
-			if got := counter.Count(t.Context(), placesOfOrders, nil)[0]; got.FailedText() != c.all {
-				t.Errorf("%s failed, want %s: %+v", got.FailedText(), c.all, got)
+			if got := counter.Count(t.Context(), placesOfOrders, nil)[0]; got.Failed().FailedText() != c.all {
+				t.Errorf("%s failed, want %s: %+v", got.Failed().FailedText(), c.all, got)
 			}
 			if got := counter.Held(t.Context(), "orders", HoldCount{}); got.Failed.FailedText() != c.held {
 				t.Errorf("%s failed in the hold, want %s", got.Failed.FailedText(), c.held)

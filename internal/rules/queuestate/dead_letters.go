@@ -66,6 +66,8 @@ type deadLetterMark struct {
 	Waiting  int64     `json:",omitempty"`
 	Full     bool      `json:",omitempty"`
 	SeenAt   time.Time
+
+	MayBeLive bool `json:",omitempty"`
 }
 
 // add returns how many messages are new.
@@ -117,6 +119,7 @@ func (l *deadLetterHistory) count(seen incident.DeadLetters, now time.Time) (add
 		}
 		mark.SeenAt = now
 		mark.Waiting = c.Waiting
+		mark.MayBeLive = c.MayBeLive
 		mark.Full = c.IsFull && c.Waiting > 0
 		n := mark.add(c.Messages, now)
 		if n == 0 || c.NoNews {

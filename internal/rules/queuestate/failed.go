@@ -7,30 +7,30 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// FailedParts says where the failed messages of a queue lie.
+// FailedParts says where the failed messages of a queue lie, as of a server's last poll. Package contents adds them up.
 type FailedParts struct {
 	InHold   queues.FailedCount
-	OnBroker queues.FailedCount // in the parked and dead-letter queues that no store takes
+	OnBroker map[string]DeadLetterCount // by the parked and dead-letter queues that no store takes
 	InStore  int64
 
 	// Listed is false until a server has looked for the queue's dead letters. LastNewAt is when it last saw new ones.
-	Listed    bool
-	LastNewAt time.Time
+	Listed        bool
+	MayLackQueues bool // OnBroker may be incomplete
+	LastNewAt     time.Time
+
+	// HasOtherGroups says that the queue is one of several groups of a topic, so the topic's name does not identify it.
+	HasOtherGroups bool
+
+	// Package contents sets these. Unread counts the dead letters that neither a store nor a copy has. Adopted are stored
+	// letters that count for the queue, although they do not name it.
+	Unread  queues.FailedCount
+	Adopted []queues.UnnamedLetters
 }
 
-// SetFailed is for a caller that knows a part better than the last look did.
-func (s *Status) SetFailed(parts FailedParts) {
-	s.FailedParts = parts
-	s.FailedCount = queues.CountFailed(parts.InStore)
-	s.AddFailed(parts.OnBroker)
-	s.AddFailed(parts.InHold)
-}
-
-// SetStored takes the number that the failure store has at this moment.
-func (s *Status) SetStored(n int64) {
-	parts := s.FailedParts
-	parts.InStore = n
-	s.SetFailed(parts)
+// DeadLetterCount is the depth of a parked or dead-letter queue.
+type DeadLetterCount struct {
+	Messages  int64 // may be [incident.Unknown]
+	MayBeLive bool  // as in [incident.FailureQueue]
 }
 
 // WhyUncounted says what the number of failed messages leaves out, or is empty.
@@ -38,10 +38,15 @@ func (s Status) WhyUncounted() string {
 	switch {
 	case s.FailedParts.InHold.FailedAtLeast:
 		return "Its held messages could not be counted"
-	case s.FailedAtLeast:
-		return "Some of its dead letters could not be counted"
+	case !s.FailedParts.Unread.FailedAtLeast:
+		return ""
 	}
-	return ""
+	for _, place := range s.DeadLetterQueues {
+		if c := s.FailedParts.OnBroker[place]; c.MayBeLive && c.Messages > 0 {
+			return "Unread messages in " + place + " are not counted, because they may be live work"
+		}
+	}
+	return "Some of its dead letters could not be counted"
 }
 
 // AllRetrying is Retrying with the postponed messages, as the commands count them.
@@ -102,13 +107,15 @@ func (j *judge) describeFailed() {
 	parts := t.DeadLetterHistory.failedParts(t.AskedAt)
 	unserved := !t.AskedAt.IsZero() && j.now.Sub(t.AskedAt) > maxGap+t.Every
 	if unserved || t.Trouble == incident.Unreachable && !j.fresh {
-		parts.OnBroker = queues.CountFailed(incident.Unknown)
+		parts.OnBroker = nil
+		parts.MayLackQueues = true
 	}
+	parts.HasOtherGroups = t.HasOtherGroups
 	parts.InHold = t.HeldFailed.FailedCount
 	if j.now.Sub(t.HeldFailed.At) > freshFor+t.Every {
 		parts.InHold = queues.CountFailed(incident.Unknown)
 	}
-	j.status.SetFailed(parts)
+	j.status.FailedParts = parts
 	if parts.InHold.Failed >= 0 {
 		j.status.Postponed = max(j.status.Held-parts.InHold.Failed, 0)
 	}
@@ -116,18 +123,18 @@ func (j *judge) describeFailed() {
 
 // failedParts takes a place that an incomplete list lacks for uncounted, and not for empty.
 func (l *deadLetterHistory) failedParts(askedAt time.Time) FailedParts {
-	parts := FailedParts{Listed: l.Listed || len(l.Marks) > 0, LastNewAt: l.LastAt}
-	if l.Partial && len(l.Marks) == 0 {
-		parts.OnBroker = queues.CountFailed(incident.Unknown)
+	parts := FailedParts{
+		OnBroker: map[string]DeadLetterCount{}, LastNewAt: l.LastAt,
+		Listed: l.Listed || len(l.Marks) > 0, MayLackQueues: l.Partial && len(l.Marks) == 0,
 	}
 	for place, m := range l.Marks {
 		switch {
 		case place == "":
 			parts.InStore = m.Waiting
 		case m.SeenAt.Equal(askedAt):
-			parts.OnBroker.AddFailed(queues.CountFailed(m.Waiting))
+			parts.OnBroker[place] = DeadLetterCount{Messages: m.Waiting, MayBeLive: m.MayBeLive}
 		case l.Partial:
-			parts.OnBroker.AddFailed(queues.CountFailed(incident.Unknown))
+			parts.OnBroker[place] = DeadLetterCount{Messages: incident.Unknown, MayBeLive: m.MayBeLive}
 		}
 	}
 	return parts

@@ -32,6 +32,9 @@ func (j *judge) describe(brakes incident.Brakes) {
 		j.describeWaits()
 	}
 	j.describeFailed()
+	if j.Track.Unrouted != "" {
+		j.status.Warnings = append(j.status.Warnings, j.Track.Unrouted)
+	}
 	j.describeReports()
 	j.describeControl()
 }

@@ -79,6 +79,9 @@ type Status struct {
 	FailedParts FailedParts `json:"-"`
 	Postponed   int64       `json:"postponed,omitempty"`
 
+	// Unnamed may have failed in this queue too, but nothing proves it. Failed leaves them out, as a replay does.
+	Unnamed []queues.UnnamedLetters `json:"unnamed,omitempty"`
+
 	// Holding says that held or postponed messages are the reason of the state.
 	Holding bool `json:"-"`
 

@@ -40,6 +40,10 @@ type Track struct {
 	// KeepsDeadLetters is true for a dead-letter queue that belongs to no single watched queue, and so has its own state.
 	KeepsDeadLetters bool `json:",omitempty"`
 
+	// These are as in [incident.Queue].
+	HasOtherGroups bool   `json:",omitempty"`
+	Unrouted       string `json:",omitempty"`
+
 	// MayHoldDelayedTasks comes from the queue's role. Prompt is true once a message was done as soon as it came.
 	MayHoldDelayedTasks bool `json:",omitempty"`
 	Prompt              bool `json:",omitempty"`
@@ -216,6 +220,8 @@ func (t *Track) takeSettings(seen incident.Queue, now time.Time) {
 	t.MaxWait = seen.MaxWait
 	t.Ignored = seen.Ignored
 	t.KeepsDeadLetters = seen.KeepsDeadLetters
+	t.HasOtherGroups = seen.HasOtherGroups
+	t.Unrouted = seen.Unrouted
 	t.MayHoldDelayedTasks = seen.MayHoldDelayedTasks
 	t.Limits = cmp.Or(seen.Limits, t.Limits)
 }

@@ -1,0 +1,30 @@
+package console
+
+import (
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/operations/unstored"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
+)
+
+// findUnstored is for a program that asks for the failed messages beside the stored groups. Those keep their counts.
+func (rc *requestContext) findUnstored(s *snapshot, f failures.Filter) (*unstored.Messages, error) {
+	if _, err := s.loadStates(rc); err != nil {
+		return nil, err
+	}
+	var states []queuestate.Status
+	var inHolds int64
+	for _, q := range s.queues {
+		if q.Status != nil {
+			states = append(states, *q.Status)
+			inHolds += q.failedInHold()
+		}
+	}
+	f = unstored.WithGroups(f, states, rc.queueNames())
+	var read *unstored.Read
+	if inHolds > 0 {
+		if held := rc.awaitHeld(f, inHolds, &s.policy, heldCountWaitOfAPI); held.complete {
+			read = &unstored.Read{HeldCount: held.HeldCount, MayLackHolds: true}
+		}
+	}
+	return new(unstored.Of(f, states, rc.queueNames(), read)), nil
+}

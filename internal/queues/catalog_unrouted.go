@@ -1,0 +1,48 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
+)
+
+// Unrouted is what a read of <namespace>.unrouted has shown. RabbitMQ puts a retry there if it finds no way back to its
+// queue, which then looks empty and healthy.
+type Unrouted struct {
+	Queue    string
+	Messages int // as the broker has listed them
+
+	sample sample
+}
+
+// ReadUnrouted reads the first messages of a queue with [RoleStrays], if that has no side effects.
+func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, error) {
+	s, err := c.sample(ctx, q, searchSize)
+	s.whole = c.stored(q.Name) || s.whole && s.read >= q.Messages // another reader, such as serve, may be hiding them
+	if s.sources == nil {
+		s.sources = map[string]int{}
+	}
+	maps.Copy(s.sources, c.storedSources(q.Name))
+	return Unrouted{Queue: q.Name, Messages: q.Messages, sample: s}, err
+}
+
+// WasCutShort reports whether another read may show more.
+func (u Unrouted) WasCutShort() bool { return !u.sample.whole && u.sample.read < searchSize }
+
+// Has reports whether a retry of source was seen.
+func (u Unrouted) Has(source string) bool { return u.sample.hasMessagesOf(source) }
+
+// Describe follows the name of the queue in a sentence. It is empty if the queue has no retry of source.
+func (u Unrouted) Describe(source string) string {
+	has := "has"
+	switch {
+	case u.Has(source):
+	case u.sample.whole:
+		return ""
+	default:
+		has = "may have"
+	}
+	return fmt.Sprintf("%s retries of %s that could not return: holdfast parked --from %s %s", has, source, textfmt.ShellWord(u.Queue), textfmt.ShellOperands(source))
+}

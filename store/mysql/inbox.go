@@ -24,15 +24,20 @@ const isRecord = `consumer = ? AND id = ?`
 // placeColumns knows which inboxes have the optional columns for a record's queue and type.
 var placeColumns storesql.OptionalColumns[sql.DB]
 
-// A user with grants on single columns does not see the new ones here.
-const hasPlaceColumnsSQL = `SELECT COUNT(*) = 2 FROM information_schema.columns
-	WHERE table_schema = DATABASE() AND table_name = '{inbox}' AND column_name IN ('first_queue', 'first_type')`
+// hasPlaceColumnsSQL finds first_queue in the inbox, where it is null, or else in the outer query. It reads no row.
+// A query of information_schema would begin the snapshot of the caller's transaction, before that has taken its locks.
+const hasPlaceColumnsSQL = `SELECT (SELECT first_queue IS NULL FROM (SELECT 1) one LEFT JOIN (SELECT * FROM {inbox} LIMIT 0) no_rows ON TRUE)
+	FROM (SELECT 1 AS first_queue) fallback`
 
 // withPlaceIfPossible tells use whether the inbox has the optional columns.
 func withPlaceIfPossible(ctx context.Context, c conn, use func(withPlace bool) error) error {
 	pool := storesql.PoolOf(c.db)
 	withPlace, err := placeColumns.Exist(pool, c.prefix, func() (bool, error) {
-		return storesql.ScanValue[bool](c.queryRow(ctx, hasPlaceColumnsSQL))
+		exist, err := storesql.ScanValue[bool](c.queryRow(ctx, hasPlaceColumnsSQL))
+		if isDenied(err) { // a user may have grants on the older columns alone
+			return false, nil
+		}
+		return exist, err
 	})
 	if err != nil {
 		return err

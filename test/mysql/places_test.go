@@ -69,6 +69,21 @@ func TestThePlaceOfARecordIsOptionalAndCostsNoRoundTrip(t *testing.T) {
 	})
 }
 
+// A handler that locks a row and then reads others counts on seeing what was committed until then.
+func TestANewRecordBeginsNoSnapshot(t *testing.T) {
+	eachServer(t, func(t *testing.T, d *database) {
+		tx := begin(t, d.db)
+		_, _, err := d.layout.Tx(tx).RecordInbox(t.Context(), store.Handled{Consumer: "billing", ID: "1", Queue: "orders"})
+		must(t, err)
+		d.SQL(t, insertSQL)
+		var rows int
+		must(t, tx.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM holdfast_outbox").Scan(&rows))
+		if rows != 1 {
+			t.Error("the transaction misses a row that was committed before its first read")
+		}
+	})
+}
+
 func TestMigrateRestoresTheProceduresOfOlderAndNewerDumps(t *testing.T) {
 	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
 		d := atVersion2(t, m)

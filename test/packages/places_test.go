@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
 )
 
 func TestEachClientWarnsOfOneIDFromTwoPlaces(t *testing.T) {
@@ -34,6 +36,23 @@ func TestEachClientWorksWithoutTheOptionalMigration(t *testing.T) {
 				s.run("places", append([]string{"silent"}, s.clientsOfOnce()...)...)
 				s.wantOnePaymentForEachClient(t)
 			})
+		})
+	}
+}
+
+// An older Holdfast restores only the procedures that it knows.
+func TestEachClientWorksWithTheColumnsButNotTheProcedure(t *testing.T) {
+	for l := range databaseClients {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			db := testenv.NeedMySQL(t, "mariadb")
+			s := newService(t, l)
+			s.useMySQL(db)
+			s.onMySQL = true
+			s.ask = func(query string) string { return db.SQL(t, query) }
+			s.ask("CREATE TABLE payments (id serial, order_id int); DROP PROCEDURE holdfast_once_from")
+			s.run("places", append([]string{"silent"}, s.clientsOfOnce()...)...)
+			s.wantOnePaymentForEachClient(t)
 		})
 	}
 }

@@ -36,23 +36,32 @@ async function callOnce(client, prefix, consumer, id, place) {
 }
 
 /**
- * A dump may have restored the columns without the procedure. A user sees neither without a grant.
+ * Finds first_queue in the inbox, where it is null, or else in the outer query. It reads no row.
+ * A query of information_schema would begin the snapshot of the program's transaction, before that has taken its locks.
  * @type {(client: Client, prefix: string) => Promise<boolean>}
  */
 async function notesPlacesOnMySQL(client, prefix) {
-  const column = `SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = '${prefix}_inbox' AND column_name = 'first_queue'`;
-  const procedure = `SELECT 1 FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_name = '${prefix}_once_from'`;
-  const answer = await client.query(`SELECT EXISTS (${column}) AND EXISTS (${procedure}) AS result`, []);
+  const inner = `SELECT first_queue IS NULL FROM (SELECT 1) one LEFT JOIN (SELECT * FROM \`${prefix}_inbox\` LIMIT 0) no_rows ON TRUE`;
+  const answer = await client.query(`SELECT (${inner}) AS result FROM (SELECT 1 AS first_queue) fallback`, []);
   return ["1", "true"].includes(firstValue(answer) ?? "");
 }
 
 /**
- * Resolves to the record's queue and type in hex, with a space between them.
+ * A dump may have restored the columns without the procedure, and a user may have grants on the older objects alone.
+ * Each library wraps these errors in its own way, but keeps their text. None of them ends the transaction.
+ * @param {unknown} error
+ */
+function lacksPlacesOnMySQL(error) {
+  return /once_from does not exist|command denied|Unknown column 'first_/.test(String(error));
+}
+
+/**
+ * Resolves to the record's queue and type in hex, with a space between them. A read without a lock would begin the transaction's snapshot.
  * @type {(client: Client, prefix: string, consumer: string, id: unknown) => Promise<string | undefined>}
  */
 async function firstPlaceOnMySQL(client, prefix, consumer, id) {
   const columns = "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))";
-  return firstValue(await client.query(`SELECT ${columns} AS result FROM \`${prefix}_inbox\` WHERE ${isRecord}`, encoded([consumer, id])));
+  return firstValue(await client.query(`SELECT ${columns} AS result FROM \`${prefix}_inbox\` WHERE ${isRecord} FOR UPDATE`, encoded([consumer, id])));
 }
 
 /**
@@ -75,4 +84,4 @@ function newID() {
   return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
-module.exports = { callAdd, callOnce, firstPlaceOnMySQL, notesPlacesOnMySQL };
+module.exports = { callAdd, callOnce, firstPlaceOnMySQL, lacksPlacesOnMySQL, notesPlacesOnMySQL };

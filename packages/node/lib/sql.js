@@ -5,7 +5,7 @@ const { encode, toJSON } = require("./body");
 const { types } = require("./builtins");
 const { clientOf } = require("./clients");
 const { guardTransaction, watchRecord } = require("./commits");
-const { callAdd, callOnce, firstPlaceOnMySQL, notesPlacesOnMySQL } = require("./mysql");
+const { callAdd, callOnce, firstPlaceOnMySQL, lacksPlacesOnMySQL, notesPlacesOnMySQL } = require("./mysql");
 const { placeOf, warnOfTwoPlaces } = require("./places");
 const { snakeCaseEntries } = require("./protocol");
 const { asKey, asText, bytesOf, isBinaryKey } = require("./text");
@@ -136,12 +136,17 @@ function record(client, schema, consumer, id, place) {
 
 /** @type {(client: Client, schema: string, consumer: string, id: unknown, place?: Place) => Promise<unknown>} */
 async function recordAndCompare(client, schema, consumer, id, place) {
-  if (!place || !(await notesPlaces(client, schema))) return record(client, schema, consumer, id);
+  if (!place) return record(client, schema, consumer, id);
   try {
-    const isNew = await record(client, schema, consumer, id, place);
-    if (isNew === false) warnOfTwoPlaces(consumer, await firstPlace(client, schema, consumer, id), place);
+    const notedPlace = (await notesPlaces(client, schema)) ? place : undefined;
+    const isNew = await record(client, schema, consumer, id, notedPlace);
+    if (notedPlace && isNew === false) warnOfTwoPlaces(consumer, await firstPlace(client, schema, consumer, id), notedPlace);
     return isNew;
   } catch (error) {
+    if (client.isMySQL && lacksPlacesOnMySQL(error)) {
+      answersOf(client).set(schema, { notesPlaces: false, at: performance.now() });
+      return record(client, schema, consumer, id);
+    }
     answersOf(client).delete(schema); // the answer may be out of date, as when an older backup was restored
     throw error;
   }

@@ -7,7 +7,6 @@ so this asks the database first, and remembers the answer.
 import time
 from contextlib import suppress
 from dataclasses import dataclass
-from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -30,7 +29,7 @@ _answers_by_database: WeakKeyDictionary[Any, dict[str, _Answer]] = WeakKeyDictio
 
 
 class InboxCall:
-    """Run its statements in its with block. schema must be a name in SQL."""
+    """schema must be a name in SQL."""
 
     def __init__(self, transaction: Any, mysql: bool, schema: str, consumer: str, message_id: object, place: Place | None) -> None:
         self._mysql = mysql
@@ -41,12 +40,15 @@ class InboxCall:
         self._answers = _answers_of(transaction) if place else {}
         self._answer = self._answers.get(schema)
 
-    def __enter__(self) -> "InboxCall":
-        return self
-
-    def __exit__(self, _kind: type[BaseException] | None, error: BaseException | None, _traceback: TracebackType | None) -> None:
-        if error is not None:  # the answer may be out of date, as when an older backup was restored
-            self._answers.pop(self._schema, None)
+    def falls_back(self, error: Exception) -> bool:
+        """Returns True if the call can run again at once, without its place."""
+        if self._place is None or (self._answer and not self._answer.notes_places):
+            return False
+        if self._mysql and _mysql.lacks_places(error):
+            self.take_answer(False)
+            return True
+        self._answers.pop(self._schema, None)  # the answer may be out of date, as when an older backup was restored
+        return False
 
     def question(self) -> Statement | None:
         """Returns the statement whose result take_answer needs, unless that is known."""

@@ -1,6 +1,7 @@
 """Writes the statements for MySQL and MariaDB, and knows which errors end a transaction there."""
 
 import json
+import re
 from base64 import b64encode
 from collections.abc import Mapping
 from typing import Any
@@ -9,6 +10,9 @@ ENDED = "MySQL has ended this transaction, as it does after a deadlock: roll bac
 
 # A deadlock, a full lock table, and a conflict with MariaDB's snapshot.
 _ROLLBACK_CODES = (1213, 1206, 1020)
+
+# Each library wraps these errors in its own way, but keeps their text. None of them ends the transaction.
+_LACKS_PLACES = re.compile(r"once_from does not exist|command denied|Unknown column 'first_")
 
 
 def ends_transaction(error: BaseException) -> bool:
@@ -29,14 +33,21 @@ def find_record(table: str, consumer: str | None, message_id: str, column: str =
 def first_place(table: str, consumer: str | None, message_id: str) -> tuple[str, dict[str, str | None]]:
     """Its result has the record's queue and type in hex, with a space between them."""
     sql, values = find_record(table, consumer, message_id, "CONCAT(HEX(COALESCE(first_queue, '')), ' ', HEX(COALESCE(first_type, '')))")
-    return f"SELECT ({sql})", values
+    return f"SELECT ({sql} FOR UPDATE)", values  # a plain read would begin the transaction's snapshot
 
 
 def notes_places(prefix: str) -> tuple[str, dict[str, str | None]]:
-    """A dump may have restored the columns without the procedure. A user sees neither without a grant."""
-    column = f"SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = '{prefix}_inbox' AND column_name = 'first_queue'"
-    procedure = f"SELECT 1 FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_name = '{prefix}_once_from'"
-    return f"SELECT EXISTS ({column}) AND EXISTS ({procedure})", {}
+    """Finds first_queue in the inbox, where it is null, or else in the outer query. It reads no row.
+
+    A query of information_schema would begin the snapshot of the program's transaction, before that has taken its locks.
+    """
+    inner = f"SELECT first_queue IS NULL FROM (SELECT 1) one LEFT JOIN (SELECT * FROM `{prefix}_inbox` LIMIT 0) no_rows ON TRUE"
+    return f"SELECT ({inner}) FROM (SELECT 1 AS first_queue) fallback", {}
+
+
+def lacks_places(error: BaseException) -> bool:
+    """A dump may have restored the columns without the procedure, and a user may have grants on the older objects alone."""
+    return _LACKS_PLACES.search(str(error)) is not None
 
 
 def _base64(value: str | bytes | None) -> str | None:

@@ -86,25 +86,33 @@ async def add_to_outbox_async(transaction: Any, destination: str, key: str, body
 
 
 def _insert(transaction: Any, mysql: bool, call: InboxCall) -> bool:
-    with call:
+    try:
         if question := call.question():
             call.take_answer(_clients.select(transaction, question))
         is_new = _is_new(_write(transaction, mysql, call.record()))
         lookup = None if is_new else call.first_place()
         if lookup:
             call.compare(_clients.select(transaction, lookup))
-        return is_new
+    except Exception as error:
+        if not call.falls_back(error):
+            raise
+        return _is_new(_write(transaction, mysql, call.record()))
+    return is_new
 
 
 async def _insert_async(transaction: Any, call: InboxCall) -> bool:
-    with call:
+    try:
         if question := call.question():
             call.take_answer(await _clients.select_async(transaction, question))
         is_new = _is_new(await _write_async(transaction, call.record()))
         lookup = None if is_new else call.first_place()
         if lookup:
             call.compare(await _clients.select_async(transaction, lookup))
-        return is_new
+    except Exception as error:
+        if not call.falls_back(error):
+            raise
+        return _is_new(await _write_async(transaction, call.record()))
+    return is_new
 
 
 def _is_new(answer: object) -> bool:

@@ -1,18 +1,6 @@
 -- +goose Up
--- The queue and the type of the message that has made the record. They are null if its consumer did not say.
--- MySQL has no ADD COLUMN IF NOT EXISTS, and this must be able to run twice.
-SET @holdfast_statement = IF(
-    EXISTS (SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = '{{.Prefix}}inbox' AND column_name = 'first_queue'),
-    'DO 0',
-    'ALTER TABLE {{.Prefix}}inbox ADD COLUMN first_queue VARBINARY(1024), ADD COLUMN first_type VARBINARY(1024), ALGORITHM = INSTANT');
-
-PREPARE holdfast_statement FROM @holdfast_statement;
-
-EXECUTE holdfast_statement;
-
-DEALLOCATE PREPARE holdfast_statement;
-
 -- Like once. It also notes the queue and the type, and answers with those of the record, so that the caller can compare them.
+-- It comes first, because programs call it as soon as they see the columns.
 CREATE PROCEDURE IF NOT EXISTS {{.Prefix}}once_from(in_consumer LONGBLOB, in_id LONGBLOB, in_queue LONGBLOB, in_type LONGBLOB) MODIFIES SQL DATA SQL SECURITY INVOKER
 BEGIN
     DECLARE is_new BOOLEAN;
@@ -31,6 +19,19 @@ BEGIN
     END IF;
     SELECT is_new = 1 AS is_first, noted_queue AS first_queue, noted_type AS first_type;
 END;
+
+-- The queue and the type of the message that has made the record. They are null if its consumer did not say.
+-- MySQL has no ADD COLUMN IF NOT EXISTS, and this must be able to run twice.
+SET @holdfast_statement = IF(
+    EXISTS (SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND table_name = '{{.Prefix}}inbox' AND column_name = 'first_queue'),
+    'DO 0',
+    'ALTER TABLE {{.Prefix}}inbox ADD COLUMN first_queue VARBINARY(1024), ADD COLUMN first_type VARBINARY(1024), ALGORITHM = INSTANT');
+
+PREPARE holdfast_statement FROM @holdfast_statement;
+
+EXECUTE holdfast_statement;
+
+DEALLOCATE PREPARE holdfast_statement;
 
 -- +goose Down
 DROP PROCEDURE IF EXISTS {{.Prefix}}once_from;

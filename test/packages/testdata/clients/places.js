@@ -55,12 +55,25 @@ async function useIdsFromTheBody() {
   await db.end();
 }
 
+// A handler that locks a row and then reads others counts on seeing what was committed until then.
+async function readAfterOnce() {
+  const [db, rival] = [await connect(), await connect()];
+  await db.query("BEGIN");
+  for (const isNew of [true, false]) assert.equal(await once(db, "snapshot", { id: "1", queue: "orders" }), isNew);
+  await rival.query("INSERT INTO payments (order_id) VALUES (-1)");
+  const answer = await db.query("SELECT 1 FROM payments WHERE order_id = -1");
+  assert.equal((answer.rows ?? answer[0]).length, 1);
+  await rival.query("DELETE FROM payments WHERE order_id = -1");
+  await Promise.all([db.end(), rival.end()]);
+}
+
 async function main() {
   for (const [i, name] of process.argv.slice(3).entries()) {
     console.log(name);
     await use(name, await clients[name](), i + 1);
   }
   await useIdsFromTheBody();
+  await readAfterOnce();
 }
 
 main();

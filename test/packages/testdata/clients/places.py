@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from clients import CLIENTS, connect
-from holdfast_mq import App, once
+from holdfast_mq import App, Message, once
 
 WARNS = sys.argv[1] == "warns"
 PAY = "INSERT INTO payments (order_id) VALUES ({})"
@@ -91,7 +91,22 @@ def use_ids_from_the_body():
     assert connection.statements == 2, connection.statements
 
 
+def read_after_once():
+    """A handler that locks a row and then reads others counts on seeing what was committed until then."""
+    db, rival = connect(), connect()
+    for _ in range(2):  # as a new message, and as its duplicate
+        once(db, "snapshot", Message(id="1", queue="orders"))
+    rival.cursor().execute("INSERT INTO payments (order_id) VALUES (-1)")
+    rival.commit()
+    cursor = db.cursor()
+    cursor.execute("SELECT count(*) FROM payments WHERE order_id = -1")
+    assert cursor.fetchone()[0] == 1
+    cursor.execute("DELETE FROM payments WHERE order_id = -1")
+    db.commit()
+
+
 for order_id, name in enumerate(sys.argv[2:], 1):
     print(name, flush=True)
     use(name, CLIENTS[name](), order_id)
 use_ids_from_the_body()
+read_after_once()

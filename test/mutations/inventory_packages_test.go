@@ -10,7 +10,7 @@ import (
 // harmlessScripts lists the files of the packages that report no success and make no id, by what they do instead.
 var harmlessScripts = map[string]string{
 	"they name, find or configure things":    "__init__.py _binary.py _settings.py binary.js builtins.js index.js",
-	"they describe or log a failure":         "_errors.py _http.py _places.py _sentry.py _trace.py awaits.js exception.js places.js sentry.js trace.js",
+	"they describe or log a failure":         "_errors.py _http.py _sentry.py _trace.py awaits.js exception.js sentry.js trace.js",
 	"they run beside the messages":           "_signals.py _testing.py",
 	"they pass on what another file decides": "_body.py _hooks.py _publisher.py outgoing.js",
 }

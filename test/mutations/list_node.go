@@ -290,6 +290,14 @@ var nodeMutations = []mutation{
 		pkg:  "test/packages", test: "TestNodeClientsOnMySQL/mariadb",
 	},
 	{
+		name: "node-two-places-stay-silent", part: packages,
+		harm: "In Node, a second handler with the same name and an id from the body loses its work, and nothing says so.",
+		file: "packages/node/lib/places.js",
+		from: "(currentCall()?.messages ?? [])",
+		to:   "[]",
+		pkg:  "test/packages", test: "TestEachClientWarnsOfOneIDFromTwoPlaces/node/postgres",
+	},
+	{
 		name: "node-binary-ids-merge", part: packages,
 		harm: "Node's inbox takes different binary ids for one.",
 		file: "packages/node/lib/text.js",

@@ -290,6 +290,14 @@ var pythonMutations = []mutation{
 		pkg:  "test/packages", test: "TestEachClientWorksWithoutTheOptionalMigration/python/postgres",
 	},
 	{
+		name: "python-two-places-stay-silent", part: packages,
+		harm: "In Python, a second handler with the same name and an id from the body loses its work, and nothing says so.",
+		file: "packages/python/holdfast_mq/_places.py",
+		from: "else current_messages()",
+		to:   "else []",
+		pkg:  "test/packages", test: "TestEachClientWarnsOfOneIDFromTwoPlaces/python/postgres",
+	},
+	{
 		name: "python-binary-ids-merge", part: packages,
 		harm: "Python's inbox takes different binary ids for one.",
 		file: "packages/python/holdfast_mq/_text.py",

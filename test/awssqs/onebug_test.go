@@ -15,10 +15,9 @@ import (
 // consumerLease makes the consumer hide its held messages for longer than a scan waits at a quiet queue.
 const consumerLease = 5 * time.Second
 
-// TestOneBug leaves out the temporary console. On SQS it hears of no success, so its trial waits for five minutes.
 func TestOneBug(t *testing.T) {
 	t.Parallel()
-	onebug.Run(t, newBuggyQueue, "broker/console")
+	onebug.Run(t, newBuggyQueue)
 }
 
 func newBuggyQueue(t *testing.T) onebug.Queue {

@@ -24,7 +24,7 @@ func newBuggyQueue(t *testing.T) onebug.Queue {
 	return onebug.Queue{
 		Broker: "gcppubsub:" + project + "?emulator=" + s.front.addr,
 		Env:    []string{"GCE_METADATA_HOST=" + s.front.addr},
-		Source: "orders", DeadLetters: "orders-dead", BillsReads: true, WaitsLong: true,
+		Source: "orders", DeadLetters: "orders-dead", BillsReads: true, ReadsHaveSideEffects: true, WaitsLong: true,
 		Publish:    func(body string) { publish("orders", body, nil) },
 		DeadLetter: func(body string) { publish("orders-dead", body, deadOfOrders) },
 	}

@@ -86,6 +86,16 @@ func searchInServe(c *cell) outcome {
 	return o
 }
 
+// askBeforeReplay opens the question, which reads what serve has left unread, but never asks for a consent.
+func askBeforeReplay(c *cell) outcome {
+	s := c.startServe()
+	defer s.stop()
+	s.visitQueue()
+	s.await("/api/v1/queue?broker=default&queue="+url.QueryEscape(c.Source), `"dead_letter_queues"`)
+	query := url.Values{"kind": {"replay"}, "q": {"state:waiting"}, "broker": {"default"}, "queue": {c.Source}}
+	return s.await("/plans/new?"+query.Encode(), `id="question"`)
+}
+
 func (c *cell) writeServeFile(list, queue string) {
 	config := fmt.Sprintf("brokers: {default: {%s: [%q]}}", list, queue)
 	must(c.T, os.WriteFile(filepath.Join(c.dir, "serve.yaml"), []byte(config), 0o600))

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -39,6 +40,8 @@ type site struct {
 	sources []string // the queues in which Holdfast's consumers have failed
 	from    string   // where the failed messages wait. Without sources, it is a dead-letter queue
 	failed  int      // how many wait
+
+	reason broker.Reason // for which they are parked, if not by the handler's verdict
 
 	toQueue  string
 	copiesIn string // where the copies arrive, if not in their queue
@@ -126,7 +129,7 @@ func (s *site) settlement(m *broker.Message) broker.Settlement {
 		s.setAside(m)
 		return broker.Settlement{Fate: broker.FateDone}
 	}
-	c.Reason = broker.ReasonVerdict
+	c.Reason = cmp.Or(s.reason, broker.ReasonVerdict)
 	return broker.Settlement{Fate: broker.FatePark, Capture: c}
 }
 

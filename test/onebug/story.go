@@ -39,6 +39,9 @@ type Queue struct {
 	// BillsReads says that only parked and a replay read the hold. The others cannot tell a postponed message from a failed one.
 	BillsReads bool
 
+	// ReadsHaveSideEffects says that even a read of the parked queue has one, so no page makes it without a person's consent.
+	ReadsHaveSideEffects bool
+
 	// SharesDeadLetters says that only a read shows whose the dead letters are, and the command queue only counts them.
 	SharesDeadLetters bool
 
@@ -51,6 +54,10 @@ type Queue struct {
 
 // stories differ in where the messages are kept, and in who replays them.
 var stories = map[string]func(*cell){
+	"broker/rollback":  rollBackWithoutStore,
+	"store/rollback":   rollBackWithStore,
+	"broker/only-held": replayOnlyHeld,
+
 	"broker/command": func(c *cell) {
 		c.stageBug()
 		c.checkCommands(c.failed())

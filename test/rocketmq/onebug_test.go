@@ -9,7 +9,7 @@ import (
 )
 
 func TestOneBug(t *testing.T) {
-	onebug.Run(t, newTestEnv(t, Start(t)).newBuggyQueue)
+	onebug.Run(t, newTestEnv(t, Start(t)).newBuggyQueue, "broker/only-held") // nobody can return those
 }
 
 // newBuggyQueue has dead letters as a broker stores them when a push consumer has given up.

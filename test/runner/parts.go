@@ -12,8 +12,8 @@ const looksTimeout = 2 * time.Hour
 // looksInTurn lets each cell read only as often as its limit needs, and RabbitMQ's logins and readers take turns.
 const looksInTurn = "-turn=" + turnNumber
 
-// oneBugSample has a replay by the command and one by a plan. The other stories wait longer for an alarm or a count.
-const oneBugSample = "^TestOneBug$/^broker$/^command$|^TestOneBug$/^store$/^serve$"
+// oneBugSample has a replay by the command, one by a plan, and one of held messages without a store. The other stories wait longer for an alarm or a count.
+const oneBugSample = "^TestOneBug$/^broker$/^(command|only-held)$|^TestOneBug$/^store$/^serve$"
 
 // concurrent is the code that make test-servers runs with the race detector.
 const concurrent = ". ./test/consumer ./brake ./broker ./broker/membroker ./broker/jetstream ./broker/rabbitmq/... ./health ./inbox ./outbox " +

@@ -82,10 +82,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 		q.incidents = nil
 		q.Status = &state
 		q.BrakedBy = state.BrakedBy
-		if len(state.Releases) > 0 && int64(state.Reporting) >= state.Consumers {
-			q.Releases = state.Releases
-			q.releasesAt = time.Now().Add(-queuestate.SilentAfter)
-		}
+		q.takeReportedReleases(&state)
 	}
 	if rc.outage != nil {
 		overview.Incidents = slices.Insert(overview.Incidents, 0, *rc.outage)
@@ -147,6 +144,14 @@ func teamDistance(rc *requestContext) func(...incident.Source) int {
 			return 0
 		}
 		return 1
+	}
+}
+
+// takeReportedReleases does nothing unless all consumers report, since another one may run the release that fails.
+func (q *queueStatus) takeReportedReleases(state *queuestate.Status) {
+	if len(state.Releases) > 0 && int64(state.Reporting) >= state.Consumers {
+		q.Releases = state.Releases
+		q.releasesAt = time.Now().Add(-queuestate.SilentAfter)
 	}
 }
 

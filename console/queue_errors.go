@@ -116,6 +116,7 @@ func (page *queuePage) addErrors(rc *requestContext, status *failures.Status, ow
 	e.NameOnlyTopic = slices.DeleteFunc(slices.Clone(page.FailedParts.Adopted), func(letters queues.UnnamedLetters) bool {
 		return letters.Topic == "" || slices.Contains(rc.copiedPlaces(&page.Status), letters.Place)
 	})
+	own.takeReportedReleases(&page.Status)
 	s, err := newSnapshot(rc, status, []queueStatus{own})
 	if err != nil {
 		return err

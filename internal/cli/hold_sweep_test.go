@@ -26,6 +26,8 @@ type sweptBroker struct {
 	*sweep
 }
 
+func (sweptBroker) SweepsHolds() bool { return true }
+
 func (b sweptBroker) Depth(ctx context.Context, queue string) (broker.Depth, error) {
 	depth, err := b.Broker.Depth(ctx, queue)
 	if queue == "orders.hold" && b.duringCount != nil {

@@ -170,7 +170,7 @@ func TestParked_asks_in_a_terminal_before_a_look_that_counts(t *testing.T) {
 	f.want(r, cmdutil.ExitOK, "at least 1  dial tcp", "not looked at: orders.dlq (2 messages): ")
 	counted.Consumers = 1 // the question does not cover that
 	f, r = run(counted, "y\n", "parked")
-	f.want(r, cmdutil.ExitOK, "   1  dial tcp", "not looked at: orders.dlq (2 messages): ")
+	f.want(r, cmdutil.ExitOK, "at least 1  dial tcp", "not looked at: orders.dlq (2 messages): ")
 }
 
 // TestParked_names_the_queue_where_browsing_counts_as_a_delivery, so that those of others are left alone.

@@ -76,7 +76,7 @@ func (s *snapshot) loadStates(rc *requestContext, names ...string) ([]incident.I
 			q.Hold.Held = max(state.Held, state.HeldAfterLastAttempt(), 0)
 		}
 		rc.doubtIfWell(&state)
-		s.kept.renew(&state)
+		s.kept.Count(&state)
 		q.FailedCount = state.FailedCount
 		rc.poller.noteHolding(&state)
 		q.incidents = nil

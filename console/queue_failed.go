@@ -8,13 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-type keptMessages struct{ *contents.Kept }
-
-func (k keptMessages) renew(s *queuestate.Status) { k.Count(s) }
-
 // keptMessages describes what the store, or the temporary copy, has at this moment.
-func (rc *requestContext) keptMessages(backlogs []failures.Backlog) keptMessages {
-	k := keptMessages{&contents.Kept{}}
+func (rc *requestContext) keptMessages(backlogs []failures.Backlog) *contents.Kept {
+	k := &contents.Kept{}
 	for _, b := range backlogs {
 		k.Add(contents.Backlog(b))
 	}

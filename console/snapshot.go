@@ -3,13 +3,14 @@ package console
 import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
+	"github.com/holdfast-mq/holdfast/internal/operations/contents"
 )
 
 // snapshot holds the state of the user's queues for one request, and the advisor that is based on it.
 type snapshot struct {
 	queues  []queueStatus
 	advisor *advice.Advisor
-	kept    keptMessages
+	kept    *contents.Kept
 	policy  failures.Policy
 
 	incidents []placedIncident // set by loadStates

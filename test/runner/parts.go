@@ -12,6 +12,9 @@ const looksTimeout = 2 * time.Hour
 // looksInTurn lets each cell read only as often as its limit needs, and RabbitMQ's logins and readers take turns.
 const looksInTurn = "-turn=" + turnNumber
 
+// consoleOfHeld shows that a console gives no all-clear while messages are held. It follows the name of a test in test/layouts.
+const consoleOfHeld = "/^held$/^console"
+
 // oneBugSample has a replay by the command, one by a plan, and one of held messages without a store. The other stories wait longer for an alarm or a count.
 const oneBugSample = "^TestOneBug$/^broker$/^(command|only-held)$|^TestOneBug$/^store$/^serve$"
 
@@ -253,6 +256,7 @@ var parts = []part{
 		{packages: "./test/fidelity", skip: "OnRabbitMQ$"},
 		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
 		{packages: "./test/onebug", run: "^TestJetStream$", skip: "^TestJetStream$/^broker$/^serve$"}, // that alarm waits for a minute
+		{packages: "./test/layouts", run: "^TestJetStream$" + consoleOfHeld},
 		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
 	}},
 	{name: "core", in: makeTest, cores: 0.5, steps: withOnlyGo(raceSteps)},
@@ -304,6 +308,7 @@ var parts = []part{
 	{name: "scenario-sample", in: makeTestServers, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
 			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/rabbitmq.*verdict=crash"},
+		{packages: "./test/layouts", run: "^Test(RabbitMQ|Kafka)$" + consoleOfHeld},
 	}},
 	{name: "beyond-go", in: makeTestServers | makeTestAll, cores: 0.5, steps: []step{
 		{packages: packagesBeyondGo, run: testsBeyondGo},

@@ -87,8 +87,10 @@ var stories = map[string]func(*cell){
 	"store/command": func(c *cell) {
 		serve := c.stageBugInStore()
 		c.checkCommands(c.failed())
+		serve.checkGroups(c.failed())
 		c.replayByCommand("--why", "fixed")
 		serve.checkPages(c.leftAfterReplay())
+		serve.checkGroups(c.leftAfterReplay())
 		c.checkCommands(c.leftAfterReplay())
 	},
 	"store/serve": func(c *cell) {

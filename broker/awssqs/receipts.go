@@ -24,7 +24,15 @@ func (b *Broker) Collect(ctx context.Context, box string, most broker.Batch, kee
 	if err != nil {
 		return err
 	}
-	return sift.Collect(ctx, b.newDrainReader(queue, url), most, keep)
+	return sift.Collect(ctx, b.newDrainReader(queue, url), most, func(ctx context.Context, receipts []broker.News) error {
+		for i, r := range receipts {
+			// Its consumer has checked the queue's tag, which the collector may have no right to read.
+			if hasSlash(r.Queue) {
+				receipts[i].Queue = nameOf(r.Queue)
+			}
+		}
+		return keep(ctx, receipts)
+	})
 }
 
 // SendReceipts implements [lease.Transport].

@@ -66,7 +66,7 @@ func newSecretSite(t *testing.T, pattern string) *secretSite {
 	s.must(err)
 	s.run(consumer.Run)
 	for _, id := range []string{"held", "parked"} {
-		s.must(s.broker.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{ID: id, Body: []byte(`{"token":"swordfish"}`)}))
+		s.must(s.broker.Publish(t.Context(), broker.Target{Queue: "orders"}, &broker.Message{ID: id, Body: []byte(`{"invite":"swordfish"}`)}))
 	}
 	testenv.Eventually(t, time.Minute, "both have failed", func() bool { return consumer.Books().Held == 1 && consumer.Books().Parked == 1 })
 	return s
@@ -109,7 +109,7 @@ func (s *secretSite) checkPages(more ...string) {
 		return strings.Contains(text, `"hold":{"held":1,"error"`)
 	})
 	pages := []string{
-		"", "queues", "outages", "failures", "messages", "messages?q=token", "messages?q=id:held", "plans/new?kind=replay&q=queue:orders",
+		"", "queues", "outages", "failures", "messages", "messages?q=invite", "messages?q=id:held", "plans/new?kind=replay&q=queue:orders",
 		"queue?broker=main&queue=orders", "queue?broker=main&queue=orders&retrying=true",
 		"api/v1/overview", "api/v1/queues", "api/v1/outages", "api/v1/failures", "api/v1/messages", "api/v1/messages?q=id:held",
 	}

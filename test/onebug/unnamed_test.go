@@ -49,8 +49,14 @@ var unnamedStories = map[string]func(*cell, letterWriter){
 	"shared/command": func(c *cell, write letterWriter) {
 		c.stageStrangers(write)
 		c.stageBug()
-		c.checkCommands(c.failed())
-		c.checkCommandsShowStrangers()
+		c.checkCommand("parked", c.failed())
+		c.checkShowsStrangers("parked")
+		if strings.HasPrefix(c.Broker, "amqp") { // queue reads dead letters only where that is free, so it has their depth
+			c.checkCommand("queue", number{Failed: c.failed().Failed + 4})
+		} else {
+			c.checkCommand("queue", c.failed())
+			c.checkShowsStrangers("queue")
+		}
 		c.service.fix()
 		c.try("replay", c.Source, "--yes") // its exit code tells of the letters that it leaves
 		c.awaitProcessed()
@@ -61,7 +67,7 @@ var unnamedStories = map[string]func(*cell, letterWriter){
 		serve := c.stageBugInStore()
 		serve.awaitText(c.queuePage(), regexp.MustCompile(regexp.QuoteMeta(c.strangersText())))
 		c.checkCommands(c.failed())
-		c.checkCommandsShowStrangers()
+		c.checkShowsStrangers("parked", "queue")
 		serve.checkGroups(c.failed())
 		serve.replayByButton()
 		serve.awaitNumber(c.queuePage(), queues.CountFailed(queues.Uncounted), numberOfQueue)
@@ -81,9 +87,9 @@ func (c *cell) strangersText() string {
 	return "3 more in " + c.DeadLetters + " do not name their queue"
 }
 
-func (c *cell) checkCommandsShowStrangers() {
+func (c *cell) checkShowsStrangers(verbs ...string) {
 	c.Helper()
-	for _, verb := range []string{"parked", "queue"} {
+	for _, verb := range verbs {
 		if !strings.Contains(c.holdfast(verb, c.Source), c.strangersText()) {
 			c.Errorf("%s does not say %q", verb, c.strangersText())
 		}

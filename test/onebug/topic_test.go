@@ -104,6 +104,9 @@ func runTopicStories(t *testing.T, newCell func(*testing.T) *topicCell) {
 func (c *topicCell) bugStory() {
 	c.stageBug()
 	c.checkGroups(c.failed())
+	if advice := c.holdfast("parked", c.topic); strings.Contains(advice, c.idle+" "+c.Source) {
+		c.Error("a suggested command takes both groups")
+	}
 	c.wantText(c.holdfast("peek", c.topic, "--limit=0"), errBug.Error())
 	console := c.startServer("console", c.topic)
 	console.checkPages(c.failed())
@@ -144,7 +147,7 @@ func (c *topicCell) deadLetterStory() {
 	name := c.graveyard(3)
 	c.wantText(c.holdfast("parked", name), name+": 3 messages", "not JSON")
 	c.wantText(c.holdfast("parked", "--from", name), name+": 3 messages")
-	c.startServer("console", name).awaitNumber("overview", number{Failed: 3}, numberOfOverview)
+	c.startServer("console", name).await("api/v1/overview", `"messages": ?\{\s*"n": ?3\b`)
 }
 
 // checkGroups wants an exact number for each group.

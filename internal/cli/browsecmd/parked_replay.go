@@ -43,7 +43,25 @@ func (l *parkedListing) suggestReplay(purpose string, a replayArgs) {
 	add("--malformed", a.malformed)
 	add("--dry-run", a.dryRun)
 	add(whyFlag, !a.dryRun && !l.StdinTerminal && l.hasStoredMessages())
-	l.suggest(purpose, l.command(words, a.queues))
+	for _, queues := range l.choicesOf(a.queues) {
+		l.suggest(purpose, l.command(words, queues))
+	}
+}
+
+// choicesOf returns the operands of each suggested replay. Whoever has typed a topic gets one for each group that has
+// failures, because its groups may be different services, of which only one is fixed.
+func (l *parkedListing) choicesOf(queues []string) (choices [][]string) {
+	if !l.location.Named.HasTopic() || len(queues) < 2 {
+		return [][]string{queues}
+	}
+	failed := l.sources()
+	anyFailed := slices.ContainsFunc(queues, func(queue string) bool { return failed[queue] })
+	for _, queue := range queues {
+		if failed[queue] || !anyFailed {
+			choices = append(choices, []string{queue})
+		}
+	}
+	return choices
 }
 
 // adviseReplay suggests the replay of g, with just the options that it needs. It needs no --group if g is all that there is.

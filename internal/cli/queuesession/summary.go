@@ -26,8 +26,9 @@ const (
 	// Uncounted is the count of messages that were not counted.
 	Uncounted = contents.Uncounted
 
-	summarySample = 200 // messages of each queue
-	summaryErrors = 3   // of each queue
+	summarySample = 200    // messages of each queue
+	sharedSample  = 10_000 // of a dead-letter queue that several groups share
+	summaryErrors = 3      // of each queue
 )
 
 // Summary says what is in a queue, and beside it.
@@ -216,6 +217,10 @@ func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQu
 	examples := map[string]SummaryError{}
 	place := placeOf(q, s.Queue, f.byTopic())
 	options := triage.ListOptions{Look: summarySample, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
+	isSharedByGroups := t.AtMost && q.Role == queues.RoleDead && resolve.HasTopics(b)
+	if isSharedByGroups { // only its letters say how many each group has
+		options.Look = sharedSample
+	}
 	outcome, err := triage.List(ctx, b, place, options, func(m *broker.Stored) error {
 		if t.IsDoubtful && LacksFailureRecord(m) {
 			t.Live++
@@ -234,6 +239,7 @@ func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQu
 	s.addErrors(counts, examples)
 	if err == nil && outcome.Total >= depth.Messages {
 		t.Newest = all.Newest
+		t.AtMost = t.AtMost && !isSharedByGroups
 	}
 	if q.Role != queues.RoleDead {
 		return t

@@ -89,7 +89,7 @@ func TestATopic_has_no_count_that_leaves_out_its_groups(t *testing.T) {
 	onEachKafka(t, func(s *site) {
 		s.parkOrders(1)
 		s.createTopic(s.topic + "-dlt")
-		if out, _ := s.try("parked " + s.topic); !strings.Contains(out, ": ? failed") {
+		if out, _ := s.try("parked " + s.topic); !strings.Contains(out, s.queue+": 1 failed") {
 			s.Error(out)
 		}
 	})

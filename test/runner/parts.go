@@ -16,6 +16,7 @@ const looksInTurn = "-turn=" + turnNumber
 const consoleOfHeld = "/^held$/^console"
 
 // oneBugSample has a replay by the command, one by a plan, and one of held messages without a store. The other stories wait longer for an alarm or a count.
+// It also has the spellings of a queue.
 const oneBugSample = "^TestOneBug$/^broker$/^(command|only-held)$|^TestOneBug$/^store$/^serve$|^TestSpellings$"
 
 // concurrent is the code that make test-servers runs with the race detector.
@@ -257,6 +258,7 @@ var parts = []part{
 		{packages: "./test/serve", run: "^TestMainJobOnTheEmbeddedBroker$"},
 		{packages: "./test/onebug", run: "^TestJetStream$", skip: "^TestJetStream$/^broker$/^serve$"}, // that alarm waits for a minute
 		{packages: "./test/layouts", run: "^TestJetStream$" + consoleOfHeld},
+		{packages: "./test/onebug", run: "^TestTopicOnJetStream$|^TestSpellingsOnTheEmbeddedBroker$"},
 		{packages: "./test/sqlite ./test/embedded", skip: testsBeyondGo},
 	}},
 	{name: "core", in: makeTest, cores: 0.5, steps: withOnlyGo(raceSteps)},

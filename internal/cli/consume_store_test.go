@@ -112,5 +112,5 @@ func TestConsume_refuses_a_store_that_cannot_work(t *testing.T) {
 	o.runLine(o.sidecarWithStore("{prune_keep: 48h}"), cmdutil.ExitUsage, "needs prune")
 	o.runLine(o.sidecarWithStore("{prune: [], prune_keep: 48h}"), cmdutil.ExitUsage, "needs prune")
 	o.runLine(o.sidecarWithStore("{prune: [billing, '']}"), cmdutil.ExitUsage, "non-empty string")
-	o.runLine(o.sidecarWithStore("{prune: {billing: 48h}}"), cmdutil.ExitUsage, "a string, or a list")
+	o.runLine(o.sidecarWithStore("{prune: {billing: 48h}}"), cmdutil.ExitUsage, "string, or a list")
 }

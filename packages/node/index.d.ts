@@ -43,7 +43,7 @@ export interface AppOptions {
   listen?: string;
   grace?: string;
   /** Gets each failure as one text with its stack, at a bounded rate. Warnings go to `warn`, or else to `error`. Defaults to the console. */
-  logger?: { error(text: string): unknown; warn?(text: string): unknown } | undefined;
+  logger?: { error(text: string): unknown } | { error(text: string): unknown; warn(text: string): unknown } | undefined;
   log?: string | undefined;
   logLevel?: string | undefined;
   namespace?: string | undefined;

@@ -176,7 +176,7 @@ func (v Value) TextOrTexts() []string {
 	case yaml.ScalarNode:
 		return []string{v.Text()}
 	}
-	v.Fail("must be a string, or a list such as [a, b]")
+	v.Fail("must be a non-empty string, or a list such as [a, b]")
 	return nil
 }
 

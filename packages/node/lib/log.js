@@ -53,6 +53,7 @@ class Log {
    * @param {string} text
    */
   warn(text) {
+    /** @type {Logger & { warn?: unknown }} */
     const logger = this.#logger ?? console;
     contain(() => (typeof logger.warn === "function" ? logger.warn(`holdfast: ${text}`) : logger.error(`holdfast: ${text}`)));
   }

@@ -310,7 +310,7 @@ var parts = []part{
 	{name: "scenario-sample", in: makeTestServers, cores: 0.5, needs: append([]string{"kafka4"}, rabbitMQAndPostgres...), steps: []step{
 		{packages: "./test/scenario", run: "^TestMainJob$|^TestTable_|^TestJudge$|^TestJudge_no_limit|" +
 			"^TestChosen$/fault=kill$|^TestChosen$/fault=cut$|^TestChosen$/rabbitmq.*verdict=crash"},
-		{packages: "./test/layouts", run: "^TestRabbitMQ$" + consoleOfHeld + "|^TestKafka$" + consoleOfHeld},
+		{packages: "./test/layouts", run: "^TestRabbitMQ$/^rabbitmq4$" + consoleOfHeld + "|^TestKafka$/^kafka4$" + consoleOfHeld},
 	}},
 	{name: "beyond-go", in: makeTestServers | makeTestAll, cores: 0.5, steps: []step{
 		{packages: packagesBeyondGo, run: testsBeyondGo},

@@ -7,4 +7,5 @@ def charge(order):
     try:
         urlopen(f"{os.environ['BANK']}/{order}").close()
     except HTTPError as error:
-        raise ValueError("card declined" + error.read().decode()) from None
+        # An error can quote half an emoji from a JSON text, which UTF-8 cannot encode.
+        raise ValueError("card declined" + error.read().decode() + "\ud83d") from None

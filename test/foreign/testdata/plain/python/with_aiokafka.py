@@ -23,9 +23,9 @@ async def main(servers):
                     await asyncio.to_thread(handle, m.value)  # a blocking call would stop the heartbeats
                     break
                 except Exception:
-                    error = traceback.format_exc(-10)[:8000]
+                    error = traceback.format_exc(-10)[:8000].encode(errors="replace")
             else:
-                why = [("x-error", error.encode()), ("x-original-queue", b"orders/billing")]
+                why = [("x-error", error), ("x-original-queue", b"orders/billing")]
                 await producer.send_and_wait("orders-dlt", m.value, m.key, headers=[*m.headers, *why])
             await consumer.commit()
 

@@ -33,7 +33,7 @@ while True:
             handle(m.value())
             break
         except Exception:
-            error = traceback.format_exc(-10)[:8000]
+            error = traceback.format_exc(-10)[:8000].encode(errors="replace")
     else:
         why = [("x-error", error), ("x-original-queue", "orders/billing")]
         producer.produce("orders-dlt", m.value(), m.key(), headers=[*(m.headers() or []), *why], on_delivery=confirm)

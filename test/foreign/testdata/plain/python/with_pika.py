@@ -31,7 +31,8 @@ def retry_later(method, properties, body, error):
     n = int(headers.get("x-retry-count", 0))
     if n >= len(DELAYS):
         return False
-    properties.headers = {**headers, "x-retry-count": n + 1, "x-error": error[:8000]}
+    text = error[:8000].encode(errors="replace").decode()  # pika cannot send half an emoji
+    properties.headers = {**headers, "x-retry-count": n + 1, "x-error": text}
     properties.expiration = properties.user_id = None
     try:
         channel.basic_publish(f"orders.retry.{DELAYS[n]}s", method.routing_key, body, properties, mandatory=True)

@@ -24,7 +24,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
-	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 	"github.com/holdfast-mq/holdfast/store"
 )
@@ -108,7 +107,7 @@ type console struct {
 	copyID    string // of Mirror
 	auth      *authenticator
 	teams     *teams.Index
-	lastNames atomic.Pointer[resolve.Table] // for a request that cannot read them
+	lastNames atomic.Pointer[loadedNames]
 	poller    *queuePoller
 	notifier  *changeNotifier
 	searches  runningSearches

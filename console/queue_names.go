@@ -2,25 +2,42 @@ package console
 
 import (
 	"slices"
+	"time"
 
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/operations/spellings"
 )
 
-// queueNames returns the spellings of the queues, and reads them once for each request. While the store does not
-// answer, those of an earlier request keep grants and teams as they were.
+// reuseNamesFor spares most requests a transaction. Serve itself takes a few seconds to find a new queue's spellings.
+const reuseNamesFor = 5 * time.Second
+
+// loadedNames is the result of the console's last read of the spellings.
+type loadedNames struct {
+	table resolve.Table
+	at    time.Time
+}
+
+// queueNames returns the spellings of the queues, which stay the same throughout a request.
 func (rc *requestContext) queueNames() resolve.Table {
-	if rc.names != nil {
-		return *rc.names
+	if rc.names == nil {
+		rc.names = new(rc.loadQueueNames())
 	}
-	names, err := spellings.Load(rc.ctx, rc.Store)
+	return *rc.names
+}
+
+// loadQueueNames returns the last result while the store does not answer, so that grants and teams stay as they were.
+func (rc *requestContext) loadQueueNames() resolve.Table {
+	last := rc.lastNames.Load()
+	if last != nil && time.Since(last.at) < reuseNamesFor {
+		return last.table
+	}
+	table, err := spellings.Load(rc.ctx, rc.Store)
 	if err == nil {
-		rc.lastNames.Store(&names)
-	} else if last := rc.lastNames.Load(); last != nil {
-		names = *last
+		rc.lastNames.Store(&loadedNames{table: table, at: time.Now()})
+	} else if last != nil {
+		return last.table
 	}
-	rc.names = &names
-	return names
+	return table
 }
 
 // teamOf reads the spellings only if a team's filter has an exact name.

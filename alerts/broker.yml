@@ -68,7 +68,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Messages could not return, since their queue or its binding is gone"
+          summary: "Messages could not return, since their queue or its binding is gone, or the broker has restarted"
           description: "What users see: what these messages asked for was not retried."
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
       - alert: HoldfastDeadLetterBuffer

@@ -539,7 +539,7 @@ tests:
         exp_alerts:
           - exp_labels: {vhost: '/', queue: 'holdfast.unrouted', role: 'strays', severity: 'warning'}
             exp_annotations:
-              summary: "Messages could not return, since their queue or its binding is gone"
+              summary: "Messages could not return, since their queue or its binding is gone, or the broker has restarted"
               description: "What users see: what these messages asked for was not retried."
               runbook_url: "https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection"
   - name: 'HoldfastStrays does not fire: of parked messages'

@@ -415,7 +415,8 @@ spec:
         annotations:
           description: 'What users see: what these messages asked for was not retried.'
           runbook_url: https://github.com/holdfast-mq/holdfast/blob/main/docs/runbooks/dead-letter-accumulation.md#detection
-          summary: Messages could not return, since their queue or its binding is gone
+          summary: Messages could not return, since their queue or its binding is gone,
+            or the broker has restarted
         expr: holdfast_queue_messages{role="strays"} > 0
         for: 5m
         labels:

@@ -196,6 +196,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	out.Drain = b.guard.drain
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
+	b.useFullNames(ctx, opened)
 	out.Queues, all = b.queuesToDrain(opened)
 	b.finder = &queueFinder{served: b, driver: opened, named: out.Queues}
 	out.Inboxes, err = k.openInboxes(ctx, b, opened)

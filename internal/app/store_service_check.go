@@ -264,6 +264,9 @@ const findQueuesHint = ". holdfast console finds and shows dead-letter queues, a
 
 // deadLettersHint is for a parked queue that is missing, perhaps because a dead-letter queue was named as a source.
 func (b *ServedBroker) deadLettersHint(missing string) string {
+	if _, isEmbedded := b.guard.broker.(*embeddedBroker); isEmbedded && strings.HasSuffix(missing, ".parked") {
+		return fullNameHint + findQueuesHint
+	}
 	for _, q := range b.Queues {
 		if parked, _ := b.guard.broker.ParkedPlace(q.Name); parked == missing {
 			return fmt.Sprintf(". If %s is itself a dead-letter queue, list it under dead_letters in the --config file instead: "+

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
@@ -100,7 +101,9 @@ func (o overview) show(ctx context.Context, limit int) error {
 	o.Notef("")
 	first := l.Groups[0]
 	if first.IsOnlyHeld() { // the store has nothing to show of it
-		suggestReplay(o.Session, "replay them", o.filter.Without("group").And("group", first.ID), false)
+		if !incident.IsSecretTitle(first.Title) {
+			suggestReplay(o.Session, "replay them", o.filter.Without("group").And("group", first.ID), false)
+		}
 		return nil
 	}
 	o.Suggest("the first", o.Command("groups show "+first.ID, ""))
@@ -275,6 +278,9 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 	}
 	if a.Do != "" {
 		o.Suggest("advice", render.Printable(a.Do+". "+a.Because))
+	}
+	if incident.IsSecretTitle(g.Title) { // every plan would refuse them
+		return nil
 	}
 	if g.States[failures.Waiting] > 0 && a.KeepsTrying() {
 		o.Suggest("keep trying", o.ReplayCommand(f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest), "--keep-trying", "--why REASON"))

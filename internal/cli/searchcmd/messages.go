@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/cli/storesession"
+	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/operations/columns"
 	"github.com/holdfast-mq/holdfast/internal/operations/coverage"
 	"github.com/holdfast-mq/holdfast/internal/operations/returning"
@@ -153,7 +154,8 @@ func adviseMessages(d *storesession.Session, shown []failures.Summary, total fai
 		return
 	}
 	d.Suggest("the first", d.Command(fmt.Sprint("show ", shown[0].Number), ""))
-	if slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.State == failures.Waiting }) {
+	isReplayable := func(m failures.Summary) bool { return m.State == failures.Waiting && !incident.IsSecretTitle(m.Error) }
+	if slices.ContainsFunc(shown, isReplayable) {
 		suggestReplay(d, "replay all", seen, !slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }))
 	}
 }
@@ -285,6 +287,7 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 	case onlyBody:
 		return d.WriteBody(d.Body(&m))
 	}
+	isSecret := incident.IsSecretTitle(m.Error)
 	d.Hide(&m, detail)
 	e := m.Entry
 	// its library's limit was that of the queue
@@ -312,10 +315,10 @@ func ShowStored(ctx context.Context, d *storesession.Session, number int64, only
 	if e.BodyCut {
 		d.Suggest("whole body", d.Command(fmt.Sprintf("show %d --body", number), ""))
 	}
-	switch m.State {
-	case failures.Waiting:
+	switch {
+	case m.State == failures.Waiting && !isSecret:
 		suggestReplay(d, "replay it", storebackend.NumberFilter(number), e.Reason == broker.ReasonMalformed)
-	case failures.Discarded:
+	case m.State == failures.Discarded:
 		d.Suggest("its discard", d.Command(fmt.Sprint("plan show ", m.Plan), ""))
 	}
 	return nil

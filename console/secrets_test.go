@@ -36,6 +36,10 @@ func (b *aliasBroker) ResolveQueue(_ context.Context, name string) (string, erro
 	return strings.TrimPrefix(name, "shop/"), nil
 }
 
+func (*aliasBroker) OtherSpellings(_ context.Context, queue string) ([]string, error) {
+	return []string{"shop/" + queue}, nil
+}
+
 // secretSite has a consumer without the rule for secrets, which has parked one message and held another.
 type secretSite struct {
 	hidingSite
@@ -167,6 +171,63 @@ func TestSecrets_that_a_wildcard_matches_by_another_name_are_only_hidden(t *test
 	if sensitive.IsHidden(m.Stored) || !strings.Contains(m.Stored.Capture.Error, "swordfish") || replayed() != 2 {
 		t.Errorf("without the rule, the message is not whole again: %+v", m.Stored.Capture)
 	}
+}
+
+func TestSecrets_from_before_their_rule_are_hidden_under_each_name(t *testing.T) {
+	for _, pattern := range []string{"queue:orders", "queue:shop/orders", "queue:shop/*"} {
+		t.Run(pattern, func(t *testing.T) {
+			s := newSecretSite(t, "queue:another")
+			s.serve()
+			s.await("it is stored", func(status failures.Status) bool { return status.Books.States[failures.Waiting] == 1 })
+			before, err := s.store.Messages.Get(t.Context(), 1)
+			s.must(err)
+			awaitFound := func(want int64) {
+				testenv.Eventually(t, time.Minute, fmt.Sprint("a search finds ", want), func() bool {
+					n, err := s.store.Messages.Count(t.Context(), "swordfish")
+					return err == nil && n.N == want
+				})
+				s.must(s.store.CatchUp(t.Context()))
+			}
+			awaitFound(1)
+
+			s.must(s.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{pattern}}, tester))
+			awaitFound(0)
+			m, err := s.store.Messages.Get(t.Context(), 1)
+			s.must(err)
+			s.checkPages("messages/1", "api/v1/messages/1", "failures/"+m.Group, "failures/"+before.Group, "api/v1/failures/"+before.Group)
+			p, err := s.store.Plans.New(t.Context(), failures.Request{Kind: failures.Replay, Filter: "queue:orders"}, tester)
+			s.must(err)
+			if p.Total != 0 {
+				t.Errorf("a plan replays %d", p.Total)
+			}
+
+			s.must(s.store.SetPolicy(t.Context(), failures.Policy{}, tester))
+			awaitFound(1)
+			m, err = s.store.Messages.Get(t.Context(), 1)
+			s.must(err)
+			if sensitive.IsHidden(m.Stored) || m.Group != before.Group || m.Error != before.Error {
+				t.Errorf("without the rule, the message is not as before: %+v", m.Summary)
+			}
+		})
+	}
+}
+
+func TestSecrets_from_before_their_rule_are_hidden_before_they_are_indexed_again(t *testing.T) {
+	s := newSecretSite(t, "queue:another")
+	in, err := s.store.Intake(t.Context(), "main", "orders.parked")
+	s.must(err)
+	s.must(in.Keep(t.Context(), []*broker.Stored{{
+		Queue: "orders.parked", Message: &broker.Message{ID: "early", Body: []byte(`{"invite":"swordfish"}`), Origin: broker.Origin{Queue: "orders"}},
+		Capture: &broker.Capture{Error: `cannot send swordfish to "swordfish"`},
+	}}))
+	s.must(s.store.CatchUp(t.Context()))
+	before, err := s.store.Messages.Get(t.Context(), 1)
+	s.must(err)
+	s.must(s.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{"queue:orders"}}, tester))
+	pages := []string{"messages/1", "api/v1/messages/1", "failures/" + before.Group, "api/v1/failures/" + before.Group}
+	s.checkPages(pages...)
+	s.must(s.store.CatchUp(t.Context()))
+	s.checkPages(pages...)
 }
 
 func TestSecrets_stay_on_the_broker_while_their_name_cannot_be_looked_up(t *testing.T) {

@@ -266,7 +266,7 @@ func loadMessages(t *tx, seqs []int64) []storedMessage {
 		m.Message.Broker = brokerName
 		all = append(all, m)
 	})
-	unhideUnmatched(t, all)
+	hideSecrets(t, all)
 	return all
 }
 

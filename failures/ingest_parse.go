@@ -138,7 +138,11 @@ func (b *parsedBatch) save(ctx context.Context, db database, cursor string) (sav
 		case t.Counters[counterKeepsGroups] == 1:
 			renewFacts(t, b.messages)
 		default:
+			secrets := quotesOfSecrets(t, b.messages)
 			regroupMessages(t, b.messages)
+			if len(secrets) > 0 {
+				forgetQuotes(t, secrets)
+			}
 		}
 		maskGroups(t, b.messages, cursor == counterReread)
 		saveSegment(t, indexSegment{first: b.after + 1, last: b.upTo, messages: int64(len(b.messages))}, b.pages)

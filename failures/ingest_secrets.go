@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
@@ -81,20 +80,6 @@ func (in Intake) matchSpellings(ctx context.Context, incoming []incomingMessage,
 		}
 	}
 	return policy, nil
-}
-
-// unhideUnmatched makes ordinary messages of those that were stored as hidden, once the rule no longer matches them.
-func unhideUnmatched(t *tx, messages []storedMessage) {
-	rule := sync.OnceValue(func() sensitive.Rule { return secretRule(t) })
-	for i, m := range messages {
-		spelling := sensitive.HiddenAs(m.Stored)
-		if spelling == "" || t.rescuing {
-			continue
-		}
-		if !rule().Covers(spelling) && !moves.RuleCovers(rule(), m.Stored) {
-			messages[i].Stored = sensitive.HideAs(m.Stored, "")
-		}
-	}
 }
 
 // failureToGroup keeps the error of a hidden message out of titles and the search index.

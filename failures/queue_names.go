@@ -99,8 +99,9 @@ func (f *nameFinder) poll(ctx context.Context) error {
 }
 
 // dueNames begins with the names in the teams' filters, so that a team owns its queue before that first fails.
+// Those of sensitive_keys follow, so that stored secrets are hidden soon.
 func (f *nameFinder) dueNames(t *tx) (due []string) {
-	names := t.rules().teams.index.ExactNames()
+	names := slices.Concat(t.rules().teams.index.ExactNames(), exactSecretNames(t))
 	for _, known := range t.knownSources() {
 		if known.Broker == f.broker {
 			names = append(names, known.Queue)
@@ -188,6 +189,12 @@ func (f *nameFinder) save(ctx context.Context, answers []nameAnswer) error {
 		spareReassigned(t, f.broker, before, resolve.Table{f.broker: known})
 		setMemo(t, Memo{Kind: storememo.QueueNames, Key: f.broker, Value: t.EncodeRecord(known), Until: t.Now.Add(keepQueueNames)})
 		t.NextID(counterQueueNames)
+		after := resolve.Table{}
+		maps.Copy(after, before)
+		after[f.broker] = known
+		if noteSecrets(t, loadPolicy(t), after) {
+			hideAgain(t, systemAct)
+		}
 		return nil
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/masked"
 )
 
@@ -135,7 +136,7 @@ func (g *Group) maskUnread(t *tx, hide Hiding) {
 	sample := loadMessages(t, oldest)
 	for _, r := range parseMessages(sample) {
 		r.mask(hide.rules())
-		if len(r.masked.quoted) == 0 {
+		if len(r.masked.quoted) == 0 && !sensitive.IsHidden(r.Stored) {
 			continue
 		}
 		hasHidden = true

@@ -102,11 +102,9 @@ func (s *Store) SetPolicy(ctx context.Context, p Policy, by Act) error {
 		if p.KeepWaiting > 0 && (was.KeepWaiting == 0 || p.KeepWaiting < was.KeepWaiting) {
 			spareWaiting(t, p.KeepWaiting)
 		}
-		if !was.Hide.equal(p.Hide) {
-			t.SetCounter(counterIndexedHidings, t.NextID(counterHideChanges))
-			if t.Counters[counterGrouped] > 0 {
-				startReread(t, by)
-			}
+		secretsChanged := noteSecrets(t, p, t.queueNames())
+		if secretsChanged || !was.Hide.equal(p.Hide) {
+			hideAgain(t, by)
 		}
 		if t.EncodeRecord(was) != t.EncodeRecord(p) {
 			t.SaveSetting(failuredb.SettingPolicy, p)

@@ -27,6 +27,14 @@ var serveMutations = []mutation{
 		pkg:  "console", test: "TestSecrets_stay_on_the_broker_while_their_name_cannot_be_looked_up",
 	},
 	{
+		name: "earlier-secret-by-another-name-is-shown", part: store,
+		harm: "Pages show a secret that was stored before its rule, if that spells the queue in another way.",
+		file: "failures/stored_secrets.go",
+		from: " || moves.RuleCovers(byPlace[m.queueID], m.Stored)",
+		to:   "",
+		pkg:  "console", test: "TestSecrets_from_before_their_rule_are_hidden_under_each_name",
+	},
+	{
 		name: "held-secret-error-on-pages", part: store,
 		harm: "Pages and the API show the error of a held secret, which quotes its body.",
 		file: "console/queue_poller.go",

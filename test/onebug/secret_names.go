@@ -55,9 +55,7 @@ func RunSecretNames(t *testing.T, names SecretNames) {
 
 	s.variables = []string{"HOLDFAST_STORE=sqlite:store.db"}
 	s.serveUntil(s.Pattern, `"waiting":1`)
-	s.Run(0, []string{"show", "1"}, "!"+secretToken)
-	s.Run(0, []string{"messages"}, "!"+secretToken)
-	s.Run(0, []string{"groups"}, "never sent again", "!"+secretToken)
+	s.checkStoredIsHidden()
 
 	s.failOne(s.Declared)
 	s.serveUntil(s.Declared, `"secrets_dropped":1`)
@@ -68,6 +66,30 @@ func RunSecretNames(t *testing.T, names SecretNames) {
 	s.failOne(s.Resolved, "--sensitive-keys=queue:"+s.Declared)
 	s.failOne(s.Resolved, "--sensitive-keys=queue:"+s.Pattern)
 	s.Run(0, []string{"parked", s.Declared, "--no-store", "--output=json"}, `"failed":1`, "!"+secretToken)
+}
+
+// RunEarlierSecrets checks that a rule also hides a message that was stored before it, from commands that open no broker.
+func RunEarlierSecrets(t *testing.T, names SecretNames) {
+	s := &secretSite{SecretNames: names, t: t, dir: t.TempDir(), variables: []string{"HOLDFAST_STORE=sqlite:store.db"}}
+	s.CLI = testenv.CLI{T: t, Patience: secretPatience, Command: s.command}
+	s.failOne(s.Declared)
+	s.serveUntilPrinted("another", "1 of 1 message", "messages", "queue:"+s.Declared) // The store now knows both names.
+	s.Run(0, []string{"show", "1"}, secretToken, "holdfast replay")
+
+	s.writeRule(s.Declared)
+	s.variables = append(s.variables, "HOLDFAST_CONFIG=serve.yaml")
+	s.Run(0, []string{"show", "1"}, "!"+secretToken)
+	s.variables = s.variables[:1]
+
+	s.serveUntilPrinted(s.Declared, "never sent again", "groups")
+	s.checkStoredIsHidden()
+	s.Run(0, []string{"store", "status", "--output=json"}, `"waiting":1`)
+}
+
+func (s *secretSite) checkStoredIsHidden() {
+	s.Run(0, []string{"show", "1"}, "!"+secretToken, "!holdfast replay")
+	s.Run(0, []string{"messages"}, "!"+secretToken, "!holdfast replay")
+	s.Run(0, []string{"groups"}, "never sent again", "!"+secretToken, "!holdfast replay")
 }
 
 func (s *secretSite) command(ctx context.Context, args ...string) *exec.Cmd {
@@ -85,17 +107,21 @@ func (s *secretSite) failOne(queue string, flags ...string) {
 }
 
 func (s *secretSite) writeRule(name string) {
-	config := fmt.Sprintf("{sensitive_keys: [%q], brokers: {default: {queues: [%q]}}}", "queue:"+name, s.Resolved)
+	config := fmt.Sprintf("{sensitive_keys: [%q], brokers: {default: {queues: [%q]}}}", "queue:"+name, s.Declared)
 	must(s.t, os.WriteFile(filepath.Join(s.dir, "serve.yaml"), []byte(config), 0o600))
 }
 
 // serveUntil runs serve with a rule for one name, until the store's status has a text.
 func (s *secretSite) serveUntil(name, status string) {
+	s.serveUntilPrinted(name, status, "store", "status", "--output=json")
+}
+
+func (s *secretSite) serveUntilPrinted(name, text string, command ...string) {
 	s.writeRule(name)
 	stop := s.Start("serve", "--config=serve.yaml", "--listen=127.0.0.1:0")
 	defer stop()
-	testenv.Eventually(s.t, secretPatience, "the store has "+status, func() bool {
-		out, _ := s.Try("store", "status", "--output=json")
-		return strings.Contains(out, status)
+	testenv.Eventually(s.t, secretPatience, command[0]+" prints "+text, func() bool {
+		out, _ := s.Try(command...)
+		return strings.Contains(out, text)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
@@ -83,7 +84,19 @@ func (r *Runtime) hideSpellingsOf(ctx context.Context, b app.Broker) {
 	r.UsePolicy(r.policy)
 }
 
-// widened returns the same rules if widen is nil, as it is while the command has no broker.
+// UseSpellings lets the rule of HOLDFAST_CONFIG cover the spellings that a store knows, for a command that opens no
+// broker. The store applies its own rule itself, so load is only called if there is such a file.
+func (r *Runtime) UseSpellings(load func() (resolve.Table, error)) error {
+	if r.widen != nil || r.FlagOrEnv("", ConfigVariables) == "" {
+		return nil
+	}
+	names, err := load()
+	r.widen = func(rule sensitive.Rule) sensitive.Rule { return secretnames.WidenByTable(rule, names) }
+	r.UsePolicy(r.policy)
+	return err
+}
+
+// widened returns the same rules if widen is nil, as it is while the command knows no other spellings.
 func (r hidingRules) widened(widen func(sensitive.Rule) sensitive.Rule) hidingRules {
 	if widen == nil {
 		return r

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/cli/render"
 	"github.com/holdfast-mq/holdfast/internal/cli/storebackend"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
 // ConfigureStoreHint tells the user how to name the failure store.
@@ -107,6 +108,10 @@ func (f *Flags) Open(ctx context.Context, r *cmdutil.Runtime) (*Session, error) 
 		return nil, err
 	}
 	r.UsePolicy(d.Snapshot.Policy)
+	if err := r.UseSpellings(func() (resolve.Table, error) { return storebackend.QueueNames(ctx, d.Sources) }); err != nil {
+		d.Close()
+		return nil, err
+	}
 	d.Scope = BrokerScope{runtime: r, snapshot: &d.Snapshot, remote: d.Remote()}
 	return d, nil
 }

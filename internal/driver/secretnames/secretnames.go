@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -74,6 +75,30 @@ func Widen(ctx context.Context, rule sensitive.Rule, driver any) sensitive.Rule 
 		match, err := m.Match(ctx, from)
 		return err != nil || match != Match{}
 	})
+}
+
+// KnownQueues returns the resolved names of the queues that the rule matches in any spelling that serve has looked up.
+func KnownQueues(rule sensitive.Rule, known resolve.Known) map[string]bool {
+	queues := map[string]bool{}
+	for spelling, queue := range known.Resolved {
+		if rule.Covers(spelling) || rule.Covers(queue) {
+			queues[queue] = true
+		}
+	}
+	return queues
+}
+
+// WidenByTable is [Widen] for a reader without a broker. The rule then covers the spellings on each broker in names.
+func WidenByTable(rule sensitive.Rule, names resolve.Table) sensitive.Rule {
+	queues := map[string]bool{}
+	for _, known := range names {
+		covered := KnownQueues(rule, known)
+		maps.Copy(queues, covered)
+		for spelling, queue := range known.Resolved {
+			queues[spelling] = queues[spelling] || covered[queue]
+		}
+	}
+	return rule.AlsoCovering(func(from broker.Origin) bool { return queues[from.Queue] })
 }
 
 // MayCover reports whether the broker could find that the rule covers a queue. It does not ask the broker.

@@ -68,7 +68,8 @@ func sourcesFor(rc *requestContext, role Role) func(failures.Source) bool {
 	byName, own := rc.Store.Within(granted...), rc.user.teams(role)
 	exact := slices.DeleteFunc(slices.Clone(granted), func(name string) bool { return strings.ContainsAny(name, "*?") })
 	var names resolve.Table // patterns need none, which spares the request a transaction
-	if len(exact) > 0 || len(own) > 0 && len(rc.teams.ExactNames()) > 0 {
+	teamsHaveExactNames := len(own) > 0 && len(rc.teams.ExactNames()) > 0
+	if len(exact) > 0 || teamsHaveExactNames {
 		names = rc.queueNames()
 	}
 	return func(in failures.Source) bool {

@@ -91,7 +91,8 @@ func (n *heldCount) isCurrent(inHolds int64) bool {
 
 // canStandIn is for a count that has ended. One that has expired still does if no message is known to have left since.
 func (n *heldCount) canStandIn(inHolds int64) bool {
-	return !n.hasExpired() || n.inHolds <= inHolds && time.Since(n.at) < maxStandInAge
+	canStandIn := n.inHolds <= inHolds && time.Since(n.at) < maxStandInAge
+	return !n.hasExpired() || canStandIn
 }
 
 // heldCountCache keeps an open page from having a hold read at each update.

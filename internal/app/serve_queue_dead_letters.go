@@ -16,15 +16,15 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 	l := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
 	byTopic := watchedByTopic(watched)
 	for i, q := range watched {
-		topic, _, isGroup := strings.Cut(q.Queue, "/")
-		watched[i].HasOtherGroups = isGroup && slices.ContainsFunc(byTopic[topic], func(other string) bool { return other != q.Queue && other != topic })
+		watched[i].HasOtherGroups = hasOtherGroups(q.Queue, byTopic)
 		watched[i].Unrouted = found.unroutedRetriesOf(q.Queue)
 	}
 	for _, q := range found.left {
 		count, counted := found.counts[q.Name]
 		source := onlySource(q)
 		isWatched := slices.Contains(byTopic[q.Name], q.Name) // its state says more
-		if !counted || isWatched && w.onlyWatches || matchesAny(w.settings.ignored, q.Name) || matchesAny(w.settings.ignored, source) {
+		hasOwnState := isWatched && w.onlyWatches
+		if !counted || hasOwnState || w.ignoresAny(q.Name, source) {
 			continue
 		}
 		owners := ownersOf(q, byTopic)
@@ -47,6 +47,16 @@ func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueue
 		}
 	}
 	return l, watched
+}
+
+func (w *queueWatch) ignoresAny(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return matchesAny(w.settings.ignored, name) })
+}
+
+// hasOtherGroups reports whether queue is a TOPIC/GROUP whose topic has another watched group.
+func hasOtherGroups(queue string, byTopic map[string][]string) bool {
+	topic, _, isGroup := strings.Cut(queue, "/")
+	return isGroup && slices.ContainsFunc(byTopic[topic], func(other string) bool { return other != queue && other != topic })
 }
 
 func (w *queueWatch) keeperOfDeadLetters(name string, ready int64) incident.Queue {

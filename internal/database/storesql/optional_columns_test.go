@@ -54,7 +54,7 @@ func TestPoolOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	defer tx.Rollback()
+	defer func() { _ = tx.Rollback() }() // it has changed nothing
 	type loop struct{ *loop }
 	endless := &loop{}
 	endless.loop = endless

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/broker/membroker"
 	"github.com/holdfast-mq/holdfast/internal/app"
 	"github.com/holdfast-mq/holdfast/internal/cli/cmdutil"
+	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
@@ -85,7 +86,8 @@ func (f *fake) runWith(stdin string, args ...string) result {
 	}
 	code := Run(f.t.Context(), env)
 	r := result{code, out.String(), errOut.String()}
-	if strings.Contains(r.out+r.errOut, "secret") {
+	printed := strings.ReplaceAll(r.out+r.errOut, sensitive.HiddenError, "") // that fixed sentence has the word too
+	if strings.Contains(printed, "secret") {
 		f.t.Errorf("%v printed the password:\n%s%s", args, r.out, r.errOut)
 	}
 	return r

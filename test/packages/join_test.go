@@ -26,10 +26,26 @@ var (
 
 	// idsFromTheBody follows the pages' section of that name.
 	idsFromTheBody = edit{
-		golang: {`inbox\.Handle\(.*\)`, `withEventID($0)`},
-		python: {`(once\(session, "\w+"), message\)`, `$1, event_id(order, message))`},
-		node:   {`(once\(db, "\w+"), message\)`, `$1, eventId(order, message))`},
+		golang: {`("order\.(\w+)": +)(inbox\.Handle\(.*\))`, `${1}withEventID("$2", $3)`},
+		python: {`("shop\.order\.(\w+)"(?:.*\n){3}.*once\(session, "\w+"), message\)`, `$1, event_id(order, "$2"))`},
+		node:   {`("shop\.order\.(\w+)"(?:.*\n){2}.*once\(db, "\w+"), message\)`, `$1, eventId(order, "$2"))`},
 	}
+
+	// kindsInTheBody chooses the code for a message of billing by a field of its body, because its producer sets no type.
+	kindsInTheBody = []edit{{
+		golang: {`holdfast\.ByType`, `byKind`},
+		python: {`(?m)^app\.run\(\)`, `@app.handler("shop/billing")
+def by_kind(body: dict, message: Message) -> None:
+    {"shop.order.placed": bill, "shop.order.refunded": refund}[body["kind"]](Order(id=body["id"]), message)
+
+$0`},
+		node: {`const fromShop = .*\n`, `$0
+const kinds = {};
+app.handler("shop/billing", { ...fromShop, body: "json" }, (order, message) => kinds[order.kind](order, message));
+`},
+	}, {
+		node: {`app\.handler\("shop/billing", \{ \.\.\.fromShop, type: (".*?") \}, `, `kinds[$1] = (`},
+	}}
 
 	// oneName and idsWithoutType are the mistakes that the pages warn of.
 	oneName = edit{

@@ -332,6 +332,22 @@ func TestJoinedSamples_take_ids_from_the_body(t *testing.T) {
 	})
 }
 
+// A plain producer sends straight to the queue, with no id and no type. So all its events have the same key.
+func TestJoinedSamples_take_no_key_for_a_type(t *testing.T) {
+	inEachLanguage(t, func(t *testing.T, p *project) {
+		s := startJoinedService(t, p, slices.Concat([]edit{idsFromTheBody}, kindsInTheBody)...)
+		for _, kind := range []string{s.placed, s.refunded, s.refunded} {
+			for order := 1; order <= 10; order++ {
+				body := strings.Replace(fmt.Sprintf(s.body, order), "{", fmt.Sprintf(`{"kind":%q,`, kind), 1)
+				must(t, s.broker.Publish(t.Context(), broker.Target{Queue: s.billing}, &broker.Message{Body: []byte(body)}))
+			}
+		}
+		s.expect("ledger %d 500", 1, 10)
+		s.expect("ledger %d -500", 1, 10)
+		s.finish(10)
+	})
+}
+
 // The refunds come first and reach only one inbox, so each record has a known place. Each order then arrives with another
 // type in billing, and from another queue in loyalty. In Go, it is the producer that leaves the type out of the id.
 func TestJoinedSamples_warn_of_one_name_and_one_id(t *testing.T) {
@@ -350,7 +366,7 @@ func TestJoinedSamples_warn_of_one_name_and_one_id(t *testing.T) {
 			if strings.Contains(warning, s.loyalty) {
 				ofQueues++
 			}
-			for _, name := range []string{s.billing, s.refunded, s.placed} {
+			for _, name := range []string{s.billing, s.refunded, s.placed, "the handler that you added last, whichever of the two"} {
 				if !strings.Contains(warning, name) {
 					t.Errorf("this warning does not name %s: %s", name, warning)
 				}

@@ -57,7 +57,7 @@ class Call:
         results = [self._finish(message) for message in self._messages]
         if writes.records:
             with suppress(Exception):  # the program's logging may raise
-                writes.warn_of_skipped_retries(self._messages, results)
+                writes.warn_of_skipped_retries(self._messages, results, is_batch=self._handler.batch)
         if self._hooks.after_message:
             await self._clean_up()
         return results

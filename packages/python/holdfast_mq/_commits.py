@@ -12,10 +12,7 @@ from ._message import Message
 from ._verdicts import Result
 
 ROLLED_BACK = "the transaction was rolled back, but nothing has said so: catch errors outside it, or around a savepoint"
-_SKIPPED_RETRY = (
-    "message %r of %s has failed after its record in the inbox was committed, so once will skip its retry. "
-    "Do all its work before that commit: with SQLAlchemy, in atomic_session"
-)
+_SKIPPED_RETRY = "message %r of %s has failed after its record in the inbox was committed, so once will skip its retry. Do all its work before that commit: %s"
 
 _failure_log = FailureLog(sensitive=False)
 
@@ -29,7 +26,7 @@ class CallWrites:
         self.records: list[Write] = []
         self.messages: Sequence[Message] = ()  # those of the call, while it runs
 
-    def warn_of_skipped_retries(self, messages: Sequence[Message], results: Sequence[Result]) -> None:
+    def warn_of_skipped_retries(self, messages: Sequence[Message], results: Sequence[Result], *, is_batch: bool) -> None:
         """Only warns, because many handlers do further work after their commit on purpose."""
         recorded = {record.message for record in self.records if record.is_committed}
         if not recorded:
@@ -37,9 +34,10 @@ class CallWrites:
         failed = [message for message, result in zip(messages, results, strict=True) if result.verdict not in ("done", "discard")]
         # A bare id may be that of any message of a batch.
         has_bare_id = None in recorded and len(failed) == len(messages)
+        advice = "in a batch, give each message its own transaction or savepoint" if is_batch else "with SQLAlchemy, in atomic_session"
         for message in failed:
             if has_bare_id or message in recorded:
-                log.warning(_SKIPPED_RETRY, message.id, message.queue)
+                log.warning(_SKIPPED_RETRY, message.id, message.queue, advice)
 
 
 _current_writes: ContextVar[CallWrites | None] = ContextVar("writes", default=None)

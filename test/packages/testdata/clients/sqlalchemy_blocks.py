@@ -288,11 +288,11 @@ class AtomicSession(Case):
 
 class SkippedRetries(Case):
     @contextmanager
-    def assert_warning(self, order):
+    def assert_warning(self, order, advice="with SQLAlchemy, in atomic_session"):
         with self.assertLogs("holdfast_mq", "WARNING") as logs:
             yield
         (line,) = logs.output
-        self.assertRegex(line, f"message '{order}' of orders .* once will skip its retry.*atomic_session")
+        self.assertRegex(line, f"message '{order}' of orders .* once will skip its retry.*: {advice}$")
 
     def test_a_failure_after_the_commit_is_logged_and_not_parked(self):
         def plain(order, message):
@@ -359,7 +359,7 @@ class SkippedRetries(Case):
         with self.assertNoLogs("holdfast_mq"):
             deliver(handle, next(orders), attempt=2, batch=2)
         order = next(orders)
-        with self.assert_warning(order):
+        with self.assert_warning(order, "in a batch, give each message its own transaction or savepoint"):
             deliver(handle, order, batch=2)
 
     def test_a_discard_has_no_retry_to_skip(self):

@@ -43,6 +43,7 @@ func warnOfUnknownName(ctx context.Context, records store.Inbox, name string, lo
 		names = append(names, in.Consumer)
 	}
 	if len(names) > 0 && !slices.Contains(names, name) {
-		logger.WarnContext(ctx, "holdfast: the inbox has no records of the name to prune", "consumer", name, "names", names)
+		logger.WarnContext(ctx, "holdfast: nothing to prune under this inbox name yet. That is normal until its handler has finished a message. "+
+			"If it has, check that the name to prune is spelled as in the handler", "consumer", name, "names_with_records", names)
 	}
 }

@@ -82,14 +82,14 @@ func Script(l Layout, down bool) (string, error) {
 // Migrate creates the tables and procedures, or updates them to this version. Processes that migrate at the same time wait
 // for each other. If one is killed, the next finishes its work.
 //
-// If the server refuses a migration that this program can do without, as for a user who may not change the tables, Migrate
-// logs a warning to [log/slog.Default] and returns nil.
+// If the server refuses a migration that this program can do without, as for a user who may not change the tables or while an
+// open transaction keeps them locked, Migrate logs a warning to [log/slog.Default] and returns nil.
 func (s *Store) Migrate(ctx context.Context) error {
 	defer placeColumns.Forget()
-	if err := s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) { return s.neededStatements(ctx, c) }); err != nil {
+	if err := s.changeSchema(ctx, "migrating", neededWait, func(c conn) ([]string, error) { return s.neededStatements(ctx, c) }); err != nil {
 		return err
 	}
-	err := s.changeSchema(ctx, "migrating", func(c conn) ([]string, error) { return s.optionalStatements(ctx, c) })
+	err := s.changeSchema(ctx, "migrating", optionalWait, func(c conn) ([]string, error) { return s.optionalStatements(ctx, c) })
 	if serverError(err).Number != 0 {
 		schema.WarnOfSkipped(ctx, err)
 		return nil
@@ -129,7 +129,7 @@ func (s *Store) optionalStatements(ctx context.Context, c conn) ([]string, error
 // Rollback removes the procedures, and the tables with all their rows.
 func (s *Store) Rollback(ctx context.Context) error {
 	defer placeColumns.Forget()
-	return s.changeSchema(ctx, "removing the tables", func(c conn) ([]string, error) {
+	return s.changeSchema(ctx, "removing the tables", neededWait, func(c conn) ([]string, error) {
 		switch _, err := readVersion(ctx, c); {
 		case serverError(err).Number == codeNoTable:
 			return nil, nil
@@ -150,7 +150,7 @@ var createProcedure = regexp.MustCompile(`CREATE PROCEDURE IF NOT EXISTS (\w+)`)
 const migrationLock = `SHA2(CONCAT(DATABASE(), '.{migrations}'), 256)`
 
 // changeSchema runs the statements of plan, while no other process does.
-func (s *Store) changeSchema(ctx context.Context, doing string, plan func(conn) ([]string, error)) error {
+func (s *Store) changeSchema(ctx context.Context, doing string, wait lockWait, plan func(conn) ([]string, error)) error {
 	return s.withConn(ctx, s.longPool, doing, func(ctx context.Context, c conn) error {
 		for locked := false; !locked; {
 			if err := c.queryRow(ctx, `SELECT GET_LOCK(`+migrationLock+`, 5) <=> 1`).Scan(&locked); err != nil {
@@ -162,7 +162,7 @@ func (s *Store) changeSchema(ctx context.Context, doing string, plan func(conn) 
 			return err
 		}
 		for _, statement := range statements {
-			if err := execDDL(ctx, c.db, statement); err != nil {
+			if err := execDDL(ctx, c.db, statement, wait); err != nil {
 				return err
 			}
 		}
@@ -170,14 +170,24 @@ func (s *Store) changeSchema(ctx context.Context, doing string, plan func(conn) 
 	})
 }
 
-const (
-	maxDDLAttempts = 15
-	ddlPause       = 2 * time.Second
+// lockWait says how often a statement tries to get its lock, and what an error calls the locked tables.
+type lockWait struct {
+	attempts int
+	tables   string
+}
+
+var (
+	neededWait = lockWait{attempts: 15, tables: "the tables"}
+
+	// An optional migration gives up soon, because programs also migrate at each start.
+	optionalWait = lockWait{attempts: 3, tables: "the inbox"}
 )
 
+const ddlPause = 2 * time.Second
+
 // execDDL pauses each time that lock_wait_timeout is over. While DDL waits for an open transaction, all producers wait behind it.
-func execDDL(ctx context.Context, db Execer, statement string) (err error) {
-	for range maxDDLAttempts {
+func execDDL(ctx context.Context, db Execer, statement string, wait lockWait) (err error) {
+	for range wait.attempts {
 		_, err = db.ExecContext(ctx, statement)
 		if serverError(err).Number != codeLockTimeout {
 			return err
@@ -188,5 +198,5 @@ func execDDL(ctx context.Context, db Execer, statement string) (err error) {
 		case <-time.After(ddlPause):
 		}
 	}
-	return fmt.Errorf("an open transaction uses the tables: end it, and run this again: %w", err)
+	return fmt.Errorf("an open transaction uses %s: end it, and run this again: %w", wait.tables, err)
 }

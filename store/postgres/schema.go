@@ -56,7 +56,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 		err := s.migrationSet().Up(ctx, db)
 		isPrevented := slices.Contains([]string{codePermission, codeNoLock, codeQueryCanceled}, sqlState(err))
 		if isPrevented && s.migrationSet().Verify(ctx, db, schema.Parse(expectedSchema), s.describe) == nil {
-			schema.WarnOfSkipped(ctx, err)
+			schema.WarnOfSkipped(ctx, fmt.Errorf("%w: %w", classOf(err), err))
 			return nil
 		}
 		return err

@@ -1,8 +1,15 @@
 package serve
 
 import (
+	"database/sql"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/holdfast-mq/holdfast/internal/testenv"
+	"github.com/holdfast-mq/holdfast/store/mysql"
+	"github.com/holdfast-mq/holdfast/store/postgres"
 )
 
 func TestARoleThatMayNotMigrateKeepsWorkingAndIsToldWhatToRun(t *testing.T) {
@@ -29,4 +36,74 @@ func TestARoleThatMayNotMigrateKeepsWorkingAndIsToldWhatToRun(t *testing.T) {
 		t.Error("the running serve does not use the new table")
 	}
 	p.await("/", allClear)
+}
+
+const allMigrated = "as this version expects"
+
+func (h *host) runWithoutAllClear(code int, line string, says ...string) string {
+	h.t.Helper()
+	out := h.run(code, line, says...)
+	if strings.Contains(out, allMigrated) {
+		h.t.Errorf("%s claims success:\n%s", line, out)
+	}
+	return out
+}
+
+// migrateBesideAHungHandler runs the command while a transaction on the inbox is open, and again after endTransaction.
+func (h *host) migrateBesideAHungHandler(migration string, endTransaction func() error) {
+	h.t.Helper()
+	out := h.runWithoutAllClear(1, "migrate", migration, "skipped", "an open transaction uses the inbox")
+	if strings.Contains(out, "owner") {
+		h.t.Errorf("the owner is sent to the owner:\n%s", out)
+	}
+	h.runWithoutAllClear(0, "migrate --check", migration)
+	must(h.t, endTransaction())
+	h.run(0, "migrate", allMigrated)
+}
+
+func TestMigrate_says_what_it_has_skipped_on_PostgreSQL(t *testing.T) {
+	t.Parallel()
+	c := newDatabasePair(t)
+	script, err := postgres.Script(postgres.Layout{}, false)
+	must(t, err)
+	conn, err := pgx.Connect(t.Context(), c.url)
+	must(t, err)
+	defer conn.Close(t.Context())
+	_, err = conn.Exec(t.Context(), strings.SplitAfter(script, "VALUES (7, true);\n")[0])
+	must(t, err)
+	c.sql("CREATE ROLE limited LOGIN; GRANT USAGE ON SCHEMA holdfast TO limited; GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO limited")
+	limited := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + strings.Replace(c.url, "app@", "limited@", 1)}}
+	limited.runWithoutAllClear(0, "migrate", "migration 8", "as the tables' owner")
+
+	hung, err := conn.Begin(t.Context())
+	must(t, err)
+	_, err = hung.Exec(t.Context(), "INSERT INTO holdfast.inbox (consumer, id) VALUES ('billing', '1')")
+	must(t, err)
+	program, err := postgres.Open(t.Context(), postgres.Config{URL: c.url})
+	must(t, err)
+	defer program.Close()
+	must(t, program.Migrate(t.Context()))
+	owner := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + c.url}}
+	owner.migrateBesideAHungHandler("migration 8", func() error { return hung.Rollback(t.Context()) })
+}
+
+func TestMigrate_says_what_it_has_skipped_on_MySQL(t *testing.T) {
+	testenv.EachMySQL(t, func(t *testing.T, m testenv.MySQL) {
+		script, err := mysql.Script(mysql.Layout{}, false)
+		must(t, err)
+		m.SQL(t, strings.SplitAfter(script, "VALUES (2);\n")[0])
+		db, err := sql.Open("mysql", m.DSN())
+		must(t, err)
+		defer db.Close()
+		hung, err := db.BeginTx(t.Context(), nil)
+		must(t, err)
+		_, err = hung.ExecContext(t.Context(), "INSERT INTO holdfast_inbox (consumer, id, at) VALUES ('billing', '1', NOW())")
+		must(t, err)
+		program, err := mysql.Open(t.Context(), mysql.Config{URL: m.URL})
+		must(t, err)
+		defer program.Close()
+		must(t, program.Migrate(t.Context()))
+		owner := host{t: t, dir: t.TempDir(), env: []string{"HOLDFAST_STORE=" + m.URL}}
+		owner.migrateBesideAHungHandler("migration 3", hung.Rollback)
+	})
 }

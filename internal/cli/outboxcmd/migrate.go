@@ -1,7 +1,9 @@
 package outboxcmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -68,7 +70,7 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 		return f.dropTables(ctx, r, s)
 	}
 	var server schema.OldServer
-	err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { server = old }), r, s)
+	pending, err := f.migrateAndCheck(schema.ReportOldServer(ctx, func(old schema.OldServer) { server = old }), s)
 	if server.Fails && f.check {
 		return fmt.Errorf("%w: the server is too old: %s", store.ErrConfig, server.Problem)
 	}
@@ -78,20 +80,51 @@ func (f *migrateFlags) run(ctx context.Context, r *cmdutil.Runtime, s app.Store)
 	if err != nil {
 		return err
 	}
+	if pending.migrations != "" || pending.skipped != nil {
+		return pending.report(r)
+	}
 	r.Notef("the tables are as this version expects: those of the outbox and the inbox. For the failure store, see holdfast store migrate")
 	return nil
 }
 
-func (f *migrateFlags) migrateAndCheck(ctx context.Context, r *cmdutil.Runtime, s app.Store) error {
+// pendingMigrations are the optional migrations that the tables lack.
+type pendingMigrations struct {
+	migrations string // such as "migration 8"; empty if the tables have the latest version
+	skipped    error  // why this command could not apply them
+}
+
+func (f *migrateFlags) migrateAndCheck(ctx context.Context, s app.Store) (pending pendingMigrations, err error) {
+	ctx = schema.ReportSkipped(ctx, func(why error) { pending.skipped = why })
 	if !f.check {
 		if err := s.Migrate(ctx); err != nil {
-			return err
+			return pending, err
 		}
 	}
 	ctx = schema.ReportPending(ctx, func(version, latest int64) {
-		r.Warnf("migration %d of %d is the last that has run. SQL functions, older producers and the inbox's warnings may need the others: run holdfast migrate as the tables' owner", version, latest)
+		pending.migrations = fmt.Sprintf("migrations %d to %d", version+1, latest)
+		if version+1 == latest {
+			pending.migrations = fmt.Sprint("migration ", latest)
+		}
 	})
-	return s.Check(ctx)
+	err = s.Check(ctx)
+	return pending, err
+}
+
+// report fails if a migration was skipped, unless the database has refused it. Deploys run this command with roles that
+// may not change the tables, and those must go on.
+func (p pendingMigrations) report(r *cmdutil.Runtime) error {
+	what := "the optional " + cmp.Or(p.migrations, "part of the migrations")
+	switch {
+	case p.skipped == nil:
+		r.Warnf("the tables lack %s: run holdfast migrate as the tables' owner", what)
+	case errors.Is(p.skipped, store.ErrRefused):
+		r.Warnf("skipped %s, because %v", what, p.skipped)
+	default:
+		return fmt.Errorf("skipped %s, because %w", what, p.skipped)
+	}
+	r.Notef("this version works with the tables, but they are not up to date. Until they are, the inbox may not warn of " +
+		"one id from two places, and calls from other languages or from older producers may fail")
+	return nil
 }
 
 // dropTables asks first, and says what would be lost.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 
@@ -97,11 +96,6 @@ type pendingKey struct{}
 // ReportPending makes [Set.Verify] call report if optional migrations are missing. A store's Check has no result for that.
 func ReportPending(ctx context.Context, report func(version, latest int64)) context.Context {
 	return context.WithValue(ctx, pendingKey{}, report)
-}
-
-// WarnOfSkipped logs why a store's Migrate has left out an optional migration.
-func WarnOfSkipped(ctx context.Context, why error) {
-	slog.WarnContext(ctx, "holdfast: skipped a migration that this program can do without: run holdfast migrate as the tables' owner", "error", why)
 }
 
 func (s Set) tooOldError(version, needed int64) error {

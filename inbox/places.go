@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -12,9 +13,10 @@ import (
 // silence. So a record notes the place that its message came from: the queue and the type. A renamed queue looks just
 // like that mistake, so the inbox only warns.
 
-const twoPlacesAdvice = "After a rename, or if both are one event, change nothing: a new name or id forgets the old records, " +
-	"so messages could take effect twice. Otherwise work is being lost. Change only the second handler, the one added later, " +
-	"once its queue is empty and nothing of it is parked: give it its own inbox name, or put the type into its id."
+const twoPlacesAdvice = "If you have renamed a queue or a type, or if both are one event, keep the name and the ids that you give the inbox: " +
+	"new ones forget the old records, so messages could take effect twice. Otherwise work is being lost. " +
+	"Change only the handler that you added last, whichever of the two that is. " +
+	"Once its queue is empty and nothing of it is parked, give it its own inbox name, or put the type into its id."
 
 // placePair is two queues, or else two types, that have had the same id. They are sorted, because either may come first.
 type placePair struct {
@@ -38,8 +40,13 @@ func warnOfTwoPlaces(ctx context.Context, first, duplicate store.Handled) {
 	if !differ || !admitWarning(pair) {
 		return
 	}
-	slog.WarnContext(ctx, "holdfast: one id has come from two places, and the inbox skips the second", "consumer", duplicate.Consumer,
-		"first_queue", first.Queue, "first_type", first.Type, "queue", duplicate.Queue, "type", duplicate.Type, "advice", twoPlacesAdvice)
+	// The places are sorted, because the order of arrival does not say which handler to change.
+	one, other := first, duplicate
+	if cmp.Or(cmp.Compare(one.Queue, other.Queue), cmp.Compare(one.Type, other.Type)) > 0 {
+		one, other = other, one
+	}
+	slog.WarnContext(ctx, "holdfast: one id has come from two places, and the inbox handles it only once", "consumer", duplicate.Consumer,
+		"queue", one.Queue, "type", one.Type, "other_queue", other.Queue, "other_type", other.Type, "advice", twoPlacesAdvice)
 }
 
 func pairOf(a, b store.Handled) (pair placePair, differ bool) {

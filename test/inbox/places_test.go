@@ -48,7 +48,7 @@ func (w *placeWarnings) Write(line []byte) (int, error) {
 	if entry["level"] == "WARN" && strings.Contains(fmt.Sprint(entry["msg"]), "two places") {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.pairs = append(w.pairs, fmt.Sprintf("%v %v, %v %v", entry["first_queue"], entry["first_type"], entry["queue"], entry["type"]))
+		w.pairs = append(w.pairs, fmt.Sprintf("%v %v, %v %v", entry["queue"], entry["type"], entry["other_queue"], entry["other_type"]))
 	}
 	return len(line), err
 }
@@ -112,7 +112,7 @@ func TestOnce_warns_once_of_one_id_from_two_places(t *testing.T) {
 				{"its duplicate, under another key", messageFrom("1", "orders", "paid", "us"), 0, nil},
 				{"a duplicate from nowhere", messageFrom("1", "", "", ""), 0, nil},
 				{"a duplicate sent straight to the queue", messageFrom("1", "orders", "", "orders"), 0, nil},
-				{"a second queue", messageFrom("1", "mail", "paid", ""), 0, []string{"orders paid, mail paid"}},
+				{"a second queue", messageFrom("1", "mail", "paid", ""), 0, []string{"mail paid, orders paid"}},
 				{"another message", messageFrom("2", "mail", "sent", ""), 1, nil},
 				{"the same queues, the other way round", messageFrom("2", "orders", "sent", ""), 0, nil},
 				{"a second type", messageFrom("1", "orders", "zurück'\"", ""), 0, []string{"orders paid, orders zurück'\""}},
@@ -153,7 +153,7 @@ func TestBatch_warns_of_the_right_message(t *testing.T) {
 			}
 		}
 		s.wantEffects(t, "a", "b", "c")
-		warnings.want(t, "two batches", "orders paid, orders refunded", "orders sent, orders lost")
+		warnings.want(t, "two batches", "orders paid, orders refunded", "orders lost, orders sent")
 	})
 }
 
@@ -194,7 +194,7 @@ func TestOnce_works_without_the_optional_migration(t *testing.T) {
 					t.Errorf("%s: %d effects, %v", name, effects, err)
 				}
 				if s == migrated {
-					warnings.want(t, name+" with the migration", "orders paid, mail paid")
+					warnings.want(t, name+" with the migration", "mail paid, orders paid")
 				}
 				warnings.want(t, name+" without the migration")
 			}

@@ -152,10 +152,10 @@ func TestFunctionOnceWarnsOfOneIDFromTwoPlaces(t *testing.T) {
 		{`'1', 'orders', 'paid'`, false, ""},
 		{`1`, false, ""},
 		{`1, '', repeat('x', 1025)`, false, ""},
-		{`1, 'mail', 'paid'`, false, `first queue "orders", type "paid"; now queue "mail", type "paid"`},
+		{`1, 'mail', 'paid'`, false, `queue "mail", type "paid"; queue "orders", type "paid"`},
 		{`2, 'mail', 'paid'`, true, ""},
 		{`2, 'orders', 'paid'`, false, ""},
-		{`1, 'orders', 'refunded'`, false, `first queue "orders", type "paid"; now queue "orders", type "refunded"`},
+		{`1, 'orders', 'refunded'`, false, `queue "orders", type "paid"; queue "orders", type "refunded"`},
 		{`3`, true, ""},
 		{`3, 'audit', 'paid'`, false, ""},
 	} {

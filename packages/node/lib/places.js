@@ -11,9 +11,10 @@ const { Log } = require("./log");
 /** @typedef {{ messages: readonly Message[], log: Log }} RunningCall */
 
 const advice =
-  "After a rename, or if both are one event, change nothing: a new name or id forgets the old records, so messages could take effect twice. " +
-  "Otherwise work is being lost. Change only the second handler, the one added later, once its queue is empty and nothing of it is parked: " +
-  "give it its own inbox name, or put the type into its id.";
+  "If you have renamed a queue or a type, or if both are one event, keep the name and the ids that you give the inbox: " +
+  "new ones forget the old records, so messages could take effect twice. Otherwise work is being lost. " +
+  "Change only the handler that you added last, whichever of the two that is. " +
+  "Once its queue is empty and nothing of it is parked, give it its own inbox name, or put the type into its id.";
 
 const maxPlaceBytes = 1024;
 // Producers choose the types, and a routing key may have an order's number.
@@ -85,7 +86,9 @@ function warnOfTwoPlaces(consumer, first, duplicate) {
   if (isFull || warned.has(pair)) return;
   warned.add(pair);
   const log = currentCall()?.log ?? new Log({});
-  log.warn(`one id has come from two places, and the inbox ${JSON.stringify(String(consumer))} skips the second: first ${shown(first)}; now ${shown(duplicate)}. ${advice}`);
+  // The places are sorted, because the order of arrival does not say which handler to change.
+  const places = [shown(first), shown(duplicate)].sort().join("; ");
+  log.warn(`one id has come from two places, and the inbox ${JSON.stringify(String(consumer))} handles it only once. In alphabetical order: ${places}. ${advice}`);
 }
 
 /** @param {Place} place */

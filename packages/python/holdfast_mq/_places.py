@@ -16,10 +16,11 @@ from ._log import log
 from ._message import Message
 
 _TWO_PLACES = (
-    "one id has come from two places, and the inbox %r skips the second: first queue %r, type %r; now queue %r, type %r. "
-    "After a rename, or if both are one event, change nothing: a new name or id forgets the old records, so messages could take effect twice. "
-    "Otherwise work is being lost. Change only the second handler, the one added later, once its queue is empty and nothing of it is parked: "
-    "give it its own inbox name, or put the type into its id."
+    "one id has come from two places, and the inbox %r handles it only once. In alphabetical order: queue %r, type %r; queue %r, type %r. "
+    "If you have renamed a queue or a type, or if both are one event, keep the name and the ids that you give the inbox: "
+    "new ones forget the old records, so messages could take effect twice. Otherwise work is being lost. "
+    "Change only the handler that you added last, whichever of the two that is. "
+    "Once its queue is empty and nothing of it is parked, give it its own inbox name, or put the type into its id."
 )
 
 _MAX_PLACE_BYTES = 1024
@@ -73,8 +74,10 @@ def warn_of_two_places(consumer: str, first: Place, duplicate: Place) -> None:
         if pair in warned:
             return
         warned.add(pair)
+    # The places are sorted, because the order of arrival does not say which handler to change.
+    one, other = sorted((first, duplicate))
     with suppress(Exception):  # the program's logging may raise
-        log.warning(_TWO_PLACES, consumer, *first, *duplicate)
+        log.warning(_TWO_PLACES, consumer, *one, *other)
 
 
 def _differ(a: str, b: str) -> bool:

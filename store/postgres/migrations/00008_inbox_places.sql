@@ -1,18 +1,19 @@
 -- +goose Up
 -- While this waits for the open transactions of handlers, all other handlers wait behind it. So it lets them pass now and then.
+-- It gives up soon, because programs also migrate at each start, and a hung handler's transaction may stay open for long.
 -- +goose StatementBegin
 DO $lock$
 DECLARE
     callers_timeout text := current_setting('lock_timeout');
 BEGIN
-    FOR attempt IN 0 .. 5 LOOP
+    FOR attempt IN 0 .. 2 LOOP
         BEGIN
             PERFORM set_config('lock_timeout', (1 << attempt) || 's', true);
             LOCK TABLE {{.Inbox}};
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
-            IF attempt = 5 THEN
-                RAISE EXCEPTION 'an open transaction uses the inbox: end it, and run this again' USING ERRCODE = 'lock_not_available';
+            IF attempt = 2 THEN
+                RAISE EXCEPTION 'an open transaction uses the inbox' USING ERRCODE = 'lock_not_available';
             END IF;
             PERFORM pg_sleep(2);
         END;
@@ -36,6 +37,7 @@ DECLARE
     noted record;
     pair text;
     warned text;
+    places text;
 BEGIN
     IF coalesce(octet_length($1), 0) NOT BETWEEN 1 AND 255 THEN
         RAISE EXCEPTION 'consumer must have 1 to 255 bytes' USING ERRCODE = 'check_violation';
@@ -66,12 +68,15 @@ BEGIN
     warned := coalesce(current_setting('holdfast.warned_pairs', true), '');
     IF strpos(warned, pair) = 0 AND length(warned) < 1200 THEN
         PERFORM set_config('holdfast.warned_pairs', warned || pair, false);
-        RAISE WARNING 'holdfast: one id has come from two places, and the inbox % skips the second: first queue %, type %; now queue %, type %',
-            to_json($1), to_json(coalesce(noted.first_queue, '')), to_json(coalesce(noted.first_type, '')),
-            to_json(coalesce(this_queue, '')), to_json(coalesce(this_type, ''))
-            USING HINT = 'After a rename, or if both are one event, change nothing: a new name or id forgets the old records, so messages could take effect twice. '
-                'Otherwise work is being lost. Change only the second handler, the one added later, once its queue is empty and nothing of it is parked: '
-                'give it its own inbox name, or put the type into its id.';
+        -- The places are sorted, because the order of arrival does not say which handler to change.
+        SELECT string_agg(place, '; ' ORDER BY place COLLATE "C") INTO places
+        FROM (VALUES (noted.first_queue, noted.first_type), (this_queue, this_type)) AS v (its_queue, its_type),
+            format('queue %s, type %s', to_json(coalesce(its_queue, '')), to_json(coalesce(its_type, ''))) AS place;
+        RAISE WARNING 'holdfast: one id has come from two places, and the inbox % handles it only once. In alphabetical order: %', to_json($1), places
+            USING HINT = 'If you have renamed a queue or a type, or if both are one event, keep the name and the ids that you give the inbox: '
+                'new ones forget the old records, so messages could take effect twice. Otherwise work is being lost. '
+                'Change only the handler that you added last, whichever of the two that is. '
+                'Once its queue is empty and nothing of it is parked, give it its own inbox name, or put the type into its id.';
     END IF;
     RETURN noted.duplicates = 0;
 END

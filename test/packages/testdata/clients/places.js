@@ -21,7 +21,8 @@ async function use(name, client, id) {
   const fields = { type: "é(1);" };
   await deliver(app, "orders", id, fields);
   await deliver(app, "orders", id, fields);
-  await deliver(app, name, id, fields, `first queue "orders", type "é(1);"; now queue "${name}", type "é(1);"`);
+  const places = ["orders", name].sort().map((queue) => `queue "${queue}", type "é(1);"`);
+  await deliver(app, name, id, fields, places.join("; "));
   await deliver(app, name, id, fields);
   await client.close();
 }
@@ -44,8 +45,8 @@ async function useIdsFromTheBody() {
   app.handler("batches", { batch: 10 }, (orders) => record(orders[0].id));
   await deliver(app, "events", 900, { key: "paid" });
   await deliver(app, "events", 900, { key: "events" });
-  await deliver(app, "events", 900, { key: "refunded" }, 'type "paid"; now queue "events", type "refunded"');
-  await deliver(app, "batches", 900, {}, 'now queue "batches"');
+  await deliver(app, "events", 900, { key: "refunded" }, 'type "paid"; queue "events", type "refunded"');
+  await deliver(app, "batches", 900, {}, 'queue "batches"');
   await record(901); // outside a handler
   await deliver(app, "events", 901, { type: "shipped" });
   statements = 0;

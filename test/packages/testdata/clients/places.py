@@ -51,7 +51,8 @@ def use(name, client, order_id):
         app.handler(queue)(handle_async if inspect.iscoroutinefunction(client.bill) else handle)
     deliver(app, "orders", order_id, type="é(1);")
     deliver(app, "orders", order_id, type="é(1);")
-    deliver(app, name, order_id, f"first queue 'orders', type 'é(1);'; now queue '{name}', type 'é(1);'", type="é(1);")
+    places = "; ".join(f"queue '{queue}', type 'é(1);'" for queue in sorted(["orders", name]))
+    deliver(app, name, order_id, places, type="é(1);")
     deliver(app, name, order_id, type="é(1);")
 
 
@@ -80,9 +81,9 @@ def use_ids_from_the_body():
     app.handler("batches", batch=10)(lambda orders, _: record(str(orders[0]["id"])))
     deliver(app, "events", 900, key="paid")
     deliver(app, "events", 900, key="events")
-    deliver(app, "events", 900, "type 'paid'; now queue 'events', type 'refunded'", key="refunded")
-    deliver(app, "threads", 900, "now queue 'threads'", id="900")
-    deliver(app, "batches", 900, "now queue 'batches'")
+    deliver(app, "events", 900, "type 'paid'; queue 'events', type 'refunded'", key="refunded")
+    deliver(app, "threads", 900, "queue 'threads'", id="900")
+    deliver(app, "batches", 900, "queue 'batches'")
     record("901")  # outside a handler
     deliver(app, "events", 901, type="shipped")
     connection.statements = 0

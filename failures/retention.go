@@ -67,7 +67,7 @@ func (p Policy) String() string {
 		approval += "; hidden are " + strings.Join(hidden, ", ")
 	}
 	if len(p.SensitiveKeys) > 0 {
-		approval += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ")
+		approval += "; never stored or replayed are " + strings.Join(p.SensitiveKeys, ", ") + topicListCaveat(p.secrets())
 	}
 	return fmt.Sprintf("failed messages stay %s, others for %s; plans %s", waiting, formatPeriod(p.withDefaults().KeepClosed), approval)
 }

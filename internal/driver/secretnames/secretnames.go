@@ -85,20 +85,31 @@ func KnownQueues(rule sensitive.Rule, known resolve.Known) map[string]bool {
 			queues[queue] = true
 		}
 	}
+	for _, p := range rule.QueuePatterns() {
+		if list := p.AsTopicList(); list != "" && known.HasLists {
+			_, group, _ := strings.Cut(list, "/")
+			queues["*/"+group] = true
+		}
+	}
 	return queues
 }
 
 // WidenByTable is [Widen] for a reader without a broker. The rule then covers the spellings on each broker in names.
 func WidenByTable(rule sensitive.Rule, names resolve.Table) sensitive.Rule {
 	queues := map[string]bool{}
+	hasLists := false
 	for _, known := range names {
+		hasLists = hasLists || known.HasLists
 		covered := KnownQueues(rule, known)
 		maps.Copy(queues, covered)
 		for spelling, queue := range known.Resolved {
 			queues[spelling] = queues[spelling] || covered[queue]
 		}
 	}
-	return rule.AlsoCovering(func(from broker.Origin) bool { return queues[from.Queue] })
+	return rule.AlsoCovering(func(from broker.Origin) bool {
+		matchesList := func(p sensitive.QueuePattern) bool { return p.MatchesListOf(from.Queue) != "" }
+		return queues[from.Queue] || hasLists && slices.ContainsFunc(rule.QueuePatterns(), matchesList)
+	})
 }
 
 // MayCover reports whether the broker could find that the rule covers a queue. It does not ask the broker.
@@ -134,6 +145,9 @@ func (m *Matcher) matchPattern(ctx context.Context, p sensitive.QueuePattern, fr
 	}
 	if sensitive.Keyless(m.driver) && matchesAnyAddress(p, from.Queue) {
 		return Match{Spelling: p.Text}, nil
+	}
+	if list := p.MatchesListOf(from.Queue); list != "" && resolve.NewKnown(m.driver).HasLists {
+		return Match{Spelling: list}, nil
 	}
 	for _, spelling := range candidates(p, from) {
 		isSame, err := m.isSameQueue(ctx, spelling, from.Queue)

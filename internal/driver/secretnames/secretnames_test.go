@@ -28,6 +28,8 @@ type kafka struct{}
 
 func (kafka) QueueName(_ context.Context, name string) string { return name }
 
+func (kafka) ListsReading(context.Context, string) ([]string, error) { return nil, nil }
+
 func TestMatch(t *testing.T) {
 	t.Parallel()
 	const arn, url = "arn:aws:sqs:eu-west-1:1:shop-orders", "https://sqs.eu-west-1.amazonaws.com/1/shop-orders"
@@ -67,6 +69,11 @@ func TestMatch(t *testing.T) {
 		{kafka{}, "orders", "orders", "orders/billing", none},
 		{kafka{}, "billing", "orders", "orders/billing", none},
 		{kafka{}, "bill*", "orders", "orders/billing", none},
+		{kafka{}, "resets?resets2/mailer", "resets", "*/mailer", hidden},
+		{kafka{}, "resets??resets2/mail*", "resets", "*/mailer", hidden},
+		{kafka{}, "resets?resets2/mailer", "", "resets2,resets/mailer", hidden},
+		{kafka{}, "resets?resets2/mailer", "resets", "*/audit", none},
+		{kafka{}, "resets?/mailer", "orders", "*/mailer", none},
 		{struct{}{}, "shop/orders", "shop", "orders", none},
 		{struct{}{}, "shop/*", "shop", "shop-orders", none},
 	} {

@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
 // Refusal is the reason that a plan records for a message that matches.
@@ -37,6 +38,30 @@ func (p QueuePattern) IsExact() bool { return !strings.ContainsAny(p.Text, "*?")
 // Matches compares the pattern with one spelling of a queue.
 func (p QueuePattern) Matches(name string) bool { return p.re.MatchString(name) }
 
+var wildcardsAsCommas = strings.NewReplacer("??", ", ", "?", ",")
+
+// AsTopicList returns the list of Kafka's topics that a pattern such as a?b/GROUP matches, and otherwise "". A pattern
+// cannot have a comma, so people write ? for it. The failed messages of that list say */GROUP, which it does not match.
+func (p QueuePattern) AsTopicList() string {
+	topics, group, hasGroup := strings.Cut(p.Text, "/")
+	if !hasGroup || !strings.Contains(strings.Trim(topics, "?"), "?") {
+		return ""
+	}
+	return wildcardsAsCommas.Replace(topics) + "/" + group
+}
+
+// MatchesListOf returns a list of topics that the pattern matches and that has the group of queue, and otherwise "".
+// queue is */GROUP, or any list of that group.
+func (p QueuePattern) MatchesListOf(queue string) string {
+	topics, _, _ := strings.Cut(p.AsTopicList(), "/")
+	of, group, _ := strings.Cut(queue, "/")
+	isList := of == "*" || isTopicList(queue)
+	if list := topics + "/" + group; topics != "" && isList && p.Matches(list) {
+		return list
+	}
+	return ""
+}
+
 // QueuePatterns returns the patterns for queues. The result is read-only.
 func (r Rule) QueuePatterns() []QueuePattern { return r.queues }
 
@@ -54,6 +79,8 @@ func Parse(patterns []string) (Rule, error) {
 		glob, isQueue := strings.CutPrefix(pattern, "queue:")
 		re, err := compile(glob)
 		switch {
+		case err != nil && isQueue && isTopicList(glob):
+			return Rule{}, fmt.Errorf("pattern %d %w", i+1, errTopicList)
 		case err != nil:
 			return Rule{}, fmt.Errorf("pattern %d %w", i+1, err)
 		case isQueue || glob == "*":
@@ -63,6 +90,14 @@ func Parse(patterns []string) (Rule, error) {
 		}
 	}
 	return r, nil
+}
+
+var errTopicList = errors.New("looks like a list or a pattern of Kafka's topics: write queue:*/GROUP for all that the group reads, " +
+	"or queue:TOPIC/GROUP for each secret topic. Give other queues each in a pattern of its own")
+
+func isTopicList(queue string) bool {
+	topics, _, hasGroup := strings.Cut(queue, "/")
+	return hasGroup && queuename.IsSeveralTopics(topics)
 }
 
 // compile refuses the syntax of bindings, subjects and regular expressions, which would silently match nothing.

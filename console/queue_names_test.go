@@ -100,6 +100,8 @@ func TestAFilter_takes_each_spelling_on_its_own_broker(t *testing.T) {
 		`queue:"a,b/audit"`:  16,
 		`queue:"a,b/ads"`:    0, // */ads is no pattern here
 		"queue:visits":       4 + 8,
+		"NOT -queue:visits":  4 + 8,
+		"-queue:visits":      63 - 4 - 8,
 	} {
 		s.wantCount(f, want)
 	}
@@ -116,6 +118,25 @@ func TestAPlan_takes_a_spelling_but_no_topic(t *testing.T) {
 	}
 	if p, err := discard("queue:visits"); err == nil || !strings.HasSuffix(err.Error(), "name visits/ads or visits/stats") {
 		t.Errorf("the plan for a topic has %d messages: %v", p.Total, err)
+	}
+}
+
+// The store does not know which topics the group audit reads, so a plan spares its messages too.
+func TestAPlan_spares_the_groups_of_a_negated_topic(t *testing.T) {
+	t.Parallel()
+	for f, want := range map[failures.Filter]int64{
+		"NOT queue:visits":                   1 + 2 + 32,
+		"NOT (queue:visits OR queue:orders)": 32,
+		"-queue:visits OR number:999":        1 + 2 + 32,
+		"-queue:visits/audit":                63 - 16,
+		"-queue:visits/ads":                  63 - 4,
+		"NOT -queue:visits":                  0,
+	} {
+		s := newSpelledSite(t, Access{}) // a plan leaves out the messages of an earlier one
+		p, err := s.store.Plans.New(t.Context(), failures.Request{Kind: failures.Discard, Filter: f}, tester)
+		if int64(p.Total) != want || (err != nil) != (want == 0) {
+			t.Errorf("the plan for %s has %d messages, not %d: %v", f, p.Total, want, err)
+		}
 	}
 }
 

@@ -233,10 +233,30 @@ func resolvedNamesByPlace(t *tx, names []string) map[int64][]string {
 // namesExactly reports whether a condition has the name of one queue, and no pattern.
 func namesExactly(c *filter.Node) bool { return c.Is("queue", "place") && !c.Wild() && c.Value != "" }
 
-// groupsOfTopics returns the groups for which each topic in a filter stands. It leaves a topic under a negation alone.
+// matchesSource tests queue: for the messages of one queue. The store does not know which topics Kafka's */GROUP reads,
+// so a change spares each such queue that a negated topic may be a part of.
+func (s *messageSearch) matchesSource(c *filter.Node, in Source) bool {
+	onlyReads := s.topicGroups != nil
+	maySpareList := c.Negated && !onlyReads && s.names[in.Broker].HasLists && c.MayBePartOf(in.Queue)
+	return maySpareList || c.MatchesSource(s.names, in.Broker, in.Queue) || slices.Contains(s.topicGroups[c.Value], in)
+}
+
+// selectedNames returns the exact names that f asks for, also under two negations.
+func (f Filter) selectedNames() (names []string) {
+	for _, part := range f.parts() {
+		for c := range part.Conditions() {
+			if c.Is("queue") && namesExactly(c) && !c.Negated && !slices.Contains(names, c.Value) {
+				names = append(names, c.Value)
+			}
+		}
+	}
+	return names
+}
+
+// groupsOfTopics returns the groups of each topic that a filter asks for. The result is never nil.
 func groupsOfTopics(t *tx, f Filter) map[string][]Source {
 	groups := map[string][]Source{}
-	for _, topic := range f.namedQueues() {
+	for _, topic := range f.selectedNames() {
 		for brokerName, queues := range queuesByBroker(t) {
 			for _, group := range t.queueNames().Groups(brokerName, topic, queues) {
 				groups[topic] = append(groups[topic], Source{brokerName, group})
@@ -268,7 +288,7 @@ func topicInPlanError(ctx context.Context, db database, f Filter) error {
 	var topic resolve.Name
 	err := db.read(ctx, "listing the groups of a topic", func(t *tx) error {
 		groups := groupsOfTopics(t, f)
-		for _, name := range f.namedQueues() {
+		for _, name := range f.selectedNames() {
 			topic = resolve.Name{Queue: name}
 			for _, in := range groups[name] {
 				if t.scope.has(in) && !slices.Contains(topic.Groups, in.Queue) {

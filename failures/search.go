@@ -43,7 +43,7 @@ type messageSearch struct {
 	teams *teams.Index  // nil unless the filter names a team, and the store has some
 	names resolve.Table // nil unless the filter names a queue or a team
 
-	topicGroups map[string][]Source // by the value of queue:, only in a search that just reads
+	topicGroups map[string][]Source // by the value of queue:, and nil unless the search just reads
 
 	onProgress func() // may be nil
 

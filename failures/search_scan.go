@@ -137,7 +137,7 @@ var binFields = []string{"queue", "place", "broker", "team", "group", "reason"}
 func (s *messageSearch) binMatches(c *filter.Node, b *namedBin) bool {
 	switch c.Name {
 	case "queue":
-		return c.MatchesQueue(s.names, b.broker, b.queue) || slices.Contains(s.topicGroups[c.Value], b.source())
+		return s.matchesSource(c, b.source())
 	case "place":
 		return c.MatchesQueue(s.names, b.broker, b.drainedQueue)
 	case "broker":

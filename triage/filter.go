@@ -1,14 +1,12 @@
 package triage
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/fields"
@@ -50,25 +48,8 @@ func isGroupPrefix(id string) bool {
 // String returns the text of the filter.
 func (f Filter) String() string { return f.text }
 
-// scannedBroker is the name in a table of the one broker that a scan reads.
-const scannedBroker = ""
-
-// resolveQueues looks up the exact names of queues in the filter.
-func (f Filter) resolveQueues(ctx context.Context, driver any) resolve.Table {
-	if f.root == nil {
-		return nil
-	}
-	known := resolve.NewKnown(driver)
-	for c := range f.root.Conditions() {
-		if c.Is("queue", "place") && !c.Wild() {
-			known.Resolved[c.Value], _ = resolve.Queue(ctx, driver, c.Value) // the scan reports a broker that fails
-		}
-	}
-	return resolve.Table{scannedBroker: known}
-}
-
 // filterView is what a filter sees of m. It reads only what a condition asks for.
-func filterView(m *broker.Stored, names resolve.Table) *filter.Message {
+func filterView(m *broker.Stored, names filterNames) *filter.Message {
 	entry := sync.OnceValue(func() *Entry { return new(NewEntry(m, Detail{NoGroup: true})) })
 	body := sync.OnceValue(func() content.Body { return content.Decode(m.Message) })
 	return &filter.Message{
@@ -100,7 +81,7 @@ func isInGroup(m *broker.Stored, id string) bool {
 	return fingerprint.Selects([]string{id}, failure) || len(id) < groupDigits && strings.HasPrefix(fingerprint.ID(failure), id)
 }
 
-func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names resolve.Table) bool {
+func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names filterNames) bool {
 	if c.Is("group") {
 		return isInGroup(m, c.Value)
 	}
@@ -109,9 +90,9 @@ func matchField(c *filter.Node, m *broker.Stored, entry func() *Entry, names res
 	case "id":
 		return c.Matches(e.ID, e.MessageID, LibraryID(m)) || matchByID(m, c.Value) == prefixMatch || queues.WasParkedAs(m, c.Value)
 	case "queue":
-		return c.MatchesQueue(names, scannedBroker, e.OriginQueue)
+		return names.matchesSource(c, e.OriginQueue, m)
 	case "place":
-		return c.MatchesQueue(names, scannedBroker, m.Queue)
+		return c.MatchesQueue(names.table, scannedBroker, m.Queue)
 	case "replay":
 		return c.Matches(e.ReplayID)
 	case "error":

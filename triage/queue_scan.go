@@ -200,7 +200,11 @@ func (p *queueScan) run(ctx context.Context, s broker.Sifter) (Outcome, error) {
 	}
 	p.place.Of, p.place.Also = broker.QueueName(ctx, s, p.place.Of), queueNames(ctx, s, p.place.Also)
 	p.matcher = p.Select.compile(time.Now(), p.Select.Exact)
-	p.matcher.names = p.Select.Filter.resolveQueues(ctx, s)
+	names, err := p.Select.resolveNames(ctx, s)
+	if err != nil {
+		return Outcome{}, err
+	}
+	p.matcher.names = names
 	estimated := max(^p.Window, 0)
 	estimated = min(cmp.Or(p.scanLimit, estimated), estimated)
 	estimate := sift.Estimate{Messages: estimated}

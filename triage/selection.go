@@ -57,6 +57,10 @@ type Selection struct {
 	// Filter also has negation, alternatives and comparisons.
 	Filter Filter
 
+	// ByTopic lets queue:TOPIC in Filter also select the messages of the topic's groups, on Kafka and JetStream. It is
+	// meant for reading. Under a negation, a topic always stands for its groups.
+	ByTopic bool
+
 	// Exact makes any operation take only exact matches, so that a [List] previews a removal.
 	Exact bool
 
@@ -99,7 +103,8 @@ func (s Selection) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Match reports whether m is selected at the time now. It is exact, like [Discard].
+// Match reports whether m is selected at the time now. It is exact, like [Discard]. It has no broker to
+// ask, so the name of a queue in Filter means only itself.
 func (s Selection) Match(m *broker.Stored, now time.Time) bool {
 	return s.compile(now, true).match(m).selected
 }

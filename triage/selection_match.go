@@ -7,14 +7,13 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
 )
 
 // matcher is a selection as the filter for which it is shorthand. Only ids are not part of that: they may be positions.
 type matcher struct {
-	names     resolve.Table // of the queues in the filter; may be nil
+	names     filterNames
 	selection Selection
 	parts     []*filter.Node
 	values    []valueCondition

@@ -52,4 +52,5 @@ var mutations = slices.Concat(
 	successMutations,
 	idMutations,
 	lookMutations,
+	nameMutations,
 )

@@ -157,6 +157,7 @@ func NewPeek(r *cmdutil.Runtime) *cobra.Command {
 		},
 	}
 	place.Flags.Add(cmd)
+	pick.OnlyReads = true
 	pick.Add(cmd, 10, "show at most `N` messages; 0 shows all")
 	cmd.Flags().StringArrayVar(&chosen, "columns", nil, "show only a table with these `FIELDS`, such as body.customer.id,header.tenant")
 	cmd.Flags().IntVar(&bytes, "bytes", 1024, "show at most the first `N` bytes of a body; 0 shows all")

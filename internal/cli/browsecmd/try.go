@@ -68,6 +68,7 @@ func NewTry(r *cmdutil.Runtime) *cobra.Command {
 		RunE: func(cmd *cobra.Command, queues []string) error { return s.readQueues(cmd.Context(), queues) },
 	}
 	s.location.Flags.AddWithDiscovery(cmd)
+	s.selector.OnlyReads = true
 	s.selector.Add(cmd, defaultTryLimit, "try the oldest `N` messages; 0 tries all")
 	s.selector.Found = map[string]bool{}
 	s.selector.TakeFilters(r, cmd, &s.location, s.readStore)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app"
@@ -25,7 +26,8 @@ type watchedQueues map[string][]string
 // foundQueues are the watched queues that a name means.
 type foundQueues struct {
 	sources []incident.Source
-	isTopic bool // they are its groups
+	isTopic bool     // they are its groups
+	doubts  []string // about the lists of topics that may include it
 }
 
 // findOne is for a command that changes a queue, so it does not take a topic for its groups.
@@ -67,8 +69,12 @@ func (f *queueFlags) find(ctx context.Context, d *storesession.Session, name str
 		}
 		return foundQueues{}, cmdutil.Usagef("several brokers have this queue: add --on with %s", textfmt.Or(brokers))
 	}
+	doubts := watched.listDoubts(d, name)
 	if groups := watched.groupsOf(name); len(groups) > 0 {
-		return foundQueues{sources: groups, isTopic: true}, nil
+		return foundQueues{sources: groups, isTopic: true, doubts: doubts}, nil
+	}
+	if len(doubts) > 0 {
+		return foundQueues{}, cmdutil.Usagef("%v\n%s", watched.notFound(name), strings.Join(doubts, "\n"))
 	}
 	return foundQueues{}, watched.notFound(name)
 }
@@ -126,6 +132,19 @@ func (w watchedQueues) groupsOf(topic string) (groups []incident.Source) {
 		}
 	}
 	return groups
+}
+
+// listDoubts names Kafka's queues */GROUP that name may be a part of. The store does not know their topics.
+func (w watchedQueues) listDoubts(d *storesession.Session, name string) (doubts []string) {
+	for _, brokerName := range w.brokers() {
+		for _, queue := range w[brokerName] {
+			if resolve.TopicInList(name, queue) != "" {
+				command := d.Command("queue "+textfmt.ShellWord(queue), "")
+				doubts = append(doubts, render.Printable(resolve.ListDoubt(name, queue)+": "+command))
+			}
+		}
+	}
+	return doubts
 }
 
 func (w watchedQueues) notFound(name string) error {

@@ -144,6 +144,9 @@ func (f *queueFlags) show(ctx context.Context, d *storesession.Session, args []s
 			return err
 		}
 	}
+	for _, doubt := range found.doubts {
+		d.Warnf("%s", doubt)
+	}
 	return nil
 }
 

@@ -100,6 +100,9 @@ func (v *Broker) ResolveQueue(ctx context.Context, queue string) (string, error)
 	return resolve.Queue(ctx, v.Broker, queue)
 }
 
+// WrappedDriver implements [resolve.Wrapper].
+func (v *Broker) WrappedDriver() any { return v.Broker }
+
 func noteTopicLists(r *cmdutil.Runtime, topic resolve.Name) {
 	for _, group := range topic.Groups {
 		if resolve.IsTopicList(group) {

@@ -40,6 +40,9 @@ type Selector struct {
 	Found map[string]bool // the ids that have selected a message
 	held  map[string]bool // those of held messages that the command leaves
 
+	// OnlyReads lets a topic in the filter stand for its groups.
+	OnlyReads bool
+
 	inexact *inexactMatches // nil unless the command removes messages
 }
 
@@ -101,6 +104,7 @@ func (f *Selector) NotFound(ids []string) (err error) {
 func (f *Selector) Selection() (triage.Selection, error) {
 	s := triage.Selection{
 		Error: f.errorText, Groups: f.groups, IDs: f.IDs, ReplayIDs: f.replays, OlderThan: f.older, NewerThan: f.newer,
+		ByTopic: f.OnlyReads,
 	}
 	if f.inexact != nil {
 		s.Exact = true

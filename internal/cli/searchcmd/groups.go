@@ -102,7 +102,7 @@ func (o overview) show(ctx context.Context, limit int) error {
 	first := l.Groups[0]
 	if first.IsOnlyHeld() { // the store has nothing to show of it
 		if !incident.IsSecretTitle(first.Title) {
-			suggestReplay(o.Session, "replay them", o.filter.Without("group").And("group", first.ID), false)
+			suggestReplay(o.Session, "replay them", withGroupsOf(o.filter, first.Group).Without("group").And("group", first.ID), false)
 		}
 		return nil
 	}
@@ -282,6 +282,7 @@ func (o overview) advise(ctx context.Context, g failures.Group) error {
 	if incident.IsSecretTitle(g.Title) { // every plan would refuse them
 		return nil
 	}
+	f = withGroupsOf(f, g)
 	if g.States[failures.Waiting] > 0 && a.KeepsTrying() {
 		o.Suggest("keep trying", o.ReplayCommand(f.Without("state").Pinned(o.Snapshot.At, o.Snapshot.Newest), "--keep-trying", "--why REASON"))
 	} else if g.States[failures.Waiting] > 0 {

@@ -102,6 +102,8 @@ func listMessages(ctx context.Context, d *storesession.Session, f failures.Filte
 	scope := coverage.OfStore(&d.Snapshot.Status, d.Snapshot.Whole)
 	scope.AddSearch(&found)
 	scope.AddGap(beyond.notSearched...)
+	doubts := listDoubts(d, f)
+	scope.AddGap(doubts...)
 	d.EmitIfJSON(searchLine{
 		LineType: storesession.LineType{Type: "summary"}, Matching: total, Filter: seen, Unread: d.Snapshot.Books.Unread,
 		SearchedTo: found.SearchedTo, LongBodies: found.LongBodies, Unreadable: found.UnreadableBodies, Unchecked: found.Unchecked, Scope: scope,
@@ -110,10 +112,13 @@ func listMessages(ctx context.Context, d *storesession.Session, f failures.Filte
 	switch {
 	case d.JSON():
 	case len(found.Items) == 0 && beyond.found():
+	case total == failures.Count{} && found.Next == 0 && len(doubts) > 0:
+		d.Printf("No stored message that matches has this name of a queue, but %s.", strings.Join(doubts, "; "))
 	case total == failures.Count{} && found.Next == 0:
 		err = explainEmpty(ctx, d, f, scope)
 	default:
 		adviseMessages(d, found.Items, total, seen)
+		noteAll(d, doubts)
 	}
 	page.SuggestNextPage(d, found.Next, "messages", seen, cmdutil.FlagArgs("columns", strings.Join(chosen, ","))...)
 	beyond.printGaps(d)
@@ -156,7 +161,7 @@ func adviseMessages(d *storesession.Session, shown []failures.Summary, total fai
 	d.Suggest("the first", d.Command(fmt.Sprint("show ", shown[0].Number), ""))
 	isReplayable := func(m failures.Summary) bool { return m.State == failures.Waiting && !incident.IsSecretTitle(m.Error) }
 	if slices.ContainsFunc(shown, isReplayable) {
-		suggestReplay(d, "replay all", seen, !slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }))
+		suggestReplay(d, "replay all", withShownGroups(d, seen, shown), !slices.ContainsFunc(shown, func(m failures.Summary) bool { return m.Reason != string(broker.ReasonMalformed) }))
 	}
 }
 

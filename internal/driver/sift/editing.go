@@ -31,6 +31,9 @@ func (s EditingSifter) QueueName(ctx context.Context, queue string) string {
 	return broker.QueueName(ctx, s.Sifter, queue)
 }
 
+// WrappedDriver implements resolve.Wrapper.
+func (s EditingSifter) WrappedDriver() any { return s.Sifter }
+
 // Sift implements [broker.Sifter] for a pick that only keeps, copies and stops.
 func (s EditingSifter) Sift(
 	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),

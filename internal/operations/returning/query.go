@@ -58,7 +58,7 @@ func (q *query) covers(s *Source) bool {
 		switch {
 		case c.Is("queue"):
 			isGroup := len(s.Names.Groups(s.Broker, c.Value, []string{s.Queue})) > 0
-			return filter.If(c.MatchesQueue(s.Names, s.Broker, s.Queue) || isGroup)
+			return filter.If(c.MatchesSource(s.Names, s.Broker, s.Queue) || isGroup)
 		case c.Is("broker", "team"):
 			return filter.If(c.Matches(values[c.Name]))
 		}

@@ -224,7 +224,7 @@ func (s *search) obstacle(source *Source, cost readcost.Cost) string {
 func (s *search) browse(ctx context.Context, source *Source, state, name string, depth broker.Depth) error {
 	view := &maskedView{Sifter: source.Driver, query: &s.query, brokerName: source.Broker}
 	view.secrets = secretnames.Widen(ctx, s.secrets, source.Driver)
-	options := triage.ListOptions{Select: triage.Selection{Filter: s.ofMessages}, Look: maxRead, Window: triage.WindowOf(depth)}
+	options := triage.ListOptions{Select: triage.Selection{Filter: s.ofMessages, ByTopic: true}, Look: maxRead, Window: triage.WindowOf(depth)}
 	outcome, err := triage.List(ctx, view, triage.Place{Queue: name}, options, func(m *broker.Stored) error {
 		s.add(Match{
 			State: state, Broker: source.Broker, Queue: source.Queue, Place: name,
@@ -269,6 +269,9 @@ type maskedView struct {
 	seen, withheld int
 	errorLine      func() string // of the latest message
 }
+
+// WrappedDriver implements resolve.Wrapper.
+func (v *maskedView) WrappedDriver() any { return v.Sifter }
 
 // Sift implements [broker.Sifter].
 func (v *maskedView) Sift(

@@ -89,6 +89,7 @@ func Of(f failures.Filter, states []queuestate.Status, names resolve.Table, read
 		s := &states[i]
 		covered := c.covers(s, s.Queue)
 		if covered == filter.No {
+			c.noteList(s)
 			continue
 		}
 		hasNoMatch := read != nil && s.HeldAfterLastAttempt() >= 0 && (!read.MayLackHolds || covered != filter.Yes)
@@ -130,7 +131,7 @@ func (c *collector) covers(s *queuestate.Status, origin string) filter.Result {
 	return c.root.Eval(func(condition *filter.Node) filter.Result {
 		switch {
 		case condition.Is("queue"):
-			return filter.If(condition.MatchesQueue(c.names, s.Broker, origin))
+			return filter.If(condition.MatchesSource(c.names, s.Broker, origin))
 		case condition.Is("broker", "team"):
 			return filter.If(condition.Matches(values[condition.Name]))
 		case condition.Is("state"):
@@ -138,6 +139,14 @@ func (c *collector) covers(s *queuestate.Status, origin string) filter.Result {
 		}
 		return filter.Unknown
 	})
+}
+
+// noteList names a queue */GROUP that may have failed messages of a topic in the filter.
+func (c *collector) noteList(s *queuestate.Status) {
+	hasNone := s.FailedCount == queues.CountFailed(0)
+	if doubt := c.root.ListDoubt(s.Queue); doubt != "" && !hasNone && !slices.Contains(c.Notes, doubt) {
+		c.Notes = append(c.Notes, doubt)
+	}
 }
 
 func (c *collector) addRead(held *Read, states []queuestate.Status) {

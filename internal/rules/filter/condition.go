@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/timetext"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/fields"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/rules/searchindex"
 )
 
@@ -23,6 +24,9 @@ type Condition struct {
 	Value  string // without quotes
 	Time   time.Time
 	Phrase []searchindex.Term // of words without wildcards
+
+	// Negated is true under an odd number of negations. The more such a condition matches, the less its filter selects.
+	Negated bool
 
 	source, operator string // of a comparison: body, header, or empty for either
 	number           *big.Rat
@@ -69,7 +73,7 @@ var (
 )
 
 func (p *parser) condition() (*Node, error) {
-	n := &Node{Kind: Words, Condition: Condition{start: p.at}}
+	n := &Node{Kind: Words, Condition: Condition{start: p.at, Negated: p.negated}}
 	p.readName(n)
 	raw := p.readValue(n)
 	n.end = p.at
@@ -91,6 +95,9 @@ func (p *parser) condition() (*Node, error) {
 		return nil, errWildcards
 	case p.reads > MaxWords:
 		return nil, fmt.Errorf("a filter has at most %d words and comparisons", MaxWords)
+	case !n.quoted && n.Is("queue") && isListOfNames(n.Value):
+		return nil, fmt.Errorf("%.60s is a list or a pattern: for Kafka's topics, put it in double quotes, as in %s. For several queues, write queue:a OR queue:b",
+			n.Text, `queue:"orders,payments/audit"`)
 	case !n.quoted && n.hasForeignOperator():
 		return nil, fmt.Errorf("%.60s has an operator that filters do not know: they have -a, a OR b, a*, field:a, and name=1 with = != < <= > >=. %s", n.Text, quoteHint)
 	case n.Kind == Field:
@@ -231,6 +238,12 @@ func (n *Node) compile(expression string, wild bool) (err error) {
 	}
 	n.pattern, err = regexp.Compile(strings.ToValidUTF8(expression, "\ufffd"))
 	return err
+}
+
+// isListOfNames recognises a,b/group and ^a/group among the values that need quotes.
+func isListOfNames(value string) bool {
+	topics, _, hasGroup := strings.Cut(value, "/")
+	return hasGroup && queuename.IsSeveralTopics(topics) && foreignInValue.MatchString(value)
 }
 
 func (n *Node) hasForeignOperator() bool {

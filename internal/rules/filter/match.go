@@ -125,6 +125,18 @@ func (n *Node) MatchesQueue(names resolve.Table, broker, queue string) bool {
 	return n.Matches(queue) || !n.Wild() && names.Means(broker, n.Value, queue)
 }
 
+// MatchesSource is [Node.MatchesQueue] for a filter that selects messages. A negated topic also matches its groups, so
+// that NOT queue:orders leaves the messages of orders/billing alone. That can only narrow a change.
+func (n *Node) MatchesSource(names resolve.Table, broker, queue string) bool {
+	isExcludedGroup := n.Negated && !n.Wild() && names.IsGroupOf(broker, n.Value, queue)
+	return isExcludedGroup || n.MatchesQueue(names, broker, queue)
+}
+
+// MayBePartOf reports whether the condition names a topic that Kafka's queue */GROUP may read, alone or with that group.
+func (n *Node) MayBePartOf(queue string) bool {
+	return n.Is("queue") && !n.Wild() && resolve.TopicInList(n.Value, queue) != ""
+}
+
 var jsonEscapes = regexp.MustCompile(`(\\(u[0-9a-fA-F]{4}|[nrt/\\]))+`)
 
 func unescaped(text string) string {

@@ -51,6 +51,7 @@ type parser struct {
 	at                      int
 	now                     time.Time
 	depth, wildcards, reads int
+	negated                 bool // what comes next is under an odd number of negations
 }
 
 // Parse reads a filter. The result is of the kind [All], and its children are the parts. Ages count back from now.
@@ -179,7 +180,9 @@ func (p *parser) operand() (n *Node, err error) {
 		err = fmt.Errorf("%.60s may be a negative number: to leave a number out, write NOT before it. %s", strings.Fields(rest)[0], quoteHint)
 	case negationSign.MatchString(rest), p.keyword("NOT"):
 		p.at = max(p.at, start+1)
+		p.negated = !p.negated
 		n, err = p.operand()
+		p.negated = !p.negated
 		n = &Node{Kind: Not, Children: []*Node{n}}
 	case rest[0] == '(':
 		n, err = p.parentheses()

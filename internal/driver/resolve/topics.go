@@ -1,0 +1,55 @@
+package resolve
+
+import (
+	"context"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+// Wrapper is a type that embeds a driver, and so hides the driver's optional interfaces.
+type Wrapper interface {
+	WrappedDriver() any
+}
+
+// Unwrap returns the driver inside any number of wrappers.
+func Unwrap(driver any) any {
+	if w, wraps := driver.(Wrapper); wraps {
+		return Unwrap(w.WrappedDriver())
+	}
+	return driver
+}
+
+// IsGroupOf reports whether a queue of that broker is TOPIC/GROUP for this topic. Unlike [Table.Groups], it makes no
+// exception for a topic that may have dead letters of its own.
+func (t Table) IsGroupOf(brokerName, topic, queue string) bool {
+	of, _, isGroup := strings.Cut(queue, "/")
+	return t[brokerName].HasTopics && isGroup && of == topic
+}
+
+// TopicInList returns the topic in a name that could be a part of Kafka's queue */GROUP, and otherwise "". Such a name is
+// TOPIC or TOPIC/GROUP. Only the broker knows whether the group reads that topic.
+func TopicInList(name, list string) string {
+	topic, group, hasGroup := strings.Cut(name, "/")
+	isOtherGroup := hasGroup && list != "*/"+group
+	if !IsTopicList(list) || isOtherGroup || topic == "*" || queuename.IsSeveralTopics(topic) {
+		return ""
+	}
+	return topic
+}
+
+// ListsReading returns each */GROUP that reads the topic in a name such as TOPIC or TOPIC/GROUP. It may return some with
+// an error.
+func ListsReading(ctx context.Context, driver any, name string) ([]string, error) {
+	reader, hasLists := driver.(listReader)
+	topic, _, _ := strings.Cut(name, "/")
+	if !hasLists || topic == "" {
+		return nil, nil
+	}
+	return reader.ListsReading(ctx, topic)
+}
+
+// ListDoubt is for a reader without a broker, who has left out */GROUP for a name that may be a part of it.
+func ListDoubt(name, list string) string {
+	return "the queue " + list + " is left out, although its list of topics may include " + TopicInList(name, list)
+}

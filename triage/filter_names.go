@@ -1,0 +1,65 @@
+package triage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
+	"github.com/holdfast-mq/holdfast/internal/rules/filter"
+)
+
+// scannedBroker is the name in a table of the one broker that a scan reads.
+const scannedBroker = ""
+
+// filterNames is what the names of queues in a filter mean on one broker. In the zero value, each means only itself.
+type filterNames struct {
+	table   resolve.Table
+	byTopic bool // see [Selection]
+
+	// listsReading returns Kafka's queues */GROUP that read the topic, by the name in the filter. Each asks the broker once.
+	listsReading map[string]func() []string
+}
+
+// resolveNames looks up the exact names of queues in the filter. It fails if a negated name cannot be looked up, because
+// an operation would then take the very messages that it was meant to spare.
+func (s Selection) resolveNames(ctx context.Context, sifter broker.Sifter) (filterNames, error) {
+	if s.Filter.root == nil {
+		return filterNames{}, nil
+	}
+	driver := resolve.Unwrap(sifter)
+	known := resolve.NewKnown(driver)
+	names := filterNames{table: resolve.Table{scannedBroker: known}, byTopic: s.ByTopic, listsReading: map[string]func() []string{}}
+	for c := range s.Filter.root.Conditions() {
+		if !c.Is("queue", "place") || c.Wild() {
+			continue
+		}
+		queue, err := resolve.Queue(ctx, driver, c.Value)
+		if c.Negated && err != nil && !errors.Is(err, broker.ErrMismatch) {
+			return names, fmt.Errorf("looking up which queue the filter leaves out with %.200s: %w", c.Text, err)
+		}
+		known.Resolved[c.Value] = queue
+		names.listsReading[c.Value] = sync.OnceValue(func() []string {
+			lists, _ := resolve.ListsReading(ctx, driver, c.Value) // each message still names its own topic
+			return lists
+		})
+	}
+	return names, nil
+}
+
+// matchesSource tests queue: for a message that has failed in source.
+func (n filterNames) matchesSource(c *filter.Node, source string, m *broker.Stored) bool {
+	switch {
+	case c.MatchesSource(n.table, scannedBroker, source):
+		return true
+	case c.Wild(), !c.Negated && !n.byTopic:
+		return false
+	case n.table[scannedBroker].HasLists && c.MayBePartOf(source):
+		isOfTopic := Origin(m).Exchange == resolve.TopicInList(c.Value, source)
+		return isOfTopic || slices.Contains(n.listsReading[c.Value](), source)
+	}
+	return n.table.IsGroupOf(scannedBroker, c.Value, source)
+}

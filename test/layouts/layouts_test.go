@@ -253,11 +253,8 @@ func (s *site) wantServed() {
 	address := s.serve(config)
 	s.eventually("the store has the rest", func() bool { return strings.Contains(get(address, "/"), ">2 failed") })
 	s.eventually("serve refuses live work", func() bool { return s.live == "" || strings.Contains(get(address, "/health/ready"), "live work") })
-	count := "2 failed"
-	if s.live != "" { // the headline may then include the queue that serve refuses, so the group has the count
-		count = "   2  "
-	}
-	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, count)
+	// The unread messages of a queue that serve refuses may make that "at least 2", but they do not count.
+	s.says([]string{"parked", s.source, "--store", "sqlite:failures.db"}, " 2 failed")
 }
 
 // wantSearched looks for one order that is held or retrying.

@@ -253,7 +253,7 @@ func addListed(spots []queuesession.ListedQueue, s queuesession.ListedQueue) []q
 
 // isDoubtful reports whether only a name suggests that the messages of s have failed. Whoever names that very queue sees all.
 func (l *parkedListing) isDoubtful(s queuesession.ListedQueue) bool {
-	if l.location.Broker.StoredQueues[s.Queue] != nil || s.Found.Role == "" && s.Of == "" {
+	if s.Found.Role == "" && s.Of == "" {
 		return false
 	}
 	q := s.Found
@@ -268,10 +268,11 @@ func (l *parkedListing) scan(ctx context.Context, b app.Broker, s queuesession.L
 	if depth.Empty() {
 		return o, 0, nil
 	}
-	isDoubtful := l.isDoubtful(s)
+	isStored := l.location.Broker.StoredQueues[s.Queue] != nil // then it reads only what serve has accepted as failed
+	needsRecord := !isStored && l.isDoubtful(s)
 	options := triage.ListOptions{Select: l.selection, Look: l.selector.Limit, Window: triage.WindowOf(depth), Ambiguous: true}
 	o, err = triage.List(ctx, b, s.Place, options, func(m *broker.Stored) error {
-		if isDoubtful && queuesession.LacksFailureRecord(m) {
+		if needsRecord && queuesession.LacksFailureRecord(m) {
 			live++
 			return nil
 		}

@@ -244,7 +244,7 @@ func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQu
 	if q.Role != queues.RoleDead {
 		return t
 	}
-	t.Read = all.Count
+	t.Read += all.Count // those in a store count as read
 	t.Messages = max(t.Messages-t.Live-outcome.Elsewhere-outcome.Unknown, t.Read)
 	if place.Of == "" {
 		return t

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 )
@@ -124,11 +125,19 @@ func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[s
 		if q.Role == queues.RoleHold && c.Holds.WasBusy(q.Name) { // a person can look again in a moment
 			tally = Tally{Messages: Uncounted}
 		}
+		if q.Role == queues.RoleDead && tally.Read < tally.Messages && hasOtherSource(q, l.Source) {
+			tally.AtMost = true
+		}
 		sum.add(q, tally)
 	}
 	isTopic := depth.Retained || isAbsent(err) // or it is gone
 	c.markUncounted(ctx, &sum, l, isTopic)
 	return sum
+}
+
+// hasOtherSource reports whether the failures of another queue are known to go to q, whatever its name says.
+func hasOtherSource(q queues.FailureQueue, source string) bool {
+	return source != "" && slices.ContainsFunc(q.Sources, func(other string) bool { return !queuename.Overlap(other, source) })
 }
 
 func isAbsent(err error) bool {

@@ -35,10 +35,13 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) Tally {
 		return c.countHold(ctx, HoldCount{Listed: q}).Tally
 	}
 	t := Tally{AtMost: q.Shared || len(q.Sources) > 1}
+	isDoubtful := q.Role != queues.RoleRetry && q.Doubtful()
 	depth, err := c.Driver.Depth(ctx, q.Name)
 	if c.Stored != nil && q.Role != queues.RoleRetry {
 		if stored, taken := c.Stored(ctx, q.Name, err == nil); taken {
 			t.Messages = int(plus(int64(stored), depth.Messages))
+			t.Read = max(stored, 0)
+			t.IsDoubtful = isDoubtful && depth.Messages > 0 // serve leaves live work on the broker, even if it is told to take the queue
 			return t
 		}
 	}
@@ -47,7 +50,7 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) Tally {
 	}
 	t.Messages = depth.Messages + q.TakenBeside(depth) + q.Overdue
 	t.Consumers = depth.Consumers
-	t.IsDoubtful = q.Role != queues.RoleRetry && q.Doubtful()
+	t.IsDoubtful = isDoubtful
 	return t
 }
 

@@ -209,3 +209,35 @@ func TestCount_has_the_retries_that_the_source_delays(t *testing.T) {
 		t.Errorf("%d retrying and %d waiting, want 15 and 0", got.Retrying, got.Waiting)
 	}
 }
+
+func TestCount_says_at_most_of_unread_letters_that_may_be_of_other_queues(t *testing.T) {
+	for name, c := range map[string]struct {
+		sources []string
+		shared  bool
+		want    string
+	}{
+		"only its own route leads there":   {[]string{"orders"}, false, "3"},
+		"no route is known":                {nil, false, "3"},
+		"two routes lead there":            {[]string{"mail", "orders"}, false, "at most 3"},
+		"only the route of another queue":  {[]string{"mail"}, false, "at most 3"},
+		"only its letters name the source": {nil, true, "at most 3"},
+	} {
+		d, counter := newBug()
+		dead := queues.FailureQueue{Name: "orders.dlq", Role: queues.RoleDead, Evidence: queues.EvidenceRoute, Sources: c.sources, Shared: c.shared}
+		got := counter.Count(t.Context(), []queues.Listing{{Source: "orders", Queues: []queues.FailureQueue{dead}}}, nil)[0]
+		if text := got.Failed().FailedText(); text != c.want || d.scans.Load() > 0 {
+			t.Errorf("%s: %s failed after %d reads, want %s", name, text, d.scans.Load(), c.want)
+		}
+	}
+}
+
+func TestCount_leaves_out_live_work_that_a_store_was_told_to_take(t *testing.T) {
+	d, counter := newBug()
+	d.queues["orders.failed"] = messagesAt(1, 9)
+	counter.Stored = func(_ context.Context, queue string, _ bool) (int, bool) { return 0, queue == "orders.failed" }
+	live := queues.FailureQueue{Name: "orders.failed", Role: queues.RoleDead, Evidence: queues.EvidenceName}
+	l := queues.Listing{Source: "orders", Queues: []queues.FailureQueue{placesOfOrders[0].Queues[0], live}}
+	if got := counter.Count(t.Context(), []queues.Listing{l}, nil)[0]; got.Failed().FailedText() != "at least 12" {
+		t.Errorf("%s failed: %+v", got.Failed().FailedText(), got)
+	}
+}

@@ -70,9 +70,14 @@ type untakenQueues struct {
 	Uncounted []string `json:"uncounted,omitempty"`
 }
 
+// MayBeLive reports whether some of the messages may be live work.
+func (u untakenQueues) MayBeLive() bool {
+	return slices.ContainsFunc(u.Queues, func(q untakenQueue) bool { return q.MayBeLive })
+}
+
 // Noun calls the messages failed only if none may be live work.
 func (u untakenQueues) Noun() string {
-	if slices.ContainsFunc(u.Queues, func(q untakenQueue) bool { return q.MayBeLive }) {
+	if u.MayBeLive() {
 		return "message"
 	}
 	return "failed message"

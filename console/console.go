@@ -89,6 +89,7 @@ type Look struct {
 	// Sources are queues that services consume, beside [Broker].Queues. Unlisted says why they or Untaken may be incomplete.
 	Sources  []string
 	Untaken  []Untaken
+	Refused  []string // queues that serve was told to take, and in which it has found live work
 	Unlisted error
 
 	// Unwatched tells people which queues have no state. OnlyWatches is true if the store is meant to take no queue.

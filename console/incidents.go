@@ -49,6 +49,7 @@ func (p *queuePoller) survey(polled []queueStatus) incident.Survey {
 func (l Look) listing() incident.Listing {
 	listing := incident.ListingOf(l.Broker, l.Untaken, l.Unlisted)
 	listing.OnlyWatched = l.OnlyWatches
+	listing.Refused = l.Refused
 	return listing
 }
 

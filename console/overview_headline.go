@@ -63,8 +63,13 @@ func (page *overviewPage) canLead(in placedIncident) bool {
 func (page *overviewPage) headlineOf(in incident.Incident) *headline {
 	h := &headline{Incident: in}
 	title := cmp.Or(headlineTitles[in.Kind], "{queue} needs attention")
-	if in.IsWave() {
+	switch {
+	case in.IsWave() && in.MayBeLive:
+		title = "{queue} may be getting dead letters"
+	case in.IsWave():
 		title = "{queue} gets new dead letters"
+	case in.MayBeLive:
+		title = "{queue} has {messages}, and its name suggests failures"
 	}
 	if in.Count == 0 {
 		title = strings.TrimSuffix(title, ", and {messages} {wait} in it")

@@ -110,7 +110,7 @@ func (q queueStatus) Cause() rowCause {
 		return q.causeOfHold()
 	case len(q.incidents) > 0:
 		in := q.incidents[0]
-		return rowCause{Label: incident.Label(in.Kind), Tone: "warn", Text: incidentText(in), Due: true}
+		return rowCause{Label: in.Label(), Tone: "warn", Text: incidentText(in), Due: true}
 	}
 	return q.causeOfState()
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/operations/advice"
 	"github.com/holdfast-mq/holdfast/internal/rules/filter"
@@ -44,7 +43,6 @@ var templateFuncs = template.FuncMap{
 	"stateName":   func(name any) string { return advice.StateName(fmt.Sprint(name)) },
 	"stageName":   advice.StageName,
 	"words":       func(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") },
-	"kind":        incident.Label,
 	"reason":      reasonLabel,
 	"ordinal":     ordinal,
 	"capital":     func(text any) string { return capitalize(fmt.Sprint(text)) },

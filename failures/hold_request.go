@@ -76,6 +76,8 @@ func (a *holdAnswer) leaveOut(count int64, why string, missed bool) {
 type holdSurvey struct {
 	counts  map[Source]int64  // as a server has last counted, or 0
 	readers map[string]string // a server for each broker
+
+	whyNoReader string // for a broker that has none
 }
 
 // selectsHeld reports whether a filter can select messages that have no number.
@@ -100,7 +102,7 @@ func surveyHolds(ctx context.Context, db database, f Filter) (survey holdSurvey,
 		return survey, err
 	}
 	err = db.read(ctx, "looking for holds", func(t *tx) error {
-		survey = holdSurvey{counts: map[Source]int64{}, readers: loadHoldReaders(t)}
+		survey = holdSurvey{counts: map[Source]int64{}, readers: loadHoldReaders(t), whyNoReader: whyNoHoldReader(t)}
 		s, err := newHeldSearch(t, f)
 		if err != nil {
 			return err
@@ -159,6 +161,15 @@ func loadHoldReaders(t *tx) map[string]string {
 	return readers
 }
 
+// whyNoHoldReader says why no server offers to read the held messages of a broker. A server renews its offer with a write,
+// so the offer also lapses while the database is read-only.
+func whyNoHoldReader(t *tx) string {
+	if !t.HasHeldItems() {
+		return "the store's tables are too old for held messages: run holdfast store migrate"
+	}
+	return "only holdfast serve can read them, and none has offered to: check that it runs, can write to the database, and is up to date"
+}
+
 // findHeld returns an answer for each hold that may have messages of a replay, in the order of the queues.
 func findHeld(ctx context.Context, db database, request holdRequest) (all []holdAnswer, err error) {
 	r := request.Request
@@ -176,7 +187,7 @@ func findHeld(ctx context.Context, db database, request holdRequest) (all []hold
 		case r.edits() || r.Queue != "":
 			a.leaveOut(count, "a plan does not change or redirect them", false)
 		case reader == "":
-			a.leaveOut(count, "no holdfast serve of this release reads that hold, or the store needs holdfast store migrate", count > 0)
+			a.leaveOut(count, survey.whyNoReader, count > 0)
 		default:
 			byReader[reader] = append(byReader[reader], in)
 			continue

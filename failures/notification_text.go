@@ -112,6 +112,7 @@ func (a announcement) subject() incident.Incident {
 		in.Kind = a.Kind
 		in.Text = f.Text
 		in.Advice = f.Advice
+		in.MayBeLive = f.MayBeLive
 		in.Evidence = nil
 	case a.Kind == incident.Growing && in.OfGroup():
 		in.Kind = incident.Growing
@@ -140,7 +141,9 @@ func describeFailed(t *tx, due []announcement) []string {
 		}
 		s, _ := sources()[in.Sources[0]].Judge(nil, t.Now)
 		stored().Count(&s)
-		if saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast; s.Failed != 0 && !saidAlready {
+		saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast
+		mayHaveNone := in.MayBeLive && s.Failed < 0
+		if s.Failed != 0 && !saidAlready && !mayHaveNone {
 			texts[i] = joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
 			for _, letters := range s.Unnamed {
 				texts[i] += ". " + sanitize(letters.String(), maxLine)
@@ -182,7 +185,9 @@ func (nt *notificationTexts) notification(a announcement, named incident.MainErr
 	if a.Told.Over {
 		news = a.of.Ending()
 	}
-	n.Text = strings.ToUpper(incident.Label(a.Kind)) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", named.Title, news))
+	isGuess := in.MayBeLive && named.Title == "" // an error that was read in the queue is more than its name
+	label := incident.Incident{Kind: a.Kind, MayBeLive: isGuess}.Label()
+	n.Text = strings.ToUpper(label) + " " + joinPresent(": ", nt.site, where, joinPresent(" | ", named.Title, news))
 	return n
 }
 

@@ -292,31 +292,52 @@ func queueIncidentTexts(t *tx) (all []string) {
 
 // untakenWarnings says which failed messages of the scope stay on their brokers, as the servers last saw it.
 func untakenWarnings(t *tx) (all []string) {
-	const named = 3
-	var total int64
-	var places []string
+	var failed, mayBeLive untakenSum
 	unlisted := false
 	for _, memo := range queryMemos(t, storememo.Untaken, `ORDER BY name`) {
 		var scan storememo.Scan
 		damage := json.Unmarshal([]byte(memo.Value), &scan)
 		unlisted = unlisted || scan.Incomplete || damage != nil
 		for _, q := range scan.Queues {
-			if t.scope.has(Source{memo.Key, cmp.Or(q.Source, q.Queue)}) {
-				total += q.Messages
-				places = append(places, q.Queue+" on "+memo.Key)
+			switch {
+			case !t.scope.has(Source{memo.Key, cmp.Or(q.Source, q.Queue)}):
+			case q.MayBeLive:
+				mayBeLive.add(memo.Key, q)
+			default:
+				failed.add(memo.Key, q)
 			}
 		}
 	}
-	slices.Sort(places)
-	if len(places) > named {
-		places = append(places[:named], textfmt.Count(len(places)-named, "other queue"))
-	}
-	if total > 0 {
+	if failed.messages > 0 {
 		all = append(all, fmt.Sprintf("this leaves out %s in queues that the store does not take: %s",
-			textfmt.Amount(total, "failed message"), strings.Join(places, ", ")))
+			textfmt.Amount(failed.messages, "failed message"), failed.names()))
+	}
+	if mayBeLive.messages > 0 {
+		all = append(all, fmt.Sprintf("this leaves out %s in queues whose names suggest failures, but which may have live work: %s",
+			textfmt.Amount(mayBeLive.messages, "message"), mayBeLive.names()))
 	}
 	if unlisted {
 		all = append(all, "serve could not list all queues, so the failures of a new service may be missing")
 	}
 	return all
+}
+
+// untakenSum adds up some queues that the store does not take.
+type untakenSum struct {
+	messages int64
+	places   []string
+}
+
+func (u *untakenSum) add(brokerName string, q storememo.Queue) {
+	u.messages += q.Messages
+	u.places = append(u.places, q.Queue+" on "+brokerName)
+}
+
+func (u *untakenSum) names() string {
+	const named = 3
+	places := slices.Sorted(slices.Values(u.places))
+	if len(places) > named {
+		places = append(places[:named], textfmt.Count(len(places)-named, "other queue"))
+	}
+	return strings.Join(places, ", ")
 }

@@ -80,6 +80,17 @@ func (g *drainGuard) drain(ctx context.Context, queue string, most broker.Batch,
 	}
 }
 
+// refused returns the queues in which it has found live work, and that it would refuse again.
+func (g *drainGuard) refused() (names []string) {
+	for key := range g.stopped.Range {
+		if queue, _ := key.(string); !containsQueue(g.served.Unchecked, queue) {
+			names = append(names, queue)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // drainChecked checks again before each batch, because a service may come back at any time.
 func (g *drainGuard) drainChecked(
 	ctx context.Context, q queues.FailureQueue, others *consumerWatch, most broker.Batch, keep func(context.Context, []*broker.Stored) error,

@@ -58,6 +58,9 @@ func TestDrainGuard_leaves_what_was_not_stored(t *testing.T) {
 			if left := len(b.Messages(q.Name)); err == nil || left != 1 {
 				t.Errorf("%s: %d messages are left, %v", why, left, err)
 			}
+			if isRefused := len(g.refused()) > 0; isRefused != evidence.NeedsRecord() {
+				t.Errorf("%s: it has refused %q", why, g.refused())
+			}
 		})
 	}
 }

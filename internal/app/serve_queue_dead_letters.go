@@ -14,6 +14,7 @@ import (
 func (w *queueWatch) addDeadLetters(watched []incident.Queue, stored storedQueues) (incident.Listing, []incident.Queue) {
 	found := w.deadLetters()
 	l := incident.Listing{Broker: w.Name, Complete: found.err == nil, OnlyWatched: w.onlyWatches, Sources: map[string][]string{}}
+	l.Refused = w.Look().Refused
 	byTopic := watchedByTopic(watched)
 	for i, q := range watched {
 		watched[i].HasOtherGroups = hasOtherGroups(q.Queue, byTopic)

@@ -282,6 +282,7 @@ func (b *siteBroker) look() console.Look {
 	look.Unwatched = b.watch.current().gaps
 	look.OnlyWatches = b.watch.onlyWatches
 	look.Untaken = found.untaken
+	look.Refused = b.guard.refused()
 	look.Unlisted = found.err
 	return look
 }

@@ -20,7 +20,7 @@ type untakenRecorder struct {
 func (r *untakenRecorder) record(ctx context.Context, found *foundQueues, interval time.Duration) error {
 	scan := storememo.Scan{Incomplete: found.err != nil && r.broker.HasPatterns()}
 	for _, q := range found.untaken {
-		scan.Queues = append(scan.Queues, storememo.Queue{Queue: q.Queue, Source: q.Source, Messages: q.Messages})
+		scan.Queues = append(scan.Queues, storememo.Queue{Queue: q.Queue, Source: q.Source, Messages: q.Messages, MayBeLive: q.MayBeLive})
 	}
 	value, err := json.Marshal(scan)
 	if err != nil || string(value) == r.saved.Value && time.Until(r.saved.Until) > 2*interval {

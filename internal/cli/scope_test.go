@@ -27,6 +27,15 @@ func TestScope_lists_name_a_queue_that_serve_does_not_take(t *testing.T) {
 	})
 }
 
+func TestScope_lists_do_not_call_messages_failed_because_of_the_name_of_their_queue(t *testing.T) {
+	inBothForms(t, func(t *testing.T, o *storeFixture) {
+		o.storeUsualFailures()
+		scan := `{"queues":[{"queue":"mail.dlq","messages":3},{"queue":"payment.failed","messages":9,"mayBeLive":true}]}`
+		o.must(o.store.Memos.Set(t.Context(), failures.Memo{Kind: storememo.Untaken, Key: "main", Value: scan, Until: time.Now().Add(time.Hour)}))
+		o.runLine("groups", cmdutil.ExitOK, "leaves out 3 failed messages", "leaves out 9 messages in queues whose names suggest failures")
+	})
+}
+
 func TestScope_the_doctor_asks_the_console_if_it_has_no_broker(t *testing.T) {
 	o := newConsoleFixture(t)
 	delete(o.vars, "HOLDFAST_BROKER")

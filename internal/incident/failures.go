@@ -35,6 +35,7 @@ type Failures struct {
 	Count        int64     `json:",omitempty"`
 	Text, Advice string    `json:",omitempty"`
 	AreRetries   bool      `json:",omitempty"` // none has had its last attempt
+	MayBeLive    bool      `json:",omitempty"` // as in [Incident]
 }
 
 // FollowedFailures adds what an incident knows of them.

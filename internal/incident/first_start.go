@@ -24,7 +24,8 @@ const (
 type Leftovers struct {
 	Backlog     int64 // for which no consumer has shown
 	DeadLetters int64
-	Unasked     bool // its broker has not been asked about it yet
+	MayBeLive   int64 // are in a queue of which only the name suggests failures, and not among DeadLetters
+	Unasked     bool  // its broker has not been asked about it yet
 }
 
 func (l Leftovers) describe() string {
@@ -34,6 +35,9 @@ func (l Leftovers) describe() string {
 	}
 	if l.DeadLetters > 0 {
 		parts = append(parts, textfmt.Amount(l.DeadLetters, "dead letter"))
+	}
+	if l.MayBeLive > 0 {
+		parts = append(parts, textfmt.Amount(l.MayBeLive, "message")+" in a queue whose name suggests failures")
 	}
 	return strings.Join(parts, ", and ")
 }
@@ -61,6 +65,7 @@ func (o observer) reportLeftovers(s Survey, verdicts []Verdict) {
 	for _, v := range verdicts {
 		if !onlyWatched[v.Broker] { // their groups are announced, or the queue that the store does not take
 			v.Leftovers.DeadLetters = 0
+			v.Leftovers.MayBeLive = 0
 		}
 		if team := o.teamOf(v.Source); !v.Unwatched && v.Leftovers.describe() != "" {
 			byTeam[team] = append(byTeam[team], v)

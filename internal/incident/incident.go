@@ -61,6 +61,10 @@ type Incident struct {
 	Link    string    `json:"link"`            // relative to the console
 	Muted   bool      `json:"muted,omitempty"`
 
+	// MayBeLive says that its messages are in a queue of which only the name suggests failures, such as
+	// payment.failed. They may just as well be live work.
+	MayBeLive bool `json:"may_be_live,omitempty"`
+
 	// Advice replaces the remedy of the kind. Evidence has the doctor's findings about the same queue.
 	Advice   string   `json:"advice,omitempty"`
 	Evidence []string `json:"evidence,omitempty"`
@@ -112,6 +116,14 @@ var labels = map[string]string{
 
 // Label names a kind for people.
 func Label(kind string) string { return cmp.Or(labels[kind], strings.ReplaceAll(kind, "_", " ")) }
+
+// Label is [Label] for its kind, but does not state a guess as a fact.
+func (in Incident) Label() string {
+	if in.Kind == Untaken && in.MayBeLive {
+		return "possible " + Label(in.Kind)
+	}
+	return Label(in.Kind)
+}
 
 // IsReport is true for the result of a plan, and for what serve has found at its first start. Those are announced, but have no end.
 func (in Incident) IsReport() bool {
@@ -224,7 +236,7 @@ var endings = map[string]string{
 	WebhookFailing: "The webhook takes notifications again, or was removed",
 	CannotWrite:    "Serve can write again, and sends the alarms that are still due",
 	Held:           "No message is held any more. They went back to the queue, or were removed",
-	Untaken:        "The queue is empty, or the store takes it now",
+	Untaken:        "Serve no longer counts this queue, perhaps because it is now set to take or ignore it. Its messages may still be there",
 	Restored:       "The warning of a restore was dismissed, or is a week old. Lost failures have not come back",
 }
 

@@ -74,6 +74,8 @@ type Entry struct {
 	DeadLetterEnding string   `json:",omitempty"`
 	DeadLetterRate   int64    `json:",omitempty"`
 
+	DeadLettersMayBeLive bool `json:",omitempty"` // only the name of DeadLettersIn suggests failures
+
 	// Wave and Hold are the failures of a queue's incident. NamedErrors has a hash of each error that was announced.
 	Wave, Hold  FollowedFailures `json:",omitzero"`
 	NamedErrors []string         `json:",omitempty"`
@@ -147,6 +149,8 @@ func (e *Entry) losses() (all []string) {
 	switch {
 	case e.DeadLetterEnding != "":
 		all = append(all, e.DeadLetterEnding)
+	case e.DeadLettersMayBeLive:
+		all = append(all, "Meanwhile "+e.DeadLettersIn+", whose name suggests failures, got new messages")
 	case e.DeadLettersIn != "":
 		all = append(all, "Meanwhile "+e.DeadLettersIn+" got new dead letters")
 	}

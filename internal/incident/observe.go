@@ -45,6 +45,8 @@ type DeadLetterNews struct {
 	Places []string
 	Rate   int64 // in five minutes
 	Ending string
+
+	MayBeLive bool // as in [Incident]
 }
 
 // Observe raises and clears the incidents of queues. It returns the keys of those that it could judge.

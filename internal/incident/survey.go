@@ -130,6 +130,10 @@ type Listing struct {
 	// Full has those that are at their length limit.
 	Full []string
 
+	// Refused has the queues that serve was told to take, and in which it has then found a message without a record of a
+	// failure. They need not be among Untaken.
+	Refused []string
+
 	// OnlyWatched is true if the store is meant to take none of them.
 	OnlyWatched bool
 }

@@ -297,6 +297,26 @@ func (l *deadLetterHistory) waiting() (n int64) {
 	return n
 }
 
+// waitingIn counts the messages that are still in some places.
+func (l *deadLetterHistory) waitingIn(places []string) (n int64) {
+	for _, place := range places {
+		n += l.Marks[place].Waiting
+	}
+	return n
+}
+
+// guessed returns those of places of which only the name suggests failures, so that they may have live work.
+func (l *deadLetterHistory) guessed(places []string) []string {
+	return slices.DeleteFunc(slices.Clone(places), func(place string) bool { return l.Marks[place] == nil || !l.Marks[place].MayBeLive })
+}
+
+// areAllGuessed reports whether there are places, and each may have live work.
+func (l *deadLetterHistory) areAllGuessed(places []string) bool {
+	return len(places) > 0 && len(l.guessed(places)) == len(places)
+}
+
+func (l *deadLetterHistory) allPlaces() []string { return slices.Sorted(maps.Keys(l.Marks)) }
+
 // fullPlace returns a dead-letter queue that is at its length limit, or "".
 func (l *deadLetterHistory) fullPlace() (first string) {
 	for place, m := range l.Marks {
@@ -309,7 +329,7 @@ func (l *deadLetterHistory) fullPlace() (first string) {
 
 // DeadLetterQueues returns the places on the broker whose counts it follows.
 func (t *Track) DeadLetterQueues() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.DeadLetterHistory.Marks)), func(place string) bool { return place == "" })
+	return slices.DeleteFunc(t.DeadLetterHistory.allPlaces(), func(place string) bool { return place == "" })
 }
 
 // HasListedDeadLetters reports whether DeadLetterQueues has ever been complete.

@@ -219,6 +219,8 @@ func (j *judge) failing() finding {
 func (j *judge) well() finding {
 	s := &j.status
 	switch {
+	case j.Track.KeepsDeadLetters && j.Track.DeadLetterHistory.areAllGuessed(j.Track.DeadLetterQueues()):
+		return finding{state: Idle, reason: "It has " + textfmt.Amount(s.DeadLetters, "message") + ", and its name suggests failures"}
 	case j.Track.KeepsDeadLetters:
 		return finding{state: Idle, reason: "It keeps dead letters, and has " + textfmt.Amount(s.DeadLetters, "message")}
 	case s.DonePerMinute > 0 && s.Acknowledged:

@@ -1,6 +1,7 @@
 package queuestate
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,7 +30,7 @@ func (j *judge) orDeadLetters(f finding) finding {
 	case f.due && !j.isSilenced(f):
 		return f
 	case !isCurrent && (f.kind == "" || j.isSilenced(f)):
-		return finding{state: Unknown, since: l.CountedAt, reason: "It got dead letters, and serve cannot count them now"}
+		return finding{state: Unknown, since: l.CountedAt, reason: l.describeUncounted()}
 	case !isCurrent:
 		return f
 	}
@@ -42,7 +43,7 @@ func (j *judge) wave(f finding) finding {
 	l, s := &j.Track.DeadLetterHistory, &j.status
 	due := j.lasted(l.Wave.Since, waveDelay)
 	if f.kind != incident.Failing || l.Wave.WasPartial || j.isSilenced(f) {
-		return finding{state: Failing, kind: incident.Untaken, since: l.Wave.Since, reason: l.describe(j.now), due: due}
+		return finding{state: Failing, kind: incident.Untaken, since: l.Wave.Since, reason: l.describe(j.now), advice: l.advice(), due: due}
 	}
 	mayBeChance := s.FailedPerMinute < failuresPerSuccess*s.DonePerMinute && !j.lasted(f.since, waveDelay)
 	f.due = due && !mayBeChance
@@ -75,42 +76,96 @@ func (j *judge) waveNews() incident.Failures {
 	if !l.Wave.isOn() || !j.lasted(l.Wave.Since, waveDelay) {
 		return incident.Failures{}
 	}
-	return incident.Failures{Since: l.Wave.Since, Count: l.Wave.Count, Text: l.describe(j.now)}
+	return incident.Failures{Since: l.Wave.Since, Count: l.Wave.Count, Text: l.describe(j.now), Advice: l.advice(), MayBeLive: l.waveMayBeLive()}
+}
+
+// waveMayBeLive reports whether nothing but names suggests that any message of the wave has failed.
+func (l *deadLetterHistory) waveMayBeLive() bool { return l.areAllGuessed(l.Wave.Places) }
+
+// advice is empty for the usual one, which is a replay.
+func (l *deadLetterHistory) advice() string {
+	if !l.waveMayBeLive() {
+		return ""
+	}
+	return "If they have failed, find the cause. If they are live work, list " + joinPlaces(l.Wave.Places) + " under ignore in the file of serve"
+}
+
+// noun is what the messages of the wave are known to be.
+func (l *deadLetterHistory) noun() string {
+	if len(l.guessed(l.Wave.Places)) > 0 {
+		return "message"
+	}
+	return "dead letter"
 }
 
 func (l *deadLetterHistory) describe(now time.Time) string {
 	w := &l.Wave
-	text := fmt.Sprintf("%s in the last %s", textfmt.Amount(w.Count, "new dead letter"), formatWait(max(now.Sub(w.Since), time.Minute)))
-	if l.fullPlace() != "" {
-		return text + ". " + l.describeFull()
+	text := fmt.Sprintf("%s in the last %s", textfmt.Amount(w.Count, "new "+l.noun()), formatWait(max(now.Sub(w.Since), time.Minute)))
+	places := l.placesWithMessages()
+	switch waiting := l.waitingIn(places); {
+	case l.fullPlace() != "":
+		text += ". " + l.describeFull()
+	case waiting == w.Count:
+		text += where(", in ", w.Places)
+	case waiting > w.Count:
+		text += ". With older ones, there are now " + textfmt.Number(waiting) + where(" in ", places)
+	default:
+		text += ". " + l.describeWaiting()
 	}
-	if waiting := l.waiting(); waiting != w.Count {
-		return text + ". " + l.describeWaiting("")
+	for _, place := range l.guessed(w.Places) {
+		text += ". The name " + place + " suggests failures, but that queue may have live work"
 	}
-	return text + l.where(", in ")
+	return text
+}
+
+func (l *deadLetterHistory) describeUncounted() string {
+	if l.waveMayBeLive() {
+		return "New messages came to " + joinPlaces(l.Wave.Places) + ", and serve cannot count them now"
+	}
+	return "It got dead letters, and serve cannot count them now"
 }
 
 func (l *deadLetterHistory) describeFull() string {
-	return "The dead-letter queue " + l.fullPlace() + " is full, so the broker may drop dead letters, and serve cannot count new ones"
+	place := l.fullPlace()
+	if l.Marks[place].MayBeLive {
+		return "The queue " + place + ", whose name suggests failures, is full, so the broker may drop messages, and serve cannot count new ones"
+	}
+	return "The dead-letter queue " + place + " is full, so the broker may drop dead letters, and serve cannot count new ones"
 }
 
-// where names the dead-letter queues of the wave.
-func (l *deadLetterHistory) where(preposition string) string {
-	places := slices.DeleteFunc(slices.Clone(l.Wave.Places), func(place string) bool { return place == "" })
+// placesWithMessages leaves out a queue that may have live work, unless it is part of the wave.
+func (l *deadLetterHistory) placesWithMessages() []string {
+	return slices.DeleteFunc(l.allPlaces(), func(place string) bool {
+		m := l.Marks[place]
+		return m.Waiting == 0 || m.MayBeLive && !slices.Contains(l.Wave.Places, place)
+	})
+}
+
+// where is empty if there are no places.
+func where(preposition string, places []string) string {
 	if len(places) == 0 {
 		return ""
 	}
-	return preposition + strings.Join(places, " and ")
+	return preposition + joinPlaces(places)
 }
 
-func (l *deadLetterHistory) describeWaiting(still string) string {
-	switch n := l.waiting(); n {
+func joinPlaces(places []string) string {
+	var names []string
+	for _, place := range places {
+		names = append(names, cmp.Or(place, "the failure store"))
+	}
+	return strings.Join(names, " and ")
+}
+
+func (l *deadLetterHistory) describeWaiting() string {
+	places := l.placesWithMessages()
+	switch n := l.waitingIn(places); n {
 	case 0:
-		return "None waits" + l.where(" in ") + " any more"
+		return "None waits" + where(" in ", l.Wave.Places) + " any more"
 	case 1:
-		return "1 " + still + "waits" + l.where(" in ")
+		return "1 still waits" + where(" in ", places)
 	default:
-		return textfmt.Number(n) + " " + still + "wait" + l.where(" in ")
+		return textfmt.Number(n) + " still wait" + where(" in ", places)
 	}
 }
 
@@ -119,11 +174,11 @@ func (l *deadLetterHistory) ending() string {
 	if l.LastAt.IsZero() {
 		return ""
 	}
-	text := "No new dead letters come"
+	text := "No new " + l.noun() + "s come"
 	if l.CountedAt.Sub(l.LastAt) < waveWindow {
-		text = "Dead letters only trickle in"
+		text = "New " + l.noun() + "s only trickle in"
 	}
-	text += ". " + l.describeWaiting("still ")
+	text += ". " + l.describeWaiting()
 	if l.Usual > 0 {
 		text += fmt.Sprintf(". Up to %d in five minutes are usual here, and will not alarm", l.Usual)
 	}

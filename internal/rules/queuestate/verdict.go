@@ -62,6 +62,7 @@ func (j *judge) verdict(f finding) incident.Verdict {
 	}
 	if s.NewDeadLetters {
 		in.Count = t.DeadLetterHistory.Wave.Count
+		in.MayBeLive = t.DeadLetterHistory.waveMayBeLive()
 	}
 	if f.state == Paused && len(s.Warnings) > 0 {
 		in.Text += ". Note that " + strings.Join(s.Warnings, ", and ")
@@ -78,8 +79,12 @@ func (j *judge) verdict(f finding) incident.Verdict {
 		Refused: !j.fresh && t.Trouble == incident.Refused && s.Watched, EverAnswered: !t.AnsweredAt.IsZero(),
 		Began: f.since, Dismissal: j.dismissal(f), Unwatched: !s.Watched, Wave: j.waveNews(), Hold: j.holdNews(),
 		Busy:        j.now.Sub(t.MovedAfter) < 2*maxGap || s.DonePerMinute > 0 || s.FailedPerMinute > 0,
-		DeadLetters: incident.DeadLetterNews{LastAt: t.DeadLetterHistory.LastAt, Places: t.DeadLetterHistory.Wave.Places, Rate: t.DeadLetterHistory.Wave.rate(j.now), Ending: t.DeadLetterHistory.ending()},
+		DeadLetters: t.DeadLetterHistory.news(j.now),
 	}
+}
+
+func (l *deadLetterHistory) news(now time.Time) incident.DeadLetterNews {
+	return incident.DeadLetterNews{LastAt: l.LastAt, Places: l.Wave.Places, Rate: l.Wave.rate(now), Ending: l.ending(), MayBeLive: l.waveMayBeLive()}
 }
 
 // learnt is for the end of the alarm whose wait has raised the limit.
@@ -97,8 +102,9 @@ func (j *judge) leftovers(f finding) incident.Leftovers {
 	if t.NeverConsumed && f.kind != incident.Held {
 		left.Backlog = max(j.status.Backlog, 0)
 	}
-	if !t.DeadLetterHistory.Wave.isOn() { // or its alarm says how many wait
-		left.DeadLetters = t.DeadLetterHistory.waiting()
+	if l := &t.DeadLetterHistory; !l.Wave.isOn() { // or its alarm says how many wait
+		left.MayBeLive = l.waitingIn(l.guessed(l.allPlaces()))
+		left.DeadLetters = l.waiting() - left.MayBeLive
 	}
 	return left
 }

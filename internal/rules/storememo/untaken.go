@@ -17,4 +17,7 @@ type Queue struct {
 	Queue    string
 	Source   string
 	Messages int64
+
+	// MayBeLive says that only its name suggests failures.
+	MayBeLive bool `json:",omitempty"`
 }

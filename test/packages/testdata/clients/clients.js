@@ -1,5 +1,6 @@
 // Opens each client that the manual names. transaction runs a function, and bill runs the client's sample.
 /* eslint-disable no-unused-vars -- the samples use them */
+/* global transaction -- the samples define it */
 const { addToOutbox, once } = require("holdfast-mq");
 
 const url = new URL(process.env.DATABASE_URL);

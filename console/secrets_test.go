@@ -226,6 +226,10 @@ func TestSecrets_from_before_their_rule_are_hidden_before_they_are_indexed_again
 	s.must(s.store.SetPolicy(t.Context(), failures.Policy{SensitiveKeys: []string{"queue:orders"}}, tester))
 	pages := []string{"messages/1", "api/v1/messages/1", "failures/" + before.Group, "api/v1/failures/" + before.Group}
 	s.checkPages(pages...)
+	// Commands know a secret by this error, and then suggest no replay.
+	if m, err := s.store.Messages.Get(t.Context(), 1); err != nil || m.Error != sensitive.HiddenError {
+		t.Errorf("its error is %q: %v", m.Error, err)
+	}
 	s.must(s.store.CatchUp(t.Context()))
 	s.checkPages(pages...)
 }

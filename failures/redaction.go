@@ -209,7 +209,7 @@ func (s *messageSearch) summaries(t *tx, seqs []int64) []Summary {
 	lines := map[int64]string{}
 	for m := range eachMessage(t, seqs) {
 		if shown := masked.Of(rules, m.Stored); !shown.Empty() {
-			lines[m.seq] = sanitize(shown.Line(triage.Failure(m.Stored)), maxLine)
+			lines[m.seq] = sanitize(shown.Line(failureToGroup(m.Stored)), maxLine)
 		}
 	}
 	for i := range all {

@@ -197,6 +197,7 @@ func (k *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out fai
 	out.MissingHint = b.deadLettersHint
 	out.ID = string(BrokerIDOf(b.Config.URL))
 	b.useFullNames(ctx, opened)
+	k.resolveAddresses(ctx, b, opened)
 	out.Queues, all = b.queuesToDrain(opened)
 	b.finder = &queueFinder{served: b, driver: opened, named: out.Queues}
 	out.Inboxes, err = k.openInboxes(ctx, b, opened)

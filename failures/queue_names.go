@@ -233,12 +233,11 @@ func resolvedNamesByPlace(t *tx, names []string) map[int64][]string {
 // namesExactly reports whether a condition has the name of one queue, and no pattern.
 func namesExactly(c *filter.Node) bool { return c.Is("queue", "place") && !c.Wild() && c.Value != "" }
 
-// matchesSource tests queue: for the messages of one queue. The store does not know which topics Kafka's */GROUP reads,
-// so a change spares each such queue that a negated topic may be a part of.
+// matchesSource tests queue: for the messages of one queue.
 func (s *messageSearch) matchesSource(c *filter.Node, in Source) bool {
 	onlyReads := s.topicGroups != nil
-	maySpareList := c.Negated && !onlyReads && s.names[in.Broker].HasLists && c.MayBePartOf(in.Queue)
-	return maySpareList || c.MatchesSource(s.names, in.Broker, in.Queue) || slices.Contains(s.topicGroups[c.Value], in)
+	isSparedList := !onlyReads && s.names[in.Broker].HasLists && c.SparesList(in.Queue)
+	return isSparedList || c.MatchesSource(s.names, in.Broker, in.Queue) || slices.Contains(s.topicGroups[c.Value], in)
 }
 
 // selectedNames returns the exact names that f asks for, also under two negations.

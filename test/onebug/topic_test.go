@@ -125,6 +125,21 @@ func (c *topicCell) bugStory() {
 	if left := c.numbers("parked")[c.Source]; left != c.failed() {
 		c.Errorf("a discard of the topic has taken a group's messages, and left %+v:\n%s", left, out)
 	}
+	c.checkFilters()
+}
+
+// checkFilters wants a topic in a filter to stand for its groups in a list and under a negation, but in no other change.
+func (c *topicCell) checkFilters() {
+	named := "queue:" + c.topic
+	for _, verb := range []string{"parked", "peek"} {
+		c.wantText(c.holdfast(verb, c.Source, "--filter", named, "--limit=0"), errBug.Error())
+	}
+	for _, filter := range []string{named, "NOT " + named} {
+		out, _ := c.try("discard", c.Source, "--filter", filter, "--why", "test", "--yes")
+		if left := c.numbers("parked")[c.Source]; left != c.failed() {
+			c.Errorf("a discard of %s has taken a group's messages, and left %+v:\n%s", filter, left, out)
+		}
+	}
 }
 
 // healthyStory has records that nobody has read yet, and no failure queue that a name leads to.

@@ -89,6 +89,7 @@ func NewParked(r *cmdutil.Runtime) *cobra.Command {
 		postponedOf: map[string]int{}, needsFrom: map[string]bool{}, messageIDs: map[string]int{},
 	}
 	l.location.Purpose.ReadsAll = true
+	l.selector.OnlyReads = true
 	l.location.Purpose.AsksForDiscovered = true
 	cmd := &cobra.Command{
 		Use:   "parked [Q…]",

@@ -184,7 +184,7 @@ func concerns(ctx context.Context, d *storesession.Session, root *filter.Node, n
 	allowed := root.Eval(func(c *filter.Node) filter.Result {
 		switch {
 		case c.Is("queue"):
-			return filter.If(c.MatchesSource(names, s.Broker, s.Queue))
+			return filter.If(c.MatchesSource(names, s.Broker, s.Queue) || c.SparesList(s.Queue))
 		case c.Is("broker"):
 			return filter.If(c.Matches(s.Broker))
 		}

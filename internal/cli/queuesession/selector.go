@@ -298,6 +298,7 @@ func (f *Selector) runOnStore(ctx context.Context, d *storesession.Session, numb
 	d.Notef("this works on the failure store; for messages that are still in a queue, give --no-store")
 	d.WarnIfIncomplete()
 	warnOfMissingNumbers(ctx, d, selected, numbers)
+	noteSparedLists(d, selected)
 	return do(ctx, d, selected)
 }
 
@@ -349,6 +350,21 @@ func warnOfMissingNumbers(ctx context.Context, d *storesession.Session, selected
 	for _, n := range numbers {
 		if err == nil && !slices.Contains(found, n) {
 			d.Warnf("message %d is left out, because a plan has dealt with it, or it does not match: %s", n, d.Command(fmt.Sprint("show ", n), ""))
+		}
+	}
+}
+
+// noteSparedLists explains why a filter with a negated topic takes less than a list shows.
+func noteSparedLists(d *storesession.Session, selected failures.Filter) {
+	root, err := filter.Parse(string(selected), time.Now())
+	if err != nil { // the command reports it
+		return
+	}
+	var lists []string
+	for _, b := range d.Snapshot.Backlogs {
+		if root.Contains(func(c *filter.Node) bool { return c.SparesList(b.Queue) }) && !slices.Contains(lists, b.Queue) {
+			lists = append(lists, b.Queue)
+			d.Notef("the negated queue: also stands for %s, whose list of topics may include that one", render.Printable(b.Queue))
 		}
 	}
 }

@@ -90,6 +90,8 @@ func (o overview) show(ctx context.Context, limit int) error {
 		o.PrintTitle(o.countText(l) + ".")
 	default:
 		err = listMessages(ctx, o.Session, o.filter, storesession.PageFlags{Paging: failures.Paging{Size: render.ShortList}}) // it says which kind of empty
+		printed := listDoubts(o.Session, o.filter)
+		l.Unstored.Notes = slices.DeleteFunc(l.Unstored.Notes, func(note string) bool { return slices.Contains(printed, note) })
 	}
 	l.PrintNotes(o.Session)
 	plancmd.PrintOpenPlans(o.Session)

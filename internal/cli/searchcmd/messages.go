@@ -113,7 +113,8 @@ func listMessages(ctx context.Context, d *storesession.Session, f failures.Filte
 	case d.JSON():
 	case len(found.Items) == 0 && beyond.found():
 	case total == failures.Count{} && found.Next == 0 && len(doubts) > 0:
-		d.Printf("No stored message that matches has this name of a queue, but %s.", strings.Join(doubts, "; "))
+		d.Printf("No message matches under this name, but it may be a part of another queue.")
+		noteAll(d, doubts)
 	case total == failures.Count{} && found.Next == 0:
 		err = explainEmpty(ctx, d, f, scope)
 	default:

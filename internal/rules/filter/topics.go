@@ -48,3 +48,7 @@ func (n *Node) ListDoubt(queue string) string {
 	}
 	return ""
 }
+
+// SparesList reports whether a change in the store leaves out Kafka's queue */GROUP for this condition. The store does
+// not know which topics the group reads, so a negated topic may be one of them.
+func (n *Node) SparesList(queue string) bool { return n.Negated && n.MayBePartOf(queue) }

@@ -32,16 +32,20 @@ func TestPlanWithHeldMessagesOnPostgresIsFinished(t *testing.T) {
 	})
 }
 
-// holdAfterOnlyAttempt lets n messages fail in a consumer that makes no retries. Only the header x-holdfast-exhausted
-// tells such a held message from one that its handler has postponed.
+// startHolding starts a consumer that fails each message, makes no retries, and holds it. Only the header
+// x-holdfast-exhausted tells such a held message from one that its handler has postponed.
+func (s *deployment) startHolding() *holdfast.Consumer {
+	return s.startConsumer(holdfast.ConsumerConfig{
+		Policy:  holdfast.Policy{Ladder: []time.Duration{}, HoldExhausted: true, Hold: time.Hour},
+		Handler: func(context.Context, *holdfast.Message) error { return errors.New("there is no exchange rate") },
+	})
+}
+
 func (s *deployment) holdAfterOnlyAttempt(name string, n int) {
 	for i := range n {
 		s.publish(fmt.Sprint(name, i))
 	}
-	consumer := s.startConsumer(holdfast.ConsumerConfig{
-		Policy:  holdfast.Policy{Ladder: []time.Duration{}, HoldExhausted: true, Hold: time.Hour},
-		Handler: func(context.Context, *holdfast.Message) error { return errors.New("there is no exchange rate") },
-	})
+	consumer := s.startHolding()
 	testenv.Eventually(s.t, waitTimeout, "the messages are held", func() bool { return consumer.Books().Held == int64(n) })
 	must(s.t, consumer.Stop(s.t.Context()))
 }
@@ -66,8 +70,8 @@ func (s *deployment) expectHeldPlan() {
 	}
 }
 
-// finishHeldPlan reads the queue with the broker's own client. A Holdfast consumer would return the held messages by
-// itself, because their hold has ended since the recording.
+// finishHeldPlan wants each message handled once. JetStream ends a hold by itself, so in a recording that is over an hour
+// old, the plan finds its held messages gone. It must then account for them, and send no copy.
 func (s *deployment) finishHeldPlan() {
 	t := s.t
 	s.keepStorage()
@@ -75,7 +79,7 @@ func (s *deployment) finishHeldPlan() {
 	s.expectHeldPlan()
 	defer s.serve(current)()
 	s.run(0, "plan start 1")
-	testenv.Eventually(t, waitTimeout, "the plan has sent its held messages", func() bool {
+	testenv.Eventually(t, waitTimeout, "the plan has come to its held messages", func() bool {
 		plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
 		must(t, err)
 		return plan.Held.ToGo == 0
@@ -83,10 +87,15 @@ func (s *deployment) finishHeldPlan() {
 
 	handled := make(chan string, 100)
 	consumer := s.startConsumer(holdfast.ConsumerConfig{Handler: func(_ context.Context, m *holdfast.Message) error {
-		handled <- fmt.Sprintf("%s: lap %d", m.Body, m.Lap)
+		handled <- string(m.Body)
 		return nil
 	}})
-	s.run(0, "plan show 1 --watch", fmt.Sprint("done ", 1+recordedHeld))
+	s.run(0, "plan show 1 --watch", "finished")
+	testenv.Eventually(t, waitTimeout, "each message is handled", func() bool { return len(handled) >= 1+recordedHeld })
+	plan, err := failures.New(s.tables).Plans.Get(t.Context(), 1)
+	if err != nil || plan.Fates[failures.Done]+plan.Held.Gone != 1+recordedHeld {
+		t.Errorf("the plan does not account for each message: %+v, %v", plan, err)
+	}
 	must(t, consumer.Stop(t.Context()))
 	close(handled)
 	var got []string
@@ -94,7 +103,7 @@ func (s *deployment) finishHeldPlan() {
 		got = append(got, call)
 	}
 	slices.Sort(got)
-	if want := []string{"held0: lap 0", "held1: lap 0", "stored: lap 0"}; !slices.Equal(got, want) {
+	if want := []string{"held0", "held1", "stored"}; !slices.Equal(got, want) {
 		t.Errorf("the consumer got %q, want %q", got, want)
 	}
 }

@@ -72,10 +72,12 @@ func TestAlarmAboutAHoldGoesOn(t *testing.T) {
 		s.makeWatchingRecent()
 		recorded := s.expectHoldAndLearntWait(recordedHeld)
 
-		s.publish("backlog")
+		// The recorded holds have ended since, so the service must still fail for the incident to go on.
+		s.publish("later")
+		s.startHolding()
 		defer s.watch()()
-		s.awaitQueue("serve has counted again", func(q queuestate.Detail) bool { return q.Backlog == 1 })
-		if now := s.expectHoldAndLearntWait(recordedHeld); !now.Since.Equal(recorded.Since) {
+		s.awaitQueue("serve has counted again", func(q queuestate.Detail) bool { return q.Held == recordedHeld+1 })
+		if now := s.expectHoldAndLearntWait(recordedHeld + 1); !now.Since.Equal(recorded.Since) {
 			t.Errorf("the incident %+v has become %+v", recorded, now)
 		}
 	})

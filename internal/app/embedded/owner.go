@@ -66,8 +66,11 @@ func (p ownerProcess) refusesConnections() bool {
 	if err != nil {
 		return !os.IsTimeout(err)
 	}
-	_ = conn.Close() // nothing was sent
-	return false
+	defer func() { _ = conn.Close() }() // nothing was sent
+	// A killed process can lose its connections before its listener. That then closes this one in place of the server's greeting.
+	_ = conn.SetReadDeadline(time.Now().Add(time.Second)) // it only fails on a closed connection, as the read then does
+	_, err = conn.Read(make([]byte, 1))
+	return err != nil && !os.IsTimeout(err)
 }
 
 func (p ownerProcess) silenceError() error {

@@ -104,7 +104,9 @@ func TestArchive_is_not_taken_for_a_queue_that_gets_other_letters(t *testing.T) 
 		s.bind("shop", s.source, "paid")
 		s.publish("shop", "paid", nil)
 		s.rejectInto("graveyard")
-		s.says([]string{"queue", "orders"}, " 6 failed")
+		// Only a read shows that the messages in graveyard are dead letters, and queue reads none. An archive would give exactly 3.
+		s.says([]string{"queue", "orders"}, "orders: at least 3 failed")
+		s.says([]string{"parked", "orders"}, "orders: 6 failed")
 		if copied := s.copiedQueues(); !slices.Contains(copied, "graveyard") {
 			s.Errorf("a console has read only %v", copied)
 		}

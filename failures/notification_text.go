@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
+	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
 // allowHint names a button of the console.
@@ -141,16 +142,23 @@ func describeFailed(t *tx, due []announcement) []string {
 		}
 		s, _ := sources()[in.Sources[0]].Judge(nil, t.Now)
 		stored().Count(&s)
-		saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast
-		mayHaveNone := in.MayBeLive && s.Failed < 0
-		if s.Failed != 0 && !saidAlready && !mayHaveNone {
-			texts[i] = joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
-			for _, letters := range s.Unnamed {
-				texts[i] += ". " + sanitize(letters.String(), maxLine)
-			}
-		}
+		texts[i] = failedSentences(in, &s)
 	}
 	return texts
+}
+
+// failedSentences returns "" if the queue's number would add nothing to the text of the incident.
+func failedSentences(in incident.Incident, s *queuestate.Status) string {
+	saidAlready := in.OfGroup() && s.Failed == in.Count && !s.FailedAtLeast
+	mayHaveNone := in.MayBeLive && s.Failed < 0
+	if s.Failed == 0 || saidAlready || mayHaveNone {
+		return ""
+	}
+	text := joinPresent(". ", "The queue has "+s.FailedMessages(), s.WhyUncounted())
+	for _, letters := range s.Unnamed {
+		text += ". " + sanitize(letters.String(), maxLine)
+	}
+	return text
 }
 
 // titleGroup returns the group whose error leads the text, or "". The report of a plan has one if the plan has only one.

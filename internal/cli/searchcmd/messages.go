@@ -109,13 +109,14 @@ func listMessages(ctx context.Context, d *storesession.Session, f failures.Filte
 		SearchedTo: found.SearchedTo, LongBodies: found.LongBodies, Unreadable: found.UnreadableBodies, Unchecked: found.Unchecked, Scope: scope,
 		Returning: beyond.matches,
 	})
+	hasNoMatch := total == failures.Count{} && found.Next == 0
 	switch {
 	case d.JSON():
 	case len(found.Items) == 0 && beyond.found():
-	case total == failures.Count{} && found.Next == 0 && len(doubts) > 0:
+	case hasNoMatch && len(doubts) > 0:
 		d.Printf("No message matches under this name, but it may be a part of another queue.")
 		noteAll(d, doubts)
-	case total == failures.Count{} && found.Next == 0:
+	case hasNoMatch:
 		err = explainEmpty(ctx, d, f, scope)
 	default:
 		adviseMessages(d, found.Items, total, seen)

@@ -184,7 +184,7 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 	if busy {
 		warnings = append(warnings, "some messages may still be held: "+moves.HoldWasChanging)
 	}
-	gate, err := checkResume(rc, b, name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
+	checker, err := checkResume(rc, b, name, depth, func(r queues.Risk) { warnings = append(warnings, r.Text()) })
 	if err != nil {
 		return actionResult{}, err
 	}
@@ -194,7 +194,7 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 	}
 	defer rc.poller.invalidate()
 	defer rc.heldCounts.forget()
-	outcome, err := gate.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
+	outcome, err := checker.Resume(rc.ctx, driver, place, name, triage.Bounds{Window: triage.WindowOf(depth)})
 	if err != nil || hasLeftSome(outcome) {
 		return actionResult{}, resumeError(fmt.Sprintf("resumed %d of %d messages; the others return when their hold ends", outcome.Moved, depth.Messages), name, err)
 	}
@@ -203,17 +203,17 @@ func resumeOn(rc *requestContext, b Broker, name string) (actionResult, error) {
 
 func hasLeftSome(o triage.Outcome) bool { return o.Failed+o.Refused+o.Gone > 0 || o.Incomplete != "" }
 
-// checkResume returns the gate for a resume, or its refusal. The button is a yes, which overrides no refusal.
-func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Gate, error) {
+// checkResume returns the checker for a resume, or its refusal. The button is a yes, which overrides no refusal.
+func checkResume(rc *requestContext, b Broker, queue string, held broker.Depth, warn func(queues.Risk)) (*moves.Checker, error) {
 	accepted, err := queues.ParseCodes(rc.params.form["accept_risk"])
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "%v", err)
 	}
-	gate := moves.New(moves.Config{Move: queues.Move{Kind: queues.Resume, Ours: true, Accepted: accepted}, Driver: b.Driver, Rules: b.Rules, Yes: true, Warn: warn})
-	if err := gate.Expect(rc.ctx, queue, held.Messages); err != nil {
+	checker := moves.New(moves.Config{Move: queues.Move{Kind: queues.Resume, Ours: true, Accepted: accepted}, Driver: b.Driver, Rules: b.Rules, Yes: true, Warn: warn})
+	if err := checker.Expect(rc.ctx, queue, held.Messages); err != nil {
 		return nil, resumeError("nothing was resumed", queue, err)
 	}
-	return gate, nil
+	return checker, nil
 }
 
 func resumeError(result, queue string, err error) error {

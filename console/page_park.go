@@ -114,9 +114,9 @@ func (rc *requestContext) newParker(in incident.Source) (p parking.Parker, err e
 		return p, err
 	}
 	secrets, err := sensitive.Parse(status.Policy.SensitiveKeys)
-	p.Gate = moves.New(moves.Config{Move: queues.Move{Accepted: accepted}, Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules, Secrets: secrets})
+	p.Checker = moves.New(moves.Config{Move: queues.Move{Accepted: accepted}, Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules, Secrets: secrets})
 	p.Show = func(m *broker.Stored) *broker.Stored {
-		if moves.IsSecret(p.Gate.Secrets, m) {
+		if moves.IsSecret(p.Checker.Secrets, m) {
 			return masked.Entirely(m).Stored()
 		}
 		return withoutHidden(&status, m).Stored()
@@ -149,7 +149,7 @@ func (page *queuePage) addSuspects(rc *requestContext) {
 	if age := time.Since(look.at); age > retryingLifetime || look.IsEmpty() && age > emptyLifetime {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(rc.ctx), pollTimeout)
 		defer cancel()
-		parker := parking.Parker{Gate: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
+		parker := parking.Parker{Checker: moves.New(moves.Config{Driver: rc.Brokers[i].Driver, Rules: rc.Brokers[i].Rules})}
 		look = suspectsLook{parker.Look(ctx, page.Queue, 0), time.Now()}
 		rc.suspects.Store(page.Source, look)
 	}

@@ -147,7 +147,7 @@ func (r *holdRead) flush(ctx context.Context) {
 	var c heldChooser
 	err := r.db.write(ctx, "grouping held messages", func(t *tx) (err error) {
 		secrets := secretnames.Widen(ctx, secretRule(t), r.driver)
-		c = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), gate: moves.New(moves.Config{Secrets: secrets})}
+		c = heldChooser{holdRead: r, rules: loadPolicy(t).Hide.rules(), checker: moves.New(moves.Config{Secrets: secrets})}
 		if c.search, err = newHeldSearch(t, r.request.Filter); err != nil {
 			return err
 		}
@@ -166,10 +166,10 @@ func (r *holdRead) flush(ctx context.Context) {
 // heldChooser has what the store says about one batch.
 type heldChooser struct {
 	*holdRead
-	search heldSearch
-	rules  redact.Rules
-	gate   *moves.Gate
-	groups []*groupRecord // one for each message
+	search  heldSearch
+	rules   redact.Rules
+	checker *moves.Checker
+	groups  []*groupRecord // one for each message
 }
 
 func (c heldChooser) choose(parsed []*parsedMessage) error {
@@ -189,7 +189,7 @@ func (c heldChooser) choose(parsed []*parsedMessage) error {
 			c.leftOut["the filter could not check them"]++
 		case !contents.HasFailed(m.Stored):
 			c.leftOut[postponedByHandler]++
-		case !c.gate.TakesHeld(m.Stored):
+		case !c.checker.TakesHeld(m.Stored):
 			c.leftOut["they match sensitive_keys, or belong to another namespace"]++
 		case refusal != "":
 			countText(&c.answer.Refused, sanitize(refusal, maxLine))

@@ -125,24 +125,24 @@ func (e *mirrorSender) send(ctx context.Context, bp *batchPublisher, batch *rese
 	for _, q := range e.mirror.allQueues() {
 		if s := scans[q.queueID]; s != nil && err == nil && !bp.halted.Load() {
 			s.queue = q
-			s.gate = bp.gate(q.brokerName)
+			s.checker = bp.checker(q.brokerName)
 			err = s.run(ctx, q)
 		}
 		if bp.Kind == Replay && bp.Places[q.queueID] {
 			q.update(func(s *mirrorState) { s.watchUntil = time.Now().Add(3 * outcomeTimeout) }) // the longest step of a trial
 		}
 	}
-	for name, gate := range bp.gates {
+	for name, checker := range bp.checkers {
 		for queue := range bp.CopiesIn {
-			gate.Selected(queue, false)
+			checker.Selected(queue, false)
 		}
-		e.removeCopies(ctx, name, gate)
+		e.removeCopies(ctx, name, checker)
 	}
 }
 
 // removeCopies keeps the next mirror, which knows nothing of this plan, from sending the same originals again.
-func (e *mirrorSender) removeCopies(ctx context.Context, brokerName string, gate *moves.Gate) {
-	if !gate.MayRemoveCopies() {
+func (e *mirrorSender) removeCopies(ctx context.Context, brokerName string, checker *moves.Checker) {
+	if !checker.MayRemoveCopies() {
 		return
 	}
 	all := e.mirror.allQueues()
@@ -150,7 +150,7 @@ func (e *mirrorSender) removeCopies(ctx context.Context, brokerName string, gate
 		q.scanMu.Lock()
 		defer q.scanMu.Unlock()
 	}
-	removed, err := gate.RemoveCopies(ctx)
+	removed, err := checker.RemoveCopies(ctx)
 	if err != nil {
 		e.mirror.server.tasks.Logger.Warn("a replay has left copies behind", "error", err)
 	}
@@ -166,7 +166,7 @@ type planScan struct {
 	sender  *mirrorSender
 	queue   *mirroredQueue
 	plan    *batchPublisher
-	gate    *moves.Gate
+	checker *moves.Checker
 	batch   *reservedBatch
 	wanted  map[string][]int // indexes into the batch, by digest
 	stopped bool
@@ -197,7 +197,7 @@ func (s *planScan) run(ctx context.Context, q *mirroredQueue) error {
 	if removed == s.expected {
 		s.setOutcomes(s.picked, nil)
 	} else { // the driver does not say which
-		s.gate.ForgetSent()
+		s.checker.ForgetSent()
 		s.setOutcomes(s.picked, errorf(broker.ErrUnknown, "%d of %d have left %s; refresh to see which are left: %v", removed, s.expected, q.queue, err))
 	}
 	switch {
@@ -234,7 +234,7 @@ func (s *planScan) pick(ctx context.Context, m *broker.Stored) (broker.Action, e
 	it := s.batch.items[indexes[0]]
 	a, out, err := s.plan.checkedAction(ctx, s.queue.brokerName, storedMessage{Stored: s.editable(m), seq: it.seq, original: s.sender.originals[it.seq]}, m)
 	if err == nil && s.plan.Kind == Replay && sanitize(a.Target.Queue, maxLine) != s.plan.Targets[it.target].Queue {
-		s.gate.Failed(m)
+		s.checker.Failed(m)
 		err = refusal("it would now go to another queue than in the preview")
 	}
 	if _, refused := errors.AsType[refusal](err); refused {
@@ -277,7 +277,7 @@ func (s *planScan) prepareCopy(ctx context.Context, it planItem, m, out *broker.
 }
 
 func (s *planScan) recordFailure(m *broker.Stored, err error) {
-	s.gate.Failed(m)
+	s.checker.Failed(m)
 	digest := identify(m).digest
 	s.mu.Lock()
 	defer s.mu.Unlock()

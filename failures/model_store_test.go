@@ -290,7 +290,7 @@ func (consumedQueues) Depth(context.Context, string) (broker.Depth, error) {
 func (d *storeState) send(c *planExecutor, of *reservedBatch, n int, p publishOutcome) error {
 	publisher := &recordingCourier{answer: p.answer}
 	s := batchPublisher{sender: storeSender{}, actionBuilder: c.publisher.actionBuilder, db: d.database(), couriers: map[string]broker.Courier{"": publisher}}
-	s.gates = map[string]*moves.Gate{"": moves.New(moves.Config{Move: s.move(), Driver: consumedQueues{}})}
+	s.checkers = map[string]*moves.Checker{"": moves.New(moves.Config{Move: s.move(), Driver: consumedQueues{}})}
 	s.send(context.Background(), &reservedBatch{items: of.items[n : n+1], outcomes: of.outcomes[n : n+1], done: make(chan struct{})})
 	if publisher.stamp == nil {
 		return fmt.Errorf("the sender has made no copy: %w", of.outcomes[n])

@@ -57,7 +57,7 @@ func (ps Plans) DryRun(ctx context.Context, r Request, brokers ...DryRunBroker) 
 	pb.ID = -1 // no message names it as its plan
 	d := &dryRun{builder: pb, storedBytes: map[int]int64{}, missing: map[int]bool{}}
 	d.publisher = &batchPublisher{
-		actionBuilder: pb.actionBuilder, sender: storeSender{}, db: ps.db, brokers: map[string]*Broker{}, gates: map[string]*moves.Gate{},
+		actionBuilder: pb.actionBuilder, sender: storeSender{}, db: ps.db, brokers: map[string]*Broker{}, checkers: map[string]*moves.Checker{},
 		dryWarn: func(r Risk) { d.warn(r.Text()) },
 	}
 	for _, b := range brokers {

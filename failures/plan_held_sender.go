@@ -97,7 +97,7 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 	if b.trouble != nil {
 		return
 	}
-	gate := bp.heldGate(target.Broker)
+	checker := bp.heldChecker(target.Broker)
 	o := bp.heldOptions(target.Queue)
 	o.Limit = b.limit
 	o.Rate = b.rate
@@ -107,7 +107,7 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 		if bp.halted.Load() {
 			return "", errUnsent
 		}
-		if !gate.TakesHeld(m) { // the policy may have changed since the preview
+		if !checker.TakesHeld(m) { // the policy may have changed since the preview
 			return "it matches sensitive_keys now, or its handler has asked for the wait", nil
 		}
 		a.Stamp[broker.HeaderReplayID] = replayID{bp.ID, bp.Secret, -b.pick(m)}.String()
@@ -115,12 +115,12 @@ func (bp *batchPublisher) sendHeld(ctx context.Context, b *heldBatch) {
 		return "", nil
 	}
 	hold := contents.Hold{Queue: driver.HoldPlace(target.Queue), Source: target.Queue, Taken: b.counted, Count: b.count}
-	b.finish(gate.ReplayHeld(ctx, contents.HoldsOf(driver), hold, o))
+	b.finish(checker.ReplayHeld(ctx, contents.HoldsOf(driver), hold, o))
 }
 
-// heldGate leaves it to the trial to notice copies that fail again.
-func (bp *batchPublisher) heldGate(brokerName string) *moves.Gate {
-	c := bp.gate(brokerName).Config
+// heldChecker leaves it to the trial to notice copies that fail again.
+func (bp *batchPublisher) heldChecker(brokerName string) *moves.Checker {
+	c := bp.checker(brokerName).Config
 	c.Move.Accepted = append(slices.Clone(c.Move.Accepted), queues.FailingAgain)
 	c.Secrets = bp.secrets
 	c.Stored = false
@@ -164,7 +164,7 @@ func (b *heldBatch) finish(sum triage.Outcome, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	picked := slices.Concat(slices.Collect(maps.Values(b.picked))...)
-	if _, refused := errors.AsType[*moves.RefusedError](err); refused { // the gate is asked after a pick
+	if _, refused := errors.AsType[*moves.RefusedError](err); refused { // the checker is asked after a pick
 		picked = slices.DeleteFunc(picked, func(number int64) bool { return number == b.last })
 	}
 	var outcome error

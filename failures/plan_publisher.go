@@ -26,14 +26,14 @@ type batchPublisher struct {
 	batches  chan *reservedBatch
 	halted   atomic.Bool
 	couriers map[string]broker.Courier
-	gates    map[string]*moves.Gate
+	checkers map[string]*moves.Checker
 }
 
 func (bp *batchPublisher) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	bp.batches = make(chan *reservedBatch, maxBatchesInFlight)
 	bp.couriers = map[string]broker.Courier{}
-	bp.gates = map[string]*moves.Gate{}
+	bp.checkers = map[string]*moves.Checker{}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for ctx.Err() == nil {
@@ -95,10 +95,10 @@ func (bp *batchPublisher) sendOne(ctx context.Context, it planItem, m storedMess
 				a.Stamp[broker.HeaderRepeat] = "1"
 			}
 		}
-		gate := bp.gate(name)
+		checker := bp.checker(name)
 		bp.couriers[name].Send(out, a, func(err error) {
 			if err != nil {
-				gate.Failed(m.Stored)
+				checker.Failed(m.Stored)
 			}
 			done(err)
 		})
@@ -145,8 +145,8 @@ func (storeSender) fitting(items []planItem) []planItem {
 }
 
 func (storeSender) finish(ctx context.Context, bp *batchPublisher) (err error) {
-	for _, gate := range bp.gates {
-		_, unfinished := gate.RemoveCopies(ctx)
+	for _, checker := range bp.checkers {
+		_, unfinished := checker.RemoveCopies(ctx)
 		err = errors.Join(err, unfinished)
 	}
 	return err
@@ -198,7 +198,7 @@ func (storeSender) send(ctx context.Context, bp *batchPublisher, next *reservedB
 	}
 }
 
-// load reads the messages of a batch, and tells the gates which of their originals earlier plans have sent.
+// load reads the messages of a batch, and tells the checkers which of their originals earlier plans have sent.
 func (bp *batchPublisher) load(ctx context.Context, items []planItem) (map[int64]storedMessage, error) {
 	seqs := make([]int64, len(items))
 	for i, it := range items {
@@ -216,7 +216,7 @@ func (bp *batchPublisher) load(ctx context.Context, items []planItem) (map[int64
 	})
 	for _, letter := range sent {
 		if err == nil && bp.brokers[letter.to.Broker] != nil {
-			err = bp.gate(letter.to.Broker).SentBefore(ctx, letter.Stored, letter.to.Queue)
+			err = bp.checker(letter.to.Broker).SentBefore(ctx, letter.Stored, letter.to.Queue)
 		}
 	}
 	return messages, err

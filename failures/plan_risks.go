@@ -157,24 +157,24 @@ func (p *planRecord) leftToSend(t *tx, i int, target *Target) (left int64) {
 	return left
 }
 
-// gate returns the check for the messages of one broker.
-func (bp *batchPublisher) gate(brokerName string) *moves.Gate {
-	if bp.gates[brokerName] == nil {
+// checker returns the check for the messages of one broker.
+func (bp *batchPublisher) checker(brokerName string) *moves.Checker {
+	if bp.checkers[brokerName] == nil {
 		b := bp.brokers[brokerName]
 		move := bp.move()
 		if bp.OverflowKnown && !move.Paced { // with a rate, the person relies on the service to make room
 			move.Accepted = append(move.Accepted, queues.Overflow)
 		}
-		bp.gates[brokerName] = moves.New(moves.Config{
+		bp.checkers[brokerName] = moves.New(moves.Config{
 			Move: move, Driver: b.unwrapped(), Rules: b.Rules, Secrets: bp.ownSecrets, Stored: bp.sender.fromStore(),
 			DryRun: bp.dryWarn != nil, Warn: bp.dryWarn,
 		})
 	}
-	return bp.gates[brokerName]
+	return bp.checkers[brokerName]
 }
 
 // checkedAction returns what to do with m, and the message to send. Its error is a [refusal] if only m has to stay.
-// An edit changes m. The gate judges checked.
+// An edit changes m. The checker judges checked.
 func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, m storedMessage, checked *broker.Stored) (a broker.Action, out *broker.Stored, err error) {
 	a, why := bp.action(m)
 	if why == "" && bp.FromOriginals > 0 && bp.KeptEdits == 0 && bp.keepsEdit(m) {
@@ -188,8 +188,8 @@ func (bp *batchPublisher) checkedAction(ctx context.Context, brokerName string, 
 		bp.changes.Stamp(m.Message, a, bp.Author)
 	}
 	if why == "" && bp.Kind != Answer {
-		bp.gate(brokerName).Measure(checked, out.Message)
-		why, err = bp.gate(brokerName).AdmitMessage(ctx, checked, a)
+		bp.checker(brokerName).Measure(checked, out.Message)
+		why, err = bp.checker(brokerName).AdmitMessage(ctx, checked, a)
 	}
 	if why != "" {
 		err = refusal(why)

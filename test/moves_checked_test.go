@@ -31,7 +31,7 @@ var mayUse = map[string]string{
 	"internal/app/open_embedded_names.go":     ".PublishMany",         // it is the driver's own method
 }
 
-// TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the gate of internal/operations/moves.
+// TestNoEntryPointMovesWithoutTheCheck leaves one way to move a message: the checker of internal/operations/moves.
 func TestNoEntryPointMovesWithoutTheCheck(t *testing.T) {
 	t.Parallel()
 	allowed := map[string]bool{}

@@ -225,7 +225,7 @@ func (s *mirrorSources) lookUpName(ctx context.Context, catalog *queues.Catalog,
 		catalog.AddBlindSpots(ctx, &l)
 		all.Merge(l)
 	}
-	all.Merge(catalog.BesideGroups(ctx, name))
+	all.Merge(catalog.TopicOnlyListing(ctx, name))
 	if len(all.Kept()) == 0 {
 		all.Gaps = append(all.Gaps, queues.Gap{Queue: name.Queue, Why: noFailureQueue})
 	}

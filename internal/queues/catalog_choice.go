@@ -70,7 +70,7 @@ func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found [
 		depth, err := c.Driver.Depth(ctx, q.Name)
 		switch {
 		case err == nil:
-			q.Messages = depth.Messages + q.TakenBeside(depth) + q.Overdue
+			q.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue
 		case errors.Is(err, broker.ErrMissing):
 			continue
 		case !q.Counted:
@@ -112,8 +112,8 @@ func (c *Catalog) listedByTopology(ctx context.Context) []FailureQueue {
 	return listed
 }
 
-// TakenBeside counts the messages that a client has not acknowledged, which the queue's present depth leaves out.
-func (q FailureQueue) TakenBeside(now broker.Depth) int {
+// UnackedBeyond counts the messages that a client has not acknowledged, which the queue's present depth leaves out.
+func (q FailureQueue) UnackedBeyond(now broker.Depth) int {
 	return max(min(q.Unacked, q.Messages-now.Messages), 0)
 }
 

@@ -96,9 +96,9 @@ func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {
 	return slices.Contains(name.Groups, queue) || name.Queue == queue
 }
 
-// BesideGroups returns what the listings of a topic's groups may lack: the dead-letter queues that only the topic's name
+// TopicOnlyListing returns what the listings of a topic's groups may lack: the dead-letter queues that only the topic's name
 // leads to, and a gap if some groups could not be listed.
-func (c *Catalog) BesideGroups(ctx context.Context, topic resolve.Name) (l Listing) {
+func (c *Catalog) TopicOnlyListing(ctx context.Context, topic resolve.Name) (l Listing) {
 	for _, q := range c.Of(ctx, topic.Queue).Queues {
 		if q.Role == RoleDead {
 			l.add(q)

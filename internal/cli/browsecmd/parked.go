@@ -46,9 +46,9 @@ type parkedListing struct {
 	selection    triage.Selection
 	seen         int
 	summaries    []*sourceSummary
-	groups       *groupblock.Collector         // in text, without the postponed messages
-	tallies      map[string]queuesession.Tally // by failure queue
-	depths       map[string]broker.Depth       // by failure queue
+	groups       *groupblock.Collector              // in text, without the postponed messages
+	tallies      map[string]queuesession.QueueCount // by failure queue
+	depths       map[string]broker.Depth            // by failure queue
 	reads        []queueRead
 	hasErrors    bool                        // some queue could not be read
 	sourceStates []queuesession.Summary      // of the named queues
@@ -86,7 +86,7 @@ type sourceSummary struct {
 func NewParked(r *cmdutil.Runtime) *cobra.Command {
 	l := &parkedListing{
 		Runtime: r, groups: groupblock.NewCollector(r), postponed: groupblock.NewCollector(r),
-		tallies: map[string]queuesession.Tally{}, depths: map[string]broker.Depth{}, facts: map[string]*groupFacts{},
+		tallies: map[string]queuesession.QueueCount{}, depths: map[string]broker.Depth{}, facts: map[string]*groupFacts{},
 		postponedOf: map[string]int{}, needsFrom: map[string]bool{}, messageIDs: map[string]int{}, leads: groupblock.Leads{},
 	}
 	l.location.Purpose.ReadsAll = true

@@ -30,7 +30,7 @@ type queueRead struct {
 // tally keeps what a scan has found, so that the summary agrees with the list and counts nothing twice.
 func (l *parkedListing) tally(read queueRead, depth broker.Depth, o triage.Outcome, shown triage.Summary) {
 	isHold := read.Found.Role == queues.RoleHold
-	t := queuesession.Tally{
+	t := queuesession.QueueCount{
 		Messages: o.Total - o.Elsewhere - o.Unknown - read.live + read.unread, Read: shown.Count, Postponed: read.postponed,
 		Live: read.live, IsDoubtful: l.isDoubtful(read.ListedQueue), Approximate: depth.Approximate,
 		AtLeast: isHold && o.Incomplete != "" && read.unread == 0,
@@ -40,7 +40,7 @@ func (l *parkedListing) tally(read queueRead, depth broker.Depth, o triage.Outco
 		t.Newest = shown.Newest
 	}
 	if t.AtLeast && t.Messages == 0 {
-		t = queuesession.Tally{Messages: queuesession.Uncounted}
+		t = queuesession.QueueCount{Messages: queuesession.Uncounted}
 	}
 	read.matches = t.Place(read.Found.Role)
 	read.matches.Unread = int64(read.unread) // the tally also has those that do not match
@@ -80,11 +80,11 @@ func (l *parkedListing) mayHaveMore(g *triage.Group) bool {
 func (l *parkedListing) tallyRetries(all queues.Listing) {
 	for _, q := range all.Queues {
 		if q.Role == queues.RoleRetry && !slices.ContainsFunc(all.Gaps, func(g queues.Gap) bool { return g.Queue == q.Name }) {
-			l.tallies[q.Name] = queuesession.Tally{}
+			l.tallies[q.Name] = queuesession.QueueCount{}
 		}
 	}
 	for _, q := range l.returning {
-		l.tallies[q.Name] = queuesession.Tally{Messages: q.Messages}
+		l.tallies[q.Name] = queuesession.QueueCount{Messages: q.Messages}
 	}
 }
 

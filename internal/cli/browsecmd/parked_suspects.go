@@ -18,8 +18,8 @@ func (l *parkedListing) findSuspects(ctx context.Context) (found []parking.Repor
 	if l.CSV() || l.groupsOnly || !l.asksForLiveFailures() || !parking.Supports(b) {
 		return nil
 	}
-	gate := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Flags.Management)})
-	parker := parking.Parker{Gate: gate, Show: l.WithoutHidden}
+	checker := moves.New(moves.Config{Driver: b, Rules: l.QueueRules(b, &l.location.Flags.Management)})
+	parker := parking.Parker{Checker: checker, Show: l.WithoutHidden}
 	sources, err := resolve.WithGroups(ctx, b, l.queues)
 	if err != nil {
 		l.Warnf("some groups may be blocked, and were not looked at: %v", err)

@@ -21,8 +21,8 @@ func AddAcceptRisk(cmd *cobra.Command, codes *[]string) {
 	cmd.Flags().StringSliceVar(codes, "accept-risk", nil, "go ahead despite the risk with this `CODE`, which a refusal names (repeatable); --yes does not")
 }
 
-// NewGate completes c for a command that has its own rules, or needs none. accepted are the values of --accept-risk.
-func (r *Runtime) NewGate(c moves.Config, accepted []string) (*moves.Gate, error) {
+// NewChecker completes c for a command that has its own rules, or needs none. accepted are the values of --accept-risk.
+func (r *Runtime) NewChecker(c moves.Config, accepted []string) (*moves.Checker, error) {
 	codes, err := queues.ParseCodes(accepted)
 	if err != nil {
 		return nil, Usagef("--accept-risk: %w", err)
@@ -33,14 +33,14 @@ func (r *Runtime) NewGate(c moves.Config, accepted []string) (*moves.Gate, error
 	return moves.New(c), nil
 }
 
-// NewCopyGate is NewGate for copies on the command's broker.
-func (r *Runtime) NewCopyGate(b app.Broker, api *ManagementFlags, c moves.Config, accepted []string) (gate *moves.Gate, err error) {
+// NewCopyChecker is NewChecker for copies on the command's broker.
+func (r *Runtime) NewCopyChecker(b app.Broker, api *ManagementFlags, c moves.Config, accepted []string) (checker *moves.Checker, err error) {
 	c.Driver = b
 	c.Rules = r.QueueRules(b, api)
 	if c.Secrets, err = r.secrets(b); err != nil {
 		return nil, Usagef("sensitive_keys in HOLDFAST_CONFIG cannot be used: %w", err)
 	}
-	return r.NewGate(c, accepted)
+	return r.NewChecker(c, accepted)
 }
 
 // WithUnsettled adds to b what RabbitMQ's management API says of unacknowledged and retrying messages.

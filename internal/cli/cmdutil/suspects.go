@@ -17,8 +17,8 @@ const MaxShownSuspects = 10
 
 // NewParker works on the command's broker. accepted are the values of --accept-risk.
 func (r *Runtime) NewParker(b app.Broker, api *ManagementFlags, accepted []string) (parking.Parker, error) {
-	gate, err := r.NewCopyGate(b, api, moves.Config{}, accepted)
-	return parking.Parker{Gate: gate, Show: r.WithoutHidden}, err
+	checker, err := r.NewCopyChecker(b, api, moves.Config{}, accepted)
+	return parking.Parker{Checker: checker, Show: r.WithoutHidden}, err
 }
 
 // WithoutHidden returns m as the command may show it.

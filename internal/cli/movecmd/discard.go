@@ -53,7 +53,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 				if dryRun {
 					return v.printDryRun(steps, "would discard")
 				}
-				if err := v.ensureJSONResult(v.discard(ctx, b, removalGate(&place), steps, goal)); err != nil {
+				if err := v.ensureJSONResult(v.discard(ctx, b, removalChecker(&place), steps, goal)); err != nil {
 					return err
 				}
 				return place.Coverage.CheckComplete()
@@ -69,7 +69,7 @@ func NewDiscard(r *cmdutil.Runtime) *cobra.Command {
 	return cmd
 }
 
-func (v *moveRun) discard(ctx context.Context, b app.Broker, gate *moves.Gate, steps []moveStep, goal int) error {
+func (v *moveRun) discard(ctx context.Context, b app.Broker, checker *moves.Checker, steps []moveStep, goal int) error {
 	if goal > 0 && !v.Yes && !v.StdinTerminal {
 		return cmdutil.Usagef("nothing was discarded: there is no terminal to ask for confirmation, so give --yes")
 	}
@@ -79,7 +79,7 @@ func (v *moveRun) discard(ctx context.Context, b app.Broker, gate *moves.Gate, s
 		}
 	}
 	return v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
-		return gate.Discard(ctx, b, p, bounds)
+		return checker.Discard(ctx, b, p, bounds)
 	})
 }
 

@@ -135,7 +135,7 @@ var errDryRun = errors.New("nothing was changed")
 
 // edit composes the change, shows the difference, asks, and replays.
 func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, p triage.Place, ref string, o triage.ReplayOptions) (*broker.Stored, error) {
-	gate, err := r.NewCopyGate(b, &f.location.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
+	checker, err := r.NewCopyChecker(b, &f.location.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Replay}, DryRun: f.dryRun}, f.acceptRisks)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func (f *editFlags) edit(ctx context.Context, r *cmdutil.Runtime, b app.Broker, 
 		}
 		return e, err
 	}
-	m, removed, err := gate.Edit(ctx, b, p, ref, o, compose, func() error {
+	m, removed, err := checker.Edit(ctx, b, p, ref, o, compose, func() error {
 		if err := queues.CheckRemoval(ctx, b, p.Queue); err != nil {
 			return err
 		}

@@ -46,11 +46,11 @@ func NewImport(r *cmdutil.Runtime) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return place.WithReadSession(cmd.Context(), r, func(b app.Broker) error {
 				o.Enter = func(queue, source string) error { return beforeImport(cmd.Context(), &place, r, b, queue, source) }
-				gate, err := r.NewCopyGate(b, &place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}, acceptRisks)
+				checker, err := r.NewCopyChecker(b, &place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Import}, Redirected: o.Queue != "", DryRun: o.DryRun}, acceptRisks)
 				if err != nil {
 					return err
 				}
-				return importFile(cmd.Context(), r, b, gate, args[0], o)
+				return importFile(cmd.Context(), r, b, checker, args[0], o)
 			})
 		},
 	}
@@ -79,30 +79,30 @@ func beforeImport(ctx context.Context, f *queuesession.Location, r *cmdutil.Runt
 }
 
 // importFile copies a pipe to a temporary file, because an import reads its lines twice.
-func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, path string, o triage.ImportOptions) error {
+func importFile(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, path string, o triage.ImportOptions) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return cmdutil.AsUsage(err)
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-		return importFrom(ctx, r, b, gate, file, o)
+		return importFrom(ctx, r, b, checker, file, o)
 	}
-	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, gate, copied, o) })
+	return inputfile.Spool(file, inputfile.Line, func(copied io.ReadSeeker) error { return importFrom(ctx, r, b, checker, copied, o) })
 }
 
 // importFrom goes through the file once to know what it will do, and then does it.
-func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, file io.ReadSeeker, o triage.ImportOptions) error {
+func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, file io.ReadSeeker, o triage.ImportOptions) error {
 	dry := o
 	dry.DryRun = true
 	o.Enter = nil // to ask once is enough
-	would, err := importLines(ctx, b, gate, file, dry)
+	would, err := importLines(ctx, b, checker, file, dry)
 	if err != nil {
 		return err
 	}
 	for _, queue := range slices.Sorted(maps.Keys(would.Queues)) {
 		r.Notef("%s: putting back %s", queue, textfmt.Count(would.Queues[queue], "message"))
-		if err := gate.Expect(ctx, queue, would.Queues[queue]); err != nil {
+		if err := checker.Expect(ctx, queue, would.Queues[queue]); err != nil {
 			return err
 		}
 	}
@@ -117,9 +117,9 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *mov
 		line.Clear()
 		r.Warnf("line %d: %s", n, cmdutil.WordRefusals(err.Error()))
 	}
-	done, err := importLines(ctx, b, gate, file, o)
+	done, err := importLines(ctx, b, checker, file, o)
 	line.Clear()
-	if gate.TakeRefusal() != "" {
+	if checker.TakeRefusal() != "" {
 		done.Moved = 0
 		done.Queues = nil
 	}
@@ -132,11 +132,11 @@ func importFrom(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *mov
 	return err
 }
 
-func importLines(ctx context.Context, b app.Broker, gate *moves.Gate, file io.ReadSeeker, o triage.ImportOptions) (triage.Imported, error) {
+func importLines(ctx context.Context, b app.Broker, checker *moves.Checker, file io.ReadSeeker, o triage.ImportOptions) (triage.Imported, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return triage.Imported{}, err
 	}
-	return gate.Import(ctx, b, file, o)
+	return checker.Import(ctx, b, file, o)
 }
 
 func printImported(r *cmdutil.Runtime, i triage.Imported, dry bool, err error) error {
@@ -273,7 +273,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 		return err
 	}
 	err = v.runSteps(steps, func(p triage.Place, bounds triage.Bounds) (triage.Outcome, error) {
-		return removalGate(&f.location).Export(ctx, b, p, bounds, out, f.remove)
+		return removalChecker(&f.location).Export(ctx, b, p, bounds, out, f.remove)
 	})
 	return errors.Join(err, out.Close())
 }
@@ -282,7 +282,7 @@ func (f *exportFlags) run(ctx context.Context, v *moveRun, b broker.Sifter, step
 func (f *exportFlags) writeToStdout(ctx context.Context, v *moveRun, b broker.Sifter, steps []moveStep) error {
 	var all triage.Outcome
 	for _, s := range steps {
-		outcome, err := removalGate(&f.location).Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
+		outcome, err := removalChecker(&f.location).Export(ctx, b, s.Place, s.Bounds, textfmt.TerminalJSON(v.Stdout), false)
 		countMissing(&outcome, s.Bounds, s.expected, err)
 		all.Add(outcome)
 		if err != nil {

@@ -425,8 +425,8 @@ func (v *moveRun) runSteps(steps []moveStep, do func(triage.Place, triage.Bounds
 	return warnOfLimit(err, limit, all.Moved)
 }
 
-// removalGate returns the check for a command that copies nothing.
-func removalGate(f *queuesession.Location) *moves.Gate {
+// removalChecker returns the check for a command that copies nothing.
+func removalChecker(f *queuesession.Location) *moves.Checker {
 	return moves.New(f.WithSources(moves.Config{Move: queues.Move{Kind: queues.Discard}, Driver: f.Broker.Broker}))
 }
 

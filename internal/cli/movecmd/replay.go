@@ -169,7 +169,7 @@ func (f *replayFlags) checkNoneIsMissed(o triage.ReplayOptions, all triage.Outco
 	return err
 }
 
-func (f *replayFlags) newGate(r *cmdutil.Runtime, b app.Broker, o triage.ReplayOptions) (*moves.Gate, error) {
+func (f *replayFlags) newChecker(r *cmdutil.Runtime, b app.Broker, o triage.ReplayOptions) (*moves.Checker, error) {
 	changes, err := f.changes.Parse()
 	if err != nil {
 		return nil, err
@@ -181,7 +181,7 @@ func (f *replayFlags) newGate(r *cmdutil.Runtime, b app.Broker, o triage.ReplayO
 	if len(changes) > 0 {
 		config.Change = (&replayEditor{r: r, changes: changes, author: r.AuditAction("").By, shown: map[int]bool{}}).change
 	}
-	return r.NewCopyGate(b, &f.location.Flags.Management, f.location.WithSources(config), f.acceptRisks)
+	return r.NewCopyChecker(b, &f.location.Flags.Management, f.location.WithSources(config), f.acceptRisks)
 }
 
 func (f *replayFlags) options(queues []string) (triage.ReplayOptions, error) {

@@ -38,7 +38,7 @@ func (p *replayWatcher) warnOfLoops(ctx context.Context, b app.Broker) (warned b
 			silent = append(silent, f.Queue)
 		}
 	}
-	parker := parking.Parker{Gate: moves.New(moves.Config{Driver: b, Rules: p.QueueRules(b, p.api)})}
+	parker := parking.Parker{Checker: moves.New(moves.Config{Driver: b, Rules: p.QueueRules(b, p.api)})}
 	for _, queue := range silent {
 		report := parker.Look(ctx, queue, parking.DefaultObserve)
 		if len(report.Evidence) == 0 {

@@ -69,7 +69,7 @@ func (j *replayJob) countHold(ctx context.Context, q queues.FailureQueue) error 
 	p.mayLeave = true
 	p.wasRead = true
 	p.goal = queuesession.CapAtLimit(seen.sendable, p.options.Limit)
-	j.gate.Move.Ours = true
+	j.checker.Move.Ours = true
 	j.watcher.addParked(j.broker, h.Source)
 	err := p.checkTarget(ctx, h.Source)
 	if err == nil && f.dryRun {
@@ -100,7 +100,7 @@ func (h *heldPreview) begin() {
 }
 
 func (h *heldPreview) takes(m *broker.Stored) bool {
-	if !h.job.gate.TakesHeld(m) {
+	if !h.job.checker.TakesHeld(m) {
 		return false
 	}
 	o := h.job.options
@@ -137,7 +137,7 @@ func (j *replayJob) rehearseHeld(ctx context.Context, p *replayPart) error {
 // sendHeld replays the counted messages of a hold. Those that leave it meanwhile are not missing: their hold has ended.
 func (j *replayJob) sendHeld(ctx context.Context, p *replayPart) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
-	outcome, err := j.gate.ReplayHeld(ctx, j.flags.location.Holds, contents.Hold(*p.hold), p.options)
+	outcome, err := j.checker.ReplayHeld(ctx, j.flags.location.Holds, contents.Hold(*p.hold), p.options)
 	p.progress.Clear()
 	switch n := p.goal - outcome.Moved - outcome.Failed - outcome.Refused; {
 	case outcome.Incomplete == moves.HoldWasChanging:

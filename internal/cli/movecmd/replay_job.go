@@ -28,7 +28,7 @@ type replayJob struct {
 	flags   *replayFlags
 	broker  app.Broker
 	options triage.ReplayOptions
-	gate    *moves.Gate
+	checker *moves.Checker
 	watcher *replayWatcher
 	preview *preview
 	stored  *storedPart // nil unless a failure store takes some of the places
@@ -36,7 +36,7 @@ type replayJob struct {
 	parts    []*replayPart
 	expected map[string]int // copies, by destination
 	targets  targetCounts   // of the messages that were read
-	stopped  []string       // destinations that the gate has closed on the way
+	stopped  []string       // destinations that the checker has closed on the way
 }
 
 // run replays from each place that has selected messages.
@@ -44,7 +44,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 	if f.dryRun {
 		f.wait = 0
 	}
-	gate, err := f.newGate(r, b, o)
+	checker, err := f.newChecker(r, b, o)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 		return err
 	}
 	j := &replayJob{
-		Runtime: r, flags: f, broker: b, options: o, gate: gate, watcher: watcher, stored: stored,
+		Runtime: r, flags: f, broker: b, options: o, checker: checker, watcher: watcher, stored: stored,
 		preview: newPreview(r, o.Select, true), expected: map[string]int{}, targets: targetCounts{},
 	}
 	err = j.count(ctx, sources)
@@ -67,8 +67,8 @@ func (f *replayFlags) run(ctx context.Context, r *cmdutil.Runtime, b app.Broker,
 
 // count finds the parts of the replay. An error in one queue does not keep it from the next.
 func (j *replayJob) count(ctx context.Context, sources []string) error {
-	defer j.gate.BeginCount()()
-	targets, err := j.flags.location.ReplayTargets(ctx, j.Runtime, j.broker, j.gate, sources, j.options)
+	defer j.checker.BeginCount()()
+	targets, err := j.flags.location.ReplayTargets(ctx, j.Runtime, j.broker, j.checker, sources, j.options)
 	for _, at := range targets {
 		if j.isFull() {
 			break
@@ -123,7 +123,7 @@ func (j *replayJob) describe() {
 	if goal > 0 && !j.goesOnlyToNamedQueue() {
 		j.preview.printLines(j.flags.dryRun, j.targets.lines())
 	}
-	if j.isForAPerson() && j.gate.Change == nil {
+	if j.isForAPerson() && j.checker.Change == nil {
 		j.preview.printFirstBody(j.flags.dryRun)
 	}
 	j.preview.warnOfWrappers()
@@ -194,7 +194,7 @@ func (j *replayJob) confirmAndSend(ctx context.Context) (err error) {
 	if err := j.confirm(ctx); err != nil {
 		return err
 	}
-	j.gate.TakeOtherQueues() // the count has met them, too
+	j.checker.TakeOtherQueues() // the count has met them, too
 	for _, p := range parts {
 		done := j.total()
 		tried := done.Moved + done.Failed
@@ -217,9 +217,9 @@ func (j *replayJob) isStopped(p *replayPart) bool {
 	return slices.ContainsFunc(p.destinations, func(queue string) bool { return slices.Contains(j.stopped, queue) })
 }
 
-// send replays one part. The gate watches one queue at a time for copies that fail again, so it checks anew among several.
+// send replays one part. The checker watches one queue at a time for copies that fail again, so it checks anew among several.
 func (j *replayJob) send(ctx context.Context, p *replayPart, amongSeveral bool) (err error) {
-	j.gate.Move.Ours = p.isOurs
+	j.checker.Move.Ours = p.isOurs
 	p.goal = queuesession.CapAtLimit(p.goal, p.options.Limit)
 	if amongSeveral {
 		err = p.expect(ctx, nil)
@@ -232,7 +232,7 @@ func (j *replayJob) send(ctx context.Context, p *replayPart, amongSeveral bool) 
 	if _, isRefused := errors.AsType[*moves.RefusedError](err); isRefused {
 		j.stopped = append(j.stopped, p.destinations...)
 	}
-	p.copiesIn = j.gate.TakeOtherQueues()
+	p.copiesIn = j.checker.TakeOtherQueues()
 	return p.ensureJSONResult(err)
 }
 

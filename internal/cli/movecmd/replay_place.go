@@ -83,7 +83,7 @@ func (j *replayJob) countPlace(ctx context.Context, at queuesession.Target) erro
 func (p *replayPart) count(ctx context.Context) error {
 	location := &p.job.flags.location
 	dryRun := p.job.flags.dryRun
-	p.job.gate.Move.Ours = p.isOurs
+	p.job.checker.Move.Ours = p.isOurs
 	location.Purpose.TakesAll = !dryRun && p.options.Select.Empty() && p.options.Limit == 0
 	depth, err := location.PrepareBrowseByID(ctx, p.Runtime, p.job.broker, p.source, p.options.Select.IDs...)
 	if err != nil {
@@ -142,10 +142,10 @@ func (p *replayPart) guardNewLetters(ctx context.Context, depth broker.Depth) {
 // mayGoByDepth reports whether the replay needs no scan to count its messages.
 func (p *replayPart) mayGoByDepth(ctx context.Context, depth broker.Depth) bool {
 	o := p.options
-	gate := p.job.gate
-	unfiltered := o.Select.Empty() && len(o.RefuseKeys) == 0 && gate.Change == nil
+	checker := p.job.checker
+	unfiltered := o.Select.Empty() && len(o.RefuseKeys) == 0 && checker.Change == nil
 	switch {
-	case o.Route != triage.RouteQueue, gate.MayHaveLostPlaces(ctx, p.from, o.Queue):
+	case o.Route != triage.RouteQueue, checker.MayHaveLostPlaces(ctx, p.from, o.Queue):
 		return false
 	case o.Force && depth.Charge == "" && !p.isOurs: // their origins may differ
 		return false
@@ -177,7 +177,7 @@ func (p *replayPart) rehearse(ctx context.Context) error {
 		counted.Add(f.Message)
 		p.job.preview.addRefused(f)
 	}
-	found, err := p.job.gate.Rehearse(ctx, p.job.broker, p.source, o, func(m *broker.Stored) {
+	found, err := p.job.checker.Rehearse(ctx, p.job.broker, p.source, o, func(m *broker.Stored) {
 		counted.Add(m)
 		p.see(m)
 	})
@@ -206,7 +206,7 @@ func (p *replayPart) see(m *broker.Stored) {
 // accept checks the part as a whole, together with the parts before it.
 func (p *replayPart) accept(ctx context.Context) error {
 	if p.goal > 0 {
-		if err := queues.CheckRemoval(ctx, p.job.gate.Driver, p.from); err != nil {
+		if err := queues.CheckRemoval(ctx, p.job.checker.Driver, p.from); err != nil {
 			return err
 		}
 	}
@@ -220,11 +220,11 @@ func (p *replayPart) accept(ctx context.Context) error {
 	return nil
 }
 
-// expect asks the gate about each destination, which gets so many copies before those of this part.
+// expect asks the checker about each destination, which gets so many copies before those of this part.
 func (p *replayPart) expect(ctx context.Context, before map[string]int) error {
 	for _, queue := range p.destinations {
 		if n := p.countFor(queue); n > 0 {
-			if err := p.job.gate.Expect(ctx, queue, queuesession.CapAtLimit(before[queue]+n, p.job.options.Limit)); err != nil {
+			if err := p.job.checker.Expect(ctx, queue, queuesession.CapAtLimit(before[queue]+n, p.job.options.Limit)); err != nil {
 				return err
 			}
 		}
@@ -241,7 +241,7 @@ func (p *replayPart) countFor(destination string) int {
 
 func (p *replayPart) send(ctx context.Context) error {
 	p.options.Bounds = p.withProgress(p.options.Bounds, p.goal)
-	outcome, removed, err := p.job.gate.Replay(ctx, p.job.broker, p.source, p.options)
+	outcome, removed, err := p.job.checker.Replay(ctx, p.job.broker, p.source, p.options)
 	p.progress.Clear()
 	p.job.noteRemovedCopies(p, removed)
 	expired := max(outcome.Refused-p.expectedRefusals, 0) // since they were counted: they are not gone
@@ -258,13 +258,13 @@ func (p *replayPart) runDry(ctx context.Context) error {
 		p.onRefused(f)
 		p.job.preview.addRefused(f)
 	}
-	outcome, err := p.job.gate.Rehearse(ctx, p.job.broker, p.source, o, func(m *broker.Stored) {
+	outcome, err := p.job.checker.Rehearse(ctx, p.job.broker, p.source, o, func(m *broker.Stored) {
 		p.see(m)
 		if p.JSON() {
 			_ = p.EmitJSON(p.Hiding().Entry(m, triage.Detail{})) // the result line comes whatever becomes of this one
 		}
 	})
-	p.copiesIn = p.job.gate.TakeOtherQueues()
+	p.copiesIn = p.job.checker.TakeOtherQueues()
 	p.unknown.warn(p.Runtime, p.source)
 	if p.unknown > 0 {
 		p.warnOfSharedQueue(ctx, location.Catalog)
@@ -275,7 +275,7 @@ func (p *replayPart) runDry(ctx context.Context) error {
 	if err == nil {
 		err = p.accept(ctx)
 	}
-	refusal := p.job.gate.TakeRefusal()
+	refusal := p.job.checker.TakeRefusal()
 	if refusal != "" {
 		outcome.Refused += outcome.Moved
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// warnOfSharedQueue is for --to-queue. The gate refuses mixed origins only if the messages name them.
+// warnOfSharedQueue is for --to-queue. The checker refuses mixed origins only if the messages name them.
 func (v *replayPart) warnOfSharedQueue(ctx context.Context, catalog *queues.Catalog) {
 	if !v.options.Force || v.isOurs {
 		return

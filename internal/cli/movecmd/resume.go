@@ -73,7 +73,7 @@ func NewResume(r *cmdutil.Runtime) *cobra.Command {
 }
 
 func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b app.Broker, q string, selection triage.Selection) error {
-	gate, err := r.NewCopyGate(b, &f.place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
+	checker, err := r.NewCopyChecker(b, &f.place.Flags.Management, moves.Config{Move: queues.Move{Kind: queues.Resume, Paced: f.rate > 0, Ours: true}}, f.acceptRisks)
 	if err != nil {
 		return err
 	}
@@ -100,13 +100,13 @@ func (f *resumeFlags) resumeOnBroker(ctx context.Context, r *cmdutil.Runtime, b 
 	}
 	v.preview.print(false)
 	r.Notef("%s: moving %s held messages back to %s", p.Queue, share(found, depth, v.hidden, bounds), q)
-	if err := gate.Expect(ctx, q, goal); err != nil {
+	if err := checker.Expect(ctx, q, goal); err != nil {
 		return v.ensureJSONResult(err)
 	}
 	if err := r.Confirm(ctx, "Resume %s?", textfmt.Count(goal, "message")); err != nil {
 		return err
 	}
-	outcome, err := gate.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
+	outcome, err := checker.Resume(ctx, b, p, q, v.withProgress(bounds, goal))
 	return warnOfLimit(v.finish(outcome, err), f.pick.Limit, outcome.Moved)
 }
 

@@ -333,15 +333,15 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 	r.Notef("giving back %s", textfmt.Count(len(rows), "message"))
 	f.printDestinations(r, rows)
 	return r.WithBroker(ctx, false, func(b app.Broker) error {
-		gate, err := f.newGate(r, b)
+		checker, err := f.newChecker(r, b)
 		if err != nil {
 			return err
 		}
-		if err := f.confirm(ctx, r, gate, rows); err != nil {
+		if err := f.confirm(ctx, r, checker, rows); err != nil {
 			return err
 		}
 		p := r.NewProgress("gave back", len(rows))
-		id, done, err := f.replay(ctx, s, gate.Publisher(b), rows, triage.AsideOptions{
+		id, done, err := f.replay(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{
 			Queue: f.toQueue,
 			Moved: func(done triage.AsideOutcome) { p.Draw(func(now time.Time) string { return p.Text(done.Moved, now) }) },
 			Failed: func(id string, err error) {
@@ -359,9 +359,9 @@ func (f *asideReplayFlags) run(ctx context.Context, r *cmdutil.Runtime, s store.
 	})
 }
 
-func (f *asideReplayFlags) newGate(r *cmdutil.Runtime, b app.Broker) (*moves.Gate, error) {
+func (f *asideReplayFlags) newChecker(r *cmdutil.Runtime, b app.Broker) (*moves.Checker, error) {
 	config := moves.Config{Move: queues.Move{Kind: queues.Replay, Ours: f.toQueue == ""}, Redirected: f.toQueue != "", DryRun: f.dryRun}
-	return r.NewCopyGate(b, &f.management, config, f.acceptRisks)
+	return r.NewCopyChecker(b, &f.management, config, f.acceptRisks)
 }
 
 func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s store.SetAsides, rows []store.Aside) error {
@@ -375,16 +375,16 @@ func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s sto
 		return nil
 	}
 	return r.WithBroker(ctx, false, func(b app.Broker) error {
-		gate, err := f.newGate(r, b)
+		checker, err := f.newChecker(r, b)
 		if err == nil {
-			err = f.confirm(ctx, r, gate, rows)
+			err = f.confirm(ctx, r, checker, rows)
 		}
 		if err != nil {
 			return err
 		}
 		stays := func(id string, err error) { r.Warnf("%s would stay: %s", id, cmdutil.WordRefusals(err.Error())) }
-		_, would, err := moves.ReplayAsides(ctx, s, gate.Publisher(b), rows, triage.AsideOptions{Queue: f.toQueue, Failed: stays})
-		if gate.TakeRefusal() != "" {
+		_, would, err := moves.ReplayAsides(ctx, s, checker.Publisher(b), rows, triage.AsideOptions{Queue: f.toQueue, Failed: stays})
+		if checker.TakeRefusal() != "" {
 			would.Moved = 0
 		}
 		if err == nil {
@@ -395,17 +395,17 @@ func (f *asideReplayFlags) runDry(ctx context.Context, r *cmdutil.Runtime, s sto
 }
 
 // confirm gets a yes where one is needed.
-func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, gate *moves.Gate, rows []store.Aside) error {
+func (f *asideReplayFlags) confirm(ctx context.Context, r *cmdutil.Runtime, checker *moves.Checker, rows []store.Aside) error {
 	if len(rows) == 0 {
 		return nil
 	}
 	counts := map[string]int{}
 	for _, a := range rows {
 		counts[cmp.Or(f.toQueue, a.Queue)]++
-		gate.AddOrigin(ctx, f.toQueue, a.Queue)
+		checker.AddOrigin(ctx, f.toQueue, a.Queue)
 	}
 	for _, queue := range slices.Sorted(maps.Keys(counts)) {
-		if err := gate.Expect(ctx, queue, counts[queue]); err != nil {
+		if err := checker.Expect(ctx, queue, counts[queue]); err != nil {
 			return err
 		}
 	}

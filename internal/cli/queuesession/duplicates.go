@@ -46,14 +46,14 @@ func (c *DuplicateQueues) Advice() string {
 		render.Printable(strings.Join(slices.Sorted(maps.Keys(c.queues)), ", ")), textfmt.ShellWord(c.Preferred))
 }
 
-// announce tells the gate what the search for queues has seen, before the first of them is replayed.
-func (f *Location) announce(ctx context.Context, gate *moves.Gate, from []Target, toQueue string) {
+// announce tells the checker what the search for queues has seen, before the first of them is replayed.
+func (f *Location) announce(ctx context.Context, checker *moves.Checker, from []Target, toQueue string) {
 	for queue := range f.duplicates.queues {
-		gate.Selected(queue, true)
+		checker.Selected(queue, true)
 	}
 	for _, at := range from {
 		for _, source := range at.Sources {
-			gate.AddOrigin(ctx, toQueue, source)
+			checker.AddOrigin(ctx, toQueue, source)
 		}
 	}
 }

@@ -161,13 +161,13 @@ func (f *Location) findReplayTargets(ctx context.Context, r *cmdutil.Runtime, b 
 	return all, err
 }
 
-// ReplayTargets returns the queues to replay from, and tells the gate what the search for them has seen.
-func (f *Location) ReplayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, gate *moves.Gate, queues []string, o triage.ReplayOptions) ([]Target, error) {
+// ReplayTargets returns the queues to replay from, and tells the checker what the search for them has seen.
+func (f *Location) ReplayTargets(ctx context.Context, r *cmdutil.Runtime, b app.Broker, checker *moves.Checker, queues []string, o triage.ReplayOptions) ([]Target, error) {
 	targets, err := f.findReplayTargets(ctx, r, b, queues, o.Select, o.Force)
 	byPosition := slices.ContainsFunc(o.Select.IDs, IsPosition) // it names a message of one queue only
 	targets = slices.DeleteFunc(targets, func(at Target) bool { return at.Further && (byPosition || at.Queue == o.Queue) })
 	targets = slices.DeleteFunc(targets, func(at Target) bool { return f.Broker.StoredQueues[at.Queue] != nil }) // a plan takes those
-	f.announce(ctx, gate, targets, o.Queue)
+	f.announce(ctx, checker, targets, o.Queue)
 	return targets, err
 }
 

@@ -46,7 +46,7 @@ func (c *Coverage) countHidden(ctx context.Context, r *cmdutil.Runtime, q *readc
 	}
 	hidden, known := q.Hidden(ctx, c.statisticsDue)
 	if !known {
-		hidden = listed.TakenBeside(q.Depth)
+		hidden = listed.UnackedBeyond(q.Depth)
 	}
 	if !known && !listed.Counted {
 		c.doubtEmptyQueue(ctx, r, *q)

@@ -126,7 +126,7 @@ func (f *Location) addGapsOfTopics(ctx context.Context) {
 		if i < 0 || !f.Purpose.ReadsAll {
 			continue
 		}
-		beside := f.Catalog.BesideGroups(ctx, topic)
+		beside := f.Catalog.TopicOnlyListing(ctx, topic)
 		for _, q := range beside.Queues {
 			isRead := slices.ContainsFunc(read.Queues, func(other queues.FailureQueue) bool { return other.Name == q.Name })
 			if !isRead && f.Catalog.HasMessages(ctx, q.Name) {
@@ -399,7 +399,7 @@ func (f *Location) Describe(queue string) queues.FailureQueue {
 	return queues.FailureQueue{Name: queue, Role: queues.RoleParked, Evidence: queues.EvidenceOurs}
 }
 
-// WithSources lets a gate refuse each message that may be live work, also one that has only just arrived.
+// WithSources lets a checker refuse each message that may be live work, also one that has only just arrived.
 func (f *Location) WithSources(c moves.Config) moves.Config {
 	if !f.Purpose.ReadOnly {
 		c.Describe = func(_ context.Context, queue string) queues.FailureQueue { return f.Describe(queue) }

@@ -71,8 +71,8 @@ type SummaryError struct {
 	Error string `json:"error"`
 }
 
-// Tally is what a command has found in one failure queue.
-type Tally = contents.Tally
+// QueueCount is what a command has found in one failure queue.
+type QueueCount = contents.QueueCount
 
 // AllRetrying counts the messages that will be tried again, and have not failed for good. It may be [Uncounted].
 func (s *Summary) AllRetrying() int64 {
@@ -149,12 +149,12 @@ func (s *Summary) Print(r *cmdutil.Runtime) error {
 
 // Summarize counts the messages of the source of l. It counts only the failure queues that are not among known, and reads
 // errors only where that is free.
-func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[string]Tally) Summary {
+func (f *Location) Summarize(ctx context.Context, l queues.Listing, known map[string]QueueCount) Summary {
 	return f.SummarizeAll(ctx, []queues.Listing{l}, known)[0]
 }
 
 // SummarizeAll is [Location.Summarize] for several queues at once.
-func (f *Location) SummarizeAll(ctx context.Context, listings []queues.Listing, known map[string]Tally) (all []Summary) {
+func (f *Location) SummarizeAll(ctx context.Context, listings []queues.Listing, known map[string]QueueCount) (all []Summary) {
 	for i, c := range f.newCounter().Count(ctx, listings, known) {
 		s := Summary{
 			Type: "queue_summary", Queue: listings[i].Source, Waiting: c.Waiting, WithConsumers: c.WithConsumers, Retrying: c.Retrying,
@@ -208,7 +208,7 @@ func summaryState(q queues.FailureQueue, m *broker.Stored) string {
 }
 
 // addSample reads the first messages of q if that is free. It adds their errors to s, and returns t with what they show.
-func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQueue, t Tally) Tally {
+func (f *Location) addSample(ctx context.Context, s *Summary, q queues.FailureQueue, t QueueCount) QueueCount {
 	b := f.Broker.Broker
 	depth, err := readcost.Describe(ctx, b, q.Name)
 	if err != nil || depth.Cost(ctx, q.ReadKind()).Level != readcost.Free {

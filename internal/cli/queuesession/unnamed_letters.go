@@ -16,7 +16,7 @@ type Origins map[string]int
 
 // Assign narrows the tally of a dead-letter queue to the letters of source, which t.Read must include. It also returns
 // those that may be source's, but that its replay would leave out.
-func (f *Location) Assign(ctx context.Context, t Tally, place, source string, read Origins) (_ Tally, apart []queues.UnnamedLetters) {
+func (f *Location) Assign(ctx context.Context, t QueueCount, place, source string, read Origins) (_ QueueCount, apart []queues.UnnamedLetters) {
 	depth := broker.Depth{Approximate: t.Approximate}
 	for _, origin := range slices.Sorted(maps.Keys(read)) {
 		n := read[origin]

@@ -102,7 +102,7 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, k *app.
 		if !known { // the give-back reports that
 			continue
 		}
-		gate, err := r.NewGate(moves.Config{Move: queues.Move{Kind: queues.GiveBack}, Driver: b.Driver, Rules: b.Rules}, f.acceptRisks)
+		checker, err := r.NewChecker(moves.Config{Move: queues.Move{Kind: queues.GiveBack}, Driver: b.Driver, Rules: b.Rules}, f.acceptRisks)
 		if err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func (f *giveBackFlags) confirm(ctx context.Context, r *cmdutil.Runtime, k *app.
 		if err != nil {
 			return err
 		}
-		if err := gate.Expect(ctx, p.Queue, int(waiting.N)); err != nil {
+		if err := checker.Expect(ctx, p.Queue, int(waiting.N)); err != nil {
 			return fmt.Errorf("nothing was returned: %w\nto return only the messages of other queues, give place:QUEUE", err)
 		}
 	}

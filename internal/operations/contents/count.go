@@ -46,7 +46,7 @@ type Contents struct {
 	// uncounted, although nothing has kept a hold from being counted.
 	HasNoReader bool
 
-	Places map[string]Tally // by failure queue
+	Places map[string]QueueCount // by failure queue
 
 	roles map[string]queues.Role // of Places
 }
@@ -62,8 +62,8 @@ func (sum *Contents) Failed() queues.FailedCount {
 	return Failed(places...)
 }
 
-// Tally is the count of one failure queue.
-type Tally struct {
+// QueueCount is the count of one failure queue.
+type QueueCount struct {
 	Messages int       // may be [Uncounted]
 	AtMost   bool      // some may be of other queues
 	AtLeast  bool      // a read of a hold may have missed some
@@ -83,13 +83,13 @@ type Tally struct {
 
 // Count counts the source and the failure queues of each listing, several at once. known has the failure queues that the
 // caller has counted already, and may be nil.
-func (c *Counter) Count(ctx context.Context, all []queues.Listing, known map[string]Tally) []Contents {
+func (c *Counter) Count(ctx context.Context, all []queues.Listing, known map[string]QueueCount) []Contents {
 	kept := c.countKept(ctx, all, known)
 	return AtOnce(all, func(l queues.Listing) Contents { return c.countSource(ctx, l, kept) })
 }
 
 // countKept counts a queue once, however many sources share it. On Pub/Sub two counts would hide messages from each other.
-func (c *Counter) countKept(ctx context.Context, all []queues.Listing, known map[string]Tally) map[string]Tally {
+func (c *Counter) countKept(ctx context.Context, all []queues.Listing, known map[string]QueueCount) map[string]QueueCount {
 	var places []queues.FailureQueue
 	sharers := map[string]int{}
 	for _, l := range all {
@@ -100,17 +100,17 @@ func (c *Counter) countKept(ctx context.Context, all []queues.Listing, known map
 			}
 		}
 	}
-	tallies := map[string]Tally{}
+	tallies := map[string]QueueCount{}
 	maps.Copy(tallies, known)
-	for i, t := range AtOnce(places, func(q queues.FailureQueue) Tally { return c.Place(ctx, q) }) {
+	for i, t := range AtOnce(places, func(q queues.FailureQueue) QueueCount { return c.Place(ctx, q) }) {
 		t.AtMost = t.AtMost || sharers[places[i].Name] > 1
 		tallies[places[i].Name] = t
 	}
 	return tallies
 }
 
-func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[string]Tally) Contents {
-	sum := Contents{Waiting: Uncounted, Places: map[string]Tally{}, roles: map[string]queues.Role{}}
+func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[string]QueueCount) Contents {
+	sum := Contents{Waiting: Uncounted, Places: map[string]QueueCount{}, roles: map[string]queues.Role{}}
 	depth, err := c.Driver.Depth(ctx, l.Source)
 	if err == nil && !depth.Retained {
 		c.countWaiting(ctx, &sum, l.Source, depth)
@@ -127,7 +127,7 @@ func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[s
 			tally = c.readRestOfHold(ctx, q, tally)
 		}
 		if q.Role == queues.RoleHold && c.Holds.WasBusy(q.Name) { // a person can look again in a moment
-			tally = Tally{Messages: Uncounted}
+			tally = QueueCount{Messages: Uncounted}
 		}
 		if q.Role == queues.RoleDead && tally.Read < tally.Messages && hasOtherSource(q, l.Source) {
 			tally.AtMost = true
@@ -168,7 +168,7 @@ func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string
 	}
 }
 
-func (sum *Contents) add(q queues.FailureQueue, t Tally) {
+func (sum *Contents) add(q queues.FailureQueue, t QueueCount) {
 	sum.Places[q.Name] = t
 	sum.roles[q.Name] = q.Role
 	switch q.Role {

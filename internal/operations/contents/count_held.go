@@ -92,7 +92,7 @@ func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 }
 
 type countedHold struct {
-	Tally
+	QueueCount
 	example *broker.Stored
 	charge  string
 }
@@ -106,14 +106,14 @@ func (c *Counter) countHold(ctx context.Context, how HoldCount) countedHold {
 	defer unlock()
 	q, messages, err := c.depthOfHold(ctx, how)
 	if err != nil {
-		return countedHold{Tally: tallyOfError(err)}
+		return countedHold{QueueCount: countForError(err)}
 	}
 	if messages != Uncounted {
 		c.Holds.remember(name, func(m *holdMemory) { m.noteCount(messages) })
 	}
 	if messages <= 0 {
 		c.Holds.remember(name, func(m *holdMemory) { m.sample = holdSample{} })
-		return countedHold{Tally: Tally{Messages: messages}}
+		return countedHold{QueueCount: QueueCount{Messages: messages}}
 	}
 	return describeHold(ctx, q, messages, c.sampleHold(ctx, q, how.Reading))
 }
@@ -132,7 +132,7 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 	if err != nil || IsShort(q) || wasNotCounted(ctx, q) {
 		return q, Uncounted, err
 	}
-	messages = q.Messages + listed.TakenBeside(q.Depth) + listed.Overdue
+	messages = q.Messages + listed.UnackedBeyond(q.Depth) + listed.Overdue
 	if busy {
 		messages = cmp.Or(max(messages, listed.Messages), Uncounted)
 	}
@@ -145,7 +145,7 @@ func (c *Counter) countDuringScan(ctx context.Context, name string) countedHold 
 	last := c.Holds.recall(name)
 	q, err := readcost.Inspect(ctx, c.Driver, name)
 	if err != nil {
-		return countedHold{Tally: tallyOfError(err)}
+		return countedHold{QueueCount: countForError(err)}
 	}
 	messages := q.Messages
 	mayLackSome := c.Holds.Swept || IsShort(q) || wasNotCounted(ctx, q)
@@ -154,7 +154,7 @@ func (c *Counter) countDuringScan(ctx context.Context, name string) countedHold 
 		mayLackSome = mayLackSome && messages == 0
 	}
 	if messages == 0 && mayLackSome {
-		return countedHold{Tally: Tally{Messages: Uncounted}}
+		return countedHold{QueueCount: QueueCount{Messages: Uncounted}}
 	}
 	hold := describeHold(ctx, q, messages, last.sample.unlessTooOld())
 	hold.AtLeast = mayLackSome
@@ -162,7 +162,7 @@ func (c *Counter) countDuringScan(ctx context.Context, name string) countedHold 
 }
 
 func describeHold(ctx context.Context, q readcost.Queue, messages int, sample holdSample) countedHold {
-	hold := countedHold{Tally: Tally{Messages: messages}, example: sample.example}
+	hold := countedHold{QueueCount: QueueCount{Messages: messages}, example: sample.example}
 	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
 		hold.charge = cost.Warning()
 	}
@@ -185,7 +185,7 @@ func wasNotCounted(ctx context.Context, q readcost.Queue) bool {
 }
 
 // readRestOfHold is for a caller that has counted a hold, but has not seen all of its messages.
-func (c *Counter) readRestOfHold(ctx context.Context, q queues.FailureQueue, known Tally) Tally {
+func (c *Counter) readRestOfHold(ctx context.Context, q queues.FailureQueue, known QueueCount) QueueCount {
 	if known.Read >= holdSampleSize || known.Approximate {
 		return known
 	}

@@ -30,11 +30,11 @@ func AtOnce[Q, R any](all []Q, do func(Q) R) []R {
 }
 
 // Place counts one failure queue. One that is gone is empty.
-func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) Tally {
+func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) QueueCount {
 	if q.Role == queues.RoleHold {
-		return c.countHold(ctx, HoldCount{Listed: q}).Tally
+		return c.countHold(ctx, HoldCount{Listed: q}).QueueCount
 	}
-	t := Tally{AtMost: q.Shared || len(q.Sources) > 1}
+	t := QueueCount{AtMost: q.Shared || len(q.Sources) > 1}
 	isDoubtful := q.Role != queues.RoleRetry && q.Doubtful()
 	depth, err := c.Driver.Depth(ctx, q.Name)
 	if c.Stored != nil && q.Role != queues.RoleRetry {
@@ -46,27 +46,27 @@ func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) Tally {
 		}
 	}
 	if err != nil {
-		return tallyOfError(err)
+		return countForError(err)
 	}
-	t.Messages = depth.Messages + q.TakenBeside(depth) + q.Overdue
+	t.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue
 	t.Consumers = depth.Consumers
 	t.IsDoubtful = isDoubtful
 	return t
 }
 
-func tallyOfError(err error) Tally {
+func countForError(err error) QueueCount {
 	if errors.Is(err, broker.ErrMissing) {
-		return Tally{Err: err}
+		return QueueCount{Err: err}
 	}
-	return Tally{Messages: Uncounted, Err: err}
+	return QueueCount{Messages: Uncounted, Err: err}
 }
 
 // Places counts many failure queues, unless their list has done so. Each count has its own timeout, so none fails for
 // having come last.
-func (c *Counter) Places(ctx context.Context, all []queues.FailureQueue, timeout time.Duration) []Tally {
-	return AtOnce(all, func(q queues.FailureQueue) Tally {
+func (c *Counter) Places(ctx context.Context, all []queues.FailureQueue, timeout time.Duration) []QueueCount {
+	return AtOnce(all, func(q queues.FailureQueue) QueueCount {
 		if q.Counted {
-			return Tally{Messages: q.Messages}
+			return QueueCount{Messages: q.Messages}
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()

@@ -63,7 +63,7 @@ func Counted(n queues.FailedCount) Place {
 }
 
 // Place describes a failure queue of that role to [Failed].
-func (t Tally) Place(role queues.Role) Place {
+func (t QueueCount) Place(role queues.Role) Place {
 	if t.Messages == Uncounted {
 		return Place{IsIncomplete: true}
 	}

@@ -66,7 +66,7 @@ func (h *Holds) Read(ctx context.Context, q queues.FailureQueue, query HoldQuery
 
 func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readcost.Queue, query HoldQuery) (found Hold, seen triage.Outcome, err error) {
 	found = Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
-	found.Unread = q.TakenBeside(depth.Depth)
+	found.Unread = q.UnackedBeyond(depth.Depth)
 	switch {
 	case depth.Empty(): // an estimate leaves out the messages that a consumer or another count is hiding
 		return found, seen, nil

@@ -26,7 +26,7 @@ import (
 //     its source. The others may be archives, so they lose nothing unless a person has selected them. Without such a name,
 //     nothing proves that a queue ever had it, so its absence is only a warning.
 type copyTracker struct {
-	gate     *Gate
+	checker  *Checker
 	contents map[string]map[string]bool // by queue: its originals, or nil if it cannot be browsed freely
 	sweep    map[string]bool            // the queues from which copies are removed afterwards
 	consent  map[string]bool
@@ -35,9 +35,9 @@ type copyTracker struct {
 	Originals
 }
 
-func newCopyTracker(g *Gate) *copyTracker {
+func newCopyTracker(g *Checker) *copyTracker {
 	return &copyTracker{
-		gate: g, contents: map[string]map[string]bool{},
+		checker: g, contents: map[string]map[string]bool{},
 		others: map[string][]string{}, sweep: map[string]bool{}, consent: map[string]bool{},
 	}
 }
@@ -95,7 +95,7 @@ func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, f
 		return nil
 	}
 	origin := triage.Origin(m)
-	source, err := c.gate.target(ctx, origin.Queue)
+	source, err := c.checker.target(ctx, origin.Queue)
 	if err != nil || source.DeadLettersByKey == nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (c *copyTracker) goneFrom(ctx context.Context, id, from, source string, oth
 		c.sweep[own[0]] = true
 	}
 	for _, queue := range others {
-		t, err := c.gate.target(ctx, queue)
+		t, err := c.checker.target(ctx, queue)
 		if err != nil {
 			return "", err
 		}
@@ -172,11 +172,11 @@ func (c *copyTracker) contentOf(ctx context.Context, queue string) (map[string]b
 
 // freeScanner returns nil if browsing the queue has a side effect, or if the failure store knows better.
 func (c *copyTracker) freeScanner(ctx context.Context, queue string) broker.Sifter {
-	driver := c.gate.Driver
+	driver := c.checker.Driver
 	if depth, err := readcost.Inspect(ctx, driver, queue); err != nil || !c.consent[queue] && (depth.Consumers > 0 || !depth.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()) {
 		return nil
 	}
-	if drainer, can := driver.(broker.Drainer); can && c.gate.Stored {
+	if drainer, can := driver.(broker.Drainer); can && c.checker.Stored {
 		if drained, err := drainer.Drained(ctx, queue); drained || err != nil {
 			return nil
 		}
@@ -187,7 +187,7 @@ func (c *copyTracker) freeScanner(ctx context.Context, queue string) broker.Sift
 
 // add records that a copy of m goes to t.
 func (c *copyTracker) add(m *broker.Stored, t *target) {
-	if c.gate.Move.Kind != queues.Replay {
+	if c.checker.Move.Kind != queues.Replay {
 		return
 	}
 	id, topic := originalOf(m)
@@ -205,14 +205,14 @@ func (c *copyTracker) add(m *broker.Stored, t *target) {
 }
 
 // TakeOtherQueues returns the queues that got copies of the messages since its last call, each with their sources.
-func (g *Gate) TakeOtherQueues() map[string][]string {
+func (g *Checker) TakeOtherQueues() map[string][]string {
 	others := g.copies.others
 	g.copies.others = map[string][]string{}
 	return others
 }
 
-// SentBefore tells the gate that an earlier plan has sent a copy of m to queue.
-func (g *Gate) SentBefore(ctx context.Context, m *broker.Stored, queue string) error {
+// SentBefore tells the checker that an earlier plan has sent a copy of m to queue.
+func (g *Checker) SentBefore(ctx context.Context, m *broker.Stored, queue string) error {
 	t, err := g.target(ctx, queue)
 	if err == nil {
 		g.copies.add(m, t)
@@ -220,11 +220,11 @@ func (g *Gate) SentBefore(ctx context.Context, m *broker.Stored, queue string) e
 	return err
 }
 
-// Failed tells the gate that the copy of an admitted message has not arrived. Any goroutine may call it.
-func (g *Gate) Failed(m *broker.Stored) {
+// Failed tells the checker that the copy of an admitted message has not arrived. Any goroutine may call it.
+func (g *Checker) Failed(m *broker.Stored) {
 	id, _ := originalOf(m)
 	g.copies.takeBack(id)
 }
 
-// ForgetSent is for a move that does not know which of its copies have arrived. [Gate.RemoveCopies] then removes none.
-func (g *Gate) ForgetSent() { g.copies.restore(nil) }
+// ForgetSent is for a move that does not know which of its copies have arrived. [Checker.RemoveCopies] then removes none.
+func (g *Checker) ForgetSent() { g.copies.restore(nil) }

@@ -18,19 +18,19 @@ const removalGrace = 3 * time.Second
 
 // Selected names a queue in which a person has selected copies of the same messages. With consent, it may be browsed even
 // if that has a side effect.
-func (g *Gate) Selected(queue string, consent bool) {
+func (g *Checker) Selected(queue string, consent bool) {
 	g.copies.sweep[queue] = true
 	g.copies.consent[queue] = consent
 }
 
-// MayRemoveCopies reports whether [Gate.RemoveCopies] would scan a queue.
-func (g *Gate) MayRemoveCopies() bool {
+// MayRemoveCopies reports whether [Checker.RemoveCopies] would scan a queue.
+func (g *Checker) MayRemoveCopies() bool {
 	return len(g.copies.sent) > 0 && len(g.copies.sweep) > 0 && !g.DryRun && !slices.Contains(g.Move.Accepted, queues.Duplicate)
 }
 
 // RemoveCopies removes the other dead letters of the originals that were sent, and counts them by queue. Call it only
-// when each admitted copy is confirmed, or was reported to [Gate.Failed].
-func (g *Gate) RemoveCopies(ctx context.Context) (removed map[string]int, all error) {
+// when each admitted copy is confirmed, or was reported to [Checker.Failed].
+func (g *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, all error) {
 	c := g.copies
 	if !g.MayRemoveCopies() {
 		return nil, nil
@@ -59,7 +59,7 @@ func (g *Gate) RemoveCopies(ctx context.Context) (removed map[string]int, all er
 }
 
 // checkOthersWereReached is for a service that begins to read its replay topic during a move.
-func (g *Gate) checkOthersWereReached(ctx context.Context) error {
+func (g *Checker) checkOthersWereReached(ctx context.Context) error {
 	describer, can := g.Driver.(queues.TargetDescriber)
 	for _, t := range g.targets {
 		if !can || !t.reachedOthers {
@@ -83,7 +83,7 @@ func (c *copyTracker) addDeadLetterTopics(ctx context.Context) (all error) {
 			topics[s.topic] = true
 		}
 	}
-	finder, can := c.gate.Driver.(broker.FailureQueueFinder)
+	finder, can := c.checker.Driver.(broker.FailureQueueFinder)
 	if !can {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (c *copyTracker) pickCopy(_ context.Context, m *broker.Stored) (broker.Acti
 	return broker.Action{Verb: broker.VerbDrop}, nil
 }
 
-// leavesWithItsCopy reports whether m stays only until [Gate.RemoveCopies].
+// leavesWithItsCopy reports whether m stays only until [Checker.RemoveCopies].
 func (c *copyTracker) leavesWithItsCopy(m *broker.Stored) bool {
 	id, topic := originalOf(m)
 	c.mu.Lock()

@@ -93,8 +93,8 @@ func TestAnEditThatDoesNotArriveLeavesAllLetters(t *testing.T) {
 		b.DeleteQueue("orders")
 		return nil
 	}
-	gate := New(Config{Move: queues.Move{Kind: queues.Replay}, Driver: b, Yes: true})
-	_, _, err := gate.Edit(t.Context(), b, triage.Place{Queue: "dead"}, "billing1", triage.ReplayOptions{Queue: "orders", Force: true}, compose, confirm)
+	checker := New(Config{Move: queues.Move{Kind: queues.Replay}, Driver: b, Yes: true})
+	_, _, err := checker.Edit(t.Context(), b, triage.Place{Queue: "dead"}, "billing1", triage.ReplayOptions{Queue: "orders", Force: true}, compose, confirm)
 	if left := len(b.Messages("dead")); err == nil || left != 4 {
 		t.Errorf("%d of 4 letters are left: %v", left, err)
 	}

@@ -6,13 +6,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Measure tells the gate what is sent in the place of m, the next message that it checks. Limits in bytes count that.
-func (g *Gate) Measure(m *broker.Stored, sent *broker.Message) {
+// Measure tells the checker what is sent in the place of m, the next message that it checks. Limits in bytes count that.
+func (g *Checker) Measure(m *broker.Stored, sent *broker.Message) {
 	g.growth = int64(len(sent.Body) - len(m.Message.Body))
 }
 
 // withChange refuses what [Config].Change does not fit. The check gets the original, by which it knows other copies.
-func (g *Gate) withChange(check triage.Veto, replace bool) triage.Veto {
+func (g *Checker) withChange(check triage.Veto, replace bool) triage.Veto {
 	if g.Change == nil {
 		return check
 	}

@@ -136,7 +136,7 @@ func parkedQueue(driver queues.Counter, t *target) (parked string) {
 }
 
 // recogniseCopies returns a test for the copies of the move that is about to send next.
-func (g *Gate) recogniseCopies(next *broker.Stored, a broker.Action) func(*broker.Stored) bool {
+func (g *Checker) recogniseCopies(next *broker.Stored, a broker.Action) func(*broker.Stored) bool {
 	return func(m *broker.Stored) bool {
 		if g.Move.Kind == queues.Import { // each line has a mark of its own
 			return m.Message.Headers[broker.HeaderImported] != nil && triage.FailedAt(m).Unix() >= g.began.Unix()

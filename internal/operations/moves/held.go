@@ -10,14 +10,14 @@ import (
 )
 
 // TakesHeld reports whether a replay returns a held message. The others come back when their hold ends.
-func (g *Gate) TakesHeld(m *broker.Stored) bool {
+func (g *Checker) TakesHeld(m *broker.Stored) bool {
 	return contents.HasFailed(m) && m.OtherNamespace == "" && !IsSecret(g.Secrets, m)
 }
 
 // ReplayHeld replays the taken messages of a hold to its source, and scans again for those that a sweep has hidden. No
 // scan takes one that an earlier scan has taken. Messages that have left the hold meanwhile are not missing, because
 // their consumer has returned them. The outcome is Incomplete if some may still be there.
-func (g *Gate) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents.Hold, o triage.ReplayOptions) (all triage.Outcome, err error) {
+func (g *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents.Hold, o triage.ReplayOptions) (all triage.Outcome, err error) {
 	g.Move.Ours = true
 	o.Queue = h.Source
 	o.Counted = h.Taken
@@ -38,7 +38,7 @@ func (g *Gate) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents
 	return all, err
 }
 
-// HoldWasChanging says why [Gate.ReplayHeld] may have missed messages.
+// HoldWasChanging says why [Checker.ReplayHeld] may have missed messages.
 const HoldWasChanging = "the hold was changing, or its consumer had some of the messages"
 
 // afterRescan adds a scan of the same queue, which has met the refused and failed messages again as not matching.

@@ -22,7 +22,7 @@ func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queue
 
 // MayHaveLostPlaces reports whether from is the parked queue of another client's group. Rehearse its replay, so that
 // the warning comes before the question.
-func (g *Gate) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
+func (g *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
 	places, hasPlaces := g.Driver.(broker.Places)
 	if _, parksByHand := g.Driver.(queues.SuspectFinder); !parksByHand || !hasPlaces || !strings.Contains(queue, "/") {
 		return false

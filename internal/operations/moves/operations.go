@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has triage's operations, each behind the gate.
+// This file has triage's operations, each behind the checker.
 
-func (g *Gate) veto(ctx context.Context) triage.Veto {
+func (g *Checker) veto(ctx context.Context) triage.Veto {
 	return func(m *broker.Stored, a broker.Action) (string, error) { return g.Admit(ctx, m, a) }
 }
 
-func (g *Gate) messageVeto(ctx context.Context) triage.Veto {
+func (g *Checker) messageVeto(ctx context.Context) triage.Veto {
 	return func(m *broker.Stored, a broker.Action) (string, error) { return g.AdmitMessage(ctx, m, a) }
 }
 
@@ -37,9 +37,9 @@ func after(own, check triage.Veto) triage.Veto {
 	}
 }
 
-// BeginCount is for the rehearsals of one move from several queues. Until end, the gate remembers what they would send,
+// BeginCount is for the rehearsals of one move from several queues. Until end, the checker remembers what they would send,
 // so that an original with a letter in each counts once.
-func (g *Gate) BeginCount() (end func()) {
+func (g *Checker) BeginCount() (end func()) {
 	if g.DryRun || g.counting {
 		return func() {}
 	}
@@ -53,8 +53,8 @@ func (g *Gate) BeginCount() (end func()) {
 	}
 }
 
-// Rehearse is [triage.Rehearse]. Pass its counts to [Gate.Expect]. Moved includes the letters that share a copy.
-func (g *Gate) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
+// Rehearse is [triage.Rehearse]. Pass its counts to [Checker.Expect]. Moved includes the letters that share a copy.
+func (g *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
 	defer g.BeginCount()()
 	o.Veto = after(o.Veto, g.withChange(g.messageVeto(ctx), false))
 	shared := 0
@@ -70,7 +70,7 @@ func (g *Gate) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o 
 }
 
 // unlessShared reports no refusal for a letter that is replayed by the copy of another.
-func (g *Gate) unlessShared(refused func(triage.Refusal), shared func(*broker.Stored)) func(triage.Refusal) {
+func (g *Checker) unlessShared(refused func(triage.Refusal), shared func(*broker.Stored)) func(triage.Refusal) {
 	return func(r triage.Refusal) {
 		if g.copies.leavesWithItsCopy(r.Message) {
 			shared(r.Message)
@@ -80,8 +80,8 @@ func (g *Gate) unlessShared(refused func(triage.Refusal), shared func(*broker.St
 	}
 }
 
-// Replay is [triage.Replay], followed by [Gate.RemoveCopies].
-func (g *Gate) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
+// Replay is [triage.Replay], followed by [Checker.RemoveCopies].
+func (g *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
 	var admitted, shared int
 	own := o.Veto
 	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
@@ -116,9 +116,9 @@ func (g *Gate) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o tr
 	return outcome, removed, errors.Join(err, unfinished)
 }
 
-// Edit is [triage.EditAndReplay], followed by [Gate.RemoveCopies]. It checks the target between compose, which may take
+// Edit is [triage.EditAndReplay], followed by [Checker.RemoveCopies]. It checks the target between compose, which may take
 // long, and confirm.
-func (g *Gate) Edit(
+func (g *Checker) Edit(
 	ctx context.Context, b triage.Importer, p triage.Place, ref string, o triage.ReplayOptions,
 	compose func(*broker.Stored) (triage.Edit, error), confirm func() error,
 ) (m *broker.Stored, removed map[string]int, err error) {
@@ -145,26 +145,26 @@ func (g *Gate) Edit(
 }
 
 // Resume is [triage.Resume].
-func (g *Gate) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
+func (g *Checker) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
 	b.Veto = g.veto(ctx)
 	b.Risks.CheckedByVeto = true
 	return triage.Resume(ctx, s, p, queue, b)
 }
 
 // Discard is [triage.Discard].
-func (g *Gate) Discard(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds) (triage.Outcome, error) {
+func (g *Checker) Discard(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds) (triage.Outcome, error) {
 	b.Veto = g.veto(ctx)
 	return triage.Discard(ctx, s, p, b)
 }
 
 // Export is [triage.Export].
-func (g *Gate) Export(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds, w io.Writer, remove bool) (triage.Outcome, error) {
+func (g *Checker) Export(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds, w io.Writer, remove bool) (triage.Outcome, error) {
 	b.Veto = g.veto(ctx)
 	return triage.Export(ctx, s, p, b, w, remove)
 }
 
-// Import is [triage.Import]. Pass the counts of a dry run to [Gate.Expect].
-func (g *Gate) Import(ctx context.Context, b triage.Importer, r io.Reader, o triage.ImportOptions) (triage.Imported, error) {
+// Import is [triage.Import]. Pass the counts of a dry run to [Checker.Expect].
+func (g *Checker) Import(ctx context.Context, b triage.Importer, r io.Reader, o triage.ImportOptions) (triage.Imported, error) {
 	admit := g.Admit
 	if o.DryRun {
 		admit = g.AdmitMessage
@@ -184,7 +184,7 @@ func (g *Gate) Import(ctx context.Context, b triage.Importer, r io.Reader, o tri
 	return triage.Import(ctx, b, r, o)
 }
 
-func (g *Gate) keepsFailures(queue, source string) bool {
+func (g *Checker) keepsFailures(queue, source string) bool {
 	if places, can := g.Driver.(broker.Places); can {
 		if parked, _ := places.ParkedPlace(source); queue == parked || queue == places.HoldPlace(source) {
 			return true
@@ -193,18 +193,18 @@ func (g *Gate) keepsFailures(queue, source string) bool {
 	return queuename.ForFailures(queue)
 }
 
-// Publisher publishes only what its gate admits. It is for messages that are in no queue, such as those set aside.
+// Publisher publishes only what its checker admits. It is for messages that are in no queue, such as those set aside.
 type Publisher struct {
-	gate *Gate
-	next broker.Publisher
+	checker *Checker
+	next    broker.Publisher
 }
 
-// Publisher puts the gate before p.
-func (g *Gate) Publisher(p broker.Publisher) Publisher { return Publisher{g, p} }
+// Publisher puts the checker before p.
+func (g *Checker) Publisher(p broker.Publisher) Publisher { return Publisher{g, p} }
 
 // Publish implements [broker.Publisher].
 func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Message) error {
-	if err := p.admit(ctx, to, m); err != nil || p.gate.DryRun {
+	if err := p.admit(ctx, to, m); err != nil || p.checker.DryRun {
 		return err
 	}
 	return p.next.Publish(ctx, to, m)
@@ -212,7 +212,7 @@ func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Mess
 
 // PublishMany implements [broker.Serial].
 func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
-	if p.gate.DryRun {
+	if p.checker.DryRun {
 		return broker.PublishMany(ctx, struct{ broker.Publisher }{p})
 	}
 	send, end := broker.PublishMany(ctx, p.next)
@@ -227,7 +227,7 @@ func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
 func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Message) error {
 	// With a reason, it counts as Holdfast's own: the headers of other libraries are older.
 	stored := &broker.Stored{Message: m, Capture: &broker.Capture{Origin: m.Origin, Reason: broker.ReasonVerdict}}
-	why, err := p.gate.Admit(ctx, stored, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true})
+	why, err := p.checker.Admit(ctx, stored, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true})
 	if why != "" {
 		return fmt.Errorf("%w: %s", broker.ErrRefused, why)
 	}
@@ -236,7 +236,7 @@ func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Messag
 
 // ReplayAsides is [triage.ReplayAsides].
 func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
-	if p.gate.DryRun {
+	if p.checker.DryRun {
 		s = unchangedAsides{s}
 	}
 	return triage.ReplayAsides(ctx, s, p, rows, o)

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Originals records from which queue of one broker each original is replayed. A plan's preview and a [Gate] both ask it
+// Originals records from which queue of one broker each original is replayed. A plan's preview and a [Checker] both ask it
 // whether a dead letter would repeat one. The zero value is empty.
 type Originals struct {
 	mu   sync.Mutex // drivers report failed copies from any goroutine
@@ -22,7 +22,7 @@ type sentOriginal struct {
 }
 
 // Plan records that m will be sent, unless its copy in another queue is. Then it returns that queue. Whether the letters
-// of several groups repeat each other depends on the target, so that is left to the gate.
+// of several groups repeat each other depends on the target, so that is left to the checker.
 func (o *Originals) Plan(m *broker.Stored) (sentFrom string) {
 	id := triage.CopyID(m)
 	sentFrom = o.sentFrom(id, m.Queue)

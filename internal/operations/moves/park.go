@@ -13,7 +13,7 @@ import (
 
 // CheckPark returns the risks of parking the chosen suspects of a queue in parked, and of a stop that this needs. One
 // refusal ends the whole move: a commit on Kafka would also pass a record that stays.
-func (g *Gate) CheckPark(ctx context.Context, queue, parked string, found *queues.Suspects) (risks []queues.Risk, err error) {
+func (g *Checker) CheckPark(ctx context.Context, queue, parked string, found *queues.Suspects) (risks []queues.Risk, err error) {
 	if found.Check != nil {
 		if err := found.Check(ctx); err != nil {
 			return nil, err
@@ -39,7 +39,7 @@ func (g *Gate) CheckPark(ctx context.Context, queue, parked string, found *queue
 }
 
 // risksOfStop only warns. A queue that is blocked loses the same messages without a stop.
-func (g *Gate) risksOfStop(ctx context.Context, queue string) (risks []queues.Risk) {
+func (g *Checker) risksOfStop(ctx context.Context, queue string) (risks []queues.Risk) {
 	rules := queues.GatherForPause(ctx, g.Driver, g.Rules, queue)
 	grave := slices.DeleteFunc(queues.CheckPause(*rules, nil), func(r queues.Risk) bool { return r.Level < queues.Refuse })
 	if rules.Expires != nil {

@@ -57,7 +57,7 @@ type Request struct {
 
 // Parker works on one broker.
 type Parker struct {
-	Gate *moves.Gate
+	Checker *moves.Checker
 
 	// Show returns a message as this person may see it. If it is nil, a report has no content.
 	Show func(*broker.Stored) *broker.Stored
@@ -145,17 +145,17 @@ func (p Parker) audit(ctx context.Context, action string, r Report, count int) e
 }
 
 func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
-	d, can := p.Gate.Driver.(driver)
+	d, can := p.Checker.Driver.(driver)
 	if !can {
 		return nil, fmt.Errorf("%w: parking by hand works on RabbitMQ, Kafka and JetStream. "+
 			"Elsewhere, give the queue a dead-letter queue and a delivery limit, so that the broker sets the message aside: docs/%s", broker.ErrUnsupported, PreventionPage)
 	}
-	if p.Gate.Rules == nil {
-		p.Gate.Rules = func(context.Context, string) queues.Rules {
+	if p.Checker.Rules == nil {
+		p.Checker.Rules = func(context.Context, string) queues.Rules {
 			return queues.Rules{Unknown: "no way to look them up is configured"}
 		}
 	}
-	search.Rules = p.Gate.Rules
+	search.Rules = p.Checker.Rules
 	return d.FindSuspects(ctx, search)
 }
 
@@ -189,8 +189,8 @@ func (p Parker) findAndCheck(ctx context.Context, r Request, parks bool) (Report
 	if report.Count == 0 && !report.MustStop {
 		return report, found, nil
 	}
-	report.To, _ = p.Gate.Driver.(driver).ParkedPlace(search.Queue)
-	risks, err := p.Gate.CheckPark(ctx, search.Queue, report.To, found)
+	report.To, _ = p.Checker.Driver.(driver).ParkedPlace(search.Queue)
+	risks, err := p.Checker.CheckPark(ctx, search.Queue, report.To, found)
 	for _, risk := range risks {
 		if risk.Level == queues.Refuse {
 			report.refuse(risk.Code.Refusef("%s", describeRisk(risk)))

@@ -76,7 +76,7 @@ func (s *slowSite) Sift(ctx context.Context, queue string, o broker.SiftOptions,
 	})
 }
 
-// operations never call [Gate.Expect], as an entry point might forget to.
+// operations never call [Checker.Expect], as an entry point might forget to.
 var operations = map[string]func(context.Context, *slowSite, Config) error{
 	"replay": func(ctx context.Context, s *slowSite, c Config) error {
 		_, _, err := New(c).Replay(ctx, s, parked, triage.ReplayOptions{Queue: "orders"})
@@ -101,7 +101,7 @@ var operations = map[string]func(context.Context, *slowSite, Config) error{
 	},
 }
 
-func TestGate(t *testing.T) {
+func TestChecker(t *testing.T) {
 	for name, tc := range map[string]struct {
 		failEvery   int
 		rules       queues.Rules

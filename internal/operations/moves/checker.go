@@ -49,8 +49,8 @@ type Config struct {
 	Warn func(queues.Risk)
 }
 
-// Gate checks the messages of one command, request or plan. Use it from one goroutine.
-type Gate struct {
+// Checker checks the messages of one command, request or plan. Use it from one goroutine.
+type Checker struct {
 	Config
 	inspect queues.InspectFunc
 	targets map[string]*target
@@ -62,9 +62,9 @@ type Gate struct {
 	room    queues.Room
 	warned  map[warning]bool
 	refusal queues.Code // of a whole dry run
-	growth  int64       // see [Gate.Measure]
+	growth  int64       // see [Checker.Measure]
 
-	counting bool // see [Gate.BeginCount]
+	counting bool // see [Checker.BeginCount]
 }
 
 // target is a queue, and the part of the move that goes there.
@@ -91,10 +91,10 @@ type RefusedError struct{ queues.Risk }
 
 func (e *RefusedError) Error() string { return e.Text() }
 
-// New returns a gate that has asked the broker nothing yet.
-func New(c Config) *Gate {
+// New returns a checker that has asked the broker nothing yet.
+func New(c Config) *Checker {
 	c.Secrets = secretnames.Widen(context.Background(), c.Secrets, c.Driver) // Each lookup has a timeout.
-	g := &Gate{Config: c, began: time.Now(), targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
+	g := &Checker{Config: c, began: time.Now(), targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
 	g.gone = map[string]bool{"": true}
 	g.room = queues.Room{Driver: c.Driver, DryRun: c.DryRun, Predicts: c.DryRun}
 	g.copies = newCopyTracker(g)
@@ -105,7 +105,7 @@ func New(c Config) *Gate {
 }
 
 // Expect checks a move of n messages to a queue as a whole, with new facts. Call it before a person is asked.
-func (g *Gate) Expect(ctx context.Context, queue string, n int) error {
+func (g *Checker) Expect(ctx context.Context, queue string, n int) error {
 	if n == 0 {
 		return nil
 	}
@@ -123,9 +123,9 @@ func (g *Gate) Expect(ctx context.Context, queue string, n int) error {
 	return g.judgeMove(queues.Check(g.moveTo(t), queues.FailureQueue{}, t.Target))
 }
 
-// AddOrigin tells the gate that a message of source will go to queue. A source that is gone, as after a renaming, does
+// AddOrigin tells the checker that a message of source will go to queue. A source that is gone, as after a renaming, does
 // not count.
-func (g *Gate) AddOrigin(ctx context.Context, queue, source string) {
+func (g *Checker) AddOrigin(ctx context.Context, queue, source string) {
 	if !g.Redirected {
 		return
 	}
@@ -139,7 +139,7 @@ func (g *Gate) AddOrigin(ctx context.Context, queue, source string) {
 }
 
 // target returns the facts about a queue, and gathers them at its first use.
-func (g *Gate) target(ctx context.Context, queue string) (*target, error) {
+func (g *Checker) target(ctx context.Context, queue string) (*target, error) {
 	if g.targets[queue] == nil {
 		facts, err := g.gather(ctx, queue)
 		if err != nil {
@@ -150,11 +150,11 @@ func (g *Gate) target(ctx context.Context, queue string) (*target, error) {
 	return g.targets[queue], nil
 }
 
-func (g *Gate) gather(ctx context.Context, queue string) (queues.Target, error) {
+func (g *Checker) gather(ctx context.Context, queue string) (queues.Target, error) {
 	return queues.GatherForCopies(ctx, g.Driver, g.Rules, queue, g.ToOrigin)
 }
 
-func (g *Gate) source(ctx context.Context, queue string) queues.FailureQueue {
+func (g *Checker) source(ctx context.Context, queue string) queues.FailureQueue {
 	if g.Describe == nil {
 		return queues.FailureQueue{Name: queue, Evidence: queues.EvidenceStated}
 	}
@@ -164,7 +164,7 @@ func (g *Gate) source(ctx context.Context, queue string) queues.FailureQueue {
 	return g.sources[queue]
 }
 
-func (g *Gate) moveTo(t *target) queues.Move {
+func (g *Checker) moveTo(t *target) queues.Move {
 	m := g.Move
 	m.Kind = t.kind
 	m.Ours = m.Ours || t.ours
@@ -178,7 +178,7 @@ func (g *Gate) moveTo(t *target) queues.Move {
 }
 
 // targetOf returns the queue whose consumer should get the copy. It has no name for a removal.
-func (g *Gate) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) (*target, error) {
+func (g *Checker) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) (*target, error) {
 	if a.Verb == broker.VerbCopy && a.Target.Queue == "" {
 		return g.target(ctx, triage.Source(m))
 	}
@@ -186,7 +186,7 @@ func (g *Gate) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) 
 }
 
 // moveWith returns the move so far, with the facts of m.
-func (g *Gate) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
+func (g *Checker) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
 	from := g.source(ctx, m.Queue)
 	facts := FactsOf(m, a, g.Secrets)
 	facts.Growth = g.growth
@@ -215,7 +215,7 @@ func (g *Gate) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, 
 }
 
 // lookUp adds the facts that only the broker has.
-func (g *Gate) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
+func (g *Checker) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
 	if t.kind == queues.Replay && t.TTL != nil && t.DeadLettersByKey != nil {
 		key := cmp.Or(a.Target.Key, t.Name)
 		if a.Target.Direct {
@@ -235,7 +235,7 @@ func (g *Gate) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t 
 }
 
 // Admit is asked before each message moves. It says why this one stays, or returns an error that ends the move.
-func (g *Gate) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+func (g *Checker) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
 	t, err := g.targetOf(ctx, m, a)
 	if err != nil {
 		return "", err
@@ -252,7 +252,7 @@ func (g *Gate) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (re
 }
 
 // AdmitMessage is Admit for a caller that checks the whole move separately, as a plan does at each start.
-func (g *Gate) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+func (g *Checker) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
 	t, err := g.targetOf(ctx, m, a)
 	if err != nil {
 		return "", err
@@ -260,7 +260,7 @@ func (g *Gate) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Acti
 	return g.admit(ctx, m, a, t, func([]queues.Risk) error { return nil })
 }
 
-func (g *Gate) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
+func (g *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
 	move, err := g.moveWith(ctx, m, a, t)
 	if err != nil {
 		return "", err
@@ -284,20 +284,20 @@ func (g *Gate) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *
 }
 
 // countOnly is for a pass that sends nothing. The room that it takes is free again after end.
-func (g *Gate) countOnly() (end func()) {
+func (g *Checker) countOnly() (end func()) {
 	before := g.room
 	g.room = queues.Room{Driver: g.Driver, DryRun: true, Predicts: g.DryRun}
 	return func() { g.room = before }
 }
 
 // TakeRefusal returns the code that would have ended the move of a dry run since the last call, or "".
-func (g *Gate) TakeRefusal() queues.Code {
+func (g *Checker) TakeRefusal() queues.Code {
 	code := g.refusal
 	g.refusal = ""
 	return code
 }
 
-func (g *Gate) judgeMessage(risks []queues.Risk) (refusal string) {
+func (g *Checker) judgeMessage(risks []queues.Risk) (refusal string) {
 	for _, r := range risks {
 		switch {
 		case !r.OfMessage:
@@ -310,7 +310,7 @@ func (g *Gate) judgeMessage(risks []queues.Risk) (refusal string) {
 	return ""
 }
 
-func (g *Gate) judgeMove(risks []queues.Risk) (refused error) {
+func (g *Checker) judgeMove(risks []queues.Risk) (refused error) {
 	for _, r := range risks {
 		stops := r.Level == queues.Refuse || r.Level == queues.Ask && !g.Yes
 		switch {
@@ -327,7 +327,7 @@ func (g *Gate) judgeMove(risks []queues.Risk) (refused error) {
 	return refused
 }
 
-func (g *Gate) warn(r queues.Risk) {
+func (g *Checker) warn(r queues.Risk) {
 	key := warning{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...), r.Level == queues.Refuse}
 	if g.Warn != nil && r.Level > queues.Info && !g.warned[key] {
 		g.warned[key] = true

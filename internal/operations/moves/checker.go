@@ -18,101 +18,123 @@ import (
 
 // Config says what somebody wants to do, and where the facts come from.
 type Config struct {
-	// Move needs its Kind, and may have Paced, Expires, Ours and Accepted.
+	// Move needs its Kind. The caller may also set Paced, Expires, Ours and Accepted. The checker fills in the rest.
 	Move queues.Move
 
-	// Driver must not be wrapped, because its optional interfaces supply facts. Rules may be nil.
+	// Driver must not be wrapped, because its optional interfaces supply facts. Rules looks up what the driver cannot
+	// see, such as RabbitMQ's policies, and may be nil.
 	Driver queues.Counter
 	Rules  queues.RulesFunc
 
-	// Describe says what a queue is from which messages are taken. If it is nil, they are known to have failed.
-	// Otherwise Unrecorded reports whether a message has no record of a failure.
+	// A queue that is only named like a dead-letter queue may have live work, which must stay there. Describe returns
+	// what is known about a queue from which messages are taken, and Unrecorded reports whether a message has no record
+	// of a failure. Set both or neither. Without them, all messages count as failed.
 	Unrecorded func(*broker.Stored) bool
 	Describe   func(ctx context.Context, queue string) queues.FailureQueue
 
+	// Secrets is the setting sensitive_keys. Messages that match it are not replayed.
 	Secrets sensitive.Rule
 
-	// Change returns what a replay sends in the place of a message, or why that stays. It may add to the stamp, and may be nil.
+	// Change edits each message of a replay, and may be nil. It returns the message to send instead of the original, or
+	// the reason why the original must stay. It may add headers to the action's Stamp.
 	Change func(*broker.Stored, broker.Action) (edited *broker.Message, refusal string)
 
-	Redirected bool // a person has chosen the target
-	ToOrigin   bool // the copies go by their exchange
-	Stored     bool // the messages are in a failure store
+	Redirected bool // a person has chosen the target queue, as with --to-queue
+	ToOrigin   bool // the copies go to the exchange and key of their first publication
+	Stored     bool // the messages come from the failure store (Holdfast's database), and not from the broker
 
-	// Yes says that a person has agreed, or is asked before anything moves.
+	// Yes says that a person has confirmed the move, or will be asked before anything moves. A risk that needs
+	// confirmation ([queues.Ask]) is then only a warning.
 	Yes bool
 
 	// DryRun turns the refusal of a whole move into a warning.
 	DryRun bool
 
-	// Warn gets each risk once that a person should know of, and that no error reports. It may be nil.
+	// Warn is called once for each risk that a person should know of, unless an error or a message's refusal reports
+	// it. It may be nil.
 	Warn func(queues.Risk)
 }
 
-// Checker checks the messages of one command, request or plan. Use it from one goroutine.
+// Checker decides whether a move may go ahead. It has two levels of refusal: a risk of one message keeps that message
+// in its queue, and a risk of the whole move ends the move with a [RefusedError].
+//
+// A caller makes one Checker for each command, request or stored replay. It calls [Checker.Expect] before it asks a
+// person to confirm, and [Checker.Admit] before each message. Methods such as [Checker.Replay] call Admit themselves.
+// Use a Checker from one goroutine.
 type Checker struct {
 	Config
-	inspect queues.InspectFunc
-	targets map[string]*target
-	sources map[string]queues.FailureQueue
-	origins queues.Origins
-	gone    map[string]bool // by origin
-	copies  *copyTracker
-	began   time.Time
-	room    queues.Room
-	warned  map[warning]bool
-	refusal queues.Code // of a whole dry run
-	growth  int64       // see [Checker.Measure]
+	inspect queues.InspectFunc // the driver's lookup for one message; may be nil
 
-	counting bool // see [Checker.BeginCount]
+	targets       map[string]*target             // the queues that get copies, by name
+	failureQueues map[string]queues.FailureQueue // caches the results of Describe
+
+	// These two are only used if the move is Redirected. See [Checker.AddOrigin].
+	origins      queues.Origins
+	sourceIsGone map[string]bool
+
+	duplicates *duplicateTracker
+	began      time.Time
+	room       queues.Room // counts the copies against the length and size limits of their targets
+	warned     map[warningKey]bool
+	refusal    queues.Code // see [Checker.TakeRefusal]
+	growth     int64       // the bytes that an edit adds to the next message; see [Checker.Measure]
+
+	counting bool // between [Checker.BeginCount] and its end
 }
 
-// target is a queue, and the part of the move that goes there.
+// target is a queue that gets copies, with the progress of the part of the move that goes there.
 type target struct {
 	queues.Target
-	kind queues.Kind
-	ours bool
+	kind               queues.Kind // that of the move, except that an import into a work queue is a replay
+	consumedByHoldfast bool        // one of the messages shows that a Holdfast consumer has parked it from this queue
 
-	reachedOthers bool // a copy for it counts for every group of its topic
+	reachedAllGroups bool // a copy went to its topic, where all other groups get it too
 
-	expected, admitted int64
-	seen, seenBytes    int64
+	expected, admitted int64 // messages: the number given to [Checker.Expect], and how many were admitted since
+	seen, seenBytes    int64 // all checked messages, for their mean size
 	failures           failureWatch
 }
 
-type warning struct {
+// warningKey identifies a warning, so that it is not repeated for each message.
+type warningKey struct {
 	code        queues.Code
 	queue, text string
 	refuses     bool
 }
 
-// RefusedError says that a move has not begun, or has stopped. Its risk has the level Refuse, or Ask.
+// RefusedError says that a risk has kept a move from beginning, or has stopped it. The risk has the level Refuse, or
+// Ask if nobody has confirmed.
 type RefusedError struct{ queues.Risk }
 
 func (e *RefusedError) Error() string { return e.Text() }
 
 // New returns a checker that has asked the broker nothing yet.
-func New(c Config) *Checker {
-	c.Secrets = secretnames.Widen(context.Background(), c.Secrets, c.Driver) // Each lookup has a timeout.
-	g := &Checker{Config: c, began: time.Now(), targets: map[string]*target{}, sources: map[string]queues.FailureQueue{}, warned: map[warning]bool{}}
-	g.gone = map[string]bool{"": true}
-	g.room = queues.Room{Driver: c.Driver, DryRun: c.DryRun, Predicts: c.DryRun}
-	g.copies = newCopyTracker(g)
-	if inspector, can := c.Driver.(queues.MessageInspector); can {
-		g.inspect = inspector.InspectMessages()
+func New(cfg Config) *Checker {
+	// The rule must also match the broker's other spellings of a queue's name. Each lookup has its own timeout.
+	cfg.Secrets = secretnames.Widen(context.Background(), cfg.Secrets, cfg.Driver)
+	c := &Checker{
+		Config: cfg, began: time.Now(),
+		targets: map[string]*target{}, failureQueues: map[string]queues.FailureQueue{}, warned: map[warningKey]bool{},
 	}
-	return g
+	c.sourceIsGone = map[string]bool{"": true} // an unknown source does not count either
+	c.room = queues.Room{Driver: cfg.Driver, DryRun: cfg.DryRun, Predicts: cfg.DryRun}
+	c.duplicates = newDuplicateTracker(c)
+	if inspector, can := cfg.Driver.(queues.MessageInspector); can {
+		c.inspect = inspector.InspectMessages()
+	}
+	return c
 }
 
-// Expect checks a move of n messages to a queue as a whole, with new facts. Call it before a person is asked.
-func (g *Checker) Expect(ctx context.Context, queue string, n int) error {
+// Expect checks a move of n messages to a queue as a whole. It asks the broker about the queue again, and restarts the
+// count of admitted messages. Call it before a person is asked to confirm.
+func (c *Checker) Expect(ctx context.Context, queue string, n int) error {
 	if n == 0 {
 		return nil
 	}
-	_, stale := g.targets[queue]
-	t, err := g.target(ctx, queue)
-	if err == nil && stale {
-		t.Target, err = g.gather(ctx, queue)
+	_, wasKnown := c.targets[queue]
+	t, err := c.target(ctx, queue)
+	if err == nil && wasKnown {
+		t.Target, err = c.gather(ctx, queue)
 	}
 	if err != nil {
 		return err
@@ -120,102 +142,105 @@ func (g *Checker) Expect(ctx context.Context, queue string, n int) error {
 	t.expected = int64(n)
 	t.admitted = 0
 	t.failures = failureWatch{}
-	return g.judgeMove(queues.Check(g.moveTo(t), queues.FailureQueue{}, t.Target))
+	return c.judgeMove(queues.Check(c.moveSoFar(t), queues.FailureQueue{}, t.Target))
 }
 
-// AddOrigin tells the checker that a message of source will go to queue. A source that is gone, as after a renaming, does
-// not count.
-func (g *Checker) AddOrigin(ctx context.Context, queue, source string) {
-	if !g.Redirected {
+// AddOrigin records that a message which has failed in source will go to queue. The check refuses a redirected move
+// that would mix the messages of several sources. A source that no longer exists, as after a renaming, does not count.
+func (c *Checker) AddOrigin(ctx context.Context, queue, source string) {
+	if !c.Redirected {
 		return
 	}
-	if _, known := g.gone[source]; !known {
-		_, err := g.Driver.Depth(ctx, source)
-		g.gone[source] = errors.Is(err, broker.ErrMissing)
+	if _, known := c.sourceIsGone[source]; !known {
+		_, err := c.Driver.Depth(ctx, source)
+		c.sourceIsGone[source] = errors.Is(err, broker.ErrMissing)
 	}
-	if !g.gone[source] {
-		g.origins.Add([]string{source}, queue)
+	if !c.sourceIsGone[source] {
+		c.origins.Add([]string{source}, queue)
 	}
 }
 
 // target returns the facts about a queue, and gathers them at its first use.
-func (g *Checker) target(ctx context.Context, queue string) (*target, error) {
-	if g.targets[queue] == nil {
-		facts, err := g.gather(ctx, queue)
+func (c *Checker) target(ctx context.Context, queue string) (*target, error) {
+	if c.targets[queue] == nil {
+		facts, err := c.gather(ctx, queue)
 		if err != nil {
 			return nil, err
 		}
-		g.targets[queue] = &target{Target: facts, kind: g.Move.Kind}
+		c.targets[queue] = &target{Target: facts, kind: c.Move.Kind}
 	}
-	return g.targets[queue], nil
+	return c.targets[queue], nil
 }
 
-func (g *Checker) gather(ctx context.Context, queue string) (queues.Target, error) {
-	return queues.GatherForCopies(ctx, g.Driver, g.Rules, queue, g.ToOrigin)
+func (c *Checker) gather(ctx context.Context, queue string) (queues.Target, error) {
+	return queues.GatherForCopies(ctx, c.Driver, c.Rules, queue, c.ToOrigin)
 }
 
-func (g *Checker) source(ctx context.Context, queue string) queues.FailureQueue {
-	if g.Describe == nil {
+// source returns what is known about a queue from which messages are taken.
+func (c *Checker) source(ctx context.Context, queue string) queues.FailureQueue {
+	if c.Describe == nil {
 		return queues.FailureQueue{Name: queue, Evidence: queues.EvidenceStated}
 	}
-	if _, known := g.sources[queue]; !known {
-		g.sources[queue] = g.Describe(ctx, queue)
+	if _, known := c.failureQueues[queue]; !known {
+		c.failureQueues[queue] = c.Describe(ctx, queue)
 	}
-	return g.sources[queue]
+	return c.failureQueues[queue]
 }
 
-func (g *Checker) moveTo(t *target) queues.Move {
-	m := g.Move
-	m.Kind = t.kind
-	m.Ours = m.Ours || t.ours
-	m.Count = max(t.expected, t.admitted+1)
-	m.Size = t.seenBytes / max(t.seen, 1)
-	m.Origins = g.origins
-	m.Sent = t.admitted
-	m.NewFailures = t.failures.count()
-	m.FailedAgain = t.failures.found
-	return m
+// moveSoFar describes the part of the move that goes to t, for [queues.Check].
+func (c *Checker) moveSoFar(t *target) queues.Move {
+	move := c.Move
+	move.Kind = t.kind
+	move.Ours = move.Ours || t.consumedByHoldfast
+	move.Count = max(t.expected, t.admitted+1) // with the message that is being checked
+	move.Size = t.seenBytes / max(t.seen, 1)
+	move.Origins = c.origins
+	move.Sent = t.admitted
+	move.NewFailures = t.failures.count()
+	move.FailedAgain = t.failures.found
+	return move
 }
 
-// targetOf returns the queue whose consumer should get the copy. It has no name for a removal.
-func (g *Checker) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) (*target, error) {
+// targetOf returns the queue whose consumer should get the copy of m. A copy that goes by way of an exchange is meant
+// for the queue in which m has failed. If a only removes m, the target has no name.
+func (c *Checker) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) (*target, error) {
 	if a.Verb == broker.VerbCopy && a.Target.Queue == "" {
-		return g.target(ctx, triage.Source(m))
+		return c.target(ctx, triage.Source(m))
 	}
-	return g.target(ctx, a.Target.Queue)
+	return c.target(ctx, a.Target.Queue)
 }
 
-// moveWith returns the move so far, with the facts of m.
-func (g *Checker) moveWith(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
-	from := g.source(ctx, m.Queue)
-	facts := FactsOf(m, a, g.Secrets)
-	facts.Growth = g.growth
-	facts.Unrecorded = from.Evidence.NeedsRecord() && g.Unrecorded(m)
+// moveWithMessage adds m to the totals of t, and returns the move so far with the facts about m.
+func (c *Checker) moveWithMessage(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
+	from := c.source(ctx, m.Queue)
+	facts := FactsOf(m, a, c.Secrets)
+	facts.Growth = c.growth
+	facts.Unrecorded = from.Evidence.NeedsRecord() && c.Unrecorded(m)
 	if a.Verb == broker.VerbCopy {
-		if err := g.lookUp(ctx, m, a, t, &facts); err != nil {
+		if err := c.lookUp(ctx, m, a, t, &facts); err != nil {
 			return queues.Move{}, err
 		}
 	}
-	if g.Redirected {
+	if c.Redirected {
 		if source := triage.Source(m); source != "" {
-			g.AddOrigin(ctx, t.Name, source)
-		} else { // only its route is known
-			g.origins.Add(facts.Origins, t.Name)
+			c.AddOrigin(ctx, t.Name, source)
+		} else { // at most its exchange and key are known
+			c.origins.Add(facts.Origins, t.Name)
 		}
 	}
-	t.ours = t.ours || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
+	t.consumedByHoldfast = t.consumedByHoldfast || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
 	t.seen++
 	t.seenBytes += int64(len(m.Message.Body)) + facts.Growth
-	if t.CountsHeaders {
+	if t.CountsHeaders { // the stored form of m serves as an estimate for their size
 		t.seenBytes += int64(len(envelope.Append(nil, m)))
 	}
-	move := g.moveTo(t)
+	move := c.moveSoFar(t)
 	move.Message = facts
 	return move, nil
 }
 
-// lookUp adds the facts that only the broker has.
-func (g *Checker) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
+// lookUp adds those facts about the copy of m that only the broker has.
+func (c *Checker) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
 	if t.kind == queues.Replay && t.TTL != nil && t.DeadLettersByKey != nil {
 		key := cmp.Or(a.Target.Key, t.Name)
 		if a.Target.Direct {
@@ -223,114 +248,121 @@ func (g *Checker) lookUp(ctx context.Context, m *broker.Stored, a broker.Action,
 		}
 		facts.NoDeadLetterRoute = len(t.DeadLettersByKey(key)) == 0
 	}
-	if g.inspect != nil {
-		if err := g.inspect(ctx, m, a.Target, facts); err != nil {
+	if c.inspect != nil {
+		if err := c.inspect(ctx, m, a.Target, facts); err != nil {
 			return fmt.Errorf("cannot tell whether a copy for %s is safe: %w", t.Name, err)
 		}
 	}
-	if g.Move.Kind != queues.Replay { // a file says nothing about the queues today
+	if c.Move.Kind != queues.Replay { // duplicates are not looked up for an import, whose file says nothing about today's queues
 		return nil
 	}
-	return g.copies.lookUp(ctx, m, t, facts)
+	return c.duplicates.lookUp(ctx, m, t, facts)
 }
 
-// Admit is asked before each message moves. It says why this one stays, or returns an error that ends the move.
-func (g *Checker) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
-	t, err := g.targetOf(ctx, m, a)
+// Admit must be called before each message moves. It returns the reason why this message must stay, or an error that
+// ends the move. If it returns neither, it counts the message as sent.
+func (c *Checker) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+	t, err := c.targetOf(ctx, m, a)
 	if err != nil {
 		return "", err
 	}
-	if t.kind == queues.Replay && !g.DryRun && !slices.Contains(g.Move.Accepted, queues.FailingAgain) {
-		t.failures.poll(ctx, g.Driver, t, m.Queue, g.Move.Kind == queues.Replay)
-		t.failures.confirm(ctx, g.Driver, t, g.recogniseCopies(m, a))
+	if t.kind == queues.Replay && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.FailingAgain) {
+		t.failures.poll(ctx, c.Driver, t, m.Queue, c.Move.Kind == queues.Replay)
+		t.failures.confirm(ctx, c.Driver, t, c.recogniseCopies(m, a))
 	}
-	refusal, err = g.admit(ctx, m, a, t, g.judgeMove)
+	refusal, err = c.admit(ctx, m, a, t, c.judgeMove)
 	if refusal == "" && err == nil {
 		t.admitted++
 	}
 	return refusal, err
 }
 
-// AdmitMessage is Admit for a caller that checks the whole move separately, as a plan does at each start.
-func (g *Checker) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
-	t, err := g.targetOf(ctx, m, a)
+// AdmitMessage is [Checker.Admit] without the risks of the whole move. The caller checks those separately, as the
+// failure store does each time it starts a replay.
+func (c *Checker) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
+	t, err := c.targetOf(ctx, m, a)
 	if err != nil {
 		return "", err
 	}
-	return g.admit(ctx, m, a, t, func([]queues.Risk) error { return nil })
+	return c.admit(ctx, m, a, t, func([]queues.Risk) error { return nil })
 }
 
-func (g *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
-	move, err := g.moveWith(ctx, m, a, t)
+func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
+	move, err := c.moveWithMessage(ctx, m, a, t)
 	if err != nil {
 		return "", err
 	}
-	risks := queues.Check(move, g.source(ctx, m.Queue), t.Target)
+	risks := queues.Check(move, c.source(ctx, m.Queue), t.Target)
 	risks = append(risks, risksOfLostPlace(m, move, t.Name)...)
-	if why := g.judgeMessage(risks); why != "" {
+	if why := c.judgeMessage(risks); why != "" {
 		return why, nil
 	}
 	if err := judgeMove(risks); err != nil {
 		return "", err
 	}
-	refusal, err = g.room.Take(ctx, move, &t.Target)
+	refusal, err = c.room.Take(ctx, move, &t.Target)
 	if refusal == "" && err == nil {
-		g.copies.add(m, t)
-		for _, r := range g.room.TakeHeadroom(move.Message) {
-			g.warn(r)
+		c.duplicates.add(m, t)
+		for _, r := range c.room.TakeHeadroom(move.Message) {
+			c.warn(r)
 		}
 	}
 	return refusal, err
 }
 
-// countOnly is for a pass that sends nothing. The room that it takes is free again after end.
-func (g *Checker) countOnly() (end func()) {
-	before := g.room
-	g.room = queues.Room{Driver: g.Driver, DryRun: true, Predicts: g.DryRun}
-	return func() { g.room = before }
+// simulateRoom prepares a pass that sends nothing. The room that its copies would take in their targets is free again
+// after end.
+func (c *Checker) simulateRoom() (end func()) {
+	before := c.room
+	c.room = queues.Room{Driver: c.Driver, DryRun: true, Predicts: c.DryRun}
+	return func() { c.room = before }
 }
 
-// TakeRefusal returns the code that would have ended the move of a dry run since the last call, or "".
-func (g *Checker) TakeRefusal() queues.Code {
-	code := g.refusal
-	g.refusal = ""
+// TakeRefusal returns the code of a risk that would have ended the move, had it not been a dry run, and forgets that
+// code. It returns "" if there was none.
+func (c *Checker) TakeRefusal() queues.Code {
+	code := c.refusal
+	c.refusal = ""
 	return code
 }
 
-func (g *Checker) judgeMessage(risks []queues.Risk) (refusal string) {
+// judgeMessage returns the text of the first risk that refuses the message. It warns of the message's risks up to that
+// one.
+func (c *Checker) judgeMessage(risks []queues.Risk) (refusal string) {
 	for _, r := range risks {
 		switch {
 		case !r.OfMessage:
 		case r.Level == queues.Refuse:
 			return r.String()
 		default:
-			g.warn(r)
+			c.warn(r)
 		}
 	}
 	return ""
 }
 
-func (g *Checker) judgeMove(risks []queues.Risk) (refused error) {
+// judgeMove returns a [RefusedError] for the first risk that stops the whole move, and warns of the move's other risks.
+func (c *Checker) judgeMove(risks []queues.Risk) (refused error) {
 	for _, r := range risks {
-		stops := r.Level == queues.Refuse || r.Level == queues.Ask && !g.Yes
+		stops := r.Level == queues.Refuse || r.Level == queues.Ask && !c.Yes
 		switch {
 		case r.OfMessage:
-		case stops && !g.DryRun && refused == nil:
+		case stops && !c.DryRun && refused == nil:
 			refused = &RefusedError{r}
-		case r.Level == queues.Refuse && g.DryRun:
-			g.refusal = r.Code
-			g.warn(r)
+		case r.Level == queues.Refuse && c.DryRun:
+			c.refusal = r.Code
+			c.warn(r)
 		default:
-			g.warn(r)
+			c.warn(r)
 		}
 	}
 	return refused
 }
 
-func (g *Checker) warn(r queues.Risk) {
-	key := warning{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...), r.Level == queues.Refuse}
-	if g.Warn != nil && r.Level > queues.Info && !g.warned[key] {
-		g.warned[key] = true
-		g.Warn(r)
+func (c *Checker) warn(r queues.Risk) {
+	key := warningKey{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...), r.Level == queues.Refuse}
+	if c.Warn != nil && r.Level > queues.Info && !c.warned[key] {
+		c.warned[key] = true
+		c.Warn(r)
 	}
 }

@@ -17,32 +17,35 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// copyTracker lets a replay send one of several dead letters of the same original. The queues themselves record that for
-// the next process:
+// duplicateTracker keeps a replay from sending a message twice. One published message (the "original") can leave
+// several dead letters, and only one of those should be replayed. A later command remembers nothing, so the queues
+// themselves must show what was sent:
 //
-//   - Several groups of Kafka may have failed on one record, and a copy in its topic reaches them all. So their letters are
-//     removed together.
-//   - An exchange may put a dead letter into several queues. It counts as sent once it has left the one that is named after
-//     its source. The others may be archives, so they lose nothing unless a person has selected them. Without such a name,
-//     nothing proves that a queue ever had it, so its absence is only a warning.
-type copyTracker struct {
-	checker  *Checker
-	contents map[string]map[string]bool // by queue: its originals, or nil if it cannot be browsed freely
-	sweep    map[string]bool            // the queues from which copies are removed afterwards
-	consent  map[string]bool
-	others   map[string][]string // by queue that has copies: their sources
+//   - Several Kafka groups may have failed on one record, and a copy in its topic reaches them all. So the replay
+//     removes all of their dead letters.
+//   - An exchange may put a dead letter into several queues. It counts as sent once it has left the queue that is
+//     named after its source, such as orders.dlq. The other queues may be archives, so they lose nothing unless a
+//     person has selected them. Without such a name, nothing proves that a queue ever had the dead letter, so its
+//     absence is only a warning.
+type duplicateTracker struct {
+	checker    *Checker
+	contents   map[string]map[string]bool // caches the results of originalsIn, by queue
+	removeFrom map[string]bool            // the queues from which duplicates are removed after the replay
+	consent    map[string]bool            // by queue: a person accepts the side effects of browsing it
+	others     map[string][]string        // see [Checker.TakeOtherQueues]
 
 	Originals
 }
 
-func newCopyTracker(g *Checker) *copyTracker {
-	return &copyTracker{
-		checker: g, contents: map[string]map[string]bool{},
-		others: map[string][]string{}, sweep: map[string]bool{}, consent: map[string]bool{},
+func newDuplicateTracker(c *Checker) *duplicateTracker {
+	return &duplicateTracker{
+		checker: c, contents: map[string]map[string]bool{},
+		others: map[string][]string{}, removeFrom: map[string]bool{}, consent: map[string]bool{},
 	}
 }
 
-// originalOf returns an id that only copies of one original share, or "". topic is set for a record of Kafka or JetStream.
+// originalOf returns an id that the dead letters of one original share. It is "" if Holdfast has parked m, or if
+// nothing identifies m. topic is set if the original is a record in a Kafka topic or a JetStream stream.
 func originalOf(m *broker.Stored) (id, topic string) {
 	if m.Capture != nil && m.Capture.Reason != "" {
 		return "", ""
@@ -51,16 +54,19 @@ func originalOf(m *broker.Stored) (id, topic string) {
 	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
 		return triage.CopyID(m), ""
 	}
-	h := sha256.New() // with the content, because a topic that is made anew uses its offsets again
+	// The position is not enough. A topic that is created again reuses its offsets, so the key and the body count too. A
+	// replayed copy that fails again may still name the first position, so its replay id counts too.
+	h := sha256.New()
 	fmt.Fprintf(h, "%q %d %d %q", at.Topic, at.Partition, at.Offset, m.Message.Origin.Key)
-	fmt.Fprintf(h, "%q", triage.ReplayID(m)) // a copy that fails again may still name the first position
+	fmt.Fprintf(h, "%q", triage.ReplayID(m))
 	h.Write(m.FreshBody())
 	return string(h.Sum(nil)), at.Topic
 }
 
-// contentFor stands in for the id of a letter that has none, and is "" if Holdfast has parked m. Equal content is no proof
-// of a copy, so it counts only for one target, and nothing is ever removed because of it.
-func contentFor(m *broker.Stored, t *target) string {
+// contentID replaces the id of a dead letter for which originalOf has none. It is "" if m has Holdfast's failure
+// headers. Equal content does not prove a common original, so this id is valid for one target, and no dead letter is
+// removed because of it.
+func contentID(m *broker.Stored, t *target) string {
 	if m.Capture != nil {
 		return ""
 	}
@@ -74,9 +80,9 @@ func contentFor(m *broker.Stored, t *target) string {
 func positionOf(m *broker.Stored) dlqformat.KafkaSource {
 	sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string)
 	if !has || m.DeadLettered == "" {
-		return letterOf(m).KafkaSource()
+		return asDeadLetter(m).KafkaSource()
 	}
-	offset, _ := strconv.ParseInt(sequence, 10, 64) // the driver has written it
+	offset, _ := strconv.ParseInt(sequence, 10, 64) // the driver has written this header, so it is a number
 	return dlqformat.KafkaSource{Topic: m.Message.Origin.Exchange, Offset: offset}
 }
 
@@ -84,99 +90,107 @@ func positionOf(m *broker.Stored) dlqformat.KafkaSource {
 // record as m.
 func SharedByGroups(m *broker.Stored) bool { return positionOf(m).Topic != "" }
 
-func (c *copyTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
+// lookUp adds to facts whether a duplicate of m was sent already, and which other queues got one.
+func (ct *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
 	id, _ := originalOf(m)
 	if id == "" {
-		facts.SentFrom = cmp.Or(c.sentFrom(contentFor(m, t), m.Queue), facts.SentFrom)
+		facts.SentFrom = cmp.Or(ct.sentFrom(contentID(m, t), m.Queue), facts.SentFrom)
 		return nil
 	}
-	facts.SentFrom = cmp.Or(c.sentFrom(id, m.Queue), facts.SentFrom)
+	facts.SentFrom = cmp.Or(ct.sentFrom(id, m.Queue), facts.SentFrom)
 	if m.DeadLettered == "" || facts.SentFrom != "" {
 		return nil
 	}
+	// The broker has dead-lettered m, so the source's dead-letter exchange may have put it into other queues too.
 	origin := triage.Origin(m)
-	source, err := c.checker.target(ctx, origin.Queue)
+	source, err := ct.checker.target(ctx, origin.Queue)
 	if err != nil || source.DeadLettersByKey == nil {
 		return err
 	}
-	reached := source.DeadLettersByKey(origin.Key)
-	if !slices.Contains(reached, m.Queue) {
+	deadLetterQueues := source.DeadLettersByKey(origin.Key)
+	if !slices.Contains(deadLetterQueues, m.Queue) {
 		return nil
 	}
-	facts.AlsoIn = slices.DeleteFunc(slices.Clone(reached), func(q string) bool { return q == m.Queue || q == origin.Queue })
+	facts.AlsoIn = slices.DeleteFunc(slices.Clone(deadLetterQueues), func(q string) bool { return q == m.Queue || q == origin.Queue })
 	for _, queue := range facts.AlsoIn {
-		if !slices.Contains(c.others[queue], origin.Queue) {
-			c.others[queue] = append(c.others[queue], origin.Queue)
+		if !slices.Contains(ct.others[queue], origin.Queue) {
+			ct.others[queue] = append(ct.others[queue], origin.Queue)
 		}
 	}
-	if t.Name != origin.Queue { // a copy for another queue repeats nothing
+	if t.Name != origin.Queue { // an earlier replay to the source is not repeated by a copy for another queue
 		return nil
 	}
-	facts.AbsentFrom, err = c.goneFrom(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
+	facts.AbsentFrom, err = ct.findQueueWithout(ctx, id, m.Queue, origin.Queue, facts.AlsoIn)
 	if queuename.NamedAfter(facts.AbsentFrom, origin.Queue) {
 		facts.GoneFrom = facts.AbsentFrom
 	}
 	return err
 }
 
-// goneFrom returns one of the others that should still have the original, and has not.
-func (c *copyTracker) goneFrom(ctx context.Context, id, from, source string, others []string) (string, error) {
-	own := slices.DeleteFunc(append([]string{from}, others...), func(q string) bool { return !queuename.NamedAfter(q, source) })
-	if len(own) == 1 {
-		if own[0] == from {
+// findQueueWithout returns one of others that should still have a dead letter with this id, but has none. A replay may
+// have taken it from there. from is the queue of the dead letter at hand, and source is where it has failed. The result
+// is "" if there is no such queue.
+func (ct *duplicateTracker) findQueueWithout(ctx context.Context, id, from, source string, others []string) (string, error) {
+	namedAfterSource := slices.DeleteFunc(append([]string{from}, others...), func(q string) bool { return !queuename.NamedAfter(q, source) })
+	if len(namedAfterSource) == 1 { // that queue alone shows what was replayed
+		if namedAfterSource[0] == from {
 			return "", nil
 		}
-		others = own
-		c.sweep[own[0]] = true
+		others = namedAfterSource
+		ct.removeFrom[namedAfterSource[0]] = true
 	}
 	for _, queue := range others {
-		t, err := c.checker.target(ctx, queue)
+		t, err := ct.checker.target(ctx, queue)
 		if err != nil {
 			return "", err
 		}
-		if len(own) != 1 && (t.TTL != nil || t.MaxLength != nil || t.MaxBytes != nil) { // it loses messages by itself
+		if len(namedAfterSource) != 1 && (t.TTL != nil || t.MaxLength != nil || t.MaxBytes != nil) { // it drops messages by itself, so an absence proves nothing
 			continue
 		}
-		has, err := c.contentOf(ctx, queue)
+		originals, err := ct.originalsIn(ctx, queue)
 		if err != nil {
 			return "", err
 		}
-		if has != nil && !has[id] {
+		if originals != nil && !originals[id] {
 			return queue, nil
 		}
 	}
 	return "", nil
 }
 
-func (c *copyTracker) contentOf(ctx context.Context, queue string) (map[string]bool, error) {
-	if has, known := c.contents[queue]; known {
-		return has, nil
+// originalsIn browses a queue once, and returns the ids of the originals whose dead letters it has. It returns nil if
+// the queue may not be browsed.
+func (ct *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[string]bool, error) {
+	if originals, known := ct.contents[queue]; known {
+		return originals, nil
 	}
-	var has map[string]bool
-	if s := c.freeScanner(ctx, queue); s != nil {
-		has = map[string]bool{}
+	var originals map[string]bool
+	if s := ct.scannerIfAllowed(ctx, queue); s != nil {
+		originals = map[string]bool{}
 		_, err := triage.List(ctx, s, triage.Place{Queue: queue}, triage.ListOptions{}, func(m *broker.Stored) error {
 			id, _ := originalOf(m)
-			has[id] = true
+			originals[id] = true
 			return nil
 		})
-		if broker.Permanent(err) { // a stream, or the queue of another team
-			has = nil
+		if broker.Permanent(err) { // it may be a stream, or another team's queue, which this login may not read
+			originals = nil
 		} else if err != nil {
 			return nil, fmt.Errorf("looking for copies in %s: %w", queue, err)
 		}
 	}
-	c.contents[queue] = has
-	return has, nil
+	ct.contents[queue] = originals
+	return originals, nil
 }
 
-// freeScanner returns nil if browsing the queue has a side effect, or if the failure store knows better.
-func (c *copyTracker) freeScanner(ctx context.Context, queue string) broker.Sifter {
-	driver := c.checker.Driver
-	if depth, err := readcost.Inspect(ctx, driver, queue); err != nil || !c.consent[queue] && (depth.Consumers > 0 || !depth.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()) {
+// scannerIfAllowed returns nil unless the queue should be searched for duplicates. Without a person's consent, it must
+// have no consumer, and browsing it must have no side effect. A replay from the failure store also skips a queue that
+// is drained into a store, because its messages are no longer on the broker.
+func (ct *duplicateTracker) scannerIfAllowed(ctx context.Context, queue string) broker.Sifter {
+	driver := ct.checker.Driver
+	if depth, err := readcost.Inspect(ctx, driver, queue); err != nil || !ct.consent[queue] && (depth.Consumers > 0 || !depth.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()) {
 		return nil
 	}
-	if drainer, can := driver.(broker.Drainer); can && c.checker.Stored {
+	if drainer, can := driver.(broker.Drainer); can && ct.checker.Stored {
 		if drained, err := drainer.Drained(ctx, queue); drained || err != nil {
 			return nil
 		}
@@ -185,46 +199,49 @@ func (c *copyTracker) freeScanner(ctx context.Context, queue string) broker.Sift
 	return s
 }
 
-// add records that a copy of m goes to t.
-func (c *copyTracker) add(m *broker.Stored, t *target) {
-	if c.checker.Move.Kind != queues.Replay {
+// add records that a replay sends a copy of m to t.
+func (ct *duplicateTracker) add(m *broker.Stored, t *target) {
+	if ct.checker.Move.Kind != queues.Replay {
 		return
 	}
 	id, topic := originalOf(m)
 	if id == "" {
-		id = contentFor(m, t)
+		id = contentID(m, t)
 	}
 	if to, _, _ := strings.Cut(t.Name, "/"); id == "" || topic != "" && (t.Detour || t.ReplayTopic != "" || to != topic) { // no other group gets it
 		return
 	}
-	c.record(id, m.Queue, topic)
+	ct.record(id, m.Queue, topic)
 	if topic != "" {
-		c.sweep[m.Queue] = true
-		t.reachedOthers = true
+		ct.removeFrom[m.Queue] = true
+		t.reachedAllGroups = true
 	}
 }
 
-// TakeOtherQueues returns the queues that got copies of the messages since its last call, each with their sources.
-func (g *Checker) TakeOtherQueues() map[string][]string {
-	others := g.copies.others
-	g.copies.others = map[string][]string{}
+// TakeOtherQueues returns the other queues into which an exchange has put the dead letters that were checked since the
+// last call. It maps each to the queues in which those messages have failed.
+func (c *Checker) TakeOtherQueues() map[string][]string {
+	others := c.duplicates.others
+	c.duplicates.others = map[string][]string{}
 	return others
 }
 
-// SentBefore tells the checker that an earlier plan has sent a copy of m to queue.
-func (g *Checker) SentBefore(ctx context.Context, m *broker.Stored, queue string) error {
-	t, err := g.target(ctx, queue)
+// SentBefore records that an earlier replay from the failure store has sent a copy of m to queue.
+func (c *Checker) SentBefore(ctx context.Context, m *broker.Stored, queue string) error {
+	t, err := c.target(ctx, queue)
 	if err == nil {
-		g.copies.add(m, t)
+		c.duplicates.add(m, t)
 	}
 	return err
 }
 
-// Failed tells the checker that the copy of an admitted message has not arrived. Any goroutine may call it.
-func (g *Checker) Failed(m *broker.Stored) {
+// Failed records that the copy of an admitted message has not arrived, so its duplicates must stay. Any goroutine may
+// call it.
+func (c *Checker) Failed(m *broker.Stored) {
 	id, _ := originalOf(m)
-	g.copies.takeBack(id)
+	c.duplicates.takeBack(id)
 }
 
-// ForgetSent is for a move that does not know which of its copies have arrived. [Checker.RemoveCopies] then removes none.
-func (g *Checker) ForgetSent() { g.copies.restore(nil) }
+// ForgetSent forgets which messages were sent, so that [Checker.RemoveCopies] removes nothing. Call it if it is not
+// known which copies have arrived.
+func (c *Checker) ForgetSent() { c.duplicates.restore(nil) }

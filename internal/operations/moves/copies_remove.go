@@ -13,95 +13,102 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// removalGrace is how long a move that was stopped may take to remove the copies of what it has sent.
+// After a replay, the other dead letters of the messages that it has sent are removed, so that nobody replays them
+// again. The exported names here call those duplicates "copies". [duplicateTracker] says how they come about.
+
+// removalGrace is how long the removal may go on after the move was interrupted.
 const removalGrace = 3 * time.Second
 
-// Selected names a queue in which a person has selected copies of the same messages. With consent, it may be browsed even
-// if that has a side effect.
-func (g *Checker) Selected(queue string, consent bool) {
-	g.copies.sweep[queue] = true
-	g.copies.consent[queue] = consent
+// Selected records that a person has selected duplicates in this queue too, so [Checker.RemoveCopies] may remove them
+// there. With consent, the queue may be browsed even if that has a side effect.
+func (c *Checker) Selected(queue string, consent bool) {
+	c.duplicates.removeFrom[queue] = true
+	c.duplicates.consent[queue] = consent
 }
 
 // MayRemoveCopies reports whether [Checker.RemoveCopies] would scan a queue.
-func (g *Checker) MayRemoveCopies() bool {
-	return len(g.copies.sent) > 0 && len(g.copies.sweep) > 0 && !g.DryRun && !slices.Contains(g.Move.Accepted, queues.Duplicate)
+func (c *Checker) MayRemoveCopies() bool {
+	return len(c.duplicates.sent) > 0 && len(c.duplicates.removeFrom) > 0 && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.Duplicate)
 }
 
-// RemoveCopies removes the other dead letters of the originals that were sent, and counts them by queue. Call it only
+// RemoveCopies removes the other dead letters of the messages that were sent, and counts them by queue. Call it only
 // when each admitted copy is confirmed, or was reported to [Checker.Failed].
-func (g *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, all error) {
-	c := g.copies
-	if !g.MayRemoveCopies() {
+func (c *Checker) RemoveCopies(ctx context.Context) (removed map[string]int, errs error) {
+	ct := c.duplicates
+	if !c.MayRemoveCopies() {
 		return nil, nil
 	}
 	ctx, stop := wait.GracePeriod(ctx, removalGrace)
 	defer stop()
-	if err := g.checkOthersWereReached(ctx); err != nil {
+	if err := c.checkAllGroupsWereReached(ctx); err != nil {
 		return nil, err
 	}
-	all = c.addDeadLetterTopics(ctx)
+	errs = ct.addDeadLetterTopics(ctx)
 	removed = map[string]int{}
-	for _, queue := range slices.Sorted(maps.Keys(c.sweep)) {
-		s := c.freeScanner(ctx, queue)
+	for _, queue := range slices.Sorted(maps.Keys(ct.removeFrom)) {
+		s := ct.scannerIfAllowed(ctx, queue)
 		if s == nil {
 			continue
 		}
-		sum, err := s.Sift(ctx, queue, broker.SiftOptions{}, c.pickCopy)
-		if sum.Dropped > 0 {
-			removed[queue] = sum.Dropped
+		scanned, err := s.Sift(ctx, queue, broker.SiftOptions{}, ct.dropIfDuplicate)
+		if scanned.Dropped > 0 {
+			removed[queue] = scanned.Dropped
 		}
 		if err != nil {
-			all = errors.Join(all, fmt.Errorf("copies of the replayed messages may still be in %s, so do not replay those: %w", queue, err))
+			errs = errors.Join(errs, fmt.Errorf("copies of the replayed messages may still be in %s, so do not replay those: %w", queue, err))
 		}
 	}
-	return removed, all
+	return removed, errs
 }
 
-// checkOthersWereReached is for a service that begins to read its replay topic during a move.
-func (g *Checker) checkOthersWereReached(ctx context.Context) error {
-	describer, can := g.Driver.(queues.TargetDescriber)
-	for _, t := range g.targets {
-		if !can || !t.reachedOthers {
+// checkAllGroupsWereReached makes sure that the copies have really gone to the Kafka topic that all groups read. A
+// group can have a replay topic of its own. If it has begun to read that during the move, later copies went there, and
+// the other groups still need their dead letters.
+func (c *Checker) checkAllGroupsWereReached(ctx context.Context) error {
+	describer, can := c.Driver.(queues.TargetDescriber)
+	for _, t := range c.targets {
+		if !can || !t.reachedAllGroups {
 			continue
 		}
-		now := queues.Target{Name: t.Name, ByExchange: g.ToOrigin}
-		_ = describer.DescribeTarget(ctx, &now) // in doubt, it names the replay topic
+		now := queues.Target{Name: t.Name, ByExchange: c.ToOrigin}
+		_ = describer.DescribeTarget(ctx, &now) // if it cannot look up the replay topic, it sets ReplayTopic
 		if now.ReplayTopic != "" {
-			g.ForgetSent()
+			c.ForgetSent()
 			return fmt.Errorf("some copies may have gone to topic %s, so other groups keep their dead letters of the same records", now.ReplayTopic)
 		}
 	}
 	return nil
 }
 
-// addDeadLetterTopics finds where other groups keep their letters.
-func (c *copyTracker) addDeadLetterTopics(ctx context.Context) (all error) {
+// addDeadLetterTopics adds to removeFrom the dead-letter queues of each topic to which a copy was sent, because other
+// groups keep their dead letters there.
+func (ct *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error) {
 	topics := map[string]bool{}
-	for _, s := range c.sent {
+	for _, s := range ct.sent {
 		if s.topic != "" {
 			topics[s.topic] = true
 		}
 	}
-	finder, can := c.checker.Driver.(broker.FailureQueueFinder)
+	finder, can := ct.checker.Driver.(broker.FailureQueueFinder)
 	if !can {
 		return nil
 	}
 	for topic := range topics {
 		found, err := finder.FailureQueues(ctx, topic)
-		all = errors.Join(all, err)
+		errs = errors.Join(errs, err)
 		for _, q := range found {
 			if !q.Parked {
-				c.sweep[q.Queue] = true
+				ct.removeFrom[q.Queue] = true
 			}
 		}
 	}
-	return all
+	return errs
 }
 
-func (c *copyTracker) pickCopy(_ context.Context, m *broker.Stored) (broker.Action, error) {
+// dropIfDuplicate is the callback of the scan that removes duplicates.
+func (ct *duplicateTracker) dropIfDuplicate(_ context.Context, m *broker.Stored) (broker.Action, error) {
 	id, topic := originalOf(m)
-	s := c.sent[id]
+	s := ct.sent[id]
 	if s == nil || topic == "" && (s.from == m.Queue || s.removed[m.Queue] == s.count) {
 		return broker.Action{}, nil
 	}
@@ -112,10 +119,11 @@ func (c *copyTracker) pickCopy(_ context.Context, m *broker.Stored) (broker.Acti
 	return broker.Action{Verb: broker.VerbDrop}, nil
 }
 
-// leavesWithItsCopy reports whether m stays only until [Checker.RemoveCopies].
-func (c *copyTracker) leavesWithItsCopy(m *broker.Stored) bool {
+// willBeRemoved reports whether m is a dead letter of a Kafka or JetStream record that was sent, which
+// [Checker.RemoveCopies] then tries to remove.
+func (ct *duplicateTracker) willBeRemoved(m *broker.Stored) bool {
 	id, topic := originalOf(m)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return topic != "" && c.sent[id] != nil
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	return topic != "" && ct.sent[id] != nil
 }

@@ -6,22 +6,25 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Measure tells the checker what is sent in the place of m, the next message that it checks. Limits in bytes count that.
-func (g *Checker) Measure(m *broker.Stored, sent *broker.Message) {
-	g.growth = int64(len(sent.Body) - len(m.Message.Body))
+// Measure reports that an edited message, sent, takes the place of m, which must be the next message to be checked. The
+// check of a queue's limit in bytes then uses the edited size.
+func (c *Checker) Measure(m *broker.Stored, sent *broker.Message) {
+	c.growth = int64(len(sent.Body) - len(m.Message.Body))
 }
 
-// withChange refuses what [Config].Change does not fit. The check gets the original, by which it knows other copies.
-func (g *Checker) withChange(check triage.Veto, replace bool) triage.Veto {
-	if g.Change == nil {
+// withChange wraps check so that it applies [Config].Change, and refuses a message that cannot be changed. check still
+// gets the unedited message, because that identifies its duplicates. If replace is true, an admitted message is then
+// replaced by the edited one.
+func (c *Checker) withChange(check triage.Veto, replace bool) triage.Veto {
+	if c.Change == nil {
 		return check
 	}
 	return func(m *broker.Stored, a broker.Action) (string, error) {
-		edited, why := g.Change(m, a)
+		edited, why := c.Change(m, a)
 		if why != "" {
 			return queues.UnfitChange.Refusef("%s", why), nil
 		}
-		g.Measure(m, edited)
+		c.Measure(m, edited)
 		why, err := check(m, a)
 		if replace && why == "" && err == nil {
 			m.Message = edited

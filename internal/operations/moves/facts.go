@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// FactsOf returns what m itself shows about the action a. It asks no broker.
+// FactsOf returns those facts for [queues.Check] that m itself shows, if a is done with it. It asks no broker.
 func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.Message {
 	facts := queues.Message{
 		Secret:         IsSecret(secrets, m),
@@ -21,7 +21,7 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 	}
 	facts.Origins = originsOf(m, a.Target.Queue)
 	if m.Capture == nil || m.Capture.Reason == "" {
-		letter := letterOf(m)
+		letter := asDeadLetter(m)
 		facts.StuckCounter = dlqformat.StuckCounter(letter)
 		payload := dlqformat.PayloadOf(letter)
 		facts.LeftInWrapper = payload.Left
@@ -36,26 +36,29 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 	return facts
 }
 
-// originsOf lets a route that cannot be followed stand for its queues, unless m waits in the target's own dead-letter queue.
+// originsOf returns the queues in which m may have failed, for the check against mixing the messages of several queues.
+// If only m's exchange and key are known, a description of that route takes the place of a queue's name. That is not
+// needed if m waits in the dead-letter queue that is named after the target.
 func originsOf(m *broker.Stored, target string) []string {
 	if sources := triage.PossibleSources(m); len(sources) > 0 {
 		return sources
 	}
-	c := dlqformat.Origin(letterOf(m))
-	if c.Exchange == "" || c.Queue != "" || queuename.NamedAfter(m.Queue, target) {
+	claimed := dlqformat.Origin(asDeadLetter(m))
+	if claimed.Exchange == "" || claimed.Queue != "" || queuename.NamedAfter(m.Queue, target) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the one bound to %q with %q", c.Exchange, c.Key)}
+	return []string{fmt.Sprintf("the one bound to %q with %q", claimed.Exchange, claimed.Key)}
 }
 
-func letterOf(m *broker.Stored) dlqformat.DeadLetter {
+func asDeadLetter(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
 		Key: m.Message.Origin.Key, DeadLettered: m.DeadLettered != "",
 	}
 }
 
-// IsSecret reports whether the rule covers m, or that of the consumer or the server that has copied it.
+// IsSecret reports whether m may contain secrets. Either the rule (the setting sensitive_keys) covers it, or a consumer
+// or a server with its own rule has flagged it.
 func IsSecret(rule sensitive.Rule, m *broker.Stored) bool {
 	return sensitive.IsHidden(m) || RuleCovers(rule, m)
 }
@@ -66,9 +69,9 @@ func RuleCovers(rule sensitive.Rule, m *broker.Stored) bool {
 	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
 }
 
-// MayBeWrapper reports whether the copy of m would look like a report of its failure, and not like the message itself.
-// What Holdfast has parked or held is as its consumer got it.
+// MayBeWrapper reports whether the body of m looks like a failure report with the real message inside. A replay would
+// then send the report. Holdfast wraps nothing, so this is false for a message that it has parked or held.
 func MayBeWrapper(m *broker.Stored) bool {
-	isOurs := m.Capture != nil && (m.Capture.Reason != "" || m.Capture.Attempt > 0)
-	return !isOurs && dlqformat.MayBeWrapper(letterOf(m))
+	copiedByHoldfast := m.Capture != nil && (m.Capture.Reason != "" || m.Capture.Attempt > 0)
+	return !copiedByHoldfast && dlqformat.MayBeWrapper(asDeadLetter(m))
 }

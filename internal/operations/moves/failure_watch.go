@@ -15,34 +15,41 @@ import (
 const (
 	failurePollInterval = time.Second
 
-	// maxScanLag is by how many messages the depth of a queue may lag behind a scan.
+	// maxScanLag is how many messages a replay may have sent that the depth of their failure queue still includes.
 	maxScanLag = 512
 
-	// settleTime lets the move's own scan finish its acks, so that it fetches nothing while another one browses.
+	// settleTime is a pause before and after browsing. The first lets the replay's own scan finish its acks, so that it
+	// fetches nothing while the queue is browsed. The second lets the broker take the browsed messages back.
 	settleTime = 250 * time.Millisecond
 )
 
-// failureWatch finds out whether copies fail again during a move. It counts the target's failure queues, and browses
-// them only once they have grown enough to stop the move.
+// failureWatch finds out whether replayed copies fail again, so that a replay can stop early. It polls the depths of
+// the target's failure queues. Those may also grow for other reasons. So once they have grown enough to stop the
+// replay, it browses them, and counts the replay's own copies.
 type failureWatch struct {
-	polledAt time.Time
-	polled   int64 // how many copies were sent by then
-	depths   map[string]depthHistory
+	polledAt   time.Time
+	sentAtPoll int64 // how many copies were sent by then
+	depths     map[string]depthHistory
 
-	// Both are lower bounds. RabbitMQ does not count what a scan holds, so new failures raise the depth of the scanned
-	// queue. Elsewhere they only keep it from falling.
+	// These are two lower bounds for the number of new failures. risen sums how far a depth has risen between polls.
+	// That works for the queue from which the replay takes only on RabbitMQ, whose depth already leaves out what the
+	// scan has fetched. On other brokers, new failures only keep that depth from falling, and notFallen is by how much.
 	risen, notFallen int64
 
-	// found copies were in those queues when they had grown by searchedAt.
-	found, searchedAt int64
+	// found is how many of the replay's copies browsing has found. countAtSearch is the result of count at the last
+	// search.
+	found, countAtSearch int64
 }
 
+// depthHistory has a queue's depth at the first and the latest poll, and how many copies had been sent at the first.
+// first is negative until then.
 type depthHistory struct{ first, last, sentAtFirst int64 }
 
+// count estimates the new failures, whatever their cause.
 func (w *failureWatch) count() int64 { return max(w.risen, w.notFallen) }
 
-// poll counts at most once a second, so a short move asks nothing. from is the failure queue of the messages, if any,
-// and removes says that the move takes them out of it.
+// poll updates the estimates at most once a second, so a short move asks the broker nothing. from is the failure queue
+// in which the replayed messages were, if any, and removes says that the move takes them out of it.
 func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *target, from string, removes bool) {
 	if w.polledAt.IsZero() {
 		w.polledAt = time.Now()
@@ -53,34 +60,36 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 	if w.depths == nil {
 		w.start(driver, t, from)
 	}
-	sent := t.admitted - w.polled
+	sentSincePoll := t.admitted - w.sentAtPoll
 	var rise int64
-	for queue, h := range w.depths {
+	for queue, history := range w.depths {
 		depth, err := driver.Depth(ctx, queue)
 		if err != nil || depth.Approximate {
 			delete(w.depths, queue)
 			continue
 		}
-		now := int64(depth.Messages)
-		if h.first < 0 {
-			h = depthHistory{first: now, last: now, sentAtFirst: t.admitted}
+		messages := int64(depth.Messages)
+		if history.first < 0 {
+			history = depthHistory{first: messages, last: messages, sentAtFirst: t.admitted}
 		}
-		rise = max(rise, now-h.last)
-		h.last = now
-		w.depths[queue] = h
+		rise = max(rise, messages-history.last)
+		history.last = messages
+		w.depths[queue] = history
 		if queue == from && removes {
 			lag := int64(maxScanLag)
-			if depth.Consumers == 0 && h.first+h.sentAtFirst >= t.expected { // the depth includes what the scan holds
-				lag = min(sent, lag)
+			if depth.Consumers == 0 && history.first+history.sentAtFirst >= t.expected { // the depth includes what the scan holds
+				lag = min(sentSincePoll, lag)
 			}
-			w.notFallen = min(now, now-h.first+t.admitted-h.sentAtFirst-lag)
+			w.notFallen = min(messages, messages-history.first+t.admitted-history.sentAtFirst-lag)
 		}
 	}
-	w.risen += min(rise, sent) // a leap is a scan that gives messages back
-	w.polled = t.admitted
+	// A rise by more than was sent comes from a scan that gives its messages back, and not from this move's failures.
+	w.risen += min(rise, sentSincePoll)
+	w.sentAtPoll = t.admitted
 	w.polledAt = time.Now()
 }
 
+// start chooses the queues to watch: those in which a copy that fails in t may end up.
 func (w *failureWatch) start(driver queues.Counter, t *target, from string) {
 	names := append([]string{from, parkedQueue(driver, t)}, t.DeadLetters...)
 	if t.ReplayTopic != "" {
@@ -94,22 +103,24 @@ func (w *failureWatch) start(driver queues.Counter, t *target, from string) {
 	}
 }
 
-// confirm counts the copies among the new failures, which may just as well have another cause.
+// confirm browses the watched queues, and counts the replay's copies in them. It does so only if that count could stop
+// the replay, and the new failures have grown by more than a quarter since the last search.
 func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *target, isCopy func(*broker.Stored) bool) {
 	s, can := driver.(broker.Sifter)
-	unexplained := w.count() - w.searchedAt
-	if !can || unexplained <= w.searchedAt/4 || !queues.TooManyFailures(w.found+unexplained, t.admitted) {
+	unexplained := w.count() - w.countAtSearch
+	if !can || unexplained <= w.countAtSearch/4 || !queues.TooManyFailures(w.found+unexplained, t.admitted) {
 		return
 	}
 	wait.Sleep(ctx, settleTime)
-	w.searchedAt = w.count()
+	w.countAtSearch = w.count()
 	for queue := range w.depths {
 		q, err := readcost.Inspect(ctx, s, queue)
-		if err != nil || !mayConfirmIn(ctx, q, queue == parkedQueue(driver, t)) {
+		if err != nil || !mayBrowse(ctx, q, queue == parkedQueue(driver, t)) {
 			continue
 		}
 		var found int64
-		_, _ = triage.List(ctx, s, triage.Place{Queue: queue}, triage.ListOptions{}, func(m *broker.Stored) error { // without a count, the check warns
+		// If the scan fails, too few copies are found, and the check only warns of the new failures.
+		_, _ = triage.List(ctx, s, triage.Place{Queue: queue}, triage.ListOptions{}, func(m *broker.Stored) error {
 			if isCopy(m) {
 				found++
 			}
@@ -117,11 +128,13 @@ func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *ta
 		})
 		w.found = max(w.found, found)
 	}
-	wait.Sleep(ctx, settleTime) // until the broker has taken them back
+	wait.Sleep(ctx, settleTime)
 }
 
-func mayConfirmIn(ctx context.Context, q readcost.Queue, ours bool) bool {
-	if !ours {
+// mayBrowse reports whether q may be read without asking a person. The rule is more lenient for Holdfast's own parked
+// queue, which is assumed to have no delivery limit if that cannot be looked up.
+func mayBrowse(ctx context.Context, q readcost.Queue, isParkedQueue bool) bool {
+	if !isParkedQueue {
 		return q.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()
 	}
 	cost := q.Cost(ctx, readcost.OwnQueue)
@@ -135,11 +148,12 @@ func parkedQueue(driver queues.Counter, t *target) (parked string) {
 	return parked
 }
 
-// recogniseCopies returns a test for the copies of the move that is about to send next.
-func (g *Checker) recogniseCopies(next *broker.Stored, a broker.Action) func(*broker.Stored) bool {
+// recogniseCopies returns a function that reports whether a failed message is a copy that this move has sent. It learns
+// the replay's id from next, the message that is about to be sent with the action a.
+func (c *Checker) recogniseCopies(next *broker.Stored, a broker.Action) func(*broker.Stored) bool {
 	return func(m *broker.Stored) bool {
-		if g.Move.Kind == queues.Import { // each line has a mark of its own
-			return m.Message.Headers[broker.HeaderImported] != nil && triage.FailedAt(m).Unix() >= g.began.Unix()
+		if c.Move.Kind == queues.Import { // the header differs for each imported message, so go by the time of the failure
+			return m.Message.Headers[broker.HeaderImported] != nil && triage.FailedAt(m).Unix() >= c.began.Unix()
 		}
 		id, stamped := a.Stamp[broker.HeaderReplayID].(string)
 		if !stamped {

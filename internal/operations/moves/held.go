@@ -9,40 +9,47 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// TakesHeld reports whether a replay returns a held message. The others come back when their hold ends.
-func (g *Checker) TakesHeld(m *broker.Stored) bool {
-	return contents.HasFailed(m) && m.OtherNamespace == "" && !IsSecret(g.Secrets, m)
+// A held message waits in a hold queue, and its consumer returns it to its queue after some minutes. It has either
+// spent its attempts, or was postponed by its handler. A replay returns the former at once.
+
+// TakesHeld reports whether a replay should take this held message. It leaves one that is only postponed, is secret, or
+// was held by a consumer with another namespace (the prefix of Holdfast's queue names).
+func (c *Checker) TakesHeld(m *broker.Stored) bool {
+	return contents.HasFailed(m) && m.OtherNamespace == "" && !IsSecret(c.Secrets, m)
 }
 
-// ReplayHeld replays the taken messages of a hold to its source, and scans again for those that a sweep has hidden. No
-// scan takes one that an earlier scan has taken. Messages that have left the hold meanwhile are not missing, because
-// their consumer has returned them. The outcome is Incomplete if some may still be there.
-func (g *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents.Hold, o triage.ReplayOptions) (all triage.Outcome, err error) {
-	g.Move.Ours = true
+// ReplayHeld replays the messages in h.Taken from the hold queue to their source queue. On RabbitMQ, a running consumer
+// takes held messages for a moment, which hides them from a scan. So ReplayHeld may scan several times, and takes each
+// message once. A message that has left the hold queue meanwhile is not missing, because its consumer has returned it.
+// The outcome is Incomplete if some may still be there.
+func (c *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents.Hold, o triage.ReplayOptions) (total triage.Outcome, err error) {
+	c.Move.Ours = true
 	o.Queue = h.Source
 	o.Counted = h.Taken
 	o.SkipDueHolds = true
 	limit := o.Limit
 	complete, err := holds.Move(ctx, h.Queue, func(q readcost.Queue) (contents.HoldScan, error) {
 		o.Window = triage.WindowOf(q.Depth)
-		o.Limit = max(limit-all.Moved-all.Failed, 0)
-		last, _, err := g.Replay(ctx, holds.Driver, triage.Place{Queue: h.Queue}, o)
-		all = afterRescan(all, last)
-		tried := all.Moved + all.Failed
-		done := tried+all.Refused >= h.Count || limit > 0 && tried >= limit
+		o.Limit = max(limit-total.Moved-total.Failed, 0)
+		last, _, err := c.Replay(ctx, holds.Driver, triage.Place{Queue: h.Queue}, o)
+		total = addRescan(total, last)
+		tried := total.Moved + total.Failed
+		done := tried+total.Refused >= h.Count || limit > 0 && tried >= limit
 		return contents.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: done}, err
 	})
 	if err == nil && !complete {
-		all.Incomplete = HoldWasChanging
+		total.Incomplete = HoldWasChanging
 	}
-	return all, err
+	return total, err
 }
 
 // HoldWasChanging says why [Checker.ReplayHeld] may have missed messages.
 const HoldWasChanging = "the hold was changing, or its consumer had some of the messages"
 
-// afterRescan adds a scan of the same queue, which has met the refused and failed messages again as not matching.
-func afterRescan(before, last triage.Outcome) triage.Outcome {
+// addRescan adds the outcome of another scan of the same queue to that of the earlier scans. The messages that those
+// had refused or failed to send are still in the queue. The last scan has counted them as unmatched, which is undone
+// here.
+func addRescan(before, last triage.Outcome) triage.Outcome {
 	last.Total += before.Moved
 	last.Moved += before.Moved
 	last.Failed += before.Failed

@@ -9,8 +9,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// risksOfLostPlace warns of a healthy Kafka record that was parked to reach a later one. It does not refuse: a record
-// that never ran must run, and only a person knows whether its order matters.
+// A person can park a Kafka record that blocks a consumer group. Kafka only commits offsets, so the healthy records
+// before it must be parked too. Those have "lost their place": if they are replayed, they run after newer records. This
+// file warns of that.
+
+// risksOfLostPlace returns the warning if m is such a record. It does not refuse: a record that never ran must run, and
+// only a person knows whether its order matters.
 func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queues.Risk {
 	displaced := queues.DisplacementOf(m)
 	if move.Kind != queues.Replay || displaced == "" {
@@ -20,24 +24,28 @@ func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queue
 	return []queues.Risk{{Code: queues.OtherRule, Level: queues.Note, OfMessage: true, Queue: target, Detail: text}}
 }
 
-// MayHaveLostPlaces reports whether from is the parked queue of another client's group. Rehearse its replay, so that
-// the warning comes before the question.
-func (g *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
-	places, hasPlaces := g.Driver.(broker.Places)
-	if _, parksByHand := g.Driver.(queues.SuspectFinder); !parksByHand || !hasPlaces || !strings.Contains(queue, "/") {
+// MayHaveLostPlaces reports whether from is the parked queue of a consumer group (queue) that does not use Holdfast, so
+// that a person has parked its records. The caller should then rehearse the replay, so that the warning comes before a
+// person confirms.
+func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
+	places, hasPlaces := c.Driver.(broker.Places)
+	if _, parksByHand := c.Driver.(queues.SuspectFinder); !parksByHand || !hasPlaces || !strings.Contains(queue, "/") {
 		return false
 	}
 	if parked, _ := places.ParkedPlace(queue); parked != from {
 		return false
 	}
-	t, err := g.target(ctx, queue)
-	return err == nil && !t.Detour // the replay reports an error
+	t, err := c.target(ctx, queue)
+	// Detour shows a consumer of Holdfast. An error is left for the replay itself to report.
+	return err == nil && !t.Detour
 }
 
-// LostPlaceWarnings is the same check for a plan's preview, which counts its messages by group.
+// LostPlaceWarnings returns the same warnings for the preview of a replay from the failure store. groups counts its
+// messages by the id of their error.
 func LostPlaceWarnings(groups map[string]int64) (warnings []string) {
 	for _, displaced := range queues.Displacements() {
-		for _, group := range []string{displaced.Group(), fingerprint.ID(string(displaced))} { // release 0.0.6 wrote no offset
+		// The second id is that of the error text without an offset, as release 0.0.6 wrote it.
+		for _, group := range []string{displaced.Group(), fingerprint.ID(string(displaced))} {
 			if groups[group] > 0 {
 				warnings = append(warnings, describeLostPlace(displaced, group))
 			}

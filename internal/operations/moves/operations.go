@@ -14,18 +14,19 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// This file has triage's operations, each behind the checker.
+// Each method here runs the operation of package triage with the same name, and installs the checker as its veto: the
+// function that triage asks before it copies or removes a message. CheckedByVeto turns triage's own, weaker check off.
 
-func (g *Checker) veto(ctx context.Context) triage.Veto {
-	return func(m *broker.Stored, a broker.Action) (string, error) { return g.Admit(ctx, m, a) }
+func (c *Checker) moveVeto(ctx context.Context) triage.Veto {
+	return func(m *broker.Stored, a broker.Action) (string, error) { return c.Admit(ctx, m, a) }
 }
 
-func (g *Checker) messageVeto(ctx context.Context) triage.Veto {
-	return func(m *broker.Stored, a broker.Action) (string, error) { return g.AdmitMessage(ctx, m, a) }
+func (c *Checker) messageVeto(ctx context.Context) triage.Veto {
+	return func(m *broker.Stored, a broker.Action) (string, error) { return c.AdmitMessage(ctx, m, a) }
 }
 
-// after lets a caller's own veto, which may be nil, speak first.
-func after(own, check triage.Veto) triage.Veto {
+// chainVetoes asks the caller's own veto, which may be nil, and then check.
+func chainVetoes(own, check triage.Veto) triage.Veto {
 	if own == nil {
 		return check
 	}
@@ -37,101 +38,104 @@ func after(own, check triage.Veto) triage.Veto {
 	}
 }
 
-// BeginCount is for the rehearsals of one move from several queues. Until end, the checker remembers what they would send,
-// so that an original with a letter in each counts once.
-func (g *Checker) BeginCount() (end func()) {
-	if g.DryRun || g.counting {
+// BeginCount begins a count of what a move would send, which may take one [Checker.Rehearse] for each of several
+// queues. Until end, the checker remembers the messages as sent, so a message with a dead letter in each queue counts
+// once. In a dry run, or during another count, BeginCount and end do nothing.
+func (c *Checker) BeginCount() (end func()) {
+	if c.DryRun || c.counting {
 		return func() {}
 	}
-	g.counting = true
-	sent := g.copies.snapshot()
-	freeRoom := g.countOnly()
+	c.counting = true
+	sent := c.duplicates.snapshot()
+	freeRoom := c.simulateRoom()
 	return func() { // the real run sees the same messages again
 		freeRoom()
-		g.copies.restore(sent)
-		g.counting = false
+		c.duplicates.restore(sent)
+		c.counting = false
 	}
 }
 
-// Rehearse is [triage.Rehearse]. Pass its counts to [Checker.Expect]. Moved includes the letters that share a copy.
-func (g *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
-	defer g.BeginCount()()
-	o.Veto = after(o.Veto, g.withChange(g.messageVeto(ctx), false))
-	shared := 0
-	o.Refused = g.unlessShared(o.Refused, func(m *broker.Stored) {
-		shared++
+// Rehearse is [triage.Rehearse]: it counts what a replay would do. Pass its counts to [Checker.Expect]. Moved includes
+// the duplicate dead letters that [Checker.RemoveCopies] would remove.
+func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
+	defer c.BeginCount()()
+	o.Veto = chainVetoes(o.Veto, c.withChange(c.messageVeto(ctx), false))
+	duplicates := 0
+	o.Refused = c.divertDuplicates(o.Refused, func(m *broker.Stored) {
+		duplicates++
 		would(m)
 	})
 	o.Risks.CheckedByVeto = true
 	outcome, err := triage.Rehearse(ctx, s, p, o, would)
-	outcome.Refused -= shared
-	outcome.Moved += shared
+	outcome.Refused -= duplicates
+	outcome.Moved += duplicates
 	return outcome, err
 }
 
-// unlessShared reports no refusal for a letter that is replayed by the copy of another.
-func (g *Checker) unlessShared(refused func(triage.Refusal), shared func(*broker.Stored)) func(triage.Refusal) {
+// divertDuplicates wraps refused, a callback that may be nil. The check refuses a dead letter if another dead letter of
+// the same Kafka or JetStream record was sent. But that copy serves both, so such a refusal goes to duplicate instead.
+func (c *Checker) divertDuplicates(refused func(triage.Refusal), duplicate func(*broker.Stored)) func(triage.Refusal) {
 	return func(r triage.Refusal) {
-		if g.copies.leavesWithItsCopy(r.Message) {
-			shared(r.Message)
+		if c.duplicates.willBeRemoved(r.Message) {
+			duplicate(r.Message)
 		} else if refused != nil {
 			refused(r)
 		}
 	}
 }
 
-// Replay is [triage.Replay], followed by [Checker.RemoveCopies].
-func (g *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
-	var admitted, shared int
-	own := o.Veto
+// Replay is [triage.Replay], followed by [Checker.RemoveCopies], whose counts it returns as removed.
+func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions) (outcome triage.Outcome, removed map[string]int, err error) {
+	var admitted, duplicates int
+	callersVeto := o.Veto
 	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
-		why, err := g.Admit(ctx, m, a)
+		why, err := c.Admit(ctx, m, a)
 		if why == "" && err == nil {
 			admitted++
 		}
 		return why, err
 	}
-	if g.Change != nil {
-		o.Veto = g.withChange(o.Veto, true)
+	if c.Change != nil {
+		o.Veto = c.withChange(o.Veto, true)
 		s = sift.EditingSifter{Sifter: s}
 	}
-	o.Veto = after(own, o.Veto)
-	o.Refused = g.unlessShared(o.Refused, func(*broker.Stored) { shared++ })
-	failed := o.Failed
+	o.Veto = chainVetoes(callersVeto, o.Veto)
+	o.Refused = c.divertDuplicates(o.Refused, func(*broker.Stored) { duplicates++ })
+	callersFailed := o.Failed
 	o.Failed = func(m *broker.Stored, err error) {
-		g.Failed(m)
-		if failed != nil {
-			failed(m, err)
+		c.Failed(m)
+		if callersFailed != nil {
+			callersFailed(m, err)
 		}
 	}
 	o.Risks.CheckedByVeto = true
 	_, outcome, err = triage.Replay(ctx, s, p, o)
 	if outcome.Moved+outcome.Failed != admitted {
-		g.ForgetSent()
+		c.ForgetSent()
 	}
-	removed, unfinished := g.RemoveCopies(ctx)
-	shared = min(shared, removed[p.Queue])
-	outcome.Refused -= shared
-	outcome.Moved += shared
-	return outcome, removed, errors.Join(err, unfinished)
+	removed, removeErr := c.RemoveCopies(ctx)
+	duplicates = min(duplicates, removed[p.Queue])
+	outcome.Refused -= duplicates
+	outcome.Moved += duplicates
+	return outcome, removed, errors.Join(err, removeErr)
 }
 
-// Edit is [triage.EditAndReplay], followed by [Checker.RemoveCopies]. It checks the target between compose, which may take
-// long, and confirm.
-func (g *Checker) Edit(
+// Edit is [triage.EditAndReplay], followed by [Checker.RemoveCopies]. compose lets a person edit the message, which may
+// take long. So Edit checks the target again afterwards, and then calls confirm.
+func (c *Checker) Edit(
 	ctx context.Context, b triage.Importer, p triage.Place, ref string, o triage.ReplayOptions,
 	compose func(*broker.Stored) (triage.Edit, error), confirm func() error,
 ) (m *broker.Stored, removed map[string]int, err error) {
-	defer g.countOnly()() // Expect counts again
-	o.Veto = g.messageVeto(ctx)
+	defer c.simulateRoom()() // the message is checked before the edit, and Expect checks the target's room after it
+	o.Veto = c.messageVeto(ctx)
 	o.Risks.CheckedByVeto = true
 	m, err = triage.EditAndReplay(ctx, b, p, ref, o, func(m *broker.Stored) (triage.Edit, error) {
 		edit, err := compose(m)
 		if err == nil {
-			for _, t := range g.targets { // it has measured the original
+			for _, t := range c.targets { // the check has counted the size of the original body
 				t.seenBytes += t.seen * int64(len(edit.Body)-len(m.Message.Body))
 			}
-			err = g.Expect(ctx, o.Queue, 1)
+			err = c.Expect(ctx, o.Queue, 1)
 		}
 		if err == nil {
 			err = confirm()
@@ -139,43 +143,43 @@ func (g *Checker) Edit(
 		return edit, err
 	})
 	if err == nil {
-		removed, err = g.RemoveCopies(ctx)
+		removed, err = c.RemoveCopies(ctx)
 	}
 	return m, removed, err
 }
 
-// Resume is [triage.Resume].
-func (g *Checker) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
-	b.Veto = g.veto(ctx)
+// Resume is [triage.Resume], which returns held messages to their queue early.
+func (c *Checker) Resume(ctx context.Context, s broker.Sifter, p triage.Place, queue string, b triage.Bounds) (triage.Outcome, error) {
+	b.Veto = c.moveVeto(ctx)
 	b.Risks.CheckedByVeto = true
 	return triage.Resume(ctx, s, p, queue, b)
 }
 
 // Discard is [triage.Discard].
-func (g *Checker) Discard(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds) (triage.Outcome, error) {
-	b.Veto = g.veto(ctx)
+func (c *Checker) Discard(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds) (triage.Outcome, error) {
+	b.Veto = c.moveVeto(ctx)
 	return triage.Discard(ctx, s, p, b)
 }
 
 // Export is [triage.Export].
-func (g *Checker) Export(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds, w io.Writer, remove bool) (triage.Outcome, error) {
-	b.Veto = g.veto(ctx)
+func (c *Checker) Export(ctx context.Context, s broker.Sifter, p triage.Place, b triage.Bounds, w io.Writer, remove bool) (triage.Outcome, error) {
+	b.Veto = c.moveVeto(ctx)
 	return triage.Export(ctx, s, p, b, w, remove)
 }
 
 // Import is [triage.Import]. Pass the counts of a dry run to [Checker.Expect].
-func (g *Checker) Import(ctx context.Context, b triage.Importer, r io.Reader, o triage.ImportOptions) (triage.Imported, error) {
-	admit := g.Admit
+func (c *Checker) Import(ctx context.Context, b triage.Importer, r io.Reader, o triage.ImportOptions) (triage.Imported, error) {
+	admit := c.Admit
 	if o.DryRun {
-		admit = g.AdmitMessage
-		defer g.countOnly()()
+		admit = c.AdmitMessage
+		defer c.simulateRoom()()
 	}
 	o.Veto = func(m *broker.Stored, a broker.Action) (string, error) {
-		t, err := g.target(ctx, a.Target.Queue)
+		t, err := c.target(ctx, a.Target.Queue)
 		if err != nil {
 			return "", err
 		}
-		if a.Fresh || t.Name != m.Queue && !g.keepsFailures(t.Name, triage.Source(m)) {
+		if a.Fresh || t.Name != m.Queue && !c.keepsFailures(t.Name, triage.Source(m)) {
 			t.kind = queues.Replay
 		}
 		return admit(ctx, m, a)
@@ -184,8 +188,9 @@ func (g *Checker) Import(ctx context.Context, b triage.Importer, r io.Reader, o 
 	return triage.Import(ctx, b, r, o)
 }
 
-func (g *Checker) keepsFailures(queue, source string) bool {
-	if places, can := g.Driver.(broker.Places); can {
+// keepsFailures reports whether queue is Holdfast's parked or hold queue for source, or is named like a failure queue.
+func (c *Checker) keepsFailures(queue, source string) bool {
+	if places, can := c.Driver.(broker.Places); can {
 		if parked, _ := places.ParkedPlace(source); queue == parked || queue == places.HoldPlace(source) {
 			return true
 		}
@@ -193,14 +198,15 @@ func (g *Checker) keepsFailures(queue, source string) bool {
 	return queuename.ForFailures(queue)
 }
 
-// Publisher publishes only what its checker admits. It is for messages that are in no queue, such as those set aside.
+// Publisher publishes only what its checker admits, and nothing in a dry run. It replays messages that are in no queue,
+// such as those that a consumer has set aside in its database.
 type Publisher struct {
 	checker *Checker
 	next    broker.Publisher
 }
 
-// Publisher puts the checker before p.
-func (g *Checker) Publisher(p broker.Publisher) Publisher { return Publisher{g, p} }
+// Publisher wraps p, so that the checker is asked before each message.
+func (c *Checker) Publisher(p broker.Publisher) Publisher { return Publisher{c, p} }
 
 // Publish implements [broker.Publisher].
 func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Message) error {
@@ -225,7 +231,8 @@ func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
 }
 
 func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Message) error {
-	// With a reason, it counts as Holdfast's own: the headers of other libraries are older.
+	// Holdfast was the last to handle m, so any failure headers of other libraries are out of date. The Reason makes the
+	// check treat m as parked by Holdfast, and ignore those headers.
 	stored := &broker.Stored{Message: m, Capture: &broker.Capture{Origin: m.Origin, Reason: broker.ReasonVerdict}}
 	why, err := p.checker.Admit(ctx, stored, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true})
 	if why != "" {
@@ -234,7 +241,8 @@ func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Messag
 	return err
 }
 
-// ReplayAsides is [triage.ReplayAsides].
+// ReplayAsides is [triage.ReplayAsides], which replays messages that were set aside. A dry run leaves their rows as
+// they are.
 func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
 	if p.checker.DryRun {
 		s = unchangedAsides{s}
@@ -242,7 +250,7 @@ func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []st
 	return triage.ReplayAsides(ctx, s, p, rows, o)
 }
 
-// unchangedAsides hands rows to a replay, and neither marks nor removes them.
+// unchangedAsides is the store of a dry run. It hands rows to a replay, and neither marks nor removes them.
 type unchangedAsides struct{ store.SetAsides }
 
 func (s unchangedAsides) ReplayAsides(ctx context.Context, ids []string, send func([]store.Aside) []string) error {

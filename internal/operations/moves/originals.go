@@ -7,22 +7,24 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Originals records from which queue of one broker each original is replayed. A plan's preview and a [Checker] both ask it
-// whether a dead letter would repeat one. The zero value is empty.
+// Originals records which messages of one broker a replay sends, and from which failure queue. One published message
+// (an "original") can have dead letters in several queues, and only one of them should be sent. A [Checker] uses it
+// during a replay, and the failure store for the preview of one. The zero value is empty.
 type Originals struct {
-	mu   sync.Mutex // drivers report failed copies from any goroutine
-	sent map[string]*sentOriginal
+	mu   sync.Mutex               // drivers report failed copies from any goroutine
+	sent map[string]*sentOriginal // by the id of the original
 }
 
 type sentOriginal struct {
-	from    string
-	count   int            // a producer may have sent equal messages
-	removed map[string]int // by queue
-	topic   string         // or stream; only in a log
+	from    string         // the failure queue from which it was sent
+	count   int            // how often; a producer may have published equal messages, which share an id
+	removed map[string]int // how many duplicates were removed afterwards, by queue
+	topic   string         // its Kafka topic or JetStream stream; empty on other brokers
 }
 
-// Plan records that m will be sent, unless its copy in another queue is. Then it returns that queue. Whether the letters
-// of several groups repeat each other depends on the target, so that is left to the checker.
+// Plan records that m will be sent. If a duplicate in another queue will be sent already, it returns that queue
+// instead. It does not compare the dead letters of several Kafka groups: whether those repeat each other depends on
+// where the copy goes, so the [Checker] decides that.
 func (o *Originals) Plan(m *broker.Stored) (sentFrom string) {
 	id := triage.CopyID(m)
 	sentFrom = o.sentFrom(id, m.Queue)
@@ -32,7 +34,8 @@ func (o *Originals) Plan(m *broker.Stored) (sentFrom string) {
 	return sentFrom
 }
 
-// sentFrom returns "" for equal messages in one queue, unless they name the same position of a log.
+// sentFrom returns the queue from which a duplicate of a dead letter in queue was sent, or "". Equal dead letters in
+// one queue are separate messages, unless they name the same position in a topic.
 func (o *Originals) sentFrom(id, queue string) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -54,6 +57,7 @@ func (o *Originals) record(id, queue, topic string) {
 	o.sent[id].count++
 }
 
+// takeBack undoes one call of record.
 func (o *Originals) takeBack(id string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -167,7 +167,7 @@ if err := fn(inner); err == nil && !call.aside.Load() {
 	{
 		name: "aside-dry-run-removes", part: inbox,
 		harm: "A dry run of `setaside replay` removes the rows, and sends nothing.",
-		file: "internal/operations/moves/operations.go",
+		file: "internal/operations/moves/set_aside.go",
 		from: "s = unchangedAsides{s}",
 		to:   "",
 		pkg:  "internal/cli", test: "TestSetAside",

@@ -29,7 +29,7 @@ var replayTargetMutations = []mutation{
 	{
 		name: "replay-topic-counts-for-all", part: verbs,
 		harm: "A copy in one group's replay topic keeps another group from getting its own.",
-		file: "internal/operations/moves/copies.go",
+		file: "internal/operations/moves/duplicates.go",
 		from: "t.Detour || t.ReplayTopic != \"\"",
 		to:   "t.Detour",
 		pkg:  "test/moves", test: "TestHazards/kafka/kafka4/replay_topics_of_two_groups/replay",
@@ -37,7 +37,7 @@ var replayTargetMutations = []mutation{
 	{
 		name: "replay-topic-appears", part: verbs,
 		harm: "Other groups lose their dead letters when a service adds its replay topic during a replay.",
-		file: "internal/operations/moves/copies_remove.go",
+		file: "internal/operations/moves/duplicates_remove.go",
 		from: "now.ReplayTopic != \"\"",
 		to:   "false",
 		pkg:  "test/kafkaops", test: "TestReplayTopic_that_appears_after_the_preview_costs_no_group_its_letters/kafka4",
@@ -117,8 +117,8 @@ var replayTargetMutations = []mutation{
 	{
 		name: "letters-without-id-go-twice", part: verbs,
 		harm: "A replay sends a message twice, because its two dead letters have no id.",
-		file: "internal/operations/moves/copies.go",
-		from: "id = contentFor(m, t)",
+		file: "internal/operations/moves/duplicates.go",
+		from: "id = contentID(m, t)",
 		to:   "return",
 		pkg:  "internal/cli", test: "TestReplay_sends_equal_letters_without_an_id_from_one_queue_only",
 	},

@@ -3,17 +3,13 @@ package moves
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
-	"github.com/holdfast-mq/holdfast/internal/message/envelope"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Config says what somebody wants to do, and where the facts come from.
@@ -145,120 +141,6 @@ func (c *Checker) Expect(ctx context.Context, queue string, n int) error {
 	return c.judgeMove(queues.Check(c.moveSoFar(t), queues.FailureQueue{}, t.Target))
 }
 
-// AddOrigin records that a message which has failed in source will go to queue. The check refuses a redirected move
-// that would mix the messages of several sources. A source that no longer exists, as after a renaming, does not count.
-func (c *Checker) AddOrigin(ctx context.Context, queue, source string) {
-	if !c.Redirected {
-		return
-	}
-	if _, known := c.sourceIsGone[source]; !known {
-		_, err := c.Driver.Depth(ctx, source)
-		c.sourceIsGone[source] = errors.Is(err, broker.ErrMissing)
-	}
-	if !c.sourceIsGone[source] {
-		c.origins.Add([]string{source}, queue)
-	}
-}
-
-// target returns the facts about a queue, and gathers them at its first use.
-func (c *Checker) target(ctx context.Context, queue string) (*target, error) {
-	if c.targets[queue] == nil {
-		facts, err := c.gather(ctx, queue)
-		if err != nil {
-			return nil, err
-		}
-		c.targets[queue] = &target{Target: facts, kind: c.Move.Kind}
-	}
-	return c.targets[queue], nil
-}
-
-func (c *Checker) gather(ctx context.Context, queue string) (queues.Target, error) {
-	return queues.GatherForCopies(ctx, c.Driver, c.Rules, queue, c.ToOrigin)
-}
-
-// source returns what is known about a queue from which messages are taken.
-func (c *Checker) source(ctx context.Context, queue string) queues.FailureQueue {
-	if c.Describe == nil {
-		return queues.FailureQueue{Name: queue, Evidence: queues.EvidenceStated}
-	}
-	if _, known := c.failureQueues[queue]; !known {
-		c.failureQueues[queue] = c.Describe(ctx, queue)
-	}
-	return c.failureQueues[queue]
-}
-
-// moveSoFar describes the part of the move that goes to t, for [queues.Check].
-func (c *Checker) moveSoFar(t *target) queues.Move {
-	move := c.Move
-	move.Kind = t.kind
-	move.Ours = move.Ours || t.consumedByHoldfast
-	move.Count = max(t.expected, t.admitted+1) // with the message that is being checked
-	move.Size = t.seenBytes / max(t.seen, 1)
-	move.Origins = c.origins
-	move.Sent = t.admitted
-	move.NewFailures = t.failures.count()
-	move.FailedAgain = t.failures.found
-	return move
-}
-
-// targetOf returns the queue whose consumer should get the copy of m. A copy that goes by way of an exchange is meant
-// for the queue in which m has failed. If a only removes m, the target has no name.
-func (c *Checker) targetOf(ctx context.Context, m *broker.Stored, a broker.Action) (*target, error) {
-	if a.Verb == broker.VerbCopy && a.Target.Queue == "" {
-		return c.target(ctx, triage.Source(m))
-	}
-	return c.target(ctx, a.Target.Queue)
-}
-
-// moveWithMessage adds m to the totals of t, and returns the move so far with the facts about m.
-func (c *Checker) moveWithMessage(ctx context.Context, m *broker.Stored, a broker.Action, t *target) (queues.Move, error) {
-	from := c.source(ctx, m.Queue)
-	facts := FactsOf(m, a, c.Secrets)
-	facts.Growth = c.growth
-	facts.Unrecorded = from.Evidence.NeedsRecord() && c.Unrecorded(m)
-	if a.Verb == broker.VerbCopy {
-		if err := c.lookUp(ctx, m, a, t, &facts); err != nil {
-			return queues.Move{}, err
-		}
-	}
-	if c.Redirected {
-		if source := triage.Source(m); source != "" {
-			c.AddOrigin(ctx, t.Name, source)
-		} else { // at most its exchange and key are known
-			c.origins.Add(facts.Origins, t.Name)
-		}
-	}
-	t.consumedByHoldfast = t.consumedByHoldfast || m.Capture != nil && m.Capture.Reason != "" && slices.Contains(facts.Origins, t.Name)
-	t.seen++
-	t.seenBytes += int64(len(m.Message.Body)) + facts.Growth
-	if t.CountsHeaders { // the stored form of m serves as an estimate for their size
-		t.seenBytes += int64(len(envelope.Append(nil, m)))
-	}
-	move := c.moveSoFar(t)
-	move.Message = facts
-	return move, nil
-}
-
-// lookUp adds those facts about the copy of m that only the broker has.
-func (c *Checker) lookUp(ctx context.Context, m *broker.Stored, a broker.Action, t *target, facts *queues.Message) error {
-	if t.kind == queues.Replay && t.TTL != nil && t.DeadLettersByKey != nil {
-		key := cmp.Or(a.Target.Key, t.Name)
-		if a.Target.Direct {
-			key = t.Name
-		}
-		facts.NoDeadLetterRoute = len(t.DeadLettersByKey(key)) == 0
-	}
-	if c.inspect != nil {
-		if err := c.inspect(ctx, m, a.Target, facts); err != nil {
-			return fmt.Errorf("cannot tell whether a copy for %s is safe: %w", t.Name, err)
-		}
-	}
-	if c.Move.Kind != queues.Replay { // duplicates are not looked up for an import, whose file says nothing about today's queues
-		return nil
-	}
-	return c.duplicates.lookUp(ctx, m, t, facts)
-}
-
 // Admit must be called before each message moves. It returns the reason why this message must stay, or an error that
 // ends the move. If it returns neither, it counts the message as sent.
 func (c *Checker) Admit(ctx context.Context, m *broker.Stored, a broker.Action) (refusal string, err error) {
@@ -266,8 +148,10 @@ func (c *Checker) Admit(ctx context.Context, m *broker.Stored, a broker.Action) 
 	if err != nil {
 		return "", err
 	}
-	if t.kind == queues.Replay && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.FailingAgain) {
-		t.failures.poll(ctx, c.Driver, t, m.Queue, c.Move.Kind == queues.Replay)
+	stopsIfCopiesFail := t.kind == queues.Replay && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.FailingAgain)
+	if stopsIfCopiesFail {
+		removesMessage := c.Move.Kind == queues.Replay // an import does not
+		t.failures.poll(ctx, c.Driver, t, m.Queue, removesMessage)
 		t.failures.confirm(ctx, c.Driver, t, c.recogniseCopies(m, a))
 	}
 	refusal, err = c.admit(ctx, m, a, t, c.judgeMove)
@@ -284,7 +168,8 @@ func (c *Checker) AdmitMessage(ctx context.Context, m *broker.Stored, a broker.A
 	if err != nil {
 		return "", err
 	}
-	return c.admit(ctx, m, a, t, func([]queues.Risk) error { return nil })
+	ignoreRisksOfMove := func([]queues.Risk) error { return nil }
+	return c.admit(ctx, m, a, t, ignoreRisksOfMove)
 }
 
 func (c *Checker) admit(ctx context.Context, m *broker.Stored, a broker.Action, t *target, judgeMove func([]queues.Risk) error) (refusal string, err error) {
@@ -330,13 +215,13 @@ func (c *Checker) TakeRefusal() queues.Code {
 // one.
 func (c *Checker) judgeMessage(risks []queues.Risk) (refusal string) {
 	for _, r := range risks {
-		switch {
-		case !r.OfMessage:
-		case r.Level == queues.Refuse:
-			return r.String()
-		default:
-			c.warn(r)
+		if !r.OfMessage {
+			continue
 		}
+		if r.Level == queues.Refuse {
+			return r.String()
+		}
+		c.warn(r)
 	}
 	return ""
 }
@@ -344,9 +229,12 @@ func (c *Checker) judgeMessage(risks []queues.Risk) (refusal string) {
 // judgeMove returns a [RefusedError] for the first risk that stops the whole move, and warns of the move's other risks.
 func (c *Checker) judgeMove(risks []queues.Risk) (refused error) {
 	for _, r := range risks {
-		stops := r.Level == queues.Refuse || r.Level == queues.Ask && !c.Yes
+		if r.OfMessage {
+			continue
+		}
+		lacksConfirmation := r.Level == queues.Ask && !c.Yes
+		stops := r.Level == queues.Refuse || lacksConfirmation
 		switch {
-		case r.OfMessage:
 		case stops && !c.DryRun && refused == nil:
 			refused = &RefusedError{r}
 		case r.Level == queues.Refuse && c.DryRun:
@@ -360,7 +248,7 @@ func (c *Checker) judgeMove(risks []queues.Risk) (refused error) {
 }
 
 func (c *Checker) warn(r queues.Risk) {
-	key := warningKey{r.Code, r.Queue, r.Detail + cmp.Or(r.Names...), r.Level == queues.Refuse}
+	key := warningKey{code: r.Code, queue: r.Queue, text: r.Detail + cmp.Or(r.Names...), refuses: r.Level == queues.Refuse}
 	if c.Warn != nil && r.Level > queues.Info && !c.warned[key] {
 		c.warned[key] = true
 		c.Warn(r)

@@ -12,6 +12,12 @@ func (c *Checker) Measure(m *broker.Stored, sent *broker.Message) {
 	c.growth = int64(len(sent.Body) - len(m.Message.Body))
 }
 
+// The values for the parameter replace of withChange.
+const (
+	onlyMeasure = false
+	sendEdited  = true
+)
+
 // withChange wraps check so that it applies [Config].Change, and refuses a message that cannot be changed. check still
 // gets the unedited message, because that identifies its duplicates. If replace is true, an admitted message is then
 // replaced by the edited one.

@@ -20,7 +20,7 @@ func FactsOf(m *broker.Stored, a broker.Action, secrets sensitive.Rule) queues.M
 		Inferred:       dlqformat.FailureIsInferred(m.Message.Headers),
 	}
 	facts.Origins = originsOf(m, a.Target.Queue)
-	if m.Capture == nil || m.Capture.Reason == "" {
+	if !parkedByHoldfast(m) { // the broker or another library has dead-lettered it, perhaps in a way that a copy cannot undo
 		letter := asDeadLetter(m)
 		facts.StuckCounter = dlqformat.StuckCounter(letter)
 		payload := dlqformat.PayloadOf(letter)
@@ -50,6 +50,9 @@ func originsOf(m *broker.Stored, target string) []string {
 	return []string{fmt.Sprintf("the one bound to %q with %q", claimed.Exchange, claimed.Key)}
 }
 
+// parkedByHoldfast reports whether m has Holdfast's failure headers (its Capture) with a reason for parking it.
+func parkedByHoldfast(m *broker.Stored) bool { return m.Capture != nil && m.Capture.Reason != "" }
+
 func asDeadLetter(m *broker.Stored) dlqformat.DeadLetter {
 	return dlqformat.DeadLetter{
 		Queue: m.Queue, Type: m.Message.Type, Headers: m.Message.Headers, Body: m.Message.Body,
@@ -66,7 +69,10 @@ func IsSecret(rule sensitive.Rule, m *broker.Stored) bool {
 // RuleCovers reports whether the rule covers m, by its queue or by any origin that it shows.
 func RuleCovers(rule sensitive.Rule, m *broker.Stored) bool {
 	headers := m.Message.Headers
-	return rule.On() && (rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers))
+	if !rule.On() {
+		return false
+	}
+	return rule.Covers(m.Queue) || rule.Match(m.Message.Origin, headers) || rule.Match(triage.Origin(m), headers)
 }
 
 // MayBeWrapper reports whether the body of m looks like a failure report with the real message inside. A replay would

@@ -77,10 +77,13 @@ func (w *failureWatch) poll(ctx context.Context, driver queues.Counter, t *targe
 		w.depths[queue] = history
 		if queue == from && removes {
 			lag := int64(maxScanLag)
-			if depth.Consumers == 0 && history.first+history.sentAtFirst >= t.expected { // the depth includes what the scan holds
+			depthIncludesFetched := depth.Consumers == 0 && history.first+history.sentAtFirst >= t.expected
+			if depthIncludesFetched {
 				lag = min(sentSincePoll, lag)
 			}
-			w.notFallen = min(messages, messages-history.first+t.admitted-history.sentAtFirst-lag)
+			sentSinceFirst := t.admitted - history.sentAtFirst
+			depthWithoutFailures := history.first - sentSinceFirst + lag
+			w.notFallen = min(messages, messages-depthWithoutFailures)
 		}
 	}
 	// A rise by more than was sent comes from a scan that gives its messages back, and not from this move's failures.
@@ -107,8 +110,10 @@ func (w *failureWatch) start(driver queues.Counter, t *target, from string) {
 // the replay, and the new failures have grown by more than a quarter since the last search.
 func (w *failureWatch) confirm(ctx context.Context, driver queues.Counter, t *target, isCopy func(*broker.Stored) bool) {
 	s, can := driver.(broker.Sifter)
-	unexplained := w.count() - w.countAtSearch
-	if !can || unexplained <= w.countAtSearch/4 || !queues.TooManyFailures(w.found+unexplained, t.admitted) {
+	sinceSearch := w.count() - w.countAtSearch
+	hasGrown := sinceSearch > w.countAtSearch/4
+	couldStop := queues.TooManyFailures(w.found+sinceSearch, t.admitted)
+	if !can || !hasGrown || !couldStop {
 		return
 	}
 	wait.Sleep(ctx, settleTime)

@@ -10,7 +10,7 @@ import (
 )
 
 // A held message waits in a hold queue, and its consumer returns it to its queue after some minutes. It has either
-// spent its attempts, or was postponed by its handler. A replay returns the former at once.
+// failed, or was postponed by its handler. A replay returns the former at once.
 
 // TakesHeld reports whether a replay should take this held message. It leaves one that is only postponed, is secret, or
 // was held by a consumer with another namespace (the prefix of Holdfast's queue names).
@@ -23,7 +23,7 @@ func (c *Checker) TakesHeld(m *broker.Stored) bool {
 // message once. A message that has left the hold queue meanwhile is not missing, because its consumer has returned it.
 // The outcome is Incomplete if some may still be there.
 func (c *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, h contents.Hold, o triage.ReplayOptions) (total triage.Outcome, err error) {
-	c.Move.Ours = true
+	c.Move.Ours = true // only a consumer of Holdfast holds messages
 	o.Queue = h.Source
 	o.Counted = h.Taken
 	o.SkipDueHolds = true
@@ -34,8 +34,9 @@ func (c *Checker) ReplayHeld(ctx context.Context, holds *contents.Holds, h conte
 		last, _, err := c.Replay(ctx, holds.Driver, triage.Place{Queue: h.Queue}, o)
 		total = addRescan(total, last)
 		tried := total.Moved + total.Failed
-		done := tried+total.Refused >= h.Count || limit > 0 && tried >= limit
-		return contents.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: done}, err
+		metAll := tried+total.Refused >= h.Count
+		reachedLimit := limit > 0 && tried >= limit
+		return contents.HoldScan{Gone: last.Gone, Removed: last.Moved, Done: metAll || reachedLimit}, err
 	})
 	if err == nil && !complete {
 		total.Incomplete = HoldWasChanging

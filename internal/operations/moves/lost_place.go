@@ -29,7 +29,9 @@ func risksOfLostPlace(m *broker.Stored, move queues.Move, target string) []queue
 // person confirms.
 func (c *Checker) MayHaveLostPlaces(ctx context.Context, from, queue string) bool {
 	places, hasPlaces := c.Driver.(broker.Places)
-	if _, parksByHand := c.Driver.(queues.SuspectFinder); !parksByHand || !hasPlaces || !strings.Contains(queue, "/") {
+	_, parksByHand := c.Driver.(queues.SuspectFinder)
+	isGroup := strings.Contains(queue, "/") // TOPIC/GROUP
+	if !parksByHand || !hasPlaces || !isGroup {
 		return false
 	}
 	if parked, _ := places.ParkedPlace(queue); parked != from {

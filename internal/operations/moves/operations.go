@@ -3,40 +3,17 @@ package moves
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/sift"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/store"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // Each method here runs the operation of package triage with the same name, and installs the checker as its veto: the
 // function that triage asks before it copies or removes a message. CheckedByVeto turns triage's own, weaker check off.
-
-func (c *Checker) moveVeto(ctx context.Context) triage.Veto {
-	return func(m *broker.Stored, a broker.Action) (string, error) { return c.Admit(ctx, m, a) }
-}
-
-func (c *Checker) messageVeto(ctx context.Context) triage.Veto {
-	return func(m *broker.Stored, a broker.Action) (string, error) { return c.AdmitMessage(ctx, m, a) }
-}
-
-// chainVetoes asks the caller's own veto, which may be nil, and then check.
-func chainVetoes(own, check triage.Veto) triage.Veto {
-	if own == nil {
-		return check
-	}
-	return func(m *broker.Stored, a broker.Action) (string, error) {
-		if why, err := own(m, a); why != "" || err != nil {
-			return why, err
-		}
-		return check(m, a)
-	}
-}
 
 // BeginCount begins a count of what a move would send, which may take one [Checker.Rehearse] for each of several
 // queues. Until end, the checker remembers the messages as sent, so a message with a dead letter in each queue counts
@@ -59,7 +36,7 @@ func (c *Checker) BeginCount() (end func()) {
 // the duplicate dead letters that [Checker.RemoveCopies] would remove.
 func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place, o triage.ReplayOptions, would func(*broker.Stored)) (triage.Outcome, error) {
 	defer c.BeginCount()()
-	o.Veto = chainVetoes(o.Veto, c.withChange(c.messageVeto(ctx), false))
+	o.Veto = chainVetoes(o.Veto, c.withChange(c.messageVeto(ctx), onlyMeasure))
 	duplicates := 0
 	o.Refused = c.divertDuplicates(o.Refused, func(m *broker.Stored) {
 		duplicates++
@@ -70,18 +47,6 @@ func (c *Checker) Rehearse(ctx context.Context, s broker.Sifter, p triage.Place,
 	outcome.Refused -= duplicates
 	outcome.Moved += duplicates
 	return outcome, err
-}
-
-// divertDuplicates wraps refused, a callback that may be nil. The check refuses a dead letter if another dead letter of
-// the same Kafka or JetStream record was sent. But that copy serves both, so such a refusal goes to duplicate instead.
-func (c *Checker) divertDuplicates(refused func(triage.Refusal), duplicate func(*broker.Stored)) func(triage.Refusal) {
-	return func(r triage.Refusal) {
-		if c.duplicates.willBeRemoved(r.Message) {
-			duplicate(r.Message)
-		} else if refused != nil {
-			refused(r)
-		}
-	}
 }
 
 // Replay is [triage.Replay], followed by [Checker.RemoveCopies], whose counts it returns as removed.
@@ -96,7 +61,7 @@ func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o
 		return why, err
 	}
 	if c.Change != nil {
-		o.Veto = c.withChange(o.Veto, true)
+		o.Veto = c.withChange(o.Veto, sendEdited)
 		s = sift.EditingSifter{Sifter: s}
 	}
 	o.Veto = chainVetoes(callersVeto, o.Veto)
@@ -110,10 +75,11 @@ func (c *Checker) Replay(ctx context.Context, s broker.Sifter, p triage.Place, o
 	}
 	o.Risks.CheckedByVeto = true
 	_, outcome, err = triage.Replay(ctx, s, p, o)
-	if outcome.Moved+outcome.Failed != admitted {
+	if outcome.Moved+outcome.Failed != admitted { // some copies were neither confirmed nor rejected
 		c.ForgetSent()
 	}
 	removed, removeErr := c.RemoveCopies(ctx)
+	// A refused duplicate counts as replayed if it was really removed.
 	duplicates = min(duplicates, removed[p.Queue])
 	outcome.Refused -= duplicates
 	outcome.Moved += duplicates
@@ -179,13 +145,19 @@ func (c *Checker) Import(ctx context.Context, b triage.Importer, r io.Reader, o 
 		if err != nil {
 			return "", err
 		}
-		if a.Fresh || t.Name != m.Queue && !c.keepsFailures(t.Name, triage.Source(m)) {
+		// An import that gives messages to a consumer has the risks of a replay.
+		if a.Fresh || c.isOtherWorkQueue(t.Name, m) {
 			t.kind = queues.Replay
 		}
 		return admit(ctx, m, a)
 	}
 	o.Risks.CheckedByVeto = true
 	return triage.Import(ctx, b, r, o)
+}
+
+// isOtherWorkQueue reports whether queue is neither the one from which m was exported, nor a failure queue.
+func (c *Checker) isOtherWorkQueue(queue string, m *broker.Stored) bool {
+	return queue != m.Queue && !c.keepsFailures(queue, triage.Source(m))
 }
 
 // keepsFailures reports whether queue is Holdfast's parked or hold queue for source, or is named like a failure queue.
@@ -198,78 +170,35 @@ func (c *Checker) keepsFailures(queue, source string) bool {
 	return queuename.ForFailures(queue)
 }
 
-// Publisher publishes only what its checker admits, and nothing in a dry run. It replays messages that are in no queue,
-// such as those that a consumer has set aside in its database.
-type Publisher struct {
-	checker *Checker
-	next    broker.Publisher
+func (c *Checker) moveVeto(ctx context.Context) triage.Veto {
+	return func(m *broker.Stored, a broker.Action) (string, error) { return c.Admit(ctx, m, a) }
 }
 
-// Publisher wraps p, so that the checker is asked before each message.
-func (c *Checker) Publisher(p broker.Publisher) Publisher { return Publisher{c, p} }
-
-// Publish implements [broker.Publisher].
-func (p Publisher) Publish(ctx context.Context, to broker.Target, m *broker.Message) error {
-	if err := p.admit(ctx, to, m); err != nil || p.checker.DryRun {
-		return err
-	}
-	return p.next.Publish(ctx, to, m)
+func (c *Checker) messageVeto(ctx context.Context) triage.Veto {
+	return func(m *broker.Stored, a broker.Action) (string, error) { return c.AdmitMessage(ctx, m, a) }
 }
 
-// PublishMany implements [broker.Serial].
-func (p Publisher) PublishMany(ctx context.Context) (broker.Send, func()) {
-	if p.checker.DryRun {
-		return broker.PublishMany(ctx, struct{ broker.Publisher }{p})
+// chainVetoes asks the caller's own veto, which may be nil, and then check.
+func chainVetoes(own, check triage.Veto) triage.Veto {
+	if own == nil {
+		return check
 	}
-	send, end := broker.PublishMany(ctx, p.next)
-	return func(to broker.Target, m *broker.Message) (func() error, error) {
-		if err := p.admit(ctx, to, m); err != nil {
-			return nil, err
+	return func(m *broker.Stored, a broker.Action) (string, error) {
+		if why, err := own(m, a); why != "" || err != nil {
+			return why, err
 		}
-		return send(to, m)
-	}, end
-}
-
-func (p Publisher) admit(ctx context.Context, to broker.Target, m *broker.Message) error {
-	// Holdfast was the last to handle m, so any failure headers of other libraries are out of date. The Reason makes the
-	// check treat m as parked by Holdfast, and ignore those headers.
-	stored := &broker.Stored{Message: m, Capture: &broker.Capture{Origin: m.Origin, Reason: broker.ReasonVerdict}}
-	why, err := p.checker.Admit(ctx, stored, broker.Action{Verb: broker.VerbCopy, Target: to, Fresh: true})
-	if why != "" {
-		return fmt.Errorf("%w: %s", broker.ErrRefused, why)
+		return check(m, a)
 	}
-	return err
 }
 
-// ReplayAsides is [triage.ReplayAsides], which replays messages that were set aside. A dry run leaves their rows as
-// they are.
-func ReplayAsides(ctx context.Context, s store.SetAsides, p Publisher, rows []store.Aside, o triage.AsideOptions) (string, triage.AsideOutcome, error) {
-	if p.checker.DryRun {
-		s = unchangedAsides{s}
-	}
-	return triage.ReplayAsides(ctx, s, p, rows, o)
-}
-
-// unchangedAsides is the store of a dry run. It hands rows to a replay, and neither marks nor removes them.
-type unchangedAsides struct{ store.SetAsides }
-
-func (s unchangedAsides) ReplayAsides(ctx context.Context, ids []string, send func([]store.Aside) []string) error {
-	var rows []store.Aside
-	for _, id := range ids {
-		switch row, err := s.Aside(ctx, id); {
-		case err == nil:
-			rows = append(rows, row)
-		case !errors.Is(err, store.ErrNotFound):
-			return err
+// divertDuplicates wraps refused, a callback that may be nil. The check refuses a dead letter if another dead letter of
+// the same Kafka or JetStream record was sent. But that copy serves both, so such a refusal goes to duplicate instead.
+func (c *Checker) divertDuplicates(refused func(triage.Refusal), duplicate func(*broker.Stored)) func(triage.Refusal) {
+	return func(r triage.Refusal) {
+		if c.duplicates.willBeRemoved(r.Message) {
+			duplicate(r.Message)
+		} else if refused != nil {
+			refused(r)
 		}
 	}
-	send(rows)
-	return nil
-}
-
-// Redrive is [triage.Redrive].
-//
-//nolint:staticcheck // the deprecated command has the effect of the deprecated function
-func Redrive(ctx context.Context, s store.SetAsides, p Publisher, o triage.RedriveOptions) (string, triage.Redriven, error) {
-	return triage.Redrive(ctx, s, p, o)
 }

@@ -1,9 +1,13 @@
 package moves
 
 import (
+	"crypto/sha256"
+	"fmt"
+	"strconv"
 	"sync"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -39,10 +43,14 @@ func (o *Originals) Plan(m *broker.Stored) (sentFrom string) {
 func (o *Originals) sentFrom(id, queue string) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s := o.sent[id]; s != nil && (s.topic != "" || s.from != queue) {
-		return s.from
+	sent := o.sent[id]
+	if sent == nil {
+		return ""
 	}
-	return ""
+	if sent.topic == "" && sent.from == queue {
+		return ""
+	}
+	return sent.from
 }
 
 func (o *Originals) record(id, queue, topic string) {
@@ -81,3 +89,49 @@ func (o *Originals) restore(sent map[string]*sentOriginal) {
 	defer o.mu.Unlock()
 	o.sent = sent
 }
+
+// originalOf returns an id that the dead letters of one original share. It is "" if Holdfast has parked m, or if
+// nothing identifies m. topic is set if the original is a record in a Kafka topic or a JetStream stream.
+func originalOf(m *broker.Stored) (id, topic string) {
+	if parkedByHoldfast(m) {
+		return "", ""
+	}
+	at := positionOf(m)
+	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
+		return triage.CopyID(m), ""
+	}
+	// The position is not enough. A topic that is created again reuses its offsets, so the key and the body count too. A
+	// replayed copy that fails again may still name the first position, so its replay id counts too.
+	h := sha256.New()
+	fmt.Fprintf(h, "%q %d %d %q", at.Topic, at.Partition, at.Offset, m.Message.Origin.Key)
+	fmt.Fprintf(h, "%q", triage.ReplayID(m))
+	h.Write(m.FreshBody())
+	return string(h.Sum(nil)), at.Topic
+}
+
+// contentID replaces the id of a dead letter for which originalOf has none. It is "" if m has Holdfast's failure
+// headers. Equal content does not prove a common original, so this id is valid for one target, and no dead letter is
+// removed because of it.
+func contentID(m *broker.Stored, t *target) string {
+	if m.Capture != nil {
+		return ""
+	}
+	h := sha256.New()
+	fmt.Fprintf(h, "%q %q %q %v ", t.Name, m.Message.Type, m.Message.CorrelationID, m.Message.Headers)
+	h.Write(m.Message.Body)
+	return string(h.Sum(nil))
+}
+
+// positionOf returns where the original of m is in its topic or stream. Its result has no topic if m does not say.
+func positionOf(m *broker.Stored) dlqformat.KafkaSource {
+	sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string)
+	if !has || m.DeadLettered == "" {
+		return asDeadLetter(m).KafkaSource()
+	}
+	offset, _ := strconv.ParseInt(sequence, 10, 64) // the driver has written this header, so it is a number
+	return dlqformat.KafkaSource{Topic: m.Message.Origin.Exchange, Offset: offset}
+}
+
+// SharedByGroups reports whether other groups of Kafka, or consumers of JetStream, may have a dead letter of the same
+// record as m.
+func SharedByGroups(m *broker.Stored) bool { return positionOf(m).Topic != "" }

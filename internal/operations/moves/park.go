@@ -16,7 +16,7 @@ import (
 // are included.
 //
 // The messages are checked together, and one refusal applies to all of them. On Kafka, the commit that skips a parked
-// record would also skip a refused one before it.
+// record would also skip a refused one before it. [Config].Rules must be set.
 func (c *Checker) CheckPark(ctx context.Context, queue, parked string, found *queues.Suspects) (risks []queues.Risk, err error) {
 	if found.Check != nil {
 		if err := found.Check(ctx); err != nil {

@@ -28,7 +28,8 @@ func (c *Checker) Selected(queue string, consent bool) {
 
 // MayRemoveCopies reports whether [Checker.RemoveCopies] would scan a queue.
 func (c *Checker) MayRemoveCopies() bool {
-	return len(c.duplicates.sent) > 0 && len(c.duplicates.removeFrom) > 0 && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.Duplicate)
+	mayHaveDuplicates := len(c.duplicates.sent) > 0 && len(c.duplicates.removeFrom) > 0
+	return mayHaveDuplicates && !c.DryRun && !slices.Contains(c.Move.Accepted, queues.Duplicate)
 }
 
 // RemoveCopies removes the other dead letters of the messages that were sent, and counts them by queue. Call it only
@@ -108,14 +109,21 @@ func (ct *duplicateTracker) addDeadLetterTopics(ctx context.Context) (errs error
 // dropIfDuplicate is the callback of the scan that removes duplicates.
 func (ct *duplicateTracker) dropIfDuplicate(_ context.Context, m *broker.Stored) (broker.Action, error) {
 	id, topic := originalOf(m)
-	s := ct.sent[id]
-	if s == nil || topic == "" && (s.from == m.Queue || s.removed[m.Queue] == s.count) {
-		return broker.Action{}, nil
+	sent := ct.sent[id]
+	keep := broker.Action{}
+	if sent == nil {
+		return keep, nil
 	}
-	if s.removed == nil {
-		s.removed = map[string]int{}
+	// Without a position in a topic, equal dead letters may be separate messages. So those in the replayed queue stay,
+	// and another queue loses no more than were sent.
+	mayBeSeparate := sent.from == m.Queue || sent.removed[m.Queue] == sent.count
+	if topic == "" && mayBeSeparate {
+		return keep, nil
 	}
-	s.removed[m.Queue]++
+	if sent.removed == nil {
+		sent.removed = map[string]int{}
+	}
+	sent.removed[m.Queue]++
 	return broker.Action{Verb: broker.VerbDrop}, nil
 }
 

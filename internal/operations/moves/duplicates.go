@@ -3,15 +3,12 @@ package moves
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -43,52 +40,6 @@ func newDuplicateTracker(c *Checker) *duplicateTracker {
 		others: map[string][]string{}, removeFrom: map[string]bool{}, consent: map[string]bool{},
 	}
 }
-
-// originalOf returns an id that the dead letters of one original share. It is "" if Holdfast has parked m, or if
-// nothing identifies m. topic is set if the original is a record in a Kafka topic or a JetStream stream.
-func originalOf(m *broker.Stored) (id, topic string) {
-	if m.Capture != nil && m.Capture.Reason != "" {
-		return "", ""
-	}
-	at := positionOf(m)
-	if at.Topic == "" || at.Partition < 0 || at.Offset < 0 {
-		return triage.CopyID(m), ""
-	}
-	// The position is not enough. A topic that is created again reuses its offsets, so the key and the body count too. A
-	// replayed copy that fails again may still name the first position, so its replay id counts too.
-	h := sha256.New()
-	fmt.Fprintf(h, "%q %d %d %q", at.Topic, at.Partition, at.Offset, m.Message.Origin.Key)
-	fmt.Fprintf(h, "%q", triage.ReplayID(m))
-	h.Write(m.FreshBody())
-	return string(h.Sum(nil)), at.Topic
-}
-
-// contentID replaces the id of a dead letter for which originalOf has none. It is "" if m has Holdfast's failure
-// headers. Equal content does not prove a common original, so this id is valid for one target, and no dead letter is
-// removed because of it.
-func contentID(m *broker.Stored, t *target) string {
-	if m.Capture != nil {
-		return ""
-	}
-	h := sha256.New()
-	fmt.Fprintf(h, "%q %q %q %v ", t.Name, m.Message.Type, m.Message.CorrelationID, m.Message.Headers)
-	h.Write(m.Message.Body)
-	return string(h.Sum(nil))
-}
-
-// positionOf returns where the original of m is in its topic or stream. Its result has no topic if m does not say.
-func positionOf(m *broker.Stored) dlqformat.KafkaSource {
-	sequence, has := m.Message.Headers[dlqformat.JetStreamSequence].(string)
-	if !has || m.DeadLettered == "" {
-		return asDeadLetter(m).KafkaSource()
-	}
-	offset, _ := strconv.ParseInt(sequence, 10, 64) // the driver has written this header, so it is a number
-	return dlqformat.KafkaSource{Topic: m.Message.Origin.Exchange, Offset: offset}
-}
-
-// SharedByGroups reports whether other groups of Kafka, or consumers of JetStream, may have a dead letter of the same
-// record as m.
-func SharedByGroups(m *broker.Stored) bool { return positionOf(m).Topic != "" }
 
 // lookUp adds to facts whether a duplicate of m was sent already, and which other queues got one.
 func (ct *duplicateTracker) lookUp(ctx context.Context, m *broker.Stored, t *target, facts *queues.Message) error {
@@ -144,7 +95,8 @@ func (ct *duplicateTracker) findQueueWithout(ctx context.Context, id, from, sour
 		if err != nil {
 			return "", err
 		}
-		if len(namedAfterSource) != 1 && (t.TTL != nil || t.MaxLength != nil || t.MaxBytes != nil) { // it drops messages by itself, so an absence proves nothing
+		dropsMessages := t.TTL != nil || t.MaxLength != nil || t.MaxBytes != nil
+		if dropsMessages && len(namedAfterSource) != 1 { // an absence would prove nothing
 			continue
 		}
 		originals, err := ct.originalsIn(ctx, queue)
@@ -187,8 +139,15 @@ func (ct *duplicateTracker) originalsIn(ctx context.Context, queue string) (map[
 // is drained into a store, because its messages are no longer on the broker.
 func (ct *duplicateTracker) scannerIfAllowed(ctx context.Context, queue string) broker.Sifter {
 	driver := ct.checker.Driver
-	if depth, err := readcost.Inspect(ctx, driver, queue); err != nil || !ct.consent[queue] && (depth.Consumers > 0 || !depth.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()) {
+	q, err := readcost.Inspect(ctx, driver, queue)
+	if err != nil {
 		return nil
+	}
+	if !ct.consent[queue] {
+		isHarmless := q.Consumers == 0 && q.Cost(ctx, readcost.AnyQueue).AllowsExtraRead()
+		if !isHarmless {
+			return nil
+		}
 	}
 	if drainer, can := driver.(broker.Drainer); can && ct.checker.Stored {
 		if drained, err := drainer.Drained(ctx, queue); drained || err != nil {
@@ -208,7 +167,14 @@ func (ct *duplicateTracker) add(m *broker.Stored, t *target) {
 	if id == "" {
 		id = contentID(m, t)
 	}
-	if to, _, _ := strings.Cut(t.Name, "/"); id == "" || topic != "" && (t.Detour || t.ReplayTopic != "" || to != topic) { // no other group gets it
+	if id == "" {
+		return
+	}
+	// Other groups get the copy only if it goes to the record's own topic, and not to a retry or replay topic of the
+	// target. Otherwise their dead letters are no duplicates.
+	targetTopic, _, _ := strings.Cut(t.Name, "/") // the name is TOPIC/GROUP
+	missesOtherGroups := t.Detour || t.ReplayTopic != "" || targetTopic != topic
+	if topic != "" && missesOtherGroups {
 		return
 	}
 	ct.record(id, m.Queue, topic)

@@ -17,46 +17,49 @@ import (
 // Uncounted is the number of messages that could not be counted.
 const Uncounted = queues.Uncounted
 
-// Counter counts the messages of one broker's queues. It may be used from several goroutines, and for a long time.
+// Counter counts the messages of one broker's queues. It is safe for concurrent use, and may be kept for a long time.
 type Counter struct {
 	Driver queues.Driver
-	Holds  *Holds // only holds need it
+	Holds  *Holds // may be nil if no hold queue is counted
 
-	// Statistics returns what RabbitMQ's management API has said of a queue. It may be nil.
+	// Statistics returns what RabbitMQ's management API has reported about a queue. It may be nil.
 	Statistics func(ctx context.Context, queue string) queues.FailureQueue
 
-	// Stored reports whether a failure store takes the messages of a queue, and how many wait in that store. They
-	// are [Uncounted] if it is not open. It asks the broker only about a queue that has answered, and may be nil.
+	// Stored reports whether a failure store takes the messages of a queue, and how many wait in that store. The number
+	// is [Uncounted] if the store is not open. answered says that the broker has just returned the queue's depth. If it
+	// has not, Stored should not ask the broker. It may be nil.
 	Stored func(ctx context.Context, queue string, answered bool) (messages int, taken bool)
 
-	refused refused.Finder
+	refused refused.Finder // finds the messages that a busy service has postponed
 }
 
-// Contents is what one queue contains. Each number may be [Uncounted].
+// Contents counts the messages of one source queue (a queue that a service consumes), wherever they are now. Each
+// number may be [Uncounted].
 type Contents struct {
-	Waiting       int64
-	WithConsumers int64 // of Waiting
+	Waiting       int64 // in the source itself
+	WithConsumers int64 // the part of Waiting that is delivered, but not yet acknowledged
 	Retrying      int64 // in delay queues, or delayed by the source itself
-	Held          int64
-	Postponed     int64 // of Held: they are retrying too, and have not failed
-	Parked        int64 // with the dead letters, and what a store has taken
+	Held          int64 // in the hold queue, from which the consumer takes them back after some minutes
+	Postponed     int64 // the part of Held that has not failed, but waits because the handler has asked for that
+	Parked        int64 // in parked and dead-letter queues, or taken from there by the failure store
 	ParkedAtMost  bool  // Parked may include messages of other queues
 
-	// HasNoReader says that the name is a topic's, or that the broker has no such queue. Some numbers are then
-	// uncounted, although nothing has kept a hold from being counted.
+	// HasNoReader says that the name is that of a topic, or that the broker has no such queue. If a number is then
+	// Uncounted, that does not mean that a count has failed.
 	HasNoReader bool
 
-	Places map[string]QueueCount // by failure queue
+	Places map[string]QueueCount // the count of each failure queue, by its name
 
-	roles map[string]queues.Role // of Places
+	roles map[string]queues.Role // has the same keys as Places
 }
 
-// Failed counts the failed messages. The caller may first add what it has read to Places.
+// Failed counts the failed messages. A caller that has browsed some failure queues may first update their entries in
+// Places.
 func (sum *Contents) Failed() queues.FailedCount {
 	places := []Place{{IsIncomplete: sum.Held == Uncounted || sum.Parked == Uncounted}}
-	for name, t := range sum.Places {
+	for name, count := range sum.Places {
 		if role := sum.roles[name]; role != queues.RoleRetry {
-			places = append(places, t.Place(role))
+			places = append(places, count.Place(role))
 		}
 	}
 	return Failed(places...)
@@ -65,14 +68,16 @@ func (sum *Contents) Failed() queues.FailedCount {
 // QueueCount is the count of one failure queue.
 type QueueCount struct {
 	Messages int       // may be [Uncounted]
-	AtMost   bool      // some may be of other queues
-	AtLeast  bool      // a read of a hold may have missed some
-	Newest   time.Time // of their failures; zero unless all were read
+	AtMost   bool      // some may have failed in other source queues
+	AtLeast  bool      // the count of a hold queue may have missed some
+	Newest   time.Time // the time of the latest failure; zero unless all messages were read
 
-	// Of Messages, Read were read. Postponed of those are held and have not failed, and Unnamed are as in [Place].
+	// Read is how many of Messages were browsed. Among those, Postponed are held without having failed, and Unnamed do
+	// not say in which queue they have failed.
 	Read, Postponed, Unnamed int
 
-	// These are as in [Place]. Live is not part of Messages.
+	// IsDoubtful says that only the queue's name suggests failures. Live counts its browsed messages that have no
+	// record of a failure, and so may be ordinary work. They are not part of Messages.
 	IsDoubtful bool
 	Live       int
 
@@ -81,32 +86,34 @@ type QueueCount struct {
 	Err         error // why Messages is uncounted, or [broker.ErrMissing] for a queue that is gone
 }
 
-// Count counts the source and the failure queues of each listing, several at once. known has the failure queues that the
-// caller has counted already, and may be nil.
+// Count returns the contents of each listing, which is a source queue with its failure queues. It counts several queues
+// at once. known has the failure queues that the caller has counted already, and may be nil.
 func (c *Counter) Count(ctx context.Context, all []queues.Listing, known map[string]QueueCount) []Contents {
-	kept := c.countKept(ctx, all, known)
-	return AtOnce(all, func(l queues.Listing) Contents { return c.countSource(ctx, l, kept) })
+	counted := c.countParkedQueues(ctx, all, known)
+	return AtOnce(all, func(l queues.Listing) Contents { return c.countSource(ctx, l, counted) })
 }
 
-// countKept counts a queue once, however many sources share it. On Pub/Sub two counts would hide messages from each other.
-func (c *Counter) countKept(ctx context.Context, all []queues.Listing, known map[string]QueueCount) map[string]QueueCount {
-	var places []queues.FailureQueue
-	sharers := map[string]int{}
+// countParkedQueues counts the parked and dead-letter queues of all listings, and returns them together with known. It
+// counts a queue once, even if several sources share it. On Pub/Sub a count pulls the messages, so two counts would
+// hide them from each other.
+func (c *Counter) countParkedQueues(ctx context.Context, all []queues.Listing, known map[string]QueueCount) map[string]QueueCount {
+	var uncounted []queues.FailureQueue
+	sourceCount := map[string]int{}
 	for _, l := range all {
 		for _, q := range l.Kept() {
-			sharers[q.Name]++
-			if _, counted := known[q.Name]; !counted && sharers[q.Name] == 1 {
-				places = append(places, q)
+			sourceCount[q.Name]++
+			if _, counted := known[q.Name]; !counted && sourceCount[q.Name] == 1 {
+				uncounted = append(uncounted, q)
 			}
 		}
 	}
-	tallies := map[string]QueueCount{}
-	maps.Copy(tallies, known)
-	for i, t := range AtOnce(places, func(q queues.FailureQueue) QueueCount { return c.Place(ctx, q) }) {
-		t.AtMost = t.AtMost || sharers[places[i].Name] > 1
-		tallies[places[i].Name] = t
+	counts := map[string]QueueCount{}
+	maps.Copy(counts, known)
+	for i, count := range AtOnce(uncounted, func(q queues.FailureQueue) QueueCount { return c.Place(ctx, q) }) {
+		count.AtMost = count.AtMost || sourceCount[uncounted[i].Name] > 1
+		counts[uncounted[i].Name] = count
 	}
-	return tallies
+	return counts
 }
 
 func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[string]QueueCount) Contents {
@@ -116,27 +123,28 @@ func (c *Counter) countSource(ctx context.Context, l queues.Listing, known map[s
 		c.countWaiting(ctx, &sum, l.Source, depth)
 	}
 	for _, q := range l.Queues {
-		if l.HasOnlyCopies(q) {
+		if l.HasOnlyCopies(q) { // another queue has the same dead letters
 			continue
 		}
-		tally, counted := known[q.Name]
+		count, counted := known[q.Name]
 		switch {
 		case !counted:
-			tally = c.Place(ctx, q)
-		case q.Role == queues.RoleHold && tally.Read < tally.Messages:
-			tally = c.readRestOfHold(ctx, q, tally)
+			count = c.Place(ctx, q)
+		case q.Role == queues.RoleHold && count.Read < count.Messages:
+			count = c.addSampleOfHold(ctx, q, count)
 		}
-		if q.Role == queues.RoleHold && c.Holds.WasBusy(q.Name) { // a person can look again in a moment
-			tally = QueueCount{Messages: Uncounted}
+		if q.Role == queues.RoleHold && c.Holds.WasBusy(q.Name) {
+			// Another client has some of the messages, so the number would be too low. A person can ask again in a moment.
+			count = QueueCount{Messages: Uncounted}
 		}
-		if q.Role == queues.RoleDead && tally.Read < tally.Messages && hasOtherSource(q, l.Source) {
-			tally.AtMost = true
+		if q.Role == queues.RoleDead && count.Read < count.Messages && hasOtherSource(q, l.Source) {
+			count.AtMost = true
 		}
-		sum.add(q, tally)
+		sum.add(q, count)
 	}
-	isTopic := depth.Retained || isAbsent(err) // or it is gone
-	sum.HasNoReader = isTopic
-	c.markUncounted(ctx, &sum, l, isTopic)
+	isTopicOrGone := depth.Retained || isAbsent(err)
+	sum.HasNoReader = isTopicOrGone
+	c.markUncounted(ctx, &sum, l, isTopicOrGone)
 	return sum
 }
 
@@ -145,66 +153,70 @@ func hasOtherSource(q queues.FailureQueue, source string) bool {
 	return source != "" && slices.ContainsFunc(q.Sources, func(other string) bool { return !queuename.Overlap(other, source) })
 }
 
+// isAbsent reports whether err says that the broker has no such queue, or cannot have one of that name.
 func isAbsent(err error) bool {
 	return errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrConfig)
 }
 
-// countWaiting adds the messages that consumers have, and those that the source delays. A depth has neither, so without
-// their numbers an empty queue proves nothing.
+// countWaiting sets the numbers of the source itself. A depth leaves out the messages that consumers have, and those
+// that the broker delays. If no statistics show those, a depth of 0 proves nothing, and Waiting stays [Uncounted].
 func (c *Counter) countWaiting(ctx context.Context, sum *Contents, source string, depth broker.Depth) {
-	known := true
+	knowsUnacked := true
 	if counter, can := c.Driver.(optional.TotalsCounter); can {
 		totals, err := counter.Totals(ctx, source)
 		sum.WithConsumers = totals.Unsettled
-		known = err == nil
+		knowsUnacked = err == nil
 	} else if c.Statistics != nil {
 		listed := c.Statistics(ctx, source)
 		sum.WithConsumers = int64(listed.Unacked)
 		sum.Retrying = int64(listed.Delayed)
-		known = listed.Counted || depth.Consumers == 0
+		knowsUnacked = listed.Counted || depth.Consumers == 0
 	}
-	if n := int64(depth.Messages+depth.Blocked) + sum.WithConsumers; n > 0 || known {
+	if n := int64(depth.Messages+depth.Blocked) + sum.WithConsumers; n > 0 || knowsUnacked {
 		sum.Waiting = n
 	}
 }
 
-func (sum *Contents) add(q queues.FailureQueue, t QueueCount) {
-	sum.Places[q.Name] = t
+func (sum *Contents) add(q queues.FailureQueue, count QueueCount) {
+	sum.Places[q.Name] = count
 	sum.roles[q.Name] = q.Role
 	switch q.Role {
 	case queues.RoleRetry:
-		sum.Retrying = plus(sum.Retrying, t.Messages)
+		sum.Retrying = addCounts(sum.Retrying, count.Messages)
 	case queues.RoleHold:
-		sum.Held = plus(sum.Held, t.Messages)
-		sum.Postponed += int64(t.Postponed)
+		sum.Held = addCounts(sum.Held, count.Messages)
+		sum.Postponed += int64(count.Postponed)
 	default:
-		sum.Parked = plus(sum.Parked, t.Messages)
-		mayBeOthers := t.AtMost || t.IsDoubtful && t.Read < t.Messages
-		sum.ParkedAtMost = sum.ParkedAtMost || mayBeOthers && t.Messages > 0
+		sum.Parked = addCounts(sum.Parked, count.Messages)
+		mayBeOthers := count.AtMost || count.IsDoubtful && count.Read < count.Messages
+		sum.ParkedAtMost = sum.ParkedAtMost || mayBeOthers && count.Messages > 0
 	}
 }
 
-func plus(sum int64, n int) int64 {
+// addCounts returns [Uncounted] if either number is.
+func addCounts(sum int64, n int) int64 {
 	if sum < 0 || n < 0 {
 		return Uncounted
 	}
 	return sum + int64(n)
 }
 
-// markUncounted replaces each 0 that nobody has counted.
-func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Listing, isTopic bool) {
-	if _, showsRetries := c.Driver.(optional.RetryPlacer); sum.Retrying == 0 && (isTopic || l.IsUnlisted() || !showsRetries) {
+// markUncounted replaces a 0 by [Uncounted] if it only means that no queue was found to count. People would take a 0 as
+// proof that there are no such messages.
+func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Listing, isTopicOrGone bool) {
+	if _, showsRetries := c.Driver.(optional.RetryPlacer); sum.Retrying == 0 && (isTopicOrGone || l.IsUnlisted() || !showsRetries) {
 		sum.Retrying = Uncounted
 	}
-	if sum.Held == 0 && (isTopic || !c.ShowsHold(ctx, l)) {
+	if sum.Held == 0 && (isTopicOrGone || !c.ShowsHold(ctx, l)) {
 		sum.Held = Uncounted
 	}
-	if sum.Parked == 0 && (l.IsUnlisted() || (isTopic || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
+	if sum.Parked == 0 && (l.IsUnlisted() || (isTopicOrGone || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
 		sum.Parked = Uncounted
 	}
 }
 
-// ShowsHold is false where held messages wait out of sight, or may not be counted.
+// ShowsHold reports whether the held messages of l's source can be counted, or it is certain that it has no hold queue.
+// It is false on RocketMQ, where they wait in the broker's timer, and if the broker refuses the question.
 func (c *Counter) ShowsHold(ctx context.Context, l queues.Listing) bool {
 	if slices.ContainsFunc(l.Queues, func(q queues.FailureQueue) bool { return q.Role == queues.RoleHold }) {
 		return true

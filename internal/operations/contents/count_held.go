@@ -13,26 +13,32 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// This file counts held messages. They wait in a hold queue, from which their consumer takes them back after some
+// minutes. Some have failed, and others were only postponed by their handler. The queue's depth gives their number, and
+// a sample of the oldest tells the two kinds apart.
+
 const (
 	// holdSampleSize is how many held messages are read to tell the failed ones from the postponed.
 	holdSampleSize = 200
 
-	// A hold is read again after holdSampleLifetime. While its count changes, that is after pausePerMessage for each
-	// message of the last sample, so that a long outage causes little reading.
+	// A sample is taken again after holdSampleLifetime. If the depth has changed, it is taken sooner: after
+	// pausePerMessage for each message of the last sample. So a small hold queue is followed closely, and a long outage
+	// causes little reading.
 	holdSampleLifetime = time.Minute
 	pausePerMessage    = holdSampleLifetime / holdSampleSize
 
-	// maxHoldSampleAge is how long a sample stands in for a hold that cannot be read.
+	// maxHoldSampleAge is how long the last sample or count is used while the hold queue cannot be read.
 	maxHoldSampleAge = 5 * time.Minute
 )
 
-// HoldReading says which holds a count may read. It never reads one where that leaves a trace.
+// HoldReading says whether a count may take a sample on a broker that bills each request, such as SQS. On any broker,
+// it takes none unless [readcost.Queue.AllowsSample].
 type HoldReading uint8
 
 // The choices.
 const (
-	ReadUnbilled HoldReading = iota // not on SQS, which bills each request
-	ReadOneIfBilled
+	ReadUnbilled    HoldReading = iota // read nothing there
+	ReadOneIfBilled                    // read one message there, as an example
 )
 
 // HoldCount says how to count the held messages of a queue.
@@ -42,18 +48,21 @@ type HoldCount struct {
 	Listed   queues.FailureQueue
 	ListedAt time.Time
 
-	// QueueNames has the broker's queues, if they are known. Only they show another backoff schedule on RabbitMQ.
+	// QueueNames has the names of all the broker's queues, if they are known. On RabbitMQ, they are needed to find the
+	// delay queues of a consumer that does not use the default backoff.
 	QueueNames []string
 
 	Reading HoldReading
 }
 
-// Held is the messages of a queue that wait for the end of an outage or a bug.
+// Held counts the messages of a queue that wait for the end of an outage or a bug.
 type Held struct {
-	// Messages are those in the hold queue, and Refused. It may be [Uncounted].
+	// Messages counts those in the hold queue, plus Refused. It may be [Uncounted].
 	Messages int64
 
-	// Refused wait for a turn in a delay queue. If IsGuess is true, all of Messages may be ordinary retries.
+	// Refused counts the messages that a busy service has postponed, and that wait in delay queues among ordinary
+	// retries. IsGuess says that the hold queue is empty and the delay queues could not be read, so all may be ordinary
+	// retries.
 	Refused int64
 	IsGuess bool
 
@@ -61,64 +70,71 @@ type Held struct {
 	Failed queues.FailedCount
 
 	Example *broker.Stored // one of the oldest, and a failed one if there is any; nil unless it could be read
-	Charge  string         // what a read costs, if that needs consent
-	Err     error          // of the question about the hold queue
+	Charge  string         // tells people what a read would cost, if it counts as a delivery
+	Err     error          // from the request for the hold queue's depth
 }
 
-// Held counts the held messages of a source, for a caller that asks again and again.
+// Held counts the held messages of a source queue. It is cheap enough to be called at every poll.
 func (c *Counter) Held(ctx context.Context, source string, how HoldCount) Held {
 	how.Listed.Name = c.Driver.HoldPlace(source)
 	hold := c.countHold(ctx, how)
-	h := Held{Messages: Uncounted, Failed: Failed(hold.Place(queues.RoleHold)), Example: hold.example, Err: hold.Err}
-	if isAbsent(hold.Err) { // RabbitMQ also calls a queue missing while its node is down
-		h.Failed = queues.FailedCount{}
+	held := Held{Messages: Uncounted, Failed: Failed(hold.Place(queues.RoleHold)), Example: hold.example, Err: hold.Err}
+	if isAbsent(hold.Err) {
+		// A missing queue is empty, unless the management API lists it: RabbitMQ also calls a queue missing while its node
+		// is down.
+		held.Failed = queues.FailedCount{}
 		if how.Listed.Counted {
-			h.Failed = queues.CountFailed(Uncounted)
+			held.Failed = queues.CountFailed(Uncounted)
 		}
 	}
 	if hold.Err != nil || hold.Messages == Uncounted {
-		return h
+		return held
 	}
-	h.Charge = hold.charge
+	held.Charge = hold.charge
 	found, err := c.refused.Find(ctx, c.Driver, source, how.QueueNames)
-	h.Refused = found.Messages
-	h.IsGuess = hold.Messages == 0 && found.IsGuess()
-	h.Example = cmp.Or(h.Example, found.Example)
-	h.Messages = int64(hold.Messages) + found.Messages
-	if err != nil && h.Messages == 0 && !errors.Is(err, broker.ErrPermission) { // or no hold would ever be over
-		h.Messages = Uncounted
+	held.Refused = found.Messages
+	held.IsGuess = hold.Messages == 0 && found.IsGuess()
+	held.Example = cmp.Or(held.Example, found.Example)
+	held.Messages = int64(hold.Messages) + found.Messages
+	// After an error, 0 proves nothing. But a missing permission is permanent, and an alarm about held messages would
+	// never end if their number stayed unknown.
+	if err != nil && held.Messages == 0 && !errors.Is(err, broker.ErrPermission) {
+		held.Messages = Uncounted
 	}
-	return h
+	return held
 }
 
-type countedHold struct {
+// holdResult is the count of a hold queue, with the values for Example and Charge of [Held].
+type holdResult struct {
 	QueueCount
 	example *broker.Stored
 	charge  string
 }
 
-func (c *Counter) countHold(ctx context.Context, how HoldCount) countedHold {
+// countHold counts a hold queue, and takes a sample of its messages if that is allowed and due.
+func (c *Counter) countHold(ctx context.Context, how HoldCount) holdResult {
 	name := how.Listed.Name
 	unlock, locked := c.Holds.TryLock(ctx, name)
 	if !locked {
-		return c.countDuringScan(ctx, name)
+		return c.countWithoutLock(ctx, name)
 	}
 	defer unlock()
 	q, messages, err := c.depthOfHold(ctx, how)
 	if err != nil {
-		return countedHold{QueueCount: countForError(err)}
+		return holdResult{QueueCount: countForError(err)}
 	}
 	if messages != Uncounted {
 		c.Holds.remember(name, func(m *holdMemory) { m.noteCount(messages) })
 	}
 	if messages <= 0 {
 		c.Holds.remember(name, func(m *holdMemory) { m.sample = holdSample{} })
-		return countedHold{QueueCount: QueueCount{Messages: messages}}
+		return holdResult{QueueCount: QueueCount{Messages: messages}}
 	}
 	return describeHold(ctx, q, messages, c.sampleHold(ctx, q, how.Reading))
 }
 
-// depthOfHold adds the messages that another client has, as far as RabbitMQ's statistics show them. It may be [Uncounted].
+// depthOfHold returns the depth of a hold queue, plus the messages that another client has fetched, as far as
+// RabbitMQ's statistics show them. messages is [Uncounted] if the depth cannot be trusted.
 func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Queue, messages int, err error) {
 	listed := how.Listed
 	if c.Holds.recall(listed.Name).hasShrunkSince(how.ListedAt) {
@@ -127,7 +143,7 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 	}
 	q, busy, err := c.Holds.Inspect(ctx, listed.Name)
 	if err == nil && !busy && c.Holds.Swept && q.Messages < listed.Messages && wait.Sleep(ctx, sweepPoll) {
-		q, busy, err = c.Holds.Inspect(ctx, listed.Name) // a classic queue does not show a sweep
+		q, busy, err = c.Holds.Inspect(ctx, listed.Name)
 	}
 	if err != nil || IsShort(q) || wasNotCounted(ctx, q) {
 		return q, Uncounted, err
@@ -139,13 +155,14 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 	return q, messages, nil
 }
 
-// countDuringScan goes by the broker's depth while this process scans the hold. On RabbitMQ the depth lacks what the scan
-// has fetched. A read gives all of that back, so the last count stands in. After a move, the depth is only a lower bound.
-func (c *Counter) countDuringScan(ctx context.Context, name string) countedHold {
+// countWithoutLock counts a hold queue while another goroutine scans it. On RabbitMQ, the depth lacks what that scan
+// has fetched. A scan that only reads gives all of it back, so the last count is still good. If the scan removes
+// messages, or there is no recent count, the depth is only a lower bound.
+func (c *Counter) countWithoutLock(ctx context.Context, name string) holdResult {
 	last := c.Holds.recall(name)
 	q, err := readcost.Inspect(ctx, c.Driver, name)
 	if err != nil {
-		return countedHold{QueueCount: countForError(err)}
+		return holdResult{QueueCount: countForError(err)}
 	}
 	messages := q.Messages
 	mayLackSome := c.Holds.Swept || IsShort(q) || wasNotCounted(ctx, q)
@@ -154,15 +171,16 @@ func (c *Counter) countDuringScan(ctx context.Context, name string) countedHold 
 		mayLackSome = mayLackSome && messages == 0
 	}
 	if messages == 0 && mayLackSome {
-		return countedHold{QueueCount: QueueCount{Messages: Uncounted}}
+		return holdResult{QueueCount: QueueCount{Messages: Uncounted}}
 	}
 	hold := describeHold(ctx, q, messages, last.sample.unlessTooOld())
 	hold.AtLeast = mayLackSome
 	return hold
 }
 
-func describeHold(ctx context.Context, q readcost.Queue, messages int, sample holdSample) countedHold {
-	hold := countedHold{QueueCount: QueueCount{Messages: messages}, example: sample.example}
+// describeHold combines the number of messages in q with what a sample has shown.
+func describeHold(ctx context.Context, q readcost.Queue, messages int, sample holdSample) holdResult {
+	hold := holdResult{QueueCount: QueueCount{Messages: messages}, example: sample.example}
 	if cost := q.Cost(ctx, readcost.OwnQueue); cost.Level == readcost.Costs {
 		hold.charge = cost.Warning()
 	}
@@ -179,36 +197,41 @@ func IsShort(q readcost.Queue) bool {
 	return knows && count.IsShort()
 }
 
-// wasNotCounted is for Pub/Sub, where a count is a read.
+// wasNotCounted reports whether the driver has skipped the count. On Pub/Sub, counting means pulling the messages, and
+// that may need a person's consent.
 func wasNotCounted(ctx context.Context, q readcost.Queue) bool {
 	return q.Messages == 0 && q.Approximate && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
 }
 
-// readRestOfHold is for a caller that has counted a hold, but has not seen all of its messages.
-func (c *Counter) readRestOfHold(ctx context.Context, q queues.FailureQueue, known QueueCount) QueueCount {
+// addSampleOfHold is for a caller that has counted a hold queue, but has read only a few of its messages. If a sample
+// shows more, it replaces the numbers of read and postponed messages in known.
+func (c *Counter) addSampleOfHold(ctx context.Context, q queues.FailureQueue, known QueueCount) QueueCount {
 	if known.Read >= holdSampleSize || known.Approximate {
 		return known
 	}
-	if own := c.Place(ctx, q); own.Read > known.Read {
-		known.Read = min(own.Read, known.Messages)
-		known.Postponed = min(own.Postponed, known.Messages)
+	if sampled := c.Place(ctx, q); sampled.Read > known.Read {
+		known.Read = min(sampled.Read, known.Messages)
+		known.Postponed = min(sampled.Postponed, known.Messages)
 	}
 	return known
 }
 
-// holdSample is what the first messages of a hold have shown.
+// holdSample is what the oldest messages of a hold queue have shown.
 type holdSample struct {
 	at              time.Time
-	depth           int
-	read, postponed int
+	depth           int // of the queue at that time
+	read, postponed int // how many messages were read, and how many of those had not failed
 	example         *broker.Stored
 }
 
+// isCurrent reports whether the sample may still be used, now that the queue has this depth.
 func (s holdSample) isCurrent(depth int) bool {
 	switch {
 	case depth == s.depth:
 		return time.Since(s.at) < holdSampleLifetime
-	case depth < s.read && s.depth > s.read: // a replay may have left only postponed messages that the sample has not met
+	case depth < s.read && s.depth > s.read:
+		// The sample covered a part of the queue, and now fewer messages are left than it had. A replay may have taken the
+		// failed ones, and left postponed messages that the sample has not seen.
 		return false
 	}
 	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage
@@ -221,30 +244,31 @@ func (s holdSample) unlessTooOld() holdSample {
 	return s
 }
 
-// sampleHold needs the lock of the hold.
+// sampleHold returns a new sample, or the last one if that is still current or the queue cannot be read. The caller
+// must have the queue's lock.
 func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading HoldReading) holdSample {
 	last := c.Holds.recall(q.Name).sample.unlessTooOld()
 	size := sampleSizeOf(ctx, q, reading)
 	if size == 0 || last.isCurrent(q.Messages) {
 		return last
 	}
-	s := holdSample{at: time.Now(), depth: q.Messages}
+	sample := holdSample{at: time.Now(), depth: q.Messages}
 	options := triage.ListOptions{Look: size, Window: triage.WindowOf(q.Depth)}
 	_, err := triage.List(ctx, c.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
-		s.read++
+		sample.read++
 		if !HasFailed(m) {
-			s.postponed++
+			sample.postponed++
 		}
-		if m.Capture != nil && (s.example == nil || HasFailed(m) && !HasFailed(s.example)) {
-			s.example = m
+		if m.Capture != nil && (sample.example == nil || HasFailed(m) && !HasFailed(sample.example)) {
+			sample.example = m
 		}
 		return nil
 	})
-	if err != nil || s.read == 0 { // the number has to do
+	if err != nil || sample.read == 0 { // the count is still useful without a new sample
 		return last
 	}
-	c.Holds.remember(q.Name, func(m *holdMemory) { m.sample = s })
-	return s
+	c.Holds.remember(q.Name, func(m *holdMemory) { m.sample = sample })
+	return sample
 }
 
 func sampleSizeOf(ctx context.Context, q readcost.Queue, reading HoldReading) int {

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// maxQueuesAtOnce is for Pub/Sub, where even an empty queue takes seconds to count or to read.
+// maxQueuesAtOnce is how many queues are counted or read in parallel. On Pub/Sub, even an empty queue takes seconds.
 const maxQueuesAtOnce = 16
 
-// AtOnce calls do for each of all, for several at a time, and returns the results in the same order.
+// AtOnce calls do for each element of all, several at a time, and returns the results in the same order.
 func AtOnce[Q, R any](all []Q, do func(Q) R) []R {
 	results := make([]R, len(all))
 	slots := make(chan struct{}, maxQueuesAtOnce)
@@ -29,29 +29,31 @@ func AtOnce[Q, R any](all []Q, do func(Q) R) []R {
 	return results
 }
 
-// Place counts one failure queue. One that is gone is empty.
+// Place counts one failure queue, including the messages that the failure store has taken from it. A queue that does
+// not exist counts as empty.
 func (c *Counter) Place(ctx context.Context, q queues.FailureQueue) QueueCount {
 	if q.Role == queues.RoleHold {
 		return c.countHold(ctx, HoldCount{Listed: q}).QueueCount
 	}
-	t := QueueCount{AtMost: q.Shared || len(q.Sources) > 1}
+	count := QueueCount{AtMost: q.Shared || len(q.Sources) > 1}
 	isDoubtful := q.Role != queues.RoleRetry && q.Doubtful()
 	depth, err := c.Driver.Depth(ctx, q.Name)
 	if c.Stored != nil && q.Role != queues.RoleRetry {
 		if stored, taken := c.Stored(ctx, q.Name, err == nil); taken {
-			t.Messages = int(plus(int64(stored), depth.Messages))
-			t.Read = max(stored, 0)
-			t.IsDoubtful = isDoubtful && depth.Messages > 0 // serve leaves live work on the broker, even if it is told to take the queue
-			return t
+			count.Messages = int(addCounts(int64(stored), depth.Messages))
+			count.Read = max(stored, 0) // the store has read its messages, and they have failed
+			// The store leaves messages that may be live work on the broker, even if it is told to take the queue.
+			count.IsDoubtful = isDoubtful && depth.Messages > 0
+			return count
 		}
 	}
 	if err != nil {
 		return countForError(err)
 	}
-	t.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue
-	t.Consumers = depth.Consumers
-	t.IsDoubtful = isDoubtful
-	return t
+	count.Messages = depth.Messages + q.UnackedBeyond(depth) + q.Overdue // a depth lacks unacknowledged and expired messages
+	count.Consumers = depth.Consumers
+	count.IsDoubtful = isDoubtful
+	return count
 }
 
 func countForError(err error) QueueCount {
@@ -61,8 +63,8 @@ func countForError(err error) QueueCount {
 	return QueueCount{Messages: Uncounted, Err: err}
 }
 
-// Places counts many failure queues, unless their list has done so. Each count has its own timeout, so none fails for
-// having come last.
+// Places counts many failure queues. If the broker's list of queues already had a queue's number, it uses that. Each
+// count has its own timeout, so none fails for having come last.
 func (c *Counter) Places(ctx context.Context, all []queues.FailureQueue, timeout time.Duration) []QueueCount {
 	return AtOnce(all, func(q queues.FailureQueue) QueueCount {
 		if q.Counted {

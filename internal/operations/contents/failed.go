@@ -2,25 +2,26 @@ package contents
 
 import "github.com/holdfast-mq/holdfast/internal/queues"
 
-// Place is what is known of the messages in a hold, a parked or dead-letter queue, or a failure store. Callers only describe
-// what they have seen, and [Failed] decides what counts. The zero value is an empty place.
+// Place describes one place in which failed messages lie: a hold queue, a parked or dead-letter queue, or the failure
+// store. Callers only describe what they have seen there, and [Failed] decides what counts. The zero value is an empty
+// place.
 type Place struct {
-	// Failed, Unnamed and Live have been read.
-	Failed  int64
-	Unnamed int64 // have failed, but name no queue, and [DeadLetters.BelongTo] does not give them to this one
+	// These three count messages that have been read.
+	Failed  int64 // have failed in the source queue that is being counted
+	Unnamed int64 // have failed, but do not say where, and [DeadLetters.BelongTo] does not assign them to that queue
 	Live    int64 // have no record of a failure, in a queue that IsDoubtful
 
-	// Unread have only been counted.
+	// Unread counts the other messages, which are known only from the queue's depth.
 	Unread int64
 
-	IsDoubtful   bool // only its name suggests failures, so it may have live work
-	IsFiltered   bool // only the matches of a filter count
+	IsDoubtful   bool // only its name suggests failures, so it may have ordinary ("live") work
+	IsFiltered   bool // only the matches of a filter count, and unread messages may not match
 	MayBeOthers  bool // some of its messages may be another queue's, or only postponed
 	IsIncomplete bool // it may have further messages, which could not be counted
 }
 
-// Failed counts the failed messages in some places. Every number of failed messages that a command, a page or an alarm
-// shows is its result.
+// Failed adds up the failed messages in some places, and says whether the sum may be too low or too high. Commands,
+// pages and alarms all get their number of failed messages from here.
 func Failed(places ...Place) (sum queues.FailedCount) {
 	hasUnnamed := false
 	for _, p := range places {
@@ -39,42 +40,43 @@ func Failed(places ...Place) (sum queues.FailedCount) {
 		sum.FailedAtMost = sum.FailedAtMost || isGuess && n > 0
 		hasUnnamed = hasUnnamed || p.Unnamed > 0
 	}
-	if sum.Failed == 0 && (sum.FailedAtLeast || hasUnnamed) { // 0 would be an all-clear
+	if sum.Failed == 0 && (sum.FailedAtLeast || hasUnnamed) { // people would take 0 as proof that nothing has failed
 		return queues.CountFailed(Uncounted)
 	}
 	return sum
 }
 
-// countsUnread reports whether the unread messages pass for failed ones. In a doubtful queue they do only if some were
-// read, and all of those have failed. Otherwise healthy work would be called failed.
+// countsUnread reports whether the unread messages count as failed. In a doubtful queue they do only if some were read,
+// and all of those have failed. Otherwise healthy work would be called failed.
 func (p Place) countsUnread() bool {
 	hasOnlyFailures := p.Failed+p.Unnamed > 0 && p.Live == 0
 	return !p.IsFiltered && (!p.IsDoubtful || hasOnlyFailures)
 }
 
-// unreadPart is the place without the messages that were read.
-func (p Place) unreadPart() Place {
+// onlyUnread returns the place without the messages that were read. [Failed] counts the result's unread messages if it
+// counts those of p.
+func (p Place) onlyUnread() Place {
 	return Place{Unread: p.Unread, IsDoubtful: !p.countsUnread(), MayBeOthers: p.MayBeOthers || p.IsDoubtful, IsIncomplete: p.IsIncomplete}
 }
 
-// Counted is a place for which [Failed] has been asked before, perhaps in another process.
+// Counted turns an earlier result of [Failed], perhaps from another process, into a place that can be added to others.
 func Counted(n queues.FailedCount) Place {
 	return Place{Failed: max(n.Failed, 0), MayBeOthers: n.FailedAtMost, IsIncomplete: n.FailedAtLeast}
 }
 
-// Place describes a failure queue of that role to [Failed].
-func (t QueueCount) Place(role queues.Role) Place {
-	if t.Messages == Uncounted {
+// Place describes the counted queue for [Failed]. role says what kind of failure queue it is.
+func (c QueueCount) Place(role queues.Role) Place {
+	if c.Messages == Uncounted {
 		return Place{IsIncomplete: true}
 	}
 	p := Place{
-		Failed: int64(t.Read - t.Postponed - t.Unnamed), Unnamed: int64(t.Unnamed), Live: int64(t.Live), Unread: int64(max(t.Messages-t.Read, 0)),
-		IsDoubtful: t.IsDoubtful, MayBeOthers: t.AtMost, IsIncomplete: t.AtLeast,
+		Failed: int64(c.Read - c.Postponed - c.Unnamed), Unnamed: int64(c.Unnamed), Live: int64(c.Live), Unread: int64(max(c.Messages-c.Read, 0)),
+		IsDoubtful: c.IsDoubtful, MayBeOthers: c.AtMost, IsIncomplete: c.AtLeast,
 	}
 	if role == queues.RoleHold {
-		// An unread held message passes for a failed one, which needs a person. That is in doubt unless some were read, all
-		// of those have failed, and the count is exact.
-		p.MayBeOthers = p.Unread > 0 && (t.Read == 0 || t.Postponed > 0 || t.Approximate)
+		// Unread held messages count as failed, although they may be only postponed. The number is trusted if some were
+		// read, all of those have failed, and the depth is exact.
+		p.MayBeOthers = p.Unread > 0 && (c.Read == 0 || c.Postponed > 0 || c.Approximate)
 	}
 	return p
 }

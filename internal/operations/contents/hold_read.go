@@ -9,48 +9,51 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// maxReadToName is how many held messages are read if none of them is taken.
-const maxReadToName = 1000
+// maxReadToCount is how many held messages are read for a query that only counts, and will move none.
+const maxReadToCount = 1000
 
-// HasFailed reports whether a held message has spent its attempts, or the brake has kept it from being parked, which
-// counts no lap. Any other is retrying: it waits because its handler has asked for that.
+// HasFailed reports whether a message in a hold queue has failed. Otherwise it is only postponed: it waits because its
+// handler has asked for that. The answer comes from its failure headers.
 func HasFailed(held *broker.Stored) bool {
 	c := held.Capture
 	switch {
 	case c == nil:
 		return false
 	case c.Lap == 0:
+		// Lap counts a message's holds. It stays 0 if the consumer's brake, which acts when most messages fail, has held a
+		// message instead of parking it. The other two fields would show that the handler has asked for a wait.
 		return c.RefusedSince.IsZero() && c.Wait == 0
 	}
-	return c.Attempt > 1 || c.Exhausted
+	return c.Attempt > 1 || c.Exhausted // it is held after its last attempt
 }
 
-// Hold is what a selection finds in one hold queue.
+// Hold is what [Holds.Read] has found in one hold queue.
 type Hold struct {
 	Queue  string
-	Source string // empty if the queue's name does not show it
+	Source string // the queue to which its messages return; empty if the hold queue's name does not show it
 
 	Taken  triage.Counted // the messages that are to move
-	Count  int            // of those
-	Left   int            // it selects them too, but they stay
-	Unread int
+	Count  int            // how many messages Taken has
+	Left   int            // how many other messages match the selection, but stay
+	Unread int            // how many were only counted, so it is unknown whether they match
 
 	Unsure bool // the read may have missed messages
 }
 
-// HoldQuery says what to look for in a hold.
+// HoldQuery says what to look for in a hold queue.
 type HoldQuery struct {
 	Select triage.Selection
 
-	// Takes picks the selected messages that are to move. It may be nil.
+	// Takes reports whether a selected message should move. If it is nil, none does.
 	Takes func(*broker.Stored) bool
 
-	// Begin is called before each scan, because a sweep makes the read start again. What Takes has seen until then is void.
-	// It may be nil.
+	// Begin is called before each scan, and may be nil. A scan is repeated if a running consumer has disturbed it, and
+	// the caller must then forget what Takes has seen.
 	Begin func()
 }
 
-// Read counts the held messages that a query selects. It reads only where that needs nobody's consent.
+// Read finds the held messages that a query selects, and moves none. If browsing the queue has a side effect, such as
+// counting as a delivery, it only counts the messages as unread.
 func (h *Holds) Read(ctx context.Context, q queues.FailureQueue, query HoldQuery) (found Hold, err error) {
 	var seen triage.Outcome
 	complete, err := h.Scan(ctx, q.Name, func(depth readcost.Queue) (_ HoldScan, err error) {
@@ -68,20 +71,20 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 	found = Hold{Queue: q.Name, Source: q.OnlySource(), Taken: triage.Counted{}}
 	found.Unread = q.UnackedBeyond(depth.Depth)
 	switch {
-	case depth.Empty(): // an estimate leaves out the messages that a consumer or another count is hiding
+	case depth.Empty(): // an approximate 0 is not enough, since a consumer or another count may be hiding messages
 		return found, seen, nil
-	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // nobody has named the queue, so no consent covers it
+	case !depth.Cost(ctx, readcost.OwnQueue).AllowsExtraRead(): // a person's consent covers only queues that they have named
 		found.Unread += depth.Messages
 		return found, seen, nil
 	}
 	options := triage.ListOptions{Select: query.Select, Window: triage.WindowOf(depth.Depth), Ambiguous: true}
 	if query.Takes == nil {
-		options.Look = maxReadToName
-		found.Unread += max(depth.Messages-maxReadToName, 0)
+		options.Look = maxReadToCount
+		found.Unread += max(depth.Messages-maxReadToCount, 0)
 	}
 	seen, err = triage.List(ctx, h.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
 		switch {
-		case m.Capture == nil, triage.Source(m) == "": // the queue of a neighbour may have that name
+		case m.Capture == nil, triage.Source(m) == "": // ignore it: another application's queue may have this name
 		case query.Takes != nil && found.Source != "" && triage.Source(m) == found.Source && query.Takes(m):
 			found.Taken.Add(m)
 			found.Count++
@@ -90,7 +93,9 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 		}
 		return nil
 	})
-	if depth.Approximate && seen.Incomplete != "" { // as usual while a consumer has them, so they count as unread
+	// Where the depth is an estimate, a scan usually misses the messages that a consumer has. Count those as unread, and do
+	// not report the scan as disturbed.
+	if depth.Approximate && seen.Incomplete != "" {
 		found.Unread = max(found.Unread, depth.Messages-seen.Total, 1)
 		seen.Incomplete = ""
 	}

@@ -8,23 +8,28 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
-// On RabbitMQ a consumer sweeps its hold: it takes a batch, and puts copies at the end. A depth leaves that batch out,
-// and a scan of so many messages ends before the copies. A quorum queue counts whoever has messages as a consumer.
+// On RabbitMQ, a consumer "sweeps" its hold queue for messages that are due: it takes a batch, and puts copies of the
+// others at the end. That disturbs a scan. The depth leaves the batch out, and a scan of as many messages as the depth
+// had ends before it reaches the copies. So a scan first waits for the sweep to end, and is repeated if one came between.
+// A sweep of a quorum queue can be seen, because that counts whoever has messages as a consumer.
+
 const (
 	maxHoldScans = 3
-	sweepPolls   = 40
-	sweepPoll    = 50 * time.Millisecond
+
+	// To wait for the end of a sweep, the depth is polled sweepPolls times, at intervals of sweepPoll.
+	sweepPolls = 40
+	sweepPoll  = 50 * time.Millisecond
 )
 
-// HoldScan is the result of one scan of a hold.
+// HoldScan is the result of one scan of a hold queue.
 type HoldScan struct {
-	Gone    int  // were counted, but not delivered
-	Removed int  // by the scan
-	Done    bool // it needs no other messages
+	Gone    int  // how many messages the depth had, but the scan did not get
+	Removed int  // how many the scan has removed
+	Done    bool // the caller needs no more messages, so the scan is not repeated
 }
 
-// Inspect waits for the end of a sweep, unless it did so in vain the last time. busy says that somebody still has messages,
-// which the depth leaves out.
+// Inspect returns the depth of a hold queue. It first waits for a sweep to end, unless the queue was still busy at the
+// last inspection. busy says that another client has messages, which the depth leaves out.
 func (h *Holds) Inspect(ctx context.Context, queue string) (q readcost.Queue, busy bool, err error) {
 	if h.WasBusy(queue) {
 		return h.inspect(ctx, queue, 0)
@@ -43,10 +48,11 @@ func (h *Holds) inspect(ctx context.Context, queue string, maxPolls int) (q read
 	}
 }
 
-// WasBusy reports whether somebody had messages of a hold when it was last inspected.
+// WasBusy reports whether another client had messages of a hold queue when it was last inspected.
 func (h *Holds) WasBusy(queue string) bool { return h.recall(queue).wasBusy }
 
-// Scan locks a hold, and repeats scan until no sweep has disturbed it, but only a few times. scan must remove no message.
+// Scan locks a hold queue, and calls scan with its depth. It repeats that, up to maxHoldScans calls, until no sweep has
+// disturbed the scan. complete is false if none was undisturbed. scan must remove no message.
 func (h *Holds) Scan(ctx context.Context, queue string, scan func(readcost.Queue) (HoldScan, error)) (complete bool, err error) {
 	unlock, err := h.Lock(ctx, queue)
 	if err != nil {

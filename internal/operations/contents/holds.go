@@ -12,27 +12,30 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 )
 
-// otherReaderWait is how long a count waits for a read in the same process. Most reads are samples, which end sooner.
-const otherReaderWait = time.Second
+// maxWaitForReader is how long a count waits for another read in the same process. Most reads are small samples, which
+// end sooner.
+const maxWaitForReader = time.Second
 
-// Holds reads the holds of one broker. A scan hides the messages that it has fetched from everybody else, so two scans of
-// a hold would each miss some. All pages, plans and counts of a process therefore share one Holds, which has a lock for each
-// queue. It may be used from several goroutines.
+// Holds reads the hold queues of one broker, in which messages wait for some minutes until their consumer tries them
+// again. A scan hides the messages that it has fetched from everybody else, so two scans of one queue would each miss
+// some. All readers in a process therefore share one Holds, which has a lock for each queue. It is safe for concurrent
+// use.
 type Holds struct {
 	Driver broker.Sifter
-	Swept  bool // a running consumer takes its held messages for a moment, as on RabbitMQ
+	Swept  bool // a running consumer takes its held messages for a moment at intervals, as on RabbitMQ
 
 	queues sync.Map // of *holdState, by name
 }
 
-// sharedHolds has the Holds of each driver. Its pointers are weak, so that it keeps no driver alive after a reload.
+// sharedHolds has the Holds of each driver. Its pointers are weak, so that it does not keep the old drivers alive after
+// the configuration was reloaded.
 var sharedHolds = struct {
 	sync.Mutex
 	byDriver map[broker.Sifter]weak.Pointer[Holds]
 }{byDriver: map[broker.Sifter]weak.Pointer[Holds]{}}
 
-// HoldsOf returns the same Holds to all callers with the same driver, which must not be wrapped. A program gives its driver
-// to the server and to the console apart, so the driver is all that those have in common.
+// HoldsOf returns the same Holds to all callers with the same driver, which must not be wrapped. A program configures
+// the failure store's server and the console separately, so the driver is all that those have in common.
 func HoldsOf(driver broker.Sifter) *Holds {
 	sweeper, can := driver.(interface{ SweepsHolds() bool })
 	h := &Holds{Driver: driver, Swept: can && sweeper.SweepsHolds()}
@@ -52,7 +55,7 @@ func HoldsOf(driver broker.Sifter) *Holds {
 func forgetHolds(driver broker.Sifter) {
 	sharedHolds.Lock()
 	defer sharedHolds.Unlock()
-	if sharedHolds.byDriver[driver].Value() == nil { // otherwise a later caller has made another
+	if sharedHolds.byDriver[driver].Value() == nil { // otherwise HoldsOf has made a new Holds for this driver meanwhile
 		delete(sharedHolds.byDriver, driver)
 	}
 }
@@ -65,11 +68,12 @@ type holdState struct {
 	memory holdMemory
 }
 
+// holdMemory is what this process has learnt about one hold queue.
 type holdMemory struct {
 	isMoving bool // a replay or a resume has the lock
 	wasBusy  bool // another client had some of the messages at the last inspection
 
-	count     int // the last one that was made under the lock
+	count     int // the number of messages at the last count that had the queue's lock
 	countedAt time.Time
 	shrankAt  time.Time // when messages were last known to have left
 	sample    holdSample
@@ -101,13 +105,15 @@ func (h *Holds) remember(queue string, change func(*holdMemory)) {
 func (h *Holds) Lock(ctx context.Context, queue string) (unlock func(), err error) {
 	select {
 	case h.state(queue).lock <- struct{}{}:
-		return func() { <-h.state(queue).lock }, nil // it refers to h, so that no other Holds replaces h meanwhile
+		// unlock refers to h on purpose. Otherwise h could be collected, and HoldsOf would hand out new, unlocked queues.
+		return func() { <-h.state(queue).lock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// LockToMove is [Holds.Lock] for a replay or a resume. Those may take minutes, so no count waits for them.
+// LockToMove is [Holds.Lock] for a scan that removes messages, such as a replay. That may take minutes, so
+// [Holds.TryLock] does not wait for it.
 func (h *Holds) LockToMove(ctx context.Context, queue string) (unlock func(), err error) {
 	release, err := h.Lock(ctx, queue)
 	if err != nil {
@@ -118,29 +124,32 @@ func (h *Holds) LockToMove(ctx context.Context, queue string) (unlock func(), er
 		h.remember(queue, func(m *holdMemory) {
 			m.isMoving = false
 			m.shrankAt = time.Now()
-			m.countedAt = time.Time{}
+			m.countedAt = time.Time{} // the last count is no longer valid
 		})
 		release()
 	}, nil
 }
 
-// TryLock is [Holds.Lock] for a caller on which an alarm depends. It waits briefly for a read, and not at all for a move.
+// TryLock is [Holds.Lock] for a caller that must not be delayed, such as the count on which an alarm depends. It waits
+// briefly for a read, and not at all for a scan that removes messages.
 func (h *Holds) TryLock(ctx context.Context, queue string) (unlock func(), locked bool) {
 	if h.recall(queue).isMoving {
 		return nil, false
 	}
-	ctx, cancel := context.WithTimeout(ctx, otherReaderWait)
+	ctx, cancel := context.WithTimeout(ctx, maxWaitForReader)
 	defer cancel()
 	unlock, err := h.Lock(ctx, queue)
 	return unlock, err == nil
 }
 
-// LastExample returns a message of the last sample of a hold, or nil. It is for a caller that could not get the lock.
+// LastExample returns a message from a recent sample of a hold queue, or nil. A caller that could not get the lock can
+// use it instead of reading the queue.
 func (h *Holds) LastExample(queue string) *broker.Stored {
 	return h.recall(queue).sample.unlessTooOld().example
 }
 
-// ForgetSamples makes the next count read each hold again, as after another process has replayed its messages.
+// ForgetSamples makes the next count read each hold queue again, as it should after another process has replayed the
+// messages.
 func (h *Holds) ForgetSamples() {
 	for queue := range h.queues.Range {
 		h.remember(queue.(string), func(m *holdMemory) { m.sample = holdSample{} })
@@ -155,8 +164,8 @@ func (m *holdMemory) noteCount(n int) {
 	m.countedAt = time.Now()
 }
 
-// hasShrunkSince reports whether RabbitMQ's statistics, which were fetched at that time, may include messages that have
-// left. A replay has its messages unacknowledged for a moment, and old statistics would bring those back into the count.
+// hasShrunkSince reports whether messages may have left the queue since RabbitMQ made the statistics that were fetched
+// at fetchedAt. Such statistics show a replay's messages as unacknowledged, and would bring them back into the count.
 func (m holdMemory) hasShrunkSince(fetchedAt time.Time) bool {
 	return !fetchedAt.IsZero() && fetchedAt.Before(m.shrankAt.Add(readcost.StatisticsLag))
 }

@@ -11,8 +11,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Backlog is the waiting messages with one origin that a store has taken from one place. Its fields are those of
-// failures.Backlog, which converts to it.
+// The monitoring server records a state for each queue, with the numbers of its last poll. Those may be older than a
+// replay. This file combines them with what the failure store has right now, to get a queue's current number of failed
+// messages. Start with [Kept.Count].
+//
+// A real store has taken its messages off the broker. A console without one uses a "temporary copy" instead, whose
+// messages are also still on the broker, and must not count twice.
+
+// Backlog counts the stored messages that have failed in Queue, and were taken from the failure queue Place. Queue is
+// empty if they do not say where they failed. Owner is then the queue or topic to which a replay would send them, if
+// any. The fields are those of failures.Backlog, which converts to this type.
 type Backlog struct {
 	Broker, Place, Queue string
 	Waiting              int64
@@ -21,22 +29,22 @@ type Backlog struct {
 	Owner                string
 }
 
-// Copy is what a temporary copy knows of a queue whose messages stay on the broker.
+// Copy describes what a temporary copy has left out of a failure queue, when it read that at ReadAt.
 type Copy struct {
-	Unread, Live int64 // as in [Place]
+	Unread, Live int64 // messages that it did not read, and those without a record of a failure
 	ReadAt       time.Time
 }
 
-// Kept is what a failure store, or a temporary copy, has at this moment. A queue's state only has the numbers of a
-// server's last poll, which may be older than a replay. The zero value is an empty store.
+// Kept counts what a failure store, or a temporary copy, has at this moment. The zero value is an empty store.
 type Kept struct {
 	// Copies is nil unless the store is a temporary copy. Its keys name the copied queues.
 	Copies map[incident.Source]Copy
 
+	// Both have all backlogs: by the queue in which their messages have failed, and by the failure queue that had them.
 	byOrigin, byPlace map[incident.Source][]Backlog
 }
 
-// Add takes note of stored messages.
+// Add records some stored messages.
 func (k *Kept) Add(b Backlog) {
 	if k.byPlace == nil {
 		k.byOrigin = map[incident.Source][]Backlog{}
@@ -48,13 +56,14 @@ func (k *Kept) Add(b Backlog) {
 	k.byPlace[place] = append(k.byPlace[place], b)
 }
 
-// CountAsPolled gives a state the number of its failed messages as of a server's last poll.
+// CountAsPolled sets the number of failed messages in s from the server's last poll alone.
 func CountAsPolled(s *queuestate.Status) {
 	var k Kept
 	k.count(s, Place{Failed: s.FailedParts.InStore})
 }
 
-// Count gives a state the current number of its failed messages.
+// Count sets the current number of failed messages in s. It also lists the stored messages that name no queue: in
+// Adopted if they count for this queue, and in Unnamed if they do not.
 func (k *Kept) Count(s *queuestate.Status) {
 	var inStore Place
 	s.Unnamed = nil
@@ -62,80 +71,83 @@ func (k *Kept) Count(s *queuestate.Status) {
 	for _, b := range k.backlogsOf(s) {
 		letters := queues.UnnamedLetters{Place: b.Place, Topic: b.Queue, Messages: b.Waiting}
 		switch {
-		case !isOwn(b, s):
+		case !countsFor(b, s):
 			s.Unnamed = append(s.Unnamed, letters)
 		case NamesNoQueue(b.Queue, s.Queue):
 			s.FailedParts.Adopted = append(s.FailedParts.Adopted, letters)
 		}
-		if !k.copies(s, b.Place) {
+		if !k.hasCopyOf(s, b.Place) { // otherwise onBroker counts them
 			inStore.add(b, s)
 		}
 	}
 	k.count(s, inStore)
 }
 
+// count adds the messages on the broker and the held ones to inStore, and sets the totals in s.
 func (k *Kept) count(s *queuestate.Status, inStore Place) {
 	onBroker := k.onBroker(s)
 	s.FailedCount = Failed(append(onBroker, inStore, Counted(s.FailedParts.InHold))...)
 	var unread []Place
 	for _, p := range onBroker {
-		unread = append(unread, p.unreadPart())
+		unread = append(unread, p.onlyUnread())
 	}
 	s.FailedParts.Unread = Failed(unread...)
 }
 
 func (p *Place) add(b Backlog, s *queuestate.Status) {
-	if isOwn(b, s) {
+	if countsFor(b, s) {
 		p.Failed += b.Waiting
 	} else {
 		p.Unnamed += b.Waiting
 	}
 }
 
-// copies reports whether the store is a copy of one of the queue's own dead-letter queues.
-func (k *Kept) copies(s *queuestate.Status, place string) bool {
+// hasCopyOf reports whether the store is a temporary copy, and place is one of the dead-letter queues of s.
+func (k *Kept) hasCopyOf(s *queuestate.Status, place string) bool {
 	return k.Copies != nil && slices.Contains(s.DeadLetterQueues, place)
 }
 
-// backlogsOf returns the stored messages that have failed in a queue, or may have.
+// backlogsOf returns the stored messages that have failed in the queue of s, or may have.
 func (k *Kept) backlogsOf(s *queuestate.Status) []Backlog {
-	on := func(name string) incident.Source { return incident.Source{Broker: s.Broker, Queue: name} }
+	onThisBroker := func(name string) incident.Source { return incident.Source{Broker: s.Broker, Queue: name} }
 	topic, _, isGroup := strings.Cut(s.Queue, "/")
 	named := k.byOrigin[s.Source]
 	if isGroup {
-		named = slices.Concat(named, k.byOrigin[on(topic)])
+		named = slices.Concat(named, k.byOrigin[onThisBroker(topic)])
 	}
 	all := slices.Clone(named)
-	for _, b := range k.byOrigin[on("")] {
-		liesBeside := slices.ContainsFunc(named, func(own Backlog) bool { return own.Place == b.Place })
-		if liesBeside || queuename.NamedAfter(b.Place, s.Queue) || queuename.NamedAfter(b.Place, topic) {
+	for _, b := range k.byOrigin[onThisBroker("")] { // these name no queue
+		sharesPlaceWithNamed := slices.ContainsFunc(named, func(own Backlog) bool { return own.Place == b.Place })
+		if sharesPlaceWithNamed || queuename.NamedAfter(b.Place, s.Queue) || queuename.NamedAfter(b.Place, topic) {
 			all = append(all, b)
 		}
 	}
-	all = slices.DeleteFunc(all, func(b Backlog) bool { return k.copies(s, b.Place) })
+	// Take a copied dead-letter queue as a whole. The broker's routes show that all its messages belong to s, even if they
+	// name one of its delay queues.
+	all = slices.DeleteFunc(all, func(b Backlog) bool { return k.hasCopyOf(s, b.Place) })
 	for _, place := range s.DeadLetterQueues {
-		if k.copies(s, place) { // the broker's routes show that all are its own, even if they name its delay queue
-			all = append(all, k.byPlace[on(place)]...)
+		if k.hasCopyOf(s, place) {
+			all = append(all, k.byPlace[onThisBroker(place)]...)
 		}
 	}
 	return all
 }
 
-// isOwn reports whether one of [Kept.backlogsOf] counts for the queue. A dead-letter queue that has a state of its own
-// counts all its letters.
-func isOwn(b Backlog, s *queuestate.Status) bool {
+// countsFor reports whether b, a result of [Kept.backlogsOf], counts among the failed messages of s.
+func countsFor(b Backlog, s *queuestate.Status) bool {
 	topic, _, _ := strings.Cut(s.Queue, "/")
 	switch {
-	case !NamesNoQueue(b.Queue, s.Queue), b.Place == s.Queue:
+	case !NamesNoQueue(b.Queue, s.Queue), b.Place == s.Queue: // s may be the state of the dead-letter queue itself
 		return true
-	case b.Queue == "" && b.Owner != s.Queue && b.Owner != topic:
+	case b.Queue == "" && b.Owner != s.Queue && b.Owner != topic: // a replay would not send them here
 		return false
 	}
-	return !s.FailedParts.HasOtherGroups
+	return !s.FailedParts.HasOtherGroups // another group of the same topic may have failed on them
 }
 
-// onBroker describes the queue's parked and dead-letter queues that no store takes. It prefers a copy, which
-// knows of a replay at once, unless dead letters have come since that was read.
+// onBroker describes those parked and dead-letter queues of s whose messages are still on the broker. With a temporary
+// copy, there are two counts of each: the copy's and the poll's. The copy knows of a replay at once, so its count wins,
+// unless new dead letters have come since it was read.
 func (k *Kept) onBroker(s *queuestate.Status) []Place {
 	parts := &s.FailedParts
 	mayLackQueues := parts.MayLackQueues || k.Copies != nil && !parts.Listed
@@ -151,7 +163,7 @@ func (k *Kept) onBroker(s *queuestate.Status) []Place {
 			copied := k.Copies[at]
 			p.Live = copied.Live
 			p.IsDoubtful = p.IsDoubtful || copied.Live > 0
-			p.Unread = max(p.Unread-p.Failed-p.Unnamed-p.Live, copied.Unread)
+			p.Unread = max(p.Unread-p.Failed-p.Unnamed-p.Live, copied.Unread) // the poll may have counted more than the copy has
 			if copied.ReadAt.After(parts.LastNewAt) {
 				p.Unread = copied.Unread
 			}
@@ -168,33 +180,34 @@ type Untaken struct {
 	MayBeLive bool
 }
 
-// Total counts each failed message once, also those that belong to no queue with a state. isUnlisted says that untaken
-// may be incomplete.
+// Total counts the failed messages of all queues, each once. It includes those that belong to none of the states.
+// isUnlisted says that the list untaken may be incomplete.
 func (k *Kept) Total(states []*queuestate.Status, untaken []Untaken, isUnlisted bool) queues.FailedCount {
 	var places []Place
-	owned := map[incident.Source]bool{}
+	countedWithState := map[incident.Source]bool{}
 	for _, s := range states {
-		isUnlisted = isUnlisted && !s.FailedParts.Listed // then its own places say whether they were counted
+		// If a server has looked for a queue's dead letters, the places of that state say whether they are complete.
+		isUnlisted = isUnlisted && !s.FailedParts.Listed
 		places = append(places, Counted(s.FailedParts.InHold))
 		for _, p := range k.onBroker(s) {
-			p.Failed += p.Unnamed
+			p.Failed += p.Unnamed // for the total, it does not matter where they have failed
 			p.Unnamed = 0
 			places = append(places, p)
 		}
 		for _, name := range s.DeadLetterQueues {
-			owned[incident.Source{Broker: s.Broker, Queue: name}] = true
+			countedWithState[incident.Source{Broker: s.Broker, Queue: name}] = true
 		}
 	}
 	for at, backlogs := range k.byPlace {
 		for _, b := range backlogs {
-			if k.Copies == nil || !owned[at] {
+			if k.Copies == nil || !countedWithState[at] {
 				places = append(places, Place{Failed: b.Waiting})
 			}
 		}
 	}
 	for _, q := range untaken {
 		isCopied := k.Copies != nil && len(k.byPlace[q.Source]) > 0
-		if !owned[q.Source] && !isCopied {
+		if !countedWithState[q.Source] && !isCopied {
 			places = append(places, Place{Unread: q.Messages, IsDoubtful: q.MayBeLive})
 		}
 	}

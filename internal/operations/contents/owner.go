@@ -7,30 +7,32 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// DeadLetters is a dead-letter queue with letters that do not say in which queue they failed. A wrong guess would send them
-// to another service, so they belong to a queue only if nothing points elsewhere. Counts go by the same rule as replays, so
-// that a heading promises what its button sends.
+// DeadLetters decides to which queue those dead letters belong that do not say where they have failed. A wrong guess
+// would replay them to another service, so they belong to a queue only if nothing points elsewhere. Counts and replays
+// both use this rule, so that a replay sends as many messages as were shown.
 type DeadLetters struct {
-	Queue queues.FailureQueue
+	Queue queues.FailureQueue // the dead-letter queue
 
-	// HasOtherGroups reports whether another group reads the same topic as source, or may. Sources returns the queues that
-	// the other letters name. Both may be costly, and are only called if the answer depends on them.
+	// HasOtherGroups reports whether another consumer group reads the same topic as source, or may. Sources returns the
+	// queues that the other dead letters in Queue name. Both may be costly, and are only called if the answer depends
+	// on them.
 	HasOtherGroups func(source string) bool
 	Sources        func() []string
 }
 
-// BelongTo reports whether the letters that name no queue have failed in source.
+// BelongTo reports whether the dead letters that name no queue count as failures of source. The dead-letter queue must
+// be named after source, and neither the broker's routes nor its other messages may name another queue.
 func (d DeadLetters) BelongTo(source string) bool {
 	if !d.Queue.IsOwnOf(source) || d.HasOtherGroups(source) {
 		return false
 	}
-	shared := d.Queue
-	shared.Sources = slices.DeleteFunc(slices.Clone(d.Sources()), func(name string) bool { return name == "" })
-	return shared.IsOwnOf(source)
+	asMessagesSay := d.Queue
+	asMessagesSay.Sources = slices.DeleteFunc(slices.Clone(d.Sources()), func(name string) bool { return name == "" })
+	return asMessagesSay.IsOwnOf(source)
 }
 
-// NamesNoQueue reports whether a letter with that origin leaves open if it has failed in source. It then names nothing, or
-// only the topic that source reads.
+// NamesNoQueue reports whether a dead letter leaves open if it has failed in source. origin is the queue that the dead
+// letter names. It may be empty, or name just the topic of a source TOPIC/GROUP.
 func NamesNoQueue(origin, source string) bool {
 	topic, _, isGroup := strings.Cut(source, "/")
 	return origin == "" || isGroup && origin == topic

@@ -13,32 +13,36 @@ import (
 // maxBytesAhead bounds the bodies that wait in memory. A queue that does not fit is read when its turn comes.
 const maxBytesAhead = 128 << 20
 
-// ReadAhead has the counts and the messages of many queues, for a list that goes through them one at a time. It hands
-// out each once, and is for one goroutine. The zero value has none.
+// ReadAhead speeds up a command that lists many queues, one at a time. On SQS and Pub/Sub, counting or reading a queue
+// takes seconds, so it does that for several at once beforehand. Its methods Depth and Sift then replace the driver's,
+// and return each stored result once. Use it from one goroutine. The zero value has no results.
 type ReadAhead struct {
-	counts map[string]*aheadQueue
-	scans  map[string]*aheadQueue
-	limit  int
+	counts map[string]*prefetchedQueue
+	scans  map[string]*prefetchedQueue
+	limit  int // the most messages that were read of each queue; 0 means all
 }
 
-type aheadQueue struct {
+type prefetchedQueue struct {
+	// The results of the driver's Depth.
 	depth  broker.Depth
 	source readcost.Source
 	err    error
 
+	// The results of the driver's Sift. They are valid if scanned is true.
 	scanned    bool
-	exhaustive bool
+	exhaustive bool // the driver has called SiftOptions.Exhaustive
 	messages   []*broker.Stored
 	sum        broker.Sifted
 }
 
-// NewReadAhead counts several queues at once. It also reads up to limit messages of each, or all for 0, where that needs
-// nobody's consent. It changes no message.
+// NewReadAhead counts several queues at once. If a queue's depth is only an estimate, it also reads up to limit of its
+// messages, or all for 0. It skips that read if the queue has a consumer, or if browsing has a side effect. It changes
+// no message.
 func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.FailureQueue, limit int) ReadAhead {
 	var bytes atomic.Int64
-	found := AtOnce(all, func(listed queues.FailureQueue) *aheadQueue {
+	found := AtOnce(all, func(listed queues.FailureQueue) *prefetchedQueue {
 		q, err := readcost.Inspect(ctx, driver, listed.Name)
-		ahead := &aheadQueue{depth: q.Depth, source: q.Source(), err: err}
+		ahead := &prefetchedQueue{depth: q.Depth, source: q.Source(), err: err}
 		if err != nil {
 			return ahead
 		}
@@ -47,7 +51,7 @@ func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.Failur
 		}
 		return ahead
 	})
-	r := ReadAhead{counts: map[string]*aheadQueue{}, scans: map[string]*aheadQueue{}, limit: limit}
+	r := ReadAhead{counts: map[string]*prefetchedQueue{}, scans: map[string]*prefetchedQueue{}, limit: limit}
 	for i, ahead := range found {
 		r.counts[all[i].Name] = ahead
 		if ahead.scanned {
@@ -57,8 +61,9 @@ func NewReadAhead(ctx context.Context, driver broker.Sifter, all []queues.Failur
 	return r
 }
 
-// scan keeps nothing of a read that has failed or was cut short. The list then repeats it, and reports any error.
-func (a *aheadQueue) scan(ctx context.Context, driver broker.Sifter, queue string, limit int, bytes *atomic.Int64) {
+// scan reads the queue, and adds the sizes of its bodies to bytes. It keeps nothing if the read fails, or if bytes
+// exceeds maxBytesAhead. The command then reads the queue itself, and reports any error.
+func (a *prefetchedQueue) scan(ctx context.Context, driver broker.Sifter, queue string, limit int, bytes *atomic.Int64) {
 	var messages []*broker.Stored
 	fits := true
 	options := broker.SiftOptions{Limit: limit, Exhaustive: func() { a.exhaustive = true }}
@@ -77,7 +82,7 @@ func (a *aheadQueue) scan(ctx context.Context, driver broker.Sifter, queue strin
 	}
 }
 
-// Depth is that of driver, unless the queue was counted ahead.
+// Depth returns the count that was made ahead, or else asks driver.
 func (r ReadAhead) Depth(ctx context.Context, driver broker.Sifter, queue string) (broker.Depth, error) {
 	ahead := r.counts[queue]
 	if ahead == nil {
@@ -88,7 +93,8 @@ func (r ReadAhead) Depth(ctx context.Context, driver broker.Sifter, queue string
 	return ahead.depth, ahead.err
 }
 
-// Sift is that of driver, unless the queue was read ahead with the same limit. pick must then keep each message.
+// Sift passes the messages that were read ahead to pick, which must then keep each message, or stop. If the queue was
+// not read ahead with the same limit, it calls driver.
 func (r ReadAhead) Sift(
 	ctx context.Context, driver broker.Sifter, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
 ) (sum broker.Sifted, err error) {

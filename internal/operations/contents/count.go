@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
@@ -63,27 +62,6 @@ func (sum *Contents) Failed() queues.FailedCount {
 		}
 	}
 	return Failed(places...)
-}
-
-// QueueCount is the count of one failure queue.
-type QueueCount struct {
-	Messages int       // may be [Uncounted]
-	AtMost   bool      // some may have failed in other source queues
-	AtLeast  bool      // the count of a hold queue may have missed some
-	Newest   time.Time // the time of the latest failure; zero unless all messages were read
-
-	// Read is how many of Messages were browsed. Among those, Postponed are held without having failed, and Unnamed do
-	// not say in which queue they have failed.
-	Read, Postponed, Unnamed int
-
-	// IsDoubtful says that only the queue's name suggests failures. Live counts its browsed messages that have no
-	// record of a failure, and so may be ordinary work. They are not part of Messages.
-	IsDoubtful bool
-	Live       int
-
-	Approximate bool // as in [broker.Depth]
-	Consumers   int
-	Err         error // why Messages is uncounted, or [broker.ErrMissing] for a queue that is gone
 }
 
 // Count returns the contents of each listing, which is a source queue with its failure queues. It counts several queues
@@ -188,8 +166,11 @@ func (sum *Contents) add(q queues.FailureQueue, count QueueCount) {
 		sum.Postponed += int64(count.Postponed)
 	default:
 		sum.Parked = addCounts(sum.Parked, count.Messages)
-		mayBeOthers := count.AtMost || count.IsDoubtful && count.Read < count.Messages
-		sum.ParkedAtMost = sum.ParkedAtMost || mayBeOthers && count.Messages > 0
+		mayIncludeLiveWork := count.IsDoubtful && count.Read < count.Messages
+		mayBeTooHigh := count.AtMost || mayIncludeLiveWork
+		if mayBeTooHigh && count.Messages > 0 {
+			sum.ParkedAtMost = true
+		}
 	}
 }
 
@@ -204,13 +185,20 @@ func addCounts(sum int64, n int) int64 {
 // markUncounted replaces a 0 by [Uncounted] if it only means that no queue was found to count. People would take a 0 as
 // proof that there are no such messages.
 func (c *Counter) markUncounted(ctx context.Context, sum *Contents, l queues.Listing, isTopicOrGone bool) {
-	if _, showsRetries := c.Driver.(optional.RetryPlacer); sum.Retrying == 0 && (isTopicOrGone || l.IsUnlisted() || !showsRetries) {
+	_, showsRetries := c.Driver.(optional.RetryPlacer)
+	mayLackRetries := isTopicOrGone || l.IsUnlisted() || !showsRetries
+	if sum.Retrying == 0 && mayLackRetries {
 		sum.Retrying = Uncounted
 	}
 	if sum.Held == 0 && (isTopicOrGone || !c.ShowsHold(ctx, l)) {
 		sum.Held = Uncounted
 	}
-	if sum.Parked == 0 && (l.IsUnlisted() || (isTopicOrGone || len(l.Kept()) == 0) && len(l.Gaps) > 0) {
+	// Gaps are the parts of the search for failure queues that have failed. IsUnlisted says that whole queues may be
+	// missing.
+	foundNoOwnQueue := isTopicOrGone || len(l.Kept()) == 0
+	gapMayHideAll := foundNoOwnQueue && len(l.Gaps) > 0
+	mayLackParked := l.IsUnlisted() || gapMayHideAll
+	if sum.Parked == 0 && mayLackParked {
 		sum.Parked = Uncounted
 	}
 }

@@ -10,26 +10,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/queues"
-	"github.com/holdfast-mq/holdfast/triage"
 )
 
 // This file counts held messages. They wait in a hold queue, from which their consumer takes them back after some
 // minutes. Some have failed, and others were only postponed by their handler. The queue's depth gives their number, and
 // a sample of the oldest tells the two kinds apart.
-
-const (
-	// holdSampleSize is how many held messages are read to tell the failed ones from the postponed.
-	holdSampleSize = 200
-
-	// A sample is taken again after holdSampleLifetime. If the depth has changed, it is taken sooner: after
-	// pausePerMessage for each message of the last sample. So a small hold queue is followed closely, and a long outage
-	// causes little reading.
-	holdSampleLifetime = time.Minute
-	pausePerMessage    = holdSampleLifetime / holdSampleSize
-
-	// maxHoldSampleAge is how long the last sample or count is used while the hold queue cannot be read.
-	maxHoldSampleAge = 5 * time.Minute
-)
 
 // HoldReading says whether a count may take a sample on a broker that bills each request, such as SQS. On any broker,
 // it takes none unless [readcost.Queue.AllowsSample].
@@ -142,7 +127,10 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 		listed.Unacked = 0
 	}
 	q, busy, err := c.Holds.Inspect(ctx, listed.Name)
-	if err == nil && !busy && c.Holds.Swept && q.Messages < listed.Messages && wait.Sleep(ctx, sweepPoll) {
+	// A classic queue does not show that a consumer has some of its messages for a moment. If the depth is lower than the
+	// statistics say, that may be the reason, so ask again.
+	mayBeInSweep := !busy && c.Holds.Swept && q.Messages < listed.Messages
+	if err == nil && mayBeInSweep && wait.Sleep(ctx, sweepPoll) {
 		q, busy, err = c.Holds.Inspect(ctx, listed.Name)
 	}
 	if err != nil || IsShort(q) || wasNotCounted(ctx, q) {
@@ -150,7 +138,7 @@ func (c *Counter) depthOfHold(ctx context.Context, how HoldCount) (q readcost.Qu
 	}
 	messages = q.Messages + listed.UnackedBeyond(q.Depth) + listed.Overdue
 	if busy {
-		messages = cmp.Or(max(messages, listed.Messages), Uncounted)
+		messages = cmp.Or(max(messages, listed.Messages), Uncounted) // 0 cannot be right while a client has messages
 	}
 	return q, messages, nil
 }
@@ -200,7 +188,8 @@ func IsShort(q readcost.Queue) bool {
 // wasNotCounted reports whether the driver has skipped the count. On Pub/Sub, counting means pulling the messages, and
 // that may need a person's consent.
 func wasNotCounted(ctx context.Context, q readcost.Queue) bool {
-	return q.Messages == 0 && q.Approximate && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
+	isEstimatedZero := q.Messages == 0 && q.Approximate
+	return isEstimatedZero && !q.Blind && q.Cost(ctx, readcost.OwnQueue).NeedsConsent()
 }
 
 // addSampleOfHold is for a caller that has counted a hold queue, but has read only a few of its messages. If a sample
@@ -214,76 +203,4 @@ func (c *Counter) addSampleOfHold(ctx context.Context, q queues.FailureQueue, kn
 		known.Postponed = min(sampled.Postponed, known.Messages)
 	}
 	return known
-}
-
-// holdSample is what the oldest messages of a hold queue have shown.
-type holdSample struct {
-	at              time.Time
-	depth           int // of the queue at that time
-	read, postponed int // how many messages were read, and how many of those had not failed
-	example         *broker.Stored
-}
-
-// isCurrent reports whether the sample may still be used, now that the queue has this depth.
-func (s holdSample) isCurrent(depth int) bool {
-	switch {
-	case depth == s.depth:
-		return time.Since(s.at) < holdSampleLifetime
-	case depth < s.read && s.depth > s.read:
-		// The sample covered a part of the queue, and now fewer messages are left than it had. A replay may have taken the
-		// failed ones, and left postponed messages that the sample has not seen.
-		return false
-	}
-	return time.Since(s.at) < time.Duration(s.read)*pausePerMessage
-}
-
-func (s holdSample) unlessTooOld() holdSample {
-	if time.Since(s.at) > maxHoldSampleAge {
-		return holdSample{}
-	}
-	return s
-}
-
-// sampleHold returns a new sample, or the last one if that is still current or the queue cannot be read. The caller
-// must have the queue's lock.
-func (c *Counter) sampleHold(ctx context.Context, q readcost.Queue, reading HoldReading) holdSample {
-	last := c.Holds.recall(q.Name).sample.unlessTooOld()
-	size := sampleSizeOf(ctx, q, reading)
-	if size == 0 || last.isCurrent(q.Messages) {
-		return last
-	}
-	sample := holdSample{at: time.Now(), depth: q.Messages}
-	options := triage.ListOptions{Look: size, Window: triage.WindowOf(q.Depth)}
-	_, err := triage.List(ctx, c.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
-		sample.read++
-		if !HasFailed(m) {
-			sample.postponed++
-		}
-		if m.Capture != nil && (sample.example == nil || HasFailed(m) && !HasFailed(sample.example)) {
-			sample.example = m
-		}
-		return nil
-	})
-	if err != nil || sample.read == 0 { // the count is still useful without a new sample
-		return last
-	}
-	c.Holds.remember(q.Name, func(m *holdMemory) { m.sample = sample })
-	return sample
-}
-
-func sampleSizeOf(ctx context.Context, q readcost.Queue, reading HoldReading) int {
-	switch {
-	case q.Messages == 0, !q.AllowsSample(ctx):
-		return 0
-	case !isBilled(ctx, q):
-		return min(q.Messages, holdSampleSize)
-	case reading == ReadOneIfBilled:
-		return 1
-	}
-	return 0
-}
-
-// isBilled reports whether a read of q takes many requests, each of which is paid for.
-func isBilled(ctx context.Context, q readcost.Queue) bool {
-	return q.Approximate && q.Cost(ctx, readcost.OwnQueue).Level != readcost.Free
 }

@@ -75,3 +75,24 @@ func (c *Counter) Places(ctx context.Context, all []queues.FailureQueue, timeout
 		return c.Place(ctx, q)
 	})
 }
+
+// QueueCount is the count of one failure queue.
+type QueueCount struct {
+	Messages int       // may be [Uncounted]
+	AtMost   bool      // some may have failed in other source queues
+	AtLeast  bool      // the count of a hold queue may have missed some
+	Newest   time.Time // the time of the latest failure; zero unless all messages were read
+
+	// Read is how many of Messages were browsed. Among those, Postponed are held without having failed, and Unnamed do
+	// not say in which queue they have failed.
+	Read, Postponed, Unnamed int
+
+	// IsDoubtful says that only the queue's name suggests failures. Live counts its browsed messages that have no
+	// record of a failure, and so may be ordinary work. They are not part of Messages.
+	IsDoubtful bool
+	Live       int
+
+	Approximate bool // as in [broker.Depth]
+	Consumers   int
+	Err         error // why Messages is uncounted, or [broker.ErrMissing] for a queue that is gone
+}

@@ -27,17 +27,19 @@ func Failed(places ...Place) (sum queues.FailedCount) {
 	for _, p := range places {
 		n := p.Failed
 		isGuess := p.MayBeOthers
-		switch {
-		case p.Unread == 0:
-		case p.countsUnread():
-			n += p.Unread
-			isGuess = isGuess || p.IsDoubtful
-		default:
-			sum.FailedAtLeast = true
+		if p.Unread != 0 {
+			if p.countsUnread() {
+				n += p.Unread
+				isGuess = isGuess || p.IsDoubtful
+			} else {
+				sum.FailedAtLeast = true
+			}
 		}
 		sum.Failed += n
 		sum.FailedAtLeast = sum.FailedAtLeast || p.IsIncomplete
-		sum.FailedAtMost = sum.FailedAtMost || isGuess && n > 0
+		if isGuess && n > 0 {
+			sum.FailedAtMost = true
+		}
 		hasUnnamed = hasUnnamed || p.Unnamed > 0
 	}
 	if sum.Failed == 0 && (sum.FailedAtLeast || hasUnnamed) { // people would take 0 as proof that nothing has failed
@@ -56,7 +58,12 @@ func (p Place) countsUnread() bool {
 // onlyUnread returns the place without the messages that were read. [Failed] counts the result's unread messages if it
 // counts those of p.
 func (p Place) onlyUnread() Place {
-	return Place{Unread: p.Unread, IsDoubtful: !p.countsUnread(), MayBeOthers: p.MayBeOthers || p.IsDoubtful, IsIncomplete: p.IsIncomplete}
+	return Place{
+		Unread:       p.Unread,
+		IsDoubtful:   !p.countsUnread(), // with nothing read, this alone decides whether they count
+		MayBeOthers:  p.MayBeOthers || p.IsDoubtful,
+		IsIncomplete: p.IsIncomplete,
+	}
 }
 
 // Counted turns an earlier result of [Failed], perhaps from another process, into a place that can be added to others.
@@ -76,7 +83,8 @@ func (c QueueCount) Place(role queues.Role) Place {
 	if role == queues.RoleHold {
 		// Unread held messages count as failed, although they may be only postponed. The number is trusted if some were
 		// read, all of those have failed, and the depth is exact.
-		p.MayBeOthers = p.Unread > 0 && (c.Read == 0 || c.Postponed > 0 || c.Approximate)
+		isTrusted := c.Read != 0 && c.Postponed <= 0 && !c.Approximate
+		p.MayBeOthers = p.Unread > 0 && !isTrusted
 	}
 	return p
 }

@@ -83,12 +83,14 @@ func (h *Holds) readOnce(ctx context.Context, q queues.FailureQueue, depth readc
 		found.Unread += max(depth.Messages-maxReadToCount, 0)
 	}
 	seen, err = triage.List(ctx, h.Driver, triage.Place{Queue: q.Name}, options, func(m *broker.Stored) error {
-		switch {
-		case m.Capture == nil, triage.Source(m) == "": // ignore it: another application's queue may have this name
-		case query.Takes != nil && found.Source != "" && triage.Source(m) == found.Source && query.Takes(m):
+		if m.Capture == nil || triage.Source(m) == "" { // not a held message: another application's queue may have this name
+			return nil
+		}
+		isFromSource := triage.Source(m) == found.Source
+		if isFromSource && query.Takes != nil && query.Takes(m) {
 			found.Taken.Add(m)
 			found.Count++
-		default:
+		} else {
 			found.Left++
 		}
 		return nil

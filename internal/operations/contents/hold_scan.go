@@ -83,10 +83,15 @@ func (h *Holds) scanUndisturbed(ctx context.Context, queue string, scan func(rea
 			return err == nil, err
 		}
 		after, stillBusy, err := h.Inspect(ctx, queue)
-		if err != nil || busy && stillBusy {
+		if err != nil {
 			return false, err
 		}
-		if !busy && result.Gone == 0 && !stillBusy && after.Messages <= before.Messages-result.Removed {
+		if busy && stillBusy { // another client keeps its messages, so a further scan would miss them too
+			return false, nil
+		}
+		sawSweep := busy || stillBusy || result.Gone != 0
+		hasGrown := after.Messages > before.Messages-result.Removed // a sweep may have put back what it had taken
+		if !sawSweep && !hasGrown {
 			return true, nil
 		}
 		before = after

@@ -150,8 +150,8 @@ func countsFor(b Backlog, s *queuestate.Status) bool {
 // unless new dead letters have come since it was read.
 func (k *Kept) onBroker(s *queuestate.Status) []Place {
 	parts := &s.FailedParts
-	mayLackQueues := parts.MayLackQueues || k.Copies != nil && !parts.Listed
-	places := []Place{{IsIncomplete: mayLackQueues}}
+	isCopyBeforeSearch := k.Copies != nil && !parts.Listed // nobody has looked for the queue's dead letters yet
+	places := []Place{{IsIncomplete: parts.MayLackQueues || isCopyBeforeSearch}}
 	for _, name := range s.DeadLetterQueues {
 		polled := parts.OnBroker[name]
 		p := Place{Unread: max(polled.Messages, 0), IsDoubtful: polled.MayBeLive, IsIncomplete: polled.Messages == Uncounted}

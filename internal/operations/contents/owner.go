@@ -35,5 +35,6 @@ func (d DeadLetters) BelongTo(source string) bool {
 // letter names. It may be empty, or name just the topic of a source TOPIC/GROUP.
 func NamesNoQueue(origin, source string) bool {
 	topic, _, isGroup := strings.Cut(source, "/")
-	return origin == "" || isGroup && origin == topic
+	namesOnlyTopic := isGroup && origin == topic
+	return origin == "" || namesOnlyTopic
 }

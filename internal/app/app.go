@@ -1,5 +1,16 @@
-// Package app opens brokers and databases from their configuration, and assembles serve and doctor from them. It is
-// the only package that imports the drivers.
+// Package app opens brokers and databases from their configuration, and assembles two commands from them: `holdfast
+// doctor`, which checks a setup for faults, and `holdfast serve`, which watches queues, raises alarms and can move
+// failed messages into a database (the failure store). The commands reach the drivers through this package.
+//
+// The files are grouped by prefix:
+//
+//   - open_*: opening a broker or a database from its URL. Start at [Open] and [OpenStore].
+//   - gather*: collecting the facts that the doctor checks. Start at [Gather].
+//   - monitor*: running the doctor at intervals, for serve's metrics and health. Start at [BrokerMonitor].
+//   - serve_* and store_service*: serve. [ServeConfig] is its configuration, [StoreService] opens what that names, and
+//     [Site] runs it.
+//   - mirror*: the temporary copy of failed messages that `holdfast console` shows.
+//   - rabbitmq_*: what only RabbitMQ's management API can tell about queues.
 package app
 
 import (
@@ -16,25 +27,27 @@ const DefaultNamespace = "holdfast"
 
 // Config says which broker, and how its queues are named.
 type Config struct {
-	// URL is the broker's address with its credentials. It is never printed.
-	// embedded:DIR is a broker that keeps everything in the folder DIR, and runs in one
-	// of the processes that use it. With ?sync=always a power loss costs nothing.
+	// URL is the broker's address with its credentials. It is never printed. embedded:DIR is a broker that keeps
+	// everything in the folder DIR, and runs in one of the processes that use it: see [ParseEmbedded].
 	URL string
 
 	// Namespace is [DefaultNamespace] when empty.
 	Namespace string
 
-	// SharedParked parks into one queue for all sources. JetStream, which has
-	// one stream for that in any case, refuses it.
+	// SharedParked makes the consumers of all queues park their failed messages in one queue, instead of one for each.
+	// Only RabbitMQ supports it.
 	SharedParked bool
 
-	// Management is the URL of RabbitMQ's management API, which shows what a read costs. It may be empty, and is never printed.
+	// Management is the URL of RabbitMQ's management API. The driver learns from it whether browsing a queue counts
+	// towards a delivery limit. It may be empty, and is never printed.
 	Management string
 
-	// RescueDir gets the messages that a read has made RabbitMQ drop, if they cannot be put back. It may be empty.
+	// RescueDir is a folder for exports. Browsing can push a message over RabbitMQ's delivery limit, and the driver
+	// saves such a dropped message there if it cannot publish it again. It may be empty.
 	RescueDir string
 
-	// MustExist refuses the folder of an embedded broker that has no stream. An empty broker would show no failures.
+	// MustExist refuses the folder of an embedded broker that has no stream. With a mistyped path, a command would
+	// otherwise create an empty broker, and report that nothing has failed.
 	MustExist bool
 
 	// Name is shown to operators beside the connection.
@@ -52,7 +65,7 @@ type Broker interface {
 // brokerOpener opens the broker of a URL.
 type brokerOpener func(ctx context.Context, cfg Config) (Broker, error)
 
-// brokerSchemes are the brokers that [Open] knows, by how their URLs begin.
+// brokerSchemes are the brokers that [Open] knows. form is how the URL begins, as the help shows it.
 var brokerSchemes = []struct {
 	form string
 	open brokerOpener
@@ -71,14 +84,14 @@ var brokerSchemes = []struct {
 // URLForms lists the supported forms of broker URLs, for help and error texts.
 func URLForms() string {
 	all := make([]string, len(brokerSchemes))
-	for i, k := range brokerSchemes {
-		all[i] = k.form
+	for i, scheme := range brokerSchemes {
+		all[i] = scheme.form
 	}
 	return strings.Join(all, ", ")
 }
 
-// Open opens the broker that cfg names. Only the embedded one is started by
-// it; to the others it connects when they are used.
+// Open opens the broker that cfg names. It starts or joins an embedded broker at once. The other drivers connect when
+// they are first used.
 func Open(ctx context.Context, cfg Config) (Broker, error) {
 	if open := openerOf(cfg.URL); open != nil {
 		return open(ctx, cfg)
@@ -87,17 +100,18 @@ func Open(ctx context.Context, cfg Config) (Broker, error) {
 	return nil, fmt.Errorf("%w: a broker URL begins with one of %s", broker.ErrConfig, URLForms())
 }
 
+// openerOf returns nil if the URL's scheme is unknown.
 func openerOf(url string) brokerOpener {
-	for _, k := range brokerSchemes {
-		if schemeOf(k.form) == schemeOf(url) {
-			return k.open
+	for _, scheme := range brokerSchemes {
+		if schemeOf(scheme.form) == schemeOf(url) {
+			return scheme.open
 		}
 	}
 	return nil
 }
 
-// schemeOf reads the scheme and nothing else: the driver reads the rest.
-func schemeOf(at string) string {
-	scheme, _, _ := strings.Cut(at, ":")
+// schemeOf returns the scheme of a broker's or a database's URL, without checking the rest.
+func schemeOf(url string) string {
+	scheme, _, _ := strings.Cut(url, ":")
 	return amqpurl.Scheme(strings.ToLower(scheme))
 }

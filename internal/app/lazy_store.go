@@ -16,13 +16,14 @@ import (
 // LazyStore supplies metrics from a database that may be down at the start. It opens the database on first use, and
 // keeps it open. Its methods may be called concurrently.
 type LazyStore struct {
-	// Open opens it.
+	// Open opens the database. After an error, the next use calls it again.
 	Open func(context.Context) (Store, error)
 
 	mu     sync.Mutex
 	opened Store
 
-	// onlyFailures is true if the database had a failure store and no outbox at its last answer.
+	// onlyFailures is true if the database had a failure store and no outbox when it last answered. The outbox's
+	// metrics are then left out, instead of being reported as down.
 	onlyFailures atomic.Bool
 }
 
@@ -56,7 +57,8 @@ func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 	return status, err
 }
 
-// Failures counts the messages of the failure store.
+// Failures returns the metrics of the failure store: its messages by state, queue and owner, and the wait in each
+// watched queue.
 func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	s, err := l.get(ctx)
 	if err != nil {
@@ -71,8 +73,8 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	if err != nil {
 		return metrics, err
 	}
-	for o, n := range owners {
-		metrics.Owners = append(metrics.Owners, telemetry.OwnerLook{Broker: o.Broker, Queue: o.Queue, Owner: o.Owner, Waiting: n})
+	for key, waiting := range owners {
+		metrics.Owners = append(metrics.Owners, telemetry.OwnerLook{Broker: key.Broker, Queue: key.Queue, Owner: key.Owner, Waiting: waiting})
 	}
 	overview, err := failures.New(s).SourceQueues().Overview(ctx, incident.Survey{})
 	for _, q := range overview.Queues {
@@ -83,32 +85,33 @@ func (l *LazyStore) Failures(ctx context.Context) (telemetry.StoreLook, error) {
 	return metrics, err
 }
 
-func storeMetrics(s *failures.Status) telemetry.StoreLook {
-	metrics := telemetry.StoreLook{States: map[string]int64{}, Unread: s.Books.Unread, Expiring: s.Expiring}
+func storeMetrics(status *failures.Status) telemetry.StoreLook {
+	metrics := telemetry.StoreLook{States: map[string]int64{}, Unread: status.Books.Unread, Expiring: status.Expiring}
 	for _, state := range failures.States() {
-		metrics.States[string(state)] = s.Books.States[state]
+		metrics.States[string(state)] = status.Books.States[state]
 	}
-	for i := range s.Plans {
-		if s.Plans[i].Stage == failures.Stopped {
+	for i := range status.Plans {
+		if status.Plans[i].Stage == failures.Stopped {
 			metrics.StoppedPlans++
 		}
 	}
-	index := map[[2]string]int{}
-	for i, p := range s.Places {
+	// A place is a failure queue from which the store takes messages. Each gets an entry, even if it has no backlog.
+	index := map[[2]string]int{} // into metrics.Queues, by broker and queue
+	for i, p := range status.Places {
 		index[[2]string{p.Broker, p.Queue}] = i
 		metrics.Queues = append(metrics.Queues, telemetry.StoredLook{Broker: p.Broker, Queue: p.Queue})
 	}
-	for _, b := range s.Backlogs {
+	for _, b := range status.Backlogs {
 		q := &metrics.Queues[index[[2]string{b.Broker, b.Place}]]
 		q.Waiting += b.Waiting
 		if !b.Oldest.IsZero() {
-			q.Oldest = max(q.Oldest, s.At.Sub(b.Oldest))
+			q.Oldest = max(q.Oldest, status.At.Sub(b.Oldest))
 		}
 	}
 	return metrics
 }
 
-// Inboxes counts the records of each consumer.
+// Inboxes counts each consumer's records in the inbox, the table by which it recognises duplicates.
 func (l *LazyStore) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
 	s, err := l.get(ctx)
 	if err != nil {
@@ -117,7 +120,7 @@ func (l *LazyStore) Inboxes(ctx context.Context) ([]store.InboxStatus, error) {
 	return s.Inboxes(ctx)
 }
 
-// AsideReasons counts what is set aside.
+// AsideReasons counts, by reason, the messages that consumers have set aside in the database until they can be applied.
 func (l *LazyStore) AsideReasons(ctx context.Context) ([]store.AsideGroup, error) {
 	s, err := l.get(ctx)
 	if err != nil {
@@ -126,7 +129,7 @@ func (l *LazyStore) AsideReasons(ctx context.Context) ([]store.AsideGroup, error
 	return s.AsideReasons(ctx)
 }
 
-// Close closes it, if it was opened.
+// Close closes the database, if it was opened.
 func (l *LazyStore) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -32,8 +32,8 @@ func openSQS(ctx context.Context, cfg Config) (Broker, error) {
 	return b, nil
 }
 
-// sqsConfig parses the URL. The names of a source's extra queues begin with the namespace, unless it is the default
-// one.
+// sqsConfig parses the URL. It passes the namespace on unless that is the default, so that the queues which Holdfast
+// adds beside a service's queue usually have no prefix.
 func sqsConfig(cfg Config) (awssqs.Config, error) {
 	_, rest, _ := strings.Cut(cfg.URL, ":")
 	region, query, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")
@@ -53,7 +53,7 @@ func sqsConfig(cfg Config) (awssqs.Config, error) {
 	return conf, nil
 }
 
-// setSQSOption leaves the upper bounds to the driver.
+// setSQSOption applies one parameter of the URL. The driver checks the upper bounds that the errors mention.
 func setSQSOption(conf *awssqs.Config, name, value string) (err error) {
 	switch name {
 	case "endpoint":

@@ -29,7 +29,7 @@ type StoreConfig struct {
 	// Existing refuses an SQLite file that is not there, instead of creating it.
 	Existing bool
 
-	// Bulk is [sqlite.Config].Bulk.
+	// Bulk tunes a new SQLite file for large batches of writes, as the failure store makes: see [sqlite.Config].
 	Bulk bool
 }
 
@@ -53,30 +53,30 @@ const (
 	storeForms        = failureStoreForms + " (for an outbox or an inbox, also mysql://…)"
 )
 
-// storeBackend is a database behind one of the schemes.
+// storeBackend is what one kind of database provides for [OpenStore] and [StoreScript].
 type storeBackend struct {
 	open   func(context.Context) (Store, error)
 	script func(down bool) (string, error)
 }
 
-// OpenStore opens the database that cfg names. It asks nothing of the tables:
-// see [store.Outbox.Check].
+// OpenStore opens the database that cfg names. It does not check that Holdfast's tables exist: [store.Outbox.Check]
+// does.
 func OpenStore(ctx context.Context, cfg StoreConfig) (Store, error) {
-	d, err := cfg.backend()
+	backend, err := cfg.backend()
 	if err != nil {
 		return nil, err
 	}
-	return d.open(ctx)
+	return backend.open(ctx)
 }
 
 // StoreScript returns the SQL that makes the tables, or with down removes
 // them, for a migration tool of the user's own.
 func StoreScript(cfg StoreConfig, down bool) (string, error) {
-	d, err := cfg.backend()
+	backend, err := cfg.backend()
 	if err != nil {
 		return "", err
 	}
-	return d.script(down)
+	return backend.script(down)
 }
 
 func (c StoreConfig) backend() (storeBackend, error) {
@@ -112,6 +112,7 @@ func (c StoreConfig) postgres() storeBackend {
 // SQLiteURL returns the URL of the store in a file.
 func SQLiteURL(path string) string { return "sqlite:" + strings.ReplaceAll(path, "%", "%25") }
 
+// sqlite takes the part of the URL after "sqlite:".
 func (c StoreConfig) sqlite(file string) (storeBackend, error) {
 	if c.Schema != "" {
 		return storeBackend{}, fmt.Errorf("%w: SQLite has no schemas: name the tables by a prefix", store.ErrConfig)

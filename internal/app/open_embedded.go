@@ -23,25 +23,28 @@ import (
 // again after a kill.
 const embeddedStartTimeout = time.Minute
 
-// embeddedBroker is the driver together with the server of its folder.
+// embeddedBroker is the broker of an embedded:DIR URL: the JetStream driver, connected to the NATS server of that
+// folder. One of the processes that use the folder runs the server, and is called its owner.
 type embeddedBroker struct {
 	*jetstream.Broker
 	server    *embedded.Shared
-	fullNames sync.Map // by plain name
+	fullNames sync.Map // caches STREAM/CONSUMER by the consumer's name alone
 }
 
-// BrokerKind implements [optional.KindNamer]. It differs from the driver's, because a folder shares no queue with a NATS server.
+// BrokerKind implements [optional.KindNamer]. The kind differs from the JetStream driver's, so that outbox relays
+// notice if some of them publish to a folder and others to a NATS server.
 func (*embeddedBroker) BrokerKind() (kind, virtualHost string) { return "the embedded broker", "" }
 
-// CheckOwnerAnswers fails if the process that runs an embedded broker is paused. A command would otherwise wait for it at
-// each name that it looks up, and those lookups report no error.
+// CheckOwnerAnswers fails if the process that runs an embedded broker is still there but unusable, such as one paused
+// by Ctrl-Z. A command would otherwise wait for a timeout at each name that it looks up, and those lookups report no
+// error.
 func CheckOwnerAnswers(ctx context.Context, b Broker) error {
 	local, isEmbedded := b.(*embeddedBroker)
 	if !isEmbedded {
 		return nil
 	}
 	_, err := local.Sources(ctx)
-	if owner, is := errors.AsType[*embedded.OwnerError](err); is && !owner.Ended {
+	if owner, ok := errors.AsType[*embedded.OwnerError](err); ok && !owner.Ended {
 		return err
 	}
 	return nil // the command meets any other error itself
@@ -65,7 +68,7 @@ func (e *EmbeddedError) Unwrap() []error { return []error{broker.ErrUnreachable,
 
 // openEmbedded starts the broker of a folder, or connects to the process that has it.
 func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
-	dir, o, err := ParseEmbedded(cfg.URL)
+	dir, opts, err := ParseEmbedded(cfg.URL)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", broker.ErrConfig, err)
 	}
@@ -74,14 +77,14 @@ func openEmbedded(ctx context.Context, cfg Config) (Broker, error) {
 			return nil, err
 		}
 	}
-	o.Wait = embeddedStartTimeout
-	o.MustExist = cfg.MustExist
-	o.Logger = slog.Default()
-	server, err := embedded.Share(ctx, dir, o)
+	opts.Wait = embeddedStartTimeout
+	opts.MustExist = cfg.MustExist
+	opts.Logger = slog.Default()
+	server, err := embedded.Share(ctx, dir, opts)
 	if err != nil {
 		return nil, &EmbeddedError{err}
 	}
-	cfg.URL = ""
+	cfg.URL = "" // the driver connects through server
 	b, err := openJetStream(ctx, cfg, server, nats.TokenHandler(server.Token))
 	if err != nil {
 		return nil, errors.Join(err, server.Close())
@@ -101,30 +104,29 @@ func EmbeddedFolder(address string) string {
 	return dir
 }
 
-// ParseEmbedded reads embedded:DIR?listen=127.0.0.1:4222&sync=always. It is no
-// URL to net/url: the folder is what follows the colon, as it is written, up
-// to the question mark.
-func ParseEmbedded(address string) (dir string, o embedded.Options, err error) {
+// ParseEmbedded parses a URL such as embedded:DIR?listen=127.0.0.1:4222&sync=always, whose options set those of
+// [embedded.Options]. The folder is the text between the colon and the question mark, without URL decoding.
+func ParseEmbedded(address string) (dir string, opts embedded.Options, err error) {
 	_, rest, _ := strings.Cut(address, ":")
 	dir, query, _ := strings.Cut(rest, "?")
 	if dir == "" || strings.HasPrefix(dir, "//") {
-		return "", o, errors.New("the embedded broker's folder is written embedded:DIR, with one slash or none")
+		return "", opts, errors.New("the embedded broker's folder is written embedded:DIR, with one slash or none")
 	}
 	options, err := url.ParseQuery(query)
 	if err != nil {
-		return "", o, errors.New("the options after the ? in embedded:DIR cannot be read")
+		return "", opts, errors.New("the options after the ? in embedded:DIR cannot be read")
 	}
 	for name, values := range options {
 		switch {
 		case name == "listen":
-			o.Listen = values[0]
+			opts.Listen = values[0]
 		case name == "sync" && values[0] == "always":
-			o.SyncAlways = true
+			opts.SyncAlways = true
 		case name == "sync":
-			return "", o, errors.New("the option sync of embedded:DIR must be always")
+			return "", opts, errors.New("the option sync of embedded:DIR must be always")
 		default:
-			return "", o, fmt.Errorf("embedded:DIR has the options listen and sync, but not %q", name)
+			return "", opts, fmt.Errorf("embedded:DIR has the options listen and sync, but not %q", name)
 		}
 	}
-	return dir, o, o.Check()
+	return dir, opts, opts.Check()
 }

@@ -1,7 +1,8 @@
 package app
 
-// A queue of JetStream is STREAM/CONSUMER. The embedded broker also takes the consumer's name alone, so that a program
-// has the same names there as on RabbitMQ.
+// On JetStream, a queue's full name is STREAM/CONSUMER. The embedded broker also accepts a plain name, which is the
+// consumer's name alone, so that a program can use the same names there as on RabbitMQ. The methods in this file look
+// up the full name, and pass it to the JetStream driver.
 
 import (
 	"cmp"
@@ -15,15 +16,18 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// maxOwnerChanges is how often the process that has the broker may exit during one lookup.
+// maxOwnerChanges bounds the retries of one lookup. The process that runs the server may exit at any time, and another
+// one then takes over.
 const maxOwnerChanges = 3
 
+// ownQueueSuffixes end the names of the queues that Holdfast keeps beside a service's queue.
 var ownQueueSuffixes = []string{".parked", ".hold", ".retry", ".due", ".exhausted"}
 
-// FullQueueName returns the name under which b consumes queue. d is its declaration, or nil.
-func FullQueueName(ctx context.Context, b Broker, queue string, d *broker.Declaration) (string, error) {
+// FullQueueName returns the name under which b consumes queue. Only the embedded broker changes the name. declaration
+// may be nil.
+func FullQueueName(ctx context.Context, b Broker, queue string, declaration *broker.Declaration) (string, error) {
 	if e, isEmbedded := b.(*embeddedBroker); isEmbedded {
-		return e.fullName(ctx, queue, *cmp.Or(d, &broker.Declaration{}))
+		return e.fullName(ctx, queue, *cmp.Or(declaration, &broker.Declaration{}))
 	}
 	return queue, nil
 }
@@ -35,10 +39,12 @@ func (b *embeddedBroker) SourceName(ctx context.Context, queue string) (string, 
 
 func isPlainName(queue string) bool { return queue != "" && !strings.Contains(queue, "/") }
 
-// consumerName replaces the dots, which JetStream does not allow.
+// consumerName replaces the dots in a queue's name, because JetStream allows none in the name of a consumer or a
+// stream.
 func consumerName(queue string) string { return strings.ReplaceAll(queue, ".", "_") }
 
-// fullName puts a new queue into the stream that it is bound to, or else into one of its own.
+// fullName returns STREAM/CONSUMER for a plain name. If no such consumer exists yet, the stream is the one that d first
+// binds the queue to, or else a stream named after the queue.
 func (b *embeddedBroker) fullName(ctx context.Context, queue string, d broker.Declaration) (string, error) {
 	if !isPlainName(queue) {
 		return queue, nil
@@ -53,7 +59,8 @@ func (b *embeddedBroker) fullName(ctx context.Context, queue string, d broker.De
 	return stream + "/" + consumerName(queue), nil
 }
 
-// findConsumer returns "" if no stream has a consumer of that name.
+// findConsumer returns the full name of the consumer with a plain name, or "" if no stream has one. It fails if several
+// streams do.
 func (b *embeddedBroker) findConsumer(ctx context.Context, queue string) (string, error) {
 	if known, ok := b.fullNames.Load(queue); ok {
 		return known.(string), nil
@@ -86,10 +93,11 @@ func (b *embeddedBroker) ResolveQueue(ctx context.Context, queue string) (string
 	return found + suffix, nil
 }
 
-// maxUnderscores bounds the spellings of a consumer, in whose name each underscore may have been typed as a dot.
+// maxUnderscores bounds the result of OtherSpellings, which doubles with each underscore.
 const maxUnderscores = 4
 
-// OtherSpellings implements [resolve.Speller].
+// OtherSpellings implements [resolve.Speller]. It returns the plain names that lead to a full name. Each underscore of
+// the consumer may have been typed as a dot, so shop/a_b has the spellings a_b and a.b.
 func (*embeddedBroker) OtherSpellings(_ context.Context, queue string) ([]string, error) {
 	_, consumer, isFull := strings.Cut(queue, "/")
 	if !isFull {
@@ -118,7 +126,8 @@ func cutOwnSuffix(queue string) (source, suffix string) {
 	return queue, ""
 }
 
-// QueueName implements [broker.QueueNamer]. The name of a stream with other consumers still stands for all of them.
+// QueueName implements [broker.QueueNamer]. It returns the full name for a plain one. But if the plain name is also
+// that of a stream with other consumers, it stays as it is, and so means the whole stream.
 func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
 	if !isPlainName(queue) {
 		return queue

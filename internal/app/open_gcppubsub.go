@@ -30,8 +30,8 @@ func openPubSub(ctx context.Context, cfg Config) (Broker, error) {
 	return b, nil
 }
 
-// pubsubConfig parses the URL. The names of a source's extra subscriptions begin with the namespace, unless it is the
-// default one.
+// pubsubConfig parses the URL. It passes the namespace on unless that is the default, so that the subscriptions which
+// Holdfast adds beside a service's subscription usually have no prefix.
 func pubsubConfig(cfg Config) (gcppubsub.Config, error) {
 	_, rest, _ := strings.Cut(cfg.URL, ":")
 	project, query, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")

@@ -21,13 +21,13 @@ func openNATS(ctx context.Context, cfg Config) (Broker, error) {
 
 // openJetStream connects to cfg.URL, or to inProcess if that is not nil.
 func openJetStream(ctx context.Context, cfg Config, inProcess nats.InProcessConnProvider, options ...nats.Option) (*jetstream.Broker, error) {
-	// Ignoring it would leave the operator looking in the wrong place.
+	// If the setting were ignored, the operator would look for failed messages in a queue that does not exist.
 	if cfg.SharedParked {
 		return nil, fmt.Errorf("%w: JetStream has no shared parked queue: the parked messages of all sources are in one stream already, and each source has its own place in it",
 			broker.ErrConfig)
 	}
 	return jetstream.Open(ctx, withRotatingLogin(jetstream.Config{
 		URL: cfg.URL, InProcess: inProcess, Options: options, Namespace: cfg.Namespace, Name: cfg.Name,
-		AddBindings: inProcess != nil, // on any other server, streams and consumers have an owner
+		AddBindings: inProcess != nil, // on an external server, somebody else manages the streams' subjects
 	}, cfg.URL))
 }

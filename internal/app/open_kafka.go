@@ -24,7 +24,8 @@ func openKafka(ctx context.Context, cfg Config) (Broker, error) {
 	return b, nil
 }
 
-// KafkaConfig adds the logins that the driver cannot read from its URL: IAM, and a password that changes in a file.
+// KafkaConfig returns the driver's configuration. It adds the two kinds of login that the driver cannot read from its
+// URL: AWS IAM, and a password that rotates in a file.
 func KafkaConfig(ctx context.Context, cfg Config) (conf kafka.Config, err error) {
 	if cfg.SharedParked {
 		return conf, fmt.Errorf("%w: Kafka has no shared parked topic: each source has its own", broker.ErrConfig)

@@ -49,7 +49,8 @@ func (c StoreConfig) mysql() (storeBackend, error) {
 	}, nil
 }
 
-// mysqlStore answers the metrics and pruning like any other database without a failure store.
+// mysqlStore makes a MySQL database a [Store], although MySQL cannot hold the failure store. Its failure tables answer
+// each call with [failures.ErrNoStore], so callers treat it like any database in which none was created.
 type mysqlStore struct{ *mysql.Store }
 
 func (mysqlStore) FailureTables() sqldb.DB { return noFailureTables{} }

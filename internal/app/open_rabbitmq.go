@@ -16,7 +16,9 @@ func openRabbitMQ(ctx context.Context, cfg Config) (Broker, error) {
 		Management:  cfg.Management, Rescue: triage.RescueTo(cfg.RescueDir),
 	}
 	b, err := rabbitmq.Open(ctx, conf)
-	if err != nil { // a wrong URL of the API is left to whoever needs the API for more
+	if err != nil {
+		// The management URL may be the invalid part. The driver works without it, and code that needs the API reports
+		// the mistake.
 		conf.Management = ""
 		b, err = rabbitmq.Open(ctx, conf)
 	}

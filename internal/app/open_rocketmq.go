@@ -9,7 +9,7 @@ import (
 )
 
 func openRocketMQ(ctx context.Context, cfg Config) (Broker, error) {
-	// Ignoring it would leave the operator looking in the wrong place.
+	// If the setting were ignored, the operator would look for failed messages in a topic that does not exist.
 	if cfg.SharedParked {
 		return nil, fmt.Errorf("%w: RocketMQ has no shared parked topic: each source has its own", broker.ErrConfig)
 	}

@@ -16,16 +16,21 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// Before Holdfast replays messages into a queue or pauses it, it checks whether the broker would drop messages there,
+// as by a length limit or a TTL. This file looks up those limits ([queues.Rules]): on RabbitMQ through the management
+// API, and on other brokers through the driver.
+
 // ManagementAPI says where RabbitMQ's rules can be looked up.
 type ManagementAPI struct {
 	URL, VHost string
 	Timeout    time.Duration // for one queue
 
-	// Named says that a person gave the URL, and so relies on it. Otherwise it is a guess.
+	// Named says that a person gave the URL, and so relies on the check. Otherwise the URL was guessed from the
+	// broker's, and it is no error if nothing answers there.
 	Named bool
 }
 
-// rules makes [failures.Broker].Rules.
+// rules returns the function that looks up the limits of the broker's queues.
 func (b *ServedBroker) rules(opened Broker) queues.RulesFunc {
 	if b.Management == "" {
 		return SurveyRules(opened)
@@ -34,19 +39,20 @@ func (b *ServedBroker) rules(opened Broker) queues.RulesFunc {
 	return RabbitMQRules(opened, ManagementAPI{URL: b.Management, VHost: VHostOf(b.Config.URL), Timeout: routesTimeout, Named: b.Management != guess})
 }
 
-// RabbitMQRules asks the management API, because the driver sees neither policies nor limits in bytes.
+// RabbitMQRules returns a function that looks up a queue's limits through the management API. AMQP does not show them,
+// and they may come from policies.
 func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
-	client, invalid := management.New(management.Config{URL: api.URL, VHost: api.VHost})
+	client, configErr := management.New(management.Config{URL: api.URL, VHost: api.VHost})
 	routes := &deadLetterRoutes{client: client, vhost: api.VHost, index: topology.NewIndex(&topology.Topology{})}
 	return func(ctx context.Context, queue string) queues.Rules {
 		ctx, cancel := context.WithTimeout(ctx, api.Timeout)
 		defer cancel()
 		q := management.Queue{VHost: api.VHost, Name: queue}
-		err := invalid
+		err := configErr
 		if err == nil {
 			err = client.Queue(ctx, &q)
 		}
-		if invalid == nil && err != nil && !broker.HasClass(err) && strings.HasSuffix(queue, topology.ParkedSuffix) { // it is not found
+		if configErr == nil && err != nil && !broker.HasClass(err) && strings.HasSuffix(queue, topology.ParkedSuffix) { // it is not found
 			err = applyFuturePolicies(ctx, client, &q)
 		}
 		switch {
@@ -66,13 +72,15 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 	}
 }
 
-// applyFuturePolicies is for a parked queue that a move will declare.
+// applyFuturePolicies fills in the policies that a missing parked queue will get. An operation that parks messages
+// declares that queue first, as a quorum queue.
 func applyFuturePolicies(ctx context.Context, client *management.Client, q *management.Queue) error {
 	q.Type = "quorum"
 	all, err := client.Policies(ctx)
 	return cmp.Or(err, policies.Apply(q, all))
 }
 
+// limitsOf reads the limits from the arguments and policies that are in force for q.
 func limitsOf(q *topology.Queue) queues.Rules {
 	limit := func(name string) *int64 {
 		if n, has := q.Number(name); has && n >= 0 {
@@ -94,10 +102,12 @@ func limitsOf(q *topology.Queue) queues.Rules {
 	return rules
 }
 
-// addDeadLetters tries the keys with which messages come to the queue.
+// addDeadLetters adds to rules the queues that get the dead letters of q. That depends on a message's routing key, so
+// it tries the keys with which messages arrive in q: the queue's name first, and then the key of each binding, until
+// one leads somewhere.
 func (r *deadLetterRoutes) addDeadLetters(ctx context.Context, rules *queues.Rules, q *topology.Queue) {
 	queue := q.Name
-	exchange, _ := q.DeadLetter() // the index may not show a new policy yet
+	exchange, _ := q.DeadLetter() // from q, because the cached index may not show a new policy yet
 	index := r.current(ctx)
 	rules.DeadLettersByKey = func(key string) []string {
 		return slices.DeleteFunc(index.Route(exchange, cmp.Or(q.Text(topology.ArgDeadLetterKey), key)), func(to string) bool { return to == queue })
@@ -110,17 +120,18 @@ func (r *deadLetterRoutes) addDeadLetters(ctx context.Context, rules *queues.Rul
 	}
 }
 
-// SurveyRules asks the driver of any other broker.
+// SurveyRules returns a function that looks up a queue's limits on a broker other than RabbitMQ. It reads them from the
+// driver's survey, which is its status report about a queue.
 func SurveyRules(b Broker) queues.RulesFunc {
 	return func(ctx context.Context, queue string) (rules queues.Rules) {
-		s, can := b.(broker.Surveyor)
+		surveyor, can := b.(broker.Surveyor)
 		if !can {
 			return queues.Rules{Unknown: "its driver cannot read the broker's limits"}
 		}
-		source, err := queues.SurveySettings(ctx, s, queue)
+		source, err := queues.SurveySettings(ctx, surveyor, queue)
 		err = cmp.Or(err, source.Err)
 		rules.Others = source.Risks
-		if source.Detour {
+		if source.Detour { // replays go into another queue, which only Holdfast's consumers read
 			source.Retention = source.DetourRetention
 		}
 		if source.Retention > 0 {
@@ -130,7 +141,8 @@ func SurveyRules(b Broker) queues.RulesFunc {
 		if source.NativeLimit > 0 {
 			rules.DeliveryLimit = new(int64(source.NativeLimit))
 		}
-		// A survey knows only sources. It finds no parked queue, and no topic without a group.
+		// A survey covers only queues that services consume. For a parked queue, or a topic without a group, these two
+		// errors are expected.
 		if err != nil && !errors.Is(err, broker.ErrMissing) && !errors.Is(err, broker.ErrConfig) {
 			rules.Unknown = err.Error()
 		}

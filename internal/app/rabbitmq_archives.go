@@ -8,7 +8,13 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// markArchives fills [queues.FailureQueue].CopiesOf and Twins from the bindings.
+// Some sites bind a second queue to a dead-letter exchange, as an archive: it gets a copy of each dead letter. Holdfast
+// must not count those copies as further failures, or empty the archive in a replay. This file finds such queues from
+// the bindings. A "source" is the work queue whose dead letters are followed.
+
+// markArchives fills two fields of each queue, by source. Twins are the other queues that get some of the same dead
+// letters. CopiesOf is set where the bindings prove that the queue is an archive, and names the queue with the
+// originals.
 func markArchives(index *topology.Index, all []queues.FailureQueue) {
 	for i := range all {
 		q := &all[i]
@@ -29,8 +35,8 @@ func markArchives(index *topology.Index, all []queues.FailureQueue) {
 	}
 }
 
-// twinsOf returns the queues that get a dead letter of source together with queue. It tries the key of each binding that
-// may be relevant, and lets a pattern stand for the keys that match it.
+// twinsOf returns the queues that get a dead letter of source together with queue. It routes the key of each binding of
+// the dead-letter exchange. A topic pattern is routed as if it were a key, in place of all the keys that match it.
 func twinsOf(index *topology.Index, source, queue string) (twins []string) {
 	from := index.Queue(source)
 	if from == nil {
@@ -41,7 +47,7 @@ func twinsOf(index *topology.Index, source, queue string) (twins []string) {
 		return nil
 	}
 	bindings := index.From(exchange)
-	if from.Text(topology.ArgDeadLetterKey) != "" { // all its letters take the same way
+	if from.Text(topology.ArgDeadLetterKey) != "" { // all dead letters get that key, so one try is enough
 		bindings = bindings[:min(len(bindings), 1)]
 	}
 	tried := map[string]bool{}
@@ -58,28 +64,29 @@ func twinsOf(index *topology.Index, source, queue string) (twins []string) {
 	return slices.DeleteFunc(slices.Compact(twins), func(name string) bool { return name == queue })
 }
 
-// originalQueue returns the queue that is named after source, if it certainly gets every dead letter of source that
-// reaches archive.
+// originalQueue returns the dead-letter queue that is named after source, such as orders.dlq, if it certainly gets
+// every dead letter of source that reaches archive. Otherwise it returns "".
 func originalQueue(index *topology.Index, source, archive string) (original string) {
 	keys := keysThatReach(index, source, archive)
 	for i, key := range keys {
 		reached := deadLetterDestinations(index, source, key)
-		if !slices.Contains(reached, archive) { // a hold or a parked queue has that source, too
+		if !slices.Contains(reached, archive) { // Holdfast's own queues list a source too, but get no dead letters from it
 			return ""
 		}
-		own := slices.DeleteFunc(reached, func(name string) bool {
+		candidates := slices.DeleteFunc(reached, func(name string) bool {
 			return !queuename.NamedAfter(name, source) || queues.NamedAsArchive(name, source)
 		})
-		if len(own) != 1 || own[0] == archive || i > 0 && own[0] != original {
+		if len(candidates) != 1 || candidates[0] == archive || i > 0 && candidates[0] != original {
 			return ""
 		}
-		original = own[0]
+		original = candidates[0]
 	}
 	return original
 }
 
-// keysThatReach returns keys that stand for all dead letters of source that may reach a queue, or none if the bindings
-// do not tell. A pattern stands for none, because another binding may match the pattern itself and not all its keys.
+// keysThatReach returns routing keys that together cover all dead letters of source that may reach queue, or nil if the
+// bindings do not tell. A topic pattern cannot serve as such a key: another binding may match the pattern's text, and
+// yet not match all keys that the pattern does.
 func keysThatReach(index *topology.Index, source, queue string) (keys []string) {
 	from := index.Queue(source)
 	if from == nil {
@@ -91,7 +98,7 @@ func keysThatReach(index *topology.Index, source, queue string) (keys []string) 
 	case !has, exchange == nil, !slices.Contains([]string{"fanout", "direct", "topic"}, exchange.Type), !leadsOnlyToQueues(index, name):
 		return nil
 	case exchange.Type == "fanout", from.Text(topology.ArgDeadLetterKey) != "":
-		return []string{""} // all its letters take the same way
+		return []string{""} // the message's own key does not matter, so any key will do
 	case exchange.Type != "direct":
 		return nil
 	}

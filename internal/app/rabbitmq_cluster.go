@@ -13,12 +13,13 @@ import (
 
 const clusterNameTimeout = 3 * time.Second
 
-// clusterNamer is RabbitMQ's driver.
+// clusterNamer is implemented by RabbitMQ's driver, which learns the cluster's name over AMQP.
 type clusterNamer interface {
 	ClusterName(ctx context.Context) (string, error)
 }
 
-// clusterNameOf is empty if the name is not known. b may be nil.
+// clusterNameOf returns the name of the cluster that the driver b connects to, or "" if that is not known. b may be
+// nil.
 func clusterNameOf(ctx context.Context, b any) string {
 	namer, can := b.(clusterNamer)
 	if !can {
@@ -30,18 +31,22 @@ func clusterNameOf(ctx context.Context, b any) string {
 	return name
 }
 
-// checkSameCluster fails for the management API of another RabbitMQ, whose empty lists would pass for the broker's.
-// Unless a cluster was named, each node calls it after itself, so different names alone prove nothing.
-func checkSameCluster(api *management.Snapshot, brokersName string) error {
-	mayBeItsNode := func(n management.Node) bool { return mayNameClusterAs(n.Name, brokersName) }
-	isUnknown := brokersName == "" || api.Overview.Cluster == "" || len(api.Nodes) == 0
-	if isUnknown || api.Overview.Cluster == brokersName || slices.ContainsFunc(api.Nodes, mayBeItsNode) {
+// checkSameCluster fails if the management API belongs to another RabbitMQ than the broker's URL does. Its lists would
+// lack the broker's queues, and a command would report that nothing has failed.
+//
+// Different names alone prove nothing: unless somebody has named the cluster, each node calls it after itself. So the
+// broker's name for the cluster is also compared with the API's nodes.
+func checkSameCluster(api *management.Snapshot, brokerCluster string) error {
+	mayBeItsNode := func(n management.Node) bool { return mayNameClusterAs(n.Name, brokerCluster) }
+	isUnknown := brokerCluster == "" || api.Overview.Cluster == "" || len(api.Nodes) == 0
+	if isUnknown || api.Overview.Cluster == brokerCluster || slices.ContainsFunc(api.Nodes, mayBeItsNode) {
 		return nil
 	}
-	return fmt.Errorf("the management API belongs to the cluster %.100q, but the broker to %.100q: check HOLDFAST_MANAGEMENT", api.Overview.Cluster, brokersName)
+	return fmt.Errorf("the management API belongs to the cluster %.100q, but the broker to %.100q: check HOLDFAST_MANAGEMENT", api.Overview.Cluster, brokerCluster)
 }
 
-// mayNameClusterAs compares two forms of ID@HOST. A cluster's default name has the host's full name, and a node's may not.
+// mayNameClusterAs reports whether cluster may be the default name that node gives its cluster. Both have the form
+// ID@HOST. The cluster's name has the full host name, but the node's may have a short one, an IP address or localhost.
 func mayNameClusterAs(node, cluster string) bool {
 	nodeID, nodeHost, _ := strings.Cut(node, "@")
 	clusterID, clusterHost, _ := strings.Cut(cluster, "@")

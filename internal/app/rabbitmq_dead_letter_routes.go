@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// How long one reading of the routes may take, and how long it is used.
+// routesTimeout bounds a request to the management API, and routesCacheTTL is how long its answer is reused.
 const routesTimeout, routesCacheTTL = 10 * time.Second, time.Minute
 
-// SetManagementLookups lets a RabbitMQ driver ask the management API for what AMQP does not tell: where a queue's expired
-// messages go, which queues are bound to an exchange, and whether AMQP 1.0 clients are connected. The driver asks only once a
-// message needs the answer. For any other broker, or without a usable URL, the function does nothing.
+// SetManagementLookups lets a RabbitMQ driver ask the management API for what AMQP does not tell: where a queue's
+// expired messages go, which queues are bound to an exchange, and whether AMQP 1.0 clients are connected. The driver
+// asks only once a message needs the answer. For any other broker, or without a usable URL, the function does nothing.
 func SetManagementLookups(b Broker, managementURL, vhost string) {
-	driver, is := b.(*rabbitmq.Broker)
-	if client, err := management.New(management.Config{URL: managementURL, VHost: vhost}); is && err == nil {
+	driver, isRabbitMQ := b.(*rabbitmq.Broker)
+	if client, err := management.New(management.Config{URL: managementURL, VHost: vhost}); isRabbitMQ && err == nil {
 		routes := &deadLetterRoutes{client: client, vhost: vhost, index: topology.NewIndex(&topology.Topology{})}
 		driver.SetDeadLetterRoutes(routes.destinations)
 		clients := &amqp10Clients{client: client, vhost: vhost}
@@ -29,13 +29,15 @@ func SetManagementLookups(b Broker, managementURL, vhost string) {
 	}
 }
 
+// deadLetterRoutes says where RabbitMQ routes the dead letters of one virtual host. It reads the topology from the
+// management API when that is first needed, and caches it for routesCacheTTL.
 type deadLetterRoutes struct {
 	client *management.Client
 	vhost  string
 
 	mu     sync.Mutex
 	index  *topology.Index
-	delays map[string]delayQueue
+	delays map[string]delayQueue // by name
 	readAt time.Time
 }
 
@@ -47,6 +49,7 @@ func (r *deadLetterRoutes) boundQueues(ctx context.Context, exchange, key string
 	return r.current(ctx).Route(exchange, key)
 }
 
+// current returns the topology, and first reads it again if it is too old.
 func (r *deadLetterRoutes) current(ctx context.Context) *topology.Index {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,6 +60,7 @@ func (r *deadLetterRoutes) current(ctx context.Context) *topology.Index {
 	return r.index
 }
 
+// deadLetterDestinations returns the queues that get a message with this routing key when queue dead-letters it.
 func deadLetterDestinations(index *topology.Index, queue, key string) []string {
 	if q := index.Queue(queue); q != nil {
 		if exchange, has := q.DeadLetter(); has {
@@ -66,7 +70,8 @@ func deadLetterDestinations(index *topology.Index, queue, key string) []string {
 	return nil
 }
 
-// refresh keeps the old routes if it fails. Without a route, a replay goes by the names or asks.
+// refresh reads the topology, and keeps the old one if that fails. Routes are only an aid: without them, a replay finds
+// a message's queue by the names of the queues, or asks the user.
 func (r *deadLetterRoutes) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
@@ -78,22 +83,24 @@ func (r *deadLetterRoutes) refresh(ctx context.Context) {
 	}
 }
 
-// ownRetryTime returns [queues.Rules].OwnRetries. A delay queue that cannot be counted may have messages.
+// ownRetryTime returns how long a service without Holdfast takes over its own retries: the broker's delayed retries of
+// source, plus the TTLs of the delay queues that lead back to it. A replay waits that long before it takes silence for
+// success. The result is 0 while no message waits for such a retry: see [queues.Rules].OwnRetries.
 func (r *deadLetterRoutes) ownRetryTime(ctx context.Context, source *management.Queue) (total time.Duration) {
 	total = requeues.DelayedRetryOf(source.InForce()).Total()
-	someWait := source.Delayed > 0
+	anyWaiting := source.Delayed > 0
 	for name, delay := range r.currentDelays(ctx) {
 		if delay.source != source.Name || !delay.hasRetries() {
 			continue
 		}
 		total += delay.ttl
-		if !someWait {
+		if !anyWaiting {
 			q := management.Queue{VHost: r.vhost, Name: name}
 			err := r.client.Queue(ctx, &q)
-			someWait = err != nil || q.Messages > 0
+			anyWaiting = err != nil || q.Messages > 0 // a queue that cannot be counted may have messages
 		}
 	}
-	if !someWait {
+	if !anyWaiting {
 		return 0
 	}
 	return total

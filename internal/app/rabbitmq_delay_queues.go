@@ -18,17 +18,19 @@ var (
 	retrySuffix    = regexp.MustCompile(`(?i)[._-](` + retryWords + `)([._-]?\d+[a-z]*)?$`)
 )
 
-// delayQueue is a queue of another library, or of a plain client, whose messages expire into a service's queue.
+// delayQueue is a queue whose messages expire into a service's work queue. Other libraries and plain clients use such
+// queues to delay retries, and producers use them to schedule messages. Holdfast's own delay queues are not meant.
 type delayQueue struct {
-	source            string        // empty if its messages may go to several queues
+	source            string        // the work queue; empty if the messages may go to several
 	ttl               time.Duration // 0 if each message has its own
 	isNamedForRetries bool
-	getsDeadLetters   bool // of source
+	getsDeadLetters   bool // source dead-letters into it
 }
 
-// hasRetries is false where a producer may as well have scheduled the messages.
+// hasRetries reports whether the messages are known to be retries. Otherwise a producer may have scheduled them.
 func (d delayQueue) hasRetries() bool { return d.isNamedForRetries || d.getsDeadLetters }
 
+// describe adds what d knows to the catalog's entry for the queue. The zero delayQueue adds nothing.
 func (d delayQueue) describe(q *queues.FailureQueue) {
 	if !d.hasRetries() {
 		q.DelaysFor = d.source
@@ -39,10 +41,10 @@ func (d delayQueue) describe(q *queues.FailureQueue) {
 	q.RetryDelay = d.ttl
 }
 
-// findDelayQueues returns those of one virtual host, by name.
+// findDelayQueues returns the delay queues of one virtual host, by name.
 func findDelayQueues(facts *doctor.Facts, vhost string) map[string]delayQueue {
 	listed := queuesOf(facts, vhost)
-	targets := map[string][]string{}
+	targets := map[string][]string{} // where each queue's dead letters go
 	for name := range listed {
 		for _, from := range facts.DeadLetterSources(vhost, name) {
 			targets[from] = append(targets[from], name)
@@ -52,7 +54,9 @@ func findDelayQueues(facts *doctor.Facts, vhost string) map[string]delayQueue {
 	found := map[string]delayQueue{}
 	for name, q := range listed {
 		reached := targets[name]
-		if len(reached) == 0 { // a queue that was declared anew has lost its bindings, and its retries are stuck
+		if len(reached) == 0 {
+			// A work queue that was declared anew has lost its bindings, so its retries cannot return. They should
+			// still count for it, so go by the name: orders.retry belongs to orders.
 			reached = []string{retrySuffix.ReplaceAllString(name, "")}
 		}
 		if facts.RoleOf(q) != doctor.RoleWaiting || !slices.ContainsFunc(reached, hasService) {
@@ -63,6 +67,7 @@ func findDelayQueues(facts *doctor.Facts, vhost string) map[string]delayQueue {
 			continue
 		}
 		source := reached[0]
+		// The source's own name does not count as a sign of retries, so it is cut out below.
 		milliseconds, _ := q.InForce().Number(topology.ArgMessageTTL)
 		found[name] = delayQueue{
 			source:            source,

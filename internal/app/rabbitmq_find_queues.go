@@ -15,58 +15,66 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// ListRabbitMQ describes the queues of one virtual host for a [queues.Catalog]. It reads the lists of the management
-// API ([ManagementURL]), and none of the history that the doctor asks of single queues. The API must be that of b, which may be nil.
+// ListRabbitMQ describes the queues of one virtual host for a [queues.Catalog]: which of them hold failed messages,
+// whose those are, and how many. Work queues are in the result too, without a role. It may return queues together with
+// an error.
+//
+// It reads the lists of the management API ([ManagementURL]), and makes no request for a single queue. It fails if the
+// API belongs to another cluster than the driver b does. b may be nil.
 func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace string) ([]queues.FailureQueue, error) {
 	cfg := GatherConfig{Management: managementURL, VHost: vhost, Broker: Config{Namespace: namespace}}.withDefaults()
-	f := &doctor.Facts{}
+	facts := &doctor.Facts{}
 	probe := cfg.rabbitMQProbe()
 	fill, err := probe.run(ctx)
 	if err != nil {
 		return nil, &MissedError{probe, err}
 	}
-	fill(f)
-	if err := checkSameCluster(f.RabbitMQ, clusterNameOf(ctx, b)); err != nil {
+	fill(facts)
+	if err := checkSameCluster(facts.RabbitMQ, clusterNameOf(ctx, b)); err != nil {
 		return nil, err
 	}
-	f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, cfg.Broker.Namespace)
-	list := rabbitMQList{facts: f, consumed: f.ConsumedDeadLetters(vhost), exists: map[string]bool{}, delays: findDelayQueues(f, vhost)}
-	list.unacked, list.unackedOfAny = unackedByQueue(f.RabbitMQ)
-	for i := range f.RabbitMQ.Queues {
-		list.exists[f.RabbitMQ.Queues[i].Name] = true
+	facts.Names.Namespaces = discoverNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
+	list := rabbitMQList{facts: facts, consumed: facts.ConsumedDeadLetters(vhost), exists: map[string]bool{}, delays: findDelayQueues(facts, vhost)}
+	list.unacked, list.unackedOfAny = unackedByQueue(facts.RabbitMQ)
+	for i := range facts.RabbitMQ.Queues {
+		list.exists[facts.RabbitMQ.Queues[i].Name] = true
 	}
 	list.namespaces = map[string]string{}
-	for _, b := range f.RabbitMQ.Bindings {
-		if !b.ToExchange && slices.Contains(f.Names.Namespaces, b.Source) {
+	for _, b := range facts.RabbitMQ.Bindings {
+		if !b.ToExchange && slices.Contains(facts.Names.Namespaces, b.Source) {
 			list.namespaces[b.Destination] = b.Source
 		}
 	}
 	var found []queues.FailureQueue
-	for i := range f.RabbitMQ.Queues {
-		q := &f.RabbitMQ.Queues[i]
+	for i := range facts.RabbitMQ.Queues {
+		q := &facts.RabbitMQ.Queues[i]
 		if hasMeaningfulMetrics(q) {
 			found = append(found, list.describe(q))
-		} else if q.Type == "stream" && (queuename.Unmistakable(q.Name) || len(f.DeadLetterSources(q.VHost, q.Name)) > 0) {
+		} else if q.Type == "stream" && (queuename.Unmistakable(q.Name) || len(facts.DeadLetterSources(q.VHost, q.Name)) > 0) {
 			err = errors.Join(err, fmt.Errorf("%s is a stream, which Holdfast does not read", q.Name))
 		}
 	}
-	if t := doctor.Topologies(f.RabbitMQ)[vhost]; t != nil {
+	if t := doctor.Topologies(facts.RabbitMQ)[vhost]; t != nil {
 		markArchives(topology.NewIndex(t), found)
 	}
 	return found, err
 }
 
-// rabbitMQList turns the doctor's reading of a topology into the catalog's terms, so that the two agree.
+// rabbitMQList translates the doctor's view of the queues into the catalog's. The doctor already infers each queue's
+// role from the topology, and reusing that keeps the two from disagreeing.
 type rabbitMQList struct {
-	facts        *doctor.Facts
-	exists       map[string]bool
-	consumed     map[string]bool   // dead-letter queues that have a consumer
-	namespaces   map[string]string // by the queues that their exchanges lead to
-	delays       map[string]delayQueue
+	facts      *doctor.Facts
+	exists     map[string]bool
+	consumed   map[string]bool   // dead-letter queues that have a consumer
+	namespaces map[string]string // for each queue that is bound to the exchange of a Holdfast namespace, that namespace
+	delays     map[string]delayQueue
+
+	// These are the results of unackedByQueue.
 	unacked      map[string]int64
 	unackedOfAny int64
 }
 
+// ownRoles translates the roles of the queues that Holdfast declares. A rung is one of its delay queues.
 var ownRoles = map[doctor.Role]queues.Role{
 	doctor.RoleParked: queues.RoleParked, doctor.RoleStrays: queues.RoleStrays, doctor.RoleHold: queues.RoleHold, doctor.RoleRung: queues.RoleRetry,
 }
@@ -76,7 +84,8 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 		Name: q.Name, Role: ownRoles[l.facts.RoleOf(q)], Messages: int(q.Messages), Unacked: int(q.Unacked), Counted: true,
 		Delayed: int(q.Delayed), Overdue: int(q.DeadLetter), Full: policies.IsFull(q),
 	}
-	// Without the tag monitoring, RabbitMQ lists no nodes and only the user's own channels, which leaves out a service's.
+	// The channels' counts of unacknowledged messages are fresher than the queue's, but only usable if all channels are
+	// listed. To a user without the tag monitoring, RabbitMQ lists no nodes, and only that user's own channels.
 	mayHideConsumers := len(l.facts.RabbitMQ.Nodes) == 0 && q.Consumers > 0 && l.facts.RoleOf(q) == doctor.RoleSource
 	if l.facts.RabbitMQ.ListsClients() && !mayHideConsumers {
 		out.Unacked = int(min(q.Unacked, l.unacked[q.Name]+l.unackedOfAny))
@@ -94,6 +103,9 @@ func (l *rabbitMQList) describe(q *management.Queue) queues.FailureQueue {
 	return out
 }
 
+// sourceOfOwn returns the work queue to which one of Holdfast's own queues belongs, or nil. A parked or hold queue is
+// named after it. A delay queue has it as its dead-letter routing key or, if retries keep their own key, at the end of
+// its dead-letter exchange's name.
 func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []string {
 	source, known := topology.KeptFor(q.Name)
 	if role == queues.RoleRetry {
@@ -109,15 +121,16 @@ func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []stri
 	return []string{source}
 }
 
+// describeForeign fills in out for a queue that Holdfast has not declared.
 func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQueue) {
-	whyLive, dead := l.facts.LiveOrDead(q.VHost, q.Name)
-	named := queuename.ForFailures(q.Name)
+	whyLive, getsDeadLetters := l.facts.LiveOrDead(q.VHost, q.Name)
+	namedForFailures := queuename.ForFailures(q.Name)
 	out.Sources = l.facts.DeadLetterSources(q.VHost, q.Name)
 	out.Conventional = queuename.Conventional(q.Name, func(owner string) bool { return l.exists[owner] })
 	switch {
-	case named && len(out.Sources) == 0:
+	case namedForFailures && len(out.Sources) == 0:
 		out.Evidence = queues.EvidenceName
-	case named, dead, l.consumed[q.Name]:
+	case namedForFailures, getsDeadLetters, l.consumed[q.Name]:
 		out.Evidence = queues.EvidenceRoute
 	}
 	out.Role = l.foreignRole(q, out)
@@ -128,16 +141,18 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 	if out.Role == "" {
 		out.Live = whyLive
 		_, routed := q.InForce().DeadLetter()
-		out.Unexplained = q.Ready > 0 && q.Consumers == 0 && !routed && !l.exists[q.Name+".parked"] && !l.isOurs(q.Name)
+		out.Unexplained = q.Ready > 0 && q.Consumers == 0 && !routed && !l.exists[q.Name+".parked"] && !l.isInNamespace(q.Name)
 	} else {
 		out.InUse = whyLive
 	}
 }
 
-func (l *rabbitMQList) isOurs(queue string) bool {
+func (l *rabbitMQList) isInNamespace(queue string) bool {
 	return slices.ContainsFunc(l.facts.Names.Namespaces, func(namespace string) bool { return strings.HasPrefix(queue, namespace+".") })
 }
 
+// foreignRole returns the role of a queue that Holdfast has not declared, or "" for a work queue. In the doctor's
+// terms, a "waiting" queue is one whose messages expire into another queue.
 func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQueue) queues.Role {
 	switch role := l.facts.RoleOf(q); {
 	case role == doctor.RoleDead:
@@ -147,28 +162,32 @@ func (l *rabbitMQList) foreignRole(q *management.Queue, known *queues.FailureQue
 	case role == doctor.RoleWaiting && len(known.Sources) > 0:
 		return queues.RoleRetry
 	case (l.consumed[q.Name] || known.Conventional) && q.Ready+q.Unacked > 0:
-		// While its consumer keeps up, nothing waits there. A client that has gone may have given its messages back.
+		// A dead-letter queue with a consumer looks like a work queue to the doctor, so it counts only while it has
+		// messages. Unacknowledged ones count too: a client that has just browsed the queue stays in the statistics for
+		// some seconds.
 		return queues.RoleDead
 	}
 	return ""
 }
 
-// unackedByQueue bounds the unacknowledged messages of each queue by the counts of the channels. A queue's own count
-// stays stale for some seconds after its client has gone, as after a replay. A channel's count goes with the client.
+// unackedByQueue returns upper bounds for the unacknowledged messages of each queue, from the counts of the channels. A
+// queue's own count stays stale for some seconds after its client has gone, as after a replay, while a channel's count
+// disappears with the client.
 //
-// A channel counts for the queues that it consumes. Without a consumer it may have messages of any queue.
+// A channel's count goes into byQueue for each queue that it consumes. A channel without a consumer may hold messages
+// of any queue, so its count goes into ofAny.
 func unackedByQueue(s *management.Snapshot) (byQueue map[string]int64, ofAny int64) {
-	queues := map[string][]string{}
+	queuesOfChannel := map[string][]string{}
 	for _, c := range s.Consumers {
-		queues[c.Channel] = append(queues[c.Channel], c.Queue)
+		queuesOfChannel[c.Channel] = append(queuesOfChannel[c.Channel], c.Queue)
 	}
 	byQueue = map[string]int64{}
 	for i := range s.Channels {
 		c := &s.Channels[i]
-		if len(queues[c.Name]) == 0 {
+		if len(queuesOfChannel[c.Name]) == 0 {
 			ofAny += c.Unacked
 		}
-		for _, q := range queues[c.Name] {
+		for _, q := range queuesOfChannel[c.Name] {
 			byQueue[q] += c.Unacked
 		}
 	}

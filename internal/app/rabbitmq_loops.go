@@ -11,13 +11,15 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// loopFacts implements [queues.LoopFacts] by the management API.
+// loopFacts implements [queues.LoopFacts] for one queue. It asks the management API for signs that messages go round
+// without end: consumers requeue them, or they come back through delay queues.
 type loopFacts struct {
 	routes *deadLetterRoutes
 	api    ManagementAPI
 	queue  *topology.Queue
 }
 
+// Requeues sums up the queue's recent redeliveries. The error's text is about the broker's statistics.
 func (l loopFacts) Requeues(ctx context.Context) (queues.Requeues, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.api.Timeout)
 	defer cancel()
@@ -28,6 +30,8 @@ func (l loopFacts) Requeues(ctx context.Context) (queues.Requeues, error) {
 	return requeues.Judge(samples, requeues.DelayedRetryOf(l.queue)), err
 }
 
+// HasUnacknowledged reports whether a client seems to hold messages of the queue. ready is a fresh count over AMQP. The
+// API's numbers are some seconds old: if their total equals ready, the messages have come back since.
 func (l loopFacts) HasUnacknowledged(ctx context.Context, ready int) bool {
 	ctx, cancel := context.WithTimeout(ctx, l.api.Timeout)
 	defer cancel()
@@ -35,6 +39,7 @@ func (l loopFacts) HasUnacknowledged(ctx context.Context, ready int) bool {
 	return l.routes.client.Queue(ctx, &q) == nil && q.Unacked > 0 && q.Messages != int64(ready)
 }
 
+// DelayQueues returns the queues with a TTL on a path by which the queue's dead letters come back to it.
 func (l loopFacts) DelayQueues(ctx context.Context) (delays []string) {
 	if _, deadLetters := l.queue.DeadLetter(); !deadLetters {
 		return nil

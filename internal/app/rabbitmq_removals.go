@@ -11,31 +11,32 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/policies"
 )
 
-// FindRemovals says, by queue, when RabbitMQ removes messages that wait there. It takes a missing queue for one that
-// Holdfast will declare. After an error, it returns what it has found out.
-func FindRemovals(ctx context.Context, managementURL, vhost string, queues []string) (found map[string]string, unknown error) {
+// FindRemovals finds the queues from which RabbitMQ would delete waiting messages, as by a policy with a TTL or a
+// length limit. For each of them, found has a phrase that says when. A queue that does not exist is judged as the
+// quorum queue that Holdfast will declare under that name. With an error, found has what is known so far.
+func FindRemovals(ctx context.Context, managementURL, vhost string, queues []string) (found map[string]string, firstErr error) {
 	client, err := management.New(management.Config{URL: managementURL, VHost: vhost})
 	if err != nil {
 		return nil, err
 	}
-	list := sync.OnceValues(func() ([]management.Policy, error) { return client.Policies(ctx) })
+	listPolicies := sync.OnceValues(func() ([]management.Policy, error) { return client.Policies(ctx) })
 	found = map[string]string{}
 	for _, name := range queues {
 		q := management.Queue{VHost: vhost, Name: name, Type: "quorum"}
-		missing := client.Queue(ctx, &q)
-		if errors.Is(missing, broker.ErrCredentials) {
-			return found, missing
+		lookupErr := client.Queue(ctx, &q)
+		if errors.Is(lookupErr, broker.ErrCredentials) {
+			return found, lookupErr
 		}
 		if len(q.Effective) == 0 { // a new queue shows its policy only with its first statistics
-			all, err := list()
+			all, err := listPolicies()
 			err = cmp.Or(err, policies.Apply(&q, all))
-			if missing != nil {
-				unknown = cmp.Or(unknown, err)
+			if lookupErr != nil { // the policies were the only way to know
+				firstErr = cmp.Or(firstErr, err)
 			}
 		}
 		if when := cmp.Or(policies.Removals(&q), policies.TooLowForHold(&q)); when != "" {
 			found[name] = when
 		}
 	}
-	return found, unknown
+	return found, firstErr
 }

@@ -14,19 +14,21 @@ type amqpURL struct {
 
 // parseAMQP reads a URL as the driver does. It reports false for the URL of
 // any other broker, and for one that the driver will refuse with its reasons.
-func parseAMQP(at string) (amqpURL, bool) {
-	a, _ := amqpurl.Parse(at) // the driver reports a wrong parameter
+func parseAMQP(url string) (amqpURL, bool) {
+	a, _ := amqpurl.Parse(url) // the driver reports a wrong parameter
 	return amqpURL{user: a.User, password: a.Password, vhost: a.VHost}, a.Hosts != nil
 }
 
-// ManagementURL is [managementurl.Complete].
+// ManagementURL returns the URL of RabbitMQ's management API: given, with the broker's login if it has none, or else a
+// guess from brokerURL. It returns "" for other brokers. See [managementurl.Complete].
 func ManagementURL(given, brokerURL string) (string, error) {
 	return managementurl.Complete(given, brokerURL)
 }
 
-// VHostOf is the virtual host of an AMQP URL, and empty for any other.
-func VHostOf(at string) string {
-	a, _ := parseAMQP(at)
+// VHostOf returns the virtual host of an AMQP URL, and "" for any other URL. So callers also use it to test for
+// RabbitMQ.
+func VHostOf(url string) string {
+	a, _ := parseAMQP(url)
 	return a.vhost
 }
 

@@ -6,10 +6,11 @@ import (
 	"github.com/holdfast-mq/holdfast/outbox"
 )
 
-// RelayRoutes are the routes of a relay, as flags and settings give them. An entry may list several destinations, with commas.
+// RelayRoutes says how an outbox relay publishes to each destination (an exchange, topic or stream), in the form that
+// flags and settings have. The fields set those of the same names in [outbox.Route].
 type RelayRoutes struct {
-	Strict, Optional []string
-	Declare          bool
+	Strict, Optional []string // destinations; an entry may list several, with commas
+	Declare          bool     // for all destinations
 }
 
 // ApplyTo replaces the routes of cfg.
@@ -18,7 +19,8 @@ func (r RelayRoutes) ApplyTo(cfg *outbox.RelayConfig) {
 	cfg.Routes = map[string]outbox.Route{}
 	change := func(lists []string, set func(*outbox.Route)) {
 		for _, list := range lists {
-			for destination := range strings.SplitSeq(list, ",") { // a slice flag would drop the empty name
+			// A flag that split the list itself would drop the destination with the empty name.
+			for destination := range strings.SplitSeq(list, ",") {
 				route := cfg.Routes[destination]
 				route.Declare = r.Declare
 				set(&route)

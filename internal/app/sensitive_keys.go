@@ -8,6 +8,10 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
+// Two settings in the configuration file of `holdfast serve` protect private data. sensitive_keys has patterns for the
+// messages that carry secrets, and so must not be kept or replayed. hide names the headers and fields that must not be
+// shown. Other commands obey both too, so they read just these settings from that file.
+
 // ReadSensitiveKeys reads the setting sensitive_keys, for serve and for the sidecar.
 func ReadSensitiveKeys(v settings.Value) []string {
 	if v.Empty() {
@@ -21,7 +25,8 @@ func ReadSensitiveKeys(v settings.Value) []string {
 	return patterns
 }
 
-// checkSensitiveKeys lets serve --check find what a server would refuse at its start.
+// checkSensitiveKeys fails if the patterns cannot work with a driver, such as routing keys on a broker that has none. A
+// server checks that at its start, but `serve --check` must find it too.
 func (c *ServeConfig) checkSensitiveKeys(driver any) error {
 	if c.Policy == nil {
 		return nil
@@ -29,7 +34,8 @@ func (c *ServeConfig) checkSensitiveKeys(driver any) error {
 	return sensitive.Check(c.Policy.SensitiveKeys, driver)
 }
 
-// SensitiveKeysIn returns the rule in the content of serve's file. It leaves the file's other mistakes to serve.
+// SensitiveKeysIn returns sensitive_keys from the content of serve's file. It ignores mistakes in other settings, which
+// serve reports.
 func SensitiveKeysIn(file *settings.File, content []byte, driver any) (sensitive.Rule, error) {
 	var patterns []string
 	err := file.Read(content, settings.Fields{"sensitive_keys": func(v settings.Value) { patterns = readTexts(v) }})
@@ -42,19 +48,20 @@ func SensitiveKeysIn(file *settings.File, content []byte, driver any) (sensitive
 	return sensitive.Parse(patterns)
 }
 
-// HidingIn returns hide and sensitive_keys from serve's file, and their mistakes. It leaves the others to serve.
+// HidingIn returns hide and sensitive_keys from serve's file, and the mistakes in those two settings. It ignores
+// mistakes in other settings, which serve reports.
 func HidingIn(file *settings.File) (hide failures.Hiding, secrets sensitive.Rule, mistakes error) {
 	text, err := settings.Load(file.Name)
 	if err != nil {
 		return hide, secrets, err
 	}
-	checked := func(read func(settings.Value)) func(settings.Value) {
+	collectingMistakes := func(read func(settings.Value)) func(settings.Value) {
 		return func(v settings.Value) { mistakes = errors.Join(mistakes, v.Check(read)) }
 	}
 	var patterns []string
 	err = file.Read(text, settings.Fields{
-		"hide":           checked(func(v settings.Value) { readHiding(v, &hide) }),
-		"sensitive_keys": checked(func(v settings.Value) { patterns = ReadSensitiveKeys(v) }),
+		"hide":           collectingMistakes(func(v settings.Value) { readHiding(v, &hide) }),
+		"sensitive_keys": collectingMistakes(func(v settings.Value) { patterns = ReadSensitiveKeys(v) }),
 	})
 	if errors.Is(err, settings.ErrSyntax) || errors.Is(err, settings.ErrEmpty) {
 		return hide, secrets, err

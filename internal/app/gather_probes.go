@@ -5,18 +5,13 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
-	"fmt"
-	"net/url"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
-	"github.com/holdfast-mq/holdfast/store"
 )
 
 // ServiceConfig describes a service, in addition to the [Config] of its broker.
@@ -125,53 +120,6 @@ func fillFromMySQL(tables *doctor.StoreFacts) func(*doctor.Facts) {
 		f.Store = tables
 		f.Blind = append(f.Blind, "open transactions in "+tables.Name+" (HF106): on MySQL, an administrator finds them in information_schema.innodb_trx")
 	}
-}
-
-// checkExists keeps a probe from creating an embedded broker.
-func (c Config) checkExists() error {
-	dir := EmbeddedFolder(c.URL)
-	if dir == "" {
-		return nil // a malformed URL is for the broker to refuse
-	}
-	check := embedded.CheckExists
-	if c.MustExist {
-		check = embedded.CheckHasStreams
-	}
-	if err := check(dir); err != nil {
-		return &EmbeddedError{err}
-	}
-	return nil
-}
-
-// checkExists keeps a probe from creating a SQLite file that is not there.
-func (c StoreConfig) checkExists() error {
-	scheme, rest, _ := strings.Cut(c.URL, ":")
-	if !strings.EqualFold(scheme, "sqlite") {
-		return nil
-	}
-	file, err := url.PathUnescape(strings.TrimPrefix(rest, "//"))
-	if err != nil || strings.Contains(file, "?") {
-		return nil // for the store to refuse
-	}
-	if _, err := os.Stat(file); err != nil {
-		return fmt.Errorf("%w: %w", store.ErrUnreachable, err)
-	}
-	return nil
-}
-
-// displayName names the database for people, without credentials. What follows a question mark may be a key. A text
-// that is not the URL of a store may have a password anywhere.
-func (c StoreConfig) displayName() string {
-	scheme, rest, _ := strings.Cut(c.URL, ":")
-	if strings.EqualFold(scheme, "sqlite") {
-		file, _, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")
-		return file
-	}
-	u, err := address.Parse(address.Database(c.URL))
-	if _, unknown := c.backend(); err != nil || unknown != nil {
-		return "of --store"
-	}
-	return u.Host + u.Path
 }
 
 // prometheusProbe asks a Prometheus what it has loaded and what it scrapes.

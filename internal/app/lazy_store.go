@@ -48,8 +48,10 @@ func (l *LazyStore) Status(ctx context.Context) (store.Status, error) {
 		return store.Status{}, err
 	}
 	status, err := s.Status(ctx)
-	if err == nil || errors.Is(err, store.ErrSchema) {
-		l.onlyFailures.Store(err != nil && errors.Is(s.Check(ctx), schema.ErrAbsent) && failures.New(s).Check(ctx) == nil)
+	if err == nil || errors.Is(err, store.ErrSchema) { // the database has answered
+		lacksOutbox := err != nil && errors.Is(s.Check(ctx), schema.ErrAbsent)
+		onlyFailures := lacksOutbox && failures.New(s).Check(ctx) == nil
+		l.onlyFailures.Store(onlyFailures)
 	}
 	if l.onlyFailures.Load() {
 		return status, telemetry.ErrNoOutbox

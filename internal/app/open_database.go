@@ -139,3 +139,34 @@ func (c StoreConfig) sqlite(file string) (storeBackend, error) {
 		script: func(down bool) (string, error) { return sqlite.Script(layout, down) },
 	}, nil
 }
+
+// checkExists keeps a probe from creating a SQLite file that is not there.
+func (c StoreConfig) checkExists() error {
+	scheme, rest, _ := strings.Cut(c.URL, ":")
+	if !strings.EqualFold(scheme, "sqlite") {
+		return nil
+	}
+	file, err := url.PathUnescape(strings.TrimPrefix(rest, "//"))
+	if err != nil || strings.Contains(file, "?") {
+		return nil // for the store to refuse
+	}
+	if _, err := os.Stat(file); err != nil {
+		return fmt.Errorf("%w: %w", store.ErrUnreachable, err)
+	}
+	return nil
+}
+
+// displayName names the database for people, without credentials. What follows a question mark may be a key. A text
+// that is not the URL of a store may have a password anywhere.
+func (c StoreConfig) displayName() string {
+	scheme, rest, _ := strings.Cut(c.URL, ":")
+	if strings.EqualFold(scheme, "sqlite") {
+		file, _, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "?")
+		return file
+	}
+	u, err := address.Parse(address.Database(c.URL))
+	if _, unknown := c.backend(); err != nil || unknown != nil {
+		return "of --store"
+	}
+	return u.Host + u.Path
+}

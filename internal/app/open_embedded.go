@@ -130,3 +130,19 @@ func ParseEmbedded(address string) (dir string, opts embedded.Options, err error
 	}
 	return dir, opts, opts.Check()
 }
+
+// checkExists keeps a probe from creating an embedded broker.
+func (c Config) checkExists() error {
+	dir := EmbeddedFolder(c.URL)
+	if dir == "" {
+		return nil // a malformed URL is for the broker to refuse
+	}
+	check := embedded.CheckExists
+	if c.MustExist {
+		check = embedded.CheckHasStreams
+	}
+	if err := check(dir); err != nil {
+		return &EmbeddedError{err}
+	}
+	return nil
+}

@@ -138,7 +138,8 @@ func (b *embeddedBroker) QueueName(ctx context.Context, queue string) string {
 		return queue
 	}
 	sources, err := b.Sources(ctx)
-	if err != nil || slices.ContainsFunc(sources, func(source string) bool { return source != found && path.Dir(source) == queue }) {
+	isOtherConsumerOfStream := func(source string) bool { return source != found && path.Dir(source) == queue }
+	if err != nil || slices.ContainsFunc(sources, isOtherConsumerOfStream) {
 		return queue
 	}
 	return found + suffix

@@ -31,8 +31,11 @@ func KafkaConfig(ctx context.Context, cfg Config) (conf kafka.Config, err error)
 		return conf, fmt.Errorf("%w: Kafka has no shared parked topic: each source has its own", broker.ErrConfig)
 	}
 	conf = kafka.Config{URL: cfg.URL, Namespace: cfg.Namespace, Name: cfg.Name}
-	switch list, _ := address.ParseList(cfg.URL); { // the driver reports a wrong URL
-	case list == nil:
+	list, _ := address.ParseList(cfg.URL)
+	if list == nil {
+		return conf, nil // the driver reports the wrong URL
+	}
+	switch {
 	case strings.EqualFold(list[0].Query().Get("sasl"), "aws_msk_iam"):
 		conf.SASL, err = mskiam.Default(ctx)
 	case list[0].User != nil:

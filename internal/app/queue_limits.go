@@ -52,7 +52,9 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 		if err == nil {
 			err = client.Queue(ctx, &q)
 		}
-		if configErr == nil && err != nil && !broker.HasClass(err) && strings.HasSuffix(queue, topology.ParkedSuffix) { // it is not found
+		// Errors such as an outage have a class. The one for a queue that the API does not show has none.
+		notFound := configErr == nil && err != nil && !broker.HasClass(err)
+		if notFound && strings.HasSuffix(queue, topology.ParkedSuffix) {
 			err = applyFuturePolicies(ctx, client, &q)
 		}
 		switch {
@@ -62,8 +64,8 @@ func RabbitMQRules(_ Broker, api ManagementAPI) queues.RulesFunc {
 			return queues.Rules{Unknown: err.Error(), Required: api.Named, Unsettled: true}
 		}
 		rules := limitsOf(q.InForce())
-		rules.Unsettled = q.Messages > 0
-		rules.Loops = loopFacts{routes, api, q.InForce()}
+		rules.Unsettled = q.Messages > 0 // consumers may hold some of them unacknowledged
+		rules.Loops = loopFacts{routes: routes, api: api, queue: q.InForce()}
 		if _, has := q.InForce().DeadLetter(); has {
 			routes.addDeadLetters(ctx, &rules, q.InForce())
 			rules.OwnRetries = routes.ownRetryTime(ctx, &q)

@@ -76,7 +76,10 @@ func originalQueue(index *topology.Index, source, archive string) (original stri
 		candidates := slices.DeleteFunc(reached, func(name string) bool {
 			return !queuename.NamedAfter(name, source) || queues.NamedAsArchive(name, source)
 		})
-		if len(candidates) != 1 || candidates[0] == archive || i > 0 && candidates[0] != original {
+		if len(candidates) != 1 || candidates[0] == archive {
+			return ""
+		}
+		if i > 0 && candidates[0] != original { // all keys must lead to the same original
 			return ""
 		}
 		original = candidates[0]
@@ -94,8 +97,12 @@ func keysThatReach(index *topology.Index, source, queue string) (keys []string) 
 	}
 	name, has := from.DeadLetter()
 	exchange := index.Exchange(name)
+	if !has || exchange == nil {
+		return nil
+	}
+	isPredictable := slices.Contains([]string{"fanout", "direct", "topic"}, exchange.Type) && leadsOnlyToQueues(index, name)
 	switch {
-	case !has, exchange == nil, !slices.Contains([]string{"fanout", "direct", "topic"}, exchange.Type), !leadsOnlyToQueues(index, name):
+	case !isPredictable:
 		return nil
 	case exchange.Type == "fanout", from.Text(topology.ArgDeadLetterKey) != "":
 		return []string{""} // the message's own key does not matter, so any key will do

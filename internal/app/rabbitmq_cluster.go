@@ -51,7 +51,8 @@ func mayNameClusterAs(node, cluster string) bool {
 	nodeID, nodeHost, _ := strings.Cut(node, "@")
 	clusterID, clusterHost, _ := strings.Cut(cluster, "@")
 	_, err := netip.ParseAddr(nodeHost)
-	hidesHost := err == nil || nodeHost == "localhost"
+	isIPAddress := err == nil
+	hidesHost := isIPAddress || nodeHost == "localhost"
 	nodeHost, _, _ = strings.Cut(nodeHost, ".")
 	clusterHost, _, _ = strings.Cut(clusterHost, ".")
 	return nodeID == clusterID && (hidesHost || strings.EqualFold(nodeHost, clusterHost))

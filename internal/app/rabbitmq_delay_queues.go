@@ -67,12 +67,12 @@ func findDelayQueues(facts *doctor.Facts, vhost string) map[string]delayQueue {
 			continue
 		}
 		source := reached[0]
-		// The source's own name does not count as a sign of retries, so it is cut out below.
+		nameWithoutSource := strings.Replace(name, source, "", 1) // the source's own name may have a word such as retry
 		milliseconds, _ := q.InForce().Number(topology.ArgMessageTTL)
 		found[name] = delayQueue{
 			source:            source,
 			ttl:               time.Duration(milliseconds) * time.Millisecond,
-			isNamedForRetries: retryQueueName.MatchString(strings.Replace(name, source, "", 1)),
+			isNamedForRetries: retryQueueName.MatchString(nameWithoutSource),
 			getsDeadLetters:   slices.Contains(facts.DeadLetterSources(vhost, name), source),
 		}
 	}

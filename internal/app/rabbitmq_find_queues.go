@@ -27,24 +27,14 @@ func ListRabbitMQ(ctx context.Context, b Broker, managementURL, vhost, namespace
 	probe := cfg.rabbitMQProbe()
 	fill, err := probe.run(ctx)
 	if err != nil {
-		return nil, &MissedError{probe, err}
+		return nil, &MissedError{probe: probe, err: err}
 	}
 	fill(facts)
 	if err := checkSameCluster(facts.RabbitMQ, clusterNameOf(ctx, b)); err != nil {
 		return nil, err
 	}
 	facts.Names.Namespaces = discoverNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
-	list := rabbitMQList{facts: facts, consumed: facts.ConsumedDeadLetters(vhost), exists: map[string]bool{}, delays: findDelayQueues(facts, vhost)}
-	list.unacked, list.unackedOfAny = unackedByQueue(facts.RabbitMQ)
-	for i := range facts.RabbitMQ.Queues {
-		list.exists[facts.RabbitMQ.Queues[i].Name] = true
-	}
-	list.namespaces = map[string]string{}
-	for _, b := range facts.RabbitMQ.Bindings {
-		if !b.ToExchange && slices.Contains(facts.Names.Namespaces, b.Source) {
-			list.namespaces[b.Destination] = b.Source
-		}
-	}
+	list := newRabbitMQList(facts, vhost)
 	var found []queues.FailureQueue
 	for i := range facts.RabbitMQ.Queues {
 		q := &facts.RabbitMQ.Queues[i]
@@ -72,6 +62,21 @@ type rabbitMQList struct {
 	// These are the results of unackedByQueue.
 	unacked      map[string]int64
 	unackedOfAny int64
+}
+
+func newRabbitMQList(facts *doctor.Facts, vhost string) *rabbitMQList {
+	list := &rabbitMQList{facts: facts, consumed: facts.ConsumedDeadLetters(vhost), exists: map[string]bool{}, delays: findDelayQueues(facts, vhost)}
+	list.unacked, list.unackedOfAny = unackedByQueue(facts.RabbitMQ)
+	for i := range facts.RabbitMQ.Queues {
+		list.exists[facts.RabbitMQ.Queues[i].Name] = true
+	}
+	list.namespaces = map[string]string{}
+	for _, b := range facts.RabbitMQ.Bindings {
+		if !b.ToExchange && slices.Contains(facts.Names.Namespaces, b.Source) {
+			list.namespaces[b.Destination] = b.Source
+		}
+	}
+	return list
 }
 
 // ownRoles translates the roles of the queues that Holdfast declares. A rung is one of its delay queues.
@@ -112,7 +117,8 @@ func (l *rabbitMQList) sourceOfOwn(q *management.Queue, role queues.Role) []stri
 		source, known = q.Arguments.Text(topology.ArgDeadLetterKey)
 		if !known {
 			exchange, _ := q.Arguments.Text(topology.ArgDeadLetterExchange)
-			_, source, known = strings.Cut(exchange, topology.Namespace("").KeyedReturn(""))
+			infix := topology.Namespace("").KeyedReturn("") // between the namespace and the source
+			_, source, known = strings.Cut(exchange, infix)
 		}
 	}
 	if !known {
@@ -135,13 +141,14 @@ func (l *rabbitMQList) describeForeign(q *management.Queue, out *queues.FailureQ
 	}
 	out.Role = l.foreignRole(q, out)
 	if out.Role == "" {
-		l.delays[q.Name].describe(out)
+		l.delays[q.Name].describe(out) // this may give it a role
 	}
 	out.Forwards = l.facts.RoleOf(q) == doctor.RoleWaiting
 	if out.Role == "" {
 		out.Live = whyLive
-		_, routed := q.InForce().DeadLetter()
-		out.Unexplained = q.Ready > 0 && q.Consumers == 0 && !routed && !l.exists[q.Name+".parked"] && !l.isInNamespace(q.Name)
+		_, hasDeadLetterExchange := q.InForce().DeadLetter()
+		showsService := q.Consumers != 0 || hasDeadLetterExchange || l.exists[q.Name+".parked"]
+		out.Unexplained = q.Ready > 0 && !showsService && !l.isInNamespace(q.Name)
 	} else {
 		out.InUse = whyLive
 	}

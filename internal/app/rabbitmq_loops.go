@@ -51,7 +51,8 @@ func (l loopFacts) DelayQueues(ctx context.Context) (delays []string) {
 			continue
 		}
 		for _, h := range path.Hops {
-			if _, ttl := index.Queue(h.Queue).Number(topology.ArgMessageTTL); ttl && h.Queue != l.queue.Name && !slices.Contains(delays, h.Queue) {
+			_, hasTTL := index.Queue(h.Queue).Number(topology.ArgMessageTTL)
+			if hasTTL && h.Queue != l.queue.Name && !slices.Contains(delays, h.Queue) {
 				delays = append(delays, h.Queue)
 			}
 		}

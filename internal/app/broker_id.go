@@ -1,0 +1,55 @@
+package app
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
+	"github.com/holdfast-mq/holdfast/internal/connection/amqpurl"
+	"github.com/holdfast-mq/holdfast/internal/queues"
+)
+
+// BrokerIDOf identifies the broker of a URL, whatever its user and its parameters are.
+func BrokerIDOf(url string) queues.BrokerID {
+	if url == "" {
+		return ""
+	}
+	if amqp, _ := amqpurl.Parse(url); amqp.Hosts != nil { // the driver reports a wrong parameter
+		return queues.NewBrokerID("amqp "+amqp.VHost, amqp.Hosts)
+	}
+	scheme, rest, _ := strings.Cut(url, ":")
+	location, _, _ := strings.Cut(rest, "?")
+	switch scheme {
+	case "embedded":
+		folder, _ := filepath.Abs(location) // opening it reports the error
+		return queues.NewBrokerID("nats", []string{folder})
+	case "sqs", "gcppubsub":
+		return queues.NewBrokerID(scheme, []string{location})
+	case "tls":
+		scheme = "nats"
+	}
+	var hosts []string
+	list, _ := address.ParseList(url) // the driver reports the error
+	for _, u := range list {
+		hosts = append(hosts, u.Host)
+	}
+	return queues.NewBrokerID(scheme, hosts)
+}
+
+// hostOf names the broker of a URL for people, without the login and the parameters.
+func hostOf(url string) string {
+	if amqp, _ := amqpurl.Parse(url); len(amqp.Hosts) > 0 { // the driver reports a wrong parameter
+		return strings.TrimSuffix(amqp.Hosts[0]+"/"+strings.TrimPrefix(amqp.VHost, "/"), "/")
+	}
+	if schemeOf(url) == "embedded" {
+		return "the embedded broker"
+	}
+	list, _ := address.ParseList(url) // the driver reports the error
+	if len(list) == 0 {
+		return ""
+	}
+	if u := list[0]; u.Scheme == "sqs" || u.Scheme == "gcppubsub" {
+		return strings.TrimSpace(u.Scheme + " " + u.Host)
+	}
+	return list[0].Host
+}

@@ -18,8 +18,12 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
-// DefaultObserve is the time between two snapshots of a broker, which show stalls and growth. It is longer than
-// RabbitMQ's statistics interval of 5 s.
+// The doctor checks a setup for faults in two steps. Gather, in this file, asks each source of information, such as the
+// broker or the database, and collects the answers in [doctor.Facts]. Package doctor then checks those facts without
+// further requests. Each source has a probe, and the other gather_* files implement them.
+
+// DefaultObserve is the time between two snapshots of RabbitMQ, whose difference shows stalls and growth. It is longer
+// than RabbitMQ's statistics interval of 5 s.
 const DefaultObserve = 10 * time.Second
 
 // DefaultTimeout bounds the probe of one source, not counting the time between two snapshots.
@@ -27,52 +31,56 @@ const DefaultTimeout = 45 * time.Second
 
 // GatherConfig lists the sources to probe. Each is optional, but one is required.
 type GatherConfig struct {
-	// Broker has no URL where no broker is asked.
+	// Broker is probed unless its URL is empty.
 	Broker Config
 
-	// Management is the URL of RabbitMQ's management API with its credentials; see [ManagementURL]. Empty is none.
-	// VHost limits the probe to one virtual host; empty is all that the user may see.
+	// Management is the URL of RabbitMQ's management API with its credentials, or empty; see [ManagementURL].
+	// VHost limits the probe to one virtual host. If it is empty, the probe covers all that the user may see.
 	Management string
 	VHost      string
 
-	Store      StoreConfig
-	Prometheus string   // URL
-	Manifests  []string // files
+	Store      StoreConfig // a database with an outbox, an inbox or a failure store
+	Prometheus string      // URL
+	Manifests  []string    // files that describe a topology
 	Service    ServiceConfig
 
-	// Observe is the time between two snapshots of RabbitMQ. Only one is taken if it is 0, or if Before has an earlier
-	// one.
+	// Observe is the time between two snapshots of RabbitMQ. Only one is taken if Observe is 0, or if Before supplies
+	// the earlier one.
 	Observe time.Duration
 	Before  *management.Snapshot
 
 	// Timeout bounds each probe of a source. 0 means [DefaultTimeout].
 	Timeout time.Duration
 
-	// OldestAges also browses the oldest message of each parked queue whose age the broker does not report, unless that
-	// counts as a delivery. It also looks for messages that go round.
+	// OldestAges turns on two checks that read messages on RabbitMQ. One browses the oldest message of each parked
+	// queue whose age the broker does not report, where that is harmless. The other looks for messages that are
+	// redelivered without end.
 	OldestAges bool
 
-	// Discover also looks for dead letters on JetStream and Kafka, and examines all queues there and on SQS if Service names none.
+	// Discover makes Gather find queues by itself. On JetStream, Kafka and SQS, it then examines all queues unless
+	// Service names some. On JetStream and Kafka, it also counts dead letters.
 	Discover bool
 
-	// KnownQueues are examined if Service names none, and the driver cannot list any.
+	// KnownQueues are examined if Service names none, and the driver cannot list the queues that have consumers.
 	KnownQueues []string
 
-	// Surveys may be nil.
+	// Surveys lets repeated calls reuse an answer that costs money. It may be nil.
 	Surveys *SurveyMemo
 
-	// Recount also counts the rows of a failure store, which takes a second for a million.
+	// Recount also checks the counters of a failure store against its rows, which takes a second for a million.
 	Recount bool
 
-	// ExpectFailureStore says that the database is meant for a failure store, even if it has none yet.
+	// ExpectFailureStore says that Store is meant for a failure store, even if it has none yet. It then needs no
+	// outbox.
 	ExpectFailureStore bool
 
-	// FailureStore is the database of the failure store, if Store is one that cannot have it.
+	// FailureStore is a second database, for the failure store. It is set if Store is MySQL, which cannot hold that.
 	FailureStore StoreConfig
 
-	// StoreOptional says that only DATABASE_URL names the database, so it may have nothing to do with Holdfast.
+	// StoreOptional says that Store comes from DATABASE_URL, and so may belong to another program.
 	StoreOptional bool
 
+	// Limits are the thresholds of the doctor's checks.
 	Limits doctor.Limits
 
 	// Open and OpenStore are [Open] and [OpenStore] when nil.
@@ -105,10 +113,11 @@ type sourceProbe struct {
 	source doctor.Source
 	name   string // for people
 
-	// auxiliary is true if an answer from this source alone does not count as success.
+	// auxiliary is true if an answer from this source is not enough for Gather to succeed while the others fail.
 	auxiliary bool
 
-	// run probes the source, and returns a function that adds the results to the facts.
+	// run asks the source. Probes run concurrently, so run does not touch the facts itself: it returns a function that
+	// adds its results, which is called after all probes have ended.
 	run func(context.Context) (fill func(*doctor.Facts), err error)
 }
 
@@ -125,18 +134,18 @@ func Gather(ctx context.Context, cfg GatherConfig) (*doctor.Facts, error) {
 	if len(probes)+len(manifests) == 0 {
 		return nil, fmt.Errorf("%w: there is nothing to look at: name a broker, a management API, a database, a Prometheus or manifests", broker.ErrConfig)
 	}
-	f := &doctor.Facts{Names: doctor.Names{Namespaces: []string{cfg.Broker.Namespace}}, Manifests: manifests, Limits: cfg.Limits}
-	if err := runProbes(ctx, probes, f); err != nil {
+	facts := &doctor.Facts{Names: doctor.Names{Namespaces: []string{cfg.Broker.Namespace}}, Manifests: manifests, Limits: cfg.Limits}
+	if err := runProbes(ctx, probes, facts); err != nil {
 		return nil, err
 	}
-	if f.RabbitMQ != nil {
-		f.Names.Namespaces = discoverNamespaces(f.RabbitMQ, cfg.Broker.Namespace)
-		cfg.gatherOldestAges(ctx, f)
-		cfg.gatherHistory(ctx, f)
-		cfg.gatherLoops(ctx, f)
+	if facts.RabbitMQ != nil {
+		facts.Names.Namespaces = discoverNamespaces(facts.RabbitMQ, cfg.Broker.Namespace)
+		cfg.gatherOldestAges(ctx, facts)
+		cfg.gatherHistory(ctx, facts)
+		cfg.gatherLoops(ctx, facts)
 	}
-	f.Now = time.Now()
-	return f, nil
+	facts.Now = time.Now()
+	return facts, nil
 }
 
 // probes returns a probe for each configured source.
@@ -152,7 +161,8 @@ func (c GatherConfig) probes() []sourceProbe {
 			all = append(all, c.brokerProbe())
 		}
 	}
-	if c.FailureStore.URL != "" { // first, because the facts keep the last outbox
+	// The facts have room for one outbox, and the later probe wins. That should be the outbox in Store.
+	if c.FailureStore.URL != "" {
 		all = append(all, c.failureStoreProbe())
 	}
 	if c.Store.URL != "" {
@@ -164,12 +174,12 @@ func (c GatherConfig) probes() []sourceProbe {
 	return all
 }
 
-// runProbes runs the probes concurrently, and fills in f in their order.
+// runProbes runs the probes concurrently, and then fills in f in their order. It fails as [Gather] describes.
 func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error {
 	fills, errs := make([]func(*doctor.Facts), len(probes)), make([]error, len(probes))
 	var all sync.WaitGroup
-	for i, l := range probes {
-		all.Go(func() { fills[i], errs[i] = l.run(ctx) })
+	for i, probe := range probes {
+		all.Go(func() { fills[i], errs[i] = probe.run(ctx) })
 	}
 	all.Wait()
 	if err := ctx.Err(); err != nil {
@@ -177,19 +187,19 @@ func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error
 	}
 	var failed []error
 	answered := false
-	for i, l := range probes {
+	for i, probe := range probes {
 		if errs[i] == nil {
 			fills[i](f)
-			answered = answered || !l.auxiliary
+			answered = answered || !probe.auxiliary
 			continue
 		}
 		if errors.Is(errs[i], broker.ErrConfig) {
 			return errs[i]
 		}
-		err := &MissedError{l, errs[i]}
+		err := &MissedError{probe, errs[i]}
 		failed = append(failed, err)
 		f.Blind = append(f.Blind, err.Error())
-		f.Missed = append(f.Missed, l.source)
+		f.Missed = append(f.Missed, probe.source)
 	}
 	if !answered && len(failed) > 0 {
 		return errors.Join(failed...)
@@ -206,8 +216,8 @@ type MissedError struct {
 // Error implements error.
 func (e *MissedError) Error() string {
 	text := fmt.Sprintf("%s: %v", e.probe.name, e.err)
-	if todo := e.advice(); todo != "" {
-		text += "; " + todo
+	if advice := e.advice(); advice != "" {
+		text += "; " + advice
 	}
 	return text
 }
@@ -238,7 +248,8 @@ func (e *MissedError) advice() string {
 	}
 }
 
-// rabbitMQProbe takes two snapshots, unless statistics are off and a second one would show nothing.
+// rabbitMQProbe asks the management API. It takes two snapshots, c.Observe apart, unless statistics are off and a
+// second one would show nothing new.
 func (c GatherConfig) rabbitMQProbe() sourceProbe {
 	return sourceProbe{source: doctor.SourceRabbitMQ, name: "RabbitMQ", run: func(ctx context.Context) (func(*doctor.Facts), error) {
 		client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
@@ -279,31 +290,33 @@ func classifyTimeout(ctx context.Context, err error) error {
 	return err
 }
 
-// gatherOldestAges runs after the probes, because it needs the list of queues and a successful login.
+// gatherOldestAges adds when the oldest message of each parked queue failed. It runs after the probes, because it needs
+// the list of queues and a successful login.
 func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
 	if !c.OldestAges || f.Service == nil || f.Service.Login != nil {
 		return
 	}
 	b, err := c.Open(ctx, c.Broker)
 	if err != nil {
-		return // the login has just said the same
+		return // unlikely, since the login probe has just opened the broker
 	}
 	defer func() { _ = b.Close() }()
-	h := oldestAgeCache{sifter: b, vhost: f.Service.VHost, asked: true}
-	h.refresh(ctx, f)
+	cache := oldestAgeCache{sifter: b, vhost: f.Service.VHost, asked: true}
+	cache.refresh(ctx, f)
 	f.Heads = map[doctor.Head]time.Time{}
-	for queue, head := range h.entries {
-		if !head.failedAt.IsZero() {
-			f.Heads[doctor.Head{VHost: h.vhost, Queue: queue}] = head.failedAt
+	for queue, entry := range cache.entries {
+		if !entry.failedAt.IsZero() {
+			f.Heads[doctor.Head{VHost: cache.vhost, Queue: queue}] = entry.failedAt
 		}
 	}
 }
 
-// gatherHistory fetches past statistics where two snapshots are inconclusive. Without them, the checks report less.
+// gatherHistory fetches the last hour's statistics of the queues and channels for which two snapshots are inconclusive
+// ([doctor.Facts.Open]). It stops at the first error, and the checks then report less.
 func (c GatherConfig) gatherHistory(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
 	if err != nil {
-		return // it has just been asked
+		return // unlikely, since the probe has just used this URL
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -348,19 +361,20 @@ func (c GatherConfig) brokerProbe() sourceProbe {
 	})}
 }
 
-// discoverNamespaces returns the given namespace and those of other services, recognised by their exchanges ns and
-// ns.return.
+// discoverNamespaces returns the given namespace, followed by those of other services. A namespace is the prefix of the
+// names that Holdfast's consumers share. It is recognised by its queue NS.unrouted, together with its exchanges NS and
+// NS.return.
 func discoverNamespaces(s *management.Snapshot, given string) []string {
 	type exchange struct{ vhost, name string }
-	there := map[exchange]bool{}
+	exists := map[exchange]bool{}
 	for i := range s.Exchanges {
-		there[exchange{s.Exchanges[i].VHost, s.Exchanges[i].Name}] = true
+		exists[exchange{s.Exchanges[i].VHost, s.Exchanges[i].Name}] = true
 	}
 	found := map[string]bool{}
 	for i := range s.Queues {
 		q := &s.Queues[i]
 		ns, isUnrouted := strings.CutSuffix(q.Name, ".unrouted")
-		if isUnrouted && there[exchange{q.VHost, ns}] && there[exchange{q.VHost, ns + ".return"}] {
+		if isUnrouted && exists[exchange{q.VHost, ns}] && exists[exchange{q.VHost, ns + ".return"}] {
 			found[ns] = true
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// surveyedQueues returns the named queues, or else all that the driver can list. gap says why some may be missing.
+// surveyedQueues returns the queues to examine: those that Service names, or else those that the driver or the
+// configuration knows. gap tells people why some may be missing, or is empty.
 func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []string, gap string) {
 	const advice = "name them with --queue"
 	if len(c.Service.Queues) > 0 {
@@ -20,14 +21,14 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 		}
 		return names, ""
 	}
-	lister, can := b.(optional.SourceLister)
-	if !can && len(c.KnownQueues) > 0 {
+	lister, listsSources := b.(optional.SourceLister)
+	if !listsSources && len(c.KnownQueues) > 0 {
 		return c.KnownQueues, "only those that the configuration names were examined"
 	}
-	if all, listsAll := b.(optional.QueueLister); listsAll && !can && c.Discover {
-		return workQueues(ctx, b, all)
+	if queueLister, listsAll := b.(optional.QueueLister); listsAll && !listsSources && c.Discover {
+		return workQueues(ctx, b, queueLister)
 	}
-	if !can || !c.Discover {
+	if !listsSources || !c.Discover {
 		return nil, advice
 	}
 	names, err := lister.Sources(ctx)
@@ -41,24 +42,25 @@ func (c GatherConfig) surveyedQueues(ctx context.Context, b Broker) (names []str
 	return names, ""
 }
 
-// workQueues is for a broker that lists its failure queues with the others.
+// workQueues lists all queues of a broker such as SQS, and leaves out the parked and dead-letter queues among them.
 func workQueues(ctx context.Context, b Broker, lister optional.QueueLister) (names []string, gap string) {
 	names, err := lister.QueueNames(ctx)
 	if err != nil {
 		return nil, err.Error() + "; name them with --queue"
 	}
-	var kept []broker.FailureQueue
+	var failureQueues []broker.FailureQueue
 	if finder, can := b.(broker.FailureQueueFinder); can {
-		if kept, err = finder.FailureQueues(ctx, ""); err != nil {
+		if failureQueues, err = finder.FailureQueues(ctx, ""); err != nil {
 			gap = "which of them keep dead letters: " + err.Error()
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		return slices.ContainsFunc(kept, func(q broker.FailureQueue) bool { return q.Queue == name })
+		return slices.ContainsFunc(failureQueues, func(q broker.FailureQueue) bool { return q.Queue == name })
 	}), gap
 }
 
-// countDeadLetters adds the dead letters of the named queues, or all, to a survey.
+// countDeadLetters adds the depths of dead-letter queues to a survey: those of the queues that Service names, or else
+// all.
 func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *broker.Survey) {
 	if _, can := b.(optional.SourceLister); !can || !c.Discover {
 		return
@@ -82,6 +84,8 @@ func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *br
 	}
 }
 
+// failureQueues lists the failure queues of the queues that Service names, or else all. The listing's gaps include the
+// failures that no queue shows.
 func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog) (listing queues.Listing) {
 	if len(c.Service.Queues) == 0 {
 		all, err := catalog.All(ctx)
@@ -99,7 +103,8 @@ func (c GatherConfig) failureQueues(ctx context.Context, catalog *queues.Catalog
 	return listing
 }
 
-// strandedIn counts the messages of q that the survey already reports with their source.
+// strandedIn counts the messages of q that the survey already reports under their source queue, as stranded: JetStream
+// keeps a message that has used up its deliveries in its stream.
 func strandedIn(survey *broker.Survey, q queues.FailureQueue) (n int) {
 	for _, s := range survey.Sources {
 		if q.Evidence == queues.EvidenceRoute && slices.Contains(q.Sources, s.Queue) {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
 )
 
-// GatherTarget is one broker's part of a run of the doctor.
+// GatherTarget is one call of [Gather] in a run of the doctor, which makes one for each broker.
 type GatherTarget struct {
 	GatherConfig
 	Name string // goes before its findings, unless it is empty
@@ -19,8 +19,12 @@ type GatherTarget struct {
 
 var errUnknownURL = errors.New("its url is empty, or names a variable or a file that this command does not have")
 
-// ConfiguredTargets returns base with the brokers of serve's file. Like [StoreIn], it ignores what only serve needs.
-// givenAPI is the management API that a variable names, if any.
+// ConfiguredTargets returns a target for each broker in serve's configuration file, so that the doctor checks what
+// serve uses. base has the sources from flags and variables, and is always the first target. givenAPI is the management
+// API that a variable names, if any.
+//
+// It fails only if the file cannot be read at all. Other mistakes are ignored, because the file may name secrets that
+// only serve has.
 func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, file *settings.File) ([]GatherTarget, error) {
 	content, err := settings.Load(file.Name)
 	if err != nil {
@@ -45,12 +49,13 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 	if err := c.FindVirtualHosts(ctx, base.Timeout); err != nil {
 		all = append(all, GatherTarget{Err: fmt.Errorf("other virtual hosts: %w", err)})
 	}
-	// The broker of the variables gets no name, so that a baseline still fits its findings.
-	first := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
+	// The entry for base's own broker joins the first target, which has no name. A name would change the text of its
+	// findings, and a saved baseline of known findings would no longer match them.
+	ofBase := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
 		return b.Config.URL == base.Broker.URL || base.Broker.URL == "" && b == c.Watched()
 	})
 	for i, b := range c.Brokers {
-		if i == first {
+		if i == ofBase {
 			all[0].GatherConfig = base.forBroker(b)
 			continue
 		}
@@ -59,6 +64,7 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 	return all, nil
 }
 
+// completeForDoctor fills in what the file's entry leaves to flags and variables, which are in given.
 func (b *ServedBroker) completeForDoctor(given Config) (err error) {
 	if b.Name == DefaultBroker {
 		b.Config.URL = cmp.Or(b.Config.URL, given.URL)
@@ -72,6 +78,7 @@ func (b *ServedBroker) completeForDoctor(given Config) (err error) {
 	return errors.Join(err, b.splitPatterns())
 }
 
+// withoutSources drops the sources that belong to no broker, so that they are probed only once.
 func (c GatherConfig) withoutSources() GatherConfig {
 	c.Store = StoreConfig{}
 	c.Prometheus = ""

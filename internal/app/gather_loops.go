@@ -10,10 +10,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/requeues"
 )
 
-// maxLoopLooks bounds the requests for the recent past of single queues.
-const maxLoopLooks = 100
+// On RabbitMQ, a message can go round without end in two ways: its consumer requeues it, or it is dead-lettered into a
+// delay queue that leads back. If that is slow, two snapshots miss it. This file looks for such loops in the broker's
+// recent statistics, and then reads messages to name the ones that loop, which are called suspects.
 
-// gatherLoops is for one run of the doctor. Serve follows each queue over time instead.
+// maxLoopRequests bounds the requests for the recent statistics of single queues.
+const maxLoopRequests = 100
+
+// gatherLoops fills f.Loops. Only a single run of the doctor needs it, and sets c.OldestAges: serve follows each queue
+// over time instead.
 func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
 	if err != nil || !c.OldestAges {
@@ -23,7 +28,7 @@ func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	defer cancel()
 	f.Loops = map[doctor.Head]doctor.Loop{}
 	suspected := map[doctor.Head]bool{}
-	looks := 0
+	candidates := 0
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
 		switch role := f.RoleOf(q); {
@@ -32,14 +37,14 @@ func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 				suspected[doctor.Head{VHost: q.VHost, Queue: source}] = true
 			}
 		case mayRequeue(f, q):
-			looks++
-			if looks <= maxLoopLooks && addRequeueLoop(ctx, client, f, q) {
+			candidates++
+			if candidates <= maxLoopRequests && addRequeueLoop(ctx, client, f, q) {
 				suspected[doctor.Head{VHost: q.VHost, Queue: q.Name}] = true
 			}
 		}
 	}
-	if looks > maxLoopLooks {
-		f.Blind = append(f.Blind, fmt.Sprintf("slow loops in %d of the %d queues that have had redeliveries", looks-maxLoopLooks, looks))
+	if candidates > maxLoopRequests {
+		f.Blind = append(f.Blind, fmt.Sprintf("slow loops in %d of the %d queues that have had redeliveries", candidates-maxLoopRequests, candidates))
 	}
 	c.addSuspects(ctx, f, suspected)
 }
@@ -49,20 +54,22 @@ func mayRequeue(f *doctor.Facts, q *management.Queue) bool {
 	return f.RoleOf(q) == doctor.RoleSource && q.Messages > 0 && q.Totals.Redelivered > 1
 }
 
+// addRequeueLoop adds q to f.Loops if its recent statistics show that consumers keep requeueing messages.
 func addRequeueLoop(ctx context.Context, client *management.Client, f *doctor.Facts, q *management.Queue) (added bool) {
 	samples, err := client.Recent(ctx, q.VHost, q.Name)
 	if err != nil {
 		f.Blind = append(f.Blind, fmt.Sprintf("slow loops in queue %q: %v", q.Name, err))
 	}
 	seen := requeues.Judge(samples, requeues.DelayedRetryOf(q.InForce()))
-	isLoop := seen.Repeated && !seen.Bounded
+	isLoop := seen.Repeated && !seen.Bounded // bounded redeliveries are retries that will end at the delivery limit
 	if isLoop {
 		f.Loops[doctor.Head{VHost: q.VHost, Queue: q.Name}] = doctor.Loop{Sure: seen.Sure, Evidence: []string{seen.Text}}
 	}
 	return isLoop
 }
 
-// addSuspects reads messages, which needs a login to their virtual host.
+// addSuspects looks for the looping messages of each suspected queue. That needs a login over AMQP, so it works only in
+// the virtual host of the broker's URL. A queue that could not be checked is noted in f.Blind.
 func (c GatherConfig) addSuspects(ctx context.Context, f *doctor.Facts, suspected map[doctor.Head]bool) {
 	var finder queues.SuspectFinder
 	var rules queues.RulesFunc
@@ -73,17 +80,19 @@ func (c GatherConfig) addSuspects(ctx context.Context, f *doctor.Facts, suspecte
 			rules = RabbitMQRules(b, ManagementAPI{URL: c.Management, VHost: f.Service.VHost, Timeout: routesTimeout})
 		}
 	}
-	for at := range suspected {
-		err := fmt.Errorf("give a broker URL for virtual host %q", at.VHost)
-		if finder != nil && at.VHost == f.Service.VHost {
-			err = addSuspectsOf(ctx, f, finder, queues.Search{Queue: at.Queue, Rules: rules, Unasked: true})
+	for queue := range suspected {
+		err := fmt.Errorf("give a broker URL for virtual host %q", queue.VHost)
+		if finder != nil && queue.VHost == f.Service.VHost {
+			err = addSuspectsOf(ctx, f, finder, queues.Search{Queue: queue.Queue, Rules: rules, Unasked: true})
 		}
-		if _, known := f.Loops[at]; err != nil && !known {
-			f.Blind = append(f.Blind, fmt.Sprintf("whether the delayed messages of queue %q go round without end: %v", at.Queue, err))
+		if _, known := f.Loops[queue]; err != nil && !known {
+			f.Blind = append(f.Blind, fmt.Sprintf("whether the delayed messages of queue %q go round without end: %v", queue.Queue, err))
 		}
 	}
 }
 
+// addSuspectsOf adds the messages that search finds to the queue's entry in f.Loops. It fails if it finds none and the
+// search was incomplete.
 func addSuspectsOf(ctx context.Context, f *doctor.Facts, finder queues.SuspectFinder, search queues.Search) error {
 	found, err := finder.FindSuspects(ctx, search)
 	switch {
@@ -96,7 +105,7 @@ func addSuspectsOf(ctx context.Context, f *doctor.Facts, finder queues.SuspectFi
 	}
 	at := doctor.Head{VHost: f.Service.VHost, Queue: search.Queue}
 	loop, requeued := f.Loops[at]
-	loop.Delayed = !requeued
+	loop.Delayed = !requeued // the statistics showed no requeues, so the messages come back through a delay queue
 	loop.Evidence = found.Evidence
 	for _, m := range found.Messages {
 		loop.Sure = loop.Sure || m.Likely

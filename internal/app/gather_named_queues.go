@@ -13,21 +13,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// NamedQueues gathers the doctor's facts for a person who waits for an answer about a few queues. Unlike [Gather], it
-// takes no message from a queue, and does not treat the person's login as that of a service.
+// NamedQueues gathers the doctor's facts about a few queues, for `holdfast queue NAME`, where a person waits for the
+// answer. Unlike [Gather], it reads no message, and does not check the person's login as if it were a service's.
 type NamedQueues struct {
 	Driver Broker
 	Config Config // with which Driver was opened
 	Names  []string
 }
 
-// Watches reports whether Gather always waits for [DefaultObserve], as it does on RabbitMQ.
+// Watches reports whether Gather watches the broker for [DefaultObserve], as it does on RabbitMQ. The command then
+// tells the person why it takes a while.
 func (n NamedQueues) Watches() bool {
 	_, surveys := n.Driver.(broker.Surveyor)
 	return !surveys
 }
 
-// Gather returns the facts that it has by the deadline of ctx.
+// Gather returns the facts that it has by the deadline of ctx. Other drivers report on their queues themselves, but for
+// RabbitMQ it asks the management API.
 func (n NamedQueues) Gather(ctx context.Context) (f *doctor.Facts, err error) {
 	f = &doctor.Facts{Names: doctor.Names{Namespaces: []string{n.Config.Namespace}}}
 	if surveyor, can := n.Driver.(broker.Surveyor); can {
@@ -65,15 +67,16 @@ func (n NamedQueues) watchRabbitMQ(ctx context.Context, f *doctor.Facts) error {
 	return nil
 }
 
-// snapshotsInTime returns no earlier snapshot if a second one would show nothing, or does not come in time.
+// snapshotsInTime takes two snapshots, [DefaultObserve] apart. It returns only one, as last, if statistics are off or
+// the second cannot be had before the deadline of ctx.
 func snapshotsInTime(ctx context.Context, client *management.Client) (before, last *management.Snapshot, err error) {
 	began := time.Now()
 	first, err := client.Snapshot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	deadline, bounded := ctx.Deadline()
-	tooLate := bounded && time.Until(deadline) < DefaultObserve
+	deadline, hasDeadline := ctx.Deadline()
+	tooLate := hasDeadline && time.Until(deadline) < DefaultObserve
 	if tooLate || first.Overview.StatsOff || !wait.Sleep(ctx, DefaultObserve-time.Since(began)) {
 		return nil, first, nil
 	}
@@ -85,36 +88,38 @@ func snapshotsInTime(ctx context.Context, client *management.Client) (before, la
 }
 
 // addHistoryOf asks for the past statistics of one queue, which tell a stuck consumer or a slow loop from normal work.
-func addHistoryOf(ctx context.Context, client *management.Client, f *doctor.Facts, at doctor.Head) {
-	for _, path := range pathsOf(f, at) {
+func addHistoryOf(ctx context.Context, client *management.Client, f *doctor.Facts, queue doctor.Head) {
+	for _, path := range pathsOf(f, queue) {
 		var err error
 		if f.Past[path], err = client.Past(ctx, path); err != nil {
-			f.Blind = append(f.Blind, fmt.Sprintf("queue %q: how long this has lasted: %v", at.Queue, err))
+			f.Blind = append(f.Blind, fmt.Sprintf("queue %q: how long this has lasted: %v", queue.Queue, err))
 			break
 		}
 	}
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
 		switch {
-		case q.Name == at.Queue && mayRequeue(f, q):
+		case q.Name == queue.Queue && mayRequeue(f, q):
 			addRequeueLoop(ctx, client, f, q)
-		case q.Messages > 0 && delaysMessagesOf(f, q, at.Queue): // only its messages would show a loop
-			f.Blind = append(f.Blind, fmt.Sprintf("queue %q: whether the messages in %q go round without end: holdfast doctor reads them", at.Queue, q.Name))
+		case q.Messages > 0 && delaysMessagesOf(f, q, queue.Queue): // finding a loop there would need a read of its messages
+			f.Blind = append(f.Blind, fmt.Sprintf("queue %q: whether the messages in %q go round without end: holdfast doctor reads them", queue.Queue, q.Name))
 		}
 	}
 }
 
-// pathsOf returns those of [doctor.Facts.Open] that belong to one queue or its consumers.
-func pathsOf(f *doctor.Facts, at doctor.Head) []string {
-	own := map[string]bool{management.PathOfQueue(at.VHost, at.Queue): true}
+// pathsOf returns the API paths of the history that is worth fetching for one queue and its consumers' channels.
+// [doctor.Facts.Open] has those of all queues.
+func pathsOf(f *doctor.Facts, queue doctor.Head) []string {
+	own := map[string]bool{management.PathOfQueue(queue.VHost, queue.Queue): true}
 	for _, c := range f.RabbitMQ.Consumers {
-		if c.Queue == at.Queue {
+		if c.Queue == queue.Queue {
 			own[management.PathOfChannel(c.Channel)] = true
 		}
 	}
 	return slices.DeleteFunc(f.Open(), func(path string) bool { return !own[path] })
 }
 
+// delaysMessagesOf reports whether q is a delay queue that gets the dead letters of source.
 func delaysMessagesOf(f *doctor.Facts, q *management.Queue, source string) bool {
 	return f.RoleOf(q) == doctor.RoleWaiting && slices.Contains(f.DeadLetterSources(q.VHost, q.Name), source)
 }

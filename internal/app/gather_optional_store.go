@@ -11,12 +11,14 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// optionalIfGuessed keeps a database that nobody chose from failing the command. If it is the only source, it must answer.
+// optionalIfGuessed wraps the probe of a database that only DATABASE_URL names. That may be another program's database,
+// so a failure becomes a note in the facts, and does not fail the command. If the database is the only source, its
+// errors still count, except that it lacks Holdfast's tables.
 func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 	if !c.StoreOptional {
 		return database
 	}
-	alone := c.Management+c.Broker.URL+c.Prometheus+c.FailureStore.URL == "" && len(c.Manifests) == 0
+	isOnlySource := c.Management+c.Broker.URL+c.Prometheus+c.FailureStore.URL == "" && len(c.Manifests) == 0
 	optional := database
 	optional.auxiliary = true
 	optional.run = func(ctx context.Context) (func(*doctor.Facts), error) {
@@ -26,7 +28,7 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 		}
 		if errors.Is(err, schema.ErrAbsent) {
 			err = errors.New("it has none of Holdfast's tables")
-		} else if err == nil || alone {
+		} else if err == nil || isOnlySource {
 			return fill, err
 		}
 		why := strings.Join(strings.Fields(err.Error()), " ")
@@ -37,7 +39,8 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 	return optional
 }
 
-// whyNotHoldfasts returns nil if a probe has seen tables of Holdfast, even outdated ones.
+// whyNotHoldfasts takes the result of a database's probe, and returns an error if Holdfast's tables are absent or this
+// user may not read them. Outdated tables still show that Holdfast uses the database.
 func whyNotHoldfasts(fill func(*doctor.Facts)) error {
 	var f doctor.Facts
 	fill(&f)

@@ -14,24 +14,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
-// ServiceConfig describes a service, in addition to the [Config] of its broker.
+// ServiceConfig describes the service whose setup the doctor checks, in addition to the [Config] of its broker.
 type ServiceConfig struct {
-	// Queues are those that it consumes, and Rungs is its backoff schedule.
+	// Queues are those that it consumes. Rungs are the delays of its backoff, each of which has a delay queue.
 	Queues []string
 	Rungs  []time.Duration
 
-	// Stored reads a second copy of the password, either plain or within an AMQP URL. It may be nil.
+	// Stored reads a second copy of the service's password, so that the doctor can tell whether the two differ. The
+	// copy is either plain or within an AMQP URL. Stored may be nil.
 	Stored func() (string, error)
 }
 
-// loginProbe logs in as the service does. A refused login is a fact, not an error. If queues are named, this probe
-// alone counts as an answer: a service's user seldom has the tag that the management API requires.
+// loginProbe logs in to RabbitMQ as the service does. A refused login is a fact for the doctor to report, not an error
+// of the probe. If queues are named, this probe alone is enough for Gather to succeed, because a service's user seldom
+// has the tag that the management API requires.
 func (c GatherConfig) loginProbe() sourceProbe {
-	at, _ := parseAMQP(rotation.Latest(c.Broker.URL))
-	asked := len(c.Service.Queues) > 0
-	return sourceProbe{source: doctor.SourceService, name: "the login of user " + at.user, auxiliary: !asked, run: func(ctx context.Context) (func(*doctor.Facts), error) {
-		s := &doctor.ServiceFacts{
-			User: at.user, VHost: at.vhost, Queues: c.Service.Queues, Rungs: c.Service.Rungs,
+	login, _ := parseAMQP(rotation.Latest(c.Broker.URL))
+	namesQueues := len(c.Service.Queues) > 0
+	return sourceProbe{source: doctor.SourceService, name: "the login of user " + login.user, auxiliary: !namesQueues, run: func(ctx context.Context) (func(*doctor.Facts), error) {
+		service := &doctor.ServiceFacts{
+			User: login.user, VHost: login.vhost, Queues: c.Service.Queues, Rungs: c.Service.Rungs,
 			Namespace: c.Broker.Namespace, SharedParked: c.Broker.SharedParked,
 		}
 		var blind []string
@@ -40,16 +42,16 @@ func (c GatherConfig) loginProbe() sourceProbe {
 			if err != nil {
 				blind = append(blind, "the second copy of the password: "+err.Error())
 			}
-			s.Stored = err == nil
-			s.StoredDiffers = s.Stored && !samePassword(at.password, stored)
+			service.Stored = err == nil
+			service.StoredDiffers = service.Stored && !samePassword(login.password, stored)
 		}
 		var cluster string
-		cluster, s.Login = c.login(ctx)
-		if errors.Is(s.Login, broker.ErrConfig) || asked && errors.Is(s.Login, broker.ErrUnreachable) {
-			return nil, s.Login
+		cluster, service.Login = c.login(ctx)
+		if errors.Is(service.Login, broker.ErrConfig) || namesQueues && errors.Is(service.Login, broker.ErrUnreachable) {
+			return nil, service.Login
 		}
 		return func(f *doctor.Facts) {
-			f.Service = s
+			f.Service = service
 			f.Blind = append(f.Blind, blind...)
 			if f.RabbitMQ == nil {
 				return
@@ -61,7 +63,7 @@ func (c GatherConfig) loginProbe() sourceProbe {
 	}}
 }
 
-// login also returns the name of the broker's cluster, if that is known.
+// login tries the broker's login, and returns the name of the cluster, or "" if that is not known.
 func (c GatherConfig) login(ctx context.Context) (cluster string, err error) {
 	b, err := c.Open(ctx, c.Broker)
 	if err != nil {
@@ -82,15 +84,16 @@ func (c GatherConfig) login(ctx context.Context) (cluster string, err error) {
 
 // samePassword compares in constant time, and keeps neither password.
 func samePassword(password, stored string) bool {
-	stored = strings.TrimRight(stored, "\r\n") // of a file
-	if at, isURL := parseAMQP(stored); isURL {
-		stored = at.password
+	stored = strings.TrimRight(stored, "\r\n") // a file usually ends with a line break
+	if parsed, isURL := parseAMQP(stored); isURL {
+		stored = parsed.password
 	}
 	a, b := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(stored))
 	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
 }
 
-// databaseProbe asks an outbox, an inbox, what is set aside, and a failure store.
+// databaseProbe asks c.Store about all that Holdfast may keep there: an outbox, an inbox, messages that are set aside,
+// and a failure store.
 func (c GatherConfig) databaseProbe() sourceProbe {
 	name := c.Store.displayName()
 	return sourceProbe{source: doctor.SourceStore, name: "the database " + name, run: func(ctx context.Context) (func(*doctor.Facts), error) {
@@ -115,6 +118,8 @@ func (c GatherConfig) databaseProbe() sourceProbe {
 	}}
 }
 
+// fillFromMySQL adds the facts of a MySQL database. It has no failure store, and the doctor cannot check its open
+// transactions.
 func fillFromMySQL(tables *doctor.StoreFacts) func(*doctor.Facts) {
 	return func(f *doctor.Facts) {
 		f.Store = tables

@@ -11,26 +11,32 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// billedSurveyInterval is for SQS, which charges for each request. Serve counts its queues apart from that.
+// billedSurveyInterval is how long a survey of SQS is reused. It delays only the doctor's findings: serve counts the
+// messages of its queues separately.
 const billedSurveyInterval = 2 * time.Minute
 
-// SurveyMemo lets the polls of one monitor reuse a survey that costs money.
+// SurveyMemo saves requests to SQS, which charges for each. A survey, the driver's status report about the queues,
+// takes several for each queue. So the polls of one monitor share a SurveyMemo, and reuse the last survey for a while.
+// The zero value is ready to use.
 type SurveyMemo struct {
-	at    time.Time
-	apply func(*doctor.Facts)
+	at    time.Time           // when the last survey began; zero if it must not be reused
+	apply func(*doctor.Facts) // adds its results
 
-	pingRefused bool // some logins may never list the queues
+	// pingRefused says that the last ping failed although the broker answered. That is normal for a login which may not
+	// list the queues, so only a change calls for a new survey.
+	pingRefused bool
 }
 
 type surveyFunc = func(context.Context) (func(*doctor.Facts), error)
 
-// around returns survey itself if m is nil, or the broker does not charge. A survey is reused only while ping gets the same kind of answer.
+// around wraps survey so that it reuses its last result. A reused result would hide an outage, so the wrapper first
+// calls ping, which is cheap. around returns survey itself if m is nil, or the broker does not charge.
 func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, survey surveyFunc) surveyFunc {
 	if m == nil || !strings.HasPrefix(brokerURL, "sqs:") {
 		return survey
 	}
 	return func(ctx context.Context) (func(*doctor.Facts), error) {
-		const slack = 5 * time.Second // polls come a little early
+		const slack = 5 * time.Second // so that a poll which comes a little early does not wait for the next one
 		if time.Since(m.at) < billedSurveyInterval-slack {
 			err := ping(ctx)
 			if errors.Is(err, broker.ErrUnreachable) || errors.Is(err, broker.ErrCredentials) {
@@ -54,7 +60,7 @@ func (m *SurveyMemo) around(brokerURL string, ping func(context.Context) error, 
 	}
 }
 
-// pingBroker lists the queues.
+// pingBroker checks that the broker answers, by listing its queues.
 func (c GatherConfig) pingBroker(ctx context.Context) error {
 	b, err := c.Open(ctx, c.Broker)
 	if err != nil {

@@ -16,35 +16,37 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// maxResultAge is how long the last result stays in use while the broker does not answer. An alert that waits for five
-// minutes must survive a slow answer.
+// maxResultAge is how long the last metrics are still reported while the broker does not answer. A gap in a metric
+// would restart the timer of an alert that waits for five minutes.
 const maxResultAge = 5 * time.Minute
 
 // BrokerMonitorConfig configures a [BrokerMonitor].
 type BrokerMonitorConfig struct {
-	// Examine gathers the facts of one poll, as [Gather] does. before is the previous snapshot of RabbitMQ. It fails
-	// if no source answers.
+	// Examine gathers the facts of one poll, as [Gather] does. before is the previous poll's snapshot of RabbitMQ, or
+	// nil. Examine fails if no source of facts, such as the broker or the database, answers.
 	Examine func(ctx context.Context, before *management.Snapshot) (*doctor.Facts, error)
 
 	// Every is the interval between polls, and Timeout bounds each one, so that a broker that hangs counts as down.
 	Every, Timeout time.Duration
 
-	// Browser browses the oldest message of parked queues in the virtual host VHost, where the broker does not tell its
+	// Browser reads the oldest message of each parked queue in the virtual host VHost, if RabbitMQ does not report its
 	// age. It may be nil.
 	Browser broker.Sifter
 	VHost   string
 
 	Logger *slog.Logger
 
-	// keepRunning makes even a configuration that can never work a reported error, because others depend on the process.
+	// keepRunning keeps Run going even if the configuration can never work. Serve sets it for further brokers and after
+	// a reload, where one mistake must not end the whole process.
 	keepRunning bool
 
-	// storeMonitor asks the failure store on behalf of this monitor, and reports the store's own findings. It may be nil.
+	// storeMonitor is set if serve has several brokers, on all monitors but the first. It is that first monitor, which
+	// alone polls the failure store and reports the findings about it.
 	storeMonitor *BrokerMonitor
 }
 
-// BrokerMonitor polls a broker and keeps the latest result. It reports a broker that is down, and keeps running. Its methods
-// may be called concurrently.
+// BrokerMonitor runs the doctor on one broker at intervals, and keeps the latest result for serve's metrics, health and
+// console. It reports a broker that is down, and keeps running. Its methods may be called concurrently.
 type BrokerMonitor struct {
 	cfg            BrokerMonitorConfig
 	oldestAges     oldestAgeCache
@@ -58,12 +60,15 @@ type BrokerMonitor struct {
 type pollResult struct {
 	startedAt  time.Time     // of the last poll
 	completeAt time.Time     // of the last poll in which every source answered
-	facts      *doctor.Facts // of the last one that was answered
-	report     doctor.Report // made of them
-	err        error         // why the last one was not answered
+	facts      *doctor.Facts // of the last poll that succeeded; nil before that
+	report     doctor.Report // the doctor's findings in facts
+	err        error         // why the last poll failed; nil if it succeeded
 
+	// A broker may answer, and yet refuse to describe its queues. readAllAt is like completeAt, but also needs access
+	// to have no error. The metrics report readAllAt. Readiness uses completeAt, because a serve that is not ready
+	// would hide the findings too.
 	access    queueAccess
-	readAllAt time.Time // like completeAt, but without an error of access. That must not end readiness, which would hide the findings
+	readAllAt time.Time
 }
 
 // NewBrokerMonitor returns a monitor that has not polled yet.
@@ -73,11 +78,11 @@ func NewBrokerMonitor(cfg BrokerMonitorConfig) *BrokerMonitor {
 
 // Run polls until ctx ends, and then returns nil. It only fails if the first poll shows that the configuration can
 // never work.
-func (l *BrokerMonitor) Run(ctx context.Context) error {
-	tick := time.NewTicker(l.cfg.Every)
+func (m *BrokerMonitor) Run(ctx context.Context) error {
+	tick := time.NewTicker(m.cfg.Every)
 	defer tick.Stop()
-	l.poll(ctx)
-	if err := l.lastResult().err; !l.cfg.keepRunning && (errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig)) {
+	m.poll(ctx)
+	if err := m.lastResult().err; !m.cfg.keepRunning && (errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig)) {
 		return err
 	}
 	for {
@@ -85,59 +90,61 @@ func (l *BrokerMonitor) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			l.poll(ctx)
+			m.poll(ctx)
 		}
 	}
 }
 
-func (l *BrokerMonitor) poll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.Timeout)
+func (m *BrokerMonitor) poll(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
 	var before *management.Snapshot
-	l.updateResult(func(s *pollResult) {
-		s.startedAt = time.Now()
-		if s.facts != nil {
-			before = s.facts.RabbitMQ
+	m.updateResult(func(r *pollResult) {
+		r.startedAt = time.Now()
+		if r.facts != nil {
+			before = r.facts.RabbitMQ
 		}
 	})
-	facts, err := l.cfg.Examine(ctx, before)
+	facts, err := m.cfg.Examine(ctx, before)
 	if err != nil {
-		l.recordFailure(ctx, err)
+		m.recordFailure(ctx, err)
 		return
 	}
-	report := l.examine(facts)
+	report := m.examine(facts)
 	if facts.RabbitMQ != nil {
-		l.oldestAges.refresh(ctx, facts)
+		m.oldestAges.refresh(ctx, facts)
 	}
-	if l.cfg.storeMonitor == nil && facts.Failures != nil && facts.Failures.Crowded() {
-		l.warnSQLiteOnce.Do(func() {
-			l.cfg.Logger.Warn("holdfast: the failure store has outgrown SQLite: see holdfast doctor --only HF143")
+	if m.cfg.storeMonitor == nil && facts.Failures != nil && facts.Failures.Crowded() {
+		m.warnSQLiteOnce.Do(func() {
+			m.cfg.Logger.Warn("holdfast: the failure store has outgrown SQLite: see holdfast doctor --only HF143")
 		})
 	}
 	var last pollResult
-	l.updateResult(func(s *pollResult) {
-		last = *s
-		s.facts = facts
-		s.report = report
-		s.err = nil
-		s.access = s.access.after(facts.Broker)
+	m.updateResult(func(r *pollResult) {
+		last = *r
+		r.facts = facts
+		r.report = report
+		r.err = nil
+		r.access = r.access.after(facts.Broker)
 		if len(facts.Missed) > 0 {
 			return
 		}
-		s.completeAt = time.Now()
-		if s.access.err == nil {
-			s.readAllAt = s.completeAt
+		r.completeAt = time.Now()
+		if r.access.err == nil {
+			r.readAllAt = r.completeAt
 		}
 	})
-	l.logAccessChange(last.access, l.lastResult().access)
-	l.logSourceChanges(last, facts)
+	m.logAccessChange(last.access, m.lastResult().access)
+	m.logSourceChanges(last, facts)
 }
 
-func (l *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
-	if l.cfg.storeMonitor == nil {
+// examine runs the doctor's checks. With a storeMonitor, it borrows that monitor's facts about the failure store. It
+// then drops the findings that those facts give by themselves, so that they are not reported once for each broker.
+func (m *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
+	if m.cfg.storeMonitor == nil {
 		return doctor.Examine(facts)
 	}
-	if shared := l.cfg.storeMonitor.lastResult().facts; shared != nil {
+	if shared := m.cfg.storeMonitor.lastResult().facts; shared != nil {
 		facts.Failures = shared.Failures
 	}
 	report, ofStore := doctor.Examine(facts), doctor.Examine(&doctor.Facts{Now: facts.Now, Failures: facts.Failures})
@@ -147,65 +154,65 @@ func (l *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
 	return report
 }
 
-// logSourceChanges logs a change in the sources that do not answer.
-func (l *BrokerMonitor) logSourceChanges(last pollResult, facts *doctor.Facts) {
+// logSourceChanges logs when the set of sources that do not answer has changed, or when polls work again.
+func (m *BrokerMonitor) logSourceChanges(last pollResult, facts *doctor.Facts) {
 	var missed []doctor.Source
 	if last.facts != nil {
 		missed = last.facts.Missed
 	}
 	switch {
-	case last.err == nil && slices.Equal(missed, facts.Missed):
+	case last.err == nil && slices.Equal(missed, facts.Missed): // no change
 	case len(facts.Missed) > 0:
-		l.cfg.Logger.Error("holdfast: a source cannot be looked at", "error", strings.Join(facts.Blind, "\n"))
+		m.cfg.Logger.Error("holdfast: a source cannot be looked at", "error", strings.Join(facts.Blind, "\n"))
 	default:
-		l.cfg.Logger.Info("holdfast: it can be looked at again")
+		m.cfg.Logger.Info("holdfast: it can be looked at again")
 	}
 }
 
 // recordFailure stores the error, and logs the first of a series.
-func (l *BrokerMonitor) recordFailure(ctx context.Context, err error) {
+func (m *BrokerMonitor) recordFailure(ctx context.Context, err error) {
 	if ctx.Err() == context.Canceled {
 		return // shutting down
 	}
 	var before error
-	l.updateResult(func(s *pollResult) {
-		before = s.err
-		s.err = err
+	m.updateResult(func(r *pollResult) {
+		before = r.err
+		r.err = err
 	})
 	if before == nil {
-		l.cfg.Logger.Error("holdfast: nothing can be looked at", "error", err)
+		m.cfg.Logger.Error("holdfast: nothing can be looked at", "error", err)
 	}
 }
 
-func (l *BrokerMonitor) updateResult(f func(*pollResult)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	f(&l.latest)
+func (m *BrokerMonitor) updateResult(f func(*pollResult)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f(&m.latest)
 }
 
-func (l *BrokerMonitor) lastResult() pollResult {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.latest
+func (m *BrokerMonitor) lastResult() pollResult {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.latest
 }
 
 // Metrics returns the metrics of the last successful poll. If the broker stops answering, they stay for maxResultAge.
-func (l *BrokerMonitor) Metrics() telemetry.BrokerLook {
-	s := l.lastResult()
-	look := telemetry.BrokerLook{ExaminedAt: s.readAllAt}
-	if s.facts == nil || s.err != nil && time.Since(s.facts.Now) > maxResultAge {
-		return look
+func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
+	last := m.lastResult()
+	metrics := telemetry.BrokerLook{ExaminedAt: last.readAllAt}
+	if last.facts == nil || last.err != nil && time.Since(last.facts.Now) > maxResultAge {
+		return metrics
 	}
-	look.Up = s.err == nil && (s.facts.RabbitMQ != nil || s.facts.Broker != nil && !s.access.readNone)
+	metrics.Up = last.err == nil && (last.facts.RabbitMQ != nil || last.facts.Broker != nil && !last.access.readNone)
 	switch {
-	case s.facts.RabbitMQ != nil:
-		look.Queues = queueMetrics(s.facts)
-		look.Nodes = nodeMetrics(s.facts)
-		look.Blocked = blockedConnections(s.facts)
-		look.Parked = l.oldestAges.ages(s.facts, time.Now())
-	case s.facts.Broker != nil:
-		look.Queues = surveyMetrics(s.facts.Broker)
+	case last.facts.RabbitMQ != nil:
+		metrics.Queues = queueMetrics(last.facts)
+		metrics.Nodes = nodeMetrics(last.facts)
+		metrics.Blocked = blockedConnections(last.facts)
+		metrics.Parked = m.oldestAges.ages(last.facts, time.Now())
+	case last.facts.Broker != nil:
+		metrics.Queues = surveyMetrics(last.facts.Broker)
 	}
-	look.Findings = countFindings(s.report)
-	return look
+	metrics.Findings = countFindings(last.report)
+	return metrics
 }

@@ -20,21 +20,22 @@ type healthResponse struct {
 	Findings   int       `json:"findings"`
 	Blind      []string  `json:"blind,omitempty"`
 
-	// Trouble has the current errors of the failure store.
+	// Trouble lists what currently fails in serve's other work, such as a queue that it cannot move into the failure
+	// store.
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// health reports live as long as polls start, and ready while they complete. A broker that is down only affects
-// readiness, because a restart would not help.
-func (l *BrokerMonitor) health(now time.Time) healthResponse {
-	s := l.lastResult()
+// health reports live as long as polls keep starting, and ready while every source answers them. A broker that is down
+// only affects readiness, because a restart would not help.
+func (m *BrokerMonitor) health(now time.Time) healthResponse {
+	last := m.lastResult()
 	h := healthResponse{
-		Live:       s.startedAt.IsZero() || now.Sub(s.startedAt) < l.cfg.Every+2*l.cfg.Timeout,
-		Ready:      s.err == nil && !s.completeAt.IsZero() && now.Sub(s.completeAt) < l.cfg.Every+l.cfg.Timeout,
-		ExaminedAt: s.completeAt.UTC(), Findings: len(s.report.Findings), Blind: s.report.Blind,
+		Live:       last.startedAt.IsZero() || now.Sub(last.startedAt) < m.cfg.Every+2*m.cfg.Timeout,
+		Ready:      last.err == nil && !last.completeAt.IsZero() && now.Sub(last.completeAt) < m.cfg.Every+m.cfg.Timeout,
+		ExaminedAt: last.completeAt.UTC(), Findings: len(last.report.Findings), Blind: last.report.Blind,
 	}
-	if s.err != nil {
-		h.Error = s.err.Error()
+	if last.err != nil {
+		h.Error = last.err.Error()
 	}
 	return h
 }
@@ -43,30 +44,31 @@ func (l *BrokerMonitor) health(now time.Time) healthResponse {
 type findingsResponse struct {
 	ExaminedAt time.Time `json:"examined_at,omitzero"`
 
-	// Error says that what follows is of an earlier poll, and why.
+	// Error says why the latest poll has failed. The report is then that of an earlier poll.
 	Error string `json:"error,omitempty"`
 	doctor.Report
 
-	// Others has the reports of a site's other brokers, by name.
+	// Others has the reports of serve's other brokers, by name.
 	Others map[string]findingsResponse `json:"other_brokers,omitempty"`
 }
 
-func (l *BrokerMonitor) findings() (out findingsResponse, polled bool) {
-	s := l.lastResult()
-	out = findingsResponse{ExaminedAt: s.completeAt.UTC(), Report: s.report}
-	if s.err != nil {
-		out.Error = s.err.Error()
+// findings returns the body of /findings. polled is false until a poll has succeeded.
+func (m *BrokerMonitor) findings() (out findingsResponse, polled bool) {
+	last := m.lastResult()
+	out = findingsResponse{ExaminedAt: last.completeAt.UTC(), Report: last.report}
+	if last.err != nil {
+		out.Error = last.err.Error()
 	}
 	if out.Findings == nil {
 		out.Findings = []doctor.Finding{}
 	}
-	return out, s.facts != nil
+	return out, last.facts != nil
 }
 
 // Handler serves /metrics, /health (live and ready in one answer, 503 when it is
 // not ready), the paths of [HandleProbes] and /findings.
-func (l *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
-	return newMux(metrics, l.health, l.findings)
+func (m *BrokerMonitor) Handler(metrics http.Handler) *http.ServeMux {
+	return newMux(metrics, m.health, m.findings)
 }
 
 func newMux(metrics http.Handler, health func(time.Time) healthResponse, findings func() (findingsResponse, bool)) *http.ServeMux {
@@ -96,6 +98,7 @@ func HandleProbes(mux *http.ServeMux, ready, live http.Handler) {
 	mux.Handle("GET /live", live)
 }
 
+// writeJSON answers with v, and with status 200 if ok is true or else 503.
 func writeJSON(w http.ResponseWriter, ok bool, v any) {
 	code := http.StatusOK
 	if !ok {
@@ -104,5 +107,5 @@ func writeJSON(w http.ResponseWriter, ok bool, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(textfmt.TerminalJSON(w)).Encode(v) // the client has left
+	_ = json.NewEncoder(textfmt.TerminalJSON(w)).Encode(v) // it fails if the client has left
 }

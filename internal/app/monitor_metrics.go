@@ -8,6 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
+// These functions turn the doctor's facts into the structs from which package telemetry exports its metrics. That
+// package calls such a snapshot a "look".
+
 func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 	metrics := make([]telemetry.QueueLook, 0, len(f.RabbitMQ.Queues))
 	for i := range f.RabbitMQ.Queues {
@@ -17,7 +20,7 @@ func queueMetrics(f *doctor.Facts) []telemetry.QueueLook {
 		}
 		consumers := q.Consumers
 		if f.RabbitMQ.Overview.StatsOff {
-			consumers = -1
+			consumers = -1 // unknown
 		}
 		metrics = append(metrics, telemetry.QueueLook{
 			VHost: q.VHost, Queue: q.Name, Role: string(f.RoleOf(q)),
@@ -47,8 +50,8 @@ func nodeMetrics(f *doctor.Facts) []telemetry.NodeLook {
 	return metrics
 }
 
-// blockedConnections counts those that may not publish, or may not once they
-// try.
+// blockedConnections counts the connections that a resource alarm keeps from publishing: those in the states blocked
+// and blocking.
 func blockedConnections(f *doctor.Facts) (n int) {
 	for _, c := range f.RabbitMQ.Connections {
 		if strings.HasPrefix(c.State, "block") {
@@ -58,8 +61,8 @@ func blockedConnections(f *doctor.Facts) (n int) {
 	return n
 }
 
-// surveyMetrics describes the sources of a broker that is not RabbitMQ, each with the parked messages that belong to
-// it.
+// surveyMetrics describes the work queues of a broker that is not RabbitMQ. Each gets up to three entries under its
+// name, with different roles: its backlog, its parked messages, and those that wait for a retry or in a hold.
 func surveyMetrics(b *doctor.BrokerFacts) []telemetry.QueueLook {
 	var metrics []telemetry.QueueLook
 	for _, s := range b.Survey.Sources {

@@ -25,30 +25,32 @@ const (
 	oldestAgeTimeout = 10 * time.Second
 )
 
-// oldestAgeCache holds the age of the oldest message of each parked queue, where the broker does not report it.
-// It reads that message once, and again only after messages have left.
+// oldestAgeCache supplies the metric for the age of the oldest message in each parked queue, where failed messages wait
+// for a person. RabbitMQ reports that age only if the message has a timestamp, so otherwise the cache browses the
+// message. A read can count as a delivery, so the cache reads again only if that message may have left.
 type oldestAgeCache struct {
 	sifter broker.Sifter
 	vhost  string
-	asked  bool // by a person, who runs the doctor
+	asked  bool // a person has run the doctor, which justifies a read that serve would not repeat by itself
 
 	mu      sync.Mutex
 	entries map[string]oldestAgeEntry
 }
 
-// oldestAgeEntry is the result for one queue. failedAt is zero if the age is unknown.
+// oldestAgeEntry is what is known about one queue.
 type oldestAgeEntry struct {
-	failedAt  time.Time
-	checkedAt time.Time
-	current   bool // the oldest message was read, and is still there
+	failedAt  time.Time // when the oldest message failed; zero if that is unknown
+	checkedAt time.Time // of the last try to read it
+	current   bool      // it was read, and no message has left since
 
-	// No message has left since waitingSince. That is the least age of a queue that may not be read.
+	// waitingSince is since when no message has left the queue, judged by the last values of messages and acked. If
+	// refused is true, a read would do harm, and waitingSince gives a lower bound for the age instead.
 	waitingSince    time.Time
 	messages, acked int64
 	refused         bool
 }
 
-// follow forgets the age if the oldest message may have left.
+// follow returns the entry updated by the queue's latest counts. If a message has left, the entry is no longer current.
 func (e oldestAgeEntry) follow(q *management.Queue, now time.Time) oldestAgeEntry {
 	if e.waitingSince.IsZero() || q.Messages < e.messages || q.Totals.Acked != e.acked {
 		e.waitingSince = now
@@ -60,42 +62,44 @@ func (e oldestAgeEntry) follow(q *management.Queue, now time.Time) oldestAgeEntr
 }
 
 // refresh browses the first message of each queue that is due.
-func (h *oldestAgeCache) refresh(ctx context.Context, f *doctor.Facts) {
-	if h.sifter == nil {
+func (c *oldestAgeCache) refresh(ctx context.Context, f *doctor.Facts) {
+	if c.sifter == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, oldestAgeTimeout)
 	defer cancel()
-	for _, queue := range h.dueQueues(f, time.Now()) {
-		at, err := h.oldest(ctx, queue)
+	for _, queue := range c.dueQueues(f, time.Now()) {
+		at, err := c.oldest(ctx, queue)
 		if ctx.Err() != nil {
 			return
 		}
-		h.mu.Lock()
-		entry := h.entries[queue]
+		c.mu.Lock()
+		entry := c.entries[queue]
 		entry.failedAt = at
 		entry.checkedAt = time.Now()
 		entry.current = err == nil // or else a later poll tries again
 		entry.refused = errors.Is(err, errCostlyRead)
-		h.entries[queue] = entry
-		h.mu.Unlock()
+		c.entries[queue] = entry
+		c.mu.Unlock()
 	}
 }
 
-// dueQueues returns the queues to browse, and forgets those that are gone.
-func (h *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	before := h.entries
-	h.entries = map[string]oldestAgeEntry{}
+// dueQueues updates the entries from f, forgets the queues that need none any more, and returns those to browse now.
+func (c *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.entries
+	c.entries = map[string]oldestAgeEntry{}
 	var due []string
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		if q.VHost != h.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() {
+		if q.VHost != c.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() {
 			continue
 		}
-		h.entries[q.Name] = before[q.Name].follow(q, now)
-		mayHaveChanged := !h.entries[q.Name].current || policies.Removals(q) != ""
+		c.entries[q.Name] = before[q.Name].follow(q, now)
+		// With a TTL or a length limit, the broker itself may remove the oldest message, which the counts need not
+		// show.
+		mayHaveChanged := !c.entries[q.Name].current || policies.Removals(q) != ""
 		if mayHaveChanged && now.Sub(before[q.Name].checkedAt) >= oldestAgeInterval {
 			due = append(due, q.Name)
 		}
@@ -112,24 +116,26 @@ func isParked(f *doctor.Facts, q *management.Queue) bool {
 
 var errCostlyRead = errors.New("reading the queue is not harmless")
 
-func (h *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time, err error) {
-	q, err := readcost.Inspect(ctx, h.sifter, queue)
+// oldest browses the first message of a queue, and returns when it failed. It returns errCostlyRead instead if the read
+// could do harm, or the queue is empty.
+func (c *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time, err error) {
+	q, err := readcost.Inspect(ctx, c.sifter, queue)
 	if err != nil {
 		return at, err
 	}
 	cost := q.Cost(ctx, readcost.OwnQueue)
-	harmlessOnce := h.asked && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
+	harmlessOnce := c.asked && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
 	if q.Empty() || !harmlessOnce && !q.AllowsSample(ctx) {
 		return at, errCostlyRead
 	}
-	_, err = h.sifter.Sift(ctx, queue, broker.SiftOptions{Limit: 1}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+	_, err = c.sifter.Sift(ctx, queue, broker.SiftOptions{Limit: 1}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
 		at = triage.FailedAt(m)
 		return broker.Action{Verb: broker.VerbKeep}, nil
 	})
 	return at, err
 }
 
-// since is zero if nothing is known.
+// since returns the time from which the age counts, or zero if nothing is known.
 func (e oldestAgeEntry) since() time.Time {
 	if e.refused {
 		return e.waitingSince
@@ -138,28 +144,28 @@ func (e oldestAgeEntry) since() time.Time {
 }
 
 // ages returns the known ages of all parked queues. An empty queue is reported with age zero, so that its alert ends.
-func (h *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedLook {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (c *oldestAgeCache) ages(f *doctor.Facts, now time.Time) []telemetry.ParkedLook {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var out []telemetry.ParkedLook
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
 		if !isParked(f, q) {
 			continue
 		}
-		at := q.HeadAt
-		if at.IsZero() && q.VHost == h.vhost {
-			at = h.entries[q.Name].since()
+		since := q.HeadAt
+		if since.IsZero() && q.VHost == c.vhost {
+			since = c.entries[q.Name].since()
 		}
-		look := telemetry.ParkedLook{VHost: q.VHost, Queue: q.Name}
+		metric := telemetry.ParkedLook{VHost: q.VHost, Queue: q.Name}
 		switch {
-		case q.Messages == 0:
-		case at.IsZero():
+		case q.Messages == 0: // the age stays zero
+		case since.IsZero():
 			continue
 		default:
-			look.Oldest = max(now.Sub(at), 0)
+			metric.Oldest = max(now.Sub(since), 0)
 		}
-		out = append(out, look)
+		out = append(out, metric)
 	}
 	return out
 }

@@ -10,16 +10,18 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// queueAccess says whether a broker that answers also lets a monitor read its queues.
+// queueAccess says whether a broker that answers also lets the monitor see its queues. If a login loses that right, the
+// queues' metrics vanish, and their alerts could never fire. That must not pass for good health.
 type queueAccess struct {
-	everRead map[string]bool // among the queues of the last survey
-	readNone bool            // although it has asked for some
+	everRead map[string]bool // for each queue of the last survey: whether some survey could read it
+	readNone bool            // the last survey could read no queue, and had no access to at least one
 
-	// err is set if readNone is, or a queue can no longer be read. One that was always refused may be another team's.
+	// err is set if readNone is true, or if a queue that was once read can no longer be. A queue that was always
+	// refused is no error, because it may be another team's.
 	err error
 }
 
-// after returns the access that a new survey shows.
+// after returns the access that a new survey shows. facts is nil for RabbitMQ, or if the broker has not answered.
 func (a queueAccess) after(facts *doctor.BrokerFacts) queueAccess {
 	if facts == nil {
 		return a
@@ -30,7 +32,7 @@ func (a queueAccess) after(facts *doctor.BrokerFacts) queueAccess {
 	for _, s := range facts.Survey.Sources {
 		next.everRead[s.Queue] = s.Err == nil || a.everRead[s.Queue]
 		readSome = readSome || s.Err == nil
-		if s.Err == nil || describesQueue(s.Err) {
+		if s.Err == nil || isFaultOfQueue(s.Err) {
 			continue
 		}
 		failure := fmt.Errorf("queue %q: %w", s.Queue, s.Err)
@@ -46,17 +48,18 @@ func (a queueAccess) after(facts *doctor.BrokerFacts) queueAccess {
 	return next
 }
 
-// describesQueue tells a fault of the queue, which the doctor reports, from a failure to look at it.
-func describesQueue(err error) bool {
+// isFaultOfQueue tells a fault of the queue itself, which the doctor reports as a finding, from a failure to see the
+// queue.
+func isFaultOfQueue(err error) bool {
 	faults := []error{broker.ErrMissing, broker.ErrMismatch, broker.ErrConfig, broker.ErrUnsupported}
 	return slices.ContainsFunc(faults, func(fault error) bool { return errors.Is(err, fault) })
 }
 
-func (l *BrokerMonitor) logAccessChange(before, now queueAccess) {
+func (m *BrokerMonitor) logAccessChange(before, now queueAccess) {
 	switch {
 	case before.err == nil && now.err != nil:
-		l.cfg.Logger.Error("holdfast: a queue cannot be looked at, so no alert about it can fire", "error", now.err)
+		m.cfg.Logger.Error("holdfast: a queue cannot be looked at, so no alert about it can fire", "error", now.err)
 	case before.err != nil && now.err == nil:
-		l.cfg.Logger.Info("holdfast: the queues can be looked at again")
+		m.cfg.Logger.Info("holdfast: the queues can be looked at again")
 	}
 }

@@ -140,7 +140,8 @@ func (c StoreConfig) sqlite(file string) (storeBackend, error) {
 	}, nil
 }
 
-// checkExists keeps a probe from creating a SQLite file that is not there.
+// checkExists fails if the URL names a SQLite file that is not there. Opening the database would create it, which a
+// check must not do. For other URLs it returns nil.
 func (c StoreConfig) checkExists() error {
 	scheme, rest, _ := strings.Cut(c.URL, ":")
 	if !strings.EqualFold(scheme, "sqlite") {
@@ -148,7 +149,7 @@ func (c StoreConfig) checkExists() error {
 	}
 	file, err := url.PathUnescape(strings.TrimPrefix(rest, "//"))
 	if err != nil || strings.Contains(file, "?") {
-		return nil // for the store to refuse
+		return nil // opening the store reports the malformed URL
 	}
 	if _, err := os.Stat(file); err != nil {
 		return fmt.Errorf("%w: %w", store.ErrUnreachable, err)
@@ -156,8 +157,8 @@ func (c StoreConfig) checkExists() error {
 	return nil
 }
 
-// displayName names the database for people, without credentials. What follows a question mark may be a key. A text
-// that is not the URL of a store may have a password anywhere.
+// displayName names the database for people, without credentials. It leaves out the parameters, which may hold a key.
+// It shows no part of a text that is not a store's URL, because a password could be anywhere in that.
 func (c StoreConfig) displayName() string {
 	scheme, rest, _ := strings.Cut(c.URL, ":")
 	if strings.EqualFold(scheme, "sqlite") {

@@ -131,7 +131,8 @@ func ParseEmbedded(address string) (dir string, opts embedded.Options, err error
 	return dir, opts, opts.Check()
 }
 
-// checkExists keeps a probe from creating an embedded broker.
+// checkExists fails if the URL names a folder in which no embedded broker has run, or with MustExist one that has no
+// streams. Opening the broker would create it, which a check must not do. For other URLs it returns nil.
 func (c Config) checkExists() error {
 	dir := EmbeddedFolder(c.URL)
 	if dir == "" {

@@ -48,8 +48,8 @@ func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local stri
 	return console.Handler(c)
 }
 
-func (l *BrokerMonitor) look(b *ServedBroker) console.Look {
-	s := l.lastResult()
+func (m *BrokerMonitor) look(b *ServedBroker) console.Look {
+	s := m.lastResult()
 	return console.Look{Broker: b.Name, VHost: VHostOf(b.Config.URL), Facts: s.facts, Report: s.report, Err: s.err}
 }
 

@@ -2,11 +2,8 @@ package app
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -14,7 +11,7 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/doctor/management"
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
-	"github.com/holdfast-mq/holdfast/internal/base/wait"
+	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
@@ -176,7 +173,8 @@ func (c GatherConfig) probes() []sourceProbe {
 
 // runProbes runs the probes concurrently, and then fills in f in their order. It fails as [Gather] describes.
 func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error {
-	fills, errs := make([]func(*doctor.Facts), len(probes)), make([]error, len(probes))
+	fills := make([]func(*doctor.Facts), len(probes))
+	errs := make([]error, len(probes))
 	var all sync.WaitGroup
 	for i, probe := range probes {
 		all.Go(func() { fills[i], errs[i] = probe.run(ctx) })
@@ -196,7 +194,7 @@ func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error
 		if errors.Is(errs[i], broker.ErrConfig) {
 			return errs[i]
 		}
-		err := &MissedError{probe, errs[i]}
+		err := &MissedError{probe: probe, err: errs[i]}
 		failed = append(failed, err)
 		f.Blind = append(f.Blind, err.Error())
 		f.Missed = append(f.Missed, probe.source)
@@ -205,186 +203,6 @@ func runProbes(ctx context.Context, probes []sourceProbe, f *doctor.Facts) error
 		return errors.Join(failed...)
 	}
 	return nil
-}
-
-// MissedError reports a source that did not answer. Its text is one line, and says what to do.
-type MissedError struct {
-	probe sourceProbe
-	err   error
-}
-
-// Error implements error.
-func (e *MissedError) Error() string {
-	text := fmt.Sprintf("%s: %v", e.probe.name, e.err)
-	if advice := e.advice(); advice != "" {
-		text += "; " + advice
-	}
-	return text
-}
-
-// Unwrap returns what the source's client says.
-func (e *MissedError) Unwrap() error { return e.err }
-
-// advice suggests a remedy, which the client's own error cannot know.
-func (e *MissedError) advice() string {
-	refused := errors.Is(e.err, broker.ErrCredentials) || errors.Is(e.err, broker.ErrPermission)
-	switch source := e.probe.source; {
-	case errors.Is(e.err, context.DeadlineExceeded):
-		return "it may only be slow: give it more time with --timeout"
-	case source == doctor.SourceRabbitMQ && refused:
-		return "give --management a user who may look"
-	case source == doctor.SourceRabbitMQ && errors.Is(e.err, broker.ErrMissing), errors.As(e.err, new(*tls.CertificateVerificationError)):
-		return "" // it says so itself
-	case source == doctor.SourceRabbitMQ:
-		return "check the address in --management, and that the plugin is enabled (rabbitmq-plugins enable rabbitmq_management)"
-	case source == doctor.SourceStore:
-		return "check --store, and that the database is up"
-	case source == doctor.SourcePrometheus:
-		return "check --prometheus, and that it is up"
-	case refused:
-		return "check the credentials in --broker"
-	default:
-		return "check --broker, and that it is up"
-	}
-}
-
-// rabbitMQProbe asks the management API. It takes two snapshots, c.Observe apart, unless statistics are off and a
-// second one would show nothing new.
-func (c GatherConfig) rabbitMQProbe() sourceProbe {
-	return sourceProbe{source: doctor.SourceRabbitMQ, name: "RabbitMQ", run: func(ctx context.Context) (func(*doctor.Facts), error) {
-		client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
-		if err != nil {
-			return nil, err
-		}
-		last, err := c.snapshot(ctx, client)
-		if err != nil {
-			return nil, err
-		}
-		before := c.Before
-		if before == nil && c.Observe > 0 && !last.Overview.StatsOff && wait.Sleep(ctx, c.Observe) {
-			first := last
-			if last, err = c.snapshot(ctx, client); err != nil {
-				return nil, err // the first snapshot says nothing about a broker that has just gone down
-			}
-			before = first
-		}
-		return func(f *doctor.Facts) {
-			f.RabbitMQ = last
-			f.Before = before
-		}, nil
-	}}
-}
-
-func (c GatherConfig) snapshot(ctx context.Context, client *management.Client) (*management.Snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	s, err := client.Snapshot(ctx)
-	return s, classifyTimeout(ctx, err)
-}
-
-// classifyTimeout turns a timeout into [broker.ErrUnreachable].
-func classifyTimeout(ctx context.Context, err error) error {
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, broker.ErrUnreachable) {
-		return fmt.Errorf("%w: no answer in time: %w", broker.ErrUnreachable, context.DeadlineExceeded)
-	}
-	return err
-}
-
-// gatherOldestAges adds when the oldest message of each parked queue failed. It runs after the probes, because it needs
-// the list of queues and a successful login.
-func (c GatherConfig) gatherOldestAges(ctx context.Context, f *doctor.Facts) {
-	if !c.OldestAges || f.Service == nil || f.Service.Login != nil {
-		return
-	}
-	b, err := c.Open(ctx, c.Broker)
-	if err != nil {
-		return // unlikely, since the login probe has just opened the broker
-	}
-	defer func() { _ = b.Close() }()
-	cache := oldestAgeCache{sifter: b, vhost: f.Service.VHost, asked: true}
-	cache.refresh(ctx, f)
-	f.Heads = map[doctor.Head]time.Time{}
-	for queue, entry := range cache.entries {
-		if !entry.failedAt.IsZero() {
-			f.Heads[doctor.Head{VHost: cache.vhost, Queue: queue}] = entry.failedAt
-		}
-	}
-}
-
-// gatherHistory fetches the last hour's statistics of the queues and channels for which two snapshots are inconclusive
-// ([doctor.Facts.Open]). It stops at the first error, and the checks then report less.
-func (c GatherConfig) gatherHistory(ctx context.Context, f *doctor.Facts) {
-	client, err := management.New(management.Config{URL: c.Management, VHost: c.VHost})
-	if err != nil {
-		return // unlikely, since the probe has just used this URL
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	f.Past = map[string][]management.Minute{}
-	for _, path := range f.Open() {
-		if f.Past[path], err = client.Past(ctx, path); err != nil {
-			return
-		}
-	}
-}
-
-// brokerProbe asks a broker that is not RabbitMQ through its driver.
-func (c GatherConfig) brokerProbe() sourceProbe {
-	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.around(c.Broker.URL, c.pingBroker, func(ctx context.Context) (func(*doctor.Facts), error) {
-		if err := c.Broker.checkExists(); err != nil {
-			return nil, err
-		}
-		b, err := c.Open(ctx, c.Broker)
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = b.Close() }()
-		s, ok := b.(broker.Surveyor)
-		if !ok {
-			return nil, fmt.Errorf("%w: this driver cannot examine its broker", broker.ErrUnsupported)
-		}
-		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-		defer cancel()
-		names, gap := c.surveyedQueues(ctx, b)
-		survey, err := s.Survey(ctx, names)
-		if err != nil {
-			return nil, classifyTimeout(ctx, err)
-		}
-		drained := drainedParkedQueues(ctx, b, &survey)
-		c.countDeadLetters(ctx, b, &survey)
-		return func(f *doctor.Facts) {
-			f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
-			if gap != "" {
-				f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+gap)
-			}
-		}, nil
-	})}
-}
-
-// discoverNamespaces returns the given namespace, followed by those of other services. A namespace is the prefix of the
-// names that Holdfast's consumers share. It is recognised by its queue NS.unrouted, together with its exchanges NS and
-// NS.return.
-func discoverNamespaces(s *management.Snapshot, given string) []string {
-	type exchange struct{ vhost, name string }
-	exists := map[exchange]bool{}
-	for i := range s.Exchanges {
-		exists[exchange{s.Exchanges[i].VHost, s.Exchanges[i].Name}] = true
-	}
-	found := map[string]bool{}
-	for i := range s.Queues {
-		q := &s.Queues[i]
-		ns, isUnrouted := strings.CutSuffix(q.Name, ".unrouted")
-		if isUnrouted && exists[exchange{q.VHost, ns}] && exists[exchange{q.VHost, ns + ".return"}] {
-			found[ns] = true
-		}
-	}
-	delete(found, given)
-	all := []string{given}
-	for ns := range found {
-		all = append(all, ns)
-	}
-	slices.Sort(all[1:])
-	return all
 }
 
 func readManifests(files []string) ([]topology.Manifest, error) {
@@ -404,4 +222,33 @@ func readManifests(files []string) ([]topology.Manifest, error) {
 		all = append(all, m)
 	}
 	return all, errors.Join(errs...)
+}
+
+// prometheusProbe asks a Prometheus what it has loaded and what it scrapes.
+func (c GatherConfig) prometheusProbe() sourceProbe {
+	return sourceProbe{source: doctor.SourcePrometheus, name: "the Prometheus at " + address.Of(c.Prometheus, "an address that cannot be read"), run: func(ctx context.Context) (func(*doctor.Facts), error) {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		facts, err := doctor.LookAtPrometheus(ctx, c.Prometheus)
+		if err != nil {
+			return nil, classifyTimeout(ctx, err)
+		}
+		return func(f *doctor.Facts) { f.Prometheus = facts }, nil
+	}}
+}
+
+// CheckReachable probes once, and returns an error for each source that does not answer or refuses the login.
+func CheckReachable(ctx context.Context, c GatherConfig) (all error) {
+	var f doctor.Facts
+	for _, probe := range c.withDefaults().probes() {
+		if fill, err := probe.run(ctx); err != nil {
+			all = errors.Join(all, &MissedError{probe: probe, err: err})
+		} else {
+			fill(&f)
+		}
+	}
+	if f.Service != nil {
+		return errors.Join(all, f.Service.Login)
+	}
+	return all
 }

@@ -39,20 +39,25 @@ func ConfiguredTargets(ctx context.Context, base GatherConfig, givenAPI string, 
 		return all, nil
 	}
 	c.Watched().Management = cmp.Or(c.Watched().Management, givenAPI)
-	c.Brokers = slices.DeleteFunc(c.Brokers, func(b *ServedBroker) bool {
-		err := b.completeForDoctor(base.Broker)
-		if err != nil {
+	var usable []*ServedBroker
+	for _, b := range c.Brokers {
+		if err := b.completeForDoctor(base.Broker); err != nil {
 			all = append(all, GatherTarget{Name: b.Name, Err: err})
+			continue
 		}
-		return err != nil
-	})
+		usable = append(usable, b)
+	}
+	c.Brokers = usable
 	if err := c.FindVirtualHosts(ctx, base.Timeout); err != nil {
 		all = append(all, GatherTarget{Err: fmt.Errorf("other virtual hosts: %w", err)})
 	}
 	// The entry for base's own broker joins the first target, which has no name. A name would change the text of its
 	// findings, and a saved baseline of known findings would no longer match them.
 	ofBase := slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool {
-		return b.Config.URL == base.Broker.URL || base.Broker.URL == "" && b == c.Watched()
+		if b.Config.URL == base.Broker.URL {
+			return true
+		}
+		return base.Broker.URL == "" && b == c.Watched()
 	})
 	for i, b := range c.Brokers {
 		if i == ofBase {

@@ -31,14 +31,21 @@ func (c GatherConfig) gatherLoops(ctx context.Context, f *doctor.Facts) {
 	candidates := 0
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		switch role := f.RoleOf(q); {
-		case role == doctor.RoleWaiting && (q.Messages > 0 || f.Service != nil && f.Service.VHost == q.VHost): // its count is seconds old
+		isDelayQueue := f.RoleOf(q) == doctor.RoleWaiting
+		// The count is some seconds old, so a delay queue that seems empty is still searched where the login allows it.
+		canRead := f.Service != nil && f.Service.VHost == q.VHost
+		mayHaveMessages := q.Messages > 0 || canRead
+		switch {
+		case isDelayQueue && mayHaveMessages:
 			for _, source := range f.DeadLetterSources(q.VHost, q.Name) {
 				suspected[doctor.Head{VHost: q.VHost, Queue: source}] = true
 			}
 		case mayRequeue(f, q):
 			candidates++
-			if candidates <= maxLoopRequests && addRequeueLoop(ctx, client, f, q) {
+			if candidates > maxLoopRequests {
+				continue
+			}
+			if added := addRequeueLoop(ctx, client, f, q); added {
 				suspected[doctor.Head{VHost: q.VHost, Queue: q.Name}] = true
 			}
 		}

@@ -31,7 +31,7 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 		} else if err == nil || isOnlySource {
 			return fill, err
 		}
-		why := strings.Join(strings.Fields(err.Error()), " ")
+		why := strings.Join(strings.Fields(err.Error()), " ") // on one line
 		return func(f *doctor.Facts) {
 			f.Blind = append(f.Blind, fmt.Sprintf("the database in DATABASE_URL: %s. If Holdfast uses it, name it in HOLDFAST_STORE", why))
 		}, nil
@@ -44,7 +44,10 @@ func (c GatherConfig) optionalIfGuessed(database sourceProbe) sourceProbe {
 func whyNotHoldfasts(fill func(*doctor.Facts)) error {
 	var f doctor.Facts
 	fill(&f)
-	if f.Failures == nil && f.Store != nil && (errors.Is(f.Store.Err, schema.ErrAbsent) || errors.Is(f.Store.Err, store.ErrRefused)) {
+	if f.Failures != nil || f.Store == nil {
+		return nil
+	}
+	if errors.Is(f.Store.Err, schema.ErrAbsent) || errors.Is(f.Store.Err, store.ErrRefused) {
 		return f.Store.Err
 	}
 	return nil

@@ -82,7 +82,9 @@ func (m *BrokerMonitor) Run(ctx context.Context) error {
 	tick := time.NewTicker(m.cfg.Every)
 	defer tick.Stop()
 	m.poll(ctx)
-	if err := m.lastResult().err; !m.cfg.keepRunning && (errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig)) {
+	err := m.lastResult().err
+	canNeverWork := errors.Is(err, broker.ErrConfig) || errors.Is(err, store.ErrConfig)
+	if canNeverWork && !m.cfg.keepRunning {
 		return err
 	}
 	for {
@@ -147,7 +149,8 @@ func (m *BrokerMonitor) examine(facts *doctor.Facts) doctor.Report {
 	if shared := m.cfg.storeMonitor.lastResult().facts; shared != nil {
 		facts.Failures = shared.Failures
 	}
-	report, ofStore := doctor.Examine(facts), doctor.Examine(&doctor.Facts{Now: facts.Now, Failures: facts.Failures})
+	report := doctor.Examine(facts)
+	ofStore := doctor.Examine(&doctor.Facts{Now: facts.Now, Failures: facts.Failures})
 	report.Findings = slices.DeleteFunc(report.Findings, func(f doctor.Finding) bool {
 		return slices.ContainsFunc(ofStore.Findings, func(other doctor.Finding) bool { return other.ID == f.ID && other.Subject == f.Subject })
 	})
@@ -200,10 +203,15 @@ func (m *BrokerMonitor) lastResult() pollResult {
 func (m *BrokerMonitor) Metrics() telemetry.BrokerLook {
 	last := m.lastResult()
 	metrics := telemetry.BrokerLook{ExaminedAt: last.readAllAt}
-	if last.facts == nil || last.err != nil && time.Since(last.facts.Now) > maxResultAge {
+	if last.facts == nil {
 		return metrics
 	}
-	metrics.Up = last.err == nil && (last.facts.RabbitMQ != nil || last.facts.Broker != nil && !last.access.readNone)
+	if last.err != nil && time.Since(last.facts.Now) > maxResultAge {
+		return metrics
+	}
+	hasUsableSurvey := last.facts.Broker != nil && !last.access.readNone
+	brokerAnswered := last.facts.RabbitMQ != nil || hasUsableSurvey
+	metrics.Up = last.err == nil && brokerAnswered
 	switch {
 	case last.facts.RabbitMQ != nil:
 		metrics.Queues = queueMetrics(last.facts)

@@ -29,9 +29,12 @@ type healthResponse struct {
 // only affects readiness, because a restart would not help.
 func (m *BrokerMonitor) health(now time.Time) healthResponse {
 	last := m.lastResult()
+	longestCycle := m.cfg.Every + m.cfg.Timeout // from the end of one poll to that of the next
+	startedLately := now.Sub(last.startedAt) < longestCycle+m.cfg.Timeout
+	completedLately := !last.completeAt.IsZero() && now.Sub(last.completeAt) < longestCycle
 	h := healthResponse{
-		Live:       last.startedAt.IsZero() || now.Sub(last.startedAt) < m.cfg.Every+2*m.cfg.Timeout,
-		Ready:      last.err == nil && !last.completeAt.IsZero() && now.Sub(last.completeAt) < m.cfg.Every+m.cfg.Timeout,
+		Live:       last.startedAt.IsZero() || startedLately,
+		Ready:      last.err == nil && completedLately,
 		ExaminedAt: last.completeAt.UTC(), Findings: len(last.report.Findings), Blind: last.report.Blind,
 	}
 	if last.err != nil {

@@ -42,10 +42,9 @@ func nodeMetrics(f *doctor.Facts) []telemetry.NodeLook {
 	}
 	var metrics []telemetry.NodeLook
 	for _, n := range f.RabbitMQ.Nodes {
-		metrics = append(metrics, telemetry.NodeLook{
-			Node: n.Name, Memory: n.MemoryAlarm, Disk: n.DiskAlarm,
-			Files: n.FilesTotal > 0 && n.FilesUsed >= n.FilesTotal || n.SocketsTotal > 0 && n.SocketsUsed >= n.SocketsTotal,
-		})
+		outOfFiles := n.FilesTotal > 0 && n.FilesUsed >= n.FilesTotal
+		outOfSockets := n.SocketsTotal > 0 && n.SocketsUsed >= n.SocketsTotal
+		metrics = append(metrics, telemetry.NodeLook{Node: n.Name, Memory: n.MemoryAlarm, Disk: n.DiskAlarm, Files: outOfFiles || outOfSockets})
 	}
 	return metrics
 }

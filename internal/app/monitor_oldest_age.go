@@ -93,7 +93,8 @@ func (c *oldestAgeCache) dueQueues(f *doctor.Facts, now time.Time) []string {
 	var due []string
 	for i := range f.RabbitMQ.Queues {
 		q := &f.RabbitMQ.Queues[i]
-		if q.VHost != c.vhost || !isParked(f, q) || q.Messages == 0 || !q.HeadAt.IsZero() {
+		lacksAge := q.Messages != 0 && q.HeadAt.IsZero()
+		if q.VHost != c.vhost || !isParked(f, q) || !lacksAge {
 			continue
 		}
 		c.entries[q.Name] = before[q.Name].follow(q, now)
@@ -125,7 +126,10 @@ func (c *oldestAgeCache) oldest(ctx context.Context, queue string) (at time.Time
 	}
 	cost := q.Cost(ctx, readcost.OwnQueue)
 	harmlessOnce := c.asked && cost.Level <= readcost.Harmless && cost.AllowsExtraRead()
-	if q.Empty() || !harmlessOnce && !q.AllowsSample(ctx) {
+	if q.Empty() {
+		return at, errCostlyRead
+	}
+	if !harmlessOnce && !q.AllowsSample(ctx) {
 		return at, errCostlyRead
 	}
 	_, err = c.sifter.Sift(ctx, queue, broker.SiftOptions{Limit: 1}, func(_ context.Context, m *broker.Stored) (broker.Action, error) {

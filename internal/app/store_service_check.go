@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/broker"
-	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/database/failuredb"
@@ -284,22 +283,6 @@ func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbo
 		if _, err := in.Records.Handled(ctx, in.Consumer, "holdfast serve --check"); err != nil && !errors.Is(err, store.ErrNotFound) {
 			all = errors.Join(all, b.errorf("the inbox of %s: %w", in.Consumer, err))
 		}
-	}
-	return all
-}
-
-// CheckReachable probes once, and returns an error for each source that does not answer or refuses us.
-func CheckReachable(ctx context.Context, c GatherConfig) (all error) {
-	var f doctor.Facts
-	for _, l := range c.withDefaults().probes() {
-		if fill, err := l.run(ctx); err != nil {
-			all = errors.Join(all, &MissedError{l, err})
-		} else {
-			fill(&f)
-		}
-	}
-	if f.Service != nil {
-		return errors.Join(all, f.Service.Login)
 	}
 	return all
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/doctor"
-	"github.com/holdfast-mq/holdfast/internal/connection/address"
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
@@ -47,7 +46,8 @@ func (c GatherConfig) loginProbe() sourceProbe {
 		}
 		var cluster string
 		cluster, service.Login = c.login(ctx)
-		if errors.Is(service.Login, broker.ErrConfig) || namesQueues && errors.Is(service.Login, broker.ErrUnreachable) {
+		isNeededButDown := namesQueues && errors.Is(service.Login, broker.ErrUnreachable)
+		if errors.Is(service.Login, broker.ErrConfig) || isNeededButDown {
 			return nil, service.Login
 		}
 		return func(f *doctor.Facts) {
@@ -90,52 +90,4 @@ func samePassword(password, stored string) bool {
 	}
 	a, b := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(stored))
 	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
-}
-
-// databaseProbe asks c.Store about all that Holdfast may keep there: an outbox, an inbox, messages that are set aside,
-// and a failure store.
-func (c GatherConfig) databaseProbe() sourceProbe {
-	name := c.Store.displayName()
-	return sourceProbe{source: doctor.SourceStore, name: "the database " + name, run: func(ctx context.Context) (func(*doctor.Facts), error) {
-		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-		defer cancel()
-		if err := c.Store.checkExists(); err != nil {
-			return nil, err
-		}
-		s, err := c.OpenStore(ctx, c.Store)
-		if err != nil {
-			return nil, classifyTimeout(ctx, err)
-		}
-		defer s.Close()
-		facts, err := doctor.LookAtStore(ctx, s, name)
-		if err != nil {
-			return nil, classifyTimeout(ctx, err)
-		}
-		if c.Store.IsMySQL() {
-			return fillFromMySQL(facts), nil
-		}
-		return c.gatherFailureStore(ctx, s, facts), nil
-	}}
-}
-
-// fillFromMySQL adds the facts of a MySQL database. It has no failure store, and the doctor cannot check its open
-// transactions.
-func fillFromMySQL(tables *doctor.StoreFacts) func(*doctor.Facts) {
-	return func(f *doctor.Facts) {
-		f.Store = tables
-		f.Blind = append(f.Blind, "open transactions in "+tables.Name+" (HF106): on MySQL, an administrator finds them in information_schema.innodb_trx")
-	}
-}
-
-// prometheusProbe asks a Prometheus what it has loaded and what it scrapes.
-func (c GatherConfig) prometheusProbe() sourceProbe {
-	return sourceProbe{source: doctor.SourcePrometheus, name: "the Prometheus at " + address.Of(c.Prometheus, "an address that cannot be read"), run: func(ctx context.Context) (func(*doctor.Facts), error) {
-		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-		defer cancel()
-		facts, err := doctor.LookAtPrometheus(ctx, c.Prometheus)
-		if err != nil {
-			return nil, classifyTimeout(ctx, err)
-		}
-		return func(f *doctor.Facts) { f.Prometheus = facts }, nil
-	}}
 }

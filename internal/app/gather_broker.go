@@ -2,13 +2,52 @@ package app
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/doctor"
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
+
+// brokerProbe asks a broker that is not RabbitMQ for a survey: its driver's status report about the broker and some
+// queues.
+func (c GatherConfig) brokerProbe() sourceProbe {
+	return sourceProbe{source: doctor.SourceBroker, name: "the broker", run: c.Surveys.around(c.Broker.URL, c.pingBroker, c.surveyBroker)}
+}
+
+func (c GatherConfig) surveyBroker(ctx context.Context) (fill func(*doctor.Facts), err error) {
+	if err := c.Broker.checkExists(); err != nil {
+		return nil, err
+	}
+	b, err := c.Open(ctx, c.Broker)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = b.Close() }()
+	surveyor, ok := b.(broker.Surveyor)
+	if !ok {
+		return nil, fmt.Errorf("%w: this driver cannot examine its broker", broker.ErrUnsupported)
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	names, gap := c.surveyedQueues(ctx, b)
+	survey, err := surveyor.Survey(ctx, names)
+	if err != nil {
+		return nil, classifyTimeout(ctx, err)
+	}
+	drained := drainedParkedQueues(ctx, b, &survey)
+	c.countDeadLetters(ctx, b, &survey)
+	return func(f *doctor.Facts) {
+		f.Broker = &doctor.BrokerFacts{Product: survey.Product, Survey: survey, Drained: drained}
+		if gap != "" {
+			f.Blind = append(f.Blind, "the queues of "+survey.Product+": "+gap)
+		}
+	}, nil
+}
 
 // surveyedQueues returns the queues to examine: those that Service names, or else those that the driver or the
 // configuration knows. gap tells people why some may be missing, or is empty.
@@ -72,7 +111,7 @@ func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *br
 	}
 	survey.DeadLetters = map[string]int{}
 	for _, q := range listing.Queues {
-		if q.Role != queues.RoleDead || q.Doubtful() && !catalog.HasOnlyFailures(ctx, q) {
+		if !hasDeadLetters(ctx, catalog, q) {
 			continue
 		}
 		switch depth, err := b.Depth(ctx, q.Name); {
@@ -82,6 +121,15 @@ func (c GatherConfig) countDeadLetters(ctx context.Context, b Broker, survey *br
 			survey.DeadLetters[q.Name] = depth.Messages
 		}
 	}
+}
+
+// hasDeadLetters reports whether q is a dead-letter queue. If only its name suggests that, as with payment.failed, its
+// first messages must confirm it.
+func hasDeadLetters(ctx context.Context, catalog *queues.Catalog, q queues.FailureQueue) bool {
+	if q.Role != queues.RoleDead {
+		return false
+	}
+	return !q.Doubtful() || catalog.HasOnlyFailures(ctx, q)
 }
 
 // failureQueues lists the failure queues of the queues that Service names, or else all. The listing's gaps include the
@@ -112,4 +160,23 @@ func strandedIn(survey *broker.Survey, q queues.FailureQueue) (n int) {
 		}
 	}
 	return n
+}
+
+// drainedParkedQueues returns the parked queues whose messages serve moves into a failure store. That such a queue is
+// empty does not mean that nothing has failed.
+func drainedParkedQueues(ctx context.Context, b Broker, survey *broker.Survey) (names []string) {
+	drainer, can := b.(broker.Drainer)
+	for i := range survey.Sources {
+		source := &survey.Sources[i]
+		if !can || source.Err != nil {
+			continue
+		}
+		parked, _ := b.ParkedPlace(source.Queue)
+		if drained, err := drainer.Drained(ctx, parked); drained {
+			names = append(names, parked)
+		} else if err != nil && !errors.Is(err, broker.ErrMissing) {
+			source.Unknown = append(source.Unknown, "whether a failure store has its parked messages: "+err.Error())
+		}
+	}
+	return names
 }

@@ -34,30 +34,3 @@ func (c *Catalog) GroupsIn(ctx context.Context, q FailureQueue, topic string) []
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.sources)), func(source string) bool { return !strings.HasPrefix(source, topic+"/") })
 }
-
-func (s sample) hasUnknownSources() bool { return s.sources[""] > 0 || s.recorded < s.read }
-
-func (s sample) mayHaveMessagesOf(source string) bool {
-	return len(s.sources) == 0 || s.hasUnknownSources() || s.hasMessagesOf(source)
-}
-
-// contents samples a queue once, and adds what a store has taken from it.
-func (c *Catalog) contents(ctx context.Context, q FailureQueue) sample {
-	if known, found := c.samples.Load(q.Name); found {
-		return known.(sample)
-	}
-	s, _ := c.sample(ctx, q, searchSize) // after an error it is not whole
-	if s.sources == nil {
-		s.sources = map[string]int{}
-	}
-	maps.Copy(s.sources, c.storedSources(q.Name))
-	c.samples.Store(q.Name, s)
-	return s
-}
-
-func (c *Catalog) storedSources(queue string) map[string]int {
-	if c.StoredSources == nil {
-		return nil
-	}
-	return c.StoredSources(queue)
-}

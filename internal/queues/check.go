@@ -189,9 +189,6 @@ func (c *checker) checkCopy() {
 	}
 }
 
-// TooManyFailures reports whether a move should stop if that many of its copies have failed.
-func TooManyFailures(failed, sent int64) bool { return failed >= minFailedAgain && 2*failed >= sent }
-
 func (c *checker) checkReplay() {
 	move := &c.move
 	if move.Origins.mixed() {
@@ -253,3 +250,6 @@ func (c *checker) checkRepeats() {
 		c.addOfMessage(OtherCopies, Note, m.AlsoIn...)
 	}
 }
+
+// TooManyFailures reports whether a move should stop if that many of its copies have failed.
+func TooManyFailures(failed, sent int64) bool { return failed >= minFailedAgain && 2*failed >= sent }

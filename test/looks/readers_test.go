@@ -27,7 +27,7 @@ var rowsOfReaders = map[string]string{
 	"internal/operations/moves/operations.go":     "export replay-dry-run",
 	"internal/operations/parking/parking.go":      "park-dry-run parked-of-blocked",
 	"internal/operations/returning/search.go":     "serve-search",
-	"internal/queues/catalog_describe.go":         "parked",
+	"internal/queues/catalog_sample.go":           "parked",
 	"internal/rules/refused/refused.go":           "serve",
 	"internal/cli/movecmd/answer.go":              "answer-declined",
 	"internal/cli/queuesession/multi_queue.go":    "replay-all-dry-run",

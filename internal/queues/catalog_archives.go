@@ -2,7 +2,6 @@ package queues
 
 import (
 	"context"
-	"maps"
 	"regexp"
 	"slices"
 
@@ -126,9 +125,4 @@ func (c *Catalog) sharesRoute(source string, q FailureQueue, others []FailureQue
 		isRival := queuename.NamedAfter(other.Name, source) && !NamedAsArchive(other.Name, source)
 		return other.Evidence == EvidenceRoute && (!isNamed || isRival)
 	})
-}
-
-// SourcesIn returns the queues in which the first messages of q have failed. It reads them only where that has no side effect.
-func (c *Catalog) SourcesIn(ctx context.Context, q FailureQueue) []string {
-	return slices.Sorted(maps.Keys(c.contents(ctx, q).sources))
 }

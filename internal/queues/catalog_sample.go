@@ -1,0 +1,112 @@
+package queues
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
+	"github.com/holdfast-mq/holdfast/internal/message/queuename"
+)
+
+const (
+	// sampleSize is how many messages show what a queue is for.
+	sampleSize = 10
+
+	// searchSize is how many messages of a shared queue are read to find those of one source.
+	searchSize = 1000
+)
+
+// sample is what the first messages of a queue show.
+type sample struct {
+	read, recorded int
+	sources        map[string]int // of the recorded ones
+	whole          bool           // the queue has no others
+}
+
+// sample reads nothing if that has side effects, or would take messages from a consumer.
+func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s sample, err error) {
+	depth, err := readcost.Describe(ctx, c.Driver, q.Name)
+	if err != nil {
+		return s, err
+	}
+	if depth.Empty() || depth.Consumers > 0 || !q.allowsSample(depth.Cost(ctx, readcost.AnyQueue)) {
+		return sample{whole: depth.Empty()}, nil
+	}
+	options := broker.SiftOptions{Limit: limit}
+	if !depth.Approximate {
+		options.Limit = min(limit, depth.Messages)
+	}
+	s.sources = map[string]int{}
+	sum, err := c.Driver.Sift(ctx, q.Name, options, func(_ context.Context, m *broker.Stored) (broker.Action, error) {
+		s.read++
+		if recorded, source := c.Read(m); recorded {
+			s.recorded++
+			s.sources[source]++
+		}
+		return broker.Action{}, nil
+	})
+	s.whole = err == nil && s.read < limit && sum.Incomplete == ""
+	return s, err
+}
+
+// allowsSample takes nothing from a queue that may just be a work queue.
+func (q FailureQueue) allowsSample(cost readcost.Cost) bool {
+	if q.Role == "" && q.Evidence == EvidenceNone {
+		return cost.Level == readcost.Free
+	}
+	return cost.AllowsExtraRead()
+}
+
+func (s sample) hasMessagesOf(source string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(s.sources)), func(from string) bool { return queuename.Overlap(from, source) })
+}
+
+func (s sample) hasUnknownSources() bool { return s.sources[""] > 0 || s.recorded < s.read }
+
+func (s sample) mayHaveMessagesOf(source string) bool {
+	return len(s.sources) == 0 || s.hasUnknownSources() || s.hasMessagesOf(source)
+}
+
+// contents samples a queue once, and adds what a store has taken from it.
+func (c *Catalog) contents(ctx context.Context, q FailureQueue) sample {
+	if known, found := c.samples.Load(q.Name); found {
+		return known.(sample)
+	}
+	s, _ := c.sample(ctx, q, searchSize) // after an error it is not whole
+	if s.sources == nil {
+		s.sources = map[string]int{}
+	}
+	maps.Copy(s.sources, c.storedSources(q.Name))
+	c.samples.Store(q.Name, s)
+	return s
+}
+
+func (c *Catalog) storedSources(queue string) map[string]int {
+	if c.StoredSources == nil {
+		return nil
+	}
+	return c.StoredSources(queue)
+}
+
+// SourcesIn returns the queues in which the first messages of q have failed. It reads them only where that has no side effect.
+func (c *Catalog) SourcesIn(ctx context.Context, q FailureQueue) []string {
+	return slices.Sorted(maps.Keys(c.contents(ctx, q).sources))
+}
+
+// HasOnlyFailures reports whether the first messages of a queue all have a record of a failure. It is false if none could be read.
+func (c *Catalog) HasOnlyFailures(ctx context.Context, q FailureQueue) bool {
+	s, err := c.sample(ctx, q, sampleSize)
+	return err == nil && s.read > 0 && s.recorded == s.read
+}
+
+// judgeByRecords makes a dead-letter queue of q if its messages say so. Each of them still needs its own record.
+func (c *Catalog) judgeByRecords(ctx context.Context, q FailureQueue) FailureQueue {
+	if c.HasOnlyFailures(ctx, q) {
+		q.Role = RoleDead
+		q.InUse = q.Live
+		q.Live = ""
+	}
+	return q
+}

@@ -1,0 +1,18 @@
+package queues
+
+// CheckTaking asks [Check] whether a message of from counts as failed, and returns a [*LiveWorkError] if not.
+func CheckTaking(from FailureQueue, recorded bool) error {
+	move := Move{Kind: Ingest, Message: Message{Unrecorded: !recorded}}
+	if risk, refused := Refusal(Check(move, from, Target{})); refused {
+		return &LiveWorkError{risk}
+	}
+	return nil
+}
+
+// LiveWorkError says that a queue, or one of its messages, was left alone because of a [LiveWork] risk.
+type LiveWorkError struct{ Risk Risk }
+
+// Error implements error.
+func (e *LiveWorkError) Error() string {
+	return e.Risk.Queue + ", which seems to have live work: " + e.Risk.Detail
+}

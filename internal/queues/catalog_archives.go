@@ -27,7 +27,12 @@ func (l *Listing) HasOnlyCopies(q FailureQueue) bool {
 
 // IsArchiveOf reports whether the routes prove that all dead letters of q are also in queues for which isKnown is true.
 func (q FailureQueue) IsArchiveOf(isKnown func(queue string) bool) bool {
-	return len(q.Sources) > 0 && !slices.ContainsFunc(q.Sources, func(source string) bool { return q.CopiesOf[source] == "" || !isKnown(q.CopiesOf[source]) })
+	for _, source := range q.Sources {
+		if original := q.CopiesOf[source]; original == "" || !isKnown(original) {
+			return false
+		}
+	}
+	return len(q.Sources) > 0
 }
 
 // Rivals returns the other queues of l that get the same dead letters as q, and are at least as likely to have the
@@ -40,7 +45,8 @@ func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals
 	for _, source := range sources {
 		before := len(rivals)
 		for _, other := range l.Queues {
-			if slices.Contains(q.Twins[source], other.Name) && c.rankAsOriginal(ctx, other, source) >= c.rankAsOriginal(ctx, q, source) {
+			isTwin := slices.Contains(q.Twins[source], other.Name)
+			if isTwin && c.rankAsOriginal(ctx, other, source) >= c.rankAsOriginal(ctx, q, source) {
 				rivals = append(rivals, other.Name)
 			}
 		}
@@ -70,7 +76,8 @@ func (l *Listing) OriginalByName(q FailureQueue) string {
 	for _, source := range sourcesOrName(q) {
 		for _, other := range l.Queues {
 			areDead := q.Role == RoleDead && other.Role == RoleDead
-			if areDead && NamedAsArchive(q.Name, source) && !NamedAsArchive(other.Name, source) && slices.Contains(sourcesOrName(other), source) {
+			otherSeemsOriginal := NamedAsArchive(q.Name, source) && !NamedAsArchive(other.Name, source)
+			if areDead && otherSeemsOriginal && slices.Contains(sourcesOrName(other), source) {
 				return other.Name
 			}
 		}
@@ -93,8 +100,9 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 		return ""
 	}
 	others := slices.DeleteFunc(l.Kept(), func(other FailureQueue) bool { return other.Role != RoleDead || other.Name == q.Name })
+	isConsumed := func(queue FailureQueue) bool { return c.isConsumed(ctx, queue) }
 	switch {
-	case c.isConsumed(ctx, q):
+	case isConsumed(q):
 		return "somebody consumes it"
 	case q.Forwards:
 		return "its messages move on by themselves"
@@ -102,7 +110,7 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 		return "the same route leads to another queue"
 	case NamedAsArchive(q.Name, l.Source):
 		return "its name suggests an archive"
-	case q.Evidence != EvidenceRoute && slices.ContainsFunc(others, func(other FailureQueue) bool { return c.isConsumed(ctx, other) }):
+	case q.Evidence != EvidenceRoute && slices.ContainsFunc(others, isConsumed):
 		return "the consumer of another dead-letter queue may fill it"
 	}
 	return ""

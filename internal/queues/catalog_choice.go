@@ -12,7 +12,13 @@ import (
 // HasMessages is false only if a queue is certainly empty, or is gone.
 func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
 	depth, err := broker.DescribeQueue(ctx, c.Driver, queue)
-	return c.stored(queue) || !errors.Is(err, broker.ErrMissing) && (err != nil || !depth.Empty())
+	switch {
+	case c.stored(queue):
+		return true
+	case err != nil:
+		return !errors.Is(err, broker.ErrMissing)
+	}
+	return !depth.Empty()
 }
 
 // Choose returns the queue from which a command removes the messages of l. A parked queue always wins, so that running
@@ -22,24 +28,28 @@ func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
 	if parked, _ := c.Driver.ParkedPlace(l.Source); len(kept) > 0 && kept[0].Name == parked {
 		return kept[:1]
 	}
-	kept = slices.DeleteFunc(kept, func(q FailureQueue) bool {
-		depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // whoever reads it reports an error
+	hasOtherConsumer := func(q FailureQueue) bool {
+		depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // the caller meets an error when it reads the queue
 		return depth.Consumers > 0 && !c.stored(q.Name)
-	})
-	hasMessages := func(q FailureQueue) bool {
+	}
+	mayHaveMessages := func(q FailureQueue) bool {
 		depth, err := c.Driver.Depth(ctx, q.Name)
 		return err != nil || depth.Messages > 0 || len(c.storedSources(q.Name)) > 0
 	}
-	kept = prefer(kept, func(q FailureQueue) bool { return !c.HasOnlyOthers(ctx, q, l.Source) })
-	kept = prefer(kept, func(q FailureQueue) bool { return !q.Shared && (!q.Doubtful() || c.HasOnlyFailures(ctx, q)) })
-	kept = prefer(kept, func(q FailureQueue) bool {
-		return queuename.NamedAfter(q.Name, l.Source) && (q.Evidence == EvidenceRoute && q.Counted || hasMessages(q))
+	candidates := slices.DeleteFunc(kept, hasOtherConsumer)
+
+	// Each preference narrows the candidates, unless it would leave none. So the earlier ones weigh more.
+	candidates = prefer(candidates, func(q FailureQueue) bool { return !c.HasOnlyOthers(ctx, q, l.Source) })
+	candidates = prefer(candidates, func(q FailureQueue) bool { return !q.Shared && c.holdsFailures(ctx, q) })
+	candidates = prefer(candidates, func(q FailureQueue) bool {
+		topologyShowsRoute := q.Evidence == EvidenceRoute && q.Counted
+		return queuename.NamedAfter(q.Name, l.Source) && (topologyShowsRoute || mayHaveMessages(q))
 	})
-	if len(kept) > 1 && !slices.ContainsFunc(kept, hasMessages) {
-		return kept[:1]
+	if len(candidates) > 1 && !slices.ContainsFunc(candidates, mayHaveMessages) {
+		return candidates[:1] // all are empty, so the choice does not matter
 	}
-	kept = prefer(kept, hasMessages)
-	return prefer(kept, func(q FailureQueue) bool {
+	candidates = prefer(candidates, mayHaveMessages)
+	return prefer(candidates, func(q FailureQueue) bool {
 		return c.isGroup(l.Source) && c.contents(ctx, q).mayHaveMessagesOf(l.Source)
 	})
 }

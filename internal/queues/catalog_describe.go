@@ -21,8 +21,10 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	if listed, found := c.Listed(ctx, queue); found {
 		q = listed
 	}
-	chained := q.Evidence == EvidenceRoute && c.CostlyList && !queuename.ForFailures(queue) // a redrive may lead to a second service
-	if (q.Doubtful() || chained) && q.Live == "" {
+	// On SQS and Pub/Sub, the dead letters of one service may be routed to the work queue of a second one.
+	mayFeedSecondService := q.Evidence == EvidenceRoute && c.CostlyList && !queuename.ForFailures(queue)
+	mayBeWorkQueue := q.Doubtful() || mayFeedSecondService
+	if mayBeWorkQueue && q.Live == "" {
 		q.Live = c.failurePath(ctx, queue)
 	}
 	if q.Live != "" {
@@ -38,9 +40,11 @@ func (c *Catalog) failurePath(ctx context.Context, queue string) string {
 	}
 	parked, shared := c.Driver.ParkedPlace(queue)
 	depth, err := broker.DescribeQueue(ctx, c.Driver, parked)
-	// JetStream and RocketMQ count an empty parked queue for any queue, and their names have a slash.
-	declared := !strings.Contains(queue, "/") && strings.HasPrefix(parked, queue)
-	if err == nil && !shared && (depth.Messages > 0 || declared) {
+	hasOwnParkedQueue := err == nil && !shared
+	// An empty parked queue shows a consumer only if somebody had to declare it. JetStream and RocketMQ, whose queues
+	// have a slash in their names, report an empty one for any queue.
+	wasDeclared := !strings.Contains(queue, "/") && strings.HasPrefix(parked, queue)
+	if hasOwnParkedQueue && (depth.Messages > 0 || wasDeclared) {
 		return "its consumer parks messages in " + parked
 	}
 	return ""

@@ -25,12 +25,15 @@ func (c *Catalog) HasOnlyOthers(ctx context.Context, q FailureQueue, source stri
 // GroupsIn returns the queues of topic from which the first messages of q come. It returns none if a message names only the topic,
 // or no queue.
 func (c *Catalog) GroupsIn(ctx context.Context, q FailureQueue, topic string) []string {
-	if c.Topology != nil || c.CostlyList || topic == "" || c.isGroup(topic) || q.Role != RoleDead {
+	brokerMayHaveGroups := c.Topology == nil && !c.CostlyList // not RabbitMQ, SQS or Pub/Sub
+	isBareTopic := topic != "" && !c.isGroup(topic)
+	if !brokerMayHaveGroups || !isBareTopic || q.Role != RoleDead {
 		return nil
 	}
 	s := c.contents(ctx, q)
 	if s.sources[topic] > 0 || s.hasUnknownSources() {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.sources)), func(source string) bool { return !strings.HasPrefix(source, topic+"/") })
+	sources := slices.Sorted(maps.Keys(s.sources))
+	return slices.DeleteFunc(sources, func(source string) bool { return !strings.HasPrefix(source, topic+"/") })
 }

@@ -14,7 +14,8 @@ import (
 // browses nothing, so it may be repeated at short intervals. It may return queues with an error.
 func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 	listed, err := c.list(ctx)
-	return slices.DeleteFunc(slices.Clone(listed), func(q FailureQueue) bool { return q.Role == "" || q.Role.Returns() }), err
+	needsNoPerson := func(q FailureQueue) bool { return q.Role == "" || q.Role.Returns() }
+	return slices.DeleteFunc(slices.Clone(listed), needsNoPerson), err
 }
 
 // KnownOf stands in for [Catalog.Known] on a broker without a list. A queue that does not answer is included.

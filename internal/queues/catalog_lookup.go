@@ -42,7 +42,7 @@ func (c *Catalog) Of(ctx context.Context, name string) Listing {
 	return l
 }
 
-func (c *Catalog) asFailureQueue(ctx context.Context, name string) (Listing, bool) {
+func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, is bool) {
 	if source := ParkedSource(c.Driver, name); source != "" {
 		return Listing{Source: source, Queues: []FailureQueue{c.ours(name, RoleParked, source)}, final: true}, true
 	}
@@ -50,16 +50,19 @@ func (c *Catalog) asFailureQueue(ctx context.Context, name string) (Listing, boo
 		return Listing{}, false // byContent asks, unless it has failure queues of its own
 	}
 	q, is := c.deadLetterQueue(ctx, name)
-	if is && q.Doubtful() { // without a list, nothing shows whether a service is behind it
-		_, listed := c.Listed(ctx, name)
-		source := queuename.Source(name)
-		is = listed || source != "" && c.exists(ctx, source)
+	if is && q.Doubtful() {
+		// Without the broker's list, nothing shows whether a service is behind a name such as payment.failed. So the
+		// queue counts only if it is named after a queue that exists.
+		if _, listed := c.Listed(ctx, name); !listed {
+			source := queuename.Source(name)
+			is = source != "" && c.exists(ctx, source)
+		}
 	}
 	return Listing{Queues: []FailureQueue{q}}, is
 }
 
 // deadLetterQueue describes a queue if it exists and keeps failed messages.
-func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (FailureQueue, bool) {
+func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQueue, is bool) {
 	if c.stored(name) {
 		return FailureQueue{Broker: c.Broker, Name: name, Role: RoleDead, Evidence: EvidenceStated}, true
 	}
@@ -67,14 +70,19 @@ func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (FailureQueu
 	if err != nil {
 		return FailureQueue{}, false
 	}
-	q := c.Describe(ctx, name)
-	return q, q.Role != "" && !q.Role.Returns() && (depth.Consumers == 0 || !q.Doubtful())
+	q = c.Describe(ctx, name)
+	keepsFailures := q.Role != "" && !q.Role.Returns()
+	seemsToBeWorkQueue := depth.Consumers != 0 && q.Doubtful()
+	return q, keepsFailures && !seemsToBeWorkQueue
 }
 
 // byContent is the last resort for a queue without failure queues: it may be one itself, under any name.
 func (c *Catalog) byContent(ctx context.Context, l Listing) Listing {
 	q, is := c.deadLetterQueue(ctx, l.Source)
-	if q.Name != "" && q.Doubtful() && q.Live == "" && !q.Counted { // the broker's list would have shown a route
+	exists := q.Name != ""
+	isUndecided := q.Doubtful() && q.Live == ""
+	inTopology := q.Counted // that list would have shown a dead-letter route to the queue
+	if exists && isUndecided && !inTopology {
 		q.Role = ""
 		q = c.judgeByRecords(ctx, q)
 		is = q.Role != ""
@@ -87,30 +95,42 @@ func (c *Catalog) byContent(ctx context.Context, l Listing) Listing {
 
 func (c *Catalog) addListed(ctx context.Context, l *Listing) {
 	found, err := c.askDriver(ctx, l.Source)
-	fromDriver := !errors.Is(err, ErrNoList)
-	if !fromDriver {
-		found, err = c.list(ctx)
+	if errors.Is(err, ErrNoList) {
+		c.addFromTopology(ctx, l)
+		return
 	}
+	if !isAbsent(err) {
+		l.addGap("", err)
+	}
+	for _, q := range found {
+		l.add(q)
+	}
+	if err == nil {
+		c.dropUnusedParked(ctx, l, found)
+	}
+}
+
+// addFromTopology picks the failure queues of l.Source from [Catalog].Topology. Without that list, it falls back on
+// the source's own settings.
+func (c *Catalog) addFromTopology(ctx context.Context, l *Listing) {
+	listed, err := c.list(ctx)
 	if errors.Is(err, ErrNoList) {
 		err = c.addSurveyed(ctx, l)
 		l.addGap("", err)
 		return
 	}
-	if !fromDriver || !isAbsent(err) {
-		l.addGap("", err)
-	}
-	for _, q := range found {
-		if fromDriver || q.belongsTo(l.Source) {
+	l.addGap("", err)
+	for _, q := range listed {
+		if q.belongsTo(l.Source) {
 			l.add(q)
 		}
-	}
-	if fromDriver && err == nil {
-		c.dropUnusedParked(ctx, l, found)
 	}
 }
 
 func (q FailureQueue) belongsTo(source string) bool {
-	return q.Role != "" && slices.Contains(q.Sources, source) || q.Role == RoleDead && queuename.NamedAfter(q.Name, source)
+	getsItsFailures := q.Role != "" && slices.Contains(q.Sources, source)
+	isNamedAfterIt := q.Role == RoleDead && queuename.NamedAfter(q.Name, source)
+	return getsItsFailures || isNamedAfterIt
 }
 
 // dropUnusedParked is for JetStream, which counts an empty parked queue even where Holdfast has never run.
@@ -119,7 +139,8 @@ func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []Fail
 		return
 	}
 	parked := l.Queues[0].Name
-	if !(&Listing{Queues: found}).has(parked) && !c.HasMessages(ctx, parked) {
+	driverListsIt := slices.ContainsFunc(found, func(q FailureQueue) bool { return q.Name == parked })
+	if !driverListsIt && !c.HasMessages(ctx, parked) {
 		l.Queues = l.Queues[1:]
 	}
 }
@@ -143,7 +164,9 @@ func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 	if c.Topology == nil && len(l.Kept()) > 0 {
 		return
 	}
-	if _, lists := c.Driver.(broker.FailureQueueFinder); lists && !c.CostlyList && strings.Contains(l.Source, "/") {
+	_, driverLists := c.Driver.(broker.FailureQueueFinder)
+	isTopicAndGroup := !c.CostlyList && strings.Contains(l.Source, "/")
+	if driverLists && isTopicAndGroup {
 		return // a guess would name another group of the same topic
 	}
 	if c.Topology != nil {
@@ -164,11 +187,17 @@ func (c *Catalog) addHold(ctx context.Context, l *Listing, source string) {
 		return
 	}
 	depth, err := broker.DescribeQueue(ctx, c.Driver, hold)
-	switch {
-	case isAbsent(err), errors.Is(err, broker.ErrUnsupported):
-	case err != nil:
+	if isAbsent(err) || errors.Is(err, broker.ErrUnsupported) {
+		return
+	}
+	if err != nil {
 		l.addGap(hold, err)
-	case !depth.Empty(), c.Topology != nil && depth.Consumers > 0: // a sweep may have all its messages
+		return
+	}
+	// On RabbitMQ, Holdfast's consumer takes held messages out for a moment to find those that are due. The depth
+	// leaves them out meanwhile.
+	consumerMayHaveThem := c.Topology != nil && depth.Consumers > 0
+	if !depth.Empty() || consumerMayHaveThem {
 		l.add(c.ours(hold, RoleHold, source))
 	}
 }

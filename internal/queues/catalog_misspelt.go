@@ -32,8 +32,12 @@ func (c *Catalog) SimilarNames(ctx context.Context, name string) []string {
 		return nil
 	}
 	similar := resolve.Similar(name, c.knownNames(ctx))
-	isGroup := resolve.HasTopics(c.Driver) && strings.Contains(name, "/") // Kafka also counts for a group that never was
-	if len(similar) == 0 || !isGroup && c.exists(ctx, name) {
+	if len(similar) == 0 {
+		return nil
+	}
+	// Kafka reports a depth even for a group that has never existed, so exists proves nothing about TOPIC/GROUP.
+	isGroup := resolve.HasTopics(c.Driver) && strings.Contains(name, "/")
+	if !isGroup && c.exists(ctx, name) {
 		return nil
 	}
 	return similar

@@ -20,9 +20,10 @@ const (
 
 // sample is what the first messages of a queue show.
 type sample struct {
-	read, recorded int
-	sources        map[string]int // of the recorded ones
-	whole          bool           // the queue has no others
+	read     int            // how many messages were read
+	recorded int            // how many of them have a record of a failure
+	sources  map[string]int // counts the recorded messages by the queue in which they failed, with "" for unknown
+	whole    bool           // the queue has no further messages
 }
 
 // sample reads nothing if that has side effects, or would take messages from a consumer.
@@ -99,6 +100,12 @@ func (c *Catalog) SourcesIn(ctx context.Context, q FailureQueue) []string {
 func (c *Catalog) HasOnlyFailures(ctx context.Context, q FailureQueue) bool {
 	s, err := c.sample(ctx, q, sampleSize)
 	return err == nil && s.read > 0 && s.recorded == s.read
+}
+
+// holdsFailures reports whether q is known to have failed messages, and no live work. It reads a sample only if the
+// queue's routes and name leave that in doubt.
+func (c *Catalog) holdsFailures(ctx context.Context, q FailureQueue) bool {
+	return !q.Doubtful() || c.HasOnlyFailures(ctx, q)
 }
 
 // judgeByRecords makes a dead-letter queue of q if its messages say so. Each of them still needs its own record.

@@ -26,8 +26,9 @@ func (c *Catalog) Search(ctx context.Context, l *Listing) {
 	c.addGapsOfGroups(ctx, l, listed)
 	c.addGapsOfUnrouted(ctx, l, listed)
 	for _, q := range listed {
-		_, hasOwner := c.byName[queuename.Source(q.Name)]
-		if q.Role != RoleDead || len(q.Sources) > 0 || hasOwner || l.has(q.Name) {
+		_, isNamedAfterQueue := c.byName[queuename.Source(q.Name)]
+		hasOwner := len(q.Sources) > 0 || isNamedAfterQueue
+		if q.Role != RoleDead || hasOwner || l.has(q.Name) {
 			continue
 		}
 		s, err := c.sample(ctx, q, searchSize)
@@ -58,7 +59,7 @@ func (c *Catalog) addItself(ctx context.Context, l *Listing) {
 	if !queuename.ForFailures(l.Source) {
 		return
 	}
-	if q, is := c.deadLetterQueue(ctx, l.Source); is && (!q.Doubtful() || c.HasOnlyFailures(ctx, q)) {
+	if q, is := c.deadLetterQueue(ctx, l.Source); is && c.holdsFailures(ctx, q) {
 		l.add(q)
 	}
 }
@@ -87,12 +88,14 @@ func (c *Catalog) addGapsOfUnrouted(ctx context.Context, l *Listing, listed []Fa
 		if q.Role != RoleStrays || l.has(q.Name) {
 			continue
 		}
-		u, err := c.ReadUnrouted(ctx, q)
-		isHarmless := errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrPermission) && q.Messages == 0
-		switch text := u.Describe(l.Source); {
-		case u.Has(l.Source), err == nil && text != "":
-			l.addGap(q.Name, errors.New("it "+text))
-		case !isHarmless:
+		unrouted, err := c.ReadUnrouted(ctx, q)
+		finding := unrouted.Describe(l.Source)
+		mayHaveRetries := err == nil && finding != ""
+		isForbiddenButEmpty := errors.Is(err, broker.ErrPermission) && q.Messages == 0
+		switch {
+		case unrouted.Has(l.Source), mayHaveRetries:
+			l.addGap(q.Name, errors.New("it "+finding))
+		case !errors.Is(err, broker.ErrMissing) && !isForbiddenButEmpty:
 			l.addGap(q.Name, err)
 		}
 	}
@@ -106,14 +109,16 @@ type blindSpotFinder interface {
 // AddBlindSpots adds gaps for the failures that no queue shows. They matter to an all-clear, but not to a move or to serve.
 func (c *Catalog) AddBlindSpots(ctx context.Context, l *Listing) {
 	finder, can := c.Driver.(blindSpotFinder)
-	if !can || l.final || l.Source == "" && !l.Whole {
+	isOfOneDeadLetterQueue := l.Source == "" && !l.Whole
+	if !can || l.final || isOfOneDeadLetterQueue {
 		return
 	}
-	found, err := finder.BlindSpots(ctx, l.Source)
+	queuesByReason, err := finder.BlindSpots(ctx, l.Source)
 	l.addGap("", err)
-	for _, why := range slices.Sorted(maps.Keys(found)) {
-		gap := Gap{Queue: found[why][0], Why: why}
-		if others := len(found[why]) - 1; others > 0 {
+	for _, why := range slices.Sorted(maps.Keys(queuesByReason)) {
+		affected := queuesByReason[why]
+		gap := Gap{Queue: affected[0], Why: why}
+		if others := len(affected) - 1; others > 0 {
 			gap.Why = fmt.Sprintf("here and in %s, %s", textfmt.Count(others, "other queue"), why)
 		}
 		l.Gaps = append(l.Gaps, gap)

@@ -20,7 +20,9 @@ type Unrouted struct {
 // ReadUnrouted reads the first messages of a queue with [RoleStrays], if that has no side effects.
 func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, error) {
 	s, err := c.sample(ctx, q, searchSize)
-	s.whole = c.stored(q.Name) || s.whole && s.read >= q.Messages // another reader, such as serve, may be hiding them
+	// A read that ends early may have missed messages that another reader, such as serve, has taken for a moment.
+	sawAllListed := s.whole && s.read >= q.Messages
+	s.whole = c.stored(q.Name) || sawAllListed
 	if s.sources == nil {
 		s.sources = map[string]int{}
 	}
@@ -36,13 +38,13 @@ func (u Unrouted) Has(source string) bool { return u.sample.hasMessagesOf(source
 
 // Describe follows the name of the queue in a sentence. It is empty if the queue has no retry of source.
 func (u Unrouted) Describe(source string) string {
-	has := "has"
-	switch {
-	case u.Has(source):
-	case u.sample.whole:
-		return ""
-	default:
-		has = "may have"
+	verb := "has"
+	if !u.Has(source) {
+		if u.sample.whole {
+			return ""
+		}
+		verb = "may have"
 	}
-	return fmt.Sprintf("%s retries of %s that could not return: holdfast parked --from %s %s", has, source, textfmt.ShellWord(u.Queue), textfmt.ShellOperands(source))
+	return fmt.Sprintf("%s retries of %s that could not return: holdfast parked --from %s %s",
+		verb, source, textfmt.ShellWord(u.Queue), textfmt.ShellOperands(source))
 }

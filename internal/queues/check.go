@@ -62,7 +62,8 @@ func (c *checker) askIfGiveBack(otherwise Level) Level {
 }
 
 func (c *checker) checkLiveWork() {
-	switch from := &c.from; {
+	from := &c.from
+	switch {
 	case from.Live != "" && from.Evidence != EvidenceStated:
 		c.add(Risk{Code: LiveWork, Level: Refuse, Queue: from.Name, Detail: from.Live})
 	case c.move.Message.Unrecorded && from.Evidence.NeedsRecord():
@@ -76,13 +77,15 @@ func (c *checker) checkRoom() {
 		return
 	}
 	room := c.room()
-	r := Risk{Code: Overflow, Level: Note, Detail: c.to.capacity(), N: c.move.Count - room, Total: c.move.Count}
-	keepsUp := c.move.Paced && c.to.Consumers > 0 && room > 0
-	uncounted := c.to.Ready < 0 || c.to.MaxBytes != nil && c.to.Ready > 0
+	surplus := c.move.Count - room
+	r := Risk{Code: Overflow, Level: Note, Detail: c.to.capacity(), N: surplus, Total: c.move.Count}
+	serviceMayMakeRoom := c.move.Paced && c.to.Consumers > 0 && room > 0
+	waitingBytesUnknown := c.to.MaxBytes != nil && c.to.Ready > 0
+	roomIsGuessed := c.to.Ready < 0 || waitingBytesUnknown
 	switch {
-	case r.N > 0 && !keepsUp:
+	case surplus > 0 && !serviceMayMakeRoom:
 		r.Level = Refuse
-	case r.N > 0, uncounted:
+	case surplus > 0, roomIsGuessed:
 		r.Level = Ask
 	}
 	c.add(r)
@@ -113,10 +116,12 @@ func (c *checker) checkExpiry() {
 		c.checkIdleLimit(to.TTL, to.DeadLetters)
 		c.checkIdleLimit(to.Expires, nil)
 	case to.TTL != nil:
-		c.add(Risk{Code: Limit, Detail: to.ageLimit()})
+		c.add(Risk{Code: Limit, Level: Info, Detail: to.ageLimit()})
+	}
+	if !idle || !c.move.Kind.toWork() {
+		return
 	}
 	switch {
-	case !idle || !c.move.Kind.toWork():
 	case c.move.Expires:
 		c.add(Risk{Code: NoConsumer, Level: Note, Detail: "the broker deletes each copy whose expiration ends there: start the service first, or drop the expiration"})
 	case to.TTL == nil && to.Expires == nil:
@@ -168,11 +173,12 @@ func (c *checker) checkRules() {
 	for _, rule := range to.Others {
 		c.add(Risk{Code: OtherRule, Level: Note, Detail: rule})
 	}
-	if !to.DropsOldest() && (to.MaxLength != nil || to.MaxBytes != nil) {
-		c.add(Risk{Code: Limit, Detail: "it takes no copies above " + to.capacity()})
+	hasCapacity := to.MaxLength != nil || to.MaxBytes != nil
+	if hasCapacity && !to.DropsOldest() {
+		c.add(Risk{Code: Limit, Level: Info, Detail: "it takes no copies above " + to.capacity()})
 	}
 	if to.DeliveryLimit != nil {
-		c.add(Risk{Code: Limit, Detail: fmt.Sprintf("the broker removes a message at its delivery limit of %d", *to.DeliveryLimit)})
+		c.add(Risk{Code: Limit, Level: Info, Detail: fmt.Sprintf("the broker removes a message at its delivery limit of %d", *to.DeliveryLimit)})
 	}
 }
 

@@ -20,9 +20,12 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 		}
 		risks = append(risks, Risk{Code: code, Level: level, Detail: fmt.Sprintf(format, args...)})
 	}
-	level, removes := Refuse, "deletes"
+	// A limit refuses the pause only if the messages that exceed it are lost.
+	level := Refuse
+	removes := "deletes"
 	if len(rules.DeadLetters) > 0 {
-		level, removes = Note, "dead-letters"
+		level = Note
+		removes = "dead-letters"
 	}
 	switch {
 	case rules.DropsOldest():

@@ -120,7 +120,8 @@ func (q FailureQueue) IsOwnOf(source string) bool {
 	topic, _, _ := strings.Cut(source, "/")
 	named := queuename.NamedAfter(q.Name, source) || queuename.NamedAfter(q.Name, topic)
 	hasOthers := slices.ContainsFunc(q.Sources, func(other string) bool { return other != source && other != topic })
-	return q.Role == RoleDead && named && !q.Shared && !hasOthers
+	isExclusive := !q.Shared && !hasOthers
+	return q.Role == RoleDead && named && isExclusive
 }
 
 // Doubtful reports whether it may just as well have live work.

@@ -42,8 +42,10 @@ func WasParkedAs(m *broker.Stored, id string) bool {
 	if !IsParkedByHand(m) || !strings.Contains(m.Capture.Cause, parkedBy) {
 		return false
 	}
-	isSequence := len(id) < 12 && strings.Trim(id, "0123456789") == "" // a hash has 12 digits
-	return !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBy) || wasParkedAt(m, id) || HasIDInHeader(m, id)
+	const hashLength = 12 // of a suspect's id on RabbitMQ, which may happen to have only decimal digits
+	isSequence := len(id) < hashLength && strings.Trim(id, "0123456789") == ""
+	causeNamesIt := !isSequence && strings.HasPrefix(m.Capture.Cause, id+parkedBy)
+	return causeNamesIt || wasParkedAt(m, id) || HasIDInHeader(m, id)
 }
 
 var partitionAndOffset = regexp.MustCompile(`^[0-9]+@[0-9]+$`)

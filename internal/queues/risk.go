@@ -113,5 +113,6 @@ func Refusal(risks []Risk) (Risk, bool) {
 // YesAcceptsOverflow reports whether a plan has more copies than fit, but paces them for a running service.
 func YesAcceptsOverflow(risks []Risk) bool {
 	_, refused := Refusal(risks)
-	return !refused && slices.ContainsFunc(risks, func(r Risk) bool { return r.Code == Overflow && r.Level == Ask && r.N > 0 })
+	asksAboutSurplus := func(r Risk) bool { return r.Code == Overflow && r.Level == Ask && r.N > 0 }
+	return !refused && slices.ContainsFunc(risks, asksAboutSurplus)
 }

@@ -45,9 +45,12 @@ type Room struct {
 	// Predicts also refuses what the broker would reject. It is for a dry run that no move follows.
 	Predicts bool
 
-	uses   map[[2]string]*capacityUse
-	copies map[[2]string]int64 // by headroom
+	uses   map[limitKey]*capacityUse
+	copies map[limitKey]int64 // how many copies count against each [Headroom]
 }
+
+// limitKey identifies a [Capacity] or a [Headroom].
+type limitKey struct{ queue, limit string }
 
 type capacityUse struct {
 	// Both are without what the move has taken since.
@@ -71,7 +74,10 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 		if err != nil {
 			return "", fmt.Errorf("cannot tell whether %s has room: %w", c.Queue, err)
 		}
-		if use.atCount < c.Cost || !keepsUp && use.atStart < c.Cost {
+		fitsNow := use.atCount >= c.Cost
+		fitsWithoutService := use.atStart >= c.Cost
+		mayRelyOnRoom := keepsUp || fitsWithoutService
+		if !fitsNow || !mayRelyOnRoom {
 			return c.refusal(), nil
 		}
 		uses = append(uses, use)
@@ -89,10 +95,10 @@ func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string,
 // TakeHeadroom counts a copy for which [Room.Take] has made room, and returns a warning for each limit that it may exceed.
 func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
 	if r.copies == nil {
-		r.copies = map[[2]string]int64{}
+		r.copies = map[limitKey]int64{}
 	}
 	for _, room := range m.Headrooms {
-		key := [2]string{room.Queue, room.Limit}
+		key := limitKey{room.Queue, room.Limit}
 		r.copies[key]++
 		if r.copies[key] > room.Copies {
 			risks = append(risks, Risk{Code: LittleRoom, Level: Note, OfMessage: true, Queue: room.Queue, Detail: room.Limit})
@@ -102,7 +108,8 @@ func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
 }
 
 func (r *Room) capacities(move Move, to *Target) []Capacity {
-	return slices.DeleteFunc(slices.Concat(move.Message.Capacities, r.lengthOf(to)), func(c Capacity) bool {
+	all := slices.Concat(move.Message.Capacities, r.lengthOf(to))
+	return slices.DeleteFunc(all, func(c Capacity) bool {
 		if c.Rejects {
 			return !r.Predicts
 		}
@@ -126,26 +133,29 @@ func (r *Room) lengthOf(to *Target) []Capacity {
 }
 
 func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {
-	key := [2]string{c.Queue, c.Limit}
+	key := limitKey{c.Queue, c.Limit}
 	use := r.uses[key]
-	switch {
-	case use == nil:
-	case use.taken && use.atCount < c.Cost:
-		wait.Sleep(ctx, recountInterval) // for the copies in flight
-	case r.DryRun || time.Now().Before(use.staleAt):
-		return use, nil
+	if use != nil {
+		moveHasFilledIt := use.taken && use.atCount < c.Cost
+		switch {
+		case moveHasFilledIt:
+			wait.Sleep(ctx, recountInterval) // let the copies in flight arrive, so that the next count includes them
+		case r.DryRun || time.Now().Before(use.staleAt):
+			return use, nil
+		}
 	}
 	began := time.Now()
 	free, err := c.Free(ctx)
 	if err != nil {
 		return nil, err
 	}
-	counted := &capacityUse{atStart: free, atCount: free, staleAt: time.Now().Add(min(max(recountInterval, recountFactor*time.Since(began)), time.Second))}
+	validFor := max(recountInterval, recountFactor*time.Since(began))
+	counted := &capacityUse{atStart: free, atCount: free, staleAt: time.Now().Add(min(validFor, time.Second))}
 	if use != nil {
 		counted.atStart = use.atStart
 	}
 	if r.uses == nil {
-		r.uses = map[[2]string]*capacityUse{}
+		r.uses = map[limitKey]*capacityUse{}
 	}
 	r.uses[key] = counted
 	return counted, nil

@@ -48,10 +48,16 @@ func (p *Picker) Pick(m *broker.Stored, ownIDs ...string) bool {
 		return p.selection.Filter(m)
 	}
 	names := func(id string) bool {
-		return slices.Contains(ownIDs, id) || p.selection.HasID != nil && p.selection.HasID(m, id)
+		if slices.Contains(ownIDs, id) {
+			return true
+		}
+		return p.selection.HasID != nil && p.selection.HasID(m, id)
 	}
 	i := slices.IndexFunc(p.Wanted, names)
-	if i < 0 || p.selection.Filter != nil && !p.selection.Filter(m) {
+	if i < 0 {
+		return false
+	}
+	if p.selection.Filter != nil && !p.selection.Filter(m) {
 		return false
 	}
 	first := p.Wanted[i]

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// BrokerID tells brokers apart without their URLs, which may have secrets. The zero BrokerID is unknown.
+// BrokerID identifies a broker without revealing its URL, which may have secrets. It consists of short hashes,
+// separated by spaces: first that of the realm, and then one for each host. The zero BrokerID is unknown.
 type BrokerID string
 
 // NewBrokerID identifies a broker by its realm, which is its kind and its virtual host, and by its hosts.
@@ -25,10 +26,10 @@ type Match uint8
 
 // The matches.
 const (
-	UnknownBroker Match = iota
+	UnknownBroker Match = iota // one of the ids is unknown
 	SameBroker
-	OtherHost // it may still be the same broker, as through a tunnel
-	OtherBroker
+	OtherHost   // same realm, but no common host. It may still be the same broker, as through a tunnel
+	OtherBroker // another kind of broker, or another virtual host
 )
 
 // Match compares two brokers. One common host is enough, because a URL need not name all nodes.

@@ -12,42 +12,54 @@ import (
 // ErrNoList says that a broker has no way to list its queues.
 var ErrNoList = errors.New("this broker cannot list its queues")
 
-// Driver is what a catalog needs of a broker. It also uses [broker.FailureQueueFinder] and [broker.Surveyor].
+// Driver is what a catalog needs of a broker's driver. A catalog also uses [broker.FailureQueueFinder] and
+// [broker.Surveyor], if the driver has them.
 type Driver interface {
 	broker.Sifter
 	broker.Places
 }
 
-// Catalog knows in which queues of one broker failed messages wait. It lists the queues once, so make a new one to see
-// changes. It may be used from several goroutines.
+// Catalog finds the queues of one broker in which failed messages wait. Those are Holdfast's own queues, and the
+// dead-letter queues of the broker and of other libraries (see [Role]). The work queue in which a message has failed
+// is called its source.
+//
+// [Catalog.All] lists the whole broker, and [Catalog.Of] the failure queues of one source. A catalog asks the broker
+// for its list once, so make a new one to see changes. It may be used from several goroutines.
 type Catalog struct {
-	Broker string
+	Broker string // the broker's name; see [FailureQueue].Broker
 	Driver Driver
 
-	// Topology lists all queues of a broker whose driver cannot. Work queues have no Role. It may be nil.
+	// Topology lists all queues of a RabbitMQ through its management API, because AMQP cannot list them. Work queues
+	// are included, and have no Role. It is nil for other brokers, so the catalog also uses it to recognise RabbitMQ.
 	Topology func(context.Context) ([]FailureQueue, error)
 
-	// CostlyList says that listing takes calls for each queue, so that a lookup of one name avoids it.
+	// CostlyList says that listing takes requests for each queue, as on SQS and Pub/Sub. A lookup of one name then
+	// avoids the list where it can.
 	CostlyList bool
 
-	// Read says whether a message has a record of a failure, and in which queue it failed, if that is known.
+	// Read reports whether a message has a record of a failure, such as x-death or Holdfast's failure headers. source
+	// is the queue in which it failed, or "" if that is not known.
 	Read func(*broker.Stored) (recorded bool, source string)
 
-	// Stored reports whether a failure store has taken the messages of a queue. It may be nil.
+	// Stored reports whether the messages of a queue are moved into a failure store, which is Holdfast's database of
+	// failed messages. Such a queue may look empty on the broker, and have the store as its consumer. Stored may be
+	// nil.
 	Stored func(queue string) bool
 
 	// StoredSources counts a queue's failed messages in that store by their source, with "" for unknown. It may be nil.
 	StoredSources func(queue string) map[string]int
 
-	samples sync.Map // of contents, by queue
+	samples sync.Map // caches the results of contents, by queue
 
+	// list fills these fields once.
 	once    sync.Once
 	listed  []FailureQueue
 	byName  map[string]FailureQueue
 	listErr error
 }
 
-// All returns every failure queue, also the empty ones. It fails if nothing could be listed.
+// All returns every failure queue, also the empty ones. It fails if nothing could be listed. It may browse the first
+// messages of a queue whose name is the only hint of failures.
 func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 	listed, err := c.list(ctx)
 	if err != nil && len(listed) == 0 {
@@ -67,7 +79,7 @@ func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 		}
 	}
 	l.addUnexplained(unexplained)
-	if c.CostlyList { // such drivers list no holds
+	if c.CostlyList { // these drivers leave hold queues out of their lists
 		for _, q := range listed {
 			if q.Role == RoleParked && len(q.Sources) > 0 {
 				c.addHold(ctx, &l, q.Sources[0])
@@ -79,11 +91,13 @@ func (c *Catalog) All(ctx context.Context) (l Listing, err error) {
 
 // Listed returns what the broker's list says of a queue, and asks nothing else.
 func (c *Catalog) Listed(ctx context.Context, queue string) (q FailureQueue, found bool) {
-	_, _ = c.list(ctx) // All and Of report the error
+	_, _ = c.list(ctx) // fills byName; All and Of report the error
 	q, found = c.byName[queue]
 	return q, found
 }
 
+// list returns the broker's list of queues, from the driver or else from Topology. Only the first call asks the broker.
+// The list may be partial, and come with an error.
 func (c *Catalog) list(ctx context.Context) ([]FailureQueue, error) {
 	c.once.Do(func() {
 		listed, err := c.askDriver(ctx, "")
@@ -102,6 +116,8 @@ func (c *Catalog) list(ctx context.Context) ([]FailureQueue, error) {
 	return c.listed, c.listErr
 }
 
+// askDriver returns the failure queues that the driver lists for source, or all of them if source is "". It returns
+// [ErrNoList] if the driver cannot list queues.
 func (c *Catalog) askDriver(ctx context.Context, source string) (all []FailureQueue, err error) {
 	finder, can := c.Driver.(broker.FailureQueueFinder)
 	if !can {
@@ -109,7 +125,7 @@ func (c *Catalog) askDriver(ctx context.Context, source string) (all []FailureQu
 	}
 	found, err := finder.FailureQueues(ctx, source)
 	for _, f := range found {
-		q := c.ours(f.Queue, RoleParked, f.Sources...)
+		q := c.ownQueue(f.Queue, RoleParked, f.Sources...)
 		switch {
 		case f.Held:
 			q.Role = RoleHold
@@ -118,25 +134,28 @@ func (c *Catalog) askDriver(ctx context.Context, source string) (all []FailureQu
 		case f.ByName:
 			q = c.namedForFailures(ctx, f.Queue, f.Sources...)
 		case !f.Parked:
-			q = c.routed(f.Queue, f.Sources...)
+			q = c.routedQueue(f.Queue, f.Sources...)
 		}
 		all = append(all, q)
 	}
 	return all, err
 }
 
-func (c *Catalog) ours(queue string, role Role, sources ...string) FailureQueue {
+// ownQueue describes a queue that Holdfast has declared.
+func (c *Catalog) ownQueue(queue string, role Role, sources ...string) FailureQueue {
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: role, Evidence: EvidenceOurs, Sources: sources}
 }
 
-func (c *Catalog) routed(queue string, sources ...string) FailureQueue {
+// routedQueue describes a queue to which the broker sends dead letters.
+func (c *Catalog) routedQueue(queue string, sources ...string) FailureQueue {
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: RoleDead, Evidence: EvidenceRoute, Sources: sources}
 }
 
+// namedForFailures describes a queue that is named like a dead-letter queue, while no route is known to lead there.
 func (c *Catalog) namedForFailures(ctx context.Context, queue string, sources ...string) FailureQueue {
 	conventional := queuename.Conventional(queue, func(owner string) bool { return c.exists(ctx, owner) })
 	if source := ParkedSource(c.Driver, queue); source != "" {
-		conventional = c.exists(ctx, source)
+		conventional = c.exists(ctx, source) // a name such as cars.parked may also be that of a work queue
 	}
 	return FailureQueue{Broker: c.Broker, Name: queue, Role: RoleDead, Evidence: EvidenceName, Sources: sources, Conventional: conventional}
 }

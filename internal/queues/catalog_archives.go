@@ -9,15 +9,21 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
+// A source (a work queue) can have several dead-letter queues that get the same messages, as when an exchange feeds
+// both orders.dlq and an audit queue. Counting both would count each failure twice, and replaying both would send each
+// message twice. This file tells the queue with the originals from such an archive: by RabbitMQ's routes where they
+// prove it, and otherwise by hints such as names and consumers.
+
 var archiveWord = regexp.MustCompile(`(?i)archiv|audit|backup|copy|copies|history|mirror`)
 
-// NamedAsArchive reports whether the name of a failure queue of source has a word for an archive.
+// NamedAsArchive reports whether the name of a failure queue has a word such as archive or backup. Such a word means
+// nothing if the name of its source has one too.
 func NamedAsArchive(queue, source string) bool {
 	return archiveWord.MatchString(queue) && !archiveWord.MatchString(source)
 }
 
-// HasOnlyCopies reports whether the routes prove that each dead letter of the listing's source, or of any source if it has
-// none, reaches q only together with another queue of l. Such letters are no further failures.
+// HasOnlyCopies reports whether the routes prove that q only gets dead letters which another queue of l gets too, so
+// that they are no further failures. It considers the dead letters of l.Source, or those of all sources if l has none.
 func (l *Listing) HasOnlyCopies(q FailureQueue) bool {
 	if l.Source != "" {
 		return l.has(q.CopiesOf[l.Source])
@@ -36,7 +42,8 @@ func (q FailureQueue) IsArchiveOf(isKnown func(queue string) bool) bool {
 }
 
 // Rivals returns the other queues of l that get the same dead letters as q, and are at least as likely to have the
-// originals. If there are any, only a person can say which to empty. A queue has none if it is the best for one source.
+// originals. If there are any, only a person can say which queue to empty. It returns none if q is clearly the best
+// queue for at least one of its sources.
 func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals []string) {
 	sources := q.Sources
 	if l.Source != "" {
@@ -50,7 +57,7 @@ func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals
 				rivals = append(rivals, other.Name)
 			}
 		}
-		if len(rivals) == before {
+		if len(rivals) == before { // q has no rival for this source
 			return nil
 		}
 	}
@@ -61,7 +68,7 @@ func (c *Catalog) Rivals(ctx context.Context, l Listing, q FailureQueue) (rivals
 // rankAsOriginal is higher for a queue that is less likely to be an archive.
 func (c *Catalog) rankAsOriginal(ctx context.Context, q FailureQueue, source string) int {
 	switch {
-	case q.Forwards, c.isConsumed(ctx, q):
+	case q.Forwards, c.isConsumed(ctx, q): // its messages leave it without a replay
 		return 0
 	case NamedAsArchive(q.Name, source):
 		return 1
@@ -71,13 +78,14 @@ func (c *Catalog) rankAsOriginal(ctx context.Context, q FailureQueue, source str
 	return 3
 }
 
-// OriginalByName returns another dead-letter queue of l with the same source as q, if only q is named as an archive. It is a guess.
+// OriginalByName guesses which queue of l has the originals, if q is named like an archive. That is a dead-letter queue
+// of the same source whose name suggests no archive. It returns "" if there is none.
 func (l *Listing) OriginalByName(q FailureQueue) string {
-	for _, source := range sourcesOrName(q) {
+	for _, source := range likelySources(q) {
 		for _, other := range l.Queues {
 			areDead := q.Role == RoleDead && other.Role == RoleDead
 			otherSeemsOriginal := NamedAsArchive(q.Name, source) && !NamedAsArchive(other.Name, source)
-			if areDead && otherSeemsOriginal && slices.Contains(sourcesOrName(other), source) {
+			if areDead && otherSeemsOriginal && slices.Contains(likelySources(other), source) {
 				return other.Name
 			}
 		}
@@ -85,16 +93,17 @@ func (l *Listing) OriginalByName(q FailureQueue) string {
 	return ""
 }
 
-func sourcesOrName(q FailureQueue) []string {
+// likelySources returns the known sources of q, or else the queue after which q is named.
+func likelySources(q FailureQueue) []string {
 	if source := queuename.Source(q.Name); len(q.Sources) == 0 && source != "" {
 		return []string{source}
 	}
 	return q.Sources
 }
 
-// ArchiveSign says why q may have copies of the letters in another queue of l, or is empty. A replay takes such a queue
-// only if a person names it. The answer does not depend on which queues are empty, or a second replay would send the
-// copies of what the first has sent.
+// ArchiveSign tells people why q may be an archive of another queue of l, or returns "". A replay takes such a queue
+// only if a person names it. The answer must not depend on which queues are empty: once a replay has emptied the queue
+// with the originals, a second one would otherwise send the archive's copies.
 func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) string {
 	if q.Role != RoleDead {
 		return ""
@@ -116,14 +125,16 @@ func (c *Catalog) ArchiveSign(ctx context.Context, l Listing, q FailureQueue) st
 	return ""
 }
 
-// isConsumed is false if the consumer is a failure store.
+// isConsumed reports whether another client uses the messages of q. Holdfast's failure store, which moves failed
+// messages into a database, does not count.
 func (c *Catalog) isConsumed(ctx context.Context, q FailureQueue) bool {
 	depth, _ := broker.DescribeQueue(ctx, c.Driver, q.Name) // whoever reads it reports an error
 	return (depth.Consumers > 0 || q.InUse != "") && !c.stored(q.Name)
 }
 
-// sharesRoute reports whether the broker may put one dead letter into q and into another queue. Of such queues, the only
-// one that is named after the source has the originals.
+// sharesRoute reports whether the broker routes dead letters both to q and to one of the others, and the names do not
+// single q out. They do if q is the only one of those queues that is named after the source, apart from any that is
+// named like an archive.
 func (c *Catalog) sharesRoute(source string, q FailureQueue, others []FailureQueue) bool {
 	if q.Evidence != EvidenceRoute {
 		return false

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// HasMessages is false only if a queue is certainly empty, or is gone.
+// HasMessages is false only if a queue is certainly empty, or is gone. It is true for a queue whose messages a failure
+// store takes, because they may be in that database.
 func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
 	depth, err := broker.DescribeQueue(ctx, c.Driver, queue)
 	switch {
@@ -21,8 +22,10 @@ func (c *Catalog) HasMessages(ctx context.Context, queue string) bool {
 	return !depth.Empty()
 }
 
-// Choose returns the queue from which a command removes the messages of l. A parked queue always wins, so that running
-// a command twice never empties a second queue. If it returns several, a person must choose.
+// Choose picks the failure queue on which a command such as discard works, if a person has named only the work queue
+// (l.Source). If it returns several queues, the person must choose.
+//
+// Holdfast's own parked queue wins even if it is empty, so that running a command twice does not empty a second queue.
 func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
 	kept := l.Kept()
 	if parked, _ := c.Driver.ParkedPlace(l.Source); len(kept) > 0 && kept[0].Name == parked {
@@ -54,7 +57,7 @@ func (c *Catalog) Choose(ctx context.Context, l Listing) []FailureQueue {
 	})
 }
 
-// prefer returns the queues that are better, or all if none is.
+// prefer returns the queues for which better is true, or all of them if there is no such queue.
 func prefer(all []FailureQueue, better func(FailureQueue) bool) []FailureQueue {
 	if len(all) < 2 {
 		return all

@@ -8,15 +8,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// Describe says what a queue is, by its routes and last by its name. It reads no message. The result has no Role
-// unless something suggests failures.
+// Describe says whether a queue has failed messages or live work. It goes by the broker's routes, and otherwise by the
+// queue's name, and reads no message. The result has no Role unless something suggests failures.
 func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	q := FailureQueue{Broker: c.Broker, Name: queue}
 	if queuename.ForFailures(queue) {
 		q = c.namedForFailures(ctx, queue)
 	}
 	if q.Conventional && c.CostlyList {
-		return q
+		return q // the name is proof enough, which saves the list
 	}
 	if listed, found := c.Listed(ctx, queue); found {
 		q = listed
@@ -33,9 +33,11 @@ func (c *Catalog) Describe(ctx context.Context, queue string) FailureQueue {
 	return q
 }
 
-// failurePath says where the failed messages of queue go, if anywhere. That shows a service even while it is down.
+// failurePath tells people where the failed messages of queue go, or returns "" if they go nowhere. A queue with such a
+// path is a service's work queue, and the path shows that even while the service is down.
 func (c *Catalog) failurePath(ctx context.Context, queue string) string {
-	if s, _ := c.survey(ctx, queue); s.NativeLimit > 0 && s.Dead != "" { // without a survey the messages decide
+	// If the survey fails, the queue stays doubtful, and its messages must show what it is.
+	if s, _ := c.survey(ctx, queue); s.NativeLimit > 0 && s.Dead != "" {
 		return "its own dead letters go to " + s.Dead
 	}
 	parked, shared := c.Driver.ParkedPlace(queue)
@@ -50,6 +52,8 @@ func (c *Catalog) failurePath(ctx context.Context, queue string) string {
 	return ""
 }
 
+// survey returns a queue's settings, such as its delivery limit (NativeLimit) and its dead-letter queue (Dead). They
+// are zero if the driver cannot report them.
 func (c *Catalog) survey(ctx context.Context, source string) (broker.SourceSurvey, error) {
 	s, can := c.Driver.(broker.Surveyor)
 	if !can {

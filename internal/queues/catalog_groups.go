@@ -7,8 +7,10 @@ import (
 	"strings"
 )
 
-// Where a queue is TOPIC/GROUP, a dead-letter queue's name often shows only the topic. Its messages show the group.
+// On brokers such as Kafka and JetStream, Holdfast names a queue TOPIC/GROUP: a topic as one consumer group reads it.
+// The name of a dead-letter queue often shows only the topic, so its messages must show which group has failed on them.
 
+// isGroup reports whether source has the form TOPIC/GROUP. On RabbitMQ, which has a Topology, a slash means nothing.
 func (c *Catalog) isGroup(source string) bool {
 	return c.Topology == nil && strings.Contains(source, "/")
 }
@@ -22,8 +24,8 @@ func (c *Catalog) HasOnlyOthers(ctx context.Context, q FailureQueue, source stri
 	return s.whole && !s.mayHaveMessagesOf(source)
 }
 
-// GroupsIn returns the queues of topic from which the first messages of q come. It returns none if a message names only the topic,
-// or no queue.
+// GroupsIn returns the queues of the form topic/GROUP in which the first messages of q have failed. It returns none if
+// a message names only the topic, or no queue.
 func (c *Catalog) GroupsIn(ctx context.Context, q FailureQueue, topic string) []string {
 	brokerMayHaveGroups := c.Topology == nil && !c.CostlyList // not RabbitMQ, SQS or Pub/Sub
 	isBareTopic := topic != "" && !c.isGroup(topic)

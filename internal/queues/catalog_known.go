@@ -10,27 +10,32 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// Known returns the queues whose messages wait for a person, as far as the broker's list shows. Unlike [Catalog.All], it
-// browses nothing, so it may be repeated at short intervals. It may return queues with an error.
+// This file lists queues without browsing any, for callers that ask again and again, such as the server (holdfast
+// serve).
+
+// Known returns the queues whose messages wait for a person, as far as the broker's list shows. Unlike [Catalog.All],
+// it browses nothing. It may return a partial list together with an error.
 func (c *Catalog) Known(ctx context.Context) ([]FailureQueue, error) {
 	listed, err := c.list(ctx)
 	needsNoPerson := func(q FailureQueue) bool { return q.Role == "" || q.Role.Returns() }
 	return slices.DeleteFunc(slices.Clone(listed), needsNoPerson), err
 }
 
-// KnownOf stands in for [Catalog.Known] on a broker without a list. A queue that does not answer is included.
+// KnownOf replaces [Catalog.Known] on a broker that cannot list its queues. For each of the given work queues, it
+// returns Holdfast's parked queue and the dead-letter queue that its settings name. It leaves such a queue out if the
+// broker says that it does not exist, but not if the broker fails to answer.
 func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQueue, err error) {
 	for _, source := range sources {
 		l := Listing{Source: source}
 		parked, _ := c.Driver.ParkedPlace(source)
 		if _, err := broker.DescribeQueue(ctx, c.Driver, parked); !isAbsent(err) {
-			l.add(c.ours(parked, RoleParked, source))
+			l.add(c.ownQueue(parked, RoleParked, source))
 		}
 		surveyErr := c.addSurveyed(ctx, &l)
 		err = cmp.Or(err, surveyErr)
 		for _, q := range l.Queues {
 			if i := slices.IndexFunc(all, func(known FailureQueue) bool { return known.Name == q.Name }); i >= 0 {
-				all[i].Sources = append(all[i].Sources, source)
+				all[i].Sources = append(all[i].Sources, source) // several sources share it
 			} else {
 				all = append(all, q)
 			}
@@ -39,28 +44,29 @@ func (c *Catalog) KnownOf(ctx context.Context, sources []string) (all []FailureQ
 	return all, err
 }
 
-// WorkQueues returns the queues that services may consume, sorted. It browses nothing, and may return queues with an error.
+// WorkQueues returns the queues that services may consume, sorted. It browses nothing, and may return a partial list
+// together with an error.
 func (c *Catalog) WorkQueues(ctx context.Context) (names []string, err error) {
 	listed, err := c.list(ctx)
-	var unlisted error
+	var listerErr error
 	switch lister := c.Driver.(type) {
 	case optional.SourceLister:
-		names, unlisted = lister.Sources(ctx)
+		names, listerErr = lister.Sources(ctx)
 	case optional.QueueLister:
-		names, unlisted = lister.QueueNames(ctx)
+		names, listerErr = lister.QueueNames(ctx)
 	default:
 		if c.Topology == nil && err == nil {
-			unlisted = errors.New("this broker lists only the queues that have a parked or a dead-letter queue")
+			listerErr = errors.New("this broker lists only the queues that have a parked or a dead-letter queue")
 		}
 	}
 	for _, q := range listed {
 		if q.Role == "" {
 			names = append(names, q.Name)
 		} else if q.Role == RoleParked || q.Evidence == EvidenceRoute {
-			names = append(names, q.Sources...)
+			names = append(names, q.Sources...) // a failure queue reveals the work queues that feed it
 		}
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return c.byName[name].Role != "" })
+	names = slices.DeleteFunc(names, func(name string) bool { return c.byName[name].Role != "" }) // failure queues
 	slices.Sort(names)
-	return slices.Compact(names), errors.Join(err, unlisted)
+	return slices.Compact(names), errors.Join(err, listerErr)
 }

@@ -10,44 +10,53 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
+// This file finds the failure queues for a name that a person has given. That is usually a work queue (the source), but
+// may be a failure queue itself. A source can have Holdfast's parked queue, for messages that its consumer gave up on;
+// Holdfast's hold queue, from which they return after some minutes; and dead-letter queues of the broker or of other
+// libraries.
+
 // Of returns the failure queues of a work queue, its parked queue first. For the name of a failure queue, it returns
 // that queue.
 func (c *Catalog) Of(ctx context.Context, name string) Listing {
 	l := Listing{Source: name}
 	parked, shared := c.Driver.ParkedPlace(name)
-	own := c.ours(parked, RoleParked, name)
-	own.Shared = shared
+	parkedQueue := c.ownQueue(parked, RoleParked, name)
+	parkedQueue.Shared = shared
 	_, err := broker.DescribeQueue(ctx, c.Driver, parked)
 	switch {
 	case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
-		l.add(own) // whoever reads it reports the error
+		l.add(parkedQueue) // the caller meets the same error when it reads that queue
 		l.final = true
 		return l
-	case err == nil, shared, c.stored(parked):
-		l.add(own)
-	default:
+	case err == nil, shared, c.stored(parked): // it exists, many sources share it, or a failure store has its messages
+		l.add(parkedQueue)
+	default: // no parked queue was found, so name may not be a work queue at all
 		if itself, is := c.asFailureQueue(ctx, name); is {
 			return itself
 		}
-		if !isAbsent(err) {
-			l.add(own)
+		if !isAbsent(err) { // the parked queue may exist after all
+			l.add(parkedQueue)
 		}
 	}
 	c.addListed(ctx, &l)
 	c.addGuessed(ctx, &l)
 	c.addHold(ctx, &l, name)
 	if len(l.Queues) == 0 {
-		return c.byContent(ctx, l)
+		return c.asFailureQueueByContent(ctx, l)
 	}
 	return l
 }
 
+// asFailureQueue reports whether name is itself a parked queue or a dead-letter queue, and returns a listing with just
+// that queue.
 func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, is bool) {
 	if source := ParkedSource(c.Driver, name); source != "" {
-		return Listing{Source: source, Queues: []FailureQueue{c.ours(name, RoleParked, source)}, final: true}, true
+		return Listing{Source: source, Queues: []FailureQueue{c.ownQueue(name, RoleParked, source)}, final: true}, true
 	}
 	if c.CostlyList && !queuename.ForFailures(name) && !c.stored(name) {
-		return Listing{}, false // byContent asks, unless it has failure queues of its own
+		// Only the costly list could tell. Of first looks for failure queues of this name, and comes back to the
+		// question in asFailureQueueByContent if there are none.
+		return Listing{}, false
 	}
 	q, is := c.deadLetterQueue(ctx, name)
 	if is && q.Doubtful() {
@@ -61,7 +70,8 @@ func (c *Catalog) asFailureQueue(ctx context.Context, name string) (l Listing, i
 	return Listing{Queues: []FailureQueue{q}}, is
 }
 
-// deadLetterQueue describes a queue if it exists and keeps failed messages.
+// deadLetterQueue reports whether a queue exists and keeps failed messages for a person. It also describes the queue,
+// unless that could not be found.
 func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQueue, is bool) {
 	if c.stored(name) {
 		return FailureQueue{Broker: c.Broker, Name: name, Role: RoleDead, Evidence: EvidenceStated}, true
@@ -76,8 +86,9 @@ func (c *Catalog) deadLetterQueue(ctx context.Context, name string) (q FailureQu
 	return q, keepsFailures && !seemsToBeWorkQueue
 }
 
-// byContent is the last resort for a queue without failure queues: it may be one itself, under any name.
-func (c *Catalog) byContent(ctx context.Context, l Listing) Listing {
+// asFailureQueueByContent is the last resort for a name that has no failure queues: it may be a dead-letter queue
+// itself, whatever it is called. It then returns a listing with just that queue, and otherwise l.
+func (c *Catalog) asFailureQueueByContent(ctx context.Context, l Listing) Listing {
 	q, is := c.deadLetterQueue(ctx, l.Source)
 	exists := q.Name != ""
 	isUndecided := q.Doubtful() && q.Live == ""
@@ -93,6 +104,7 @@ func (c *Catalog) byContent(ctx context.Context, l Listing) Listing {
 	return l
 }
 
+// addListed adds the failure queues that the broker's list has for l.Source.
 func (c *Catalog) addListed(ctx context.Context, l *Listing) {
 	found, err := c.askDriver(ctx, l.Source)
 	if errors.Is(err, ErrNoList) {
@@ -133,7 +145,8 @@ func (q FailureQueue) belongsTo(source string) bool {
 	return getsItsFailures || isNamedAfterIt
 }
 
-// dropUnusedParked is for JetStream, which counts an empty parked queue even where Holdfast has never run.
+// dropUnusedParked removes the parked queue from l if it is empty, the driver has not listed it in found, and l has
+// another queue to offer. JetStream reports an empty parked queue even where Holdfast has never run.
 func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []FailureQueue) {
 	if len(l.Kept()) < 2 || l.Queues[0].Role != RoleParked {
 		return
@@ -145,6 +158,7 @@ func (c *Catalog) dropUnusedParked(ctx context.Context, l *Listing, found []Fail
 	}
 }
 
+// addSurveyed adds the dead-letter queue that the settings of l.Source name, if there is one.
 func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
 	survey, err := c.survey(ctx, l.Source)
 	dead := survey.Dead
@@ -152,17 +166,18 @@ func (c *Catalog) addSurveyed(ctx context.Context, l *Listing) error {
 		return err
 	}
 	if _, err := broker.DescribeQueue(ctx, c.Driver, dead); !isAbsent(err) {
-		q := c.routed(dead, l.Source)
-		q.Shared = c.isGroup(l.Source) // with the group's other topics
+		q := c.routedQueue(dead, l.Source)
+		q.Shared = c.isGroup(l.Source) // the group's other topics have the same dead-letter queue
 		l.add(q)
 	}
 	return nil
 }
 
-// addGuessed tries the usual names where no list has all queues.
+// addGuessed tries the usual names for a dead-letter queue of l.Source, such as orders.dlq, where the broker's list may
+// have missed it.
 func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 	if c.Topology == nil && len(l.Kept()) > 0 {
-		return
+		return // the driver has found a queue
 	}
 	_, driverLists := c.Driver.(broker.FailureQueueFinder)
 	isTopicAndGroup := !c.CostlyList && strings.Contains(l.Source, "/")
@@ -171,7 +186,7 @@ func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 	}
 	if c.Topology != nil {
 		if _, found := c.Listed(ctx, l.Source); found {
-			return
+			return // RabbitMQ's list was readable, and has all queues
 		}
 	}
 	for _, name := range queuename.Guesses(l.Source) {
@@ -181,6 +196,7 @@ func (c *Catalog) addGuessed(ctx context.Context, l *Listing) {
 	}
 }
 
+// addHold adds the hold queue of source, if that may have messages.
 func (c *Catalog) addHold(ctx context.Context, l *Listing, source string) {
 	hold := c.Driver.HoldPlace(source)
 	if l.has(hold) {
@@ -198,13 +214,13 @@ func (c *Catalog) addHold(ctx context.Context, l *Listing, source string) {
 	// leaves them out meanwhile.
 	consumerMayHaveThem := c.Topology != nil && depth.Consumers > 0
 	if !depth.Empty() || consumerMayHaveThem {
-		l.add(c.ours(hold, RoleHold, source))
+		l.add(c.ownQueue(hold, RoleHold, source))
 	}
 }
 
-// ParkedSource returns the queue whose parked queue has this name, or "".
+// ParkedSource returns the work queue whose parked queue has this name, such as orders for orders.parked, or "".
 func ParkedSource(names broker.Places, queue string) string {
-	if at := strings.LastIndexAny(queue, "._-"); at > 0 {
+	if at := strings.LastIndexAny(queue, "._-"); at > 0 { // drivers join the suffix with different characters
 		if parked, _ := names.ParkedPlace(queue[:at]); parked == queue {
 			return queue[:at]
 		}
@@ -212,6 +228,7 @@ func ParkedSource(names broker.Places, queue string) string {
 	return ""
 }
 
+// isAbsent reports whether err says that a queue does not exist, or that its name is not valid on this broker.
 func isAbsent(err error) bool {
 	return errors.Is(err, broker.ErrMissing) || errors.Is(err, broker.ErrConfig)
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
-// Mistyped returns a [resolve.MistypedError] if err may come from a misspelling of name, and otherwise nil.
+// Mistyped turns the broker's error for a queue that does not exist into a [resolve.MistypedError], which suggests
+// similar names. It returns nil for any other err, and if no name is similar.
 func (c *Catalog) Mistyped(ctx context.Context, name string, err error) error {
 	// JetStream refuses a name without a slash as invalid, unless a stream has it.
 	isInvalid := errors.Is(err, broker.ErrConfig) && resolve.HasTopics(c.Driver)
 	if !errors.Is(err, broker.ErrMissing) && !isInvalid {
 		return nil
 	}
-	queue, _ := resolve.Queue(ctx, c.Driver, name) // the name as it was typed will do for a hint
+	queue, _ := resolve.Queue(ctx, c.Driver, name) // after an error, the name as it was typed will do for a hint
 	if similar := c.SimilarNames(ctx, queue); len(similar) > 0 {
 		return &resolve.MistypedError{Name: name, Similar: similar, Cause: err}
 	}
@@ -51,7 +52,7 @@ func (c *Catalog) knownNames(ctx context.Context) (names []string) {
 		}
 		return names
 	}
-	names, _ = c.WorkQueues(ctx)
+	names, _ = c.WorkQueues(ctx) // also fills c.listed
 	for _, q := range c.listed {
 		names = append(names, q.Name, ParkedSource(c.Driver, q.Name))
 		names = append(names, q.Sources...)

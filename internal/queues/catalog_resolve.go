@@ -9,8 +9,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
-// Resolve is [resolve.Typed] with what the failure queues show. A topic of dead letters has no groups, because it means
-// its own records. Any other topic also stands for the groups that are gone, but have left failed messages.
+// On Kafka and JetStream, Holdfast names a queue TOPIC/GROUP: a topic as one consumer group reads it. People often type
+// just the topic. This file decides what they mean: the topic's groups, or, for a topic of dead letters, its own
+// records.
+
+// Resolve returns the queues that a typed name means. It extends [resolve.Typed] by what the failure queues show: a
+// topic of dead letters gets no groups, because it means its own records. Any other topic also gets the groups that are
+// gone, but have left failed messages.
 func (c *Catalog) Resolve(ctx context.Context, typed string) (resolve.Name, error) {
 	name, err := resolve.Typed(ctx, c.Driver, typed)
 	if err != nil || !resolve.MayBeTopic(c.Driver, name.Queue) {
@@ -22,7 +27,7 @@ func (c *Catalog) Resolve(ctx context.Context, typed string) (resolve.Name, erro
 		return name, nil
 	}
 	ofTopic := c.Of(ctx, name.Queue)
-	if ofTopic.Source != name.Queue || c.hasMostlyFailures(ctx, name.Queue) {
+	if ofTopic.Source != name.Queue || c.hasMostlyFailures(ctx, name.Queue) { // it is a topic of dead letters
 		return name, nil
 	}
 	for _, q := range ofTopic.Queues {
@@ -51,7 +56,8 @@ func (c *Catalog) groupsWithOwnQueues(ctx context.Context, topic string) (groups
 	return groups
 }
 
-// sourcesOfOwn says whose one of Holdfast's own queues is. If its name has a hash, only a message shows that.
+// sourcesOfOwn returns the work queues whose messages go to q, which is one of Holdfast's own queues. The name of q
+// usually shows that. If the name has a hash in place of the work queue, it reads one message.
 func (c *Catalog) sourcesOfOwn(ctx context.Context, q FailureQueue) ([]string, error) {
 	if len(q.Sources) > 0 {
 		return q.Sources, nil
@@ -66,8 +72,9 @@ func (c *Catalog) hasMostlyFailures(ctx context.Context, topic string) bool {
 	return 2*s.recorded > s.read
 }
 
-// OfForReading is [Catalog.Of] for whoever only reads. A topic whose records have failure headers means those records,
-// even if it has a place for failures of its own, as every JetStream stream has. If that place has messages, Of decides.
+// OfForReading is [Catalog.Of] for a caller that changes no messages. It also recognises a topic of dead letters by the
+// failure headers of its records, and returns that topic. Of takes such a topic for a work queue if it has failure
+// queues of its own, as every JetStream stream has. If one of those has messages, the answer of Of stands.
 func (c *Catalog) OfForReading(ctx context.Context, name string) Listing {
 	l := c.Of(ctx, name)
 	if l.Source != name || !resolve.MayBeTopic(c.Driver, name) || !c.hasMostlyFailures(ctx, name) {
@@ -79,8 +86,8 @@ func (c *Catalog) OfForReading(ctx context.Context, name string) Listing {
 	return Listing{Queues: []FailureQueue{{Broker: c.Broker, Name: name, Role: RoleDead}}}
 }
 
-// IsGroupOfWork reports whether a queue is TOPIC/GROUP for a topic that has no dead letters, so that its messages are
-// live work.
+// IsGroupOfWork reports whether a queue is a consumer group of an ordinary topic, and not of a topic of dead letters.
+// Its messages are then live work.
 func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {
 	if resolve.IsTopicList(queue) {
 		return resolve.HasTopics(c.Driver)
@@ -89,12 +96,12 @@ func (c *Catalog) IsGroupOfWork(ctx context.Context, queue string) bool {
 	if !isGroup || !resolve.MayBeTopic(c.Driver, topic) {
 		return false
 	}
-	name, _ := c.Resolve(ctx, topic) // without an answer, the messages decide
+	name, _ := c.Resolve(ctx, topic) // after an error, the caller must judge the queue by its messages
 	return slices.Contains(name.Groups, queue) || name.Queue == queue
 }
 
-// TopicOnlyListing returns what the listings of a topic's groups may lack: the dead-letter queues that only the topic's name
-// leads to, and a gap if some groups could not be listed.
+// TopicOnlyListing returns what the listings of a topic's groups may lack: the dead-letter queues that are found under
+// the topic's own name, and a gap if some groups could not be listed.
 func (c *Catalog) TopicOnlyListing(ctx context.Context, topic resolve.Name) (l Listing) {
 	for _, q := range c.Of(ctx, topic.Queue).Queues {
 		if q.Role == RoleDead {

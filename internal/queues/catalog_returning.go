@@ -9,11 +9,16 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// maxRecounts is the number of delay queues up to which Returning asks about those that were listed as empty.
+// This file counts the failed messages that need no person, because they return to their work queue by themselves. They
+// wait in a delay queue between two attempts, or for longer in a hold queue.
+
+// maxRecounts bounds the requests of [Catalog.Returning]. With more queues than this, it believes the broker's list
+// where that shows a queue as empty, although the list is some seconds old.
 const maxRecounts = 200
 
-// Returning counts the messages in the holds and delay queues of l that have the given role. It returns the queues that
-// have some, and adds a gap for each that cannot be counted.
+// Returning counts the messages in those queues of l that have the given role, [RoleHold] or [RoleRetry]. It returns
+// the queues that have some. If a queue cannot be counted, it uses the number from the broker's list, or else adds a
+// gap to l.
 func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found []FailureQueue) {
 	all := slices.DeleteFunc(slices.Clone(l.Queues), func(q FailureQueue) bool { return q.Role != role })
 	for _, q := range all {
@@ -36,16 +41,21 @@ func (c *Catalog) Returning(ctx context.Context, l *Listing, role Role) (found [
 	return found
 }
 
-// UnackedBeyond counts the messages that a client has not acknowledged, which the queue's present depth leaves out.
+// UnackedBeyond estimates how many messages a client has received and not acknowledged, because the queue's present
+// depth (now) leaves those out. The listed q.Unacked is some seconds old, and such messages may have gone back to the
+// queue since. So it counts no more than the depth lacks of the listed total.
 func (q FailureQueue) UnackedBeyond(now broker.Depth) int {
 	return max(min(q.Unacked, q.Messages-now.Messages), 0)
 }
 
-// DelayedInPlace returns the work queues that delay failed messages themselves, each as its own delay queue.
+// DelayedInPlace returns the work queues in which RabbitMQ's own delayed retry is keeping messages back. Each is
+// described as a delay queue whose source is itself.
 func (c *Catalog) DelayedInPlace(ctx context.Context) (found []FailureQueue) {
 	for _, q := range c.listedByTopology(ctx) {
 		if q.Role == "" && q.Delayed > 0 {
-			found = append(found, FailureQueue{Broker: q.Broker, Name: q.Name, Role: RoleRetry, Sources: []string{q.Name}, Messages: q.Delayed, Counted: true})
+			found = append(found, FailureQueue{
+				Broker: q.Broker, Name: q.Name, Role: RoleRetry, Sources: []string{q.Name}, Messages: q.Delayed, Counted: true,
+			})
 		}
 	}
 	return found
@@ -61,7 +71,8 @@ func (c *Catalog) DelayedFor(ctx context.Context, source string) (found []Failur
 	return found
 }
 
-// listedByTopology spares the other brokers a list that would not have the answer.
+// listedByTopology returns RabbitMQ's list of queues. It asks no other broker, because their lists say nothing of
+// delays.
 func (c *Catalog) listedByTopology(ctx context.Context) []FailureQueue {
 	if c.Topology == nil {
 		return nil
@@ -70,7 +81,8 @@ func (c *Catalog) listedByTopology(ctx context.Context) []FailureQueue {
 	return listed
 }
 
-// NotKept returns what a reader of [Listing.Kept] misses: the gaps, and the holds and delay queues that have messages.
+// NotKept returns what a caller misses who reads only the queues of [Listing.Kept]: the gaps of l, the driver's blind
+// spots, and a gap for each hold queue or delay queue that has messages.
 func (c *Catalog) NotKept(ctx context.Context, l Listing) []Gap {
 	l.Gaps = slices.Clone(l.Gaps)
 	c.AddBlindSpots(ctx, &l)

@@ -10,6 +10,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
+// Where routes and names do not show what a queue is for, or whose messages it has, the catalog browses its first
+// messages, and looks for a record of a failure in each (see [Catalog].Read).
+
 const (
 	// sampleSize is how many messages show what a queue is for.
 	sampleSize = 10
@@ -26,7 +29,8 @@ type sample struct {
 	whole    bool           // the queue has no further messages
 }
 
-// sample reads nothing if that has side effects, or would take messages from a consumer.
+// sample browses up to limit messages of q, and leaves them there. It reads nothing if that has side effects, or would
+// keep messages from a consumer.
 func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s sample, err error) {
 	depth, err := readcost.Describe(ctx, c.Driver, q.Name)
 	if err != nil {
@@ -52,7 +56,8 @@ func (c *Catalog) sample(ctx context.Context, q FailureQueue, limit int) (s samp
 	return s, err
 }
 
-// allowsSample takes nothing from a queue that may just be a work queue.
+// allowsSample reports whether q may be browsed at this cost. If nothing suggests failures, q may be a work queue, so
+// the read must take no message at all, as on Kafka.
 func (q FailureQueue) allowsSample(cost readcost.Cost) bool {
 	if q.Role == "" && q.Evidence == EvidenceNone {
 		return cost.Level == readcost.Free
@@ -60,22 +65,25 @@ func (q FailureQueue) allowsSample(cost readcost.Cost) bool {
 	return cost.AllowsExtraRead()
 }
 
+// hasMessagesOf reports whether a sampled message has failed in source. A topic and its TOPIC/GROUP count as the same.
 func (s sample) hasMessagesOf(source string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(s.sources)), func(from string) bool { return queuename.Overlap(from, source) })
 }
 
 func (s sample) hasUnknownSources() bool { return s.sources[""] > 0 || s.recorded < s.read }
 
+// mayHaveMessagesOf is false only if all sampled messages name their source, and each names another queue.
 func (s sample) mayHaveMessagesOf(source string) bool {
 	return len(s.sources) == 0 || s.hasUnknownSources() || s.hasMessagesOf(source)
 }
 
-// contents samples a queue once, and adds what a store has taken from it.
+// contents returns a sample of q, which the catalog reads only once. Its sources include those of the messages that a
+// failure store, Holdfast's database of failed messages, has taken out of q.
 func (c *Catalog) contents(ctx context.Context, q FailureQueue) sample {
 	if known, found := c.samples.Load(q.Name); found {
 		return known.(sample)
 	}
-	s, _ := c.sample(ctx, q, searchSize) // after an error it is not whole
+	s, _ := c.sample(ctx, q, searchSize) // an error leaves s.whole false
 	if s.sources == nil {
 		s.sources = map[string]int{}
 	}
@@ -91,12 +99,14 @@ func (c *Catalog) storedSources(queue string) map[string]int {
 	return c.StoredSources(queue)
 }
 
-// SourcesIn returns the queues in which the first messages of q have failed. It reads them only where that has no side effect.
+// SourcesIn returns the queues in which the first messages of q have failed, with "" for unknown. It reads them only
+// where that has no side effect.
 func (c *Catalog) SourcesIn(ctx context.Context, q FailureQueue) []string {
 	return slices.Sorted(maps.Keys(c.contents(ctx, q).sources))
 }
 
-// HasOnlyFailures reports whether the first messages of a queue all have a record of a failure. It is false if none could be read.
+// HasOnlyFailures reports whether the first messages of a queue all have a record of a failure. It is false if none
+// could be read.
 func (c *Catalog) HasOnlyFailures(ctx context.Context, q FailureQueue) bool {
 	s, err := c.sample(ctx, q, sampleSize)
 	return err == nil && s.read > 0 && s.recorded == s.read
@@ -108,11 +118,12 @@ func (c *Catalog) holdsFailures(ctx context.Context, q FailureQueue) bool {
 	return !q.Doubtful() || c.HasOnlyFailures(ctx, q)
 }
 
-// judgeByRecords makes a dead-letter queue of q if its messages say so. Each of them still needs its own record.
+// judgeByRecords returns q as a dead-letter queue if its first messages all have a record of a failure, and otherwise
+// unchanged. Its Evidence stays, so a later message without a record still does not count as failed.
 func (c *Catalog) judgeByRecords(ctx context.Context, q FailureQueue) FailureQueue {
 	if c.HasOnlyFailures(ctx, q) {
 		q.Role = RoleDead
-		q.InUse = q.Live
+		q.InUse = q.Live // a sign of a service now only means that somebody else uses these dead letters
 		q.Live = ""
 	}
 	return q

@@ -15,8 +15,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/queuename"
 )
 
-// Search adds the queues that no route or name connects with a source, but whose messages come from that of l. Spring's
-// error.queue is one. It browses them where that has no side effects.
+// [Catalog.Of] finds the failure queues that a route or a name connects with a work queue (the source). This file looks
+// further, so that nobody is told that nothing has failed while failed messages lie elsewhere. What it finds becomes a
+// queue of the listing, or a [Gap], which people see as a warning.
+
+// Search adds to l the dead-letter queues that no route or name connects with any source, but that have messages of
+// l.Source. Spring's error.queue is an example. It browses them where that has no side effects.
 func (c *Catalog) Search(ctx context.Context, l *Listing) {
 	if l.Source == "" || l.final || c.CostlyList {
 		return
@@ -36,15 +40,16 @@ func (c *Catalog) Search(ctx context.Context, l *Listing) {
 			q.Shared = true
 			l.add(q)
 		} else if !errors.Is(err, broker.ErrMissing) {
-			l.addGap(q.Name, cmp.Or(err, s.doubt(q, l.Source)))
+			l.addGap(q.Name, cmp.Or(err, s.whyInconclusive(q, l.Source)))
 		}
 	}
 }
 
-// doubt says why q may have messages of source, although the sample has none.
-func (s sample) doubt(q FailureQueue, source string) error {
+// whyInconclusive says why q may have messages of source, although its sample s has none. It returns nil if there is no
+// such reason.
+func (s sample) whyInconclusive(q FailureQueue, source string) error {
 	switch {
-	case q.Doubtful() && s.read > 0 && s.recorded == 0:
+	case q.Doubtful() && s.read > 0 && s.recorded == 0: // only its name suggested failures, and its messages show none
 		return nil
 	case !s.whole:
 		return fmt.Errorf("it may have messages of %s, and was not read to its end", source)
@@ -54,7 +59,8 @@ func (s sample) doubt(q FailureQueue, source string) error {
 	return nil
 }
 
-// addItself is for a consumer of dead letters, such as DLQ/ops, which also passes for a source.
+// addItself adds l.Source itself to l, if that is a dead-letter queue. A consumer group of a dead-letter topic, such as
+// DLQ/ops, can have failure queues of its own, so [Catalog.Of] takes it for a source.
 func (c *Catalog) addItself(ctx context.Context, l *Listing) {
 	if !queuename.ForFailures(l.Source) {
 		return
@@ -64,8 +70,9 @@ func (c *Catalog) addItself(ctx context.Context, l *Listing) {
 	}
 }
 
-// addGapsOfGroups is for the name of a topic. What Holdfast keeps for its groups stays out of l, or a discard of the
-// topic's dead letters could take it.
+// addGapsOfGroups applies if l.Source is a topic without a consumer group. It adds a gap for each of Holdfast's own
+// queues that has messages of one of the topic's groups. Those queues stay out of l, because a discard of the topic's
+// dead letters could otherwise empty them.
 func (c *Catalog) addGapsOfGroups(ctx context.Context, l *Listing, listed []FailureQueue) {
 	if c.Topology != nil || strings.Contains(l.Source, "/") {
 		return
@@ -82,7 +89,8 @@ func (c *Catalog) addGapsOfGroups(ctx context.Context, l *Listing, listed []Fail
 	}
 }
 
-// addGapsOfUnrouted is for the retries that could not return. They stay out of l, or a discard of dead letters could take them.
+// addGapsOfUnrouted adds a gap if retries of l.Source could not return to it (see [Unrouted]). Their queue stays out of
+// l, because a discard of dead letters could otherwise take them.
 func (c *Catalog) addGapsOfUnrouted(ctx context.Context, l *Listing, listed []FailureQueue) {
 	for _, q := range listed {
 		if q.Role != RoleStrays || l.has(q.Name) {
@@ -106,7 +114,8 @@ type blindSpotFinder interface {
 	BlindSpots(ctx context.Context, queue string) (map[string][]string, error)
 }
 
-// AddBlindSpots adds gaps for the failures that no queue shows. They matter to an all-clear, but not to a move or to serve.
+// AddBlindSpots adds gaps for the failures that no queue shows, which can happen on JetStream. Call it before telling a
+// person that nothing has failed. A caller that only moves or stores messages does not need it.
 func (c *Catalog) AddBlindSpots(ctx context.Context, l *Listing) {
 	finder, can := c.Driver.(blindSpotFinder)
 	isOfOneDeadLetterQueue := l.Source == "" && !l.Whole

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// Unrouted is what a read of <namespace>.unrouted has shown. RabbitMQ puts a retry there if it finds no way back to its
-// queue, which then looks empty and healthy.
+// Unrouted is what a read of Holdfast's queue <namespace>.unrouted has shown. RabbitMQ puts a retry there if its delay
+// has ended and no binding leads back to its work queue. That work queue then looks empty and healthy.
 type Unrouted struct {
 	Queue    string
 	Messages int // as the broker has listed them
@@ -17,7 +17,8 @@ type Unrouted struct {
 	sample sample
 }
 
-// ReadUnrouted reads the first messages of a queue with [RoleStrays], if that has no side effects.
+// ReadUnrouted reads the first messages of a queue with [RoleStrays], if that has no side effects. It adds the sources
+// of the messages that a failure store has moved from that queue into its database.
 func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, error) {
 	s, err := c.sample(ctx, q, searchSize)
 	// A read that ends early may have missed messages that another reader, such as serve, has taken for a moment.
@@ -30,13 +31,15 @@ func (c *Catalog) ReadUnrouted(ctx context.Context, q FailureQueue) (Unrouted, e
 	return Unrouted{Queue: q.Name, Messages: q.Messages, sample: s}, err
 }
 
-// WasCutShort reports whether another read may show more.
+// WasCutShort reports whether the read has ended before the queue's end and before its own limit, so that another read
+// may show more.
 func (u Unrouted) WasCutShort() bool { return !u.sample.whole && u.sample.read < searchSize }
 
 // Has reports whether a retry of source was seen.
 func (u Unrouted) Has(source string) bool { return u.sample.hasMessagesOf(source) }
 
-// Describe follows the name of the queue in a sentence. It is empty if the queue has no retry of source.
+// Describe returns a phrase such as "has retries of orders that could not return: …", which the caller puts after the
+// name of u.Queue. It is empty if that queue certainly has no retry of source.
 func (u Unrouted) Describe(source string) string {
 	verb := "has"
 	if !u.Has(source) {

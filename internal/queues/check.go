@@ -7,26 +7,33 @@ import (
 	"time"
 )
 
+// A move, such as a replay, publishes a copy of each failed message to a target queue, and then removes the original.
+// That can go wrong even if the broker confirms every copy: the target may drop or expire messages, or nobody may read
+// it. This file turns the facts about a move into risks. The facts are in check_move.go and target.go, and the risks'
+// texts in risk_text.go.
+
 const (
-	// safeTTL is long enough for somebody to start a service again.
+	// safeTTL is the shortest TTL that is only worth a warning in a queue without consumers. It is long enough for
+	// somebody to start the service again.
 	safeTTL = 24 * time.Hour
 
 	// A move stops once half of its copies, and at least minFailedAgain, have failed again.
 	minFailedAgain = 10
 )
 
-// Check returns the risks of a move, the gravest first. It asks nobody, and changes nothing.
-func Check(m Move, from FailureQueue, to Target) []Risk {
-	c := checker{move: m, from: from, to: to}
+// Check returns the risks of moving messages from a failure queue to a target, the gravest first. It makes no request
+// to the broker, and changes nothing.
+func Check(move Move, from FailureQueue, to Target) []Risk {
+	c := checker{move: move, from: from, to: to}
 	c.checkLiveWork()
-	if m.Kind != Discard && m.Kind != Ingest {
+	if move.Kind != Discard && move.Kind != Ingest { // these two publish no copies
 		c.checkRoom()
 		c.checkExpiry()
 		c.checkReaders()
 		c.checkRules()
 		c.checkCopy()
 	}
-	if m.Kind == Replay {
+	if move.Kind == Replay {
 		c.checkReplay()
 		c.checkRepeats()
 	}
@@ -34,6 +41,7 @@ func Check(m Move, from FailureQueue, to Target) []Risk {
 	return c.risks
 }
 
+// checker collects the risks for one call of [Check].
 type checker struct {
 	move  Move
 	from  FailureQueue
@@ -41,6 +49,8 @@ type checker struct {
 	risks []Risk
 }
 
+// add records a risk, which concerns the target unless it names another queue. A risk that a person has accepted is at
+// most a warning.
 func (c *checker) add(r Risk) {
 	r.Queue = cmp.Or(r.Queue, c.to.Name)
 	if slices.Contains(c.move.Accepted, r.Code) && r.Code.Acceptable() {
@@ -53,7 +63,8 @@ func (c *checker) addOfMessage(code Code, level Level, names ...string) {
 	c.add(Risk{Code: code, Level: level, OfMessage: true, Names: names})
 }
 
-// askIfGiveBack is the level of a doubt. A give-back leaves its messages in the target for good, with nobody watching.
+// askIfGiveBack returns the level of a risk that is only suspected. A [GiveBack] then needs a confirmation, because it
+// leaves its messages in the target for good, with nobody watching.
 func (c *checker) askIfGiveBack(otherwise Level) Level {
 	if c.move.Kind == GiveBack {
 		return Ask
@@ -61,6 +72,7 @@ func (c *checker) askIfGiveBack(otherwise Level) Level {
 	return otherwise
 }
 
+// checkLiveWork refuses to take messages that may not have failed, but may still wait for their service.
 func (c *checker) checkLiveWork() {
 	from := &c.from
 	switch {
@@ -71,7 +83,8 @@ func (c *checker) checkLiveWork() {
 	}
 }
 
-// checkRoom judges the whole move. [Room] counts again while it runs.
+// checkRoom checks that the whole move fits into a target which drops its oldest messages when it is full. [Room]
+// counts again while the move runs.
 func (c *checker) checkRoom() {
 	if !c.to.DropsOldest() {
 		return
@@ -105,12 +118,13 @@ func (c *checker) room() int64 {
 	return max(room, 0)
 }
 
+// checkExpiry checks whether the copies could expire, or lie unread, in a target without consumers.
 func (c *checker) checkExpiry() {
 	to := &c.to
 	idle := to.Consumers == 0 && to.Name != ""
 	switch {
 	case idle && to.DeadLettersUnknown:
-		c.checkIdleLimit(to.TTL, []string{"its dead-letter exchange"})
+		c.checkIdleLimit(to.TTL, []string{"its dead-letter exchange"}) // in place of the unknown queues behind it
 		c.checkIdleLimit(to.Expires, nil)
 	case idle:
 		c.checkIdleLimit(to.TTL, to.DeadLetters)
@@ -129,7 +143,8 @@ func (c *checker) checkExpiry() {
 	}
 }
 
-// checkIdleLimit judges a time after which the messages of a queue without consumers go to deadLetters, or nowhere.
+// checkIdleLimit judges one time limit of a target without consumers. After that time, the broker moves its messages to
+// the queues in deadLetters, or deletes them if there are none. limit may be nil.
 func (c *checker) checkIdleLimit(limit *time.Duration, deadLetters []string) {
 	if limit == nil {
 		return
@@ -138,14 +153,16 @@ func (c *checker) checkIdleLimit(limit *time.Duration, deadLetters []string) {
 	switch {
 	case *limit < safeTTL && len(deadLetters) == 0:
 		r.Level = Refuse
-	case *limit < safeTTL && c.move.Message.NoDeadLetterRoute:
+	case *limit < safeTTL && c.move.Message.NoDeadLetterRoute: // only this message would be lost
 		r = Risk{Code: Expiry, Level: Refuse, TTL: *limit, OfMessage: true}
-	case !c.to.Retention:
+	case !c.to.Retention: // the limit is not one that the broker has for every queue
 		r.Level = c.askIfGiveBack(Note)
 	}
 	c.add(r)
 }
 
+// checkReaders checks who would get the copies. With Detour, they do not go into the target itself, but into a queue
+// that only Holdfast's consumers read. With Fanout, other readers of the target's topic get them too.
 func (c *checker) checkReaders() {
 	switch {
 	case c.to.Unread != "" && c.move.Kind.toWork():
@@ -161,6 +178,7 @@ func (c *checker) checkReaders() {
 	}
 }
 
+// checkRules reports the target's other rules, and says so if its limits could not be looked up.
 func (c *checker) checkRules() {
 	to := &c.to
 	if to.Unknown != "" {
@@ -182,19 +200,21 @@ func (c *checker) checkRules() {
 	}
 }
 
+// checkCopy checks what the copy of the current message would contain.
 func (c *checker) checkCopy() {
-	m := &c.move.Message
-	if c.move.Kind == Resume { // the end of the hold would send the same copy
+	msg := &c.move.Message
+	if c.move.Kind == Resume { // a held message returns anyway, so a resume only sends the same copy sooner
 		return
 	}
-	if m.Secret {
+	if msg.Secret {
 		c.addOfMessage(Secret, Refuse)
 	}
-	if m.LargeHeaders {
+	if msg.LargeHeaders {
 		c.addOfMessage(LargeHeaders, Note)
 	}
 }
 
+// checkReplay adds the risks that only a replay has. [Move] and [Message] explain each fact.
 func (c *checker) checkReplay() {
 	move := &c.move
 	if move.Origins.mixed() {
@@ -208,52 +228,54 @@ func (c *checker) checkReplay() {
 	if c.to.Compacted {
 		c.add(Risk{Code: Compacted, Level: Note})
 	}
-	m := &move.Message
-	if m.Unreachable != "" {
-		c.add(Risk{Code: Unreachable, Level: Refuse, OfMessage: true, Detail: m.Unreachable})
+	msg := &move.Message
+	if msg.Unreachable != "" {
+		c.add(Risk{Code: Unreachable, Level: Refuse, OfMessage: true, Detail: msg.Unreachable})
 	}
-	if m.Superseded {
+	if msg.Superseded {
 		c.addOfMessage(Superseded, Refuse)
 	}
-	if len(m.Dropped) > 0 {
-		c.addOfMessage(DroppedProperty, Refuse, m.Dropped...)
+	if len(msg.Dropped) > 0 {
+		c.addOfMessage(DroppedProperty, Refuse, msg.Dropped...)
 	}
-	if len(m.LeftInWrapper) > 0 {
-		c.addOfMessage(WrapperFields, Note, m.LeftInWrapper...)
+	if len(msg.LeftInWrapper) > 0 {
+		c.addOfMessage(WrapperFields, Note, msg.LeftInWrapper...)
 	}
-	if m.Rehashed {
+	if msg.Rehashed {
 		c.addOfMessage(Partitioner, Note)
 	}
-	if m.StuckCounter != "" {
-		c.addOfMessage(StuckCounter, Refuse, m.StuckCounter)
+	if msg.StuckCounter != "" {
+		c.addOfMessage(StuckCounter, Refuse, msg.StuckCounter)
 	}
-	if m.Republisher != "" {
-		c.addOfMessage(RetryPermission, Note, m.Republisher)
+	if msg.Republisher != "" {
+		c.addOfMessage(RetryPermission, Note, msg.Republisher)
 	}
-	if m.OtherNamespace != "" {
-		c.addOfMessage(OtherNamespace, Note, m.OtherNamespace)
+	if msg.OtherNamespace != "" {
+		c.addOfMessage(OtherNamespace, Note, msg.OtherNamespace)
 	}
 }
 
+// checkRepeats checks whether the copy would repeat work: the message may have succeeded after all, or somebody may
+// have sent it again already.
 func (c *checker) checkRepeats() {
-	m := &c.move.Message
-	if m.Inferred {
+	msg := &c.move.Message
+	if msg.Inferred {
 		c.addOfMessage(InferredFailure, Note)
 	}
-	if m.RedrivenBy != "" {
-		c.addOfMessage(Redriven, Refuse, m.RedrivenBy)
-	} else if m.ReadBy != "" {
-		c.add(Risk{Code: ReadByOthers, Level: Note, OfMessage: true, Names: []string{m.ReadBy}, Detail: m.SourceSearch})
+	if msg.RedrivenBy != "" {
+		c.addOfMessage(Redriven, Refuse, msg.RedrivenBy)
+	} else if msg.ReadBy != "" {
+		c.add(Risk{Code: ReadByOthers, Level: Note, OfMessage: true, Names: []string{msg.ReadBy}, Detail: msg.SourceSearch})
 	}
 	switch {
-	case m.SentFrom != "":
-		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: m.SentFrom, Detail: "is part of a replay already"})
-	case m.GoneFrom != "":
-		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: m.GoneFrom, Detail: "is no longer there, so it may have been replayed"})
-	case m.AbsentFrom != "":
-		c.addOfMessage(MissingCopy, Note, m.AbsentFrom)
-	case len(m.AlsoIn) > 0:
-		c.addOfMessage(OtherCopies, Note, m.AlsoIn...)
+	case msg.SentFrom != "":
+		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: msg.SentFrom, Detail: "is part of a replay already"})
+	case msg.GoneFrom != "":
+		c.add(Risk{Code: Duplicate, Level: Refuse, OfMessage: true, Queue: msg.GoneFrom, Detail: "is no longer there, so it may have been replayed"})
+	case msg.AbsentFrom != "":
+		c.addOfMessage(MissingCopy, Note, msg.AbsentFrom)
+	case len(msg.AlsoIn) > 0:
+		c.addOfMessage(OtherCopies, Note, msg.AlsoIn...)
 	}
 }
 

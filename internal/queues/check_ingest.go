@@ -1,6 +1,7 @@
 package queues
 
-// CheckTaking asks [Check] whether a message of from counts as failed, and returns a [*LiveWorkError] if not.
+// CheckTaking keeps Holdfast from taking live work out of a queue, as if it had failed. It returns a [*LiveWorkError]
+// unless a message of from counts as failed. recorded says that the message has a record of a failure.
 func CheckTaking(from FailureQueue, recorded bool) error {
 	move := Move{Kind: Ingest, Message: Message{Unrecorded: !recorded}}
 	if risk, refused := Refusal(Check(move, from, Target{})); refused {

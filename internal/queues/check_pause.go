@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// CheckPause returns what the broker may do to the messages of a queue that nobody consumes for a while, the gravest
-// first. The Detail of each risk is its whole text.
+// CheckPause returns the risks of pausing a queue's consumers, the gravest first: what the broker may do to messages
+// that pile up meanwhile. A risk in accepted is only a warning. The Detail of each risk is its whole text.
 func CheckPause(rules Rules, accepted []Code) []Risk {
 	var risks []Risk
 	add := func(code Code, level Level, format string, args ...any) {
@@ -39,7 +39,7 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 		}
 		add(Expiry, level, "the broker %s a message that has waited for %s", removes, textfmt.Age(*rules.TTL))
 	}
-	if rules.Expires != nil {
+	if rules.Expires != nil { // only a warning, because a paused consumer keeps its queue in use
 		add(Limit, Note, "the broker deletes the queue if no replica runs for %s", textfmt.Age(*rules.Expires))
 	}
 	if rules.Unknown != "" {
@@ -52,7 +52,8 @@ func CheckPause(rules Rules, accepted []Code) []Risk {
 	return risks
 }
 
-// BacklogDescriber is a driver whose logs have size limits that a backlog can reach.
+// BacklogDescriber is a driver whose broker deletes old messages once a log reaches a size limit, as Kafka does at
+// retention.bytes.
 type BacklogDescriber interface {
 	// DescribeBacklog adds those limits to t.
 	DescribeBacklog(ctx context.Context, t *Target) error
@@ -75,7 +76,8 @@ func GatherForPause(ctx context.Context, driver Counter, rules RulesFunc, queue 
 	return &target.Rules
 }
 
-// useSourceRules replaces the rules for copies, which wait beside the queue, by those for its own messages.
+// useSourceRules sets t.TTL to the retention of the queue itself. With t.Detour, replayed copies wait in another queue,
+// and [Gather] has reported the retention of that one. A pause concerns the queue's own messages.
 func (t *Target) useSourceRules(ctx context.Context, surveyor broker.Surveyor) {
 	source, err := SurveySettings(ctx, surveyor, t.Name)
 	if err == nil {

@@ -6,23 +6,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// Uncounted is the number of messages that could not be counted.
+// Uncounted takes the place of a number of messages if they could not be counted.
 const Uncounted = -1
 
-// FailedCount is the one number of a queue's failed messages: those that are parked, dead-lettered, in a failure store,
-// or held after their last attempt. Only contents.Failed adds one up. The zero value is none.
+// FailedCount is the total of a queue's failed messages, wherever they lie: in Holdfast's parked queue, in a
+// dead-letter queue, in the failure store's database, or, after their last attempt, in a hold queue. contents.Failed
+// adds them up. The zero value means that none has failed.
 type FailedCount struct {
-	// Failed is [Uncounted] if none was found, but some place could not be counted. So 0 is an all-clear.
+	// Failed is [Uncounted] if no message was found, but one of those locations could not be counted. So 0 proves that
+	// nothing has failed.
 	Failed int64 `json:"failed"`
 
-	// FailedAtLeast says that some place could not be counted.
+	// FailedAtLeast says that one of the locations could not be counted.
 	FailedAtLeast bool `json:"failed_at_least,omitempty"`
 
-	// FailedAtMost says that it includes unread messages, which may be another queue's, or only postponed.
+	// FailedAtMost says that Failed includes messages that were counted but not read. They may be another queue's, or
+	// their handler may only have postponed them.
 	FailedAtMost bool `json:"failed_at_most,omitempty"`
 }
 
-// CountFailed returns the count of one place. n may be [Uncounted].
+// CountFailed returns the count of one location. n may be [Uncounted].
 func CountFailed(n int64) FailedCount { return FailedCount{Failed: n, FailedAtLeast: n < 0} }
 
 // FailedText is the number for people, such as "86", "at least 12" or "?".
@@ -53,20 +56,21 @@ func (c FailedCount) FailedMessages() string {
 
 // UnnamedLetters are dead letters that do not say in which queue they have failed.
 type UnnamedLetters struct {
-	Place    string `json:"place"`
-	Topic    string `json:"topic,omitempty"` // if they name that, but none of its groups
+	Place    string `json:"place"`           // the dead-letter queue in which they wait
+	Topic    string `json:"topic,omitempty"` // set if they name their topic, but not the consumer group
 	Messages int64  `json:"messages"`
 }
 
-// String follows a number of failed messages that leaves these out.
+// String returns a phrase such as "3 more in dead-letters do not name their queue". It is shown after a [FailedCount]
+// that leaves these messages out.
 func (u UnnamedLetters) String() string {
-	does := "do not name their"
+	verb := "do not name their"
 	if u.Messages == 1 {
-		does = "does not name its"
+		verb = "does not name its"
 	}
-	what := "queue"
+	missing := "queue"
 	if u.Topic != "" {
-		what = "group"
+		missing = "group"
 	}
-	return fmt.Sprintf("%s more in %s %s %s", textfmt.Number(u.Messages), u.Place, does, what)
+	return fmt.Sprintf("%s more in %s %s %s", textfmt.Number(u.Messages), u.Place, verb, missing)
 }

@@ -15,10 +15,10 @@ type Role string
 // The roles. JSON output has these words.
 const (
 	RoleParked Role = "parked" // a Holdfast consumer gave up on them
-	RoleDead   Role = "dead"   // the broker or another library did
-	RoleStrays Role = "strays" // they are copies whose queue is gone
-	RoleHold   Role = "hold"   // they go back when the hold ends
-	RoleRetry  Role = "retry"  // they go back when their delay ends
+	RoleDead   Role = "dead"   // the broker or another library gave up on them
+	RoleStrays Role = "strays" // they are retries that found no way back to their work queue; see [Unrouted]
+	RoleHold   Role = "hold"   // they wait for some minutes, as when their service seems to be broken, and then go back
+	RoleRetry  Role = "retry"  // they wait between two attempts
 )
 
 // Returns reports whether such messages go back to their queue by themselves.
@@ -30,58 +30,64 @@ type Evidence uint8
 // The kinds of evidence.
 const (
 	EvidenceNone   Evidence = iota // somebody has asked for the queue, and nothing else is known
-	EvidenceName                   // it is named like a dead-letter queue, as a queue of payment.failed events also is
-	EvidenceStated                 // a person has said so, with --from or unchecked_dead_letters
+	EvidenceName                   // it is named like a dead-letter queue. But so is a work queue of payment.failed events
+	EvidenceStated                 // a person has said so, with the flag --from or the setting unchecked_dead_letters
 	EvidenceRoute                  // the broker sends dead letters there
 	EvidenceOurs                   // Holdfast has declared it
 )
 
-// NeedsRecord reports whether a message counts as failed only if it has a record of a failure.
+// NeedsRecord reports whether the evidence is so weak that a message counts as failed only if it has a record of a
+// failure itself, such as the header x-death.
 func (e Evidence) NeedsRecord() bool { return e <= EvidenceName }
 
-// FailureQueue is a queue in which failed messages wait, or may wait.
+// FailureQueue describes a queue in which failed messages wait, or may wait. RabbitMQ's list of queues also describes
+// work queues with it, which have no Role.
 type FailureQueue struct {
-	// Broker and Name identify it. Broker is the name in serve's configuration, and empty for a command's only broker.
+	// Broker and Name identify the queue. Broker is the broker's name in the configuration of holdfast serve, and is
+	// empty in a command, which has only one broker.
 	Broker string
 	Name   string
 
 	Role     Role
 	Evidence Evidence
 
-	// Sources are the queues whose failures go there, as far as they are known.
+	// Sources are the work queues whose failed messages go to this queue, as far as they are known.
 	Sources []string
 
-	// CopiesOf has the sources whose dead letters it only gets beside their own dead-letter queue, each with that queue.
-	// It is only known on RabbitMQ.
+	// CopiesOf has the sources for which this queue is only an archive, because each of their dead letters also goes to
+	// their own dead-letter queue. It maps such a source to that other queue. It is only known on RabbitMQ.
 	CopiesOf map[string]string
 
 	// Twins has, by source, the other queues into which an exchange puts some of the same dead letters. It is only known on
 	// RabbitMQ.
 	Twins map[string][]string
 
-	// Namespace is that of the consumers that park there. It is only known on RabbitMQ.
+	// Namespace is the prefix of the exchange names of the Holdfast consumers that use this queue. It is only known on
+	// RabbitMQ.
 	Namespace string
 
-	// Shared is true if only its messages say whose they are. One that does not say may be another team's.
+	// Shared says that several sources may use this queue, so only each message shows where it has failed. A message
+	// that does not show it may be another team's.
 	Shared bool
 
-	// Conventional is true if nobody would give its name to a work queue, as with orders.dlq.
+	// Conventional says that nobody would give this name to a work queue, as with orders.dlq.
 	Conventional bool
 
-	// Live tells people why it seems to be a work queue, or is empty.
+	// Live tells people why this seems to be a work queue, such as "a service consumes it", or is empty.
 	Live string
 
-	// Unexplained says that it has messages, and neither a role nor any sign of a service.
+	// Unexplained says that the queue has messages, but neither a role nor any sign of a service.
 	Unexplained bool
 
-	// InUse tells people why nothing may empty it for good, although its messages have failed, or is empty.
+	// InUse is like Live, for a queue whose messages are known to have failed: it tells people why somebody else seems
+	// to use them, or is empty. A failure store must not keep emptying such a queue.
 	InUse string
 
 	// Forwards says that its messages go on to another queue when they expire, so they may be waiting retries.
 	Forwards bool
 
-	// Messages is how many the broker listed some seconds ago, and Unacked how many of those a client held. Both mean
-	// nothing unless Counted is true.
+	// Messages is the count from the broker's list, which is some seconds old. Unacked is how many of those a client had
+	// received and not acknowledged. Both mean nothing unless Counted is true, as it is in RabbitMQ's list.
 	Messages int
 	Unacked  int
 	Counted  bool
@@ -92,21 +98,21 @@ type FailureQueue struct {
 	// RetryDelay is how long the retries of a service without Holdfast wait in it. It is only known on RabbitMQ.
 	RetryDelay time.Duration
 
-	// DelaysFor is the queue to which its messages go on after a delay, if nothing says whether they are retries or were
-	// scheduled by a producer.
+	// DelaysFor is the queue to which this queue's messages go on after a delay. It is set only if nothing shows
+	// whether they are retries, or were scheduled by a producer.
 	DelaysFor string
 
 	// Overdue is how many of Messages have expired, but have not reached their next queue. A depth leaves them out.
 	Overdue int
 
-	// Removals says when the broker removes messages from it, and is empty for never.
+	// Removals tells people when the broker removes messages from this queue, and is empty for never.
 	Removals string
 
 	// Full says that it is at its length limit, so its count hides new messages.
 	Full bool
 }
 
-// OnlySource returns "" unless the failures of exactly one queue are known to go there.
+// OnlySource returns the work queue whose failed messages go to q, or "" if there are several, or none is known.
 func (q FailureQueue) OnlySource() string {
 	if len(q.Sources) != 1 {
 		return ""
@@ -114,8 +120,9 @@ func (q FailureQueue) OnlySource() string {
 	return q.Sources[0]
 }
 
-// IsOwnOf reports whether q is named after source, and none of its Sources is another queue. That is only a part of the rule
-// for letters that do not say where they failed: see contents.DeadLetters.
+// IsOwnOf reports whether q is a dead-letter queue that is named after source, and that no other queue is known to use.
+// source may be TOPIC/GROUP. It is the first test of whether dead letters that name no queue have failed in source:
+// contents.DeadLetters has the whole rule.
 func (q FailureQueue) IsOwnOf(source string) bool {
 	topic, _, _ := strings.Cut(source, "/")
 	named := queuename.NamedAfter(q.Name, source) || queuename.NamedAfter(q.Name, topic)
@@ -124,10 +131,10 @@ func (q FailureQueue) IsOwnOf(source string) bool {
 	return q.Role == RoleDead && named && isExclusive
 }
 
-// Doubtful reports whether it may just as well have live work.
+// Doubtful reports whether q may just as well be a work queue, because at most an ambiguous name suggests failures.
 func (q FailureQueue) Doubtful() bool { return q.Evidence.NeedsRecord() && !q.Conventional }
 
-// ReadKind is what this says about the cost of a read.
+// ReadKind classifies q for package readcost, which decides whether browsing it is safe.
 func (q FailureQueue) ReadKind() readcost.Kind {
 	switch {
 	case q.Evidence == EvidenceOurs:
@@ -138,7 +145,8 @@ func (q FailureQueue) ReadKind() readcost.Kind {
 	return readcost.AnyQueue
 }
 
-// Chosen returns q as a queue that a person has picked. That confirms a conventional name, but no doubtful one.
+// Chosen returns q with the evidence that it has once a person has named it. Naming orders.dlq confirms that its
+// messages have failed. Naming payment.failed does not, because that may be a work queue.
 func (q FailureQueue) Chosen() FailureQueue {
 	if q.Conventional && q.Live == "" {
 		q.Evidence = max(q.Evidence, EvidenceStated)

@@ -8,37 +8,40 @@ import (
 	"strings"
 )
 
-// Listing is a catalog's answer. Without gaps, no other queue has failed messages; see also [Catalog.AddBlindSpots].
+// Listing is a [Catalog]'s answer: the failure queues that it has found, and what it could not read (the gaps). If it
+// has no gaps, no other queue has failed messages; see also [Catalog.AddBlindSpots].
 type Listing struct {
-	// Source is the work queue that was asked for. It is empty for all queues, and if the name is a dead-letter queue's.
+	// Source is the work queue whose failure queues these are. It is empty in a listing of the whole broker, and if the
+	// caller has named a dead-letter queue.
 	Source string
 	Queues []FailureQueue
 	Gaps   []Gap
 
-	// Whole is true if it was asked for all queues.
+	// Whole is true in a listing of the whole broker.
 	Whole bool
 
-	final bool // a search would be in vain, or was not asked for
+	final bool // see IsFinal
 }
 
-// Gap is something that was not read.
+// Gap is a reason why a listing may lack failed messages, such as a queue that could not be read.
 type Gap struct {
-	Queue string `json:"queue,omitempty"` // empty if queues may be missing
+	Queue string `json:"queue,omitempty"` // empty if the gap concerns no single queue, as when the list has failed
 	Why   string `json:"why"`
 }
 
 // String returns a phrase for people.
 func (g Gap) String() string { return cmp.Or(g.Queue, "queues may be missing") + ": " + g.Why }
 
-// Kept returns the queues whose messages wait for a person.
+// Kept returns the queues whose messages wait for a person. It leaves out those whose messages return by themselves.
 func (l *Listing) Kept() []FailureQueue {
 	return slices.DeleteFunc(slices.Clone(l.Queues), func(q FailureQueue) bool { return q.Role.Returns() })
 }
 
-// IsFinal reports whether only a parked queue was looked up: its name was given, or the broker does not answer.
+// IsFinal reports whether the listing has just one parked queue, and callers should look for no others. That is so if
+// the person has named that parked queue, or if the broker is unreachable or refuses the login.
 func (l *Listing) IsFinal() bool { return l.final }
 
-// IsUnlisted reports whether the search for failure queues has failed as a whole.
+// IsUnlisted reports whether whole failure queues may be missing from the listing.
 func (l *Listing) IsUnlisted() bool {
 	return slices.ContainsFunc(l.Gaps, func(g Gap) bool { return g.Queue == "" })
 }
@@ -63,6 +66,7 @@ func (l *Listing) add(q FailureQueue) {
 	}
 }
 
+// addGap records err as a gap, unless it is nil or already recorded. queue may be "".
 func (l *Listing) addGap(queue string, err error) {
 	if err == nil {
 		return
@@ -73,7 +77,8 @@ func (l *Listing) addGap(queue string, err error) {
 	}
 }
 
-// addUnexplained names queues instead of browsing them, which would mark a stopped service's work as redelivered.
+// addUnexplained adds a gap for the queues that are [FailureQueue].Unexplained. The catalog does not browse them to
+// find out what they are: they may have the work of a stopped service, which a read would mark as redelivered.
 func (l *Listing) addUnexplained(names []string) {
 	const maxNames = 10
 	if len(names) == 0 {

@@ -9,17 +9,24 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 )
 
-// ParkedByHandType is the error type of a message that a person has parked. Released readers know no further reason.
+// A consumer of another library can fail on one message for ever. With holdfast park, a person moves that message to
+// Holdfast's parked queue. This file defines how the failure headers (m.Capture) of such a message show that, and how
+// to find the message again by the id that the person has used.
+
+// ParkedByHandType is the error type of a message that a person has parked. It is not a new [broker.Reason], because
+// released versions that read the headers know no further reason.
 const ParkedByHandType = "ParkedByHand"
 
-// IsParkedByHand reports whether m was parked by a person, so that its consumer is not Holdfast's.
+// IsParkedByHand reports whether m was parked by a person. Its failure headers are then Holdfast's, although its
+// consumer is another library's.
 func IsParkedByHand(m *broker.Stored) bool {
 	return m.Capture != nil && m.Capture.Reason == broker.ReasonVerdict && m.Capture.Type == ParkedByHandType
 }
 
 const parkedBy = " was parked by "
 
-// CauseOfParking keeps the suspect's id, so that it also names the copy.
+// CauseOfParking returns the cause for the failure headers: "ID was parked by BY: WHY". It has the id that the message
+// had in its work queue, so that [WasParkedAs] finds the parked copy by the same id.
 func CauseOfParking(id, by, why string) string {
 	return strings.TrimSuffix(id+parkedBy+by+": "+why, ": ")
 }
@@ -36,8 +43,8 @@ func HasIDInHeader(m *broker.Stored, id string) bool {
 	return false
 }
 
-// WasParkedAs reports whether m is parked by hand, and had this id for holdfast park. A stream sequence does not count,
-// because a number may be another message's own id.
+// WasParkedAs reports whether m was parked by hand, and had this id when holdfast park took it. A JetStream sequence
+// number does not count as such an id, because the same number may be another message's own id.
 func WasParkedAs(m *broker.Stored, id string) bool {
 	if !IsParkedByHand(m) || !strings.Contains(m.Capture.Cause, parkedBy) {
 		return false
@@ -50,16 +57,17 @@ func WasParkedAs(m *broker.Stored, id string) bool {
 
 var partitionAndOffset = regexp.MustCompile(`^[0-9]+@[0-9]+$`)
 
-// wasParkedAt is for the id of a Kafka record without its topic.
+// wasParkedAt reports whether id is the PARTITION@OFFSET of a Kafka record whose cause has TOPIC-PARTITION@OFFSET.
 func wasParkedAt(m *broker.Stored, id string) bool {
-	whole, _, _ := strings.Cut(m.Capture.Cause, parkedBy)
-	return strings.HasSuffix(whole, "-"+id) && partitionAndOffset.MatchString(id)
+	fullID, _, _ := strings.Cut(m.Capture.Cause, parkedBy)
+	return strings.HasSuffix(fullID, "-"+id) && partitionAndOffset.MatchString(id)
 }
 
-// Displacement begins the error text of a healthy Kafka record that is parked to reach a later one.
+// Displacement says why a healthy Kafka record was parked. A commit passes all earlier records of its partition, so
+// parking one failing record (a culprit) also parks those before it. The value is the start of their error text.
 type Displacement string
 
-// A consumer may have processed the records before the first that it fails on, but not those behind it.
+// A consumer may have processed the records before the first culprit, but not those between that and a later one.
 const (
 	BeforeCulprit Displacement = "parked by hand to reach a later record, and perhaps processed already"
 	BehindCulprit Displacement = "never processed: it waited behind a failing record, and was parked by hand with it"
@@ -73,10 +81,11 @@ func (d Displacement) At(partition int32, offset int64) string {
 	return fmt.Sprintf("%s (partition %d, offset %d)", d, partition, offset)
 }
 
-// Group returns the id of the group of these records.
+// Group returns the id of the error group in which lists show these records. Groups ignore numbers, so any partition
+// and offset give the same id.
 func (d Displacement) Group() string { return fingerprint.ID(d.At(0, 0)) }
 
-// DisplacementOf returns "" unless m is such a record.
+// DisplacementOf returns why m was parked although it is healthy, or "" for any other message.
 func DisplacementOf(m *broker.Stored) Displacement {
 	for _, d := range Displacements() {
 		if IsParkedByHand(m) && strings.HasPrefix(m.Capture.Error, string(d)) {

@@ -6,8 +6,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// CheckNotParkedElsewhere refuses to prune an inbox if a consumer of queue parks where pruning does not look. An empty
-// queue beside the driver's own is left from earlier settings. The caller must read the shared ones.
+// The inbox keeps a record of each processed message, to recognise duplicates. Pruning must keep the records of parked
+// messages, or a replay could take effect twice. So it reads the queue's parked queue, whose name depends on the
+// consumer's settings, such as its namespace. With the wrong settings, it would read an empty queue.
+
+// CheckNotParkedElsewhere returns an error if a consumer of queue parks its messages where pruning does not look.
+// Another parked queue is harmless if it is empty and the expected one exists: it is then left from earlier settings.
+// It skips the queues that many sources share, so the caller must read those.
 func CheckNotParkedElsewhere(queue string, found optional.ParkedQueues) error {
 	for _, other := range found.Others {
 		if !other.Shared && (found.Missing || !other.Empty) {
@@ -17,7 +22,8 @@ func CheckNotParkedElsewhere(queue string, found optional.ParkedQueues) error {
 	return nil
 }
 
-// ParkedElsewhereError has no class: a missing queue would pass for an empty one, and a wrong setting could end a service.
+// ParkedElsewhereError says that a consumer of queue parks in other. It wraps none of the broker's errors on purpose:
+// callers would take [broker.ErrMissing] for an empty queue, and [broker.ErrConfig] could end a service.
 func ParkedElsewhereError(queue string, other optional.OtherParkedQueue) error {
 	where := fmt.Sprintf("%s, of the namespace %q", other.Name, other.Namespace)
 	switch {

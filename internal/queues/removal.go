@@ -8,7 +8,8 @@ type RemovalChecker interface {
 	CheckRemoval(ctx context.Context, queue string) error
 }
 
-// CheckRemoval keeps a preview from promising a move that the driver refuses.
+// CheckRemoval returns the error that a removal from queue would meet, if the driver can tell. A preview calls it, so
+// that it does not promise a replay or a discard that the driver would refuse.
 func CheckRemoval(ctx context.Context, driver any, queue string) error {
 	if c, can := driver.(RemovalChecker); can {
 		return c.CheckRemoval(ctx, queue)

@@ -6,18 +6,19 @@ import (
 	"time"
 )
 
-// Level says what a risk means for a move.
+// Level says what a risk means for a move, such as a replay or a discard.
 type Level uint8
 
 // The levels.
 const (
-	Info   Level = iota // routine, so only a plan's preview lists it
+	Info   Level = iota // routine: only the preview of a plan (a move of messages in the failure store) lists it
 	Note                // a warning
-	Ask                 // it needs a yes
-	Refuse              // a yes is not enough
+	Ask                 // the move needs a confirmation, or --yes
+	Refuse              // the move is refused, unless a person accepts this very risk; see [Acceptable]
 )
 
-// Code names a kind of risk. People type these words, and plans store them.
+// Code names a kind of risk. People type these words, and the failure store keeps them. The texts in risk_text.go say
+// what each one means.
 type Code string
 
 // The risks of a whole move.
@@ -59,12 +60,12 @@ const (
 	InferredFailure Code = "inferred-failure"
 )
 
-// Acceptable lists the risks that a person can accept.
+// Acceptable lists the refusals that a person can override, as with the flag --accept-risk.
 func Acceptable() []Code {
 	return []Code{Overflow, Expiry, MixedOrigins, FailingAgain, UnknownLimits, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
 
-// AcceptableOfMessage lists those of them that keep single messages where they are.
+// AcceptableOfMessage lists the [Acceptable] risks that refuse single messages, while the rest of the move goes on.
 func AcceptableOfMessage() []Code {
 	return []Code{Overflow, Superseded, Redriven, Duplicate, DroppedProperty, StuckCounter}
 }
@@ -88,16 +89,17 @@ type Risk struct {
 	Code  Code
 	Level Level
 
-	// OfMessage says that a refusal keeps only this message where it is.
+	// OfMessage says that the risk concerns one message. If it is refused, the other messages still move.
 	OfMessage bool
 
-	Queue  string
+	Queue  string   // usually the move's target
 	Names  []string // of queues, groups, libraries or properties
 	Detail string   // for people
 
 	// N of Total messages do not fit, or have failed again.
 	N, Total int64
-	TTL      time.Duration
+
+	TTL time.Duration // for Expiry: when the broker removes a waiting copy
 }
 
 // Refusal returns the first of the risks that refuses a move.
@@ -110,7 +112,8 @@ func Refusal(risks []Risk) (Risk, bool) {
 	return Risk{}, false
 }
 
-// YesAcceptsOverflow reports whether a plan has more copies than fit, but paces them for a running service.
+// YesAcceptsOverflow reports whether confirming a move also means accepting an overflow. That is so if nothing refuses
+// the move, and it has more copies than fit, but sends them at a limited rate while a service makes room.
 func YesAcceptsOverflow(risks []Risk) bool {
 	_, refused := Refusal(risks)
 	asksAboutSurplus := func(r Risk) bool { return r.Code == Overflow && r.Level == Ask && r.N > 0 }

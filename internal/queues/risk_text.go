@@ -16,9 +16,12 @@ const LargeHeadersText = "some messages have very large headers. On RabbitMQ, a 
 const InferredFailureText = "some messages may have succeeded: JetStream has no count or advisory for them, and a deleted mirror or source " +
 	"can leave acknowledged ones behind. To confirm future failures, let a stream keep '$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>'"
 
-// wordings say what may happen, and how to get past a refusal safely. They name no flag, because the console shows
-// them, too. None begins with a name, whose first letter the console would change.
-var wordings = map[Code]struct{ what, wayOn string }{
+// wordings has the texts of each risk: what may happen, and how to get past a refusal safely. [Risk.Text] replaces the
+// words in braces with the risk's fields.
+//
+// The web console shows these texts too. So they name no flag, and none begins with a queue's name, because the console
+// makes the first letter a capital.
+var wordings = map[Code]struct{ what, remedy string }{
 	Overflow: {"the broker deletes the oldest messages of {queue} above {detail}", "make room, send fewer, or set a rate that a running service keeps up with"},
 	Expiry: {
 		"nobody consumes {queue} now, unless a worker polls it, and messages are removed from there after {ttl}",
@@ -60,7 +63,7 @@ var wordings = map[Code]struct{ what, wayOn string }{
 		"the copies lose their original exchange, and nobody hears what became of them", ""},
 }
 
-// Text says what may happen. For a refusal it adds the safe way on.
+// Text says what may happen. For a refusal it adds the remedy, if there is one.
 func (r Risk) Text() string {
 	wording := wordings[r.Code]
 	text := wording.what
@@ -72,8 +75,8 @@ func (r Risk) Text() string {
 	case r.Code == Expiry && len(r.Names) > 0:
 		text += ". They go to {names} then"
 	}
-	if r.Level == Refuse && wording.wayOn != "" {
-		text += ": " + wording.wayOn
+	if r.Level == Refuse && wording.remedy != "" {
+		text += ": " + wording.remedy
 	}
 	return strings.NewReplacer(
 		"{queue}", r.Queue, "{detail}", r.Detail, "{names}", strings.Join(r.Names, ", "), "{ttl}", r.TTL.String(),
@@ -81,7 +84,8 @@ func (r Risk) Text() string {
 	).Replace(text)
 }
 
-// String is Text, with the code of a refusal that keeps one message, or that a person can accept.
+// String is [Risk.Text]. It appends the risk's code if the risk refuses a single message, or is a refusal that a person
+// can accept.
 func (r Risk) String() string {
 	if r.Level == Refuse && (r.OfMessage || r.Code.Acceptable()) {
 		return r.Code.Refusef("%s", r.Text())
@@ -89,6 +93,7 @@ func (r Risk) String() string {
 	return r.Text()
 }
 
+// capacity words the queue's limits, such as "a length of 100 or 4096 bytes". It is empty if there are none.
 func (r *Rules) capacity() string {
 	var limits []string
 	if r.MaxLength != nil {

@@ -9,22 +9,31 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
 )
 
-// A move relies on a count for recountInterval, or for recountFactor times as long as the count took, up to a second.
+// A replay publishes copies of failed messages to a target queue. If that queue deletes its oldest messages when it is
+// full, each copy beyond its limit destroys another message, and the broker still confirms the copy. [Check] tests the
+// whole move once, but other producers may fill the queue while it runs. So [Room] counts the free space again and
+// again, and subtracts each copy in between.
+
+// A count of the free space stays valid for recountInterval. If counting is slow, it stays valid for recountFactor
+// times as long as the count took, but at most for a second.
 const (
 	recountInterval = 250 * time.Millisecond
 	recountFactor   = 10
 )
 
-// Capacity is a limit above which a broker deletes old messages.
+// Capacity is a limit on a queue or a stream, in messages or in bytes. Above it, the broker deletes old messages,
+// unless Rejects is set.
 type Capacity struct {
-	// Queue and Limit identify it, in words for people.
+	// Queue and Limit identify the limit, in words for people.
 	Queue, Limit string
 
-	// Cost is how much of it one copy takes. Free counts how much can be added before a needed message is deleted.
+	// Cost is how much one copy takes, in the limit's unit. Free asks the broker how much can be added before a needed
+	// message is deleted.
 	Cost int64
 	Free func(context.Context) (int64, error)
 
-	// Rejects says that the broker refuses the copy instead. That loses nothing, so a move leaves it to the broker.
+	// Rejects says that the broker refuses the new copy instead. That loses nothing, so only a dry run checks such a
+	// limit.
 	Rejects bool
 }
 
@@ -39,10 +48,12 @@ func (c Capacity) refusal() string {
 type Room struct {
 	Driver Counter
 
-	// DryRun says that no copy is sent. A target's length is then left to the check of the whole move.
+	// DryRun says that no copy is sent, so each limit is counted only once. The length limit of a target that drops
+	// messages is then left to [Check].
 	DryRun bool
 
-	// Predicts also refuses what the broker would reject. It is for a dry run that no move follows.
+	// Predicts also refuses the copies that the broker would reject. A dry run that a person has asked for sets it. The
+	// count of messages before a real move does not, because the broker will then decide.
 	Predicts bool
 
 	uses   map[limitKey]*capacityUse
@@ -52,47 +63,50 @@ type Room struct {
 // limitKey identifies a [Capacity] or a [Headroom].
 type limitKey struct{ queue, limit string }
 
+// capacityUse is the free space under one [Capacity], in its unit.
 type capacityUse struct {
-	// Both are without what the move has taken since.
-	atStart, atCount int64
+	// Each is what was free at that count, minus the copies that the move has admitted since.
+	leftOfFirstCount, leftOfLastCount int64
 
-	taken   bool // since the last count
-	staleAt time.Time
+	taken   bool      // a copy was admitted since the latest count
+	staleAt time.Time // when to count again
 }
 
-// Take makes room for the copy of move.Message, or says why that message stays.
+// Take reserves room for the copy of move.Message. If the copy does not fit, it returns a refusal, and the message must
+// stay where it is.
 func (r *Room) Take(ctx context.Context, move Move, to *Target) (refusal string, err error) {
 	if r.Predicts && move.Message.Oversized != "" {
 		return Limit.Refusef("%s", move.Message.Oversized), nil
 	}
 	all := r.capacities(move, to)
 	// No count includes the copies in flight. So only a paced move may use the room that a service makes meanwhile.
-	keepsUp := move.Paced && to.Consumers > 0
+	serviceKeepsUp := move.Paced && to.Consumers > 0
 	var uses []*capacityUse
 	for _, c := range all {
 		use, err := r.count(ctx, c)
 		if err != nil {
 			return "", fmt.Errorf("cannot tell whether %s has room: %w", c.Queue, err)
 		}
-		fitsNow := use.atCount >= c.Cost
-		fitsWithoutService := use.atStart >= c.Cost
-		mayRelyOnRoom := keepsUp || fitsWithoutService
+		fitsNow := use.leftOfLastCount >= c.Cost
+		fitsWithoutService := use.leftOfFirstCount >= c.Cost
+		mayRelyOnRoom := serviceKeepsUp || fitsWithoutService
 		if !fitsNow || !mayRelyOnRoom {
 			return c.refusal(), nil
 		}
 		uses = append(uses, use)
 	}
 	for i, use := range uses {
-		use.atStart -= all[i].Cost
+		use.leftOfFirstCount -= all[i].Cost
 		if !r.DryRun {
-			use.atCount -= all[i].Cost
+			use.leftOfLastCount -= all[i].Cost
 			use.taken = true
 		}
 	}
 	return "", nil
 }
 
-// TakeHeadroom counts a copy for which [Room.Take] has made room, and returns a warning for each limit that it may exceed.
+// TakeHeadroom counts a copy that [Room.Take] has admitted against its headrooms, and returns a warning for each that
+// it may exceed.
 func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
 	if r.copies == nil {
 		r.copies = map[limitKey]int64{}
@@ -107,8 +121,9 @@ func (r *Room) TakeHeadroom(m Message) (risks []Risk) {
 	return risks
 }
 
+// capacities returns the limits that the copy of move.Message must keep.
 func (r *Room) capacities(move Move, to *Target) []Capacity {
-	all := slices.Concat(move.Message.Capacities, r.lengthOf(to))
+	all := slices.Concat(move.Message.Capacities, r.lengthLimit(to))
 	return slices.DeleteFunc(all, func(c Capacity) bool {
 		if c.Rejects {
 			return !r.Predicts
@@ -117,12 +132,13 @@ func (r *Room) capacities(move Move, to *Target) []Capacity {
 	})
 }
 
-func (r *Room) lengthOf(to *Target) []Capacity {
-	counts := !r.DryRun
+// lengthLimit returns the target's maximum length as a capacity, or nothing if the room need not or cannot count it.
+func (r *Room) lengthLimit(to *Target) []Capacity {
+	worthCounting := !r.DryRun
 	if to.RefusesWhenFull {
-		counts = to.Consumers == 0 // a consumer makes room meanwhile
+		worthCounting = to.Consumers == 0 // a consumer would make room, so a rejection cannot be predicted
 	}
-	if !counts || to.MaxLength == nil || to.Ready < 0 {
+	if !worthCounting || to.MaxLength == nil || to.Ready < 0 { // below 0: the broker reports no depth
 		return nil
 	}
 	free := func(ctx context.Context) (int64, error) {
@@ -132,11 +148,13 @@ func (r *Room) lengthOf(to *Target) []Capacity {
 	return []Capacity{{Queue: to.Name, Limit: to.capacity(), Cost: 1, Free: free, Rejects: to.RefusesWhenFull}}
 }
 
+// count returns the free space under c. It asks the broker if it has no count yet, if the last one is stale, or if the
+// move's own copies have used that up.
 func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {
 	key := limitKey{c.Queue, c.Limit}
 	use := r.uses[key]
 	if use != nil {
-		moveHasFilledIt := use.taken && use.atCount < c.Cost
+		moveHasFilledIt := use.taken && use.leftOfLastCount < c.Cost
 		switch {
 		case moveHasFilledIt:
 			wait.Sleep(ctx, recountInterval) // let the copies in flight arrive, so that the next count includes them
@@ -150,9 +168,9 @@ func (r *Room) count(ctx context.Context, c Capacity) (*capacityUse, error) {
 		return nil, err
 	}
 	validFor := max(recountInterval, recountFactor*time.Since(began))
-	counted := &capacityUse{atStart: free, atCount: free, staleAt: time.Now().Add(min(validFor, time.Second))}
+	counted := &capacityUse{leftOfFirstCount: free, leftOfLastCount: free, staleAt: time.Now().Add(min(validFor, time.Second))}
 	if use != nil {
-		counted.atStart = use.atStart
+		counted.leftOfFirstCount = use.leftOfFirstCount
 	}
 	if r.uses == nil {
 		r.uses = map[limitKey]*capacityUse{}

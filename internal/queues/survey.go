@@ -6,13 +6,14 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// QuickSurveyor is a driver whose survey may watch a queue for some seconds, and that can leave the watch out.
+// QuickSurveyor is a driver with a faster variant of its status report ([broker.Surveyor]). The full report may watch a
+// queue for some seconds, to see whether its consumers make progress. QuickSurvey leaves that out.
 type QuickSurveyor interface {
 	QuickSurvey(ctx context.Context, queues []string) (broker.Survey, error)
 }
 
-// SurveySettings surveys one queue for a caller that needs only its settings and counts, and so need not wait for a watch.
-// An error about the queue itself is in the result's Err.
+// SurveySettings returns the settings and counts of one queue, without watching it. An error about the queue itself is
+// in the result's Err.
 func SurveySettings(ctx context.Context, driver broker.Surveyor, queue string) (broker.SourceSurvey, error) {
 	survey := driver.Survey
 	if quick, can := driver.(QuickSurveyor); can {

@@ -7,6 +7,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// A consumer of another library can fail on one message for ever, without dead-lettering it. holdfast park finds that
+// message in the work queue, and moves it to Holdfast's parked queue. No broker knows why a consumer fails, so a driver
+// can only name suspects. This file has the request and the result of that search.
+
 // SuspectFinder is a driver that can find the messages which another client's consumer does not get past, and park them.
 type SuspectFinder interface {
 	// FindSuspects removes nothing, and never takes a message from a consumer.
@@ -18,31 +22,34 @@ type Search struct {
 	Queue string
 	Rules RulesFunc
 
+	// Selection is empty unless a person has chosen the messages.
 	Selection
 
-	// Observe is the longest time to watch whether the consumer moves.
+	// Observe is the longest time to watch whether the consumer makes progress.
 	Observe time.Duration
 
-	// Unasked is for a look beside another job. It takes no message from a work queue.
+	// Unasked says that no person has asked for this search, as when the doctor runs it among its checks. It then takes
+	// no message from a work queue.
 	Unasked bool
 
-	// SideEffects allows a reading that counts towards a delivery limit.
+	// SideEffects allows a read that counts towards a delivery limit.
 	SideEffects bool
 
-	// Parks says that the move follows at once.
+	// Parks says that the caller will call [Suspects].Park at once, without asking a person first.
 	Parks bool
 }
 
 // Suspect is a message that may block its consumer.
 type Suspect struct {
 	*broker.Stored
-	ID  string
-	Why string // for people
+	ID  string // by which a person can select it
+	Why string // tells people why it is suspected
 
 	Likely bool // otherwise it is a guess
 	Chosen bool // it is to be parked
 
-	// Displaced is set if it is chosen only because the consumer cannot pass a later one without it.
+	// Displaced is set for a healthy Kafka record that is chosen only because a commit past a later record also passes
+	// this one. DisplacedError is then the error text for its parked copy.
 	Displaced      Displacement
 	DisplacedError string
 }
@@ -51,26 +58,27 @@ type Suspect struct {
 type Suspects struct {
 	Messages []Suspect
 
-	// Heads are the records at which a Kafka group stands, if nothing suggests that it fails.
+	// Heads are the first uncommitted records of a Kafka group's partitions, if nothing suggests that it fails on them.
 	Heads []Suspect
 
-	// Missing are the ids of the search that no message has.
+	// Missing are the ids of the [Selection] that no message has.
 	Missing []string
 
-	// Evidence tells people what the consumer does, and Doubts what this look cannot tell.
+	// Evidence tells people what the consumer was seen to do, and Doubts what this search could not find out.
 	Evidence, Doubts []string
 
-	// Warnings say what the look costs.
+	// Warnings tell people about the side effects of the search, such as a counted delivery.
 	Warnings []string
 
-	// Stopped is set if the consumers must stop first. It reports whether they have.
+	// Stopped is nil unless the consumers must stop before anything can be parked. It reports whether they have
+	// stopped.
 	Stopped func(context.Context) (bool, error)
 
 	// Check returns the error that Park would, as far as that shows without a change. It may be nil.
 	Check func(context.Context) error
 
-	// Park stores a confirmed copy of each chosen message with the given failure headers, and only then lets the consumer
-	// pass it. It counts those that are passed, also with an error.
+	// Park stores a confirmed copy of each chosen message with the failure headers from captureOf, and only then lets
+	// the consumer pass that message. It returns how many it has parked, also together with an error.
 	Park func(ctx context.Context, captureOf func(Suspect) *broker.Capture) (int, error)
 }
 
@@ -84,22 +92,24 @@ func (s *Suspects) Chosen() (chosen []Suspect) {
 	return chosen
 }
 
-// LoopFacts are what only RabbitMQ's management API knows about a queue.
+// LoopFacts shows whether the messages of one RabbitMQ queue go round in a loop. Only the management API knows these
+// facts.
 type LoopFacts interface {
 	Requeues(context.Context) (Requeues, error)
 
-	// HasUnacknowledged reports whether a client seems to hold messages beside those that are ready now.
+	// HasUnacknowledged reports whether a client seems to have unacknowledged messages. ready is the queue's present
+	// number of ready messages.
 	HasUnacknowledged(ctx context.Context, ready int) bool
 
-	// DelayQueues are those through which its dead letters come back after a TTL.
+	// DelayQueues returns the queues through which the queue's dead letters come back after a TTL.
 	DelayQueues(context.Context) []string
 }
 
 // Requeues sums up the recent redeliveries of a RabbitMQ queue. It is zero if they suggest no loop.
 type Requeues struct {
 	Text     string // for people
-	Repeated bool   // one restart cannot explain them
-	Sure     bool   // nor can a few failures among many successes
+	Repeated bool   // one restart of a consumer cannot explain them
+	Sure     bool   // neither a restart nor a few failures among many successes can explain them
 	Bounded  bool   // they fit the queue's delayed retry, which ends at the delivery limit
 	MostHeld int64  // how many messages its consumers have had at once; 0 if no sample has caught any
 }

@@ -9,16 +9,19 @@ import (
 // MaxSelected is how many messages of a queue or a partition are read to find those that a person has selected.
 const MaxSelected = 10_000
 
-// NoPosition is for a message whose place in the queue is not known, so that no id such as #1 names it.
+// NoPosition is the Position of a message whose index in its queue is not known. An id such as #1, which means the
+// first message, then cannot name it.
 const NoPosition = -1
 
-// Selection is a person's choice among the waiting messages. A message must have one of the ids, if there are any, and
-// match the filter, if there is one. Without either, the driver looks for suspects.
+// Selection is a person's choice of the waiting messages that holdfast park should take. A message must have one of the
+// ids, if there are any, and match the filter, if there is one. Without either, the driver looks for suspects.
 type Selection struct {
-	// IDs are those that a search has printed, or any others. MessageIDs differ only where an id could be of both kinds.
+	// IDs are usually the driver's own names for messages, which a search has printed. MessageIDs are usually the
+	// producer's ids. Each list also accepts the other kind. They differ on JetStream, where a number in MessageIDs is a
+	// stream sequence only if no message has it as its id.
 	IDs, MessageIDs []string
 
-	// HasID reports whether the other commands know a message by this id. It may be nil.
+	// HasID reports whether other commands, such as peek, know a message by this id. It may be nil.
 	HasID func(m *broker.Stored, id string) bool
 
 	Filter func(*broker.Stored) bool
@@ -35,25 +38,26 @@ type Picker struct {
 	Wanted []string
 }
 
-// NewPicker has found nothing yet.
+// NewPicker returns a picker that has found nothing yet.
 func (s Selection) NewPicker() *Picker {
 	return &Picker{selection: s, Wanted: slices.Concat(s.IDs, s.MessageIDs)}
 }
 
 func (p *Picker) hasIDs() bool { return len(p.selection.IDs)+len(p.selection.MessageIDs) > 0 }
 
-// Pick reports whether m is selected. ownIDs are the driver's names for it.
+// Pick reports whether m is selected, and then removes its ids from Wanted. ownIDs are the driver's names for m. The
+// selection must not be empty.
 func (p *Picker) Pick(m *broker.Stored, ownIDs ...string) bool {
 	if !p.hasIDs() {
 		return p.selection.Filter(m)
 	}
-	names := func(id string) bool {
+	namesMessage := func(id string) bool {
 		if slices.Contains(ownIDs, id) {
 			return true
 		}
 		return p.selection.HasID != nil && p.selection.HasID(m, id)
 	}
-	i := slices.IndexFunc(p.Wanted, names)
+	i := slices.IndexFunc(p.Wanted, namesMessage)
 	if i < 0 {
 		return false
 	}
@@ -62,8 +66,9 @@ func (p *Picker) Pick(m *broker.Stored, ownIDs ...string) bool {
 	}
 	first := p.Wanted[i]
 	p.Wanted = slices.Delete(p.Wanted, i, i+1)
-	// A repeated id takes the next equal message. Two ids of one message take it once.
-	p.Wanted = slices.DeleteFunc(p.Wanted, func(id string) bool { return id != first && names(id) })
+	// Other ids of this message are found too. But if the same id was given twice, its repeat stays wanted, and takes
+	// the next message that has it.
+	p.Wanted = slices.DeleteFunc(p.Wanted, func(id string) bool { return id != first && namesMessage(id) })
 	return true
 }
 

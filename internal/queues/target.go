@@ -9,25 +9,28 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
-// Target has the facts about a queue that is about to get copies. The zero value means that there is no such queue, as
-// in a discard.
+// Target has the facts about a queue that is about to get copies of failed messages, as in a replay. [Gather] collects
+// them, and [Check] judges them. The zero value means that there is no such queue, as in a discard.
 type Target struct {
 	Name string
 
 	// Ready messages wait for the Consumers. Each is -1 if the broker does not say.
 	Ready, Consumers int
 
-	// Detour and Redelivers are as in [broker.Depth].
+	// Detour says that the copies do not go into the queue itself, but into one that only Holdfast's consumers read.
+	// Redelivers is how long the broker delivers a message before it dead-letters it. Both come from [broker.Depth].
 	Detour     bool
 	Redelivers time.Duration
 
-	// ReplayTopic takes the copies in the place of the queue's own topic, or may do so. Other groups then get none.
+	// ReplayTopic is set on Kafka if the copies go, or may go, to a topic that only the queue's consumer group reads.
+	// The other groups of the queue's own topic then get none.
 	ReplayTopic string
 
-	// ByExchange says that the copies go as their producer sent them.
+	// ByExchange says that the copies go to the exchange or topic to which their producer sent them, and not straight
+	// to the queue.
 	ByExchange bool
 
-	// DriverOnly says that there was no [RulesFunc].
+	// DriverOnly says that there was no [RulesFunc], so all facts come from the driver.
 	DriverOnly bool
 
 	Rules
@@ -45,7 +48,7 @@ type Rules struct {
 	// CountsHeaders says that MaxBytes may include headers, as in a quorum queue.
 	CountsHeaders bool `json:"counts_headers,omitempty"`
 
-	// TTL is how long a message may wait. Retention says that the broker has such a limit for every queue.
+	// TTL is how long a message may wait. Retention says that the broker has such a limit for every queue, as SQS has.
 	TTL       *time.Duration `json:"ttl_ns,omitempty"`
 	Retention bool           `json:"retention,omitempty"`
 
@@ -55,13 +58,15 @@ type Rules struct {
 	// Unsettled says that consumers may have messages that [broker.Depth] leaves out.
 	Unsettled bool `json:"-"`
 
-	// OwnRetries is how long the retries of a service without Holdfast take on RabbitMQ, from its first failure to the dead
-	// letter. It is 0 while no message waits for such a retry, because no copy can then be in the middle of them.
+	// OwnRetries is how long a service without Holdfast takes for its own retries through RabbitMQ's delay queues, from
+	// a message's first failure until it is dead-lettered. It is 0 while those queues are empty, because no copy can
+	// then be waiting for a retry.
 	OwnRetries time.Duration `json:"own_retries_ns,omitempty"`
 
-	// Loops is nil without RabbitMQ's management API.
+	// Loops shows whether the queue's messages are redelivered in a loop. It is nil without RabbitMQ's management API.
 	Loops LoopFacts `json:"-"`
 
+	// DeliveryLimit is the number of deliveries at which the broker removes a message.
 	DeliveryLimit *int64 `json:"delivery_limit,omitempty"`
 
 	// DeadLetters are the queues that each get a message which is rejected or expires. DeadLettersByKey returns them for
@@ -75,14 +80,16 @@ type Rules struct {
 	// Compacted says that a copy replaces the earlier values of its key.
 	Compacted bool `json:"compacted,omitempty"`
 
-	// Unread and Fanout are as in [broker.Depth]. Unread includes what to do instead.
+	// Unread tells people why the queue's consumers would not get the copies, and what to do instead. Fanout tells them
+	// who else would get the copies. Both come from [broker.Depth], and are usually empty.
 	Unread string `json:"unread,omitempty"`
 	Fanout string `json:"fanout,omitempty"`
 
 	// Others tells people of further rules.
 	Others []string `json:"others,omitempty"`
 
-	// Unknown says why limits may be missing here. Required says that a person relies on them.
+	// Unknown says why limits may be missing here. Required says that a person has named the source of the limits, such
+	// as RabbitMQ's management API, so that a move without them needs a confirmation.
 	Unknown  string `json:"unknown,omitempty"`
 	Required bool   `json:"required,omitempty"`
 }
@@ -108,12 +115,14 @@ type TargetDescriber interface {
 
 // MessageInspector is a driver that can look up facts about single messages.
 type MessageInspector interface {
-	// InspectMessages is called once for each move, so its result may cache. That must hold no connection of its own.
+	// InspectMessages is called once for each move, so the returned function may cache what it looks up. Nobody closes
+	// that function, so it must hold no connection of its own.
 	InspectMessages() InspectFunc
 }
 
-// InspectFunc adds to the facts of m, whose copy would go to to. One goroutine calls it, before each copy and perhaps
-// during a scan. m may come from a failure store or a file. An error ends the move.
+// InspectFunc adds to facts what the broker knows about sending a copy of m to the given target. One goroutine calls
+// it, before each copy, and perhaps while the driver is scanning the queue of m. m may also come from a failure store
+// or a file. An error ends the move.
 type InspectFunc func(ctx context.Context, m *broker.Stored, to broker.Target, facts *Message) error
 
 // Gather collects the facts about a queue. rules may be nil. After an error, the target has only its name.
@@ -127,9 +136,9 @@ func gather(ctx context.Context, driver Counter, rules RulesFunc, queue string, 
 	if err != nil && !errors.Is(err, broker.ErrUnsupported) {
 		return t, err
 	}
-	if err == nil && !depth.Retained {
+	if err == nil && !depth.Retained { // the count of a topic that keeps consumed messages is no backlog
 		t.Ready = depth.Messages
-		if !depth.Blind {
+		if !depth.Blind { // some brokers do not report consumers
 			t.Consumers = depth.Consumers
 		}
 	}
@@ -151,14 +160,14 @@ func gather(ctx context.Context, driver Counter, rules RulesFunc, queue string, 
 	return t, nil
 }
 
-// GatherForCopies is [Gather] for a move that is about to send. It leaves a wrong target to the first copy. byExchange
-// says that the copies go as their producer sent them.
+// GatherForCopies is [Gather] for a move that is about to send. It does not fail for a permanent error, such as a
+// missing queue, because publishing the first copy will report that. byExchange is as in [Target].
 func GatherForCopies(ctx context.Context, driver Counter, rules RulesFunc, queue string, byExchange bool) (Target, error) {
 	if queue == "" {
 		return Target{}, nil
 	}
 	t, err := gather(ctx, driver, rules, queue, byExchange)
-	if byExchange {
+	if byExchange { // the copies then take the producer's way to the queue, and need no detour
 		t.Detour = false
 		t.Unread = ""
 	}

@@ -18,36 +18,36 @@ import (
 
 // Mirror returns a mirror of the watched broker that does not run yet. Use it instead of [StoreService.Server].
 // Each name is a queue or its dead-letter queue. Without names, it finds the queues.
-func (k *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
-	b := k.Config.Watched()
+func (svc *StoreService) Mirror(ctx context.Context, names []string, acceptCharge bool, logger *slog.Logger) (*failures.Mirror, error) {
+	b := svc.Config.Watched()
 	existing := Config{URL: b.Config.URL, MustExist: true}
 	if missing, isNew := errors.AsType[*embedded.NoBrokerError](existing.checkExists()); isNew { // the path may be mistyped
 		cmp.Or(logger, slog.Default()).Warn("holdfast: the embedded broker does not exist, and is created empty", "folder", missing.Dir)
 	}
-	opened, err := k.openDriver(ctx, b)
+	opened, err := svc.openDriver(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	k.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened, Rules: b.rules(opened)}}
-	if err := k.Config.checkSensitiveKeys(opened); err != nil {
+	svc.consoleBrokers = []console.Broker{{Name: b.Name, Driver: opened, Rules: b.rules(opened)}}
+	if err := svc.Config.checkSensitiveKeys(opened); err != nil {
 		return nil, b.errorf("sensitive_keys: %w", err)
 	}
 	SetManagementLookups(opened, b.Management, VHostOf(b.Config.URL))
-	db, err := k.openStoreDatabase(ctx)
+	db, err := svc.openStoreDatabase(ctx)
 	if err != nil {
 		return nil, err
 	}
 	sources := &mirrorSources{served: b, broker: opened, names: names}
 	m, err := failures.NewMirror(ctx, failures.New(db), failures.MirrorConfig{
 		Broker: b.Name, Driver: opened, Rules: b.rules(opened), Find: sources.find, Unread: sources.unread,
-		AcceptCharge: acceptCharge, Policy: k.Config.Policy, Logger: logger,
+		AcceptCharge: acceptCharge, Policy: svc.Config.Policy, Logger: logger,
 	})
-	k.Config.Console.Mirror = m
-	k.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load(), len(names) == 0) }
-	k.store = failures.New(db)
-	b.watch = sources.newWatch(k.consoleBrokers[0])
+	svc.Config.Console.Mirror = m
+	svc.Config.Console.ServeConfig = func() string { return b.serveConfig(sources.latest.Load(), len(names) == 0) }
+	svc.store = failures.New(db)
+	b.watch = sources.newWatch(svc.consoleBrokers[0])
 	b.watch.deadLetters = func() *foundQueues { return sources.counted(m.Status()) }
-	k.polledSources = func() []string { return sources.withHolds(m.Status()) }
+	svc.polledSources = func() []string { return sources.withHolds(m.Status()) }
 	return m, err
 }
 
@@ -68,12 +68,12 @@ func (s *mirrorSources) newWatch(b console.Broker) *queueWatch {
 }
 
 // WatchForMirror gives a mirror's console the states that serve would show, until ctx ends.
-func (k *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
-	b := k.Config.Watched()
-	b.watch.Look = func() console.Look { return monitor.look(b) }
+func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMonitor) error {
+	b := svc.Config.Watched()
+	b.watch.Look = func() console.Look { return monitor.consoleLook(b) }
 	for pause := time.Second; wait.Sleep(ctx, pause); pause = min(2*pause, queueWatchInterval) {
-		survey := surveyQueues(ctx, k.store, []*queueWatch{b.watch}, nil)
-		_ = k.store.SourceQueues().Record(ctx, survey) // the states then become unknown
+		survey := surveyQueues(ctx, svc.store, []*queueWatch{b.watch}, nil)
+		_ = svc.store.SourceQueues().Record(ctx, survey) // the states then become unknown
 	}
 	return nil
 }

@@ -14,11 +14,13 @@ import (
 // addressLookupTimeout keeps a broker or a database that is down from delaying the start of serve for long.
 const addressLookupTimeout = 10 * time.Second
 
+// isAddress reports whether a name may be an ARN or a URL.
 func isAddress(q Named) bool { return strings.Contains(q.Name, ":") }
 
-// resolveAddresses replaces the ARN or the URL of an SQS queue by the name under which the broker lists it. Otherwise
-// serve would take it for two queues, and count its messages twice. An address that cannot be looked up still works.
-func (k *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, driver Broker) {
+// resolveAddresses replaces the ARN or the URL of an SQS queue in b's entry by the name under which the broker lists
+// it. Otherwise serve would take the two for different queues, and count the messages twice. An address that cannot be
+// looked up stays, and still works.
+func (svc *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, driver Broker) {
 	_, looksUp := driver.(resolve.Driver)
 	if !looksUp || b.takesNothing || !slices.ContainsFunc(slices.Concat(b.Queues, b.DeadLetters), isAddress) {
 		return
@@ -26,7 +28,7 @@ func (k *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, dr
 	ctx, cancel := context.WithTimeout(ctx, addressLookupTimeout)
 	defer cancel()
 	var status failures.Status
-	store, err := k.Store(ctx)
+	store, err := svc.Store(ctx)
 	if err == nil {
 		status, err = store.Status(ctx)
 	}
@@ -35,10 +37,11 @@ func (k *StoreService) resolveAddresses(ctx context.Context, b *ServedBroker, dr
 	}
 }
 
-// replaceAddresses keeps an address under which the store has already drained a queue. A second name would split that
-// queue's stored messages, and commands would ask which half is meant.
+// replaceAddresses does the work of resolveAddresses. drained are the queues from which the store has taken messages
+// before. If one is recorded under its address, that stays: a second name would split the queue's stored messages, and
+// commands would ask which half is meant.
 func (b *ServedBroker) replaceAddresses(ctx context.Context, driver Broker, drained []failures.Place) {
-	resolved := map[string]string{} // so that all settings agree, even if only some lookups fail
+	resolved := map[string]string{} // each is looked up once, so that the three lists agree even if a lookup fails
 	replace := func(ctx context.Context, name string) (string, error) {
 		parked, _ := driver.ParkedPlace(name)
 		isStored := slices.ContainsFunc(drained, func(p failures.Place) bool {

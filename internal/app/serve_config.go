@@ -27,89 +27,101 @@ const (
 	// LocalStore is the database that serve uses if nothing is configured.
 	LocalStore = "sqlite:" + LocalFile
 
-	// LocalBroker is its broker then.
+	// LocalBroker is the broker that serve uses if nothing is configured.
 	LocalBroker = "embedded:" + localFolder + "/broker"
 
 	// LocalFile is the file of LocalStore.
 	LocalFile = localFolder + "/store.db"
 
-	// WatchStore has what a serve that only watches has learnt. In LocalStore, it could take the plans of the embedded broker.
+	// WatchStore is the database in which a serve that only watches keeps what it learns. It is not LocalStore, whose
+	// pending replays belong to the embedded broker, and must not be carried out on another.
 	WatchStore = "sqlite:" + localFolder + "/watch.db"
 
 	localFolder = "holdfast-data"
 )
 
-// ServeConfig describes a failure store and its brokers. docs/run/serve.md lists the settings.
+// ServeConfig is the configuration of `holdfast serve`: its brokers, its console, and the failure store, which is the
+// database into which it moves failed messages. [ServeConfig.Read] fills it from a file, the command adds its flags,
+// and [ServeConfig.Complete] checks the result. docs/run/serve.md lists the settings.
 type ServeConfig struct {
 	Store   StoreConfig
 	Brokers []*ServedBroker
-	Policy  *failures.Policy // nil without a file
-	Headers dlqformat.Custom
-	Webhook failures.Notifier
-	Lease   time.Duration
-	Console console.Config // only its name and its access
+	Policy  *failures.Policy  // the store's rules, such as retention; nil without a file
+	Headers dlqformat.Custom  // the headers in which the user's own code records failures
+	Webhook failures.Notifier // may be nil
+	Lease   time.Duration     // how long a serve may be silent before another continues its replays
+	Console console.Config    // only its settings; [StoreService.Console] adds the store and the brokers
 
+	// ReceiptQueue names the queue on which consumers report the outcome of replayed messages. If it is empty, the
+	// store chooses a name.
 	ReceiptQueue string
 
-	// Outbox is a service's MySQL database, whose tables are shown in place of those beside the failure store.
+	// Outbox is a service's MySQL database. If it is set, serve shows the outbox there, instead of the one in Store.
 	Outbox StoreConfig
 
-	tokenFiles map[string]string // by the secrets that they had
+	tokenFiles map[string]string // for the secret of each console token, the file from which it was read, or ""
 
-	// queuesOnlyChoose is true if the brokers' queues say what is watched, and nothing is taken from them.
+	// queuesOnlyChoose is true if the setting queues only chooses what is watched, and no message is moved into a
+	// store.
 	queuesOnlyChoose bool
 }
 
-// Named is a name, with the line or the flag that has given it.
+// Named is a name from the configuration. Where is the file's line or the flag that has given it, and begins the errors
+// about it.
 type Named struct{ Name, Where string }
 
 func (n Named) errorf(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", n.Where, fmt.Errorf(format, args...))
 }
 
-// ServedBroker is one broker of a failure store.
+// ServedBroker is one broker of serve: an entry under brokers in the file, or a virtual host that such an entry
+// matches. Its name is stored with each message.
 type ServedBroker struct {
 	Named
 	Config     Config
-	Management string
-	registry   content.Registry // nil for that of the process
+	Management string           // the URL of RabbitMQ's management API
+	registry   content.Registry // its own schema registry, or nil for that of the process
 
-	// The store takes the parked messages of Queues, and all messages of DeadLetters.
+	// Queues are those that services consume: the store takes the messages out of their parked queues. DeadLetters are
+	// dead-letter queues, whose own messages it takes.
 	Queues, DeadLetters []Named
 	Inboxes             []ServedInbox
 
 	// Unchecked are those of DeadLetters that the store empties even if they seem to have live work.
 	Unchecked []Named
 
-	// Complete moves the entries with a * here.
+	// Complete moves the entries with a * from Queues and DeadLetters to here.
 	queuePatterns, deadLetterPatterns []queuePattern
 
 	watchSettings
 
-	// An entry with virtual_hosts has a pattern and a list. A broker that it has found has only foundHost.
+	// An entry with the setting virtual_hosts has hostPattern and hostList. Each broker that is made for a matching
+	// virtual host has foundHost instead.
 	hostPattern triage.Glob
 	hostList    *virtualHostList
 	foundHost   string
 
-	// These are set when the broker is opened.
-	guard  *drainGuard
-	finder *queueFinder
-	watch  *queueWatch
+	// These are nil until the broker is opened.
+	guard  *drainGuard  // keeps the store from taking live work
+	finder *queueFinder // finds the failure queues
+	watch  *queueWatch  // counts the work queues, for alarms
 
-	takesNothing bool // see [ServeConfig.OnlyWatches]
+	takesNothing bool // no message is moved into the store: see [ServeConfig.OnlyWatches]
 }
 
-// ServedInbox is the inbox of a queue's consumer. Without a URL, it is in the store's database.
+// ServedInbox is the table in which a queue's consumer records the messages that it has processed. Serve reads it to
+// learn the outcome of a replay if the consumer's own report is missing.
 type ServedInbox struct {
 	Queue    Named
 	Consumer string
-	Store    StoreConfig
+	Store    StoreConfig // without a URL, the inbox is in the failure store's database
 }
 
-// invalidURL stands for a URL whose mistake was reported, so that no default takes its place.
+// invalidURL replaces a URL whose mistake has been reported. An empty URL would be replaced by a default.
 const invalidURL = "?"
 
-// brokerNamePattern also accepts the results of [foundBrokerName], so that a found host can get an entry and keep its name.
+// brokerNamePattern matches a plain name, and also ENTRY.HOST as [foundBrokerName] makes it. So a virtual host that a
+// pattern has found can later get an entry of its own, and keep its name.
 var brokerNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}(\.[a-z0-9_-]{1,63}|\.[a-z0-9_-]{1,48}\.[0-9a-f]{8})?$`)
 
 // Read fills c from a file, as far as it can, and returns all mistakes.
@@ -145,8 +157,8 @@ func (c *ServeConfig) Read(file *settings.File, content []byte) error {
 	return errors.Join(mistakes, access.finish())
 }
 
-// StoreIn returns the store that a file names. It ignores the rest, such as secrets that only serve has.
-// It fails if it cannot tell which store that is.
+// StoreIn returns the store that serve's file names, for other commands. It ignores mistakes in the rest of the file,
+// such as secrets that only serve has. It fails if it cannot tell which store is meant.
 func StoreIn(file *settings.File) (StoreConfig, error) {
 	if file.Name == "" {
 		return StoreConfig{}, nil
@@ -238,32 +250,33 @@ func (c *ServeConfig) Broker(name Named) *ServedBroker {
 	return c.Brokers[len(c.Brokers)-1]
 }
 
-// Watched returns the broker that flags and variables describe: the default one, or else the first.
+// Watched returns the primary broker, to which flags and variables apply: the one called [DefaultBroker], or else the
+// first. Despite the name, serve watches the other brokers too.
 func (c *ServeConfig) Watched() *ServedBroker {
 	return c.Brokers[max(0, slices.IndexFunc(c.Brokers, func(b *ServedBroker) bool { return b.Name == DefaultBroker }))]
 }
 
-// Complete fills in the defaults, and returns all mistakes that show without a driver.
+// Complete fills in the defaults, and returns all mistakes that show without opening a broker.
 func (c *ServeConfig) Complete() (mistakes error) {
 	// Beside a store that somebody chose, an embedded broker could pose as the one whose
 	// variable was forgotten, and take its plans.
 	if b := c.Watched(); len(c.Brokers) == 1 && b.Name == DefaultBroker && b.Config.URL+b.Management+c.Store.URL == "" {
 		b.Config.URL = LocalBroker
 	}
-	external, seen := false, map[Config]string{}
+	hasExternalBroker, definedAt := false, map[Config]string{}
 	for _, b := range c.Brokers {
 		mistakes = errors.Join(mistakes, b.splitPatterns(), b.checkVirtualHosts())
 	}
 	for _, b := range c.Brokers {
-		external = external || schemeOf(b.Config.URL) != "embedded"
-		if other := seen[b.Config]; other != "" && strings.Contains(b.Config.URL, ":") {
+		hasExternalBroker = hasExternalBroker || schemeOf(b.Config.URL) != "embedded"
+		if other := definedAt[b.Config]; other != "" && strings.Contains(b.Config.URL, ":") {
 			mistakes = errors.Join(mistakes, b.errorf("this broker is configured twice (see %s): give each broker one name", other))
 		}
-		seen[b.Config] = b.Where
+		definedAt[b.Config] = b.Where
 		mistakes = errors.Join(mistakes, b.complete(), b.checkQueues(c.sourcesAt(b.Config.URL)))
 	}
-	c.chooseMode(external)
-	if c.Store.URL == "" && external {
+	c.chooseMode(hasExternalBroker)
+	if c.Store.URL == "" && hasExternalBroker {
 		return errors.Join(mistakes, errors.New("which database should keep the messages? It will have their only copy. Set store.url or HOLDFAST_STORE to "+failureStoreForms))
 	}
 	c.Store.URL = cmp.Or(c.Store.URL, LocalStore)
@@ -282,6 +295,7 @@ func (c *ServeConfig) checkDatabases() error {
 // OutboxDatabase returns the database whose outbox and inbox serve shows.
 func (c *ServeConfig) OutboxDatabase() StoreConfig { return cmp.Or(c.Outbox, c.Store) }
 
+// complete checks the broker's URL, and fills in that of the management API.
 func (b *ServedBroker) complete() (err error) {
 	switch url := b.Config.URL; {
 	case url == invalidURL:
@@ -303,14 +317,15 @@ func (b *ServedBroker) complete() (err error) {
 
 var errNoQueueName = errors.New("this is not the name of a queue")
 
+// looksLikeURL recognises a URL with a login that was given in place of a queue's name.
 func looksLikeURL(name string) bool {
 	return strings.Contains(name, "://") && strings.Contains(name, "@")
 }
 
 var errInternalQueue = errors.New("this queue is one of Holdfast's own, and its messages are still on their way: name the queue that the service consumes, under queues")
 
-// sourcesAt returns the queues that services consume at a URL, and where each is named.
-// Brokers with different namespaces may share the URL.
+// sourcesAt returns the queues that services consume on the broker at url, each with the line or flag that names it. It
+// covers all entries with that URL, since entries for different namespaces share their queues.
 func (c *ServeConfig) sourcesAt(url string) map[string]string {
 	sources := map[string]string{}
 	for _, b := range c.Brokers {
@@ -327,6 +342,8 @@ func (c *ServeConfig) sourcesAt(url string) map[string]string {
 	return sources
 }
 
+// checkQueues refuses the names under queues and dead_letters whose messages the store must not take. sources is the
+// result of sourcesAt.
 func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	for i, q := range slices.Concat(b.Queues, b.DeadLetters) {
 		var err error
@@ -345,7 +362,8 @@ func (b *ServedBroker) checkQueues(sources map[string]string) (mistakes error) {
 	return mistakes
 }
 
-// Surveyed returns the watched queues for the doctor. On RabbitMQ it finds all by itself.
+// Surveyed returns the queues that the doctor should examine on this broker. On RabbitMQ it returns nil, because the
+// management API shows all queues anyway.
 func (b *ServedBroker) Surveyed() (queues []string) {
 	if _, isRabbit := parseAMQP(b.Config.URL); isRabbit {
 		return nil
@@ -354,7 +372,7 @@ func (b *ServedBroker) Surveyed() (queues []string) {
 		queues = append(queues, q.Name)
 	}
 	if b.finder != nil {
-		queues = append(queues, b.finder.current().sources()...) // the watch may not have looked yet
+		queues = append(queues, b.finder.current().sources()...) // the watch may not have polled these yet
 	}
 	if b.watch != nil {
 		queues = append(queues, b.watch.current().examined...)

@@ -14,43 +14,45 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
-// Console returns the console of the store. Call [StoreService.Server] first: it opens the brokers.
-func (k *StoreService) Console(ctx context.Context, l *BrokerMonitor, local string, logger *slog.Logger) (http.Handler, error) {
-	db, err := k.openStoreDatabase(ctx)
+// Console returns the handler of the web console. Call [StoreService.Server] or [StoreService.Mirror] first, to open
+// the brokers. monitor polls the primary broker. localUser is the name in the audit log if nobody has to sign in.
+func (svc *StoreService) Console(ctx context.Context, monitor *BrokerMonitor, localUser string, logger *slog.Logger) (http.Handler, error) {
+	db, err := svc.openStoreDatabase(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c, watched := k.Config.Console, k.Config.Watched()
+	c, primary := svc.Config.Console, svc.Config.Watched()
 	c.Store = failures.New(db)
-	c.Outbox, err = k.openOutbox(ctx)
+	c.Outbox, err = svc.openOutbox(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c.Brokers = k.consoleBrokers
+	c.Brokers = svc.consoleBrokers
 	c.Logger = logger
-	c.Access.Local = local
-	if c.Mirror != nil {
+	c.Access.Local = localUser
+	if c.Mirror != nil { // `holdfast console`: its database is a temporary copy, which has no outbox
 		c.Outbox = nil
 	}
-	if k.mirror != nil {
-		c.Mirror = k.mirror.Mirror
-		c.Store = k.mirror.store
+	if svc.mirror != nil { // a serve that only watches: its pages show a temporary copy of the dead letters
+		c.Mirror = svc.mirror.Mirror
+		c.Store = svc.mirror.store
 	}
-	c.Look = func() console.Look { return l.look(watched) }
-	if k.polledSources != nil {
+	c.Look = func() console.Look { return monitor.consoleLook(primary) }
+	if svc.polledSources != nil {
 		c.Brokers = slices.Clone(c.Brokers)
 		c.Brokers[0].Look = func() console.Look {
-			look := l.look(watched)
-			look.Sources = k.polledSources()
+			look := monitor.consoleLook(primary)
+			look.Sources = svc.polledSources()
 			return look
 		}
 	}
 	return console.Handler(c)
 }
 
-func (m *BrokerMonitor) look(b *ServedBroker) console.Look {
-	s := m.lastResult()
-	return console.Look{Broker: b.Name, VHost: VHostOf(b.Config.URL), Facts: s.facts, Report: s.report, Err: s.err}
+// consoleLook returns the monitor's last poll of b, in the form that the console shows.
+func (m *BrokerMonitor) consoleLook(b *ServedBroker) console.Look {
+	last := m.lastResult()
+	return console.Look{Broker: b.Name, VHost: VHostOf(b.Config.URL), Facts: last.facts, Report: last.report, Err: last.err}
 }
 
 // nonEmptyList refuses an empty list: a template that has left it empty must not switch a protection off.
@@ -69,23 +71,24 @@ func readTexts(v settings.Value) (texts []string) {
 	return texts
 }
 
-// readHiding refuses patterns. A rule that silently matches nothing would show what it should hide.
+// readHiding reads the setting hide, which takes whole names. It refuses what looks like a pattern or a list, because
+// that would match nothing, and the values would be shown without any warning.
 func readHiding(v settings.Value, h *failures.Hiding) {
-	const patterns = "*?[]/,;“”‘’„" // YAML takes curly quotes for a part of the name
+	const forbidden = "*?[]/,;“”‘’„" // to YAML, curly quotes are part of the name
 	if v.Empty() {
 		v.Fail("is empty: name headers or fields, or leave it out")
 	}
 	v.Fields(settings.Fields{
 		"headers": func(v settings.Value) {
 			h.Headers = readTexts(v)
-			if strings.ContainsAny(strings.Join(h.Headers, ""), patterns+" ") {
+			if strings.ContainsAny(strings.Join(h.Headers, ""), forbidden+" ") {
 				v.Fail("must have one whole name in each entry")
 			}
 		},
 		"fields": func(v settings.Value) {
 			h.Fields = readTexts(v)
 			for _, path := range h.Fields {
-				if names := redact.Names(path); path != "" && (len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), patterns)) {
+				if names := redact.Names(path); path != "" && (len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), forbidden)) {
 					v.Fail("must have whole names joined by dots, such as customer.email")
 				}
 			}
@@ -93,14 +96,15 @@ func readHiding(v settings.Value, h *failures.Hiding) {
 	})
 }
 
+// readConsole reads the setting console into c. It records in tokenFiles from which file each token's secret came.
 func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]string) {
-	a := &c.Access
+	access := &c.Access
 	v.Fields(settings.Fields{
 		"name":       func(v settings.Value) { c.Name = v.Text() },
-		"public_url": func(v settings.Value) { a.PublicURL = v.Text() },
-		"ask":        func(v settings.Value) { a.Ask = v.Text() },
-		"oidc":       func(v settings.Value) { a.OIDC = readOIDC(v) },
-		"proxy":      func(v settings.Value) { a.Proxy = readProxy(v) },
+		"public_url": func(v settings.Value) { access.PublicURL = v.Text() },
+		"ask":        func(v settings.Value) { access.Ask = v.Text() },
+		"oidc":       func(v settings.Value) { access.OIDC = readOIDC(v) },
+		"proxy":      func(v settings.Value) { access.Proxy = readProxy(v) },
 		"trace_url": func(v settings.Value) {
 			c.TraceURL = console.TraceURL(v.Text())
 			if err := c.TraceURL.Check(); err != nil {
@@ -117,7 +121,7 @@ func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]stri
 						tokenFiles[t.Secret] = v.SecretPath()
 					},
 				})
-				a.Tokens = append(a.Tokens, t)
+				access.Tokens = append(access.Tokens, t)
 			}
 		},
 		"grants": func(v settings.Value) {
@@ -127,14 +131,15 @@ func readConsole(v settings.Value, c *console.Config, tokenFiles map[string]stri
 					"users":  func(v settings.Value) { g.Users = readTexts(v) },
 					"groups": func(v settings.Value) { g.Groups = readTexts(v) },
 				})
-				a.Grants = append(a.Grants, g)
+				access.Grants = append(access.Grants, g)
 			}
 		},
 	})
 }
 
+// readPermission reads an entry that has a role and its scope, and also the fields in others.
 func readPermission(v settings.Value, p *console.Permission, others settings.Fields) {
-	others["role"] = func(v settings.Value) { p.Role, _ = console.ParseRole(v.Text()) } // the check of the access reports it
+	others["role"] = func(v settings.Value) { p.Role, _ = console.ParseRole(v.Text()) } // Access.Check reports an unknown role
 	others["queues"] = func(v settings.Value) { p.Queues = readTexts(v) }
 	others["team"] = func(v settings.Value) { p.Team = v.Text() }
 	v.Fields(others)

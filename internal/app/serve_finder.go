@@ -43,7 +43,7 @@ type foundQueues struct {
 	unrouted          []unroutedRead
 	err               error // why queues or counts may be missing
 	listErr           error // why queues may be missing
-	blind             bool  // because of listErr, the scan has seen no queue
+	noList            bool  // because of listErr, the scan has seen no queue
 }
 
 // matchedQueue is a queue that serve takes because of a pattern. A dead-letter queue has no source.
@@ -52,7 +52,7 @@ type matchedQueue struct{ source string }
 var errNotScanned = errors.New("serve has not listed them yet")
 
 func (f *queueFinder) current() *foundQueues {
-	return cmp.Or(f.latest.Load(), &foundQueues{err: errNotScanned, blind: true})
+	return cmp.Or(f.latest.Load(), &foundQueues{err: errNotScanned, noList: true})
 }
 
 func (found *foundQueues) names() []string { return slices.Sorted(maps.Keys(found.matched)) }
@@ -67,7 +67,8 @@ func (found *foundQueues) sources() (all []string) {
 	return all
 }
 
-// scan lists and counts the broker's queues, and replaces the finder's result. The list and each count have the whole timeout.
+// scan lists and counts the broker's queues, and replaces the finder's result. The list and each count have the whole
+// timeout.
 func (f *queueFinder) scan(ctx context.Context, catalog *queues.Catalog, timeout time.Duration) *foundQueues {
 	found := f.sortQueues(ctx, catalog, timeout)
 	f.count(ctx, found, timeout)
@@ -79,7 +80,7 @@ func (f *queueFinder) sortQueues(ctx context.Context, catalog *queues.Catalog, t
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	listed, err := f.list(ctx, catalog)
-	found := &foundQueues{matched: f.stillMatched(ctx, catalog), listErr: err, blind: err != nil && len(listed) == 0}
+	found := &foundQueues{matched: f.stillMatched(ctx, catalog), listErr: err, noList: err != nil && len(listed) == 0}
 	for _, q := range listed {
 		if f.served.takesNothing && f.served.leavesOutFailures(q) {
 			continue
@@ -267,7 +268,8 @@ func onlySource(q queues.FailureQueue) string {
 	return queuename.Source(q.Name)
 }
 
-// linkFinders gives each finder its neighbours. Only on RabbitMQ do entries with different namespaces see the same queues.
+// linkFinders gives each finder its neighbours. Only on RabbitMQ do entries with different namespaces see the same
+// queues.
 func (c *ServeConfig) linkFinders() {
 	for _, b := range c.Brokers {
 		for _, other := range c.Brokers {

@@ -41,7 +41,7 @@ func (f *queueFinder) count(ctx context.Context, found *foundQueues, timeout tim
 		q := found.left[i]
 		missing := errors.Is(t.Err, broker.ErrMissing)
 		switch {
-		case t.Messages == contents.Uncounted, missing && found.blind: // RabbitMQ also calls a queue missing while its node is down
+		case t.Messages == contents.Uncounted, missing && found.noList: // RabbitMQ also calls a queue missing while its node is down
 			found.noteUncounted(q.Name, t.Err, f.current())
 		case q.Doubtful() && t.Consumers > 0: // such as a service that reads payment.failed
 		default:

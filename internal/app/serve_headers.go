@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
+// readHeaders reads the setting headers, which names the headers in which the user's own code records a failure.
 func (c *ServeConfig) readHeaders(v settings.Value) {
 	into := func(names *[]string, check func(string) error) func(settings.Value) {
 		return func(v settings.Value) {
@@ -30,7 +31,7 @@ func (c *ServeConfig) readHeaders(v settings.Value) {
 	})
 }
 
-// ConfigIn returns what a command can read of serve's file. It leaves the mistakes to serve.
+// ConfigIn returns as much of serve's file as another command can read. It ignores mistakes, which serve reports.
 func ConfigIn(file *settings.File) *ServeConfig {
 	c := &ServeConfig{}
 	if info, err := os.Stat(file.Name); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once

@@ -62,11 +62,11 @@ func (s *Site) openMirror(ctx context.Context, newFolder func() (string, error))
 var errStoreTakes = errors.New("another serve fills the store")
 
 // policyForCopy returns the rules in force, so that the copy hides what the store would. It fails if it cannot tell them.
-func (k *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, error) {
+func (svc *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
 	var status failures.Status
-	store, err := k.Store(ctx)
+	store, err := svc.Store(ctx)
 	if err == nil {
 		status, err = store.Status(ctx)
 	}
@@ -76,7 +76,7 @@ func (k *StoreService) policyForCopy(ctx context.Context) (*failures.Policy, err
 	case len(status.Places) > 0:
 		return nil, errStoreTakes
 	}
-	return PolicyForCopy(cmp.Or(k.Config.Policy, &status.Policy)), nil
+	return PolicyForCopy(cmp.Or(svc.Config.Policy, &status.Policy)), nil
 }
 
 // PolicyForCopy returns p without its limits on waiting messages, since a copy must not forget what its broker still has.

@@ -28,7 +28,7 @@ func readWebhook(v settings.Value) (hook webhook.Hook) {
 	return hook
 }
 
-// SetWebhookURL keeps the other settings of the file's webhook.
+// SetWebhookURL replaces the webhook's URL, and keeps its other settings from the file.
 func (c *ServeConfig) SetWebhookURL(url string) error {
 	hook, _ := c.Webhook.(webhook.Hook)
 	hook.URL = url
@@ -36,7 +36,8 @@ func (c *ServeConfig) SetWebhookURL(url string) error {
 	return hook.Check()
 }
 
-// SendTestNotifications gives each webhook an incident that begins and ends, so that it leaves no alert open.
+// SendTestNotifications sends a test to the common webhook and to that of each team, and calls note for each that
+// accepts it. The test is an incident together with its end, so that it leaves no alert open.
 func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(format string, args ...any)) (all error) {
 	receivers := slices.Concat([]failures.Team{{Notifier: c.Webhook}}, cmp.Or(c.Policy, &failures.Policy{}).Teams)
 	receivers = slices.DeleteFunc(receivers, func(team failures.Team) bool { return team.Notifier == nil })

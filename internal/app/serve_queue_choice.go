@@ -266,7 +266,7 @@ func isConsumed(facts *doctor.Facts, q *management.Queue) bool {
 
 // deadLetterSources also asks the doctor's facts, because RabbitMQ's list leaves out an empty queue that serve consumes.
 func (b *siteBroker) deadLetterSources() []string {
-	found, look := b.finder.current(), b.look()
+	found, look := b.finder.current(), b.consoleLook()
 	all := slices.Clone(found.deadLetterSources)
 	if look.Facts != nil && look.Facts.RabbitMQ != nil {
 		for _, name := range slices.Concat(b.finder.named, found.names()) {

@@ -107,7 +107,7 @@ func (s *Site) watchQueues() {
 	var watches []*queueWatch
 	for _, b := range s.brokers {
 		shown, _ := s.Service.Opened(b.Name) // the server has opened each
-		shown.Look = b.look
+		shown.Look = b.consoleLook
 		w := s.Service.Config.newQueueWatch(b.ServedBroker, shown)
 		w.logger = s.logger
 		w.drainedSources = b.deadLetterSources

@@ -11,10 +11,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/schemaregistry"
 )
 
+// readRegistry reads the setting schema_registry. If that has a mistake, the broker gets an unusableRegistry.
 func (b *ServedBroker) readRegistry(v settings.Value) {
 	b.registry = unusableRegistry(b.Name)
 	url := v.Secret()
-	if url == "" { // that was reported
+	if url == "" { // Secret has reported why
 		return
 	}
 	client, err := schemaregistry.New(url)
@@ -25,15 +26,19 @@ func (b *ServedBroker) readRegistry(v settings.Value) {
 	b.registry = client
 }
 
-// unusableRegistry keeps a command that lacks serve's secrets from asking the registry of another broker.
+// unusableRegistry replaces a broker's schema registry whose URL cannot be used, as in a command that lacks serve's
+// secrets. It fails every lookup. Without it, the process's default registry would be asked, where the same schema id
+// means something else. Its value is the broker's name.
 type unusableRegistry string
 
 func (name unusableRegistry) Schema(context.Context, string, string) (format, text string, references map[string]string, err error) {
 	return "", "", nil, fmt.Errorf("schema_registry of the broker %q is wrong, or names a variable or a file that this command does not have", string(name))
 }
 
-// Registries returns the argument of [content.UseBrokerRegistries] for a process that browses the broker at a URL.
-// It is nil if no broker has its own registry.
+// Registries returns the schema registries by broker name, for [content.UseBrokerRegistries]. The entry "" is for
+// messages that are read straight from a broker, and so name none. It is the registry of the broker with the URL
+// browsed, or else of the default broker if the file gives that no URL. The result is nil if no broker has its own
+// registry.
 func (c *ServeConfig) Registries(browsed string) map[string]content.Registry {
 	if !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return b.registry != nil }) {
 		return nil
@@ -53,7 +58,7 @@ func (c *ServeConfig) Registries(browsed string) map[string]content.Registry {
 	return all
 }
 
-// brokerAddress drops the login and the parameters, because people connect with other rights than serve.
+// brokerAddress drops a URL's scheme, login and parameters, so that a person's URL matches serve's for the same broker.
 func brokerAddress(url string) string {
 	url, _, _ = strings.Cut(url, "?")
 	if _, rest, found := strings.Cut(url, "://"); found {

@@ -6,10 +6,11 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor/management"
 )
 
-// releases makes [failures.Broker.Releases]. It is nil without a management API.
+// releases returns a function that asks RabbitMQ which release each consumer of a queue runs, so that a replay can wait
+// for the next deploy. It returns nil without a management API.
 func (b *ServedBroker) releases() func(context.Context, string) ([]string, error) {
-	client, noClient := management.New(management.Config{URL: b.Management})
-	if noClient != nil {
+	client, err := management.New(management.Config{URL: b.Management})
+	if err != nil {
 		return nil
 	}
 	return func(ctx context.Context, queue string) ([]string, error) {

@@ -9,10 +9,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/connection/rotation"
 )
 
-// Succeed prepares k, which has opened nothing yet, to replace previous. It takes over the known virtual hosts, and the connections that both need.
-// It fails if the change needs a restart. Afterwards, close one of the two with [StoreService.CloseExcept].
-func (k *StoreService) Succeed(previous *StoreService) error {
-	was, now := previous.Config, k.Config
+// Succeed prepares svc, which has opened nothing yet, to replace previous when serve reloads its configuration. svc
+// inherits the known virtual hosts, and will reuse the open brokers and databases that both need. Succeed fails if the
+// change needs a restart. Afterwards, close whichever of the two is dropped with [StoreService.CloseExcept].
+func (svc *StoreService) Succeed(previous *StoreService) error {
+	was, now := previous.Config, svc.Config
 	now.inheritVirtualHosts(was)
 	keepRotated(&now.Store.URL, was.Store.URL)
 	for _, b := range now.Brokers {
@@ -23,7 +24,8 @@ func (k *StoreService) Succeed(previous *StoreService) error {
 		}
 	}
 	for _, old := range was.Brokers {
-		// A second client would connect to the server of the first, which then closes.
+		// With other settings, the folder would be opened a second time. That client would connect to the server of the
+		// first, which is about to be closed.
 		if schemeOf(old.Config.URL) == "embedded" && !slices.ContainsFunc(now.Brokers, func(b *ServedBroker) bool { return b.Config == old.Config }) {
 			return errors.New("an embedded broker has changed, which needs a restart")
 		}
@@ -34,14 +36,15 @@ func (k *StoreService) Succeed(previous *StoreService) error {
 	if now.ReceiptQueue != was.ReceiptQueue {
 		return errors.New("receipt_queue has changed, which needs a restart")
 	}
-	if was.Console.Access.Guarded() && !now.Console.Access.Guarded() { // as in a file that was cut short
+	if was.Console.Access.Guarded() && !now.Console.Access.Guarded() { // the file may have been cut short by accident
 		return errors.New("the console would have no login any more, which needs a restart")
 	}
-	k.inherited = &StoreService{brokers: maps.Clone(previous.brokers), databases: maps.Clone(previous.databases)}
+	svc.inherited = &StoreService{brokers: maps.Clone(previous.brokers), databases: maps.Clone(previous.databases)}
 	return nil
 }
 
-// keepRotated keeps the URL by which an open client is known, if that client follows the new login by itself.
+// keepRotated sets *url back to was if only the login has rotated, and the open client already follows that rotation.
+// Clients are found by their URL, so the new one would otherwise count as another broker or database.
 func keepRotated(url *string, was string) {
 	if *url == rotation.Latest(was) && withoutLogin(*url) == withoutLogin(was) {
 		*url = was
@@ -52,10 +55,11 @@ var loginPattern = regexp.MustCompile(`//[^/]*@|\b(user|password)=[^&]*`)
 
 func withoutLogin(url string) string { return loginPattern.ReplaceAllString(url, "") }
 
-// CloseExcept closes the brokers and the databases that other does not use, and forgets k's own headers.
-func (k *StoreService) CloseExcept(other *StoreService) {
-	maps.DeleteFunc(k.brokers, func(c Config, _ Broker) bool { return other.brokers[c] != nil })
-	maps.DeleteFunc(k.databases, func(c StoreConfig, _ Store) bool { return other.databases[c] != nil })
-	k.Close()
-	k.ForgetHeaders()
+// CloseExcept closes the brokers and the databases that other does not use. It also unregisters the custom failure
+// headers of svc's configuration.
+func (svc *StoreService) CloseExcept(other *StoreService) {
+	maps.DeleteFunc(svc.brokers, func(c Config, _ Broker) bool { return other.brokers[c] != nil })
+	maps.DeleteFunc(svc.databases, func(c StoreConfig, _ Store) bool { return other.databases[c] != nil })
+	svc.Close()
+	svc.ForgetHeaders()
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/optional"
 )
 
-// minCostlyScanInterval is for brokers on which a list takes paid calls for each queue.
+// minCostlyScanInterval is the shortest time between two scans on SQS and Pub/Sub, where listing the failure queues
+// takes paid calls for each queue.
 const minCostlyScanInterval = 5 * time.Minute
 
 // SiteConfig says how a [Site] watches its brokers.
@@ -28,47 +29,51 @@ type SiteConfig struct {
 	// Previous is the site that this one replaces. It may be nil.
 	Previous *Site
 
-	// NewCopyFolder makes a private folder for the temporary copy of a serve that only watches. It may be nil.
+	// NewCopyFolder makes a private folder for the temporary copy of dead letters that the console shows if serve only
+	// watches. It may be nil.
 	NewCopyFolder func() (string, error)
 
 	Logger *slog.Logger
 }
 
-// Site is all that serve runs for one version of its configuration.
+// Site is all that serve runs for one version of its configuration: the failure store's server, and for each broker a
+// monitor (the doctor's polls) and a loop that scans for failure queues. A reload builds a new Site on the same
+// connections. [Site.Run] starts the parts.
 type Site struct {
 	Service *StoreService
 	Server  *failures.Server
 
-	brokers []*siteBroker // the watched one first
+	brokers []*siteBroker // the primary broker first
 	logger  *slog.Logger
 }
 
-// siteBroker follows one broker: its findings, its queues and its namespaces.
+// siteBroker is a broker of a running site.
 type siteBroker struct {
 	*ServedBroker
 	monitor *BrokerMonitor
 
+	// A receipt is a consumer's report on a replayed message: see [Site.bindReceipts].
 	mu         sync.Mutex
-	receiptErr error    // why some namespace cannot send receipts
-	bound      []string // the namespaces that can; only follow uses it
+	receiptErr error    // why the consumers of some namespace cannot send receipts
+	bound      []string // the namespaces whose consumers can; only scanLoop uses it, so it needs no lock
 }
 
 // Site opens the store and the brokers, which may be down. The site does not run yet.
-func (k *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) {
-	server, err := k.Server(ctx, c.Logger)
+func (svc *StoreService) Site(ctx context.Context, c SiteConfig) (*Site, error) {
+	server, err := svc.Server(ctx, c.Logger)
 	if err != nil {
 		return nil, err
 	}
 	if c.Previous != nil {
 		server.Succeed(c.Previous.Server)
 	}
-	k.Config.Console.WriteError = server.WriteError
-	k.Config.logFoundHosts(c.Previous, c.Logger)
-	s := &Site{Service: k, Server: server, logger: c.Logger}
-	watched := k.Config.Watched()
-	s.add(watched, c)
-	for _, b := range k.Config.Brokers {
-		if b != watched {
+	svc.Config.Console.WriteError = server.WriteError
+	svc.Config.logFoundHosts(c.Previous, c.Logger)
+	s := &Site{Service: svc, Server: server, logger: c.Logger}
+	primary := svc.Config.Watched()
+	s.add(primary, c)
+	for _, b := range svc.Config.Brokers {
+		if b != primary {
 			s.add(b, c)
 		}
 	}
@@ -93,7 +98,8 @@ func (s *Site) add(b *ServedBroker, c SiteConfig) {
 	s.brokers = append(s.brokers, added)
 }
 
-// continueFrom keeps what was known of the same broker, so that a reload resets no alert and reads no live message again.
+// continueFrom takes over what the previous site knew about the same broker. With the last poll, a reload resets no
+// alert. With the queues that the guard has refused, it does not deliver their live messages again.
 func (b *siteBroker) continueFrom(previous *Site) {
 	for _, old := range previous.brokers {
 		if old.Name == b.Name && old.Config == b.Config {
@@ -110,10 +116,10 @@ func (s *Site) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	errs := make([]error, len(s.brokers))
 	for i, b := range s.brokers {
-		running.Go(func() { s.follow(ctx, b) })
+		running.Go(func() { s.scanLoop(ctx, b) })
 		running.Go(func() {
 			errs[i] = b.monitor.Run(ctx)
-			stop()
+			stop() // a monitor that fails ends the whole site
 		})
 	}
 	if m := s.Service.mirror; m != nil {
@@ -129,8 +135,10 @@ func (s *Site) Run(ctx context.Context) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// follow scans a broker until ctx ends, and gives the server the queues that match.
-func (s *Site) follow(ctx context.Context, b *siteBroker) {
+// scanLoop lists and counts a broker's failure queues at intervals, until ctx ends. After each scan, it tells the
+// server which queues the configuration's patterns match, and records in the store how many failed messages remain on
+// the broker.
+func (s *Site) scanLoop(ctx context.Context, b *siteBroker) {
 	recorder := untakenRecorder{memos: s.Service.store.Memos, broker: b.ServedBroker}
 	for retry := time.Second; ; {
 		catalog := b.guard.newCatalog()
@@ -164,7 +172,8 @@ func (s *Site) follow(ctx context.Context, b *siteBroker) {
 	}
 }
 
-// recountUntil is for SQS, where only new dead letters show that a service fails. A list is costly there, but a count is not.
+// recountUntil counts the failure queues again during a long pause between two scans. That matters on SQS, where only
+// new dead letters show that a service fails, and where counting is cheap although listing is not.
 func (b *siteBroker) recountUntil(ctx context.Context, end time.Time) {
 	_, countsCheaply := b.finder.driver.(optional.TotalsCounter)
 	pause := max(b.monitor.cfg.Every, queueWatchInterval)
@@ -173,6 +182,8 @@ func (b *siteBroker) recountUntil(ctx context.Context, end time.Time) {
 	}
 }
 
+// logChanges logs the queues that the patterns have begun or ceased to match, and the first of a series of failed
+// scans.
 func (s *Site) logChanges(b *siteBroker, before, now *foundQueues) {
 	for _, queue := range now.names() {
 		if _, known := before.matched[queue]; !known {
@@ -189,20 +200,21 @@ func (s *Site) logChanges(b *siteBroker, before, now *foundQueues) {
 	}
 }
 
-// bindReceipts lets the consumers of other namespaces reach the receipt queue. Only on RabbitMQ do they share the names
-// of parked queues with serve.
+// bindReceipts lets the consumers of other namespaces reach serve's receipt queue, on which they report the outcome of
+// replayed messages. Only RabbitMQ needs it: a parked queue's name has no namespace there, so serve may take and replay
+// the messages of consumers in any namespace.
 func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []string) {
-	driver, is := b.guard.broker.(*rabbitmq.Broker)
+	driver, isRabbitMQ := b.guard.broker.(*rabbitmq.Broker)
 	b.bound = slices.DeleteFunc(b.bound, func(bound string) bool { return !slices.Contains(namespaces, bound) })
 	receiptQueue := sync.OnceValues(func() (string, error) { return s.Service.receiptQueue(ctx) })
 	var all error
 	for _, namespace := range namespaces {
-		if !is || slices.Contains(b.bound, namespace) {
+		if !isRabbitMQ || slices.Contains(b.bound, namespace) {
 			continue
 		}
-		box, err := receiptQueue()
+		queue, err := receiptQueue()
 		if err == nil {
-			err = driver.CollectFrom(ctx, box, namespace)
+			err = driver.CollectFrom(ctx, queue, namespace)
 		}
 		if err != nil {
 			all = errors.Join(all, fmt.Errorf("collecting receipts of the namespace %s on %s: %w", namespace, b.Name, err))
@@ -218,15 +230,17 @@ func (s *Site) bindReceipts(ctx context.Context, b *siteBroker, namespaces []str
 	b.receiptErr = all
 }
 
-func (k *StoreService) receiptQueue(ctx context.Context) (string, error) {
-	if k.Config.ReceiptQueue != "" {
-		return k.Config.ReceiptQueue, nil
+// receiptQueue returns the configured name of the receipt queue, or else the one that the store has chosen.
+func (svc *StoreService) receiptQueue(ctx context.Context) (string, error) {
+	if svc.Config.ReceiptQueue != "" {
+		return svc.Config.ReceiptQueue, nil
 	}
-	return k.store.Box(ctx)
+	return svc.store.Box(ctx)
 }
 
+// troubles returns what fails in the broker's scans: the list that its patterns need, or the binding of receipts.
 func (b *siteBroker) troubles() (all []failures.TaskError) {
-	if found := b.finder.current(); found.blind && b.HasPatterns() {
+	if found := b.finder.current(); found.noList && b.HasPatterns() {
 		all = append(all, failures.TaskError{Broker: b.Name, Err: fmt.Errorf("finding the queues of %s: %w", b.Name, found.err)})
 	}
 	b.mu.Lock()
@@ -237,7 +251,7 @@ func (b *siteBroker) troubles() (all []failures.TaskError) {
 	return all
 }
 
-// Troubles returns all that fails now.
+// Troubles returns an error for each of the site's tasks that currently fails.
 func (s *Site) Troubles() []failures.TaskError {
 	all := s.Server.TaskErrors()
 	for _, b := range s.brokers {
@@ -262,17 +276,19 @@ func (s *Site) storeWorks() bool {
 	return !slices.ContainsFunc(s.Server.TaskErrors(), func(t failures.TaskError) bool { return t.Broker == "" })
 }
 
-// Console returns the site's console. local is the name of a user who needs no login.
-func (s *Site) Console(ctx context.Context, local string) (http.Handler, error) {
+// Console returns the site's console. localUser is the name in the audit log if nobody has to sign in.
+func (s *Site) Console(ctx context.Context, localUser string) (http.Handler, error) {
 	for i, shown := range s.Service.consoleBrokers {
 		at := slices.IndexFunc(s.brokers, func(b *siteBroker) bool { return b.Name == shown.Name })
-		s.Service.consoleBrokers[i].Look = s.brokers[at].look
+		s.Service.consoleBrokers[i].Look = s.brokers[at].consoleLook
 	}
-	return s.Service.Console(ctx, s.brokers[0].monitor, local, s.logger)
+	return s.Service.Console(ctx, s.brokers[0].monitor, localUser, s.logger)
 }
 
-func (b *siteBroker) look() console.Look {
-	look := b.monitor.look(b.ServedBroker)
+// consoleLook returns what the console shows about the broker: the monitor's last poll, and the results of the last
+// scan and of the watch.
+func (b *siteBroker) consoleLook() console.Look {
+	look := b.monitor.consoleLook(b.ServedBroker)
 	found := b.finder.current()
 	look.Sources = found.sources()
 	if b.watch.onlyWatches {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Handler serves the paths of [BrokerMonitor.Handler]. A site is ready while its store works: a queue or a broker that
-// one team has removed must not block everybody's rollout.
+// Handler serves the paths of [BrokerMonitor.Handler]. A site is ready while its database works, whatever the brokers
+// do: a queue or a broker that one team has removed must not block a rollout of serve for all teams.
 func (s *Site) Handler(metrics http.Handler) *http.ServeMux {
 	return newMux(metrics, s.health, s.findings)
 }
@@ -29,7 +29,7 @@ func (s *Site) findings() (out findingsResponse, polled bool) {
 	out, polled = s.brokers[0].monitor.findings()
 	out.Others = map[string]findingsResponse{}
 	for _, b := range s.brokers[1:] {
-		out.Others[b.Name], _ = b.monitor.findings() // without a poll, it has no time
+		out.Others[b.Name], _ = b.monitor.findings() // before the first poll, the report is empty and has no time
 	}
 	return out, polled
 }

@@ -11,18 +11,19 @@ import (
 	"github.com/holdfast-mq/holdfast/telemetry"
 )
 
-// WatchBrokers reports the metrics of each broker until stop is called. They have its name only if there are several.
+// WatchBrokers reports the metrics of each broker until stop is called. They are labelled with the broker's name only
+// if there are several brokers.
 func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	var stops []func()
 	for _, b := range s.brokers {
 		stops = append(stops, t.WatchBroker(func() telemetry.BrokerLook {
-			look := b.monitor.Metrics()
-			b.addBlindSpots(&look)
-			b.addAlarms(&look, s.Server.Alarms())
+			metrics := b.monitor.Metrics()
+			b.reportUnseenQueues(&metrics)
+			b.addAlarms(&metrics, s.Server.Alarms())
 			if len(s.brokers) > 1 {
-				look.Broker = b.Name
+				metrics.Broker = b.Name
 			}
-			return look
+			return metrics
 		}))
 	}
 	return func() {
@@ -32,43 +33,47 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 	}
 }
 
-// addBlindSpots is for what the monitor cannot know, since it asks only about the source queues that serve has found.
-func (b *siteBroker) addBlindSpots(look *telemetry.BrokerLook) {
-	if len(look.Queues) == 0 && b.watch.unreachable.Load() {
-		look.Up = false
+// reportUnseenQueues keeps the metrics from looking healthy while serve cannot see its queues. The monitor cannot know
+// that, because it asks only about the work queues that serve has found. So the broker counts as down if no queue is
+// known and the watch cannot reach it. And the time of the last complete poll stands still while a failure queue cannot
+// be counted.
+func (b *siteBroker) reportUnseenQueues(metrics *telemetry.BrokerLook) {
+	if len(metrics.Queues) == 0 && b.watch.unreachable.Load() {
+		metrics.Up = false
 	}
 	for _, since := range b.finder.current().uncountedSince {
-		if since.Before(look.ExaminedAt) {
-			look.ExaminedAt = since
+		if since.Before(metrics.ExaminedAt) {
+			metrics.ExaminedAt = since
 		}
 	}
 }
 
-// alarmStates are the labels of the kinds that are not called like their state.
+// alarmStates gives the label "state" for those kinds of incident whose name differs from it.
 var alarmStates = map[string]string{incident.Stalled: string(queuestate.NoConsumer), incident.Untaken: "dead_letters"}
 
-// addAlarms gives Prometheus serve's judgement of the queues, in place of the doctor's. It also has an entry for a queue
-// that the file leaves out, so that no rule judges that one by itself.
-func (b *siteBroker) addAlarms(look *telemetry.BrokerLook, alarms map[incident.Source]string) {
+// addAlarms exports serve's own verdict on each queue that it watches. alarms has the kind of each such queue's
+// incident, or "" for none. Prometheus's alert rules follow that verdict, and judge a queue by its numbers only if it
+// has no entry. So a queue that the file leaves out gets an entry too, without a state.
+func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
 	vhost := VHostOf(b.Config.URL)
 	roles := map[string]string{}
-	for _, q := range look.Queues {
+	for _, q := range metrics.Queues {
 		_, watched := alarms[incident.Source{Broker: b.Name, Queue: q.Queue}]
 		if q.VHost != vhost || q.Role != string(doctor.RoleSource) && q.Role != string(doctor.RoleFetched) {
 			continue
 		}
 		roles[q.Queue] = q.Role
 		if !watched && b.leavesOut(q.Queue) {
-			look.Alarms = append(look.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: q.Queue, Role: q.Role})
+			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: q.Queue, Role: q.Role})
 		}
 	}
-	for in, kind := range alarms {
-		if in.Broker == b.Name {
-			role := cmp.Or(roles[in.Queue], string(doctor.RoleSource))
-			look.Alarms = append(look.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: in.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
+	for source, kind := range alarms {
+		if source.Broker == b.Name {
+			role := cmp.Or(roles[source.Queue], string(doctor.RoleSource))
+			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: source.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
 		}
 	}
-	if len(look.Findings) == 0 {
+	if len(metrics.Findings) == 0 {
 		return
 	}
 	report := b.monitor.lastResult().report
@@ -77,21 +82,22 @@ func (b *siteBroker) addAlarms(look *telemetry.BrokerLook, alarms map[incident.S
 		_, watched := alarms[incident.Source{Broker: b.Name, Queue: queue}]
 		return findings.IsOfState(f) && queue != "" && (watched || b.leavesOut(queue))
 	})
-	look.Findings = countFindings(report)
+	metrics.Findings = countFindings(report)
 }
 
-// Metrics says what fails in the site, and what it leaves on its brokers. Only the caller knows of a refused file.
+// Metrics says what fails in the site, and how many failed messages it leaves on its brokers. fileRefused says that a
+// changed configuration file could not be used, which only the caller knows.
 func (s *Site) Metrics(fileRefused bool) telemetry.ServerLook {
-	look := telemetry.ServerLook{Up: s.storeWorks(), ConfigRefused: fileRefused, Untaken: map[telemetry.BrokerQueue]int64{}}
+	metrics := telemetry.ServerLook{Up: s.storeWorks(), ConfigRefused: fileRefused, Untaken: map[telemetry.BrokerQueue]int64{}}
 	for _, t := range s.Troubles() {
-		if failing := (telemetry.BrokerQueue{Broker: t.Broker, Queue: t.Queue}); t.Broker != "" && !slices.Contains(look.Failing, failing) {
-			look.Failing = append(look.Failing, failing)
+		if failing := (telemetry.BrokerQueue{Broker: t.Broker, Queue: t.Queue}); t.Broker != "" && !slices.Contains(metrics.Failing, failing) {
+			metrics.Failing = append(metrics.Failing, failing)
 		}
 	}
 	for _, b := range s.brokers {
 		for _, q := range b.finder.current().untaken {
-			look.Untaken[telemetry.BrokerQueue{Broker: b.Name, Queue: q.Queue}] = q.Messages
+			metrics.Untaken[telemetry.BrokerQueue{Broker: b.Name, Queue: q.Queue}] = q.Messages
 		}
 	}
-	return look
+	return metrics
 }

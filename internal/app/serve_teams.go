@@ -14,12 +14,13 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// teamsAndConsole are two settings that are checked together, because either may come first in the file.
+// teamsAndConsole reads the settings teams and console. A team grants roles in the console, and the console's grants
+// may name teams. Either setting may come first in the file, so finish checks them together.
 type teamsAndConsole struct {
 	config  *ServeConfig
-	grants  []console.Grant // of the teams
+	grants  []console.Grant // from the teams' readers, operators and admins
 	invalid bool            // a team has a mistake, which was reported
-	where   string          // begins a mistake; empty if the file has neither
+	where   string          // the line and the setting that finish blames; empty if the file has neither setting
 }
 
 func (s *teamsAndConsole) readConsole(v settings.Value) {
@@ -62,7 +63,7 @@ func (s *teamsAndConsole) readTeam(name string, v settings.Value) failures.Team 
 	return team
 }
 
-// finish gives the console the teams, and returns the mistakes in its access.
+// finish adds the teams and their grants to the console's access rules, and returns the mistakes in those rules.
 func (s *teamsAndConsole) finish() (mistakes error) {
 	if s.invalid {
 		return nil
@@ -81,6 +82,8 @@ func (s *teamsAndConsole) finish() (mistakes error) {
 	return mistakes
 }
 
+// readRetention reads how long the store keeps messages: closed ones, which were replayed or discarded, and waiting
+// ones, which still need a person.
 func readRetention(v settings.Value, closed, waiting *time.Duration) {
 	days := func(v settings.Value) time.Duration { return time.Duration(v.Number(1, 36500)) * 24 * time.Hour }
 	v.Fields(settings.Fields{

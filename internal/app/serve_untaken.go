@@ -9,14 +9,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
-// untakenRecorder tells the store what one broker has beside it.
+// untakenRecorder records in the failure store how many failed messages one broker has in queues that the store does
+// not take. Lists of stored messages can then warn that they are incomplete. The record is a memo, which expires unless
+// it is renewed.
 type untakenRecorder struct {
 	memos  failures.Memos
 	broker *ServedBroker
-	saved  failures.Memo
+	saved  failures.Memo // the last one written
 }
 
-// record stores a scan if it differs from the last, or if that would soon expire. The next scan ends within interval.
+// record stores the result of a scan, unless the last memo says the same and will outlast the next two scans. interval
+// is the longest time from one scan to the next.
 func (r *untakenRecorder) record(ctx context.Context, found *foundQueues, interval time.Duration) error {
 	scan := storememo.Scan{Incomplete: found.err != nil && r.broker.HasPatterns()}
 	for _, q := range found.untaken {

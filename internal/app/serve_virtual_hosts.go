@@ -15,6 +15,10 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// An entry of serve's file with the setting virtual_hosts, such as "shop-*", stands for several brokers. Besides the
+// entry itself, each matching virtual host of its RabbitMQ becomes a broker called ENTRY.HOST, with the entry's
+// settings. This file makes those brokers. serve_virtual_hosts_watch.go keeps the list of hosts up to date.
+
 func (b *ServedBroker) readVirtualHosts(v settings.Value) {
 	pattern, err := triage.ParseGlob(v.Text())
 	if err != nil {
@@ -39,12 +43,12 @@ func (b *ServedBroker) checkVirtualHosts() error {
 	return nil
 }
 
-// entries returns the brokers that the file and the flags describe.
+// entries returns the brokers that the file and the flags describe, without those made for virtual hosts.
 func (c *ServeConfig) entries() []*ServedBroker {
 	return slices.DeleteFunc(slices.Clone(c.Brokers), func(b *ServedBroker) bool { return b.foundHost != "" })
 }
 
-// expandedBrokers returns the entries, followed by a new broker for each matching host of their latest lists.
+// expandedBrokers returns the entries, followed by a new broker for each virtual host that one of them matches.
 func (c *ServeConfig) expandedBrokers() []*ServedBroker {
 	entries := c.entries()
 	all := slices.Clone(entries)
@@ -58,8 +62,10 @@ func (c *ServeConfig) expandedBrokers() []*ServedBroker {
 	return all
 }
 
-// takesHost reports whether no entry is the host's own, and no earlier pattern matches it. It ignores the other entries'
-// lists, so that a host's name does not depend on which management API has answered.
+// takesHost reports whether the entry b should make a broker for host, which its pattern matches. It should not if the
+// host has an entry of its own, or an earlier entry for the same cluster matches it too. That is decided from the
+// patterns, not from the hosts that other entries have listed, so that a broker's name does not depend on which
+// management API has answered.
 func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
 	id := BrokerIDOf(withVHost(b.Config.URL, host))
 	earlier := true
@@ -76,6 +82,7 @@ func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
 	return true
 }
 
+// brokerFor returns a copy of the entry b for one virtual host. If b's login rotates, so does the copy's.
 func (b *ServedBroker) brokerFor(host string) *ServedBroker {
 	found := b.unopened()
 	found.Name = foundBrokerName(b.Name, host)
@@ -105,11 +112,12 @@ var (
 	oddCharacters    = regexp.MustCompile(`[^a-z0-9_-]+`)
 )
 
-// maxHostStem keeps the longest name within the 128 bytes that the store has for it.
+// maxHostStem keeps the longest broker name within the 128 bytes that the store allows for it.
 const maxHostStem = 48
 
-// foundBrokerName is stored with each message, so its result must never change. The hash keeps apart the hosts that
-// differ only in what a name cannot have.
+// foundBrokerName returns the name of the broker for a virtual host. It is stored with each message, so the rule must
+// never change. Characters that a name cannot have are replaced, and a hash keeps apart the hosts that differ only in
+// those.
 func foundBrokerName(entry, host string) string {
 	if plainHostPattern.MatchString(host) {
 		return entry + "." + host
@@ -120,8 +128,8 @@ func foundBrokerName(entry, host string) string {
 }
 
 // withVHost returns the URL of another virtual host on the same servers.
-func withVHost(at, host string) string {
-	list, _ := address.ParseList(at) // Complete or the driver reports the error
+func withVHost(brokerURL, host string) string {
+	list, _ := address.ParseList(brokerURL) // Complete or the driver reports the error
 	// PathEscape would leave an @, which reads as the end of a login.
 	escaped := strings.ReplaceAll(url.QueryEscape(host), "+", "%20")
 	for _, u := range list {

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// virtualHostList is what serve knows of the virtual hosts of one entry's cluster. It outlives reloads.
+// virtualHostList has the virtual hosts on the cluster of one entry with the setting virtual_hosts, as the management
+// API last listed them. A reload hands it on to the new configuration.
 type virtualHostList struct{ latest atomic.Pointer[listedHosts] }
 
 type listedHosts struct {
@@ -39,7 +40,7 @@ func virtualHostsAt(ctx context.Context, managementURL string) ([]string, error)
 	return client.VirtualHosts(ctx)
 }
 
-// listVirtualHosts keeps the earlier names if it fails.
+// listVirtualHosts updates b.hostList. If the request fails, the list keeps its names, and gets the error.
 func (b *ServedBroker) listVirtualHosts(ctx context.Context, timeout time.Duration) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -48,7 +49,7 @@ func (b *ServedBroker) listVirtualHosts(ctx context.Context, timeout time.Durati
 	case err == nil:
 		slices.Sort(names)
 		b.hostList.latest.Store(&listedHosts{names: slices.Compact(names)})
-	case ctx.Err() == nil: // otherwise serve stops or reloads
+	case ctx.Err() == nil: // otherwise serve is stopping or reloading, and the API is not at fault
 		err = fmt.Errorf("finding the virtual hosts of %s: %w", b.Name, err)
 		b.hostList.latest.Store(&listedHosts{names: b.hostList.current().names, err: err})
 	}
@@ -88,17 +89,18 @@ func (c *ServeConfig) inheritVirtualHosts(previous *ServeConfig) {
 	c.Brokers = c.expandedBrokers()
 }
 
-// AwaitVirtualHosts lists the virtual hosts at intervals. It returns true when they call for other brokers than the site
-// has, and false when ctx ends.
+// AwaitVirtualHosts lists the virtual hosts at intervals. It returns true once a matching host has appeared or gone, so
+// that the site must be rebuilt, and false when ctx ends.
 func (s *Site) AwaitVirtualHosts(ctx context.Context, every, timeout time.Duration) bool {
 	c := s.Service.Config
-	var before error
-	for pause := time.Second; wait.Sleep(ctx, pause); pause = every { // a reload may have brought a new pattern
+	var lastErr error
+	// The first list comes soon, because a reload may have brought a new pattern.
+	for pause := time.Second; wait.Sleep(ctx, pause); pause = every {
 		err := c.listVirtualHosts(ctx, timeout)
-		if err != nil && before == nil {
+		if err != nil && lastErr == nil {
 			s.logger.Error("holdfast: new virtual hosts may not be found", "error", err)
 		}
-		before = err
+		lastErr = err
 		if !slices.EqualFunc(c.Brokers, c.expandedBrokers(), func(a, b *ServedBroker) bool { return a.Name == b.Name }) {
 			return true
 		}
@@ -106,26 +108,26 @@ func (s *Site) AwaitVirtualHosts(ctx context.Context, every, timeout time.Durati
 	return false
 }
 
-// Unopened returns a service with k's entries, to [StoreService.Succeed] k. It does not read the file again, which may
-// be a pipe or have a mistake by now.
-func (k *StoreService) Unopened() *StoreService {
-	c := *k.Config
+// Unopened returns a new service with svc's configuration, which can replace it by [StoreService.Succeed]. It does not
+// read the file again, which may be a pipe or have a mistake by now.
+func (svc *StoreService) Unopened() *StoreService {
+	c := *svc.Config
 	c.Brokers = nil
-	for _, b := range k.Config.entries() {
+	for _, b := range svc.Config.entries() {
 		c.Brokers = append(c.Brokers, b.unopened())
 	}
-	return &StoreService{Config: &c, Open: k.Open, OpenStore: k.OpenStore, Files: k.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
+	return &StoreService{Config: &c, Open: svc.Open, OpenStore: svc.OpenStore, Files: svc.Files, ForgetHeaders: dlqformat.Use(c.Headers)}
 }
 
-// logFoundHosts logs how c's found brokers differ from those of the previous site, which may be nil.
+// logFoundHosts logs the virtual hosts that were added or dropped since the previous site, which may be nil.
 func (c *ServeConfig) logFoundHosts(previous *Site, logger *slog.Logger) {
 	var before []*ServedBroker
 	if previous != nil {
 		before = previous.Service.Config.Brokers
 	}
-	logMissing := func(text string, these, from []*ServedBroker) {
+	logMissing := func(text string, these, absentFrom []*ServedBroker) {
 		for _, b := range these {
-			if b.foundHost != "" && !slices.ContainsFunc(from, func(other *ServedBroker) bool { return other.Name == b.Name }) {
+			if b.foundHost != "" && !slices.ContainsFunc(absentFrom, func(other *ServedBroker) bool { return other.Name == b.Name }) {
 				logger.Info(text, "broker", b.Name, "vhost", b.foundHost)
 			}
 		}
@@ -134,7 +136,8 @@ func (c *ServeConfig) logFoundHosts(previous *Site, logger *slog.Logger) {
 	logMissing("holdfast: leaving a virtual host", before, c.Brokers)
 }
 
-// checkFoundHosts adds the brokers that the patterns match, and says what they are called.
+// checkFoundHosts is the step of `serve --check` that adds a broker for each matching virtual host, and says what it is
+// called.
 func (c *ServeConfig) checkFoundHosts(ctx context.Context, timeout time.Duration, say func(string, ...any)) error {
 	err := c.FindVirtualHosts(ctx, timeout)
 	for _, b := range c.Brokers {

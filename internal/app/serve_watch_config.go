@@ -18,21 +18,22 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// watchSettings are a broker's settings for the states of its queues.
+// watchSettings are the settings of one broker that say which queues serve watches for alarms, and with which limits.
 type watchSettings struct {
-	ignored  []queuePattern
+	ignored  []queuePattern // the setting ignore
 	maxWaits []maxWait
-	chosen   []queuePattern // the names under queues
+	chosen   []queuePattern // the exact names under queues
 
 	resolvedAt time.Time // when all names were last looked up
 }
 
+// maxWait is an entry of the setting max_wait: how long a message may wait in a queue before serve raises an alarm.
 type maxWait struct {
 	queuePattern
 	limit time.Duration
 }
 
-// patternOf takes a name that is no valid pattern for just that name.
+// patternOf makes a pattern of an entry. An entry that is not a valid glob matches only the queue of that very name.
 func patternOf(entry Named) queuePattern {
 	glob, _ := triage.ParseGlob(entry.Name)
 	p := queuePattern{Named: entry, glob: glob}
@@ -42,8 +43,9 @@ func patternOf(entry Named) queuePattern {
 	return p
 }
 
-// resolveNames lets each exact name match its queue in any spelling. It asks again from time to time, because the broker
-// may be down at the start, and a queue may be created later.
+// resolveNames asks the broker for the canonical name of each entry without wildcards, so that the entry matches its
+// queue however it was spelt. It repeats that at most once a minute, because the broker may be down at the start, and a
+// queue may be created later.
 func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
 	if time.Since(s.resolvedAt) < time.Minute {
 		return
@@ -69,7 +71,7 @@ func (s *watchSettings) resolveNames(ctx context.Context, driver any) {
 	s.resolvedAt = time.Now()
 }
 
-// resolvedName returns the resolved name for one of those under queues.
+// resolvedName returns the canonical name for a name under queues, or name itself if none is known.
 func (s *watchSettings) resolvedName(name string) string {
 	if i := slices.IndexFunc(s.chosen, func(entry queuePattern) bool { return entry.Name == name }); i >= 0 {
 		return s.chosen[i].queue()
@@ -90,7 +92,7 @@ func (s *watchSettings) readMaxWaits(v settings.Value) {
 	})
 }
 
-// maxWaitOf prefers the queue's own name, and then the first pattern that matches.
+// maxWaitOf returns the limit of the entry that names queue, or else of the first pattern that matches it, or else 0.
 func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	for _, entry := range s.maxWaits {
 		if entry.names(queue) || limit == 0 && entry.matches(queue) {
@@ -100,28 +102,32 @@ func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	return limit
 }
 
-// namesNoQueue reports whether serve takes nothing from the broker.
+// namesNoQueue reports whether the entry has no name or pattern under queues and dead_letters. Serve then takes nothing
+// from the broker.
 func (b *ServedBroker) namesNoQueue() bool {
 	return len(b.Queues)+len(b.DeadLetters) == 0 && !b.HasPatterns()
 }
 
+// watchesByPattern reports whether a pattern under queues matches queue. An entry that names no queue matches all.
 func (b *ServedBroker) watchesByPattern(queue string) bool {
 	return b.namesNoQueue() || matchesAny(b.queuePatterns, queue)
 }
 
-// OnlyWatches reports whether serve is there to announce, and takes no message from any broker.
+// OnlyWatches reports whether serve only raises alarms, and moves no message from any broker into a store.
 func (c *ServeConfig) OnlyWatches() bool {
 	return c.Webhook != nil && c.namesNoQueue() || c.queuesOnlyChoose
 }
 
-// chooseMode lets queues choose what is watched if there is a webhook, and no database that could take their messages.
-func (c *ServeConfig) chooseMode(external bool) {
+// chooseMode decides what the setting queues means. Usually serve moves the parked messages of those queues into its
+// store. But with a webhook, no database, and no other setting that needs a store, queues only chooses what is watched.
+// A serve that only watches gets [WatchStore] as its default database.
+func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
 	asksForStore := func(b *ServedBroker) bool {
 		ingests := slices.ContainsFunc(b.Queues, func(q Named) bool { return q.Where == IngestFlag })
 		return ingests || len(b.DeadLetters)+len(b.deadLetterPatterns)+len(b.Inboxes) > 0
 	}
-	c.queuesOnlyChoose = external && c.Webhook != nil && c.Store.URL == "" && !slices.ContainsFunc(c.Brokers, asksForStore)
-	if external && c.OnlyWatches() {
+	c.queuesOnlyChoose = hasExternalBroker && c.Webhook != nil && c.Store.URL == "" && !slices.ContainsFunc(c.Brokers, asksForStore)
+	if hasExternalBroker && c.OnlyWatches() {
 		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
 	}
 }
@@ -129,29 +135,33 @@ func (c *ServeConfig) chooseMode(external bool) {
 // IngestFlag is the [Named].Where of a queue that was given with that flag.
 const IngestFlag = "--ingest"
 
-// leavesOut reports whether the file keeps serve from watching a queue.
+// leavesOut reports whether the file keeps serve from watching a queue: it is ignored, or serve only watches and the
+// setting queues does not choose it.
 func (b *ServedBroker) leavesOut(queue string) bool {
 	isMeant := func(q Named) bool { return queuename.Overlap(b.resolvedName(q.Name), queue) }
 	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, isMeant)
 	return matchesAny(b.ignored, queue) || b.takesNothing && !chosen
 }
 
-// namesNoQueue reports whether serve watches all queues.
+// namesNoQueue reports whether no broker's entry names a queue. Serve then watches all queues.
 func (c *ServeConfig) namesNoQueue() bool {
 	return !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return !b.namesNoQueue() })
 }
 
-// needsReceipts is false if the store can have no message to replay.
+// needsReceipts reports whether serve needs a receipt queue, on which consumers report the outcome of replayed
+// messages. A serve that only watches needs none with its own WatchStore, which has no message to replay.
 func (c *ServeConfig) needsReceipts() bool { return c.Store.URL != WatchStore || !c.OnlyWatches() }
 
-// leavesOutFailures reports whether neither a failure queue nor any of its sources is watched.
+// leavesOutFailures reports whether serve should disregard the failure queue q, because it is ignored, all its sources
+// are ignored, or neither q nor any of its sources is watched. A source is a work queue whose failures go to q.
 func (b *ServedBroker) leavesOutFailures(q queues.FailureQueue) bool {
 	sources := q.Sources
 	if len(sources) == 0 {
 		sources = []string{cmp.Or(queuename.Source(q.Name), q.Name)}
 	}
 	allIgnored := !slices.ContainsFunc(sources, func(name string) bool { return !matchesAny(b.ignored, name) })
-	// On Kafka and JetStream, a source that was guessed from a name lacks its group.
+	// On Kafka and JetStream, queues are called TOPIC/GROUP, and a source that was guessed from q's name lacks the
+	// group. With a slash, it matches a pattern such as orders/*.
 	isChosen := func(name string) bool { return !b.leavesOut(name) || !b.leavesOut(name+"/") }
 	return matchesAny(b.ignored, q.Name) || allIgnored || b.leavesOut(q.Name) && !slices.ContainsFunc(sources, isChosen)
 }

@@ -20,45 +20,47 @@ import (
 	"github.com/holdfast-mq/holdfast/store"
 )
 
-// Check connects to the database, the brokers and the inboxes, and changes nothing. It says
-// what serve would do, and returns all that fails. The database and each broker get timeout.
-func (k *StoreService) Check(ctx context.Context, timeout time.Duration, say func(string, ...any)) (all error) {
+// Check implements `holdfast serve --check`. It connects to the database, the brokers and the inboxes, and moves no
+// message. It describes what serve would do by calling say for each line, and returns all that fails. Each step has the
+// whole timeout.
+func (svc *StoreService) Check(ctx context.Context, timeout time.Duration, say func(string, ...any)) (all error) {
 	try := func(check func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		all = errors.Join(all, check(ctx))
 	}
-	all = k.Config.checkFoundHosts(ctx, timeout, say)
-	try(func(ctx context.Context) error { return k.checkStore(ctx, say) })
-	try(func(ctx context.Context) error { return k.checkOutbox(ctx, say) })
-	for _, b := range k.Config.Brokers {
-		try(func(ctx context.Context) error { return k.checkBroker(ctx, b, say) })
+	all = svc.Config.checkFoundHosts(ctx, timeout, say)
+	try(func(ctx context.Context) error { return svc.checkStore(ctx, say) })
+	try(func(ctx context.Context) error { return svc.checkOutbox(ctx, say) })
+	for _, b := range svc.Config.Brokers {
+		try(func(ctx context.Context) error { return svc.checkBroker(ctx, b, say) })
 	}
-	k.Config.linkFinders()
-	for _, b := range k.Config.Brokers {
+	svc.Config.linkFinders()
+	for _, b := range svc.Config.Brokers {
 		switch {
-		case b.finder == nil:
-		case k.Config.OnlyWatches():
+		case b.finder == nil: // it could not be opened, or does not exist yet
+		case svc.Config.OnlyWatches():
 			try(func(ctx context.Context) error { return b.checkWatched(ctx, say) })
 		default:
 			try(func(ctx context.Context) error { return b.checkFound(ctx, say) })
 		}
 	}
-	try(func(ctx context.Context) error { return k.Config.checkTeams(ctx, say) })
+	try(func(ctx context.Context) error { return svc.Config.checkTeams(ctx, say) })
 	return all
 }
 
-func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any)) error {
-	c := k.Config.Store
+// checkStore says whether the failure store exists, and how serve would change its rules and tables.
+func (svc *StoreService) checkStore(ctx context.Context, say func(string, ...any)) error {
+	c := svc.Config.Store
 	if gone, ok := errors.AsType[*os.PathError](c.checkExists()); ok && c.URL != LocalStore && c.URL != WatchStore {
 		if _, err := os.Stat(filepath.Dir(gone.Path)); err != nil {
 			return fmt.Errorf("%w: create the folder of the database: %w", store.ErrConfig, err)
 		}
 	}
-	s, err := k.Store(ctx)
+	s, err := svc.Store(ctx)
 	if errors.Is(err, failures.ErrNoStore) {
-		say("serve will create a failure store in %s: %s", c.displayName(), cmp.Or(k.Config.Policy, &failures.Policy{}))
-		return k.checkStandbys(ctx, say)
+		say("serve will create a failure store in %s: %s", c.displayName(), cmp.Or(svc.Config.Policy, &failures.Policy{}))
+		return svc.checkStandbys(ctx, say)
 	}
 	if err != nil {
 		return err
@@ -68,25 +70,25 @@ func (k *StoreService) checkStore(ctx context.Context, say func(string, ...any))
 		return err
 	}
 	say("%s has a failure store: %s", c.displayName(), status.Policy)
-	k.Config.reportLostBrokers(&status, say)
-	if k.Config.Policy != nil && status.Policy.String() != k.Config.Policy.String() {
-		say("serve will change that: %s", k.Config.Policy)
+	svc.Config.reportLostBrokers(&status, say)
+	if svc.Config.Policy != nil && status.Policy.String() != svc.Config.Policy.String() {
+		say("serve will change that: %s", svc.Config.Policy)
 	}
-	for _, rule := range cmp.Or(k.Config.Policy, &status.Policy).Drops(status.Policy) {
+	for _, rule := range cmp.Or(svc.Config.Policy, &status.Policy).Drops(status.Policy) {
 		say("warning: serve will drop a rule that the store has and the file lacks: %s", rule)
 	}
 	if status.MigrationPending {
 		say("serve will add this release's tables to the store. If its role may not, run holdfast store migrate with one that may")
 	}
-	return k.checkStandbys(ctx, say)
+	return svc.checkStandbys(ctx, say)
 }
 
-func (k *StoreService) checkOutbox(ctx context.Context, say func(string, ...any)) error {
-	if k.Config.Outbox.URL == "" {
+func (svc *StoreService) checkOutbox(ctx context.Context, say func(string, ...any)) error {
+	if svc.Config.Outbox.URL == "" {
 		return nil
 	}
-	name := k.Config.Outbox.displayName()
-	db, err := k.openOutbox(ctx)
+	name := svc.Config.Outbox.displayName()
+	db, err := svc.openOutbox(ctx)
 	if err == nil {
 		_, err = db.Status(ctx)
 	}
@@ -97,11 +99,13 @@ func (k *StoreService) checkOutbox(ctx context.Context, say func(string, ...any)
 	return nil
 }
 
-func (k *StoreService) checkStandbys(ctx context.Context, say func(string, ...any)) error {
-	if errors.Is(k.Config.Store.checkExists(), os.ErrNotExist) { // opening it would create the file
+// checkStandbys says whether a failover of the database could lose messages that serve has already taken from the
+// broker.
+func (svc *StoreService) checkStandbys(ctx context.Context, say func(string, ...any)) error {
+	if errors.Is(svc.Config.Store.checkExists(), os.ErrNotExist) { // opening it would create the file
 		return nil
 	}
-	db, err := k.openStoreDatabase(ctx)
+	db, err := svc.openStoreDatabase(ctx)
 	if err != nil {
 		return err
 	}
@@ -127,8 +131,9 @@ func (k *StoreService) checkStandbys(ctx context.Context, say func(string, ...an
 	return err
 }
 
-func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
-	if errors.Is(b.Config.checkExists(), os.ErrNotExist) {
+// checkBroker tests the broker's login, its permissions, its inboxes and the queues that its entry names.
+func (svc *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say func(string, ...any)) error {
+	if errors.Is(b.Config.checkExists(), os.ErrNotExist) { // opening an embedded broker would create it
 		say("serve will create the embedded broker %q", b.Name)
 		for _, q := range b.Queues {
 			say("serve will take the parked messages of %s there, once that queue exists", q.Name)
@@ -136,19 +141,19 @@ func (k *StoreService) checkBroker(ctx context.Context, b *ServedBroker, say fun
 		for _, q := range b.DeadLetters {
 			say("serve will empty %s there, once that queue exists", q.Name)
 		}
-		inboxes, err := k.openInboxes(ctx, b, nil)
+		inboxes, err := svc.openInboxes(ctx, b, nil)
 		return errors.Join(err, b.checkInboxes(ctx, inboxes))
 	}
-	opened, all := k.openBroker(ctx, b)
+	opened, all := svc.openBroker(ctx, b)
 	if opened.Driver == nil {
 		return all
 	}
 	all = errors.Join(all, b.checkInboxes(ctx, opened.Inboxes))
-	probe := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: k.Open}
+	probe := GatherConfig{Broker: b.Config, Management: b.Management, VHost: VHostOf(b.Config.URL), Open: svc.Open}
 	if err := CheckReachable(ctx, probe); err != nil {
 		all = errors.Join(all, b.errorf("%w", err))
 	}
-	all = errors.Join(all, b.checkDrains(ctx, opened, say), k.checkGrants(ctx, b, opened))
+	all = errors.Join(all, b.checkDrains(ctx, opened, say), svc.checkGrants(ctx, b, opened))
 	return all
 }
 
@@ -178,10 +183,10 @@ func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any))
 		}
 	}
 	switch {
-	case !b.HasPatterns():
+	case !b.HasPatterns(): // then a list that fails does no harm
 	case errors.Is(found.err, queues.ErrNoList):
 		return b.errorf("%w: %w, so patterns find nothing: name the queues", broker.ErrConfig, found.err)
-	case found.blind && len(found.matched) == 0:
+	case found.noList && len(found.matched) == 0:
 		return b.errorf("patterns need a list of the queues: %w", found.err)
 	case found.err != nil:
 		say("warning: the patterns may miss queues on the broker %q: %v", b.Name, found.err)
@@ -191,7 +196,8 @@ func (b *ServedBroker) checkFound(ctx context.Context, say func(string, ...any))
 	return all
 }
 
-// reportLostBrokers warns of messages that no plan can replay, because their broker has been renamed or removed.
+// reportLostBrokers warns of stored messages that can no longer be replayed. They know their broker by its name, and
+// the configuration has renamed or removed it.
 func (c *ServeConfig) reportLostBrokers(status *failures.Status, say func(string, ...any)) {
 	waiting, ids := map[string]int64{}, map[string]queues.BrokerID{}
 	for _, p := range status.Places {
@@ -212,21 +218,22 @@ func (c *ServeConfig) reportLostBrokers(status *failures.Status, say func(string
 	}
 }
 
-func (k *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened failures.Broker) error {
+// checkGrants tests the permissions that serve needs, on a broker whose driver can do that.
+func (svc *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened failures.Broker) error {
 	grants, can := opened.Driver.(broker.GrantChecker)
-	if !can || !k.Config.needsReceipts() {
+	if !can || !svc.Config.needsReceipts() {
 		return nil
 	}
-	box := k.Config.ReceiptQueue
-	if s, err := k.Store(ctx); err == nil && box == "" {
-		box, _ = s.Box(ctx) // checkStore reports the error
+	receiptQueue := svc.Config.ReceiptQueue
+	if s, err := svc.Store(ctx); err == nil && receiptQueue == "" {
+		receiptQueue, _ = s.Box(ctx) // checkStore reports the error
 	}
-	// A new store will choose a name that does not exist either.
-	all := broker.Needs{Role: broker.RoleStore, Receipts: cmp.Or(box, "new")}
+	// A store that does not exist yet will choose a random name, so any name of a missing queue tests the same rights.
+	needs := broker.Needs{Role: broker.RoleStore, Receipts: cmp.Or(receiptQueue, "new")}
 	for _, q := range slices.Concat(b.DeadLetters, b.Unchecked) {
-		all.DeadLetters = append(all.DeadLetters, q.Name)
+		needs.DeadLetters = append(needs.DeadLetters, q.Name)
 	}
-	err := grants.CheckGrants(ctx, all)
+	err := grants.CheckGrants(ctx, needs)
 	for _, q := range b.Queues {
 		err = errors.Join(err, grants.CheckGrants(ctx, broker.Needs{Role: broker.RoleStore, Queue: q.Name}))
 	}
@@ -236,6 +243,8 @@ func (k *StoreService) checkGrants(ctx context.Context, b *ServedBroker, opened 
 	return nil
 }
 
+// checkDrains says for each of opened.Queues whether serve can empty it, and fails for a queue that is missing or seems
+// to have live work.
 func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, say func(string, ...any)) (all error) {
 	for _, queue := range opened.Queues {
 		depth, err := opened.Driver.Depth(ctx, queue)
@@ -248,7 +257,7 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 		case errors.Is(err, broker.ErrUnsupported):
 			say("serve will empty %s on the broker %q, which cannot count the messages there", queue, b.Name)
 		case errors.Is(err, broker.ErrMissing):
-			hints := strings.ReplaceAll(b.deadLettersHint(queue), ". ", "\n")
+			hints := strings.ReplaceAll(b.deadLettersHint(queue), ". ", "\n") // a line for each sentence
 			all = errors.Join(all, b.errorf("%w: there is no queue %q. A consumer creates its parked queue when it first starts%s", broker.ErrMissing, queue, hints))
 		case errors.Is(err, broker.ErrUnreachable), errors.Is(err, broker.ErrCredentials):
 			return errors.Join(all, b.errorf("%w", err)) // the other queues would say the same
@@ -261,7 +270,8 @@ func (b *ServedBroker) checkDrains(ctx context.Context, opened failures.Broker, 
 
 const findQueuesHint = ". holdfast console finds and shows dead-letter queues, and its --print-config writes the file"
 
-// deadLettersHint is for a parked queue that is missing, perhaps because a dead-letter queue was named as a source.
+// deadLettersHint returns sentences to append to the error about a missing queue. A likely cause is that a dead-letter
+// queue was listed under queues, so that serve looks for a parked queue of it.
 func (b *ServedBroker) deadLettersHint(missing string) string {
 	if _, isEmbedded := b.guard.broker.(*embeddedBroker); isEmbedded && strings.HasSuffix(missing, ".parked") {
 		return fullNameHint + findQueuesHint
@@ -278,6 +288,7 @@ func (b *ServedBroker) deadLettersHint(missing string) string {
 	return findQueuesHint
 }
 
+// checkInboxes tests each inbox by looking up a message id that it will not have.
 func (b *ServedBroker) checkInboxes(ctx context.Context, inboxes []failures.Inbox) (all error) {
 	for _, in := range inboxes {
 		if _, err := in.Records.Handled(ctx, in.Consumer, "holdfast serve --check"); err != nil && !errors.Is(err, store.ErrNotFound) {

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/teams"
 )
 
-// checkTeams says which team owns each source queue. A team without any only gets a warning: its queues may come later.
+// checkTeams says, for `serve --check`, which team owns each work queue. A team that owns none only gets a warning,
+// because its queues may be created later.
 func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) error {
 	if c.Policy == nil || len(c.Policy.Teams) == 0 {
 		return nil
@@ -41,9 +42,10 @@ func (c *ServeConfig) checkTeams(ctx context.Context, say func(string, ...any)) 
 	return nil
 }
 
-// lookUpNames resolves the given names and those under queues, as a running serve does.
+// lookUpNames asks the broker for the canonical name of each queue in typed and in the entry, as a running serve does.
+// A team's filter may spell a queue differently than the broker lists it.
 func (b *ServedBroker) lookUpNames(ctx context.Context, typed []string, say func(string, ...any)) resolve.Table {
-	if b.guard == nil {
+	if b.guard == nil { // the broker could not be opened
 		return nil
 	}
 	for _, q := range b.Queues {
@@ -60,7 +62,8 @@ func (b *ServedBroker) lookUpNames(ctx context.Context, typed []string, say func
 	return resolve.Table{b.Name: known}
 }
 
-// sourcesOfDrained returns the queues whose failures serve will take, as far as routes and names show them.
+// sourcesOfDrained returns the work queues whose failed messages serve will take. For a dead-letter queue to which no
+// route is known, it goes by the name: orders.dlq belongs to orders, if that exists.
 func (b *ServedBroker) sourcesOfDrained(ctx context.Context) (all []string) {
 	for _, q := range b.Queues {
 		all = append(all, q.Name)
@@ -70,9 +73,9 @@ func (b *ServedBroker) sourcesOfDrained(ctx context.Context) (all []string) {
 		for _, name := range slices.Concat(b.finder.named, b.finder.current().names()) {
 			q, _ := catalog.Listed(ctx, name)
 			all = append(all, q.Sources...)
-			if named := queuename.Source(name); len(q.Sources) == 0 && named != "" && !slices.Contains(all, named) {
-				if _, exists := catalog.Listed(ctx, named); exists {
-					all = append(all, named)
+			if source := queuename.Source(name); len(q.Sources) == 0 && source != "" && !slices.Contains(all, source) {
+				if _, exists := catalog.Listed(ctx, source); exists {
+					all = append(all, source)
 				}
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/app/embedded"
 	"github.com/holdfast-mq/holdfast/internal/base/wait"
-	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
 // Mirror returns a mirror of the watched broker that does not run yet. Use it instead of [StoreService.Server].
@@ -76,35 +74,4 @@ func (svc *StoreService) WatchForMirror(ctx context.Context, monitor *BrokerMoni
 		_ = svc.store.SourceQueues().Record(ctx, survey) // the states then become unknown
 	}
 	return nil
-}
-
-// serveConfig returns a file for serve. It has no URL, because that may have a password.
-func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
-	text := "# holdfast serve --config serve.yaml\n# It moves the messages of these queues into the store.\n" +
-		"# It takes the broker's URL from HOLDFAST_BROKER.\nstore:\n  url: sqlite:failures.db\nbrokers:\n  " + DefaultBroker + ":\n" +
-		fmt.Sprintf("    namespace: %q\n", b.Config.Namespace)
-	if whole {
-		text += "    queues: [\"*\"] # watches every queue, and takes what Holdfast's consumers park\n"
-	} else if len(found.consumed) > 0 {
-		text += "    queues:\n"
-		for _, queue := range found.consumed {
-			text += fmt.Sprintf("      - %q\n", queue)
-		}
-	}
-	if len(found.drainable) > 0 {
-		text += "    dead_letters:\n"
-	}
-	for _, queue := range found.drainable {
-		text += fmt.Sprintf("      - %q\n", queue)
-	}
-	for _, queue := range found.doubtful {
-		text += fmt.Sprintf("    # left out, because a service may need its messages: %q\n", queue)
-	}
-	for _, queue := range found.archives {
-		text += fmt.Sprintf("    # left out, because it only gets copies of another queue's dead letters: %q\n", queue)
-	}
-	for _, gap := range found.gaps {
-		text += fmt.Sprintf("    # not read: %q\n", gap)
-	}
-	return text + formatHeaders(dlqformat.InUse())
 }

@@ -2,9 +2,11 @@ package app
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
+	"github.com/holdfast-mq/holdfast/internal/message/redact"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -68,4 +70,31 @@ func HidingIn(file *settings.File) (hide failures.Hiding, secrets sensitive.Rule
 	}
 	secrets, err = sensitive.Parse(patterns)
 	return hide, secrets, errors.Join(mistakes, err)
+}
+
+// readHiding reads the setting hide, which takes whole names. It refuses what looks like a pattern or a list, because
+// that would match nothing, and the values would be shown without any warning.
+func readHiding(v settings.Value, h *failures.Hiding) {
+	const forbidden = "*?[]/,;“”‘’„" // to YAML, curly quotes are part of the name
+	if v.Empty() {
+		v.Fail("is empty: name headers or fields, or leave it out")
+	}
+	v.Fields(settings.Fields{
+		"headers": func(v settings.Value) {
+			h.Headers = readTexts(v)
+			if strings.ContainsAny(strings.Join(h.Headers, ""), forbidden+" ") {
+				v.Fail("must have one whole name in each entry")
+			}
+		},
+		"fields": func(v settings.Value) {
+			h.Fields = readTexts(v)
+			for _, path := range h.Fields {
+				names := redact.Names(path)
+				isMalformed := len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), forbidden)
+				if path != "" && isMalformed {
+					v.Fail("must have whole names joined by dots, such as customer.email")
+				}
+			}
+		},
+	})
 }

@@ -39,7 +39,10 @@ func (c *ServeConfig) SetWebhookURL(url string) error {
 // SendTestNotifications sends a test to the common webhook and to that of each team, and calls note for each that
 // accepts it. The test is an incident together with its end, so that it leaves no alert open.
 func (c *ServeConfig) SendTestNotifications(ctx context.Context, note func(format string, args ...any)) (all error) {
-	receivers := slices.Concat([]failures.Team{{Notifier: c.Webhook}}, cmp.Or(c.Policy, &failures.Policy{}).Teams)
+	receivers := []failures.Team{{Notifier: c.Webhook}} // the common webhook, as a team without a name
+	if c.Policy != nil {
+		receivers = append(receivers, c.Policy.Teams...)
+	}
 	receivers = slices.DeleteFunc(receivers, func(team failures.Team) bool { return team.Notifier == nil })
 	if len(receivers) == 0 {
 		return fmt.Errorf("%w: the configuration has no webhook: pass --webhook, or see docs/run/monitoring.md", broker.ErrConfig)

@@ -13,7 +13,8 @@ import (
 // inherits the known virtual hosts, and will reuse the open brokers and databases that both need. Succeed fails if the
 // change needs a restart. Afterwards, close whichever of the two is dropped with [StoreService.CloseExcept].
 func (svc *StoreService) Succeed(previous *StoreService) error {
-	was, now := previous.Config, svc.Config
+	was := previous.Config
+	now := svc.Config
 	now.inheritVirtualHosts(was)
 	keepRotated(&now.Store.URL, was.Store.URL)
 	for _, b := range now.Brokers {
@@ -26,7 +27,8 @@ func (svc *StoreService) Succeed(previous *StoreService) error {
 	for _, old := range was.Brokers {
 		// With other settings, the folder would be opened a second time. That client would connect to the server of the
 		// first, which is about to be closed.
-		if schemeOf(old.Config.URL) == "embedded" && !slices.ContainsFunc(now.Brokers, func(b *ServedBroker) bool { return b.Config == old.Config }) {
+		isUnchanged := slices.ContainsFunc(now.Brokers, func(b *ServedBroker) bool { return b.Config == old.Config })
+		if schemeOf(old.Config.URL) == "embedded" && !isUnchanged {
 			return errors.New("an embedded broker has changed, which needs a restart")
 		}
 	}

@@ -19,7 +19,9 @@ func (s *Site) WatchBrokers(t *telemetry.Telemetry) (stop func()) {
 		stops = append(stops, t.WatchBroker(func() telemetry.BrokerLook {
 			metrics := b.monitor.Metrics()
 			b.reportUnseenQueues(&metrics)
-			b.addAlarms(&metrics, s.Server.Alarms())
+			alarms := s.Server.Alarms()
+			b.addAlarms(&metrics, alarms)
+			b.dropFindingsThatAlarmsCover(&metrics, alarms)
 			if len(s.brokers) > 1 {
 				metrics.Broker = b.Name
 			}
@@ -59,7 +61,8 @@ func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[inciden
 	roles := map[string]string{}
 	for _, q := range metrics.Queues {
 		_, watched := alarms[incident.Source{Broker: b.Name, Queue: q.Queue}]
-		if q.VHost != vhost || q.Role != string(doctor.RoleSource) && q.Role != string(doctor.RoleFetched) {
+		isWorkQueue := q.Role == string(doctor.RoleSource) || q.Role == string(doctor.RoleFetched)
+		if q.VHost != vhost || !isWorkQueue {
 			continue
 		}
 		roles[q.Queue] = q.Role
@@ -73,14 +76,23 @@ func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[inciden
 			metrics.Alarms = append(metrics.Alarms, telemetry.AlarmLook{VHost: vhost, Queue: source.Queue, Role: role, State: cmp.Or(alarmStates[kind], kind)})
 		}
 	}
+}
+
+// dropFindingsThatAlarmsCover removes the doctor's findings that say the same as a queue's state, if serve judges that
+// queue itself or the file leaves it out. Prometheus would otherwise alert on them in spite of serve's verdict.
+func (b *siteBroker) dropFindingsThatAlarmsCover(metrics *telemetry.BrokerLook, alarms map[incident.Source]string) {
 	if len(metrics.Findings) == 0 {
 		return
 	}
+	vhost := VHostOf(b.Config.URL)
 	report := b.monitor.lastResult().report
 	report.Findings = slices.DeleteFunc(slices.Clone(report.Findings), func(f doctor.Finding) bool {
 		queue := findings.QueueOf(f, vhost)
 		_, watched := alarms[incident.Source{Broker: b.Name, Queue: queue}]
-		return findings.IsOfState(f) && queue != "" && (watched || b.leavesOut(queue))
+		if !findings.IsOfState(f) || queue == "" {
+			return false
+		}
+		return watched || b.leavesOut(queue)
 	})
 	metrics.Findings = countFindings(report)
 }
@@ -90,7 +102,8 @@ func (b *siteBroker) addAlarms(metrics *telemetry.BrokerLook, alarms map[inciden
 func (s *Site) Metrics(fileRefused bool) telemetry.ServerLook {
 	metrics := telemetry.ServerLook{Up: s.storeWorks(), ConfigRefused: fileRefused, Untaken: map[telemetry.BrokerQueue]int64{}}
 	for _, t := range s.Troubles() {
-		if failing := (telemetry.BrokerQueue{Broker: t.Broker, Queue: t.Queue}); t.Broker != "" && !slices.Contains(metrics.Failing, failing) {
+		failing := telemetry.BrokerQueue{Broker: t.Broker, Queue: t.Queue}
+		if t.Broker != "" && !slices.Contains(metrics.Failing, failing) {
 			metrics.Failing = append(metrics.Failing, failing)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/base/wait"
 	"github.com/holdfast-mq/holdfast/internal/rules/storememo"
 )
 
@@ -18,6 +19,18 @@ type untakenRecorder struct {
 	saved  failures.Memo // the last one written
 }
 
+// recordWithRetries calls record until it succeeds or the deadline has passed, because at the first start the store's
+// tables may not exist yet. It drops the error: the server reports a database that fails.
+func (r *untakenRecorder) recordWithRetries(ctx context.Context, found *foundQueues, interval time.Duration, deadline time.Time) {
+	for {
+		err := r.record(ctx, found, interval)
+		if err == nil || !time.Now().Before(deadline) || ctx.Err() != nil {
+			return
+		}
+		wait.Sleep(ctx, time.Second)
+	}
+}
+
 // record stores the result of a scan, unless the last memo says the same and will outlast the next two scans. interval
 // is the longest time from one scan to the next.
 func (r *untakenRecorder) record(ctx context.Context, found *foundQueues, interval time.Duration) error {
@@ -26,8 +39,11 @@ func (r *untakenRecorder) record(ctx context.Context, found *foundQueues, interv
 		scan.Queues = append(scan.Queues, storememo.Queue{Queue: q.Queue, Source: q.Source, Messages: q.Messages, MayBeLive: q.MayBeLive})
 	}
 	value, err := json.Marshal(scan)
-	if err != nil || string(value) == r.saved.Value && time.Until(r.saved.Until) > 2*interval {
+	if err != nil {
 		return err
+	}
+	if string(value) == r.saved.Value && time.Until(r.saved.Until) > 2*interval {
+		return nil
 	}
 	memo := failures.Memo{Kind: storememo.Untaken, Key: r.broker.Name, Value: string(value), Until: time.Now().Add(2*interval + 5*time.Minute)}
 	if err := r.memos.Set(ctx, memo); err != nil {

@@ -68,13 +68,15 @@ func (c *ServeConfig) expandedBrokers() []*ServedBroker {
 // management API has answered.
 func (b *ServedBroker) takesHost(host string, entries []*ServedBroker) bool {
 	id := BrokerIDOf(withVHost(b.Config.URL, host))
-	earlier := true
+	earlier := true // other comes before b in the file
 	for _, other := range entries {
 		earlier = earlier && other != b
 		if other.Name == foundBrokerName(b.Name, host) {
 			return false
 		}
-		claims := VHostOf(other.Config.URL) == host || earlier && other.hostPattern.Match(host)
+		isOwnEntry := VHostOf(other.Config.URL) == host
+		matchesEarlier := earlier && other.hostPattern.Match(host)
+		claims := isOwnEntry || matchesEarlier
 		if claims && id.Match(BrokerIDOf(withVHost(other.Config.URL, host))) == queues.SameBroker {
 			return false
 		}

@@ -88,24 +88,19 @@ func (s *watchSettings) readIgnored(v settings.Value) {
 func (s *watchSettings) readMaxWaits(v settings.Value) {
 	v.Each(func(name string, key, v settings.Value) {
 		limit := v.Duration(queuestate.LeastMaxWait, queuestate.MostMaxWait)
-		s.maxWaits = append(s.maxWaits, maxWait{patternOf(Named{name, key.Where()}), limit})
+		s.maxWaits = append(s.maxWaits, maxWait{queuePattern: patternOf(Named{Name: name, Where: key.Where()}), limit: limit})
 	})
 }
 
 // maxWaitOf returns the limit of the entry that names queue, or else of the first pattern that matches it, or else 0.
 func (s *watchSettings) maxWaitOf(queue string) (limit time.Duration) {
 	for _, entry := range s.maxWaits {
-		if entry.names(queue) || limit == 0 && entry.matches(queue) {
+		isFirstMatch := limit == 0 && entry.matches(queue)
+		if entry.names(queue) || isFirstMatch {
 			limit = entry.limit
 		}
 	}
 	return limit
-}
-
-// namesNoQueue reports whether the entry has no name or pattern under queues and dead_letters. Serve then takes nothing
-// from the broker.
-func (b *ServedBroker) namesNoQueue() bool {
-	return len(b.Queues)+len(b.DeadLetters) == 0 && !b.HasPatterns()
 }
 
 // watchesByPattern reports whether a pattern under queues matches queue. An entry that names no queue matches all.
@@ -113,44 +108,16 @@ func (b *ServedBroker) watchesByPattern(queue string) bool {
 	return b.namesNoQueue() || matchesAny(b.queuePatterns, queue)
 }
 
-// OnlyWatches reports whether serve only raises alarms, and moves no message from any broker into a store.
-func (c *ServeConfig) OnlyWatches() bool {
-	return c.Webhook != nil && c.namesNoQueue() || c.queuesOnlyChoose
-}
-
-// chooseMode decides what the setting queues means. Usually serve moves the parked messages of those queues into its
-// store. But with a webhook, no database, and no other setting that needs a store, queues only chooses what is watched.
-// A serve that only watches gets [WatchStore] as its default database.
-func (c *ServeConfig) chooseMode(hasExternalBroker bool) {
-	asksForStore := func(b *ServedBroker) bool {
-		ingests := slices.ContainsFunc(b.Queues, func(q Named) bool { return q.Where == IngestFlag })
-		return ingests || len(b.DeadLetters)+len(b.deadLetterPatterns)+len(b.Inboxes) > 0
-	}
-	c.queuesOnlyChoose = hasExternalBroker && c.Webhook != nil && c.Store.URL == "" && !slices.ContainsFunc(c.Brokers, asksForStore)
-	if hasExternalBroker && c.OnlyWatches() {
-		c.Store.URL = cmp.Or(c.Store.URL, WatchStore)
-	}
-}
-
-// IngestFlag is the [Named].Where of a queue that was given with that flag.
-const IngestFlag = "--ingest"
-
 // leavesOut reports whether the file keeps serve from watching a queue: it is ignored, or serve only watches and the
 // setting queues does not choose it.
 func (b *ServedBroker) leavesOut(queue string) bool {
 	isMeant := func(q Named) bool { return queuename.Overlap(b.resolvedName(q.Name), queue) }
 	chosen := b.watchesByPattern(queue) || slices.ContainsFunc(b.Queues, isMeant)
-	return matchesAny(b.ignored, queue) || b.takesNothing && !chosen
+	if matchesAny(b.ignored, queue) {
+		return true
+	}
+	return b.takesNothing && !chosen
 }
-
-// namesNoQueue reports whether no broker's entry names a queue. Serve then watches all queues.
-func (c *ServeConfig) namesNoQueue() bool {
-	return !slices.ContainsFunc(c.Brokers, func(b *ServedBroker) bool { return !b.namesNoQueue() })
-}
-
-// needsReceipts reports whether serve needs a receipt queue, on which consumers report the outcome of replayed
-// messages. A serve that only watches needs none with its own WatchStore, which has no message to replay.
-func (c *ServeConfig) needsReceipts() bool { return c.Store.URL != WatchStore || !c.OnlyWatches() }
 
 // leavesOutFailures reports whether serve should disregard the failure queue q, because it is ignored, all its sources
 // are ignored, or neither q nor any of its sources is watched. A source is a work queue whose failures go to q.
@@ -163,5 +130,8 @@ func (b *ServedBroker) leavesOutFailures(q queues.FailureQueue) bool {
 	// On Kafka and JetStream, queues are called TOPIC/GROUP, and a source that was guessed from q's name lacks the
 	// group. With a slash, it matches a pattern such as orders/*.
 	isChosen := func(name string) bool { return !b.leavesOut(name) || !b.leavesOut(name+"/") }
-	return matchesAny(b.ignored, q.Name) || allIgnored || b.leavesOut(q.Name) && !slices.ContainsFunc(sources, isChosen)
+	if matchesAny(b.ignored, q.Name) || allIgnored {
+		return true
+	}
+	return b.leavesOut(q.Name) && !slices.ContainsFunc(sources, isChosen)
 }

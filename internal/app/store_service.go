@@ -1,21 +1,15 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
-	"strings"
-	"sync"
 
-	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/console"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/connection/settings"
-	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 )
 
 // StoreService opens the failure store, the brokers and the console that a [ServeConfig] describes, and owns their
@@ -148,136 +142,26 @@ func (svc *StoreService) Server(ctx context.Context, logger *slog.Logger) (*fail
 	if err != nil {
 		return nil, err
 	}
+	svc.logMode(logger, server, c.Brokers)
+	return server, nil
+}
+
+// logMode says at the start whether serve only watches, or from which queues it takes messages.
+func (svc *StoreService) logMode(logger *slog.Logger, server *failures.Server, brokers []failures.Broker) {
 	if svc.Config.OnlyWatches() {
 		which := "all queues"
 		if !svc.Config.namesNoQueue() {
 			which = "the queues of the file"
 		}
 		logger.Info("holdfast: watching "+which+", and moving no message", "database", svc.Config.Store.displayName())
-		return server, nil
+		return
 	}
 	logger.Info("holdfast: keeping failed messages", "server", server.Name(), "database", svc.Config.Store.displayName())
-	for i, b := range c.Brokers {
+	for i, b := range brokers {
 		text := "holdfast: taking messages only out of these queues"
 		if svc.Config.Brokers[i].HasPatterns() {
 			text = "holdfast: taking messages out of these queues, and of those that the patterns match"
 		}
 		logger.Info(text, "broker", b.Name, "queues", b.Queues)
 	}
-	return server, nil
-}
-
-// openBroker opens b's driver, resolves the names in its entry, and gives it its guard and finder. It returns the
-// broker as the failure store's server needs it. After an error, out has as much as could be opened, so that --check
-// can go on.
-func (svc *StoreService) openBroker(ctx context.Context, b *ServedBroker) (out failures.Broker, all error) {
-	b.takesNothing = svc.Config.OnlyWatches()
-	opened, err := svc.openDriver(ctx, b)
-	if err != nil {
-		return out, b.errorf("%w", err)
-	}
-	if err := svc.Config.checkSensitiveKeys(opened); err != nil {
-		return out, b.errorf("sensitive_keys: %w", err)
-	}
-	forConsole := console.Broker{Name: b.Name, Driver: opened, Rules: b.rules(opened)}
-	b.chosen = nil
-	for _, q := range b.Queues {
-		b.chosen = append(b.chosen, patternOf(q))
-	}
-	b.resolveNames(ctx, opened)
-	for _, q := range b.chosen {
-		forConsole.Queues = append(forConsole.Queues, q.queue())
-	}
-	slices.Sort(forConsole.Queues)
-	forConsole.Queues = slices.Compact(forConsole.Queues)
-	svc.consoleBrokers = append(svc.consoleBrokers, forConsole)
-	driver, can := opened.(failures.Driver)
-	if !can {
-		return out, b.errorf("%w: the failure store cannot take messages out of this broker", broker.ErrUnsupported)
-	}
-	SetManagementLookups(opened, b.Management, VHostOf(b.Config.URL))
-	out = failures.Broker{Name: b.Name, Driver: driver, Rules: forConsole.Rules, Releases: b.releases()}
-	b.guard = &drainGuard{served: b, broker: opened, driver: driver, stopped: new(sync.Map)}
-	out.NoReceipts = !svc.Config.needsReceipts()
-	out.Drain = b.guard.drain
-	out.MissingHint = b.deadLettersHint
-	out.ID = string(BrokerIDOf(b.Config.URL))
-	b.useFullNames(ctx, opened)
-	svc.resolveAddresses(ctx, b, opened)
-	out.Queues, all = b.queuesToDrain(opened)
-	b.finder = &queueFinder{served: b, driver: opened, named: out.Queues}
-	out.Inboxes, err = svc.openInboxes(ctx, b, opened)
-	return out, errors.Join(all, err)
-}
-
-func (svc *StoreService) openInboxes(ctx context.Context, b *ServedBroker, driver Broker) (out []failures.Inbox, all error) {
-	for _, in := range b.Inboxes {
-		records, err := svc.openInbox(ctx, in.Store)
-		if err != nil {
-			all = errors.Join(all, in.Queue.errorf("the inbox: %w", err))
-			continue
-		}
-		queue, _ := resolve.Queue(ctx, driver, in.Queue.Name) // after an error, it returns the name unchanged, and the store can match other spellings itself
-		out = append(out, failures.Inbox{Queue: queue, Consumer: in.Consumer, Records: records})
-	}
-	return out, all
-}
-
-// Opened returns the broker of that name. Call [StoreService.Server] first.
-func (svc *StoreService) Opened(name string) (console.Broker, bool) {
-	for _, b := range svc.consoleBrokers {
-		if b.Name == name {
-			return b, true
-		}
-	}
-	return console.Broker{}, false
-}
-
-func (svc *StoreService) openInbox(ctx context.Context, c StoreConfig) (Store, error) {
-	c = cmp.Or(c, svc.Config.Store)
-	c.URL = cmp.Or(c.URL, svc.Config.Store.URL)
-	if err := c.checkExists(); err != nil {
-		return nil, err
-	}
-	return svc.openDatabase(ctx, c)
-}
-
-// queuesToDrain returns the failure queues that the entry names, each once. To drain a queue is to move its messages
-// into the store. The queues that patterns match are added later, by the finder.
-func (b *ServedBroker) queuesToDrain(driver broker.Places) (queues []string, all error) {
-	if b.takesNothing {
-		return nil, nil
-	}
-	for _, q := range b.Queues {
-		parked, _ := driver.ParkedPlace(q.Name)
-		if slices.ContainsFunc(b.Queues, func(source Named) bool { return source.Name == parked }) {
-			all = errors.Join(all, q.errorf("%w: the parked queue of this queue is also named as a source", broker.ErrConfig))
-		}
-		queues = append(queues, parked)
-	}
-	if len(b.queuePatterns) > 0 && b.Config.SharedParked { // all queues park in the same one, so any name leads to it
-		parked, _ := driver.ParkedPlace(b.queuePatterns[0].Name)
-		queues = append(queues, parked)
-	}
-	for _, q := range b.DeadLetters {
-		if isHoldQueue(driver, q.Name) {
-			all = errors.Join(all, q.errorf("%w: %w", broker.ErrConfig, errInternalQueue))
-		}
-		queues = append(queues, q.Name)
-	}
-	slices.Sort(queues)
-	return slices.Compact(queues), all
-}
-
-// isHoldQueue reports whether queue is a hold queue, whose messages will return to their work queue by themselves. Each
-// driver adds its own ending to the work queue's name, so this tries each prefix of queue as that name. SQS keeps
-// ".fifo" at the very end.
-func isHoldQueue(driver broker.Places, queue string) bool {
-	stem := strings.TrimSuffix(queue, ".fifo")
-	for end := 1; end < len(stem); end++ {
-		if driver.HoldPlace(stem[:end]+queue[len(stem):]) == queue {
-			return true
-		}
-	}
-	return false
 }

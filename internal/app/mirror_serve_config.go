@@ -1,0 +1,62 @@
+package app
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
+)
+
+// serveConfig returns a file for serve. It has no URL, because that may have a password.
+func (b *ServedBroker) serveConfig(found *mirrorListing, whole bool) string {
+	text := "# holdfast serve --config serve.yaml\n# It moves the messages of these queues into the store.\n" +
+		"# It takes the broker's URL from HOLDFAST_BROKER.\nstore:\n  url: sqlite:failures.db\nbrokers:\n  " + DefaultBroker + ":\n" +
+		fmt.Sprintf("    namespace: %q\n", b.Config.Namespace)
+	if whole {
+		text += "    queues: [\"*\"] # watches every queue, and takes what Holdfast's consumers park\n"
+	} else if len(found.consumed) > 0 {
+		text += "    queues:\n"
+		for _, queue := range found.consumed {
+			text += fmt.Sprintf("      - %q\n", queue)
+		}
+	}
+	if len(found.drainable) > 0 {
+		text += "    dead_letters:\n"
+	}
+	for _, queue := range found.drainable {
+		text += fmt.Sprintf("      - %q\n", queue)
+	}
+	for _, queue := range found.doubtful {
+		text += fmt.Sprintf("    # left out, because a service may need its messages: %q\n", queue)
+	}
+	for _, queue := range found.archives {
+		text += fmt.Sprintf("    # left out, because it only gets copies of another queue's dead letters: %q\n", queue)
+	}
+	for _, gap := range found.gaps {
+		text += fmt.Sprintf("    # not read: %q\n", gap)
+	}
+	return text + formatHeaders(dlqformat.InUse())
+}
+
+// formatHeaders returns h as a section of serve's file, or nothing if h is empty.
+func formatHeaders(h dlqformat.Custom) string {
+	text := formatHeaderList("error", h.Error) + formatHeaderList("origin", h.Origin) +
+		formatHeaderList("counter", h.Counter) + formatHeaderList("remove", h.Remove) + formatHeaderList("payload", h.Payload)
+	if text == "" {
+		return ""
+	}
+	return "headers:\n" + text
+}
+
+func formatHeaderList(key string, names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	text := "  " + key + ":\n"
+	for i, name := range names {
+		if !slices.Contains(names[:i], name) {
+			text += fmt.Sprintf("    - %q\n", name)
+		}
+	}
+	return text
+}

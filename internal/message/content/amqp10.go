@@ -7,10 +7,11 @@ import (
 	"slices"
 )
 
-// amqpValueSection begins the body of an AMQP 1.0 message that has a value instead of data.
+// amqpValueSection begins the body of an AMQP 1.0 message that has a typed value instead of plain data. The value
+// follows as a type code, a length and its bytes.
 var amqpValueSection = []byte{0x00, 0x53, 0x77}
 
-// The types of AMQP 1.0 with a length of one byte. With amqpLong, it has four.
+// Type codes of AMQP 1.0. The length after such a code has one byte, or four if the code has the bit amqpLong.
 const (
 	amqpBinary = 0xa0
 	amqpString = 0xa1
@@ -19,7 +20,7 @@ const (
 
 var errAMQPValue = errors.New("it is a value of AMQP 1.0 other than a string or bytes")
 
-// readAMQPValue reads a string or bytes in the encoding of AMQP 1.0.
+// readAMQPValue decodes a body that RabbitMQ has left in the encoding of AMQP 1.0, if its value is a string or bytes.
 func (b *Body) readAMQPValue() error {
 	value, isValue := bytes.CutPrefix(b.Text, amqpValueSection)
 	if !isValue || len(value) < 2 {
@@ -35,7 +36,7 @@ func (b *Body) readAMQPValue() error {
 	if kind != amqpString && kind != amqpBinary || size != len(data) {
 		return errAMQPValue
 	}
-	b.add("AMQP 1.0", data, func(text []byte) ([]byte, error) {
+	b.addLayer("AMQP 1.0", data, func(text []byte) ([]byte, error) {
 		return slices.Concat(amqpValueSection, binary.BigEndian.AppendUint32([]byte{kind | amqpLong}, uint32(len(text))), text), nil
 	})
 	return nil

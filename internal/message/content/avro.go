@@ -8,7 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// readPrefixed reads a body that may begin with the id of its schema.
+// This file reads Avro's binary encoding. It has no names or tags: the values follow each other in the order of the
+// schema. An integer, which Avro calls a long, is a zigzag varint. Strings and bytes begin with their length, and a
+// union with the index of its branch. An enum is the index of its symbol.
+
+// readPrefixed reads a body of the type t. If that fails, it tries again behind a prefix that identifies the schema.
 func (t *avroType) readPrefixed(body []byte) (document, error) {
 	d, err := t.read(nil, body)
 	switch {
@@ -21,6 +25,7 @@ func (t *avroType) readPrefixed(body []byte) (document, error) {
 	return d, err
 }
 
+// read decodes body, which the type t must use up entirely. An edit is written behind the same prefix.
 func (t *avroType) read(prefix, body []byte) (document, error) {
 	r := avroReader{rest: string(body)}
 	tree := r.value(t, 0)
@@ -35,15 +40,20 @@ func (t *avroType) read(prefix, body []byte) (document, error) {
 	return document{tree: tree, write: write, unreadable: r.unreadable}, nil
 }
 
-// avroReader keeps its first error. After that, its results mean nothing.
+// avroReader reads one value after another. It keeps its first error in err, and after that its results mean nothing.
 type avroReader struct {
 	valueCounter
-	rest       string
+	rest       string // the bytes that are not read yet
 	err        error
-	unreadable bool
-	textBytes  int // one byte may be a decimal with a thousand places
+	unreadable bool // a value is of the kind Unreadable
+
+	// textBytes is the size of all texts so far. It needs a limit of its own, because a decimal of one byte may be
+	// printed with a thousand places.
+	textBytes int
 }
 
+// require records that the body does not fit its schema, unless ok. It reports whether the reader is still without an
+// error.
 func (r *avroReader) require(ok bool) bool {
 	if !ok {
 		r.err = cmp.Or(r.err, errMisfit)
@@ -67,12 +77,14 @@ func (r *avroReader) long() int64 {
 	return n
 }
 
+// littleEndian reads an unsigned integer of size bytes.
 func (r *avroReader) littleEndian(size int64) uint64 {
 	var data [8]byte
 	copy(data[:], r.take(size))
 	return binary.LittleEndian.Uint64(data[:])
 }
 
+// index reads the index of one of count branches or symbols, and reports whether it is valid.
 func (r *avroReader) index(count int) (int64, bool) {
 	i := r.long()
 	return i, r.require(i >= 0 && i < int64(count))
@@ -94,7 +106,7 @@ func (r *avroReader) value(t *avroType, depth int) *Value {
 		return nullValue()
 	}
 	start := r.rest
-	v := r.plain(t, depth)
+	v := r.nonUnion(t, depth)
 	v.raw = start[:len(start)-len(r.rest)]
 	if v.Kind != Null {
 		v.Branch = branch
@@ -104,13 +116,12 @@ func (r *avroReader) value(t *avroType, depth int) *Value {
 	return v
 }
 
-// plain reads anything but a union.
-func (r *avroReader) plain(t *avroType, depth int) *Value {
+func (r *avroReader) nonUnion(t *avroType, depth int) *Value {
 	switch t.kind {
 	case "record":
 		v := &Value{Kind: Object}
 		for _, field := range t.fields {
-			v.addMember(field.name, r.value(field.of, depth+1))
+			v.addMember(field.name, r.value(field.fieldType, depth+1))
 		}
 		return v
 	case "array":
@@ -150,7 +161,7 @@ func (r *avroReader) scalar(t *avroType) *Value {
 	return nullValue()
 }
 
-// validText replaces what is not UTF-8, as Java does when it reads a string.
+// validText replaces invalid UTF-8 with U+FFFD, as Java does when it reads a string.
 func validText(text string) string {
 	if utf8.ValidString(text) {
 		return text
@@ -158,6 +169,8 @@ func validText(text string) string {
 	return string([]rune(text))
 }
 
+// blocks reads an array as a List, or a map as an Object. Both are a series of blocks, each with a count and that many
+// items. A count of 0 ends the series.
 func (r *avroReader) blocks(kind Kind, items *avroType, depth int) *Value {
 	v := &Value{Kind: kind}
 	for n := r.long(); n != 0 && r.err == nil; n = r.long() {

@@ -12,6 +12,9 @@ import (
 	"golang.org/x/text/encoding/charmap"
 )
 
+// Avro's logical types give a plain type a meaning: a long may be a timestamp, and bytes may be a decimal or a UUID.
+// This file converts such values to the text that people read, and converts an edited text back.
+
 // avroTime is a logical type that counts units since 1970, or since midnight.
 type avroTime struct {
 	unit   time.Duration
@@ -23,6 +26,7 @@ const (
 	localLayout = time.DateOnly + "T" + clockLayout
 )
 
+// avroTimes has the logical types for times, by their plain type and their logicalType.
 var avroTimes = map[[2]string]avroTime{
 	{"int", "date"}:                    {24 * time.Hour, time.DateOnly},
 	{"int", "time-millis"}:             {time.Millisecond, clockLayout},
@@ -43,6 +47,7 @@ func (a avroTime) timeOf(n int64) time.Time {
 	return time.Unix(n/perSecond, n%perSecond*int64(a.unit)).UTC()
 }
 
+// parse returns the number of units for the text of a time. It does not round.
 func (a avroTime) parse(text string) (int64, error) {
 	at, err := time.Parse(a.layout, text)
 	if err != nil {
@@ -61,7 +66,8 @@ func (a avroTime) parse(text string) (int64, error) {
 	return n, nil
 }
 
-// integerValue leaves a time as a number if it has no text, as in the year 50000.
+// integerValue returns an int or a long, as a text if it is a time. A time stays a number if its text could not be
+// parsed back, as in the year 50000.
 func (t *avroType) integerValue(n int64) *Value {
 	v := intValue(n)
 	if a, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime {
@@ -73,6 +79,7 @@ func (t *avroType) integerValue(n int64) *Value {
 	return v
 }
 
+// integerOf is the reverse of integerValue. A time may be given as its text or as its number.
 func (t *avroType) integerOf(v *Value) (int64, error) {
 	if a, isTime := avroTimes[[2]string{t.kind, t.logical}]; isTime && v.Kind != Number {
 		return a.parse(v.Text)
@@ -90,9 +97,11 @@ func unreadableValue(data string) *Value {
 	return &Value{Kind: Unreadable, Text: base64.StdEncoding.EncodeToString([]byte(data))}
 }
 
+// isUUID reports whether t is a UUID that is stored as 16 fixed bytes.
 func (t *avroType) isUUID() bool { return t.logical == "uuid" && t.size == 16 }
 
-// bytesValue shows plain bytes with one character for each, as Avro's specification does.
+// bytesValue returns a value of the type bytes or fixed. Bytes without a logical type are shown with one Latin-1
+// character for each, as in Avro's own JSON.
 func (t *avroType) bytesValue(data string) *Value {
 	switch {
 	case t.logical == "decimal":
@@ -108,11 +117,12 @@ func (t *avroType) bytesValue(data string) *Value {
 	text, _ := charmap.ISO8859_1.NewDecoder().String(data) // every byte has a character
 	v := stringValue(text)
 	if text != data && isPlainText([]byte(data)) {
-		v.Encoded = data
+		v.Encoded = data // the bytes are UTF-8, which Latin-1 garbles
 	}
 	return v
 }
 
+// bytesOf is the reverse of bytesValue.
 func (t *avroType) bytesOf(v *Value) ([]byte, error) {
 	switch {
 	case t.logical == "decimal":
@@ -133,7 +143,8 @@ func (t *avroType) bytesOf(v *Value) ([]byte, error) {
 	return data, v.mustBe(String)
 }
 
-// decimalOf never rounds.
+// decimalOf encodes a decimal: its digits without the point, as a big-endian integer in two's complement. It refuses a
+// number that it would have to round.
 func (t *avroType) decimalOf(v *Value) ([]byte, error) {
 	number := ParseNumber(v.Text)
 	if number == nil || decimalValue("", t.scale) == nil {

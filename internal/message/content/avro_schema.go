@@ -21,8 +21,8 @@ func loadAvro(path string) ([]schema, error) {
 	return []schema{s}, err
 }
 
-// parseAvro has the library check the schema. It does not read bodies with it: the library has no limits, and does not
-// tell where the bytes of a value are.
+// parseAvro compiles the text of an Avro schema. goavro only checks the schema, and does not read the bodies. It has no
+// limits on depth or size, and does not say which bytes belong to a value, which an edit needs.
 func parseAvro(text []byte) (schema, error) {
 	codec, err := goavro.NewCodec(string(text))
 	if err != nil {
@@ -36,29 +36,32 @@ func parseAvro(text []byte) (schema, error) {
 	return schema{format: "Avro", name: name, read: avroNames{}.parse(tree, "").readPrefixed}, nil
 }
 
+// avroType is one type of a compiled Avro schema.
 type avroType struct {
-	kind    string
-	name    string // within a union
-	logical string
+	kind    string // such as "long", "record" or "union"
+	name    string // identifies the type as a branch of a union: a full name, or for most other types the kind
+	logical string // the logicalType, such as "date" or "decimal"
 
+	// size is the number of bytes of a fixed. A decimal has up to precision digits, scale of them after the point.
 	size, scale, precision int
 
-	symbols  []string
-	fields   []avroField
-	items    *avroType // of an array or a map
-	branches []*avroType
+	symbols  []string    // of an enum
+	fields   []avroField // of a record
+	items    *avroType   // of an array or a map
+	branches []*avroType // of a union
 }
 
 type avroField struct {
 	name         string
-	of           *avroType
-	defaultValue *Value
+	fieldType    *avroType
+	defaultValue *Value // nil if the field has no default
 }
 
 // avroNames holds the named types of a schema by their full names.
 type avroNames map[string]*avroType
 
-// avroLogicalNames are the types whose name in a union includes the logical type. Users' paths have these names.
+// avroLogicalNames are the types whose name as a branch of a union includes the logical type, as it does in goavro.
+// Users' paths contain these names.
 var avroLogicalNames = strings.Fields("int.date int.time-millis long.time-micros long.timestamp-millis long.timestamp-micros bytes.decimal string.validated-string")
 
 func avroFullName(namespace, name string) string {
@@ -68,6 +71,7 @@ func avroFullName(namespace, name string) string {
 	return namespace + "." + name
 }
 
+// memberText returns the text of a member, or "" if it is missing or null.
 func (v *Value) memberText(name string) string {
 	if member := v.Member(name); member != nil && member.Kind != Null {
 		return member.Text
@@ -75,13 +79,14 @@ func (v *Value) memberText(name string) string {
 	return ""
 }
 
-// memberInt is 0 if there is no such number.
+// memberInt returns a member as an integer, or 0 if it is missing or something else.
 func (v *Value) memberInt(name string) int {
 	n, _ := strconv.Atoi(v.memberText(name))
 	return n
 }
 
-// parse reads a schema that the library has accepted.
+// parse compiles one type of a schema that goavro has accepted. s is its JSON: an object defines a type, a list is a
+// union, and a string names a type. namespace is that of the enclosing definition.
 func (names avroNames) parse(s *Value, namespace string) *avroType {
 	switch {
 	case s == nil:
@@ -100,7 +105,7 @@ func (names avroNames) parse(s *Value, namespace string) *avroType {
 			return t
 		}
 	}
-	kind, logical, _ := strings.Cut(s.Text, ".")
+	kind, logical, _ := strings.Cut(s.Text, ".") // a primitive type such as "long", or goavro's "long.timestamp-millis"
 	return &avroType{kind: kind, name: s.Text, logical: logical}
 }
 
@@ -121,19 +126,21 @@ func (names avroNames) parseObject(s *Value, namespace string) *avroType {
 		if name := kind + "." + t.logical; slices.Contains(avroLogicalNames, name) {
 			t.name = name
 		}
-	default:
+	default: // the object only wraps another type, as a field does
 		return names.parse(s.Member("type"), namespace)
 	}
 	return t
 }
 
+// define fills in a record, an enum or a fixed. It registers the name before it parses the fields, since they may refer
+// to the record itself.
 func (names avroNames) define(t *avroType, s *Value, namespace string) {
 	if own := s.memberText("namespace"); own != "" {
 		namespace = own
 	}
 	t.name = avroFullName(namespace, s.memberText("name"))
 	names[t.name] = t
-	namespace = t.name[:max(0, strings.LastIndex(t.name, "."))]
+	namespace = t.name[:max(0, strings.LastIndex(t.name, "."))] // a name with dots brings its own namespace
 	for _, symbol := range s.Member("symbols").childrenOf(List) {
 		t.symbols = append(t.symbols, symbol.Text)
 	}

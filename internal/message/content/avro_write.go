@@ -12,12 +12,17 @@ import (
 	"golang.org/x/text/encoding/charmap"
 )
 
-// avroWriter encodes an edit. In its methods, was is the value before the edit, or nil.
+// avroWriter encodes an edited tree as Avro, whose encoding avro.go describes. In its methods, now is the value to
+// write, and was is that value before the edit, or nil. An unchanged value keeps its original bytes.
 type avroWriter struct {
-	valueCounter // also bounds the attempts at nested unions
+	valueCounter // also bounds the work on nested unions, whose branches are tried one by one
 	out          []byte
-	inDefault    bool // a schema writes the default of a decimal as its bytes
-	guessed      bool // was is only the most similar item of a list
+	// inDefault is true while a missing field's default is written. A schema gives the default of a decimal as its raw
+	// bytes, and not as a number.
+	inDefault bool
+	// wasIsGuess is true within a changed item of a list whose original is not certain: was is merely the most similar
+	// item, so it must not choose among the records of a union.
+	wasIsGuess bool
 }
 
 func (w *avroWriter) long(n int) { w.out = binary.AppendVarint(w.out, int64(n)) }
@@ -49,35 +54,38 @@ func (w *avroWriter) value(t *avroType, was, now *Value, depth int) error {
 	return w.scalar(t, now)
 }
 
-// union keeps the former type if the value fits it. {"string":"x"} chooses a type by its name.
+// union writes the index of a branch, and then the value. The JSON does not show the branch, so union tries one after
+// another, beginning with the value's former one. An edit can also name a branch, as in {"string":"x"}.
 func (w *avroWriter) union(t *avroType, was, now *Value, depth int) error {
-	if was == nil || was.Kind == Null || w.guessed {
+	// Without a former branch to go by, refuse to guess which of several records is meant.
+	if was == nil || was.Kind == Null || w.wasIsGuess {
 		if fitting := w.fittingRecords(t, now, depth); len(fitting) > 1 {
 			return fmt.Errorf(`it fits the types %.200s, so name one, as in {%q: {…}}`, strings.Join(fitting, " and "), fitting[0])
 		}
 	}
 	start := len(w.out)
-	var first error
+	var firstErr error
 	for _, attempt := range t.attempts(was, now) {
-		w.out = w.out[:start]
+		w.out = w.out[:start] // drop the output of a failed attempt
 		w.long(attempt.index)
 		branch := t.branches[attempt.index]
 		former := was
 		if was != nil && was.Branch != branch.name {
-			former = nil
+			former = nil // the original bytes belong to another type
 		}
 		err := w.value(branch, former, attempt.value, depth)
 		if err == nil {
 			return nil
 		}
 		if branch.kind != "null" {
-			first = cmp.Or(first, err)
+			firstErr = cmp.Or(firstErr, err)
 		}
 	}
-	return cmp.Or(first, errors.New("it must be null"))
+	return cmp.Or(firstErr, errors.New("it must be null"))
 }
 
-// fittingRecords names the records of a union that could hold now. The text does not show which one a value is.
+// fittingRecords returns the names of the records in the union t that could hold now. It returns nil if t has fewer
+// than two records. It writes each on trial, and drops the output.
 func (w *avroWriter) fittingRecords(t *avroType, now *Value, depth int) (names []string) {
 	records := slices.DeleteFunc(slices.Clone(t.branches), func(branch *avroType) bool { return branch.kind != "record" })
 	if len(records) < 2 {
@@ -93,11 +101,14 @@ func (w *avroWriter) fittingRecords(t *avroType, now *Value, depth int) (names [
 	return names
 }
 
+// unionAttempt is a value to try with the branch at index.
 type unionAttempt struct {
 	index int
 	value *Value
 }
 
+// attempts returns the ways to write now as the union t, in the order in which to try them: the former branch, a branch
+// that now names as its only member, and then the others.
 func (t *avroType) attempts(was, now *Value) []unionAttempt {
 	var former, named, others []unionAttempt
 	for i, branch := range t.branches {
@@ -130,20 +141,22 @@ func (w *avroWriter) record(t *avroType, was, now *Value, depth int) error {
 	return nil
 }
 
+// field writes one field of a record. If the edit lacks it, field writes its default, or else null.
 func (w *avroWriter) field(f avroField, was, now *Value, depth int) error {
 	if now != nil {
-		return w.value(f.of, was, now, depth)
+		return w.value(f.fieldType, was, now, depth)
 	}
-	outer := w.inDefault
+	outerInDefault := w.inDefault
 	w.inDefault = true
-	err := w.value(f.of, nil, cmp.Or(f.defaultValue, nullValue()), depth)
-	w.inDefault = outer
+	err := w.value(f.fieldType, nil, cmp.Or(f.defaultValue, nullValue()), depth)
+	w.inDefault = outerInDefault
 	if err != nil {
 		return errors.New("it is missing, and has no default")
 	}
 	return nil
 }
 
+// block writes an array or a map as a single block: the count, the items, and a count of 0 as the end.
 func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth int) error {
 	if err := now.mustBe(kind); err != nil {
 		return err
@@ -151,12 +164,12 @@ func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth in
 	if len(now.Children) > 0 {
 		w.long(len(now.Children))
 	}
-	outer := w.guessed
-	defer func() { w.guessed = outer }()
+	outer := w.wasIsGuess
+	defer func() { w.wasIsGuess = outer }()
 	moved := kind == List && !changesOneItem(was.childrenOf(List), now.Children)
 	for i, former := range formerChildren(was, now) {
 		item := now.Children[i]
-		w.guessed = outer || moved && !unchanged(former, item)
+		w.wasIsGuess = outer || moved && !unchanged(former, item)
 		if kind == Object {
 			w.text(item.Name)
 		}
@@ -168,7 +181,7 @@ func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth in
 	return nil
 }
 
-// changesOneItem reports whether all other items are where they were.
+// changesOneItem reports whether an edit has kept a list's length, and changed at most one of its items.
 func changesOneItem(was, now []*Value) bool {
 	if len(was) != len(now) {
 		return false
@@ -185,7 +198,7 @@ func changesOneItem(was, now []*Value) bool {
 func (w *avroWriter) scalar(t *avroType, v *Value) error {
 	switch t.kind {
 	case "boolean":
-		w.out, _ = binary.Append(w.out, binary.LittleEndian, v.Text == "true") // a bool has a fixed size
+		w.out, _ = binary.Append(w.out, binary.LittleEndian, v.Text == "true") // one byte, 0 or 1; this cannot fail
 		return v.mustBe(Bool)
 	case "int", "long":
 		n, err := t.integerOf(v)
@@ -233,7 +246,7 @@ func (w *avroWriter) bytes(t *avroType, v *Value) error {
 		return err
 	case t.kind == "bytes":
 		w.long(len(data))
-	case len(data) != t.size:
+	case len(data) != t.size: // a fixed is written without a length
 		return fmt.Errorf("it must have %d bytes", t.size)
 	}
 	w.out = append(w.out, data...)

@@ -10,6 +10,10 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// This file changes single fields of a body, as the flags --set, --remove, --rename, --convert and --move ask. It
+// replaces only the affected parts of the decoded text, which is JSON (change_json.go) or XML (change_xml.go), and then
+// encodes that text again. Start with [Change.Apply].
+
 // Verb is what a [Change] does.
 type Verb string
 
@@ -21,7 +25,8 @@ const (
 	Convert Verb = "convert"
 	Move    Verb = "move"
 
-	// insert is the second half of a move. It adds missing objects, and replaces no value.
+	// insert is the second half of a Move, after a Remove. It adds missing objects, and replaces no value but an empty
+	// one.
 	insert Verb = "insert"
 )
 
@@ -33,12 +38,14 @@ type Change struct {
 	Verb Verb
 	Path string
 
-	// Value is the new value, name, type or path. If IsJSON is false, a value takes the type of the one that it replaces.
-	Value  string
+	// Value depends on the Verb: the new value for Set, the new name for Rename, one of [Types] for Convert, and the
+	// new path for Move.
+	Value string
+	// IsJSON is true if the new value is given as JSON. Otherwise it takes the type of the value that it replaces.
 	IsJSON bool
 }
 
-// The reasons why a change does not fit. None quotes the body, which may have hidden values.
+// The reasons why a change does not fit a body. None quotes the body, which may have values that must stay hidden.
 var (
 	errNoField   = errors.New("the message has no such field")
 	errNoParent  = errors.New("the message lacks the object that should get the field")
@@ -68,7 +75,7 @@ func (c Change) Apply(m *broker.Message) ([]byte, error) {
 
 func (c Change) applyTo(b Body) ([]byte, error) {
 	s := &splicer{Change: c, text: b.Text}
-	err := errNoFields
+	err := errNoFields // unless the text is XML or JSON
 	if startsAsXML(b.Text) {
 		err = s.changeXML()
 	} else if json.Valid(b.Text) {
@@ -78,7 +85,7 @@ func (c Change) applyTo(b Body) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case s.out == nil && c.Verb == Set:
+	case s.out == nil && c.Verb == Set: // nothing was replaced
 		return nil, errNoParent
 	case s.out == nil:
 		return nil, errNoField
@@ -86,17 +93,21 @@ func (c Change) applyTo(b Body) ([]byte, error) {
 	return b.encode(s.result())
 }
 
-// splicer replaces parts of a text, from its start to its end. Writing a tree out would change spaces and escapes.
+// splicer applies a change by replacing parts of a text, and copying all the rest. Parsing the text and writing it out
+// again would change its spaces and escapes.
 type splicer struct {
 	Change
-	text, out []byte
-	copied    int
+	text, out []byte // the original, and the result so far; out is nil until the first replacement
+	copied    int    // out covers text up to this offset
 
-	from, to string   // of a move: its paths below the last name that they share
-	removed  []string // the JSON values that are gone
-	replaced int
+	// A move needs these.
+	from, to string   // its two paths, without the names with which both begin
+	removed  []string // the JSON values that were removed
+	replaced int      // the number of replacements
 }
 
+// replace puts with in the place of text[start:end]. The calls must follow the order of the text, but a part may begin
+// within the previous one.
 func (s *splicer) replace(start, end int, with string) error {
 	if s.out == nil {
 		s.out = make([]byte, 0, len(s.text)+len(with))
@@ -113,12 +124,14 @@ func (s *splicer) replace(start, end int, with string) error {
 
 func (s *splicer) result() []byte { return append(s.out, s.text[s.copied:]...) }
 
-// newName returns the name of the field that a change adds, if the rest of its path matches nothing.
+// newName is called for an object in which path, the rest of the change's path, matches no member. It reports whether
+// the change adds a member there, and under which name. A Set adds the last name of its path, but no missing objects.
 func (c Change) newName(path string) (name string, adds bool) {
 	return path[1:], c.Verb == Set && !strings.Contains(path[1:], ".")
 }
 
-// jsonInPlaceOf returns the new value, given the first byte of the old one.
+// jsonInPlaceOf returns the JSON that a Set writes in place of a value whose JSON begins with the byte old. Unless the
+// new value was given as JSON, it must have the old one's type. Any type may replace null.
 func (c Change) jsonInPlaceOf(old byte) (string, error) {
 	if c.IsJSON {
 		return c.Value, nil
@@ -138,6 +151,7 @@ func (c Change) jsonInPlaceOf(old byte) (string, error) {
 
 var kindsByFirstByte = map[byte]Kind{'"': String, '{': Object, '[': List, 't': Bool, 'f': Bool}
 
+// kindOf returns the kind of the JSON value that begins with this byte.
 func kindOf(first byte) Kind {
 	if first == 'n' {
 		return Null

@@ -8,13 +8,14 @@ import (
 	"strings"
 )
 
-// Types are those to which a value can be converted, by their names.
+// Types has the kinds to which a Convert can convert a value, by the names that people write.
 var Types = map[string]Kind{"number": Number, "text": String, "string": String, "boolean": Bool, "bool": Bool}
 
-// paddedNumber has the sign, and the digits without leading zeros.
+// paddedNumber matches a number that may have a plus sign and leading zeros, which JSON does not allow. Its two groups
+// are a minus sign, and the number without that padding.
 var paddedNumber = regexp.MustCompile(`^(?:\+|(-))?0*(\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)$`)
 
-// Converted returns the text of a single value as JSON of another kind. A number keeps all its digits.
+// Converted converts the text of a single value to JSON of the kind to. A number keeps all its digits.
 func Converted(text string, to Kind) (string, error) {
 	if to == String {
 		return quoted(text), nil
@@ -34,16 +35,16 @@ func Converted(text string, to Kind) (string, error) {
 	return parts[1] + parts[2], nil
 }
 
-// convertEntry converts each item of a list, and leaves null as it is.
+// convertEntry converts one value, or each item if it is a list. Null stays null.
 func (s *splicer) convertEntry(e jsonEntry, depth int) error {
-	text := string(s.text[e.value:e.end])
+	text := string(s.text[e.valueStart:e.end])
 	switch kindOf(text[0]) {
 	case Null, Types[s.Value]:
-		return s.replace(e.value, e.end, text)
+		return s.replace(e.valueStart, e.end, text)
 	case Object:
 		return ErrObject
 	case List:
-		return cmp.Or(s.replace(e.value, e.value, ""), s.changeJSON(e.value, e.typed, "", depth+1)) // an empty one counts as found
+		return cmp.Or(s.replace(e.valueStart, e.valueStart, ""), s.changeJSON(e.valueStart, e.decoded, "", depth+1)) // an empty one counts as found
 	case String:
 		text = (&jsonReader{rest: text}).text()
 	}
@@ -51,5 +52,5 @@ func (s *splicer) convertEntry(e jsonEntry, depth int) error {
 	if err != nil {
 		return err
 	}
-	return s.replace(e.value, e.end, value)
+	return s.replace(e.valueStart, e.end, value)
 }

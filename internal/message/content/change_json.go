@@ -7,78 +7,92 @@ import (
 	"strconv"
 )
 
-// jsonEntry is where a member or an item is in a valid text.
+// This file applies a [Change] to JSON, which includes the JSON that a binary format is shown as. It works with offsets
+// into a text that is known to be valid. A path has a dot before each name, as in .lines.0.sku, and each step cuts one
+// name off its front. Start with changeJSON.
+
+// jsonEntry locates one member of an object, or one item of a list.
 type jsonEntry struct {
-	name                       string
-	start, nameEnd, value, end int
-	typed                      *Value // only in a binary format
+	name string
 
-	matches bool
-	rest    string // of the path, if it matches
+	// Offsets into the text. An item has no name, so its nameEnd is 0, and its valueStart is its start.
+	start, nameEnd, valueStart, end int
+
+	// decoded is the same value in the tree of a binary format, which knows its other names and whether it is set.
+	// It is nil if the body is JSON.
+	decoded *Value
+
+	matches bool   // the change's path leads to this entry, or into it
+	rest    string // if it matches, the path within the entry
 }
 
-func skipSeparators(text []byte, at int) int {
-	for text[at] <= ' ' || text[at] == ',' || text[at] == ':' {
-		at++
+func skipSeparators(text []byte, pos int) int {
+	for text[pos] <= ' ' || text[pos] == ',' || text[pos] == ':' {
+		pos++
 	}
-	return at
+	return pos
 }
 
-func endOfString(text []byte, at int) int {
-	for at++; text[at] != '"'; at++ {
-		if text[at] == '\\' {
-			at++
+// endOfString returns the offset after the closing quote of the string that begins at pos.
+func endOfString(text []byte, pos int) int {
+	for pos++; text[pos] != '"'; pos++ {
+		if text[pos] == '\\' {
+			pos++
 		}
 	}
-	return at + 1
+	return pos + 1
 }
 
-func endOfValue(text []byte, at int) int {
-	for depth := 0; at < len(text); at++ {
-		switch text[at] {
+// endOfValue returns the offset after the value that begins at pos.
+func endOfValue(text []byte, pos int) int {
+	for depth := 0; pos < len(text); pos++ {
+		switch text[pos] {
 		case '"':
-			at = endOfString(text, at) - 1
+			pos = endOfString(text, pos) - 1
 		case '{', '[':
 			depth++
 		case '}', ']':
 			if depth == 0 {
-				return at
+				return pos
 			}
 			depth--
 		case ',', ' ', '\t', '\r', '\n':
 			if depth == 0 {
-				return at
+				return pos
 			}
 		}
 	}
-	return at
+	return pos
 }
 
-func jsonEntries(text []byte, open int, typed *Value) ([]jsonEntry, error) {
+// jsonEntries lists the members or items of the object or list that begins at start. decoded is that container in the
+// tree of a binary format, or nil.
+func jsonEntries(text []byte, start int, decoded *Value) ([]jsonEntry, error) {
 	all := make([]jsonEntry, 0, 8)
-	members := typed.membersByName()
-	for at := skipSeparators(text, open+1); text[at] != '}' && text[at] != ']'; {
-		e := jsonEntry{start: at, value: at}
-		if text[open] == '{' {
-			e.nameEnd = endOfString(text, at)
-			e.name = (&jsonReader{rest: string(text[at:e.nameEnd])}).text()
-			e.value = skipSeparators(text, e.nameEnd)
-			e.typed = members[e.name]
-		} else if items := typed.childrenOf(List); len(all) < len(items) {
-			e.typed = items[len(all)]
+	members := decoded.membersByName()
+	for pos := skipSeparators(text, start+1); text[pos] != '}' && text[pos] != ']'; {
+		e := jsonEntry{start: pos, valueStart: pos}
+		if text[start] == '{' {
+			e.nameEnd = endOfString(text, pos)
+			e.name = (&jsonReader{rest: string(text[pos:e.nameEnd])}).text()
+			e.valueStart = skipSeparators(text, e.nameEnd)
+			e.decoded = members[e.name]
+		} else if items := decoded.childrenOf(List); len(all) < len(items) {
+			e.decoded = items[len(all)]
 		}
-		e.end = endOfValue(text, e.value)
+		e.end = endOfValue(text, e.valueStart)
 		all = append(all, e)
 		if len(all) > maxValues {
 			return nil, errTooManyValues
 		}
-		at = skipSeparators(text, e.end)
+		pos = skipSeparators(text, e.end)
 	}
 	return all, nil
 }
 
-// changeJSON follows a path, in which each name follows a dot, from the value that begins at open.
-func (s *splicer) changeJSON(open int, typed *Value, path string, depth int) error {
+// changeJSON applies the change at path within the value that begins at start. It does nothing if that value has no
+// fields.
+func (s *splicer) changeJSON(open int, decoded *Value, path string, depth int) error {
 	kind := kindOf(s.text[open])
 	if kind != Object && kind != List {
 		return nil
@@ -87,9 +101,9 @@ func (s *splicer) changeJSON(open int, typed *Value, path string, depth int) err
 		return errTooDeep
 	}
 	if s.movesWithin(kind, path) {
-		return s.moveJSON(open, typed)
+		return s.moveJSON(open, decoded)
 	}
-	entries, err := jsonEntries(s.text, open, typed)
+	entries, err := jsonEntries(s.text, open, decoded)
 	if err != nil {
 		return err
 	}
@@ -109,6 +123,7 @@ func (s *splicer) changeJSON(open int, typed *Value, path string, depth int) err
 	return err
 }
 
+// matchItems marks the items to which path leads: one if it begins with an index, and otherwise all.
 func matchItems(items []jsonEntry, path string) {
 	byIndex := startsWithIndex.MatchString(path)
 	for i := range items {
@@ -118,13 +133,15 @@ func matchItems(items []jsonEntry, path string) {
 	}
 }
 
-// matchMembers lets case decide only between members that differ in nothing else.
+// matchMembers marks the members to which path leads, and reports whether there are any. Case is ignored, unless a
+// member has exactly the spelling of the path.
 func matchMembers(members []jsonEntry, path string) (found bool) {
+	// The name that an entry has matched is the part of path between its first dot and the entry's rest.
 	exact := func(e jsonEntry) bool { return e.matches && path[1:len(path)-len(e.rest)] == e.name }
 	for i := range members {
 		e := &members[i]
-		if e.typed != nil {
-			e.rest, e.matches = e.typed.cutAnyName(path)
+		if e.decoded != nil {
+			e.rest, e.matches = e.decoded.cutAnyName(path)
 		} else {
 			e.rest, e.matches = cutName(path, e.name)
 		}
@@ -140,7 +157,8 @@ func matchMembers(members []jsonEntry, path string) (found bool) {
 
 func (e jsonEntry) endsPath() bool { return e.matches && e.rest == "" }
 
-// droppedEntries marks those that are removed, and an empty member whose name a renamed one takes.
+// droppedEntries reports for each entry whether it must go. A Remove drops the entries at its path. A Rename drops an
+// empty member that has the new name already, and fails if that member is not empty.
 func (s *splicer) droppedEntries(entries []jsonEntry) ([]bool, error) {
 	dropped := make([]bool, len(entries))
 	renames := s.Verb == Rename && slices.ContainsFunc(entries, jsonEntry.endsPath)
@@ -158,9 +176,9 @@ func (s *splicer) droppedEntries(entries []jsonEntry) ([]bool, error) {
 	return dropped, nil
 }
 
-// dropEntry also removes one comma.
+// dropEntry removes entry i with one comma: the one after it if a later entry stays, and otherwise the one before it.
 func (s *splicer) dropEntry(entries []jsonEntry, dropped []bool, i int) error {
-	s.removed = append(s.removed, string(s.text[entries[i].value:entries[i].end]))
+	s.removed = append(s.removed, string(s.text[entries[i].valueStart:entries[i].end]))
 	switch {
 	case slices.Contains(dropped[i+1:], false):
 		return s.replace(entries[i].start, entries[i+1].start, "")
@@ -177,8 +195,9 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	case s.Verb == insert:
 		return s.insertAt(e, depth)
 	case e.rest != "":
-		return s.changeJSON(e.value, e.typed, e.rest, depth+1)
-	case s.Verb == Move: // a name with a dot has matched beyond the shared part
+		return s.changeJSON(e.valueStart, e.decoded, e.rest, depth+1)
+	case s.Verb == Move:
+		// A move is made in moveJSON, where its two paths part. It gets here if a name with a dot has skipped that point.
 		return errNoField
 	case s.Verb == Convert:
 		return s.convertEntry(e, depth)
@@ -187,13 +206,14 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 	case s.Verb == Rename:
 		return s.replace(e.start, e.nameEnd, quoted(s.Value))
 	}
-	value, err := s.jsonInPlaceOf(s.text[e.value])
+	value, err := s.jsonInPlaceOf(s.text[e.valueStart])
 	if err != nil {
 		return err
 	}
-	return s.replace(e.value, e.end, value)
+	return s.replace(e.valueStart, e.end, value)
 }
 
+// addMember handles a path that matches no member of the object at start. A Set or an insert may add the member there.
 func (s *splicer) addMember(open int, members []jsonEntry, path string) error {
 	if s.Verb == insert {
 		member, err := nestedMember(path, s.Value)
@@ -210,13 +230,14 @@ func (s *splicer) addMember(open int, members []jsonEntry, path string) error {
 	return s.appendMember(open, members, quoted(name)+":"+value)
 }
 
+// isEmpty reports whether an entry is null or an unset protobuf field, so that a rename or a move may overwrite it.
 func (s *splicer) isEmpty(e jsonEntry) bool {
-	return s.text[e.value] == 'n' || e.typed != nil && e.typed.unset
+	return s.text[e.valueStart] == 'n' || e.decoded != nil && e.decoded.unset
 }
 
-func (s *splicer) appendMember(open int, members []jsonEntry, member string) error {
+func (s *splicer) appendMember(start int, members []jsonEntry, member string) error {
 	if len(members) == 0 {
-		return s.replace(open+1, open+1, member)
+		return s.replace(start+1, start+1, member)
 	}
 	end := members[len(members)-1].end
 	return s.replace(end, end, ","+member)

@@ -9,9 +9,13 @@ import (
 	"strings"
 )
 
+// This file moves a field to another path, first for JSON and then for XML. The splicer follows the names that both
+// paths share, and makes the move within each value that it reaches. So a move from lines.sku to lines.item.sku happens
+// in each of the lines. Paths have a dot before each name here.
+
 var errSeveral = errors.New("a path leads to several fields: name one item of the list, as in lines.0.sku")
 
-// splitMove drops the names with which both paths begin. So a move within the items of a list happens in each.
+// splitMove drops the names with which both paths begin. It leaves each path at least one name.
 func splitMove(from, to string) (restOfFrom, restOfTo string) {
 	for {
 		name, _, more := strings.Cut(strings.TrimPrefix(from, "."), ".")
@@ -24,43 +28,49 @@ func splitMove(from, to string) (restOfFrom, restOfTo string) {
 	}
 }
 
+// movesWithin reports whether a move has reached the point where its paths part, in a JSON value of this kind. A list
+// is not that point unless the path names an index, because the move then happens within each item.
 func (s *splicer) movesWithin(kind Kind, path string) bool {
 	return s.Verb == Move && path == s.from && (kind == Object || startsWithIndex.MatchString(path))
 }
 
-// moveJSON moves one value within the one that begins at open.
-func (s *splicer) moveJSON(open int, typed *Value) error {
-	end := endOfValue(s.text, open)
-	taking := &splicer{Change: Change{Verb: Remove}, text: s.text[open:end]}
-	if err := taking.changeJSON(0, typed, s.from, 0); err != nil || len(taking.removed) == 0 {
+// moveJSON makes the move within the value that begins at start. It removes the field from a copy of that value, and
+// then inserts it at the new path.
+func (s *splicer) moveJSON(start int, decoded *Value) error {
+	end := endOfValue(s.text, start)
+	remover := &splicer{Change: Change{Verb: Remove}, text: s.text[start:end]}
+	if err := remover.changeJSON(0, decoded, s.from, 0); err != nil || len(remover.removed) == 0 {
 		return err
 	}
-	putting := &splicer{Change: Change{Verb: insert, Value: taking.removed[0]}, text: taking.result()}
-	switch err := putting.changeJSON(0, typed, s.to, 0); {
+	inserter := &splicer{Change: Change{Verb: insert, Value: remover.removed[0]}, text: remover.result()}
+	switch err := inserter.changeJSON(0, decoded, s.to, 0); {
 	case err != nil:
 		return err
-	case len(taking.removed) > 1, putting.replaced > 1:
+	case len(remover.removed) > 1, inserter.replaced > 1:
 		return errSeveral
-	case putting.replaced == 0:
+	case inserter.replaced == 0:
 		return errNoParent
 	}
-	return s.replace(open, end, string(putting.result()))
+	return s.replace(start, end, string(inserter.result()))
 }
 
+// insertAt continues an insert at an entry that its path matches. A null on the way is replaced with the missing
+// objects.
 func (s *splicer) insertAt(e jsonEntry, depth int) error {
 	switch {
 	case e.rest == "" && s.isEmpty(e):
-		return s.replace(e.value, e.end, s.Value)
+		return s.replace(e.valueStart, e.end, s.Value)
 	case e.rest == "":
 		return errNameTaken
-	case kindOf(s.text[e.value]) == Null:
+	case kindOf(s.text[e.valueStart]) == Null:
 		member, err := nestedMember(e.rest, s.Value)
-		return cmp.Or(err, s.replace(e.value, e.end, "{"+member+"}"))
+		return cmp.Or(err, s.replace(e.valueStart, e.end, "{"+member+"}"))
 	}
-	return s.changeJSON(e.value, e.typed, e.rest, depth+1)
+	return s.changeJSON(e.valueStart, e.decoded, e.rest, depth+1)
 }
 
-// nestedMember returns "a":{"b":value} for the path .a.b. It makes up no list.
+// nestedMember returns "a":{"b":value} for the path .a.b. It refuses a path with an index or *, since it creates no
+// lists.
 func nestedMember(path, value string) (string, error) {
 	name, _, more := strings.Cut(path[1:], ".")
 	if name == "*" || startsWithIndex.MatchString(path) {
@@ -73,7 +83,8 @@ func nestedMember(path, value string) (string, error) {
 	return quoted(name) + ":{" + inner + "}", err
 }
 
-// descend follows a path as far as its elements exist, and returns the rest. It does not enter skip.
+// descend follows path from n as far as its elements exist. It returns the last of them, and the rest of the path. It
+// does not enter the element skip, which may be nil.
 func (s *splicer) descend(n, skip *xmlNode, path string) (*xmlNode, string, error) {
 	name, _, _ := strings.Cut(strings.TrimPrefix(path, "."), ".")
 	found := slices.DeleteFunc(slices.Clone(n.children), func(child *xmlNode) bool { return child == skip || !strings.EqualFold(child.name, name) })
@@ -93,13 +104,13 @@ func (s *splicer) descend(n, skip *xmlNode, path string) (*xmlNode, string, erro
 		return nil, "", errSeveral
 	case next.attribute:
 		return nil, "", errors.New("in XML, only elements can move")
-	case bytes.Contains(s.text[next.start:next.open], []byte("xmlns")):
+	case bytes.Contains(s.text[next.start:next.contentStart], []byte("xmlns")):
 		return nil, "", errors.New("an element on the way declares a namespace, so moving the field could change what its names mean")
 	}
 	return s.descend(found[0], skip, path)
 }
 
-// moveXML moves one element within parent.
+// moveXML makes the move within parent. It does nothing if parent lacks the element.
 func (s *splicer) moveXML(parent *xmlNode) error {
 	moved, rest, err := s.descend(parent, nil, s.from)
 	if err != nil || rest != "" {
@@ -111,23 +122,23 @@ func (s *splicer) moveXML(parent *xmlNode) error {
 		return err
 	case rest == "":
 		return errNameTaken
-	case !into.hasElements() && len(bytes.TrimSpace(s.text[into.open:into.shut])) > 0:
+	case !into.hasElements() && len(bytes.TrimSpace(s.text[into.contentStart:into.contentEnd])) > 0:
 		return errHasText
 	}
 	text, err := s.nestedElement(moved, strings.Split(rest[1:], "."))
 	if err != nil {
 		return err
 	}
-	if into.shut <= moved.start {
-		return cmp.Or(s.setContent(into, into.shut, text), s.replace(moved.start, moved.end, ""))
+	if into.contentEnd <= moved.start {
+		return cmp.Or(s.setContent(into, into.contentEnd, text), s.replace(moved.start, moved.end, ""))
 	}
 	if into.start < moved.start { // it is around the element
-		return cmp.Or(s.replace(moved.start, moved.end, ""), s.replace(into.shut, into.shut, text))
+		return cmp.Or(s.replace(moved.start, moved.end, ""), s.replace(into.contentEnd, into.contentEnd, text))
 	}
-	return cmp.Or(s.replace(moved.start, moved.end, ""), s.setContent(into, into.shut, text))
+	return cmp.Or(s.replace(moved.start, moved.end, ""), s.setContent(into, into.contentEnd, text))
 }
 
-// nestedElement returns n under the last of the names, within new elements for the others.
+// nestedElement returns the XML of n, renamed to the last of the names. The other names become new elements around it.
 func (s *splicer) nestedElement(n *xmlNode, names []string) (string, error) {
 	if !xmlName.MatchString(names[0]) {
 		return "", errXMLName
@@ -137,7 +148,7 @@ func (s *splicer) nestedElement(n *xmlNode, names []string) (string, error) {
 		inner, err := s.nestedElement(n, names[1:])
 		return "<" + tag + ">" + inner + "</" + tag + ">", err
 	}
-	text := "<" + tag + string(s.text[n.start+len("<"+n.prefix+n.name):n.shut])
+	text := "<" + tag + string(s.text[n.start+len("<"+n.prefix+n.name):n.contentEnd])
 	if n.selfClosing() {
 		return text, nil
 	}

@@ -12,15 +12,21 @@ import (
 	"strings"
 )
 
-// xmlNode is where an element or an attribute is in a valid text. Its content is from open to shut.
+// This file applies a [Change] to XML. It locates every element and attribute in the text, and replaces only the bytes
+// that change. A path has a dot before each name, as in .lines.0.sku, and each step cuts one name off its front. Start
+// with changeXML.
+
+// xmlNode locates an element or an attribute in a valid text.
 type xmlNode struct {
-	prefix, name           string // the prefix includes its colon
-	start, open, shut, end int
-	attribute              bool
-	children               []*xmlNode // attributes first
+	prefix, name string // the prefix includes its colon
+	// Offsets into the text. The content lies between an element's tags, or between an attribute's quotes.
+	start, contentStart, contentEnd, end int
+	attribute                            bool
+	children                             []*xmlNode // attributes first
 }
 
 var (
+	// xmlAttribute has three groups: the prefix with its colon, the name, and the value with its quotes.
 	xmlAttribute = regexp.MustCompile(`\s*([^\s=:]+:|)([^\s=]+)\s*=\s*("[^"]*"|'[^']*')`)
 	xmlName      = regexp.MustCompile(`^[\pL_][\pL\pN_.-]*$`)
 
@@ -28,20 +34,21 @@ var (
 	errHasText = errors.New("the element has a text, so it cannot get a child")
 )
 
-func (n *xmlNode) selfClosing() bool { return n.open == n.end }
+func (n *xmlNode) selfClosing() bool { return n.contentStart == n.end }
 
+// readChildren reads up to the end tag of n, whose start tag d has just read. For the document, it reads to the end.
 func (n *xmlNode) readChildren(d *xml.Decoder, text []byte) {
 	for {
 		start := int(d.InputOffset())
 		token, _ := d.RawToken() // parseXML has checked the text
 		switch t := token.(type) {
 		case xml.StartElement:
-			child := &xmlNode{prefix: strings.TrimPrefix(t.Name.Space+":", ":"), name: t.Name.Local, start: start, open: int(d.InputOffset())}
+			child := &xmlNode{prefix: strings.TrimPrefix(t.Name.Space+":", ":"), name: t.Name.Local, start: start, contentStart: int(d.InputOffset())}
 			child.readAttributes(text)
 			child.readChildren(d, text)
 			n.children = append(n.children, child)
 		case xml.EndElement, nil:
-			n.shut = start
+			n.contentEnd = start
 			n.end = int(d.InputOffset())
 			return
 		}
@@ -49,11 +56,11 @@ func (n *xmlNode) readChildren(d *xml.Decoder, text []byte) {
 }
 
 func (n *xmlNode) readAttributes(text []byte) {
-	tag := text[n.start:n.open]
+	tag := text[n.start:n.contentStart]
 	for _, at := range xmlAttribute.FindAllSubmatchIndex(tag, -1) {
 		a := &xmlNode{
 			prefix: string(tag[at[2]:at[3]]), name: string(tag[at[4]:at[5]]), attribute: true,
-			start: n.start + at[0], open: n.start + at[6] + 1, shut: n.start + at[7] - 1, end: n.start + at[1],
+			start: n.start + at[0], contentStart: n.start + at[6] + 1, contentEnd: n.start + at[7] - 1, end: n.start + at[1],
 		}
 		if a.prefix != "xmlns:" {
 			n.children = append(n.children, a)
@@ -69,7 +76,7 @@ func (s *splicer) changeXML() error {
 	document := &xmlNode{}
 	document.readChildren(XMLDecoder(s.text), s.text)
 	root := document.children[0]
-	path, _ := cutName("."+s.Path, root.name)
+	path, _ := cutName("."+s.Path, root.name) // a path may leave out the root's name
 	switch {
 	case path == "" && (s.Verb == Remove || s.Verb == Move):
 		return errors.New("XML needs its root element")
@@ -81,6 +88,8 @@ func (s *splicer) changeXML() error {
 	return s.changeNode(document, root, path)
 }
 
+// changeChildren applies the change to each child of parent to which path leads. If no child has the name, a Set may
+// add an element.
 func (s *splicer) changeChildren(parent *xmlNode, path string) error {
 	found := 0
 	for _, child := range parent.children {
@@ -88,12 +97,13 @@ func (s *splicer) changeChildren(parent *xmlNode, path string) error {
 		if !matches {
 			continue
 		}
+		// Children with the same name count as a list, so an index or * may follow the name.
 		rest, chosen := cutExactName(rest, strconv.Itoa(found))
 		found++
-		if !chosen && startsWithIndex.MatchString(rest) {
+		if !chosen && startsWithIndex.MatchString(rest) { // the index of another child
 			continue
 		}
-		if strings.HasPrefix(rest, ".*") && parent.count(child.name) > 1 {
+		if strings.HasPrefix(rest, ".*") && parent.countUpToTwo(child.name) > 1 {
 			rest, _ = cutExactName(rest, "*")
 		}
 		if err := s.changeNode(parent, child, rest); err != nil {
@@ -106,8 +116,8 @@ func (s *splicer) changeChildren(parent *xmlNode, path string) error {
 	return nil
 }
 
-// count stops at two children with this name.
-func (n *xmlNode) count(name string) (found int) {
+// countUpToTwo returns the number of children with this name, but at most 2.
+func (n *xmlNode) countUpToTwo(name string) (found int) {
 	for i := 0; i < len(n.children) && found < 2; i++ {
 		if n.children[i].name == name {
 			found++
@@ -120,6 +130,7 @@ func (n *xmlNode) hasElements() bool {
 	return slices.ContainsFunc(n.children, func(child *xmlNode) bool { return !child.attribute })
 }
 
+// changeNode applies the change at path within n, or to n itself if path is empty.
 func (s *splicer) changeNode(parent, n *xmlNode, path string) error {
 	switch {
 	case s.Verb == Move && path == s.from:
@@ -136,10 +147,11 @@ func (s *splicer) changeNode(parent, n *xmlNode, path string) error {
 		return ErrObject
 	}
 	text, err := s.xmlText()
-	return cmp.Or(err, s.setContent(n, n.open, text))
+	return cmp.Or(err, s.setContent(n, n.contentStart, text))
 }
 
-// setContent replaces the content of n from a position on. With xsi:nil, a consumer would not read it.
+// setContent replaces the content of n from the offset from to its end, so from = n.contentEnd appends. It also removes
+// an attribute xsi:nil, with which a consumer would ignore the content.
 func (s *splicer) setContent(n *xmlNode, from int, text string) error {
 	for _, a := range n.children {
 		if a.attribute && a.name == "nil" && a.prefix != "" {
@@ -151,31 +163,33 @@ func (s *splicer) setContent(n *xmlNode, from int, text string) error {
 	if n.selfClosing() {
 		return s.replace(n.end-len("/>"), n.end, ">"+text+"</"+n.prefix+n.name+">")
 	}
-	return s.replace(from, n.shut, text)
+	return s.replace(from, n.contentEnd, text)
 }
 
-// addElement gives the new element the namespace of its last sibling, or else of its parent.
+// addElement appends an element with the change's value to parent. It gets the namespace prefix of its last sibling,
+// unless that declares a namespace of its own, and otherwise the prefix of parent.
 func (s *splicer) addElement(parent *xmlNode, name string) error {
 	if !xmlName.MatchString(name) {
 		return errXMLName
 	}
 	prefix := parent.prefix
 	if parent.hasElements() {
-		if last := parent.children[len(parent.children)-1]; !bytes.Contains(s.text[last.start:last.open], []byte("xmlns")) {
+		if last := parent.children[len(parent.children)-1]; !bytes.Contains(s.text[last.start:last.contentStart], []byte("xmlns")) {
 			prefix = last.prefix
 		}
-	} else if len(bytes.TrimSpace(s.text[parent.open:parent.shut])) > 0 {
+	} else if len(bytes.TrimSpace(s.text[parent.contentStart:parent.contentEnd])) > 0 {
 		return errHasText
 	}
 	text, err := s.xmlText()
-	return cmp.Or(err, s.setContent(parent, parent.shut, "<"+prefix+name+">"+text+"</"+prefix+name+">"))
+	return cmp.Or(err, s.setContent(parent, parent.contentEnd, "<"+prefix+name+">"+text+"</"+prefix+name+">"))
 }
 
+// renameNode renames an attribute, or both tags of an element. The namespace prefix stays.
 func (s *splicer) renameNode(parent, n *xmlNode) error {
 	switch {
 	case !xmlName.MatchString(s.Value):
 		return errXMLName
-	case n.name != s.Value && parent.count(s.Value) > 0:
+	case n.name != s.Value && parent.countUpToTwo(s.Value) > 0:
 		return errNameTaken
 	}
 	renameAfter := func(at int) error {
@@ -185,10 +199,11 @@ func (s *splicer) renameNode(parent, n *xmlNode) error {
 	if err := renameAfter(n.start); err != nil || n.attribute || n.selfClosing() {
 		return err
 	}
-	return renameAfter(n.shut)
+	return renameAfter(n.contentEnd)
 }
 
-// xmlText is plain ASCII, so it is right in any charset that the document declares.
+// xmlText returns the change's value, escaped for XML. The result is plain ASCII, so it is right in any charset that
+// the document declares.
 func (c Change) xmlText() (string, error) {
 	text := c.Value
 	if c.IsJSON {
@@ -197,7 +212,7 @@ func (c Change) xmlText() (string, error) {
 		}
 		_ = json.Unmarshal([]byte(c.Value), &text) // a number stays as it is written
 	}
-	if hasControls([]byte(text)) {
+	if hasControlChars([]byte(text)) {
 		return "", errors.New("XML cannot hold control characters")
 	}
 	var out strings.Builder

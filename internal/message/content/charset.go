@@ -12,21 +12,22 @@ import (
 )
 
 var (
-	bomUTF8, bomLittle, bomBig = []byte("\ufeff"), []byte("\xff\xfe"), []byte("\xfe\xff")
+	bomUTF8, bomUTF16LE, bomUTF16BE = []byte("\ufeff"), []byte("\xff\xfe"), []byte("\xfe\xff")
 
 	xmlCharset = regexp.MustCompile(`^<\?xml[^>]*encoding=["']([\w-]+)`)
 )
 
 func hasBOM(b []byte) bool {
-	return bytes.HasPrefix(b, bomUTF8) || bytes.HasPrefix(b, bomLittle) || bytes.HasPrefix(b, bomBig)
+	return bytes.HasPrefix(b, bomUTF8) || bytes.HasPrefix(b, bomUTF16LE) || bytes.HasPrefix(b, bomUTF16BE)
 }
 
-// WithoutBOM returns a text that begins with a byte order mark as UTF-8 without it, and any other unchanged.
+// WithoutBOM converts a text that begins with a byte order mark to UTF-8 without the mark. It returns other texts
+// unchanged.
 func WithoutBOM(text []byte) []byte {
 	switch {
-	case bytes.HasPrefix(text, bomLittle):
+	case bytes.HasPrefix(text, bomUTF16LE):
 		text = fromUTF16(text, binary.LittleEndian)
-	case bytes.HasPrefix(text, bomBig):
+	case bytes.HasPrefix(text, bomUTF16BE):
 		text = fromUTF16(text, binary.BigEndian)
 	}
 	return bytes.TrimPrefix(text, bomUTF8)
@@ -40,8 +41,9 @@ func fromUTF16(text []byte, order binary.ByteOrder) []byte {
 	return []byte(string(utf16.Decode(units)))
 }
 
-// decodeText checks the charset of a body, and returns it in a form whose syntax can be checked.
-func decodeText(charset string, body, original []byte) ([]byte, error) {
+// checkCharset returns an error if an edited body is not in the declared charset, although the original was. Otherwise
+// it returns the body in a form whose JSON syntax can be checked, which for UTF-16 means as UTF-8.
+func checkCharset(charset string, body, original []byte) ([]byte, error) {
 	if m := xmlCharset.FindSubmatch(body); m != nil && charset == "" {
 		charset = strings.ToLower(string(m[1]))
 	}
@@ -51,7 +53,7 @@ func decodeText(charset string, body, original []byte) ([]byte, error) {
 		return nil, fmt.Errorf("the message is labelled %.60q, but the edited body has another charset: convert it first, and give that file with --body", charset)
 	case fits && strings.HasPrefix(name, "utf16"):
 		var order binary.ByteOrder = binary.LittleEndian
-		if name == "utf16be" || name == "utf16" && (bytes.HasPrefix(body, bomBig) || body[0] == 0) {
+		if name == "utf16be" || name == "utf16" && (bytes.HasPrefix(body, bomUTF16BE) || body[0] == 0) {
 			order = binary.BigEndian
 		}
 		return bytes.TrimPrefix(fromUTF16(body, order), bomUTF8), nil
@@ -61,6 +63,7 @@ func decodeText(charset string, body, original []byte) ([]byte, error) {
 	return body, nil
 }
 
+// inCharset reports whether body can be in this charset, whose name is in lower case and without - and _.
 func inCharset(name string, body []byte) bool {
 	ascii := !slices.ContainsFunc(body, func(c byte) bool { return c >= utf8.RuneSelf })
 	switch {

@@ -11,17 +11,19 @@ import (
 	"io"
 )
 
-// maxDecodedBytes bounds the memory of a check. A body that unpacks to more is accepted.
+// maxDecodedBytes bounds the memory for one unpacked or decoded body. [Decode] reports a larger body as a problem, and
+// [Check] accepts it unchecked.
 const maxDecodedBytes = 16 << 20
 
-// magicBytes are the first bytes of the formats that are not unpacked.
+// magicBytes are the first bytes of the compressions that [Check] recognises without unpacking them.
 var magicBytes = map[string]string{"zstd": "\x28\xb5\x2f\xfd", "xz": "\xfd7zXZ", "zip": "PK"}
 
-// decodeBody removes an encoding. If it cannot, but the body may be right, it returns false and no error.
-func decodeBody(encoding string, body, original []byte) (plain []byte, readable bool, err error) {
+// unpackForCheck removes the declared encoding from an edited body, and returns an error if the body is not encoded
+// that way. readable is false, without an error, if the body may be right but its content cannot be checked.
+func unpackForCheck(encoding string, body, original []byte) (plain []byte, readable bool, err error) {
 	wrong := fmt.Errorf("the message is labelled %.60q, but the edited body is not encoded that way, so its consumer could not read it: "+
 		"encode it first, and give that file with --body", encoding)
-	switch r, err := decoder(encoding, body); {
+	switch r, err := standardDecoder(encoding, body); {
 	case encoding == "":
 		return body, true, nil
 	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])):
@@ -31,7 +33,7 @@ func decodeBody(encoding string, body, original []byte) (plain []byte, readable 
 			return nil, false, wrong
 		}
 		return plain, len(plain) < maxDecodedBytes, nil
-	case magicBytes[encoding] == "" && !hasControls(original): // producers write all sorts of things there
+	case magicBytes[encoding] == "" && !hasControlChars(original): // producers write all sorts of things there
 		return body, true, nil
 	case isPlainText(body):
 		return nil, false, wrong
@@ -39,15 +41,15 @@ func decodeBody(encoding string, body, original []byte) (plain []byte, readable 
 	return nil, false, nil
 }
 
-// decoder returns nil for an encoding that the standard library cannot read.
-func decoder(encoding string, body []byte) (r io.Reader, err error) {
+// standardDecoder returns a reader of the unpacked body, or nil if the standard library cannot read this encoding.
+func standardDecoder(encoding string, body []byte) (r io.Reader, err error) {
 	in := bytes.NewReader(body)
 	switch encoding {
 	case "gzip":
 		r, err = gzip.NewReader(in)
 	case "zlib":
 		r, err = zlib.NewReader(in)
-	case "deflate": // it is in use with and without zlib's header
+	case "deflate": // producers use this name both with and without zlib's header
 		if r, err = zlib.NewReader(in); err != nil {
 			r = flate.NewReader(bytes.NewReader(body))
 			err = nil

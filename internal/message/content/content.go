@@ -1,5 +1,10 @@
-// Package content decodes bodies for viewing, searching, filtering, hiding and editing. It encodes an
-// edited body again, and checks that it is what its message says it is.
+// Package content decodes message bodies, so that they can be viewed, searched, filtered and edited, and their private
+// values hidden. It also encodes an edited body again, and checks it against the format that its message declares.
+//
+// Start with [Decode] in decode.go, which removes one layer after another: compression, a charset or a binary format,
+// and an envelope. The fields of every format become the same tree of [Value] (tree*.go). [Encode] in edit.go puts the
+// layers back around an edited text, and a [Change] edits single fields (change*.go). The schemas for protobuf and Avro
+// come from files (schemas.go) or from a schema registry (registry*.go and wire_format*.go).
 package content
 
 import (
@@ -20,12 +25,16 @@ import (
 // declaredFormat holds the content type and the encodings that a message declares, in lower case.
 type declaredFormat struct {
 	mediaType, charset string
-	encodings          string // without charsets, separated by spaces
+	// encodings are the content encodings, such as gzip, separated by spaces. A charset among them has moved to
+	// charset.
+	encodings string
 }
 
 var (
-	charsetName  = regexp.MustCompile(`^(utf|iso-?8859|latin|windows-|cp125|(us-)?ascii)`)
-	noEncoding   = regexp.MustCompile(`^(identity|none|binary|[78]-?bit|false)$`)
+	charsetName = regexp.MustCompile(`^(utf|iso-?8859|latin|windows-|cp125|(us-)?ascii)`)
+	// noEncoding matches the content encodings that mean that the body is not encoded.
+	noEncoding = regexp.MustCompile(`^(identity|none|binary|[78]-?bit|false)$`)
+	// jsonLines matches the media types of several JSON values in a row, which together are not valid JSON.
 	jsonLines    = regexp.MustCompile(`ndjson|jsonl|json-seq`)
 	binaryFormat = regexp.MustCompile(`(protobuf|msgpack|cbor|avro/binary|java-serialized-object|python-serialize)$`)
 )
@@ -49,13 +58,15 @@ func declaredFormatOf(m *broker.Message) (l declaredFormat) {
 	return l
 }
 
-// propertyOrHeader falls back on a header, which producers use where the broker has no such property.
-func propertyOrHeader(m *broker.Message, value, header string) string {
+// propertyOrHeader returns property, or the header if that is empty. Producers use such a header where the broker has
+// no such property.
+func propertyOrHeader(m *broker.Message, property, header string) string {
 	text, _ := m.Headers[header].(string)
-	return cmp.Or(value, text)
+	return cmp.Or(property, text)
 }
 
-// Check returns an error if the body of edited contradicts its compression, its charset or its content type.
+// Check returns an error if the body of edited contradicts the compression, charset or content type that it declares,
+// so that its consumer could not read it. An unchanged body with an unchanged format passes, even if it is broken.
 func Check(original, edited *broker.Message) error {
 	l, before := declaredFormatOf(edited), declaredFormatOf(original)
 	if l == before && bytes.Equal(original.Body, edited.Body) {
@@ -65,18 +76,18 @@ func Check(original, edited *broker.Message) error {
 		l.encodings = compressionOf(original.Body, "")
 		before = l
 	}
-	body, readable, err := decodeBody(l.encodings, edited.Body, original.Body)
+	body, readable, err := unpackForCheck(l.encodings, edited.Body, original.Body)
 	if !readable || isPrefixedJSON(body) {
 		return err
 	}
-	was, _, _ := decodeBody(before.encodings, original.Body, original.Body) // it may be broken
+	was, _, _ := unpackForCheck(before.encodings, original.Body, original.Body) // it may be broken
 	if binaryFormat.MatchString(l.mediaType) {
 		if json.Valid(body) && bytes.ContainsAny(body, "{[") && !json.Valid(was) {
 			return fmt.Errorf("the edited body is JSON, but the message is labelled %.60q: encode it first", l.mediaType)
 		}
 		return nil
 	}
-	if body, err = decodeText(l.charset, body, was); err != nil {
+	if body, err = checkCharset(l.charset, body, was); err != nil {
 		return err
 	}
 	if strings.Contains(l.mediaType, "json") && !jsonLines.MatchString(l.mediaType) {
@@ -85,7 +96,7 @@ func Check(original, edited *broker.Message) error {
 	return nil
 }
 
-// CheckJSON says why an edited body is not JSON.
+// CheckJSON returns an error that says why an edited body is not JSON, or nil if it is.
 func CheckJSON(body []byte) error {
 	if hasBOM(body) {
 		return errors.New("the edited body is not JSON: it begins with a byte order mark, and the original does not. Save it as UTF-8 without one")
@@ -96,8 +107,8 @@ func CheckJSON(body []byte) error {
 	return nil
 }
 
-func hasControls(body []byte) bool {
+func hasControlChars(body []byte) bool {
 	return slices.ContainsFunc(body, func(c byte) bool { return c < ' ' && c != '\n' && c != '\r' && c != '\t' })
 }
 
-func isPlainText(body []byte) bool { return utf8.Valid(body) && !hasControls(body) }
+func isPlainText(body []byte) bool { return utf8.Valid(body) && !hasControlChars(body) }

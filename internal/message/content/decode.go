@@ -17,46 +17,56 @@ import (
 )
 
 const (
-	maxDepth       = 64      // of values within values
-	maxLayers      = 6       // of encodings within encodings
-	maxBinaryBytes = 1 << 20 // of a binary format, whose tree is many times as large
+	// maxDepth limits how deeply lists and objects may be nested.
+	maxDepth = 64
+	// maxEnvelopes limits how many envelopes, such as that of SNS, may lie within each other.
+	maxEnvelopes = 6
+	// maxBinaryBytes limits a body in a binary format, because its tree takes many times as much memory.
+	maxBinaryBytes = 1 << 20
 )
 
 var errTooDeep = fmt.Errorf("it is nested more than %d levels deep", maxDepth)
 
-// Body is a decoded body. For one without hidden values, call Message of package redact's Rules.
+// Body is a decoded message body. It remembers the layers that were removed, so that an edit can be encoded again.
+//
+// It shows all values. To hide the private ones, decode with the method Message of package redact's Rules.
 type Body struct {
-	// Text is JSON, XML or other text. With a Problem, it is as far as decoding got.
+	// Text is JSON, XML or other text. A binary format is shown as JSON. With a Problem, Text is as far as decoding
+	// got.
 	Text []byte
 	// Problem says why the body, or a part of it, could not be read.
 	Problem error
 	// FieldProblem is set if single fields could not be read. The others can be filtered, hidden and edited.
 	FieldProblem error
-	// Guessed is true if the names of fields come from a schema that merely fits.
+	// Guessed is true if the names of fields come from a schema that fits the body, but that neither the message nor
+	// the user has named. The names may then be wrong.
 	Guessed bool
 
 	layers       []layer // from the outside in
-	labelledJSON bool
-	brokerName   string
+	labelledJSON bool    // the content type says JSON; not set for a body that begins like a JSON object
+	brokerName   string  // selects the schema registry
 
-	tree     *Value // of a binary format
-	treeText []byte // the Text that it stands for
+	tree     *Value // the values of a binary format, with the types that Text lacks; nil for a text format
+	treeText []byte // the Text that was written from tree, to notice when a caller changes Text
 }
 
+// encoder puts a layer back around an edited text.
 type encoder func([]byte) ([]byte, error)
 
+// layer is one encoding that was removed from a body, such as gzip or Avro.
 type layer struct {
 	name   string
 	encode encoder // nil if encoding would lose something
 }
 
-// Decode removes the compression, charset, binary format and envelope of a body. It neither parses nor copies plain JSON.
-func Decode(m *broker.Message) Body { return decode(m, maxLayers) }
+// Decode removes the compression, charset, binary format and envelope of a body. Plain JSON is neither parsed nor
+// copied.
+func Decode(m *broker.Message) Body { return decode(m, maxEnvelopes) }
 
 func decode(m *broker.Message, room int) Body {
 	b := Body{Text: m.Body, brokerName: m.Broker}
 	if payload, encoded := dlqformat.Base64Payload(dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}); encoded {
-		b.add("Base64", payload, func(text []byte) ([]byte, error) { return json.Marshal(text) })
+		b.addLayer("Base64", payload, func(text []byte) ([]byte, error) { return json.Marshal(text) })
 	}
 	if !startsAsJSON(b.Text) || !utf8.Valid(b.Text) {
 		l := declaredFormatOf(m)
@@ -74,32 +84,36 @@ func decode(m *broker.Message, room int) Body {
 	return b
 }
 
-// Unread says why Text may lack something that the body has, or is nil.
+// Unread returns the reason why Text may lack something that the body has, or nil if all of it was read.
 func (b Body) Unread() error { return cmp.Or(b.Problem, b.FieldProblem) }
 
 func startsAsJSON(text []byte) bool { return bytes.HasPrefix(text, []byte(`{"`)) }
 
-func (b *Body) add(name string, text []byte, encode encoder) {
+// addLayer records that a layer was removed, and continues with text, which was inside it.
+func (b *Body) addLayer(name string, text []byte, encode encoder) {
 	b.Text = text
 	b.layers = append(b.layers, layer{name, encode})
 }
 
-func (b *Body) decodeFormat(m *broker.Message, l declaredFormat) error {
-	if m.Type == dlqformat.AMQP10Type && b.Text[0] == 0 {
+// decodeFormat decodes the binary format or the charset of Text, which is not empty and no longer compressed.
+func (b *Body) decodeFormat(m *broker.Message, format declaredFormat) error {
+	if m.Type == dlqformat.AMQP10Type && b.Text[0] == 0 { // each section of AMQP 1.0 begins with a zero
 		if err := b.readAMQPValue(); err != nil || len(b.Text) == 0 {
 			return err
 		}
 	}
-	read, lookupErr := b.readFramed(m)
-	if read {
+	decoded, lookupErr := b.readFramed(m)
+	if decoded {
 		return nil
 	}
-	if err := b.decodeUnprefixed(m, l); err != nil {
+	if err := b.decodeUnprefixed(m, format); err != nil {
 		return cmp.Or(lookupErr, err)
 	}
 	return nil
 }
 
+// decodeUnprefixed decodes a body without the id of a schema. If the content type names no binary format, it tries
+// text, then MessagePack, and then the schemas from files.
 func (b *Body) decodeUnprefixed(m *broker.Message, l declaredFormat) error {
 	read := b.binaryReader(m, l.mediaType)
 	if read == nil || json.Valid(b.Text) {
@@ -123,6 +137,7 @@ func (b *Body) decodeUnprefixed(m *broker.Message, l declaredFormat) error {
 	return errors.New("its format is unknown")
 }
 
+// binaryReader returns the function that decodes the binary format that mediaType names, or nil if it names none.
 func (b *Body) binaryReader(m *broker.Message, mediaType string) func() error {
 	switch {
 	case strings.Contains(mediaType, "msgpack"), strings.Contains(mediaType, "messagepack"):
@@ -133,7 +148,7 @@ func (b *Body) binaryReader(m *broker.Message, mediaType string) func() error {
 		return func() error {
 			err := b.readWithSchema(m, "protobuf")
 			if err != nil {
-				b.readRawProtobuf()
+				b.readRawProtobuf() // the fields can still be shown by their numbers
 			}
 			return err
 		}
@@ -141,26 +156,28 @@ func (b *Body) binaryReader(m *broker.Message, mediaType string) func() error {
 	return nil
 }
 
+// decodeCharset converts Text to UTF-8 from the charset with this name. A byte order mark overrides the name, and an
+// XML declaration supplies a missing one. Text stays as it is unless converting it back gives the same bytes.
 func (b *Body) decodeCharset(name string) {
 	var bom []byte
 	switch declared := xmlCharset.FindSubmatch(b.Text); {
 	case bytes.HasPrefix(b.Text, bomUTF8):
 		name = "utf-8"
 		bom = bomUTF8
-	case bytes.HasPrefix(b.Text, bomLittle):
+	case bytes.HasPrefix(b.Text, bomUTF16LE):
 		name = "utf-16le"
-		bom = bomLittle
-	case bytes.HasPrefix(b.Text, bomBig):
+		bom = bomUTF16LE
+	case bytes.HasPrefix(b.Text, bomUTF16BE):
 		name = "utf-16be"
-		bom = bomBig
+		bom = bomUTF16BE
 	case isPlainText(b.Text):
 		return
-	case name == "utf-16" && b.Text[0] == 0:
+	case name == "utf-16" && b.Text[0] == 0: // an ASCII character, with its high byte first
 		name = "utf-16be"
 	case name == "" && declared != nil:
 		name = string(declared[1])
 	}
-	charset, err := htmlindex.Get(strings.Replace(name, "latin-", "latin", 1))
+	charset, err := htmlindex.Get(strings.Replace(name, "latin-", "latin", 1)) // the index knows latin1, but not latin-1
 	if err != nil {
 		return
 	}
@@ -168,9 +185,9 @@ func (b *Body) decodeCharset(name string) {
 		out, err := charset.NewEncoder().Bytes(text)
 		return slices.Concat(bom, out), err
 	}
-	text, _ := charset.NewDecoder().Bytes(b.Text[len(bom):]) // a failure shows in the comparison
+	text, _ := charset.NewDecoder().Bytes(b.Text[len(bom):]) // after an error, the round trip below fails
 	if again, _ := encode(text); bytes.Equal(again, b.Text) && isPlainText(text) {
-		b.add(name, text, encode)
+		b.addLayer(name, text, encode)
 	}
 }
 
@@ -188,6 +205,7 @@ func (b Body) Editable() bool {
 	return !slices.ContainsFunc(b.layers, func(l layer) bool { return l.encode == nil })
 }
 
+// encode puts all layers back around an edited text, from the inside out.
 func (b Body) encode(text []byte) (_ []byte, err error) {
 	for _, l := range slices.Backward(b.layers) {
 		if l.encode == nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
-// compressionOf trusts the first bytes more than the label, which is often missing.
+// compressionOf returns the name of a body's compression, or "" if it has none. It goes by the first bytes, because the
+// label, which is the content encoding, is often missing.
 func compressionOf(body []byte, label string) string {
 	starts := func(prefix string) bool { return bytes.HasPrefix(body, []byte(prefix)) }
 	switch {
@@ -40,7 +41,7 @@ func (b *Body) decompress(label string) error {
 	if err != nil {
 		return fmt.Errorf("it cannot be unpacked as %s: %w", name, err)
 	}
-	b.add(name, plain, func(text []byte) ([]byte, error) { return pack(name, text) })
+	b.addLayer(name, plain, func(text []byte) ([]byte, error) { return pack(name, text) })
 	return nil
 }
 
@@ -53,7 +54,7 @@ func unpack(name string, body []byte) ([]byte, error) {
 		defer r.Close()
 		return inputfile.ReadAll(r, maxDecodedBytes)
 	}
-	r, err := decoder(name, body)
+	r, err := standardDecoder(name, body)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func pack(name string, text []byte) (_ []byte, err error) {
 		w = zlib.NewWriter(&out)
 	case "deflate":
 		w, err = flate.NewWriter(&out, flate.DefaultCompression)
-	default:
+	default: // zstd
 		z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithSingleSegment(true)) // so that the frame states its size
 		if err != nil {
 			return nil, err

@@ -6,20 +6,24 @@ import (
 	"slices"
 )
 
-// document is a body in a binary format.
+// This file has what Avro, protobuf and MessagePack share. A body in such a format is shown and edited as JSON. To
+// encode the edit, the format's writer compares each value before the edit (was) with the value after it (now), and
+// copies the original bytes of those that are unchanged. So an edit loses nothing that JSON cannot express.
+
+// document is a decoded body in a binary format.
 type document struct {
 	tree *Value
-	// write encodes an edited tree. It copies the bytes of each value that is unchanged. It may be nil.
+	// write encodes an edited tree. It is nil if the body cannot be edited.
 	write func(edited *Value) ([]byte, error)
 
 	unreadable bool // a field is of the kind Unreadable
-	unnamed    bool // the schema lacks a field
+	unnamed    bool // the body has a field that the schema lacks
 	damaged    bool // a field contradicts the schema
 }
 
 var errMisfit = errors.New("it does not fit its schema")
 
-// addDocument goes on with the tree of d, and its text.
+// addDocument records the binary format as a layer with this name, and continues with the JSON of d's tree.
 func (b *Body) addDocument(name string, d document) error {
 	size := 0
 	d.tree.Walk(func(v *Value) { size += len(v.Name) + len(v.Text) })
@@ -31,13 +35,14 @@ func (b *Body) addDocument(name string, d document) error {
 		b.FieldProblem = errors.New("one of its fields is damaged, or has a type without a schema")
 	}
 	if d.write == nil {
-		b.add(name, b.Text, nil)
+		b.addLayer(name, b.Text, nil)
 	} else {
-		b.add(name, b.Text, d.encode)
+		b.addLayer(name, b.Text, d.encode)
 	}
 	return nil
 }
 
+// encode converts the edited JSON to the document's format.
 func (d document) encode(text []byte) ([]byte, error) {
 	if err := CheckJSON(text); err != nil {
 		return nil, err
@@ -65,14 +70,15 @@ func unchanged(was, now *Value) bool {
 		return false
 	}
 	if was.Kind == Unreadable {
-		return now.Kind == String
+		return now.Kind == String // it was shown as a string in Base64
 	}
 	return was.Kind == now.Kind && slices.EqualFunc(was.Children, now.Children, func(a, b *Value) bool {
 		return (was.Kind == List || a.Name == b.Name) && unchanged(a, b)
 	})
 }
 
-// formerChildren returns, for each child of an edited list or object, the one that it was before, or nil.
+// formerChildren pairs the children of an edited list or object with the original ones. Element i of the result is what
+// now.Children[i] was before the edit, or nil if that child is new.
 func formerChildren(was, now *Value) []*Value {
 	if now.Kind == List {
 		return formerItems(was.childrenOf(List), now.Children)
@@ -85,11 +91,14 @@ func formerChildren(was, now *Value) []*Value {
 	return former
 }
 
-// formerItems does not go by position alone, because an edit may add, remove and move items.
+// formerItems is formerChildren for a list. Positions alone do not pair the items, because an edit may add, remove and
+// move some.
 func formerItems(was, now []*Value) []*Value {
 	former := make([]*Value, len(now))
 	taken := map[*Value]bool{}
-	byText := map[string][]*Value{}
+	byText := map[string][]*Value{} // the original items that are not paired yet, by their JSON
+
+	// First pair the items that are unchanged and in their old position.
 	for i, item := range was {
 		if len(was) == len(now) && unchanged(item, now[i]) {
 			former[i] = item
@@ -99,6 +108,8 @@ func formerItems(was, now []*Value) []*Value {
 		text := string(item.JSON())
 		byText[text] = append(byText[text], item)
 	}
+
+	// Then pair those that are unchanged, but may have moved.
 	for i, item := range now {
 		if text := string(item.JSON()); former[i] == nil && len(byText[text]) > 0 {
 			former[i] = byText[text][0]
@@ -106,11 +117,14 @@ func formerItems(was, now []*Value) []*Value {
 			byText[text] = byText[text][1:]
 		}
 	}
+
+	// Each other item is taken for an edit of the most similar one that is left.
 	left := slices.DeleteFunc(slices.Clone(was), func(item *Value) bool { return taken[item] })
 	for i, item := range now {
 		if former[i] == nil && len(left) > 0 {
 			best := mostSimilar(left, item)
 			former[i] = left[best]
+			// Remove left[best] by shifting the few items before it.
 			copy(left[1:], left[:best])
 			left = left[1:]
 		}
@@ -118,12 +132,13 @@ func formerItems(was, now []*Value) []*Value {
 	return former
 }
 
-// mostSimilar returns which of the first candidates shares the most members with item.
+// mostSimilar returns the index of the candidate that has the most members in common with item. It compares only the
+// first few candidates.
 func mostSimilar(candidates []*Value, item *Value) (best int) {
-	const compared = 16
+	const maxCompared = 16
 	members := item.membersByName()
 	most := 0
-	for i, candidate := range candidates[:min(len(candidates), compared)] {
+	for i, candidate := range candidates[:min(len(candidates), maxCompared)] {
 		shared := 0
 		for _, member := range candidate.childrenOf(Object) {
 			if unchanged(member, members[member.Name]) {
@@ -138,7 +153,8 @@ func mostSimilar(candidates []*Value, item *Value) (best int) {
 	return best
 }
 
-// fieldError names the field that an edit cannot write. It never has the value, which may be hidden.
+// fieldError names the field whose edited value cannot be encoded. It leaves out the value, which may be one that
+// Holdfast must hide from the reader.
 type fieldError struct {
 	path string
 	err  error
@@ -146,6 +162,7 @@ type fieldError struct {
 
 func (e *fieldError) Error() string { return fmt.Sprintf("field %.200q: %v", e.path, e.err) }
 
+// inField puts a member's name or an item's index in front of the path of err.
 func inField(name any, err error) error {
 	if inner, ok := errors.AsType[*fieldError](err); ok {
 		return &fieldError{fmt.Sprint(name) + "." + inner.path, inner.err}
@@ -158,6 +175,7 @@ var (
 	errUnreadableEdit = errors.New("its type is unknown, so leave it as it is, or set it to null")
 )
 
+// mustBe returns an error for the person who edits, unless v is of this kind.
 func (v *Value) mustBe(kind Kind) error {
 	if v.Kind == kind {
 		return nil

@@ -17,45 +17,50 @@ func Edited(m *broker.Message, body []byte, headers map[string]any) *broker.Mess
 	return &edited
 }
 
-// Encode is the one entry for edits: it encodes a changed Text, or the [Value.JSON] of a changed tree, as the body of m is.
-// It returns the text unchanged if that is encoded already, or if the new headers declare another format.
+// Encode turns an edited text into a body in the same format as that of m. text is a changed [Body.Text], or the
+// [Value.JSON] of a changed tree. headers are the message's headers after the edit.
+//
+// It returns text unchanged if that is encoded already, or if the new headers declare another format.
 func Encode(m *broker.Message, text []byte, headers map[string]any) ([]byte, error) {
-	was, edited := Decode(m), Edited(m, text, headers)
+	original, edited := Decode(m), Edited(m, text, headers)
 	switch {
 	case len(text) == 0, !isPlainText(text), bytes.Equal(text, m.Body), declaredFormatOf(m) != declaredFormatOf(edited):
+		// There is no text to encode, or the original's format no longer applies.
 		return text, CheckEncoded(m, text, headers)
-	case bytes.Equal(text, was.Text):
+	case bytes.Equal(text, original.Text): // nothing was edited
 		return m.Body, nil
-	case was.lacksSchema(m) && isDocument(text):
-		return nil, was.encodingError()
-	case Decode(edited).Form() == was.Form():
+	case original.isUndecodedBinary(m) && looksLikeJSONOrXML(text):
+		return nil, original.encodingError()
+	case Decode(edited).Form() == original.Form(): // text has the original's layers already, or there are none
 		return text, nil
 	}
-	return was.encode(text)
+	return original.encode(text)
 }
 
-// CheckEncoded refuses an edit that puts a text in the place of a body with a schema. It is for edits that [Encode] may not have seen.
+// CheckEncoded refuses an edit that replaces a body in a binary format with JSON or XML, unless the new headers declare
+// another format. Call it for a new body that may not have gone through [Encode].
 func CheckEncoded(m *broker.Message, body []byte, headers map[string]any) error {
-	if !isDocument(body) || bytes.Equal(body, m.Body) || declaredFormatOf(m) != declaredFormatOf(Edited(m, body, headers)) {
+	if !looksLikeJSONOrXML(body) || bytes.Equal(body, m.Body) || declaredFormatOf(m) != declaredFormatOf(Edited(m, body, headers)) {
 		return nil
 	}
 	switch was := Decode(m); {
-	case was.lacksSchema(m):
+	case was.isUndecodedBinary(m):
 		return was.encodingError()
-	case was.tree != nil && !isDocument(m.Body) && Decode(Edited(m, body, headers)).tree == nil:
+	case was.tree != nil && !looksLikeJSONOrXML(m.Body) && Decode(Edited(m, body, headers)).tree == nil:
 		return fmt.Errorf("the edited body is text, but the original is %s: give it as UTF-8, or encode it first", was.Form())
 	}
 	return nil
 }
 
-// isDocument reports whether a body looks like JSON or XML, in any charset that an editor may have chosen.
-func isDocument(body []byte) bool {
+// looksLikeJSONOrXML also recognises UTF-16 with a byte order mark, in which an editor may have saved the body.
+func looksLikeJSONOrXML(body []byte) bool {
 	text := WithoutBOM(body)
-	return !hasControls(text) && (json.Valid(text) || bytes.IndexAny(text, "{[<") == 0)
+	return !hasControlChars(text) && (json.Valid(text) || bytes.IndexAny(text, "{[<") == 0)
 }
 
-// lacksSchema tells a binary format that could not be read from a broken text, which an edit may replace.
-func (b Body) lacksSchema(m *broker.Message) bool {
+// isUndecodedBinary reports whether b, the body of m, is in a binary format that could not be decoded, as when its
+// schema is missing. An edit may replace a broken text with another text, but not such a body.
+func (b Body) isUndecodedBinary(m *broker.Message) bool {
 	mediaType := declaredFormatOf(m).mediaType
 	switch {
 	case b.Problem == nil, strings.Contains(mediaType, "json"), strings.Contains(mediaType, "xml"), strings.HasPrefix(mediaType, "text/"):
@@ -63,7 +68,7 @@ func (b Body) lacksSchema(m *broker.Message) bool {
 	case len(framesOf(m, b.Text)) > 0, b.binaryReader(m, mediaType) != nil:
 		return true
 	}
-	return hasControls(b.Text) && !startsAsJSON(b.Text)
+	return hasControlChars(b.Text) && !startsAsJSON(b.Text)
 }
 
 func (b Body) encodingError() error {

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
 )
 
-// envelope is a JSON object that has another body as the text of a member.
+// envelope describes a JSON object that carries another body, its payload, as a string in one of its members.
+// Decoding replaces that string with the payload's JSON, so that a path such as Message.order reaches its fields.
 type envelope struct {
 	name, marker, member, typeMember string
 	base64                           bool
@@ -24,15 +25,16 @@ var envelopes = []envelope{
 	{"Celery", `body_encoding"`, "body", "content-type", true},
 }
 
-func (b *Body) openEnvelope(room int) error {
-	if bytes.HasPrefix(b.Text, []byte("eyJ")) { // JSON in Base64, as Celery sends it to SQS
+// openEnvelope decodes the payload if Text is one of the envelopes.
+func (b *Body) openEnvelope(envelopesLeft int) error {
+	if bytes.HasPrefix(b.Text, []byte("eyJ")) { // this is {" in Base64: Celery encodes its whole envelope for SQS
 		if text, err := base64.StdEncoding.AppendDecode(nil, b.Text); err == nil && json.Valid(text) {
-			b.add("Base64", text, func(text []byte) ([]byte, error) { return base64.StdEncoding.AppendEncode(nil, text), nil })
+			b.addLayer("Base64", text, func(text []byte) ([]byte, error) { return base64.StdEncoding.AppendEncode(nil, text), nil })
 		}
 	}
 	for _, e := range envelopes {
 		if bytes.Contains(b.Text, []byte(e.marker)) {
-			if opened, err := e.open(b, room); opened || err != nil {
+			if opened, err := e.open(b, envelopesLeft); opened || err != nil {
 				return err
 			}
 		}
@@ -40,7 +42,8 @@ func (b *Body) openEnvelope(room int) error {
 	return nil
 }
 
-// open puts the decoded payload in the place of its text.
+// open replaces the payload's string in b.Text with the decoded payload. It leaves a payload that is not JSON, or that
+// is only a JSON string. That is an error if the payload is in Base64, because it then stays unreadable.
 func (e envelope) open(b *Body, room int) (opened bool, err error) {
 	text, start, end := dlqformat.JSONMember(b.Text, e.member)
 	if text == "" {
@@ -64,23 +67,24 @@ func (e envelope) open(b *Body, room int) (opened bool, err error) {
 		return false, err
 	}
 	outer := *b
-	b.add(e.name, slices.Concat(b.Text[:start], inner.Text, b.Text[end:]), func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
+	b.addLayer(e.name, slices.Concat(b.Text[:start], inner.Text, b.Text[end:]), func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
 	b.Guessed = b.Guessed || inner.Guessed
 	b.FieldProblem = cmp.Or(b.FieldProblem, inner.FieldProblem)
 	return true, cmp.Or(inner.Problem, e.joinTrees(b, outer, inner))
 }
 
-// joinTrees keeps the types of a binary envelope or payload, which the joined text lacks.
+// joinTrees gives b one tree for the envelope and its payload, if either is in a binary format. The joined text alone
+// would lose the types of that format.
 func (e envelope) joinTrees(b *Body, outer, inner Body) error {
 	if outer.tree == nil && inner.tree == nil {
 		return nil
 	}
-	tree, badEnvelope := outer.Tree()
-	payload, badPayload := inner.Tree()
-	if badEnvelope != nil || payload == nil {
-		return cmp.Or(badEnvelope, badPayload)
+	tree, envelopeErr := outer.Tree()
+	payload, payloadErr := inner.Tree()
+	if envelopeErr != nil || payload == nil {
+		return cmp.Or(envelopeErr, payloadErr)
 	}
-	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)} // an edit compares with the original
+	joined := &Value{Kind: Object, Children: slices.Clone(tree.Children)} // an edit is compared with the envelope's own tree, so that must not change
 	payload.Name = e.member
 	joined.Children[slices.Index(tree.Children, tree.Member(e.member))] = payload
 	b.tree = joined
@@ -88,9 +92,11 @@ func (e envelope) joinTrees(b *Body, outer, inner Body) error {
 	return nil
 }
 
+// wrap is the reverse of open: it encodes the payload in an edited text as inner was encoded, and makes it a string
+// again.
 func (e envelope) wrap(text []byte, inner Body) ([]byte, error) {
 	_, start, end := dlqformat.JSONMember(text, e.member)
-	if end == 0 || text[start] == '"' {
+	if end == 0 || text[start] == '"' { // the edit has removed the payload, or has given it as a string already
 		return text, CheckJSON(text)
 	}
 	payload, err := inner.encode(text[start:end])

@@ -16,18 +16,23 @@ import (
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// msgpackReader walks the containers itself, since the library limits neither their depth nor their stated size.
+// This file reads MessagePack into a tree, and encodes an edited tree again. Each value begins with one byte, its code,
+// which gives its type. MessagePack has types that JSON lacks, such as bytes, times, two sizes of float, and keys that
+// are not strings. So the writer looks at the original's code to give an edited value the same type.
+
+// msgpackReader uses the library for single values, but walks maps and arrays itself. The library limits neither their
+// depth nor the size that they claim to have.
 type msgpackReader struct {
 	valueCounter
 	*msgpack.Decoder
-	data       string
-	in         *strings.Reader
-	keys       map[*Value]string // the bytes of each key that is not a text
-	unreadable bool
+	data       string            // the whole body
+	in         *strings.Reader   // the Decoder's position in data
+	keys       map[*Value]string // for each member whose key is not a UTF-8 string, the key's original bytes
+	unreadable bool              // a value is of the kind Unreadable
 }
 
-func isMsgpackMap(c byte) bool {
-	return msgpcode.IsFixedMap(c) || c == msgpcode.Map16 || c == msgpcode.Map32
+func isMsgpackMap(code byte) bool {
+	return msgpcode.IsFixedMap(code) || code == msgpcode.Map16 || code == msgpcode.Map32
 }
 
 func (b *Body) readMsgpack() error {
@@ -86,7 +91,7 @@ func (r *msgpackReader) scalar(code byte) (*Value, error) {
 		return uintValue(v), err
 	case float64:
 		return msgpackFloat(v, code), err
-	case string:
+	case string: // the library also returns bytes as a string
 		if !utf8.ValidString(v) {
 			v = base64.StdEncoding.EncodeToString([]byte(v))
 		}
@@ -95,6 +100,8 @@ func (r *msgpackReader) scalar(code byte) (*Value, error) {
 	return nullValue(), err
 }
 
+// msgpackFloat returns the value of a float with this code. For one of 32 bits, [Value.Encoded] has the longer text
+// that a program prints after widening it to 64.
 func msgpackFloat(f float64, code byte) *Value {
 	v := floatValue(f, 64)
 	if code == msgpcode.Float {
@@ -102,13 +109,14 @@ func msgpackFloat(f float64, code byte) *Value {
 		v = floatValue(f, 32)
 		v.Encoded = widened
 	}
-	if v.Kind == Number && !strings.ContainsAny(v.Text, ".e") { // it stays a float in an edit
+	if v.Kind == Number && !strings.ContainsAny(v.Text, ".e") { // or an edit would write it as an integer
 		v.Text += ".0"
 	}
 	return v
 }
 
-// extension reads a timestamp. Only its application knows any other type.
+// extension reads a value of an extension type. It knows the timestamp, which MessagePack itself defines. The other
+// types belong to applications, and are Unreadable.
 func (r *msgpackReader) extension() (*Value, error) {
 	const timestamp = -1
 	start := r.offset()
@@ -143,7 +151,9 @@ func (r *msgpackReader) object(depth int) (*Value, error) {
 	v := &Value{Kind: Object}
 	n, err := r.DecodeMapLen()
 	for range n {
-		key, err := r.value(max(depth+1, maxDepth-1)) // the text of a key within keys would double at each level
+		// A key may itself be a map, and its JSON is then the member's name. Keys within keys would double the escapes
+		// in that name at each level, so a key is read as if it were just above the depth limit.
+		key, err := r.value(max(depth+1, maxDepth-1))
 		if err != nil {
 			return nil, err
 		}
@@ -159,14 +169,17 @@ func (r *msgpackReader) object(depth int) (*Value, error) {
 	return v, err
 }
 
+// isShownInBase64 reports whether a string or bytes were converted to Base64 because they are not UTF-8. Otherwise the
+// original bytes end with the text.
 func isShownInBase64(v *Value) bool { return !strings.HasSuffix(v.raw, v.Text) }
 
-// msgpackWriter encodes an edit. A changed value keeps its type, where JSON cannot say which it is.
+// msgpackWriter encodes an edited tree. In its methods, now is the value to write, and was is that value before the
+// edit, or nil. An unchanged value keeps its bytes, and a changed one keeps its type where JSON cannot say which it is.
 type msgpackWriter struct {
 	*msgpack.Encoder
 	out  bytes.Buffer
-	keys map[*Value]string
-	gone map[string][]*Value // the values that have left their place, by their JSON
+	keys map[*Value]string   // from the reader
+	gone map[string][]*Value // the original values that the edit has removed from their position, by their JSON
 }
 
 func (w *msgpackWriter) value(was, now *Value) error {
@@ -208,7 +221,8 @@ func (w *msgpackWriter) children(was, now *Value) error {
 	return nil
 }
 
-// findGone lets a renamed or moved value keep its type, such as bytes or a time.
+// findGone fills w.gone. An edit that renames or moves a value seems to remove it and add a new one. With w.gone, the
+// new one finds its original, and keeps a type such as bytes or a time.
 func (w *msgpackWriter) findGone(was, now *Value) {
 	stays := map[*Value]bool{}
 	for i, former := range formerChildren(was, now) {
@@ -225,6 +239,7 @@ func (w *msgpackWriter) findGone(was, now *Value) {
 	}
 }
 
+// takeGone removes from w.gone a value with the same JSON as now, and returns it. It returns nil if there is none.
 func (w *msgpackWriter) takeGone(now *Value) *Value {
 	text := string(now.JSON())
 	equal := w.gone[text]
@@ -251,6 +266,7 @@ func (w *msgpackWriter) number(was, now *Value) error {
 	return cmp.Or(err, w.EncodeUint(n))
 }
 
+// text writes a JSON string as the type that was had: a time, bytes or a string.
 func (w *msgpackWriter) text(was *Value, text string) error {
 	switch code := was.raw[0]; {
 	case was.Kind == Unreadable:

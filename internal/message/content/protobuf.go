@@ -12,19 +12,25 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// protobufReader reads field by field, because the library gives up the whole message for one bad field.
+// This file builds the tree of a protobuf message. protobuf_wire.go splits the bytes into records, each of which is one
+// occurrence of a field. protobuf_known.go has Google's well-known types, and protobuf_write.go encodes an edit.
+
+// protobufReader reads a message field by field. A bad field becomes an Unreadable value, whereas the protobuf library
+// would give up the whole message.
 type protobufReader struct {
 	valueCounter
-	document
-	types *dynamicpb.Types
-	err   error // a limit was passed
+	document                  // collects the flags, such as damaged
+	types    *dynamicpb.Types // the schema's types, to look up extensions and the content of an Any
+	err      error            // set once the tree is beyond a limit
 }
 
-func (r *protobufReader) withinLimits(depth int) bool {
+// countWithinLimits counts one more value, and reports whether reading may go on.
+func (r *protobufReader) countWithinLimits(depth int) bool {
 	r.err = cmp.Or(r.err, r.count(depth))
 	return r.err == nil
 }
 
+// damagedValue records that data contradicts the schema, and returns it as an Unreadable value.
 func (r *protobufReader) damagedValue(data string) *Value {
 	r.damaged = true
 	r.unreadable = true
@@ -33,7 +39,7 @@ func (r *protobufReader) damagedValue(data string) *Value {
 
 func (r *protobufReader) message(d protoreflect.MessageDescriptor, data string, depth int) (v *Value) {
 	switch {
-	case d.IsPlaceholder():
+	case d.IsPlaceholder(): // the type is from an import that is missing
 		r.unreadable = true
 		v = unreadableValue(data)
 	case d.FullName() == anyName:
@@ -48,6 +54,7 @@ func (r *protobufReader) message(d protoreflect.MessageDescriptor, data string, 
 	return v
 }
 
+// fields reads a message as an Object: first the fields of its schema, and then extensions and unknown fields.
 func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, depth int) *Value {
 	records, ok := splitRecords(data)
 	if !ok {
@@ -78,7 +85,8 @@ func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, d
 	return v
 }
 
-// realOneof leaves out the oneof that stands for an optional field.
+// realOneof returns the oneof that f belongs to, or nil. It ignores the synthetic oneof that the compiler puts around
+// each optional field of proto3. f may be nil.
 func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
 	if f == nil || f.ContainingOneof() == nil || f.ContainingOneof().IsSynthetic() {
 		return nil
@@ -86,7 +94,7 @@ func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
 	return f.ContainingOneof()
 }
 
-// recordsByNumber keeps only the last field of each oneof.
+// recordsByNumber groups records by their field. Of the fields of a oneof it keeps the last one, as a consumer does.
 func recordsByNumber(d protoreflect.MessageDescriptor, records []*wireRecord) map[protowire.Number][]*wireRecord {
 	byNumber := map[protowire.Number][]*wireRecord{}
 	chosen := map[int]protowire.Number{}
@@ -100,8 +108,9 @@ func recordsByNumber(d protoreflect.MessageDescriptor, records []*wireRecord) ma
 	return byNumber
 }
 
+// field returns the value of f, given all its records.
 func (r *protobufReader) field(f protoreflect.FieldDescriptor, records []*wireRecord, depth int) *Value {
-	if !r.withinLimits(depth) {
+	if !r.countWithinLimits(depth) {
 		return nullValue()
 	}
 	if i := slices.IndexFunc(records, func(record *wireRecord) bool { return !record.fits(f) }); i >= 0 {
@@ -115,20 +124,23 @@ func (r *protobufReader) field(f protoreflect.FieldDescriptor, records []*wireRe
 	case len(records) == 0:
 		r.damaged = r.damaged || f.Cardinality() == protoreflect.Required
 		return defaultValue(f)
-	case f.Message() != nil && len(records) > 1: // the parts of a message are merged
+	case f.Message() != nil && len(records) > 1: // protobuf merges the occurrences of a message field
 		var merged strings.Builder
 		for _, record := range records {
 			merged.WriteString(record.payload)
 		}
 		return r.message(f.Message(), merged.String(), depth)
 	}
-	return r.single(f, records[len(records)-1], depth)
+	return r.single(f, records[len(records)-1], depth) // the last occurrence of a scalar wins
 }
 
+// fits reports whether the record has the wire type of f. A list of numbers may also be packed into one record of
+// bytes.
 func (r *wireRecord) fits(f protoreflect.FieldDescriptor) bool {
 	return r.kind == wireType(f) || r.kind == protowire.BytesType && f.IsList() && isNumeric(f)
 }
 
+// single reads the one value in a record.
 func (r *protobufReader) single(f protoreflect.FieldDescriptor, record *wireRecord, depth int) *Value {
 	if f.Message() != nil {
 		return r.message(f.Message(), record.payload, depth)
@@ -144,11 +156,12 @@ func (r *protobufReader) single(f protoreflect.FieldDescriptor, record *wireReco
 func (r *protobufReader) list(f protoreflect.FieldDescriptor, records []*wireRecord, depth int) *Value {
 	v := &Value{Kind: List}
 	for _, record := range records {
-		if record.kind == wireType(f) && r.withinLimits(depth) {
+		if record.kind == wireType(f) && r.countWithinLimits(depth) {
 			v.Children = append(v.Children, r.single(f, record, depth))
 			continue
 		}
-		for packed := []byte(record.payload); len(packed) > 0 && r.withinLimits(depth); {
+		// The record is packed: its payload has several numbers in a row, without tags.
+		for packed := []byte(record.payload); len(packed) > 0 && r.countWithinLimits(depth); {
 			bits, size := consumeBits(wireType(f), packed)
 			if size < 0 {
 				return r.damagedValue(record.whole)
@@ -160,6 +173,7 @@ func (r *protobufReader) list(f protoreflect.FieldDescriptor, records []*wireRec
 	return v
 }
 
+// entries reads a map. Each record is a small message with a key and a value.
 func (r *protobufReader) entries(f protoreflect.FieldDescriptor, records []*wireRecord, depth int) *Value {
 	v := &Value{Kind: Object}
 	for _, record := range records {
@@ -174,20 +188,22 @@ func (r *protobufReader) entries(f protoreflect.FieldDescriptor, records []*wire
 	return v
 }
 
-// entryPart reads the key or the value of an entry. Neither is ever null.
+// entryPart reads the key or the value of a map's entry. A missing one is read from an empty record, so it is a zero
+// value and not null.
 func (r *protobufReader) entryPart(f protoreflect.FieldDescriptor, parts []*wireRecord, depth int) *Value {
-	own := slices.DeleteFunc(slices.Clone(parts), func(part *wireRecord) bool { return part.number != f.Number() })
-	if len(own) == 0 {
-		own = append(own, &wireRecord{kind: wireType(f)})
+	ofField := slices.DeleteFunc(slices.Clone(parts), func(part *wireRecord) bool { return part.number != f.Number() })
+	if len(ofField) == 0 {
+		ofField = append(ofField, &wireRecord{kind: wireType(f)})
 	}
-	return r.field(f, own, depth)
+	return r.field(f, ofField, depth)
 }
 
+// readRawProtobuf shows a body for which no schema fits, with numbers for names. Such a body cannot be edited.
 func (b *Body) readRawProtobuf() {
 	var r protobufReader
 	records, ok := splitRecords(string(b.Text))
 	if tree := r.unnamedFields(records, 0); ok && r.err == nil {
-		_ = b.addDocument("protobuf without a schema", document{tree: tree}) // the body has its problem already
+		_ = b.addDocument("protobuf without a schema", document{tree: tree}) // the caller already reports why no schema was used
 	}
 }
 
@@ -195,7 +211,7 @@ func (b *Body) readRawProtobuf() {
 func (r *protobufReader) unnamedFields(records []*wireRecord, depth int) *Value {
 	v := &Value{Kind: Object}
 	for _, record := range records {
-		if r.withinLimits(depth) {
+		if r.countWithinLimits(depth) {
 			member := r.unnamedValue(record, depth+1)
 			member.Unnamed = true
 			v.addMember(strconv.Itoa(int(record.number)), member)
@@ -205,6 +221,7 @@ func (r *protobufReader) unnamedFields(records []*wireRecord, depth int) *Value 
 	return v
 }
 
+// unnamedValue guesses the type of a record without a schema: a number, a text, a nested message, or else bytes.
 func (r *protobufReader) unnamedValue(record *wireRecord, depth int) *Value {
 	switch {
 	case record.kind != protowire.BytesType && record.kind != protowire.StartGroupType:

@@ -39,6 +39,10 @@ import (
 	_ "google.golang.org/protobuf/types/known/wrapperspb"
 )
 
+// This file handles the protobuf messages that are not shown as a plain object of their fields. Google's well-known
+// types, such as Timestamp, are shown as in protobuf's own JSON. An Any is shown with the fields of the message inside
+// it. A few common types, such as Money, also count as a single value.
+
 const (
 	anyName = "google.protobuf.Any"
 	// The members of an Any for its type, and for a content that is no object.
@@ -46,7 +50,8 @@ const (
 	anyValue = "value"
 )
 
-// hasOwnJSON reports whether protobuf's JSON writes a message as a plain value.
+// hasOwnJSON reports whether d is a well-known type with a special form in protobuf's JSON, such as a string for a
+// Timestamp.
 func hasOwnJSON(d protoreflect.MessageDescriptor) bool {
 	return d.FullName().Parent() == "google.protobuf" && slices.Contains([]protoreflect.Name{
 		"Any", "Timestamp", "Duration", "FieldMask", "Struct", "Value", "ListValue", "BoolValue", "StringValue", "BytesValue",
@@ -59,6 +64,7 @@ func newWellKnown(d protoreflect.MessageDescriptor) proto.Message {
 	return known.New().Interface()
 }
 
+// wellKnown reads a type with a JSON form of its own. It has the protobuf library write that JSON, and parses it.
 func (r *protobufReader) wellKnown(d protoreflect.MessageDescriptor, data string, depth int) *Value {
 	m := newWellKnown(d)
 	err := proto.UnmarshalOptions{RecursionLimit: maxDepth - depth + 1}.Unmarshal([]byte(data), m)
@@ -70,6 +76,7 @@ func (r *protobufReader) wellKnown(d protoreflect.MessageDescriptor, data string
 		r.unreadable = true
 		return unreadableValue(data)
 	}
+	// The parser continues this reader's count of values.
 	parser := jsonReader{r.valueCounter, string(text)}
 	v, err := parser.value()
 	r.valueCounter = parser.valueCounter
@@ -78,7 +85,7 @@ func (r *protobufReader) wellKnown(d protoreflect.MessageDescriptor, data string
 		return nullValue()
 	}
 	if d.Name() == "Int64Value" || d.Name() == "UInt64Value" {
-		v.Kind = Number
+		v.Kind = Number // protobuf's JSON has put the number in quotes
 	}
 	return v
 }
@@ -91,6 +98,7 @@ func writeWellKnown(d protoreflect.MessageDescriptor, v *Value) ([]byte, error) 
 	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
 }
 
+// anyMessage reads an Any, which holds the URL of a type and the bytes of a message of that type.
 func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data string, depth int) *Value {
 	outer := r.fields(d, data, depth)
 	url, packed := outer.Member("type_url"), outer.Member("value")
@@ -118,7 +126,8 @@ func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data strin
 	return v
 }
 
-// withUnreadable adds the content of an Any, whose fields may have any names.
+// withUnreadable adds to the Any v a content that cannot be decoded. It counts as Unnamed, because it may have fields
+// of any name.
 func (v *Value) withUnreadable(data string) *Value {
 	content := unreadableValue(data)
 	content.Unnamed = true
@@ -126,6 +135,7 @@ func (v *Value) withUnreadable(data string) *Value {
 	return v
 }
 
+// anyMessage encodes an edited Any. was is the value before the edit, or nil.
 func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
 	if len(now.Children) == 0 {
 		return nil, now.mustBe(Object)
@@ -149,7 +159,8 @@ func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
 	return appendRecord(appendRecord(nil, 1, protowire.BytesType, []byte(url)), 2, protowire.BytesType, packed), err
 }
 
-// anyContent returns the message within an Any.
+// anyContent returns the message within an Any: its members without the type's URL, and its original bytes if it has
+// any.
 func anyContent(v *Value) *Value {
 	if v == nil {
 		return nil
@@ -164,7 +175,8 @@ func anyContent(v *Value) *Value {
 	return content
 }
 
-// ownValue returns the amount, date or time that a message of a common type stands for, or nil.
+// ownValue returns the [Value.Own] of v, a message of the type d: the amount, date or time that it represents. It
+// returns nil for other types.
 func ownValue(d protoreflect.MessageDescriptor, v *Value) *Value {
 	if v.Kind != Object || slices.ContainsFunc(v.Children, func(member *Value) bool { return member.Kind == Unreadable }) {
 		return nil

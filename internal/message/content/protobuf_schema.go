@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
+// loadDescriptors returns a schema for each top-level message type in a descriptor set, except for Google's well-known
+// types.
 func loadDescriptors(path string) (all []schema, err error) {
 	data, err := inputfile.Bytes(path, maxDecodedBytes)
 	if err != nil {
@@ -34,6 +36,7 @@ func loadDescriptors(path string) (all []schema, err error) {
 	return all, nil
 }
 
+// protobufSchema returns the schema that reads bodies of the message type d. types are those of d's descriptor set.
 func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) schema {
 	read := func(body []byte) (document, error) {
 		r := protobufReader{types: types}
@@ -41,7 +44,8 @@ func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) sc
 		if r.err != nil || r.tree.Kind == Unreadable {
 			return document{}, cmp.Or(r.err, errMisfit)
 		}
-		if !r.unnamed && !r.unreadable { // numbers are only for bodies that the schema does not cover
+		// A path may name a field by its number only in a body that the schema does not cover entirely.
+		if !r.unnamed && !r.unreadable {
 			r.tree.Walk(func(v *Value) { v.number = 0 })
 		}
 		r.write = func(edited *Value) ([]byte, error) { return protobufWriter{types}.message(d, r.tree, edited) }
@@ -50,10 +54,11 @@ func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) sc
 	return schema{format: "protobuf", name: string(d.FullName()), read: read, descriptor: d, types: types}
 }
 
-// findMessage returns the type of an Any, or nil. It looks in the schema's own files, in HOLDFAST_SCHEMAS, and among Google's types.
+// findMessage returns the type that the URL in an Any names, or nil. It looks in own, the types of the body's schema,
+// then in HOLDFAST_SCHEMAS, and then among the types that are compiled into this program.
 func findMessage(own *dynamicpb.Types, url string) protoreflect.MessageDescriptor {
 	resolvers := []protoregistry.MessageTypeResolver{own}
-	for _, s := range *cmp.Or(schemas.Load(), new([]schema)) {
+	for _, s := range *cmp.Or(fileSchemas.Load(), new([]schema)) {
 		if s.types != nil && s.types != resolvers[len(resolvers)-1] {
 			resolvers = append(resolvers, s.types)
 		}

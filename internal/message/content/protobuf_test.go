@@ -114,7 +114,7 @@ func TestProtobuf_from_files_takes_unknown_fields_only_for_a_named_type(t *testi
 		message_type {name: "Sent" field {name: "id" number: 1 type: TYPE_STRING} field {name: "by" number: 2 type: TYPE_STRING}}}`), &set)
 	data, _ := proto.Marshal(&set)
 	path := filepath.Join(t.TempDir(), "f.pb")
-	defer schemas.Store(schemas.Load())
+	defer fileSchemas.Store(fileSchemas.Load())
 	if err := errors.Join(err, os.WriteFile(path, data, 0o600), LoadSchemas(path)); err != nil {
 		t.Fatal(err)
 	}

@@ -13,16 +13,20 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
+// A protobuf message is a series of records. Each begins with a tag, which has the field's number and a wire type: a
+// varint, 32 or 64 fixed bits, bytes with a length, or a group that runs to an end tag. The schema says what the bits
+// mean. This file splits a message into records, and converts single values in both directions.
+
 // wireRecord is one occurrence of a field in a message.
 type wireRecord struct {
 	number  protowire.Number
 	kind    protowire.Type
-	whole   string // with its tag
-	payload string // of bytes or a group
-	bits    uint64 // of a number
+	whole   string // all its bytes, including the tag
+	payload string // the content, if kind is bytes or a group
+	bits    uint64 // the content, if kind is a varint or fixed bits
 }
 
-// splitRecords reports false if message is not protobuf.
+// splitRecords returns the records of a message in their order. ok is false if message is not valid protobuf.
 func splitRecords(message string) (records []*wireRecord, ok bool) {
 	for data := []byte(message); len(data) > 0; {
 		number, kind, size := protowire.ConsumeField(data)
@@ -47,6 +51,7 @@ func splitRecords(message string) (records []*wireRecord, ok bool) {
 	return records, true
 }
 
+// consumeBits reads a number of this wire type from the front of data. size is negative if data is broken.
 func consumeBits(kind protowire.Type, data []byte) (bits uint64, size int) {
 	switch kind {
 	case protowire.Fixed32Type:
@@ -68,7 +73,7 @@ func appendBits(out []byte, kind protowire.Type, bits uint64) []byte {
 	return protowire.AppendVarint(out, bits)
 }
 
-// appendRecord puts the tag, and a length or an end, around an encoded value.
+// appendRecord appends the tag and the encoded value, with a length if kind is bytes, or an end tag if it is a group.
 func appendRecord(out []byte, number protowire.Number, kind protowire.Type, value []byte) []byte {
 	out = protowire.AppendTag(out, number, kind)
 	switch kind {
@@ -94,11 +99,12 @@ func wireType(f protoreflect.FieldDescriptor) protowire.Type {
 	return protowire.VarintType
 }
 
+// isNumeric reports whether f is stored as a number, which includes bools and enums.
 func isNumeric(f protoreflect.FieldDescriptor) bool {
 	return wireType(f) != protowire.BytesType && wireType(f) != protowire.StartGroupType
 }
 
-// scalar returns the value of anything but a message.
+// scalar returns the record's value as the type of f, which must not be a message.
 func (r *wireRecord) scalar(f protoreflect.FieldDescriptor) *Value {
 	switch f.Kind() {
 	case protoreflect.StringKind:
@@ -130,6 +136,7 @@ func (r *wireRecord) scalar(f protoreflect.FieldDescriptor) *Value {
 	return uintValue(r.bits)
 }
 
+// base64Value shows bytes in Base64, as protobuf's JSON does. If they are text, that is their [Value.Encoded].
 func base64Value(data []byte) *Value {
 	v := stringValue(base64.StdEncoding.EncodeToString(data))
 	if isPlainText(data) {
@@ -145,7 +152,8 @@ func enumValue(f protoreflect.FieldDescriptor, n protoreflect.EnumNumber) *Value
 	return intValue(int64(n))
 }
 
-// defaultValue is what a consumer reads from a field that is not set. It is null if the consumer can tell.
+// defaultValue returns what a consumer reads from a field that is not set. That is null if the consumer can tell an
+// unset field from its zero value, and the schema gives no default.
 func defaultValue(f protoreflect.FieldDescriptor) *Value {
 	if f.HasPresence() && !f.HasDefault() {
 		return nullValue()
@@ -167,9 +175,11 @@ func defaultValue(f protoreflect.FieldDescriptor) *Value {
 	return &Value{Kind: Number, Text: f.Default().String()}
 }
 
+// toStandardBase64 converts the URL-safe alphabet and drops the padding, since protobuf's JSON allows all these forms.
 var toStandardBase64 = strings.NewReplacer("-", "+", "_", "/", "=", "")
 
-// encodeScalar takes what protobuf's own JSON allows, such as a number in quotes.
+// encodeScalar encodes an edited value of f, without a tag or a length. It accepts what protobuf's own JSON allows,
+// such as a number in quotes.
 func encodeScalar(f protoreflect.FieldDescriptor, v *Value) ([]byte, error) {
 	switch f.Kind() {
 	case protoreflect.StringKind:
@@ -182,10 +192,11 @@ func encodeScalar(f protoreflect.FieldDescriptor, v *Value) ([]byte, error) {
 	return appendBits(nil, wireType(f), bits), err
 }
 
+// bitsOf returns the bits that store v in the numeric field f.
 func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
-	size := 32
+	width := 32
 	if strings.HasSuffix(f.Kind().String(), "64") {
-		size = 64
+		width = 64
 	}
 	switch f.Kind() {
 	case protoreflect.BoolKind:
@@ -197,9 +208,9 @@ func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
 		n, err := v.asFloat(64)
 		return math.Float64bits(n), err
 	case protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.Fixed32Kind, protoreflect.Fixed64Kind:
-		return v.asUint(size)
+		return v.asUint(width)
 	case protoreflect.Sint32Kind, protoreflect.Sint64Kind:
-		n, err := v.asInt(size)
+		n, err := v.asInt(width)
 		return protowire.EncodeZigZag(n), err
 	case protoreflect.EnumKind:
 		if known := f.Enum().Values().ByName(protoreflect.Name(v.Text)); known != nil {
@@ -209,6 +220,7 @@ func bitsOf(f protoreflect.FieldDescriptor, v *Value) (uint64, error) {
 			return 0, errors.New("it must be a value of " + string(f.Enum().FullName()))
 		}
 	}
-	n, err := v.asInt(size)
+	// The other signed integers, and an enum that is given by its number.
+	n, err := v.asInt(width)
 	return uint64(n), err
 }

@@ -14,13 +14,16 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// protobufWriter encodes an edit. In its methods, was is the value before the edit, or nil.
+// protobufWriter encodes an edited tree as protobuf. It replaces the records (see [wireRecord]) of the fields that have
+// changed, and copies all others, so unknown fields survive an edit. In its methods, now is the value to write, and was
+// is that value before the edit, or nil.
 type protobufWriter struct{ types *dynamicpb.Types }
 
-// replacements has the new records of the fields that an edit changes.
+// replacements has the new records of each field that an edit changes. A nil entry removes the field.
 type replacements map[protowire.Number][]byte
 
-// applyTo leaves all other records where they are.
+// applyTo returns message with the replacements. A field's new records take the position of its first old one, and new
+// fields go to the end. applyTo empties the entries that it has written in such a position.
 func (changed replacements) applyTo(message string) (out []byte) {
 	records, _ := splitRecords(message) // a damaged message is replaced entirely
 	for _, record := range records {
@@ -70,6 +73,8 @@ func (w protobufWriter) message(d protoreflect.MessageDescriptor, was, now *Valu
 	return changed.applyTo(cmp.Or(was, new(Value)).raw), nil
 }
 
+// fieldNamed returns the field or the extension of d that a member's name means, or nil. An extension's name is in
+// brackets.
 func (w protobufWriter) fieldNamed(d protoreflect.MessageDescriptor, name string) protoreflect.FieldDescriptor {
 	if f := cmp.Or(d.Fields().ByTextName(name), d.Fields().ByJSONName(name)); f != nil {
 		return f
@@ -83,38 +88,41 @@ func (w protobufWriter) fieldNamed(d protoreflect.MessageDescriptor, name string
 
 // checkMembers refuses two values for one field or oneof, and none for a required field.
 func (w protobufWriter) checkMembers(d protoreflect.MessageDescriptor, now *Value) error {
-	set := map[protoreflect.FullName]string{}
+	setBy := map[protoreflect.FullName]string{} // the member that has set each field or oneof
 	for _, member := range now.Children {
 		f := w.fieldNamed(d, member.Name)
 		if f == nil || member.Kind == Null {
 			continue
 		}
-		place := f.FullName()
+		slot := f.FullName()
 		if oneof := realOneof(f); oneof != nil {
-			place = oneof.FullName()
+			slot = oneof.FullName()
 		}
-		if other, taken := set[place]; taken {
+		if other, taken := setBy[slot]; taken {
 			return inField(member.Name, fmt.Errorf("it cannot be set together with %s", other))
 		}
-		set[place] = member.Name
+		setBy[slot] = member.Name
 	}
 	for i := range d.RequiredNumbers().Len() {
-		if f := d.Fields().ByNumber(d.RequiredNumbers().Get(i)); set[f.FullName()] == "" {
+		if f := d.Fields().ByNumber(d.RequiredNumbers().Get(i)); setBy[f.FullName()] == "" {
 			return inField(f.Name(), errors.New("it is required"))
 		}
 	}
 	return nil
 }
 
+// member updates changed for now, one member of an edited message. f is its field, or nil if the schema has none.
+// former has the members before the edit.
 func (w protobufWriter) member(changed replacements, f protoreflect.FieldDescriptor, former map[string]*Value, now *Value) (err error) {
 	if f != nil {
 		if was := former[f.TextName()]; unchanged(was, now) {
-			delete(changed, f.Number())
+			delete(changed, f.Number()) // keep the original records
 		} else {
 			changed[f.Number()], err = w.field(f, was, now)
 		}
 		return err
 	}
+	// A field that the schema lacks is named by its number. It can be kept or set to null, but not changed or added.
 	switch number, err := strconv.ParseInt(now.Name, 10, 32); {
 	case err != nil || former[now.Name] == nil:
 		return errNoSuchField
@@ -135,27 +143,30 @@ func (w protobufWriter) field(f protoreflect.FieldDescriptor, was, now *Value) (
 		return w.entries(f, was, now)
 	case f.IsList():
 		return w.list(f, was, now)
-	case !f.HasPresence() && unchanged(defaultValue(f), now):
+	case !f.HasPresence() && unchanged(defaultValue(f), now): // protobuf leaves out such a field if it has its default
 		return nil, nil
 	}
 	return w.record(f, was, now)
 }
 
+// record encodes one value of f with its tag.
 func (w protobufWriter) record(f protoreflect.FieldDescriptor, was, now *Value) ([]byte, error) {
 	value, err := w.single(f, was, now)
 	return appendRecord(nil, f.Number(), wireType(f), value), err
 }
 
+// single encodes one value of f without a tag or a length.
 func (w protobufWriter) single(f protoreflect.FieldDescriptor, was, now *Value) ([]byte, error) {
 	switch {
 	case f.Message() != nil:
 		return w.message(f.Message(), was, now)
-	case !isNumeric(f) && unchanged(was, now):
+	case !isNumeric(f) && unchanged(was, now): // a number has no raw bytes, so it is encoded anew
 		return []byte(was.raw), nil
 	}
 	return encodeScalar(f, now)
 }
 
+// list encodes a repeated field: a record for each item, or one record for all items if the field is packed.
 func (w protobufWriter) list(f protoreflect.FieldDescriptor, was, now *Value) (out []byte, err error) {
 	if err := now.mustBe(List); err != nil {
 		return nil, err
@@ -177,19 +188,21 @@ func (w protobufWriter) list(f protoreflect.FieldDescriptor, was, now *Value) (o
 	return out, nil
 }
 
+// entries encodes a map. Each entry is a record with a small message, which has the key and the value.
 func (w protobufWriter) entries(f protoreflect.FieldDescriptor, was, now *Value) (out []byte, err error) {
 	if err := now.mustBe(Object); err != nil {
 		return nil, err
 	}
 	for i, former := range formerChildren(was, now) {
 		member := now.Children[i]
+		// In JSON every key is a string. encodeScalar accepts a number in that form, but not a bool.
 		name := stringValue(member.Name)
 		if f.MapKey().Kind() == protoreflect.BoolKind && (name.Text == "true" || name.Text == "false") {
 			name.Kind = Bool
 		}
-		key, badKey := w.record(f.MapKey(), nil, name)
-		value, badValue := w.record(f.MapValue(), former, member)
-		if err := cmp.Or(badKey, badValue); err != nil {
+		key, keyErr := w.record(f.MapKey(), nil, name)
+		value, valueErr := w.record(f.MapValue(), former, member)
+		if err := cmp.Or(keyErr, valueErr); err != nil {
 			return nil, inField(member.Name, err)
 		}
 		out = appendRecord(out, f.Number(), protowire.BytesType, append(key, value...))

@@ -11,38 +11,48 @@ import (
 	"time"
 )
 
+// This file asks schema registries for the schemas that messages name by an id, and caches the answers. wire_format.go
+// finds those ids.
+
 const (
-	registryTimeout  = 5 * time.Second // for a schema with all its references
+	// registryTimeout limits the fetching of one schema with all its references.
+	registryTimeout = 5 * time.Second
+	// registryPause is the interval at which failed lookups are forgotten, and paused lookups resume.
 	registryPause    = 30 * time.Second
 	maxCachedSchemas = 1000
 
-	// maxFailedLookups bounds the requests in one registryPause for binary bodies that only look as if they had an id.
+	// maxFailedLookups pauses the lookups after this many failures within one registryPause. Any binary body may look
+	// as if it began with an id, and each such id would cost a request.
 	maxFailedLookups = 100
 )
 
-// Registry is a schema registry. It gets one call at a time.
+// Registry is a client of a schema registry. It gets one call at a time.
 type Registry interface {
-	// Schema returns a schema, and those that it refers to by name. kind is id, long id, GUID, globalId or contentId.
-	// format is AVRO, JSON or PROTOBUF, whose schemas are file descriptors in base64. An error with the method
-	// Unreachable pauses all lookups.
+	// Schema returns the text of the schema with this id, and the texts of those that it refers to, by their names.
+	//
+	// kind says where the id came from. "id" (32 bits), "long id" (64 bits) and "GUID" are from a serializer's prefix,
+	// and "globalId" and "contentId" are from Apicurio's headers.
+	// format is AVRO, JSON or PROTOBUF. The texts of PROTOBUF are file descriptors in Base64.
+	// An error that has a method Unreachable() pauses the lookups in this registry for a while.
 	Schema(ctx context.Context, kind, id string) (format, text string, references map[string]string, err error)
 }
 
+// registry is the default for a message whose broker has no registry of its own.
 var registry atomic.Pointer[schemaCache]
 
 // UseRegistry makes this process ask a registry for the schemas that messages name.
 func UseRegistry(r Registry) { registry.Store(newSchemaCache(r)) }
 
-// brokerRegistries are separate, because an id means something only in its own registry.
+// brokerRegistries has a cache for each broker's name, because an id means something only in its own registry.
 var brokerRegistries atomic.Pointer[map[string]*schemaCache]
 
-// UseBrokerRegistries sets the registries for messages that name their broker. Those whose broker is missing or has
-// nil go by [UseRegistry]. The name "" is for messages that name none.
+// UseBrokerRegistries gives brokers their own registries. The keys are values of [broker.Message.Broker], which may be
+// "". A broker that is missing or has nil uses the registry of [UseRegistry].
 func UseBrokerRegistries(byBroker map[string]Registry) {
 	caches := map[string]*schemaCache{}
 	shared := map[Registry]*schemaCache{}
 	for name, r := range byBroker {
-		if shared[r] == nil { // a registry gets one call at a time
+		if shared[r] == nil { // brokers that share a registry share its cache, whose lock allows one call at a time
 			shared[r] = newSchemaCache(r)
 		}
 		caches[name] = shared[r]
@@ -56,13 +66,15 @@ func HasBrokerRegistries() bool {
 	return caches != nil && len(*caches) > 0
 }
 
+// registryOf returns the registry for a broker's messages, or nil if there is none.
 func registryOf(brokerName string) *schemaCache {
 	caches := brokerRegistries.Load()
 	if caches == nil {
 		return registry.Load()
 	}
 	own, listed := (*caches)[brokerName]
-	if !listed { // a virtual host that serve has found is named after its entry
+	if !listed {
+		// `holdfast serve` names a virtual host that it has discovered ENTRY.HOST, after the configured broker.
 		entry, _, _ := strings.Cut(brokerName, ".")
 		own = (*caches)[entry]
 	}
@@ -76,18 +88,19 @@ func newSchemaCache(r Registry) *schemaCache {
 	return &schemaCache{registry: r, cached: map[schemaID][]schema{}}
 }
 
-// schemaCache remembers schemas, which never change, and for a while also failures.
+// schemaCache remembers the schemas of one registry, which never change, and for a while also the failed lookups.
 type schemaCache struct {
 	registry Registry
 
-	mu          sync.Mutex
+	mu          sync.Mutex // is also held during a request
 	cached      map[schemaID][]schema
 	failed      map[schemaID]error
-	paused      error // why nothing more is asked
-	forgetAfter time.Time
+	paused      error     // if set, the registry is not asked, and this says why
+	forgetAfter time.Time // when failed and paused are cleared
 }
 
-// lookUp returns an Avro schema, or all messages of a protobuf file.
+// lookUp returns the schemas that an id names: one for Avro, one for each message type of a protobuf file, and none for
+// a JSON Schema.
 func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,8 +127,8 @@ func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 		clear(c.cached)
 	}
 	for i := range found {
-		found[i].chosen = true
-		found[i].certain = true
+		found[i].confirmed = true
+		found[i].namedByMessage = true
 	}
 	c.cached[id] = found
 	return found, nil

@@ -20,27 +20,29 @@ import (
 func compileAvro(text string, references map[string]string) ([]schema, error) {
 	whole := []byte(text)
 	if len(references) > 0 {
-		whole, _ = json.Marshal(inlineAvro(jsonTree(whole), "", references)) // it has come from JSON
+		whole, _ = json.Marshal(inlineAvro(jsonTree(whole), "", references)) // a tree that was decoded from JSON can be encoded
 	}
 	s, err := parseAvro(whole)
 	return []schema{s}, err
 }
 
-// inlineAvro defines each referenced type at its first use, and deletes it from references.
+// inlineAvro makes one self-contained schema of node, a part of an Avro schema as encoding/json decodes it. It replaces
+// the first use of each referenced type with its definition, and deletes that from references, because Avro allows a
+// type to be defined only once.
 func inlineAvro(node any, namespace string, references map[string]string) any {
 	switch node := node.(type) {
-	case string:
+	case string: // the name of a type
 		for _, name := range []string{namespace + "." + node, node} {
 			if text, ok := references[name]; ok {
 				delete(references, name)
 				return inlineAvro(jsonTree([]byte(text)), "", references)
 			}
 		}
-	case []any:
+	case []any: // a union, or the fields of a record
 		for i := range node {
 			node[i] = inlineAvro(node[i], namespace, references)
 		}
-	case map[string]any:
+	case map[string]any: // a type's definition, or a field
 		if name, _ := node["name"].(string); strings.Contains(name, ".") {
 			namespace = name[:strings.LastIndex(name, ".")]
 		} else if own, ok := node["namespace"].(string); ok {
@@ -55,7 +57,8 @@ func inlineAvro(node any, namespace string, references map[string]string) any {
 	return node
 }
 
-// compileProtobuf compiles a registry's file descriptor. references has its imports. All are in base64.
+// compileProtobuf returns a schema for each message type in a registry's file descriptor. references has the
+// descriptors of its imports, by path. All are in Base64.
 func compileProtobuf(text string, references map[string]string) ([]schema, error) {
 	const rootPath = "(root)"
 	references[rootPath] = text
@@ -75,10 +78,11 @@ func compileProtobuf(text string, references map[string]string) ([]schema, error
 	return all, nil
 }
 
-// linkFile adds a file to files, after its imports. A registry leaves out the imports that every serializer knows.
+// linkFile adds the file at path to files, after its imports. pending has the descriptors that are not linked yet.
 func linkFile(files *protoregistry.Files, path string, pending map[string]string) error {
 	text, ok := pending[path]
 	if !ok {
+		// The file is linked already, or the registry has left it out because serializers have it built in.
 		if path == confluentDecimal().Path() {
 			_ = files.RegisterFile(confluentDecimal()) // it may be there already
 		}
@@ -102,14 +106,16 @@ func linkFile(files *protoregistry.Files, path string, pending map[string]string
 			return err
 		}
 	}
-	linked, err := protodesc.FileOptions{AllowUnresolvable: true}.New(&file, files) // an import may only define options
+	// A missing import is no error, because it may define nothing but options, which decoding does not need.
+	linked, err := protodesc.FileOptions{AllowUnresolvable: true}.New(&file, files)
 	if err != nil {
 		return err
 	}
 	return files.RegisterFile(linked)
 }
 
-// confluentDecimal is built into Confluent's serializers.
+// confluentDecimal returns the descriptor of Confluent's decimal.proto. Confluent's serializers have it built in, so a
+// registry does not supply it.
 var confluentDecimal = sync.OnceValue(func() protoreflect.FileDescriptor {
 	var file descriptorpb.FileDescriptorProto
 	_ = prototext.Unmarshal([]byte(`name: "confluent/type/decimal.proto" package: "confluent.type" syntax: "proto3"

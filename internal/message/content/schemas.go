@@ -15,13 +15,19 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// This file loads the user's schemas from the files in HOLDFAST_SCHEMAS, and chooses one for a body. Avro and protobuf
+// do not store the names of fields, so a body can fit a wrong schema and get wrong names. A field that must be hidden
+// could then show under another name. So a body counts as guessed unless the message or the user has named its schema.
+
+// schema decodes one Avro type or one protobuf message type.
 type schema struct {
-	format, name string
+	format, name string // format is "Avro" or "protobuf", and name is the type's full name
 	read         func(body []byte) (document, error)
-	// chosen is true if the message or the user has named it.
-	chosen bool
-	// certain is true if the message has named it. Such a schema need not cover every field.
-	certain bool
+	// confirmed is true if the user has named the schema, as FILE#NAME, or if the message has.
+	confirmed bool
+	// namedByMessage is true if the message's type, content type or schema id names the schema. It is then used even if
+	// it does not cover every field.
+	namedByMessage bool
 	// descriptor and types are nil for Avro.
 	types      *dynamicpb.Types
 	descriptor protoreflect.MessageDescriptor
@@ -30,10 +36,11 @@ type schema struct {
 // ErrGuessed says why fields cannot be hidden by name in a body whose schema was guessed.
 var ErrGuessed = errors.New("its schema is a guess, so hidden fields may have other names: confirm it in HOLDFAST_SCHEMAS, as FILE#NAME")
 
-var schemas atomic.Pointer[[]schema]
+// fileSchemas holds the result of [LoadSchemas].
+var fileSchemas atomic.Pointer[[]schema]
 
-// LoadSchemas sets the schemas of this process from a list like $PATH of Avro schemas and protobuf descriptor sets.
-// FILE#NAME takes one type from a file. An empty list changes nothing.
+// LoadSchemas sets the schemas of this process. list names Avro schemas and protobuf descriptor sets, separated as in
+// $PATH. An entry FILE#NAME takes one type from a file, and confirms it. An empty list changes nothing.
 func LoadSchemas(list string) error {
 	var all []schema
 	for _, entry := range filepath.SplitList(list) {
@@ -51,24 +58,25 @@ func LoadSchemas(list string) error {
 			return fmt.Errorf("HOLDFAST_SCHEMAS: %q names no message type", entry)
 		}
 		for _, s := range found {
-			s.chosen = name != ""
+			s.confirmed = name != ""
 			all = append(all, s)
 		}
 	}
 	if len(all) > 0 {
-		schemas.Store(&all)
+		fileSchemas.Store(&all)
 	}
 	return nil
 }
 
-// schemasFor returns the schemas that a message names, or else all of a format.
+// schemasFor returns the schemas, of any format, whose names are in the message's type or content type. If there are
+// none, it returns all schemas of the given format.
 func schemasFor(m *broker.Message, format string) []schema {
 	var named, others []schema
 	names := strings.FieldsFunc(m.Type+" "+propertyOrHeader(m, m.ContentType, "content-type"), func(r rune) bool { return strings.ContainsRune(` ;="/`, r) })
-	for _, s := range *cmp.Or(schemas.Load(), new([]schema)) {
+	for _, s := range *cmp.Or(fileSchemas.Load(), new([]schema)) {
 		if slices.Contains(names, s.name) {
-			s.chosen = true
-			s.certain = true
+			s.confirmed = true
+			s.namedByMessage = true
 			named = append(named, s)
 		} else if format == "" || s.format == format {
 			others = append(others, s)
@@ -84,6 +92,8 @@ func (b *Body) readWithSchema(m *broker.Message, format string) error {
 	return b.readWithOneOf(schemasFor(m, format), format)
 }
 
+// readWithOneOf decodes Text with the candidates that fit it, and fails if they read different values. format is the
+// one that the content type declares, if any.
 func (b *Body) readWithOneOf(candidates []schema, format string) error {
 	var found document
 	var name string
@@ -97,12 +107,12 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 		if err != nil || !s.fits(d, len(candidates) == 1 && format != "") {
 			continue
 		}
-		if found.tree != nil && !keepAgreed(d.tree, found.tree) {
+		if found.tree != nil && !reconcile(d.tree, found.tree) {
 			return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
 		}
 		found = d
 		name = s.format + " " + s.name
-		chosen = chosen || s.certain || s.chosen && !d.unnamed
+		chosen = chosen || s.namedByMessage || s.confirmed && !d.unnamed
 	}
 	if found.tree == nil {
 		return cmp.Or(limit, fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format))
@@ -111,18 +121,19 @@ func (b *Body) readWithOneOf(candidates []schema, format string) error {
 	return b.addDocument(name, found)
 }
 
-// keepAgreed reports whether two schemas read the same values from a body. It drops the defaults that they do not share.
-func keepAgreed(a, b *Value) bool {
+// reconcile reports whether a and b, which two schemas have read from one body, have the same values. Unset protobuf
+// fields do not count, since they come from the schema. It removes from a those in which b differs.
+func reconcile(a, b *Value) bool {
 	if a.Kind != b.Kind || a.Text != b.Text {
 		return false
 	}
 	if a.Kind != Object {
-		return slices.EqualFunc(a.Children, b.Children, keepAgreed)
+		return slices.EqualFunc(a.Children, b.Children, reconcile)
 	}
 	others := b.membersByName()
 	a.Children = slices.DeleteFunc(a.Children, func(member *Value) bool { return member.unset && !unchanged(member, others[member.Name]) })
 	for _, member := range a.Children {
-		if other := others[member.Name]; other == nil || !keepAgreed(member, other) {
+		if other := others[member.Name]; other == nil || !reconcile(member, other) {
 			return false
 		}
 		delete(others, member.Name)
@@ -135,18 +146,19 @@ func keepAgreed(a, b *Value) bool {
 	return true
 }
 
-// fits reports whether d is what s describes. Nearly any protobuf would fit if unknown fields were allowed, so they
-// are only for the type that the message names, or for the only one that the user has chosen.
+// fits reports whether s is a believable schema for d, which it has read. Nearly any protobuf body would fit if it
+// could have fields that the schema lacks. So those are allowed only if the message names the schema, or if the user
+// has confirmed it and it is the only one of the declared format.
 func (s schema) fits(d document, only bool) bool {
-	return s.certain || !d.damaged && (!d.unnamed || s.chosen && only)
+	return s.namedByMessage || !d.damaged && (!d.unnamed || s.confirmed && only)
 }
 
-// readNamedProtobuf reads what does not look binary, if the message names its type: protobuf may be all letters, and
-// is empty if every field has its default.
+// readNamedProtobuf decodes a body that does not look binary, if the message names a protobuf type that fits it. A
+// protobuf body may be all letters, and is empty if every field has its default.
 func (b *Body) readNamedProtobuf(m *broker.Message) bool {
-	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.certain || s.descriptor == nil })
+	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.namedByMessage || s.descriptor == nil })
 	for i := range named {
-		named[i].certain = false // it may still be a text, so the schema must cover all of it
+		named[i].namedByMessage = false // it may still be a text, so the schema must cover all of it
 	}
-	return len(named) > 0 && !b.labelledJSON && !isDocument(b.Text) && b.readPayload(b.Text, named)
+	return len(named) > 0 && !b.labelledJSON && !looksLikeJSONOrXML(b.Text) && b.readPayload(b.Text, named)
 }

@@ -11,6 +11,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
+// This file defines the tree into which the fields of every format are decoded, so that filters, hiding and edits are
+// written once. tree_path.go finds values in it by a path such as lines.0.sku.
+
 // Kind is the type of a [Value].
 type Kind uint8
 
@@ -20,7 +23,7 @@ const (
 	Bool
 	Number // exact, as JSON writes it
 	String
-	Untyped // a text of XML, which may be meant as a number
+	Untyped // a text from XML, which has no types, so it may be meant as a number
 	List
 	Object
 	Unreadable // a field that could not be decoded, with its bytes in Base64
@@ -31,30 +34,35 @@ type Value struct {
 	Kind Kind
 	// Unnamed is true for a protobuf field that no schema describes. Its Name is its number.
 	Unnamed bool
-	// unset is true for a protobuf field that only the schema has.
+	// unset is true for a protobuf field that is not in the body. The value is then the schema's default.
 	unset bool
-	// xmlDocument is true for the object around the root element.
+	// xmlDocument is true for the Object that represents a whole XML document. Its member is the root element.
 	xmlDocument bool
-	// number is that of a protobuf field, if a path may use it in place of the Name.
+	// number is the number of a protobuf field, which a path may use in place of the Name. It is 0 if the schema covers
+	// the whole body.
 	number int32
-	// field is set for a field of a protobuf message, unlike a key in a map.
+	// field is set if the value is a field of a protobuf message. It is nil for an entry of a map.
 	field protoreflect.FieldDescriptor
 
-	Name     string   // of a member
-	Text     string   // of anything but a List or an Object
+	Name     string   // is set if the value is a member of an Object
+	Text     string   // the value itself; empty for a List or an Object
 	Children []*Value // members or items, in the order of the body
 
-	// Own is the value of an Object that has one: the text of an XML element with attributes, or the amount of a google.type.Money.
+	// Own is set for an Object that also counts as a single value. It is that value, such as the text of an XML element
+	// with attributes, or the amount of a google.type.Money.
 	Own *Value
 	// Encoded is another text for the same value, such as the number behind a date or an enum.
 	Encoded string
-	// Branch is a name that a path may have after the Name, such as the type that an Avro union has taken.
+	// Branch is an optional step that a path may have after the Name. For a value in an Avro union it is the type, as
+	// in tenant.string. For an XML element that is not repeated it is the index, as in line.0.
 	Branch string
 
-	raw string // its bytes in a binary format, which an edit copies unless it changes the value
+	// raw has the value's bytes in a binary format. An edit copies them unless it changes the value.
+	raw string
 }
 
-// maxValues bounds the memory of a tree. The size of a body does not, because a value may take no bytes.
+// maxValues bounds the memory of a tree. A limit on the body's size would not, because a value such as Avro's null
+// takes no bytes.
 const maxValues = 1 << 19
 
 var (
@@ -65,6 +73,7 @@ var (
 // valueCounter enforces the limits of a tree.
 type valueCounter struct{ values int }
 
+// count counts one more value, which lies at this depth, and returns an error if the tree is then beyond a limit.
 func (c *valueCounter) count(depth int) error {
 	c.values++
 	switch {
@@ -80,8 +89,8 @@ func overLimit(err error) bool {
 	return errors.Is(err, errTooDeep) || errors.Is(err, errTooManyValues) || errors.Is(err, errTooLong)
 }
 
-// Tree returns the values of the body, or nil if it has none, as a plain text. With an error, the body may have
-// values that the tree lacks.
+// Tree returns the values of the body, or nil if it has no fields, as with plain text. If there is an error, the body
+// may have values that the tree lacks.
 func (b Body) Tree() (*Value, error) {
 	if tree := b.BinaryTree(); tree != nil {
 		return tree, b.Problem
@@ -98,7 +107,8 @@ func (b Body) Tree() (*Value, error) {
 	return tree, cmp.Or(b.Problem, err)
 }
 
-// BinaryTree returns the tree from which Text was written. It is nil for a text format, and after a change to Text.
+// BinaryTree returns the tree from which Text was written, as it is for a binary format. It is nil for a text format,
+// and after a caller has changed Text.
 func (b Body) BinaryTree() *Value {
 	if b.tree != nil && bytes.Equal(b.Text, b.treeText) {
 		return b.tree
@@ -123,6 +133,7 @@ func (v *Value) Member(name string) *Value {
 	return nil
 }
 
+// childrenOf returns the children of v if v is of this kind, and otherwise nil. v may be nil.
 func (v *Value) childrenOf(kind Kind) []*Value {
 	if v == nil || v.Kind != kind {
 		return nil
@@ -143,7 +154,8 @@ func (v *Value) addMember(name string, member *Value) {
 	v.Children = append(v.Children, member)
 }
 
-// Scalar returns the single value that v stands for. It is nil for a list, and for an object without a value of its own.
+// Scalar returns v as a single value: v itself, or the Own of an Object. It is nil for a List, and for an Object
+// without an Own.
 func (v *Value) Scalar() *Value {
 	if v.Kind == List || v.Kind == Object {
 		return v.Own
@@ -170,7 +182,8 @@ func (v *Value) Walk(visit func(*Value)) {
 	}
 }
 
-// Forms returns the ways in which a program may print a single value.
+// Forms returns the texts as which a program may print a single value: its Text, its Encoded, and a decimal without
+// trailing zeros.
 func (v *Value) Forms() []string {
 	forms := []string{v.Text}
 	if v.Encoded != "" {
@@ -182,6 +195,7 @@ func (v *Value) Forms() []string {
 	return slices.Compact(forms)
 }
 
+// trimFraction turns 1.50 into 1.5, and 2.00 into 2. decimal must have a point.
 func trimFraction(decimal string) string {
 	return strings.TrimSuffix(strings.TrimRight(decimal, "0"), ".")
 }
@@ -202,13 +216,13 @@ func boolValue(b bool) *Value        { return &Value{Kind: Bool, Text: fmt.Sprin
 
 // groupRepeated makes one list of the members that share a name.
 func (v *Value) groupRepeated() {
-	places := map[string]int{}
-	members := v.Children[:0]
+	indexByName := map[string]int{}
+	members := v.Children[:0] // filters in place
 	for _, member := range v.Children {
-		i, repeated := places[member.Name]
+		i, repeated := indexByName[member.Name]
 		switch {
 		case !repeated:
-			places[member.Name] = len(members)
+			indexByName[member.Name] = len(members)
 			members = append(members, member)
 		case members[i].Kind == List:
 			members[i].Children = append(members[i].Children, member)

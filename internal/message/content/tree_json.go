@@ -15,7 +15,8 @@ var (
 	errAfterJSON = errors.New("only its first JSON value is read")
 )
 
-// parseFirstJSON also reads a value that something else follows, and then returns an error with it.
+// parseFirstJSON returns the tree of the first JSON value in text. If more text follows, it returns both the tree and
+// errAfterJSON.
 func parseFirstJSON(text []byte) (*Value, error) {
 	if json.Valid(text) {
 		return parseValidJSON(text)
@@ -30,13 +31,14 @@ func parseFirstJSON(text []byte) (*Value, error) {
 
 func parseValidJSON(text []byte) (*Value, error) { return (&jsonReader{rest: string(text)}).value() }
 
-// jsonReader splits a valid text. Maps from encoding/json would lose the order, and take fifty times its size.
+// jsonReader builds the tree of a text that is known to be valid JSON, so it checks neither syntax nor bounds. Maps
+// from encoding/json would lose the order of members, and take fifty times the size of the text.
 type jsonReader struct {
 	valueCounter
-	rest string
+	rest string // the text that is not read yet
 }
 
-// peek returns the first byte of the next token.
+// peek skips white space, commas and colons, and returns the first byte of the next token.
 func (r *jsonReader) peek() byte {
 	for r.rest[0] <= ' ' || r.rest[0] == ',' || r.rest[0] == ':' {
 		r.rest = r.rest[1:]
@@ -51,7 +53,7 @@ func (r *jsonReader) take(n int) string {
 }
 
 func (r *jsonReader) value() (*Value, error) {
-	if err := r.count(0); err != nil { // json.Valid has limited the depth
+	if err := r.count(0); err != nil { // the depth is not counted, because json.Valid has limited it
 		return nil, err
 	}
 	kind := Number
@@ -76,7 +78,7 @@ func (r *jsonReader) value() (*Value, error) {
 
 func (r *jsonReader) container(kind Kind, closing byte) (*Value, error) {
 	v := &Value{Kind: kind}
-	r.take(1)
+	r.take(1) // the opening bracket
 	for r.peek() != closing {
 		var name string
 		if kind == Object {
@@ -88,18 +90,19 @@ func (r *jsonReader) container(kind Kind, closing byte) (*Value, error) {
 		}
 		v.addMember(name, child)
 	}
-	r.take(1)
+	r.take(1) // the closing bracket
 	if kind == Object {
 		v.keepLastMembers()
 	}
 	return v, nil
 }
 
+// text reads the string at which the reader stands, and returns it without its quotes and escapes.
 func (r *jsonReader) text() string {
 	end := 1
 	for ; r.rest[end] != '"'; end++ {
 		if r.rest[end] == '\\' {
-			end++
+			end++ // skip the escaped character
 		}
 	}
 	quoted := r.take(end + 1)
@@ -111,7 +114,7 @@ func (r *jsonReader) text() string {
 	return text
 }
 
-// JSON returns the text of v, which [Encode] takes back for every format but XML.
+// JSON returns v as JSON. [Encode] accepts that as an edited text, unless the body is XML.
 func (v *Value) JSON() []byte { return v.appendJSON(nil, false) }
 
 func (v *Value) appendJSON(out []byte, sorted bool) []byte {
@@ -141,14 +144,16 @@ func (v *Value) appendJSON(out []byte, sorted bool) []byte {
 	return append(out, brackets[1])
 }
 
+// appendQuoted appends text as a JSON string. Printable ASCII without quotes and backslashes needs no encoder.
 func appendQuoted(out []byte, text string) []byte {
 	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' || c == '"' || c == '\\' }) {
-		quoted, _ := marshal(text) // any text has a form
+		quoted, _ := marshal(text) // a string can always be encoded
 		return append(out, quoted...)
 	}
 	return append(append(append(out, '"'), text...), '"')
 }
 
+// jsonTree decodes text into encoding/json's maps and slices, with exact numbers. It returns nil for invalid JSON.
 func jsonTree(text []byte) (tree any) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
@@ -158,6 +163,7 @@ func jsonTree(text []byte) (tree any) {
 	return tree
 }
 
+// marshal is json.Marshal without the escaping of <, > and &.
 func marshal(tree any) ([]byte, error) {
 	var out bytes.Buffer
 	e := json.NewEncoder(&out)

@@ -12,10 +12,11 @@ import (
 
 var decimalNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3})?$`)
 
-// ParseNumber is exact, because a float cannot tell 64-bit ids apart. It returns nil for other text.
+// ParseNumber returns the exact value of a decimal number, or nil for other text. A float would not do, because it
+// cannot tell 64-bit ids apart.
 func ParseNumber(text string) *big.Rat {
-	const longest = 1100
-	if len(text) > longest || !decimalNumber.MatchString(text) {
+	const maxLength = 1100
+	if len(text) > maxLength || !decimalNumber.MatchString(text) {
 		return nil
 	}
 	number, _ := new(big.Rat).SetString(text)
@@ -25,7 +26,8 @@ func ParseNumber(text string) *big.Rat {
 func intValue(n int64) *Value   { return &Value{Kind: Number, Text: strconv.FormatInt(n, 10)} }
 func uintValue(n uint64) *Value { return &Value{Kind: Number, Text: strconv.FormatUint(n, 10)} }
 
-// floatValue has the shortest text that gives the same float. JSON has no number for the three that are not finite.
+// floatValue returns the shortest text that gives the same float of 32 or 64 bits. NaN and the infinities become
+// strings, because JSON has no numbers for them.
 func floatValue(f float64, bits int) *Value {
 	var number any = f
 	switch {
@@ -44,7 +46,8 @@ func floatValue(f float64, bits int) *Value {
 
 func powerOfTen(n int) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(n)), nil) }
 
-// decimalValue reads a number in two's complement. It is nil for one that would take too long to print.
+// decimalValue returns the decimal whose digits are in data, a big-endian integer in two's complement, and which has
+// scale digits after the point. It returns nil for a negative scale, and beyond the limits above.
 func decimalValue(data string, scale int) *Value {
 	const mostBytes, mostPlaces = 420, 1000
 	if len(data) > mostBytes || scale < 0 || scale > mostPlaces {
@@ -57,7 +60,7 @@ func decimalValue(data string, scale int) *Value {
 	return &Value{Kind: Number, Text: new(big.Rat).SetFrac(n, powerOfTen(scale)).FloatString(scale)}
 }
 
-// wholeText turns 1e3 and 1000.0 into 1000. It is empty for anything but a whole number.
+// wholeText returns the digits of a whole number, such as 1000 for 1e3 or 1000.0. It returns "" for any other value.
 func (v *Value) wholeText() string {
 	if n := ParseNumber(v.Text); n != nil && n.IsInt() {
 		return n.Num().String()

@@ -8,7 +8,10 @@ import (
 	"strings"
 )
 
-// Mask is the text of a hidden value.
+// This file finds the values at a path such as lines.0.sku. The private functions take the path with a dot before each
+// name, as in .lines.0.sku. Each step cuts one name off its front, so an empty path means that the value is reached.
+
+// Mask is the text that is shown in place of a hidden value, which is one that the user's rules keep private.
 const Mask = "(hidden)"
 
 // The reasons why a field cannot be compared with a value.
@@ -17,7 +20,7 @@ var (
 	ErrObject = errors.New("the field is an object, so name one of its members")
 )
 
-// Hidden reports whether v stands for a hidden value.
+// Hidden reports whether v has been replaced with [Mask].
 func (v *Value) Hidden() bool { return v.Text == Mask }
 
 // Hide replaces v with [Mask].
@@ -25,15 +28,17 @@ func (v *Value) Hide() {
 	*v = Value{Kind: String, Name: v.Name, Unnamed: v.Unnamed, field: v.field, number: v.number, Text: Mask}
 }
 
-// At visits the values at a path such as lines.0.sku. Case does not matter, a name may contain dots, and * is any name.
-// A list stands for its items. Where the path leads into something hidden or unreadable, At visits that. v may be nil.
+// At visits the values at a path such as lines.0.sku. Case does not matter, a name may contain dots, and * matches any
+// name. Without an index, a path applies to each item of a list. If the path leads into a hidden or unreadable value,
+// At visits that value. v may be nil.
 func (v *Value) At(path string, visit func(*Value)) {
 	if v != nil {
 		v.StartOf(path).at("."+path, visit)
 	}
 }
 
-// StartOf returns the value in which a path begins. That is v, unless the path leaves out the root element of XML, as services do.
+// StartOf returns the value in which a path begins. That is v, or the root element if v is an XML document and the path
+// does not begin with the root's name. People leave that name out, because their service does not see it.
 func (v *Value) StartOf(path string) *Value {
 	root := v.XMLRoot()
 	if root == nil {
@@ -68,7 +73,8 @@ func (v *Value) JSONName() string {
 	return strings.Join(words, "")
 }
 
-// OtherNames returns the [Value.JSONName] of a protobuf field and the name from its option json_name, if it has them.
+// OtherNames returns the names that a protobuf field has besides its Name: its [Value.JSONName], and the name in its
+// option json_name.
 func (v *Value) OtherNames() (names []string) {
 	if name := v.JSONName(); name != "" {
 		names = append(names, name)
@@ -79,7 +85,7 @@ func (v *Value) OtherNames() (names []string) {
 	return names
 }
 
-// at takes a path in which each name follows a dot.
+// at visits the values at path within v. The path may begin with v's Branch or leave it out, so at tries both.
 func (v *Value) at(path string, visit func(*Value)) {
 	rest, ok := v.cutBranch(path)
 	if ok && (rest != "" || v.Member(path[1:]) == nil) { // address.address is a field, also in a record of the type Address
@@ -91,7 +97,7 @@ func (v *Value) at(path string, visit func(*Value)) {
 	v.within(path, visit)
 }
 
-// UnionType returns the Branch of a value in an Avro union, or "".
+// UnionType returns the type that a value in an Avro union has taken, or "" for any other value.
 func (v *Value) UnionType() string {
 	if v.Branch == onlyElement {
 		return ""
@@ -99,16 +105,18 @@ func (v *Value) UnionType() string {
 	return v.Branch
 }
 
+// cutBranch removes v's Branch from the front of path, if it is there.
 func (v *Value) cutBranch(path string) (rest string, ok bool) {
 	switch v.Branch {
 	case "":
 		return path, false
 	case onlyElement:
-		return cutExactName(path, v.Branch)
+		return cutExactName(path, v.Branch) // * does not match this index
 	}
 	return cutName(path, v.Branch)
 }
 
+// within is [Value.at] for a path that does not begin with v's Branch.
 func (v *Value) within(path string, visit func(*Value)) {
 	switch {
 	case v.Kind == List:
@@ -126,20 +134,23 @@ func (v *Value) within(path string, visit func(*Value)) {
 }
 
 func (v *Value) withinMembers(path string, visit func(*Value)) {
-	var found, unnamed bool
+	var found, hasUnnamed bool
 	for _, member := range v.Children {
 		if rest, ok := member.cutAnyName(path); ok {
 			found = true
 			member.at(rest, visit)
 		}
-		unnamed = unnamed || member.Unnamed
+		hasUnnamed = hasUnnamed || member.Unnamed
 	}
-	if !found && unnamed && !startsWithIndex.MatchString(path) { // it may be the name of one of those
+	// The path may mean a field whose name is unknown because no schema describes it. So the field is not missing,
+	// but unreadable.
+	if !found && hasUnnamed && !startsWithIndex.MatchString(path) {
 		visit(&Value{Kind: Unreadable})
 	}
 }
 
-// cutAnyName also knows a protobuf field by its number and its JSON name.
+// cutAnyName is cutName for the name of the member v. It also accepts the other names and the number of a protobuf
+// field.
 func (v *Value) cutAnyName(path string) (rest string, ok bool) {
 	rest, ok = cutName(path, v.Name)
 	if ok || v.field == nil {
@@ -166,6 +177,7 @@ func cutName(path, name string) (rest string, ok bool) {
 	return cutExactName(path, "*")
 }
 
+// cutExactName is cutName without the wildcard. Case still does not matter.
 func cutExactName(path, name string) (rest string, ok bool) {
 	if end := len(name) + 1; end <= len(path) && strings.EqualFold(path[1:end], name) && (end == len(path) || path[end] == '.') {
 		return path[end:], true

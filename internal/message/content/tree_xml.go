@@ -8,24 +8,28 @@ import (
 	"slices"
 )
 
-// onlyElement is the Branch of an element that is not repeated, since XML cannot tell it from a list of one.
+// onlyElement is the [Value.Branch] of an element that is not repeated. XML cannot tell such an element from a list of
+// one item, so a path may give it the index 0.
 const onlyElement = "0"
 
 var errNotXML = errors.New("it is not valid XML")
 
 func startsAsXML(text []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(text), []byte("<")) }
 
-// XMLDecoder reads the Text of a [Body]. It is nil if that does not begin like XML, or would take too much memory.
+// XMLDecoder returns a decoder for the Text of a [Body]. It returns nil if the text does not begin like XML, or has a
+// tag that would take too much memory.
 func XMLDecoder(text []byte) *xml.Decoder {
 	if !startsAsXML(text) || hasHugeTag(text) {
 		return nil
 	}
 	d := xml.NewDecoder(bytes.NewReader(text))
+	// The declaration may still name another charset, although Decode has converted the text to UTF-8.
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
 	return d
 }
 
-// xmlReader makes members of attributes and child elements, and a list of repeated ones.
+// xmlReader builds the tree of an XML document. Attributes and child elements become members, and those with the same
+// name become one list.
 type xmlReader struct {
 	valueCounter
 	tokens *xml.Decoder
@@ -44,20 +48,22 @@ func parseXML(text []byte) (*Value, error) {
 	return document, nil
 }
 
-// hasHugeTag is needed because the decoder reads all attributes of an element at once. No attribute contains a <.
+// hasHugeTag reports whether an element may have too many attributes. encoding/xml reads them all at once, before the
+// limits of a tree can apply. No attribute contains a <, so this counts the = between one < and the next.
 func hasHugeTag(text []byte) bool {
-	const mostAttributes = 1 << 16
+	const maxAttributes = 1 << 16
 	for part := range bytes.SplitSeq(text, []byte("<")) {
-		if len(part) > mostAttributes && bytes.Count(part, []byte("=")) > mostAttributes {
+		if len(part) > maxAttributes && bytes.Count(part, []byte("=")) > maxAttributes {
 			return true
 		}
 	}
 	return false
 }
 
+// element reads the content of an element whose start tag has been read. At depth 0, it reads the whole document.
 func (r *xmlReader) element(attributes []xml.Attr, depth int) (*Value, error) {
 	if len(attributes) > 0 {
-		r.values += len(attributes) + 1 // and its own text
+		r.values += len(attributes) + 1 // one more for the member #text
 	}
 	if err := r.count(depth); err != nil {
 		return nil, err
@@ -81,13 +87,14 @@ func (r *xmlReader) element(attributes []xml.Attr, depth int) (*Value, error) {
 			v.addMember(t.Name.Local, child)
 		case xml.CharData:
 			text = append(text, t...)
-		case xml.EndElement, nil:
+		case xml.EndElement, nil: // nil is the end of the document
 			v.closeElement(string(bytes.TrimSpace(text)), attributes)
 			return v, nil
 		}
 	}
 }
 
+// closeElement completes v, which has an element's attributes and children as its members, with the element's own text.
 func (v *Value) closeElement(text string, attributes []xml.Attr) {
 	switch {
 	case len(v.Children) == 0:
@@ -106,6 +113,7 @@ func (v *Value) closeElement(text string, attributes []xml.Attr) {
 	}
 }
 
+// isNilAttribute recognises xsi:nil="true", which is XML's way to write null.
 func isNilAttribute(a xml.Attr) bool {
 	return a.Name == xml.Name{Space: "http://www.w3.org/2001/XMLSchema-instance", Local: "nil"} && (a.Value == "true" || a.Value == "1")
 }

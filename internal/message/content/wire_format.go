@@ -12,6 +12,11 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 )
 
+// The serializers of schema registries put the id of the schema in front of the body, or in a header. This file finds
+// that id, and decodes the rest with the schema from the registry or from HOLDFAST_SCHEMAS. Any binary body may look as
+// if it had an id, so each reading is tried on a copy of the Body, which is kept only on success. Start with
+// readFramed.
+
 const (
 	// schemaIDHeader has the prefix, if Confluent's serializer keeps it out of the body.
 	schemaIDHeader       = "__value_schema_id"
@@ -27,13 +32,12 @@ type schemaID struct{ kind, value string }
 // frame is one way to read a message as a schema id and what follows it.
 type frame struct {
 	id         schemaID
-	rest       []byte
-	compressed bool
-	typeName   string // of a protobuf message, if a header has it
+	rest       []byte // follows the id
+	compressed bool   // rest is compressed, as Glue can do
+	typeName   string // the protobuf message type, if one of Apicurio's headers names it
 }
 
-// prefixFrames reads the prefixes of serializers: 0 and an id of 32 bits or Apicurio's 64, 1 and a GUID, or Glue's 3,
-// a compression and a UUID. The likelier frame comes first.
+// prefixFrames returns the ways in which data may begin with a serializer's prefix, the likelier one first.
 func prefixFrames(data []byte) []frame {
 	switch {
 	case len(data) >= 5 && data[0] == 0:
@@ -54,6 +58,7 @@ func uuidText(id []byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
+// framesOf is prefixFrames for a message, whose id may also be in a header.
 func framesOf(m *broker.Message, body []byte) []frame {
 	if prefix := headerBytes(m, schemaIDHeader); len(prefix) > 0 {
 		return prefixFrames(slices.Concat(prefix, body))
@@ -75,16 +80,18 @@ func headerBytes(m *broker.Message, name string) []byte {
 	return data
 }
 
-// skipPrefix goes on with payload, which is the end of the text. An edit keeps the prefix.
+// skipPrefix continues with payload, which is the end of Text. The bytes before it become a layer, so an edit keeps
+// them.
 func (b *Body) skipPrefix(payload []byte) {
 	if prefix := b.Text[:len(b.Text)-len(payload)]; len(prefix) > 0 {
-		b.add("Schema Registry", payload, func(text []byte) ([]byte, error) { return slices.Concat(prefix, text), nil })
+		b.addLayer("Schema Registry", payload, func(text []byte) ([]byte, error) { return slices.Concat(prefix, text), nil })
 	}
 }
 
-// unpackFrame removes Glue's compression, which lies behind its prefix.
+// unpackFrame removes Glue's prefix and the compression behind it, and sets f.rest to the unpacked bytes. It does
+// nothing if f is not compressed.
 func (b *Body) unpackFrame(f *frame) error {
-	if !f.compressed || len(f.rest) > len(b.Text) {
+	if !f.compressed || len(f.rest) > len(b.Text) { // rest is longer if it begins within a header
 		return nil
 	}
 	b.skipPrefix(f.rest)
@@ -93,7 +100,8 @@ func (b *Body) unpackFrame(f *frame) error {
 	return err
 }
 
-// readPrefixedJSON goes on with the JSON behind a schema id, if there is any.
+// readPrefixedJSON removes the prefix if a JSON object or list follows it, and reports whether it did. JSON needs no
+// schema.
 func (b *Body) readPrefixedJSON() bool {
 	for _, f := range prefixFrames(b.Text) {
 		inner := *b
@@ -106,10 +114,11 @@ func (b *Body) readPrefixedJSON() bool {
 	return false
 }
 
+// isPrefixedJSON reports whether body is JSON behind the id of a schema.
 func isPrefixedJSON(body []byte) bool { return (&Body{Text: body}).readPrefixedJSON() }
 
-// readFramed decodes a body that names its schema by an id. Its error matters only if nothing else reads the body,
-// since any binary body may look as if it had an id.
+// readFramed decodes a body that names its schema by an id. problem matters only if nothing else can read the body
+// either, because the id may have been a coincidence.
 func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
 	if b.readPrefixedJSON() {
 		return true, nil
@@ -132,7 +141,8 @@ func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
 	return false, problem
 }
 
-// readRegistered returns false and no error if there is no registry.
+// readRegistered decodes a frame with the schema from the broker's registry. It returns false and no error if there is
+// no registry.
 func (b *Body) readRegistered(f frame) (bool, error) {
 	if f.id.kind == glueVersion {
 		return false, fmt.Errorf("it needs the %s %s: add that schema's file to HOLDFAST_SCHEMAS", f.id.kind, f.id.value)
@@ -157,10 +167,11 @@ func (b *Body) readRegistered(f frame) (bool, error) {
 	return true, nil
 }
 
+// readFrameWithFiles decodes a frame with the schemas of HOLDFAST_SCHEMAS, and reports whether one of them fits.
 func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
 	isType, payload := f.cutMessageType()
 	protobuf := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool {
-		return isType == nil || s.descriptor == nil || !s.chosen && !isType(s.descriptor)
+		return isType == nil || s.descriptor == nil || !s.confirmed && !isType(s.descriptor)
 	})
 	if len(payload) > 0 && b.readPayload(payload, protobuf) {
 		return true
@@ -173,7 +184,8 @@ func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
 	return len(payload) == 0 && b.readPayload(payload, protobuf) // any protobuf schema fits that, so it comes last
 }
 
-// readPayload decodes the end of the text, or changes nothing.
+// readPayload decodes payload, which is the end of Text, with one of the candidates. If none fits, it changes nothing
+// and returns false.
 func (b *Body) readPayload(payload []byte, candidates []schema) bool {
 	if len(payload) > min(len(b.Text), maxBinaryBytes) {
 		return false

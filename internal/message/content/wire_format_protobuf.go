@@ -10,10 +10,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// messageMatcher recognises the message of a protobuf file that a frame means.
+// A schema id names a whole protobuf file, so a serializer also says which of the file's message types the body has.
+// Confluent writes a path of indexes after the id, Glue writes one number, and Apicurio writes the type's name into the
+// body or a header, sometimes together with Confluent's indexes.
+
+// messageMatcher reports whether a message type is the one that a frame selects.
 type messageMatcher func(protoreflect.MessageDescriptor) bool
 
-// cutMessageType splits off what selects a message within its file. The matcher is nil if that is broken.
+// cutMessageType splits f.rest into the selection of a message type, and the payload. The matcher is nil if the
+// selection is broken.
 func (f frame) cutMessageType() (messageMatcher, []byte) {
 	if f.id.kind == glueVersion {
 		rank, size := protowire.ConsumeVarint(f.rest)
@@ -22,9 +27,10 @@ func (f frame) cutMessageType() (messageMatcher, []byte) {
 		}
 		return func(d protoreflect.MessageDescriptor) bool { return rankByName(d) == rank }, f.rest[size:]
 	}
-	if f.typeName != "" { // it may be that of a Java class
+	if f.typeName != "" {
+		// The header may name a Java class, such as shop.Shop$Refund.
 		name := f.typeName[strings.LastIndexAny(f.typeName, ".$")+1:]
-		if again, payload := cutTypeName(f.rest); again == name { // Apicurio 3 writes it into the body, too
+		if nameInBody, payload := cutTypeName(f.rest); nameInBody == name { // Apicurio 3 writes it into the body, too
 			return hasName(name), skipIndexes(payload)
 		}
 		return hasName(name), skipIndexes(f.rest)
@@ -36,14 +42,16 @@ func (f frame) cutMessageType() (messageMatcher, []byte) {
 	if indexes == nil {
 		return nil, nil
 	}
-	// Apicurio can write both. The name counts only if the bytes are no message as they stand.
+	// Apicurio can also write a name after the indexes. A payload could begin with the same bytes, so they count as
+	// a name only if the whole is not a valid message.
 	if name, rest := cutTypeName(payload); name != "" && !isProtobufMessage(payload) {
 		payload = rest
 	}
 	return func(d protoreflect.MessageDescriptor) bool { return slices.Equal(messageIndexes(d), indexes) }, payload
 }
 
-// skipIndexes drops the indexes that Apicurio may write after a name. Their count would be field 0 of a message.
+// skipIndexes drops the indexes that Apicurio may write after a name. It can tell them from the start of the payload,
+// because their small count would be read as a field with the invalid number 0.
 func skipIndexes(data []byte) []byte {
 	if indexes, rest := cutMessageIndexes(data); indexes != nil && !isProtobufMessage(data) && isProtobufMessage(rest) {
 		return rest
@@ -62,7 +70,8 @@ func isProtobufMessage(data []byte) bool {
 	return true
 }
 
-// hasName prefers a message at the top of its file to a nested one of the same name.
+// hasName matches the message types with this short name. If one is at the top of its file, it matches no nested one in
+// that file.
 func hasName(name string) messageMatcher {
 	return func(d protoreflect.MessageDescriptor) bool {
 		top := d.ParentFile().Messages().ByName(d.Name())
@@ -70,7 +79,8 @@ func hasName(name string) messageMatcher {
 	}
 }
 
-// cutTypeName splits off Apicurio's prefix: a length, and a message whose only field is the name.
+// cutTypeName splits off the type's name as Apicurio writes it: a length, and then a protobuf message whose only field,
+// number 1, is the name. If data does not begin like that, name is "" and rest is data.
 func cutTypeName(data []byte) (name string, rest []byte) {
 	ref, size := protowire.ConsumeBytes(data)
 	field, ok := bytes.CutPrefix(ref, protowire.AppendTag(nil, 1, protowire.BytesType))
@@ -81,14 +91,16 @@ func cutTypeName(data []byte) (name string, rest []byte) {
 	return name, data[size:]
 }
 
-// cutMessageIndexes splits off the path to a protobuf message within its file. indexes is nil if data has none.
+// cutMessageIndexes splits off Confluent's path to a message type, such as [1, 0] for the first type within the file's
+// second type. It is written as a count and then the indexes, all as zigzag varints. indexes is nil if data does not
+// begin like that.
 func cutMessageIndexes(data []byte) (indexes []int, rest []byte) {
 	r := bytes.NewReader(data)
 	count, err := binary.ReadVarint(r)
 	if err != nil || count < 0 || count > maxDepth {
 		return nil, data
 	}
-	indexes = make([]int, max(count, 1)) // an empty path stands for the first message
+	indexes = make([]int, max(count, 1)) // a count of 0 is short for [0]
 	for i := range count {
 		index, err := binary.ReadVarint(r)
 		if err != nil || index < 0 || index > maxBinaryBytes {
@@ -99,6 +111,7 @@ func cutMessageIndexes(data []byte) (indexes []int, rest []byte) {
 	return indexes, data[len(data)-r.Len():]
 }
 
+// messageIndexes returns the path that Confluent writes for d.
 func messageIndexes(d protoreflect.Descriptor) []int {
 	if d.Parent() == nil {
 		return nil
@@ -106,7 +119,8 @@ func messageIndexes(d protoreflect.Descriptor) []int {
 	return append(messageIndexes(d.Parent()), d.Index())
 }
 
-// rankByName is Glue's index: the place of a message among all of its file, sorted by full name.
+// rankByName returns the number that Glue writes for d: its position among all message types of its file, sorted by
+// full name.
 func rankByName(d protoreflect.MessageDescriptor) (rank uint64) {
 	for _, other := range withNestedMessages(d.ParentFile().Messages()) {
 		if other.FullName() < d.FullName() {

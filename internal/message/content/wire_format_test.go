@@ -87,7 +87,7 @@ func TestWireFormat_without_a_registry(t *testing.T) {
 	if err := os.WriteFile(path, set, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	defer schemas.Store(schemas.Load())
+	defer fileSchemas.Store(fileSchemas.Load())
 	if err := LoadSchemas(path); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestWireFormat_of_Glue_and_Apicurio(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer schemas.Store(schemas.Swap(&place))
+	defer fileSchemas.Store(fileSchemas.Swap(&place))
 	compressed := func(payload string) string {
 		packed, _ := pack("zlib", []byte(payload))
 		return "\x03\x05" + gluePrefix[2:] + string(packed)
@@ -174,7 +174,7 @@ func FuzzWireFormat(f *testing.F) {
 func TestWireFormat_of_Apicurio_3_has_the_name_first(t *testing.T) {
 	set, _ := proto.Marshal(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{shopProto(t)}})
 	path := filepath.Join(t.TempDir(), "shop.pb")
-	defer schemas.Store(schemas.Load())
+	defer fileSchemas.Store(fileSchemas.Load())
 	if err := errors.Join(os.WriteFile(path, set, 0o600), LoadSchemas(path)); err != nil {
 		t.Fatal(err)
 	}

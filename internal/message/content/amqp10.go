@@ -29,15 +29,17 @@ func (b *Body) readAMQPValue() error {
 	kind := value[0] &^ amqpLong
 	size := int(value[1])
 	data := value[2:]
-	if value[0]&amqpLong != 0 && len(value) >= 5 {
+	if value[0]&amqpLong != 0 && len(value) >= 1+4 { // the code, and a length of four bytes
 		size = int(binary.BigEndian.Uint32(value[1:]))
-		data = value[5:]
+		data = value[1+4:]
 	}
-	if kind != amqpString && kind != amqpBinary || size != len(data) {
+	isStringOrBytes := kind == amqpString || kind == amqpBinary
+	if !isStringOrBytes || size != len(data) {
 		return errAMQPValue
 	}
 	b.addLayer("AMQP 1.0", data, func(text []byte) ([]byte, error) {
-		return slices.Concat(amqpValueSection, binary.BigEndian.AppendUint32([]byte{kind | amqpLong}, uint32(len(text))), text), nil
+		codeAndLength := binary.BigEndian.AppendUint32([]byte{kind | amqpLong}, uint32(len(text)))
+		return slices.Concat(amqpValueSection, codeAndLength, text), nil
 	})
 	return nil
 }

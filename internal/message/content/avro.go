@@ -12,15 +12,22 @@ import (
 // schema. An integer, which Avro calls a long, is a zigzag varint. Strings and bytes begin with their length, and a
 // union with the index of its branch. An enum is the index of its symbol.
 
+const (
+	// avroSingleObject is the marker of Avro's single-object encoding. A fingerprint of 8 bytes follows it.
+	avroSingleObject            = "\xc3\x01"
+	avroSingleObjectPrefixBytes = len(avroSingleObject) + 8
+)
+
 // readPrefixed reads a body of the type t. If that fails, it tries again behind a prefix that identifies the schema.
 func (t *avroType) readPrefixed(body []byte) (document, error) {
 	d, err := t.read(nil, body)
 	switch {
 	case err == nil:
-	case len(body) > 5 && body[0] == 0: // a schema registry's id
-		return t.read(body[:5], body[5:])
-	case len(body) > 10 && bytes.HasPrefix(body, []byte("\xc3\x01")): // single-object encoding
-		return t.read(body[:10], body[10:])
+		return d, nil
+	case len(body) > idPrefixBytes && body[0] == magicID: // a schema registry's id
+		return t.read(body[:idPrefixBytes], body[idPrefixBytes:])
+	case len(body) > avroSingleObjectPrefixBytes && bytes.HasPrefix(body, []byte(avroSingleObject)):
+		return t.read(body[:avroSingleObjectPrefixBytes], body[avroSingleObjectPrefixBytes:])
 	}
 	return d, err
 }
@@ -76,6 +83,9 @@ func (r *avroReader) long() int64 {
 	r.take(int64(size))
 	return n
 }
+
+// sized reads a length, and then that many bytes.
+func (r *avroReader) sized() string { return r.take(r.long()) }
 
 // littleEndian reads an unsigned integer of size bytes.
 func (r *avroReader) littleEndian(size int64) uint64 {
@@ -143,13 +153,14 @@ func (r *avroReader) scalar(t *avroType) *Value {
 	case "int", "long":
 		return t.integerValue(r.long())
 	case "float":
-		return floatValue(float64(math.Float32frombits(uint32(r.littleEndian(4)))), 32)
+		bits := uint32(r.littleEndian(4))
+		return floatValue(float64(math.Float32frombits(bits)), 32)
 	case "double":
 		return floatValue(math.Float64frombits(r.littleEndian(8)), 64)
 	case "string":
-		return stringValue(validText(r.take(r.long())))
+		return stringValue(validText(r.sized()))
 	case "bytes":
-		return t.bytesValue(r.take(r.long()))
+		return t.bytesValue(r.sized())
 	case "fixed":
 		return t.bytesValue(r.take(int64(t.size)))
 	case "enum":
@@ -174,14 +185,14 @@ func validText(text string) string {
 func (r *avroReader) blocks(kind Kind, items *avroType, depth int) *Value {
 	v := &Value{Kind: kind}
 	for n := r.long(); n != 0 && r.err == nil; n = r.long() {
-		if n < 0 { // the size in bytes follows
+		if n < 0 { // a negative count is followed by the block's size in bytes, which is not needed here
 			n = -n
 			r.long()
 		}
 		for ; n > 0 && r.err == nil; n-- {
 			var name string
 			if kind == Object {
-				name = r.take(r.long())
+				name = r.sized()
 				r.require(utf8.ValidString(name))
 			}
 			v.addMember(name, r.value(items, depth+1))

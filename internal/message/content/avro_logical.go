@@ -39,12 +39,22 @@ var avroTimes = map[[2]string]avroTime{
 	{"long", "local-timestamp-nanos"}:  {time.Nanosecond, localLayout},
 }
 
-func (a avroTime) timeOf(n int64) time.Time {
-	if a.unit > time.Second {
-		return time.Unix(n*int64(a.unit/time.Second), 0).UTC()
+func (a avroTime) timeOf(units int64) time.Time {
+	if a.unit > time.Second { // days
+		return time.Unix(units*int64(a.unit/time.Second), 0).UTC()
 	}
 	perSecond := int64(time.Second / a.unit)
-	return time.Unix(n/perSecond, n%perSecond*int64(a.unit)).UTC()
+	seconds, nanos := units/perSecond, units%perSecond*int64(a.unit)
+	return time.Unix(seconds, nanos).UTC()
+}
+
+// unitsOf is the reverse of timeOf. It drops a fraction of a unit.
+func (a avroTime) unitsOf(at time.Time) int64 {
+	if a.unit > time.Second { // days
+		return at.Unix() / int64(a.unit/time.Second)
+	}
+	perSecond := int64(time.Second / a.unit)
+	return at.Unix()*perSecond + int64(at.Nanosecond())/int64(a.unit)
 }
 
 // parse returns the number of units for the text of a time. It does not round.
@@ -54,12 +64,9 @@ func (a avroTime) parse(text string) (int64, error) {
 		return 0, fmt.Errorf("it must be written like %s", time.Date(2026, 12, 17, 8, 30, 0, 0, time.UTC).Format(a.layout))
 	}
 	if a.layout == clockLayout {
-		at = at.AddDate(1970, 0, 0)
+		at = at.AddDate(1970, 0, 0) // a time of day is parsed into the year 0, and must count from the epoch
 	}
-	n := at.Unix()*int64(time.Second/a.unit) + int64(at.Nanosecond())/int64(a.unit)
-	if a.unit > time.Second {
-		n = at.Unix() / int64(a.unit/time.Second)
-	}
+	n := a.unitsOf(at)
 	if !a.timeOf(n).Equal(at) {
 		return 0, fmt.Errorf("it cannot be stored in steps of %v", a.unit)
 	}
@@ -147,21 +154,28 @@ func (t *avroType) bytesOf(v *Value) ([]byte, error) {
 // number that it would have to round.
 func (t *avroType) decimalOf(v *Value) ([]byte, error) {
 	number := ParseNumber(v.Text)
-	if number == nil || decimalValue("", t.scale) == nil {
+	if number == nil || !isUsableScale(t.scale) {
 		return nil, errors.New("it must be a decimal number")
 	}
 	number.Mul(number, new(big.Rat).SetInt(powerOfTen(t.scale)))
-	n := number.Num()
-	if !number.IsInt() || len(new(big.Int).Abs(n).String()) > t.precision {
+	unscaled := number.Num()
+	digits := len(new(big.Int).Abs(unscaled).String())
+	if !number.IsInt() || digits > t.precision {
 		return nil, fmt.Errorf("it has at most %d digits before the point, and %d after it", t.precision-t.scale, t.scale)
 	}
+	return twosComplement(unscaled, t.size), nil
+}
+
+// twosComplement returns n in big-endian two's complement, in at least minBytes.
+func twosComplement(n *big.Int, minBytes int) []byte {
 	if n.Sign() >= 0 {
-		return n.FillBytes(make([]byte, max(t.size, n.BitLen()/8+1))), nil
+		size := n.BitLen()/8 + 1 // leaves room for the sign bit
+		return n.FillBytes(make([]byte, max(minBytes, size)))
 	}
-	n.Not(n)
-	data := n.FillBytes(make([]byte, max(t.size, n.BitLen()/8+1)))
+	// FillBytes ignores the sign. So encode ^n, which is not negative, and invert its bits.
+	data := twosComplement(new(big.Int).Not(n), minBytes)
 	for i := range data {
 		data[i] = ^data[i]
 	}
-	return data, nil
+	return data
 }

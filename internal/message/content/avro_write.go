@@ -93,7 +93,7 @@ func (w *avroWriter) fittingRecords(t *avroType, now *Value, depth int) (names [
 	}
 	start := len(w.out)
 	for _, branch := range records {
-		if w.value(branch, nil, now, depth) == nil {
+		if err := w.value(branch, nil, now, depth); err == nil {
 			names = append(names, branch.name)
 		}
 		w.out = w.out[:start]
@@ -164,12 +164,12 @@ func (w *avroWriter) block(kind Kind, items *avroType, was, now *Value, depth in
 	if len(now.Children) > 0 {
 		w.long(len(now.Children))
 	}
-	outer := w.wasIsGuess
-	defer func() { w.wasIsGuess = outer }()
-	moved := kind == List && !changesOneItem(was.childrenOf(List), now.Children)
+	outerIsGuess := w.wasIsGuess
+	defer func() { w.wasIsGuess = outerIsGuess }()
+	mayHaveMoved := kind == List && !changesOneItem(was.childrenOf(List), now.Children)
 	for i, former := range formerChildren(was, now) {
 		item := now.Children[i]
-		w.wasIsGuess = outer || moved && !unchanged(former, item)
+		w.wasIsGuess = outerIsGuess || (mayHaveMoved && !unchanged(former, item))
 		if kind == Object {
 			w.text(item.Name)
 		}

@@ -63,8 +63,9 @@ func (c Change) Apply(m *broker.Message) ([]byte, error) {
 		return nil, errors.New("its schema is a guess: confirm it in HOLDFAST_SCHEMAS, as FILE#NAME")
 	}
 	body, err := c.applyTo(b)
-	if _, misfit := errors.AsType[*fieldError](err); misfit && c.Verb == Set && !c.IsJSON {
-		// 10115 looks like a number, but the schema may want a text.
+	_, refusedByFormat := errors.AsType[*fieldError](err)
+	if refusedByFormat && c.Verb == Set && !c.IsJSON {
+		// A postcode such as 10115 looks like a number, but the schema may want a string.
 		asText := Change{Verb: Set, Path: c.Path, Value: quoted(c.Value), IsJSON: true}
 		if body, err := asText.applyTo(b); err == nil {
 			return body, nil
@@ -137,7 +138,8 @@ func (c Change) jsonInPlaceOf(old byte) (string, error) {
 		return c.Value, nil
 	}
 	value := c.Value
-	if old == '"' || value != strings.TrimSpace(value) || !json.Valid([]byte(value)) {
+	isBareJSON := value == strings.TrimSpace(value) && json.Valid([]byte(value))
+	if kindOf(old) == String || !isBareJSON {
 		value = quoted(value)
 	}
 	if kindOf(old) == Null {

@@ -1,7 +1,6 @@
 package content
 
 import (
-	"cmp"
 	"errors"
 	"regexp"
 	"strconv"
@@ -40,11 +39,15 @@ func (s *splicer) convertEntry(e jsonEntry, depth int) error {
 	text := string(s.text[e.valueStart:e.end])
 	switch kindOf(text[0]) {
 	case Null, Types[s.Value]:
-		return s.replace(e.valueStart, e.end, text)
+		return s.replace(e.valueStart, e.end, text) // changes nothing, but the field then counts as found
 	case Object:
 		return ErrObject
 	case List:
-		return cmp.Or(s.replace(e.valueStart, e.valueStart, ""), s.changeJSON(e.valueStart, e.decoded, "", depth+1)) // an empty one counts as found
+		// This changes nothing, but the list then counts as found even if it is empty.
+		if err := s.replace(e.valueStart, e.valueStart, ""); err != nil {
+			return err
+		}
+		return s.changeJSON(e.valueStart, e.decoded, "", depth+1)
 	case String:
 		text = (&jsonReader{rest: text}).text()
 	}

@@ -1,7 +1,6 @@
 package content
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -92,8 +91,8 @@ func jsonEntries(text []byte, start int, decoded *Value) ([]jsonEntry, error) {
 
 // changeJSON applies the change at path within the value that begins at start. It does nothing if that value has no
 // fields.
-func (s *splicer) changeJSON(open int, decoded *Value, path string, depth int) error {
-	kind := kindOf(s.text[open])
+func (s *splicer) changeJSON(start int, decoded *Value, path string, depth int) error {
+	kind := kindOf(s.text[start])
 	if kind != Object && kind != List {
 		return nil
 	}
@@ -101,16 +100,16 @@ func (s *splicer) changeJSON(open int, decoded *Value, path string, depth int) e
 		return errTooDeep
 	}
 	if s.movesWithin(kind, path) {
-		return s.moveJSON(open, decoded)
+		return s.moveJSON(start, decoded)
 	}
-	entries, err := jsonEntries(s.text, open, decoded)
+	entries, err := jsonEntries(s.text, start, decoded)
 	if err != nil {
 		return err
 	}
 	if kind == List {
 		matchItems(entries, path)
-	} else if !matchMembers(entries, path) {
-		return s.addMember(open, entries, path)
+	} else if found := matchMembers(entries, path); !found {
+		return s.addMember(start, entries, path)
 	}
 	dropped, err := s.droppedEntries(entries)
 	for i := 0; i < len(entries) && err == nil; i++ {
@@ -166,11 +165,11 @@ func (s *splicer) droppedEntries(entries []jsonEntry) ([]bool, error) {
 		switch {
 		case e.endsPath():
 			dropped[i] = s.Verb == Remove
-		case !renames || e.name != s.Value:
-		case s.isEmpty(e):
+		case renames && e.name == s.Value:
+			if !s.isEmpty(e) {
+				return nil, errNameTaken
+			}
 			dropped[i] = true
-		default:
-			return nil, errNameTaken
 		}
 	}
 	return dropped, nil
@@ -214,25 +213,29 @@ func (s *splicer) changeEntry(e jsonEntry, depth int) error {
 }
 
 // addMember handles a path that matches no member of the object at start. A Set or an insert may add the member there.
-func (s *splicer) addMember(open int, members []jsonEntry, path string) error {
+func (s *splicer) addMember(start int, members []jsonEntry, path string) error {
 	if s.Verb == insert {
 		member, err := nestedMember(path, s.Value)
-		return cmp.Or(err, s.appendMember(open, members, member))
+		if err != nil {
+			return err
+		}
+		return s.appendMember(start, members, member)
 	}
 	name, adds := s.newName(path)
 	if !adds {
 		return nil
 	}
-	value, err := s.jsonInPlaceOf('n')
+	value, err := s.jsonInPlaceOf('n') // a missing member counts as null
 	if err != nil {
 		return err
 	}
-	return s.appendMember(open, members, quoted(name)+":"+value)
+	return s.appendMember(start, members, quoted(name)+":"+value)
 }
 
 // isEmpty reports whether an entry is null or an unset protobuf field, so that a rename or a move may overwrite it.
 func (s *splicer) isEmpty(e jsonEntry) bool {
-	return s.text[e.valueStart] == 'n' || e.decoded != nil && e.decoded.unset
+	isUnset := e.decoded != nil && e.decoded.unset
+	return kindOf(s.text[e.valueStart]) == Null || isUnset
 }
 
 func (s *splicer) appendMember(start int, members []jsonEntry, member string) error {

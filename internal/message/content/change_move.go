@@ -1,8 +1,6 @@
 package content
 
 import (
-	"bytes"
-	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -64,7 +62,10 @@ func (s *splicer) insertAt(e jsonEntry, depth int) error {
 		return errNameTaken
 	case kindOf(s.text[e.valueStart]) == Null:
 		member, err := nestedMember(e.rest, s.Value)
-		return cmp.Or(err, s.replace(e.valueStart, e.end, "{"+member+"}"))
+		if err != nil {
+			return err
+		}
+		return s.replace(e.valueStart, e.end, "{"+member+"}")
 	}
 	return s.changeJSON(e.valueStart, e.decoded, e.rest, depth+1)
 }
@@ -85,14 +86,14 @@ func nestedMember(path, value string) (string, error) {
 
 // descend follows path from n as far as its elements exist. It returns the last of them, and the rest of the path. It
 // does not enter the element skip, which may be nil.
-func (s *splicer) descend(n, skip *xmlNode, path string) (*xmlNode, string, error) {
+func (s *splicer) descend(n, skip *xmlNode, path string) (last *xmlNode, rest string, err error) {
 	name, _, _ := strings.Cut(strings.TrimPrefix(path, "."), ".")
 	found := slices.DeleteFunc(slices.Clone(n.children), func(child *xmlNode) bool { return child == skip || !strings.EqualFold(child.name, name) })
 	if len(found) == 0 {
 		return n, path, nil
 	}
 	path = path[len(name)+1:]
-	for i, child := range found {
+	for i, child := range found { // an index may follow, which chooses among the elements of this name
 		if rest, chosen := cutExactName(path, strconv.Itoa(i)); chosen {
 			found = []*xmlNode{child}
 			path = rest
@@ -104,7 +105,7 @@ func (s *splicer) descend(n, skip *xmlNode, path string) (*xmlNode, string, erro
 		return nil, "", errSeveral
 	case next.attribute:
 		return nil, "", errors.New("in XML, only elements can move")
-	case bytes.Contains(s.text[next.start:next.contentStart], []byte("xmlns")):
+	case s.declaresNamespace(next):
 		return nil, "", errors.New("an element on the way declares a namespace, so moving the field could change what its names mean")
 	}
 	return s.descend(found[0], skip, path)
@@ -122,20 +123,32 @@ func (s *splicer) moveXML(parent *xmlNode) error {
 		return err
 	case rest == "":
 		return errNameTaken
-	case !into.hasElements() && len(bytes.TrimSpace(s.text[into.contentStart:into.contentEnd])) > 0:
+	case s.hasOnlyText(into):
 		return errHasText
 	}
 	text, err := s.nestedElement(moved, strings.Split(rest[1:], "."))
 	if err != nil {
 		return err
 	}
+	return s.relocate(moved, into, text)
+}
+
+// relocate removes the element moved, and appends text to the content of into. It makes these two replacements in
+// the order of the document, as the splicer needs.
+func (s *splicer) relocate(moved, into *xmlNode, text string) error {
 	if into.contentEnd <= moved.start {
-		return cmp.Or(s.setContent(into, into.contentEnd, text), s.replace(moved.start, moved.end, ""))
+		if err := s.setContent(into, into.contentEnd, text); err != nil {
+			return err
+		}
+		return s.replace(moved.start, moved.end, "")
 	}
-	if into.start < moved.start { // it is around the element
-		return cmp.Or(s.replace(moved.start, moved.end, ""), s.replace(into.contentEnd, into.contentEnd, text))
+	if err := s.replace(moved.start, moved.end, ""); err != nil {
+		return err
 	}
-	return cmp.Or(s.replace(moved.start, moved.end, ""), s.setContent(into, into.contentEnd, text))
+	if into.start < moved.start { // into contains moved, so the splicer has passed its attributes
+		return s.replace(into.contentEnd, into.contentEnd, text)
+	}
+	return s.setContent(into, into.contentEnd, text)
 }
 
 // nestedElement returns the XML of n, renamed to the last of the names. The other names become new elements around it.
@@ -148,7 +161,8 @@ func (s *splicer) nestedElement(n *xmlNode, names []string) (string, error) {
 		inner, err := s.nestedElement(n, names[1:])
 		return "<" + tag + ">" + inner + "</" + tag + ">", err
 	}
-	text := "<" + tag + string(s.text[n.start+len("<"+n.prefix+n.name):n.contentEnd])
+	nameEnd := n.start + len("<"+n.prefix+n.name)
+	text := "<" + tag + string(s.text[nameEnd:n.contentEnd]) // with the attributes and the content
 	if n.selfClosing() {
 		return text, nil
 	}

@@ -43,7 +43,8 @@ func (n *xmlNode) readChildren(d *xml.Decoder, text []byte) {
 		token, _ := d.RawToken() // parseXML has checked the text
 		switch t := token.(type) {
 		case xml.StartElement:
-			child := &xmlNode{prefix: strings.TrimPrefix(t.Name.Space+":", ":"), name: t.Name.Local, start: start, contentStart: int(d.InputOffset())}
+			prefix := strings.TrimPrefix(t.Name.Space+":", ":") // empty if the name has none
+			child := &xmlNode{prefix: prefix, name: t.Name.Local, start: start, contentStart: int(d.InputOffset())}
 			child.readAttributes(text)
 			child.readChildren(d, text)
 			n.children = append(n.children, child)
@@ -58,11 +59,17 @@ func (n *xmlNode) readChildren(d *xml.Decoder, text []byte) {
 func (n *xmlNode) readAttributes(text []byte) {
 	tag := text[n.start:n.contentStart]
 	for _, at := range xmlAttribute.FindAllSubmatchIndex(tag, -1) {
+		whole, prefix, name, quoted := at[0:2], at[2:4], at[4:6], at[6:8] // each is a start and an end within tag
 		a := &xmlNode{
-			prefix: string(tag[at[2]:at[3]]), name: string(tag[at[4]:at[5]]), attribute: true,
-			start: n.start + at[0], contentStart: n.start + at[6] + 1, contentEnd: n.start + at[7] - 1, end: n.start + at[1],
+			prefix:       string(tag[prefix[0]:prefix[1]]),
+			name:         string(tag[name[0]:name[1]]),
+			attribute:    true,
+			start:        n.start + whole[0],
+			contentStart: n.start + quoted[0] + 1,
+			contentEnd:   n.start + quoted[1] - 1,
+			end:          n.start + whole[1],
 		}
-		if a.prefix != "xmlns:" {
+		if a.prefix != "xmlns:" { // the declaration of a prefix is not a field
 			n.children = append(n.children, a)
 		}
 	}
@@ -132,12 +139,14 @@ func (n *xmlNode) hasElements() bool {
 
 // changeNode applies the change at path within n, or to n itself if path is empty.
 func (s *splicer) changeNode(parent, n *xmlNode, path string) error {
+	setsOwnText := s.Verb == Set && path == ".#text" // the name for the text beside an element's attributes
 	switch {
 	case s.Verb == Move && path == s.from:
 		return s.moveXML(n)
-	case s.Verb == Move && len(path) < len(s.from): // its paths part at a position, or within a name
+	case s.Verb == Move && len(path) < len(s.from):
+		// The last step has skipped the point where the move's paths part: they differ in an index, or within a name.
 		return errors.New("in XML, an element cannot move between the items of a list")
-	case path != "" && (path != ".#text" || s.Verb != Set):
+	case path != "" && !setsOwnText:
 		return s.changeChildren(n, path)
 	case s.Verb == Remove:
 		return s.replace(n.start, n.end, "")
@@ -147,7 +156,10 @@ func (s *splicer) changeNode(parent, n *xmlNode, path string) error {
 		return ErrObject
 	}
 	text, err := s.xmlText()
-	return cmp.Or(err, s.setContent(n, n.contentStart, text))
+	if err != nil {
+		return err
+	}
+	return s.setContent(n, n.contentStart, text)
 }
 
 // setContent replaces the content of n from the offset from to its end, so from = n.contentEnd appends. It also removes
@@ -172,16 +184,29 @@ func (s *splicer) addElement(parent *xmlNode, name string) error {
 	if !xmlName.MatchString(name) {
 		return errXMLName
 	}
-	prefix := parent.prefix
-	if parent.hasElements() {
-		if last := parent.children[len(parent.children)-1]; !bytes.Contains(s.text[last.start:last.contentStart], []byte("xmlns")) {
-			prefix = last.prefix
-		}
-	} else if len(bytes.TrimSpace(s.text[parent.contentStart:parent.contentEnd])) > 0 {
+	if s.hasOnlyText(parent) {
 		return errHasText
 	}
+	prefix := parent.prefix
+	if parent.hasElements() {
+		if last := parent.children[len(parent.children)-1]; !s.declaresNamespace(last) {
+			prefix = last.prefix
+		}
+	}
 	text, err := s.xmlText()
-	return cmp.Or(err, s.setContent(parent, parent.contentEnd, "<"+prefix+name+">"+text+"</"+prefix+name+">"))
+	if err != nil {
+		return err
+	}
+	return s.setContent(parent, parent.contentEnd, "<"+prefix+name+">"+text+"</"+prefix+name+">")
+}
+
+// hasOnlyText reports whether the element n has a text and no child elements.
+func (s *splicer) hasOnlyText(n *xmlNode) bool {
+	return !n.hasElements() && len(bytes.TrimSpace(s.text[n.contentStart:n.contentEnd])) > 0
+}
+
+func (s *splicer) declaresNamespace(n *xmlNode) bool {
+	return bytes.Contains(s.text[n.start:n.contentStart], []byte("xmlns"))
 }
 
 // renameNode renames an attribute, or both tags of an element. The namespace prefix stays.
@@ -192,12 +217,15 @@ func (s *splicer) renameNode(parent, n *xmlNode) error {
 	case n.name != s.Value && parent.countUpToTwo(s.Value) > 0:
 		return errNameTaken
 	}
-	renameAfter := func(at int) error {
-		at += bytes.Index(s.text[at:], []byte(n.prefix+n.name)) + len(n.prefix)
-		return s.replace(at, at+len(n.name), s.Value)
+	renameAfter := func(pos int) error {
+		pos += bytes.Index(s.text[pos:], []byte(n.prefix+n.name)) + len(n.prefix)
+		return s.replace(pos, pos+len(n.name), s.Value)
 	}
-	if err := renameAfter(n.start); err != nil || n.attribute || n.selfClosing() {
+	if err := renameAfter(n.start); err != nil {
 		return err
+	}
+	if n.attribute || n.selfClosing() { // there is no end tag
+		return nil
 	}
 	return renameAfter(n.contentEnd)
 }

@@ -12,8 +12,12 @@ import (
 )
 
 var (
-	bomUTF8, bomUTF16LE, bomUTF16BE = []byte("\ufeff"), []byte("\xff\xfe"), []byte("\xfe\xff")
+	// The byte order marks.
+	bomUTF8    = []byte("\ufeff")
+	bomUTF16LE = []byte("\xff\xfe")
+	bomUTF16BE = []byte("\xfe\xff")
 
+	// xmlCharset finds the charset in an XML declaration.
 	xmlCharset = regexp.MustCompile(`^<\?xml[^>]*encoding=["']([\w-]+)`)
 )
 
@@ -49,18 +53,25 @@ func checkCharset(charset string, body, original []byte) ([]byte, error) {
 	}
 	name := strings.NewReplacer("-", "", "_", "").Replace(charset)
 	switch fits := inCharset(name, body); {
-	case !fits && inCharset(name, original): // else the label means nothing to this producer
+	case !fits && inCharset(name, original): // if the original does not fit either, the label is wrong
 		return nil, fmt.Errorf("the message is labelled %.60q, but the edited body has another charset: convert it first, and give that file with --body", charset)
 	case fits && strings.HasPrefix(name, "utf16"):
-		var order binary.ByteOrder = binary.LittleEndian
-		if name == "utf16be" || name == "utf16" && (bytes.HasPrefix(body, bomUTF16BE) || body[0] == 0) {
-			order = binary.BigEndian
-		}
-		return bytes.TrimPrefix(fromUTF16(body, order), bomUTF8), nil
-	case hasBOM(original): // many parsers refuse one, so an editor must not add it
+		return bytes.TrimPrefix(fromUTF16(body, utf16Order(name, body)), bomUTF8), nil
+	case hasBOM(original):
+		// Many parsers refuse a byte order mark. One that an editor has added stays, so that CheckJSON reports it.
 		return WithoutBOM(body), nil
 	}
 	return body, nil
+}
+
+// utf16Order returns the byte order that the charset's name gives. If it gives none, the body's byte order mark
+// decides, or else its first character, whose high byte is zero if it is ASCII.
+func utf16Order(name string, body []byte) binary.ByteOrder {
+	looksBigEndian := bytes.HasPrefix(body, bomUTF16BE) || body[0] == 0
+	if name == "utf16be" || name == "utf16" && looksBigEndian {
+		return binary.BigEndian
+	}
+	return binary.LittleEndian
 }
 
 // inCharset reports whether body can be in this charset, whose name is in lower case and without - and _.
@@ -76,5 +87,7 @@ func inCharset(name string, body []byte) bool {
 	case strings.HasSuffix(name, "ascii"):
 		return ascii
 	}
-	return ascii || !utf8.Valid(body) && !hasBOM(body) // text in an older charset is hardly ever valid UTF-8
+	// The rest are older charsets such as Latin-1. Beyond ASCII, their text is hardly ever valid UTF-8.
+	isUnicode := utf8.Valid(body) || hasBOM(body)
+	return ascii || !isUnicode
 }

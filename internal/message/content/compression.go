@@ -21,22 +21,26 @@ var magicBytes = map[string]string{"zstd": "\x28\xb5\x2f\xfd", "xz": "\xfd7zXZ",
 // unpackForCheck removes the declared encoding from an edited body, and returns an error if the body is not encoded
 // that way. readable is false, without an error, if the body may be right but its content cannot be checked.
 func unpackForCheck(encoding string, body, original []byte) (plain []byte, readable bool, err error) {
-	wrong := fmt.Errorf("the message is labelled %.60q, but the edited body is not encoded that way, so its consumer could not read it: "+
+	errNotEncoded := fmt.Errorf("the message is labelled %.60q, but the edited body is not encoded that way, so its consumer could not read it: "+
 		"encode it first, and give that file with --body", encoding)
-	switch r, err := standardDecoder(encoding, body); {
+	r, err := standardDecoder(encoding, body)
+	switch {
 	case encoding == "":
 		return body, true, nil
 	case err != nil, !bytes.HasPrefix(body, []byte(magicBytes[encoding])):
-		return nil, false, wrong
+		return nil, false, errNotEncoded
 	case r != nil:
 		if plain, err = io.ReadAll(io.LimitReader(r, maxDecodedBytes)); err != nil {
-			return nil, false, wrong
+			return nil, false, errNotEncoded
 		}
-		return plain, len(plain) < maxDecodedBytes, nil
-	case magicBytes[encoding] == "" && !hasControlChars(original): // producers write all sorts of things there
+		isComplete := len(plain) < maxDecodedBytes
+		return plain, isComplete, nil
+	case magicBytes[encoding] == "" && !hasControlChars(original):
+		// The encoding is unknown and the original is text, so ignore it. Producers put all sorts of words there.
 		return body, true, nil
 	case isPlainText(body):
-		return nil, false, wrong
+		// The encoding is a binary one that is not unpacked here, such as snappy. Plain text cannot be its output.
+		return nil, false, errNotEncoded
 	}
 	return nil, false, nil
 }

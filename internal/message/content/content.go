@@ -39,23 +39,25 @@ var (
 	binaryFormat = regexp.MustCompile(`(protobuf|msgpack|cbor|avro/binary|java-serialized-object|python-serialize)$`)
 )
 
-func declaredFormatOf(m *broker.Message) (l declaredFormat) {
-	kind, encodings := strings.ToLower(propertyOrHeader(m, m.ContentType, "content-type")), strings.ToLower(propertyOrHeader(m, m.ContentEncoding, "content-encoding"))
-	_, parameters, _ := mime.ParseMediaType(kind) // an invalid type names no charset
-	l.mediaType, _, _ = strings.Cut(kind, ";")
-	l.charset = parameters["charset"]
+func declaredFormatOf(m *broker.Message) (format declaredFormat) {
+	contentType := strings.ToLower(propertyOrHeader(m, m.ContentType, "content-type"))
+	encodings := strings.ToLower(propertyOrHeader(m, m.ContentEncoding, "content-encoding"))
+	_, parameters, _ := mime.ParseMediaType(contentType) // an invalid type names no charset
+	format.mediaType, _, _ = strings.Cut(contentType, ";")
+	format.charset = parameters["charset"]
+	// Celery names its compression in a header of its own. What it calls application/x-gzip is really zlib.
 	if celery, _ := m.Headers["compression"].(string); strings.HasPrefix(celery, "application/") {
-		encodings += " " + strings.Replace(strings.TrimPrefix(celery, "application/"), "x-gzip", "zlib", 1) // which is what Celery writes
+		encodings += " " + strings.Replace(strings.TrimPrefix(celery, "application/"), "x-gzip", "zlib", 1)
 	}
-	// Spring writes "gzip:UTF-8" or "gzip, UTF-8".
+	// The content encoding may also name a charset: Spring writes "gzip:UTF-8" or "gzip, UTF-8".
 	for name := range strings.FieldsFuncSeq(encodings, func(r rune) bool { return strings.ContainsRune(", :", r) }) {
 		if charsetName.MatchString(name) {
-			l.charset = cmp.Or(l.charset, name)
+			format.charset = cmp.Or(format.charset, name)
 		} else if !noEncoding.MatchString(name) {
-			l.encodings = strings.TrimSpace(l.encodings + " " + strings.TrimPrefix(name, "x-"))
+			format.encodings = strings.TrimSpace(format.encodings + " " + strings.TrimPrefix(name, "x-"))
 		}
 	}
-	return l
+	return format
 }
 
 // propertyOrHeader returns property, or the header if that is empty. Producers use such a header where the broker has
@@ -68,29 +70,37 @@ func propertyOrHeader(m *broker.Message, property, header string) string {
 // Check returns an error if the body of edited contradicts the compression, charset or content type that it declares,
 // so that its consumer could not read it. An unchanged body with an unchanged format passes, even if it is broken.
 func Check(original, edited *broker.Message) error {
-	l, before := declaredFormatOf(edited), declaredFormatOf(original)
-	if l == before && bytes.Equal(original.Body, edited.Body) {
+	format, originalFormat := declaredFormatOf(edited), declaredFormatOf(original)
+	sameFormat := format == originalFormat
+	if sameFormat && bytes.Equal(original.Body, edited.Body) {
 		return nil
 	}
-	if l == before && l.encodings == "" && compressionOf(edited.Body, "") != "" { // many producers compress without a label
-		l.encodings = compressionOf(original.Body, "")
-		before = l
+	// Many producers compress without declaring it. A compressed edit then needs the compression of the original.
+	if sameFormat && format.encodings == "" && compressionOf(edited.Body, "") != "" {
+		format.encodings = compressionOf(original.Body, "")
+		originalFormat = format
 	}
-	body, readable, err := unpackForCheck(l.encodings, edited.Body, original.Body)
-	if !readable || isPrefixedJSON(body) {
+	body, readable, err := unpackForCheck(format.encodings, edited.Body, original.Body)
+	if !readable {
 		return err
 	}
-	was, _, _ := unpackForCheck(before.encodings, original.Body, original.Body) // it may be broken
-	if binaryFormat.MatchString(l.mediaType) {
-		if json.Valid(body) && bytes.ContainsAny(body, "{[") && !json.Valid(was) {
-			return fmt.Errorf("the edited body is JSON, but the message is labelled %.60q: encode it first", l.mediaType)
+	if isPrefixedJSON(body) {
+		return nil
+	}
+	originalBody, _, _ := unpackForCheck(originalFormat.encodings, original.Body, original.Body) // a broken original may be the reason for the edit
+	if binaryFormat.MatchString(format.mediaType) {
+		// A binary format is not validated. This only catches an edit that was left as JSON.
+		isJSONContainer := json.Valid(body) && bytes.ContainsAny(body, "{[")
+		if isJSONContainer && !json.Valid(originalBody) {
+			return fmt.Errorf("the edited body is JSON, but the message is labelled %.60q: encode it first", format.mediaType)
 		}
 		return nil
 	}
-	if body, err = checkCharset(l.charset, body, was); err != nil {
+	body, err = checkCharset(format.charset, body, originalBody)
+	if err != nil {
 		return err
 	}
-	if strings.Contains(l.mediaType, "json") && !jsonLines.MatchString(l.mediaType) {
+	if strings.Contains(format.mediaType, "json") && !jsonLines.MatchString(format.mediaType) {
 		return CheckJSON(body)
 	}
 	return nil

@@ -63,23 +63,25 @@ type layer struct {
 // copied.
 func Decode(m *broker.Message) Body { return decode(m, maxEnvelopes) }
 
-func decode(m *broker.Message, room int) Body {
+func decode(m *broker.Message, envelopesLeft int) Body {
 	b := Body{Text: m.Body, brokerName: m.Broker}
+	// Some libraries store a failed message as a JSON string in Base64. json.Marshal writes bytes in that form.
 	if payload, encoded := dlqformat.Base64Payload(dlqformat.DeadLetter{Headers: m.Headers, Body: m.Body}); encoded {
 		b.addLayer("Base64", payload, func(text []byte) ([]byte, error) { return json.Marshal(text) })
 	}
-	if !startsAsJSON(b.Text) || !utf8.Valid(b.Text) {
-		l := declaredFormatOf(m)
-		b.labelledJSON = strings.Contains(l.mediaType, "json")
-		b.Problem = b.decompress(l.encodings)
+	isPlainJSON := startsAsJSON(b.Text) && utf8.Valid(b.Text)
+	if !isPlainJSON {
+		format := declaredFormatOf(m)
+		b.labelledJSON = strings.Contains(format.mediaType, "json")
+		b.Problem = b.decompress(format.encodings)
 		if len(b.Text) == 0 {
-			b.readNamedProtobuf(m)
+			b.readNamedProtobuf(m) // a protobuf message is empty if all its fields have their defaults
 		} else if b.Problem == nil {
-			b.Problem = b.decodeFormat(m, l)
+			b.Problem = b.decodeFormat(m, format)
 		}
 	}
 	if b.Problem == nil {
-		b.Problem = b.openEnvelope(room)
+		b.Problem = b.openEnvelope(envelopesLeft)
 	}
 	return b
 }
@@ -114,24 +116,30 @@ func (b *Body) decodeFormat(m *broker.Message, format declaredFormat) error {
 
 // decodeUnprefixed decodes a body without the id of a schema. If the content type names no binary format, it tries
 // text, then MessagePack, and then the schemas from files.
-func (b *Body) decodeUnprefixed(m *broker.Message, l declaredFormat) error {
-	read := b.binaryReader(m, l.mediaType)
-	if read == nil || json.Valid(b.Text) {
-		b.decodeCharset(l.charset)
+func (b *Body) decodeUnprefixed(m *broker.Message, format declaredFormat) error {
+	readDeclared := b.binaryReader(m, format.mediaType)
+	if readDeclared == nil || json.Valid(b.Text) { // valid JSON wins over a binary content type
+		b.decodeCharset(format.charset)
 		if isPlainText(b.Text) {
-			b.readNamedProtobuf(m)
+			b.readNamedProtobuf(m) // protobuf may happen to be all printable
 			return nil
 		}
 	}
-	switch {
-	case len(b.Text) > maxBinaryBytes:
+	if len(b.Text) > maxBinaryBytes {
 		return errors.New("it is binary and larger than 1 MiB")
-	case read != nil:
-		return read()
-	case len(b.Text) > 1 && isMsgpackMap(b.Text[0]) && b.readMsgpack() == nil, b.readWithSchema(m, "") == nil:
+	}
+	if readDeclared != nil {
+		return readDeclared()
+	}
+	if len(b.Text) > 1 && isMsgpackMap(b.Text[0]) {
+		if err := b.readMsgpack(); err == nil {
+			return nil
+		}
+	}
+	if err := b.readWithSchema(m, anyFormat); err == nil {
 		return nil
 	}
-	if bytes.HasPrefix(b.Text, []byte{0, 0}) {
+	if bytes.HasPrefix(b.Text, []byte{magicID, 0}) { // the high byte of a schema id is usually zero
 		return errors.New("its format is unknown: if it begins with a schema id, set HOLDFAST_SCHEMA_REGISTRY or HOLDFAST_SCHEMAS")
 	}
 	return errors.New("its format is unknown")

@@ -15,18 +15,23 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/inputfile"
 )
 
+const gzipMagic = "\x1f\x8b\x08"
+
+// zlibHeaders are the first two bytes that zlib writes, one for each of its four groups of compression levels.
+var zlibHeaders = []string{"x\x01", "x\x9c", "x\xda", "x^"}
+
 // compressionOf returns the name of a body's compression, or "" if it has none. It goes by the first bytes, because the
 // label, which is the content encoding, is often missing.
 func compressionOf(body []byte, label string) string {
 	starts := func(prefix string) bool { return bytes.HasPrefix(body, []byte(prefix)) }
 	switch {
-	case starts("\x1f\x8b\x08"):
+	case starts(gzipMagic):
 		return "gzip"
 	case starts(magicBytes["zstd"]):
 		return "zstd"
-	case slices.ContainsFunc([]string{"x\x01", "x\x9c", "x\xda", "x^"}, starts) && !isPlainText(body):
+	case slices.ContainsFunc(zlibHeaders, starts) && !isPlainText(body): // a text may begin with "x^" too
 		return "zlib"
-	case label == "deflate" && !isPlainText(body):
+	case label == "deflate" && !isPlainText(body): // raw deflate has no header
 		return label
 	}
 	return ""

@@ -180,5 +180,8 @@ func (v *Value) mustBe(kind Kind) error {
 	if v.Kind == kind {
 		return nil
 	}
-	return errors.New("it must be " + [...]string{Null: "null", Bool: "true or false", Number: "a number", String: "a text", List: "a list", Object: "an object"}[kind])
+	names := [...]string{
+		Null: "null", Bool: "true or false", Number: "a number", String: "a text", List: "a list", Object: "an object",
+	}
+	return errors.New("it must be " + names[kind])
 }

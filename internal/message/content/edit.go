@@ -43,11 +43,14 @@ func CheckEncoded(m *broker.Message, body []byte, headers map[string]any) error 
 	if !looksLikeJSONOrXML(body) || bytes.Equal(body, m.Body) || declaredFormatOf(m) != declaredFormatOf(Edited(m, body, headers)) {
 		return nil
 	}
-	switch was := Decode(m); {
-	case was.isUndecodedBinary(m):
-		return was.encodingError()
-	case was.tree != nil && !looksLikeJSONOrXML(m.Body) && Decode(Edited(m, body, headers)).tree == nil:
-		return fmt.Errorf("the edited body is text, but the original is %s: give it as UTF-8, or encode it first", was.Form())
+	original := Decode(m)
+	if original.isUndecodedBinary(m) {
+		return original.encodingError()
+	}
+	// A JSON envelope around a binary payload has a tree too, but may be replaced with JSON.
+	wasBinary := original.tree != nil && !looksLikeJSONOrXML(m.Body)
+	if wasBinary && Decode(Edited(m, body, headers)).tree == nil {
+		return fmt.Errorf("the edited body is text, but the original is %s: give it as UTF-8, or encode it first", original.Form())
 	}
 	return nil
 }
@@ -62,10 +65,12 @@ func looksLikeJSONOrXML(body []byte) bool {
 // schema is missing. An edit may replace a broken text with another text, but not such a body.
 func (b Body) isUndecodedBinary(m *broker.Message) bool {
 	mediaType := declaredFormatOf(m).mediaType
+	declaresText := strings.Contains(mediaType, "json") || strings.Contains(mediaType, "xml") ||
+		strings.HasPrefix(mediaType, "text/")
 	switch {
-	case b.Problem == nil, strings.Contains(mediaType, "json"), strings.Contains(mediaType, "xml"), strings.HasPrefix(mediaType, "text/"):
+	case b.Problem == nil, declaresText:
 		return false
-	case len(framesOf(m, b.Text)) > 0, b.binaryReader(m, mediaType) != nil:
+	case len(framesOf(m, b.Text)) > 0, b.binaryReader(m, mediaType) != nil: // it has a schema id, or a binary content type
 		return true
 	}
 	return hasControlChars(b.Text) && !startsAsJSON(b.Text)

@@ -15,14 +15,17 @@ import (
 // envelope describes a JSON object that carries another body, its payload, as a string in one of its members.
 // Decoding replaces that string with the payload's JSON, so that a path such as Message.order reaches its fields.
 type envelope struct {
-	name, marker, member, typeMember string
-	base64                           bool
+	name       string
+	marker     string // a piece of text that such an envelope contains; a body without it need not be parsed
+	member     string // has the payload
+	typeMember string // has the payload's content type, if the payload is in Base64
+	base64     bool   // the payload is in Base64
 }
 
 var envelopes = []envelope{
-	{"SNS", `TopicArn"`, "Message", "", false},
-	{"CloudEvents", `_base64"`, "data_base64", "datacontenttype", true},
-	{"Celery", `body_encoding"`, "body", "content-type", true},
+	{name: "SNS", marker: `TopicArn"`, member: "Message"},
+	{name: "CloudEvents", marker: `_base64"`, member: "data_base64", typeMember: "datacontenttype", base64: true},
+	{name: "Celery", marker: `body_encoding"`, member: "body", typeMember: "content-type", base64: true},
 }
 
 // openEnvelope decodes the payload if Text is one of the envelopes.
@@ -44,33 +47,36 @@ func (b *Body) openEnvelope(envelopesLeft int) error {
 
 // open replaces the payload's string in b.Text with the decoded payload. It leaves a payload that is not JSON, or that
 // is only a JSON string. That is an error if the payload is in Base64, because it then stays unreadable.
-func (e envelope) open(b *Body, room int) (opened bool, err error) {
+func (e envelope) open(b *Body, envelopesLeft int) (opened bool, err error) {
 	text, start, end := dlqformat.JSONMember(b.Text, e.member)
 	if text == "" {
 		return false, nil
 	}
-	if room == 0 {
+	if envelopesLeft == 0 {
 		return false, errors.New("it has too many envelopes")
 	}
-	m := &broker.Message{Body: []byte(text), Broker: b.brokerName}
+	payload := &broker.Message{Body: []byte(text), Broker: b.brokerName}
 	if e.base64 {
-		m.ContentType, _, _ = dlqformat.JSONMember(b.Text, e.typeMember)
-		if m.Body, err = base64.StdEncoding.DecodeString(text); err != nil {
+		payload.ContentType, _, _ = dlqformat.JSONMember(b.Text, e.typeMember)
+		if payload.Body, err = base64.StdEncoding.DecodeString(text); err != nil {
 			return false, err
 		}
 	}
-	inner := decode(m, room-1)
-	if bytes.HasPrefix(bytes.TrimSpace(inner.Text), []byte(`"`)) || !json.Valid(inner.Text) {
+	inner := decode(payload, envelopesLeft-1)
+	isString := bytes.HasPrefix(bytes.TrimSpace(inner.Text), []byte(`"`))
+	if isString || !json.Valid(inner.Text) {
 		if e.base64 {
 			err = cmp.Or(inner.Problem, errors.New("the payload of its envelope is not JSON"))
 		}
 		return false, err
 	}
 	outer := *b
-	b.addLayer(e.name, slices.Concat(b.Text[:start], inner.Text, b.Text[end:]), func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
+	joined := slices.Concat(b.Text[:start], inner.Text, b.Text[end:])
+	b.addLayer(e.name, joined, func(text []byte) ([]byte, error) { return e.wrap(text, inner) })
 	b.Guessed = b.Guessed || inner.Guessed
 	b.FieldProblem = cmp.Or(b.FieldProblem, inner.FieldProblem)
-	return true, cmp.Or(inner.Problem, e.joinTrees(b, outer, inner))
+	err = e.joinTrees(b, outer, inner)
+	return true, cmp.Or(inner.Problem, err)
 }
 
 // joinTrees gives b one tree for the envelope and its payload, if either is in a binary format. The joined text alone

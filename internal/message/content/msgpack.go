@@ -60,18 +60,20 @@ func (r *msgpackReader) offset() int { return len(r.data) - r.in.Len() }
 
 func (r *msgpackReader) value(depth int) (v *Value, err error) {
 	start := r.offset()
-	c, err := r.PeekCode()
-	err = cmp.Or(err, r.count(depth))
+	code, err := r.PeekCode()
+	limitErr := r.count(depth)
+	if err := cmp.Or(err, limitErr); err != nil {
+		return nil, err
+	}
 	switch {
-	case err != nil:
-	case isMsgpackMap(c):
+	case isMsgpackMap(code):
 		v, err = r.object(depth)
-	case msgpcode.IsFixedArray(c), c == msgpcode.Array16, c == msgpcode.Array32:
+	case msgpcode.IsFixedArray(code), code == msgpcode.Array16, code == msgpcode.Array32:
 		v, err = r.list(depth)
-	case msgpcode.IsExt(c):
+	case msgpcode.IsExt(code):
 		v, err = r.extension()
 	default:
-		v, err = r.scalar(c)
+		v, err = r.scalar(code)
 	}
 	if err != nil {
 		return nil, err
@@ -118,7 +120,7 @@ func msgpackFloat(f float64, code byte) *Value {
 // extension reads a value of an extension type. It knows the timestamp, which MessagePack itself defines. The other
 // types belong to applications, and are Unreadable.
 func (r *msgpackReader) extension() (*Value, error) {
-	const timestamp = -1
+	const timestampType = -1
 	start := r.offset()
 	kind, size, err := r.DecodeExtHeader()
 	if err != nil || size < 0 || size > r.in.Len() {
@@ -127,8 +129,10 @@ func (r *msgpackReader) extension() (*Value, error) {
 	data := r.data[r.offset():][:size]
 	_, _ = r.in.Seek(int64(size), io.SeekCurrent) // it is within the data
 	var at time.Time
-	if kind == timestamp && msgpack.Unmarshal([]byte(r.data[start:r.offset()]), &at) == nil {
-		return stringValue(at.UTC().Format(time.RFC3339Nano)), nil
+	if kind == timestampType {
+		if err := msgpack.Unmarshal([]byte(r.data[start:r.offset()]), &at); err == nil {
+			return stringValue(at.UTC().Format(time.RFC3339Nano)), nil
+		}
 	}
 	r.unreadable = true
 	return unreadableValue(data), nil
@@ -187,12 +191,18 @@ func (w *msgpackWriter) value(was, now *Value) error {
 		w.out.WriteString(was.raw)
 		return nil
 	}
-	was = cmp.Or(was, &Value{raw: string([]byte{msgpcode.Nil})})
+	was = cmp.Or(was, &Value{raw: string([]byte{msgpcode.Nil})}) // a new value counts as a former nil
 	switch now.Kind {
 	case Object:
-		return cmp.Or(w.EncodeMapLen(len(now.Children)), w.children(was, now))
+		if err := w.EncodeMapLen(len(now.Children)); err != nil {
+			return err
+		}
+		return w.children(was, now)
 	case List:
-		return cmp.Or(w.EncodeArrayLen(len(now.Children)), w.children(was, now))
+		if err := w.EncodeArrayLen(len(now.Children)); err != nil {
+			return err
+		}
+		return w.children(was, now)
 	case Bool:
 		return w.EncodeBool(now.Text == "true")
 	case Number:
@@ -209,10 +219,11 @@ func (w *msgpackWriter) children(was, now *Value) error {
 		if key, ok := w.keys[former]; ok {
 			w.out.WriteString(key)
 		} else if now.Kind == Object {
-			_ = w.EncodeString(child.Name) // to memory
+			_ = w.EncodeString(child.Name) // writing to a buffer cannot fail
 		}
 		if former == nil || former.Kind == Null {
-			former = cmp.Or(w.takeGone(child), former)
+			moved := w.takeGone(child) // the new value may have been renamed or moved here
+			former = cmp.Or(moved, former)
 		}
 		if err := w.value(former, child); err != nil {
 			return inField(cmp.Or(child.Name, strconv.Itoa(i)), err)
@@ -226,7 +237,12 @@ func (w *msgpackWriter) children(was, now *Value) error {
 func (w *msgpackWriter) findGone(was, now *Value) {
 	stays := map[*Value]bool{}
 	for i, former := range formerChildren(was, now) {
-		if child := now.Children[i]; former != nil && (child.Kind != Object || former.Kind == Object) {
+		if former == nil {
+			continue
+		}
+		// A value is also gone if a new object has taken its position, since it may have moved into that object.
+		child := now.Children[i]
+		if becameObject := child.Kind == Object && former.Kind != Object; !becameObject {
 			stays[former] = true
 			w.findGone(former, child)
 		}

@@ -64,9 +64,11 @@ func (r *protobufReader) fields(d protoreflect.MessageDescriptor, data string, d
 	v := &Value{Kind: Object}
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
-		if own := byNumber[f.Number()]; len(own) > 0 || realOneof(f) == nil {
-			member := r.field(f, own, depth+1)
-			member.unset = len(own) == 0
+		// An unset field is shown with its default, unless it is an unused member of a oneof.
+		ofField := byNumber[f.Number()]
+		if len(ofField) > 0 || realOneof(f) == nil {
+			member := r.field(f, ofField, depth+1)
+			member.unset = len(ofField) == 0
 			member.field = f
 			member.number = int32(f.Number())
 			v.addMember(f.TextName(), member)
@@ -97,9 +99,10 @@ func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
 // recordsByNumber groups records by their field. Of the fields of a oneof it keeps the last one, as a consumer does.
 func recordsByNumber(d protoreflect.MessageDescriptor, records []*wireRecord) map[protowire.Number][]*wireRecord {
 	byNumber := map[protowire.Number][]*wireRecord{}
-	chosen := map[int]protowire.Number{}
+	chosen := map[int]protowire.Number{} // the latest field of each oneof, by the oneof's index
 	for _, record := range records {
-		if oneof := realOneof(d.Fields().ByNumber(record.number)); oneof != nil && chosen[oneof.Index()] != record.number {
+		oneof := realOneof(d.Fields().ByNumber(record.number))
+		if oneof != nil && chosen[oneof.Index()] != record.number {
 			delete(byNumber, chosen[oneof.Index()])
 			chosen[oneof.Index()] = record.number
 		}
@@ -137,7 +140,8 @@ func (r *protobufReader) field(f protoreflect.FieldDescriptor, records []*wireRe
 // fits reports whether the record has the wire type of f. A list of numbers may also be packed into one record of
 // bytes.
 func (r *wireRecord) fits(f protoreflect.FieldDescriptor) bool {
-	return r.kind == wireType(f) || r.kind == protowire.BytesType && f.IsList() && isNumeric(f)
+	isPacked := r.kind == protowire.BytesType && f.IsList() && isNumeric(f)
+	return r.kind == wireType(f) || isPacked
 }
 
 // single reads the one value in a record.

@@ -45,9 +45,15 @@ import (
 
 const (
 	anyName = "google.protobuf.Any"
-	// The members of an Any for its type, and for a content that is no object.
+
+	// In JSON, an Any has the URL of its content's type in the member anyType, followed by the content's fields.
+	// A content that has a JSON form of its own, or that is unreadable, is in the member anyValue instead.
 	anyType  = "@type"
 	anyValue = "value"
+
+	// The numbers of an Any's two fields.
+	anyURLNumber     = 1
+	anyContentNumber = 2
 )
 
 // hasOwnJSON reports whether d is a well-known type with a special form in protobuf's JSON, such as a string for a
@@ -104,9 +110,9 @@ func (r *protobufReader) anyMessage(d protoreflect.MessageDescriptor, data strin
 	url, packed := outer.Member("type_url"), outer.Member("value")
 	v := &Value{Kind: Object}
 	switch {
-	case data == "":
+	case data == "": // an empty Any
 		return v
-	case url == nil || packed == nil || url.Kind != String || packed.Kind != String:
+	case url == nil, packed == nil, url.Kind != String, packed.Kind != String:
 		return r.damagedValue(data)
 	}
 	v.addMember(anyType, url)
@@ -142,7 +148,7 @@ func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
 	}
 	url := now.memberText(anyType)
 	if was.memberText(anyType) != url {
-		was = nil
+		was = nil // the original bytes belong to another type
 	}
 	var packed []byte
 	var err error
@@ -156,7 +162,8 @@ func (w protobufWriter) anyMessage(was, now *Value) ([]byte, error) {
 	default:
 		packed, err = w.message(d, nil, now.Member(anyValue))
 	}
-	return appendRecord(appendRecord(nil, 1, protowire.BytesType, []byte(url)), 2, protowire.BytesType, packed), err
+	out := appendRecord(nil, anyURLNumber, protowire.BytesType, []byte(url))
+	return appendRecord(out, anyContentNumber, protowire.BytesType, packed), err
 }
 
 // anyContent returns the message within an Any: its members without the type's URL, and its original bytes if it has
@@ -165,10 +172,11 @@ func anyContent(v *Value) *Value {
 	if v == nil {
 		return nil
 	}
-	content := &Value{Kind: Object, Children: slices.DeleteFunc(slices.Clone(v.Children), func(member *Value) bool { return member.Name == anyType })}
+	members := slices.DeleteFunc(slices.Clone(v.Children), func(member *Value) bool { return member.Name == anyType })
+	content := &Value{Kind: Object, Children: members}
 	records, _ := splitRecords(v.raw) // it was read before
 	for _, record := range records {
-		if record.number == 2 {
+		if record.number == anyContentNumber {
 			content.raw = record.payload
 		}
 	}
@@ -184,7 +192,7 @@ func ownValue(d protoreflect.MessageDescriptor, v *Value) *Value {
 	switch d.FullName() {
 	case "google.type.Money":
 		if units := ParseNumber(v.memberText("units")); units != nil {
-			units.Add(units, big.NewRat(int64(v.memberInt("nanos")), 1e9))
+			units.Add(units, big.NewRat(int64(v.memberInt("nanos")), 1e9)) // nanos are billionths of a unit
 			return &Value{Kind: Number, Text: trimFraction(units.FloatString(9))}
 		}
 	case "google.type.Decimal":
@@ -192,15 +200,18 @@ func ownValue(d protoreflect.MessageDescriptor, v *Value) *Value {
 			return &Value{Kind: Number, Text: text}
 		}
 	case "confluent.type.Decimal":
-		const mostPlaces = 100                                            // each body states its own scale
-		data, _ := base64.StdEncoding.DecodeString(v.memberText("value")) // the reader wrote it
-		if scale := v.memberInt("scale"); scale <= mostPlaces {
+		// The scale comes from the body and not from the schema, so a few bytes could ask for a very long text.
+		const maxScale = 100
+		data, _ := base64.StdEncoding.DecodeString(v.memberText("value")) // base64Value has encoded it
+		if scale := v.memberInt("scale"); scale <= maxScale {
 			return decimalValue(string(data), scale)
 		}
 	case "google.type.Date":
 		return stringValue(fmt.Sprintf("%04d-%02d-%02d", v.memberInt("year"), v.memberInt("month"), v.memberInt("day")))
 	case "google.type.TimeOfDay":
-		return stringValue(trimFraction(fmt.Sprintf("%02d:%02d:%02d.%09d", v.memberInt("hours"), v.memberInt("minutes"), v.memberInt("seconds"), v.memberInt("nanos"))))
+		clock := fmt.Sprintf("%02d:%02d:%02d.%09d",
+			v.memberInt("hours"), v.memberInt("minutes"), v.memberInt("seconds"), v.memberInt("nanos"))
+		return stringValue(trimFraction(clock))
 	}
 	return nil
 }

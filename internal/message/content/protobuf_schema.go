@@ -22,14 +22,17 @@ func loadDescriptors(path string) (all []schema, err error) {
 		return nil, err
 	}
 	var set descriptorpb.FileDescriptorSet
-	invalid := proto.Unmarshal(data, &set)
+	unmarshalErr := proto.Unmarshal(data, &set)
 	files, err := protodesc.NewFiles(&set)
-	if err = cmp.Or(invalid, err); err != nil {
+	if err := cmp.Or(unmarshalErr, err); err != nil {
 		return nil, fmt.Errorf("give an .avsc file, or the output of protoc --include_imports --descriptor_set_out: %w", err)
 	}
 	types := dynamicpb.NewTypes(files)
 	for file := range files.RangeFiles {
-		for i := 0; i < file.Messages().Len() && file.Package() != "google.protobuf"; i++ {
+		if file.Package() == "google.protobuf" {
+			continue
+		}
+		for i := range file.Messages().Len() {
 			all = append(all, protobufSchema(file.Messages().Get(i), types))
 		}
 	}
@@ -58,8 +61,8 @@ func protobufSchema(d protoreflect.MessageDescriptor, types *dynamicpb.Types) sc
 // then in HOLDFAST_SCHEMAS, and then among the types that are compiled into this program.
 func findMessage(own *dynamicpb.Types, url string) protoreflect.MessageDescriptor {
 	resolvers := []protoregistry.MessageTypeResolver{own}
-	for _, s := range *cmp.Or(fileSchemas.Load(), new([]schema)) {
-		if s.types != nil && s.types != resolvers[len(resolvers)-1] {
+	for _, s := range loadedSchemas() {
+		if s.types != nil && s.types != resolvers[len(resolvers)-1] { // the schemas of one file share their types
 			resolvers = append(resolvers, s.types)
 		}
 	}

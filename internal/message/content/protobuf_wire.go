@@ -33,17 +33,19 @@ func splitRecords(message string) (records []*wireRecord, ok bool) {
 		if size < 0 {
 			return nil, false
 		}
-		_, _, tag := protowire.ConsumeTag(data)
-		r := &wireRecord{number: number, kind: kind, whole: message[len(message)-len(data):][:size]}
+		_, _, tagSize := protowire.ConsumeTag(data)
+		// The record's strings are slices of message, so that they need no copies.
+		start := len(message) - len(data)
+		r := &wireRecord{number: number, kind: kind, whole: message[start : start+size]}
 		switch kind {
 		case protowire.BytesType:
-			inner, _ := protowire.ConsumeBytes(data[tag:])
+			inner, _ := protowire.ConsumeBytes(data[tagSize:])
 			r.payload = r.whole[size-len(inner):]
 		case protowire.StartGroupType:
-			inner, _ := protowire.ConsumeGroup(number, data[tag:])
-			r.payload = r.whole[tag:][:len(inner)]
+			inner, _ := protowire.ConsumeGroup(number, data[tagSize:])
+			r.payload = r.whole[tagSize:][:len(inner)]
 		default:
-			r.bits, _ = consumeBits(kind, data[tag:])
+			r.bits, _ = consumeBits(kind, data[tagSize:])
 		}
 		records = append(records, r)
 		data = data[size:]

@@ -44,7 +44,7 @@ func (w protobufWriter) message(d protoreflect.MessageDescriptor, was, now *Valu
 	switch {
 	case unchanged(was, now):
 		return []byte(was.raw), nil
-	case d.IsPlaceholder():
+	case d.IsPlaceholder(): // the type is from an import that is missing
 		return nil, errUnreadableEdit
 	case d.FullName() == anyName:
 		return w.anyMessage(was, now)
@@ -54,7 +54,8 @@ func (w protobufWriter) message(d protoreflect.MessageDescriptor, was, now *Valu
 	if err := cmp.Or(now.mustBe(Object), w.checkMembers(d, now)); err != nil {
 		return nil, err
 	}
-	// A known field is cleared unless the edit has it. An unknown one stays.
+	// Mark every known field and extension for removal. Those that the edit still has are restored or replaced below.
+	// A field that the schema lacks stays, even if the edit leaves it out.
 	changed := replacements{}
 	for i := range d.Fields().Len() {
 		changed[d.Fields().Get(i).Number()] = nil
@@ -70,7 +71,10 @@ func (w protobufWriter) message(d protoreflect.MessageDescriptor, was, now *Valu
 			return nil, inField(member.Name, err)
 		}
 	}
-	return changed.applyTo(cmp.Or(was, new(Value)).raw), nil
+	if was == nil {
+		return changed.applyTo(""), nil
+	}
+	return changed.applyTo(was.raw), nil
 }
 
 // fieldNamed returns the field or the extension of d that a member's name means, or nil. An extension's name is in

@@ -109,8 +109,11 @@ func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 		c.paused = nil
 		c.forgetAfter = time.Now().Add(registryPause)
 	}
-	if found, ok := c.cached[id]; ok || c.failed[id] != nil {
-		return found, c.failed[id]
+	if found, ok := c.cached[id]; ok {
+		return found, nil
+	}
+	if err := c.failed[id]; err != nil {
+		return nil, err
 	}
 	if c.paused != nil {
 		return nil, c.paused
@@ -118,7 +121,8 @@ func (c *schemaCache) lookUp(id schemaID) ([]schema, error) {
 	found, err := c.fetch(id)
 	if err != nil {
 		c.failed[id] = err
-		if errors.As(err, new(interface{ Unreachable() })) || len(c.failed) >= maxFailedLookups {
+		unreachable := errors.As(err, new(interface{ Unreachable() }))
+		if unreachable || len(c.failed) >= maxFailedLookups {
 			c.paused = fmt.Errorf("not asked, because earlier requests failed: %w", err)
 		}
 		return nil, err
@@ -139,8 +143,10 @@ func (c *schemaCache) fetch(id schemaID) ([]schema, error) {
 	defer cancel()
 	format, text, references, err := c.registry.Schema(ctx, id.kind, id.value)
 	switch {
-	case err != nil, format == "JSON": // valid JSON needs no schema
+	case err != nil:
 		return nil, err
+	case format == "JSON": // a JSON body is read without its schema
+		return nil, nil
 	case format == "PROTOBUF":
 		return compileProtobuf(text, references)
 	}

@@ -39,6 +39,16 @@ var ErrGuessed = errors.New("its schema is a guess, so hidden fields may have ot
 // fileSchemas holds the result of [LoadSchemas].
 var fileSchemas atomic.Pointer[[]schema]
 
+// anyFormat selects the schemas of both Avro and protobuf.
+const anyFormat = ""
+
+func loadedSchemas() []schema {
+	if all := fileSchemas.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
 // LoadSchemas sets the schemas of this process. list names Avro schemas and protobuf descriptor sets, separated as in
 // $PATH. An entry FILE#NAME takes one type from a file, and confirms it. An empty list changes nothing.
 func LoadSchemas(list string) error {
@@ -72,13 +82,15 @@ func LoadSchemas(list string) error {
 // none, it returns all schemas of the given format.
 func schemasFor(m *broker.Message, format string) []schema {
 	var named, others []schema
-	names := strings.FieldsFunc(m.Type+" "+propertyOrHeader(m, m.ContentType, "content-type"), func(r rune) bool { return strings.ContainsRune(` ;="/`, r) })
-	for _, s := range *cmp.Or(fileSchemas.Load(), new([]schema)) {
+	// Split into words, to find the name in a content type such as application/protobuf; proto="shop.Order".
+	labels := m.Type + " " + propertyOrHeader(m, m.ContentType, "content-type")
+	names := strings.FieldsFunc(labels, func(r rune) bool { return strings.ContainsRune(` ;="/`, r) })
+	for _, s := range loadedSchemas() {
 		if slices.Contains(names, s.name) {
 			s.confirmed = true
 			s.namedByMessage = true
 			named = append(named, s)
-		} else if format == "" || s.format == format {
+		} else if format == anyFormat || s.format == format {
 			others = append(others, s)
 		}
 	}
@@ -97,33 +109,36 @@ func (b *Body) readWithSchema(m *broker.Message, format string) error {
 func (b *Body) readWithOneOf(candidates []schema, format string) error {
 	var found document
 	var name string
-	var chosen bool
-	var limit error
+	var trusted bool   // a schema that fits is more than a guess
+	var limitErr error // says more than "no schema fits"
+	onlyOfDeclaredFormat := len(candidates) == 1 && format != anyFormat
 	for _, s := range candidates {
 		d, err := s.read(b.Text)
 		if overLimit(err) {
-			limit = err
+			limitErr = err
 		}
-		if err != nil || !s.fits(d, len(candidates) == 1 && format != "") {
+		if err != nil || !s.fits(d, onlyOfDeclaredFormat) {
 			continue
 		}
-		if found.tree != nil && !reconcile(d.tree, found.tree) {
-			return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
+		if found.tree != nil {
+			if agree := reconcile(d.tree, found.tree); !agree {
+				return errors.New("several schemas fit it: choose one in HOLDFAST_SCHEMAS, as FILE#NAME")
+			}
 		}
 		found = d
 		name = s.format + " " + s.name
-		chosen = chosen || s.namedByMessage || s.confirmed && !d.unnamed
+		trusted = trusted || s.isTrustedFor(d)
 	}
 	if found.tree == nil {
-		return cmp.Or(limit, fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format))
+		return cmp.Or(limitErr, fmt.Errorf("HOLDFAST_SCHEMAS has no %s schema that fits it", format))
 	}
-	b.Guessed = !chosen
+	b.Guessed = !trusted
 	return b.addDocument(name, found)
 }
 
 // reconcile reports whether a and b, which two schemas have read from one body, have the same values. Unset protobuf
 // fields do not count, since they come from the schema. It removes from a those in which b differs.
-func reconcile(a, b *Value) bool {
+func reconcile(a, b *Value) (agree bool) {
 	if a.Kind != b.Kind || a.Text != b.Text {
 		return false
 	}
@@ -138,7 +153,7 @@ func reconcile(a, b *Value) bool {
 		}
 		delete(others, member.Name)
 	}
-	for _, other := range others {
+	for _, other := range others { // the members that only b has
 		if !other.unset {
 			return false
 		}
@@ -149,16 +164,32 @@ func reconcile(a, b *Value) bool {
 // fits reports whether s is a believable schema for d, which it has read. Nearly any protobuf body would fit if it
 // could have fields that the schema lacks. So those are allowed only if the message names the schema, or if the user
 // has confirmed it and it is the only one of the declared format.
-func (s schema) fits(d document, only bool) bool {
-	return s.namedByMessage || !d.damaged && (!d.unnamed || s.confirmed && only)
+func (s schema) fits(d document, onlyOfDeclaredFormat bool) bool {
+	switch {
+	case s.namedByMessage:
+		return true
+	case d.damaged:
+		return false
+	case d.unnamed:
+		return s.confirmed && onlyOfDeclaredFormat
+	}
+	return true
+}
+
+// isTrustedFor reports whether the names that s has given to the fields of d are more than a guess. The user's
+// confirmation counts only for a body whose fields the schema all has.
+func (s schema) isTrustedFor(d document) bool {
+	return s.namedByMessage || s.confirmed && !d.unnamed
 }
 
 // readNamedProtobuf decodes a body that does not look binary, if the message names a protobuf type that fits it. A
 // protobuf body may be all letters, and is empty if every field has its default.
-func (b *Body) readNamedProtobuf(m *broker.Message) bool {
+func (b *Body) readNamedProtobuf(m *broker.Message) {
 	named := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool { return !s.namedByMessage || s.descriptor == nil })
 	for i := range named {
-		named[i].namedByMessage = false // it may still be a text, so the schema must cover all of it
+		named[i].namedByMessage = false // the body may still be a text, so the schema must cover all of it
 	}
-	return len(named) > 0 && !b.labelledJSON && !looksLikeJSONOrXML(b.Text) && b.readPayload(b.Text, named)
+	if len(named) > 0 && !b.labelledJSON && !looksLikeJSONOrXML(b.Text) {
+		b.readPayload(b.Text, named)
+	}
 }

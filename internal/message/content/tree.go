@@ -101,7 +101,11 @@ func (b Body) Tree() (*Value, error) {
 	}
 	text := bytes.TrimSpace(b.Text)
 	tree, err := parseFirstJSON(text)
-	if len(text) == 0 || err != nil && text[0] != '{' && text[0] != '[' && !b.labelledJSON {
+	if len(text) == 0 {
+		return nil, b.Problem
+	}
+	meantAsJSON := text[0] == '{' || text[0] == '[' || b.labelledJSON
+	if err != nil && !meantAsJSON { // plain text, which is no error
 		return nil, b.Problem
 	}
 	return tree, cmp.Or(b.Problem, err)
@@ -168,7 +172,7 @@ func (v *Value) String() string {
 	if scalar := v.Scalar(); scalar != nil {
 		return scalar.Text
 	}
-	return string(v.appendJSON(nil, true))
+	return string(v.appendJSON(nil, sortedByName))
 }
 
 // Walk visits v, which may be nil, and everything in it.

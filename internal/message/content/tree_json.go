@@ -115,7 +115,13 @@ func (r *jsonReader) text() string {
 }
 
 // JSON returns v as JSON. [Encode] accepts that as an edited text, unless the body is XML.
-func (v *Value) JSON() []byte { return v.appendJSON(nil, false) }
+func (v *Value) JSON() []byte { return v.appendJSON(nil, inBodyOrder) }
+
+// The orders in which appendJSON can write the members of an object.
+const (
+	inBodyOrder  = false
+	sortedByName = true
+)
 
 func (v *Value) appendJSON(out []byte, sorted bool) []byte {
 	brackets := "{}"

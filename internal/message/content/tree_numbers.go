@@ -46,15 +46,22 @@ func floatValue(f float64, bits int) *Value {
 
 func powerOfTen(n int) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(n)), nil) }
 
+// A decimal beyond these limits would take too long to print.
+const (
+	maxDecimalBytes = 420
+	maxDecimalScale = 1000
+)
+
+func isUsableScale(scale int) bool { return scale >= 0 && scale <= maxDecimalScale }
+
 // decimalValue returns the decimal whose digits are in data, a big-endian integer in two's complement, and which has
 // scale digits after the point. It returns nil for a negative scale, and beyond the limits above.
 func decimalValue(data string, scale int) *Value {
-	const mostBytes, mostPlaces = 420, 1000
-	if len(data) > mostBytes || scale < 0 || scale > mostPlaces {
+	if len(data) > maxDecimalBytes || !isUsableScale(scale) {
 		return nil
 	}
 	n := new(big.Int).SetBytes([]byte(data))
-	if data != "" && data[0] >= 0x80 {
+	if data != "" && data[0] >= 0x80 { // the sign bit is set, so subtract 2 to the power of the number of bits
 		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(data))))
 	}
 	return &Value{Kind: Number, Text: new(big.Rat).SetFrac(n, powerOfTen(scale)).FloatString(scale)}

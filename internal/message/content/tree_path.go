@@ -87,10 +87,12 @@ func (v *Value) OtherNames() (names []string) {
 
 // at visits the values at path within v. The path may begin with v's Branch or leave it out, so at tries both.
 func (v *Value) at(path string, visit func(*Value)) {
-	rest, ok := v.cutBranch(path)
-	if ok && (rest != "" || v.Member(path[1:]) == nil) { // address.address is a field, also in a record of the type Address
+	rest, startsWithBranch := v.cutBranch(path)
+	// If the last name could be both, a member wins: address.address is a field, even in a record of the type Address.
+	namesMember := startsWithBranch && rest == "" && v.Member(path[1:]) != nil
+	if startsWithBranch && !namesMember {
 		v.within(rest, visit)
-		if strings.HasPrefix(path, ".*.*") { // both readings of each * would take exponential time
+		if strings.HasPrefix(path, ".*.*") { // trying each * both as a branch and as a name would take exponential time
 			return
 		}
 	}
@@ -121,10 +123,13 @@ func (v *Value) within(path string, visit func(*Value)) {
 	switch {
 	case v.Kind == List:
 		for i, item := range v.Children {
-			rest, _ := cutName(path, strconv.Itoa(i))
-			if item.Kind != List || rest != path || !startsWithIndex.MatchString(path) {
-				item.at(rest, visit)
+			// A path that does not begin with this item's index is passed on whole, since even a number may be the
+			// name of a member. But a nested list would take another item's index for its own.
+			rest, isChosen := cutName(path, strconv.Itoa(i))
+			if item.Kind == List && !isChosen && startsWithIndex.MatchString(path) {
+				continue
 			}
+			item.at(rest, visit)
 		}
 	case path == "", v.Hidden(), v.Kind == Unreadable:
 		visit(v)
@@ -179,8 +184,12 @@ func cutName(path, name string) (rest string, ok bool) {
 
 // cutExactName is cutName without the wildcard. Case still does not matter.
 func cutExactName(path, name string) (rest string, ok bool) {
-	if end := len(name) + 1; end <= len(path) && strings.EqualFold(path[1:end], name) && (end == len(path) || path[end] == '.') {
-		return path[end:], true
+	end := len(".") + len(name)
+	if end > len(path) || !strings.EqualFold(path[1:end], name) {
+		return path, false
 	}
-	return path, false
+	if end < len(path) && path[end] != '.' { // name is only the start of a longer one
+		return path, false
+	}
+	return path[end:], true
 }

@@ -18,12 +18,29 @@ import (
 // readFramed.
 
 const (
-	// schemaIDHeader has the prefix, if Confluent's serializer keeps it out of the body.
+	// schemaIDHeader has the prefix if Confluent's serializer is set to keep it out of the body.
 	schemaIDHeader       = "__value_schema_id"
 	apicurioHeaderPrefix = "apicurio.value."
 
+	// glueVersion is the kind of an id of AWS Glue. Holdfast does not call Glue, so such a schema must come from a
+	// file.
 	glueVersion = "Glue schema version"
-	glueZlib    = 5
+)
+
+// The first byte of a serializer's prefix says what follows it.
+const (
+	magicID   = 0 // a big-endian id of 4 bytes, or of 8 from Apicurio
+	magicGUID = 1 // Confluent's GUID of 16 bytes
+	magicGlue = 3 // glueUncompressed or glueZlib, and then a UUID of 16 bytes
+
+	glueUncompressed = 0
+	glueZlib         = 5
+
+	// The sizes of these prefixes.
+	idPrefixBytes     = 1 + 4
+	longIDPrefixBytes = 1 + 8
+	guidPrefixBytes   = 1 + 16
+	gluePrefixBytes   = 2 + 16
 )
 
 // schemaID names a schema. [Registry] lists the kinds.
@@ -40,16 +57,21 @@ type frame struct {
 // prefixFrames returns the ways in which data may begin with a serializer's prefix, the likelier one first.
 func prefixFrames(data []byte) []frame {
 	switch {
-	case len(data) >= 5 && data[0] == 0:
-		short := frame{id: schemaID{"id", fmt.Sprint(binary.BigEndian.Uint32(data[1:]))}, rest: data[5:]}
-		if short.id.value != "0" || len(data) < 9 {
+	case len(data) >= idPrefixBytes && data[0] == magicID:
+		short := frame{id: schemaID{"id", fmt.Sprint(binary.BigEndian.Uint32(data[1:]))}, rest: data[idPrefixBytes:]}
+		if short.id.value != "0" || len(data) < longIDPrefixBytes {
 			return []frame{short}
 		}
-		return []frame{{id: schemaID{"long id", fmt.Sprint(binary.BigEndian.Uint64(data[1:]))}, rest: data[9:]}, short}
-	case len(data) >= 17 && data[0] == 1:
-		return []frame{{id: schemaID{"GUID", uuidText(data[1:])}, rest: data[17:]}}
-	case len(data) >= 18 && data[0] == 3 && (data[1] == 0 || data[1] == glueZlib):
-		return []frame{{id: schemaID{glueVersion, uuidText(data[2:])}, rest: data[18:], compressed: data[1] == glueZlib}}
+		// Four zero bytes are more likely the upper half of a long id than the id 0.
+		long := frame{id: schemaID{"long id", fmt.Sprint(binary.BigEndian.Uint64(data[1:]))}, rest: data[longIDPrefixBytes:]}
+		return []frame{long, short}
+	case len(data) >= guidPrefixBytes && data[0] == magicGUID:
+		return []frame{{id: schemaID{"GUID", uuidText(data[1:])}, rest: data[guidPrefixBytes:]}}
+	case len(data) >= gluePrefixBytes && data[0] == magicGlue:
+		if compression := data[1]; compression == glueUncompressed || compression == glueZlib {
+			id := schemaID{glueVersion, uuidText(data[2:])}
+			return []frame{{id: id, rest: data[gluePrefixBytes:], compressed: compression == glueZlib}}
+		}
 	}
 	return nil
 }
@@ -64,9 +86,10 @@ func framesOf(m *broker.Message, body []byte) []frame {
 		return prefixFrames(slices.Concat(prefix, body))
 	}
 	for _, kind := range []string{"globalId", "contentId"} {
-		if id := headerBytes(m, apicurioHeaderPrefix+kind); len(id) == 8 {
+		if id := headerBytes(m, apicurioHeaderPrefix+kind); len(id) == 8 { // an integer of 64 bits
 			typeName := string(headerBytes(m, apicurioHeaderPrefix+"msgType"))
-			return append([]frame{{id: schemaID{kind, fmt.Sprint(binary.BigEndian.Uint64(id))}, rest: body, typeName: typeName}}, prefixFrames(body)...)
+			fromHeader := frame{id: schemaID{kind, fmt.Sprint(binary.BigEndian.Uint64(id))}, rest: body, typeName: typeName}
+			return append([]frame{fromHeader}, prefixFrames(body)...)
 		}
 	}
 	return prefixFrames(body)
@@ -105,7 +128,8 @@ func (b *Body) unpackFrame(f *frame) error {
 func (b *Body) readPrefixedJSON() bool {
 	for _, f := range prefixFrames(b.Text) {
 		inner := *b
-		if inner.unpackFrame(&f) == nil && bytes.IndexAny(f.rest, "{[") == 0 && json.Valid(f.rest) {
+		err := inner.unpackFrame(&f)
+		if err == nil && bytes.IndexAny(f.rest, "{[") == 0 && json.Valid(f.rest) {
 			inner.skipPrefix(f.rest)
 			*b = inner
 			return true
@@ -132,7 +156,10 @@ func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
 			return false, err
 		}
 		read, err := inner.readRegistered(f)
-		if read || inner.readFrameWithFiles(m, f) {
+		if !read {
+			read = inner.readFrameWithFiles(m, f)
+		}
+		if read {
 			*b = inner
 			return true, nil
 		}
@@ -143,20 +170,20 @@ func (b *Body) readFramed(m *broker.Message) (read bool, problem error) {
 
 // readRegistered decodes a frame with the schema from the broker's registry. It returns false and no error if there is
 // no registry.
-func (b *Body) readRegistered(f frame) (bool, error) {
+func (b *Body) readRegistered(f frame) (read bool, err error) {
 	if f.id.kind == glueVersion {
 		return false, fmt.Errorf("it needs the %s %s: add that schema's file to HOLDFAST_SCHEMAS", f.id.kind, f.id.value)
 	}
-	from := registryOf(b.brokerName)
-	if from == nil {
+	cache := registryOf(b.brokerName)
+	if cache == nil {
 		return false, nil
 	}
-	found, err := from.lookUp(f.id)
+	found, err := cache.lookUp(f.id)
 	if err != nil {
 		return false, fmt.Errorf("the schema registry, %s %s: %w", f.id.kind, f.id.value, err)
 	}
 	payload := f.rest
-	if len(found) > 0 && found[0].descriptor != nil {
+	if len(found) > 0 && found[0].descriptor != nil { // a protobuf file, of whose message types the frame selects one
 		var isType messageMatcher
 		isType, payload = f.cutMessageType()
 		found = slices.DeleteFunc(slices.Clone(found), func(s schema) bool { return isType == nil || !isType(s.descriptor) })
@@ -171,28 +198,33 @@ func (b *Body) readRegistered(f frame) (bool, error) {
 func (b *Body) readFrameWithFiles(m *broker.Message, f frame) bool {
 	isType, payload := f.cutMessageType()
 	protobuf := slices.DeleteFunc(schemasFor(m, "protobuf"), func(s schema) bool {
-		return isType == nil || s.descriptor == nil || !s.confirmed && !isType(s.descriptor)
+		if isType == nil || s.descriptor == nil {
+			return true
+		}
+		return !s.confirmed && !isType(s.descriptor) // a confirmed schema is tried whichever type the frame selects
 	})
 	if len(payload) > 0 && b.readPayload(payload, protobuf) {
 		return true
 	}
-	// Avro without a prefix may begin with any bytes.
+	// Avro without a prefix may begin with any bytes, so try the whole text before what follows the supposed id.
 	avro := slices.DeleteFunc(schemasFor(m, "Avro"), func(s schema) bool { return s.descriptor != nil })
 	if len(f.rest) > 0 && (b.readPayload(b.Text, avro) || b.readPayload(f.rest, avro)) {
 		return true
 	}
-	return len(payload) == 0 && b.readPayload(payload, protobuf) // any protobuf schema fits that, so it comes last
+	// An empty payload fits nearly any protobuf schema, so that reading comes last.
+	return len(payload) == 0 && b.readPayload(payload, protobuf)
 }
 
 // readPayload decodes payload, which is the end of Text, with one of the candidates. If none fits, it changes nothing
 // and returns false.
 func (b *Body) readPayload(payload []byte, candidates []schema) bool {
+	// payload is longer than Text if it begins within a prefix that came from a header.
 	if len(payload) > min(len(b.Text), maxBinaryBytes) {
 		return false
 	}
 	inner := *b
 	inner.skipPrefix(payload)
-	if inner.readWithOneOf(candidates, "") != nil {
+	if err := inner.readWithOneOf(candidates, anyFormat); err != nil {
 		return false
 	}
 	*b = inner

@@ -1,5 +1,8 @@
-// Package advice recommends what to do about a group of failed messages: replay, fix, roll back or wait.
-// The console and the command line share it.
+// Package advice recommends what to do about a group of failed messages (those that failed for the same reason):
+// replay, fix, roll back or wait. It also words the state of a plan, which is a replay or discard that the failure store
+// carries out. The console and the command line share it.
+//
+// Start with [Advisor.ForGroup], and then read rules.go.
 package advice
 
 import (
@@ -19,27 +22,30 @@ type Advice struct {
 	Do      string `json:"do"`
 	Because string `json:"because"`
 
-	// Replay is true if we would replay now. Futile is true if the facts say that a replay would fail. Often neither is.
+	// Replay is true if the advice is to replay now. Futile is true if the facts say that a replay would fail. Often
+	// neither is.
 	Replay bool  `json:"replay,omitempty"`
 	Futile bool  `json:"futile,omitempty"`
-	Plan   int64 `json:"plan,omitempty"` // the open plan that has the messages
+	Plan   int64 `json:"plan,omitempty"` // the id of an unfinished replay or discard that already has the messages
 }
 
 // Queue describes a source queue and its consumers, as the broker reports them.
 type Queue struct {
 	Broker, Name string
 
-	// Consumers and Ready are -1 if they are not known.
+	// Consumers counts the consumers, and Ready the messages that wait for them. Each is -1 if it is not known.
 	Consumers, Ready int64
 
-	// Braked is true if its brake is known to have stopped the consumer.
+	// Braked is true if the consumer is known to have paused itself because most messages fail (its "brake").
 	Braked bool
 
-	// Releases are those that the consumers ran at ReleasesAt. It is empty unless every consumer names one.
+	// Releases are the versions of the service that the consumers ran at ReleasesAt. It is empty unless every consumer
+	// reports one.
 	Releases   []string
 	ReleasesAt time.Time
 
-	// HoldEndsAt is when the next held message returns, or zero if that is not known.
+	// Held messages wait in the broker for some minutes, and are then tried again. HoldEndsAt is when the next one
+	// returns, or zero if that is not known.
 	HoldEndsAt time.Time
 	Held       int64
 }
@@ -47,26 +53,29 @@ type Queue struct {
 // Advisor holds the facts on which advice is based.
 type Advisor struct {
 	Now   time.Time
-	Plans []failures.Plan // the open ones
+	Plans []failures.Plan // the replays and discards that have not ended
 
 	// Queues is optional. Without it, no advice mentions a release or a stopped consumer.
 	Queues []Queue
 
-	// retrying has the groups of the replayed messages that have failed again, and are not parked yet.
+	// retrying has the groups of those replayed messages that have failed again, and that their consumer is still
+	// retrying.
 	retrying []failures.Group
 
-	// inherited reports whether a group's messages had failed in another release before they were replayed. It may be nil.
-	inherited func(*failures.Group) bool
+	// failedInOtherRelease reports whether a group's messages are replayed copies of messages that had first failed in
+	// another release. It may be nil.
+	failedInOtherRelease func(*failures.Group) bool
 
-	// hasEarlier reports whether a queue's service is known to have had a release before this one. It may be nil.
-	hasEarlier func(in failures.Source, release string) bool
+	// hasEarlierRelease reports whether a queue's service is known to have had a release before this one. It may be
+	// nil.
+	hasEarlierRelease func(in failures.Source, release string) bool
 
 	// detail returns a queue with its history, as far as the store has it. It may be nil.
 	detail func(failures.Source) *queuestate.Detail
 }
 
-// Lookup returns the advice for the messages of one group that match f, using only the store. The group replaces any
-// that f names. The advice is zero if no message matches, or if one that matches no longer waits.
+// Lookup returns the advice for the messages of one group that match f, using only the store. group replaces any group
+// that f names. The advice is zero if no message matches, or if one that matches was already replayed or discarded.
 func Lookup(ctx context.Context, store *failures.Store, status *failures.Status, f failures.Filter, group string) (Advice, error) {
 	f = f.Without("group").And("group", group)
 	list, err := store.Groups.List(ctx, f, 1)
@@ -83,24 +92,26 @@ func Lookup(ctx context.Context, store *failures.Store, status *failures.Status,
 // Load reads the facts that the store has. The advisor may query the store later, so it must not outlive ctx.
 func Load(ctx context.Context, store *failures.Store, status *failures.Status) (_ Advisor, err error) {
 	var retrying failures.GroupList
-	if status.Books.States[failures.Retrying] > 0 || !store.Whole() { // a scoped store has no counters
+	if status.Books.States[failures.Retrying] > 0 || !store.Whole() { // a view of only some queues has no counters
 		retrying, err = store.Groups.List(ctx, failures.Filter("").And("state", string(failures.Retrying)), 200)
 	}
-	hasEarlier := func(in failures.Source, release string) bool {
+	hasEarlierRelease := func(in failures.Source, release string) bool {
 		found, err := store.Groups.HasEarlierRelease(ctx, in, release)
 		return err == nil && found
 	}
 	detail := func(in failures.Source) *queuestate.Detail {
-		d, _ := store.SourceQueues().Detail(ctx, incident.Survey{}, incident.Source(in), queuestate.HistoryLength) // the advice then goes by the other facts
+		// After an error, the history is empty, and the advice goes by the other facts.
+		d, _ := store.SourceQueues().Detail(ctx, incident.Survey{}, incident.Source(in), queuestate.HistoryLength)
 		return &d
 	}
 	return Advisor{
 		Now: status.At, Plans: status.Plans, retrying: retrying.Groups,
-		inherited: inheritedCheck(ctx, store, status), hasEarlier: hasEarlier, detail: detail,
+		failedInOtherRelease: newOtherReleaseCheck(ctx, store, status), hasEarlierRelease: hasEarlierRelease, detail: detail,
 	}, err
 }
 
-// ForGroup returns the advice for a group. It is zero unless all messages that g counts are waiting.
+// ForGroup returns the advice for a group. It is zero unless all messages that g counts still wait for a person's
+// decision.
 func (a *Advisor) ForGroup(g *failures.Group) Advice {
 	if g.States[failures.Waiting] != g.Count {
 		return Advice{}
@@ -108,24 +119,27 @@ func (a *Advisor) ForGroup(g *failures.Group) Advice {
 	return a.advise(g)
 }
 
-// WithFilter returns an advisor without the plans that may not have the messages of f. A plan only knows its groups and
-// its queues, so for any finer filter it must have been made with that very filter.
+// WithFilter returns an advisor for the messages that match f. It leaves out the plans that may have other messages. A
+// plan records only the groups and queues of its messages. So if f also selects by something else, a plan counts only
+// if it was made with the same filter.
 func (a *Advisor) WithFilter(f failures.Filter) *Advisor {
-	finer := f
+	otherConditions := f
 	for _, field := range []string{"group", "queue", "broker", "state", "upto"} {
-		finer = finer.Without(field)
+		otherConditions = otherConditions.Without(field)
 	}
-	if finer == "" {
+	if otherConditions == "" {
 		return a
 	}
-	own := *a
-	own.Plans = slices.DeleteFunc(slices.Clone(a.Plans), func(p failures.Plan) bool { return p.Filter.Without("upto") != f.Without("upto") })
-	return &own
+	narrowed := *a
+	// upto only keeps out the messages that have arrived since a search, so it does not make a filter different.
+	narrowed.Plans = slices.DeleteFunc(slices.Clone(a.Plans), func(p failures.Plan) bool { return p.Filter.Without("upto") != f.Without("upto") })
+	return &narrowed
 }
 
-// inheritedCheck judges a group by its newest message, and only if enough replays have failed to explain all of its messages.
-// If the store does not answer, the advice goes by the other facts.
-func inheritedCheck(ctx context.Context, store *failures.Store, status *failures.Status) func(*failures.Group) bool {
+// newOtherReleaseCheck returns the function for Advisor.failedInOtherRelease. That judges a group by its newest
+// message. It reads nothing if the group has more messages than have ever failed after a replay. If the store does not
+// answer, it reports false.
+func newOtherReleaseCheck(ctx context.Context, store *failures.Store, status *failures.Status) func(*failures.Group) bool {
 	failedAgain := sync.OnceValue(func() int64 {
 		if store.Whole() {
 			return status.Books.States[failures.FailedAgain]
@@ -138,11 +152,11 @@ func inheritedCheck(ctx context.Context, store *failures.Store, status *failures
 			return false
 		}
 		newest, err := store.Messages.List(ctx, failures.Filter("").And("group", g.ID), failures.Paging{Size: 1})
-		if err != nil || len(newest.Items) == 0 || newest.Items[0].Size > failures.MaxEdit { // pages are fetched again and again
-			return false
+		if err != nil || len(newest.Items) == 0 || newest.Items[0].Size > failures.MaxEdit {
+			return false // a large message is not loaded, because a page asks for advice at each refresh
 		}
 		m, err := store.Messages.Get(ctx, newest.Items[0].Number)
-		if err != nil || m.Earlier == 0 {
+		if err != nil || m.Earlier == 0 { // Earlier is the message of which m is a replayed copy
 			return false
 		}
 		earlier, err := store.Messages.Get(ctx, m.Earlier)

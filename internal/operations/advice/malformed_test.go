@@ -30,7 +30,7 @@ func TestReleasesComeBeforeTheSenderOfMalformedMessages(t *testing.T) {
 		"both releases refuse them":   {began: "1.0", runs: "1.0", want: neutral},
 		"no release is known":         {began: "1.1", want: neutral},
 	} {
-		a := &Advisor{Now: now, hasEarlier: always, Queues: []Queue{{Name: "a", Consumers: 1, Braked: c.braked, Releases: strings.Fields(c.runs), ReleasesAt: now}}}
+		a := &Advisor{Now: now, hasEarlierRelease: always, Queues: []Queue{{Name: "a", Consumers: 1, Braked: c.braked, Releases: strings.Fields(c.runs), ReleasesAt: now}}}
 		if c.detail != nil {
 			a.detail = func(failures.Source) *queuestate.Detail { return c.detail }
 		}

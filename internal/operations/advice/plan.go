@@ -8,7 +8,11 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// StateName is what people read for the state of a message, or for its mark in a plan. Only a queue's backlog waits.
+// A plan is a replay or discard that the failure store carries out. This file has the words for its state, and the
+// advice for messages that a plan already has.
+
+// StateName returns the words that people read for the state of a stored message, or for its result in a plan. The
+// state "waiting" is shown as "failed", because people would take it for a queue's backlog.
 func StateName(name string) string {
 	if name == string(failures.Waiting) {
 		return "failed"
@@ -23,13 +27,14 @@ func StageName(p failures.Plan) string {
 		return "scheduled"
 	case p.Stage != failures.Finished:
 		return string(p.Stage)
-	case p.Awaited() > 0 && !p.Quiet:
+	case p.Awaited() > 0 && !p.Quiet: // all copies are out, but their results are still expected
 		return "sent"
 	}
 	return "finished"
 }
 
-// RetryTerms says how long an open plan goes on by itself, or is empty.
+// RetryTerms describes when and for how long a plan tries its messages again. It is empty if the plan does not retry,
+// or has ended.
 func RetryTerms(p *failures.Plan) string {
 	r := p.Retry
 	if r == nil || p.Stage.Final() {

@@ -9,25 +9,27 @@ import (
 )
 
 const (
-	// A release works if it has done successesPerFailure messages for each in a group.
+	// A release counts as working if it has processed successesPerFailure messages for each failed one in the group.
 	successesPerFailure = 20
 
-	// minFailedAttempts is more than one bad message causes.
+	// minFailedAttempts is how many attempts must have failed to call a release bad. A single bad message causes fewer.
 	minFailedAttempts = 10
 )
 
-// againstRollback returns a sentence if a queue's history speaks against going back from a release in which some messages have failed.
+// againstRollback returns a sentence that says why rolling back release may not help, or "". Either the release before
+// it was failing too, or this one processes other messages well. d has the queue's counts for each minute, and messages
+// is the size of the group that has failed.
 func againstRollback(d *queuestate.Detail, release string, messages int64) string {
-	began := lastDeploy(d.History)
-	if began < 0 || d.History[began].Release != release {
+	deployed := lastDeploy(d.History)
+	if deployed < 0 || d.History[deployed].Release != release {
 		return ""
 	}
-	before := d.History[:began]
-	done, failed := sumAttempts(before[max(lastDeploy(before), 0):])
+	before := d.History[:deployed]
+	done, failed := sumAttempts(before[max(lastDeploy(before), 0):]) // the minutes of the previous release
 	if failed >= minFailedAttempts && failed > done {
 		return "Most attempts failed before that release, so a rollback may be worse."
 	}
-	done, failed = sumAttempts(d.History[began+1:]) // its first minute has the work of two releases
+	done, failed = sumAttempts(d.History[deployed+1:]) // the minute of the deploy has the work of both releases
 	runsAlone := len(d.Releases) == 1 && !d.Acknowledged
 	if runsAlone && d.State.Well() && done > failed && done >= successesPerFailure*messages {
 		return fmt.Sprintf("That release has done %s, so these may be wrong themselves.", textfmt.Amount(done, "other message"))
@@ -35,6 +37,7 @@ func againstRollback(d *queuestate.Detail, release string, messages int64) strin
 	return ""
 }
 
+// lastDeploy returns the index of the last minute in which a new release has reported, or -1.
 func lastDeploy(history []queuestate.Point) int {
 	for i, p := range slices.Backward(history) {
 		if p.Release != "" {

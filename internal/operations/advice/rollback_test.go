@@ -26,7 +26,7 @@ func TestAReleaseThatWasTheFixIsNotRolledBack(t *testing.T) {
 		"nobody reports":             {[]queuestate.Point{{Done: 400}}, true},
 	} {
 		a := Advisor{Now: now, Queues: []Queue{{Name: "orders", Consumers: 1, Releases: []string{"1.5.1"}}}}
-		a.hasEarlier = func(failures.Source, string) bool { return true }
+		a.hasEarlierRelease = func(failures.Source, string) bool { return true }
 		a.detail = func(failures.Source) *queuestate.Detail {
 			return &queuestate.Detail{History: c.history, Status: queuestate.Status{State: queuestate.Flowing, Releases: []string{"1.5.1"}}}
 		}

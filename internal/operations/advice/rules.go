@@ -13,14 +13,18 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
-// ongoingWindow is how long after its last message a group counts as still failing. The default backoff schedule takes
-// two minutes.
+// This file turns the [evidence] about a group of failed messages into advice. In each function, the first rule that
+// applies wins. A "release" is a version of the service that consumes the queue.
+
+// ongoingWindow is how long after its last failure a group counts as still failing. It is longer than the two minutes
+// for which a message is retried by default.
 const ongoingWindow = 5 * time.Minute
 
-// sampleLasts is how long a consumer on its defaults parks no second message with the same error.
-const sampleLasts = 2 * time.Hour
+// When many messages fail with one error, a consumer parks one as a sample, and holds the others in the broker to try
+// them later. With its defaults, it parks no second sample for sampleInterval.
+const sampleInterval = 2 * time.Hour
 
-// advise applies the rules, in order, to a group of waiting messages.
+// advise returns the advice for a group whose messages wait for a person's decision.
 func (a *Advisor) advise(g *failures.Group) Advice {
 	if g.Count == 0 {
 		return Advice{}
@@ -32,11 +36,11 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 		return Advice{Do: "Fix the cause, and then discard them", Because: "They match sensitive_keys, so they are never sent again.", Futile: true}
 	}
 	e := a.gatherEvidence(g)
-	if e.beganInRelease && a.inherited != nil && a.inherited(g) {
-		e.beganInRelease = false // the release may be the fix, and a rollback would bring their first failure back
+	if e.beganInRelease && a.failedInOtherRelease != nil && a.failedInOtherRelease(g) {
+		e.beganInRelease = false // this release may have fixed their first failure, which a rollback would bring back
 	}
-	if g.Reasons[string(broker.ReasonMalformed)] == g.Count && !e.pointsAtConsumer() {
-		return a.withHistory(e, g).adviseMalformed()
+	if g.Reasons[string(broker.ReasonMalformed)] == g.Count && !e.blamesConsumer() {
+		return a.checkRollback(e, g).adviseMalformed()
 	}
 	if e.suggestsReplay() && a.replayIsFailing(g) {
 		return Advice{Do: "Check the fix: a replay has failed again", Because: "Its consumer is still retrying the copy. If you have fixed it since, replay."}
@@ -44,34 +48,39 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	if g.Undated && e.idleQueue == nil {
 		return Advice{Do: "Replay once it is fixed", Because: "The messages do not say when they failed, so the fault may be old or new."}
 	}
-	if q := a.queueWithRestOf(g); q != nil && e.mayBeQuietSample() {
+	if q := a.queueWithMoreHeld(g); q != nil && e.mayBeQuietSample() {
 		return Advice{
 			Do:      "Check the held messages of " + q.Name + " first",
 			Because: "It has " + textfmt.Amount(q.Held, "held message") + ", so these may be samples of a failure that goes on. Replay them once it is over.",
 		}
 	}
-	return a.withHistory(e, g).advise()
+	return a.checkRollback(e, g).advise()
 }
 
-// withHistory reads it only if the advice would be a rollback.
-func (a *Advisor) withHistory(e evidence, g *failures.Group) evidence {
+// checkRollback adds to e what the queue's history says against a rollback. It reads that history only if the advice
+// would otherwise be a rollback.
+func (a *Advisor) checkRollback(e evidence, g *failures.Group) evidence {
 	if e.suspectsRelease() && a.detail != nil {
 		e.againstRollback = againstRollback(a.detail(e.failingSource), e.failingRelease, g.Count)
 	}
 	return e
 }
 
-// suspectsRelease reports whether failures that go on began in the running release, and there is one to go back to.
+// suspectsRelease reports whether the failures go on, began in the running release, and there is an earlier release to
+// go back to.
 func (e evidence) suspectsRelease() bool {
 	return e.beganInRelease && e.canRollBack && e.sinceLastFailure <= ongoingWindow
 }
 
+// mayBeQuietSample reports whether a replay would be advised only because the group has got no new messages. That
+// proves little within sampleInterval, since the consumer may be holding the new failures instead of parking them.
 func (e evidence) mayBeQuietSample() bool {
-	return e.suggestsReplay() && len(e.newReleases) == 0 && e.sinceLastFailure < sampleLasts
+	return e.suggestsReplay() && len(e.newReleases) == 0 && e.sinceLastFailure < sampleInterval
 }
 
-// queueWithRestOf returns a queue of whose held messages g may have only samples. Such a group is quiet while the service fails.
-func (a *Advisor) queueWithRestOf(g *failures.Group) *Queue {
+// queueWithMoreHeld returns a queue that has more held messages than g has messages from it, or nil. g may then have
+// only the samples of a failure that goes on.
+func (a *Advisor) queueWithMoreHeld(g *failures.Group) *Queue {
 	for _, q := range a.Queues {
 		_, there := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
 		if there && q.Held > g.Queues[q.Name] && g.Reasons[string(broker.ReasonExhausted)] > 0 {
@@ -86,7 +95,8 @@ func ForPlan(p *failures.Plan) Advice {
 	return Advice{Do: fmt.Sprintf("Plan %d %s", p.ID, StagePhrase(p)), Because: fmt.Sprintf("%s made it: “%s”.", p.Author, p.Why), Plan: p.ID}
 }
 
-// replayIsFailing reports whether a copy is being retried in one of the queues in which a group's messages wait.
+// replayIsFailing reports whether a replayed message of this group has failed again, and is being retried in one of the
+// group's queues.
 func (a *Advisor) replayIsFailing(g *failures.Group) bool {
 	if i := slices.IndexFunc(a.retrying, func(r failures.Group) bool { return r.ID == g.ID }); i >= 0 {
 		for source := range a.retrying[i].Spans {
@@ -124,34 +134,38 @@ var stagePhrases = map[failures.Stage]string{
 	failures.Running: "is running", failures.Paused: "is paused", failures.Stopped: "has stopped by itself",
 }
 
-// evidence summarises the state of the queues in which a group's messages have failed.
+// evidence summarises the state of the queues in which a group's messages have failed. Above all, it says whether the
+// release (the version of the service) in which they failed still runs.
 type evidence struct {
-	sinceLastFailure time.Duration // since the last failure
-	undated          bool          // so that means nothing
+	sinceLastFailure time.Duration
+	undated          bool // some messages do not say when they failed, so sinceLastFailure means nothing
 
-	idleQueue *Queue // has no consumer
+	idleQueue *Queue // one of the queues that has no consumer, or whose consumer has paused itself; may be nil
 
-	// failingRelease is a release in which the group has failed. It is that of idleQueue, or still runs in the queue
-	// with the most messages. beganInRelease is true if the group began in it, within a day.
+	// failingRelease is a release in which the group has failed. It is the last one of idleQueue, or else the one that
+	// still runs in the queue with the most messages. beganInRelease is true if the group's first failure was in that
+	// release, less than a day ago.
 	failingRelease string
 	beganInRelease bool
 
 	// canRollBack is true if a release before failingRelease is known.
 	canRollBack bool
 
-	// failingSource is where failingRelease still runs. againstRollback says why it may not be to blame.
+	// failingSource is the queue in which failingRelease still runs. againstRollback tells people why that release may
+	// not be to blame.
 	failingSource   failures.Source
 	againstRollback string
 
-	// newReleases have replaced the releases that failed: in all queues, or else in fixedQueues, which have most of
-	// the messages.
+	// newReleases run now, in place of the releases that failed. If that is so in all of the group's queues,
+	// fixedQueues is empty. Otherwise it lists those where it is so, and they have most of the messages.
 	newReleases []string
 	fixedQueues []string
 
 	// alsoFailedIn is one of newReleases in which the group has failed, too.
 	alsoFailedIn string
 
-	// outage says that most of the messages were held until their laps ran out. Then no release is blamed.
+	// outage says that most of the messages were parked because they still failed after being held and tried again as
+	// often as their consumer allows. Then no release is blamed.
 	outage bool
 
 	// transient says that the error names a service that is down or busy. Then no release is blamed either.
@@ -191,15 +205,16 @@ func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
 			e.newReleases = append(e.newReleases, q.Releases...)
 		}
 	}
-	return e.forMajority(g)
+	return e.keepIfTrueOfMost(g)
 }
 
 func (a *Advisor) canRollBack(q *Queue, release string) bool {
-	return a.hasEarlier != nil && a.hasEarlier(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
+	return a.hasEarlierRelease != nil && a.hasEarlierRelease(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
 }
 
-// forMajority drops what does not hold for most of a group's messages.
-func (e evidence) forMajority(g *failures.Group) evidence {
+// keepIfTrueOfMost completes the evidence from the single queues. It drops what is not true of most of the group's
+// messages.
+func (e evidence) keepIfTrueOfMost(g *failures.Group) evidence {
 	if e.outage || e.transient {
 		e.failingRelease = ""
 		e.beganInRelease = false
@@ -207,7 +222,7 @@ func (e evidence) forMajority(g *failures.Group) evidence {
 	slices.Sort(e.newReleases)
 	e.newReleases = slices.Compact(e.newReleases)
 	e.alsoFailedIn = firstFailedRelease(g, e.newReleases)
-	if len(e.fixedQueues) == len(g.Spans) {
+	if len(e.fixedQueues) == len(g.Spans) { // Spans has an entry for each queue of the group
 		e.fixedQueues = nil
 	} else if e.alsoFailedIn != "" || !haveMostMessages(g, e.fixedQueues) {
 		e.fixedQueues = nil
@@ -228,7 +243,8 @@ func firstFailedRelease(g *failures.Group, releases []string) string {
 	return ""
 }
 
-// haveMostMessages reports whether these queues have most of a group's messages. It cannot tell if two brokers share a queue's name.
+// haveMostMessages reports whether these queues have most of a group's messages. The group counts them by queue name,
+// so the result is false if queues on two brokers share a name.
 func haveMostMessages(g *failures.Group, queues []string) bool {
 	var messages int64
 	for _, name := range queues {
@@ -242,16 +258,18 @@ func (e evidence) suggestsReplay() bool {
 	return e.idleQueue == nil && (e.undated || len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow)
 }
 
-// pointsAtConsumer reports whether the brake has stopped the consumer, or the release that failed has been replaced.
-// A bad release can call good messages malformed, as when it answers 422 to everything. They then need the usual advice.
-func (e evidence) pointsAtConsumer() bool {
+// blamesConsumer reports whether the consumer has paused itself because most messages fail, or the release that failed
+// has been replaced. A bad release can call good messages malformed, as when it answers 422 to everything. They then
+// need the usual advice.
+func (e evidence) blamesConsumer() bool {
 	if e.idleQueue != nil {
 		return e.idleQueue.Braked
 	}
 	return len(e.newReleases) > 0 && e.alsoFailedIn == ""
 }
 
-// adviseMalformed names the release in which the failures began. The sender may have changed at the same time.
+// adviseMalformed is for messages that could not be decoded. It advises a rollback if the failures began in the running
+// release, but allows that the sender may have changed at the same time.
 func (e evidence) adviseMalformed() Advice {
 	if !e.suspectsRelease() || e.againstRollback != "" {
 		return ForMalformed()
@@ -263,7 +281,8 @@ func (e evidence) adviseMalformed() Advice {
 	}
 }
 
-const trial = " The plan tries one message first, unless its preview says otherwise."
+// trialNote reassures the reader that a replay (a "plan") begins with a trial.
+const trialNote = " The plan tries one message first, unless its preview says otherwise."
 
 func (e evidence) advise() Advice {
 	last := "The last one failed " + FormatDuration(e.sinceLastFailure) + " ago"
@@ -273,21 +292,22 @@ func (e evidence) advise() Advice {
 	case len(e.fixedQueues) > 0:
 		return e.advisePartialReplay()
 	case len(e.newReleases) > 0 && e.alsoFailedIn != "":
-		return Advice{Do: "Try a replay, but it also failed in " + e.alsoFailedIn, Because: last + ". Another release runs now, but this failure has also happened in that one." + trial}
+		return Advice{Do: "Try a replay, but it also failed in " + e.alsoFailedIn, Because: last + ". Another release runs now, but this failure has also happened in that one." + trialNote}
 	case len(e.newReleases) > 0:
-		return Advice{Do: "Replay: " + strings.Join(e.newReleases, " or ") + " runs now", Because: last + ", in a release that no longer runs." + trial, Replay: true}
+		return Advice{Do: "Replay: " + strings.Join(e.newReleases, " or ") + " runs now", Because: last + ", in a release that no longer runs." + trialNote, Replay: true}
 	case e.sinceLastFailure > ongoingWindow && e.failingRelease != "":
-		return Advice{Do: fmt.Sprintf("Try a replay, but %s still runs", e.failingRelease), Because: last + ", in the release that still runs." + trial}
+		return Advice{Do: fmt.Sprintf("Try a replay, but %s still runs", e.failingRelease), Because: last + ", in the release that still runs." + trialNote}
 	case e.sinceLastFailure > ongoingWindow:
-		return Advice{Do: "Try a replay: none for " + FormatDuration(e.sinceLastFailure), Because: last + "." + trial, Replay: true}
+		return Advice{Do: "Try a replay: none for " + FormatDuration(e.sinceLastFailure), Because: last + "." + trialNote, Replay: true}
 	}
 	return e.adviseOngoing(last)
 }
 
+// adviseOngoing is for a group that is still failing. last is a sentence that says when it last did.
 func (e evidence) adviseOngoing(last string) Advice {
 	switch {
 	case e.outage:
-		return Advice{Do: "Replay when the outage is over", Because: last + ". They were held as often as their consumer allows: check what it needs." + trial}
+		return Advice{Do: "Replay when the outage is over", Because: last + ". They were held as often as their consumer allows: check what it needs." + trialNote}
 	case e.transient:
 		return Advice{Do: keepTrying, Because: last + ". The error says that another service is down or slow. " +
 			"With holdfast serve, a replay can keep trying until it is back."}
@@ -298,7 +318,7 @@ func (e evidence) adviseOngoing(last string) Advice {
 	case e.failingRelease != "":
 		return Advice{Do: fmt.Sprintf("Fix it first: %s still runs", e.failingRelease), Because: last + ", in that release. A replay would fail.", Futile: true}
 	}
-	return Advice{Do: "Fix it first: it failed " + FormatDuration(e.sinceLastFailure) + " ago", Because: "If you have fixed it since, replay." + trial}
+	return Advice{Do: "Fix it first: it failed " + FormatDuration(e.sinceLastFailure) + " ago", Because: "If you have fixed it since, replay." + trialNote}
 }
 
 func (e evidence) advisePartialReplay() Advice {
@@ -317,7 +337,8 @@ func (e evidence) advisePartialReplay() Advice {
 	}
 }
 
-// adviseIdle allows for a brake that has left no sign. Just after failures, that is likely.
+// adviseIdle is for a queue whose consumer takes no messages. A consumer that has paused itself (by its "brake") may
+// look like one that is down. Just after failures, a pause is likely, so the advice is then to fix the service.
 func (e evidence) adviseIdle() Advice {
 	fix := "Fix it"
 	if e.failingRelease != "" && e.canRollBack {
@@ -329,17 +350,18 @@ func (e evidence) adviseIdle() Advice {
 			Because: "Most messages failed. If they are wrong themselves, let them pass the brake to park the rest, and replay them with an edit.",
 		}
 	}
-	a := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused by a person, or paused by the brake because most of them failed."}
+	advice := Advice{Do: "Check the consumer of " + e.idleQueue.Name, Because: "It takes no messages: it is down, paused by a person, or paused by the brake because most of them failed."}
 	if e.idleQueue.Ready > 0 {
-		a.Because += " Its backlog is " + textfmt.Number(e.idleQueue.Ready) + "."
+		advice.Because += " Its backlog is " + textfmt.Number(e.idleQueue.Ready) + "."
 	}
 	if e.sinceLastFailure <= ongoingWindow && !e.undated {
-		a.Do = fix + ": the consumer of " + e.idleQueue.Name + " has stopped"
+		advice.Do = fix + ": the consumer of " + e.idleQueue.Name + " has stopped"
 	}
-	return a
+	return advice
 }
 
-// ForOutage returns the advice for messages that are held in these queues with the same error.
+// ForOutage returns the advice for messages that are held in these queues with the same error. Held messages wait in
+// the broker, and their consumer tries them again by itself.
 func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 	var next time.Time
 	for _, q := range queues {
@@ -350,14 +372,14 @@ func ForOutage(held int64, queues []Queue, now time.Time) Advice {
 			next = at
 		}
 	}
-	a := Advice{
+	advice := Advice{
 		Do:      "Fix the cause: they return by themselves",
 		Because: textfmt.Amount(held, "message") + " will be tried again when the hold ends. By default, one that still fails after two hours is parked.",
 	}
 	if !next.IsZero() {
-		a.Do += " at " + next.UTC().Format("15:04") + " UTC"
+		advice.Do += " at " + next.UTC().Format("15:04") + " UTC"
 	}
-	return a
+	return advice
 }
 
 // ForMalformed returns the advice for a group whose messages could not be decoded, if nothing says who is to blame.
@@ -370,5 +392,5 @@ func ForMalformed() Advice {
 
 const keepTrying = "Keep trying: it looks like an outage"
 
-// KeepsTrying reports whether it advises a replay that repeats its trial.
+// KeepsTrying reports whether the advice is a replay that tries again at intervals until an outage is over.
 func (a Advice) KeepsTrying() bool { return a.Do == keepTrying }

@@ -50,7 +50,7 @@ func TestAdviceGoesByFacts(t *testing.T) {
 		elsewhere := failures.Plan{ID: 8, Stage: failures.Ready, Request: failures.Request{Kind: failures.Replay}, Preview: plan.Preview}
 		elsewhere.Total, elsewhere.Targets = 100, []failures.Target{{Broker: "other", Queue: "a"}}
 		// The group has also failed on another broker, later, in a queue of the same name. A filter has left that out.
-		s := &Advisor{Now: now, hasEarlier: always, Plans: []failures.Plan{elsewhere, discard, again, plan}, Queues: []Queue{{Broker: "other", Name: "a"}}}
+		s := &Advisor{Now: now, hasEarlierRelease: always, Plans: []failures.Plan{elsewhere, discard, again, plan}, Queues: []Queue{{Broker: "other", Name: "a"}}}
 		g := &failures.Group{ID: "5f1c", LastAt: now, LastRelease: "9", Spans: map[failures.Source]failures.Span{}}
 		for i, q := range c.queues {
 			name := string(rune('a' + i))
@@ -107,7 +107,7 @@ func TestAStrayMessageDoesNotDecideTheAdvice(t *testing.T) {
 		orders := Queue{Name: "orders", Consumers: 1, Releases: strings.Fields(c.runs), ReleasesAt: now}
 		mail := Queue{Name: "mail", Consumers: 1, Releases: []string{"7.2"}, ReleasesAt: now}
 		for _, queues := range [][]Queue{{orders, mail}, {mail, orders}} {
-			got := (&Advisor{Now: now, hasEarlier: always, Queues: queues}).advise(g)
+			got := (&Advisor{Now: now, hasEarlierRelease: always, Queues: queues}).advise(g)
 			if got.Because = ""; got != c.want {
 				t.Errorf("want %+v, got %+v", c.want, got)
 			}

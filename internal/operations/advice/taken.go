@@ -6,9 +6,10 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// OtherPlan is a plan that has some of the messages which a new plan has selected.
+// OtherPlan describes a plan (a replay or discard in the failure store) that already has some of the messages which a
+// new plan has selected.
 type OtherPlan struct {
-	// IsVisible is false if the person may not see it, or if it has ended since.
+	// IsVisible is false if the person may not see that plan, or if it has ended since.
 	IsVisible bool
 
 	// IsReplaying is true if it is a replay that runs.
@@ -25,8 +26,9 @@ func FindOtherPlan(status *failures.Status, id int64) OtherPlan {
 	return OtherPlan{IsVisible: true, IsReplaying: plan.Kind == failures.Replay && plan.Stage.Active()}
 }
 
-// WhyNotToCancel is empty if cancelling the plan is a fair way to free its count messages. Nobody should stop a replay
-// that is under way just to make another, and nobody can cancel a plan that they may not see.
+// WhyNotToCancel returns the reason not to suggest cancelling the plan to free its count messages, or "" if that is
+// good advice. Nobody should stop a replay that is under way just to make another, and nobody can cancel a plan that
+// they may not see.
 func (p OtherPlan) WhyNotToCancel(count int64) string {
 	them := "them"
 	if count == 1 {

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Scope is what an answer rests on. Its zero value says that nothing was read.
+// Scope records what was read to get an answer, and what was not (the "gaps"). Its zero value says that nothing was
+// read.
 type Scope struct {
-	Read    []string `json:"read,omitempty"`     // queues, or other places
-	NotRead []string `json:"not_read,omitempty"` // a phrase for each gap; a limit that was reached is one
+	Read    []string `json:"read,omitempty"`     // names of queues, or phrases such as "the store"
+	NotRead []string `json:"not_read,omitempty"` // a phrase for each gap, such as a limit that was reached
 }
 
 // AddRead records places that were read.
@@ -36,7 +37,7 @@ func appendNew(list, more []string) []string {
 	return list
 }
 
-// Complete reports whether an empty answer is an all-clear.
+// Complete reports whether an empty answer proves that there is nothing.
 func (s Scope) Complete() bool { return len(s.Read) > 0 && len(s.NotRead) == 0 }
 
 // Question is what somebody has looked for.
@@ -46,8 +47,8 @@ type Question uint8
 const (
 	Failures Question = iota // any failed message
 	Matches                  // the messages that a filter selects
-	Findings                 // of the doctor
-	Parked                   // the messages in failure queues, where others may be failing
+	Findings                 // the problems that holdfast doctor looks for
+	Parked                   // the messages in failure queues, if messages may also be failing elsewhere
 )
 
 // Messages returns the question of a list of messages.

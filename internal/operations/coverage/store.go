@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast-mq/holdfast/failures"
 )
 
-// Gaps that several lists have. Unread has no number, because the messages may be another team's.
+// The phrases for gaps that several lists can have. Unread gives no number, because the messages may belong to a team
+// whose queues the reader may not see.
 const (
 	Unread      = "the store has not read its newest messages yet"
 	Unchecked   = "the filter could not check some messages"
@@ -15,7 +16,8 @@ const (
 	PartialCopy = "this temporary copy has not read all messages of all queues"
 )
 
-// OfStore returns the scope of a list of stored messages. whole is false for a person who has only some queues.
+// OfStore returns the scope of a list of the messages in the failure store. whole is false for a person who may see
+// only some queues.
 func OfStore(status *failures.Status, whole bool) (s Scope) {
 	if whole {
 		s.AddRead("the store")
@@ -24,14 +26,17 @@ func OfStore(status *failures.Status, whole bool) (s Scope) {
 	}
 	s.AddGap(Behind(status)...)
 	s.AddGap(status.LeftOut...)
-	fedByIntake := status.ServedAt.IsZero() && len(status.Places) > 0 // see [failures.Store.Intake]
+	// Usually holdfast serve moves failed messages into the store. If the store has queues although no serve has ever
+	// run, a Go program fills it by [failures.Store.Intake].
+	fedByIntake := status.ServedAt.IsZero() && len(status.Places) > 0
 	s.AddGapIf(!status.Served && !fedByIntake, "no holdfast serve runs, so new failures stay in their queues")
-	abandoned := func(p failures.Place) bool { return !p.Drained && status.WaitingIn(p) > 0 }
-	s.AddGapIf(status.Served && slices.ContainsFunc(status.Places, abandoned), "serve no longer takes the failures of some queues")
+	isNoLongerTaken := func(p failures.Place) bool { return !p.Drained && status.WaitingIn(p) > 0 }
+	s.AddGapIf(status.Served && slices.ContainsFunc(status.Places, isNoLongerTaken), "serve no longer takes the failures of some queues")
 	return s
 }
 
-// Behind returns the gaps in the queues that serve is trying to take.
+// Behind returns the gaps that show that the store is falling behind: it has not yet grouped some messages, or it fails
+// to take them from a queue.
 func Behind(status *failures.Status) (gaps []string) {
 	if status.Books.Unread > 0 {
 		gaps = append(gaps, Unread)
@@ -53,7 +58,7 @@ func (s *Scope) AddSearch(found *failures.Found) {
 	s.AddGapIf(found.LongBodies, "only the beginning of long bodies is searched")
 }
 
-// Hidden returns the gap of a search in a store that hides values, or none.
+// Hidden returns the gap "hidden values" if the store's policy hides headers or fields, which a search cannot match.
 func Hidden(policy *failures.Policy) []string {
 	if len(policy.Hide.Headers)+len(policy.Hide.Fields) == 0 {
 		return nil

@@ -8,18 +8,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/queues"
 )
 
-// maxNamedRanges is how many ranges a warning names.
+// maxNamedRanges is how many ranges of offsets a warning names.
 const maxNamedRanges = 10
 
-// Displaced are healthy Kafka records that are parked too, because a commit passes them.
+// Displaced are healthy Kafka records that are parked together with a failing one. A consumer group skips a record by
+// committing an offset behind it, and that also skips the uncommitted records before it.
 type Displaced struct {
-	Group string `json:"group"`
+	Group string `json:"group"` // the id of their error group, and not a consumer group
 	Count int    `json:"count"`
 
 	// Ranges name them, as in "orders-0@10 to 13".
 	Ranges []string `json:"ranges"`
 
-	// PerhapsProcessed is false for the records that waited behind one that fails.
+	// PerhapsProcessed is true for records before the first failing one of their partition, which the service may have
+	// processed without committing. It is false for those behind a failing record.
 	PerhapsProcessed bool `json:"perhaps_processed"`
 }
 
@@ -43,20 +45,21 @@ func (d Displaced) warning() string {
 	return text
 }
 
-// displacedAmong relies on the order of a search, in which a selected record ends each range.
+// displacedAmong sums up the displaced records by their kind. It relies on the order in which a search returns
+// messages: each run of displaced records is followed by the selected record that has displaced them.
 func displacedAmong(messages []queues.Suspect) (all []Displaced) {
 	for _, kind := range queues.Displacements() {
 		d := Displaced{Group: kind.Group(), PerhapsProcessed: kind == queues.BeforeCulprit}
-		first := 0
+		runStart := 0
 		for i, m := range messages {
 			if m.Displaced == kind {
 				d.Count++
 				continue
 			}
-			if first < i {
-				d.Ranges = append(d.Ranges, rangeOf(messages[first].ID, messages[i-1].ID))
+			if runStart < i {
+				d.Ranges = append(d.Ranges, rangeOf(messages[runStart].ID, messages[i-1].ID))
 			}
-			first = i + 1
+			runStart = i + 1
 		}
 		if d.Count > 0 {
 			all = append(all, d)
@@ -65,6 +68,7 @@ func displacedAmong(messages []queues.Suspect) (all []Displaced) {
 	return all
 }
 
+// rangeOf joins two ids of the form TOPIC-PARTITION@OFFSET, as in "orders-0@10 to 13".
 func rangeOf(first, last string) string {
 	if first == last {
 		return first

@@ -1,5 +1,8 @@
-// Package parking names the messages that block another client's consumer, and parks them by hand. The command and the
-// console both use it.
+// Package parking unblocks a consumer that does not use Holdfast, and that fails on the same message again and again.
+// It finds the messages that may be the cause (the "suspects"). At a person's request, it parks them: it moves them to
+// a queue of failed messages. The drivers do the search and the move. The command and the console both use this package.
+//
+// Start with [Parker.Preview] and [Parker.Park].
 package parking
 
 import (
@@ -21,48 +24,53 @@ import (
 )
 
 const (
-	// DefaultObserve is a little more than RabbitMQ's interval for statistics, and Kafka's for commits.
+	// DefaultObserve is how long a search watches whether the consumer makes progress. It is a little more than
+	// RabbitMQ's interval for statistics, and Kafka's for commits.
 	DefaultObserve = 6 * time.Second
 
-	// stopWait is short enough for a request through a proxy. The caller repeats its request.
+	// stopWait is how long a request waits by default for the consumers to stop. It is short enough for an HTTP request
+	// through a proxy. To wait longer, the caller repeats its request.
 	stopWait = 20 * time.Second
 
-	// stopPoll catches the moment between a crash and a restart.
+	// stopPoll is how often that is checked. It is short, to catch the moment between a consumer's crash and its restart.
 	stopPoll = 100 * time.Millisecond
 )
 
-// PreventionPage is the page of the manual with the settings that prevent the next loop.
+// PreventionPage is the page of the manual with the broker settings that keep a message from blocking a consumer.
 const PreventionPage = "consume/keep-your-library.md"
 
 // Request says what a person wants.
 type Request struct {
 	Queue       string
-	IDs         []string // of suspects, or any others; a preview needs none
-	Observe     time.Duration
-	SideEffects bool
+	IDs         []string      // of the messages to park, which need not be suspects; a preview needs none
+	Observe     time.Duration // the longest time to watch whether the consumer makes progress
+	SideEffects bool          // allows a read that counts towards the queue's delivery limit
 
-	// MessageIDs and Filter select as in the other commands. A preview turns them into the IDs for the move.
+	// MessageIDs and Filter select messages as --id and --filter do in the other commands. A preview returns the IDs of
+	// the matches, with which they can then be parked.
 	MessageIDs []string
 	Filter     string
 
-	// Wait makes it wait for consumers that must stop: for Patience, or else for some seconds.
+	// Some messages can only be parked while the consumers are stopped. Wait makes the request wait for that: for
+	// Patience, or for stopWait if Patience is 0.
 	Wait     bool
 	Patience time.Duration
 
-	// Limit is how many messages the preview had. 0 is the number of IDs.
+	// Limit is how many messages the preview had. Park refuses to move more. 0 means the number of IDs.
 	Limit int
 
-	failures.Act
+	failures.Act // who asks, and why
 }
 
-// Parker works on one broker.
+// Parker finds and parks the messages that block a consumer, on the broker of its Checker.
 type Parker struct {
 	Checker *moves.Checker
 
 	// Show returns a message as this person may see it. If it is nil, a report has no content.
 	Show func(*broker.Stored) *broker.Stored
 
-	// SelectsShown applies a selection to that view, because a match would give hidden values away.
+	// SelectsShown makes a filter see the result of Show, and not the message itself. Otherwise a person could find out
+	// a hidden value by trying filters.
 	SelectsShown bool
 
 	// Audit is called before and after the move, and may be nil.
@@ -80,7 +88,9 @@ func Supports(b any) bool {
 	return can
 }
 
-// Look is for a command or a page that has another job. Its report is empty unless something suggests a loop.
+// Look searches for suspects on behalf of a command or page whose main job is something else. It takes no message from
+// the queue, and returns no error. Its report is empty unless something suggests a blocked consumer, or the search has
+// failed.
 func (p Parker) Look(ctx context.Context, queue string, observe time.Duration) Report {
 	found, err := p.find(ctx, queues.Search{Queue: queue, Observe: observe, Unasked: true})
 	switch {
@@ -93,14 +103,15 @@ func (p Parker) Look(ctx context.Context, queue string, observe time.Duration) R
 }
 
 // Preview makes the search and the checks of [Parker.Park], and moves nothing.
-func (p Parker) Preview(ctx context.Context, r Request) (Report, error) {
+func (p Parker) Preview(ctx context.Context, req Request) (Report, error) {
 	return inReadSession(ctx, func(ctx context.Context) (Report, error) {
-		report, _, err := p.prepare(ctx, r, false)
+		report, _, err := p.prepare(ctx, req, false)
 		return report, err
 	})
 }
 
-// inReadSession joins the read session of a command, or begins one for a request to the console.
+// inReadSession calls do within a [readcost.Session], so that its scans together count as one delivery of each message.
+// A command already has a session. A request to the console gets a new one.
 func inReadSession(ctx context.Context, do func(context.Context) (Report, error)) (Report, error) {
 	if readcost.SessionOf(ctx) != nil {
 		return do(ctx)
@@ -108,22 +119,22 @@ func inReadSession(ctx context.Context, do func(context.Context) (Report, error)
 	ctx = readcost.WithSession(ctx)
 	end := readcost.Begin(ctx, true)
 	report, err := do(ctx)
-	outlooks, unfinished := end()
-	report.Warnings = append(report.Warnings, outlooks...)
-	return report, errors.Join(err, unfinished)
+	warnings, endErr := end()
+	report.Warnings = append(report.Warnings, warnings...)
+	return report, errors.Join(err, endErr)
 }
 
-// Park moves nothing if its report has MustStop or a refusal.
-func (p Parker) Park(ctx context.Context, r Request) (Report, error) {
-	if len(r.IDs) == 0 {
+// Park moves the messages that req names to the parked queue. It moves nothing if its report has MustStop or a Refusal.
+func (p Parker) Park(ctx context.Context, req Request) (Report, error) {
+	if len(req.IDs) == 0 {
 		return Report{}, fmt.Errorf("%w: name the messages to park", broker.ErrConfig)
 	}
-	return inReadSession(ctx, func(ctx context.Context) (Report, error) { return p.park(ctx, r) })
+	return inReadSession(ctx, func(ctx context.Context) (Report, error) { return p.park(ctx, req) })
 }
 
-func (p Parker) park(ctx context.Context, r Request) (Report, error) {
-	report, found, err := p.prepare(ctx, r, true)
-	if limit := cmp.Or(r.Limit, len(r.IDs)); report.Count > limit {
+func (p Parker) park(ctx context.Context, req Request) (Report, error) {
+	report, found, err := p.prepare(ctx, req, true)
+	if limit := cmp.Or(req.Limit, len(req.IDs)); report.Count > limit {
 		report.refuse(fmt.Sprintf("this would park %s, and the preview had %d", textfmt.Count(report.Count, "message"), limit))
 	}
 	if err != nil || report.Count == 0 || report.MustStop {
@@ -133,7 +144,7 @@ func (p Parker) park(ctx context.Context, r Request) (Report, error) {
 		return report, err
 	}
 	report.ParkedAt = time.Now().UTC()
-	report.Parked, err = found.Park(ctx, r.captureOf)
+	report.Parked, err = found.Park(ctx, req.captureOf)
 	return report, errors.Join(err, p.audit(ctx, "parked by hand", report, report.Parked))
 }
 
@@ -144,6 +155,8 @@ func (p Parker) audit(ctx context.Context, action string, r Report, count int) e
 	return p.Audit(ctx, failures.Event{Action: action, Queue: r.Queue, Count: int64(count), Detail: broker.CutText(strings.Join(r.IDs, ", "), 500)})
 }
 
+// find lets the driver search for suspects. It also gives the checker default Rules, which [moves.Checker.CheckPark]
+// needs.
 func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspects, error) {
 	d, can := p.Checker.Driver.(driver)
 	if !can {
@@ -159,27 +172,29 @@ func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspect
 	return d.FindSuspects(ctx, search)
 }
 
-func (p Parker) prepare(ctx context.Context, r Request, parks bool) (Report, *queues.Suspects, error) {
-	report, found, err := p.findAndCheck(ctx, r, parks)
-	if err != nil || !r.Wait || !report.MustStop {
+// prepare finds and checks the messages. If req.Wait is set and the consumers must stop, it waits for that, and then
+// searches again. parks says that the move follows at once, so this is no preview.
+func (p Parker) prepare(ctx context.Context, req Request, parks bool) (Report, *queues.Suspects, error) {
+	report, found, err := p.findAndCheck(ctx, req, parks)
+	if err != nil || !req.Wait || !report.MustStop {
 		return report, found, err
 	}
-	for began := time.Now(); time.Since(began) < cmp.Or(r.Patience, stopWait) && wait.Sleep(ctx, stopPoll); {
+	for began := time.Now(); time.Since(began) < cmp.Or(req.Patience, stopWait) && wait.Sleep(ctx, stopPoll); {
 		if stopped, err := found.Stopped(ctx); err != nil {
 			return report, found, err
 		} else if stopped {
-			return p.findAndCheck(ctx, r, parks)
+			return p.findAndCheck(ctx, req, parks)
 		}
 	}
 	return report, found, ctx.Err()
 }
 
-func (p Parker) findAndCheck(ctx context.Context, r Request, parks bool) (Report, *queues.Suspects, error) {
-	selector, err := p.newSelector(r)
+func (p Parker) findAndCheck(ctx context.Context, req Request, parks bool) (Report, *queues.Suspects, error) {
+	selector, err := p.newSelector(req)
 	if err != nil {
 		return Report{}, nil, err
 	}
-	search := queues.Search{Queue: r.Queue, Selection: selector.Selection, Observe: r.Observe, SideEffects: r.SideEffects, Parks: parks}
+	search := queues.Search{Queue: req.Queue, Selection: selector.Selection, Observe: req.Observe, SideEffects: req.SideEffects, Parks: parks}
 	found, err := p.find(ctx, search)
 	if err != nil {
 		return Report{}, nil, err
@@ -203,10 +218,12 @@ func (p Parker) findAndCheck(ctx context.Context, r Request, parks bool) (Report
 
 const culpritError = "parked by hand because its consumer did not get past it"
 
-// CulpritGroup is the id of the group of all messages that are parked by hand for their own sake.
+// CulpritGroup returns the id of the error group of the messages that were parked because they block a consumer. The
+// healthy Kafka records that are parked with them have other groups.
 func CulpritGroup() string { return fingerprint.ID(culpritError) }
 
-// captureOf gives the records that were only in the way groups of their own.
+// captureOf returns the failure headers for the parked copy of m. A record that was only in the way gets another error
+// text than a culprit, and so belongs to another group.
 func (r Request) captureOf(m queues.Suspect) *broker.Capture {
 	c := m.History(broker.Target{Queue: r.Queue})
 	c.Reason = broker.ReasonVerdict

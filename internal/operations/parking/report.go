@@ -13,14 +13,16 @@ import (
 // shownBytes is how much of a body a report has.
 const shownBytes = 300
 
-// Report is what a look has found, and what a move would do or has done. It is the JSON of the command and of the API.
+// Report says which messages may block a consumer, and what parking them would do or has done. It is the JSON of the
+// command and of the API.
 type Report struct {
 	Queue    string    `json:"queue"`
-	Evidence []string  `json:"evidence,omitempty"`
+	Evidence []string  `json:"evidence,omitempty"` // tells people what the consumer was seen to do
 	Suspects []Suspect `json:"suspects,omitempty"`
-	Doubts   []string  `json:"doubts,omitempty"`
+	Doubts   []string  `json:"doubts,omitempty"` // tell people why the result may be incomplete
 
-	// Heads are the records at which a Kafka group stands, if nothing suggests that it fails.
+	// Heads are the first uncommitted records of a Kafka group that does not seem to fail on them. They are listed, but
+	// are no suspects.
 	Heads []Suspect `json:"heads,omitempty"`
 
 	// Missing are the ids of the request that no waiting message has.
@@ -29,25 +31,27 @@ type Report struct {
 	// MustStop says that the consumers run, and must stop first.
 	MustStop bool `json:"must_stop,omitempty"`
 
-	// IDs are those of the chosen suspects. Count adds the Kafka records before them.
+	// IDs are those of the suspects that are chosen to be parked. Count is how many messages would move, which includes
+	// Displaced. To is the parked queue.
 	IDs   []string `json:"ids,omitempty"`
 	Count int      `json:"count"`
 	To    string   `json:"to,omitempty"`
 
-	// Displaced are those Kafka records.
+	// Displaced are the healthy Kafka records that must be parked too, because they come before a chosen one.
 	Displaced []Displaced `json:"displaced,omitempty"`
 
 	Warnings []string `json:"warnings,omitempty"`
 	Refusal  string   `json:"refusal,omitempty"`
-	Parked   int      `json:"parked"`
+	Parked   int      `json:"parked"` // how many messages have moved
 
 	ParkedAt time.Time `json:"parked_at,omitzero"` // when the move began
 }
 
-// ReplayFlags select the culprits of this move. An earlier one may have another cause, and would block the queue again.
+// ReplayFlags returns the flags with which a replay selects the failing messages that this move has parked. It leaves
+// out those of earlier moves: their cause may not be fixed, and they would block the queue again.
 func (r Report) ReplayFlags() string {
 	flags := "--group " + CulpritGroup()
-	if r.ParkedAt.IsZero() { // an older console
+	if r.ParkedAt.IsZero() { // the report comes from a console of an older release
 		return flags
 	}
 	return flags + " --filter since:" + r.ParkedAt.UTC().Format(time.RFC3339)
@@ -56,8 +60,8 @@ func (r Report) ReplayFlags() string {
 // Suspect is a message that may block the consumer.
 type Suspect struct {
 	ID     string `json:"id"`
-	Likely bool   `json:"likely"`
-	Chosen bool   `json:"chosen"`
+	Likely bool   `json:"likely"` // otherwise it is a guess, or a person has named it
+	Chosen bool   `json:"chosen"` // it is to be parked
 	Why    string `json:"why,omitempty"`
 
 	Name string `json:"name,omitempty"` // its task or type
@@ -65,7 +69,8 @@ type Suspect struct {
 	Body string `json:"body,omitempty"` // the beginning, decoded
 }
 
-// Label says how sure the look is.
+// Label says in a word how sure the search is. "named" means that the message is listed only because a person has
+// selected it.
 func (s Suspect) Label() string {
 	switch {
 	case s.Likely:
@@ -79,6 +84,7 @@ func (s Suspect) Label() string {
 // IsEmpty reports whether there is nothing to tell.
 func (r Report) IsEmpty() bool { return len(r.Evidence)+len(r.Suspects)+len(r.Doubts) == 0 }
 
+// refuse records that nothing will move. The first reason stays.
 func (r *Report) refuse(why string) {
 	r.Refusal = cmp.Or(r.Refusal, why)
 	r.Count = 0
@@ -87,7 +93,7 @@ func (r *Report) refuse(why string) {
 
 func (p Parker) report(queue string, found *queues.Suspects) Report {
 	r := Report{Queue: queue, Evidence: found.Evidence, Doubts: found.Doubts, Warnings: found.Warnings, MustStop: found.Stopped != nil, Count: len(found.Chosen())}
-	if !r.MustStop || r.Count > 0 { // otherwise nothing was read yet
+	if !r.MustStop || r.Count > 0 { // otherwise the search could read nothing yet, and all ids would seem missing
 		r.Missing = found.Missing
 	}
 	for _, m := range found.Heads {
@@ -121,7 +127,7 @@ func (p Parker) describe(m queues.Suspect) Suspect {
 	return s
 }
 
-// describeRisk replaces the texts that are about a replay.
+// describeRisk words a risk of parking. The usual texts of two risks speak of a replay, so it replaces those.
 func describeRisk(r queues.Risk) string {
 	if r.Code == queues.Secret {
 		return "it matches sensitive_keys, so Holdfast keeps no copy of it: remove it with the broker's own tool"

@@ -26,13 +26,16 @@ func (r Request) Validate() error {
 	return err
 }
 
-// selector gives a driver the matcher of the other commands.
+// selector turns a request into the selection for a driver. The selection matches ids and filters in the same way as
+// the other commands do.
 type selector struct {
 	queues.Selection
-	view func(*broker.Stored) *broker.Stored
+	view func(*broker.Stored) *broker.Stored // returns the message as the filter may see it
 
+	// opposite is the negation of filter. A message matches neither if a value cannot be read or compared. unreadable
+	// counts such messages.
 	filter, opposite triage.Selection
-	unreadable       int // messages that match neither
+	unreadable       int
 }
 
 func (p Parker) newSelector(r Request) (s *selector, err error) {
@@ -46,7 +49,8 @@ func (p Parker) newSelector(r Request) (s *selector, err error) {
 	}
 	s.Filter = s.matches
 	s.filter.Filter, err = triage.ParseFilter(r.Filter, time.Now())
-	s.opposite.Filter, _ = triage.ParseFilter("NOT ("+r.Filter+")", time.Now()) // without it, nothing counts as unreadable
+	// If the negation cannot be parsed, it matches everything, and no message counts as unreadable.
+	s.opposite.Filter, _ = triage.ParseFilter("NOT ("+r.Filter+")", time.Now())
 	return s, err
 }
 

@@ -1,5 +1,6 @@
-// Package pasted decides whether a part of a search such as code=51 is a comparison, or was pasted from an error.
-// Only a list may guess like this: whatever changes messages takes its filter as it is.
+// Package pasted handles a search for text that a person has pasted from an error. Such text may contain code=51,
+// which the filter language reads as a comparison. Only a list may guess what was meant: an operation that changes
+// messages takes its filter as it is.
 package pasted
 
 import (
@@ -10,13 +11,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// Reading is a filter with its comparisons read as the text of an error. It is zero if that finds nothing.
+// Reading is the other way to read a filter: its comparisons are text that the error must contain. It is zero if no
+// message matches that way.
 type Reading struct {
 	Filter failures.Filter `json:"filter"`
 	Count  failures.Count  `json:"count"`
-	// Listed is true if the comparisons match nothing, so that a list shows these messages instead.
+	// Listed is true if the original filter matches nothing, so a list should show the matches of Filter instead.
 	Listed bool `json:"listed"`
-	// Unchecked is what the comparisons could not judge.
+	// Unchecked counts the messages for which the original comparisons could not be evaluated.
 	Unchecked triage.Unchecked `json:"-"`
 }
 
@@ -28,16 +30,17 @@ type Counter interface {
 	Count(context.Context, failures.Filter) (failures.Count, error)
 }
 
-// Resolve lets the comparison win if it matches anything, or if search runs out of time.
+// Resolve tries both readings of f. The comparisons win, and Listed is false, if they match anything or if their search
+// runs out of time.
 func Resolve(ctx context.Context, messages Counter, f failures.Filter, search Search) (Reading, error) {
-	text := failures.Filter(filter.AsErrorText(string(f)))
-	if _, invalid := text.States(); text == f || invalid != nil { // it may have become too long
+	asText := failures.Filter(filter.AsErrorText(string(f)))
+	if _, invalid := asText.States(); asText == f || invalid != nil { // f has no comparison, or the new filter is too long
 		return Reading{}, nil
 	}
-	inErrors, err := messages.Count(ctx, text)
+	inErrors, err := messages.Count(ctx, asText)
 	if err != nil || inErrors.N == 0 {
 		return Reading{}, err
 	}
 	compared, err := search(ctx, f, failures.Paging{Size: 1})
-	return Reading{text, inErrors, len(compared.Items) == 0 && compared.Next == 0, compared.Unchecked}, err
+	return Reading{asText, inErrors, len(compared.Items) == 0 && compared.Next == 0, compared.Unchecked}, err
 }

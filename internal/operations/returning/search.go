@@ -25,16 +25,18 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// On RabbitMQ a message cannot return while a search has it, so a search is short.
 const (
+	// Timeout limits a whole search. It is short, because on RabbitMQ a message cannot return to its queue while the
+	// search has it.
 	Timeout = 3 * time.Second
 
-	// otherReaderPause lets serve finish a look at a queue, during which RabbitMQ hides its messages.
+	// otherReaderPause lets another reader, such as the monitoring server, finish with a queue. RabbitMQ hides the
+	// messages that it has fetched.
 	otherReaderPause = 300 * time.Millisecond
 
-	maxRead       = 1000 // of each queue
-	maxListed     = 50
-	maxConcurrent = 8
+	maxRead       = 1000 // messages of each queue
+	maxListed     = 50   // matches in the result
+	maxConcurrent = 8    // source queues
 	maxErrorBytes = 512
 )
 
@@ -51,8 +53,8 @@ type Source struct {
 	Broker, Queue, Team string
 	Driver              queues.Driver
 
-	// Listed has all queues of a RabbitMQ, and Counted their messages some seconds ago, with the unacknowledged ones.
-	// Both may be nil.
+	// Listed has the names of all the broker's queues. Counted has how many messages each had some seconds ago,
+	// including unacknowledged ones. Both come from RabbitMQ's management API, and may be nil.
 	Listed  []string
 	Counted map[string]int
 
@@ -73,10 +75,10 @@ type Match struct {
 
 // Matches is the result of a search.
 type Matches struct {
-	Messages    []Match  `json:"messages,omitempty"` // the latest failures first
-	Count       int      `json:"count"`              // also of those that are not listed
-	Searched    int      `json:"searched"`
-	NotSearched []string `json:"not_searched,omitempty"`
+	Messages    []Match  `json:"messages,omitempty"`     // the latest failures first
+	Count       int      `json:"count"`                  // all matches, including those beyond maxListed
+	Searched    int      `json:"searched"`               // how many messages were checked
+	NotSearched []string `json:"not_searched,omitempty"` // tells people which were not, and why
 }
 
 // Unsearched is the result where nothing could be searched.
@@ -84,7 +86,8 @@ func Unsearched(why string) *Matches {
 	return &Matches{NotSearched: []string{"held and retrying messages (" + why + ")"}}
 }
 
-// Search browses the holds and delay queues of the sources, where that has no side effects.
+// Search browses the hold and delay queues of the sources for messages that match f. It skips a queue where browsing
+// has a side effect, and says in NotSearched what it has left out.
 func Search(ctx context.Context, f failures.Filter, policy *failures.Policy, sources []Source) *Matches {
 	q, err := newQuery(f, policy)
 	if err != nil {
@@ -113,10 +116,10 @@ func Search(ctx context.Context, f failures.Filter, policy *failures.Policy, sou
 	return &s.found
 }
 
-// gap counts messages, or source queues if their messages cannot be counted.
+// gap is a reason why some messages were not searched. It is the key under which they are counted.
 type gap struct {
-	state, why string
-	uncounted  bool
+	state, why string // state is held, retrying or waiting
+	uncounted  bool   // the number of messages is unknown, so the source queues are counted instead
 }
 
 func (g gap) describe(n int) string {
@@ -126,6 +129,7 @@ func (g gap) describe(n int) string {
 	return fmt.Sprintf("%s (%s)", textfmt.Count(n, g.state+" message"), g.why)
 }
 
+// search collects the results of one call of [Search], from several goroutines.
 type search struct {
 	query
 
@@ -134,6 +138,8 @@ type search struct {
 	skipped map[gap]int
 }
 
+// skip records that n messages, or n source queues if g is uncounted, were not searched. It ignores n if that is not
+// positive.
 func (s *search) skip(g gap, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,13 +148,14 @@ func (s *search) skip(g gap, n int) {
 	}
 }
 
+// readSource searches the hold queue and the delay queues of one source. It only counts the source's own backlog.
 func (s *search) readSource(ctx context.Context, source *Source) {
 	s.readQueues(ctx, source, held, source.Driver.HoldPlace(source.Queue))
 	delays := refused.DelayQueues(source.Driver, source.Queue, source.Listed)
 	switch {
 	case len(delays) == 0:
 		s.skip(gap{state: retrying, why: notShown, uncounted: true}, 1)
-	case len(delays) > 1 && source.Listed == nil:
+	case len(delays) > 1 && source.Listed == nil: // each delay has its own queue, so those of another backoff are missed
 		s.skip(gap{state: retrying, why: "without the management API, only the default delays are known", uncounted: true}, 1)
 	}
 	s.readQueues(ctx, source, retrying, delays...)
@@ -159,7 +166,8 @@ func (s *search) readSource(ctx context.Context, source *Source) {
 
 const notShown = "this broker does not show them"
 
-// readQueues does not pass on a broker's error, which may name what the person must not see.
+// readQueues searches the named queues of one source. It reports a failure by a general phrase, because the broker's
+// error may name what the person must not see.
 func (s *search) readQueues(ctx context.Context, source *Source, state string, names ...string) {
 	why := ""
 	for _, name := range names {
@@ -179,7 +187,7 @@ func (s *search) readQueues(ctx context.Context, source *Source, state string, n
 }
 
 func (s *search) readQueue(ctx context.Context, source *Source, state, name string) error {
-	if source.Listed != nil && !slices.Contains(source.Listed, name) { // RabbitMQ would log an error
+	if source.Listed != nil && !slices.Contains(source.Listed, name) { // RabbitMQ logs an error for each request about a missing queue
 		return nil
 	}
 	unlock, err := contents.HoldsOf(source.Driver).Lock(ctx, name)
@@ -202,29 +210,31 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 	if depth.Empty() {
 		return nil
 	}
-	if why := s.obstacle(source, depth.Cost(ctx, readcost.OwnQueue)); why != "" {
+	if why := s.whyNotToBrowse(source, depth.Cost(ctx, readcost.OwnQueue)); why != "" {
 		s.skip(gap{state: state, why: why, uncounted: depth.Messages == 0}, max(depth.Messages, 1))
 		return nil
 	}
 	return s.browse(ctx, source, state, name, depth.Depth)
 }
 
-func (s *search) obstacle(source *Source, cost readcost.Cost) string {
+// whyNotToBrowse returns "" if a queue with this cost of reading may be searched.
+func (s *search) whyNotToBrowse(source *Source, cost readcost.Cost) string {
 	switch {
 	case cost.Delays:
 		return "browsing them would delay them"
 	case !cost.LeavesNoTrace():
 		return "browsing them would count as a delivery"
-	case s.readsValues && !source.Bodies:
+	case s.couldRevealBody && !source.Bodies:
 		return "this filter needs the role operator"
 	}
 	return ""
 }
 
+// browse runs the filter over the messages of one queue, and records its matches and gaps.
 func (s *search) browse(ctx context.Context, source *Source, state, name string, depth broker.Depth) error {
 	view := &maskedView{Sifter: source.Driver, query: &s.query, brokerName: source.Broker}
 	view.secrets = secretnames.Widen(ctx, s.secrets, source.Driver)
-	options := triage.ListOptions{Select: triage.Selection{Filter: s.ofMessages, ByTopic: true}, Look: maxRead, Window: triage.WindowOf(depth)}
+	options := triage.ListOptions{Select: triage.Selection{Filter: s.messageFilter, ByTopic: true}, Look: maxRead, Window: triage.WindowOf(depth)}
 	outcome, err := triage.List(ctx, view, triage.Place{Queue: name}, options, func(m *broker.Stored) error {
 		s.add(Match{
 			State: state, Broker: source.Broker, Queue: source.Queue, Place: name,
@@ -259,15 +269,16 @@ func (s *search) add(m Match) {
 	}
 }
 
-// maskedView gives a filter only what the store would show, so that no result depends on a hidden value.
+// maskedView wraps a driver's scan, so that the filter sees a message as the failure store would show it. Otherwise a
+// match could give a hidden value away. Secret messages are not passed on at all.
 type maskedView struct {
 	broker.Sifter
 	query      *query
 	brokerName string
-	secrets    sensitive.Rule // with the broker's spellings
+	secrets    sensitive.Rule // also covers the broker's other spellings of a queue's name
 
-	seen, withheld int
-	errorLine      func() string // of the latest message
+	seen, withheld int           // how many messages were scanned, and how many of those are secret
+	errorLine      func() string // returns the masked error of the message that was last passed on
 }
 
 // WrappedDriver implements resolve.Wrapper.
@@ -279,7 +290,8 @@ func (v *maskedView) Sift(
 ) (broker.Sifted, error) {
 	return v.Sifter.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
 		v.seen++
-		m.Message.Broker = v.brokerName // another broker's registry would give hidden fields other names
+		// The name selects the schema registry. With another broker's, the fields to hide could have other names.
+		m.Message.Broker = v.brokerName
 		if moves.IsSecret(v.secrets, m) {
 			v.withheld++
 			return broker.Action{Verb: broker.VerbKeep}, nil
@@ -287,7 +299,7 @@ func (v *maskedView) Sift(
 		shown := masked.ByRules(v.query.hide, m)
 		v.errorLine = func() string { return masked.Of(v.query.hide, m).Line(triage.Failure(m)) }
 		visible := shown.Stored()
-		if !bytes.Equal(visible.Message.Body, m.Message.Body) { // it is decoded now
+		if !bytes.Equal(visible.Message.Body, m.Message.Body) { // masking has decoded the body, so these no longer describe it
 			visible.Message.ContentType = ""
 			visible.Message.ContentEncoding = ""
 		}

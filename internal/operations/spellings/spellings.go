@@ -1,4 +1,6 @@
-// Package spellings reads the names of queues that serve has resolved, for those who cannot ask the broker themselves.
+// Package spellings loads the different names of each queue. On some brokers, such as SQS, a queue can be spelt in
+// several ways. The monitoring server asks the broker, and keeps the answers in the failure store for code that cannot
+// ask.
 package spellings
 
 import (

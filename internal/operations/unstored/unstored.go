@@ -1,5 +1,9 @@
-// Package unstored describes the failed messages that a failure store does not have: those that are held, and dead letters
-// that it has not taken. A list of the store's groups adds them, or it would show a few parked samples as the whole of a bug.
+// Package unstored describes the failed messages that the failure store (Holdfast's database) does not have. When many
+// messages fail alike, a consumer parks a few as samples, and "holds" the rest on the broker to try them later. The
+// store may also leave some dead-letter queues alone. A list of the store's error groups must add those messages, or it
+// would show a few samples as the whole of a bug.
+//
+// [Of] finds them, and [Messages.Merge] adds them to a list.
 package unstored
 
 import (
@@ -18,11 +22,12 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/queuestate"
 )
 
-// Messages are the failed messages of a filter that a list of stored groups lacks.
+// Messages are the failed messages that match a filter, but are not in the store.
 type Messages struct {
 	Held []HeldGroup `json:"held,omitempty"` // the largest first
 
-	// Ungrouped counts those whose errors were not read. Notes tell people where those are.
+	// Ungrouped counts the messages whose errors were not read, so that they are in no group. Notes tell people where
+	// those are.
 	Ungrouped queues.FailedCount `json:"ungrouped"`
 	Notes     []string           `json:"notes,omitempty"`
 }
@@ -32,7 +37,7 @@ type HeldGroup struct {
 	ID     string           `json:"id"`
 	Title  string           `json:"title"`
 	Count  int64            `json:"count"`
-	Queues map[string]int64 `json:"queues"`
+	Queues map[string]int64 `json:"queues"` // divides Count by source queue
 
 	FirstAt      time.Time `json:"first_at,omitzero"`
 	LastAt       time.Time `json:"last_at,omitzero"`
@@ -48,21 +53,24 @@ func (m Messages) Failed(stored failures.Count) queues.FailedCount {
 	return contents.Failed(places...)
 }
 
-// MayBeHeld reports whether a read of the holds could find a failed message.
+// MayBeHeld reports whether it is worth reading the hold queues: one of them has failed messages, or could not be
+// counted.
 func MayBeHeld(states []queuestate.Status) bool {
 	return slices.ContainsFunc(states, func(s queuestate.Status) bool { return s.HeldAfterLastAttempt() != 0 })
 }
 
-// Read is the result of a read of the holds. It is silent about a hold without a match.
+// Read is the result of reading the hold queues with a filter. It does not mention a queue in which nothing has
+// matched.
 type Read struct {
 	failures.HeldCount
 
-	// MayLackHolds says that the states are newer than those by which the server has chosen the holds to read.
+	// MayLackHolds says that the server has chosen which hold queues to read by older states than the caller has. So it
+	// may have skipped one that has messages now.
 	MayLackHolds bool
 }
 
-// WithGroups adds the groups for which a topic in f stands. A list of stored messages does that by itself, but a read of the
-// holds selects as a replay does, which never widens a topic.
+// WithGroups adds to f the consumer groups (TOPIC/GROUP) of each topic that f names. In a list of stored messages, a
+// topic also selects its groups. But hold queues are read with the stricter rules of a replay, where it does not.
 func WithGroups(f failures.Filter, states []queuestate.Status, names resolve.Table) failures.Filter {
 	for _, topic := range f.Values("queue") {
 		for _, s := range states {
@@ -74,11 +82,11 @@ func WithGroups(f failures.Filter, states []queuestate.Status, names resolve.Tab
 	return f
 }
 
-// Of combines the states of the queues with a read of their holds. read is nil if there was none, and then the counts of
-// the states stand in.
+// Of returns the unstored messages that match f. states has the monitoring server's counts for each queue, and read the
+// errors of the held messages. read is nil if those were not read, and then they are only counted.
 func Of(f failures.Filter, states []queuestate.Status, names resolve.Table, read *Read) Messages {
 	root, err := filter.Parse(string(f), time.Now())
-	if err != nil || !selectsWaiting(f) { // the list of stored groups reports the error
+	if err != nil || !canMatchUnstored(f) { // an invalid filter is reported by the list of stored groups
 		return Messages{}
 	}
 	c := collector{root: root, names: names, wasRead: map[failures.Source]bool{}, uncounted: map[string][]string{}}
@@ -89,7 +97,7 @@ func Of(f failures.Filter, states []queuestate.Status, names resolve.Table, read
 		s := &states[i]
 		covered := c.covers(s, s.Queue)
 		if covered == filter.No {
-			c.noteList(s)
+			c.noteTopicList(s)
 			continue
 		}
 		hasNoMatch := read != nil && s.HeldAfterLastAttempt() >= 0 && (!read.MayLackHolds || covered != filter.Yes)
@@ -110,22 +118,26 @@ func Of(f failures.Filter, states []queuestate.Status, names resolve.Table, read
 	return c.Messages
 }
 
-func selectsWaiting(f failures.Filter) bool {
+// canMatchUnstored reports whether f selects messages that still wait for a person, and not by the numbers that the
+// store gives them.
+func canMatchUnstored(f failures.Filter) bool {
 	states, err := f.States()
 	return err == nil && slices.Contains(states, failures.Waiting) && !f.Has("number") && !f.Has("after")
 }
 
+// collector builds the result of [Of].
 type collector struct {
 	Messages
-	root    *filter.Node
-	names   resolve.Table
-	places  []contents.Place
-	wasRead map[failures.Source]bool
+	root    *filter.Node             // the parsed filter
+	names   resolve.Table            // the other spellings of each queue's name
+	places  []contents.Place         // the parts of Ungrouped
+	wasRead map[failures.Source]bool // the source queues that the Read mentions
 
-	uncounted map[string][]string // the queues, by the kind of their messages
+	uncounted map[string][]string // the queues that could not be counted, by a phrase such as "held messages"
 }
 
-// covers says whether the filter selects all, some or none of a queue's messages that name origin.
+// covers says whether the filter selects all (Yes), perhaps some (Unknown) or none (No) of those messages of s that
+// name origin as their queue.
 func (c *collector) covers(s *queuestate.Status, origin string) filter.Result {
 	values := map[string]string{"broker": s.Broker, "team": s.Team}
 	return c.root.Eval(func(condition *filter.Node) filter.Result {
@@ -141,14 +153,16 @@ func (c *collector) covers(s *queuestate.Status, origin string) filter.Result {
 	})
 }
 
-// noteList names a queue */GROUP that may have failed messages of a topic in the filter.
-func (c *collector) noteList(s *queuestate.Status) {
+// noteTopicList handles a Kafka group that reads several topics, whose queue is named */GROUP. A filter on one of those
+// topics does not match that name. So if the queue may have failed messages, it adds a note.
+func (c *collector) noteTopicList(s *queuestate.Status) {
 	hasNone := s.FailedCount == queues.CountFailed(0)
 	if doubt := c.root.ListDoubt(s.Queue); doubt != "" && !hasNone && !slices.Contains(c.Notes, doubt) {
 		c.Notes = append(c.Notes, doubt)
 	}
 }
 
+// addRead adds the groups of the held messages, and counts those messages that the read has left out.
 func (c *collector) addRead(held *Read, states []queuestate.Status) {
 	for _, id := range textfmt.LargestFirst(held.Groups) {
 		g := HeldGroup{ID: id, Title: held.Titles[id], Count: held.Groups[id], Queues: map[string]int64{}}
@@ -159,13 +173,13 @@ func (c *collector) addRead(held *Read, states []queuestate.Status) {
 		c.Held = append(c.Held, g)
 	}
 	for _, left := range held.LeftOut {
-		in := failures.Source{Broker: left.Broker, Queue: left.Queue}
-		c.wasRead[in] = true
+		source := failures.Source{Broker: left.Broker, Queue: left.Queue}
+		c.wasRead[source] = true
 		if left.Postponed {
 			continue
 		}
 		haveAllFailed := slices.ContainsFunc(states, func(s queuestate.Status) bool {
-			return failures.Source(s.Source) == in && s.FailedParts.InHold == queues.CountFailed(s.Held)
+			return failures.Source(s.Source) == source && s.FailedParts.InHold == queues.CountFailed(s.Held)
 		})
 		c.places = append(c.places, contents.Place{
 			Unread: left.Count, MayBeOthers: !haveAllFailed, IsIncomplete: left.Count == 0, IsFiltered: !c.root.Only("broker", "team", "queue", "state"),
@@ -185,7 +199,8 @@ func (g *HeldGroup) add(e failures.HeldExample) {
 	}
 }
 
-// addCounted is for messages that a server has only counted, so no filter can check them.
+// addCounted adds messages that a server has only counted. A filter cannot check those, so they count as matches only
+// if it covers the whole queue. what names them for people.
 func (c *collector) addCounted(n queues.FailedCount, covered filter.Result, what, queue string) {
 	switch {
 	case n.Failed == 0:
@@ -198,7 +213,8 @@ func (c *collector) addCounted(n queues.FailedCount, covered filter.Result, what
 	c.places = append(c.places, contents.Place{Unread: max(n.Failed, 0), MayBeOthers: n.FailedAtMost, IsIncomplete: n.FailedAtLeast, IsFiltered: covered != filter.Yes})
 }
 
-// addUnnamed is for a filter that names a queue, and so misses its stored letters that do not name it.
+// addUnnamed handles the stored dead letters of s that do not say in which queue they have failed. A filter on the
+// queue's name misses them. It counts those that are assigned to the queue (Adopted), and only mentions the others.
 func (c *collector) addUnnamed(s *queuestate.Status, covered filter.Result) {
 	for _, letters := range s.FailedParts.Adopted {
 		if c.covers(s, letters.Topic) == filter.No {
@@ -217,11 +233,11 @@ func (c *collector) addUnnamed(s *queuestate.Status, covered filter.Result) {
 // Group is a stored group whose counts and times include its held messages.
 type Group struct {
 	failures.Group
-	Held int64
+	Held int64 // the part of Count that is held
 }
 
-// Merge adds the held messages to the stored groups, and returns the largest first and muted ones last. A held group that is not among stored
-// becomes a group of its own.
+// Merge adds the held messages to the stored groups. A held group that is not among stored becomes a group of its own.
+// The largest groups come first, and muted ones last.
 func (m Messages) Merge(stored []failures.Group) (all []Group) {
 	for _, g := range stored {
 		all = append(all, Group{Group: g})

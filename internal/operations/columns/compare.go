@@ -15,25 +15,30 @@ import (
 const SampleSize = 200
 
 const (
-	maxShared    = 8
-	maxVarying   = 4
+	// These limit the lists in [Common].
+	maxShared  = 8
+	maxVarying = 4
+
+	// A field with up to maxFewValues different values sorts messages into kinds.
 	maxFewValues = 5
 )
 
-// bookkeeping has the prefixes of headers that describe a delivery or its failure, not the message.
-var bookkeeping = []string{broker.HeaderPrefix, "x-death", "x-first-death", "x-last-death", "x-delivery-count", "x-acquired-count", "x-exception", "traceparent", "tracestate"}
+// bookkeepingHeaders has the prefixes of headers that describe a delivery or its failure, not the message.
+var bookkeepingHeaders = []string{broker.HeaderPrefix, "x-death", "x-first-death", "x-last-death", "x-delivery-count", "x-acquired-count", "x-exception", "traceparent", "tracestate"}
 
-// tally counts the values of one field.
-type tally struct {
+// fieldCounts counts the values of one field in many messages.
+type fieldCounts struct {
 	name   string
-	values map[string]int64
-	rows   int64
-	hidden bool
+	values map[string]int64 // how many messages have each value
+	rows   int64            // how many have the field
+	hidden bool             // its value is hidden or unread in at least one
 }
 
-// tallies returns the visible fields that most rows have, and the number of rows that were read.
-func tallies(rows map[int64]Row) (all []*tally, read int64) {
-	byName := map[string]*tally{}
+// countFields returns the fields that are worth showing, sorted by name, and the number of rows that were read. It
+// leaves out a field that is hidden, that fewer than a third of the rows have, or that is only bookkeeping. It also
+// leaves out the whole body if fields within it can be shown.
+func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
+	byName := map[string]*fieldCounts{}
 	for _, row := range rows {
 		if row != nil {
 			read++
@@ -43,68 +48,77 @@ func tallies(rows map[int64]Row) (all []*tally, read int64) {
 				continue
 			}
 			if byName[name] == nil {
-				byName[name] = &tally{name: name, values: map[string]int64{}}
+				byName[name] = &fieldCounts{name: name, values: map[string]int64{}}
 			}
-			t := byName[name]
-			t.values[value]++
-			t.rows++
-			t.hidden = t.hidden || !Visible(value)
+			field := byName[name]
+			field.values[value]++
+			field.rows++
+			field.hidden = field.hidden || !Visible(value)
 		}
 	}
-	all = slices.SortedFunc(maps.Values(byName), func(a, b *tally) int { return cmp.Compare(a.name, b.name) })
-	all = slices.DeleteFunc(all, func(t *tally) bool { return t.hidden || 3*t.rows < read || isBookkeeping(t.name) })
-	if slices.ContainsFunc(all, func(t *tally) bool { return strings.HasPrefix(t.name, "body.") }) {
-		all = slices.DeleteFunc(all, func(t *tally) bool { return t.name == "body" })
+	all = slices.SortedFunc(maps.Values(byName), func(a, b *fieldCounts) int { return cmp.Compare(a.name, b.name) })
+	all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.hidden || 3*field.rows < read || isBookkeeping(field.name) })
+	if slices.ContainsFunc(all, func(field *fieldCounts) bool { return strings.HasPrefix(field.name, "body.") }) {
+		all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "body" })
 	}
 	return withoutCredentials(all, byName), read
 }
 
-// withoutCredentials keeps secrets out of lists, which people paste into chats. The whole body would show them too.
-func withoutCredentials(all []*tally, byName map[string]*tally) []*tally {
+// withoutCredentials removes the fields that are named like a password or a token, because people paste lists into
+// chats. If the body has such a field, the whole body is removed too. byName also has the fields that all has lost
+// already.
+func withoutCredentials(all []*fieldCounts, byName map[string]*fieldCounts) []*fieldCounts {
 	inBody := false
-	for name, t := range byName {
-		inBody = inBody || strings.HasPrefix(name, "body.") && textfmt.IsCredentialName(name) && !t.hidden
+	for name, field := range byName {
+		inBody = inBody || strings.HasPrefix(name, "body.") && textfmt.IsCredentialName(name) && !field.hidden
 	}
-	return slices.DeleteFunc(all, func(t *tally) bool { return textfmt.IsCredentialName(t.name) || inBody && t.name == "body" })
+	return slices.DeleteFunc(all, func(field *fieldCounts) bool {
+		return textfmt.IsCredentialName(field.name) || inBody && field.name == "body"
+	})
 }
 
 func isBookkeeping(name string) bool {
-	return name == "host" || name == "release" || slices.ContainsFunc(bookkeeping, func(prefix string) bool { return strings.HasPrefix(name, "header."+prefix) })
+	return name == "host" || name == "release" || slices.ContainsFunc(bookkeepingHeaders, func(prefix string) bool { return strings.HasPrefix(name, "header."+prefix) })
 }
 
 // Names lists up to n fields that a person may want to choose.
 func Names(rows map[int64]Row, n int) (names []string) {
-	all, _ := tallies(rows)
-	for _, t := range all[:min(len(all), n)] {
-		names = append(names, t.name)
+	all, _ := countFields(rows)
+	for _, field := range all[:min(len(all), n)] {
+		names = append(names, field.name)
 	}
 	return names
 }
 
-// Differing picks up to n fields: first the one that best names a message, then those that sort messages into kinds.
+// Differing picks up to n fields that tell the messages apart. The first is the one with the most different values,
+// which best identifies a message. Then come those with the fewest, which sort the messages into kinds. It never picks
+// the field type.
 func Differing(rows map[int64]Row, n int) (names []string) {
-	all, read := tallies(rows)
-	all = slices.DeleteFunc(all, func(t *tally) bool { return t.name == "type" || t.rows == read && len(t.values) == 1 })
+	all, read := countFields(rows)
+	all = slices.DeleteFunc(all, func(field *fieldCounts) bool {
+		return field.name == "type" || field.rows == read && len(field.values) == 1
+	})
 	if len(all) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(all, func(a, b *tally) int { return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank()) })
-	slices.SortStableFunc(all[1:], func(a, b *tally) int {
+	slices.SortStableFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank()) })
+	slices.SortStableFunc(all[1:], func(a, b *fieldCounts) int {
 		return cmp.Or(min(len(a.values), maxFewValues+1)-min(len(b.values), maxFewValues+1), a.rank()-b.rank())
 	})
-	for _, t := range all[:min(len(all), n)] {
-		names = append(names, t.name)
+	for _, field := range all[:min(len(all), n)] {
+		names = append(names, field.name)
 	}
 	return names
 }
 
-// rank prefers the body to the rest, outer fields to inner ones, and ids to other values.
-func (t *tally) rank() int {
-	rank := 2 * strings.Count(t.name, ".")
-	if !strings.HasPrefix(t.name, "body") {
+// rank breaks a tie between fields, and the lower rank wins. It prefers the body to the rest, outer fields to inner
+// ones, and ids to other values.
+func (c *fieldCounts) rank() int {
+	rank := 2 * strings.Count(c.name, ".")
+	if !strings.HasPrefix(c.name, "body") {
 		rank += 10
 	}
-	if !slices.ContainsFunc([]string{".id", "_id", "Id", "ID"}, func(end string) bool { return strings.HasSuffix(t.name, end) }) {
+	if !slices.ContainsFunc([]string{".id", "_id", "Id", "ID"}, func(end string) bool { return strings.HasSuffix(c.name, end) }) {
 		rank++
 	}
 	return rank
@@ -123,7 +137,7 @@ type Common struct {
 type Field struct {
 	Name    string  `json:"name"`
 	Values  []Share `json:"values"`
-	Missing int64   `json:"missing,omitempty"`
+	Missing int64   `json:"missing,omitempty"` // how many messages lack the field
 }
 
 var (
@@ -131,7 +145,8 @@ var (
 	plainValue = regexp.MustCompile(`^[\pL\w .@/:+-]+$`)
 )
 
-// Filter selects the messages with one of the values. It is empty unless the value is plain: others may be cut or joined.
+// Filter returns a filter that selects the messages with this value. It returns "" unless the name and the value are
+// plain, because a shown value may have been cut, or joined from a list.
 func (f Field) Filter(value string) string {
 	if !plainName.MatchString(f.Name) || !plainValue.MatchString(value) {
 		return ""
@@ -145,17 +160,18 @@ type Share struct {
 	Count int64  `json:"count"`
 }
 
-// Compare returns nil if there is nothing to say. more says that rows are not all of the messages.
+// Compare returns the fields that have one value, or a few, in all the messages. It returns nil if there are none, or
+// if fewer than two rows were read. more says that rows are only a sample.
 func Compare(rows map[int64]Row, more bool) *Common {
-	all, read := tallies(rows)
+	all, read := countFields(rows)
 	c := &Common{Compared: read, Sample: more || read < int64(len(rows))}
-	slices.SortStableFunc(all, func(a, b *tally) int { return cmp.Or(len(a.values)-len(b.values), a.rank()-b.rank()) })
-	for _, t := range all {
+	slices.SortStableFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(a.values)-len(b.values), a.rank()-b.rank()) })
+	for _, counts := range all {
 		switch {
-		case len(t.values) == 1 && t.rows == read:
-			c.Shared = append(c.Shared, t.field(read))
-		case len(t.values) <= maxFewValues && int64(len(t.values)) < t.rows:
-			c.Varying = append(c.Varying, t.field(read))
+		case len(counts.values) == 1 && counts.rows == read:
+			c.Shared = append(c.Shared, counts.field(read))
+		case len(counts.values) <= maxFewValues && int64(len(counts.values)) < counts.rows: // at least one value repeats
+			c.Varying = append(c.Varying, counts.field(read))
 		}
 	}
 	if read < 2 || len(c.Shared)+len(c.Varying) == 0 {
@@ -166,10 +182,10 @@ func Compare(rows map[int64]Row, more bool) *Common {
 	return c
 }
 
-func (t *tally) field(read int64) Field {
-	f := Field{Name: t.name, Missing: read - t.rows}
-	for _, value := range textfmt.LargestFirst(t.values) {
-		f.Values = append(f.Values, Share{display(value), t.values[value]})
+func (c *fieldCounts) field(read int64) Field {
+	f := Field{Name: c.name, Missing: read - c.rows}
+	for _, value := range textfmt.LargestFirst(c.values) {
+		f.Values = append(f.Values, Share{display(value), c.values[value]})
 	}
 	return f
 }

@@ -1,5 +1,8 @@
 // Package columns finds the fields that tell messages apart, and the values that they have in common.
 // Fields are named as in a filter: body.customer.id, header.tenant, type.
+//
+// [Read] turns a message into a [Row]. [Differing] picks the columns of a list from many rows, and [Compare] says what
+// those share.
 package columns
 
 import (
@@ -16,12 +19,12 @@ import (
 )
 
 const (
-	maxChosen     = 12
+	maxChosen     = 12 // columns that a person may choose
 	maxNameBytes  = 200
-	maxShownBytes = 120
+	maxShownBytes = 120 // of a value in a cell
 )
 
-// Unread stands for the values of a message that was too large to read for a list.
+// Unread is shown in place of a value that was not read, for example because the body is too large for a list.
 const Unread = "(not read)"
 
 // Row holds the values of one message by field. It is nil if the message was not read.
@@ -54,14 +57,16 @@ func Parse(lists ...string) (names []string, err error) {
 	return names, nil
 }
 
-// aliasPrefix marks a second name of a field, such as body.tenant.string. It can be chosen, but is never offered.
+// aliasPrefix begins the key under which a row has a field a second time, by another name. Examples are
+// body.tenant.string for an Avro union, a protobuf field's JSON name, and an XML path without its root. A person can
+// choose such a name, but it is never offered.
 const aliasPrefix = "alias:"
 
 // Flatten returns the fields of a decoded body. The items of a list share one name, and their values are joined.
 func Flatten(tree *content.Value) Row {
 	values, row := map[string][]string{}, Row{}
 	if tree != nil {
-		collect(values, "body", aliases{"body", "body"}, tree)
+		collect(values, "body", aliasPaths{"body", "body"}, tree)
 	}
 	for name, all := range values {
 		row[name] = strings.Join(all, ", ")
@@ -69,18 +74,21 @@ func Flatten(tree *content.Value) Row {
 	return row
 }
 
-// aliases differ only where a protobuf field has the option json_name.
-type aliases [2]string
+// aliasPaths are the two other names of the value that [collect] has reached. The first uses the usual JSON names of
+// protobuf fields. The second differs from it only where a field has the option json_name.
+type aliasPaths [2]string
 
-func (a aliases) enter(names ...string) aliases {
-	return aliases{a[0] + "." + names[0], a[1] + "." + names[len(names)-1]}
+// enter extends the first path by the first of names, and the second path by the last.
+func (a aliasPaths) enter(names ...string) aliasPaths {
+	return aliasPaths{a[0] + "." + names[0], a[1] + "." + names[len(names)-1]}
 }
 
-func (a aliases) enterMember(v *content.Value) aliases {
+func (a aliasPaths) enterMember(v *content.Value) aliasPaths {
 	return a.enter(append([]string{cmp.Or(v.JSONName(), v.Name)}, v.OtherNames()...)...)
 }
 
-func collect(values map[string][]string, name string, alias aliases, v *content.Value) {
+// collect adds v and everything within it to values, under its name and under each alias that differs from that.
+func collect(values map[string][]string, name string, alias aliasPaths, v *content.Value) {
 	if len(name) > maxNameBytes {
 		return
 	}
@@ -99,9 +107,9 @@ func collect(values map[string][]string, name string, alias aliases, v *content.
 		switch step := "." + child.Name; {
 		case v.Kind == content.List:
 			collect(values, name, alias, child)
-		case child == v.Own:
+		case child == v.Own: // such as the text of an XML element with attributes, which v's own name has already
 			values[aliasPrefix+name+step] = append(values[aliasPrefix+name+step], child.Text)
-		case child == v.XMLRoot():
+		case child == v.XMLRoot(): // the aliases leave the root element out
 			collect(values, name+step, alias, child)
 		default:
 			collect(values, name+step, alias.enterMember(child), child)
@@ -109,7 +117,8 @@ func collect(values map[string][]string, name string, alias aliases, v *content.
 	}
 }
 
-// Value looks up a field. One within a hidden value is hidden, too. The case of its name does not matter.
+// Value looks up a field by any of its names, in upper or lower case. For a field within a hidden or unread value, it
+// returns that value's placeholder.
 func Value(row Row, name string) (value string, found bool) {
 	if value, found = row[name]; found {
 		return value, true
@@ -120,7 +129,7 @@ func Value(row Row, name string) (value string, found bool) {
 			return row[key], true
 		}
 	}
-	for i := range len(name) {
+	for i := range len(name) { // try the enclosing fields: body, body.customer, …
 		if outer := row[name[:i]]; name[i] == '.' && !Visible(outer) {
 			return outer, true
 		}
@@ -131,6 +140,7 @@ func Value(row Row, name string) (value string, found bool) {
 	return "", false
 }
 
+// findKey returns the key that equals name apart from case. If there are several, it returns the smallest.
 func findKey[V any](values map[string]V, name string) (best string, found bool) {
 	for key := range values {
 		if strings.EqualFold(key, name) && (!found || key < best) {
@@ -141,7 +151,8 @@ func findKey[V any](values map[string]V, name string) (best string, found bool) 
 	return best, found
 }
 
-// valueAt finds what Flatten has no name for: a whole object, or a position in a list.
+// valueAt looks up a path in a JSON body. It finds what [Flatten] has no name for: a whole object, or a position in a
+// list.
 func valueAt(body string, path []string) (string, bool) {
 	var node any
 	decoder := json.NewDecoder(strings.NewReader(body))

@@ -10,12 +10,15 @@ import (
 
 var identifierPattern = regexp.MustCompile(`^body.*([._-](id|uuid|number)|Id|ID|Number)$`)
 
-// Identifier returns the body field by which people know these messages, such as body.order_id, or "".
+// Identifier returns the body field by which people know these messages, such as body.order_id, or "". Of the fields
+// that are named like an id, it takes the one with the most different values.
 func Identifier(rows map[int64]Row) string {
-	all, _ := tallies(rows)
-	all = slices.DeleteFunc(all, func(t *tally) bool { return !identifierPattern.MatchString(t.name) || t.values[redact.Mask] > 0 })
+	all, _ := countFields(rows)
+	all = slices.DeleteFunc(all, func(field *fieldCounts) bool {
+		return !identifierPattern.MatchString(field.name) || field.values[redact.Mask] > 0
+	})
 	if len(all) == 0 {
 		return ""
 	}
-	return slices.MinFunc(all, func(a, b *tally) int { return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank()) }).name
+	return slices.MinFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank()) }).name
 }

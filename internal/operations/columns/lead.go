@@ -12,17 +12,20 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/message/redact"
 )
 
-// A dead letter of a redrive policy or of a plain reject has no error. A value that most such letters share, such as
-// the step "approval", gives people a lead. Nobody has asked to see that value, and people paste the output of parked
-// into chats. So this file is the only rule for what a lead may show, and it shows nothing that it does not recognise.
+// A dead letter has no error text if a redrive policy or a plain reject has made it. A value that most such dead letters
+// share, such as the step "approval", then gives people a "lead" to the cause. But nobody has asked to see that value,
+// and people paste the output of commands into chats. So a lead shows only a plain word, from a field whose name is known
+// to be harmless. Start with [FindLead].
 
 // LeadSample is how many of the newest messages a caller reads, if it needs them only for a lead.
 const LeadSample = 50
 
 const (
+	// A value is a lead if at least this many, and this share, of the compared messages have it.
 	minLeadMessages = 3
 	minLeadPercent  = 75
 
+	// These limit the field's name, and its value: as a whole, each word, and the number of words.
 	maxLeadNameBytes  = 60
 	maxLeadValueBytes = 24
 	maxLeadWordBytes  = 15
@@ -63,7 +66,8 @@ func wordsOf(name string) (words []string) {
 	return words
 }
 
-// isKindField accepts only fields of the body and headers. No rule masks a property, such as the key.
+// isKindField reports whether a field may give a lead: its name ends in a kind word, and has only permitted words. It
+// must be in the body or a header, because the rules for hiding values do not cover a property such as the key.
 func isKindField(name string) bool {
 	isMaskable := strings.HasPrefix(name, "body.") || strings.HasPrefix(name, "header.")
 	if !isMaskable || len(name) > maxLeadNameBytes {
@@ -92,7 +96,8 @@ func isPlainWord(value string) bool {
 func WantsLead(title string) bool { return fingerprint.IsErrorless(title) }
 
 // maskHiddenCopies masks each field that could become a lead, if it repeats a hidden value of its message. That must
-// happen when the row is made: whoever counts the rows later, such as a command behind a console, does not know those values.
+// happen when the row is made. Code that counts the rows later, such as a command that gets them from a console, does
+// not know the hidden values.
 func maskHiddenCopies(row Row, hidden *redact.Masker) {
 	if hidden.Empty() || hasHiddenBody(row) {
 		return
@@ -117,11 +122,11 @@ func hasHiddenBody(row Row) bool { return row["body"] != Unread && !Visible(row[
 // LeadCounter counts the values of one group's messages, in bounded memory. Its zero value is ready for use.
 type LeadCounter struct {
 	compared int64
-	fields   map[string]map[string]int64 // by field and value; the counts of a field that is ruled out are nil
+	fields   map[string]map[string]int64 // counts by field and value; the inner map is nil once a field is ruled out
 }
 
-// Add counts a message. row is masked as its body is, and is nil if the person may not see that. A field is ruled out
-// if it is hidden, or is no plain word, in any message.
+// Add counts a message. Hidden values must be masked in row, which is nil if the person may not see the body. A field
+// is ruled out if it is hidden, or is no plain word, in any message.
 func (c *LeadCounter) Add(row Row) {
 	if row == nil || hasHiddenBody(row) {
 		return
@@ -156,7 +161,8 @@ func (c *LeadCounter) addValue(field, value string) {
 	}
 }
 
-// Lead returns the lead of the group with this title and total messages, or nil.
+// Lead returns the best lead among the counted messages, or nil. title is the error of their group, and total is how
+// many messages that has.
 func (c *LeadCounter) Lead(title string, total int64) *Lead {
 	if !WantsLead(title) {
 		return nil
@@ -169,7 +175,7 @@ func (c *LeadCounter) Lead(title string, total int64) *Lead {
 		}
 		value := textfmt.LargestFirst(counts)[0]
 		lead := &Lead{field: field, value: value, count: counts[value], compared: c.compared, isSample: c.compared < total}
-		isInTitle := strings.HasSuffix(title, " "+value) // as the type or the task of the messages
+		isInTitle := strings.HasSuffix(title, " "+value) // the title may already end with the messages' type or task
 		if lead.isClear() && !isInTitle && lead.isBetterThan(best) {
 			best = lead
 		}
@@ -180,9 +186,9 @@ func (c *LeadCounter) Lead(title string, total int64) *Lead {
 // Lead is a value that most messages of a group have. It has no exported fields, so that no JSON can carry it.
 type Lead struct {
 	field, value    string
-	count, compared int64
-	isSample        bool
-	isOfNewest      bool // the sample is the group's newest messages, without a gap
+	count, compared int64 // count of the compared messages have the value
+	isSample        bool  // the group has more messages than were compared
+	isOfNewest      bool  // the sample is the group's newest messages, without a gap
 }
 
 // FindLead returns the lead of a group of total messages, or nil. newest has the rows of its newest messages, as for
@@ -203,7 +209,8 @@ func (l *Lead) isClear() bool {
 	return l.count >= minLeadMessages && 100*l.count >= minLeadPercent*l.compared
 }
 
-// isBetterThan prefers a field with several values. One that never varies may be the same in healthy messages, too.
+// isBetterThan prefers a field that has several values, and then the more frequent value. A field that never varies may
+// be the same in healthy messages, too.
 func (l *Lead) isBetterThan(other *Lead) bool {
 	if other == nil {
 		return true

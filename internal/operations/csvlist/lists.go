@@ -20,7 +20,8 @@ const AllGroups = math.MaxInt32
 // Pages fetches one page of a list.
 type Pages[T any] func(failures.Paging) (failures.Page[T], error)
 
-// writePages writes nothing if the first page fails, so that a console can still answer with an error.
+// writePages writes all pages of a list. header has the names of the columns, separated by spaces. It writes nothing if
+// the first page fails, so that a console can still answer with an error.
 func writePages[T any](w *Writer, fetch Pages[T], header string, row func(*T) []any) error {
 	for at := (failures.Paging{Size: pageSize}); ; {
 		page, err := fetch(at)
@@ -42,14 +43,14 @@ func writePages[T any](w *Writer, fetch Pages[T], header string, row func(*T) []
 	}
 }
 
-// Audit writes events.
+// Audit writes the events of the audit log.
 func Audit(w *Writer, fetch Pages[failures.Event]) error {
 	return writePages(w, fetch, "number at actor action plan group broker queue message count why detail", func(e *failures.Event) []any {
 		return []any{e.Number, e.At, e.Actor, e.Action, unlessZero(e.Plan), e.Group, e.Broker, e.Queue, unlessZero(e.Message), unlessZero(e.Count), e.Why, e.Detail}
 	})
 }
 
-// Plans writes plans.
+// Plans writes a list of plans, which are the failure store's replays and discards.
 func Plans(w *Writer, fetch Pages[failures.Plan]) error {
 	return writePages(w, fetch, "plan kind stage messages done failed to_go made_at author started_by approved_by why filter note", func(p *failures.Plan) []any {
 		return []any{p.ID, p.Kind, p.Stage, p.Total, p.Fates[failures.Done], p.Failed(), p.ToGo(), p.MadeAt, p.Author, p.Starter, p.Approver, p.Why, p.Filter, p.Note}
@@ -63,7 +64,7 @@ func Items(w *Writer, fetch Pages[failures.Item]) error {
 	})
 }
 
-// Groups writes a list that was made with [AllGroups].
+// Groups writes a list of error groups. Make that list with the limit [AllGroups].
 func Groups(w *Writer, l failures.GroupList) error {
 	w.Header("group", "messages", "title", "queues", "reasons", "first_failed_at", "last_failed_at", "first_release", "last_release", "owner", "note", "link", "resolved_at", "muted_until")
 	AddUnchecked(w, l.Unchecked)
@@ -74,7 +75,7 @@ func Groups(w *Writer, l failures.GroupList) error {
 		w.AddGap(fmt.Sprintf("it has %d of %d groups", len(l.Groups), l.Total))
 	}
 	for _, g := range l.Groups {
-		err := w.Row(g.ID, g.Count, g.Label(), names(g.Queues), names(g.Reasons), timeUnless(g.Undated, g.FirstAt), timeUnless(g.Undated, g.LastAt),
+		err := w.Row(g.ID, g.Count, g.Label(), namesByCount(g.Queues), namesByCount(g.Reasons), timeUnless(g.Undated, g.FirstAt), timeUnless(g.Undated, g.LastAt),
 			g.FirstRelease, g.LastRelease, g.Owner, g.Note, g.Link, g.ResolvedAt, g.MutedUntil)
 		if err != nil {
 			return err
@@ -90,10 +91,12 @@ func AddUnchecked(w *Writer, u triage.Unchecked) {
 	}
 }
 
-// AddUnread records that n messages cannot be found yet.
+// AddUnread records that the store has n messages that it has not yet grouped, so that no search finds them.
 func AddUnread(w *Writer, n int64) { w.scope.AddGapIf(n > 0, coverage.Unread) }
 
-func names(counts map[string]int64) string { return strings.Join(textfmt.LargestFirst(counts), ", ") }
+func namesByCount(counts map[string]int64) string {
+	return strings.Join(textfmt.LargestFirst(counts), ", ")
+}
 
 func unlessZero(n int64) any {
 	if n == 0 {
@@ -109,8 +112,9 @@ func timeUnless(unknown bool, at time.Time) time.Time {
 	return at
 }
 
-// AddStore records what a failure store lacks. Only falling behind fails a command: the other gaps may last for good.
+// AddStore records what the failure store lacks. A command fails if [Writer.Gaps] is not empty before Close. It should
+// if the store is falling behind. Other gaps may last for good, so they only appear in the file's last row.
 func AddStore(w *Writer, status *failures.Status) {
 	w.scope.AddGap(coverage.Behind(status)...)
-	w.lasting = coverage.OfStore(status, true).NotRead
+	w.lastingGaps = coverage.OfStore(status, true).NotRead
 }

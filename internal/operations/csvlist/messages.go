@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/rules/unchecked"
 )
 
-// The columns of a list without chosen ones are those that differ most among its first messages.
+// If a person chooses no columns, a list gets the automaticColumns fields that differ most among its first
+// automaticSample messages.
 const (
 	automaticColumns = 3
 	automaticSample  = 50
@@ -20,14 +21,14 @@ type Messages struct {
 	Search  func(context.Context, failures.Filter, failures.Paging) (failures.Found, error)
 	Fields  func(context.Context, []failures.Summary) (map[int64]map[string]string, error)
 	Filter  failures.Filter // without relative times, which would move from page to page
-	Columns []string
+	Columns []string        // the fields to show after messageColumns; may be empty
 }
 
 var messageColumns = []string{"number", "id", "state", "failed_at", "broker", "queue", "group", "reason", "attempts", "error"}
 
-// Write keeps one page in memory.
+// Write writes all messages that match. It keeps only one page in memory.
 func (l Messages) Write(ctx context.Context, w *Writer) error {
-	ctx, _ = unchecked.Collect(ctx)
+	ctx, _ = unchecked.Collect(ctx) // so that all pages share one record of the messages that the filter cannot check
 	for page := (failures.Paging{Size: pageSize}); ; {
 		found, err := l.Search(ctx, l.Filter, page)
 		if err == nil && page.From == 0 {
@@ -44,6 +45,7 @@ func (l Messages) Write(ctx context.Context, w *Writer) error {
 	}
 }
 
+// begin chooses the columns from the first page, records the gaps of the search, and writes the header.
 func (l *Messages) begin(ctx context.Context, w *Writer, first failures.Found) error {
 	if len(l.Columns) == 0 {
 		rows, err := l.Fields(ctx, first.Items[:min(len(first.Items), automaticSample)])
@@ -63,6 +65,8 @@ func (l *Messages) begin(ctx context.Context, w *Writer, first failures.Found) e
 	return nil
 }
 
+// writePage writes a row for each message. Fields reads only a few megabytes at a time, so it may be called several
+// times.
 func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.Summary) error {
 	for len(listed) > 0 {
 		var rows map[int64]columns.Row
@@ -73,7 +77,7 @@ func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.S
 		if err != nil {
 			return err
 		}
-		n := countAnswered(listed, rows)
+		n := countRead(listed, rows)
 		for _, m := range listed[:n] {
 			fixed := []any{m.Number, m.ID, m.State, timeUnless(m.Undated, m.FailedAt), m.Broker, m.Queue, m.Group, m.Reason, unlessZero(m.Attempts), m.Error}
 			if err := w.Row(append(fixed, FieldCells(w, rows[m.Number], l.Columns)...)...); err != nil {
@@ -85,8 +89,10 @@ func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.S
 	return nil
 }
 
-// countAnswered finds where the store has stopped reading, which it does after some megabytes. The first message always fits.
-func countAnswered(listed []failures.Summary, rows map[int64]columns.Row) int {
+// countRead returns how many of the listed messages can be written with these rows. It stops at the first message that
+// Fields has skipped only for its limit on bytes, which the next call will read. It takes at least one, so that the
+// caller makes progress.
+func countRead(listed []failures.Summary, rows map[int64]columns.Row) int {
 	for i, m := range listed {
 		row, permitted := rows[m.Number]
 		if i > 0 && permitted && row == nil && m.Size <= columns.MaxBody {

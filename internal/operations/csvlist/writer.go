@@ -1,4 +1,5 @@
-// Package csvlist writes lists as CSV for spreadsheets. The command and the console share it, so their files are the same.
+// Package csvlist writes lists as CSV for spreadsheets. The command and the console share it, so their files are the
+// same. If a list is incomplete, its last row names what it lacks (its "gaps"). Start with [Writer].
 package csvlist
 
 import (
@@ -22,17 +23,17 @@ const byteOrderMark = "\ufeff"
 // ErrLimit ends a list that has more rows than the user has asked for.
 var ErrLimit = errors.New("the list has more rows than --limit")
 
-// Writer writes RFC 4180. Package encoding/csv would change the line ends inside a value, and leave semicolons and
-// tabs unquoted, at which spreadsheets also split.
+// Writer writes CSV as in RFC 4180. It does not use package encoding/csv, which would change the line ends inside a
+// value, and leave semicolons and tabs unquoted. Spreadsheets also split at those.
 type Writer struct {
 	Limit    int            // the most rows; 0 is all
 	Progress func(rows int) // may be nil
 
-	out     *bufio.Writer
-	columns int
-	rows    int
-	scope   coverage.Scope
-	lasting []string // gaps that Close adds; see [AddStore]
+	out         *bufio.Writer
+	columns     int
+	rows        int
+	scope       coverage.Scope // has the gaps
+	lastingGaps []string       // gaps that only Close adds to scope; see [AddStore]
 }
 
 // NewWriter buffers its output until Close.
@@ -75,7 +76,7 @@ func (w *Writer) Gaps() string { return strings.Join(w.scope.NotRead, "; ") }
 
 // Close names the gaps in a last row, because a file is passed on without the warnings that came with it.
 func (w *Writer) Close() error {
-	w.scope.AddGap(w.lasting...)
+	w.scope.AddGap(w.lastingGaps...)
 	if w.Gaps() != "" {
 		last := make([]string, max(w.columns, 1))
 		last[0] = IncompletePrefix + w.Gaps()
@@ -122,8 +123,9 @@ var (
 	formulaLike = regexp.MustCompile(`^(['\t\r\n]|[\s\p{Z}]*[-=+@＝＋－＠])`)
 )
 
-// asText puts an apostrophe before a value that a spreadsheet would run or round. A value that begins with one gets
-// another, so that a program can always remove the first.
+// asText puts an apostrophe before a value that a spreadsheet would run as a formula, or would change as a number, such
+// as a long id or 007. A value that already begins with an apostrophe gets another, so that a program can always remove
+// the first.
 func asText(cell string) string {
 	cell = strings.ReplaceAll(strings.ToValidUTF8(cell, "\ufffd"), "\x00", "\ufffd")
 	if plainNumber.MatchString(cell) && len(cell)-strings.Count(cell, "-")-strings.Count(cell, ".") <= exactDigits {

@@ -14,12 +14,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
-// ErrorMasker returns the masker that [Of] would have. It spares a caller of [ByRules] a second reading of the body.
+// ErrorMasker returns a masker for texts about the message. It masks the hidden values and any credentials. If a header
+// shows a credential, it also masks that value wherever else it occurs. This is the masker of [Of], so a caller of
+// [ByRules] need not read the body a second time.
 func (m *Message) ErrorMasker() *redact.Masker {
 	var known []string
 	for _, version := range append([]*broker.Message{m.original.Message}, m.versions...) {
 		for name, value := range version.Headers {
-			if mayQuote(name) {
+			if mayQuoteData(name) {
 				known = append(known, textfmt.CredentialsIn(triage.Text(value))...)
 			}
 		}
@@ -28,8 +30,9 @@ func (m *Message) ErrorMasker() *redact.Masker {
 	return m.WithCredentials(slices.Compact(known))
 }
 
-// mayQuote is false for the headers in which Holdfast and the broker keep names and counts.
-func mayQuote(header string) bool {
+// mayQuoteData reports whether a header may contain an error text or the producer's data. It is false for the headers
+// in which Holdfast and the broker keep only names and counts.
+func mayQuoteData(header string) bool {
 	switch header {
 	case broker.HeaderError, broker.HeaderCause, broker.HeaderFirstError:
 		return true
@@ -37,7 +40,8 @@ func mayQuote(header string) bool {
 	return header != "x-death" && !broker.CaptureField(header)
 }
 
-// maskCredentialsInBody masks the passwords of URLs, and the credentials in the errors of a wrapper.
+// maskCredentialsInBody masks the passwords of URLs anywhere in the body. If the body is a wrapper that has an error
+// beside the payload, it also masks other credentials in that error.
 func (m *Message) maskCredentialsInBody() {
 	text := string(m.body.Text)
 	if !utf8.ValidString(text) || !strings.Contains(text, `\`) && !m.HasCredentials(text) { // an escape may hide one
@@ -55,14 +59,16 @@ func (m *Message) maskCredentialsInBody() {
 	}
 }
 
-// SameCredentials reports whether two versions of a message have the same credentials. Their masks cannot tell.
+// SameCredentials reports whether two versions of a message have the same credentials. Comparing the masked messages
+// would not show that, since all masks look alike.
 func SameCredentials(a, b *broker.Message) bool {
 	return slices.Equal(credentialsOf(a), credentialsOf(b))
 }
 
+// credentialsOf returns the credentials in the headers of m, and those in its body if that has a URL with a password.
 func credentialsOf(m *broker.Message) (values []string) {
 	body := string(content.Decode(m).Text)
-	if textfmt.WithoutURLPasswords(body) == body { // an edit shows its other values
+	if textfmt.WithoutURLPasswords(body) == body { // other credentials in a payload are not masked, so an edit shows them
 		body = ""
 	}
 	texts := []string{body}

@@ -15,20 +15,24 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// An error may quote a hidden value, and other libraries put their errors into headers, or into the body beside the
+// payload. This file finds such errors, by the name of their field or by their text, and masks the values in them.
+
 var errorNameParts = []string{"err", "exception", "fault", "fail", "reason", "cause", "stack", "traceback", "backtrace"}
 
-// errorFinder tells the headers and fields with errors from the message's data. Masking that too would hide an order
-// number that happens to equal a hidden postcode.
+// errorFinder masks hidden values in those headers and fields that contain an error, and not in the message's other
+// data. There, an order number may equal a hidden postcode by chance, and should stay.
 type errorFinder struct {
 	*redact.Masker
-	failure  string
-	maskData func(string) string // for a text that is no error
+	failure  string              // the message's error text
+	maskData func(string) string // is applied to a text that is no error
 }
 
 func (m *Message) errorFinder() errorFinder {
 	return errorFinder{m.Masker, triage.Failure(m.original), m.MaskCredentials}
 }
 
+// isErrorName reports whether a header or field is named like an error, or is configured as the place of one.
 func isErrorName(name string) bool {
 	lower := strings.ToLower(name)
 	for _, part := range errorNameParts {
@@ -43,40 +47,43 @@ func isErrorName(name string) bool {
 	})
 }
 
-// maskText masks a text that is named as an error, or that has the message's error in it.
-func (f errorFinder) maskText(text string, named bool) string {
-	if named || f.failure != "" && strings.Contains(text, f.failure) {
+// maskText masks the hidden values in text if that is an error, or contains the message's error. Here and below,
+// isError says that the field, or one that encloses it, is named like an error.
+func (f errorFinder) maskText(text string, isError bool) string {
+	if isError || f.failure != "" && strings.Contains(text, f.failure) {
 		return f.Mask(text)
 	}
 	return f.maskData(text)
 }
 
-// maskJSON keeps all bytes but those of the texts that it masks.
-func (f errorFinder) maskJSON(text []byte, named bool) (shown []byte, changed bool) {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber()
-	enclosing := []bool{named}
-	copied := 0
+// maskJSON applies maskText to each string value in a JSON text. It keeps all other bytes as they are, including
+// anything after a syntax error.
+func (f errorFinder) maskJSON(text []byte, isError bool) (shown []byte, changed bool) {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	enclosing := []bool{isError} // a stack with isError of each open object or array
+	copied := 0                  // text[:copied] is in shown already
 	for {
-		start := int(d.InputOffset())
-		token, err := d.Token()
+		start := int(decoder.InputOffset())
+		token, err := decoder.Token()
 		if err != nil {
 			return append(shown, text[copied:]...), copied > 0
 		}
-		end := int(d.InputOffset())
+		end := int(decoder.InputOffset())
 		value, isText := token.(string)
 		switch {
 		case token == json.Delim('{'), token == json.Delim('['):
-			enclosing = append(enclosing, named)
+			enclosing = append(enclosing, isError)
 		case token == json.Delim('}'), token == json.Delim(']'):
 			enclosing = enclosing[:len(enclosing)-1]
-			named = enclosing[len(enclosing)-1]
-		case !isText:
-		case bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":")):
-			named = enclosing[len(enclosing)-1] || isErrorName(value)
+			isError = enclosing[len(enclosing)-1]
+		case !isText: // numbers, booleans and null stay
+		case bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":")): // the string is a member's name
+			isError = enclosing[len(enclosing)-1] || isErrorName(value)
 		default:
-			if masked := f.maskText(value, named); masked != value {
+			if masked := f.maskText(value, isError); masked != value {
 				quoted, _ := json.Marshal(masked) // a string cannot fail
+				// start is where the previous token has ended. Keep the separators from there to the opening quote.
 				shown = append(shown, text[copied:start+bytes.IndexByte(text[start:], '"')]...)
 				shown = append(shown, quoted...)
 				copied = end
@@ -85,13 +92,15 @@ func (f errorFinder) maskJSON(text []byte, named bool) (shown []byte, changed bo
 	}
 }
 
-// maskErrorsInBody is for wrappers, which have the error beside the payload.
+// maskErrorsInBody masks the hidden values in a body's errors. Some libraries dead-letter a wrapper, which has the
+// error beside the payload.
 func (m *Message) maskErrorsInBody() {
 	if m.maskBody(func(data string) string { return data }) {
 		m.hiddenInBody = append(m.hiddenInBody, "values in an error")
 	}
 }
 
+// maskBody masks the errors in the body, and applies maskData to its other texts.
 func (m *Message) maskBody(maskData func(string) string) (changed bool) {
 	finder := m.errorFinder()
 	finder.maskData = maskData
@@ -104,58 +113,60 @@ func (m *Message) maskBody(maskData func(string) string) (changed bool) {
 	return changed
 }
 
-func (f errorFinder) maskTree(v *content.Value, named bool) (changed bool) {
+// maskTree is maskJSON for a binary format such as Avro. It hides a string as a whole if any part of it needs a mask.
+func (f errorFinder) maskTree(v *content.Value, isError bool) (changed bool) {
 	if v.Kind == content.String {
-		masked := f.maskText(v.Text, named)
-		if masked == v.Text && f.maskText(v.Encoded, named) == v.Encoded {
+		masked := f.maskText(v.Text, isError)
+		if masked == v.Text && f.maskText(v.Encoded, isError) == v.Encoded {
 			return false
 		}
 		v.Hide()
 		return true
 	}
 	for _, child := range v.Children {
-		changed = f.maskTree(child, named || isErrorName(child.Name)) || changed
+		changed = f.maskTree(child, isError || isErrorName(child.Name)) || changed
 	}
 	return changed
 }
 
+// maskErrorsInHeaders adds to changed the masked value of each header that needs one.
 func (m *Message) maskErrorsInHeaders(changed map[string]any) {
 	finder := m.errorFinder()
 	for name, value := range m.Headers {
 		switch {
-		case changed[name] != nil:
-		case name == broker.HeaderErrorSHA256:
+		case changed[name] != nil: // it is hidden as a whole
+		case name == broker.HeaderErrorSHA256: // with the error's digest, somebody could confirm a guess of what is masked
 			if m.masksErrors || m.HasCredentials(finder.failure) {
 				changed[name] = redact.Mask
 			}
 		case name == broker.HeaderFirstError:
-			if shown := m.maskFirstError(triage.Text(value)); shown != triage.Text(value) {
+			if shown := m.maskedFirstError(triage.Text(value)); shown != triage.Text(value) {
 				changed[name] = shown
 			}
-		case mayQuote(name):
-			if shown, did := finder.maskHeader(value, isErrorName(name) || dlqformat.FailureField(name)); did {
+		case mayQuoteData(name):
+			if shown, isMasked := finder.maskHeader(value, isErrorName(name) || dlqformat.FailureField(name)); isMasked {
 				changed[name] = shown
 			}
 		}
 	}
 }
 
-func (f errorFinder) maskHeader(value any, named bool) (shown any, changed bool) {
+func (f errorFinder) maskHeader(value any, isError bool) (shown any, changed bool) {
 	switch plain := typed.Plain(value).(type) {
 	case []any, map[string]any:
-		text, changed := f.maskJSON([]byte(triage.Text(value)), named)
+		text, changed := f.maskJSON([]byte(triage.Text(value)), isError)
 		if changed && json.Unmarshal(text, &shown) != nil {
 			return redact.Mask, true
 		}
 		return shown, changed
 	case []byte:
 		if !utf8.Valid(plain) { // such as a serialized exception
-			return redact.Mask, f.maskText(string(plain), named) != string(plain)
+			return redact.Mask, f.maskText(string(plain), isError) != string(plain)
 		}
-		return f.maskHeader(string(plain), named)
+		return f.maskHeader(string(plain), isError)
 	case string:
-		masked := f.maskText(plain, named)
-		if !named && strings.HasPrefix(masked, "{") {
+		masked := f.maskText(plain, isError)
+		if !isError && strings.HasPrefix(masked, "{") {
 			text, _ := f.maskJSON([]byte(masked), false)
 			masked = string(text)
 		}

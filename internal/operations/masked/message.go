@@ -1,5 +1,8 @@
-// Package masked makes the one view of a stored message that people get: hidden values and credentials are gone from
-// its body and headers, and from each error that quotes them. A message that is marked as secret is hidden whole.
+// Package masked prepares a failed message to be shown to people. It masks two things: the "hidden values" of the fields
+// and headers that the configuration names, and credentials, which it recognises by their shape. Errors often quote a
+// message, so it masks those values in the errors too. A message that is flagged as secret is hidden whole.
+//
+// Start with [Of].
 package masked
 
 import (
@@ -21,22 +24,24 @@ import (
 type Message struct {
 	*redact.Masker
 	Headers     map[string]any // read-only
-	HiddenBytes int            // of the body
+	HiddenBytes int            // the total size of the body's hidden values
 
 	original    *broker.Stored
-	versions    []*broker.Message
-	masksErrors bool
+	versions    []*broker.Message // the message before or after an edit
+	masksErrors bool              // there are hidden values, or may have been, that an error could quote
 
-	// Searching the texts of a body costs far more than all else, and a list shows no body. So read these only after maskBodyOnce.
+	// Searching the body for quoted values and credentials is the costliest step, and a list shows no body. So
+	// maskBodyOnce does that on demand. Call it before you read these fields.
 	body         content.Body
-	hiddenInBody []string
+	hiddenInBody []string // names what is hidden, for people
 	bodyMasked   bool
 
 	hiddenHeaders    []string
 	masksCredentials bool
 }
 
-// Of masks a message for people. The errors of an edited one may also quote its other versions.
+// Of masks a message for people. If it was edited, versions are its other versions, whose hidden values its errors may
+// quote too.
 func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
 	if sensitive.IsHidden(stored) {
 		return Entirely(stored)
@@ -48,8 +53,9 @@ func Of(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) 
 	return m.withHeaders(changed)
 }
 
-// ByRules leaves the credentials that stand within texts, such as the password of a URL. It is for searches and exports:
-// a message must not get another group, fall out of a filter or become unfit for an import because of what its error says.
+// ByRules is [Of] for searches and exports. It leaves the credentials within texts, such as the password of a URL.
+// Masking those would change an error's text, so the message could get another group, fall out of a filter, or become
+// unfit for an import.
 func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Message) *Message {
 	if sensitive.IsHidden(stored) {
 		return Entirely(stored)
@@ -61,7 +67,8 @@ func ByRules(rules redact.Rules, stored *broker.Stored, versions ...*broker.Mess
 	return m.withHeaders(changed)
 }
 
-// read masks the hidden fields of the body, and returns a mask for each hidden header.
+// read masks the hidden fields of the body, and gives all hidden values to the Masker. It also returns a mask for each
+// hidden header, by the header's name.
 func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message) (*Message, map[string]any) {
 	m := &Message{Masker: rules.Masker(), Headers: stored.Message.Headers, original: stored, versions: versions}
 	var values []string
@@ -79,6 +86,7 @@ func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message)
 	return m, changed
 }
 
+// withHeaders replaces the changed headers in a copy of the map, and records them as hidden.
 func (m *Message) withHeaders(changed map[string]any) *Message {
 	if len(changed) > 0 {
 		m.Headers = maps.Clone(m.Headers)
@@ -133,11 +141,13 @@ func Entirely(stored *broker.Stored) *Message {
 	return m
 }
 
-// addHeaders returns a mask for each hidden header.
+// addHeaders gives the values of the hidden headers to the Masker, and returns a mask for each of those headers.
 func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[string]any {
 	masks := map[string]any{}
 	for name, value := range from.Headers {
-		if broker.CaptureField(name) && !rules.Header(name, nil, "") { // their text does not matter, and each message has twenty
+		// A message has about twenty of Holdfast's failure headers. Only a rule for their name hides them, so save the work
+		// of reading their text.
+		if broker.CaptureField(name) && !rules.Header(name, nil, "") {
 			continue
 		}
 		if text := triage.Text(value); rules.Header(name, value, text) {
@@ -148,12 +158,14 @@ func (m *Message) addHeaders(rules redact.Rules, from *broker.Message) map[strin
 	return masks
 }
 
-// DecodedHeaders is [dlqformat.DecodedHeaders] without hidden values. It is read-only.
+// DecodedHeaders returns the masked headers, together with those that an envelope in the body carries, as
+// [dlqformat.DecodedHeaders] does. The result is read-only.
 func (m *Message) DecodedHeaders() map[string]any {
 	decoded := dlqformat.DecodedHeaders(m.Headers, m.original.Message.Body)
 	if len(decoded) == len(m.Headers) || !m.bodyChanged() {
 		return decoded
 	}
+	// Some headers come from the body, and that has hidden values. So take them from the masked body.
 	shown := dlqformat.DecodedHeaders(m.Headers, m.Body().Text)
 	for name := range decoded {
 		value, visible := shown[name]
@@ -165,10 +177,11 @@ func (m *Message) DecodedHeaders() map[string]any {
 	return decoded
 }
 
-// Failure is [triage.Failure] of the message.
+// Failure returns the message's error text, masked.
 func (m *Message) Failure() string { return m.Mask(triage.Failure(m.original)) }
 
-// Line is the line of an error that names its cause. It is masked last, because masks would break an error in JSON.
+// Line returns that line of an error text which names its cause, masked. Pass the unmasked text: a mask could make an
+// error in JSON unreadable, so the line is picked first.
 func (m *Message) Line(failure string) string { return m.Mask(fingerprint.Line(failure)) }
 
 // Entry masks the errors in an entry of the original message.
@@ -178,7 +191,7 @@ func (m *Message) Entry(e triage.Entry) triage.Entry {
 	return e
 }
 
-// Stored returns a copy of the message. A body that had hidden values is decoded.
+// Stored returns a masked copy of the message. If something in the body was masked, the copy has the decoded body.
 func (m *Message) Stored() *broker.Stored {
 	stored := *m.original
 	stored.Message = new(*stored.Message)
@@ -187,7 +200,7 @@ func (m *Message) Stored() *broker.Stored {
 		stored.Message.Body = m.Body().Text
 	}
 	if len(m.Hidden()) > 0 {
-		stored.Native = dlqformat.WithoutWire(stored.Native)
+		stored.Native = dlqformat.WithoutWire(stored.Native) // the SQS driver's record of the original repeats the hidden values
 	}
 	if stored.Capture != nil {
 		c := new(*stored.Capture)
@@ -197,18 +210,20 @@ func (m *Message) Stored() *broker.Stored {
 	return &stored
 }
 
-// maskErrors drops the digest of the uncut error, which could confirm a guess.
+// maskErrors masks a message's three error texts. If the last one may quote something hidden, it also clears digest,
+// the SHA-256 of its uncut text. With that, somebody could confirm a guess of the hidden value.
 func (m *Message) maskErrors(last, first, cause, digest *string) {
 	if m.masksErrors || *digest != "" && m.HasCredentials(*last) {
 		*digest = ""
 	}
 	*last = m.Mask(*last)
-	*first = m.maskFirstError(*first)
+	*first = m.maskedFirstError(*first)
 	*cause = m.Mask(*cause)
 }
 
-// maskFirstError hides all of an error from before an edit, since the values that it quotes may be gone.
-func (m *Message) maskFirstError(text string) string {
+// maskedFirstError masks the text of the message's first error. After an edit, it hides the whole text: that may quote
+// hidden values which the edit has removed, and which the Masker therefore does not know.
+func (m *Message) maskedFirstError(text string) string {
 	if _, edited := m.Headers[broker.HeaderEdited]; edited && m.masksErrors && strings.TrimSpace(text) != "" {
 		return redact.Mask
 	}

@@ -2,6 +2,7 @@ package advice
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-mq/holdfast/failures"
@@ -49,4 +50,48 @@ func RetryTerms(p *failures.Plan) string {
 		text += "; later failures join it"
 	}
 	return text
+}
+
+// StagePhrase describes the stage of an open plan, as in "is paused". It is empty for a final stage.
+func StagePhrase(p *failures.Plan) string {
+	if p.PausedForRelease() {
+		return "is scheduled for a release"
+	}
+	if p.Waits() {
+		return "keeps trying"
+	}
+	return stagePhrases[p.Stage]
+}
+
+var stagePhrases = map[failures.Stage]string{
+	failures.Choosing: "is being made", failures.Ready: "is ready to start", failures.Asked: "needs approval", failures.Trying: "is on trial",
+	failures.Running: "is running", failures.Paused: "is paused", failures.Stopped: "has stopped by itself",
+}
+
+// ForPlan returns the advice for messages that an open plan has.
+func ForPlan(p *failures.Plan) Advice {
+	return Advice{Do: fmt.Sprintf("Plan %d %s", p.ID, StagePhrase(p)), Because: fmt.Sprintf("%s made it: “%s”.", p.Author, p.Why), Plan: p.ID}
+}
+
+// planCovers reports whether a plan may still have at least half of a group's messages.
+func planCovers(p *failures.Plan, g *failures.Group) bool {
+	resendsOthers := len(p.Again()) > 0 // it takes messages that were replayed or returned before
+	if !sharesQueue(p, g) || p.Stage.Final() || resendsOthers {
+		return false
+	}
+	mostLeft := min(p.Groups[g.ID], p.ToGo())
+	return 2*mostLeft >= g.Count
+}
+
+// sharesQueue reports whether a plan has messages from one of the group's queues. A plan records its source queues
+// without their broker, so for a replay the broker of a target must match.
+func sharesQueue(p *failures.Plan, g *failures.Group) bool {
+	for source := range g.Spans {
+		isOnBroker := func(t failures.Target) bool { return t.Broker == source.Broker }
+		brokerMayMatch := p.Kind == failures.Discard || slices.ContainsFunc(p.Targets, isOnBroker)
+		if p.Sources[source.Queue] && brokerMayMatch {
+			return true
+		}
+	}
+	return false
 }

@@ -30,8 +30,10 @@ func againstRollback(d *queuestate.Detail, release string, messages int64) strin
 		return "Most attempts failed before that release, so a rollback may be worse."
 	}
 	done, failed = sumAttempts(d.History[deployed+1:]) // the minute of the deploy has the work of both releases
-	runsAlone := len(d.Releases) == 1 && !d.Acknowledged
-	if runsAlone && d.State.Well() && done > failed && done >= successesPerFailure*messages {
+	// The successes count only if no other release runs, and they are more than acknowledgements, which also follow a failure.
+	areItsSuccesses := len(d.Releases) == 1 && !d.Acknowledged
+	mostlySucceeds := done > failed && done >= successesPerFailure*messages
+	if areItsSuccesses && d.State.Well() && mostlySucceeds {
 		return fmt.Sprintf("That release has done %s, so these may be wrong themselves.", textfmt.Amount(done, "other message"))
 	}
 	return ""

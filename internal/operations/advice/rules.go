@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-mq/holdfast/broker"
 	"github.com/holdfast-mq/holdfast/failures"
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
-	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
 	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 )
 
@@ -39,7 +38,8 @@ func (a *Advisor) advise(g *failures.Group) Advice {
 	if e.beganInRelease && a.failedInOtherRelease != nil && a.failedInOtherRelease(g) {
 		e.beganInRelease = false // this release may have fixed their first failure, which a rollback would bring back
 	}
-	if g.Reasons[string(broker.ReasonMalformed)] == g.Count && !e.blamesConsumer() {
+	allAreMalformed := g.Reasons[string(broker.ReasonMalformed)] == g.Count
+	if allAreMalformed && !e.blamesConsumer() {
 		return a.checkRollback(e, g).adviseMalformed()
 	}
 	if e.suggestsReplay() && a.replayIsFailing(g) {
@@ -66,33 +66,17 @@ func (a *Advisor) checkRollback(e evidence, g *failures.Group) evidence {
 	return e
 }
 
-// suspectsRelease reports whether the failures go on, began in the running release, and there is an earlier release to
-// go back to.
-func (e evidence) suspectsRelease() bool {
-	return e.beganInRelease && e.canRollBack && e.sinceLastFailure <= ongoingWindow
-}
-
-// mayBeQuietSample reports whether a replay would be advised only because the group has got no new messages. That
-// proves little within sampleInterval, since the consumer may be holding the new failures instead of parking them.
-func (e evidence) mayBeQuietSample() bool {
-	return e.suggestsReplay() && len(e.newReleases) == 0 && e.sinceLastFailure < sampleInterval
-}
-
 // queueWithMoreHeld returns a queue that has more held messages than g has messages from it, or nil. g may then have
 // only the samples of a failure that goes on.
 func (a *Advisor) queueWithMoreHeld(g *failures.Group) *Queue {
 	for _, q := range a.Queues {
-		_, there := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
-		if there && q.Held > g.Queues[q.Name] && g.Reasons[string(broker.ReasonExhausted)] > 0 {
+		_, failedHere := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
+		mayHaveSamples := g.Reasons[string(broker.ReasonExhausted)] > 0 // a sample is parked with this reason
+		if failedHere && q.Held > g.Queues[q.Name] && mayHaveSamples {
 			return &q
 		}
 	}
 	return nil
-}
-
-// ForPlan returns the advice for messages that an open plan has.
-func ForPlan(p *failures.Plan) Advice {
-	return Advice{Do: fmt.Sprintf("Plan %d %s", p.ID, StagePhrase(p)), Because: fmt.Sprintf("%s made it: “%s”.", p.Author, p.Why), Plan: p.ID}
 }
 
 // replayIsFailing reports whether a replayed message of this group has failed again, and is being retried in one of the
@@ -106,166 +90,6 @@ func (a *Advisor) replayIsFailing(g *failures.Group) bool {
 		}
 	}
 	return false
-}
-
-// planCovers reports whether a plan may still have at least half of a group's messages.
-func planCovers(p *failures.Plan, g *failures.Group) bool {
-	here := false
-	for source := range g.Spans {
-		sent := func(t failures.Target) bool { return t.Broker == source.Broker }
-		here = here || p.Sources[source.Queue] && (p.Kind == failures.Discard || slices.ContainsFunc(p.Targets, sent))
-	}
-	return here && !p.Stage.Final() && len(p.Again()) == 0 && 2*min(p.Groups[g.ID], p.ToGo()) >= g.Count
-}
-
-// StagePhrase describes the stage of an open plan, as in "is paused". It is empty for a final stage.
-func StagePhrase(p *failures.Plan) string {
-	if p.PausedForRelease() {
-		return "is scheduled for a release"
-	}
-	if p.Waits() {
-		return "keeps trying"
-	}
-	return stagePhrases[p.Stage]
-}
-
-var stagePhrases = map[failures.Stage]string{
-	failures.Choosing: "is being made", failures.Ready: "is ready to start", failures.Asked: "needs approval", failures.Trying: "is on trial",
-	failures.Running: "is running", failures.Paused: "is paused", failures.Stopped: "has stopped by itself",
-}
-
-// evidence summarises the state of the queues in which a group's messages have failed. Above all, it says whether the
-// release (the version of the service) in which they failed still runs.
-type evidence struct {
-	sinceLastFailure time.Duration
-	undated          bool // some messages do not say when they failed, so sinceLastFailure means nothing
-
-	idleQueue *Queue // one of the queues that has no consumer, or whose consumer has paused itself; may be nil
-
-	// failingRelease is a release in which the group has failed. It is the last one of idleQueue, or else the one that
-	// still runs in the queue with the most messages. beganInRelease is true if the group's first failure was in that
-	// release, less than a day ago.
-	failingRelease string
-	beganInRelease bool
-
-	// canRollBack is true if a release before failingRelease is known.
-	canRollBack bool
-
-	// failingSource is the queue in which failingRelease still runs. againstRollback tells people why that release may
-	// not be to blame.
-	failingSource   failures.Source
-	againstRollback string
-
-	// newReleases run now, in place of the releases that failed. If that is so in all of the group's queues,
-	// fixedQueues is empty. Otherwise it lists those where it is so, and they have most of the messages.
-	newReleases []string
-	fixedQueues []string
-
-	// alsoFailedIn is one of newReleases in which the group has failed, too.
-	alsoFailedIn string
-
-	// outage says that most of the messages were parked because they still failed after being held and tried again as
-	// often as their consumer allows. Then no release is blamed.
-	outage bool
-
-	// transient says that the error names a service that is down or busy. Then no release is blamed either.
-	transient bool
-}
-
-func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
-	var last time.Time
-	for _, span := range g.Spans {
-		if span.LastAt.After(last) {
-			last = span.LastAt
-		}
-	}
-	e := evidence{sinceLastFailure: a.Now.Sub(last), undated: g.Undated, outage: 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count}
-	e.transient = fingerprint.LooksTransient(g.Label())
-	var most int64
-	for _, n := range g.Queues {
-		most = max(most, n)
-	}
-	for _, q := range a.Queues {
-		span, there := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
-		switch failed := KnownRelease(span.LastRelease); {
-		case !there, e.idleQueue != nil:
-		case q.Consumers == 0, q.Braked:
-			e.idleQueue = &q
-			e.failingRelease = failed
-			e.canRollBack = a.canRollBack(&q, failed)
-		case failed == "" || len(q.Releases) == 0:
-		case slices.Contains(q.Releases, failed):
-			if g.Queues[q.Name] == most {
-				e.failingRelease, e.beganInRelease = failed, span.FirstRelease == failed && a.Now.Sub(span.FirstAt) < 24*time.Hour
-				e.failingSource = failures.Source{Broker: q.Broker, Queue: q.Name}
-				e.canRollBack = a.canRollBack(&q, failed)
-			}
-		case q.ReleasesAt.After(span.LastAt): // an older poll may not know of the release that fails
-			e.fixedQueues = append(e.fixedQueues, q.Name)
-			e.newReleases = append(e.newReleases, q.Releases...)
-		}
-	}
-	return e.keepIfTrueOfMost(g)
-}
-
-func (a *Advisor) canRollBack(q *Queue, release string) bool {
-	return a.hasEarlierRelease != nil && a.hasEarlierRelease(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
-}
-
-// keepIfTrueOfMost completes the evidence from the single queues. It drops what is not true of most of the group's
-// messages.
-func (e evidence) keepIfTrueOfMost(g *failures.Group) evidence {
-	if e.outage || e.transient {
-		e.failingRelease = ""
-		e.beganInRelease = false
-	}
-	slices.Sort(e.newReleases)
-	e.newReleases = slices.Compact(e.newReleases)
-	e.alsoFailedIn = firstFailedRelease(g, e.newReleases)
-	if len(e.fixedQueues) == len(g.Spans) { // Spans has an entry for each queue of the group
-		e.fixedQueues = nil
-	} else if e.alsoFailedIn != "" || !haveMostMessages(g, e.fixedQueues) {
-		e.fixedQueues = nil
-		e.newReleases = nil
-	}
-	return e
-}
-
-// firstFailedRelease returns one of these releases in which a group has failed, in whichever queue.
-func firstFailedRelease(g *failures.Group, releases []string) string {
-	for _, release := range releases {
-		for _, span := range g.Spans {
-			if release == span.FirstRelease || release == span.LastRelease {
-				return release
-			}
-		}
-	}
-	return ""
-}
-
-// haveMostMessages reports whether these queues have most of a group's messages. The group counts them by queue name,
-// so the result is false if queues on two brokers share a name.
-func haveMostMessages(g *failures.Group, queues []string) bool {
-	var messages int64
-	for _, name := range queues {
-		messages += g.Queues[name]
-	}
-	return len(g.Queues) == len(g.Spans) && 2*messages > g.Count
-}
-
-// suggestsReplay reports whether the advice suggests a replay, even if only a try or only of some messages.
-func (e evidence) suggestsReplay() bool {
-	return e.idleQueue == nil && (e.undated || len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow)
-}
-
-// blamesConsumer reports whether the consumer has paused itself because most messages fail, or the release that failed
-// has been replaced. A bad release can call good messages malformed, as when it answers 422 to everything. They then
-// need the usual advice.
-func (e evidence) blamesConsumer() bool {
-	if e.idleQueue != nil {
-		return e.idleQueue.Braked
-	}
-	return len(e.newReleases) > 0 && e.alsoFailedIn == ""
 }
 
 // adviseMalformed is for messages that could not be decoded. It advises a rollback if the failures began in the running

@@ -57,7 +57,10 @@ func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
 		}
 	}
 	all = slices.SortedFunc(maps.Values(byName), func(a, b *fieldCounts) int { return cmp.Compare(a.name, b.name) })
-	all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.hidden || 3*field.rows < read || isBookkeeping(field.name) })
+	all = slices.DeleteFunc(all, func(field *fieldCounts) bool {
+		isRare := 3*field.rows < read
+		return field.hidden || isRare || isBookkeeping(field.name)
+	})
 	if slices.ContainsFunc(all, func(field *fieldCounts) bool { return strings.HasPrefix(field.name, "body.") }) {
 		all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "body" })
 	}
@@ -68,12 +71,15 @@ func countFields(rows map[int64]Row) (all []*fieldCounts, read int64) {
 // chats. If the body has such a field, the whole body is removed too. byName also has the fields that all has lost
 // already.
 func withoutCredentials(all []*fieldCounts, byName map[string]*fieldCounts) []*fieldCounts {
-	inBody := false
+	bodyShowsCredential := false
 	for name, field := range byName {
-		inBody = inBody || strings.HasPrefix(name, "body.") && textfmt.IsCredentialName(name) && !field.hidden
+		if strings.HasPrefix(name, "body.") && textfmt.IsCredentialName(name) && !field.hidden {
+			bodyShowsCredential = true
+		}
 	}
 	return slices.DeleteFunc(all, func(field *fieldCounts) bool {
-		return textfmt.IsCredentialName(field.name) || inBody && field.name == "body"
+		isUnsafeBody := bodyShowsCredential && field.name == "body"
+		return textfmt.IsCredentialName(field.name) || isUnsafeBody
 	})
 }
 
@@ -95,20 +101,24 @@ func Names(rows map[int64]Row, n int) (names []string) {
 // the field type.
 func Differing(rows map[int64]Row, n int) (names []string) {
 	all, read := countFields(rows)
-	all = slices.DeleteFunc(all, func(field *fieldCounts) bool {
-		return field.name == "type" || field.rows == read && len(field.values) == 1
-	})
+	all = slices.DeleteFunc(all, func(field *fieldCounts) bool { return field.name == "type" || field.isSameInAll(read) })
 	if len(all) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank()) })
-	slices.SortStableFunc(all[1:], func(a, b *fieldCounts) int {
-		return cmp.Or(min(len(a.values), maxFewValues+1)-min(len(b.values), maxFewValues+1), a.rank()-b.rank())
-	})
+	slices.SortStableFunc(all, mostValuesFirst)
+	kinds := func(field *fieldCounts) int { return min(len(field.values), maxFewValues+1) } // all with many values tie
+	slices.SortStableFunc(all[1:], func(a, b *fieldCounts) int { return cmp.Or(kinds(a)-kinds(b), a.rank()-b.rank()) })
 	for _, field := range all[:min(len(all), n)] {
 		names = append(names, field.name)
 	}
 	return names
+}
+
+// isSameInAll reports whether all rows that were read have the field, with one value.
+func (c *fieldCounts) isSameInAll(read int64) bool { return c.rows == read && len(c.values) == 1 }
+
+func mostValuesFirst(a, b *fieldCounts) int {
+	return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank())
 }
 
 // rank breaks a tie between fields, and the lower rank wins. It prefers the body to the rest, outer fields to inner
@@ -168,7 +178,7 @@ func Compare(rows map[int64]Row, more bool) *Common {
 	slices.SortStableFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(a.values)-len(b.values), a.rank()-b.rank()) })
 	for _, counts := range all {
 		switch {
-		case len(counts.values) == 1 && counts.rows == read:
+		case counts.isSameInAll(read):
 			c.Shared = append(c.Shared, counts.field(read))
 		case len(counts.values) <= maxFewValues && int64(len(counts.values)) < counts.rows: // at least one value repeats
 			c.Varying = append(c.Varying, counts.field(read))

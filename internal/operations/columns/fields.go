@@ -33,7 +33,9 @@ type Row = map[string]string
 // Check refuses a name that no field can have.
 func Check(name string) error {
 	kind, rest, _ := strings.Cut(name, ".")
-	if slices.Contains(properties, name) || (kind == "body" || kind == "header") && rest != "" && len(name) <= maxNameBytes {
+	isInBodyOrHeader := kind == "body" || kind == "header"
+	isPath := isInBodyOrHeader && rest != "" && len(name) <= maxNameBytes
+	if slices.Contains(properties, name) || isPath {
 		return nil
 	}
 	return fmt.Errorf("there is no field %.60q: write body.PATH, header.NAME or one of %s", name, strings.Join(properties, ", "))
@@ -95,7 +97,8 @@ func collect(values map[string][]string, name string, alias aliasPaths, v *conte
 	if v.UnionType() != "" {
 		alias = alias.enter(v.UnionType())
 	}
-	if v.Scalar() != nil || v.Kind == content.List && len(v.Children) == 0 {
+	isEmptyList := v.Kind == content.List && len(v.Children) == 0
+	if v.Scalar() != nil || isEmptyList {
 		values[name] = append(values[name], v.String())
 		for _, other := range slices.Compact([]string{alias[0], alias[1]}) {
 			if other != name {
@@ -143,7 +146,8 @@ func Value(row Row, name string) (value string, found bool) {
 // findKey returns the key that equals name apart from case. If there are several, it returns the smallest.
 func findKey[V any](values map[string]V, name string) (best string, found bool) {
 	for key := range values {
-		if strings.EqualFold(key, name) && (!found || key < best) {
+		isBetter := !found || key < best
+		if strings.EqualFold(key, name) && isBetter {
 			best = key
 			found = true
 		}

@@ -1,7 +1,6 @@
 package columns
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 
@@ -20,5 +19,5 @@ func Identifier(rows map[int64]Row) string {
 	if len(all) == 0 {
 		return ""
 	}
-	return slices.MinFunc(all, func(a, b *fieldCounts) int { return cmp.Or(len(b.values)-len(a.values), a.rank()-b.rank()) }).name
+	return slices.MinFunc(all, mostValuesFirst).name
 }

@@ -32,7 +32,8 @@ func Read(stored *broker.Stored, e *triage.Entry, rules redact.Rules) (Row, int)
 // ReadView is [Read] for a caller that has masked the message already.
 func ReadView(shown *masked.Message, stored *broker.Stored, e *triage.Entry) (Row, int) {
 	body := shown.Body()
-	row, size := Row{"body": Unread}, len(body.Text)
+	row := Row{"body": Unread}
+	size := len(body.Text)
 	if size <= MaxBody && utf8.Valid(body.Text) {
 		tree, _ := body.Tree() // if only a part can be parsed, a list shows that part
 		row = Flatten(tree)

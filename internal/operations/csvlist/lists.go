@@ -116,5 +116,6 @@ func timeUnless(unknown bool, at time.Time) time.Time {
 // if the store is falling behind. Other gaps may last for good, so they only appear in the file's last row.
 func AddStore(w *Writer, status *failures.Status) {
 	w.scope.AddGap(coverage.Behind(status)...)
-	w.lastingGaps = coverage.OfStore(status, true).NotRead
+	const wholeStore = true
+	w.lastingGaps = coverage.OfStore(status, wholeStore).NotRead
 }

@@ -95,7 +95,8 @@ func (l *Messages) writePage(ctx context.Context, w *Writer, listed []failures.S
 func countRead(listed []failures.Summary, rows map[int64]columns.Row) int {
 	for i, m := range listed {
 		row, permitted := rows[m.Number]
-		if i > 0 && permitted && row == nil && m.Size <= columns.MaxBody {
+		wasSkippedForNow := permitted && row == nil && m.Size <= columns.MaxBody
+		if i > 0 && wasSkippedForNow {
 			return i
 		}
 	}

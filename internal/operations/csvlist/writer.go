@@ -128,8 +128,11 @@ var (
 // the first.
 func asText(cell string) string {
 	cell = strings.ReplaceAll(strings.ToValidUTF8(cell, "\ufffd"), "\x00", "\ufffd")
-	if plainNumber.MatchString(cell) && len(cell)-strings.Count(cell, "-")-strings.Count(cell, ".") <= exactDigits {
-		return cell
+	if plainNumber.MatchString(cell) {
+		digits := len(cell) - strings.Count(cell, "-") - strings.Count(cell, ".")
+		if digits <= exactDigits {
+			return cell
+		}
 	}
 	if numberLike.MatchString(cell) || formulaLike.MatchString(cell) {
 		return "'" + cell

@@ -44,7 +44,11 @@ func mayQuoteData(header string) bool {
 // beside the payload, it also masks other credentials in that error.
 func (m *Message) maskCredentialsInBody() {
 	text := string(m.body.Text)
-	if !utf8.ValidString(text) || !strings.Contains(text, `\`) && !m.HasCredentials(text) { // an escape may hide one
+	if !utf8.ValidString(text) {
+		return
+	}
+	mayHaveCredential := strings.Contains(text, `\`) || m.HasCredentials(text) // an escape may conceal one from this search
+	if !mayHaveCredential {
 		return
 	}
 	var changed bool

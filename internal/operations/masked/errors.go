@@ -29,16 +29,15 @@ type errorFinder struct {
 }
 
 func (m *Message) errorFinder() errorFinder {
-	return errorFinder{m.Masker, triage.Failure(m.original), m.MaskCredentials}
+	return errorFinder{Masker: m.Masker, failure: triage.Failure(m.original), maskData: m.MaskCredentials}
 }
 
 // isErrorName reports whether a header or field is named like an error, or is configured as the place of one.
 func isErrorName(name string) bool {
 	lower := strings.ToLower(name)
 	for _, part := range errorNameParts {
-		at := strings.LastIndex(lower, part)
-		// It must begin a word, unlike in "default" and "referrer".
-		if at == 0 || at > 0 && (len(lower) != len(name) || lower[at-1] < 'a' || name[at] != lower[at]) {
+		// The part must begin a word, unlike in "default" and "referrer".
+		if at := strings.LastIndex(lower, part); at >= 0 && beginsWord(name, lower, at) {
 			return true
 		}
 	}
@@ -47,13 +46,27 @@ func isErrorName(name string) bool {
 	})
 }
 
+// beginsWord reports whether a word of name begins at an index of lower, which is name in lower case.
+func beginsWord(name, lower string, at int) bool {
+	if at == 0 || len(lower) != len(name) { // if the lengths differ, the index does not fit name, so assume that it does
+		return true
+	}
+	followsSeparator := lower[at-1] < 'a' // such as _ - . or a digit
+	isCapital := name[at] != lower[at]
+	return followsSeparator || isCapital
+}
+
 // maskText masks the hidden values in text if that is an error, or contains the message's error. Here and below,
 // isError says that the field, or one that encloses it, is named like an error.
 func (f errorFinder) maskText(text string, isError bool) string {
-	if isError || f.failure != "" && strings.Contains(text, f.failure) {
+	if isError || f.containsFailure(text) {
 		return f.Mask(text)
 	}
 	return f.maskData(text)
+}
+
+func (f errorFinder) containsFailure(text string) bool {
+	return f.failure != "" && strings.Contains(text, f.failure)
 }
 
 // maskJSON applies maskText to each string value in a JSON text. It keeps all other bytes as they are, including
@@ -95,7 +108,9 @@ func (f errorFinder) maskJSON(text []byte, isError bool) (shown []byte, changed 
 // maskErrorsInBody masks the hidden values in a body's errors. Some libraries dead-letter a wrapper, which has the
 // error beside the payload.
 func (m *Message) maskErrorsInBody() {
-	if m.maskBody(func(data string) string { return data }) {
+	keepData := func(data string) string { return data }
+	changed := m.maskBody(keepData)
+	if changed {
 		m.hiddenInBody = append(m.hiddenInBody, "values in an error")
 	}
 }
@@ -124,7 +139,9 @@ func (f errorFinder) maskTree(v *content.Value, isError bool) (changed bool) {
 		return true
 	}
 	for _, child := range v.Children {
-		changed = f.maskTree(child, isError || isErrorName(child.Name)) || changed
+		if f.maskTree(child, isError || isErrorName(child.Name)) {
+			changed = true
+		}
 	}
 	return changed
 }
@@ -136,7 +153,7 @@ func (m *Message) maskErrorsInHeaders(changed map[string]any) {
 		switch {
 		case changed[name] != nil: // it is hidden as a whole
 		case name == broker.HeaderErrorSHA256: // with the error's digest, somebody could confirm a guess of what is masked
-			if m.masksErrors || m.HasCredentials(finder.failure) {
+			if m.mayMaskPartOf(finder.failure) {
 				changed[name] = redact.Mask
 			}
 		case name == broker.HeaderFirstError:

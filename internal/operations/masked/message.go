@@ -82,7 +82,8 @@ func read(rules redact.Rules, stored *broker.Stored, versions []*broker.Message)
 		m.addHeaders(rules, version)
 	}
 	_, edited := m.Headers[broker.HeaderEdited]
-	m.masksErrors = !m.Empty() || edited && !rules.Empty() // an edit may have removed the hidden field
+	mayHaveLostValue := edited && !rules.Empty() // the edit may have removed a hidden field
+	m.masksErrors = !m.Empty() || mayHaveLostValue
 	return m, changed
 }
 
@@ -213,12 +214,17 @@ func (m *Message) Stored() *broker.Stored {
 // maskErrors masks a message's three error texts. If the last one may quote something hidden, it also clears digest,
 // the SHA-256 of its uncut text. With that, somebody could confirm a guess of the hidden value.
 func (m *Message) maskErrors(last, first, cause, digest *string) {
-	if m.masksErrors || *digest != "" && m.HasCredentials(*last) {
+	if *digest != "" && m.mayMaskPartOf(*last) {
 		*digest = ""
 	}
 	*last = m.Mask(*last)
 	*first = m.maskedFirstError(*first)
 	*cause = m.Mask(*cause)
+}
+
+// mayMaskPartOf reports whether an error text may quote a hidden value, or has a credential.
+func (m *Message) mayMaskPartOf(errorText string) bool {
+	return m.masksErrors || m.HasCredentials(errorText)
 }
 
 // maskedFirstError masks the text of the message's first error. After an edit, it hides the whole text: that may quote

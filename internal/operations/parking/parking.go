@@ -105,7 +105,7 @@ func (p Parker) Look(ctx context.Context, queue string, observe time.Duration) R
 // Preview makes the search and the checks of [Parker.Park], and moves nothing.
 func (p Parker) Preview(ctx context.Context, req Request) (Report, error) {
 	return inReadSession(ctx, func(ctx context.Context) (Report, error) {
-		report, _, err := p.prepare(ctx, req, false)
+		report, _, err := p.prepare(ctx, req, forPreview)
 		return report, err
 	})
 }
@@ -117,7 +117,8 @@ func inReadSession(ctx context.Context, do func(context.Context) (Report, error)
 		return do(ctx)
 	}
 	ctx = readcost.WithSession(ctx)
-	end := readcost.Begin(ctx, true)
+	const mayScanAgain = true
+	end := readcost.Begin(ctx, mayScanAgain)
 	report, err := do(ctx)
 	warnings, endErr := end()
 	report.Warnings = append(report.Warnings, warnings...)
@@ -133,7 +134,7 @@ func (p Parker) Park(ctx context.Context, req Request) (Report, error) {
 }
 
 func (p Parker) park(ctx context.Context, req Request) (Report, error) {
-	report, found, err := p.prepare(ctx, req, true)
+	report, found, err := p.prepare(ctx, req, forMove)
 	if limit := cmp.Or(req.Limit, len(req.IDs)); report.Count > limit {
 		report.refuse(fmt.Sprintf("this would park %s, and the preview had %d", textfmt.Count(report.Count, "message"), limit))
 	}
@@ -152,7 +153,9 @@ func (p Parker) audit(ctx context.Context, action string, r Report, count int) e
 	if p.Audit == nil || count == 0 {
 		return nil
 	}
-	return p.Audit(ctx, failures.Event{Action: action, Queue: r.Queue, Count: int64(count), Detail: broker.CutText(strings.Join(r.IDs, ", "), 500)})
+	const maxDetailBytes = 500
+	ids := broker.CutText(strings.Join(r.IDs, ", "), maxDetailBytes)
+	return p.Audit(ctx, failures.Event{Action: action, Queue: r.Queue, Count: int64(count), Detail: ids})
 }
 
 // find lets the driver search for suspects. It also gives the checker default Rules, which [moves.Checker.CheckPark]
@@ -172,6 +175,12 @@ func (p Parker) find(ctx context.Context, search queues.Search) (*queues.Suspect
 	return d.FindSuspects(ctx, search)
 }
 
+// The values for the parameter parks of prepare.
+const (
+	forPreview = false
+	forMove    = true
+)
+
 // prepare finds and checks the messages. If req.Wait is set and the consumers must stop, it waits for that, and then
 // searches again. parks says that the move follows at once, so this is no preview.
 func (p Parker) prepare(ctx context.Context, req Request, parks bool) (Report, *queues.Suspects, error) {
@@ -179,10 +188,14 @@ func (p Parker) prepare(ctx context.Context, req Request, parks bool) (Report, *
 	if err != nil || !req.Wait || !report.MustStop {
 		return report, found, err
 	}
-	for began := time.Now(); time.Since(began) < cmp.Or(req.Patience, stopWait) && wait.Sleep(ctx, stopPoll); {
-		if stopped, err := found.Stopped(ctx); err != nil {
+	maxWait := cmp.Or(req.Patience, stopWait)
+	began := time.Now()
+	for time.Since(began) < maxWait && wait.Sleep(ctx, stopPoll) {
+		stopped, err := found.Stopped(ctx)
+		if err != nil {
 			return report, found, err
-		} else if stopped {
+		}
+		if stopped {
 			return p.findAndCheck(ctx, req, parks)
 		}
 	}

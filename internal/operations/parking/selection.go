@@ -66,7 +66,8 @@ func (s *selector) matches(m *broker.Stored) bool {
 }
 
 func (s *selector) hasID(m *broker.Stored, id string) bool {
-	return queues.HasIDInHeader(m, id) && queues.HasIDInHeader(s.view(m), id) || triage.Selection{IDs: []string{id}}.Match(m, time.Now())
+	isInVisibleHeader := queues.HasIDInHeader(m, id) && queues.HasIDInHeader(s.view(m), id)
+	return isInVisibleHeader || triage.Selection{IDs: []string{id}}.Match(m, time.Now())
 }
 
 func (s *selector) doubts() []string {

@@ -42,5 +42,6 @@ func Resolve(ctx context.Context, messages Counter, f failures.Filter, search Se
 		return Reading{}, err
 	}
 	compared, err := search(ctx, f, failures.Paging{Size: 1})
-	return Reading{asText, inErrors, len(compared.Items) == 0 && compared.Next == 0, compared.Unchecked}, err
+	matchesNothing := len(compared.Items) == 0 && compared.Next == 0
+	return Reading{Filter: asText, Count: inErrors, Listed: matchesNothing, Unchecked: compared.Unchecked}, err
 }

@@ -50,7 +50,10 @@ func newQuery(f failures.Filter, policy *failures.Policy) (q query, err error) {
 	if q.messageFilter, err = triage.ParseFilter(strings.Join(parts, " "), now); err != nil {
 		return q, err
 	}
-	q.couldRevealBody = q.root.Contains(func(c *filter.Node) bool { return c.Kind == filter.Comparison || c.Kind == filter.Words && c.Wild() })
+	q.couldRevealBody = q.root.Contains(func(c *filter.Node) bool {
+		hasWildcard := c.Kind == filter.Words && c.Wild()
+		return c.Kind == filter.Comparison || hasWildcard
+	})
 	q.hide = redact.New(policy.Hide.Headers, policy.Hide.Fields)
 	q.secrets, err = sensitive.Parse(policy.SensitiveKeys)
 	return q, err

@@ -1,7 +1,6 @@
 package returning
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,10 +15,7 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/driver/readcost"
 	"github.com/holdfast-mq/holdfast/internal/driver/resolve"
 	"github.com/holdfast-mq/holdfast/internal/driver/secretnames"
-	"github.com/holdfast-mq/holdfast/internal/message/sensitive"
 	"github.com/holdfast-mq/holdfast/internal/operations/contents"
-	"github.com/holdfast-mq/holdfast/internal/operations/masked"
-	"github.com/holdfast-mq/holdfast/internal/operations/moves"
 	"github.com/holdfast-mq/holdfast/internal/queues"
 	"github.com/holdfast-mq/holdfast/internal/rules/refused"
 	"github.com/holdfast-mq/holdfast/triage"
@@ -172,7 +168,7 @@ func (s *search) readQueues(ctx context.Context, source *Source, state string, n
 	why := ""
 	for _, name := range names {
 		switch err := s.readQueue(ctx, source, state, name); {
-		case err == nil, errors.Is(err, broker.ErrMissing):
+		case err == nil, errors.Is(err, broker.ErrMissing): // a missing queue has no messages
 		case errors.Is(err, broker.ErrUnsupported):
 			why = notShown
 		case errors.Is(err, broker.ErrPermission):
@@ -197,7 +193,8 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 	}
 	defer unlock()
 	depth, err := readcost.Inspect(ctx, source.Driver, name)
-	if err == nil && (depth.Consumers > 0 || depth.Messages < source.Counted[name]) && wait.Sleep(ctx, otherReaderPause) {
+	mayHaveOtherReader := depth.Consumers > 0 || depth.Messages < source.Counted[name]
+	if err == nil && mayHaveOtherReader && wait.Sleep(ctx, otherReaderPause) {
 		depth, err = readcost.Inspect(ctx, source.Driver, name)
 	}
 	if err != nil {
@@ -211,6 +208,7 @@ func (s *search) readQueue(ctx context.Context, source *Source, state, name stri
 		return nil
 	}
 	if why := s.whyNotToBrowse(source, depth.Cost(ctx, readcost.OwnQueue)); why != "" {
+		// A depth of 0 is only an estimate here, so the gap then counts this one queue instead of its messages.
 		s.skip(gap{state: state, why: why, uncounted: depth.Messages == 0}, max(depth.Messages, 1))
 		return nil
 	}
@@ -267,42 +265,4 @@ func (s *search) add(m Match) {
 	if len(s.found.Messages) < maxListed {
 		s.found.Messages = append(s.found.Messages, m)
 	}
-}
-
-// maskedView wraps a driver's scan, so that the filter sees a message as the failure store would show it. Otherwise a
-// match could give a hidden value away. Secret messages are not passed on at all.
-type maskedView struct {
-	broker.Sifter
-	query      *query
-	brokerName string
-	secrets    sensitive.Rule // also covers the broker's other spellings of a queue's name
-
-	seen, withheld int           // how many messages were scanned, and how many of those are secret
-	errorLine      func() string // returns the masked error of the message that was last passed on
-}
-
-// WrappedDriver implements resolve.Wrapper.
-func (v *maskedView) WrappedDriver() any { return v.Sifter }
-
-// Sift implements [broker.Sifter].
-func (v *maskedView) Sift(
-	ctx context.Context, queue string, o broker.SiftOptions, pick func(context.Context, *broker.Stored) (broker.Action, error),
-) (broker.Sifted, error) {
-	return v.Sifter.Sift(ctx, queue, o, func(ctx context.Context, m *broker.Stored) (broker.Action, error) {
-		v.seen++
-		// The name selects the schema registry. With another broker's, the fields to hide could have other names.
-		m.Message.Broker = v.brokerName
-		if moves.IsSecret(v.secrets, m) {
-			v.withheld++
-			return broker.Action{Verb: broker.VerbKeep}, nil
-		}
-		shown := masked.ByRules(v.query.hide, m)
-		v.errorLine = func() string { return masked.Of(v.query.hide, m).Line(triage.Failure(m)) }
-		visible := shown.Stored()
-		if !bytes.Equal(visible.Message.Body, m.Message.Body) { // masking has decoded the body, so these no longer describe it
-			visible.Message.ContentType = ""
-			visible.Message.ContentEncoding = ""
-		}
-		return pick(ctx, visible)
-	})
 }

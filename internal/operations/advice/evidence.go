@@ -1,0 +1,177 @@
+package advice
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-mq/holdfast/broker"
+	"github.com/holdfast-mq/holdfast/failures"
+	"github.com/holdfast-mq/holdfast/internal/message/fingerprint"
+)
+
+// evidence summarises the state of the queues in which a group's messages have failed. Above all, it says whether the
+// release (the version of the service) in which they failed still runs.
+type evidence struct {
+	sinceLastFailure time.Duration
+	undated          bool // some messages do not say when they failed, so sinceLastFailure means nothing
+
+	idleQueue *Queue // one of the queues that has no consumer, or whose consumer has paused itself; may be nil
+
+	// failingRelease is a release in which the group has failed. It is the last one of idleQueue, or else the one that
+	// still runs in the queue with the most messages. beganInRelease is true if the group's first failure was in that
+	// release, less than a day ago.
+	failingRelease string
+	beganInRelease bool
+
+	// canRollBack is true if a release before failingRelease is known.
+	canRollBack bool
+
+	// failingSource is the queue in which failingRelease still runs. againstRollback tells people why that release may
+	// not be to blame.
+	failingSource   failures.Source
+	againstRollback string
+
+	// newReleases run now, in place of the releases that failed. If that is so in all of the group's queues,
+	// fixedQueues is empty. Otherwise it lists those where it is so, and they have most of the messages.
+	newReleases []string
+	fixedQueues []string
+
+	// alsoFailedIn is one of newReleases in which the group has failed, too.
+	alsoFailedIn string
+
+	// outage says that most of the messages were parked because they still failed after being held and tried again as
+	// often as their consumer allows. Then no release is blamed.
+	outage bool
+
+	// transient says that the error names a service that is down or busy. Then no release is blamed either.
+	transient bool
+}
+
+func (a *Advisor) gatherEvidence(g *failures.Group) evidence {
+	var last time.Time
+	for _, span := range g.Spans {
+		if span.LastAt.After(last) {
+			last = span.LastAt
+		}
+	}
+	e := evidence{sinceLastFailure: a.Now.Sub(last), undated: g.Undated}
+	e.outage = 2*g.Reasons[string(broker.ReasonLapsExhausted)] > g.Count
+	e.transient = fingerprint.LooksTransient(g.Label())
+	for _, q := range a.Queues {
+		span, failedHere := g.Spans[failures.Source{Broker: q.Broker, Queue: q.Name}]
+		if !failedHere {
+			continue
+		}
+		if q.Consumers == 0 || q.Braked {
+			e.idleQueue = &q
+			e.failingRelease = KnownRelease(span.LastRelease)
+			e.canRollBack = a.canRollBack(&q, e.failingRelease)
+			break
+		}
+		a.compareReleases(&e, g, &q, span)
+	}
+	return e.keepIfTrueOfMost(g)
+}
+
+// compareReleases adds to e whether q still runs the release in which the group has last failed there. span has the
+// group's first and last failure in q.
+func (a *Advisor) compareReleases(e *evidence, g *failures.Group, q *Queue, span failures.Span) {
+	failed := KnownRelease(span.LastRelease)
+	if failed == "" || len(q.Releases) == 0 {
+		return
+	}
+	if !slices.Contains(q.Releases, failed) {
+		// A poll from before the failure proves nothing, because the failing release may have been deployed since.
+		if q.ReleasesAt.After(span.LastAt) {
+			e.fixedQueues = append(e.fixedQueues, q.Name)
+			e.newReleases = append(e.newReleases, q.Releases...)
+		}
+		return
+	}
+	if g.Queues[q.Name] == largestCount(g.Queues) {
+		e.failingRelease = failed
+		e.beganInRelease = span.FirstRelease == failed && a.Now.Sub(span.FirstAt) < 24*time.Hour
+		e.failingSource = failures.Source{Broker: q.Broker, Queue: q.Name}
+		e.canRollBack = a.canRollBack(q, failed)
+	}
+}
+
+func largestCount(counts map[string]int64) (largest int64) {
+	for _, n := range counts {
+		largest = max(largest, n)
+	}
+	return largest
+}
+
+func (a *Advisor) canRollBack(q *Queue, release string) bool {
+	return a.hasEarlierRelease != nil && a.hasEarlierRelease(failures.Source{Broker: q.Broker, Queue: q.Name}, release)
+}
+
+// keepIfTrueOfMost completes the evidence from the single queues. It drops what is not true of most of the group's
+// messages.
+func (e evidence) keepIfTrueOfMost(g *failures.Group) evidence {
+	if e.outage || e.transient {
+		e.failingRelease = ""
+		e.beganInRelease = false
+	}
+	slices.Sort(e.newReleases)
+	e.newReleases = slices.Compact(e.newReleases)
+	e.alsoFailedIn = firstFailedRelease(g, e.newReleases)
+	if len(e.fixedQueues) == len(g.Spans) { // Spans has an entry for each queue of the group
+		e.fixedQueues = nil
+	} else if e.alsoFailedIn != "" || !haveMostMessages(g, e.fixedQueues) {
+		e.fixedQueues = nil
+		e.newReleases = nil
+	}
+	return e
+}
+
+// firstFailedRelease returns one of these releases in which a group has failed, in whichever queue.
+func firstFailedRelease(g *failures.Group, releases []string) string {
+	for _, release := range releases {
+		for _, span := range g.Spans {
+			if release == span.FirstRelease || release == span.LastRelease {
+				return release
+			}
+		}
+	}
+	return ""
+}
+
+// haveMostMessages reports whether these queues have most of a group's messages. The group counts them by queue name,
+// so the result is false if queues on two brokers share a name.
+func haveMostMessages(g *failures.Group, queues []string) bool {
+	var messages int64
+	for _, name := range queues {
+		messages += g.Queues[name]
+	}
+	return len(g.Queues) == len(g.Spans) && 2*messages > g.Count
+}
+
+// suspectsRelease reports whether the failures go on, began in the running release, and there is an earlier release to
+// go back to.
+func (e evidence) suspectsRelease() bool {
+	return e.beganInRelease && e.canRollBack && e.sinceLastFailure <= ongoingWindow
+}
+
+// suggestsReplay reports whether the advice suggests a replay, even if only a try or only of some messages.
+func (e evidence) suggestsReplay() bool {
+	mayBeOver := e.undated || len(e.newReleases) > 0 || e.sinceLastFailure > ongoingWindow
+	return e.idleQueue == nil && mayBeOver
+}
+
+// mayBeQuietSample reports whether a replay would be advised only because the group has got no new messages. That
+// proves little within sampleInterval, since the consumer may be holding the new failures instead of parking them.
+func (e evidence) mayBeQuietSample() bool {
+	return e.suggestsReplay() && len(e.newReleases) == 0 && e.sinceLastFailure < sampleInterval
+}
+
+// blamesConsumer reports whether the consumer has paused itself because most messages fail, or the release that failed
+// has been replaced. A bad release can call good messages malformed, as when it answers 422 to everything. They then
+// need the usual advice.
+func (e evidence) blamesConsumer() bool {
+	if e.idleQueue != nil {
+		return e.idleQueue.Braked
+	}
+	return len(e.newReleases) > 0 && e.alsoFailedIn == ""
+}

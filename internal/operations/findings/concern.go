@@ -9,38 +9,42 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-var (
-	// losing checks find messages that the broker deletes, or that never reach a queue.
-	losing = strings.Fields("HF001 HF003 HF006 HF008 HF011 HF047 HF073 HF121 HF122 HF127 HF131 HF132")
+// This file picks the doctor's findings that concern one queue, and ranks them. The lists have the ids of checks, which
+// docs/reference/checks.md describes. A new check that finds a loss or a delay must join its list.
 
-	// delaying checks find work that has stopped, or is late.
-	delaying = strings.Fields("HF020 HF022 HF026 HF034 HF037 HF038 HF039 HF040 HF042 HF044 HF045 HF049 " +
+var (
+	// lossChecks find messages that the broker deletes, or that never reach a queue.
+	lossChecks = strings.Fields("HF001 HF003 HF006 HF008 HF011 HF047 HF073 HF121 HF122 HF127 HF131 HF132")
+
+	// delayChecks find work that has stopped, or is late.
+	delayChecks = strings.Fields("HF020 HF022 HF026 HF034 HF037 HF038 HF039 HF040 HF042 HF044 HF045 HF049 " +
 		"HF120 HF129 HF130 HF134 HF135 HF136 HF137")
 
-	// blocking checks find that RabbitMQ takes no messages from publishers, whichever queue those are for.
-	blocking = strings.Fields("HF040 HF042")
+	// publishBlockChecks find that RabbitMQ takes no messages from publishers, whichever queue those are for.
+	publishBlockChecks = strings.Fields("HF040 HF042")
 )
 
-// brokerTrouble is the check that passes on what a broker other than RabbitMQ reports about a server, a topic or a stream.
-const brokerTrouble = "HF134"
+// brokerProblemCheck is the check that passes on what a broker other than RabbitMQ reports about a server, a topic or a stream.
+const brokerProblemCheck = "HF134"
 
-// harm orders the findings of a queue. A severity cannot: a delay may be an error while a loss is only a warning.
+// harm orders the findings of a queue, the worst first. Their severity cannot do that: a delay may be an error while a
+// loss is only a warning.
 type harm int
 
 const (
 	harmLoss    harm = iota
 	harmDelay        // work has stopped, or is late
-	harmPerhaps      // a loss or a delay that the doctor cannot tell from normal work
-	harmOneDay       // a setting that does no harm yet
+	harmUnsure       // a loss or a delay that the doctor cannot tell from normal work
+	harmNoneYet      // a setting that does no harm yet
 )
 
 func harmOf(f doctor.Finding) harm {
-	loses := slices.Contains(losing, f.ID)
+	loses := slices.Contains(lossChecks, f.ID)
 	switch {
-	case !loses && !slices.Contains(delaying, f.ID):
-		return harmOneDay
+	case !loses && !slices.Contains(delayChecks, f.ID):
+		return harmNoneYet
 	case f.Severity == doctor.Info:
-		return harmPerhaps
+		return harmUnsure
 	case loses:
 		return harmLoss
 	}
@@ -59,13 +63,13 @@ type concern struct {
 
 func (c concern) includes(f doctor.Finding) bool {
 	switch {
-	case slices.Contains(ofStore, f.ID): // the queue's counts have its failed messages
+	case slices.Contains(aboutFailedMessages, f.ID): // the queue's counts already show its failed messages
 		return false
-	case slices.Contains(blocking, f.ID), c.isAbout(f, c.queue):
+	case slices.Contains(publishBlockChecks, f.ID), c.isAbout(f, c.queue):
 		return true
-	case f.ID == brokerTrouble:
+	case f.ID == brokerProblemCheck:
 		return !c.isOtherTopic(f.Subject)
-	case slices.Contains(delaying, f.ID): // a failure queue is meant to stand still
+	case slices.Contains(delayChecks, f.ID): // it may be about a failure queue, where messages are meant to wait
 		return false
 	}
 	return slices.ContainsFunc(c.failureQueues, func(queue string) bool { return c.isAbout(f, queue) })
@@ -75,15 +79,16 @@ func (c concern) isAbout(f doctor.Finding, queue string) bool {
 	return QueueOf(f, c.vhost) == queue || slices.Contains(f.Affects, doctor.Head{VHost: c.vhost, Queue: queue})
 }
 
-// isOtherTopic reports whether subject is a Kafka topic that the queue does not read. Trouble with any stream of
-// JetStream counts, because Holdfast's own streams there serve all queues.
+// isOtherTopic reports whether subject is a Kafka topic that the queue does not read. A Kafka queue is named
+// TOPIC/GROUP, or */GROUP if it reads several topics. A JetStream stream is never ruled out, because Holdfast's own
+// streams serve all queues.
 func (c concern) isOtherTopic(subject string) bool {
 	topic, isTopic := strings.CutPrefix(subject, "topic ")
 	own, _, _ := strings.Cut(c.queue, "/")
 	return isTopic && own != "*" && topic != own
 }
 
-// blindSpotsOf returns the blind spots that name the queue.
+// blindSpotsOf picks the texts that name the queue from all, which says what the doctor could not inspect.
 func blindSpotsOf(all []string, queue string) (own []string) {
 	name := fmt.Sprintf("queue %q", queue)
 	for _, text := range all {

@@ -9,12 +9,15 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// This file words the list of a queue's consumers, for all brokers.
+
 const (
 	// maxConsumerLines bounds the list of a queue's consumers, of which there may be thousands.
 	maxConsumerLines = 4
 
 	maxNameLength = 60
 
+	// mayBeRestart follows a line which says that nobody consumes a queue.
 	mayBeRestart = "A restart of the service looks the same: run this again in a minute."
 )
 
@@ -25,7 +28,7 @@ type consumer struct {
 	counts     []count
 }
 
-// count is a number that can be added up over consumers.
+// count is a number about a consumer, such as "5 acknowledged" or "3 partitions". It can be added up over consumers.
 type count struct {
 	n    int64
 	what string // a participle, such as "acknowledged", or a noun in the singular
@@ -39,7 +42,8 @@ func (c count) String() string {
 	return textfmt.Number(c.n) + " " + c.what
 }
 
-// describeConsumers gives each consumer a line. Where there are many, those with the same name and settings share one.
+// describeConsumers returns a line for each kind of consumer: those with the same name, host and settings share one. If
+// that makes too many lines, it ignores the hosts and the numbers in names.
 func describeConsumers(all []consumer) []string {
 	groups := groupConsumers(all, func(c consumer) string { return c.name + "\x00" + c.host + "\x00" + c.settings })
 	if len(groups) > maxConsumerLines {
@@ -74,7 +78,8 @@ func withoutInstance(name string) string {
 // consumerGroup has consumers with the same settings.
 type consumerGroup []consumer
 
-// groupConsumers puts the smallest group first: one stranger among many replicas is the consumer that people look for.
+// groupConsumers groups the consumers by their key. The smallest group comes first, because one unexpected consumer
+// among many replicas is what people look for.
 func groupConsumers(all []consumer, keyOf func(consumer) string) (groups []consumerGroup) {
 	position := map[string]int{}
 	for _, c := range all {
@@ -102,6 +107,7 @@ func (g consumerGroup) String() string {
 	return strings.Join(parts, ", ")
 }
 
+// who names the group's consumers, as in `3 like "worker-1" on 2 hosts`.
 func (g consumerGroup) who() string {
 	names, hosts := map[string]bool{}, map[string]bool{}
 	for _, c := range g {
@@ -127,7 +133,7 @@ func (g consumerGroup) who() string {
 	return who
 }
 
-// totals leaves out a count that some of the consumers lack.
+// totals adds up the counts of the group's consumers. It leaves out a count that some of them lack.
 func (g consumerGroup) totals() (totals []count) {
 	for _, first := range g[0].counts {
 		total, have := count{what: first.what, noun: first.noun}, 0

@@ -1,4 +1,7 @@
-// Package findings sorts the doctor's findings by queue: for the list of incidents, and for the report about one queue.
+// Package findings sorts the results of the doctor, which checks a broker for problems, by the queue that they concern.
+// [Of] prepares them for the monitoring server's list of incidents, and [ForQueue] makes the report about one queue.
+//
+// Each finding has the id of its check, such as HF020. docs/reference/checks.md lists those.
 package findings
 
 import (
@@ -11,35 +14,38 @@ import (
 )
 
 var (
-	// ofState are the checks whose findings the state of a queue also shows.
-	ofState = strings.Fields("HF020 HF022 HF037 HF038 HF045 HF120 HF130 HF135 HF137")
+	// shownByQueueState are the checks for what the monitoring server also detects, and shows as a queue's state. Examples
+	// are a missing consumer (HF020) and a stuck one (HF022).
+	shownByQueueState = strings.Fields("HF020 HF022 HF037 HF038 HF045 HF120 HF130 HF135 HF137")
 
-	// ofStore are shown as groups, or as warnings of the store.
-	ofStore = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
+	// aboutFailedMessages are the checks for failed messages that wait for a person, and for problems of the failure store.
+	// Those are shown elsewhere: as groups of errors, or as warnings of the store.
+	aboutFailedMessages = strings.Fields("HF027 HF128 HF138 HF140 HF141 HF142")
 
-	// acute checks find work that has stopped, or is being lost. The others find what may go wrong one day.
-	acute = strings.Fields("HF034 HF039 HF040 HF042 HF047 HF049 HF129 HF131 HF132")
+	// acuteChecks find work that has stopped, or is being lost. The others find what may go wrong one day.
+	acuteChecks = strings.Fields("HF034 HF039 HF040 HF042 HF047 HF049 HF129 HF131 HF132")
 )
 
-// Of returns the warnings and errors of a report. vhost is that of the broker, on RabbitMQ.
+// Of returns the warnings and errors of a report, in the short form for the list of incidents. vhost is that of the
+// broker, on RabbitMQ.
 func Of(r doctor.Report, vhost string) (all []incident.DoctorFinding) {
 	for _, f := range r.Findings {
-		if f.Severity < doctor.Warning || slices.Contains(ofStore, f.ID) {
+		if f.Severity < doctor.Warning || slices.Contains(aboutFailedMessages, f.ID) {
 			continue
 		}
 		queue := QueueOf(f, vhost)
-		elsewhere := queue == "" && strings.HasPrefix(f.Subject, "queue ")
-		isAcute := f.Severity == doctor.Error && slices.Contains(acute, f.ID)
+		isInOtherVHost := queue == "" && strings.HasPrefix(f.Subject, "queue ")
+		isAcute := f.Severity == doctor.Error && slices.Contains(acuteChecks, f.ID)
 		all = append(all, incident.DoctorFinding{
 			ID: f.ID, Subject: f.Subject, Queue: queue, Summary: f.Summary,
-			Acute: isAcute && !elsewhere, OfState: IsOfState(f),
+			Acute: isAcute && !isInOtherVHost, OfState: IsOfState(f),
 		})
 	}
 	return all
 }
 
-// IsOfState reports whether the state of a watched queue shows the same.
-func IsOfState(f doctor.Finding) bool { return slices.Contains(ofState, f.ID) }
+// IsOfState reports whether the state of a monitored queue shows the same problem as f.
+func IsOfState(f doctor.Finding) bool { return slices.Contains(shownByQueueState, f.ID) }
 
 // QueueOf returns the queue of vhost that a finding is about, or "".
 func QueueOf(f doctor.Finding, vhost string) string {

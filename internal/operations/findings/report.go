@@ -8,8 +8,9 @@ import (
 	"github.com/holdfast-mq/holdfast/doctor"
 )
 
-// QueueReport says why one queue does not move, as far as the broker and the doctor know. The command holdfast queue
-// and the console's queue page both show it. Its texts include those of clients, so whoever prints them must escape them.
+// QueueReport says why one queue does not move, as far as the broker and the doctor (Holdfast's checks of a broker)
+// know. The command holdfast queue and the console's queue page both show it. Its texts include names that clients have
+// chosen, so whoever prints them must escape them.
 type QueueReport struct {
 	// Activity has the broker's own facts about the queue's traffic and consumers, one for each line.
 	Activity []string `json:"activity,omitempty"`
@@ -21,15 +22,16 @@ type QueueReport struct {
 	Checked    []string `json:"checked,omitempty"`
 	NotChecked []string `json:"not_checked,omitempty"`
 
-	// Lagging says that messages stood still, piled up or left undelivered, if that was not enough for a finding.
-	// A healthy queue may do the same.
+	// Lagging has lines which say that messages stood still, piled up or left undelivered, where that was not enough
+	// for a finding. A healthy queue may do the same.
 	Lagging []string `json:"lagging,omitempty"`
 
 	// Unwatched is true if the queue has messages, and nothing shows whether they move.
 	Unwatched bool `json:"unwatched,omitempty"`
 }
 
-// ForQueue picks what the facts and their report say about one queue. vhost is that of the queue, on RabbitMQ.
+// ForQueue makes the report about one queue from the facts that the doctor has gathered, and from its report about
+// them. vhost is that of the queue, on RabbitMQ.
 func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) QueueReport {
 	var r QueueReport
 	var failureQueues, undelivered []string
@@ -59,8 +61,8 @@ func ForQueue(facts *doctor.Facts, report doctor.Report, vhost, queue string) Qu
 	return r
 }
 
-// repeatsLagging reports whether a finding about RabbitMQ already says that messages are not finished. A backlog that grows
-// (HF045) does not say who has its messages.
+// repeatsLagging reports whether a finding about RabbitMQ already says that messages are not finished, so that the
+// lines in Lagging add nothing. HF045 only says that the backlog grows, and not who has the messages.
 func repeatsLagging(f doctor.Finding) bool { return IsOfState(f) && f.ID != "HF045" }
 
 // Unchecked returns the report about a queue that the doctor could not examine at all.
@@ -74,7 +76,7 @@ func (r QueueReport) Worst() *doctor.Finding {
 		return nil
 	}
 	first := &r.Findings[0]
-	if harmOf(*first) == harmOneDay && first.Severity < doctor.Error {
+	if harmOf(*first) == harmNoneYet && first.Severity < doctor.Error {
 		return nil
 	}
 	return first
@@ -88,7 +90,8 @@ func (r QueueReport) Others() []doctor.Finding {
 	return r.Findings[1:]
 }
 
-// AllClear returns the sentence for a queue in which the doctor has found no trouble, or "". It claims no more than was checked.
+// AllClear returns the sentence for a queue in which the doctor has found no problem, or "". It claims no more than was
+// checked.
 func (r QueueReport) AllClear() string {
 	if r.Worst() != nil || len(r.Lagging) > 0 || r.Unwatched || len(r.Checked) == 0 {
 		return ""
@@ -99,10 +102,10 @@ func (r QueueReport) AllClear() string {
 	return "nothing found; checked: " + strings.Join(r.Checked, ", ")
 }
 
-// Label returns the weight and the id of a finding, such as "warning HF011".
+// Label returns the severity and the id of a finding, such as "warning HF011".
 func Label(f doctor.Finding) string {
 	switch f.Severity {
-	case 0:
+	case 0: // a stored finding may have no severity
 		return f.ID
 	case doctor.Info:
 		return "remark " + f.ID

@@ -12,12 +12,17 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
+// This file makes the [QueueReport] on RabbitMQ. The doctor takes two snapshots from the management API, some seconds
+// apart. The differences between their counters show what has happened during that "watch". Start with
+// [rabbitQueue.report].
+
 const (
 	// minWatch is how far apart two snapshots must be for all the doctor's checks of traffic.
 	minWatch = 9 * time.Second
 
-	// minGrowth is a number of messages that the lag between RabbitMQ's statistics does not explain in a quiet queue.
-	minGrowth = 10
+	// RabbitMQ updates its statistics at different moments, so they may disagree a little. In a quiet queue, a difference
+	// of minSignificant messages is more than that explains.
+	minSignificant = 10
 
 	maxListedBindings = 3
 )
@@ -58,30 +63,31 @@ func (q rabbitQueue) report() QueueReport {
 	case whyUnknown == "":
 		r.Checked = append(r.Checked, "traffic")
 		r.Lagging = q.describeLag(moved)
-	case !q.facts.RabbitMQ.Overview.StatsOff: // the snapshot reports that itself
+	case !q.facts.RabbitMQ.Overview.StatsOff: // if statistics are off, the snapshot already says so
 		r.NotChecked = append(r.NotChecked, "whether its consumers finish messages: "+whyUnknown)
 	}
 	if q.seesAllClients() {
 		r.Checked = append(r.Checked, "consumers")
 	}
 	r.Checked = append(r.Checked, "dead-lettering")
-	if len(q.facts.RabbitMQ.Nodes) > 0 && !q.facts.RabbitMQ.Overview.StatsOff {
+	if len(q.facts.RabbitMQ.Nodes) > 0 && !q.facts.RabbitMQ.Overview.StatsOff { // alarms are read from the nodes
 		r.Checked = append(r.Checked, "alarms")
 	}
 	return r
 }
 
-// seesAllClients is false without the tag monitoring, when RabbitMQ shows no nodes and only the user's own channels.
+// seesAllClients is false if the doctor's login lacks the tag monitoring. RabbitMQ then lists no nodes, and only that
+// user's own channels.
 func (q rabbitQueue) seesAllClients() bool {
 	return q.facts.RabbitMQ.ListsClients() && len(q.facts.RabbitMQ.Nodes) > 0
 }
 
-// deniedLists leaves out the lists that only the checks of users and policies need.
+// deniedLists tells people which lists of the management API the doctor could not read.
 func deniedLists(s *management.Snapshot) (texts []string) {
 	for _, text := range s.Denied {
 		list, _, _ := strings.Cut(text, ":")
 		switch {
-		case strings.Contains(list, "permissions"), strings.Contains(list, "policies"):
+		case strings.Contains(list, "permissions"), strings.Contains(list, "policies"): // only the checks of users and policies need these
 		case strings.HasSuffix(list, "may not be read"):
 			texts = append(texts, "the broker's alarms, and the clients of other users: give the user the tag monitoring")
 		default:
@@ -91,6 +97,7 @@ func deniedLists(s *management.Snapshot) (texts []string) {
 	return slices.Compact(slices.Sorted(slices.Values(texts)))
 }
 
+// watched returns the time between the two snapshots. There must be two.
 func (q rabbitQueue) watched() time.Duration {
 	return q.facts.RabbitMQ.TakenAt.Sub(q.facts.Before.TakenAt)
 }
@@ -106,10 +113,10 @@ func (q rabbitQueue) movement() (moved management.QueueTotals, whyUnknown string
 	case q.now.Brief || q.before.Brief:
 		return moved, "this broker has too many queues to give the statistics of each"
 	}
-	a, b := q.now.Totals, q.before.Totals
+	later, earlier := q.now.Totals, q.before.Totals
 	moved = management.QueueTotals{
-		Published: a.Published - b.Published, Delivered: a.Delivered - b.Delivered, Automatic: a.Automatic - b.Automatic,
-		Fetched: a.Fetched - b.Fetched, Acked: a.Acked - b.Acked, Redelivered: a.Redelivered - b.Redelivered,
+		Published: later.Published - earlier.Published, Delivered: later.Delivered - earlier.Delivered, Automatic: later.Automatic - earlier.Automatic,
+		Fetched: later.Fetched - earlier.Fetched, Acked: later.Acked - earlier.Acked, Redelivered: later.Redelivered - earlier.Redelivered,
 	}
 	if min(moved.Published, moved.Delivered, moved.Automatic, moved.Fetched, moved.Acked, moved.Redelivered) < 0 {
 		return moved, "RabbitMQ has just begun to count anew"
@@ -117,7 +124,7 @@ func (q rabbitQueue) movement() (moved management.QueueTotals, whyUnknown string
 	return moved, ""
 }
 
-// whyTrafficIsUnjudged is for the queues that the doctor's checks of traffic leave out.
+// whyTrafficIsUnjudged says why the doctor's checks of traffic leave this queue out, or returns "".
 func (q rabbitQueue) whyTrafficIsUnjudged() string {
 	switch role := q.facts.RoleOf(q.now); {
 	case q.now.Type == "stream":
@@ -136,7 +143,7 @@ func (q rabbitQueue) describeTraffic(moved management.QueueTotals) []string {
 	if moved.Redelivered > 0 {
 		text += " (" + textfmt.Number(moved.Redelivered) + " of them again)"
 	}
-	if onlyAutomatic := moved.Automatic > 0 && moved.Delivered+moved.Acked == 0; !onlyAutomatic {
+	if onlyAutoAck := moved.Automatic > 0 && moved.Delivered+moved.Acked == 0; !onlyAutoAck {
 		text += ", " + textfmt.Number(moved.Acked) + " acknowledged"
 	}
 	if moved.Published > 0 || q.now.Messages > 0 {
@@ -145,20 +152,21 @@ func (q rabbitQueue) describeTraffic(moved management.QueueTotals) []string {
 	return []string{text, q.describeBindings()}
 }
 
-// describeLag states what the doctor leaves out, because a few seconds of it prove no fault.
+// describeLag reports messages that stand still or pile up. The doctor may have no finding for those, because a few
+// seconds prove no fault.
 func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) {
 	finished := moved.Acked + moved.Automatic + moved.Fetched
 	hadMessages := min(q.now.Messages, q.before.Messages) > 0
 	hadWork := hadMessages || max(moved.Published, moved.Delivered) > 1 // a single message may have come at the last moment
 	growth := q.now.Messages - q.before.Messages
 	switch {
-	case q.now.Messages > 0 && q.now.Consumers <= q.now.Passing:
+	case q.now.Messages > 0 && q.now.Consumers <= q.now.Passing: // Passing counts consumers that are no service, such as scans
 		return []string{"messages wait, and nobody consumes them now", mayBeRestart}
 	case finished == 0 && hadWork && q.now.Unacked > 0:
 		return []string{"no message was acknowledged in that time", "A slow handler looks the same. The service's log says what it does."}
 	case finished == 0 && hadWork:
 		return []string{"no message was acknowledged in that time"}
-	case growth >= minGrowth && moved.Published > finished:
+	case growth >= minSignificant && moved.Published > finished:
 		lines = append(lines, fmt.Sprintf("its backlog grew from %s to %s", textfmt.Number(q.before.Messages), textfmt.Number(q.now.Messages)))
 	}
 	if q.consumersHoard(finished) {
@@ -169,15 +177,16 @@ func (q rabbitQueue) describeLag(moved management.QueueTotals) (lines []string) 
 
 // consumersHoard reports whether the consumers have taken every message, and far more than they finished during the watch.
 func (q rabbitQueue) consumersHoard(finished int64) bool {
-	return q.now.Ready == 0 && min(q.now.Unacked, q.before.Unacked) >= finished+minGrowth
+	return q.now.Ready == 0 && min(q.now.Unacked, q.before.Unacked) >= finished+minSignificant
 }
 
-// describeBindings is for a queue at which nothing arrives. Whoever knows the publisher can then compare the keys.
+// describeBindings lists the bindings of a queue at which nothing arrives, so that a person can compare them with the
+// publisher's keys.
 func (q rabbitQueue) describeBindings() string {
 	var bindings []string
 	for _, b := range q.facts.RabbitMQ.Bindings {
 		isOwn := b.VHost == q.now.VHost && b.Destination == q.now.Name && !b.ToExchange
-		if isOwn && b.Source != "" && q.facts.Names.Role(b.Source) == doctor.RoleForeign {
+		if isOwn && b.Source != "" && q.facts.Names.Role(b.Source) == doctor.RoleForeign { // neither the default exchange nor Holdfast's
 			bindings = append(bindings, fmt.Sprintf("to exchange %q with the key %q", b.Source, b.Key))
 		}
 	}
@@ -221,9 +230,9 @@ func (q rabbitQueue) failureQueues() (names []string) {
 	for i := range q.facts.RabbitMQ.Queues {
 		other := &q.facts.RabbitMQ.Queues[i]
 		role := q.facts.RoleOf(other)
-		isOwn := other.Name == q.now.Name+".parked" || other.Name == q.now.Name+".hold"
-		isTarget := slices.Contains(q.facts.DeadLetterSources(other.VHost, other.Name), q.now.Name) && role != doctor.RoleSource
-		if other.VHost == q.now.VHost && (isOwn || isTarget) {
+		isParkedOrHold := other.Name == q.now.Name+".parked" || other.Name == q.now.Name+".hold"
+		getsDeadLetters := slices.Contains(q.facts.DeadLetterSources(other.VHost, other.Name), q.now.Name) && role != doctor.RoleSource
+		if other.VHost == q.now.VHost && (isParkedOrHold || getsDeadLetters) {
 			names = append(names, other.Name)
 		}
 	}
@@ -256,6 +265,7 @@ func newClients(s *management.Snapshot, q *management.Queue) clients {
 	return all
 }
 
+// countMissingIn counts the consumers that the other snapshot does not have.
 func (all clients) countMissingIn(other clients) (missing int) {
 	type identity struct{ channel, tag string }
 	there := map[identity]bool{}
@@ -271,8 +281,8 @@ func (all clients) countMissingIn(other clients) (missing int) {
 }
 
 func (all clients) describe(c management.Consumer) consumer {
-	address, _, _ := strings.Cut(c.Channel, " -> ")
-	host, _, _ := net.SplitHostPort(address) // a client inside the broker, such as a shovel, has no address
+	address, _, _ := strings.Cut(c.Channel, " -> ") // a channel's name begins with "CLIENT:PORT -> "
+	host, _, _ := net.SplitHostPort(address)        // a client inside the broker, such as a shovel, has no address
 	channel := all.channels[c.Channel]
 	described := consumer{host: host, settings: consumerSettings(c, channel)}
 	if channel == nil {
@@ -285,13 +295,15 @@ func (all clients) describe(c management.Consumer) consumer {
 		return described
 	}
 	described.counts = []count{{n: channel.Unacked, what: "unacknowledged"}}
-	if len(all.consumers) > 1 { // a channel is sampled at other times than its queue, so differences would not add up
+	// This is a total, and not the growth during the watch. RabbitMQ samples a channel at other times than its queue, so
+	// the growths would not add up to the queue's.
+	if len(all.consumers) > 1 {
 		described.counts = append(described.counts, count{n: channel.Acked, what: "acknowledged so far"})
 	}
 	return described
 }
 
-// consumerSettings takes a nil channel for one that RabbitMQ does not list.
+// consumerSettings describes how a consumer acknowledges and prefetches. channel is nil if RabbitMQ does not list it.
 func consumerSettings(c management.Consumer, channel *management.Channel) string {
 	text := "no prefetch limit"
 	switch {

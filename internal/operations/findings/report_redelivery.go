@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 )
 
-// redeliveryFacts has what may keep a queue's consumers at the same messages, although one count cannot prove it.
-func redeliveryFacts(s *broker.SourceSurvey) (lines []string) {
+// describeRedeliveries names what may keep a queue's consumers busy with the same messages. A single count cannot prove
+// that it does.
+func describeRedeliveries(s *broker.SourceSurvey) (lines []string) {
 	if s.Redeliveries > 0 {
 		count := textfmt.Number(s.Redeliveries) + " redeliveries"
 		if s.Redeliveries == 1 {

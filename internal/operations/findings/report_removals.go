@@ -11,6 +11,9 @@ import (
 	"github.com/holdfast-mq/holdfast/topology"
 )
 
+// RabbitMQ can remove messages that no consumer has got, by a TTL or a length limit. Such a queue looks idle and
+// healthy. This file names those settings, and estimates how many messages have gone that way.
+
 // describeRemovals names the settings by which RabbitMQ removes messages that no consumer has got.
 func describeRemovals(q *management.Queue) (lines []string) {
 	inForce := q.InForce()
@@ -20,7 +23,7 @@ func describeRemovals(q *management.Queue) (lines []string) {
 	}
 	if ttl, has := inForce.Number(topology.ArgMessageTTL); has {
 		age := exactAge(time.Duration(ttl) * time.Millisecond)
-		lines = append(lines, fmt.Sprintf("%s a message that has waited for %s (%s)", removes, age, originOf(q, topology.ArgMessageTTL)))
+		lines = append(lines, fmt.Sprintf("%s a message that has waited for %s (%s)", removes, age, whereSet(q, topology.ArgMessageTTL)))
 	}
 	whenFull := removes + " the oldest messages"
 	if inForce.RefusesWhenFull() {
@@ -28,14 +31,15 @@ func describeRemovals(q *management.Queue) (lines []string) {
 	}
 	for _, length := range []struct{ argument, unit string }{{topology.ArgMaxLength, "message"}, {topology.ArgMaxLengthBytes, "byte"}} {
 		if limit, has := inForce.Number(length.argument); has {
-			lines = append(lines, fmt.Sprintf("%s beyond %s (%s)", whenFull, textfmt.Amount(limit, length.unit), originOf(q, length.argument)))
+			lines = append(lines, fmt.Sprintf("%s beyond %s (%s)", whenFull, textfmt.Amount(limit, length.unit), whereSet(q, length.argument)))
 		}
 	}
 	return lines
 }
 
-// originOf says where the number that is in force for an argument was set.
-func originOf(q *management.Queue, argument string) string {
+// whereSet says whether the value that is in force for an argument comes from the queue's declaration, or from which
+// policy.
+func whereSet(q *management.Queue, argument string) string {
 	inForce, _ := q.InForce().Number(argument)
 	if own, has := q.Arguments.Number(argument); has && own == inForce {
 		return "argument " + argument
@@ -61,14 +65,16 @@ func (q rabbitQueue) describeUndelivered() []string {
 	if whyUnknown != "" || role != doctor.RoleSource && role != doctor.RoleFetched {
 		return nil
 	}
-	// Publishers, consumers and the queue report at different moments, so some seconds of deliveries may be missing.
+	// Publishers, consumers and the queue report at different moments, so some seconds of deliveries may be missing. Ignore
+	// a difference of that size.
 	deliveriesPerSecond := float64(deliveries(moved)) / q.watched().Seconds()
 	tolerance := int64(deliveriesPerSecond * minWatch.Seconds())
 
-	// A requeued message that is delivered again also lowers Ready, but it does not lower Messages.
-	unfinished := q.before.Messages + moved.Published - moved.Finished() - q.now.Messages
-	duringWatch := min(undelivered(q.now)-undelivered(q.before), unfinished)
-	earlier := min(undelivered(q.now), undelivered(q.before))
+	// There are two estimates for the watch, and the lower one counts. undelivered goes by Ready, which also falls when a
+	// requeued message is delivered again. The other goes by Messages, which does not.
+	leftUnfinished := q.before.Messages + moved.Published - moved.Finished() - q.now.Messages
+	duringWatch := min(undelivered(q.now)-undelivered(q.before), leftUnfinished)
+	beforeWatch := min(undelivered(q.now), undelivered(q.before))
 
 	fate, fateDuringWatch := "left the queue without being delivered", "left the queue in that time without being delivered"
 	causes := "A TTL of the queue or of the message, a length limit or a purge does that."
@@ -78,11 +84,11 @@ func (q rabbitQueue) describeUndelivered() []string {
 		causes = "RabbitMQ refuses messages while this queue is full. A TTL or a purge looks the same."
 	}
 	switch {
-	case duringWatch >= minGrowth && duringWatch > tolerance:
+	case duringWatch >= minSignificant && duringWatch > tolerance:
 		return []string{fmt.Sprintf("about %s %s", textfmt.Amount(duringWatch, "message"), fateDuringWatch), causes}
-	case earlier > tolerance && deletesBySetting(q.now): // elsewhere one purge would count against the queue for good
+	case beforeWatch > tolerance && deletesBySetting(q.now): // without such a setting, one old purge would be reported for ever
 		return []string{fmt.Sprintf("since RabbitMQ began to count, about %s of %s published messages %s",
-			textfmt.Number(earlier), textfmt.Number(q.now.Totals.Published), fate), causes}
+			textfmt.Number(beforeWatch), textfmt.Number(q.now.Totals.Published), fate), causes}
 	}
 	return nil
 }
@@ -102,6 +108,7 @@ func undelivered(q *management.Queue) int64 {
 	return q.Totals.Published - firstDeliveries - q.Ready
 }
 
+// deletesBySetting reports whether q has a TTL or a length limit, and no dead-letter exchange.
 func deletesBySetting(q *management.Queue) bool {
 	_, deadLetters := q.InForce().DeadLetter()
 	return !deadLetters && len(describeRemovals(q)) > 0

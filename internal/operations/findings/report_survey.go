@@ -11,13 +11,15 @@ import (
 )
 
 const (
-	maxStandingLines = 2
+	// maxPartitionLines is how many partitions with the same problem are named.
+	maxPartitionLines = 2
 
-	// newMessageAge is a wait that nobody would call a standstill.
+	// A message that has waited for less than newMessageAge is no sign of a standstill.
 	newMessageAge = 10 * time.Second
 )
 
-// surveyReport words what the driver of a broker other than RabbitMQ has reported about a queue.
+// surveyReport makes the [QueueReport] on a broker other than RabbitMQ, from the status report ("survey") of its
+// driver.
 func surveyReport(survey *broker.Survey, queue string) QueueReport {
 	i := slices.IndexFunc(survey.Sources, func(s broker.SourceSurvey) bool { return s.Queue == queue })
 	if i < 0 {
@@ -28,10 +30,10 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 		return Unchecked(s.Err.Error())
 	}
 	r := QueueReport{
-		Activity:   slices.Concat(surveyedConsumers(s), turnover(s), unsettledMessages(s), redeliveryFacts(s)),
+		Activity:   slices.Concat(describeSurveyedConsumers(s), describeTurnover(s), describeUnsettled(s), describeRedeliveries(s)),
 		Checked:    []string{"limits", "dead-lettering"},
 		NotChecked: slices.Concat(survey.Unknown, s.Unknown),
-		Lagging:    slices.Concat(openTransactions(s), standingPartitions(s), reachedLimit(s), unrequested(s)),
+		Lagging:    slices.Concat(describeOpenTransactions(s), describeStandingPartitions(s), describeReachedLimit(s), describeNoRequests(s)),
 	}
 	if s.Missed != "" {
 		r.Lagging = append(r.Lagging, s.Missed)
@@ -42,7 +44,7 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 	if survey.Product == "Kafka" && s.Consumers > 0 && hasNothingLeft {
 		r.Activity = append(r.Activity, "the group has no record left to read, so even a new member gets only new ones")
 	}
-	if s.Consumers >= 0 {
+	if s.Consumers >= 0 { // otherwise the broker does not count them
 		r.Checked = slices.Insert(r.Checked, 0, "consumers")
 	} else if s.WaitingPulls == nil {
 		r.NotChecked = append(r.NotChecked, "who consumes it: the broker does not say")
@@ -56,14 +58,14 @@ func surveyReport(survey *broker.Survey, queue string) QueueReport {
 
 // mayStandStill reports whether messages wait in a queue that was only counted once, so that nothing shows if they move.
 func mayStandStill(s *broker.SourceSurvey) bool {
-	redelivers := s.AckWaitName != "" // then even new messages may go round
+	redelivers := s.AckWaitName != "" // then even a new message may be delivered again and again
 	allAreNew := s.Oldest > 0 && s.Oldest < newMessageAge && !redelivers
 	isExplained := s.Consumers == 0 || s.Stopped != "" || s.Looping != ""
 	wasCountedOnce := s.Ready+s.Unsettled > 0 && s.Watched == 0
 	return wasCountedOnce && !allAreNew && !isExplained
 }
 
-func surveyedConsumers(s *broker.SourceSurvey) []string {
+func describeSurveyedConsumers(s *broker.SourceSurvey) []string {
 	var all []consumer
 	for _, client := range s.Clients {
 		c := consumer{name: client.Name, host: client.Host}
@@ -88,7 +90,8 @@ func surveyedConsumers(s *broker.SourceSurvey) []string {
 	return nil
 }
 
-func turnover(s *broker.SourceSurvey) []string {
+// describeTurnover reports the members of a Kafka group that have left or joined while it was watched.
+func describeTurnover(s *broker.SourceSurvey) []string {
 	if s.Left+s.Joined == 0 {
 		return nil
 	}
@@ -99,12 +102,13 @@ func turnover(s *broker.SourceSurvey) []string {
 	return lines
 }
 
-// unsettledMessages gives the settings that decide when the broker delivers a message again, and when it stops delivering.
-func unsettledMessages(s *broker.SourceSurvey) []string {
+// describeUnsettled counts the messages that are delivered and not acknowledged. It adds the settings that decide when
+// the broker delivers one again, and when it stops delivering.
+func describeUnsettled(s *broker.SourceSurvey) []string {
 	if s.AckWait == 0 && s.UnsettledLimit == 0 {
 		return nil
 	}
-	if s.Unsettled == 0 && s.UnsettledLimit == 0 { // Pub/Sub also gives 0 for a number that it does not tell
+	if s.Unsettled == 0 && s.UnsettledLimit == 0 { // give no count: on Pub/Sub, 0 may mean that it is unknown
 		return []string{fmt.Sprintf("its %s is %s", s.AckWaitName, exactAge(s.AckWait))}
 	}
 	settled := "acknowledged"
@@ -121,7 +125,8 @@ func unsettledMessages(s *broker.SourceSurvey) []string {
 	return []string{text}
 }
 
-// exactAge does not round, because people compare a setting with their own configuration.
+// exactAge formats a duration without rounding, because people compare a setting with their own configuration. It drops
+// trailing zero units, so 1h0m0s becomes 1h.
 func exactAge(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
@@ -133,12 +138,13 @@ func exactAge(d time.Duration) string {
 	return text
 }
 
-// openTransactions blames nobody, because one look cannot tell a forgotten transaction from one that is about to end.
-func openTransactions(s *broker.SourceSurvey) []string {
+// describeOpenTransactions reports the Kafka records that wait behind a producer's open transaction. It blames nobody,
+// because a single poll cannot tell a forgotten transaction from one that is about to end.
+func describeOpenTransactions(s *broker.SourceSurvey) []string {
 	if len(s.Blocked) == 0 {
 		return nil
 	}
-	lines := slices.Clone(s.Blocked[:min(len(s.Blocked), maxStandingLines)])
+	lines := slices.Clone(s.Blocked[:min(len(s.Blocked), maxPartitionLines)])
 	if more := len(s.Blocked) - len(lines); more > 0 {
 		lines = append(lines, "records also wait behind one in "+textfmt.Count(more, "other partition"))
 	}
@@ -147,23 +153,26 @@ func openTransactions(s *broker.SourceSurvey) []string {
 		"If it stays, find the producer with kafka-transactions.sh describe-producers.")
 }
 
-func standingPartitions(s *broker.SourceSurvey) []string {
+// describeStandingPartitions reports the Kafka partitions that made no progress, but not for long enough to be called
+// stuck.
+func describeStandingPartitions(s *broker.SourceSurvey) []string {
 	if len(s.Standing) == 0 {
 		return nil
 	}
-	lines := slices.Clone(s.Standing[:min(len(s.Standing), maxStandingLines)])
+	lines := slices.Clone(s.Standing[:min(len(s.Standing), maxPartitionLines)])
 	if more := len(s.Standing) - len(lines); more > 0 {
 		lines = append(lines, textfmt.Count(more, "other partition")+" did not move either")
 	}
-	if s.Left > 0 { // that has its own guess
+	if s.Left > 0 { // describeTurnover already suggests a cause
 		return lines
 	}
 	return append(lines, "A slow batch looks the same, for five minutes. If the service's log shows that it fails there:",
 		"  holdfast park "+textfmt.ShellOperands(s.Queue))
 }
 
-// unrequested covers the time until JetStream's driver is sure that a queue has no consumer.
-func unrequested(s *broker.SourceSurvey) []string {
+// describeNoRequests reports that messages wait on JetStream, and no consumer asks for them. The driver takes some time
+// to be sure that there is no consumer, and only then is there a finding.
+func describeNoRequests(s *broker.SourceSurvey) []string {
 	nobodyAsks := s.WaitingPulls != nil && *s.WaitingPulls == 0 && s.Unsettled == 0
 	isFinding := s.Consumers == 0 || s.Stopped != ""
 	if !nobodyAsks || s.Ready == 0 || isFinding {
@@ -172,8 +181,9 @@ func unrequested(s *broker.SourceSurvey) []string {
 	return []string{"messages wait, and no consumer asks for one now", mayBeRestart}
 }
 
-// reachedLimit covers the time until the driver is sure that the limit has stopped the queue.
-func reachedLimit(s *broker.SourceSurvey) []string {
+// describeReachedLimit reports that a queue is at its limit of unacknowledged messages. The driver takes some time to
+// be sure that this has stopped the queue, and only then is there a finding.
+func describeReachedLimit(s *broker.SourceSurvey) []string {
 	isAtLimit := s.UnsettledLimit > 0 && s.Unsettled >= s.UnsettledLimit
 	if !isAtLimit || s.Ready == 0 || s.Stopped != "" {
 		return nil

@@ -8,20 +8,26 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// maxStored bounds the findings in a queue's record, which serve writes at each poll.
+// Some readers cannot ask the broker: a command that has only the monitoring server's database, or a user who may see
+// only some queues. So the server stores a short form of each queue's findings. This file writes that, and reads it
+// back.
+
+// maxStored bounds the findings in a queue's record, which the server writes at each poll.
 const maxStored = 3
 
 // HiddenFromTeams tells a user who sees only some queues what the answer about one of them leaves out.
 const HiddenFromTeams = "its consumers, the details of findings, and the doctor's remarks, such as that a consumer may be stuck: " +
 	"the console shows them only to users who may see all queues"
 
-// AddToQueues gives each queue its worst findings, so that serve stores them. It leaves out the settings that do no
-// harm yet, which may concern every queue of a broker.
+// AddToQueues gives each queue its worst findings, which the server then stores with it. It leaves out the settings
+// that do no harm yet, which may concern every queue of a broker.
 func AddToQueues(queues []incident.Queue, r doctor.Report, vhost string) {
-	harmful := slices.DeleteFunc(slices.Clone(r.Findings), func(f doctor.Finding) bool { return harmOf(f) == harmOneDay })
+	harmful := slices.DeleteFunc(slices.Clone(r.Findings), func(f doctor.Finding) bool { return harmOf(f) == harmNoneYet })
 	slices.SortStableFunc(harmful, worstFirst)
+	// Testing each finding against each queue would take too long, so first index them by the queues that they name. These
+	// two have positions in harmful.
 	var ofAnyQueue []int
-	ofQueue := map[string][]int{} // positions in harmful. Asking each queue about each finding would take too long
+	ofQueue := map[string][]int{}
 	for i, f := range harmful {
 		own := QueueOf(f, vhost)
 		switch {
@@ -58,14 +64,14 @@ func FromRecord(stored []incident.ShortFinding) (all []doctor.Finding) {
 // The list keeps only the id and the summary of a finding, and only for warnings and errors. The result has no severities.
 func FromIncidents(incidents []incident.Incident, queue incident.Source) []doctor.Finding {
 	var texts []string
-	for _, in := range incidents {
-		isOwn := slices.Contains(in.Sources, queue)
-		isOfBroker := slices.Contains(in.Sources, incident.Source{Broker: queue.Broker})
+	for _, inc := range incidents {
+		isOwn := slices.Contains(inc.Sources, queue)
+		isOfBroker := slices.Contains(inc.Sources, incident.Source{Broker: queue.Broker})
 		switch {
-		case in.Kind != incident.Finding && isOwn:
-			texts = append(texts, in.Evidence...)
-		case isOwn, isOfBroker && slices.Contains(blocking, idIn(in.Text)):
-			texts = append(texts, in.Text)
+		case inc.Kind != incident.Finding && isOwn: // another kind of incident has the queue's findings as its evidence
+			texts = append(texts, inc.Evidence...)
+		case isOwn, isOfBroker && slices.Contains(publishBlockChecks, idIn(inc.Text)):
+			texts = append(texts, inc.Text)
 		}
 	}
 	return fromTexts(texts)

@@ -24,7 +24,7 @@ import (
 // Of returns the changes of an edit. Lines begin with - or +, and those around them with a space.
 func Of(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, maxLines) }
 
-// All is [Of] with every line that the edit adds, for somebody who approves it.
+// All is [Of] without a limit on the added lines. Somebody who approves an edit must see all of them.
 func All(m *broker.Stored, e triage.Edit) []string { return diffMessage(m, e, math.MaxInt) }
 
 func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string) {
@@ -38,11 +38,11 @@ func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string
 			lines = append(lines, fmt.Sprintf("+ %s: %s", name, triage.Text(after)))
 		}
 	}
-	was, is := content.Decode(m.Message), content.Decode(content.Edited(m.Message, e.Body, e.Headers))
-	body := diffLines(Readable(was.Text), Readable(is.Text), mostAdded)
-	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // it still breaks a signature
+	oldBody, newBody := content.Decode(m.Message), content.Decode(content.Edited(m.Message, e.Body, e.Headers))
+	body := diffLines(Readable(oldBody.Text), Readable(newBody.Text), mostAdded)
+	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // mention even such a change, because it breaks a signature
 		body = []string{"in the body, only white space changes"}
-		if was.Form()+is.Form() != "" {
+		if oldBody.Form()+newBody.Form() != "" { // one of the bodies was decoded, as from gzip
 			body = []string{"in the body, only the encoding or white space changes"}
 		}
 	}
@@ -63,7 +63,7 @@ func Readable(body []byte) []string {
 
 // Indented indents a JSON body, and keeps its numbers as they are written. It returns any other body unchanged, and also one
 // that is so large or so deep that its indentation would fill the memory.
-func Indented(body []byte) (text []byte, did bool) {
+func Indented(body []byte) (text []byte, isIndented bool) {
 	const mostBytes, mostDepth = 1 << 20, 24
 	if len(body) > mostBytes {
 		return body, false
@@ -72,10 +72,10 @@ func Indented(body []byte) (text []byte, did bool) {
 	for i := 0; i < len(body) && depth <= mostDepth; i++ {
 		switch c := body[i]; {
 		case c == '\\':
-			i++
+			i++ // skip the escaped character
 		case c == '"':
 			quoted = !quoted
-		case quoted:
+		case quoted: // brackets in a string do not nest
 		case c == '[' || c == '{':
 			depth++
 		case c == ']' || c == '}':
@@ -100,28 +100,29 @@ const (
 	maxHunks = 20
 )
 
-// diffLines shows each change between the equal lines around it.
+// diffLines shows each run of changed lines (a "hunk"), with some equal lines around it. It shows at most mostAdded
+// added lines of each hunk.
 func diffLines(before, after []string, mostAdded int) (lines []string) {
-	for shown := 0; ; shown++ {
-		n := 0
-		for n < min(len(before), len(after)) && before[n] == after[n] {
-			n++
+	for hunks := 0; ; hunks++ {
+		equalCount := 0
+		for equalCount < min(len(before), len(after)) && before[equalCount] == after[equalCount] {
+			equalCount++
 		}
-		equal := before[:n]
-		before = before[n:]
-		after = after[n:]
-		if shown > 0 {
-			lines = append(lines, Marked(" ", equal[:min(contextLines, n)])...)
-			equal = equal[min(contextLines, n):]
+		equal := before[:equalCount]
+		before = before[equalCount:]
+		after = after[equalCount:]
+		if hunks > 0 { // the context after the previous hunk
+			lines = append(lines, Marked(" ", equal[:min(contextLines, equalCount)])...)
+			equal = equal[min(contextLines, equalCount):]
 		}
 		if len(before)+len(after) == 0 {
 			return lines
 		}
-		if shown > 0 && len(equal) > contextLines {
+		if hunks > 0 && len(equal) > contextLines {
 			lines = append(lines, "  …")
 		}
 		removed, added := len(before), len(after)
-		if shown < maxHunks {
+		if hunks < maxHunks {
 			removed, added = nextEqual(before, after)
 		}
 		lines = slices.Concat(lines, Marked(" ", equal[max(len(equal)-contextLines, 0):]), Marked("-", before[:removed]), prefixLines("+", after[:added], mostAdded))
@@ -130,16 +131,16 @@ func diffLines(before, after []string, mostAdded int) (lines []string) {
 	}
 }
 
-// nextEqual finds the nearest line that both sides have, or else their ends.
+// nextEqual returns the indexes of the nearest line that both sides have, or else their lengths.
 func nextEqual(before, after []string) (inBefore, inAfter int) {
-	first := map[string]int{}
+	firstInAfter := map[string]int{}
 	for j, line := range slices.Backward(after) {
-		first[line] = j
+		firstInAfter[line] = j
 	}
 	inBefore = len(before)
 	inAfter = len(after)
 	for i, line := range before {
-		if j, there := first[line]; there && i+j < inBefore+inAfter {
+		if j, there := firstInAfter[line]; there && i+j < inBefore+inAfter {
 			inBefore = i
 			inAfter = j
 		}
@@ -147,7 +148,7 @@ func nextEqual(before, after []string) (inBefore, inAfter int) {
 	return inBefore, inAfter
 }
 
-// Marked prefixes the first lines with a sign, and counts the others.
+// Marked puts a sign such as + before each line. After maxLines lines, it only counts the rest.
 func Marked(sign string, part []string) []string { return prefixLines(sign, part, maxLines) }
 
 func prefixLines(sign string, part []string, most int) (lines []string) {
@@ -186,15 +187,15 @@ func Summary(m *broker.Stored, e triage.Edit) string {
 
 // CheckHeader returns an error if an edit cannot set or remove a header of this name.
 func CheckHeader(m *broker.Message, name string) error {
-	if _, had := m.Headers[name]; !had && hasProperty(m, name) {
+	if _, had := m.Headers[name]; !had && isSetProperty(m, name) {
 		return fmt.Errorf("%s is a property of this message, and an edit changes only the body and headers", name)
 	}
 	return nil
 }
 
-// hasProperty reports whether m has the property that most brokers keep in a header of this
-// name. On the copy, the property would overwrite such a header.
-func hasProperty(m *broker.Message, name string) bool {
+// isSetProperty reports whether m has the property that most brokers keep in a header of this name. On the copy, the
+// property would overwrite such a header.
+func isSetProperty(m *broker.Message, name string) bool {
 	return name == "Timestamp" && !m.Timestamp.IsZero() || map[string]string{
 		"Message-Id": m.ID, "Nats-Msg-Id": m.ID, "Correlation-Id": m.CorrelationID, "Reply-To": m.ReplyTo,
 		"Content-Type": m.ContentType, "Content-Encoding": m.ContentEncoding, "Type": m.Type, "App-Id": m.AppID,

@@ -22,9 +22,14 @@ import (
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
+// Besides making the changes, this file refuses two kinds of edit. One would let a person read a value that the
+// configuration hides, for example by renaming its field. The other changes a part of a dead letter that a replay does
+// not send: some libraries wrap a failed message in a report, and a replay sends only the message inside.
+
 var errReveals = errors.New("that could reveal a hidden value")
 
-// Apply returns a changed copy of m, or says why the patch does not fit. What the rules hide in m is hidden in the copy.
+// Apply returns a changed copy of m, or says why the patch does not fit. It refuses a change after which the rules
+// would no longer hide a value that they hide in m.
 func (p Patch) Apply(m *broker.Stored, rules redact.Rules) (*broker.Stored, error) {
 	for i := range p {
 		c := &p[i]
@@ -45,10 +50,10 @@ func (p Patch) Apply(m *broker.Stored, rules redact.Rules) (*broker.Stored, erro
 	return m, nil
 }
 
-// Stamp makes the copy of m say what was changed, and by whom.
+// Stamp adds headers to the replay's action a, so that the copy of m says what was changed, and by whom.
 func (p Patch) Stamp(m *broker.Message, a broker.Action, by string) {
 	for _, c := range p {
-		if c.header { // it would restore the old value
+		if c.header { // the replay may set this header itself, such as a retry counter, and that would undo the change
 			delete(a.Stamp, headerName(m, c.Path))
 		}
 	}
@@ -64,7 +69,8 @@ func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err e
 		return err
 	case (c.Verb == content.Rename || c.Verb == content.Move) && !staysHidden(was.Message, now.Message, rules):
 		return errReveals
-	case !rules.Empty() && content.Decode(was.Message).Form() != content.Decode(now.Message).Form(): // an envelope is no longer opened
+	case !rules.Empty() && content.Decode(was.Message).Form() != content.Decode(now.Message).Form():
+		// The body is now decoded in another way. If an envelope is no longer opened, the rules miss the fields inside.
 		return errReveals
 	case c.leavesPayload(was, now):
 		return dlqformat.ErrOutsidePayload
@@ -76,7 +82,7 @@ func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err e
 func (c *change) leavesPayload(was, now *broker.Stored) bool {
 	before := was.FreshBody()
 	after := now.FreshBody()
-	if bytes.Equal(before, after) {
+	if bytes.Equal(before, after) { // the payload is unchanged, so any change was made outside it
 		return !bytes.Equal(was.Message.Body, now.Message.Body)
 	}
 	return c.Verb == content.Move && !bytes.Equal(after, now.Message.Body) && countValues(after) < countValues(before)
@@ -93,6 +99,7 @@ func countValues(body []byte) (n int) {
 	return n
 }
 
+// staysHidden reports whether each value that the rules hide in the body of was is hidden in now too, and as often.
 func staysHidden(was, now *broker.Message, rules redact.Rules) bool {
 	_, _, before := rules.Message(was)
 	if len(before) == 0 {
@@ -112,7 +119,8 @@ func staysHidden(was, now *broker.Message, rules redact.Rules) bool {
 	return true
 }
 
-// headerName ignores case, as filters do, unless a header has exactly this name.
+// headerName returns the name by which m has a header. It ignores case, as filters do, unless a header has exactly this
+// name. If m has no such header, it returns name.
 func headerName(m *broker.Message, name string) string {
 	if _, has := m.Headers[name]; has {
 		return name
@@ -130,7 +138,7 @@ func headerName(m *broker.Message, name string) string {
 }
 
 func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) error {
-	if inner, _ := was.Unwrapped(); inner != was.Message {
+	if inner, _ := was.Unwrapped(); inner != was.Message { // a replay sends the headers that are inside the report
 		return dlqformat.ErrOutsidePayload
 	}
 	m := now.Message
@@ -140,7 +148,7 @@ func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) err
 	old, had := m.Headers[name]
 	err := msgdiff.CheckHeader(m, name)
 	switch {
-	case err != nil:
+	case err != nil: // it is returned below
 	case c.Verb == content.Set:
 		m.Headers[name], err = c.headerValue(old)
 	case !had:
@@ -155,30 +163,33 @@ func (c *change) applyToHeaders(was, now *broker.Stored, rules redact.Rules) err
 	if err != nil {
 		return err
 	}
-	if !staysHidden(was.Message, m, rules) { // a header may choose the body's schema
+	if !staysHidden(was.Message, m, rules) { // a header may choose the body's schema, and so the names of its fields
 		return errReveals
 	}
-	if content.Check(was.Message, m) != nil { // its error may quote the body
+	if content.Check(was.Message, m) != nil { // do not return that error, which may quote the body
 		return errors.New("the body is not in the format that the headers would declare")
 	}
 	return nil
 }
 
+// headerValue parses the value that c sets. Plain text gets the type of the header's old value, which may be nil. JSON
+// has its own type.
 func (c *change) headerValue(old any) (value any, err error) {
 	switch {
 	case !c.IsJSON:
 		value, err = typed.ParseLike(old, c.Value)
-	case strings.Trim(c.Value, "-0123456789") == "":
+	case strings.Trim(c.Value, "-0123456789") == "": // json.Unmarshal would make a float of an integer
 		value, err = strconv.ParseInt(c.Value, 10, 64)
 	default:
 		err = json.Unmarshal([]byte(c.Value), &value)
 	}
-	if err != nil { // it quotes the value
+	if err != nil { // do not return err, which quotes the value
 		return nil, errors.New("the value does not fit the header's type; for another type, write := and JSON")
 	}
 	return value, nil
 }
 
+// convertedHeader returns a header's old value as the type that c.Value names.
 func (c *change) convertedHeader(old any) (any, error) {
 	switch plain := typed.Plain(old).(type) {
 	case nil, []any, map[string]any:
@@ -213,7 +224,8 @@ func renameHeader(m *broker.Message, from, to string, rules redact.Rules) error 
 	return nil
 }
 
-// Diff shows what the patch does to m. It does not say whether a hidden value changes, because that would confirm a guess.
+// Diff shows what the patch does to m. It compares the masked messages, so it does not show whether a hidden value
+// changes. Otherwise a person could confirm a guess by setting that value.
 func (p Patch) Diff(m *broker.Stored, rules redact.Rules) []string {
 	edited, err := p.Apply(m, rules)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package patch makes the same changes to many messages: it sets, removes, renames, converts and moves fields and headers.
+// Package patch makes the same changes to many failed messages before they are replayed. It sets, removes, renames,
+// converts and moves fields and headers. Start with [Parse], and then [Patch.Apply].
 package patch
 
 import (
@@ -18,15 +19,16 @@ import (
 const (
 	maxChanges = 20
 	maxBytes   = 4096 // of one change
-	maxPath    = 200
+	maxPath    = 200  // in bytes; it also limits the text of [Patch.What]
 )
 
 // Patch is a list of changes, which apply in order.
 type Patch []change
 
+// change is one step of a patch.
 type change struct {
 	content.Change
-	header bool
+	header bool // Path is the name of a header, and not a path in the body
 }
 
 // Parse reads changes such as "set body.currency=EUR", "set body.qty:=1", "remove header.debug", "rename body.zip=postcode",
@@ -60,7 +62,7 @@ func parseChange(line string) (c change, err error) {
 	field, value, hasValue := strings.Cut(line, "=")
 	c.Value = value
 	if c.Verb == content.Set {
-		field, c.IsJSON = strings.CutSuffix(field, ":")
+		field, c.IsJSON = strings.CutSuffix(field, ":") // := introduces JSON
 	}
 	part, path, _ := strings.Cut(field, ".")
 	c.Path = path
@@ -75,6 +77,8 @@ func parseChange(line string) (c change, err error) {
 	return c, c.checkPath(c.Path)
 }
 
+// readValue checks and normalises c.Value, the text after the equals sign, whose meaning depends on the verb. field is
+// the text before it.
 func (c *change) readValue(field string) error {
 	switch c.Verb {
 	case content.Set:
@@ -112,7 +116,7 @@ func (c *change) checkPath(path string) error {
 	return nil
 }
 
-// readNewName accepts the name alone, or its whole path.
+// readNewName reads the target of a rename, which may be the new name alone, or its whole path.
 func (c *change) readNewName(field string) error {
 	parent := field[:strings.LastIndex(field, ".")+1]
 	if c.header {
@@ -149,13 +153,14 @@ func (c *change) name() string {
 	return string(c.Verb) + " body." + c.Path
 }
 
-// Lines returns the changes as [Parse] reads them, but without the values that the rules hide, or without any.
-func (p Patch) Lines(rules redact.Rules, values bool) (lines []string) {
+// Lines returns the changes as [Parse] reads them. It masks a value that is set if the rules would hide it, and masks
+// all of them unless withValues is true.
+func (p Patch) Lines(rules redact.Rules, withValues bool) (lines []string) {
 	for _, c := range p {
 		line := c.name()
 		switch {
-		case c.Verb == content.Remove:
-		case c.Verb == content.Set && (!values || c.setsHidden(rules)):
+		case c.Verb == content.Remove: // it has no value
+		case c.Verb == content.Set && (!withValues || c.setsHidden(rules)):
 			line += "=" + redact.Mask
 		case c.Verb == content.Move:
 			line += "=body." + c.Value

@@ -12,6 +12,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
+// This file turns a digest, which is a batch of notifications, into the requests that each kind of receiver accepts.
+
 const (
 	formatJSON       = "json"
 	formatSlack      = "slack"
@@ -36,6 +38,7 @@ var formatOfDomain = map[string]string{
 	"api.powerautomate.com": formatTeams,
 }
 
+// format returns the configured format, or else guesses it from the URL.
 func (h Hook) format() string {
 	u, err := url.Parse(h.URL)
 	if h.Format != "" || err != nil {
@@ -45,7 +48,8 @@ func (h Hook) format() string {
 	switch {
 	case h.RoutingKey != "", within("pagerduty.com") && u.Path == "/v2/enqueue":
 		return formatPagerDuty
-	case within("hooks.slack.com") && strings.HasPrefix(u.Path, "/services/"): // a workflow's trigger may read any field
+	case within("hooks.slack.com") && strings.HasPrefix(u.Path, "/services/"):
+		// Other paths get the full JSON, because the trigger of a Slack workflow may read any of its fields.
 		return formatSlack
 	}
 	for domain, format := range formatOfDomain {
@@ -89,8 +93,9 @@ func chatRequests(d failures.Digest, bodyOf func(failures.Digest) object) []requ
 	return append(first, chatRequests(failures.Digest{Events: d.Events[half:], More: d.More}, bodyOf)...)
 }
 
-// line keeps an error text from posing as another line.
-func line(n failures.Notification) string {
+// eventLine returns the text of a notification as one line. With a line break, an error text could pose as another
+// notification.
+func eventLine(n failures.Notification) string {
 	text := n.Text
 	if n.Owner != "" {
 		text += " (owner: " + broker.CutText(n.Owner, maxOwnerBytes) + ")"
@@ -103,7 +108,7 @@ func moreLine(d failures.Digest) string { return fmt.Sprintf("and %d more, which
 func chatText(d failures.Digest, escaper *strings.Replacer) string {
 	var lines []string
 	for _, n := range d.Events {
-		lines = append(lines, escaper.Replace(strings.TrimSpace(line(n)+" "+n.Link)))
+		lines = append(lines, escaper.Replace(strings.TrimSpace(eventLine(n)+" "+n.Link)))
 	}
 	if d.More > 0 {
 		lines = append(lines, moreLine(d))
@@ -121,6 +126,7 @@ func slackBody(d failures.Digest) object {
 	return object{"text": chatText(d, slackEscaper), "mrkdwn": false, "unfurl_links": false, "unfurl_media": false}
 }
 
+// jsonBody is the default format. It has the events themselves, in addition to the text for Slack.
 func jsonBody(d failures.Digest) object {
 	body := slackBody(d)
 	body["events"] = d.Events
@@ -130,13 +136,13 @@ func jsonBody(d failures.Digest) object {
 
 func googleChatBody(d failures.Digest) object { return object{"text": chatText(d, googleChatEscaper)} }
 
-// teamsBody is an Adaptive Card of text runs, which are not read as Markdown. It keeps the fields of jsonBody, because
-// the same hosts run a site's own flows, which may read those.
+// teamsBody is an Adaptive Card of text runs, which Teams does not read as Markdown. It keeps the fields of jsonBody,
+// because the same hosts also run a company's own flows, which may read those.
 func teamsBody(d failures.Digest) object {
 	var blocks []object
 	add := func(runs ...object) { blocks = append(blocks, object{"type": "RichTextBlock", "inlines": runs}) }
 	for _, n := range d.Events {
-		runs := []object{{"type": "TextRun", "text": line(n) + " "}}
+		runs := []object{{"type": "TextRun", "text": eventLine(n) + " "}}
 		if n.Link != "" {
 			runs = append(runs, object{"type": "TextRun", "text": "Open", "selectAction": object{"type": "Action.OpenUrl", "url": n.Link}})
 		}
@@ -152,13 +158,14 @@ func teamsBody(d failures.Digest) object {
 	return body
 }
 
-var severities = map[string]string{
+var pagerDutySeverities = map[string]string{
 	incident.Braked: "critical", incident.Stalled: "critical", incident.Stuck: "critical", incident.Failing: "critical", incident.BrokerLost: "critical",
 	incident.Held: "warning", incident.Untaken: "warning", incident.FallingBehind: "warning", incident.Paused: "warning", incident.Approval: "info",
 	incident.Found: "info", incident.CannotWrite: "critical",
 }
 
-// pagerDutyRequests gives each incident an alert, which its over resolves.
+// pagerDutyRequests makes one request for each notification. Those about one incident share a dedup_key, so the
+// notification that the incident is over resolves its alert.
 func pagerDutyRequests(d failures.Digest, routingKey string) (all []request) {
 	for _, n := range d.Events {
 		if n.Kind == "plan_finished" { // good news must not wake anybody
@@ -167,8 +174,8 @@ func pagerDutyRequests(d failures.Digest, routingKey string) (all []request) {
 		body := object{
 			"routing_key": routingKey, "event_action": "trigger", "dedup_key": "holdfast-" + shortHash(cmp.Or(n.Incident, n.ID)), "client": "Holdfast",
 			"payload": object{
-				"summary": broker.CutText(line(n), maxSummaryBytes), "source": cmp.Or(n.Site, "holdfast"),
-				"severity": cmp.Or(severities[n.Kind], "error"), "class": n.Kind, "custom_details": n,
+				"summary": broker.CutText(eventLine(n), maxSummaryBytes), "source": cmp.Or(n.Site, "holdfast"),
+				"severity": cmp.Or(pagerDutySeverities[n.Kind], "error"), "class": n.Kind, "custom_details": n,
 			},
 		}
 		if n.Kind == incident.Over {

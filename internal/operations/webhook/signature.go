@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// sign adds Holdfast's own signature, and that of Standard Webhooks.
+// sign adds two signatures to a request's headers: Holdfast's own, and that of the Standard Webhooks specification.
 func sign(h http.Header, secret, id string, body []byte) {
 	now := strconv.FormatInt(time.Now().Unix(), 10)
 	h.Set("Holdfast-Timestamp", now)
@@ -21,7 +21,8 @@ func sign(h http.Header, secret, id string, body []byte) {
 	h.Set("Webhook-Signature", "v1,"+base64.StdEncoding.EncodeToString(mac(standardKey(secret), id+"."+now+".", body)))
 }
 
-// standardKey decodes a secret in the standard's form. Any other secret is the key itself.
+// standardKey decodes a secret in the form of Standard Webhooks, which is whsec_ and base64. Any other secret is the
+// key itself.
 func standardKey(secret string) []byte {
 	encoded, prefixed := strings.CutPrefix(secret, "whsec_")
 	if key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "=")); prefixed && err == nil && len(key) > 0 {
@@ -36,7 +37,8 @@ func mac(key []byte, prefix string, body []byte) []byte {
 	return m.Sum(nil)
 }
 
-// id is the same when the same events are sent again.
+// id returns the request's Webhook-Id. It is the same when the same events are sent again, so that a receiver can drop
+// the duplicate.
 func (r request) id() string {
 	var ids []string
 	for _, n := range r.events {

@@ -1,4 +1,5 @@
-// Package webhook posts the failure store's notifications as signed JSON, in the form that the receiver accepts.
+// Package webhook posts the monitoring server's notifications as signed JSON, in the form that the receiver accepts.
+// Start with [Hook.Notify].
 package webhook
 
 import (
@@ -17,7 +18,8 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/incident"
 )
 
-// Hook is a receiver. All fields but Format are secrets. Without a Secret, requests are not signed.
+// Hook is a receiver of notifications. All fields but Format are secrets, so no error may quote them. Without a Secret,
+// requests are not signed.
 type Hook struct {
 	URL, Secret string
 	Format      string // if it is empty, the URL's host decides
@@ -40,10 +42,11 @@ func (h Hook) Check() error {
 	return nil
 }
 
-// A redirect would turn the POST into a GET, whose success means nothing.
+// client follows no redirect. That could turn the POST into a GET, whose success would mean nothing.
 var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
-// Notify posts a digest, in several requests if the receiver needs that. Its errors never contain the URL.
+// Notify posts a digest (a batch of notifications), in several requests if the receiver needs that. Its errors never
+// contain the URL, and say which notifications were delivered before the failure.
 func (h Hook) Notify(ctx context.Context, d failures.Digest) error {
 	var delivered []string
 	for _, r := range h.requests(d) {
@@ -71,13 +74,14 @@ func (h Hook) post(ctx context.Context, r request) error {
 		sign(req.Header, h.Secret, r.id(), body)
 	}
 	resp, err := client.Do(req)
+	// The client's errors contain the URL, so they are replaced.
 	if op := (*net.OpError)(nil); errors.As(err, &op) {
 		return fmt.Errorf("the webhook cannot be reached (%s failed)", op.Op)
 	}
 	if err != nil {
 		return errors.New("the webhook gave no valid answer in time: check its address and its certificate")
 	}
-	_ = resp.Body.Close() // it may repeat the URL
+	_ = resp.Body.Close() // the body is not reported either, because it may repeat the URL
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("the webhook answered with status %d", resp.StatusCode)
 	}

@@ -136,7 +136,8 @@ func (g consumerGroup) who() string {
 // totals adds up the counts of the group's consumers. It leaves out a count that some of them lack.
 func (g consumerGroup) totals() (totals []count) {
 	for _, first := range g[0].counts {
-		total, have := count{what: first.what, noun: first.noun}, 0
+		total := count{what: first.what, noun: first.noun}
+		have := 0 // how many consumers have this count
 		for _, c := range g {
 			if i := slices.IndexFunc(c.counts, func(other count) bool { return other.what == first.what }); i >= 0 {
 				total.n += c.counts[i].n

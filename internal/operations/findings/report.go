@@ -93,7 +93,8 @@ func (r QueueReport) Others() []doctor.Finding {
 // AllClear returns the sentence for a queue in which the doctor has found no problem, or "". It claims no more than was
 // checked.
 func (r QueueReport) AllClear() string {
-	if r.Worst() != nil || len(r.Lagging) > 0 || r.Unwatched || len(r.Checked) == 0 {
+	mayHaveProblem := r.Worst() != nil || len(r.Lagging) > 0 || r.Unwatched
+	if mayHaveProblem || len(r.Checked) == 0 {
 		return ""
 	}
 	if len(r.Findings) > 0 {

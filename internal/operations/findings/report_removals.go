@@ -62,7 +62,8 @@ func (q rabbitQueue) describeUndelivered() []string {
 	}
 	role := q.facts.RoleOf(q.now)
 	moved, whyUnknown := q.movement()
-	if whyUnknown != "" || role != doctor.RoleSource && role != doctor.RoleFetched {
+	isWorkQueue := role == doctor.RoleSource || role == doctor.RoleFetched
+	if whyUnknown != "" || !isWorkQueue {
 		return nil
 	}
 	// Publishers, consumers and the queue report at different moments, so some seconds of deliveries may be missing. Ignore
@@ -76,7 +77,8 @@ func (q rabbitQueue) describeUndelivered() []string {
 	duringWatch := min(undelivered(q.now)-undelivered(q.before), leftUnfinished)
 	beforeWatch := min(undelivered(q.now), undelivered(q.before))
 
-	fate, fateDuringWatch := "left the queue without being delivered", "left the queue in that time without being delivered"
+	fate := "left the queue without being delivered"
+	fateDuringWatch := "left the queue in that time without being delivered"
 	causes := "A TTL of the queue or of the message, a length limit or a purge does that."
 	if refusesAtLimit(q.now) { // a refused message counts as published, although it never entered the queue
 		fate = "were neither delivered nor kept"

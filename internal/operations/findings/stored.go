@@ -43,7 +43,9 @@ func AddToQueues(queues []incident.Queue, r doctor.Report, vhost string) {
 	for i := range queues {
 		q := &queues[i]
 		about := concern{vhost: vhost, queue: q.Queue}
-		for _, at := range slices.Sorted(slices.Values(slices.Concat(ofQueue[q.Queue], ofAnyQueue))) {
+		candidates := slices.Concat(ofQueue[q.Queue], ofAnyQueue)
+		slices.Sort(candidates) // the worst first
+		for _, at := range candidates {
 			if f := harmful[at]; len(q.Findings) < maxStored && about.includes(f) {
 				q.Findings = append(q.Findings, incident.ShortFinding{ID: f.ID, Severity: f.Severity.String(), Subject: f.Subject, Summary: f.Summary})
 			}

@@ -6,9 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
-	"reflect"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -17,7 +15,6 @@ import (
 	"github.com/holdfast-mq/holdfast/internal/base/textfmt"
 	"github.com/holdfast-mq/holdfast/internal/message/content"
 	"github.com/holdfast-mq/holdfast/internal/message/dlqformat"
-	"github.com/holdfast-mq/holdfast/internal/typed"
 	"github.com/holdfast-mq/holdfast/triage"
 )
 
@@ -38,7 +35,8 @@ func diffMessage(m *broker.Stored, e triage.Edit, mostAdded int) (lines []string
 			lines = append(lines, fmt.Sprintf("+ %s: %s", name, triage.Text(after)))
 		}
 	}
-	oldBody, newBody := content.Decode(m.Message), content.Decode(content.Edited(m.Message, e.Body, e.Headers))
+	oldBody := content.Decode(m.Message)
+	newBody := content.Decode(content.Edited(m.Message, e.Body, e.Headers))
 	body := diffLines(Readable(oldBody.Text), Readable(newBody.Text), mostAdded)
 	if len(body) == 0 && !bytes.Equal(m.Message.Body, e.Body) { // mention even such a change, because it breaks a signature
 		body = []string{"in the body, only white space changes"}
@@ -68,7 +66,8 @@ func Indented(body []byte) (text []byte, isIndented bool) {
 	if len(body) > mostBytes {
 		return body, false
 	}
-	depth, quoted := 0, false
+	depth := 0
+	quoted := false
 	for i := 0; i < len(body) && depth <= mostDepth; i++ {
 		switch c := body[i]; {
 		case c == '\\':
@@ -125,7 +124,8 @@ func diffLines(before, after []string, mostAdded int) (lines []string) {
 		if hunks < maxHunks {
 			removed, added = nextEqual(before, after)
 		}
-		lines = slices.Concat(lines, Marked(" ", equal[max(len(equal)-contextLines, 0):]), Marked("-", before[:removed]), prefixLines("+", after[:added], mostAdded))
+		contextBefore := equal[max(len(equal)-contextLines, 0):]
+		lines = slices.Concat(lines, Marked(" ", contextBefore), Marked("-", before[:removed]), prefixLines("+", after[:added], mostAdded))
 		before = before[removed:]
 		after = after[added:]
 	}
@@ -161,18 +161,6 @@ func prefixLines(sign string, part []string, most int) (lines []string) {
 	return lines
 }
 
-// changedHeaders returns the names of the headers that an edit changes.
-func changedHeaders(m *broker.Stored, e triage.Edit) []string {
-	before := m.Message.Headers
-	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(e.Headers))
-	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		was, had := before[name]
-		is, has := e.Headers[name]
-		return had == has && reflect.DeepEqual(typed.Plain(was), typed.Plain(is))
-	})
-}
-
 // Summary names the changes of an edit, as in "body, header tenant". It is empty if there are none.
 func Summary(m *broker.Stored, e triage.Edit) string {
 	var changed []string
@@ -183,21 +171,4 @@ func Summary(m *broker.Stored, e triage.Edit) string {
 		changed = append(changed, "header "+name)
 	}
 	return strings.Join(changed, ", ")
-}
-
-// CheckHeader returns an error if an edit cannot set or remove a header of this name.
-func CheckHeader(m *broker.Message, name string) error {
-	if _, had := m.Headers[name]; !had && isSetProperty(m, name) {
-		return fmt.Errorf("%s is a property of this message, and an edit changes only the body and headers", name)
-	}
-	return nil
-}
-
-// isSetProperty reports whether m has the property that most brokers keep in a header of this name. On the copy, the
-// property would overwrite such a header.
-func isSetProperty(m *broker.Message, name string) bool {
-	return name == "Timestamp" && !m.Timestamp.IsZero() || map[string]string{
-		"Message-Id": m.ID, "Nats-Msg-Id": m.ID, "Correlation-Id": m.CorrelationID, "Reply-To": m.ReplyTo,
-		"Content-Type": m.ContentType, "Content-Encoding": m.ContentEncoding, "Type": m.Type, "App-Id": m.AppID,
-	}[name] != ""
 }

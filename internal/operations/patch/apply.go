@@ -80,12 +80,14 @@ func (c *change) applyToBody(was, now *broker.Stored, rules redact.Rules) (err e
 
 // leavesPayload reports whether the change has written to a part of the body that a replay does not send.
 func (c *change) leavesPayload(was, now *broker.Stored) bool {
-	before := was.FreshBody()
+	before := was.FreshBody() // the payload, which a replay sends
 	after := now.FreshBody()
 	if bytes.Equal(before, after) { // the payload is unchanged, so any change was made outside it
 		return !bytes.Equal(was.Message.Body, now.Message.Body)
 	}
-	return c.Verb == content.Move && !bytes.Equal(after, now.Message.Body) && countValues(after) < countValues(before)
+	// If a wrapper's payload has fewer values after a move, the field has gone to the wrapper.
+	isWrapped := !bytes.Equal(after, now.Message.Body)
+	return c.Verb == content.Move && isWrapped && countValues(after) < countValues(before)
 }
 
 func countValues(body []byte) (n int) {

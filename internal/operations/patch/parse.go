@@ -67,7 +67,9 @@ func parseChange(line string) (c change, err error) {
 	part, path, _ := strings.Cut(field, ".")
 	c.Path = path
 	c.header = part == "header"
-	if part != "body" && !c.header || hasValue == (c.Verb == content.Remove) {
+	isKnownPart := part == "body" || c.header
+	needsValue := c.Verb != content.Remove
+	if !isKnownPart || hasValue != needsValue {
 		return c, errors.New("write it like set body.currency=EUR, remove header.debug, rename body.zip=postcode, " +
 			"convert body.qty=number or move body.zip=body.address.zip")
 	}
@@ -105,8 +107,9 @@ func (c *change) readNewPath() error {
 }
 
 func (c *change) checkPath(path string) error {
+	hasEmptyStep := slices.Contains(strings.Split(path, "."), "") // also true of an empty path
 	switch {
-	case slices.Contains(strings.Split(path, "."), ""), len(path) > maxPath, path != strings.TrimSpace(path), strings.ContainsAny(path[len(path)-1:], "*!<>"):
+	case hasEmptyStep, len(path) > maxPath, path != strings.TrimSpace(path), endsInOperator(path):
 		return fmt.Errorf("name a field in at most %d bytes, with no space around = and no * at its end", maxPath)
 	case strings.Contains(path, "["):
 		return errors.New("name an item of a list as in body.lines.0.sku")
@@ -116,6 +119,9 @@ func (c *change) checkPath(path string) error {
 	return nil
 }
 
+// endsInOperator reports whether path, which must not be empty, ends in a wildcard, or in the first half of !=, <= or >=.
+func endsInOperator(path string) bool { return strings.ContainsAny(path[len(path)-1:], "*!<>") }
+
 // readNewName reads the target of a rename, which may be the new name alone, or its whole path.
 func (c *change) readNewName(field string) error {
 	parent := field[:strings.LastIndex(field, ".")+1]
@@ -123,7 +129,8 @@ func (c *change) readNewName(field string) error {
 		parent = "header."
 	}
 	c.Value = strings.TrimPrefix(c.Value, parent)
-	if strings.HasPrefix(c.Value, "body.") || !c.header && strings.Contains(c.Value, ".") {
+	isPathInBody := !c.header && strings.Contains(c.Value, ".") // a header's name may contain dots
+	if strings.HasPrefix(c.Value, "body.") || isPathInBody {
 		return errors.New("a renamed field stays where it is, so give only its new name, or use move")
 	}
 	return c.checkPath(c.Value)
@@ -139,7 +146,7 @@ func (c *change) checkValue() error {
 		return errors.New(`JSON must follow :=, such as 1, null or "text"`)
 	}
 	c.Value = strings.TrimSpace(c.Value)
-	if c.header && strings.ContainsAny(c.Value[:1], "n[{") {
+	if c.header && strings.ContainsAny(c.Value[:1], "n[{") { // null, a list or an object
 		return errors.New("a header can be set to a text, a number, true or false")
 	}
 	return nil

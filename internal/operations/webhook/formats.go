@@ -85,7 +85,8 @@ func (h Hook) requests(d failures.Digest) []request {
 // chatRequests halves a digest until each part fits a message.
 func chatRequests(d failures.Digest, bodyOf func(failures.Digest) object) []request {
 	body := bodyOf(d)
-	if encoded, err := json.Marshal(body); err != nil || len(encoded) <= maxChatBytes || len(d.Events) < 2 {
+	encoded, err := json.Marshal(body) // post reports an error
+	if err != nil || len(encoded) <= maxChatBytes || len(d.Events) < 2 {
 		return []request{{body, d.Events}}
 	}
 	half := len(d.Events) / 2

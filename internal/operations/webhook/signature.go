@@ -25,7 +25,8 @@ func sign(h http.Header, secret, id string, body []byte) {
 // key itself.
 func standardKey(secret string) []byte {
 	encoded, prefixed := strings.CutPrefix(secret, "whsec_")
-	if key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "=")); prefixed && err == nil && len(key) > 0 {
+	key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
+	if prefixed && err == nil && len(key) > 0 {
 		return key
 	}
 	return []byte(secret)

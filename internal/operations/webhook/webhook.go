@@ -28,9 +28,8 @@ type Hook struct {
 
 // Check returns what keeps a hook from working, as the end of a sentence about it.
 func (h Hook) Check() error {
-	u, err := url.Parse(h.URL)
 	switch {
-	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+	case !isHTTPURL(h.URL):
 		return errors.New("needs a url that begins with https:// or http://")
 	case !slices.Contains(formats, h.format()):
 		return fmt.Errorf("has an unknown format: use one of %s", strings.Join(formats, ", "))
@@ -40,6 +39,14 @@ func (h Hook) Check() error {
 		return errors.New("has a routing_key, which is only for the format pagerduty")
 	}
 	return nil
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || u.Hostname() == "" {
+		return false
+	}
+	return u.Scheme == "http" || u.Scheme == "https"
 }
 
 // client follows no redirect. That could turn the POST into a GET, whose success would mean nothing.
@@ -75,7 +82,7 @@ func (h Hook) post(ctx context.Context, r request) error {
 	}
 	resp, err := client.Do(req)
 	// The client's errors contain the URL, so they are replaced.
-	if op := (*net.OpError)(nil); errors.As(err, &op) {
+	if op, isNetworkError := errors.AsType[*net.OpError](err); isNetworkError {
 		return fmt.Errorf("the webhook cannot be reached (%s failed)", op.Op)
 	}
 	if err != nil {
